@@ -9,8 +9,8 @@ import (
 
 // pin sets the path of an external plugin in spec, and the checksum that the file must have.
 func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
-	if l.fetched.provides(plugin.Name) {
-		l.fetched.pin(spec)
+	if f := l.fetched[plugin.Name]; f.isChosen() {
+		f.pin(spec)
 		return nil
 	}
 

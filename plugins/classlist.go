@@ -1,6 +1,14 @@
 package plugins
 
-import "strings"
+import (
+	"context"
+	"maps"
+	"strings"
+
+	"github.com/gdask/gdask/plugins/catalog"
+	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
+	"github.com/gdask/gdask/sdk/worker"
+)
 
 // SplitClasses returns the names in a list of worker classes such as "audit,cache,gpu",
 // outermost first. A single name is a list of one.
@@ -10,4 +18,91 @@ func SplitClasses(list string) []string {
 		names[i] = strings.TrimSpace(name)
 	}
 	return names
+}
+
+// A classList holds a worker's classes, outermost first. It is never empty.
+type classList []catalog.Entry
+
+func (c *WorkerClasses) resolveList(names string) (list classList, err error) {
+	for _, name := range SplitClasses(names) {
+		plugin, err := c.Resolve(name)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, plugin)
+	}
+	return list, nil
+}
+
+// asOne returns the only class, or an entry that stands for the whole list. Like an external
+// plugin, such an entry is known by its description.
+func (l classList) asOne() catalog.Entry {
+	if len(l) == 1 {
+		return l[0]
+	}
+
+	all := catalog.Entry{Kind: worker.Kind}
+	var names []string
+	for _, plugin := range l {
+		names = append(names, plugin.Name)
+		if plugin.Python != nil {
+			all.Python = plugin.Python
+		}
+	}
+
+	all.Name = strings.Join(names, ",")
+	return all
+}
+
+// listEnv returns the Env of all classes in a list.
+func (c *WorkerClasses) listEnv(names string) map[string]string {
+	env := map[string]string{}
+	for _, name := range SplitClasses(names) {
+		maps.Copy(env, c.classes[name].Env)
+	}
+	return env
+}
+
+// planList plans a list without starting a worker. A plugin is started for this only once,
+// unless its file changes.
+func (c *WorkerClasses) planList(ctx context.Context, list classList) (classPlan, error) {
+	classes := make([]listedClass, len(list))
+	for i, plugin := range list {
+		if plugin.Builtin {
+			classes[i] = c.listedBuiltin(plugin)
+			continue
+		}
+
+		d, err := c.descriptions.of(plugin.Path, plugin.Name, func() (*pluginv1.DescribeResponse, error) {
+			return c.Describe(ctx, plugin)
+		})
+		if err != nil {
+			return classPlan{}, err
+		}
+		classes[i] = c.listedExecutable(plugin, d)
+	}
+	return planClasses(classes)
+}
+
+func (c *WorkerClasses) listedBuiltin(plugin catalog.Entry) listedClass {
+	class := listedClass{Description: c.describeBuiltin(plugin), kind: standaloneClass, settings: c.classes[plugin.Name].ClassSettings}
+	class.Name = plugin.Name
+
+	switch {
+	case plugin.Python != nil && plugin.Python.Dask == "":
+		class.kind = pythonClass
+	case c.builtins[plugin.Name] != nil && (plugin.Name == worker.Subprocess || plugin.Name == worker.Python):
+		class.kind = engineName
+	}
+	return class
+}
+
+func (c *WorkerClasses) listedExecutable(plugin catalog.Entry, d *pluginv1.DescribeResponse) listedClass {
+	class := listedClass{Description: descriptionOf(d), sdkVersion: d.SdkVersion, settings: c.classes[plugin.Name].ClassSettings}
+	class.Name = plugin.Name
+
+	if class.canBeLayer() && len(class.Runtimes) == 0 { // as the engine assumes
+		class.Runtimes = builtinRuntimes()
+	}
+	return class
 }

@@ -16,11 +16,12 @@ import (
 func (c *WorkerClasses) RuntimesWithoutClientCode(
 	ctx context.Context, class string, o worker.StartOptions,
 ) ([]string, error) {
-	plugin, err := c.catalog.Resolve(class)
+	list, err := c.resolveList(class)
 	if err != nil {
 		return nil, err
 	}
 
+	plugin := list.asOne()
 	hasPythonPreloads := plugin.Builtin && o.Preload.Check(c.settings.Functions) != nil
 	if len(o.Runtimes) > 0 || hasPythonPreloads || c.isForPython(ctx, plugin) {
 		return o.Runtimes, nil

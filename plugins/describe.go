@@ -36,36 +36,38 @@ func (l *launcher[C]) Describe(ctx context.Context, e catalog.Entry) (*pluginv1.
 }
 
 // DescribeClass returns the description of a worker class, whether it is built in or a
-// plugin. A plugin is started for this only once, unless its file changes.
+// plugin, or of a list of classes unless they conflict. A plugin is started for this only
+// once, unless its file changes.
 func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker.Description, error) {
-	plugin, err := c.Resolve(class)
+	list, err := c.resolveList(class)
 	if err != nil {
 		return worker.Description{}, err
 	}
+
+	plan, err := c.planList(ctx, list)
+	if err != nil {
+		return worker.Description{}, err
+	}
+	return plan.description, nil
+}
+
+func (c *WorkerClasses) describeBuiltin(plugin catalog.Entry) worker.Description {
 	if plugin.Python != nil {
-		return DescribePythonClass(plugin), nil
+		return DescribePythonClass(plugin)
+	}
+	if builtin := c.builtins[plugin.Name]; builtin != nil {
+		return builtin.Describe()
 	}
 
-	if builtin := c.builtins[plugin.Name]; plugin.Builtin && builtin != nil {
-		return builtin.Describe(), nil
+	return worker.Description{ // Dask's own workers
+		Kind:         worker.Kind,
+		Name:         plugin.Name,
+		Runtimes:     []string{"python"},
+		Capabilities: []string{worker.CapabilityPythonNanny},
 	}
+}
 
-	if plugin.Builtin { // Dask's own workers
-		return worker.Description{
-			Kind:         worker.Kind,
-			Name:         plugin.Name,
-			Runtimes:     []string{"python"},
-			Capabilities: []string{worker.CapabilityPythonNanny},
-		}, nil
-	}
-
-	d, err := c.descriptions.of(plugin.Path, plugin.Name, func() (*pluginv1.DescribeResponse, error) {
-		return c.Describe(ctx, plugin)
-	})
-	if err != nil {
-		return worker.Description{}, err
-	}
-
+func descriptionOf(d *pluginv1.DescribeResponse) worker.Description {
 	described := worker.Description{
 		Kind:           d.Kind,
 		Name:           d.Name,
@@ -78,7 +80,7 @@ func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker
 	for name, schema := range d.RuntimeSchemas {
 		described.RuntimeSchemas[name] = json.RawMessage(schema)
 	}
-	return described, nil
+	return described
 }
 
 // DescribePythonClass returns the description of an entry whose Python field is set.

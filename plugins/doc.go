@@ -25,6 +25,10 @@
 //  7. Stop: the worker's handle asks the supervisor to stop the process, gracefully at first and
 //     then with SIGKILL.
 //
+// A worker with a list of classes has a process for each executable. After step 4, planClasses
+// chooses the one that is asked to start the worker, or this program; the others become its layers.
+// They are supervised as one.
+//
 // Package nanny handles the scheduler's requests for such a worker, such as restart.
 // Package graphplugin runs the Python graph reader.
 package plugins

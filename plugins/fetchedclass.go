@@ -25,8 +25,8 @@ import (
 )
 
 // JoinCluster prepares a job to start the worker described by o. It verifies the comm
-// plugin that connects to the scheduler, if any, and makes class resolve to the file that
-// the cluster chooses, downloading it unless this machine has it. The cluster is asked
+// plugin that connects to the scheduler, if any, and makes each class in the list resolve to the file
+// that the cluster chooses, downloading it unless this machine has it. The cluster is asked
 // again before each restart. JoinCluster must be called before any other method.
 func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.StartOptions) error {
 	if !c.settings.inJob() { // started by an older release
@@ -41,8 +41,18 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 		return fmt.Errorf("%w; jobs need this plugin to reach the scheduler, so it must be installed on each machine", err)
 	}
 
+	c.fetched = map[string]*fetchedClass{}
+	for _, name := range SplitClasses(class) {
+		if err := c.fetchClass(ctx, name, o); err != nil {
+			return fmt.Errorf("worker plugin %q: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (c *WorkerClasses) fetchClass(ctx context.Context, class string, o worker.StartOptions) error {
 	isBuiltin := slices.Contains(c.catalog.Builtins, class) && !c.catalog.Override[class]
-	if isBuiltin || !pluginhandshake.ValidName(class) {
+	if isBuiltin || !pluginhandshake.ValidName(class) || c.fetched[class] != nil {
 		return nil
 	}
 
@@ -56,12 +66,12 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 		}
 	}
 
-	c.fetched = f
-	if err := f.update(ctx, class); err != nil {
-		return fmt.Errorf("worker plugin %q: %w", class, err)
+	c.fetched[class] = f
+	if err := f.update(ctx); err != nil {
+		return err
 	}
 
-	if f.provides(class) {
+	if f.isChosen() {
 		c.catalog.Commands[class] = f.current.path
 		c.catalog.HasChecksum[class] = true
 	}
@@ -75,8 +85,14 @@ func (c *WorkerClasses) ExplainInJob(err error) error {
 	if err == nil {
 		return nil
 	}
+
+	hint := ""
+	for _, f := range c.fetched {
+		hint += f.hint(err)
+	}
+
 	host, _ := os.Hostname()
-	return fmt.Errorf("on host %s: %w%s", cmp.Or(host, "unknown"), err, c.fetched.hint(err))
+	return fmt.Errorf("on host %s: %w%s", cmp.Or(host, "unknown"), err, hint)
 }
 
 // verify returns an error if this machine lacks a protocol's plugin, or has the wrong
@@ -118,7 +134,7 @@ func (c *CommPlugins) verify(scheme string) error {
 		scheme, process.ErrChecksum, got, spec.Checksum, advice)
 }
 
-// fetchedClass tracks the file that the cluster has chosen for a job's worker class. A nil
+// fetchedClass tracks the file that the cluster has chosen for one of a job's classes. A nil
 // fetchedClass provides no class.
 type fetchedClass struct {
 	name      string
@@ -138,9 +154,9 @@ type fetchedFile struct {
 	stored   *program.Executable // keeps the file in the store; nil for this machine's own copy
 }
 
-// provides reports whether the cluster has chosen the named class's file.
-func (f *fetchedClass) provides(name string) bool {
-	if f == nil || name != f.name {
+// isChosen reports whether the cluster has chosen the class's file.
+func (f *fetchedClass) isChosen() bool {
+	if f == nil {
 		return false
 	}
 
@@ -162,9 +178,9 @@ func (f *fetchedClass) pin(spec *launch.Spec) {
 // cluster's machine at any time.
 const fetchAttempts = 3
 
-// update asks the cluster which file to run for the named class, and obtains that file.
-func (f *fetchedClass) update(ctx context.Context, name string) error {
-	if f == nil || name != f.name {
+// update asks the cluster which file to run for the class, and obtains that file.
+func (f *fetchedClass) update(ctx context.Context) error {
+	if f == nil {
 		return nil
 	}
 
@@ -176,7 +192,7 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 
 	timeout := cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout)
 	for try := 1; ; try++ {
-		plugin, err := fetcher.FindPlugin(ctx, name, f.settings.Classes[name].Version, timeout)
+		plugin, err := fetcher.FindPlugin(ctx, f.name, f.settings.Classes[f.name].Version, timeout)
 		if err != nil {
 			return err
 		}
@@ -305,16 +321,12 @@ func (f *fetchedClass) use(file fetchedFile) error {
 }
 
 // close allows the store to evict the file.
-func (f *fetchedClass) close() error {
-	if f == nil {
-		return nil
-	}
-	return f.use(fetchedFile{})
-}
+func (f *fetchedClass) close() error { return f.use(fetchedFile{}) }
 
 // hint returns advice to append to err if a downloaded script failed to start.
 func (f *fetchedClass) hint(err error) string {
-	if _, failed := errors.AsType[*process.StartError](err); f == nil || !failed {
+	failure, failed := errors.AsType[*process.StartError](err)
+	if !failed || failure.Name != fmt.Sprintf("plugin %q", f.name) {
 		return ""
 	}
 

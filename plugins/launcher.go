@@ -3,6 +3,7 @@ package plugins
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"reflect"
@@ -34,8 +35,8 @@ type launcher[C builtinClass] struct {
 	printer      *printer.Printer // nil if plugin output is only logged
 	runDir       *runDirectory
 	descriptions *descriptions
-	builds       *builds       // files offered to jobs
-	fetched      *fetchedClass // nil except in a job; see [WorkerClasses.JoinCluster]
+	builds       *builds                  // files offered to jobs
+	fetched      map[string]*fetchedClass // by name; nil except in a job; see [WorkerClasses.JoinCluster]
 
 	frozenAfter time.Duration // see supervise.Settings
 }
@@ -125,6 +126,10 @@ func newLauncher[C builtinClass](
 	}
 
 	for name, class := range classes {
+		if class.Engine != "" && kind != pluginhandshake.KindWorker {
+			return launcher[C]{}, fmt.Errorf("%s plugin %q: Engine applies only to worker classes; remove it", kind, name)
+		}
+
 		l.catalog.Override[name] = class.Override
 		l.catalog.Versions[name] = class.Version
 		l.catalog.HasChecksum[name] = l.catalog.HasChecksum[name] || class.Checksum != ""
@@ -226,11 +231,11 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 
 // relocate updates spec with the file that now provides a plugin.
 func (l *launcher[C]) relocate(ctx context.Context, plugin catalog.Entry, spec *launch.Spec) error {
-	if err := l.fetched.update(ctx, plugin.Name); err != nil {
+	if err := l.fetched[plugin.Name].update(ctx); err != nil {
 		return err
 	}
 
-	if !l.fetched.provides(plugin.Name) {
+	if !l.fetched[plugin.Name].isChosen() {
 		// After an error, the previous path is still worth trying, and is verified as usual.
 		if current, err := l.catalog.Resolve(plugin.Name); err == nil && !current.Builtin {
 			plugin = current
@@ -313,7 +318,12 @@ func (l *launcher[C]) close(ctx context.Context) error {
 	if l.printer != nil {
 		l.printer.Flush(ctx)
 	}
-	return errors.Join(l.fetched.close(), l.runDir.close())
+
+	var errs []error
+	for _, f := range l.fetched {
+		errs = append(errs, f.close())
+	}
+	return errors.Join(append(errs, l.runDir.close())...)
 }
 
 // environment is this process's environment, as name=value entries.

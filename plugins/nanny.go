@@ -29,13 +29,14 @@ const finalDialTimeout = time.Second
 // worker has an external nanny, in which case its methods do nothing.
 type workerNanny struct {
 	*nanny.Nanny
-	remove func() error // removes the nanny's directory; nil if there is none
+	directory string
+	remove    func() error // removes the nanny's directory; nil if there is none
 }
 
 // startNanny starts a worker's nanny and stores its address in the worker's options. A
 // nanny that may run Python code gets a directory, which contains the worker's directory.
 func (c *WorkerClasses) startNanny(
-	ctx context.Context, plugin catalog.Entry, spec *launch.Spec, o *worker.StartOptions,
+	ctx context.Context, plugin catalog.Entry, spec launch.Spec, o *worker.StartOptions,
 ) (*workerNanny, error) {
 	if c.settings.Transports == nil || o.Nanny != "" {
 		return nil, nil
@@ -43,18 +44,20 @@ func (c *WorkerClasses) startNanny(
 
 	started := &workerNanny{}
 	var python *nanny.PythonSettings
-	runsPython, refusal := c.pythonOnNanny(ctx, plugin, *spec, *o)
+	runsPython, refusal := c.pythonOnNanny(ctx, plugin, spec, *o)
 	switch {
 	case refusal != nil: // clients must not be left to assume that their plugins took effect
 		python = &nanny.PythonSettings{Launch: func(context.Context) (*launch.Process, error) { return nil, refusal }}
 	case runsPython:
 		var err error
-		if started.remove, err = makeNannyDirectory(spec, o); err != nil {
+		if started.directory, started.remove, err = makeNannyDirectory(o); err != nil {
 			return nil, err
 		}
+
+		spec.Env = started.withDirectory(spec.Env)
 		python = &nanny.PythonSettings{
 			Worker: *o,
-			Launch: started.pythonLauncher(c.nannyProgram(plugin, *spec)),
+			Launch: started.pythonLauncher(c.nannyProgram(plugin, spec)),
 			Start:  c.pythonStart(ctx, plugin, *o),
 		}
 	}
@@ -139,19 +142,32 @@ const (
 )
 
 // makeNannyDirectory creates a nanny's directory, with the worker's directory inside it.
-func makeNannyDirectory(spec *launch.Spec, o *worker.StartOptions) (remove func() error, err error) {
-	path, remove, err := worker.MakeLocalDirectory(o.LocalDirectory)
+func makeNannyDirectory(o *worker.StartOptions) (path string, remove func() error, err error) {
+	path, remove, err = worker.MakeLocalDirectory(o.LocalDirectory)
 	if err != nil {
-		return nil, err
+		return "", nil, err
 	}
 
 	o.LocalDirectory = filepath.Join(path, scratchSpace)
 	if err := os.Mkdir(o.LocalDirectory, 0o700); err != nil {
-		return nil, errors.Join(err, remove())
+		return "", nil, errors.Join(err, remove())
 	}
+	return path, remove, nil
+}
 
-	spec.Env = process.WithOverrides(spec.Env, map[string]string{process.NannyDirectoryEnv: path})
-	return remove, nil
+func (n *workerNanny) withDirectory(env []string) []string {
+	if n.directory == "" {
+		return env
+	}
+	return process.WithOverrides(env, map[string]string{process.NannyDirectoryEnv: n.directory})
+}
+
+// environ adds the variables of the nanny and its plugins to the environment of a worker's process.
+func (n *workerNanny) environ(ctx context.Context, env []string) []string {
+	if n == nil {
+		return env
+	}
+	return n.Environ(ctx, n.withDirectory(env))
 }
 
 func (n *workerNanny) removeDirectory() error {
@@ -182,11 +198,9 @@ func (n *workerNanny) pythonLauncher(spec launch.Spec) func(ctx context.Context)
 // scheduler does not respond within the death timeout, it returns a
 // *supervise.PermanentError, which prevents further restarts. schedulerLost is true if
 // the previous worker exited for that same reason.
-func (n *workerNanny) prepare(
-	ctx context.Context, spec launch.Spec, o worker.StartOptions, schedulerLost bool,
-) (launch.Spec, error) {
+func (n *workerNanny) prepare(ctx context.Context, o worker.StartOptions, schedulerLost bool) error {
 	if n == nil {
-		return spec, nil
+		return nil
 	}
 
 	if n.remove != nil {
@@ -203,20 +217,19 @@ func (n *workerNanny) prepare(
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
-		return spec, err
+		return err
 	case wire.IsFinal(err):
-		return spec, &supervise.PermanentError{Err: err}
+		return &supervise.PermanentError{Err: err}
 	case errors.Is(err, context.DeadlineExceeded):
 		err = fmt.Errorf("scheduler %s did not respond within the death timeout of %v: %w; "+
 			"start the scheduler and then restart its workers, or increase their death timeout",
 			o.Scheduler, deathTimeout, err)
-		return spec, &supervise.PermanentError{Err: err}
+		return &supervise.PermanentError{Err: err}
 	default:
 		n.Logger().Warn("starting worker without the scheduler's nanny plugins", "error", err)
 	}
 
-	spec.Env = n.Environ(ctx, spec.Env)
-	return spec, nil
+	return nil
 }
 
 // isWorkerRegistered reports whether the worker has registered with the scheduler. It may

@@ -228,4 +228,15 @@ type ClassSettings struct {
 
 	// Config is the plugin's own configuration.
 	Config map[string]any
+
+	// Engine selects the engine that runs a worker plugin's tasks: [EngineAuto], the default,
+	// [EngineOwn] or [EngineInstalled]. Other kinds of plugins have no engine.
+	Engine string `json:",omitempty"`
 }
+
+// Values of ClassSettings.Engine.
+const (
+	EngineAuto      = "auto"      // the plugin's, unless it is outdated or another class needs a different one
+	EngineOwn       = "own"       // the one in the plugin's executable
+	EngineInstalled = "installed" // this program's; the plugin runs as a layer
+)

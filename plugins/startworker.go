@@ -24,18 +24,20 @@ import (
 // the setup of plugins received from the scheduler.
 const joinTimeout = 5 * time.Minute
 
-// StartWorker starts a worker of the given class and waits until it has joined the
-// scheduler. ctx applies only to startup. If inProcess is set, the worker runs in this
+// StartWorker starts a worker of the given class or list of classes, and waits until it has joined
+// the scheduler. ctx applies only to startup. If inProcess is set, the worker runs in this
 // process, which only built-in classes support. Otherwise it runs in a separate process
 // that is restarted if it exits unexpectedly. StartWorker sets o.Index, and adds to
 // o.Environment the variables that the worker's own process does not get.
 func (c *WorkerClasses) StartWorker(
 	ctx context.Context, class string, inProcess bool, o worker.StartOptions,
 ) (worker.Handle, error) {
-	plugin, err := c.catalog.Resolve(class)
+	list, err := c.resolveList(class)
 	if err != nil {
 		return nil, err
 	}
+
+	plugin := list.asOne()
 	if inProcess && (c.builtins[plugin.Name] == nil || plugin.Name == worker.Subprocess || c.hasPythonProcess(plugin)) {
 		return nil, fmt.Errorf("worker class %q requires a separate process; enable processes, or use %s",
 			plugin.Name, worker.Threadpool)
@@ -64,12 +66,18 @@ func (c *WorkerClasses) StartWorker(
 	defer cancel()
 	defer context.AfterFunc(c.closing, cancel)() //nolint:contextcheck // Close also aborts startup
 
+	if len(list) > 1 { // report conflicts before waiting for the scheduler
+		if _, err := c.planList(ctx, list); err != nil {
+			return nil, err
+		}
+	}
+
 	start := c.startProcess
 	if inProcess {
 		start = c.startInProcess
 	}
 
-	index, err := c.indexes.take(ctx, c.settings.Group+plugin.Name, o)
+	index, err := c.indexes.take(ctx, c.settings.Group, plugin.Name, o)
 	if err != nil {
 		if !inProcess {
 			return nil, err
@@ -83,7 +91,7 @@ func (c *WorkerClasses) StartWorker(
 	o.Environment = c.withOrigin(plugin, inProcess, o.Environment)
 
 	end := c.newWorkerDeadline(o.Lifetime)
-	w, err := start(ctx, plugin, o, end)
+	w, err := start(ctx, list, o, end)
 	if err != nil {
 		index.release()
 		if c.closing.Err() != nil {
@@ -131,8 +139,9 @@ func (c *WorkerClasses) beginStart() error {
 }
 
 func (c *WorkerClasses) startInProcess(
-	ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerDeadline,
+	ctx context.Context, list classList, o worker.StartOptions, end *workerDeadline,
 ) (worker.Handle, error) {
+	plugin := list.asOne()
 	class := c.builtins[plugin.Name]
 	class.SetDefaultLogger(c.settings.Logger.Named(plugin.Name))
 
@@ -145,34 +154,28 @@ func (c *WorkerClasses) startInProcess(
 	return w, nil
 }
 
-// startProcess starts a supervised plugin process that runs one worker. See the package
+// startProcess starts the supervised plugin processes that run one worker. See the package
 // comment for the steps.
 func (c *WorkerClasses) startProcess(
-	ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerDeadline,
+	ctx context.Context, list classList, o worker.StartOptions, end *workerDeadline,
 ) (worker.Handle, error) {
-	spec, err := c.launchSpec(plugin)
+	plugin := list.asOne()
+	output := c.workerOutput(plugin.Name, o.Name)
+	processes, err := c.newWorkerLauncher(list, output.print())
 	if err != nil {
 		return nil, err
 	}
-
-	// Nanny plugins see and change the tasks' whole environment. The variables that the plugin's
-	// process must not inherit are split off again before each launch.
-	withheld := c.withheldFrom(plugin, spec.Env)
-	spec.Env = process.WithDefaults(spec.Env, withheld)
-	spec.Env = withHashSeed(spec.Env)
-
-	output := c.workerOutput(plugin.Name, o.Name)
-	spec.Print = output.print()
 
 	// Record the directory first: a process killed during startup leaves files behind.
 	c.mu.Lock()
 	c.localDirectories[o.LocalDirectory] = true
 	c.mu.Unlock()
 
-	nanny, err := c.startNanny(ctx, plugin, &spec, &o)
+	nanny, err := c.startNanny(ctx, plugin, processes.nannySpec(), &o)
 	if err != nil {
 		return nil, err
 	}
+	processes.nanny = nanny
 
 	// Once a worker has given up on its scheduler, the nanny makes only one short attempt
 	// before it exits too.
@@ -181,26 +184,19 @@ func (c *WorkerClasses) startProcess(
 	report := func(e *supervise.ExitError, ending bool) { c.reportExit(nanny, plugin.Name, e, ending) } //nolint:contextcheck // reports are sent in the background
 
 	next := newSuccessors(func(ctx context.Context, binding string) (supervise.Instance, error) {
-		spec, err := nanny.prepare(ctx, spec, o, schedulerLost.Load())
-		if err != nil {
+		if err := nanny.prepare(ctx, o, schedulerLost.Load()); err != nil {
 			return nil, err
 		}
 
-		if plugin.Name == worker.Python {
-			spec = c.daskIfNeeded(plugin, spec, nanny)
-		}
-
 		o := end.addTo(o)
-		pluginEnv, taskEnv := withheld.split(spec.Env)
-		spec.Env = pluginEnv
-		o.Environment = withEntries(o.Environment, taskEnv)
+		o.Environment = withEntries(o.Environment, nil)
 
 		delete(o.Environment, worker.BindingEnv)
 		if binding != "" {
 			o.Environment[worker.BindingEnv] = binding
 		}
 
-		w, err := c.launchWorker(ctx, plugin, spec, o, nanny.isWorkerRegistered)
+		w, err := processes.launch(ctx, o)
 		if err == nil && o.Name == "" {
 			output.setName(w.Address())
 		}
@@ -209,7 +205,7 @@ func (c *WorkerClasses) startProcess(
 
 	supervisor, err := supervise.Start(ctx, supervise.Settings{
 		Name:             fmt.Sprintf("plugin %q", plugin.Name),
-		Policy:           c.classes[plugin.Name].Restart,
+		Policy:           processes.restartPolicy(),
 		Logger:           nanny.logger(c.settings.Logger),
 		FrozenAfter:      c.frozenAfter,
 		Launch:           next.take,
@@ -242,44 +238,13 @@ func (c *WorkerClasses) startProcess(
 	return w, nil
 }
 
-// launchWorker starts and configures one plugin process, and starts a worker in it. The
-// supervisor calls it for the initial process and for each restart. registered reports
-// whether the worker has registered with the scheduler, in which case it may be waiting
-// for its plugins.
-func (c *WorkerClasses) launchWorker(
-	ctx context.Context, plugin catalog.Entry, spec launch.Spec, o worker.StartOptions,
-	registered func(context.Context) bool,
-) (supervise.Instance, error) {
-	p, err := launch.StartConfigured(ctx, spec)
-	if err != nil {
-		return nil, err
-	}
-
-	ctx, cancel := supervise.WithIdleTimeoutUnless(ctx, joinTimeout, p.Pid, registered)
-	defer cancel()
-
-	if plugin.Builtin && spec.Script == nil { // same executable, so the child need not read it again
-		if c.needsProgramID(plugin) {
-			_, _ = program.Self()
-		}
-		o.Program = program.KnownSelf()
-	}
-
-	w, err := workerplugin.StartWorker(ctx, p, o)
-	if err != nil {
-		p.Close()
-		return nil, err
-	}
-
-	if version := p.Version(); version != "" {
-		c.settings.Logger.Info("plugin worker started",
-			"class", plugin.Name, "version", version, "worker", cmp.Or(o.Name, w.Address()))
-	}
-	return w, nil
-}
-
 // launchSpec returns the launch spec for a worker process.
 func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
+	return c.launchSpecWith(plugin, nil)
+}
+
+// launchSpecWith is like launchSpec, but also sets the given environment variables.
+func (c *WorkerClasses) launchSpecWith(plugin catalog.Entry, variables map[string]string) (launch.Spec, error) {
 	spec, err := c.launcher.launchSpec(plugin)
 	if err != nil {
 		return spec, err
@@ -288,7 +253,7 @@ func (c *WorkerClasses) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 		return spec, err
 	}
 
-	spec.Env = c.processEnvironment(plugin)
+	spec.Env = process.WithOverrides(c.processEnvironment(plugin), variables)
 	return c.withInterpreter(plugin, spec), nil
 }
 
@@ -341,6 +306,13 @@ func (c *WorkerClasses) reportExit(n *workerNanny, class string, e *supervise.Ex
 
 	if e.Reason == process.ReasonFrozen {
 		report.Cause = e.Err.Error()
+	}
+
+	if failure, ok := errors.AsType[*workerplugin.LayerError](e.Err); ok {
+		report.Cause = failure.Error()
+		if failure.Frozen {
+			report.Reason = string(process.ReasonFrozen)
+		}
 	}
 
 	if c.settings.OnExit != nil {

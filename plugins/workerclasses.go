@@ -88,18 +88,46 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 // CommPlugins returns the comm plugins from the settings, or nil if there are none.
 func (c *WorkerClasses) CommPlugins() *CommPlugins { return c.settings.CommPlugins }
 
-// Validate asks a worker class to validate its configuration, and returns all problems as
-// a joined error. For an external class, it starts a temporary process without a worker.
+// Validate asks a worker class, or each class in a list, to validate its configuration. It
+// returns all problems and conflicts as a joined error. For an external class, it starts a
+// temporary process without a worker.
 func (c *WorkerClasses) Validate(ctx context.Context, class string) error {
 	if err := c.beginStart(); err != nil {
 		return err
 	}
 	defer c.starts.Done()
 
-	plugin, err := c.Resolve(class)
+	list, err := c.resolveList(class)
 	if err != nil {
 		return err
 	}
+	if len(list) == 1 && c.classes[list[0].Name].Engine == "" { // nothing can conflict
+		return c.validateClass(ctx, list[0])
+	}
+
+	_, err = c.planList(ctx, list)
+	errs := flatten(err)
+	for _, plugin := range list {
+		errs = append(errs, flatten(c.validateClass(ctx, plugin))...)
+	}
+	return errors.Join(errs...)
+}
+
+// flatten returns the parts of a joined error, so that callers can report each by itself.
+func flatten(err error) (errs []error) {
+	joined, ok := err.(interface{ Unwrap() []error })
+	if !ok {
+		return []error{err}
+	}
+
+	for _, part := range joined.Unwrap() {
+		errs = append(errs, flatten(part)...)
+	}
+	return errs
+}
+
+func (c *WorkerClasses) validateClass(ctx context.Context, plugin catalog.Entry) error {
+	class := plugin.Name
 	if plugin.Python != nil {
 		return c.validatePythonClass(ctx, plugin)
 	}

@@ -51,7 +51,7 @@ func (c *WorkerClasses) withOrigin(plugin catalog.Entry, inProcess bool, variabl
 	if !inProcess {
 		environ = c.environ
 		origin.Configured = slices.AppendSeq(origin.Configured, maps.Keys(nanny.Env))
-		origin.Configured = slices.AppendSeq(origin.Configured, maps.Keys(c.classes[plugin.Name].Env))
+		origin.Configured = slices.AppendSeq(origin.Configured, maps.Keys(c.listEnv(plugin.Name)))
 	}
 
 	slices.Sort(origin.Configured)

@@ -32,11 +32,20 @@ type workerIndex struct {
 // errLocked is returned by lockOnHost if the lock is held.
 var errLocked = errors.New("lock is held")
 
-// take locks the lowest free index for a worker of the given class.
-func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOptions) (*workerIndex, error) {
+// take locks the lowest index that is free for each class in a list, so that a class can divide
+// the host's devices even among workers whose other classes differ.
+func (x *workerIndexes) take(ctx context.Context, group, classes string, o worker.StartOptions) (*workerIndex, error) {
 	scheduler := schedulerIdentity(ctx, o.Scheduler)
-	key := fmt.Appendf(nil, "%d %q %q %q", os.Getuid(), scheduler, o.Pool, class)
-	group := sha256.Sum256(key)
+
+	var prefixes []string
+	for i, class := range SplitClasses(classes) {
+		if i > 0 && (class == worker.Subprocess || class == worker.Python) { // only selects the engine
+			continue
+		}
+
+		key := sha256.Sum256(fmt.Appendf(nil, "%d %q %q %q", os.Getuid(), scheduler, o.Pool, group+class))
+		prefixes = append(prefixes, fmt.Sprintf("worker-%x", key[:12]))
+	}
 
 	x.mu.Lock()
 	for w, index := range x.held {
@@ -47,7 +56,7 @@ func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOp
 	x.mu.Unlock()
 
 	for number := 0; ; number++ {
-		unlock, err := lockOnHost(fmt.Sprintf("worker-%x-%d", group[:12], number))
+		unlock, err := lockAll(prefixes, number)
 		if err == nil {
 			return &workerIndex{number: number, release: sync.OnceFunc(unlock)}, nil
 		}
@@ -55,6 +64,26 @@ func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOp
 			return nil, fmt.Errorf("failed to reserve an index for the worker on this host: %w", err)
 		}
 	}
+}
+
+// lockAll takes either all of the locks with the given number, or none.
+func lockAll(prefixes []string, number int) (unlock func(), err error) {
+	var held []func()
+	unlock = func() {
+		for _, release := range slices.Backward(held) { // whoever gets the first lock also gets the others
+			release()
+		}
+	}
+
+	for _, prefix := range prefixes {
+		release, err := lockOnHost(fmt.Sprintf("%s-%d", prefix, number))
+		if err != nil {
+			unlock()
+			return nil, err
+		}
+		held = append(held, release)
+	}
+	return unlock, nil
 }
 
 // holdFor releases index once w has permanently exited. The goroutine belongs to owner.

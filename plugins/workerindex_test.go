@@ -85,7 +85,7 @@ func TestWorkerIndex_InProcess(t *testing.T) {
 	})
 
 	o := ownScheduler(t, "tcp://127.0.0.1:1")
-	taken, err := f.indexes.take(t.Context(), worker.Threadpool, o)
+	taken, err := f.indexes.take(t.Context(), "", worker.Threadpool, o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/gdask/gdask/builtin/all"
 	"github.com/gdask/gdask/cmd/gdask/operate"
@@ -14,6 +16,7 @@ import (
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 // inspectedPlugin is the output of `gdask plugin inspect --json`.
@@ -68,6 +71,7 @@ func (a *app) printInspected(asJSON bool, p inspectedPlugin) error {
 		return operate.WriteJSON(a.out, p)
 	}
 
+	p.Capabilities = slices.DeleteFunc(p.Capabilities, isEngineDetail)
 	b, err := json.MarshalIndent(p.Description, "", "  ")
 	if err != nil {
 		return err
@@ -75,6 +79,11 @@ func (a *app) printInspected(asJSON bool, p inspectedPlugin) error {
 
 	_, err = fmt.Fprintf(a.out, "%s\n%s\n", textutil.EscapeLine(cmp.Or(p.Path, p.Class)), b)
 	return err
+}
+
+// isEngineDetail reports whether a capability serves only to compare a plugin's engine with gdask's.
+func isEngineDetail(capability string) bool {
+	return strings.HasPrefix(capability, worker.CapabilityEngine+"-")
 }
 
 // describeManagerConfig describes the configuration of a builtin cluster manager. It

@@ -128,7 +128,10 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 
 				p.Version = d.Version
 				p.Runtimes = d.Runtimes
-				isInternal := func(c string) bool { return c == worker.CapabilityPythonNanny }
+				isInternal := func(c string) bool {
+					return c == worker.CapabilityPythonNanny || c == worker.CapabilityLayer || c == worker.CapabilityEngine ||
+						isEngineDetail(c)
+				}
 				p.capabilities = slices.DeleteFunc(d.Capabilities, isInternal)
 			})
 		}

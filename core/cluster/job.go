@@ -44,7 +44,7 @@ const maxJobOptions = 128<<10 - len(jobOptionsEnv) - 2
 
 // jobOptions holds the options shared by all jobs in a pool.
 type jobOptions struct {
-	Class    string              // worker class
+	Class    string              // worker class, or a list with commas
 	Worker   worker.StartOptions // Name is unset
 	Plugins  plugins.Settings    // excludes in-process values
 	LogLevel string              // minimum log level; "" means warn
@@ -235,16 +235,12 @@ func (o jobOptions) start(ctx context.Context, classes *plugins.WorkerClasses, p
 	}
 	python.applyTo(classes)
 
-	e, err := classes.Resolve(o.Class)
-	if err != nil {
-		return nil, err
-	}
-	return classes.StartWorker(ctx, o.Class, e.Name == worker.Threadpool, o.Worker)
+	return classes.StartWorker(ctx, o.Class, o.Class == worker.Threadpool, o.Worker)
 }
 
 var _ workers.PluginSource = clientPools{}
 
-// FindPlugin tells a job which file to run for its worker class.
+// FindPlugin tells a job which file to run for one of its worker classes.
 func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Reader) {
 	if m.Class == receivingClass {
 		for _, p := range c.allPools() {
@@ -253,7 +249,9 @@ func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Re
 		return nil, nil
 	}
 
-	runsClassInJobs := func(s poolSettings) bool { return !s.isLocal() && s.WorkerClass == m.Class }
+	runsClassInJobs := func(s poolSettings) bool {
+		return !s.isLocal() && slices.Contains(plugins.SplitClasses(s.WorkerClass), m.Class)
+	}
 
 	owner := c.LocalCluster
 	for _, p := range c.allPools() {

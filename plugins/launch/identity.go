@@ -42,12 +42,15 @@ func (p *Process) describe(ctx context.Context) (*pluginv1.DescribeResponse, err
 	return resp, nil
 }
 
-// Version returns the version that the plugin reported, or "" if the plugin is this program.
-func (p *Process) Version() string {
+// Description returns what a configured plugin reported, or nil if the plugin is this program.
+func (p *Process) Description() *pluginv1.DescribeResponse {
 	p.description.mu.Lock()
 	defer p.description.mu.Unlock()
-	return p.description.response.GetVersion()
+	return p.description.response
 }
+
+// Version returns the version that the plugin reported, or "" if the plugin is this program.
+func (p *Process) Version() string { return p.Description().GetVersion() }
 
 // identify queries the plugin's identity and returns the services that gdask will use. It
 // returns a *process.StartError if the plugin does not match the Spec or has no supported

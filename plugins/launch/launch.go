@@ -43,6 +43,7 @@ type Spec struct {
 	TLSOptional  bool                 // with MTLS, also accept a plugin that does not use TLS
 	StartTimeout time.Duration        // handshake timeout; 0 means DefaultStartTimeout
 	Config       map[string]any       // configuration as written by the user; see StartConfigured and Validate
+	OtherConfigs []map[string]any     // configurations whose secrets must not appear in its output either
 	ConfigName   field.Name           // option that holds Config, for error messages
 	Dir          *process.RunDir      // directory for the socket; nil creates one for this process
 	Dirs         []string             // where to create that directory; see process.NewRunDir

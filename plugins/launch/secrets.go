@@ -13,7 +13,7 @@ import (
 // redacted returns a Spec that removes the configuration's secrets from the plugin's logs
 // and output.
 func (s Spec) redacted() Spec {
-	r := configjson.NewRedactor(s.Config)
+	r := s.redactor()
 	if r.IsZero() {
 		return s
 	}
@@ -27,7 +27,11 @@ func (s Spec) redacted() Spec {
 
 // Redactor returns the redactor for the secrets in the plugin's configuration. Any text
 // from the plugin must pass through it.
-func (p *Process) Redactor() configjson.Redactor { return configjson.NewRedactor(p.spec.Config) }
+func (p *Process) Redactor() configjson.Redactor { return p.spec.redactor() }
+
+func (s Spec) redactor() configjson.Redactor {
+	return configjson.NewRedactor(append(slices.Clip(s.OtherConfigs), s.Config)...)
+}
 
 // Exit returns how the process exited. It is valid only after Done is closed.
 func (p *Process) Exit() process.Exit {

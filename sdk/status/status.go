@@ -2,7 +2,10 @@
 // and to operators.
 package status
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
 
 // CommandClient is the client name used by commands such as `gdask status`. It appears in
 // their client IDs.
@@ -137,6 +140,18 @@ type Worker struct {
 	// significant.
 	Slowdown float64 `json:"slowdown"`
 	Slow     bool    `json:"slow"`
+}
+
+// DescribeClasses returns the worker's classes with their versions for display, such as
+// "audit 1.0.0, gpu 2.1.0".
+func (w *Worker) DescribeClasses() string {
+	classes := strings.Split(w.Class, ",")
+	for i, version := range strings.Split(w.ClassVersion, ",") {
+		if i < len(classes) && version != "" {
+			classes[i] += " " + version
+		}
+	}
+	return strings.Join(classes, ", ")
 }
 
 // DescribeEnvironment returns the worker's environment for display, or "" if it has none yet.

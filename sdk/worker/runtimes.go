@@ -165,7 +165,8 @@ func (c *Class) chooseRuntimes(s *engine.Settings, all exec.Runtimes) error {
 	}
 
 	s.Python = c.opts.python
-	s.Python.Required = s.Python.Required || slices.Contains(wanted, exec.RuntimePython)
+	s.Python.Dedicated = s.Python.Dedicated || slices.ContainsFunc(s.Layers, func(l Layer) bool { return l.RequiresPython })
+	s.Python.Required = s.Python.Required || s.Python.Dedicated || slices.Contains(wanted, exec.RuntimePython)
 	if s.Python.Command == nil {
 		s.Python.Command = pythonCommand("")
 		s.Python.OpenEnvironment = openEnvironment

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,18 +27,43 @@ func versionsOf(s *status.Cluster, pools []scaling.Pool) workerVersions {
 
 	all := workerVersions{}
 	for _, w := range s.Workers {
-		if w.ClassVersion == "" {
-			continue
-		}
+		classes := strings.Split(w.Class, ",")
+		for i, version := range strings.SplitN(w.ClassVersion, ",", len(classes)) {
+			if version == "" {
+				continue
+			}
 
-		c := poolClass{pool: poolOf[w.Address], class: w.Class}
-		if all[c] == nil {
-			all[c] = map[string][]string{}
+			c := poolClass{pool: poolOf[w.Address], class: classes[i]}
+			if all[c] == nil {
+				all[c] = map[string][]string{}
+			}
+			all[c][version] = append(all[c][version], w.Name)
 		}
-		all[c][w.ClassVersion] = append(all[c][w.ClassVersion], w.Name)
 	}
 
 	return all
+}
+
+// formatVersion returns the version of a worker's class, or each of its classes with its version.
+func formatVersion(w status.Worker) string {
+	if strings.Contains(w.Class, ",") {
+		return w.DescribeClasses()
+	}
+	return cmp.Or(w.ClassVersion, "-")
+}
+
+// formatClasses returns a pool's classes with their versions, such as "audit 1.0.0, gpu 1.2.0/1.3.0".
+func (v workerVersions) formatClasses(p status.Pool) string {
+	classes := strings.Split(p.WorkerClass, ",")
+	if len(classes) == 1 { // its workers may report another name
+		return p.WorkerClass + v.formatPool(p.Name)
+	}
+
+	for i, class := range classes {
+		versions := slices.Sorted(maps.Keys(v[poolClass{pool: p.Name, class: class}]))
+		classes[i] = strings.TrimSpace(class + " " + strings.Join(versions, "/"))
+	}
+	return strings.Join(classes, ", ")
 }
 
 // formatPool returns the versions of a pool's workers, such as " 1.2.0, 1.3.0", or "" if they

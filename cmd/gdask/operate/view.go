@@ -186,7 +186,7 @@ func (v *clusterView) poolTable() string {
 	for _, p := range v.Pools {
 		rows = append(rows, []string{
 			cmp.Or(p.Name, "-"), fmt.Sprint(p.Running), fmt.Sprint(p.Desired), p.Scaling(), p.Manager,
-			p.WorkerClass + v.versions.formatPool(p.Name), cmp.Or(p.Reason, "-"),
+			v.versions.formatClasses(p), cmp.Or(p.Reason, "-"),
 		})
 	}
 	return Table(rows)
@@ -267,7 +267,7 @@ func workerTable(workers []workerView) string {
 		rows = append(rows, []string{
 			w.Name, cmp.Or(w.Pool, "-"), state, fmt.Sprint(w.Threads), fmt.Sprintf("%.0f%%", w.CPU),
 			memoryOf(w.Memory, w.MemoryLimit), fmt.Sprint(w.Processing), fmt.Sprint(w.InMemory),
-			cmp.Or(w.Address, "-"), cmp.Or(w.ClassVersion, "-"), restarts,
+			cmp.Or(w.Address, "-"), formatVersion(w.Worker), restarts,
 		})
 	}
 

@@ -40,6 +40,9 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		c := new(classSettings)
 		s.classes[name] = c
 		c.keys(k)
+		k.Text("engine", "which engine runs the plugin's tasks: own for the one built into the plugin, installed for gdask's, "+
+			"or auto for the plugin's unless it is outdated", &c.Engine).
+			OneOf(plugins.EngineAuto, plugins.EngineOwn, plugins.EngineInstalled)
 	})
 
 	k.Named("plugins.comm", "comm plugins, by name", func(name string, k *config.Keys) {

@@ -74,6 +74,7 @@ func (d *Dashboard) workerPage(ctx context.Context, r pageRequest) (page, error)
 	if err == nil && len(data.Table) > 0 {
 		d.nameEnvironments(ctx, data.Table)
 		data.Facts = slices.Insert(data.Facts, 1, fact{"Python environment", data.Table[0].DescribeEnvironment()})
+		data.Facts = slices.Insert(data.Facts, 0, fact{"Worker class", data.Table[0].DescribeClasses()})
 	}
 	if err == nil && data.Name == "" {
 		err = workerNotFound(r.name)

@@ -3,6 +3,7 @@ package supervise
 import (
 	"context"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -35,6 +36,25 @@ func WithIdleTimeoutUnless(
 	ctx context.Context, timeout time.Duration, pid func() int, mayWait func(context.Context) bool,
 ) (idleCtx context.Context, cancel func()) {
 	return hostSystem.withIdleTimeout(ctx, timeout, pid, mayWait)
+}
+
+// WithIdleTimeoutOfAll is like [WithIdleTimeoutUnless], but the work of the other processes also
+// counts as progress.
+func WithIdleTimeoutOfAll(
+	ctx context.Context, timeout time.Duration, pid func() int, others []int, mayWait func(context.Context) bool,
+) (idleCtx context.Context, cancel func()) {
+	s := hostSystem
+	s.readUsage = func(pid int) usage {
+		sum := readUsage(pid)
+		for _, other := range others {
+			u := readUsage(other)
+			maps.Copy(sum.threads, u.threads)
+			sum.total += u.total
+			sum.faults += u.faults
+		}
+		return sum
+	}
+	return s.withIdleTimeout(ctx, timeout, pid, mayWait)
 }
 
 // usage is the cumulative resource usage of a process and its children.

@@ -65,6 +65,9 @@ type Layer struct {
 
 	// HasEngine marks the class that is asked to start the worker, if it is a plugin.
 	HasEngine bool `json:"has_engine,omitempty"`
+
+	// RequiresPython makes the worker start its Python process before it joins the cluster.
+	RequiresPython bool `json:"requires_python,omitempty"`
 }
 
 // Options holds the settings shared by all workers in a cluster. The zero value uses the
