@@ -2,7 +2,6 @@ package worker_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,11 +21,9 @@ type traced struct {
 
 func (c *traced) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
 	result, err := t.Run(ctx)
-	switch {
-	case errors.Is(err, worker.ErrCalledLater): // the function did not run; Execute will be called again
-	case err != nil:
+	if err != nil {
 		fmt.Println(c.Prefix, t.Function(), "failed:", err)
-	default:
+	} else {
 		fmt.Println(c.Prefix, t.Function(), "succeeded")
 	}
 	return result, err
@@ -45,7 +42,7 @@ func Example_tracing() {
 	}
 	defer func() { _ = w.Close() }()
 	fmt.Println(w.Call(ctx, strings.ToUpper, "a"))
-	w.Run(ctx, workertest.Task{Function: os.Remove, Args: []any{"/no/such/file"}, CalledLater: true})
+	w.Run(ctx, workertest.Task{Function: os.Remove, Args: []any{"/no/such/file"}})
 	// Output:
 	// > ToUpper succeeded
 	// A <nil>
@@ -67,6 +64,7 @@ func (g *gpus) Setup(context.Context) error {
 	return nil
 }
 
+// Execute does not allow for nested tasks; see the example of Task.OnSecede.
 func (g *gpus) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
 	select {
 	case device := <-g.free:
@@ -107,6 +105,69 @@ func ExampleTask_RunWith() {
 	defer func() { _ = w.Close() }()
 	fmt.Println(w.Call(ctx, train, "resnet"))
 	// Output: resnet on GPU 3 <nil>
+}
+
+// seats limits the number of tasks that run concurrently, as a license might.
+type seats struct{ taken chan struct{} }
+
+func (s *seats) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
+	seated := false
+	take := func() error {
+		select {
+		case s.taken <- struct{}{}:
+			seated = true
+			fmt.Println(t, "takes a seat")
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	release := func() {
+		if seated {
+			seated = false
+			fmt.Println(t, "leaves")
+			<-s.taken
+		}
+	}
+
+	if err := take(); err != nil {
+		return worker.Result{}, err
+	}
+	defer release()
+
+	return t.OnSecede(release, take).Run(ctx)
+}
+
+// This example defines a class with a single seat, which a task gives up while it waits for another.
+func ExampleTask_OnSecede() {
+	class := worker.New("seats", func(*struct{}) (worker.Executor, error) {
+		return &seats{taken: make(chan struct{}, 1)}, nil
+	})
+
+	ctx := context.Background()
+	w, err := workertest.Start(ctx, class, workertest.Options{})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer func() { _ = w.Close() }()
+
+	parent := func(ctx context.Context) error {
+		if err := gdask.Secede(ctx); err != nil {
+			return err
+		}
+		w.Run(ctx, workertest.Task{Key: "child", Function: os.Getpid})
+		return gdask.Rejoin(ctx)
+	}
+	fmt.Println(w.Run(ctx, workertest.Task{Key: "parent", Function: parent})[0].Err)
+	// Output:
+	// parent takes a seat
+	// parent leaves
+	// child takes a seat
+	// child leaves
+	// parent takes a seat
+	// parent leaves
+	// <nil>
 }
 
 // cached caches results and counts cache hits.

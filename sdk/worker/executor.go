@@ -43,8 +43,9 @@ type Executor interface {
 	//   - Execute is called concurrently for several short tasks, although each thread
 	//     still runs their functions sequentially. [OneCallPerThread] disables this at
 	//     some cost in speed.
-	//   - If a task is queued behind slow functions, Run returns [ErrCalledLater] without
-	//     calling the function, and Execute is called again for that task.
+	//   - Run may wait for a thread, if one of those functions turns out to be slow. The task
+	//     then stays on this worker. If the program crashes while it has several of them, Run
+	//     calls them again individually, and returns an error only for the one that crashes it.
 	//   - The function inherits the deadline and cancellation of ctx, but not its values,
 	//     nor the thread, environment or working directory of Execute. Use [Task.RunWith]
 	//     to pass values to it.
@@ -53,16 +54,9 @@ type Executor interface {
 	Execute(ctx context.Context, t Task) (Result, error)
 }
 
-// ErrCalledLater is returned by [Task.Run] when the function was not called because it
-// was queued behind slow functions of the same program. It does not indicate a failure:
-// the worker ignores whatever Execute returns, and Execute is called again for the task,
-// possibly on another worker. Execute should return immediately, without counting,
-// timing, logging or retrying the run:
+// ErrCalledLater is never returned by a worker.
 //
-//	result, err := t.Run(ctx)
-//	if errors.Is(err, worker.ErrCalledLater) {
-//		return result, err
-//	}
+// Deprecated: Execute is called once for each run of a task, and need not check for this error.
 var ErrCalledLater = workerexec.ErrCalledLater
 
 // Setup is implemented by executors that need to initialize before the worker registers

@@ -57,12 +57,15 @@ func (t Task) String() string { return t.run.Key().String() }
 // prefixes, so use it to label logs and metrics.
 func (t Task) Prefix() string { return t.run.Key().Prefix() }
 
-// Client returns the ID of the client that submitted the task. It is "" for a task of a
+// Client returns the ID of the client that submitted the task, or of the first if several did.
+// A task that another task submitted has the client of that task. Client is "" for a task of a
 // batch, and under a scheduler that does not report it, such as Dask's.
 func (t Task) Client() string { return t.run.Message().Client }
 
-// Attempt returns 1 for the task's first run, and counts each run after a failure or after the
-// death of its worker. Repeated calls to [Task.Run] belong to the same attempt.
+// Attempt returns 1 for the task's first run, and increases with each retry after a failure, and
+// with each death of a worker or program that the scheduler counts against the task, which may
+// not have started yet. It stays the same for repeated calls to [Task.Run], and if the task is
+// rescheduled or its result is computed again.
 func (t Task) Attempt() int {
 	if item := t.run.Item(); item != nil {
 		return item.Attempt
@@ -222,9 +225,10 @@ func (t Task) with(assigned map[string]string) Task {
 // the task, such as a license, must release it in seceded, or those tasks may wait forever.
 //
 // Once the task has a thread again, it waits for rejoined, which may block to take the
-// resource back. An error from rejoined becomes that of the task's call to rejoin. A task may
-// finish without rejoining. Neither function is called concurrently or after Run returns,
-// and seceded must not block.
+// resource back. An error from rejoined becomes that of the task's call to rejoin, which it may
+// ignore; to stop the task, also cancel the context passed to Run. A task may finish without
+// rejoining, as Python tasks usually do. Neither function is called concurrently or after Run
+// returns, and seceded must not block.
 func (t Task) OnSecede(seceded func(), rejoined func() error) Task {
 	t.onSecede = &secedeFuncs{seceded: seceded, rejoined: rejoined}
 	return t

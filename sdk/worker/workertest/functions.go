@@ -42,14 +42,24 @@ func (h *programHost) Input(key wire.Key, value any) (programhost.Input, error) 
 
 // Run implements calls.Connection.
 func (h *programHost) Run(runs []programhost.Run, report func([]programhost.Result)) error {
-	for i := range runs {
-		report([]programhost.Result{h.call(&runs[i])})
+	for i := 0; i < len(runs); i++ {
+		seceded := func() {
+			var results []programhost.Result
+			for _, unstarted := range runs[i+1:] {
+				results = append(results, programhost.Result{Run: unstarted.ID, Outcome: programhost.NotBegun})
+			}
+
+			runs = runs[:i+1]
+			report(append(results, programhost.Result{Run: runs[i].ID, Outcome: programhost.Seceded}))
+		}
+
+		report([]programhost.Result{h.call(&runs[i], seceded)})
 	}
 	return nil
 }
 
 // call runs one task's function.
-func (h *programHost) call(sent *programhost.Run) programhost.Result {
+func (h *programHost) call(sent *programhost.Run, seceded func()) programhost.Result {
 	t := h.worker.find(sent.Key)
 	if t == nil { // the task has already timed out
 		return programhost.Result{
@@ -70,8 +80,10 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 			switch e := event.(type) {
 			case func():
 				e()
+			case *state.Secede:
+				seceded()
 			case *state.Rejoin:
-				run.GrantSlot()
+				run.FinishRejoin(h.worker.sender.Rejoin(run.Context(), sent.ID))
 			case *state.Done:
 				done <- e
 			}

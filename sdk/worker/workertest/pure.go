@@ -63,7 +63,7 @@ var _ exec.CallHasher = (*deferredCall)(nil)
 
 // HashCall implements exec.CallHasher, so that a deferred task is pure in both of its runs.
 func (c *deferredCall) HashCall(ctx context.Context) (string, error) {
-	t := c.worker.find(c.key)
+	t := c.worker.find(c.msg.Key)
 	if t == nil {
 		return "", context.DeadlineExceeded
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/internal/runtimespec"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/calls"
 	"github.com/gdask/gdask/sdk/worker/internal/values"
@@ -48,6 +49,8 @@ func (w *Worker) add(ctx context.Context, submitted Task) (*startedTask, error) 
 		return nil, err
 	}
 
+	t.setOrigin(submitted)
+
 	if len(submitted.Annotations) > 0 {
 		var err error
 		if t.msg.Annotations, err = task.EncodeValue(submitted.Annotations); err != nil {
@@ -55,7 +58,7 @@ func (w *Worker) add(ctx context.Context, submitted Task) (*startedTask, error) 
 		}
 	}
 
-	if submitted.CalledLater && t.msg.Program != "" && !w.instance.OneCallPerThread {
+	if submitted.CalledLater && t.msg.Program != "" && t.msg.Item == nil && !w.instance.OneCallPerThread {
 		t.msg.Program = busyProgram
 	}
 
@@ -75,6 +78,16 @@ func (w *Worker) add(ctx context.Context, submitted Task) (*startedTask, error) 
 	t.msg.Key = wire.StrKey(submitted.Key)
 	t.run = w.newRun(t) //nolint:contextcheck // a run has its own context
 	return t, nil
+}
+
+func (t *startedTask) setOrigin(submitted Task) {
+	attempt := max(submitted.Attempt, 1)
+	t.msg.Client = submitted.Client
+	t.msg.EarlierAttempts = attempt - 1
+
+	if b := submitted.Batch; b != (worker.Batch{}) {
+		t.msg.Item = &wire.BatchItem{Task: wire.BatchTask{Batch: b.Number, Index: b.Index}, BatchName: b.Name, Attempt: attempt}
+	}
 }
 
 func (w *Worker) newRun(t *startedTask) *exec.Run {
@@ -242,13 +255,20 @@ func (w *Worker) post(event state.Event) {
 		if t := w.find(e.Key); t != nil {
 			w.resubmit(t)
 		}
+	case func():
+		e()
+	case *state.Rejoin:
+		if t := w.find(e.Key); t != nil {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			t.run.GrantSlot()
+		}
 	}
 }
 
 // resubmit resubmits a task whose function was not called.
 func (w *Worker) resubmit(t *startedTask) {
 	w.mu.Lock()
-	t.msg.Program = otherProgram
 	run := w.newRun(t)
 	t.run = run
 	w.mu.Unlock()
@@ -275,6 +295,8 @@ func (w *Worker) outcomeOf(t *startedTask, d *state.Done) (o Outcome) {
 		o.Err = executeErr
 	case d.Reschedule:
 		o.Err = task.ErrReschedule
+	case d.Outcome != nil:
+		o.Value = string(d.Outcome.Stdout.Data)
 	default:
 		o.Value, o.Err = valueOf(d.Data)
 	}
@@ -319,7 +341,7 @@ type remote struct {
 // NewRun implements exec.Remote.
 func (r *remote) NewRun(msg *wire.ComputeTask) (*exec.Run, exec.RemoteCall) {
 	if msg.Program == busyProgram {
-		return &exec.Run{}, &deferredCall{worker: r.worker, key: msg.Key}
+		return &exec.Run{}, &deferredCall{worker: r.worker, msg: msg}
 	}
 	return r.Sender.NewRun(msg)
 }
@@ -336,7 +358,7 @@ func (r *remote) RunInSlot(run *exec.Run) {
 // deferredCall simulates a call that is deferred because it is queued behind slow functions.
 type deferredCall struct {
 	worker *Worker
-	key    wire.Key
+	msg    *wire.ComputeTask
 }
 
 // Invoke implements exec.RemoteCall.
@@ -350,7 +372,8 @@ func (c *deferredCall) Kill() bool { return false }
 
 // Finish implements exec.RemoteCall. It ignores the result of Execute.
 func (c *deferredCall) Finish(float64, float64, any, error) {
-	c.worker.post(&state.Revoked{Key: c.key})
+	c.msg.Program = otherProgram
+	c.worker.post(&state.Revoked{Key: c.msg.Key})
 }
 
 var errClosed = errors.New("workertest: worker is closed")

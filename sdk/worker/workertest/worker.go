@@ -38,6 +38,7 @@ type Options struct {
 type Worker struct {
 	instance  *instance.Instance
 	executor  *exec.Executor
+	sender    *calls.Sender
 	functions *programHost
 	host      *host
 
@@ -76,14 +77,15 @@ func Start(ctx context.Context, class *worker.Class, o Options) (*Worker, error)
 		Worker:   host,
 	})
 
-	sender := calls.New(w.executor, calls.Settings{
+	w.sender = calls.New(w.executor, calls.Settings{
 		Program:        func() string { return "" },
 		OneCallPerSlot: w.instance.OneCallPerThread,
+		AssumeShort:    true,
 		Borrow: func(context.Context, string, *parent.Value) (calls.Connection, error) {
 			return w.functions, nil
 		},
 	})
-	w.executor.SetRemote(&remote{Sender: sender, worker: w})
+	w.executor.SetRemote(&remote{Sender: w.sender, worker: w})
 	return w, nil
 }
 
@@ -125,7 +127,7 @@ func (w *Worker) Close() error {
 type Task struct {
 	// Function is the function to call; see package task for the supported signatures. It
 	// runs in the test process, but its arguments and result are encoded as if it ran in
-	// a program host.
+	// a program host. To test [worker.Task.OnSecede], let it call gdask.Secede and gdask.Rejoin.
 	Function any
 	Args     []any // may include dependencies; see [ResultOf]
 
@@ -142,9 +144,19 @@ type Task struct {
 
 	Annotations map[string]any
 
-	// CalledLater simulates a call that is queued behind slow functions: the first
-	// [worker.Task.Run] returns [worker.ErrCalledLater], and Execute is called again for
-	// the task. It has no effect on classes that use [worker.OneCallPerThread].
+	// Client and Attempt are reported by [worker.Task.Client] and [worker.Task.Attempt]. The
+	// default attempt is 1.
+	Client  string
+	Attempt int
+
+	// Batch, unless it is zero, makes the task part of a batch. Placeholders such as {#} are
+	// then filled in, and the value of its outcome is its standard output, as a string.
+	Batch worker.Batch
+
+	// CalledLater makes the first [worker.Task.Run] return [worker.ErrCalledLater], after
+	// which Execute is called again. It has no effect with [worker.OneCallPerThread].
+	//
+	// Deprecated: Workers never do this.
 	CalledLater bool
 
 	// Runtime and Spec replace Function for classes that support runtimes other than Go.

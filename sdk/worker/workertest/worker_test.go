@@ -251,6 +251,22 @@ func TestRun_Timeout(t *testing.T) {
 	}
 }
 
+func TestRun_Origin(t *testing.T) {
+	var seen []string
+	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
+		seen = append(seen, fmt.Sprintf("%s %d %v", task.Client(), task.Attempt(), task.Batch()))
+		return task.Run(ctx)
+	}}), workertest.Options{})
+
+	w.Run(t.Context(), workertest.Task{Function: os.Getpid, Client: "alice", Attempt: 3})
+	batch := worker.Batch{Number: 4, Name: "nightly", Index: 2}
+	o := w.Run(t.Context(), workertest.Task{Function: strings.ToUpper, Args: []any{"a"}, Batch: batch})[0]
+
+	if got := strings.Join(seen, ","); got != "alice 3 {0  0}, 1 {4 nightly 2}" || o.Value != "\"A\"\n" {
+		t.Errorf("Execute saw %q, and the outcome is %+v", got, o)
+	}
+}
+
 func TestExecute_RepeatedForDeferredCall(t *testing.T) {
 	var errs []error
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {

@@ -71,18 +71,19 @@ type Executor struct {
 	remote   Remote                                         // nil if all functions are in this process
 	inner    func(ctx context.Context, r *Run) (any, error) // see SetInnerExecute
 
-	mu      sync.Mutex
-	wake    sync.Cond
-	queue   []*Run
-	head    int // queue[:head] has been consumed
-	idle    int
-	slots   int
-	limit   int // maximum number of slots
-	closed  bool
-	running map[*Run]uint64     // goroutine ID of each run's slot
-	actors  map[uint64]wire.Key // actors currently running methods, by goroutine ID
-	awaited int                 // live goroutines, excluding overdue functions
-	done    chan struct{}       // closed once closed is set and awaited is 0
+	mu       sync.Mutex
+	wake     sync.Cond
+	queue    []*Run
+	head     int      // queue[:head] has been consumed
+	requests []func() // see RequestSlot
+	idle     int
+	slots    int
+	limit    int // maximum number of slots
+	closed   bool
+	running  map[*Run]uint64     // goroutine ID of each run's slot
+	actors   map[uint64]wire.Key // actors currently running methods, by goroutine ID
+	awaited  int                 // live goroutines, excluding overdue functions
+	done     chan struct{}       // closed once closed is set and awaited is 0
 
 	finished, failed atomic.Int64
 }
@@ -114,7 +115,15 @@ func (e *Executor) Submit(runs []*Run) {
 	}
 
 	e.queue = append(e.queue, runs...)
-	waiting := len(e.queue) - e.head
+	e.wakeSlotsLocked()
+}
+
+// waitingLocked returns the number of runs and requests that are waiting for a slot.
+func (e *Executor) waitingLocked() int { return len(e.queue) - e.head + len(e.requests) }
+
+// wakeSlotsLocked wakes or starts as many slots as are needed and allowed.
+func (e *Executor) wakeSlotsLocked() {
+	waiting := e.waitingLocked()
 	for range min(e.idle, waiting) {
 		e.wake.Signal()
 	}
@@ -163,7 +172,7 @@ func (e *Executor) next(last *Run, id uint64) *Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	if last != nil {
+	if last != nil && !last.outlivesSlot {
 		delete(e.running, last)
 	}
 
@@ -171,6 +180,11 @@ func (e *Executor) next(last *Run, id uint64) *Run {
 		if e.closed || e.slots > e.limit {
 			e.slots--
 			return nil
+		}
+
+		if len(e.requests) > 0 {
+			e.serveRequestLocked()
+			continue
 		}
 
 		if e.head < len(e.queue) {
@@ -265,7 +279,7 @@ func (e *Executor) addSlot() {
 	defer e.mu.Unlock()
 
 	e.limit++
-	if e.head < len(e.queue) && e.slots < e.limit && !e.closed {
+	if e.waitingLocked() > 0 && e.slots < e.limit && !e.closed {
 		e.slots++
 		e.goLocked(e.runSlot)
 	}
@@ -329,6 +343,7 @@ func (e *Executor) Close(err error) <-chan struct{} {
 	e.closed = true
 	e.queue = nil
 	e.head = 0
+	e.requests = nil
 
 	running := make([]*Run, 0, len(e.running))
 	for r := range e.running {

@@ -10,9 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// ErrCalledLater is returned to Execute when a function was not called because it was
-// queued behind slow ones. The result of Execute is then ignored, and Execute is called
-// again for the task.
+// ErrCalledLater is returned only by package workertest; see worker.ErrCalledLater.
 var ErrCalledLater = errors.New("worker: function call deferred by the program; " +
 	"Execute will be called again for this task")
 
@@ -69,7 +67,11 @@ func (e *Executor) SetRemote(remote Remote) { e.remote = remote }
 // TakeWaiting returns r, which already holds a slot, followed by queued runs of the same
 // program, up to the slot's fair share of the queue. Runs are queued only while tasks are
 // short; see [PrefetchTuner].
-func (e *Executor) TakeWaiting(r *Run) []*Run {
+func (e *Executor) TakeWaiting(r *Run) []*Run { return e.TakeWaitingWhile(r, nil) }
+
+// TakeWaitingWhile is like TakeWaiting, but stops at the first run that accept rejects.
+// Accept may be nil, and must not call the executor.
+func (e *Executor) TakeWaitingWhile(r *Run, accept func(*Run) bool) []*Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
@@ -81,7 +83,7 @@ func (e *Executor) TakeWaiting(r *Run) []*Run {
 	goroutine := e.running[r]
 	for range share {
 		next := e.queue[e.head]
-		if next.remote == nil || next.msg.Program != r.msg.Program {
+		if next.remote == nil || next.msg.Program != r.msg.Program || (accept != nil && !accept(next)) {
 			break
 		}
 

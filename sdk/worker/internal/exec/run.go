@@ -45,6 +45,8 @@ type Run struct {
 	seceded atomic.Bool
 	holds   atomic.Pointer[sync.Map] // set of *lease.Hold; nil unless the run has acquired a lock
 
+	outlivesSlot bool // see OutliveSlot
+
 	secedeHooks atomic.Pointer[[]*SecedeHooks] // outermost first; nil if there are none
 
 	// returnedNothing is set if the function was called and returned nil or no value.
@@ -53,6 +55,7 @@ type Run struct {
 	// slotGranted is closed when a task waiting in Rejoin gets a slot. It may be accessed
 	// only with exclusive access to the state machine.
 	slotGranted chan struct{}
+	rejoinErr   error // set before slotGranted is closed
 
 	lostInputs *lostInputs // nil unless some inputs are on disk or in program hosts
 	diskRead   diskRead

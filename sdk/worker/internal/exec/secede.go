@@ -33,6 +33,9 @@ func (r *Run) Secede() {
 	r.executor.addSlot()
 }
 
+// HasSeceded reports whether the task has released its slot and not reacquired one.
+func (r *Run) HasSeceded() bool { return r.seceded.Load() }
+
 // Rejoin waits to reacquire a slot after Secede. If ctx or the task's context is done
 // first, Rejoin returns its error and the task continues without a slot.
 func (r *Run) Rejoin(ctx context.Context) error {
@@ -61,7 +64,7 @@ func (r *Run) reacquireSlot(ctx context.Context) error {
 	case <-granted:
 		r.seceded.Store(false)
 		r.executor.removeSlot()
-		return nil
+		return r.rejoinErr
 	case <-ctx.Done():
 	case <-r.ctx.Done():
 	}
@@ -71,8 +74,13 @@ func (r *Run) reacquireSlot(ctx context.Context) error {
 }
 
 // GrantSlot unblocks Rejoin. The caller must have exclusive access to the state machine.
-func (r *Run) GrantSlot() {
+func (r *Run) GrantSlot() { r.FinishRejoin(nil) }
+
+// FinishRejoin is like GrantSlot, but makes Rejoin return err. Program hosts use it for the
+// error of a worker class's Rejoined hook.
+func (r *Run) FinishRejoin(err error) {
 	if r.slotGranted != nil {
+		r.rejoinErr = err
 		close(r.slotGranted)
 		r.slotGranted = nil
 	}

@@ -37,9 +37,14 @@
 // For these classes, Sender.execute (calls/execute.go) runs before step 3. It calls
 // Execute concurrently for every task in the group, each in a separate goroutine.
 // Task.Run then reaches call.Invoke, which queues the function and blocks. Meanwhile the
-// slot, in Sender.sendFor, sends the queued functions as in step 3, and executions.deliver
-// delivers each result to its call.Invoke. The value that Execute finally returns goes to
-// call.Finish, which reports it to the state machine.
+// slot, in executions.attend (calls/group.go), sends the queued functions as in step 3, and
+// executions.deliver delivers each result to its call.Invoke. The value that Execute finally
+// returns goes to call.Finish, which reports it to the state machine.
+//
+// A task cannot leave the worker once Execute has been called. If the program host returns its
+// function unstarted, executions.requeue (calls/group.go) asks for the next free slot. To make
+// that rare, Sender.takeShort (calls/shortprefixes.go) groups only tasks of prefixes that have
+// just proved short.
 //
 // # Hosted results
 //

@@ -25,6 +25,7 @@ type call struct {
 
 	secedeState *secedeState      // nil unless the function has seceded
 	execution   *execution        // nil unless the worker class has an Execute
+	keyPrefix   string            // cached by prefix
 	assigned    map[string]string // values from the worker class; see exec.WithAssigned
 }
 

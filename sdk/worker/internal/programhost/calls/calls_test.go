@@ -153,6 +153,11 @@ type fixture struct {
 
 func newFixture(t testing.TB, s Settings, execute func(context.Context, *exec.Run) (any, error)) *fixture {
 	t.Helper()
+	return newFixtureWithSlots(t, 1, s, execute)
+}
+
+func newFixtureWithSlots(t testing.TB, slots int, s Settings, execute func(context.Context, *exec.Run) (any, error)) *fixture {
+	t.Helper()
 
 	f := &fixture{programHost: &fakeProgramHost{}, events: make(chan []state.Event, 1000)}
 	s.Program = func() string { return "own" }
@@ -169,7 +174,7 @@ func newFixture(t testing.TB, s Settings, execute func(context.Context, *exec.Ru
 	}
 
 	f.Executor = exec.New(exec.Settings{
-		Slots:    1,
+		Slots:    slots,
 		Registry: task.NewRegistry(),
 		Execute:  execute,
 		Post:     post,

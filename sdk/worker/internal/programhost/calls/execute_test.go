@@ -3,7 +3,6 @@ package calls
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"testing"
 
@@ -33,7 +32,7 @@ func TestExecute_Grouped(t *testing.T) {
 		}
 		return r.Invoke(ctx)
 	})
-	f.submit(keys(n)...)
+	f.submitShort(keys(n)...)
 
 	hosted, own, failed := 0, 0, 0
 	for _, e := range f.collect(t, n) {
@@ -83,76 +82,6 @@ func TestExecute_FreesUnusedResults(t *testing.T) {
 	if !ok || d.Data != second.Data || !first.Data.(*fakeValue).freed() || second.Data.(*fakeValue).freed() {
 		t.Errorf("%+v", d)
 	}
-}
-
-// Otherwise its outcome would be reported even though the task runs again, possibly elsewhere.
-func TestExecute_IgnoresReturnedRun(t *testing.T) {
-	given := make(chan error, 2)
-	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
-		v, err := r.Invoke(ctx)
-		if r.Key() == wire.StrKey("k1") {
-			_, again := r.Invoke(ctx) // like a class that retries after errors
-			given <- err
-			given <- again
-			return "instead", nil
-		}
-		return v, err
-	})
-
-	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
-		for i := range runs {
-			result := success(&runs[i])
-			if runs[i].Key == wire.StrKey("k1") {
-				result = programhost.Result{Run: runs[i].ID, Outcome: programhost.NotBegun}
-			}
-			report([]programhost.Result{result})
-		}
-		return nil
-	}
-
-	f.submit("k0", "k1")
-
-	all := f.collect(t, 2)
-	if i := slices.IndexFunc(all, func(e state.Event) bool {
-		_, ok := e.(*state.Revoked)
-		return ok
-	}); i < 0 || len(all) != 2 {
-		t.Errorf("%+v", all)
-	}
-
-	for range 2 {
-		if err := <-given; !errors.Is(err, exec.ErrCalledLater) {
-			t.Errorf("Invoke returned %v", err)
-		}
-	}
-}
-
-func TestExecute_LongFunctionHoldsUpNoOthers(t *testing.T) {
-	running := make(chan struct{})
-	finish := make(chan struct{})
-	defer close(finish)
-
-	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
-		if r.Key() != wire.StrKey("long") {
-			<-running
-		}
-		if r.Key() == wire.StrKey("cached") {
-			return "own result", nil
-		}
-		return r.Invoke(ctx)
-	})
-
-	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
-		if runs[0].Key == wire.StrKey("long") {
-			close(running)
-			<-finish
-		}
-		report([]programhost.Result{success(&runs[0])})
-		return nil
-	}
-
-	f.submit("long", "late", "cached")
-	f.collect(t, 2)
 }
 
 func TestExecute_ContextCancelsFunction(t *testing.T) {
@@ -232,7 +161,7 @@ func TestExecute_PassesAssignedValues(t *testing.T) {
 		}
 		return r.Invoke(ctx)
 	})
-	f.submit(keys(5)...)
+	f.submitShort(keys(5)...)
 	f.collect(t, 5)
 
 	calls, assigned := 0, 0

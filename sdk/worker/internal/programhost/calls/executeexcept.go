@@ -7,8 +7,8 @@ import (
 )
 
 // ExecuteExcept makes every task go through execute, except those of the given program,
-// whose host wraps them itself. Each slot calls execute for one task at a time, so it
-// never sees [exec.ErrCalledLater]. ExecuteExcept must be called before the first run.
+// whose host wraps them itself. Each slot calls execute for one task at a time.
+// ExecuteExcept must be called before the first run.
 func (s *Sender) ExecuteExcept(program string, execute func(ctx context.Context, r *exec.Run) (any, error)) {
 	s.sendsOrigins = true
 	if s.executor.HasExecute() {

@@ -28,6 +28,10 @@ func (c *call) secede() {
 		return
 	}
 
+	// The group must be first in line for the slot that replaces this one.
+	if x := c.execution; x != nil && x.group != nil {
+		x.group.splitUp()
+	}
 	c.run.Secede()
 
 	s := c.sender

@@ -28,6 +28,10 @@ type Settings struct {
 	// default, Execute is called concurrently for short tasks to save messages.
 	OneCallPerSlot bool
 
+	// AssumeShort groups tasks for Execute before their prefixes have proved short. It lets
+	// tests of a class provoke concurrent calls.
+	AssumeShort bool
+
 	// ExecuteLatency is how much longer than usual Execute may take to reach Task.Run,
 	// because it consults other processes. A group waits that long before it is split.
 	ExecuteLatency time.Duration
@@ -73,6 +77,7 @@ type Sender struct {
 	ctx        context.Context // cancelled by Close
 	cancel     context.CancelFunc
 	secessions wait.Notifier // notified when a call is added to seceded
+	short      shortPrefixes
 
 	mu      sync.Mutex
 	seceded map[uint64]*call // seceded functions, by program host run ID
@@ -107,16 +112,17 @@ func (s *Sender) NewRun(msg *wire.ComputeTask) (*exec.Run, exec.RemoteCall) {
 
 // RunInSlot implements exec.Remote.
 func (s *Sender) RunInSlot(r *exec.Run) {
-	runs := []*exec.Run{r}
-	mayGroup := !s.settings.OneCallPerSlot && !r.HasInnerExecute()
-	if mayGroup && !s.nextIsAlone(r.Message().Program) {
-		runs = s.executor.TakeWaiting(r)
-	}
+	mayGroup := !s.settings.OneCallPerSlot && !r.HasInnerExecute() && !s.nextIsAlone(r.Message().Program)
 
-	if s.executor.HasExecute() {
-		s.execute(runs)
-	} else {
-		s.call(runs)
+	switch hasExecute := s.executor.HasExecute(); {
+	case hasExecute && mayGroup:
+		s.execute(s.takeShort(r))
+	case hasExecute:
+		s.execute([]*exec.Run{r})
+	case mayGroup:
+		s.call(s.executor.TakeWaiting(r))
+	default:
+		s.call([]*exec.Run{r})
 	}
 }
 

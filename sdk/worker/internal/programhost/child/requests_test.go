@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/hook"
@@ -287,7 +288,7 @@ func TestServe_ExitStopsGoroutines(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"leave": func(ctx context.Context) bool {
 		worker, ok := exec.FromContext(ctx).Worker().(*Worker)
 		return ok && worker.Go(func() {
-			<-worker.programHost.ctx.Done()
+			_, _ = worker.link.Request(time.Hour, "unanswered", wire.Opaque{})
 			done.Store(true)
 		})
 	}})

@@ -46,7 +46,7 @@ func (w *workConnection) rejoin(key wire.Key) {
 			}
 
 			w.runs[i].seceded = false
-			run.GrantSlot()
+			run.FinishRejoin(err)
 		}
 	})
 }
