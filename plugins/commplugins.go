@@ -151,6 +151,35 @@ func (c *CommPlugins) Find(scheme string) (comm.Transport, error) {
 	return nil, &comm.AddressError{Address: comm.Join(scheme, ""), Problem: "protocol is unavailable", Err: err}
 }
 
+// Start starts or joins the process of a plugin, and returns the path of its socket. It is for
+// programs that use the socket themselves.
+func (c *CommPlugins) Start(ctx context.Context, name string) (socket string, err error) {
+	t, _, err := c.transports.Lookup(comm.Join(name, ""))
+	if unavailable, ok := errors.AsType[*comm.AddressError](err); ok && errors.Is(err, catalog.ErrNotFound) {
+		return "", fmt.Errorf(`%w; correct the address, or add the plugin with "gdask plugin install SOURCE"`, unavailable.Err)
+	}
+	if err != nil {
+		return "", err
+	}
+
+	shared, ok := t.(*pluginsocket.Transport)
+	if !ok {
+		return "", fmt.Errorf("protocol %s is available only to Go programs; use tcp, tls, ws, wss or a comm plugin", name)
+	}
+	if _, err := shared.Info(ctx); err != nil {
+		return "", err
+	}
+
+	c.mu.Lock()
+	f, isInstalled := c.found[name]
+	c.mu.Unlock()
+
+	if isInstalled {
+		return f.plugin.Socket(), nil
+	}
+	return c.running.Socket(ctx, name), nil
+}
+
 // transport returns a plugin's transport, creating it on first use.
 func (c *CommPlugins) transport(e catalog.Entry) (comm.Transport, error) {
 	c.mu.Lock()

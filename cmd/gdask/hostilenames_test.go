@@ -59,6 +59,7 @@ var withoutHostileNames = map[string]string{
 	"gdask plugin remove":  "prints only the names of installed plugins",
 
 	"gdask environment pack": "is called by other processes, and prints only JSON",
+	"gdask python-protocol":  "is called by the Python package, and prints only JSON",
 }
 
 // hostileCluster is a running cluster in which every name that users choose is hostile.

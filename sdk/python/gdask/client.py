@@ -26,7 +26,11 @@ class Startup(distributed.Client):
             from gdask import LocalCluster
 
             self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
-        await super()._start(*args, **options)
+        try:
+            await super()._start(*args, **options)
+        except (ValueError, RuntimeError):  # such as a comm plugin's; Dask would leave the client open, which delays the exit
+            await self._close()
+            raise
         if self._worker is None:  # the scheduler may not know yet which Python this worker runs
             await versions.check(self)
         return self

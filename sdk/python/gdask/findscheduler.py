@@ -14,7 +14,7 @@ from typing import Any
 from distributed.security import Security
 
 import gdask_token
-from gdask import command
+from gdask import command, protocols
 
 
 async def complete(client: Any) -> None:
@@ -43,6 +43,8 @@ async def complete(client: Any) -> None:
                 "that `gdask env` prints on the cluster's machine, or set distributed.comm.tls.ca-file, client.cert and client.key "
                 "in the Dask configuration"
             )
+    elif protocols.is_plugin((client._start_arg or "").rpartition("://")[0]) and client.connection_args["ssl_context"] is None:
+        found = await asyncio.to_thread(_query_certificates, client._start_arg)  # a plugin may or may not need them
 
     if found is not None and client.connection_args["ssl_context"] is None:
         client.security = found

@@ -16,7 +16,7 @@ from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import command, commandline, dashboardlink, inprocess, programinfo, pythonoptions, security, workerchoice
+from gdask import command, commandline, dashboardlink, inprocess, programinfo, protocols, pythonoptions, security, workerchoice
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
@@ -141,6 +141,7 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
         given["protocol"] = "tls://" if given["security"].require_encryption else "tcp://"
 
     given["worker_class"] = _worker_class(given)
+    protocols.prepare_cluster(given, has_dask_workers=not issubclass(given["worker_class"], PythonWorker))
     if issubclass(given["worker_class"], PythonWorker) and given.get("processes") is None:
         given["processes"] = True
 

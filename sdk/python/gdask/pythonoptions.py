@@ -14,7 +14,7 @@ import distributed
 from dask.utils import parse_timedelta
 from distributed.security import Security
 
-from gdask import daskconfig, programinfo
+from gdask import daskconfig, programinfo, protocols
 
 # Keywords that are passed unchanged to the `gdask worker` flag of the same name. Some
 # exist only in gdask.
@@ -52,7 +52,7 @@ def _is_default(name: str, value: Any) -> bool:
 
 
 def _protocol_for_dask(options: Mapping[str, Any]) -> Iterator[str]:
-    if (protocol := _protocol(options)) and protocol not in _PROTOCOLS:
+    if (protocol := _protocol(options)) and protocol not in _PROTOCOLS and not protocols.is_plugin(protocol):
         yield f"protocol={protocol!r}"
 
 

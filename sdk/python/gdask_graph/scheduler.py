@@ -316,8 +316,8 @@ class Scheduler:
     unrunnable = property(lambda self: dict.fromkeys(self.tasks_in("no-worker")))
     erred_tasks = property(lambda self: self.tasks_in("erred"))
     address = property(lambda self: self.snapshot.summary["address"])
-    ip = property(lambda self: get_address_host(self.address))
-    port = property(lambda self: get_address_host_port(self.address)[1])
+    ip = property(lambda self: get_address_host(self.address.rpartition("://")[2]))  # Dask does not know a comm plugin's scheme
+    port = property(lambda self: get_address_host_port(self.address.rpartition("://")[2])[1])
     id = property(lambda self: self.snapshot.summary["id"])
     n_tasks = property(lambda self: self.snapshot.summary["n_tasks"])
     time_started = property(lambda self: self.snapshot.summary["started"])

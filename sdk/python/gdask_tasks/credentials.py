@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING
 
 import gdask_token
+from gdask_token import pluginsocket
 from gdask_worker.options import StartRequest
 
 if TYPE_CHECKING:
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 def use_scheduler(welcome: Welcome, address: str) -> None:
     """Record the scheduler's address, which a restart can change."""
     welcome["scheduler"] = address
+    pluginsocket.worker_security = options_of(welcome).options["security"]
     if token := options_of(welcome).token():
         gdask_token.remember(address, token)
 

@@ -5,9 +5,13 @@ token. Dask's comms cannot respond to that challenge. Importing this package add
 and makes the workers in the process challenge unknown peers too. Nothing changes for connections
 to a Dask scheduler. The messages are documented in gdask's wire package. The token itself is never
 sent.
+
+Importing it also lets Dask connect to the addresses of gdask's comm plugins.
 """
 
 from __future__ import annotations
+
+import os
 
 import gdask_compat
 from gdask_token.tokens import TokenError, remember
@@ -18,3 +22,9 @@ if gdask_compat.usable("token authentication"):
     from gdask_token.connections import use
 
     use()
+
+    # That part lists the registry's functions. Windows has neither comm plugins nor user IDs.
+    if hasattr(os, "getuid") and not gdask_compat.problem("in-process workers"):
+        from gdask_token import commplugins
+
+        commplugins.use()

@@ -27,14 +27,14 @@ def use() -> None:
     """Enable token authentication for the connections that this process opens and accepts from now on."""
     for scheme in ("tcp", "tls", "ws", "wss"):
         backend: Any = backends.get(scheme)
-        if backend and not issubclass(backend._connector_class, _ProvingConnector):
-            backend._connector_class = type("Connector", (_ProvingConnector, backend._connector_class), {})
+        if backend and not issubclass(backend._connector_class, ProvingConnector):
+            backend._connector_class = type("Connector", (ProvingConnector, backend._connector_class), {})
     backend = backends["tcp"]
     if not issubclass(backend._listener_class, CheckingListener):
         backend._listener_class = type("Listener", (CheckingListener, backend._listener_class), {})
 
 
-class _ProvingConnector:
+class ProvingConnector:
     """A mixin that precedes a Dask connector in the method resolution order."""
 
     async def connect(self, address: str, *args: Any, **options: Any) -> Any:
@@ -48,9 +48,12 @@ class _ProvingConnector:
                 if "gdask" in handshake and tokens.is_read_only(comm.peer_address):
                     raise TokenError(_READ_ONLY.format(comm.peer_address))
                 if challenge := handshake.get("gdask-challenge"):
-                    if "gdask-admits-readers" in handshake and _user_of(comm) == peers.UNKNOWN:  # a local scheduler
+                    is_new_scheduler = "gdask-admits-readers" in handshake and tokens.needs_look_up(comm.peer_address)
+                    if is_new_scheduler and _user_of(comm) == peers.UNKNOWN:  # it is local
                         await asyncio.to_thread(tokens.look_up, comm.peer_address)
                     await _prove(comm, challenge)
+                elif not getattr(comm, "trusts_server", True):  # set for comm plugins
+                    _check_server(comm)
             except BaseException:
                 comm.abort()
                 raise
@@ -96,6 +99,16 @@ async def _prove(comm: Comm, challenge: bytes) -> None:
         raise _refusal(comm, "the server did not prove that it knows the token, so it may not be your cluster")
 
 
+def _check_server(comm: Comm) -> None:
+    """Refuse a local server that has not proved the token and may be another user's, as Go programs do."""
+    user = _user_of(comm)
+    if user is not None and not peers.is_own(user):
+        owner = "an unknown local user" if user == peers.UNKNOWN else f"another user (UID {user})"
+        raise TokenError(
+            f"the server at {comm.peer_address} belongs to {owner} and did not prove that it knows the cluster's token; "
+            "check the address, or set GDASK_ALLOW_UNAUTHENTICATED=true if the cluster requires no authentication")
+
+
 def _token_for(comm: Any) -> str:
     try:
         token = tokens.find(comm.peer_address)
@@ -112,6 +125,10 @@ def _token_for(comm: Any) -> str:
 
 
 def _user_of(comm: Any) -> int | None:
+    if hasattr(comm, "server_user"):  # a comm plugin's connection
+        user: int | None = comm.server_user()
+        return user
+
     stream = comm.stream if hasattr(comm, "stream") else comm.sock.stream
     return peers.user_of(stream.socket)
 

@@ -7,18 +7,46 @@ import os
 import socket
 import struct
 import sys
+from typing import Any
 
 UNKNOWN = -1  # the user ID of a local peer on a system that does not report it
 
 
 def user_of(connection: socket.socket) -> int | None:
     """Return the peer's user ID, None if the peer is remote, or UNKNOWN if it is local but cannot be identified."""
-    if connection.getsockname()[0] != connection.getpeername()[0] and not _is_loopback(connection.getpeername()[0]):
+    return _user_at(connection.getsockname()[:2], connection.getpeername()[:2])
+
+
+def user_of_plugin_connection(connection: socket.socket, description: dict[str, Any]) -> int | None:
+    """Like `user_of`, for a connection that a comm plugin has described. A local peer is never reported as remote."""
+    if connection.family == socket.AF_UNIX and not description.get("relayed"):
+        if sys.platform == "linux":
+            return int(struct.unpack("iII", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[1])
+        return int(struct.unpack_from("II", connection.getsockopt(0, 1, 76))[1])  # SOL_LOCAL, LOCAL_PEERCRED and struct xucred
+
+    try:
+        own, peer = (_split(description[end]) for end in ("local", "remote"))
+        if not (_is_loopback(own[0]) or _is_loopback(peer[0]) or _plain(own[0]) == _plain(peer[0])):
+            return None
+    except ValueError:  # not IP addresses
+        return None
+
+    user = _user_at(own, peer) if description["network"] == "tcp" else None
+    return UNKNOWN if user is None else user
+
+
+def _split(address: str) -> tuple[str, int]:
+    host, _, port = address.rpartition(":")
+    return host.strip("[]"), int(port)
+
+
+def _user_at(own_address: tuple[str, int], peer_address: tuple[str, int]) -> int | None:
+    if own_address[0] != peer_address[0] and not _is_loopback(peer_address[0]):
         return None
     if sys.platform != "linux" or not os.path.exists("/proc/net/tcp"):
         return UNKNOWN
 
-    own, peer = (_as_in_proc(*address[:2]) for address in (connection.getsockname(), connection.getpeername()))
+    own, peer = (_as_in_proc(*address) for address in (own_address, peer_address))
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         try:
             with open(table, encoding="ascii") as f:

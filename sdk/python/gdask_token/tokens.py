@@ -49,9 +49,14 @@ def find(address: str) -> str:
     return _read(_own_path())
 
 
+def needs_look_up(scheduler: str) -> bool:
+    """Return whether `look_up` has anything to do."""
+    return not (scheduler in _looked_up or scheduler in _remembered or os.environ.get("GDASK_TOKEN") or os.environ.get("GDASK_TOKEN_FILE"))
+
+
 def look_up(scheduler: str) -> None:
     """Remember the token that one of the user's local schedulers has published, in case it is not the default one."""
-    if scheduler in _looked_up or scheduler in _remembered or os.environ.get("GDASK_TOKEN") or os.environ.get("GDASK_TOKEN_FILE"):
+    if not needs_look_up(scheduler):
         return
 
     with suppress(ImportError, OSError, subprocess.TimeoutExpired):  # the default token needs neither the package nor the command
