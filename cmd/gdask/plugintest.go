@@ -38,7 +38,7 @@ func registerFunctions() {
 
 // pythonClassCases matches the cases that depend on the code of a Python class. The rest
 // would test gdask's own worker, and each of them would start Python.
-const pythonClassCases = "^worker/(tasks|error|cancel|dependency|large|python)$"
+const pythonClassCases = "^worker/(tasks|error|cancel|dependency|large|python)$|^class/"
 
 func (a *app) pluginTestCommand() *cobra.Command {
 	var pattern string
@@ -52,6 +52,7 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			"if the remaining cases would fail for the same reason. Exits with code 1 if any case fails.\n\n" +
 			"A worker class runs real Go tasks, and Python tasks if it supports them and an interpreter with\n" +
 			"Dask is found; GDASK_PYTHON selects one. The summary lists the cases that were not checked.\n" +
+			"A class that can be a layer is also tested as one, on an engine in this process.\n" +
 			"For a worker class written in Python, only the cases with tasks run by default.\n\n" +
 			"The plugin receives its settings, including its own config section, from the configuration file:\n\n" +
 			"  gdask --config FILE plugin test NAME\n\n" +

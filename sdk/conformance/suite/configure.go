@@ -130,7 +130,7 @@ func checkValidateIsPure(ctx context.Context, e *env, p *plugin) error {
 		return fmt.Errorf("Validate changed the description from %+v to %+v", before, after)
 	}
 
-	if e.program.Kind == pluginhandshake.KindWorker {
+	if e.program.Kind == pluginhandshake.KindWorker && startsWorkers(after) {
 		if err := p.noWorkers(ctx, "Validate"); err != nil {
 			return err
 		}

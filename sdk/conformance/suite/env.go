@@ -22,6 +22,7 @@ type env struct {
 	directory string // root directory of the case
 	started   []*process
 	cleanup   []func() error
+	asLayer   bool // workers use the plugin as a layer, even if it could start them itself
 }
 
 // newEnv creates the directories for a case.

@@ -31,15 +31,18 @@ var failureRules = []rule{
 		hint: "handle SIGTERM: stop the workers, stop the server, and return from main",
 	},
 	{
-		name:   "failure/long-line",
-		check:  with((*env).startWithWorker, checkLongLine),
-		reason: "a 70 KiB line in a log or in a task's output must not block the plugin or reach stdout",
-		hint:   "write logs to stderr; let go-plugin or your own goroutine consume task output",
+		name:    "failure/long-line",
+		applies: startsWorkers,
+		check:   with((*env).startWithWorker, checkLongLine),
+		reason:  "a 70 KiB line in a log or in a task's output must not block the plugin or reach stdout",
+		hint:    "write logs to stderr; let go-plugin or your own goroutine consume task output",
 	},
 }
 
 func checkHostGone(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	p.hangUp()
+	_ = p.stopEngine(ctx) // a layer may wait for its engine, or exit first
+
 	if err := p.waitForExit(ctx, "the process to exit after its host died"); err != nil {
 		return err
 	}
@@ -74,6 +77,8 @@ func checkHostGoneEarly(ctx context.Context, e *env) error {
 
 func checkSIGTERM(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	p.terminate()
+	_ = p.stopEngine(ctx) // a layer may wait for its engine, or exit first
+
 	if err := p.waitForExit(ctx, "the process to exit after SIGTERM"); err != nil {
 		return err
 	}

@@ -7,9 +7,13 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
+	"time"
 
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 // Names of the functions that Go workers run for the suite.
@@ -22,6 +26,9 @@ const (
 	printName = "gdask.conformance.print"
 	envName   = "gdask.conformance.env"
 	copyName  = "gdask.conformance.copy"
+
+	countName  = "gdask.conformance.count"
+	secedeName = "gdask.conformance.secede"
 )
 
 // largeSize is the size of a large result.
@@ -39,6 +46,8 @@ const longLine = 70 << 10
 // Functions returns the functions that Go workers run for the suite, by name. See
 // Program.TaskProgram.
 func Functions() map[string]any {
+	var calls atomic.Int64
+
 	return map[string]any{
 		echoName:  func(n int64) int64 { return n },
 		failName:  errors.New,
@@ -54,7 +63,32 @@ func Functions() map[string]any {
 		},
 		envName:  os.Getenv,
 		copyName: func(b []byte) []byte { return b },
+
+		// The numbers keep a class from taking different calls for the same.
+		countName: func(ctx context.Context, _ int, d time.Duration) (int64, error) {
+			if d == 0 {
+				return calls.Add(1), nil
+			}
+			return calls.Add(1), wait.Sleep(ctx, d)
+		},
+		secedeName: secede,
 	}
+}
+
+// secede secedes, and then either rejoins or waits until it is cancelled.
+func secede(ctx context.Context, _ int, rejoin bool) error {
+	scope := worker.FromContext(ctx)
+	if scope == nil {
+		return errors.New("the context does not belong to a task")
+	}
+
+	scope.Secede()
+	if rejoin {
+		return scope.Rejoin(ctx)
+	}
+
+	<-ctx.Done()
+	return ctx.Err()
 }
 
 func large(n int) []byte { return bytes.Repeat([]byte("gdask"), n/5+1)[:n] }

@@ -247,6 +247,7 @@ func checkServices(ctx context.Context, e *env, p *plugin) error {
 			_, err = p.validate(ctx, nil)
 		case pluginhandshake.WorkerV1:
 			_, err = p.listWorkers(ctx)
+		case pluginhandshake.LayerV1: // the layer cases check it
 		case pluginhandshake.CommV1, pluginhandshake.ClusterV1:
 			err = p.work(ctx, e)
 		default:

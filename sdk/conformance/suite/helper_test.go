@@ -31,6 +31,11 @@ func helper(mode string) {
 		return
 	case "text":
 		sdk.Serve(worker.New("helper", func(*helperConfig) (worker.Executor, error) { return textExecutor{}, nil }, worker.Runtimes("text")))
+	case "license", "keeps-license", "runs-twice":
+		sdk.Serve(licenseClass(mode))
+	case "only-layer", "only-layer-hangs-up", "only-layer-lingers":
+		onlyLayer(mode)
+		return
 	case "talks-first":
 		fmt.Println("hello from an init function")
 	case "no-lifeline":

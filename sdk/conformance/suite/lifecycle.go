@@ -16,35 +16,40 @@ import (
 // lifecycleRules check how workers start and stop.
 var lifecycleRules = []rule{
 	{
-		name:  "lifecycle/start",
-		check: with((*env).startConfigured, checkStart),
+		name:    "lifecycle/start",
+		applies: startsWorkers,
+		check:   with((*env).startConfigured, checkStart),
 		reason: "Start must return once the worker has registered with the scheduler under the name and address in the " +
 			"response, and List must show it as running",
 		hint: "only respond to Start after the scheduler has replied OK to register-worker",
 	},
 	{
-		name:  "lifecycle/watch",
-		check: with((*env).startWithWorker, checkWatch),
+		name:    "lifecycle/watch",
+		applies: startsWorkers,
+		check:   with((*env).startWithWorker, checkWatch),
 		reason: "Watch must send the existing workers, one event with snapshot_end, and then every change; a " +
 			"stopped worker must be reported as exited, without an error",
 		hint: "send the snapshot first, and the EXITED state when a worker exits",
 	},
 	{
-		name:  "lifecycle/order",
-		check: with((*env).startConfigured, checkOrder),
+		name:    "lifecycle/order",
+		applies: startsWorkers,
+		check:   with((*env).startConfigured, checkOrder),
 		reason: "calls in an unexpected order must be harmless: Stop succeeds for an unknown or already stopped " +
 			"worker, Drain returns NotFound for an unknown worker, and Start fails without a scheduler",
 		hint: "look up workers by id, and treat missing ones as exited",
 	},
 	{
-		name:   "lifecycle/drain",
-		check:  with((*env).startWithWorker, checkDrain),
-		reason: "Drain must retire the worker and return once it has exited",
-		hint:   "notify the scheduler that the worker is leaving, finish the running tasks, and stop the worker",
+		name:    "lifecycle/drain",
+		applies: startsWorkers,
+		check:   with((*env).startWithWorker, checkDrain),
+		reason:  "Drain must retire the worker and return once it has exited",
+		hint:    "notify the scheduler that the worker is leaving, finish the running tasks, and stop the worker",
 	},
 	{
-		name:  "lifecycle/unreachable",
-		check: with((*env).startConfigured, checkUnreachable),
+		name:    "lifecycle/unreachable",
+		applies: startsWorkers,
+		check:   with((*env).startConfigured, checkUnreachable),
 		reason: "if the scheduler is unreachable, Start must fail within its deadline, leave no worker behind, and " +
 			"not affect the next Start",
 		hint: "stop trying to register after death_timeout_ms or at the call's deadline",

@@ -30,6 +30,7 @@ type plugin struct {
 	pluginClient pluginv1.PluginClient
 	workerClient workerv1.WorkerClient
 	transport    *pluginsocket.Transport // set once a comm plugin is serving its socket
+	engine       *engine                 // set once the plugin is a layer
 }
 
 // startPlugin starts the plugin and connects to it as a host would.
@@ -117,6 +118,11 @@ func (e *env) startConfigured(ctx context.Context) (*plugin, error) {
 	if err != nil && len(e.program.Config) == 0 && !e.progress.configured {
 		err = fmt.Errorf("%w\nif the plugin requires a configuration, provide one: %s", err, configureHint)
 	}
+
+	if err == nil && e.progress.description == nil {
+		d, _ := p.description(ctx) // the handshake cases report its error
+		e.progress.description = &d
+	}
 	return p, needed(&e.progress.configured, err)
 }
 
@@ -196,9 +202,18 @@ func (p *plugin) startWorker(ctx context.Context, e *env, s *scheduler, name str
 	}
 	request.Name = name
 
-	r, err := p.workerClient.Start(ctx, request)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errStart, err)
+	r := &workerv1.StartResponse{}
+	switch d := e.progress.description; {
+	case d != nil && !startsWorkers(*d):
+		if err := p.startEngine(ctx, e, request); err != nil {
+			return nil, fmt.Errorf("%w on an engine with this layer: %w\n%s", errStart, err, layerHint)
+		}
+	case e.asLayer:
+		return r, p.startEngine(ctx, e, request)
+	default:
+		if r, err = p.workerClient.Start(ctx, request); err != nil {
+			return nil, fmt.Errorf("%w: %w", errStart, err)
+		}
 	}
 
 	e.progress.started = true
@@ -287,6 +302,10 @@ func (e *env) startWorking(ctx context.Context) (*plugin, error) {
 // shutdown calls Shutdown and checks that the process exits with code 0 and leaves
 // nothing behind.
 func (p *plugin) shutdown(ctx context.Context) error {
+	if err := p.stopEngine(ctx); err != nil {
+		return err
+	}
+
 	callCtx, cancel := withTimeout(ctx, "the response to Shutdown")
 	defer cancel()
 

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+
+	"github.com/gdask/gdask/sdk"
 )
 
 // progress records the furthest setup step that any case has completed. If a step has
@@ -15,8 +17,15 @@ type progress struct {
 	started    bool // the plugin started a worker
 	tasksFail  bool // a worker failed the simplest task
 
+	description *sdk.Description // nil until a configured plugin has described itself
+
 	program *taskProgram // nil until a case needs it
 	store   string       // directory in which workers store it; empty until a worker starts
+}
+
+// excludes reports whether r is known not to apply to the plugin.
+func (p *progress) excludes(r *rule) bool {
+	return r.applies != nil && p.description != nil && !r.applies(*p.description)
 }
 
 // needed records the success of a step, or returns its error. If the step has never
@@ -44,6 +53,10 @@ func runRules[S T[S]](t S, p Program, rules []rule) {
 	defer func() { _ = os.RemoveAll(reached.store) }()
 
 	for i, r := range rules {
+		if reached.excludes(&r) {
+			continue
+		}
+
 		stop := false
 		t.Run(r.name, func(t S) {
 			err := r.run(t, p, reached)

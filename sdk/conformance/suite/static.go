@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 // staticRules check the executable file, and the program's behavior when it is not
@@ -133,6 +134,14 @@ func checkComplete(d sdk.Description, kind string) error {
 		pluginhandshake.KindComm:    pluginhandshake.CommV1,
 		pluginhandshake.KindCluster: pluginhandshake.ClusterV1,
 	}
+	if kind == pluginhandshake.KindWorker && !startsWorkers(d) {
+		service[kind] = pluginhandshake.LayerV1
+		if !isLayer(d) {
+			errs = append(errs, fmt.Errorf("capabilities %q do not include %q, which a class needs if it serves only %s",
+				d.Capabilities, worker.CapabilityLayer, pluginhandshake.LayerV1))
+		}
+	}
+
 	for _, s := range []string{pluginhandshake.PluginV1, service[kind]} {
 		if !slices.Contains(d.Services, s) {
 			errs = append(errs, fmt.Errorf("services %q do not include %s", d.Services, s))

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -136,6 +137,9 @@ type rule struct {
 	// measures marks a benchmark, which logs results and cannot fail.
 	measures bool
 
+	// applies limits the rule to some worker plugins. It may be nil.
+	applies func(sdk.Description) bool
+
 	check func(ctx context.Context, e *env) error
 }
 
@@ -154,7 +158,9 @@ func with[P any](
 }
 
 // Worker tests a worker plugin's file, handshake, configuration, startup, shutdown and
-// workers. The workers register with a scheduler run by the suite.
+// workers. The workers register with a scheduler run by the suite. To test a class as a layer,
+// the suite runs the worker in its own process, whose environment variables the class may
+// change until the case ends.
 func Worker[S T[S]](t S, p Program) {
 	p.Kind = pluginhandshake.KindWorker
 	Plugin(t, p)
@@ -201,7 +207,7 @@ func rulesFor(kind string) []rule {
 	case pluginhandshake.KindCluster:
 		return slices.Concat(all, jobRules)
 	}
-	return slices.Concat(all, lifecycleRules, failureRules, taskRules, benchRules)
+	return slices.Concat(all, lifecycleRules, failureRules, taskRules, classRules, layerRules, benchRules)
 }
 
 // reporter is the subset of T that a single case uses.
@@ -248,6 +254,21 @@ var canStart = rule{
 	},
 }
 
+// checkIfApplies runs the rule's check. If no earlier case has run, the plugin's description may
+// show only now that the rule does not apply.
+func (r *rule) checkIfApplies(ctx context.Context, e *env) error {
+	if r.applies != nil && e.progress.description == nil {
+		if _, err := e.startConfigured(ctx); err != nil {
+			return err
+		}
+	}
+
+	if e.progress.excludes(r) {
+		return fmt.Errorf("%w: the case does not apply to a plugin with these services and capabilities", errNotChecked)
+	}
+	return r.check(ctx, e)
+}
+
 // attempt runs the rule's check in a new environment. It also returns the last output of
 // the processes that the check started.
 func (r *rule) attempt(t reporter, p Program, reached *progress) (stderr string, err error) {
@@ -263,7 +284,7 @@ func (r *rule) attempt(t reporter, p Program, reached *progress) (stderr string,
 	}
 
 	e.progress = reached
-	err = r.check(ctx, e)
+	err = r.checkIfApplies(ctx, e)
 
 	closeErr := e.close()
 	if err == nil {

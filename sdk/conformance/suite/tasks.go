@@ -21,10 +21,11 @@ var taskRules = []rule{
 		hint: "send register-worker with name, nthreads, address and runtimes",
 	},
 	{
-		name:   "worker/heartbeats",
-		check:  with((*env).startWithWorker, checkHeartbeats),
-		reason: "the worker must send heartbeats, or the scheduler considers it dead",
-		hint:   "call heartbeat_worker at the interval given in the scheduler's responses",
+		name:    "worker/heartbeats",
+		applies: startsWorkers,
+		check:   with((*env).startWithWorker, checkHeartbeats),
+		reason:  "the worker must send heartbeats, or the scheduler considers it dead",
+		hint:    "call heartbeat_worker at the interval given in the scheduler's responses",
 	},
 	{
 		name:  "worker/tasks",
@@ -76,17 +77,19 @@ var taskRules = []rule{
 			"value; if the class cannot run them, limit it with worker.Runtimes",
 	},
 	{
-		name:  "worker/close",
-		check: with((*env).startWithWorker, checkClose),
+		name:    "worker/close",
+		applies: startsWorkers,
+		check:   with((*env).startWithWorker, checkClose),
 		reason: "the scheduler's close message must stop the worker: its stream closes, and the " +
 			"plugin no longer lists it",
 		hint: "stop the worker when \"close\" arrives, but keep the process running until the host stops it",
 	},
 	{
-		name:   "worker/comes-back",
-		check:  with((*env).startWithWorker, checkReconnects),
-		reason: "a worker that loses its connection must either register again under the same name or exit",
-		hint:   "register again and report the held results, or stop the worker and report it as exited",
+		name:    "worker/comes-back",
+		applies: startsWorkers,
+		check:   with((*env).startWithWorker, checkReconnects),
+		reason:  "a worker that loses its connection must either register again under the same name or exit",
+		hint:    "register again and report the held results, or stop the worker and report it as exited",
 	},
 }
 
