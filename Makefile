@@ -278,6 +278,10 @@ compare-values: build venv ## compare the cost of shared values and of a short s
 compare-classes: build plugins venv ## compare short Python tasks under custom worker classes and the python class
 	$(VENV)/bin/python sdk/python/tests/bench/classes.py $(BIN)/gdask
 
+compare-layers: build venv ## check the CPU time that combined worker classes cost per task against its targets
+	$(GO) build -o $(BIN)/layerbench ./sdk/worker/testdata/layerbench
+	$(VENV)/bin/python sdk/python/tests/bench/layers.py $(BIN)/gdask $(BIN)/layerbench
+
 # Builds the commit RELEASED in $(RELEASES)/$$commit.
 build-released = commit=$$(git rev-parse --short=8 '$(RELEASED)'); \
   .tools/extract-commit.sh $$commit $(RELEASES)/$$commit; \

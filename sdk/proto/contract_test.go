@@ -15,32 +15,41 @@ import (
 	"github.com/gdask/gdask/sdk/conformance/suite"
 )
 
-var example = regexp.MustCompile("(?s)`(gdask-plugin-[a-z-]+)`:\n\n```python\n(.*?)```\n")
-
 func TestContract_ExamplePlugin(t *testing.T) {
+	suite.Cluster(t, saveExample(t, "gdask-plugin-cluster-here", "gdask/cluster/v1/cluster.proto"))
+}
+
+func TestContract_ExampleLayer(t *testing.T) {
+	suite.Worker(t, saveExample(t, "gdask-plugin-worker-twice", "gdask/worker/v1/layer.proto"))
+}
+
+// saveExample saves the named plugin from the contract, next to the code for its service.
+func saveExample(t *testing.T, name, proto string) suite.Program {
+	t.Helper()
+
 	page, err := os.ReadFile("CONTRACT.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	found := example.FindSubmatch(page)
+	found := regexp.MustCompile("(?s)`" + name + "`:\n\n```python\n(.*?)```\n").FindSubmatch(page)
 	if found == nil {
-		t.Fatal("the page has no example")
+		t.Fatalf("the page has no example %s", name)
 	}
 
 	python := os.Getenv("GDASK_PYTHON")
 	dir := t.TempDir()
 	t.Setenv("PATH", filepath.Dir(python)+string(os.PathListSeparator)+os.Getenv("PATH"))
 
-	plugin := filepath.Join(dir, string(found[1]))
-	if err := os.WriteFile(plugin, found[2], 0o700); err != nil {
+	plugin := filepath.Join(dir, name)
+	if err := os.WriteFile(plugin, found[1], 0o700); err != nil {
 		t.Fatal(err)
 	}
 
 	out, err := exec.CommandContext(t.Context(), python, "-m", "grpc_tools.protoc", "-I", ".", "--python_out="+dir, "--grpc_python_out="+dir,
-		"gdask/plugin/v1/plugin.proto", "gdask/cluster/v1/cluster.proto").CombinedOutput()
+		"gdask/plugin/v1/plugin.proto", proto).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	suite.Cluster(t, suite.Program{Path: plugin})
+	return suite.Program{Path: plugin}
 }
