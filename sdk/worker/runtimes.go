@@ -148,7 +148,7 @@ func (c *Class) chooseRuntimes(s *engine.Settings, all exec.Runtimes) error {
 		}
 	}
 
-	s.Runtimes = slices.DeleteFunc(all, func(r exec.Runtime) bool {
+	s.Runtimes = slices.DeleteFunc(slices.Clone(all), func(r exec.Runtime) bool {
 		return len(wanted) > 0 && !slices.Contains(wanted, r.Name)
 	})
 
