@@ -350,6 +350,7 @@ golden: venv ## regenerate the wire protocol's golden vectors with distributed, 
 
 interop: build plugins venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache/...
+	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -vet=off -timeout 15m ./cmd/gdask -run '^TestWorkerClass_(Every|IsNever)'
 	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 4500 $(VENV)/bin/python -m pytest -q --durations=25 sdk/python/tests/interop
 
 dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the python class

@@ -156,7 +156,8 @@ func (c nannyControl) moveAllResults(ctx context.Context, worker string, isCurre
 // successors starts a worker's processes, possibly before the previous one has exited.
 type successors struct {
 	launch    func(ctx context.Context, binding string) (supervise.Instance, error)
-	replacing sync.Mutex // set by TryLock during a replacement; never waited for
+	timeout   time.Duration // for a process that is started ahead
+	replacing sync.Mutex    // set by TryLock during a replacement; never waited for
 
 	// binding is the Python environment of the processes that start during a switch.
 	binding atomic.Pointer[string]
@@ -166,8 +167,10 @@ type successors struct {
 	next chan supervise.Instance
 }
 
-func newSuccessors(launch func(ctx context.Context, binding string) (supervise.Instance, error)) *successors {
-	s := &successors{launch: launch, next: make(chan supervise.Instance, 1)}
+func newSuccessors(
+	timeout time.Duration, launch func(ctx context.Context, binding string) (supervise.Instance, error),
+) *successors {
+	s := &successors{launch: launch, timeout: timeout, next: make(chan supervise.Instance, 1)}
 	s.next <- nil
 	return s
 }
@@ -195,7 +198,7 @@ func (s *successors) take(ctx context.Context) (supervise.Instance, error) {
 
 // prepare starts the process that take returns next, unless it is no longer needed.
 func (s *successors) prepare(ctx context.Context, needed func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 
 	select {

@@ -220,7 +220,8 @@ type ClassSettings struct {
 	MTLS string
 
 	// StartTimeout is how long the plugin may be idle before it responds. The default is
-	// 30 seconds.
+	// 30 seconds. For a worker class, it also extends every shorter limit on the start of a
+	// worker, which includes the class's setup.
 	StartTimeout time.Duration
 
 	// Restart controls whether the plugin is restarted after it exits.

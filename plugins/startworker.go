@@ -183,7 +183,7 @@ func (c *WorkerClasses) startProcess(
 
 	report := func(e *supervise.ExitError, ending bool) { c.reportExit(nanny, plugin.Name, e, ending) } //nolint:contextcheck // reports are sent in the background
 
-	next := newSuccessors(func(ctx context.Context, binding string) (supervise.Instance, error) {
+	next := newSuccessors(c.joinTimeoutOf(list), func(ctx context.Context, binding string) (supervise.Instance, error) {
 		if err := nanny.prepare(ctx, o, schedulerLost.Load()); err != nil {
 			return nil, err
 		}

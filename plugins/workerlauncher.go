@@ -258,7 +258,8 @@ func (l *workerLauncher) startEngine(
 	}
 
 	// Once the worker has registered, it may be waiting for its plugins.
-	ctx, cancel := supervise.WithIdleTimeoutOfAll(ctx, joinTimeout, engine.Pid, layers.Pids(), l.nanny.isWorkerRegistered)
+	limit := l.joinTimeoutOf(l.list)
+	ctx, cancel := supervise.WithIdleTimeoutOfAll(ctx, limit, engine.Pid, layers.Pids(), l.nanny.isWorkerRegistered)
 	defer cancel()
 
 	o.Environment = withEntries(o.Environment, engine.taskEnv)

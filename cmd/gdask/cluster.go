@@ -230,7 +230,7 @@ func (a *app) runClusterFor(
 	reader := a.graphReader(s, o.Logger)
 	o.Scheduler.GraphReader = reader
 
-	startCtx, cancel := withStartTimeout(ctx, o.Send)
+	startCtx, cancel := withStartTimeout(ctx, &o)
 	defer cancel()
 
 	var lc *cluster.LocalCluster
@@ -258,11 +258,11 @@ func (a *app) runClusterFor(
 
 // withStartTimeout limits the start of a cluster. Sending Python to its workers can take any time, so
 // then only each step is limited, and the pools give up on jobs that stop making progress.
-func withStartTimeout(ctx context.Context, send string) (context.Context, context.CancelFunc) {
-	if send != "" {
+func withStartTimeout(ctx context.Context, o *cluster.LocalOptions) (context.Context, context.CancelFunc) {
+	if o.Send != "" {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, startTimeout)
+	return o.WithStartTimeout(ctx, startTimeout)
 }
 
 // closeWithTimeout calls closePart with a timeout of closeTimeout, even if ctx is already done.

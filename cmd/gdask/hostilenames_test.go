@@ -48,15 +48,16 @@ func wantSafe(t *testing.T, what, text string) {
 
 // withoutHostileNames lists the commands that TestCommands_EscapeNames does not run, and why.
 var withoutHostileNames = map[string]string{
-	"gdask bench":          "prints only measurements of its own tasks",
-	"gdask chaos":          "prints only a report on its own tasks",
-	"gdask certificates":   "is called by other processes, and prints only JSON",
-	"gdask salvage":        "prints only paths and counts",
-	"gdask ssh":            "needs an SSH server; prints with the code of `gdask`",
-	"gdask python-cluster": "is called by the Python package; prints with the code of `gdask`",
-	"gdask version":        "prints only build information",
-	"gdask plugin install": "downloads and installs; it refuses invalid plugin names",
-	"gdask plugin remove":  "prints only the names of installed plugins",
+	"gdask bench":               "prints only measurements of its own tasks",
+	"gdask chaos":               "prints only a report on its own tasks",
+	"gdask certificates":        "is called by other processes, and prints only JSON",
+	"gdask salvage":             "prints only paths and counts",
+	"gdask ssh":                 "needs an SSH server; prints with the code of `gdask`",
+	"gdask python-worker-class": "is called by the Python package; prints JSON",
+	"gdask python-cluster":      "is called by the Python package; prints with the code of `gdask`",
+	"gdask version":             "prints only build information",
+	"gdask plugin install":      "downloads and installs; it refuses invalid plugin names",
+	"gdask plugin remove":       "prints only the names of installed plugins",
 
 	"gdask environment pack": "is called by other processes, and prints only JSON",
 	"gdask python-protocol":  "is called by the Python package, and prints only JSON",

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -49,6 +50,43 @@ const clientEnv = "CMD_TEST_CLIENT"
 // environment and runs a task. Its value is the exit code.
 const userEnv = "CMD_TEST_USER"
 
+// markEnv makes the test binary act as the worker class "mark", whose setup creates the named file.
+const markEnv = "CMD_TEST_MARK"
+
+type mark struct {
+	Hangs bool `json:"hangs"`
+}
+
+func (m *mark) Setup(ctx context.Context) error {
+	if m.Hangs {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return errors.Join(os.Setenv("MARKED", "yes"), os.WriteFile(os.Getenv(markEnv), nil, 0o600))
+}
+
+func (*mark) Execute(ctx context.Context, t worker.Task) (worker.Result, error) { return t.Run(ctx) }
+
+// constructorEnv makes the test binary start and close a cluster with the named function of
+// package cluster. Its argument is the worker class.
+const constructorEnv = "CMD_TEST_CONSTRUCTOR"
+
+func startOwnCluster(ctx context.Context) (err error) {
+	o := cluster.LocalOptions{Workers: 1, WorkerClass: os.Args[1]}
+	o.Scheduler.DashboardAddress = "none"
+
+	var c io.Closer
+	if os.Getenv(constructorEnv) == "Local" {
+		c, err = cluster.Local(ctx, o)
+	} else {
+		c, err = cluster.Subprocess(ctx, o)
+	}
+	if err != nil {
+		return err
+	}
+	return c.Close()
+}
+
 type pluginConfig struct {
 	Model  string        `json:"model"`
 	Buffer sdk.Bytes     `json:"buffer" default:"64KiB" doc:"memory for values that wait"`
@@ -81,6 +119,14 @@ func TestMain(m *testing.M) {
 	}
 	if os.Getenv(greeterEnv) != "" {
 		sdk.Serve(worker.New("greeter", (*pluginConfig).newExecutor, worker.Runtime("greet", greet)))
+	}
+
+	if os.Getenv(markEnv) != "" {
+		sdk.Serve(worker.New("mark", func(m *mark) (worker.Executor, error) { return m, nil }))
+	}
+	if os.Getenv(constructorEnv) != "" {
+		cluster.Main(startOwnCluster)
+		return
 	}
 
 	removeDirs := testdirs.Use()

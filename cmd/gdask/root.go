@@ -179,10 +179,16 @@ func (a *app) root() *cobra.Command {
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)
 	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), a.environmentCommand(), operate.ExitCodesHelp())
-	cmd.AddCommand(a.pythonClusterCommand(), a.pythonProtocolCommand())
+	cmd.AddCommand(a.pythonClusterCommand(), a.pythonClassCommand(), a.pythonProtocolCommand())
+
+	for _, c := range append(cmd.Commands(), cmd) {
+		if f := c.Flags().Lookup("worker-class"); f != nil {
+			f.Value = classFlag{Value: f.Value, app: a}
+		}
+	}
 
 	completions := map[string]cobra.CompletionFunc{
-		"worker-class": a.completePlugins(pluginhandshake.KindWorker),
+		"worker-class": a.completeClasses,
 		"protocol":     a.completePlugins(pluginhandshake.KindComm),
 		"cluster":      a.completePlugins(pluginhandshake.KindCluster, "local"),
 		"log-format":   cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp),

@@ -113,7 +113,7 @@ type programRun struct {
 	report   string
 
 	cluster *cluster.ProgramCluster             // nil for a Go program
-	send    string                              // see cluster.LocalOptions
+	options cluster.LocalOptions                // of cluster
 	python  atomic.Pointer[interpreter.Program] // as reported, or else as expected; nil if unknown
 
 	// showsOutput is true if the cluster already writes task output to this terminal, so
@@ -130,7 +130,7 @@ func showsOutput(o *cluster.LocalOptions) bool {
 }
 
 func (r *programRun) startCluster(ctx context.Context, o cluster.LocalOptions) (_ *cluster.LocalCluster, err error) {
-	r.send = o.Send
+	r.options = o
 	if r.cluster, err = cluster.LocalForProgram(ctx, o, r.python.Load()); err != nil {
 		return nil, err
 	}
@@ -159,6 +159,11 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 
 	env := clientVariables(address, lc.Security())
 	env[runEnv] = invitation
+	for _, p := range slices.Backward(lc.Pools()) {
+		if cluster.HasCustomClass(p.WorkerClass) {
+			env[cluster.RunClassEnv] = p.WorkerClass
+		}
+	}
 	if r.showsOutput {
 		env[wire.OutputShownEnv] = address
 	}

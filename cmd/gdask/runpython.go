@@ -87,7 +87,7 @@ func (r *programRun) servePython(ctx context.Context, abort func()) (invitation 
 		}
 	})
 
-	text, _ := json.Marshal(runInvitation{Socket: path, Address: r.cluster.SchedulerAddress(), Send: r.send}) // cannot fail
+	text, _ := json.Marshal(runInvitation{Socket: path, Address: r.cluster.SchedulerAddress(), Send: r.options.Send}) // cannot fail
 	return string(text), finish
 }
 
@@ -101,7 +101,7 @@ func (r *programRun) answerReport(ctx context.Context, conn net.Conn) {
 		return
 	}
 
-	ctx, cancel := withStartTimeout(ctx, r.send)
+	ctx, cancel := withStartTimeout(ctx, &r.options)
 	defer cancel()
 
 	r.python.Store(&report.Program)

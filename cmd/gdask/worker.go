@@ -13,9 +13,11 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/worker"
@@ -47,6 +49,10 @@ func (a *app) workerCommand() *cobra.Command {
 			})
 			if err != nil {
 				return err
+			}
+
+			if warning := poolClassWarning(&s.Options); warning != "" {
+				_, _ = textutil.SafeFprintf(a.err, "gdask: warning: %s; pass --worker-class\n", warning)
 			}
 
 			ctx, stop, err := service.CancelOnParentExit(cmd.Context())
@@ -158,29 +164,33 @@ func (a *app) startWorker(
 	ctx context.Context, classes *plugins.WorkerClasses, class string, o worker.StartOptions,
 ) (worker.Handle, error) {
 	timeout := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	limit := max(timeout, a.settings.Options.Plugins.WorkerStartTimeout(class))
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
-	e, err := classes.Resolve(class)
-	if err != nil {
-		return nil, err
+	for _, name := range plugins.SplitClasses(class) {
+		if _, err := classes.Resolve(name); err != nil {
+			return nil, err
+		}
 	}
 
 	stopWarning := logs.WhenSlow(min(3*time.Second, timeout/10), func() {
 		_, _ = fmt.Fprintf(a.err, "gdask: no worker has joined scheduler %s yet; retrying for up to %v\n",
-			o.Scheduler, timeout)
+			o.Scheduler, limit)
 	})
 	defer stopWarning()
 
-	w, err := classes.StartWorker(ctx, class, e.Name == worker.Threadpool, o)
+	w, err := classes.StartWorker(ctx, class, class == worker.Threadpool, o)
 	switch {
 	case err == nil:
 		return w, nil
-	case errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, context.DeadlineExceeded):
-		// The worker has the same timeout as ctx, and either may expire first.
-		return nil, fmt.Errorf("%s worker failed to join scheduler %s within %v: %w", e.Name, o.Scheduler, timeout, err)
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return nil, fmt.Errorf("%s worker failed to join scheduler %s within %v: %w%s",
+			class, o.Scheduler, limit, err, cluster.StartTimeoutAdvice(class))
+	case errors.Is(err, context.DeadlineExceeded): // the worker's own timeout expired first
+		return nil, fmt.Errorf("%s worker failed to join scheduler %s within %v: %w", class, o.Scheduler, timeout, err)
 	}
-	return nil, fmt.Errorf("%s worker failed to join scheduler %s: %w", e.Name, o.Scheduler, err)
+	return nil, fmt.Errorf("%s worker failed to join scheduler %s: %w", class, o.Scheduler, err)
 }
 
 // waitForWorkers blocks until ctx is done or all workers have exited. It returns the

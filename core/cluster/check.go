@@ -48,7 +48,9 @@ func Check(ctx context.Context, o LocalOptions) error {
 		}
 
 		errs = append(errs, err)
-		inUse[s.WorkerClass] = true
+		for _, name := range plugins.SplitClasses(s.WorkerClass) {
+			inUse[name] = true
+		}
 		if _, configured := settings.Managers[s.Manager]; !configured && !s.isLocal() {
 			check(s.field("Manager"), managers.Validate(ctx, s.Manager))
 		}
@@ -56,7 +58,7 @@ func Check(ctx context.Context, o LocalOptions) error {
 
 	for _, name := range slices.Sorted(maps.Keys(settings.Classes)) {
 		if !inUse[name] { // otherwise the settings may be complete only with a pool's
-			check(field.Name("Plugins.Classes["+name+"]"), classes.Validate(ctx, name))
+			check(classOption(name), classes.Validate(ctx, name))
 		}
 	}
 
@@ -85,7 +87,7 @@ func Check(ctx context.Context, o LocalOptions) error {
 func (c *LocalCluster) checkClass(ctx context.Context, s *poolSettings) error {
 	option := s.field("WorkerClass")
 	if _, configured := c.options.Plugins.Classes[s.WorkerClass]; configured && !s.overridesClass() {
-		option = s.classOption()
+		option = classOption(s.WorkerClass)
 	}
 
 	err := c.classesOf(s).(*plugins.WorkerClasses).Validate(ctx, s.WorkerClass)
@@ -95,6 +97,7 @@ func (c *LocalCluster) checkClass(ctx context.Context, s *poolSettings) error {
 	}
 
 	err = s.attribute(err, c.options.Plugins)
+	err = errors.Join(splitErrors(err)...) // each class of a list joins its own errors
 	return errors.Join(classConfigErrors(option, err)...)
 }
 

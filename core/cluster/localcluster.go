@@ -131,10 +131,14 @@ type clusterManagers interface {
 // [LocalCluster.Suspend], Local continues from it, with the same name, port, tasks and
 // pool sizes, and adopts the jobs that are still queued or running.
 func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
+	if err := o.useSelectedClass(); err != nil {
+		return nil, err
+	}
 	return LocalWithGroups(ctx, o, nil)
 }
 
-// LocalWithGroups is like [Local]. Unless groups is nil, they replace the pools in o.
+// LocalWithGroups is like [Local], but does not consult gdask's configuration. Unless groups is
+// nil, they replace the pools in o.
 func LocalWithGroups(ctx context.Context, o LocalOptions, groups *Groups) (*LocalCluster, error) {
 	if groups == nil {
 		return startLocal(ctx, o, func(*LocalCluster) {})

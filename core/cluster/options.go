@@ -38,7 +38,10 @@ type LocalOptions struct {
 	// built-in classes run tasks from Python clients, and all but worker.Dask, which
 	// starts Dask's own workers, run this program's functions. worker.Threadpool workers
 	// run in this process and pass values by reference. The Dask names Nanny and Worker
-	// are also accepted.
+	// are also accepted. A list such as "audit,cache,gpu" combines classes, outermost first.
+	//
+	// If it is empty, [Local] and [Subprocess] use a custom class that worker-class selects
+	// in gdask's configuration. They fail if that class also has settings there.
 	WorkerClass string
 
 	// MemoryLimit is the memory limit per worker: "auto" or "" for an even share of the
@@ -158,7 +161,8 @@ type PoolOptions struct {
 	Runtimes []string
 
 	// Config is merged over the worker class's configuration in Plugins.Classes. Version
-	// replaces its version, and selects among the installed files of the class.
+	// replaces its version, and selects among the installed files of the class. For a list
+	// of classes, Config is keyed by their names, and Version has the form "audit=1.2,gpu=2".
 	Config  map[string]any
 	Version string
 

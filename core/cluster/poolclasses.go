@@ -32,9 +32,7 @@ const (
 // It returns one error per pool, which is nil if the pool can start.
 func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
 	errs := make([]error, len(c.settings))
-	hasPythonPool := slices.ContainsFunc(c.settings, func(s poolSettings) bool {
-		return s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask
-	})
+	hasPythonPool := slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.isForPython() })
 
 	// Python tasks carry their code, so they must not get around a ban on programs.
 	pythonIsOptIn := hasPythonPool || c.options.Scheduler.Programs.Senders == options.Nobody
@@ -51,20 +49,28 @@ func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
 
 func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, pythonIsOptIn bool) error {
 	settings := c.options.Plugins
-	config := s.withOverrides(settings).Classes[s.WorkerClass].Config
+	merged := s.withOverrides(settings).Classes
 	managerConfig := settings.Managers[s.Manager].Config
+	configs := []map[string]any{managerConfig}
+	classes, _ := s.classList() // checked with the other options
 
-	// The class's configuration includes the pool's, so only the first of their errors is reported.
+	var classErr, versionErr error
+	for _, class := range classes {
+		config := merged[class.name].Config
+		configs = append(configs, config)
+		classErr = errors.Join(classErr, checkSecrets(classOption(class.name), config))
+		versionErr = errors.Join(versionErr, s.checkLockedVersion(class, settings))
+	}
+
+	// The classes' configuration includes the pool's, so only the first of their errors is reported.
 	poolErr := checkSecrets(field.Name("Pools["+s.Name+"]"), s.Config)
-	classErr := checkSecrets(s.classOption(), config)
 	managerErr := checkSecrets(field.Name("Plugins.Managers["+s.Manager+"]"), managerConfig)
-	versionErr := s.checkLockedVersion(settings)
 	err := errors.Join(cmp.Or(poolErr, classErr), managerErr, versionErr)
 	if err != nil {
 		return err
 	}
 
-	s.redactor = configjson.NewRedactor(config, managerConfig)
+	s.redactor = configjson.NewRedactor(configs...)
 	if s.overridesClass() {
 		if s.classes, err = c.newClasses(&s.PoolOptions); err != nil {
 			return err
@@ -85,10 +91,12 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 				"set the pool's runtimes to choose others", "pool", s.Name, "class", s.WorkerClass)
 		}
 		return nil
-	case !catalog.HasVersion(description.Version, s.Version): // plugins are checked when they are described
-		return field.Errorf("%s is %s, but the built-in class %s is part of gdask and has no other versions; remove it",
-			s.field("Version"), s.Version, s.WorkerClass)
-	case len(description.Runtimes) == 0: // optional for plugins that do not use the SDK
+	}
+
+	if err := c.checkBuiltinVersions(ctx, s, classes); err != nil {
+		return err
+	}
+	if len(description.Runtimes) == 0 { // optional for plugins that do not use the SDK
 		return nil
 	}
 
@@ -100,19 +108,38 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 	return nil
 }
 
-// hasPythonClass reports whether the pool's class is python, dask or written in Python.
+// checkBuiltinVersions rejects a version for a built-in class. Plugins are checked when they are described.
+func (c *LocalCluster) checkBuiltinVersions(ctx context.Context, s *poolSettings, classes []poolClass) error {
+	for _, class := range classes {
+		if class.version == "" {
+			continue
+		}
+
+		d, err := c.classesOf(s).DescribeClass(ctx, class.name)
+		if err == nil && !catalog.HasVersion(d.Version, class.version) {
+			return field.Errorf("%s is %s, but the built-in class %s is part of gdask and has no other versions; remove it",
+				s.field("Version"), s.Version, class.name)
+		}
+	}
+	return nil
+}
+
+// hasPythonClass reports whether one of the pool's classes is python, dask or written in Python.
 func (c *LocalCluster) hasPythonClass(s *poolSettings) bool {
 	if strings.ContainsAny(s.WorkerClass, ".:") { // an import path, which need not be valid on this machine
 		return true
 	}
-	e, err := c.classesOf(s).Resolve(s.WorkerClass)
-	return err == nil && e.Builtin && !s.hasDefaultClass()
+
+	return slices.ContainsFunc(plugins.SplitClasses(s.WorkerClass), func(name string) bool {
+		e, err := c.classesOf(s).Resolve(name)
+		return err == nil && e.Builtin && name != worker.Subprocess && name != worker.Threadpool
+	})
 }
 
 // checkLockedVersion rejects a version that the lock file rules out. Otherwise the user
 // would be advised to reinstall the plugin, which breaks the other pools.
-func (s *PoolOptions) checkLockedVersion(settings plugins.Settings) error {
-	if s.Version == "" || settings.Classes[s.WorkerClass].Checksum != "" {
+func (s *PoolOptions) checkLockedVersion(class poolClass, settings plugins.Settings) error {
+	if class.version == "" || settings.Classes[class.name].Checksum != "" {
 		return nil
 	}
 
@@ -121,14 +148,14 @@ func (s *PoolOptions) checkLockedVersion(settings plugins.Settings) error {
 		return err
 	}
 
-	locked := f.Plugins[lockfile.Key(worker.Kind, s.WorkerClass)].Version
-	if locked == "" || catalog.HasVersion(locked, s.Version) {
+	locked := f.Plugins[lockfile.Key(worker.Kind, class.name)].Version
+	if locked == "" || catalog.HasVersion(locked, class.version) {
 		return nil
 	}
 
 	return field.Errorf("%s is %s, but %s pins %s at version %s and allows one version per name; "+
 		"to run both, give version %s another name with plugins.worker.NAME.cmd and checksum, and use that name as %s",
-		s.field("Version"), s.Version, settings.LockFile, s.WorkerClass, locked, s.Version, s.field("WorkerClass"))
+		s.field("Version"), s.Version, settings.LockFile, class.name, locked, class.version, s.field("WorkerClass"))
 }
 
 // runtimesOption returns the option that limits the pool's runtimes. inherited is the
@@ -205,7 +232,7 @@ func (s *poolSettings) initialDescription(address string) state.WorkerPool {
 		AllCores: s.allCores,
 	}
 
-	if s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask {
+	if s.isForPython() {
 		d.Next.PythonStart = wire.PythonDedicated
 	}
 	if s.Adapt != nil {

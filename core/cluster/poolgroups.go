@@ -213,7 +213,7 @@ func (g *poolGroups) use(ctx context.Context, name string) error {
 }
 
 func (g *poolGroups) start(ctx context.Context, name string, config Group) error {
-	ctx, cancel := context.WithTimeout(ctx, groupStartTimeout)
+	ctx, cancel := config.Options.WithStartTimeout(ctx, groupStartTimeout)
 	defer cancel()
 
 	config.Options.Plugins.Group = name

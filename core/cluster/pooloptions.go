@@ -152,6 +152,8 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 		var err error
 		p.WorkerClass, err = o.chooseClass(p)
 		errs = append(errs, err)
+		_, err = p.classList()
+		errs = append(errs, err)
 
 		if p.isInProcess() && len(p.Config) > 0 {
 			errs = append(errs, field.Errorf("cluster: %s has no effect, because class %s takes no configuration; "+

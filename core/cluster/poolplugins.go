@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/plugins"
@@ -20,15 +22,17 @@ func (s *PoolOptions) withOverrides(settings plugins.Settings) plugins.Settings 
 		return settings
 	}
 
-	class := settings.Classes[s.WorkerClass]
-	class.Config = configjson.Merge(class.Config, s.Config)
-	if s.Version != "" {
-		class.Version = s.Version
-	}
-
 	classes := map[string]plugins.ClassSettings{}
 	maps.Copy(classes, settings.Classes)
-	classes[s.WorkerClass] = class
+
+	overrides, _ := s.classList() // checked with the other options
+	for _, override := range overrides {
+		class := classes[override.name]
+		class.Config = configjson.Merge(class.Config, override.config)
+		class.Version = cmp.Or(override.version, class.Version)
+		classes[override.name] = class
+	}
+
 	settings.Classes = classes
 	return settings
 }
@@ -41,7 +45,7 @@ func (s *PoolOptions) forJobs(o LocalOptions) *LocalOptions {
 	p.Managers = maps.Clone(p.Managers)
 
 	for name, class := range p.Classes {
-		if name != s.WorkerClass {
+		if !slices.Contains(plugins.SplitClasses(s.WorkerClass), name) {
 			class.Config = configjson.WithoutSecrets(class.Config)
 			p.Classes[name] = class
 		}
@@ -73,11 +77,6 @@ func checkSecrets(option field.Name, config map[string]any) error {
 	return launch.ConfigError(option+".Config", config, configjson.CheckSecrets(config))
 }
 
-// classOption returns the name of the option that holds the settings of the pool's class.
-func (s *PoolOptions) classOption() field.Name {
-	return field.Name("Plugins.Classes[" + s.WorkerClass + "]")
-}
-
 // attribute rewrites errors from the pool's class, which knows only the merged settings,
 // so that they name the pool's options unless the value came from the cluster's.
 func (s *PoolOptions) attribute(err error, settings plugins.Settings) error {
@@ -85,18 +84,22 @@ func (s *PoolOptions) attribute(err error, settings plugins.Settings) error {
 		return err
 	}
 
-	inherited := settings.Classes[s.WorkerClass].Config
+	classes, _ := s.classList() // checked with the other options
 	rename := func(n field.Name) field.Name {
-		suffix, ok := strings.CutPrefix(string(n), string(s.classOption())+".Config")
-		if !ok || len(s.Config) == 0 {
-			return n
-		}
+		for _, class := range classes {
+			suffix, ok := strings.CutPrefix(string(n), string(classOption(class.name))+".Config")
+			if !ok || len(class.config) == 0 {
+				continue
+			}
 
-		path := strings.FieldsFunc(suffix, func(r rune) bool { return r == '.' || r == '[' })
-		if len(path) > 0 && !configjson.Has(s.Config, path) && configjson.Has(inherited, path) {
-			return n
+			path := strings.FieldsFunc(suffix, func(r rune) bool { return r == '.' || r == '[' })
+			inherited := settings.Classes[class.name].Config
+			if len(path) > 0 && !configjson.Has(class.config, path) && configjson.Has(inherited, path) {
+				return n
+			}
+			return class.option + field.Name(suffix)
 		}
-		return s.field(field.Name("Config" + suffix))
+		return n
 	}
 
 	var errs []error
@@ -115,8 +118,12 @@ func (s *PoolOptions) renameFields(err error, rename func(field.Name) field.Name
 		last = rename(n)
 		return mark + string(last) + mark
 	})
-	if s.Version != "" { // the catalog's advice names the class's key
-		text = strings.ReplaceAll(text, "plugins.worker."+s.WorkerClass+".version", mark+string(s.field("Version"))+mark)
+
+	classes, _ := s.classList() // checked with the other options
+	for _, class := range classes {
+		if class.version != "" { // the catalog's advice names the class's key
+			text = strings.ReplaceAll(text, "plugins.worker."+class.name+".version", mark+string(s.field("Version"))+mark)
+		}
 	}
 
 	var parts []any

@@ -8,9 +8,9 @@ import (
 	"sync"
 
 	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/python/interpreter"
-	"github.com/gdask/gdask/sdk/worker"
 )
 
 // ProgramCluster is a cluster for a program that is yet to start, such as that of `gdask run`. The
@@ -58,14 +58,16 @@ func (c *LocalCluster) checkPython(ctx context.Context) error {
 			continue
 		}
 
-		if catalog.IsDotted(s.WorkerClass) {
-			if _, err := c.classesOf(s).Resolve(s.WorkerClass); err != nil {
+		for _, name := range plugins.SplitClasses(s.WorkerClass) {
+			if !catalog.IsDotted(name) {
+				continue
+			}
+			if _, err := c.classesOf(s).Resolve(name); err != nil {
 				return err
 			}
 		}
 
-		isPythonClass := s.WorkerClass == worker.Python || s.WorkerClass == worker.Dask
-		needsPython = needsPython || isPythonClass || slices.Contains(s.Runtimes, pythonRuntime)
+		needsPython = needsPython || s.isForPython() || slices.Contains(s.Runtimes, pythonRuntime)
 	}
 
 	o := c.withProgramPython()

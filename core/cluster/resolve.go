@@ -15,6 +15,7 @@ import (
 
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/hook"
@@ -24,9 +25,7 @@ import (
 // withDefaults returns the options with all defaults applied, and the settings for each
 // pool. Some defaults depend on the machine.
 func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSettings, error) {
-	if o.Logger == nil {
-		o.Logger = logs.NewOutput(hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
-	}
+	o.Logger = o.logger()
 
 	deprecatedErr := o.ReplaceDeprecated(func(_ field.Name, advice error) { o.Logger.Warn("option " + advice.Error()) })
 	o.shareSecurity()
@@ -58,6 +57,14 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 	return o, settings, err
 }
 
+// logger returns the cluster's logger, or the default.
+func (o *LocalOptions) logger() hclog.Logger {
+	if o.Logger != nil {
+		return o.Logger
+	}
+	return logs.NewOutput(hclog.LoggerOptions{Name: "gdask", Level: hclog.Warn, Output: os.Stderr})
+}
+
 // SchedulerOptions returns the scheduler's options, for programs that start a scheduler
 // without workers. Listen is set to the address derived from Host, Interface,
 // SchedulerPort and Protocol.
@@ -74,11 +81,27 @@ func (o *LocalOptions) shareSecurity() {
 	o.Worker.Security = o.Security.ForWorkers()
 }
 
-// WorkerClass returns the canonical name of a worker class, resolving Dask aliases such
-// as Nanny.
+// WorkerClass returns the canonical form of a worker class or a list of them, resolving Dask
+// aliases such as Nanny.
 func WorkerClass(name string) string {
-	name = strings.TrimSpace(name)
-	return cmp.Or(worker.Aliases()[name], name)
+	names := plugins.SplitClasses(name)
+	for i, entry := range names {
+		names[i] = cmp.Or(worker.Aliases()[entry], entry)
+	}
+	return strings.Join(names, ",")
+}
+
+// JoinClasses returns the list of the worker classes that a user has named in the configuration.
+// Only Dask's names, such as Nanny, and Python import paths keep their uppercase letters.
+func JoinClasses(names []string) string {
+	names = plugins.SplitClasses(strings.Join(names, ","))
+	for i, name := range names {
+		_, isAlias := worker.Aliases()[name]
+		if !isAlias && ManagerOf(name) == "" && !strings.ContainsAny(name, ".:") {
+			names[i] = strings.ToLower(name)
+		}
+	}
+	return strings.Join(names, ",")
 }
 
 // chooseClass returns the worker class for a pool.
@@ -86,9 +109,11 @@ func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 	class := WorkerClass(cmp.Or(p.WorkerClass, o.WorkerClass))
 
 	// Dask's documentation lists cluster types and worker classes together.
-	if manager := ManagerOf(class); manager != "" {
-		return "", field.Errorf("cluster: %s is %s, which is a cluster type, not a worker class; set %s to %q",
-			p.field("WorkerClass"), class, p.field("Manager"), manager)
+	for _, name := range plugins.SplitClasses(class) {
+		if manager := ManagerOf(name); manager != "" {
+			return "", field.Errorf("cluster: %s is %s, which is a cluster type, not a worker class; set %s to %q",
+				p.field("WorkerClass"), name, p.field("Manager"), manager)
+		}
 	}
 
 	switch {

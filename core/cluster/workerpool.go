@@ -80,7 +80,8 @@ func (c *LocalCluster) newWorkerPool(
 	settings.Supervised = s.isLocal()
 
 	if !s.isLocal() { // the local manager reports every change and stops workers that fail to join
-		settings.JoinTimeout = joinTimeout
+		settings.JoinTimeout = max(joinTimeout, c.options.Plugins.WorkerStartTimeout(s.WorkerClass))
+		settings.JoinAdvice = StartTimeoutAdvice(s.WorkerClass)
 		settings.ListInterval = listInterval
 	}
 
@@ -110,7 +111,8 @@ func (c *LocalCluster) newWorkerPool(
 }
 
 const (
-	// joinTimeout is how long a job may run before its worker must have joined.
+	// joinTimeout is how long a job may run before its worker must have joined, unless
+	// its classes have a longer start timeout.
 	joinTimeout = 2 * time.Minute
 
 	// listInterval is how often job states are polled.

@@ -224,6 +224,21 @@ func (k *Key) AcceptsAlso(others ...string) *Key {
 	return k.Accepts(map[string]any{"enum": append(values, "", nil)})
 }
 
+// AcceptsContainer lets a string key also take an "array" or an "object" of strings, which its
+// parse function must convert. Call it after the key's other constraints.
+func (k *Key) AcceptsContainer(kind string) *Key {
+	item := k.accepts
+	types, _ := item["type"].([]string)
+
+	k.isText = false
+	k.accepts = maps.Clone(item)
+	k.accepts["type"] = append([]string{kind}, types...)
+	if kind == "array" {
+		k.accepts["items"] = item
+	}
+	return k
+}
+
 // acceptPattern restricts the key's schema to "" and strings that match expression.
 func (k *Key) acceptPattern(expression string) {
 	types := []string{"string"}

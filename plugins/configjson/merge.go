@@ -69,6 +69,9 @@ func byFoldedKey(m map[string]any) map[string]string {
 	return out
 }
 
+// Mapping returns a value of a configuration as a mapping, or nil if it is not one.
+func Mapping(v any) map[string]any { return mappingOf(v) }
+
 // mappingOf returns v as a mapping, or nil if it is not one.
 func mappingOf(v any) map[string]any {
 	if text, ok := v.(unquoted.Value); ok { // from an environment variable

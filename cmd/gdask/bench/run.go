@@ -189,6 +189,7 @@ func (r *benchmark) mode() string {
 
 func (r *benchmark) startCluster(workers int) error {
 	o := cluster.LocalOptions{Workers: workers, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}}
+	o.WorkerClass = worker.Subprocess // whatever the configuration selects
 	if !r.Processes {
 		o.WorkerClass = worker.Threadpool
 	}

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
@@ -35,9 +36,11 @@ func knownOperations(role string) func(v any) string {
 
 // rejectClusterType rejects a cluster type given where a worker class is expected.
 func rejectClusterType(v any) string {
-	if manager := cluster.ManagerOf(v.(string)); manager != "" {
-		return fmt.Sprintf("this is a cluster type, not a worker class; use --cluster=%s, or cluster.manager in a file",
-			manager)
+	for name := range strings.SplitSeq(v.(string), ",") {
+		if manager := cluster.ManagerOf(name); manager != "" {
+			return fmt.Sprintf("this is a cluster type, not a worker class; use --cluster=%s, or cluster.manager in a file",
+				manager)
+		}
 	}
 	return ""
 }

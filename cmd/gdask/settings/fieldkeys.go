@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -126,14 +127,19 @@ func (s *Settings) keyOf(n field.Name) string {
 	return s.keyTree.NameOf(fieldPointer(reflect.ValueOf(options).Elem(), strings.Split(path, ".")))
 }
 
-// isSelected reports whether key holds the settings of the class that worker-class selects.
-func (s *Settings) isSelected(key string) bool {
-	return key == "plugins.worker."+cluster.WorkerClass(s.Options.WorkerClass)
+// selectedClass returns the class whose settings key holds, if worker-class selects it, or else "".
+func (s *Settings) selectedClass(key string) string {
+	name, isClass := strings.CutPrefix(key, "plugins.worker.")
+	if isClass && slices.Contains(plugins.SplitClasses(cluster.WorkerClass(s.Options.WorkerClass)), name) {
+		return name
+	}
+	return ""
 }
 
 // hasTopLevelConfig reports whether the class under key has no settings but worker-config.
 func (s *Settings) hasTopLevelConfig(key string) bool {
-	return s.isSelected(key) && s.classes[cluster.WorkerClass(s.Options.WorkerClass)] == nil
+	name := s.selectedClass(key)
+	return name != "" && s.classes[name] == nil
 }
 
 // configKey returns the key that sets a field in the configuration of the plugin or pool
@@ -142,9 +148,13 @@ func (s *Settings) configKey(owner, below string) string {
 	configs := []string{owner + ".config"}
 	secrets := []string{owner + ".secrets"}
 	hasTopLevel := len(s.selected.Config)+len(s.selected.secrets) > 0
-	if s.isSelected(owner) && (hasTopLevel || strings.ContainsAny(s.Options.WorkerClass, ".:")) {
-		configs = append([]string{"worker-config"}, configs...)
-		secrets = append(secrets, "worker-secrets")
+	if name := s.selectedClass(owner); name != "" && (hasTopLevel || strings.ContainsAny(name, ".:")) {
+		entry := ""
+		if strings.Contains(s.Options.WorkerClass, ",") {
+			entry = "." + name
+		}
+		configs = append([]string{"worker-config" + entry}, configs...)
+		secrets = append(secrets, "worker-secrets"+entry)
 	}
 
 	// Look for the field itself, then for each mapping or list that contains it.

@@ -153,7 +153,8 @@ func withTLSFlagKeys(keys map[string]string, role security.Role) map[string]stri
 func AddWorkerFlags(f *pflag.FlagSet) {
 	f.String("worker-class", "",
 		"worker class `name`: subprocess, threadpool, python (starts Python immediately), dask (Dask's "+
-			"own workers), a plugin, or a Python class such as mypackage.MyClass (default subprocess)")
+			"own workers), a plugin, or a Python class such as mypackage.MyClass; a list such as audit,cache combines "+
+			"classes, outermost first (default subprocess)")
 	f.StringSlice("runtimes", nil,
 		"`names` of the only runtimes that workers offer, such as go,python (default all runtimes of the class)")
 	f.String("memory-limit", "", "memory `limit` per worker: auto for an equal share, 0 for no limit, a fraction of the "+

@@ -36,9 +36,10 @@ func (s *Settings) keys() *config.Keys {
 // Patterns for plugin names. Whether a plugin exists is not known until plugins are looked up.
 const (
 	pluginNamePattern = `^[a-z][a-z0-9-]{0,62}$`
-	classPattern      = `^([a-z][a-z0-9-]{0,62}|Worker|Nanny|` + catalog.DottedPattern + `)$`
+	oneClassPattern   = `([a-z][a-z0-9-]{0,62}|Worker|Nanny|` + catalog.DottedPattern + `)`
+	classPattern      = `^\s*` + oneClassPattern + `(\s*,\s*` + oneClassPattern + `)*\s*$`
 	classHint         = "must name a built-in class or a plugin, using lowercase letters, digits and dashes, " +
-		"or a Python class such as mypackage.MyClass"
+		"or a Python class such as mypackage.MyClass, or be a list of these"
 	protocolPattern = `^([a-z][a-z0-9-]{0,62})?$`
 	protocolHint    = "must be tcp, tls, ws, wss, unix, inproc or a comm plugin name of lowercase letters, digits and dashes"
 )
@@ -83,9 +84,10 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	o := &s.Options
 	config.Var(k, "worker-class", `worker class: subprocess, threadpool, python for tasks from Dask clients, `+
 		`dask for Dask's own workers, a plugin name, or the dotted name of a Python class; `+
+		`a list such as [audit, cache] combines classes, outermost first; `+
 		`"" means subprocess, or threadpool if cluster.processes is false`,
 		className, &o.WorkerClass).
-		Check(rejectClusterType).Matches(classPattern, classHint)
+		Check(rejectClusterType).Matches(classPattern, classHint).AcceptsContainer("array")
 	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; `+
 		`"" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
 		Matches(protocolPattern, protocolHint)

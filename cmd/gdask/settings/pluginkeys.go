@@ -33,7 +33,8 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 
 	config.Map(k, "worker-config",
 		"configuration of the class that worker-class selects, merged over its config under plugins.worker; "+
-			"use it for names such as mypackage.MyClass", config.Any, &s.selected.Config)
+			"use it for names such as mypackage.MyClass; for a list of classes, keyed by their names",
+		config.Any, &s.selected.Config)
 	config.Map(k, "worker-secrets", secretsDescription("worker-config"), config.Any, &s.selected.secrets)
 
 	k.Named("plugins.worker", "worker plugins, by name", func(name string, k *config.Keys) {
@@ -102,7 +103,8 @@ func (c *classSettings) keys(k *config.Keys) {
 	k.List("env-passthrough", "names of environment variables to pass from gdask to the plugin", &c.EnvPassthrough)
 	k.Text("mtls", "encrypt the plugin's control connection: on, off, or auto to let the plugin decide", &c.MTLS).
 		OneOf("auto", "on", "off")
-	k.Duration("start-timeout", "how long the plugin may be inactive during startup; 0 means 30s", &c.StartTimeout)
+	k.Duration("start-timeout", "how long the plugin may be inactive during startup; 0 means 30s. For a worker class, "+
+		"it also extends the time in which a worker must finish its setup and join, which is at least 2m", &c.StartTimeout)
 
 	k.Text("restart.policy", "when to restart the plugin after it exits: never, on-failure or always", &c.Restart.Mode).
 		OneOf("never", "on-failure", "always")
@@ -161,10 +163,13 @@ func (s *Settings) configureSelectedClass() error {
 		return err
 	}
 
-	class := s.Options.Plugins.Classes[name]
-	class.Config = configjson.Merge(class.Config, values)
-	s.Options.Plugins.Classes[name] = class
-	return err
+	configs, keysErr := cluster.ConfigsByClass(name, values, key)
+	for name, own := range configs {
+		class := s.Options.Plugins.Classes[name]
+		class.Config = configjson.Merge(class.Config, own)
+		s.Options.Plugins.Classes[name] = class
+	}
+	return errors.Join(err, keysErr)
 }
 
 // completeClass validates one plugin's settings and reads its configuration file. key is

@@ -12,7 +12,6 @@ import (
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/scaling"
-	"github.com/gdask/gdask/sdk/worker"
 )
 
 // adaptSettings holds the adaptive scaling keys of a cluster or pool.
@@ -67,15 +66,32 @@ func managerName(v any) (string, error) {
 	return cmp.Or(cluster.ManagerOf(text), strings.ToLower(text)), err
 }
 
-// className parses a worker class name. Only Dask's names, such as Nanny, and Python
-// import paths keep their uppercase letters.
+// className parses the name of a worker class, or a list of them.
 func className(v any) (string, error) {
-	text, err := config.Text(v)
-	_, isAlias := worker.Aliases()[text]
-	if !isAlias && cluster.ManagerOf(text) == "" && !strings.ContainsAny(text, ".:") {
-		text = strings.ToLower(text)
+	if text, err := config.Text(v); err == nil {
+		v = text
 	}
-	return text, err
+
+	names, err := config.List(v)
+	return cluster.JoinClasses(names), err
+}
+
+// classVersions parses the version of a pool's class, or a mapping with those of several.
+func classVersions(v any) (string, error) {
+	byClass, ok := v.(map[string]any)
+	if !ok {
+		return config.Text(v)
+	}
+
+	var entries []string
+	for _, name := range slices.Sorted(maps.Keys(byClass)) {
+		version, err := config.Text(byClass[name])
+		if err != nil {
+			return "", err
+		}
+		entries = append(entries, name+"="+version)
+	}
+	return strings.Join(entries, ","), nil
 }
 
 func (p *poolSettings) keys(k *config.Keys) {
@@ -85,18 +101,19 @@ func (p *poolSettings) keys(k *config.Keys) {
 		Matches(pluginNamePattern,
 			"must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 
-	config.Var(k, "worker-class", "built-in worker class, plugin, or Python class such as mypackage.MyClass",
+	config.Var(k, "worker-class",
+		"built-in worker class, plugin, or Python class such as mypackage.MyClass, or a list of them, outermost first",
 		className, &p.WorkerClass).OrElse("worker-class").
-		Check(rejectClusterType).Matches(classPattern, classHint)
+		Check(rejectClusterType).Matches(classPattern, classHint).AcceptsContainer("array")
 	config.Var(k, "runtimes",
 		"the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
 			"does not offer python", runtimeNames, &p.Runtimes).OrElse("cluster.runtimes")
-	config.Map(k, "config", "configuration of the pool's worker class, merged over its config under plugins.worker",
-		config.Any, &p.Config)
+	config.Map(k, "config", "configuration of the pool's worker class, merged over its config under plugins.worker; "+
+		"for a list of classes, keyed by their names", config.Any, &p.Config)
 	config.Map(k, "secrets", secretsDescription("config"), config.Any, &p.secrets)
-	k.Text("version",
-		"required version of the pool's worker class, such as 1.2.0 or 1.2; selects among multiple installed files",
-		&p.Version)
+	config.Var(k, "version",
+		"required version of the pool's worker class, such as 1.2.0 or 1.2; selects among multiple installed files; "+
+			"for a list of classes, keyed by their names", classVersions, &p.Version).AcceptsContainer("object")
 
 	config.Var(k, "n-workers", "initial number of workers", workerCount, &p.Workers).
 		Accepts(countSchema()).OrElse("cluster.n-workers")

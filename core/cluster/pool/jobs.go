@@ -208,6 +208,10 @@ func (p *Pool) replaceUnconnected() {
 
 		reason := fmt.Sprintf("process is running but has not been connected to the scheduler for %v",
 			p.settings.JoinTimeout)
+		if w.joined.IsZero() {
+			reason += p.settings.JoinAdvice
+		}
+
 		p.stopWorker(w, reason)
 		p.countFailure(w, fmt.Sprintf("replacing worker %s: %s", w.name, reason))
 	}

@@ -71,6 +71,9 @@ type Settings struct {
 	// before it is replaced. Zero leaves this to the manager.
 	JoinTimeout time.Duration
 
+	// JoinAdvice is added to the reason for replacing a job whose worker never joined.
+	JoinAdvice string
+
 	// Supervised means that a job is reported as running only once its worker has joined
 	// and can be stopped and restarted. This is true of the local manager.
 	Supervised bool

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import abc
 import importlib
+import warnings
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+import dask.config
 import distributed
 
 import gdask_compat
-from gdask import commandtasks, dashboardlink, findscheduler, inprocess, programinfo, scopedrequests, sending, versions
+from gdask import commandtasks, configuredclass, dashboardlink, findscheduler, inprocess, programinfo, scopedrequests, sending, versions
 from gdask import weight as weights
 
 
@@ -22,10 +24,14 @@ class Startup(distributed.Client):
     async def _start(self, *args: Any, **options: Any) -> Any:
         await findscheduler.complete(self)
         await programinfo.report_to_run(self._start_arg)
-        if self.cluster is None and self.scheduler_file is None and self._start_arg is None and gdask_compat.usable("cluster managers"):
-            from gdask import LocalCluster
+        if self.cluster is None and self.scheduler_file is None and self._start_arg is None:
+            if gdask_compat.usable("cluster managers"):
+                from gdask import LocalCluster
 
-            self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
+                self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
+            elif selected := configuredclass.find_custom(self._startup_kwargs):  # Dask would start its own workers
+                raise RuntimeError(f"Client() cannot start worker class {selected} with this version of Dask; use `gdask run` instead")
+
         try:
             await super()._start(*args, **options)
         except (ValueError, RuntimeError):  # such as a comm plugin's; Dask would leave the client open, which delays the exit
@@ -70,6 +76,21 @@ else:
     _Base = type("_Base", (*_usable_bases(), scopedrequests.ScopedRequests), {})
 
 
+# Keywords of LocalCluster that have no effect on what a task computes.
+_SIZES = frozenset({"dashboard_address", "memory_limit", "n_workers", "processes", "silence_logs", "threads_per_worker"})
+
+
+def _for_run(options: dict[str, Any]) -> dict[str, Any]:
+    """Return the options of a client without an address, minus those for a cluster that `gdask run` has already started."""
+    address = programinfo.run_invitation().get("address")
+    ignored = sorted(_SIZES & options.keys())
+    if not ignored or not address or address != dask.config.get("scheduler-address", None):
+        return options
+
+    warnings.warn(f"ignoring {', '.join(ignored)}, because the client uses the cluster of `gdask run`; use its flags instead", stacklevel=3)
+    return {name: value for name, value in options.items() if name not in _SIZES}
+
+
 class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
     """A drop-in `distributed.Client` that uses the extensions of the gdask scheduler.
 
@@ -98,6 +119,9 @@ class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
         self._send_mode = sending.resolve(send)
         self._inherits = send is None
         self._weight = weights.resolve(weight)
+        if not args and options.get("address") is None:
+            options = _for_run(options)
+
         try:
             super().__init__(*args, **options)
         except programinfo.MissingGuardError as error:

@@ -120,6 +120,8 @@ def _converted(keywords: Mapping[str, Any]) -> dict[str, Any]:
         given["protocol"] = given["protocol"].removesuffix("://")
     if "resources" in given:
         given["resources"] = " ".join(f"{name}={amount}" for name, amount in given["resources"].items())
+    if "worker_class" in given and "worker_config" in given:
+        given["worker_config"] = workerchoice.config_by_name(given["worker_class"], given["worker_config"])
     if "worker_class" in given:
         given["worker_class"] = _class_name(given["worker_class"])
 
@@ -131,13 +133,11 @@ def _converted(keywords: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _class_name(wanted: Any) -> str:
-    """Return the name of a worker class for the command."""
-    if not isinstance(wanted, str | type):
-        raise TypeError(f"worker_class must be a class or its name, not {wanted!r}; pass its configuration as worker_config={{...}}")
-
-    name = _DASK_CLASSES.get(wanted) or (wanted if isinstance(wanted, str) else workerchoice.dotted_name(wanted))
-    if name.startswith(("__main__.", "__main__:")):
-        raise TypeError(f"workers cannot import worker class {name} from a script or notebook; move it to a module")
+    """Return the name of a worker class, or of a list of them, for the command."""
+    name = workerchoice.list_name([_DASK_CLASSES.get(entry, entry) for entry in workerchoice.entries_of(wanted)])
+    for entry in name.split(","):
+        if entry.startswith(("__main__.", "__main__:")):
+            raise TypeError(f"workers cannot import worker class {entry} from a script or notebook; move it to a module")
     return name
 
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import sys
+import warnings
 from collections.abc import Mapping
 from typing import Any
 
 import dask.config
 from distributed.deploy.spec import SpecCluster
 
-from gdask import security
+from gdask import configuredclass, security
 
 
 def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str, Any]:
@@ -24,6 +25,11 @@ def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str
     jobqueue = sys.modules.get("dask_jobqueue")
     if not jobqueue or not isinstance(cluster, jobqueue.JobQueueCluster):
         return dict(options)
+
+    if selected := configuredclass.find_custom({}):
+        warnings.warn(
+            f"dask-jobqueue starts Dask workers, so tasks do not run under worker class {selected}, which gdask's configuration "
+            'selects; use gdask.Cluster("slurm") instead', stacklevel=2)
 
     host = options.get("host")
     interface = options.get("interface")

@@ -16,7 +16,18 @@ from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import command, commandline, dashboardlink, inprocess, programinfo, protocols, pythonoptions, security, workerchoice
+from gdask import (
+    command,
+    commandline,
+    configuredclass,
+    dashboardlink,
+    inprocess,
+    programinfo,
+    protocols,
+    pythonoptions,
+    security,
+    workerchoice,
+)
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
@@ -93,7 +104,8 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
 
     `worker_class` can also be a subclass of `gdask.WorkerClass`, its dotted name, or the name of a
     built-in class, an installed plugin or an entry point. Pass the class's configuration as
-    `worker_config={...}`.
+    `worker_config={...}`. A list combines classes, outermost first; `worker_config` is then keyed by
+    class. Without `worker_class`, the class that gdask's configuration selects is used, if any.
     """
 
     @functools.wraps(distributed.LocalCluster.__init__)  # type: ignore[misc]  # for help(LocalCluster)
@@ -122,11 +134,11 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
 
     if given.get("worker_config") is None:
         given.pop("worker_config", None)
-    elif given.get("worker_class") in _KNOWN_CLASSES:
+    elif given.get("worker_class") in _KNOWN_CLASSES and given.get("worker_class") is not None:  # the configuration may select one
         raise TypeError("worker_config requires a custom worker class; pass worker_class too")
 
     if given.get("worker_class") in _KNOWN_CLASSES:  # custom classes may accept any keyword
-        known = _keywords()
+        known = _keywords() | {"worker_config"}
         for name in given:
             commandline.check_keyword("LocalCluster", name, known)
 
@@ -165,7 +177,13 @@ def _is_inproc_in_dask(given: dict[str, Any]) -> bool:
 def _worker_class(given: dict[str, Any]) -> type:
     wanted = given.get("worker_class")
     in_threads = given.get("processes") is not None and not given["processes"]
+    if in_threads and wanted is None and (selected := configuredclass.find_custom(given)):
+        raise TypeError(
+            f"processes=False conflicts with worker class {selected}, which gdask's configuration selects; "
+            'remove it, or pass worker_class="dask" to run without that class')
     if in_threads and wanted in (None, "dask"):
+        if "worker_config" in given:
+            raise TypeError("worker_config requires a custom worker class; pass worker_class too")
         return distributed.Worker
 
     own = {*inspect.signature(distributed.LocalCluster).parameters, "dashboard"}  # Dask warns about "dashboard" and overrides it

@@ -50,13 +50,18 @@ def interpreter(checked: bool = True) -> dict[str, str]:
     }
 
 
+def run_invitation() -> dict[str, str]:
+    """Return what `gdask run` has told this program about its cluster, or {} if it did not start the program."""
+    return dict(json.loads(os.environ.get("GDASK_PYTHON_WORKER_RUN") or "{}"))
+
+
 async def report_to_run(address: Any) -> None:
     """If `gdask run` started this program and the cluster at `address`, wait until its workers use this Python.
 
     Only the first client of a process reports, so that workers keep their state between its clients.
     """
     global _reported
-    invitation = json.loads(os.environ.get("GDASK_PYTHON_WORKER_RUN") or "{}")
+    invitation = run_invitation()
     if _reported or not invitation or address != invitation["address"] or is_frozen() or not hasattr(socket, "AF_UNIX"):
         return
 

@@ -41,6 +41,8 @@ class PythonWorker(ProcessWorker):
     worker_class: ClassVar[str] = "python"
     runtimes: ClassVar[tuple[str, ...]] = ()  # empty if the class is known to start Python by itself, or is not installed
     imports_main: ClassVar[bool] = True
+    is_configured: ClassVar[bool] = False  # gdask's configuration selects the class, so the command finds and checks it
+    config_keys: ClassVar[Mapping[Any, str]] = {}  # class names by their key in worker_config; empty if it is not keyed by class
 
     @classmethod
     def runs_python(cls) -> bool:
@@ -64,20 +66,38 @@ class PythonWorker(ProcessWorker):
         cls._config_variable(options)
 
     @classmethod
-    def _config_variable(cls, options: dict[str, Any]) -> dict[str, str]:
-        """Return the environment variable that holds `worker_config`. Other users could read it in an argument."""
-        config = options.get("worker_config")
-        if not isinstance(config, Mapping | None):
-            raise TypeError(f"worker_config must be a dict, got {type(config).__name__}")
+    def configs(cls, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        """Return each class's part of `worker_config`, by name."""
+        config = _as_dict(options.get("worker_config"), "worker_config")
+        if not cls.config_keys:
+            return {cls.worker_class: config}
 
-        try:
-            text = json.dumps(dict(config or {}), default=as_json, ensure_ascii=False, allow_nan=False)  # YAML rejects surrogate pairs
+        configs: dict[str, dict[str, Any]] = {name: {} for name in cls.config_keys.values()}
+        for key, value in config.items():
+            if key not in cls.config_keys:
+                raise TypeError(f"with a list of worker classes, the keys of worker_config must be among {list(configs)}, got {key!r}")
+            configs[cls.config_keys[key]] |= _as_dict(value, f"worker_config[{key!r}]")
+        return configs
+
+    @classmethod
+    def _config_variable(cls, options: dict[str, Any]) -> dict[str, str]:
+        """Return the environment variables that hold `worker_config`. Other users could read it in an argument."""
+        configs = cls.configs(options)
+        variables: dict[str, Any] = {}
+        for name, config in configs.items():
+            if cls.is_configured:
+                variables |= {"GDASK_WORKER_CONFIG": config} if config else {}
+            elif "." not in name and ":" not in name:
+                variables |= {f"GDASK_PLUGINS__WORKER__{name.upper()}__CONFIG": config} if config else {}
+            elif len(configs) == 1:
+                variables["GDASK_PYTHON_CLASS_CONFIG"] = config  # also tells the command that the class exists
+            else:
+                variables.setdefault("GDASK_PYTHON_CLASS_CONFIGS", {})[name] = config
+
+        try:  # YAML rejects surrogate pairs
+            return {name: json.dumps(value, default=as_json, ensure_ascii=False, allow_nan=False) for name, value in variables.items()}
         except (TypeError, ValueError) as error:
             raise TypeError(f"worker_config for worker class {cls.worker_class} cannot be sent as JSON: {error}") from None
-
-        if "." in cls.worker_class or ":" in cls.worker_class:
-            return {"GDASK_PYTHON_CLASS_CONFIG": text}  # also tells the command that the class exists
-        return {f"GDASK_PLUGINS__WORKER__{cls.worker_class.upper()}__CONFIG": text} if config else {}
 
     def __init__(self, scheduler: str, name: Any = None, **options: Any) -> None:
         self.check(options)
@@ -252,6 +272,12 @@ class PythonWorkerWithoutMain(PythonWorker):
     """A PythonWorker for SubprocessCluster, which does not require an `if __name__ == "__main__"` guard."""
 
     imports_main = False
+
+
+def _as_dict(config: object, name: str) -> dict[str, Any]:
+    if not isinstance(config, Mapping | None):
+        raise TypeError(f"{name} must be a dict, got {type(config).__name__}")
+    return dict(config or {})
 
 
 def as_json(value: object) -> Any:

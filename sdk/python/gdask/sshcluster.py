@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import functools
+import inspect
 import json
 import logging
 import sys
@@ -15,7 +16,7 @@ from distributed.deploy import ssh
 from distributed.deploy.spec import SpecCluster
 from distributed.security import Security
 
-from gdask import command, daskconfig, pythonworker, scheduleroptions, security, workerchoice
+from gdask import command, configuredclass, daskconfig, pythonworker, scheduleroptions, security, workerchoice
 from gdask.scheduler import ClosesWithCluster
 
 logger = logging.getLogger("distributed.deploy.ssh")  # so that existing logging configuration applies
@@ -72,6 +73,13 @@ class Worker(ssh.Worker):
 
     async def start(self) -> None:
         """Start the worker processes and wait until they have registered with the scheduler."""
+        # Compare by identity: an explicit request for Dask's Nanny is an equal string, but a different object.
+        is_default = self.worker_class is inspect.signature(ssh.SSHCluster).parameters["worker_class"].default
+        if is_default and (selected := await asyncio.to_thread(configuredclass.find_custom, {})):
+            raise TypeError(
+                f"SSHCluster starts Dask workers, but gdask's configuration selects worker class {selected}; "
+                'use gdask.Cluster("ssh"), or pass worker_class="distributed.Nanny" to run without that class')
+
         cluster = _cluster_of(self)
         settings = daskconfig.current(_certificates(cluster.security if cluster else Security()))
         config = daskconfig.Handover(settings, with_python=False, complete=True)
@@ -79,7 +87,10 @@ class Worker(ssh.Worker):
 
         worker = {"cls": self.worker_class, "opts": self.kwargs}
         if workerchoice.is_for_gdask(self.worker_class):
-            worker = {"cls": "gdask.sshcluster.remote_worker", "opts": {**self.kwargs, "worker_class": _name_of(self.worker_class)}}
+            options = {**self.kwargs, "worker_class": _name_of(self.worker_class)}
+            if "worker_config" in options:
+                options["worker_config"] = workerchoice.config_by_name(self.worker_class, options["worker_config"])
+            worker = {"cls": "gdask.sshcluster.remote_worker", "opts": options}
 
         spec = dict.fromkeys(range(self.n_workers), worker)
         await _run(self, f'-c "{_WORKER}"', {
@@ -92,9 +103,9 @@ class Worker(ssh.Worker):
         await ssh.Process.start(self)
 
 
-def _name_of(worker_class: str | type) -> str:
-    name = worker_class if isinstance(worker_class, str) else workerchoice.dotted_name(worker_class)
-    if name.startswith("__main__"):
+def _name_of(worker_class: workerchoice.Wanted) -> str:
+    name = workerchoice.list_name(worker_class)
+    if any(entry.startswith("__main__") for entry in name.split(",")):
         raise TypeError(f"the hosts cannot import worker class {name}; move it to a module that is installed there")
     return name
 

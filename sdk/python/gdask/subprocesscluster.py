@@ -36,8 +36,9 @@ class SubprocessCluster(ClusterWithScheduler):
         Address of the dashboard, such as 'localhost:8787', or ':0' for a free port. Use `None` to
         disable the dashboard.
     worker_class:
-        A worker class of gdask or Dask, or its name, as for `LocalCluster`. Defaults to
-        `"python"`, or to Dask's Nanny if `worker_kwargs` require a Dask worker.
+        A worker class of gdask or Dask, its name, or a list, as for `LocalCluster`. Defaults to the
+        class that gdask's configuration selects, to `"python"`,
+        or to Dask's Nanny if `worker_kwargs` require a Dask worker.
     n_workers:
         Number of workers to start.
     threads_per_worker:
@@ -58,7 +59,7 @@ class SubprocessCluster(ClusterWithScheduler):
         scheduler_port: int = 0,
         scheduler_kwargs: dict[str, Any] | None = None,
         dashboard_address: str | int | None = ":8787",
-        worker_class: str | type | None = None,
+        worker_class: workerchoice.Wanted | None = None,
         n_workers: int | None = None,
         threads_per_worker: int | None = None,
         worker_kwargs: dict[str, Any] | None = None,
@@ -97,7 +98,7 @@ class SubprocessCluster(ClusterWithScheduler):
         return dict(options.get("worker_kwargs", options))
 
 
-def _worker(worker_class: str | type | None, options: dict[str, Any]) -> dict[str, Any]:
+def _worker(worker_class: workerchoice.Wanted | None, options: dict[str, Any]) -> dict[str, Any]:
     if isinstance(worker_class, str) and "." in worker_class and not workerchoice.is_for_gdask(worker_class):
         found: str | type = worker_class  # imported in the worker process
     else:

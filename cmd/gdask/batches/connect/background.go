@@ -234,7 +234,8 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 		return nil, fmt.Errorf("cannot start the background cluster: %w", err)
 	}
 
-	waitCtx, cancel := context.WithTimeoutCause(ctx, launchTimeout, fmt.Errorf("not ready after %v", launchTimeout))
+	limit := launchTimeout + s.setupTime()
+	waitCtx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not ready after %v", limit))
 	defer cancel()
 
 	// Nothing waits for this goroutine, because the cluster may outlive this process.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
@@ -126,7 +127,8 @@ func sessionWith(t *testing.T, handlers ...func(*wire.Conn)) *Session {
 		}
 	}()
 
-	s := &Session{flags: &Flags{program: &operate.Program{Err: io.Discard}}, reconnectTimeout: time.Minute, chosen: true}
+	program := &operate.Program{Err: io.Discard, Settings: func() *settings.Settings { return nil }}
+	s := &Session{flags: &Flags{program: program}, reconnectTimeout: time.Minute, chosen: true}
 	s.Batches = s.call
 	s.locate = func(context.Context) (*schedulerfile.File, error) {
 		return &schedulerfile.File{Address: "tcp://" + listener.Addr().String()}, nil

@@ -52,7 +52,8 @@ func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 			"run in the background cluster, with workers from this `manager`: local, ssh, slurm, kubernetes or a plugin")
 		f.flags.StringVar(&f.partition, "partition", "", "Slurm `partition` of the batch's jobs")
 		f.flags.StringVar(&f.account, "account", "", "Slurm `account` to charge the batch's jobs to")
-		f.flags.StringVar(&f.class, "worker-class", "", "run the batch on workers of this `class`, in the background cluster")
+		f.flags.StringVar(&f.class, "worker-class", "",
+			"run the batch on workers of this `class`, or of a list such as audit,cache, in the background cluster")
 	}
 }
 

@@ -23,6 +23,7 @@ import (
 // Operations without a request, whose response is returned as it is.
 const (
 	runtimesOp  = "runtimes"
+	statusOp    = "status"
 	terminateOp = "terminate"
 )
 

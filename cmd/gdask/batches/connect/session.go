@@ -178,7 +178,7 @@ func (s *Session) explain(err error) error {
 }
 
 func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, r.wait+s.reconnectTimeout, errFrozen)
+	ctx, cancel := context.WithTimeoutCause(ctx, r.wait+s.reconnectTimeout+s.setupTime(), errFrozen)
 	defer cancel()
 
 	l, release, err := s.route(ctx, r)
@@ -226,7 +226,19 @@ func (s *Session) send(ctx context.Context, l *link, r *request, payload []byte)
 		return nil, err
 	}
 
+	if r.op == batch.SubmitOp && r.part.Offset == 0 && !s.usesBackground() {
+		if err := s.checkClass(ctx, l); err != nil {
+			return nil, err
+		}
+	}
+
 	return l.sendIfSupported(ctx, r, payload)
+}
+
+func (s *Session) usesBackground() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.locate == nil
 }
 
 // withOptions replaces the options in an encoded request.

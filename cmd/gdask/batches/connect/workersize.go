@@ -80,7 +80,7 @@ func (l *launch) setNeeds(configured cluster.LocalOptions, o *batch.Options) err
 
 	// A plugin's class may declare GPUs itself, which a number for its pool would override.
 	hasPlugin := slices.ContainsFunc(configured.Pools, func(p cluster.PoolOptions) bool {
-		return !slices.Contains([]string{"", worker.Subprocess, worker.Threadpool, worker.Python}, p.WorkerClass)
+		return cluster.HasCustomClass(p.WorkerClass) || p.WorkerClass == worker.Dask
 	})
 	if !l.Remote && count > 0 && !declaresGPUs && (r.GPUs > 0 || !hasPlugin) {
 		l.Needs.Devices = gpus.Visible(l.Environ)

@@ -93,22 +93,23 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 		return nil, err
 	}
 
-	if s.DeathTimeout > 0 {
-		var cancel context.CancelFunc
-		cause := fmt.Errorf("worker: failed to join within the death timeout of %v", s.DeathTimeout)
-		ctx, cancel = context.WithTimeoutCause(ctx, s.DeathTimeout, cause)
-		defer cancel()
-	}
+	openCtx, cancelOpen := withDeathTimeout(ctx, s.DeathTimeout)
+	defer cancelOpen()
 
 	w := newWorker(s)
-	if err := w.open(ctx); err != nil {
+	if err := w.open(openCtx); err != nil {
 		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
+
+	// The death timeout does not apply here, because the setup of a Python class may take much longer.
 	if err := w.python.startIfRequired(ctx); err != nil {
 		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
+
+	ctx, cancel := withDeathTimeout(ctx, s.DeathTimeout)
+	defer cancel()
 
 	w.settings.Preload.Setup(ctx, "worker", w, w.settings.Registry)
 	w.plugins.userMetrics.start(w.ctx) //nolint:contextcheck // these functions may run for the worker's lifetime
@@ -129,6 +130,16 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 	w.setStatus("running")
 	w.python.stopWorkerIfExited() //nolint:contextcheck // a plugin may have crashed it; shutdown uses its own timeouts
 	return w, nil
+}
+
+// withDeathTimeout limits a step of the start that waits for the scheduler. Zero means no limit.
+func withDeathTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if timeout <= 0 {
+		return ctx, func() {}
+	}
+
+	cause := fmt.Errorf("worker: failed to join within the death timeout of %v", timeout)
+	return context.WithTimeoutCause(ctx, timeout, cause)
 }
 
 // newWorker allocates a worker without opening any resources.

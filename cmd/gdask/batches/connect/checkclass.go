@@ -1,0 +1,81 @@
+package connect
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// checkClass refuses a cluster whose workers would run a batch without the worker class that the
+// configuration selects. The background cluster needs no check, because it starts matching workers.
+func (s *Session) checkClass(ctx context.Context, l *link) error {
+	loaded := s.flags.program.Settings()
+	if loaded == nil {
+		return nil
+	}
+
+	o := loaded.Options
+	if err := o.ResolvePools(); err != nil {
+		return nil //nolint:nilerr // only a cluster that is started from these options needs valid pools
+	}
+
+	selected := []string{cluster.WorkerClass(o.WorkerClass)}
+	for _, p := range o.Pools {
+		selected = append(selected, p.WorkerClass)
+	}
+	custom := slices.IndexFunc(selected, cluster.HasCustomClass)
+	if custom < 0 {
+		return nil
+	}
+
+	found, err := l.workerClasses(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, class := range found {
+		if class != "" && !slices.Contains(selected, class) { // Dask's workers report none, and run no batches
+			return usagef("the configuration selects worker class %s, but the cluster has workers of class %s; "+
+				"run `gdask submit %s ...` to start workers of the selected class, or name another cluster",
+				selected[custom], class, backgroundName)
+		}
+	}
+	return nil
+}
+
+// workerClasses returns the classes of the cluster's pools and workers.
+func (l *link) workerClasses(ctx context.Context) (classes []string, err error) {
+	raw, err := l.send(ctx, statusOp, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	var c status.Cluster
+	if err := json.Unmarshal([]byte(wire.Opaque{Raw: raw}.Text()), &c); err != nil {
+		return nil, fmt.Errorf("cannot read the worker classes of the cluster: %w", err)
+	}
+
+	for _, p := range c.Pools {
+		classes = append(classes, p.WorkerClass)
+	}
+	for _, w := range c.Workers {
+		classes = append(classes, w.Class)
+	}
+	return classes, nil
+}
+
+// setupTime returns how much longer a request may take because it waits for the setup of worker classes.
+func (s *Session) setupTime() (total time.Duration) {
+	if loaded := s.flags.program.Settings(); loaded != nil {
+		for _, class := range loaded.Options.Plugins.Classes {
+			total += max(class.StartTimeout, 0)
+		}
+	}
+	return total
+}

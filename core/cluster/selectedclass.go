@@ -1,0 +1,70 @@
+package cluster
+
+import (
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/plugins"
+)
+
+// RunClassEnv tells the program of `gdask run` the custom worker class of its cluster, so that
+// it can warn if it starts another cluster without that class.
+const RunClassEnv = "GDASK_PROGRAM_WORKER_CLASS"
+
+// useSelectedClass gives workers without a class the custom one that gdask's configuration
+// selects, which may be an audit log or a sandbox. A program reads no other keys, so this
+// fails if the class has settings there.
+func (o *LocalOptions) useSelectedClass() error {
+	lacksClass := func(p PoolOptions) bool { return p.WorkerClass == "" }
+	if o.WorkerClass != "" || (len(o.Pools) > 0 && !slices.ContainsFunc(o.Pools, lacksClass)) {
+		return nil
+	}
+
+	var names []string
+	keys := new(config.Keys)
+	config.Var(keys, "worker-class", "", config.List, &names)
+	for _, key := range []string{"plugins", "worker-config", "worker-secrets"} {
+		config.Map(keys, key, "", config.Any, new(map[string]any))
+	}
+
+	sources := config.FromEnvironment(os.Environ())
+	sources.DaskDirs = nil
+	loaded, _ := config.Load(keys, sources) // every other key is an error here
+
+	const advice = "set LocalOptions.WorkerClass, or run the program with `gdask run` and let it use that cluster"
+	if loaded.IsInvalid("worker-class") {
+		return fmt.Errorf("cluster: worker-class in gdask's configuration is invalid; run `gdask config check`, %s", advice)
+	}
+
+	class := JoinClasses(names)
+	if !HasCustomClass(class) {
+		o.warnAboutRunClass()
+		return nil
+	}
+
+	needed := []string{"worker-config", "worker-secrets", "plugins.dirs", "plugins.strict"}
+	for _, name := range plugins.SplitClasses(class) {
+		needed = append(needed, "plugins.worker."+name)
+	}
+	if i := slices.IndexFunc(needed, loaded.IsSet); i >= 0 {
+		return fmt.Errorf("cluster: gdask's configuration selects worker class %s and sets %s, "+
+			"which a Go program does not read; %s", class, needed[i], advice)
+	}
+
+	o.WorkerClass = class
+	o.warnAboutRunClass()
+	return nil
+}
+
+// warnAboutRunClass warns if `gdask run` started this program with another class than that in o.
+func (o *LocalOptions) warnAboutRunClass() {
+	class := os.Getenv(RunClassEnv)
+	if class == "" || class == WorkerClass(o.WorkerClass) {
+		return
+	}
+
+	o.logger().Warn("this program starts its own cluster, whose tasks do not run under the worker class of `gdask run`; "+
+		"call gdask.NewClient without a cluster, or set LocalOptions.WorkerClass", "class", class)
+}
