@@ -6,10 +6,14 @@ gdask=$1
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
+# The lock file is written next to the configuration file, and must not be the user's.
+export GDASK_CONFIG=$scratch/gdask.yaml GDASK_PLUGIN_PATH=$scratch
+echo '{}' >"$GDASK_CONFIG"
+
 for main in examples/worker-*/main.go; do
   command="plugin install ./$(dirname "$main")"
   grep -qF "gdask $command" "$main" || { echo "$main does not mention: gdask $command"; exit 1; }
 
-  GDASK_PLUGIN_PATH=$scratch "$gdask" $command
+  "$gdask" $command
   rm "$scratch"/gdask-plugin-worker-* # fails if nothing was installed
 done
