@@ -11,6 +11,7 @@ import (
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/plugins/workerplugin"
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -158,6 +159,8 @@ func (l *workerLauncher) launch(ctx context.Context, o worker.StartOptions) (sup
 		return nil, err
 	}
 
+	l.warnOfLegacyPython(plan, o.Scheduler)
+
 	layers := &workerplugin.Layers{FrozenAfter: l.frozenAfter, Logger: l.nanny.logger(l.settings.Logger)}
 	if len(l.list) > 1 || (len(started) == 1 && plan.engine == installedEngine) {
 		o.Layers, err = addLayers(ctx, layers, plan, started)
@@ -173,6 +176,22 @@ func (l *workerLauncher) launch(ctx context.Context, o worker.StartOptions) (sup
 		return nil, err
 	}
 	return w, nil
+}
+
+// warnOfLegacyPython explains in advance why some Python tasks will fail, if the cluster uses a
+// comm plugin and the class embeds Python packages that cannot.
+func (l *workerLauncher) warnOfLegacyPython(plan classPlan, scheduler string) {
+	class := plan.classes[0]
+	isLegacy := class.kind == executableClass && !class.hasEngine() && !class.canBeLayer()
+	if !isLegacy || !slices.Contains(class.Runtimes, pythonRuntime) || l.settings.CommPlugins == nil {
+		return
+	}
+
+	scheme, _ := comm.Split(scheduler, comm.DefaultScheme)
+	if _, isBuiltin := l.settings.CommPlugins.builtins[scheme]; !isBuiltin {
+		l.settings.Logger.Warn("Python shuffles, actors and clients in tasks will fail, because the worker class is "+
+			"too old for this protocol; rebuild it with the current SDK", "class", class.Name, "protocol", scheme)
+	}
 }
 
 // startExecutables starts the plugins concurrently. After an error, none is running.

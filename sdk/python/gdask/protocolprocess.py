@@ -14,6 +14,8 @@ from gdask.commandoutput import show
 START_TIMEOUT = 60  # seconds
 IDLE_TIME = 1  # seconds between checks of whether the program still uses the plugin
 
+_ROLES = ("GDASK_JOB_OPTIONS", "GDASK_PLUGIN", "GDASK_PROGRAM_SOCKET")  # if inherited, they would make the command ignore its arguments
+
 
 class ProtocolProcess:
     """`gdask python-protocol`, which joins or starts a comm plugin, and restarts it if it crashes.
@@ -29,7 +31,8 @@ class ProtocolProcess:
         self._parent = os.getpid()
         self._answered = threading.Event()
         self._stopped = threading.Event()
-        self._process = ChildProcess([command.find(), "python-protocol", "--", scheme], os.environ, self._read, self._handle_exit)
+        environment = {name: value for name, value in os.environ.items() if name not in _ROLES}
+        self._process = ChildProcess([command.find(), "python-protocol", "--", scheme], environment, self._read, self._handle_exit)
 
         try:
             if not self._answered.wait(START_TIMEOUT):

@@ -99,8 +99,10 @@ class Workers:
 
         import gdask_compat
         import gdask_token
+        from gdask_token import pluginsocket
         from gdask_worker import taskclient
 
+        pluginsocket.worker_security = request.options.get("security", {})
         if token := request.token():
             gdask_token.remember(request.scheduler, token)
         workers = self

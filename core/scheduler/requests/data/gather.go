@@ -3,10 +3,12 @@ package data
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -103,6 +105,10 @@ func (g *gatherRun) run(keys []wire.Key) error {
 
 		busy := len(keys) > 0
 		for _, response := range responses {
+			if response.err != nil {
+				return response.err
+			}
+
 			busy = busy || response.busy
 			keys = append(keys, response.retry...)
 			g.data = append(g.data, response.data...)
@@ -165,6 +171,7 @@ type gatherReply struct {
 	data  wire.DataMap
 	retry []wire.Key // keys to request again
 	busy  bool
+	err   error // fails the request, since the client would otherwise repeat it forever
 }
 
 // fetch sends the planned requests to all workers concurrently.
@@ -187,6 +194,13 @@ func (g *gatherRun) fetch(plan map[string][]wire.Key, ctxs map[string]context.Co
 	return responses
 }
 
+// isLegacySchemeError reports whether a worker cannot send an actor because its Python packages, from
+// an earlier release, do not know the worker's protocol.
+func isLegacySchemeError(err error) bool {
+	_, isRemote := errors.AsType[*wire.RemoteError](err)
+	return isRemote && strings.Contains(err.Error(), "ValueError: unknown address scheme")
+}
+
 // readReply determines which keys must be retried. The caller must hold fetch's lock.
 func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDataReply, err error) gatherReply {
 	result := gatherReply{}
@@ -198,6 +212,10 @@ func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDa
 	case isInterrupted(err) && !g.interrupted[address]: // a worker stops sending to a paused scheduler
 		g.interrupted[address] = true
 		result.retry = keys
+		return result
+	case isLegacySchemeError(err):
+		result.err = fmt.Errorf("the Python process of worker %s cannot use comm plugins; "+
+			"rebuild its worker class with the current SDK, or use tcp or tls: %s", address, err.Error())
 		return result
 	case err != nil:
 		if _, ok := errors.AsType[*wire.RemoteError](err); ok {
