@@ -41,7 +41,7 @@ type execution struct {
 // execute calls Execute for each run in a group, and returns when the slot is no longer needed.
 func (s *Sender) execute(runs []*exec.Run) {
 	if len(runs) == 1 {
-		stop := s.whenSlow(s.executor.GiveBackWaiting)
+		stop := whenSlow(s.executor.GiveBackWaiting)
 		defer stop()
 
 		callOf(runs[0]).execution = &execution{}

@@ -130,7 +130,7 @@ func (g *executions) takeFinishedLocked() finishedRuns {
 // send occupies the slot until the functions have run or come back. It reports whether one of
 // them finished without rejoining, in which case another slot has replaced this one.
 func (g *executions) send(functions []*call) (seceded bool) {
-	stop := g.sender.whenSlow(func() {
+	stop := whenSlow(func() {
 		g.sender.executor.GiveBackWaiting()
 		g.splitUp()
 	})

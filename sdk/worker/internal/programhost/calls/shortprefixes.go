@@ -8,9 +8,13 @@ import (
 )
 
 const (
-	// slowCall is how long a function may take before it counts as slow. It is also how long a
-	// short call vouches for the next ones, since tasks that arrive after a pause may differ.
+	// slowCall is the duration from which a finished function counts as slow.
 	slowCall = 10 * time.Millisecond
+
+	// maxHoldTime is how long a running function may hold up other tasks. It is also how long
+	// a short call vouches for the next ones, since tasks that arrive after a pause may differ.
+	// Both include waits for the CPU, so a shorter time would prevent groups on a busy machine.
+	maxHoldTime = 100 * time.Millisecond
 
 	callsPerMember = 16 // short calls that it takes to extend a prefix's groups by one task
 	maxGroupSize   = 64
@@ -77,7 +81,7 @@ func (s *Sender) groupSize(r *exec.Run, since time.Time) int {
 
 // takeShort is like exec.Executor.TakeWaiting, for a class with Execute.
 func (s *Sender) takeShort(first *exec.Run) []*exec.Run {
-	since := time.Now().Add(-s.slowAfter())
+	since := time.Now().Add(-maxHoldTime)
 	limit := s.groupSize(first, since)
 	size := 1
 
@@ -88,12 +92,10 @@ func (s *Sender) takeShort(first *exec.Run) []*exec.Run {
 	})
 }
 
-func (s *Sender) slowAfter() time.Duration { return slowCall + s.settings.ExecuteLatency }
-
-// whenSlow calls f unless stop is called soon. Stop waits for a call in progress.
-func (s *Sender) whenSlow(f func()) (stop func()) {
+// whenSlow calls f unless stop is called within maxHoldTime. Stop waits for a call in progress.
+func whenSlow(f func()) (stop func()) {
 	done := make(chan struct{})
-	timer := time.AfterFunc(s.slowAfter(), func() {
+	timer := time.AfterFunc(maxHoldTime, func() {
 		defer close(done)
 		f()
 	})
