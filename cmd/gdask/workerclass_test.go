@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -54,7 +55,7 @@ func (u *classUser) script(name, variables string) string {
 
 // start runs a gdask command with the user's selection.
 func (u *classUser) start(verb string, args ...string) *child {
-	words := append(append([]string{}, u.flags...), args...)
+	words := slices.Concat(u.flags, args)
 	if verb != "" {
 		words = append([]string{verb}, words...)
 	}
@@ -74,8 +75,7 @@ func (u *classUser) program(env []string, path string, args ...string) result {
 	return spawnChanged(u.t, func(cmd *exec.Cmd) {
 		cmd.Path = path
 		cmd.Args = append([]string{path}, args...)
-		cmd.Env = append(append(cmd.Env, u.env...), commandEnv+"=")
-		cmd.Env = append(cmd.Env, env...)
+		cmd.Env = slices.Concat(cmd.Env, u.env, []string{commandEnv + "="}, env)
 	}).result(u.t)
 }
 

@@ -184,7 +184,7 @@ def _listed(names: list[str], options: dict[str, Any]) -> list[dict[str, Any]]:
         return []
 
     plugins = configuredclass.ask(["plugin", "list", "--json", *commandline.flags({"plugin-dir": options.get("plugin_dir")})], options)
-    found = []
+    found: list[dict[str, Any]] = []
     for name in names:
         entries = [entry for entry in plugins or () if (entry["kind"], entry["name"]) == ("worker", name)]
         usable = [entry for entry in entries if not entry["problem"] or name == "dask"]  # Dask's worker must not hide a broken plugin

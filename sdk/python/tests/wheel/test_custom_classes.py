@@ -94,3 +94,27 @@ def test_class_errors_raised_before_start(start: Any) -> None:
     for worker_class, config, message in mistakes:
         with pytest.raises(TypeError, match=message):
             start(n_workers=1, worker_class=worker_class, worker_config=config)
+
+
+def test_list_of_classes_in_script(tmp_path: Path) -> None:
+    (tmp_path / "main.py").write_text("""
+import gdask, pytest
+
+class Multiply(gdask.WorkerClass):
+    factor: int
+    def execute(self, task):
+        return task.run() * self.factor
+
+class Add(gdask.WorkerClass):
+    amount: int
+    def execute(self, task):
+        return task.run() + self.amount
+
+if __name__ == "__main__":
+    options = dict(n_workers=1, dashboard_address=None, worker_class=[Multiply, Add])
+    with pytest.raises(TypeError, match="keys of worker_config must be among"):
+        gdask.LocalCluster(worker_config={"factor": 10}, **options)
+    with gdask.Client(worker_config={Multiply: {"factor": 10}, "__main__.Add": {"amount": 1}}, **options) as client:
+        assert client.submit(pow, 3, 2).result() == 100
+""")
+    subprocess.run([sys.executable, tmp_path / "main.py"], check=True, timeout=TEST)
