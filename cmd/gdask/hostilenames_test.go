@@ -54,6 +54,7 @@ var withoutHostileNames = map[string]string{
 	"gdask salvage":             "prints only paths and counts",
 	"gdask ssh":                 "needs an SSH server; prints with the code of `gdask`",
 	"gdask python-worker-class": "is called by the Python package; prints JSON",
+	"gdask python-worker-count": "is called by the Python package; prints a number",
 	"gdask python-cluster":      "is called by the Python package; prints with the code of `gdask`",
 	"gdask version":             "prints only build information",
 	"gdask plugin install":      "downloads and installs; it refuses invalid plugin names",

@@ -30,6 +30,8 @@ type listedPlugin struct {
 	Runtimes     []string `json:"runtimes,omitempty"` // the task runtimes of a worker class
 	Class        string   `json:"class,omitempty"`    // import path, if the plugin is a Python class
 	capabilities []string `json:"-"`                  // for example "encrypted"
+
+	SuggestsWorkers bool `json:"suggests_workers,omitempty"` // see worker.SuggestWorkers
 }
 
 func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string, asJSON bool) error {
@@ -128,6 +130,7 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 
 				p.Version = d.Version
 				p.Runtimes = d.Runtimes
+				p.SuggestsWorkers = slices.Contains(d.Capabilities, worker.CapabilitySuggestsWorkers)
 				isInternal := func(c string) bool {
 					return c == worker.CapabilityPythonNanny || c == worker.CapabilityLayer || c == worker.CapabilityEngine ||
 						isEngineDetail(c)

@@ -179,7 +179,7 @@ func (a *app) root() *cobra.Command {
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)
 	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), a.environmentCommand(), operate.ExitCodesHelp())
-	cmd.AddCommand(a.pythonClusterCommand(), a.pythonClassCommand(), a.pythonProtocolCommand())
+	cmd.AddCommand(a.pythonClusterCommand(), a.pythonClassCommand(), a.pythonCountCommand(), a.pythonProtocolCommand())
 
 	for _, c := range append(cmd.Commands(), cmd) {
 		if f := c.Flags().Lookup("worker-class"); f != nil {

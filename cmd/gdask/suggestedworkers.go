@@ -2,11 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/plugins"
 )
@@ -31,4 +35,36 @@ func (a *app) withSuggestedWorkers(
 		return nil, fmt.Errorf("the worker class suggests --nworkers=%d: %w", n, err)
 	}
 	return plan, nil
+}
+
+// pythonCountCommand tells Python's cluster classes how many workers to start; see
+// sdk/python/gdask/pythonworker.py.
+func (a *app) pythonCountCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:    "python-worker-count",
+		Short:  "Print the number of workers that the worker class suggests, or 0",
+		Hidden: true,
+		Args:   arguments(0, 0, ""),
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			s, err := a.load(cmd.Flags(), settings.WorkerFlagKeys())
+			if s == nil { // the start of the cluster reports errors in other keys
+				return err
+			}
+
+			classes, err := a.newWorkerClasses(s)
+			if err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, closeWithTimeout(cmd.Context(), classes.Close)) }()
+
+			n, err := classes.SuggestWorkers(cmd.Context(), s.Options.WorkerClass)
+			if err != nil {
+				return err
+			}
+			return operate.WriteJSON(a.out, n)
+		},
+	}
+
+	addGroup(cmd.Flags(), "Workers", settings.AddWorkerFlags, settings.AddPluginDirFlag)
+	return cmd
 }

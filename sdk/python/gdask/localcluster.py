@@ -156,6 +156,8 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     protocols.prepare_cluster(given, has_dask_workers=not issubclass(given["worker_class"], PythonWorker))
     if issubclass(given["worker_class"], PythonWorker) and given.get("processes") is None:
         given["processes"] = True
+    if issubclass(given["worker_class"], PythonWorker) and given.get("n_workers") is None:
+        given["n_workers"] = given["worker_class"].suggested_count(given)
 
     in_threads = not given.get("processes") and issubclass(given["worker_class"], distributed.Worker)
     if inproc and in_threads and gdask_compat.usable("in-process workers"):

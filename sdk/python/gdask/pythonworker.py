@@ -18,7 +18,7 @@ from distributed.core import Status, rpc
 from distributed.deploy.spec import SpecCluster
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import command, commandline, daskconfig, programinfo, pythonoptions, security
+from gdask import command, commandline, configuredclass, daskconfig, programinfo, pythonoptions, security
 from gdask.childprocess import ChildProcess
 from gdask.subprocessworker import ProcessWorker
 
@@ -42,6 +42,7 @@ class PythonWorker(ProcessWorker):
     runtimes: ClassVar[tuple[str, ...]] = ()  # empty if the class is known to start Python by itself, or is not installed
     imports_main: ClassVar[bool] = True
     is_configured: ClassVar[bool] = False  # gdask's configuration selects the class, so the command finds and checks it
+    suggests_workers: ClassVar[bool] = False
     config_keys: ClassVar[Mapping[Any, str]] = {}  # class names by their key in worker_config; empty if it is not keyed by class
 
     @classmethod
@@ -64,6 +65,16 @@ class PythonWorker(ProcessWorker):
                 f"the {cls.worker_class} worker class does not support {', '.join(found)}; omit it, "
                 'or pass worker_class="dask" to use Dask workers')
         cls._config_variable(options)
+
+    @classmethod
+    def suggested_count(cls, options: dict[str, Any]) -> int | None:
+        """Return the number of workers that the class suggests for this machine. If asking fails, so does the first worker."""
+        if not cls.suggests_workers:
+            return None
+
+        flags = commandline.flags({"worker-class": cls.worker_class, "plugin-dir": options.get("plugin_dir")})
+        variables = dict(options.get("env") or {}) | cls._config_variable(options)
+        return configuredclass.ask(["python-worker-count", *flags], options | {"env": variables}) or None
 
     @classmethod
     def configs(cls, options: dict[str, Any]) -> dict[str, dict[str, Any]]:

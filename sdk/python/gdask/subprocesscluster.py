@@ -68,21 +68,25 @@ class SubprocessCluster(ClusterWithScheduler):
         **kwargs: Any,
     ) -> None:
         command.check_platform("SubprocessCluster")
-        n_workers, threads_per_worker = _counts(n_workers, threads_per_worker)
         host = host or "127.0.0.1"
 
         scheduler = {
             "host": host, "port": scheduler_port, "dashboard": dashboard_address is not None, "dashboard_address": dashboard_address,
         } | (scheduler_kwargs or {})
 
-        options = {"host": host, "nthreads": threads_per_worker, "silence_logs": silence_logs}
-        if n_workers:
-            options["memory_limit"] = parse_memory_limit("auto", 1, n_workers, logger=logger)
-        options |= worker_kwargs or {}
+        options = {"host": host, "silence_logs": silence_logs} | (worker_kwargs or {})
         if worker_config is not None:
             options["worker_config"] = worker_config
 
         worker = _worker(worker_class, options)
+        if n_workers is None and issubclass(worker["cls"], PythonWorker):
+            n_workers = worker["cls"].suggested_count(options)
+
+        n_workers, threads_per_worker = _counts(n_workers, threads_per_worker)
+        options.setdefault("nthreads", threads_per_worker)  # the worker's spec refers to options
+        if n_workers:
+            options.setdefault("memory_limit", parse_memory_limit("auto", 1, n_workers, logger=logger))
+
         super().__init__(
             workers=dict.fromkeys(range(n_workers), worker), worker=worker, scheduler={"options": scheduler},
             silence_logs=silence_logs, **kwargs)

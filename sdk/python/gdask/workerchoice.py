@@ -77,7 +77,9 @@ def _checked(python: type[PythonWorker], names: list[str], options: dict[str, An
         listed = _listed(names, options)
         if names == ["dask"] and listed[0].get("builtin", True):  # an installed plugin takes precedence
             return distributed.Nanny
-        worker = _worker_of(python, ",".join(names), _runtimes(listed), **attributes)
+
+        suggests_workers = any(entry.get("suggests_workers") for entry in listed)
+        worker = _worker_of(python, ",".join(names), _runtimes(listed), suggests_workers=suggests_workers, **attributes)
 
     if worker.runs_python():
         gdask_compat.require("python workers", _USE_DASK)

@@ -55,6 +55,19 @@ def test_gpu_class_sizes_worker_command(plugins):
             workers.stop()
 
 
+def test_gpu_class_sizes_python_clusters(plugins):
+    program = f"""
+import gdask
+options = dict(worker_class="gpu", worker_config={{"devices": ["5"]}}, dashboard_address=None)
+where = dict(plugin_dir={str(plugins)!r})
+with gdask.LocalCluster(**options, **where) as local, gdask.SubprocessCluster(**options, worker_kwargs=where) as other:
+    print(len(local.workers), len(other.workers))
+"""
+    variables = {"GDASK_BIN": str(BINARY), "PYTHONPATH": str(ROOT / "sdk" / "python")}
+    done = subprocess.run([PYTHON, "-c", program], capture_output=True, text=True, env=os.environ | variables, check=False, timeout=START)
+    assert done.stdout == "1 1\n", done
+
+
 CACHED_PROGRAM = """
 import dask, gdask, shop
 with gdask.Client() as client:
