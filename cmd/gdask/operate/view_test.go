@@ -430,3 +430,25 @@ func TestWatch_Batches(t *testing.T) {
 		t.Errorf("after it has failed: %+v", got)
 	}
 }
+
+func TestVersions_OfEachClassInList(t *testing.T) {
+	s := &status.Cluster{Workers: []status.Worker{
+		{Name: "0", Class: "audit,gpu,pkg.Model", ClassVersion: "1.0.0,2.0.0,"},
+		{Name: "1", Class: "audit,gpu,pkg.Model", ClassVersion: "1.0.0,2.1.0,"},
+	}}
+	versions := versionsOf(s, nil)
+
+	if got := formatVersion(s.Workers[0]); got != "audit 1.0.0, gpu 2.0.0, pkg.Model" {
+		t.Errorf("the worker has %q", got)
+	}
+
+	var pool status.Pool
+	pool.WorkerClass = s.Workers[0].Class
+	if got := versions.formatClasses(pool); got != "audit 1.0.0, gpu 2.0.0/2.1.0, pkg.Model" {
+		t.Errorf("the pool has %q", got)
+	}
+
+	if got := versions.mismatches(); len(got) != 1 || !strings.Contains(got[0], "versions of gpu: 2.0.0 (0) and 2.1.0 (1)") {
+		t.Errorf("the problems are %q", got)
+	}
+}
