@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/gdask/gdask/plugins/catalog"
@@ -310,6 +311,9 @@ func (c *WorkerClasses) reportExit(n *workerNanny, class string, e *supervise.Ex
 
 	if failure, ok := errors.AsType[*workerplugin.LayerError](e.Err); ok {
 		report.Cause = failure.Error()
+		if e.Reason == process.ReasonGaveUp { // the supervisor has killed the engine
+			report.Signal = syscall.SIGKILL.String()
+		}
 		if failure.Frozen {
 			report.Reason = string(process.ReasonFrozen)
 		}

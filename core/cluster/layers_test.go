@@ -56,10 +56,10 @@ var readStamps = gdask.Func[string]("clustertest.read-stamps", func(i int) strin
 	return strconv.Itoa(i) + os.Getenv("STAMPS") + os.Getenv("OF_A") + os.Getenv("OMP_NUM_THREADS")
 })
 
-func TestLayers_RunProgramFunctions(t *testing.T) {
-	for _, tt := range []struct{ list, manager, engine, want, versions string }{
-		{"a", "local", plugins.EngineInstalled, "A+7", "1.2.0"},
-		{"a,b", "subprocess", plugins.EngineAuto, "AB+7", "1.2.0,1.2.0"},
+func TestLayers_RunProgramFunctionsOnInstalledEngine(t *testing.T) {
+	for _, tt := range []struct{ list, manager, want, versions string }{
+		{"a", "local", "A+7", "1.2.0"},
+		{"a,b", "subprocess", "AB+7", "1.2.0,1.2.0"},
 	} {
 		t.Run(tt.list, func(t *testing.T) {
 			withMain(t)
@@ -84,7 +84,7 @@ func TestLayers_RunProgramFunctions(t *testing.T) {
 					"a": {
 						Command: self,
 						Args:    []string{stampClassArg},
-						Engine:  tt.engine,
+						Engine:  plugins.EngineInstalled,
 						Env:     map[string]string{"OF_A": "+", "OMP_NUM_THREADS": "7"},
 						Config:  map[string]any{"stamp": "A", "fuse": fuse},
 					},

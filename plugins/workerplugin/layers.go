@@ -58,6 +58,7 @@ type LayerError struct {
 	workerErr error
 }
 
+// Error says which layer has exited, or else repeats the engine's error.
 func (e *LayerError) Error() string { return e.text }
 
 // Unwrap returns the engine's error.
@@ -114,6 +115,7 @@ func (l *Layers) startWatching(ctx context.Context, engine *launch.Process) {
 func (l *Layers) watch(ctx context.Context, p layer, engine *launch.Process) {
 	frozen := supervise.WaitFrozen(ctx, p, l.FrozenAfter)
 	if frozen != nil {
+		l.Logger.Warn("killing the frozen process of a worker class", "class", p.name, "error", frozen)
 		p.Kill()
 	}
 

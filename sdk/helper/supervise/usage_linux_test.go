@@ -48,3 +48,32 @@ func TestProcessWork_RealProcess(t *testing.T) {
 		_ = child.Wait()
 	}
 }
+
+func TestIdleTimeout_CountsOtherProcesses(t *testing.T) {
+	start := func(name string, args ...string) int {
+		child := exec.Command(name, args...)
+		if err := child.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			_ = child.Process.Kill()
+			_ = child.Wait()
+		})
+		return child.Process.Pid
+	}
+
+	const timeout = time.Second
+	idle := start("sleep", "1000")
+	busy := start("sh", "-c", "while :; do :; done")
+	pid := func() int { return idle }
+
+	withBusy, cancel := WithIdleTimeoutOfAll(t.Context(), timeout, pid, []int{busy}, nil)
+	defer cancel()
+	alone, cancel := WithIdleTimeoutOfAll(t.Context(), 2*timeout, pid, nil, nil)
+	defer cancel()
+
+	<-alone.Done()
+	if withBusy.Err() != nil {
+		t.Error("timed out although another process was busy")
+	}
+}
