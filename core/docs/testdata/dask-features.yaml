@@ -900,7 +900,7 @@ sections:
       tests: sdk/comm.TestUnix_Conformance
     - name: Comm protocol plugins
       status: only in gdask
-      note: Plugins are executables written in any language. Dask's comm backends are Python classes.
+      note: Plugins are executables written in any language, and Python clients and tasks use them too. Dask's comm backends are Python classes.
       tests: TestCommPlugin_Cluster cmd/gdask.TestPluginNew_BuildsAndConforms plugins/commplugin.TestProcess_SharedByPrograms plugins/commplugin.TestProcess_ConnectionsSurviveExit core/cluster.TestBuiltinProtocols_SeparateProcess
     - name: Verification of plugin executables
       status: only in gdask
