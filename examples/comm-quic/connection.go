@@ -21,6 +21,9 @@ type connection struct {
 	quic   *quic.Conn
 	closed atomic.Bool
 
+	// unverified is set if the peer is a server whose certificate was not checked.
+	unverified bool
+
 	readMu  sync.Mutex
 	writeMu sync.Mutex
 }
@@ -101,7 +104,7 @@ func (c *connection) linger() {
 // PeerAuthenticated reports whether the peer presented a cluster certificate. Peers
 // without one must authenticate with the cluster's token.
 func (c *connection) PeerAuthenticated() bool {
-	return len(c.quic.ConnectionState().TLS.PeerCertificates) > 0
+	return !c.unverified && len(c.quic.ConnectionState().TLS.PeerCertificates) > 0
 }
 
 // LocalAddr implements net.Conn.

@@ -59,7 +59,7 @@ func (p *protocol) Dial(ctx context.Context, address string) (net.Conn, error) {
 		_ = q.CloseWithError(0, "")
 		return nil, err
 	}
-	return &connection{stream: stream, quic: q}, nil
+	return &connection{stream: stream, quic: q, unverified: comm.Certificates(ctx) == nil}, nil
 }
 
 func main() {
