@@ -42,7 +42,9 @@ ROWS = {
 
 def install_classes(layerbench: str, directory: str) -> None:
     for name in {name for classes, _ in ROWS.values() for name in classes.split(",")}:
-        shutil.copy(layerbench, os.path.join(directory, f"gdask-plugin-worker-{name}"))
+        path = shutil.copy(layerbench, os.path.join(directory, f"gdask-plugin-worker-{name}"))
+        with open(path, "ab") as file:
+            file.write(name.encode())  # an identical plugin would count as the client's program
 
 
 def python_side(cluster: Cluster, client: distributed.Client) -> Callable[[], float]:
