@@ -86,13 +86,13 @@ func (c *WorkerClasses) ExplainInJob(err error) error {
 		return nil
 	}
 
-	hint := ""
+	var hints strings.Builder
 	for _, f := range c.fetched {
-		hint += f.hint(err)
+		hints.WriteString(f.hint(err))
 	}
 
 	host, _ := os.Hostname()
-	return fmt.Errorf("on host %s: %w%s", cmp.Or(host, "unknown"), err, hint)
+	return fmt.Errorf("on host %s: %w%s", cmp.Or(host, "unknown"), err, hints.String())
 }
 
 // verify returns an error if this machine lacks a protocol's plugin, or has the wrong

@@ -112,7 +112,7 @@ func (s *stack) addLayer(ctx context.Context, l Layer, original variables) error
 	}
 
 	c := &layerClient{name: l.Name, conn: layer.NewConn(conn), turns: map[uint64]*layerTurns{}}
-	c.serving.Go(func() { c.serve(&s.failure) })
+	c.serving.Go(func() { c.serve(&s.failure) }) //nolint:contextcheck // it outlives the start
 
 	m, err := c.setUp(ctx, s.commands, original)
 	if err != nil {
@@ -309,7 +309,7 @@ func (c *layerClient) teardown(ctx context.Context) error {
 
 	c.closing.Store(true)
 	if c.conn.Err() != nil { // the worker's error already says so
-		return nil //nolint:nilerr // see above
+		return nil
 	}
 
 	_, err := c.conn.Call(ctx, &layer.Message{Op: layer.OpTeardown})

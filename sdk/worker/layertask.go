@@ -93,9 +93,7 @@ func (s *layerServer) work(t *layerTask) {
 // execute passes a task to the class's Execute, or to the function of its runtime.
 func (s *layerServer) execute(ctx context.Context, run *exec.Run) (any, error) {
 	t := run.Remote().(*layerTask)
-	if !t.deadline.IsZero() {
-		ctx = reportedDeadline{Context: ctx, deadline: t.deadline}
-	}
+	ctx = withReportedDeadline(ctx, t.deadline)
 
 	if t.first.Op == layer.OpCall {
 		return s.runtimes.Find(run.Runtime()).Call(ctx, run)
@@ -109,6 +107,14 @@ func (s *layerServer) execute(ctx context.Context, run *exec.Run) (any, error) {
 type reportedDeadline struct {
 	context.Context
 	deadline time.Time
+}
+
+// withReportedDeadline returns ctx with the deadline, unless that is zero.
+func withReportedDeadline(ctx context.Context, deadline time.Time) context.Context {
+	if deadline.IsZero() {
+		return ctx
+	}
+	return reportedDeadline{Context: ctx, deadline: deadline}
 }
 
 // Deadline implements context.Context.

@@ -14,9 +14,9 @@ import (
 // Each further use of the option adds a class inside the earlier ones.
 func PythonClass(name string, config []byte) ClassOption {
 	return func(o *classOptions) {
-		outer := slices.Clip(o.python.Classes)
+		classes := append(slices.Clip(o.python.Classes), engine.PythonClass{Name: name, Config: config})
 		PythonTasks(nil)(o)
-		o.python.Classes = append(outer, engine.PythonClass{Name: name, Config: config})
+		o.python.Classes = classes
 	}
 }
 

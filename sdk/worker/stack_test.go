@@ -519,6 +519,8 @@ type setupFunc struct {
 
 func (s setupFunc) Setup(context.Context) error { return s.setup() }
 
+func leaveDirectory() error { return os.Chdir("/") }
+
 func TestLayer_StartFails(t *testing.T) {
 	t.Chdir(t.TempDir())
 	serveClass := func(setup func() error) func(net.Conn) {
@@ -529,7 +531,7 @@ func TestLayer_StartFails(t *testing.T) {
 
 	for want, serve := range map[string]func(net.Conn){
 		"worker class c: setup: no license":                serveClass(func() error { return errors.New("no license") }),
-		"worker class c: setup changed the working direct": serveClass(func() error { return os.Chdir("/") }),
+		"worker class c: setup changed the working direct": serveClass(leaveDirectory),
 		"worker class c: setup: the process of worker":     func(conn net.Conn) { conn.Close() },
 		"worker class c: setup: worker class c violated": func(conn net.Conn) {
 			defer conn.Close()

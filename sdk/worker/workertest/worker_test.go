@@ -277,7 +277,7 @@ func TestExecute_RepeatedForDeferredCall(t *testing.T) {
 	if o := w.Run(t.Context(), workertest.Task{Function: strings.ToUpper, Args: []any{"a"}, CalledLater: true})[0]; o.Value != "A" || o.Err != nil {
 		t.Errorf("got %v, %v", o.Value, o.Err)
 	}
-	if len(errs) != 2 || !errors.Is(errs[0], worker.ErrCalledLater) || errs[1] != nil {
+	if len(errs) != 2 || !errors.Is(errs[0], worker.ErrCalledLater) || errs[1] != nil { //nolint:staticcheck // released tests use it
 		t.Errorf("Run returned %v", errs)
 	}
 }

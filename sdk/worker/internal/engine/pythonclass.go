@@ -255,7 +255,7 @@ func (p *pythonProcess) callFor(ctx context.Context, id int64, r *exec.Run, step
 	}
 
 	if isTrue(step, "has_hooks") {
-		remove := r.AddSecedeHooks(p.secedeHooks(id)) //nolint:contextcheck // see execute
+		remove := r.AddSecedeHooks(p.secedeHooks(id))
 		defer remove()
 	}
 

@@ -112,7 +112,7 @@ func Serve(ctx context.Context, s Settings) error {
 		sharedmemory.UseDisk(sharedmemory.DiskAt(welcome.LocalDirectory))
 	}
 
-	h := newProgramHost(s, control, welcome)
+	h := newProgramHost(s, control, welcome) //nolint:contextcheck // it has its own context
 	h.wg.Go(h.handleMessages)
 
 	if interval := time.Duration(welcome.ProfileInterval * float64(time.Second)); interval > 0 {
