@@ -257,6 +257,8 @@ func addLayers(ctx context.Context, layers *workerplugin.Layers, plan classPlan,
 		}
 
 		if i < len(started) && !layer.HasEngine {
+			layer.Runtimes = started[i].Description().GetRuntimes()
+
 			var err error
 			if layer.Socket, err = layers.Add(ctx, class.Name, started[i].Process); err != nil {
 				return nil, err

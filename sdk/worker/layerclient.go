@@ -89,10 +89,11 @@ func (f *layerFailure) wait() error {
 
 // A layerClient is the engine's end of the connection to a layer.
 type layerClient struct {
-	name    string
-	conn    *layer.Conn
-	closing atomic.Bool    // the layer may now exit
-	serving sync.WaitGroup // the reader, and requests that belong to no task
+	name      string
+	described []string // the runtimes in its description
+	conn      *layer.Conn
+	closing   atomic.Bool    // the layer may now exit
+	serving   sync.WaitGroup // the reader, and requests that belong to no task
 
 	welcome sync.Once
 	worker  atomic.Pointer[engine.Worker] // set by the first task
@@ -111,7 +112,7 @@ func (s *stack) addLayer(ctx context.Context, l Layer, original variables) error
 		return fmt.Errorf("worker class %s: connect to its process: %w", l.Name, err)
 	}
 
-	c := &layerClient{name: l.Name, conn: layer.NewConn(conn), turns: map[uint64]*layerTurns{}}
+	c := &layerClient{name: l.Name, described: l.Runtimes, conn: layer.NewConn(conn), turns: map[uint64]*layerTurns{}}
 	c.serving.Go(func() { c.serve(&s.failure) }) //nolint:contextcheck // it outlives the start
 
 	m, err := c.setUp(ctx, s.commands, original)
@@ -165,6 +166,9 @@ func (c *layerClient) setUp(ctx context.Context, commands *commands, original va
 	if err := applyChanges(ready.Set, ready.Unset); err != nil {
 		return nil, fmt.Errorf("environment variables: %w", err)
 	}
+	for _, name := range ready.Unset { // the engine would add the user's value back
+		delete(info.Environment, name)
+	}
 	return c.member(ready, commands)
 }
 
@@ -210,11 +214,16 @@ func (c *layerClient) member(ready *layer.Ready, commands *commands) (*member, e
 }
 
 func (c *layerClient) runtimes(ready *layer.Ready, commands *commands, isolates bool) exec.Runtimes {
-	if len(ready.Runtimes) == 0 {
-		return newRuntimes(defaultRuntimes(isolates), commands, false)
+	names := ready.Runtimes
+	if len(names) == 0 {
+		names = c.described
+	}
+	if len(names) == 0 {
+		names = defaultRuntimes(isolates)
 	}
 
-	table := newRuntimes(ready.Runtimes, commands, ready.Schemas[command.Runtime] == "")
+	interpretsCommands := len(ready.Runtimes) > 0 && ready.Schemas[command.Runtime] == ""
+	table := newRuntimes(slices.Concat(names, ready.Calls), commands, interpretsCommands)
 	for i := range table {
 		runtime := &table[i]
 		isCalled := slices.Contains(ready.Calls, runtime.Name)

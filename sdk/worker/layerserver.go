@@ -313,6 +313,9 @@ func (s *layerServer) serve(m *layer.Message) (reply *layer.Message, err error) 
 	case layer.OpPause:
 		s.stack.pause(m.Paused, s.logger)
 	case layer.OpTeardown:
+		if s.executor != nil { // wait for the goroutines of Scope.Go
+			<-s.executor.Close(context.Canceled)
+		}
 		err = s.teardown()
 	default:
 		err = fmt.Errorf("unknown request %q; rebuild the class with the SDK of this gdask", m.Op)

@@ -245,6 +245,9 @@ func (t *layerTask) describeResult(m *layer.Message, value any) (err error) {
 	}
 
 	data, err := exec.SaveResult(value)
+	if err != nil && t.run.Runtime() == exec.RuntimePython {
+		data, err = saveWithoutTypes(value)
+	}
 	if err == nil {
 		err = layer.CheckSize(int64(len(data)))
 	}
@@ -254,6 +257,15 @@ func (t *layerTask) describeResult(m *layer.Message, value any) (err error) {
 
 	m.Data = data
 	return nil
+}
+
+// saveWithoutTypes saves a value whose Go types have no names, which Python does not need.
+func saveWithoutTypes(value any) ([]byte, error) {
+	encoded, err := task.EncodeValue(value)
+	if err != nil {
+		return nil, err
+	}
+	return exec.SaveResult(&exec.Result{Data: values.NewEncoded(encoded), Type: values.TypeName(value), Nbytes: encoded.Nbytes()})
 }
 
 func (t *layerTask) describeError(m *layer.Message, err error) {

@@ -108,7 +108,11 @@ func (c *layerClient) end(turns *layerTurns, returned bool) {
 
 // handle handles a message from the layer without blocking.
 func (c *layerClient) handle(m *layer.Message) error {
-	if m.Op == layer.OpWorker {
+	switch {
+	case m.Op == layer.OpWorker && m.Request == 0: // log lines must keep their order
+		c.serveWorkerRequest(m)
+		return nil
+	case m.Op == layer.OpWorker:
 		c.serving.Go(func() { c.serveWorkerRequest(m) })
 		return nil
 	}
@@ -136,13 +140,12 @@ func (c *layerClient) handle(m *layer.Message) error {
 }
 
 func (c *layerClient) serveWorkerRequest(m *layer.Message) {
-	w := c.worker.Load()
-	if w == nil {
-		c.conn.Reply(m, nil, errors.New("worker: no task has reached the layer yet"))
-		return
+	var body wire.Opaque
+	err := errors.New("worker: no task has reached the layer yet")
+	if w := c.worker.Load(); w != nil {
+		body, err = w.HandleLayerRequest(m.Text, m.Value.Opaque())
 	}
 
-	body, err := w.HandleLayerRequest(m.Text, m.Value.Opaque())
 	if m.Request != 0 {
 		c.conn.Reply(m, &layer.Message{Value: layer.NewValue(body)}, err)
 	}
@@ -262,6 +265,9 @@ func (s *layerTurns) resultOf(m *layer.Message) (Result, error) {
 	case m.Data != nil:
 		err := run.result.UnmarshalBinary(m.Data)
 		return run.result, err
+	case m.Value != nil && len(m.Value.Data) == 0:
+		return Result{}, fmt.Errorf(`worker class %s returned a "value" without "data" for task %s; send {"value": {"data": RESULT}}`,
+			s.client.name, s.task)
 	case m.Value != nil:
 		value, err := task.DecodeValue(m.Value.Opaque(), nil)
 		if err != nil {

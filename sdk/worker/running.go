@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"os"
 	"slices"
 
@@ -40,6 +41,8 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 	}
 
 	origin := takeOrigin(&o)
+	o.Environment = maps.Clone(o.Environment) // a layer can remove variables
+
 	logger := c.logger()
 	ctx = WithInfo(ctx, Info{
 		Name:        o.Name,
@@ -100,6 +103,7 @@ func (c *Class) startEngine(ctx context.Context, classes *stack, s engine.Settin
 	}
 
 	s.Execute = classes.executeFunc()
+	s.DefinesRuntimes = classes.any(func(m *member) bool { return len(m.defines) > 0 })
 	s.ExecuteLatency = classes.latency()
 	s.OneCallPerThread = classes.oneCallPerThread()
 	s.ProgramCommand = classes.commands.wrapper

@@ -7,6 +7,7 @@ import (
 	"html"
 	"maps"
 	osexec "os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -129,6 +130,10 @@ func (s *stack) executeFunc() func(ctx context.Context, run *exec.Run) (any, err
 	}
 
 	return func(ctx context.Context, run *exec.Run) (any, error) {
+		if lost := s.failure.wait(); lost != nil { // an observer would miss the task
+			return nil, lost
+		}
+
 		r, err := Task{run: run, next: s.members[0]}.Run(ctx)
 
 		// An outer class may have replaced the error of a dead layer with a result.
@@ -183,9 +188,10 @@ func (s *stack) programCommand(cmd *osexec.Cmd) error {
 			continue
 		}
 
-		// The next wrapper starts Args[0], which must not be looked up in another PATH.
 		if wrapper != nil {
-			cmd.Args = commandLine(cmd)
+			if err := pinProgram(cmd); err != nil {
+				return fmt.Errorf("the wrapper of class %s: %w", wrapper.name, err)
+			}
 		}
 
 		before := commandLine(cmd)
@@ -202,6 +208,22 @@ func (s *stack) programCommand(cmd *osexec.Cmd) error {
 			wrapper = m
 		}
 	}
+	return nil
+}
+
+// pinProgram makes Args[0], which the next wrapper starts, an absolute path. The submitter's PATH
+// and directory must not decide which wrapper runs.
+func pinProgram(cmd *osexec.Cmd) (err error) {
+	if !filepath.IsAbs(cmd.Path) {
+		if cmd.Path, err = osexec.LookPath(cmd.Path); err != nil {
+			return err
+		}
+		if cmd.Path, err = filepath.Abs(cmd.Path); err != nil {
+			return err
+		}
+	}
+
+	cmd.Args = commandLine(cmd)
 	return nil
 }
 

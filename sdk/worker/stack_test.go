@@ -19,6 +19,7 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
+	"github.com/gdask/gdask/sdk/worker/internal/layer"
 )
 
 // An arrangement starts a worker that has the classes, and the functions in reg.
@@ -408,7 +409,7 @@ func (w wrapper) ProgramCommand(cmd *exec.Cmd) error {
 // appending returns a class that runs commands under a shell that appends its name to a file.
 func appending(name, file string) *Class {
 	return classWith(name, wrapper{change: func(cmd *exec.Cmd) {
-		cmd.Path = "/bin/sh"
+		cmd.Path = "sh"
 		cmd.Args = append([]string{"not-a-program", "-c", `echo ` + name + ` >>"$0"; exec "$@"`, file}, cmd.Args...)
 	}}, Runtimes("go", command.Runtime))
 }
@@ -416,7 +417,7 @@ func appending(name, file string) *Class {
 func commandTask(t *testing.T, args ...string) *wire.ComputeTask {
 	t.Helper()
 
-	spec, err := wire.OpaqueOf(map[string]any{"args": args})
+	spec, err := wire.OpaqueOf(map[string]any{"args": args, "env": map[string]any{"PATH": "/nowhere"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -431,7 +432,7 @@ func TestStack_WrappersNest(t *testing.T) {
 			t.Errorf("runtimes are %q; a class that allows Python opened the sandbox", got)
 		}
 
-		_, failure := outcomeOf(t, ss, commandTask(t, "true"))
+		_, failure := outcomeOf(t, ss, commandTask(t, "/bin/sh", "-c", "exit 0"))
 		if order, _ := os.ReadFile(file); string(order) != "outer\ninner\n" {
 			t.Errorf("the wrappers ran in the order %q, failure %q", order, failure)
 		}
@@ -509,6 +510,46 @@ func TestLayer_DeathReportsNoOutcome(t *testing.T) {
 	<-r.Done()
 	if err := r.Err(); err == nil || !strings.Contains(err.Error(), "worker class audit exited") {
 		t.Errorf("the worker exited with %v", err)
+	}
+}
+
+// A layer in another language sends only the fields that it needs.
+func TestLayer_MinimalMessages(t *testing.T) {
+	returns := map[string]*layer.Message{
+		"value":    {Value: layer.NewValue(wire.StringOpaque("text"))},
+		"no data":  {Value: &layer.Value{}},
+		"no run":   {Run: 3},
+		"exitcode": {Error: &layer.Error{Text: "refused", ExitCode: 3}},
+	}
+
+	minimal := serveLayer(t, func(nc net.Conn) {
+		conn := layer.NewConn(nc)
+		defer conn.Close(net.ErrClosed)
+
+		_ = conn.Serve(func(m *layer.Message) error {
+			if m.Request != 0 {
+				conn.Reply(m, &layer.Message{Ready: &layer.Ready{Interest: layer.InterestWrap}}, nil)
+			} else if m.Op == layer.OpExecute {
+				response := returns[m.Task.Key.String()]
+				response.Op = layer.OpReturn
+				response.ID = m.ID
+				conn.Send(response)
+			}
+			return nil
+		})
+	}, "minimal")
+	minimal.Runtimes = []string{"go"}
+
+	reg, f := registry(t, "f", func() int { return 1 })
+	_, ss := startEngineFor(t, reg, minimal)
+	if got := ss.Registration.Runtimes; !slices.Equal(got, minimal.Runtimes) {
+		t.Errorf("runtimes are %q, want only those in the layer's description", got)
+	}
+
+	for key, want := range map[string]string{"value": "string", "no data": `without "data"`, "no run": "run 3", "exitcode": "refused"} {
+		if typename, failure := outcomeOf(t, ss, assignment(t, key, f)); !strings.Contains(typename+failure, want) {
+			t.Errorf("%s: got %q, %q; want %q", key, typename, failure, want)
+		}
 	}
 }
 

@@ -46,7 +46,7 @@ func sourceOf(run *workerexec.Run) taskSource {
 	return run
 }
 
-// Key returns the task's key.
+// Key returns the task's key in its binary encoding. For logs and JSON, use [Task.String].
 func (t Task) Key() wire.Key { return t.run.Key() }
 
 // String returns the task's key formatted for logging.

@@ -66,6 +66,9 @@ type Layer struct {
 	// HasEngine marks the class that is asked to start the worker, if it is a plugin.
 	HasEngine bool `json:"has_engine,omitempty"`
 
+	// Runtimes are those in the description of a layer, which has no others unless its setup says so.
+	Runtimes []string `json:"runtimes,omitempty"`
+
 	// RequiresPython makes the worker start its Python process before it joins the cluster.
 	RequiresPython bool `json:"requires_python,omitempty"`
 }

@@ -222,7 +222,7 @@ func (w *Worker) startupInformation() map[string]any {
 		info[wire.WorkerClass] = w.settings.Class
 		info[wire.WorkerClassVersion] = w.settings.ClassVersion
 	}
-	if w.settings.Execute != nil || w.settings.Python.Classes != nil {
+	if w.settings.Execute != nil || w.settings.DefinesRuntimes || w.settings.Python.Classes != nil {
 		info[wire.WorkerWantsOrigins] = true
 	}
 	if w.settings.Page != nil {

@@ -56,6 +56,9 @@ type Settings struct {
 	// OneCallPerThread limits concurrent Execute calls to the number of threads.
 	OneCallPerThread bool
 
+	// DefinesRuntimes is set if a worker class provides the function of a runtime.
+	DefinesRuntimes bool
+
 	// ExecuteLatency is how long Execute may spend consulting layers before it runs a task.
 	ExecuteLatency time.Duration
 

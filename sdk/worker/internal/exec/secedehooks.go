@@ -3,6 +3,8 @@ package exec
 import (
 	"slices"
 	"sync"
+
+	"github.com/gdask/gdask/sdk/task"
 )
 
 // SecedeHooks tell a worker class when the task that it is running gives up its slot, and
@@ -72,7 +74,13 @@ func (h *SecedeHooks) secede() {
 	}
 }
 
-func (h *SecedeHooks) rejoin() error {
+func (h *SecedeHooks) rejoin() (err error) {
+	defer func() { // the task is waiting, possibly in another process
+		if p := recover(); p != nil {
+			err = task.NewPanicError(p)
+		}
+	}()
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -80,7 +88,7 @@ func (h *SecedeHooks) rejoin() error {
 		return nil
 	}
 
-	err := h.Rejoined()
+	err = h.Rejoined()
 	h.away = err != nil
 	return err
 }

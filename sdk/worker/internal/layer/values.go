@@ -111,7 +111,12 @@ func (e *peerError) Unwrap() []error {
 	if e.sent.Reschedule {
 		errs = append(errs, task.ErrReschedule)
 	}
-	return append(errs, knownerrors.Decode(e.sent.Known)...)
+
+	errs = append(errs, knownerrors.Decode(e.sent.Known)...)
+	if e.sent.ExitCode != 0 { // last, since the others have more detail
+		errs = append(errs, &command.Error{ExitCode: e.sent.ExitCode, Status: e.Error()})
+	}
+	return errs
 }
 
 // Describe adds the peer's details to f. A wrapped Python exception reaches the client, as it
