@@ -58,6 +58,9 @@ func (c *WorkerClasses) newWorkerLauncher(list classList, printLines func(lines 
 		p, err := c.newClassProcess(plugin, shared)
 		p.spec.Print = printLines
 		p.spec.OtherConfigs = configs
+		if len(list) > 1 {
+			p.spec.Env = slices.DeleteFunc(p.spec.Env, configuresClass)
+		}
 		return p, err
 	}
 
@@ -83,6 +86,13 @@ func (c *WorkerClasses) newWorkerLauncher(list classList, printLines func(lines 
 	l.builtin, err = prepare(catalog.Entry{Kind: worker.Kind, Name: "gdask's engine", Builtin: true}) // no class's settings apply
 	l.builtin.spec = l.asInstalledEngine(l.builtin.spec)
 	return l, err
+}
+
+// configuresClass reports whether an environment entry holds the settings of a worker class, which
+// other classes must not see.
+func configuresClass(entry string) bool {
+	prefixes := []string{"GDASK_PLUGINS__WORKER__", "GDASK_WORKER_CONFIG", "GDASK_WORKER_SECRETS"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(entry, prefix) })
 }
 
 // newClassProcess prepares the process of a class. shared holds the variables that all classes set for tasks.

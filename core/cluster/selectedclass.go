@@ -7,6 +7,7 @@ import (
 
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/lockfile"
 )
 
 // RunClassEnv tells the program of `gdask run` the custom worker class of its cluster, so that
@@ -38,6 +39,10 @@ func (o *LocalOptions) useSelectedClass() error {
 		return fmt.Errorf("cluster: worker-class in gdask's configuration is invalid; run `gdask config check`, %s", advice)
 	}
 
+	if unread := loaded.UnreadFiles(); len(unread) > 0 {
+		o.logger().Warn("cannot tell whether gdask's configuration selects a worker class; run `gdask config check`", "files", unread)
+	}
+
 	class := JoinClasses(names)
 	if !HasCustomClass(class) {
 		o.warnAboutRunClass()
@@ -54,6 +59,12 @@ func (o *LocalOptions) useSelectedClass() error {
 	}
 
 	o.WorkerClass = class
+
+	lock := sources.Beside(lockfile.Name)
+	if _, err := os.Stat(lock); err == nil && o.Plugins.LockFile == "" {
+		o.Plugins.LockFile = lock
+	}
+
 	o.warnAboutRunClass()
 	return nil
 }

@@ -21,6 +21,7 @@ type Loaded struct {
 	origin   map[string]origin // source of each key; absent for defaults
 	childKey map[string]string // for each mapping, one of the keys under it that are in origin
 	files    []string          // in read order
+	unread   []string          // gdask files that could not be read or parsed
 	groups   map[string]origin // file position of each mapping
 	own      bool              // whether any gdask files were read
 	unused   []error           // errors in ignored Dask values
@@ -152,6 +153,9 @@ func (l *Loaded) setOrigin(key string, o origin) {
 	}
 }
 
+// UnreadFiles returns the gdask files whose keys are all missing, because they could not be read or parsed.
+func (l *Loaded) UnreadFiles() []string { return l.unread }
+
 // IsInvalid reports whether the value of key, or of a key under it, was ignored as invalid.
 // Callers use it to avoid reporting that value as missing.
 func (l *Loaded) IsInvalid(key string) bool { return l.invalid[key] }
@@ -251,6 +255,7 @@ func (l *loader) mergeFile(path string, fromDask bool, environ []string) {
 	if err != nil {
 		if !fromDask {
 			l.errs = append(l.errs, err)
+			l.unread = append(l.unread, path)
 		} else if !errors.Is(err, os.ErrPermission) {
 			l.unused = append(l.unused, err)
 		}

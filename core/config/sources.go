@@ -88,3 +88,15 @@ func FromEnvironment(environ []string) Sources {
 
 	return s
 }
+
+// Beside returns the path of the named file next to the last configuration file, or else in the
+// user's directory. It returns "" if there is neither.
+func (s Sources) Beside(name string) string {
+	switch n := len(s.Files); {
+	case n > 0:
+		return filepath.Join(filepath.Dir(s.Files[n-1]), name)
+	case s.UserDir != "":
+		return filepath.Join(s.UserDir, name)
+	}
+	return ""
+}

@@ -144,13 +144,7 @@ func load(sources config.Sources) (s *Settings, err error) {
 // setLockFile sets the lock file path: next to the last configuration file that the user
 // specified, or else in the user's configuration directory.
 func (s *Settings) setLockFile(sources config.Sources) error {
-	path := ""
-	if n := len(sources.Files); n > 0 {
-		path = filepath.Join(filepath.Dir(sources.Files[n-1]), lockfile.Name)
-	} else if sources.UserDir != "" {
-		path = filepath.Join(sources.UserDir, lockfile.Name)
-	}
-
+	path := sources.Beside(lockfile.Name)
 	if path == "" {
 		return nil
 	}

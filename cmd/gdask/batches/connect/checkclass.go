@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 // checkClass refuses a cluster whose workers would run a batch without the worker class that the
@@ -40,13 +42,25 @@ func (s *Session) checkClass(ctx context.Context, l *link) error {
 	}
 
 	for _, class := range found {
-		if class != "" && !slices.Contains(selected, class) { // Dask's workers report none, and run no batches
+		isSelected := func(name string) bool { return mayReport(name, class, o.Plugins.Classes[name]) }
+		if class != "" && !slices.ContainsFunc(selected, isSelected) { // Dask's workers report none, and run no batches
 			return usagef("the configuration selects worker class %s, but the cluster has workers of class %s; "+
 				"run `gdask submit %s ...` to start workers of the selected class, or name another cluster",
 				selected[custom], class, backgroundName)
 		}
 	}
 	return nil
+}
+
+// mayReport reports whether a worker of the selected class may register with the reported one.
+func mayReport(selected, reported string, settings plugins.ClassSettings) bool {
+	switch {
+	case selected == worker.Subprocess:
+		return reported == worker.Subprocess || reported == worker.Threadpool
+	case settings.Command != "" && cluster.HasCustomClass(selected): // the file reports its own name
+		return cluster.HasCustomClass(reported)
+	}
+	return reported == selected
 }
 
 // workerClasses returns the classes of the cluster's pools and workers.
