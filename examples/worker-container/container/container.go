@@ -11,6 +11,8 @@
 // Tasks get the user's environment variables, except those that describe the host, such as
 // PATH. A command sees only the configured directories, and its working directory and the
 // files of its streams must be in one of them. A function sees none; mount others in options.
+// Commands can change any file in those directories, so keep gdask's configuration, plugins and
+// audit log elsewhere. The default is the worker's directory, unless that contains the home directory.
 //
 // The class does not confine the following:
 //
@@ -78,7 +80,12 @@ func (c *container) Setup(ctx context.Context) (err error) {
 	environ = append(environ, os.Environ()...)
 	c.hostEnv = slices.DeleteFunc(environ, func(variable string) bool { return !hostVariable.MatchString(variable) })
 
-	c.mounts, err = newMounts(c.Directories)
+	directories := c.Directories
+	if slices.Equal(directories, []string{"."}) && containsHome(".") { // it has the cluster's token
+		directories = nil
+	}
+
+	c.mounts, err = newMounts(directories)
 	return err
 }
 

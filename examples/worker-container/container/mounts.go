@@ -37,6 +37,24 @@ func newMounts(directories []string) (mounts, error) {
 	return m, nil
 }
 
+// containsHome reports whether dir is the user's home directory or one of its parents.
+func containsHome(dir string) bool {
+	info, err := os.Stat(dir)
+	home, _ := os.UserHomeDir()
+	if err != nil || home == "" {
+		return false
+	}
+
+	for path := filepath.Clean(home); ; path = filepath.Dir(path) {
+		if other, err := os.Stat(path); err == nil && os.SameFile(info, other) {
+			return true
+		}
+		if path == filepath.Dir(path) {
+			return false
+		}
+	}
+}
+
 // options returns the options for docker run.
 func (m mounts) options() (options []string) {
 	for _, path := range slices.Sorted(maps.Keys(m)) {

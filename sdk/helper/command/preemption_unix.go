@@ -26,7 +26,7 @@ func reportsCancelledStep(output []byte) bool {
 // checkPreemption returns ErrInterrupted if preemption ended one of the command's job steps. When a
 // partition's GraceTime begins, Slurm signals only the steps, so its message is the only evidence.
 func (p *running) checkPreemption(ctx context.Context, c *Command) error {
-	if !p.stepCancelled && (p.stderrFile == "" || !reportsCancelledStep(readPart(p.stderrFile, true))) {
+	if !p.stepCancelled && !reportsCancelledStep(p.stderrFileTail()) {
 		return nil
 	}
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -163,6 +164,7 @@ type running struct {
 	files      []int // to close at the end
 	stderr     tail
 	stderrFile string
+	stderrInfo os.FileInfo // of stderrFile, before the command started
 
 	startedAt      time.Time
 	sentinelDeaths int  // before it started

@@ -135,11 +135,11 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 		case i == 1 && p.polled[0].Fd < 0 && isSameFile(path, c.resolve(c.Stdout)):
 			// Share the descriptor of stdout, since separate offsets would overwrite each other.
 			fd = int(files[1])
-			p.stderrFile = path
+			p.setStderrFile(path)
 		default:
 			fd, err = p.create(path, c.Limits)
 			if i == 1 {
-				p.stderrFile = path
+				p.setStderrFile(path)
 			}
 		}
 
@@ -261,12 +261,12 @@ func (c *Command) lookPath() (string, error) {
 
 // isText reports whether a file may be a script, rather than a program for another machine.
 func isText(path string) bool {
-	line, _, _ := strings.Cut(string(readPart(path, false)), "\n")
+	line, _, _ := strings.Cut(string(readPart(path, nil, false)), "\n")
 	return !strings.Contains(line, "\x00")
 }
 
-// readPart returns the start or the end of a regular file, or nil.
-func readPart(path string, end bool) []byte {
+// readPart returns the start or the end of a regular file, or nil. If expected is not nil, it must be that file.
+func readPart(path string, expected os.FileInfo, end bool) []byte {
 	st, err := os.Stat(path)
 	if err != nil || !st.Mode().IsRegular() {
 		return nil
@@ -278,6 +278,10 @@ func readPart(path string, end bool) []byte {
 	}
 	defer func() { _ = f.Close() }()
 
+	if st, err = f.Stat(); err != nil || (expected != nil && !os.SameFile(st, expected)) {
+		return nil
+	}
+
 	part := make([]byte, tailSize)
 	offset := int64(0)
 	if end {
@@ -288,9 +292,23 @@ func readPart(path string, end bool) []byte {
 	return part[:n]
 }
 
+func (p *running) setStderrFile(path string) {
+	p.stderrFile = path
+	p.stderrInfo, _ = os.Stat(path) // without it, the file is not read
+}
+
+// stderrFileTail returns the end of the file that stderr was redirected to. A sandboxed command may
+// have replaced it with a link to a file that it cannot read itself.
+func (p *running) stderrFileTail() []byte {
+	if p.stderrInfo == nil {
+		return nil
+	}
+	return readPart(p.stderrFile, p.stderrInfo, true)
+}
+
 func (p *running) lastErrorLine() string {
 	if p.stderrFile != "" {
-		return tail(readPart(p.stderrFile, true)).lastLine()
+		return tail(p.stderrFileTail()).lastLine()
 	}
 	return p.stderr.lastLine()
 }
