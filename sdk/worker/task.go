@@ -147,7 +147,8 @@ func (t Task) Pure() bool { return sourceOf(t.run).CheckPure() == nil }
 // the worker cannot see:
 //
 //   - files, databases, clocks or environment variables that the function reads
-//   - edits inside an installed Python package, and modules whose names are computed
+//   - edits inside an installed Python package, modules whose names are computed, and
+//     patches that a script or preload applies to other modules
 //   - the class's configuration, and values that it passes with [Task.RunWith]
 //
 // Equal calls can have different fingerprints if they are not serialized

@@ -42,7 +42,7 @@ def identify(names: Iterable[str]) -> str:
     tracker.scan()
 
     search = _Search(tracker)
-    search.run(_words_in(names))
+    search.run(_words_in(names) | _words_of_script())
     search.check_reloads()
 
     identity = sys.version, platform.machine(), _packages(tracker), sorted(search.digests.items())
@@ -178,6 +178,17 @@ def _children(path: list[str]) -> set[str]:
 def _words_in(names: Iterable[str]) -> frozenset[str]:
     words = (word for name in names if _DOTTED_NAME.fullmatch(name) for word in re.split("[.:]", name))
     return frozenset(filter(str.isidentifier, words))
+
+
+def _words_of_script() -> frozenset[str]:
+    """Return what the program's script names. Its imports can have side effects, such as registering pandas accessors."""
+    script = sys.modules.get("__mp_main__")
+    path = getattr(script, "__file__", None)
+    if not path or getattr(script, "__name__", "") != "__mp_main__":  # otherwise it is an alias of this process's own
+        return frozenset()
+
+    with open(path, "rb") as source:
+        return _words_of_source(source.read())
 
 
 @functools.lru_cache(4096)

@@ -3,6 +3,7 @@
 import importlib
 import os
 import sys
+import types
 import zipfile
 
 import pytest
@@ -44,6 +45,18 @@ def test_covers_reachable_modules_before_and_after_import(write):
     write("shop_space/unrelated.py")
     importlib.import_module("shop").price()
     assert identify(["shop"]) == fresh
+
+
+def test_covers_imports_of_script(write, tmp_path, monkeypatch):
+    write("script.py", "import shop_accessor")
+    write("shop_accessor.py")
+    script = types.ModuleType("__mp_main__")
+    script.__file__ = str(tmp_path / "script.py")
+    monkeypatch.setitem(sys.modules, "__mp_main__", script)
+
+    before = identify([])
+    write("shop_accessor.py", "edited = True")
+    assert identify([]) != before
 
 
 def test_covers_zip_files_and_versions(write, tmp_path):

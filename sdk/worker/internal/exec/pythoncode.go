@@ -15,6 +15,8 @@ const (
 	// shortString is the pickle opcode that precedes the length and the bytes of a name.
 	shortString = 0x8c
 
+	maxName = 255 // bytes
+
 	// maxPickledNames limits the modules that Python looks for.
 	maxPickledNames = 50_000
 )
@@ -31,6 +33,7 @@ func (names pickledNames) add(o wire.Opaque) error {
 			return errors.New("its pickle is compressed, which hides the modules that it uses; turn off distributed.comm.compression")
 		}
 
+		names.addGlobals(part)
 		for {
 			_, part, _ = bytes.Cut(part, []byte{shortString})
 			if len(part) == 0 {
@@ -48,6 +51,27 @@ func (names pickledNames) add(o wire.Opaque) error {
 		return fmt.Errorf("it has %d strings that may name modules, and the limit is %d", len(names), maxPickledNames)
 	}
 	return nil
+}
+
+// addGlobals adds the modules that protocols before 4 name, as in "cmodule\nClass\n". PyTorch saves models that way.
+func (names pickledNames) addGlobals(part []byte) {
+	var previous []byte
+	for line := range bytes.Lines(part) {
+		line = line[:len(line)-1]
+		if len(line) <= maxName && dottedName().Match(line) {
+			names.addSuffixes(previous)
+		}
+		previous = line[max(0, len(line)-maxName):]
+	}
+}
+
+// addSuffixes adds each name that follows the opcode "c" and extends to the end of line.
+func (names pickledNames) addSuffixes(line []byte) {
+	for i, b := range line {
+		if b == 'c' && dottedName().Match(line[i+1:]) {
+			names[string(line[i+1:])] = true
+		}
+	}
 }
 
 // isCompressionHeader reports whether part is a msgpack header that names one of Dask's codecs.
