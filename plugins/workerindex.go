@@ -70,7 +70,7 @@ func (x *workerIndexes) take(ctx context.Context, group, classes string, o worke
 func lockAll(prefixes []string, number int) (unlock func(), err error) {
 	var held []func()
 	unlock = func() {
-		for _, release := range slices.Backward(held) { // whoever gets the first lock also gets the others
+		for _, release := range slices.Backward(held) { // the worker that gets the first lock also gets the others
 			release()
 		}
 	}

@@ -95,8 +95,8 @@ func Functions(reg *task.Registry) ClassOption { return func(o *classOptions) { 
 // 0.1 ms each.
 func OneCallPerThread() ClassOption { return func(o *classOptions) { o.oneCall = true } }
 
-// NoExecute declares that Execute only calls [Task.Run], as that of [Passthrough] does, so
-// the worker never calls it. A class that only prepares workers then costs nothing per task,
+// NoExecute declares that Execute only calls [Task.Run], as [Passthrough] does, so the
+// worker never calls it. A class that only prepares workers then costs nothing per task,
 // and one that implements [Observe] costs less.
 func NoExecute() ClassOption { return func(o *classOptions) { o.noExecute = true } }
 

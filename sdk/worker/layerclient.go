@@ -22,7 +22,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/layer"
 )
 
-// Limits for the requests to a layer that have no context of their own.
+// Limits for the requests to a layer whose callers have no context.
 const (
 	pauseTimeout          = 10 * time.Second
 	programCommandTimeout = time.Hour // it may pull a container image

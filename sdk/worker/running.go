@@ -95,7 +95,7 @@ func (c *Class) startEngine(ctx context.Context, classes *stack, s engine.Settin
 	// The executable of a built-in engine may be the user's program, whose functions must not
 	// escape the layers' variables and sandboxes.
 	s.HostsAllFunctions = len(s.Layers) > 0 && !slices.ContainsFunc(s.Layers, func(l Layer) bool { return l.HasEngine })
-	if classes.any(func(m *member) bool { return m.isLayer && m.programCommand != nil }) { // nor must those of a plugin
+	if classes.any(func(m *member) bool { return m.isLayer && m.programCommand != nil }) { // nor must a plugin's functions
 		s.HostsAllFunctions = true
 	}
 	if !s.HostsAllFunctions {
