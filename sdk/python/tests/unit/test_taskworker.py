@@ -29,6 +29,7 @@ class Run:
     start: float = 0.0
     seceded: bool = False
     client: object = None
+    secede_hooks: tuple = ()
 
 
 class Process:
