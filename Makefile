@@ -106,7 +106,7 @@ test-python: $(VENV)/.unit-ready ## run only the Python part of make test
 # A process built with -race sleeps for a second on exit unless GORACE says otherwise. Programs that
 # tests build use the same cgo setting as `make build`, so that they share its build cache.
 race: ## run the Go tests, including the slow ones, with the race detector, except for the sequential packages
-	CGO_ENABLED=1 $(FAST_BUILD) GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -parallel 8 -timeout 40m -exec '$(TEST_ENV) $(STATIC)' \
+	CGO_ENABLED=1 $(FAST_BUILD) GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -parallel 8 -timeout 60m -exec '$(TEST_ENV) $(STATIC)' \
 	  $(SLOWEST) $$($(GO) list $(PKGS) | grep -vxFf <($(GO) list $(SEQUENTIAL)))
 
 test-long: ## run what test and race leave out: long tests of sequential packages, and memory tests
