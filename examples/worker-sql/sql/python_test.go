@@ -15,7 +15,7 @@ func init() {
 		cmd := exec.CommandContext(t.Context(), os.Getenv("GDASK_PYTHON"),
 			"-m", "pytest", "-q", "-p", "no:cacheprovider", "test_client.py")
 		cmd.Env = append(os.Environ(),
-			"PYTHONPATH=../../sdk/python", "PYTHONDONTWRITEBYTECODE=1", "GDASK_SCHEDULER_ADDRESS="+address)
+			"PYTHONPATH=../../../sdk/python", "PYTHONDONTWRITEBYTECODE=1", "GDASK_SCHEDULER_ADDRESS="+address)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%v\n%s", err, out)
 		}
