@@ -23,7 +23,7 @@ func (c *WorkerClasses) joinTimeoutOf(list classList) time.Duration {
 }
 
 // StartTimeoutOwner returns the name under which a class's start timeout is configured. The
-// dotted name of a Python class cannot be part of a key, so it uses that of the python class.
+// dotted name of a Python class cannot be part of a key, so it uses the python class's timeout.
 func StartTimeoutOwner(class string) string {
 	if catalog.IsDotted(class) {
 		return worker.Python

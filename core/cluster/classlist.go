@@ -48,8 +48,8 @@ func (s *PoolOptions) classList() ([]poolClass, error) {
 	return classes, err
 }
 
-// ConfigsByClass divides a configuration among the worker classes in list. The configuration of
-// a single class is its own, and that of several is keyed by their names. Errors name option.
+// ConfigsByClass divides a configuration among the worker classes in list. A single class gets
+// all of it. For several classes, it is keyed by class name. Errors refer to option.
 func ConfigsByClass(list string, config map[string]any, option field.Name) (map[string]map[string]any, error) {
 	names := plugins.SplitClasses(list)
 	if len(names) == 1 {

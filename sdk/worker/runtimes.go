@@ -138,7 +138,7 @@ func (c *Class) sampleExecutor() (ex Executor, known bool) {
 	return ex, known
 }
 
-// chooseRuntimes sets the runtimes of one worker: those of its classes, limited by its options.
+// chooseRuntimes limits the runtimes of a worker's classes to the ones that its options allow.
 func (c *Class) chooseRuntimes(s *engine.Settings, all exec.Runtimes) error {
 	wanted := s.Options.Runtimes
 	for _, name := range wanted {

@@ -18,7 +18,7 @@ type SuggestWorkers interface {
 }
 
 // SuggestWorkers returns the number of workers that the class suggests for this host with the
-// given configuration, or 0. The environment is that of [Info].
+// given configuration, or 0. The environment argument becomes Info.Environment.
 func (c *Class) SuggestWorkers(ctx context.Context, config []byte, environment map[string]string) (int, error) {
 	ex, err := c.core.MakeWith(config)
 	if err != nil {

@@ -226,7 +226,7 @@ func (t Task) with(assigned map[string]string) Task {
 // the task, such as a license, must release it in seceded, or those tasks may wait forever.
 //
 // Once the task has a thread again, it waits for rejoined, which may block to take the
-// resource back. An error from rejoined becomes that of the task's call to rejoin, which it may
+// resource back. If rejoined fails, the task's call to rejoin returns the error, which it may
 // ignore; to stop the task, also cancel the context passed to Run. A task may finish without
 // rejoining, as Python tasks usually do. Neither function is called concurrently or after Run
 // returns, and seceded must not block.

@@ -76,7 +76,7 @@ func className(v any) (string, error) {
 	return cluster.JoinClasses(names), err
 }
 
-// classVersions parses the version of a pool's class, or a mapping with those of several.
+// classVersions parses the version of a pool's class, or a mapping from class names to versions.
 func classVersions(v any) (string, error) {
 	byClass, ok := v.(map[string]any)
 	if !ok {

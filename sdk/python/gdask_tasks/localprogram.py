@@ -70,7 +70,7 @@ class LocalProgram:
 
         config = dask.config.merge(dask.config.config)
         loop = asyncio.get_running_loop()
-        asyncio._set_running_loop(None)  # a script may run an event loop of its own
+        asyncio._set_running_loop(None)  # a script may run its own event loop
         asyncio.set_event_loop(asyncio.new_event_loop())
         try:
             self.import_main()

@@ -63,7 +63,7 @@ type Settings struct {
 	ExecuteLatency time.Duration
 
 	// HostsAllFunctions runs the functions of this executable in a program host too, like
-	// those of any other program, so that ProgramCommand and variables apply to them.
+	// any other program's, so that ProgramCommand and variables apply to them.
 	HostsAllFunctions bool
 
 	// ResourceProviders names the class that provides each of the Resources, unless it is configured.
