@@ -57,7 +57,7 @@ PIP_BUILD_TEST := test_pip_builds_from_repository_url
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-environments compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-targets compare compare-classes compare-client compare-environments compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -109,9 +109,10 @@ race: ## run the Go tests, including the slow ones, with the race detector, exce
 	CGO_ENABLED=1 $(FAST_BUILD) GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -parallel 8 -timeout 60m -exec '$(TEST_ENV) $(STATIC)' \
 	  $(SLOWEST) $$($(GO) list $(PKGS) | grep -vxFf <($(GO) list $(SEQUENTIAL)))
 
-test-long: ## run what test and race leave out: long tests of sequential packages, and memory tests
+test-long: build ## run what test and race leave out: long tests of sequential packages, memory tests, and a tiny bench-scale
 	$(GO) test -vet=off -timeout 20m $$(for d in $$($(GO) list -f '{{.Dir}}' $(SEQUENTIAL)); do ! grep -qs 'testing.Short()' $$d/*_test.go || echo $$d; done)
 	$(GO) test -vet=off -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
+	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 
 compatible: venv ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -vet=off -count=1 -parallel 3 -timeout 40m ./core/compatibility -run='$(RUN)' -candidate=$(CANDIDATE)
@@ -259,6 +260,15 @@ bench: build plugins ## run the Go benchmarks, then gdask bench with processes a
 
 bench-targets: build ## measure crash recovery, the journal, fair sharing and batches against their targets; TARGETS selects, SCALE=0.01 shrinks
 	$(BIN)/gdask bench --repeats 7 --scale $(or $(SCALE),1) $(or $(TARGETS),crashes journal recovery journal-size sharing commands array command-crashes)
+
+# SCHEDULERS lists gdask executables, to compare several in one run. DASK_SIZES=none leaves Dask out.
+bench-scale: build $(if $(filter none,$(DASK_SIZES)),,venv) ## measure a scheduler with 10 to 10,000 simulated workers against its targets, next to Dask's (Linux); SIZES and ROWS select
+	$(STATIC) $(GO) build -o $(BIN)/ ./cmd/scalebench
+	$(BIN)/scalebench $(call option,sizes,$(SIZES)) $(call option,rows,$(ROWS)) $(call option,task-time,$(TASK_TIME)) $(call option,timeout,$(TIMEOUT)) \
+	  $(if $(filter none,$(DASK_SIZES)),,-python $(VENV)/bin/python $(call option,dask-sizes,$(DASK_SIZES))) $(or $(SCHEDULERS),$(BIN)/gdask)
+
+# $(call option,NAME,VALUE) is a flag, unless the value is empty.
+option = $(if $(2),-$(1) '$(2)')
 
 compare: build venv ## compare Go tasks on gdask with Python tasks on Dask (see core/docs/performance.md)
 	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(BIN)/gdask
