@@ -57,7 +57,7 @@ PIP_BUILD_TEST := test_pip_builds_from_repository_url
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-targets compare compare-classes compare-client compare-environments compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -319,10 +319,15 @@ chaos: build ## run random graphs for CHAOSTIME (default 60s) while killing the 
 
 # The scenarios mostly wait, so they all run at once.
 network-test: build plugins venv ## test clusters on separate hosts through vanished hosts, cut links and pauses (Linux, as root); RUN selects tests
-	@$(call network-tests,-parallel 32 -run '$(RUN)' -skip '^TestTarget')
+	@$(call network-tests,-parallel 32 -run '$(RUN)' -skip '^Test(Target|Compare)')
 
 network-bench: build plugins venv ## measure recovery from network faults against its targets, next to Dask (Linux, as root)
 	@$(call network-tests,-parallel 1 -v -run '^TestTarget_$(RUN)')
+
+compare-network: build venv ## compare data jobs on separate hosts with Dask, and count the copies in broadcasts (Linux, as root); RUN=DataJobs or Copies selects
+	@export GDASK_TEST_HOSTS=$(HOSTS) GDASK_TEST_COPY_HOSTS=$(COPY_HOSTS) \
+	  GDASK_TEST_ARGUMENTS='$(JOBS) $(addprefix --rounds=,$(ROUNDS)) $(addprefix --scale=,$(SCALE))'; \
+	$(call network-tests,-parallel 1 -v -run '^TestCompare_$(RUN)')
 
 network-tests = if unshare --net --mount --pid --fork ip link add test type bridge; then \
 	  GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python GDASK_TEST_SOURCE=$(CURDIR) \

@@ -22,6 +22,7 @@ import (
 const (
 	schedulerFile  = testhosts.Shared + "/scheduler.json"
 	stateDirectory = "/tmp/state" // each host has its own
+	token          = "NETWORKTESTNETWORKTESTTOKEN"
 )
 
 var (
@@ -68,7 +69,7 @@ func onHosts(t *testing.T, timeout time.Duration, body func(*testCluster)) {
 
 func (c *testCluster) start(protocol string) {
 	c.protocol = protocol
-	os.Setenv("GDASK_TOKEN", "NETWORKTESTNETWORKTESTTOKEN")
+	os.Setenv("GDASK_TOKEN", token)
 
 	switch protocol {
 	case "tls":

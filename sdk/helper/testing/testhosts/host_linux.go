@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // maxLogBytes is how much of the end of each log a failed test prints.
@@ -22,9 +24,30 @@ type Host struct {
 	pid     int // of a process in the host's namespaces
 }
 
+// PID returns the ID of a process on the host, whose directory in /proc shows the host's network.
+func (h *Host) PID() int { return h.pid }
+
+// Enter returns the prefix that makes a command run on the host.
+func (h *Host) Enter() []string {
+	return []string{"nsenter", "--target", strconv.Itoa(h.pid), "--net", "--mount", "--uts", "env", "--chdir", Shared}
+}
+
+// BytesSent returns how much the host has sent to other hosts, including packet headers.
+func (h *Host) BytesSent() int64 {
+	const sentColumn = 8
+
+	table, err := os.ReadFile(procfs.Process(h.pid).Path("net/dev"))
+	h.network.check(err)
+
+	_, counters, _ := strings.Cut(string(table), "eth0:")
+	sent, err := strconv.ParseInt(strings.Fields(counters)[sentColumn], 10, 64)
+	h.network.check(err)
+	return sent
+}
+
 func (h *Host) command(ctx context.Context, args ...string) *exec.Cmd {
-	enter := []string{"--target", strconv.Itoa(h.pid), "--net", "--mount", "--uts", "env", "--chdir", Shared}
-	cmd := exec.CommandContext(ctx, "nsenter", append(enter, args...)...)
+	args = append(h.Enter(), args...)
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 
 	// Linux divides the CPU among sessions. Each plugin has its own, and would starve commands that share one.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
