@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/statefile"
@@ -23,6 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 const (
@@ -137,6 +139,11 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	s.claimState(&entry)
 	release()
 	s.requests.Programs.SaveIn(filepath.Join(directory, "programs"))
+
+	if old == nil { // the journal has a copy of what tasks share for each graph
+		tasks := found.State.Tasks()
+		new(sharedspec.Interner).Intern(len(tasks), func(i int) *wire.TaskDef { return tasks[i].Definition })
+	}
 
 	epoch := j.Begin() //nolint:contextcheck // the journal outlives startup
 	if len(pools) > 0 {

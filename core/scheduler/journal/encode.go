@@ -287,13 +287,16 @@ func (e *encoder) task(t *wire.TaskDef) error {
 		return err
 	}
 
-	if sharedspec.Is(t.RunSpec) {
+	if sharedspec.Is(t.RunSpec) || (len(t.RunSpec.Frames) > 1 && t.RunSpec.Nbytes() >= minSharedSpec) {
 		e.sharedSpec(t.RunSpec)
 		return nil
 	}
 
 	return e.opaque(tagRunSpec, tagRunSpecFrame, t.RunSpec)
 }
+
+// minSharedSpec is the size in bytes from which any run spec's frames may belong to other tasks too.
+const minSharedSpec = 64 << 10
 
 // sharedSpec writes a run spec whose frames, apart from the header, may also belong to other tasks.
 func (e *encoder) sharedSpec(spec wire.Opaque) {

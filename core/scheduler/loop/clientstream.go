@@ -116,6 +116,8 @@ type clientReader struct {
 	closed bool // the client closed its stream
 	cutOff bool // see session.Client
 	resumedReader
+
+	interner sharedspec.Interner
 }
 
 // register adds the client to the session. The caller must close done once it has read the whole
@@ -303,6 +305,10 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	if err := sharedspec.Link(tasks); err != nil {
 		r.failGraph(m.Keys, err)
 		return
+	}
+
+	if !r.conn.ByReference() { // an in-process client may send the same definitions again
+		r.interner.Intern(len(tasks), func(i int) *wire.TaskDef { return &tasks[i] })
 	}
 
 	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // sent by a Python client

@@ -59,6 +59,9 @@ type workerLink struct {
 	worker *session.Worker
 	byRef  bool // in-process worker; messages are passed by reference
 
+	keepsParts   bool // see specparts.Capability
+	sharesMemory bool
+
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	closed chan struct{}
@@ -79,6 +82,7 @@ func workerLinkOf(w *session.Worker) *workerLink { return w.Link().(*workerLink)
 // Detach implements session.WorkerLink.
 func (k *workerLink) Detach(reason string) {
 	k.out.drop()
+	delete(k.l.sharedParts.kept, k)
 	k.cancel(errors.New("worker " + k.worker.Address + " was removed: " + reason))
 }
 

@@ -65,6 +65,7 @@ type Loop struct {
 	peersChanged wait.Notifier
 
 	stats        loopStats
+	sharedParts  sharedParts
 	packages     schedulerPackages
 	failures     failure.Logger
 	computations ring.Ring[*Computation]

@@ -6,6 +6,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -22,6 +23,7 @@ func (k *workerLink) Send(m wire.Msg) {
 	if _, closes := m.(*wire.CloseWorker); closes && k.out.held { // a plugin may be what hangs
 		k.out.held = false
 		k.out.batch = nil
+		delete(k.l.sharedParts.kept, k) // they were in the batch
 	}
 
 	k.queue(m)
@@ -48,25 +50,32 @@ func (l *Loop) sendQueued() {
 
 // prepareTask converts a task into the form that the worker can read.
 func (k *workerLink) prepareTask(ct *wire.ComputeTask) error {
+	_, inPieces := ct.RunSpec.Ref.(specparts.Spec)
+	borrowed := !inPieces && ct.RunSpec.Ref != nil && len(ct.RunSpec.Raw) == 0
+
+	if borrowed && !k.byRef { // an in-process client passed the run spec by reference
+		spec, ok := ct.RunSpec.Ref.(interface{ Encode() (wire.Opaque, error) })
+		if !ok {
+			return fmt.Errorf("run spec of type %T cannot be serialized", ct.RunSpec.Ref)
+		}
+
+		var err error
+		if ct.RunSpec, err = spec.Encode(); err != nil {
+			return err
+		}
+	}
+
+	if k.keepsParts && mayShare(ct) {
+		k.shareParts(ct, borrowed)
+		return nil
+	}
+
 	ct.RunSpec = sharedspec.Expand(ct.RunSpec)
 	if !k.worker.GDask {
 		dropWorkerExtensions(ct)
 		k.guardPickles(ct)
 	}
-
-	if k.byRef || ct.RunSpec.Ref == nil || len(ct.RunSpec.Raw) > 0 {
-		return nil
-	}
-
-	// An in-process client passed the run spec by reference, and the worker is in another process.
-	spec, ok := ct.RunSpec.Ref.(interface{ Encode() (wire.Opaque, error) })
-	if !ok {
-		return fmt.Errorf("run spec of type %T cannot be serialized", ct.RunSpec.Ref)
-	}
-
-	var err error
-	ct.RunSpec, err = spec.Encode()
-	return err
+	return nil
 }
 
 // failUnsent fails a task that cannot be sent to its worker.

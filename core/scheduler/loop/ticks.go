@@ -40,6 +40,7 @@ func (l *Loop) tick() {
 		}
 	}
 
+	l.dropIdleParts(now)
 	l.topics.removeExpired(now)
 	l.logDueFailures()
 }

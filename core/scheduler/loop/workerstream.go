@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -19,6 +20,8 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	}
 
 	k := &workerLink{link: link{l: l, conn: c}, byRef: c.ByReference(), closed: make(chan struct{})}
+	_, k.keepsParts = m.Extra.Field(specparts.Capability)
+	k.sharesMemory = c.SharesMemory()
 	k.resumptions = make(chan resumption)
 	defer close(k.closed)
 	k.ctx, k.cancel = context.WithCancelCause(l.ctx)

@@ -1,5 +1,5 @@
-// Package sharedspec stores the parts that the run specs of a Python graph share only once.
-// The other side is sdk/python/gdask_pickle/runspecs.py.
+// Package sharedspec stores the parts that run specs share only once. [Interner] finds them by comparing
+// bytes. Within a graph, Python finds them itself, in sdk/python/gdask_pickle/runspecs.py.
 //
 // A run spec is a header frame with a pickle, followed by the pickle's buffers. Instead of
 // the pickle, the first field of the header may be
@@ -18,7 +18,7 @@
 //	"gdask-repeated": [[position, number of the earlier part, position in that part], ...]
 //
 // [Link] makes each task refer to the frames of its part, so a part lives as long as any of
-// its tasks. [Expand] returns the ordinary run spec, which is all that workers and clients see.
+// its tasks. [Expand] returns the ordinary run spec, which is all that tasks and clients see.
 package sharedspec
 
 import (
@@ -29,6 +29,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -129,36 +130,73 @@ func Link(tasks []wire.TaskDef) error {
 	return nil
 }
 
-// Expand returns the complete form of a run spec that [Link] has seen. It has the bytes that
-// Python would have sent without sharing, since workers hash them for fingerprints.
+// Expand returns the complete form of a run spec that [Link] or an [Interner] has seen. It has the bytes that
+// the client would have sent without sharing, since workers hash them for fingerprints.
 func Expand(spec wire.Opaque) wire.Opaque {
-	if !Is(spec) || len(spec.Frames) < 2 {
+	if pieces, ok := spec.Ref.(specparts.Spec); ok {
+		return pieces.Join()
+	}
+
+	r, ok := linked(spec)
+	if !ok {
 		return spec
 	}
 
-	r, err := parse(spec)
-	if err != nil {
-		return spec // Link rejects these
+	part, buffers := spec.Frames[1], spec.Frames[2:]
+	b := make([]byte, 0, len(part)+len(r.rest)+len(buffers)+64)
+	b = r.appendStart(b, len(part))
+	b = append(b, part...)
+	b = r.appendEnd(b, len(buffers))
+	return wire.Opaque{Raw: spec.Raw, Frames: append([][]byte{b}, buffers...)}
+}
+
+// Pieces is like Expand, but does not copy the shared part. The caller may append to the result.
+func Pieces(spec wire.Opaque) specparts.Spec {
+	if pieces, ok := spec.Ref.(specparts.Spec); ok {
+		return slices.Clip(pieces)
 	}
 
-	part, buffers := spec.Frames[1], spec.Frames[2:]
-	size := len(part) + len(r.rest)
+	pieces := specparts.Of(spec)
+	r, ok := linked(spec)
+	if !ok {
+		return pieces
+	}
 
-	// The header is a msgpack map with three fields.
-	b := make([]byte, 0, size+len(buffers)+64)
+	part := spec.Frames[1]
+	return slices.Replace(pieces, 1, 3,
+		specparts.Piece{Data: r.appendStart(nil, len(part))},
+		specparts.Piece{Data: part, Continues: true, Shared: true},
+		specparts.Piece{Data: r.appendEnd(nil, len(spec.Frames)-2), Continues: true},
+	)
+}
+
+// linked returns the reference of a run spec that has a shared part.
+func linked(spec wire.Opaque) (r reference, ok bool) {
+	if !Is(spec) || len(spec.Frames) < 2 {
+		return r, false
+	}
+
+	r, err := parse(spec)
+	return r, err == nil // Link rejects the others
+}
+
+// appendStart appends what precedes the part in the complete header, which is a msgpack map with three fields.
+func (r reference) appendStart(b []byte, partSize int) []byte {
 	b = append(b, "\x83\xabpickled-obj"...)
-	b = msgp.AppendBytesHeader(b, uint32(size))
-	b = append(b, r.rest[:r.offset]...)
-	b = append(b, part...)
+	b = msgp.AppendBytesHeader(b, uint32(partSize+len(r.rest)))
+	return append(b, r.rest[:r.offset]...)
+}
+
+// appendEnd appends what follows the part.
+func (r reference) appendEnd(b []byte, buffers int) []byte {
 	b = append(b, r.rest[r.offset:]...)
 
 	b = append(b, "\xabcompression"...)
-	b = msgp.AppendArrayHeader(b, uint32(len(buffers)))
+	b = msgp.AppendArrayHeader(b, uint32(buffers))
 	for range buffers {
 		b = msgp.AppendNil(b)
 	}
 
 	b = append(b, "\xaenum-sub-frames"...)
-	b = msgp.AppendUint(b, uint(len(buffers)))
-	return wire.Opaque{Raw: spec.Raw, Frames: append([][]byte{b}, buffers...)}
+	return msgp.AppendUint(b, uint(buffers))
 }

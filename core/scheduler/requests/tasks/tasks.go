@@ -82,8 +82,10 @@ func runSpec(c *request.Call) (any, error) {
 	if !known {
 		return nil, message.PythonError("KeyError", "unknown task %s; keep a reference to its future while inspecting it", k)
 	}
+
+	spec = sharedspec.Expand(spec)
 	if spec.Ref == nil || c.Conn.ByReference() {
-		return sharedspec.Expand(spec), nil
+		return spec, nil
 	}
 
 	if call, ok := spec.Ref.(interface{ Encode() (wire.Opaque, error) }); ok {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/retry"
+	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -210,6 +211,7 @@ func (w *Worker) startupInformation() map[string]any {
 		"gdask_runs_alone":        true,
 		wire.WorkerReportsStarts:  true,
 		wire.WorkerRunsBatches:    true,
+		specparts.Capability:      true,
 		"gdask_reservable_memory": w.reservableMemory(),
 	}
 

@@ -79,6 +79,7 @@ func (w *Worker) requestResumption(c *wire.Conn, stream *wire.Stream) (*wire.Reg
 // abandonStream prepares for a new registration.
 func (w *Worker) abandonStream(stream *wire.Stream) {
 	w.session.resumable.Store(nil)
+	w.session.parts.Store(nil)
 	stream.Abort()
 	w.dropAssignments()
 	w.post(state.Offline(false))
@@ -93,7 +94,9 @@ func (w *Worker) resumeSession(c *wire.Conn, stream *wire.Stream) {
 		w.session.stream.Store(stream)
 		w.apply(s, state.Offline(false))
 	})
-	w.wg.Go(func() { w.readStream(c, stream) })
+
+	parts := *w.session.parts.Load()
+	w.wg.Go(func() { w.readStream(c, stream, parts) })
 
 	// This report is not part of the stream, so it may have been lost.
 	if err := w.python.failure(); err != nil && w.python.isEnabled() {

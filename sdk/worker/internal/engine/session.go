@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -20,6 +21,8 @@ type session struct {
 
 	resumable atomic.Pointer[wire.Stream] // like stream, but kept while disconnected; nil if it cannot be resumed
 	grace     atomic.Int64                // see Worker.grace
+
+	parts atomic.Pointer[specparts.Store] // of the resumable stream; used only by the goroutine that reads it
 
 	watch  atomic.Pointer[schedulerWatch] // nil unless a resumable stream is connected
 	stalls int                            // consecutive connections that stalled; owned by the heartbeat goroutine
@@ -44,11 +47,13 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 		return
 	}
 
+	parts := specparts.Store{}
 	var stream, resumable *wire.Stream
 	if w.grace() > 0 && !c.ByReference() {
 		c.SetWriteTimeout(w.pauseLimit())
 		resumable = wire.NewResumableStream(c)
 		stream = resumable
+		w.session.parts.Store(&parts)
 	} else {
 		stream = wire.NewStream(c)
 	}
@@ -72,7 +77,7 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 	})
 
 	w.sendStatus()
-	w.wg.Go(func() { w.readStream(c, stream) })
+	w.wg.Go(func() { w.readStream(c, stream, parts) })
 }
 
 // closeSession closes the scheduler connection, leaving readStream to handle the disconnect.
@@ -83,10 +88,12 @@ func (w *Worker) closeSession() {
 }
 
 // readStream posts the scheduler's messages until the connection closes.
-func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
+func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream, parts specparts.Store) {
 	// Shutdown closes the connection in w.session, but that may still be the previous one.
 	stop := context.AfterFunc(w.ctx, func() { _ = c.Close() })
 	defer stop()
+
+	fail := func(task *wire.ComputeTask, err error) { stream.Send(unreadableTask(task, err)) }
 
 	stopWatching := w.watchScheduler(c)
 	var err error
@@ -96,6 +103,8 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 		if err != nil {
 			break
 		}
+
+		messages = parts.Receive(messages, fail)
 		if len(messages) > 0 {
 			w.post(messages)
 		}
@@ -114,6 +123,18 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 
 	if w.ctx.Err() == nil {
 		w.handleLostSession(c, err)
+	}
+}
+
+// unreadableTask reports that a task's run spec cannot be put together.
+func unreadableTask(task *wire.ComputeTask, err error) *wire.TaskErred {
+	text := fmt.Sprintf("cannot read task %s: %v", task.Key, err)
+	return &wire.TaskErred{
+		Key:           task.Key,
+		RunID:         task.RunID,
+		Status:        "error",
+		Exception:     wire.StringOpaque(text),
+		ExceptionText: text,
 	}
 }
 

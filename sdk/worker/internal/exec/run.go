@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
@@ -47,6 +48,9 @@ type Run struct {
 
 	outlivesSlot bool // see OutliveSlot
 
+	// packed is the message with the run spec in pieces, if the function could modify shared ones.
+	packed *wire.ComputeTask
+
 	secedeHooks atomic.Pointer[[]*SecedeHooks] // outermost first; nil if there are none
 
 	// returnedNothing is set if the function was called and returned nil or no value.
@@ -75,12 +79,26 @@ const (
 // NewRun prepares a run of t. It retains the inputs because the state machine may drop
 // them if the task is cancelled.
 func (e *Executor) NewRun(t *state.Task) *Run {
-	var r *Run
-	if t.Msg.Item == nil {
-		r = e.newRun(t.Msg)
-	} else {
-		r = e.newBatchRun(t.Msg)
+	msg := t.Msg
+	pieces, inPieces := msg.RunSpec.Ref.(specparts.Spec)
+	if inPieces {
+		joined := *msg
+		joined.RunSpec = pieces.Join()
+		msg = &joined
 	}
+
+	var r *Run
+	if msg.Item == nil {
+		r = e.newRun(msg)
+	} else {
+		r = e.newBatchRun(msg)
+	}
+
+	// Other processes get their own copies, or cannot write.
+	if inPieces && len(msg.RunSpec.Frames) > 0 && r.remote == nil && msg.Runtime != RuntimePython {
+		r.packed = t.Msg
+	}
+
 	r.executor = e
 	r.key = t.Key
 	r.ctx.run = r
@@ -129,8 +147,15 @@ func (r *Run) Key() wire.Key { return r.key }
 // Runtime returns the name of the runtime that interprets the run spec.
 func (r *Run) Runtime() string { return r.msg.Runtime }
 
-// Spec returns the run spec as sent by the client.
-func (r *Run) Spec() wire.Opaque { return r.msg.RunSpec }
+// Spec returns the run spec as sent by the client. Decoded arguments refer to its frames, so it
+// copies those through which a function that modifies its arguments could affect other tasks.
+func (r *Run) Spec() wire.Opaque {
+	spec := r.msg.RunSpec
+	if r.packed != nil {
+		spec.Frames = r.packed.RunSpec.Ref.(specparts.Spec).OwnFrames()
+	}
+	return spec
+}
 
 // Annotations returns the annotations that the client attached to the task.
 func (r *Run) Annotations() wire.Opaque { return r.msg.Annotations }
@@ -175,7 +200,7 @@ func (r *Run) Call() (*task.Call, error) {
 			r.key, r.msg.Runtime)
 	}
 
-	c, err := task.DecodeCall(r.msg.RunSpec)
+	c, err := task.DecodeCall(r.Spec())
 	r.call.Store(c)
 	return c, err
 }
