@@ -121,10 +121,10 @@ func TestWorkerClass_EveryEntryPointUsesIt(t *testing.T) {
 		"run":    func(u *classUser) { u.start("run", "--n-workers=1", "--", "true").expectExit(u.t, exitOK) },
 		"worker": func(u *classUser) { u.serve("Worker at:", "worker", address) },
 		"submit": func(u *classUser) {
-			submitted := u.start("submit", "background", "--wait", "--", "sh", "-c", `test "$MARKED" = yes`).result(u.t)
-			u.flags = nil
-			u.start("stop", "background").expectExit(u.t, exitOK)
-			submitted.want(u.t, exitOK)
+			background := newBackgroundUser(u.t) // its cleanup waits for the cluster's process to exit
+			u.env = append(u.env, "HOME="+background.home)
+
+			u.start("submit", "background", "--wait", "--", "sh", "-c", `test "$MARKED" = yes`).result(u.t).want(u.t, exitOK)
 		},
 		"cluster.Local":      func(u *classUser) { u.goProgram("Local").want(u.t, exitOK) },
 		"cluster.Subprocess": func(u *classUser) { u.goProgram("Subprocess").want(u.t, exitOK) },
