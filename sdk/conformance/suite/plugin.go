@@ -306,6 +306,13 @@ func (p *plugin) shutdown(ctx context.Context) error {
 		return err
 	}
 
+	if err := p.callShutdown(ctx); err != nil {
+		return err
+	}
+	return p.checkCleanExit(ctx)
+}
+
+func (p *plugin) callShutdown(ctx context.Context) error {
 	callCtx, cancel := withTimeout(ctx, "the response to Shutdown")
 	defer cancel()
 
@@ -316,6 +323,10 @@ func (p *plugin) shutdown(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("calling Shutdown: %w", err)
 	}
+	return nil
+}
+
+func (p *plugin) checkCleanExit(ctx context.Context) error {
 	if err := p.waitForExit(ctx, "the process to exit after Shutdown"); err != nil {
 		return err
 	}

@@ -5,7 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // shutdownRules check how a plugin of any kind shuts down.
@@ -39,21 +40,25 @@ func checkShutdown(ctx context.Context, e *env) error {
 		return err
 	}
 
-	second := make(chan error, 1)
-	callCtx, cancel := withTimeout(ctx, "the second Shutdown")
-	defer cancel()
-
-	go func() { // may fail if the server is already gone, but must not hang
-		_, err := p.pluginClient.Shutdown(callCtx, &pluginv1.ShutdownRequest{GraceMs: 1000, Reason: "twice"})
-		second <- err
-	}()
-
-	err = p.shutdown(ctx)
-	secondErr := <-second
-	if err == nil && callCtx.Err() != nil {
-		err = fmt.Errorf("concurrent second Shutdown: %w", secondErr)
+	if err := p.stopEngine(ctx); err != nil {
+		return err
 	}
-	return err
+
+	results := make(chan error, 2)
+	for range cap(results) {
+		go func() { results <- p.callShutdown(ctx) }()
+	}
+
+	// Whichever call arrives second may find the server gone, but neither may hang.
+	first := <-results
+	second := <-results
+	switch {
+	case first != nil && second != nil:
+		return first
+	case status.Code(second) == codes.DeadlineExceeded:
+		return fmt.Errorf("concurrent second Shutdown: %w", second)
+	}
+	return p.checkCleanExit(ctx)
 }
 
 // cycles is the number of times that the plugin is started and shut down.
