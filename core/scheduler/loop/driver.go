@@ -11,7 +11,12 @@ import (
 // driver implements session.Driver, without adding to the methods of Loop.
 type driver struct{ l *Loop }
 
-func (d driver) Flush(out state.Output) { d.l.deliver(&out) }
+func (d driver) Flush(out state.Output) {
+	if out.CheckLinesIn > 0 {
+		d.l.lineCheck.Reset(out.CheckLinesIn)
+	}
+	d.l.deliver(&out)
+}
 
 func (d driver) Notify(n session.Notice) {
 	l := d.l

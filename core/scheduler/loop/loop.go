@@ -83,6 +83,7 @@ type connections struct {
 	clientReaders map[string]<-chan struct{} // by client; closed when its latest connection has been fully read
 
 	heartbeatInterval atomic.Int64 // of workers, for use outside the loop
+	lineCheck         *time.Timer  // see state.Output.CheckLinesIn
 
 	workerGate, programGate gate // see session.AdmissionChanged
 }
@@ -154,6 +155,7 @@ func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log
 		packages:     schedulerPackages{known: make(chan struct{})},
 		computations: ring.New[*Computation](maxComputations),
 		done:         make(chan struct{}),
+		lineCheck:    time.NewTimer(session.TickInterval),
 	}
 
 	l.session = session.New(time.Now(), sessionConfig(o), driver{l})

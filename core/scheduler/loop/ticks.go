@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/core/scheduler/state"
 )
 
 // RunTicks checks timeouts periodically until the scheduler closes.
@@ -15,6 +16,8 @@ func (l *Loop) RunTicks() {
 		select {
 		case <-l.ctx.Done():
 			return
+		case <-l.lineCheck.C:
+			l.Push(state.CheckLines{})
 		case <-t.C:
 			// Wait for the loop, so that ticks do not pile up while it is busy.
 			if l.Do(l.ctx, l.tick) != nil {

@@ -16,6 +16,7 @@ type workload struct {
 	wanted       []int // tasks that the client wants
 	seconds      float64
 	nbytes       int64
+	prefixes     []string // of each task; nil gives all the same
 }
 
 // clusterRun runs a workload on simulated Dask workers, which run tasks by priority,
@@ -29,12 +30,19 @@ type clusterRun struct {
 	workers map[string]*runWorker
 	serial  int
 
+	lastFinish time.Duration
+
 	secondsOf func(wire.Key) float64 // overrides workload.seconds, if set
 	finished  func(wire.Key)         // called after each task, if set
 
-	transfers  int // number of values transferred between workers
-	maxResults int // peak number of values on any one worker
-	steals     int
+	nbytesOf  func(wire.Key) int64 // overrides workload.nbytes, if set
+	restrict  func(i int, d *wire.TaskDef)
+	lineCheck int // serial of the pending CheckLines event
+
+	fetchedBytes int64
+	transfers    int // number of values transferred between workers
+	maxResults   int // peak number of values on any one worker
+	steals       int
 }
 
 type clusterEvent struct {
@@ -61,6 +69,8 @@ type sentTask struct {
 // fetchSeconds is how long a simulated worker takes to fetch a task's missing inputs.
 const fetchSeconds = 1e-3
 
+const tickInterval = 250 * time.Millisecond
+
 func newClusterRun(t testing.TB, w workload, workers, threads int, change ...func(*Config)) *clusterRun {
 	t.Helper()
 
@@ -73,19 +83,38 @@ func newClusterRun(t testing.TB, w workload, workers, threads int, change ...fun
 	r.events = heap.New(func(a, b clusterEvent) bool { return a.at < b.at || (a.at == b.at && a.serial < b.serial) })
 
 	for i := range workers {
-		n := fmt.Sprint("w", i)
-		r.workers[n] = &runWorker{
-			name:    n,
-			threads: threads,
-			has:     map[wire.Key]bool{},
-			tasks:   map[wire.Key]*sentTask{},
-			ready:   heap.New(func(a, b *sentTask) bool { return slices.Compare(a.Priority, b.Priority) < 0 }),
-		}
-		r.do(AddWorker{Address: n, NThreads: threads, Status: statusRunning})
+		r.join(AddWorker{Address: fmt.Sprint("w", i), NThreads: threads})
 	}
 
 	r.do(AddClient{ID: "c"})
 	return r
+}
+
+func (r *clusterRun) join(e AddWorker) {
+	r.workers[e.Address] = &runWorker{
+		name:    e.Address,
+		threads: e.NThreads,
+		has:     map[wire.Key]bool{},
+		tasks:   map[wire.Key]*sentTask{},
+		ready:   heap.New(func(a, b *sentTask) bool { return slices.Compare(a.Priority, b.Priority) < 0 }),
+	}
+
+	e.Status = statusRunning
+	r.do(e)
+}
+
+func (r *clusterRun) key(i int) wire.Key {
+	if r.prefixes == nil {
+		return taskKey(i)
+	}
+	return wire.StrKey(fmt.Sprint(r.prefixes[i], "-", i))
+}
+
+func (r *clusterRun) sizeOf(k wire.Key) int64 {
+	if r.nbytesOf == nil {
+		return r.nbytes
+	}
+	return r.nbytesOf(k)
 }
 
 func taskKey(i int) wire.Key { return wire.StrKey(fmt.Sprint("x-", i)) }
@@ -94,39 +123,43 @@ func taskKey(i int) wire.Key { return wire.StrKey(fmt.Sprint("x-", i)) }
 func (r *clusterRun) run() time.Duration {
 	g := UpdateGraph{Client: "c", Tasks: make([]wire.TaskDef, len(r.dependencies))}
 	for i, deps := range r.dependencies {
-		g.Tasks[i] = wire.TaskDef{Key: taskKey(i), RunSpec: wire.StringOpaque("f"), Order: int64(i)}
+		g.Tasks[i] = wire.TaskDef{Key: r.key(i), RunSpec: wire.StringOpaque("f"), Order: int64(i)}
 		for _, d := range deps {
-			g.Tasks[i].Dependencies = append(g.Tasks[i].Dependencies, taskKey(d))
+			g.Tasks[i].Dependencies = append(g.Tasks[i].Dependencies, r.key(d))
+		}
+		if r.restrict != nil {
+			r.restrict(i, &g.Tasks[i])
 		}
 	}
 
 	for _, i := range r.wanted {
-		g.Keys = append(g.Keys, taskKey(i))
+		g.Keys = append(g.Keys, r.key(i))
 	}
 
 	startTime := r.now
 	r.do(g)
 
-	done, ticking := r.now, r.now
+	nextTick := r.now + tickInterval
 	for r.events.Len() > 0 {
-		e := r.events.Pop()
-		r.now = e.at
-		for r.now-ticking > 500*time.Millisecond {
-			ticking += 500 * time.Millisecond
+		if r.events.First().at > nextTick {
+			r.now = nextTick
+			nextTick += tickInterval
 			r.do(Tick{})
+			continue
 		}
 
+		e := r.events.Pop()
+		r.now = e.at
 		e.do()
-		done = r.now
 	}
 
 	for _, i := range r.wanted {
-		if s, _ := r.m.State(taskKey(i)); s != Memory {
-			r.t.Fatalf("%v is %v at the end", taskKey(i), s)
+		if s, _ := r.m.State(r.key(i)); s != Memory {
+			r.t.Fatalf("%v is %v at the end", r.key(i), s)
 		}
 	}
 
-	return done - startTime
+	return r.lastFinish - startTime
 }
 
 func (r *clusterRun) after(seconds float64, do func()) {
@@ -137,7 +170,22 @@ func (r *clusterRun) after(seconds float64, do func()) {
 func (r *clusterRun) do(e Event) {
 	r.m.Apply(time.Unix(1e9, 0).Add(r.now), e)
 
-	for _, msg := range slices.Clone(r.m.Drain().WorkerMessages) {
+	out := r.m.Drain()
+	for _, defect := range out.Errors {
+		r.t.Fatalf("after %T: %v", e, defect)
+	}
+
+	if out.CheckLinesIn > 0 {
+		r.lineCheck++
+		serial := r.lineCheck
+		r.after(out.CheckLinesIn.Seconds(), func() {
+			if serial == r.lineCheck {
+				r.do(CheckLines{})
+			}
+		})
+	}
+
+	for _, msg := range slices.Clone(out.WorkerMessages) {
 		w := r.workers[msg.Address]
 		switch x := msg.Msg.(type) {
 		case *wire.ComputeTask:
@@ -164,6 +212,7 @@ func (r *clusterRun) compute(w *runWorker, c *wire.ComputeTask) {
 		if !w.has[k.Key] {
 			missing = append(missing, k.Key)
 			w.has[k.Key] = true
+			r.fetchedBytes += r.sizeOf(k.Key)
 		}
 	}
 	r.transfers += len(missing)
@@ -203,6 +252,7 @@ func (r *clusterRun) start(w *runWorker) {
 		}
 
 		r.after(seconds, func() {
+			r.lastFinish = r.now
 			w.running--
 			delete(w.tasks, c.Key)
 			w.has[c.Key] = true
@@ -215,7 +265,7 @@ func (r *clusterRun) start(w *runWorker) {
 					Key:        c.Key,
 					RunID:      c.RunID,
 					Status:     "OK",
-					Nbytes:     r.nbytes,
+					Nbytes:     r.sizeOf(c.Key),
 					StartStops: []wire.StartStop{{Action: "compute", Start: startTime, Stop: startTime + seconds}},
 				},
 			})

@@ -113,10 +113,14 @@ func (p *placement) enqueue(t *task) {
 	l := t.restrictions
 	p.machine.setState(t, Queued)
 	p.pushQueued(t)
-	if !l.inQueues {
-		l.inQueues = true
+
+	if l.queue.length == 1 {
+		l.queuePosition = len(p.queues)
 		l.noWorkerSince = time.Time{}
 		p.queues = append(p.queues, l)
+	}
+	if p.sleeping.inUse() && l.queue.peek() == t {
+		p.sleeping.wake(l)
 	}
 }
 
@@ -131,38 +135,38 @@ func (p *placement) removeFromQueue(t *task) {
 		return
 	}
 
-	if w := t.restrictions.reserved; w != nil && w.reservedFor == t {
-		w.setReservation(nil)
+	l := t.restrictions
+	if w := l.reserved; w != nil && w.reservedFor == t {
+		p.setReservation(w, nil)
 	}
+
 	p.removeQueued(t)
+	p.sleeping.wake(l)
+
+	if l.queue.length == 0 {
+		end := len(p.queues) - 1
+		p.queues[end].queuePosition = l.queuePosition
+		p.queues[l.queuePosition] = p.queues[end]
+		p.queues[end] = nil
+		p.queues = p.queues[:end]
+	}
 }
 
 // dispatchQueued assigns queued tasks to workers, by priority and then in turns.
 func (p *placement) dispatchQueued() {
-	if len(p.queues) > len(p.restrictions) {
-		p.dropEmptyQueues() // some restrictions no longer have tasks
+	if len(p.queues) > 0 && (p.workers.anyAvailable() || p.shares.activeLanes > 1 ||
+		slices.ContainsFunc(p.awakeQueues(), (*restrictions).needsReservation)) {
+		p.dispatches++
+		p.dispatch()
 	}
 
-	if len(p.queues) == 0 {
-		return
-	}
-	if !p.workers.anyAvailable() && p.shares.activeLanes < 2 &&
-		!slices.ContainsFunc(p.queues, (*restrictions).needsReservation) {
-		return
-	}
+	p.putQueuesToSleep()
+	p.workers.changes.endDispatch()
+}
 
-	p.dispatches++
-
+func (p *placement) dispatch() {
 	for len(p.queues) == 1 { // common case
-		l := p.queues[0]
-		t := l.queue.peek()
-		if t == nil {
-			l.inQueues = false
-			p.queues[0] = nil
-			p.queues = p.queues[:0]
-			return
-		}
-
+		t := p.queues[0].queue.peek()
 		w := p.decideWorker(t)
 		if w == nil {
 			p.reserve(t, nil)
@@ -171,78 +175,67 @@ func (p *placement) dispatchQueued() {
 		p.assignNeighbors(t, w)
 	}
 
-	for !p.dispatchByPriority() {
+	for len(p.queues) > 0 && !p.dispatchByPriority() {
 	}
 }
 
 // maxFailedOvertakes is the number of queues that a dispatch tries while all workers are full.
 const maxFailedOvertakes = 8
 
+// queueHead is the first task of a queue that a dispatch has yet to try.
+type queueHead struct {
+	task    *task
+	wokenBy *vacancy // nil if the queue was awake
+}
+
 // dispatchByPriority assigns tasks from multiple queues. A queue is skipped once no worker
 // is available for the task at its head. It returns false if it must start over because a
 // reservation has ended, which the skipped queues may have been waiting for.
 func (p *placement) dispatchByPriority() (done bool) {
-	p.dropEmptyQueues()
-	first := make([]*task, len(p.queues))
-	for i, l := range p.queues {
-		first[i] = l.queue.peek()
+	vacancies := p.findVacancies()
+	heads := heap.New(func(a, b queueHead) bool { return p.runsBefore(a.task, b.task) })
+	push := func(t *task, wokenBy *vacancy) {
+		if t != nil {
+			heads.Push(queueHead{t, wokenBy})
+		}
 	}
 
-	heads := heap.New(p.runsBefore)
-	heads.Fill(first)
+	for _, l := range p.awakeQueues() {
+		push(l.queue.peek(), nil)
+	}
+	for i := range vacancies {
+		push(p.wakeNext(&vacancies[i]), &vacancies[i])
+	}
 
 	var ahead []*task // skipped tasks that cannot reserve a worker
-	anyWeighted := slices.ContainsFunc(p.queues, func(l *restrictions) bool { return l.weighted })
 	failed := 0
 	for heads.Len() > 0 && (failed < maxFailedOvertakes || p.workers.anyAvailable()) {
-		l := heads.Pop().restrictions
+		head := heads.Pop()
+		l := head.task.restrictions
 		t := l.queue.peek() // an assignment from another queue may have changed whose turn it is
-		w := p.decideWorker(t)
-		if w == nil {
+
+		if w := p.decideWorker(t); w != nil {
+			reserved := l.reserved
+			p.assignNeighbors(t, w)
+			if l.reserved != reserved {
+				return false
+			}
+			push(l.queue.peek(), nil)
+		} else {
 			failed++
 			p.reserve(t, ahead)
-			if anyWeighted && !l.weighted {
+			if !l.weighted && len(ahead) < maxAwakeQueues {
 				ahead = append(ahead, t)
 			}
-			continue
 		}
 
-		reserved := l.reserved
-		p.assignNeighbors(t, w)
-		if l.reserved != reserved {
-			return false
-		}
-
-		if next := l.queue.peek(); next != nil {
-			heads.Push(next)
+		if v := head.wokenBy; v != nil {
+			v.offers++
+			push(p.wakeNext(v), v)
 		}
 	}
 
 	return true
-}
-
-func (p *placement) dropEmptyQueues() {
-	p.queues = slices.DeleteFunc(p.queues, func(l *restrictions) bool {
-		l.inQueues = l.queue.length > 0
-		return !l.inQueues
-	})
-}
-
-// workersChanged reevaluates the tasks that no worker could run. It must be called
-// whenever the set of runnable tasks may have changed.
-func (p *placement) workersChanged() {
-	p.workers.version++
-	p.updateStandby()
-
-	if len(p.platforms) > 0 {
-		for _, l := range p.restrictions {
-			p.updateAnyPlatform(l)
-		}
-	}
-
-	p.reviewReservations()
-	p.retryUnrunnable()
-	p.checkQueuesWithoutWorker()
 }
 
 // checkQueuesWithoutWorker fails queued tasks once every worker that could run them is
@@ -338,14 +331,23 @@ func (p *placement) checkNoWorkerTimeouts() {
 	})
 }
 
-// withRoomFor returns a worker that could start the task, or nil.
+// withRoomFor returns a worker that a dispatch should have given the task to, or nil. With many workers
+// or queues, a dispatch does not promise to fill reserved workers or more than the shared slots.
 func (p *placement) withRoomFor(t *task) *worker {
-	for _, workers := range p.workers.available[:withPipelineRoom] {
-		for _, w := range workers {
-			if w.running() && t.restrictions.allows(w) && w.accepts(t) &&
-				(w.usedSlots() < w.sharedSlots || !p.isContended(t)) {
-				return w
-			}
+	if p.awaitsReview() {
+		return nil
+	}
+
+	exhaustive := p.workers.isSmall() && !p.sleeping.inUse()
+	for w := range p.workers.search(workerQuery{restrictions: t.restrictions, level: levelFreeSlot, free: enoughToWait}) {
+		hasSlot := w.availability.list == withIdleThread || w.availability.list == withFreeSlot
+		if !hasSlot || !w.running() || !t.restrictions.allows(w) || !w.accepts(t) {
+			continue
+		}
+
+		hasSharedSlot := w.usedSlots() < w.sharedSlots
+		if (hasSharedSlot && w.reservedFor == nil) || (exhaustive && (hasSharedSlot || !p.isContended(t))) {
+			return w
 		}
 	}
 	return nil
@@ -356,9 +358,9 @@ func (p *placement) withRoomFor(t *task) *worker {
 func (p *placement) check(m *Machine, report reportFunc) {
 	queued := map[*task]int{}
 	listed := map[*restrictions]bool{}
-	for _, l := range p.queues {
-		if listed[l] || !l.inQueues {
-			report("queue is listed twice or not marked as listed", "")
+	for i, l := range p.queues {
+		if listed[l] || l.queuePosition != i || l.queue.length == 0 {
+			report("queue is listed twice, incorrectly indexed or empty", "")
 		}
 
 		listed[l] = true
@@ -379,7 +381,7 @@ func (p *placement) check(m *Machine, report reportFunc) {
 			report(t.state.String()+" is inconsistent with the queues", t.key)
 		}
 
-		if t.state == NoWorker && !t.isHeld() {
+		if t.state == NoWorker && !t.isHeld() && !p.awaitsReview() {
 			if now, _ := m.placement.placeable(t.restrictions); now {
 				report("no-worker, but a worker can run it", t.key)
 			}
@@ -388,6 +390,7 @@ func (p *placement) check(m *Machine, report reportFunc) {
 
 	p.checkRestrictions(m, report)
 	p.checkReservations(report)
+	p.sleeping.check(p.queues, report)
 }
 
 // checkRestrictions verifies that each set of restrictions has an accurate task count and

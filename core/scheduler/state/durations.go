@@ -84,14 +84,25 @@ func (p *prefix) addDuration(duration, pipelineLimit float64) {
 
 	if p.samples == 0 {
 		p.meanDuration = duration
+		p.typicalDuration = duration
 	} else {
 		p.meanDuration = (p.meanDuration + duration) / 2
+		p.typicalDuration = min(duration, 1.25*p.typicalDuration+minUsageSeconds)
 	}
 
 	p.samples++
 	if duration > pipelineLimit {
 		p.samples = 1 // ramp the pipeline up again from scratch
 	}
+}
+
+// typicalSeconds returns a low estimate of a run's duration, which a few slow runs on a busy machine
+// do not inflate. It is 0 if nothing is known.
+func (p *prefix) typicalSeconds() float64 {
+	if p.samples > 0 {
+		return p.typicalDuration
+	}
+	return max(p.configuredDuration, p.longestRunning)
 }
 
 // recordRunning records that a task has been running for d seconds. It does not affect a

@@ -138,6 +138,7 @@ func (p *placement) bind(w *worker, e *environment) {
 	w.python.boundAt = p.event.now
 	w.python.lastUsed = p.event.now
 	p.workers.version++
+	p.workers.propertiesChanged(w)
 	p.environments.changed = p.environments.changed || p.environments.anySent()
 }
 
@@ -177,8 +178,7 @@ const refusalTime = time.Minute
 
 func (m *Machine) expireRefusals() {
 	for id, e := range m.placement.environments.byID {
-		isServed := func(w *worker) bool { return w.registration.Binding == id }
-		isStuck := len(e.refusals) > 0 && !slices.ContainsFunc(m.workers.list, isServed)
+		isStuck := len(e.refusals) > 0 && m.workers.count(selector{hasBinding, id}) == 0
 
 		e.refused = since(isStuck, e.refused, m.event.now)
 		if isStuck && m.event.now.Sub(e.refused) >= refusalTime {
@@ -205,6 +205,7 @@ func (e ReportBinding) apply(m *Machine) {
 	m.placement.environments.refuse(w, e.Refused, e.Refusal)
 	if e.Binding != w.registration.Binding {
 		w.registration.Binding = ""
+		m.workers.propertiesChanged(w)
 		if e.Binding != "" {
 			m.placement.bind(w, m.placement.environments.get(e.Binding))
 		}
@@ -255,7 +256,7 @@ func (p *placement) mayGetWorker(l *restrictions) bool {
 
 	return slices.ContainsFunc(p.environments.switches, func(s *environmentSwitch) bool {
 		return s.requested() && l.allowsAfterSwitch(s.worker)
-	}) || slices.ContainsFunc(p.workers.list, func(w *worker) bool {
+	}) || anyOf(p.workers.selected(l), func(w *worker) bool {
 		return !l.allows(w) && l.allowsAfterSwitch(w)
 	})
 }
@@ -269,7 +270,7 @@ func (p *placement) findRejection(l *restrictions) string {
 
 	var example *worker
 	count := 0
-	for _, w := range p.workers.list {
+	for w := range p.workers.selected(l) {
 		if !l.allowsApartFromPython(w) || !l.rulesOut(w) {
 			continue
 		}
@@ -424,7 +425,7 @@ func (m *Machine) forgetEnvironments() {
 	ix := &m.placement.environments
 	for id, e := range ix.byID {
 		isUsed := e.users > 0 || m.hasClients(id) ||
-			slices.ContainsFunc(m.workers.list, func(w *worker) bool { return w.registration.Binding == id }) ||
+			m.workers.count(selector{hasBinding, id}) > 0 ||
 			slices.ContainsFunc(ix.switches, func(s *environmentSwitch) bool { return s.to == e || s.from == id })
 		if !isUsed {
 			delete(ix.byID, id)

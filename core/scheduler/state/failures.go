@@ -258,6 +258,8 @@ func (e TaskErred) apply(m *Machine) {
 		return
 	}
 
+	m.placement.noteProgress(w)
+
 	cause := &failure.Cause{
 		Key:           t.key,
 		Exception:     e.Exception,

@@ -270,10 +270,8 @@ func (ix *shareIndex) checkTotals(lanes map[*lane]lane, tasks map[*share]int, re
 	queued, active := 0, 0
 	for _, s := range ix.list {
 		own := usageAccount{Recent: s.Recent}
-		inQueues := 0
-		for i, q := range s.queues {
-			inQueues += q.length
-			if q.shareIndex != i || q.lane.share != s {
+		for i, q := range s.contested {
+			if q.shareIndex != i || q.lane == nil || q.lane.share != s || q.owner.turns.Len() < 2 {
 				report("incorrect queue index for "+s.client, "")
 			}
 		}
@@ -299,8 +297,7 @@ func (ix *shareIndex) checkTotals(lanes map[*lane]lane, tasks map[*share]int, re
 			active = active + l.active()
 		}
 
-		if own != s.usageAccount || tasks[s] != s.tasks || inQueues != s.queued() || ix.byClient[s.client] != s ||
-			!(s.Recent >= 0) {
+		if own != s.usageAccount || tasks[s] != s.tasks || ix.byClient[s.client] != s || !(s.Recent >= 0) {
 			report("incorrect counts for "+s.client, "")
 		}
 	}

@@ -21,6 +21,9 @@
 //   - batchstops.go: runs of those tasks that were cancelled or interrupted
 //   - operations.go: replicate, rebalance and retire, which span many events
 //   - neighbors.go: placing tasks that feed the same dependent on one worker
+//   - transfercost.go: keeping tasks on the host of their inputs
+//   - workersets.go, workersearch.go, sleepingqueues.go, review.go: placement without scanning a large cluster
+//   - stealing.go, overdue.go: moving tasks that wait on busy workers
 //   - stalledtasks.go: tasks waiting for results from a process that holds the GIL
 //   - journal.go: what the journal records
 //   - recovery.go: continuing from the journal
@@ -109,6 +112,7 @@ func New(c Config) *Machine {
 			byAddress: map[string]*worker{},
 			byName:    map[string]*worker{},
 			departed:  map[string]*worker{},
+			sets:      workerSets{bySelector: map[selector]*workerSet{}},
 			version:   1,
 			bandwidth: c.Bandwidth,
 		},
@@ -125,6 +129,7 @@ func New(c Config) *Machine {
 		machine:                m,
 		shares:                 shareIndex{byClient: map[string]*share{}},
 		restrictions:           map[string]*restrictions{},
+		lines:                  newLineHeap(),
 		unrunnable:             newTaskQueue(),
 		unrunnableRestrictions: map[*restrictions]bool{},
 		environments:           environmentIndex{byID: map[string]*environment{}, requests: map[int64]*restrictions{}},
@@ -179,6 +184,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 		m.endGraphSpans()
 	}
 
+	m.stealing.requestLineCheck()
 	m.event.value = nil
 	if m.config.Validate {
 		m.validate()
@@ -204,9 +210,7 @@ func (e Tick) apply(m *Machine) {
 	if m.recovery != nil || len(m.workers.awaited) > 0 {
 		m.checkRecoveryTimeout()
 	}
-	if m.placement.unrunnable.length > 0 || len(m.placement.queues) > 0 {
-		m.placement.workersChanged() // lost workers may no longer be expected to reconnect
-	}
+	m.placement.reviewIfDue()
 
 	m.checkEnvironments()
 	m.placement.checkNoWorkerTimeouts()
@@ -219,6 +223,7 @@ func (e Tick) apply(m *Machine) {
 	m.updateTransferWaits()
 	m.stealing.moveBlockedTasks()
 	m.stealing.run()
+	m.stealing.checkLines()
 	m.watchdog.run()
 	m.replicas.timeOut()
 	m.operations.timeOut()
@@ -287,6 +292,9 @@ type Output struct {
 
 	// FailedTasks lists the directly failed tasks, for logging.
 	FailedTasks []*failure.Task
+
+	// CheckLinesIn, if positive, asks for a CheckLines event after that time, instead of any earlier request.
+	CheckLinesIn time.Duration
 
 	// Recovery is set when a recovery has finished.
 	Recovery *Recovery

@@ -54,37 +54,46 @@ func (p *placement) shouldRunAtInputs(t *task) bool {
 	return false
 }
 
-// placeAtInputs assigns t to the worker that holds most of its input data, even if that
-// worker has no free slot, provided that all threads have work. It reports whether t was
-// assigned.
+// placeAtInputs assigns t to a worker near its input data, even if that worker has no free slot.
+// It reports whether t was assigned.
 func (p *placement) placeAtInputs(t *task) bool {
-	l := t.restrictions
-	if len(t.dependencies) == 0 || t.is(flagActor) || !l.isFree() ||
-		(len(p.workers.available[withIdleThread]) > 0 && l.queue.length == 0) || !p.shouldRunAtInputs(t) {
+	if len(t.dependencies) == 0 || t.is(flagActor) || !t.restrictions.isFree() {
 		return false
+	}
+
+	w := p.workerOnInputHost(t)
+	if w == nil {
+		w = p.holderWithRoom(t)
+	}
+	if w == nil {
+		return false
+	}
+
+	for next := p.queuedBefore(t, w); next != nil && p.hasRoom(w, next, false); next = p.queuedBefore(t, w) {
+		p.assign(next, w)
+	}
+
+	p.assign(t, w)
+	return true
+}
+
+// holderWithRoom returns the best of the workers that hold t's inputs, provided that all threads
+// have work. It returns nil if there is none.
+func (p *placement) holderWithRoom(t *task) *worker {
+	l := t.restrictions
+	if (len(p.workers.available[withIdleThread]) > 0 && l.queue.length == 0) || !p.shouldRunAtInputs(t) {
+		return nil
 	}
 
 	c := workerChoice{placement: p, task: t}
-	p.decisionID++
 	c.sumInputs()
 
 	for _, w := range p.holders {
-		if w.running() && w.hasRoomAtInputs() && l.allows(w) && p.canQueueOn(t, w) {
+		if w.running() && !w.line.overdue && w.hasRoomAtInputs() && l.allows(w) && p.canQueueOn(t, w) {
 			c.compare(w)
 		}
 	}
-
-	if c.best == nil {
-		return false
-	}
-
-	for next := p.queuedBefore(t, c.best); next != nil &&
-		p.hasRoom(c.best, next, false); next = p.queuedBefore(t, c.best) {
-		p.assign(next, c.best)
-	}
-
-	p.assign(t, c.best)
-	return true
+	return c.best
 }
 
 // queuedBefore returns the queued task that w must receive before t, or nil. This is

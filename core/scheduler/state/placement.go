@@ -3,6 +3,7 @@ package state
 import (
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/heap"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -19,6 +20,10 @@ type placement struct {
 	platforms        map[string][]string      // build platforms of the programs that were not built for every worker
 
 	environments environmentIndex
+	reservations int // number of reserved workers
+	sleeping     sleepingQueues
+	reviews      reviewSchedule
+	lines        heap.Heap[*worker] // workers that may have a line, by the time of their next check
 
 	shares     shareIndex
 	dispatches uint64  // sequence number of the latest dispatch
@@ -30,15 +35,12 @@ type placement struct {
 
 	decisionID uint64    // sequence number of the latest decideWorker call
 	holders    []*worker // distinct workers holding inputs of the most recently placed task
+	widespread []*task   // its inputs with too many replicas to visit them all
 	lastRunID  int64     // run ID of the latest assignment
 	lastStamp  uint32    // stamp of the latest queue entry
 }
 
 const (
-	// fetchLatency is the fixed overhead of fetching one dependency, in seconds,
-	// excluding the transfer time.
-	fetchLatency = 1e-3
-
 	// maxComparedWorkers is the maximum number of available workers considered for a task.
 	maxComparedWorkers = 20
 
@@ -110,16 +112,18 @@ func (p *placement) decideWorker(t *task) *worker {
 		return nil
 	}
 
-	p.decisionID++
 	c.sumInputs()
 	c.considerFree()
 
 	if !c.found && c.pipelined {
-		c.considerAll(p.workers.available[withPipelineRoom])
+		c.considerList(withPipelineRoom)
 	}
 	if !c.found && c.namedOnly {
 		c.namedOnly = false // no named worker is available, so fall back to any worker
 		c.considerFree()
+	}
+	if !c.found && !p.workers.isSmall() {
+		t.restrictions.failedSearch = failedSearch{conditions: c.conditions(), changes: p.workers.changes.count}
 	}
 	if !c.found && p.isContended(t) {
 		c.considerOvertaking()
@@ -135,14 +139,22 @@ func (p *placement) decideWorker(t *task) *worker {
 		}
 	}
 
+	for _, w := range p.workers.availableOn(c.inputHost()) {
+		c.consider(w)
+	}
+
 	c.considerBusyHolders()
 	return c.best
 }
 
 // considerFree compares the workers with free slots, preferring those with an idle thread.
 func (c *workerChoice) considerFree() {
-	for list := withIdleThread; list <= withFreeSlot && !c.found; list++ {
-		c.considerAll(c.workers.available[list])
+	for list := int8(withIdleThread); list <= withFreeSlot && !c.found; list++ {
+		c.considerList(list)
+	}
+
+	if !c.found && c.reservations > 0 && !c.workers.isSmall() {
+		c.considerReserved()
 	}
 }
 
@@ -151,79 +163,59 @@ func (c *workerChoice) considerFree() {
 func (c *workerChoice) considerOvertaking() {
 	c.overtaking = true
 	ws := c.workers.list
-	n := len(c.workers.list)
-	if n > maxComparedWorkers {
-		n = maxComparedIdle
-		c.workers.nextAvailable++
-		if c.lastFreed != nil {
-			c.consider(c.lastFreed)
-		}
-	}
-
-	for i := range n {
-		c.consider(ws[(c.workers.nextAvailable*n+i)%len(ws)])
-	}
-}
-
-// sumInputs totals the task's input bytes per worker and records those workers in
-// holders. For a dependency with many replicas, only some of its holders are recorded.
-func (c *workerChoice) sumInputs() {
-	p := c.placement
-	p.holders = p.holders[:0]
-
-	for i := range c.task.dependencies {
-		d := c.task.dependencies[i].task
-		n := c.sizeOf(d)
-		c.inputBytes += n
-
-		for j := range d.whoHas.len() {
-			w := d.whoHas.at(j)
-			if w.inputs.decisionID != p.decisionID {
-				w.inputs = heldInputs{decisionID: p.decisionID}
-			}
-			if j < maxComparedWorkers && !w.inputs.listed {
-				w.inputs.listed = true
-				p.holders = append(p.holders, w)
-			}
-
-			w.inputs.nbytes += n
-			w.inputs.count++
-		}
-	}
-}
-
-// considerAll compares the given available workers, or a sample of them if there are many.
-func (c *workerChoice) considerAll(ws []*worker) {
-	if len(ws) <= maxComparedWorkers || c.task.is(flagActor) || !c.task.restrictions.isFree() {
+	if c.workers.isSmall() {
 		for _, w := range ws {
 			c.consider(w)
 		}
 		return
 	}
 
+	if c.lastFreed != nil {
+		c.consider(c.lastFreed)
+	}
+
+	l := c.task.restrictions
+	c.considerUpTo(maxComparedIdle, workerQuery{restrictions: l, level: levelFull, free: enoughToWait, limit: maxComparedIdle})
+}
+
+// considerList compares the workers in an availability list, or some of them if there are many.
+func (c *workerChoice) considerList(list int8) {
+	ws := c.workers.available[list]
+	if len(ws) <= maxComparedWorkers {
+		for _, w := range ws {
+			c.consider(w)
+		}
+		return
+	}
+
+	if c.considerChanged(list) {
+		return
+	}
+
+	isFree := c.task.restrictions.isFree()
 	n := maxComparedWorkers
-	if ws[0].availability.list == withIdleThread {
+	if (list == withIdleThread || !isFree) && !c.task.is(flagActor) {
 		n = maxComparedIdle
 	}
 
-	c.workers.nextAvailable++
-	for i := range n {
-		c.consider(ws[(c.workers.nextAvailable*n+i)%len(ws)])
+	if isFree { // nearly any worker will do, which saves updating the sets
+		c.workers.nextAvailable++
+		for i := range n {
+			c.consider(ws[(c.workers.nextAvailable*n+i)%len(ws)])
+		}
 	}
 
-	if !c.found { // for example, few workers support the runtime
-		for _, w := range ws {
-			c.consider(w)
-		}
+	if !c.found {
+		c.considerMatching(list, n)
 	}
 }
 
-func (c *workerChoice) consider(w *worker) {
+// consider compares w if it can take the task, and reports whether it can.
+func (c *workerChoice) consider(w *worker) (eligible bool) {
 	if !c.task.restrictions.allows(w) || (c.namedOnly && !c.task.restrictions.names(w)) {
-		return
+		return false
 	}
 
-	var eligible bool
 	if c.overtaking {
 		eligible = c.mayOvertake(c.task, w)
 	} else {
@@ -234,16 +226,10 @@ func (c *workerChoice) consider(w *worker) {
 		c.found = true
 		c.compare(w)
 	}
+	return eligible
 }
 
 func (c *workerChoice) compare(w *worker) {
-	heldBytes := int64(0)
-	heldCount := 0
-	if w.inputs.decisionID == c.decisionID {
-		heldBytes = w.inputs.nbytes
-		heldCount = w.inputs.count
-	}
-
 	n := float64(w.nthreads)
 	x := cost{startSeconds: w.occupancy / n, tasksPerThread: float64(w.usedSlots()) / n, nbytes: w.nbytes}
 	if c.overtaking { // the backlog does not delay the task
@@ -258,8 +244,11 @@ func (c *workerChoice) compare(w *worker) {
 	if len(c.task.restrictions.resources) > 0 {
 		x.waitsForResources = !c.task.restrictions.hasResourcesFree(w)
 	}
+
+	heldBytes, heldCount, hostBytes := c.heldBy(w)
 	if missing := len(c.task.dependencies) - heldCount; missing > 0 {
-		x.startSeconds += float64(c.inputBytes-heldBytes)/c.workers.bandwidth + fetchLatency*float64(min(missing, 10))
+		x.startSeconds += c.workers.fetchSeconds(c.inputBytes-hostBytes, hostBytes-heldBytes)
+		x.startSeconds += fetchLatency * float64(min(missing, 10))
 	}
 
 	partition := c.task.isSourcePartition()
@@ -288,12 +277,13 @@ func (c *workerChoice) considerBusyHolders() {
 	}
 
 	for _, w := range c.holders {
-		if !w.running() || w.reservedFor != nil || w.python.switching != nil {
+		if !w.running() || w.reservedFor != nil || w.python.switching != nil || w.line.overdue {
 			continue
 		}
 
 		hasShortBacklog := w.usedSlots() >= w.slots && w.usedSlots() < 2*w.slots+2
-		savedSeconds := float64(w.inputs.nbytes) / c.workers.bandwidth
+		heldBytes, _, _ := c.heldBy(w)
+		savedSeconds := float64(heldBytes) / c.workers.bandwidth
 		if hasShortBacklog && c.task.restrictions.allows(w) && savedSeconds >= minTransferSeconds {
 			c.compare(w)
 		}
@@ -307,6 +297,10 @@ func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 	}
 
 	n := w.usedSlots()
+	if w.line.overdue {
+		return n < min(w.slots, w.nthreads)
+	}
+
 	slots := w.slots
 	if slots > w.sharedSlots && p.otherLanesWaiting(t) && t.priority[0] >= w.runOrder.lowestPriority {
 		slots = w.sharedSlots
@@ -355,19 +349,8 @@ func (e expectedTime) seconds() float64 { return float64(e.compute) + float64(e.
 
 // estimateOn returns the expected run time of t on w and the total size of its dependencies.
 func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, inputBytes int64) {
-	missingBytes := int64(0)
-	for i := range t.dependencies {
-		d := t.dependencies[i].task
-		inputBytes += p.sizeOf(d)
-		if d.whoHas.find(w) == nil {
-			missingBytes += p.sizeOf(d)
-		}
-	}
-
-	expected = expectedTime{
-		compute:  float32(t.work(p.estimateSeconds(t))),
-		transfer: float32(float64(missingBytes) / p.workers.bandwidth),
-	}
+	transfer, inputBytes := p.transferTo(w, t)
+	expected = expectedTime{compute: float32(t.work(p.estimateSeconds(t))), transfer: float32(transfer)}
 	return expected, inputBytes
 }
 

@@ -30,6 +30,8 @@ func (l *restrictions) fitsGroup(w *worker) bool {
 // assignGroup sets the group of a connected worker. One that the user has added by hand runs every
 // batch, provided that it cannot be mistaken for a member of a pool.
 func (ix *workerIndex) assignGroup(w *worker) {
+	ix.propertiesChanged(w)
+
 	name := w.registration.Name
 	w.group = GroupOf(name)
 	w.servesAllGroups = w.group == "" && len(ix.pools) > 0

@@ -23,6 +23,7 @@ type prefix struct {
 	lastUse            uint64
 	listed             bool
 	meanDuration       float64 // moving average of recent runs, in seconds
+	typicalDuration    float64 // like meanDuration, but rises slowly
 	samples            int     // runs since the last one that was too long to pipeline; 0 if none has finished
 	maxDuration        float64
 	configuredDuration float64 // configured duration in seconds; 0 if not set

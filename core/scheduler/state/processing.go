@@ -29,6 +29,12 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	if t.is(flagActor) {
 		w.actors++
 	}
+
+	if w.usedSlots()-t.restrictions.threads < w.nthreads {
+		p.noteProgress(w)
+	} else {
+		p.watchLine(w)
+	}
 	p.updateAvailability(w)
 }
 
@@ -56,6 +62,11 @@ func (m *Machine) removeProcessing(t *task) *worker {
 		w.seceded--
 	} else {
 		m.placement.removeOccupancy(t, w)
+	}
+
+	if t.is(flagStarted) || w.usedSlots() < w.nthreads {
+		t.clear(flagStarted)
+		m.placement.noteProgress(w)
 	}
 
 	t.processingOn = nil
@@ -201,6 +212,7 @@ func (e TaskFinished) apply(m *Machine) {
 		return
 	}
 
+	m.placement.noteProgress(w)
 	m.recordRun(t, e.TaskFinished)
 	m.placement.charge(t, e.StartStops)
 	m.addRun(t, w, &history.Run{Phases: e.StartStops, Bytes: clampBytes(e.Nbytes), Result: e.TaskFinished}, nil)
@@ -244,6 +256,7 @@ func (e LongRunning) apply(m *Machine) {
 	t.set(flagSeceded)
 	w.seceded++
 	delete(w.stalled, t)
+	m.placement.noteProgress(w)
 	m.placement.updateAvailability(w)
 }
 

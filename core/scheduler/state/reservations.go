@@ -30,6 +30,7 @@ func (l *restrictions) setNeeds(needs wire.Resources) {
 	if n := needs[wire.ThreadsResource]; n > 1 {
 		l.threads = int(min(math.Ceil(n), math.MaxInt32))
 	}
+	l.resourceSelectors = resourceSelectors(l.resources)
 	l.weighted = l.threads > 1 || needs[wire.MemoryResource] > 0
 }
 
@@ -179,17 +180,18 @@ func (p *placement) reserve(t *task, ahead []*task) {
 		return
 	}
 	if w := p.workerToReserve(t, ahead, math.Inf(1)); w != nil {
-		w.setReservation(t)
+		p.setReservation(w, t)
 	}
 }
 
-// workerToReserve returns the worker with the least work per thread, if that is below limit.
+// workerToReserve returns the worker with the least work per thread, if that is below limit. In a large
+// cluster, it compares a sample and the worker that just finished a task.
 func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best *worker) {
-	for _, w := range p.workers.list {
+	consider := func(w *worker) {
 		seconds := w.occupancy / float64(w.nthreads)
 		if seconds >= limit || (w.reservedFor != nil && t.priority[0] >= w.reservedFor.priority[0]) ||
 			!w.mayBeReservedFor(t.restrictions) {
-			continue
+			return
 		}
 
 		wantedAhead := slices.ContainsFunc(ahead, func(a *task) bool {
@@ -201,6 +203,12 @@ func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best
 		}
 	}
 
+	for w := range p.workers.search(workerQuery{restrictions: t.restrictions, level: levelFull, limit: maxComparedIdle}) {
+		consider(w)
+	}
+	if p.lastFreed != nil {
+		consider(p.lastFreed)
+	}
 	return best
 }
 
@@ -209,14 +217,23 @@ func (w *worker) mayBeReservedFor(l *restrictions) bool {
 }
 
 // setReservation replaces w's reservation. t may be nil.
-func (w *worker) setReservation(t *task) {
+func (p *placement) setReservation(w *worker, t *task) {
+	if w.reservedFor == t {
+		return
+	}
+
 	if old := w.reservedFor; old != nil {
 		old.restrictions.reserved = nil
+		p.sleeping.wake(old.restrictions)
+		p.reservations--
 	}
+
 	w.reservedFor = t
 	if t != nil {
 		t.restrictions.reserved = w
+		p.reservations++
 	}
+	p.workers.markChanged(w)
 }
 
 // reviewReservations moves each reservation whose worker has become unsuitable or is stuck with
@@ -237,10 +254,10 @@ func (p *placement) reviewReservations() {
 
 		better := p.workerToReserve(t, nil, limit)
 		if better != nil || !suitable {
-			w.setReservation(nil)
+			p.setReservation(w, nil)
 		}
 		if better != nil {
-			better.setReservation(t)
+			p.setReservation(better, t)
 		}
 	}
 }
@@ -262,6 +279,7 @@ func (p *placement) checkReservations(report reportFunc) {
 
 // updateTimeLeft updates the time that each worker has left.
 func (ix *workerIndex) updateTimeLeft(now time.Time) {
+	ix.timeLeftAt = now
 	for _, w := range ix.list {
 		if left := w.registration.TimeLeft; left > 0 {
 			w.secondsLeft = max(left-now.Sub(w.registeredAt), 0).Seconds()

@@ -38,7 +38,7 @@ type restrictions struct {
 	unrunnable     int // number of these tasks in the no-worker state
 	backlog        int // tasks that batches will add later
 	queue          sharedQueue
-	inQueues       bool      // whether this is listed in placement.queues
+	queuePosition  int       // in placement.queues, while the queue has tasks
 	noWorkerSince  time.Time // when the last worker able to run the queued tasks left; zero if one exists
 	platforms      []string  // platforms the program was built for; nil if irrelevant or unknown
 	anyPlatform    bool      // no otherwise eligible running worker matches platforms
@@ -47,6 +47,12 @@ type restrictions struct {
 	placeableLater bool           // a stopped, lost or not yet started worker could run the tasks
 	support        runtimeSupport // as of checkedVersion
 	mayGetWorker   bool           // a worker could run them after a switch, as of checkedVersion
+
+	workerSet         map[string]bool // workers, if there are many
+	resourceSelectors []selector
+	failedSearch      failedSearch
+	sleep             sleepState
+	lostWorker        *worker // the last one found that could run the tasks if it returned
 
 	environment   *environment // nil unless they are Python tasks
 	pythonVersion string       // of their client; empty if any will do
@@ -88,6 +94,7 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 
 		l.group = GroupOf(strings.TrimPrefix(l.program, batchProgram))
 		l.setNeeds(needs)
+		l.indexWorkers()
 		if runtime == pythonRuntime {
 			p.environments.use(l)
 		}
@@ -175,12 +182,27 @@ func (l *restrictions) names(w *worker) bool {
 		return true
 	}
 
+	if set := l.workerSet; set != nil && len(w.python.formerNames) == 0 {
+		return set[w.address] || set[w.registration.Name] || set[w.registration.Host] || set[w.hostPort]
+	}
+
 	for _, n := range l.workers {
 		if n == w.address || n == w.registration.Name || n == w.registration.Host || n == w.hostPort || w.python.formerNames[n] {
 			return true
 		}
 	}
 	return false
+}
+
+func (l *restrictions) indexWorkers() {
+	if len(l.workers) <= maxComparedWorkers {
+		return
+	}
+
+	l.workerSet = make(map[string]bool, len(l.workers))
+	for _, name := range l.workers {
+		l.workerSet[name] = true
+	}
 }
 
 // placeable reports whether a running worker can run the tasks now, and whether a
@@ -230,23 +252,31 @@ func (p *placement) findPlaceable(l *restrictions) (now, later bool) {
 }
 
 func (p *placement) findAllowed(l *restrictions) (now, later bool) {
-	for _, w := range p.workers.list {
-		if l.allows(w) {
-			if w.running() {
-				return true, true
-			}
-			later = true
-		}
+	ix := &p.workers
+	runsNow := func(w *worker) bool { return w.running() && l.allows(w) }
+	if anyOf(ix.search(workerQuery{restrictions: l, level: levelFull}), runsNow) {
+		return true, true
 	}
 
+	return false, anyOf(ix.search(workerQuery{restrictions: l}), l.allows) || p.awaitsLostWorker(l) || ix.returning ||
+		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.mayRun(l) })
+}
+
+// awaitsLostWorker reports whether a worker that may still reconnect could run the tasks.
+func (p *placement) awaitsLostWorker(l *restrictions) bool {
+	isAwaited := func(w *worker) bool { return p.event.now.Sub(w.lastSeen) < rejoinTimeout && l.allowsAfterSwitch(w) }
+	if w := l.lostWorker; w != nil && p.workers.byAddress[w.address] == nil && isAwaited(w) {
+		return true
+	}
+
+	l.lostWorker = nil
 	for _, w := range p.workers.lost {
-		if p.event.now.Sub(w.lastSeen) < rejoinTimeout && l.allowsAfterSwitch(w) {
-			later = true
+		if isAwaited(w) {
+			l.lostWorker = w
+			return true
 		}
 	}
-
-	return false, later || p.workers.returning ||
-		slices.ContainsFunc(p.workers.pools, func(p *workerPool) bool { return p.mayRun(l) })
+	return false
 }
 
 // explainUnrunnable names the requirement that no worker meets, or what delays a switch.
@@ -346,6 +376,7 @@ func (e SetResources) apply(m *Machine) {
 
 	maps.Copy(r, e.Resources)
 	w.registration.Resources = r
+	m.workers.propertiesChanged(w)
 	m.placement.workersChanged()
 }
 

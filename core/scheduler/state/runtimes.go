@@ -65,6 +65,7 @@ func (e WithdrawRuntime) apply(m *Machine) {
 	withdrawn := map[string]string{e.Runtime: e.Reason}
 	maps.Copy(withdrawn, r.Withdrawn)
 	r.Withdrawn = withdrawn
+	m.workers.propertiesChanged(w)
 
 	if d := m.workers.departed[e.Runtime]; d != nil && d.registration.Host == r.Host {
 		delete(m.workers.departed, e.Runtime) // it would fail in the same way
@@ -122,15 +123,17 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 
 	pools := ix.ownPools()
 	counts := l.selects
-	narrowed := slices.ContainsFunc(ix.list, counts) || slices.ContainsFunc(pools, func(p *workerPool) bool {
+	workers := ix.selected(l)
+	narrowed := anyOf(workers, counts) || slices.ContainsFunc(pools, func(p *workerPool) bool {
 		return counts(p.next)
 	})
 	if !narrowed {
 		counts = func(*worker) bool { return true }
+		workers = slices.Values(ix.list)
 	}
 
 	var providers []runtimes.Provider
-	for _, w := range ix.list {
+	for w := range workers {
 		if !counts(w) {
 			continue
 		}

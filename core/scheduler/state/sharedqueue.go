@@ -1,6 +1,10 @@
 package state
 
-import "github.com/gdask/gdask/sdk/helper/heap"
+import (
+	"slices"
+
+	"github.com/gdask/gdask/sdk/helper/heap"
+)
 
 // sharedQueue holds the queued tasks that have the same restrictions, in one queue per lane.
 type sharedQueue struct {
@@ -16,7 +20,7 @@ type laneQueue struct {
 	lane              *lane
 	owner             *sharedQueue
 	rank              rank // of the first task; only kept up to date while the owner has other queues
-	index, shareIndex int  // positions in sharedQueue.turns and share.queues
+	index, shareIndex int  // positions in sharedQueue.turns and share.contested
 
 	dispatch uint64                 // the dispatch that threadsLeft belongs to
 	parked   map[*worker]queueRange // ranges of workers that have since taken tasks from another queue
@@ -83,6 +87,10 @@ func (p *placement) pushQueued(t *task) {
 	if s.turns.Len() == 1 {
 		other := s.turns.First()
 		other.rank = p.rankOf(other.peek())
+		other.beginContest()
+	}
+	if s.turns.Len() > 0 {
+		q.beginContest()
 	}
 
 	q.rank = p.rankOf(t)
@@ -102,10 +110,24 @@ func (s *sharedQueue) newQueue(l *lane) *laneQueue {
 
 	s.byLane[l] = q
 	q.lane = l
-	q.shareIndex = len(l.share.queues)
 	q.dispatch = 0
-	l.share.queues = append(l.share.queues, q)
 	return q
+}
+
+// beginContest lists a queue whose rank must follow the usage of its share.
+func (q *laneQueue) beginContest() {
+	s := q.lane.share
+	q.shareIndex = len(s.contested)
+	s.contested = append(s.contested, q)
+}
+
+func (q *laneQueue) endContest() {
+	s := q.lane.share
+	end := len(s.contested) - 1
+	s.contested[q.shareIndex] = s.contested[end]
+	s.contested[end].shareIndex = q.shareIndex
+	s.contested[end] = nil
+	s.contested = s.contested[:end]
 }
 
 // removeQueued is the reverse of pushQueued.
@@ -123,12 +145,13 @@ func (p *placement) removeQueued(t *task) {
 
 	s.turns.Remove(q.index)
 	delete(s.byLane, q.lane)
-	list := t.lane.share.queues
-	end := len(list) - 1
-	list[q.shareIndex] = list[end]
-	list[end].shareIndex = q.shareIndex
-	list[end] = nil
-	t.lane.share.queues = list[:end]
+	if s.turns.Len() > 0 {
+		q.endContest()
+	}
+	if s.turns.Len() == 1 {
+		s.turns.First().endContest()
+	}
+
 	q.lane = nil
 	q.parked = nil
 	s.spare = q
@@ -156,6 +179,10 @@ func (s *sharedQueue) check(queued map[*task]int, report reportFunc) {
 		length += q.length
 		if q.index != i || q.length == 0 || s.byLane[q.lane] != q {
 			report("a lane's queue is empty or incorrectly indexed", "")
+		}
+
+		if s.turns.Len() > 1 && !slices.Contains(q.lane.share.contested, q) {
+			report("a lane's queue is not listed as contested", "")
 		}
 
 		q.each(func(t *task) {

@@ -38,7 +38,7 @@ type share struct {
 	weight          float64
 	lanes           [mainLane + 1]lane
 	tasks           int          // number of known tasks, in any state
-	queues          []*laneQueue // of all lanes
+	contested       []*laneQueue // its queues that take turns with those of other lanes
 	turn            uint64       // increases with each assignment; breaks ties
 
 	lastLarge, lastSmall time.Time  // when the main lane, and any other, last received a graph
@@ -185,7 +185,7 @@ func (p *placement) runsBefore(a, b *task) bool {
 // rerank moves the queues of s to their places after its usage has changed.
 func (p *placement) rerank(s *share) {
 	if p.shares.activeLanes > 1 {
-		for _, q := range s.queues {
+		for _, q := range s.contested {
 			p.rerankQueue(q)
 		}
 	}
@@ -267,11 +267,14 @@ func (p *placement) otherLanesWaiting(t *task) bool {
 // whose turn it is.
 const maxInitialLag = 0.05
 
+// maxAlignedQueues is the number of queues in which alignUsage looks for that program.
+const maxAlignedQueues = 64
+
 // alignUsage raises the usage of a program that had nothing waiting to that of the program
 // whose turn it is, so that it does not get every thread until it has caught up. It starts a
 // fraction of a task behind, so that a succession of new programs cannot starve an old one.
 func (p *placement) alignUsage(s *share) {
-	if len(s.queues) > 0 || s.Assigned > p.workers.threads ||
+	if s.queued() > 0 || s.Assigned > p.workers.threads ||
 		(p.shares.queued == 0 && p.shares.all.Assigned == s.Assigned) {
 		return
 	}
@@ -283,7 +286,7 @@ func (p *placement) alignUsage(s *share) {
 			level = min(level, (other.Recent+min(p.claimOf(t).Seconds()/2, maxInitialLag))/other.weight)
 		}
 	}
-	for _, l := range p.queues {
+	for _, l := range p.queues[:min(len(p.queues), maxAlignedQueues)] {
 		consider(l.queue.peek())
 	}
 

@@ -31,6 +31,7 @@ func newSharedRun(tb testing.TB, workers, threads int, saturation float64) *shar
 	for _, w := range r.m.workers.list {
 		w.registration.GDask = true
 		w.registration.Runtimes = []string{pythonRuntime, "go"}
+		r.m.workers.propertiesChanged(w)
 	}
 
 	r.secondsOf = func(k wire.Key) float64 { return r.durations[k.Prefix()] }

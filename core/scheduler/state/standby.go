@@ -48,10 +48,10 @@ func (s *standbyState) remember(w *worker) {
 	s.departed = append(s.departed, w)
 }
 
-// anyDedicated reports whether a connected, departed or upcoming dedicated worker matches.
-func (ix *workerIndex) anyDedicated(matches func(*worker) bool) bool {
-	counts := func(w *worker) bool { return w.isDedicatedToPython() && matches(w) }
-	return slices.ContainsFunc(ix.list, counts) ||
+// anyDedicated reports whether a connected, departed or upcoming dedicated worker that l selects matches.
+func (ix *workerIndex) anyDedicated(l *restrictions, matches func(*worker) bool) bool {
+	counts := func(w *worker) bool { return w.isDedicatedToPython() && matches(w) && l.selects(w) }
+	return (ix.count(selector{kind: pythonDedicated}) > 0 && anyOf(ix.selected(l), counts)) ||
 		slices.ContainsFunc(ix.standby.departed, counts) ||
 		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return counts(p.next) })
 }
@@ -62,33 +62,34 @@ func (ix *workerIndex) needsDedicated(l *restrictions) bool {
 		return false
 	}
 	if l.environment.isSent() { // their interpreter and modules are of no use if they cannot receive it
-		return ix.anyDedicated(func(w *worker) bool { return w.registration.Environments && l.selects(w) })
+		return ix.anyDedicated(l, func(w *worker) bool { return w.registration.Environments })
 	}
-	return l.isFree() || ix.anyDedicated(l.selects)
+	return l.isFree() || ix.anyDedicated(l, func(*worker) bool { return true })
 }
 
-// updateStandby must be called whenever the workers change.
-func (p *placement) updateStandby() {
+// updateStandby must be called whenever the workers change. It reports whether standby began or ended.
+func (p *placement) updateStandby() (changed bool) {
 	ix := &p.workers
-	wasActive := ix.standby.active
-
-	onDemand := func(w *worker) bool { return w.registration.PythonStart == wire.PythonOnDemand }
-	hasOnDemand := slices.ContainsFunc(ix.list, onDemand) || slices.ContainsFunc(ix.pools, func(p *workerPool) bool {
-		return onDemand(p.next)
+	hasOnDemand := ix.count(selector{kind: pythonOnDemand}) > 0 || slices.ContainsFunc(ix.pools, func(p *workerPool) bool {
+		return p.next.registration.PythonStart == wire.PythonOnDemand
 	})
-	ix.standby.active = hasOnDemand && ix.expectsDedicated()
 
-	if !wasActive && !ix.standby.active {
-		return
+	active := hasOnDemand && ix.expectsDedicated()
+	if active == ix.standby.active {
+		return false
 	}
-	p.output.StandbyChanged = p.output.StandbyChanged || wasActive != ix.standby.active
+
+	ix.standby.active = active
+	p.output.StandbyChanged = true
 	for _, l := range p.restrictions {
-		l.needsDedicated = ix.needsDedicated(l)
+		l.needsDedicated = false // until the review that follows
 	}
+	return true
 }
 
 func (ix *workerIndex) expectsDedicated() bool {
-	return !ix.standby.awaited.IsZero() || ix.anyDedicated(func(*worker) bool { return true })
+	return !ix.standby.awaited.IsZero() || len(ix.standby.departed) > 0 || ix.count(selector{kind: pythonDedicated}) > 0 ||
+		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.next.isDedicatedToPython() })
 }
 
 // AwaitDedicatedPython reports that a dedicated Python worker is starting, or was connected to the

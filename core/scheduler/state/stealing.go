@@ -25,6 +25,8 @@ type stealing struct {
 	lastID   int64
 	stats    StealingStats
 	lastRun  time.Time
+
+	nextLineCheck time.Time // for which Output.CheckLinesIn last asked
 }
 
 // steal is an in-flight steal request.
@@ -75,6 +77,8 @@ func (e StealResponse) apply(m *Machine) {
 		m.moveTask(t, s.thief)
 	case notStartedStates[e.State], unknownStates[e.State]:
 		m.transitions.recommend(t, Released) // no worker has the task, so place it again
+	case e.State == "executing":
+		t.set(flagStarted)
 	}
 }
 
@@ -172,10 +176,10 @@ const (
 	// of its dependencies.
 	stealLatency = 0.1
 
-	// If no worker is saturated, the victims are the maxBusyVictims busiest workers that
-	// have more than minVictimSeconds of work.
+	// The victims are the saturated workers, and the busiest of those that have more than minVictimSeconds
+	// of work: one for each remaining thief, and at least minBusyVictims if none is saturated.
 	minVictimSeconds = 0.2
-	maxBusyVictims   = 10
+	minBusyVictims   = 10
 
 	// Each round examines about maxStealCandidates tasks, with between minTasksPerVictim
 	// and maxTasksPerVictim from each victim. It stops after maxThiefComparisons
@@ -193,6 +197,10 @@ func (s *stealing) run() {
 	}
 
 	s.lastRun = s.event.now
+	if s.placement.shares.all.Assigned == 0 {
+		return
+	}
+
 	run := stealRun{
 		stealing:         s,
 		averageOccupancy: s.workers.occupancy() / float64(s.workers.threads),
@@ -215,8 +223,9 @@ func (s *stealing) run() {
 // stealRun holds the state of one round of work stealing.
 type stealRun struct {
 	*stealing
-	averageOccupancy float64 // seconds per thread
-	thieves          []*worker
+	averageOccupancy float64   // seconds per thread
+	thieves          []*worker // includes those that are no longer idle, up to half of them
+	satisfied        int       // number of those
 	victims          []victim
 	comparisonsLeft  int
 	nextThief        int // rotates the sample when there are too many thieves to compare
@@ -241,7 +250,7 @@ func (r *stealRun) isIdle(w *worker) bool {
 	return isUnderloaded(w, w.expectedOccupancy(), w.expectedSlots(), r.averageOccupancy)
 }
 
-// findVictims selects the saturated workers, or the busiest workers if none is saturated.
+// findVictims selects the saturated workers, and the busiest of the others.
 // It also selects paused workers, which do not start any of their tasks, and those with a batch's
 // task waiting, since the busiest workers may belong to another pool group.
 func (r *stealRun) findVictims() {
@@ -265,12 +274,13 @@ func (r *stealRun) findVictims() {
 	}
 
 	heaviest := func(x, y *worker) int { return cmp.Compare(y.expectedOccupancy(), x.expectedOccupancy()) }
+	wanted := max(len(r.thieves)-len(saturated), 0)
 	if len(saturated) == 0 {
-		slices.SortStableFunc(busy, heaviest)
-		saturated = busy[:min(len(busy), maxBusyVictims)]
+		wanted = max(wanted, minBusyVictims)
 	}
 
-	all := slices.Concat(saturated, always)
+	slices.SortStableFunc(busy, heaviest)
+	all := slices.Concat(saturated, busy[:min(len(busy), wanted)], always)
 	slices.SortStableFunc(all, heaviest)
 
 	for _, w := range all {
@@ -317,18 +327,43 @@ func (r *stealRun) stealFrom(v *victim, level int) {
 
 		// A batch's task costs nothing to move, and its duration may be unknown for hours.
 		startsNow := t.item() != nil && thief.expectedSlots() < thief.nthreads
-		if !paused && !savesTime && !startsNow {
+		if !paused && !startsNow && (!savesTime || r.shouldStayOnHost(t, thief)) {
 			continue
 		}
 
-		r.stats.Requests[level]++
-		r.stats.Cost[level] += victimSeconds
+		r.count(t, victimSeconds)
 		r.request(t, thief, victimSeconds, thiefSeconds)
 
 		if !r.isIdle(thief) {
-			r.thieves = slices.DeleteFunc(r.thieves, func(w *worker) bool { return w == thief })
+			r.satisfied++
+		}
+		if 2*r.satisfied > len(r.thieves) {
+			r.thieves = slices.DeleteFunc(r.thieves, func(w *worker) bool { return !r.isIdle(w) })
+			r.satisfied = 0
 		}
 	}
+}
+
+// shouldStayOnHost reports whether t's wait is too short to justify moving its inputs to the thief's host.
+func (s *stealing) shouldStayOnHost(t *task, thief *worker) bool {
+	w := t.processingOn
+	if w.index.host == thief.index.host || s.transferSeconds(t, thief) <= s.transferSeconds(t, w) {
+		return false
+	}
+
+	remaining := float64(w.expectedSlots()) / float64(w.usedSlots())
+	return remaining*s.placement.backlogSeconds(w) < s.placement.patience(t)
+}
+
+// count adds a request for t to the statistics.
+func (s *stealing) count(t *task, seconds float64) {
+	level := s.levelOf(t)
+	if level < 0 {
+		level = stealLevels - 1
+	}
+
+	s.stats.Requests[level]++
+	s.stats.Cost[level] += seconds
 }
 
 // chooseThief returns the idle worker that could start t soonest, preferring workers
@@ -342,29 +377,42 @@ func (r *stealRun) chooseThief(t *task) *worker {
 	return r.fastestThief(t, false)
 }
 
-// fastestThief returns the thief that could start t soonest. If there are many, it first
-// tries a sample plus the holders of t's dependencies.
+// fastestThief returns the thief that could start t soonest. If there are many, it compares a
+// sample, the holders of t's dependencies, and some that the restrictions of t select.
 func (r *stealRun) fastestThief(t *task, namedOnly bool) *worker {
 	c := thiefComparison{run: r, task: t, namedOnly: namedOnly}
-	if len(r.thieves) > maxComparedWorkers {
-		r.nextThief++
-		for i := range maxComparedWorkers {
-			c.consider(r.thieves[(r.nextThief*maxComparedWorkers+i)%len(r.thieves)])
+	if len(r.thieves) <= maxComparedWorkers {
+		for _, w := range r.thieves {
+			c.consider(w)
 		}
+		return c.best
+	}
 
-		for i := range t.dependencies {
-			holders := &t.dependencies[i].task.whoHas
-			for j := range min(holders.len(), maxComparedWorkers) {
-				if w := holders.at(j); w.running() && r.isIdle(w) {
-					c.consider(w)
-				}
-			}
+	if t.restrictions.isFree() {
+		r.nextThief++
+		for i := range maxComparedIdle {
+			c.consider(r.thieves[(r.nextThief*maxComparedIdle+i)%len(r.thieves)])
+		}
+	}
+
+	for _, e := range t.dependencies[:min(len(t.dependencies), maxComparedWorkers)] {
+		for j := range min(e.task.whoHas.len(), maxComparedWorkers) {
+			c.consider(e.task.whoHas.at(j))
+		}
+	}
+	if r.workers.spansHosts() && len(t.dependencies) > 0 {
+		for _, w := range r.workers.availableOn(t.processingOn.index.host) {
+			c.consider(w)
 		}
 	}
 
 	if c.best == nil {
-		for _, w := range r.thieves {
+		q := workerQuery{restrictions: t.restrictions, level: levelFreeSlot, free: enoughToWait, namedOnly: namedOnly}
+		for w := range r.workers.search(q) {
 			c.consider(w)
+			if c.best != nil || r.comparisonsLeft <= 0 {
+				break
+			}
 		}
 	}
 	return c.best
@@ -381,7 +429,7 @@ type thiefComparison struct {
 
 func (c *thiefComparison) consider(w *worker) {
 	c.run.comparisonsLeft--
-	if (c.namedOnly && !c.task.restrictions.names(w)) || !c.run.canTake(w, c.task) {
+	if !c.run.isIdle(w) || (c.namedOnly && !c.task.restrictions.names(w)) || !c.run.canTake(w, c.task) {
 		return
 	}
 
@@ -402,7 +450,7 @@ const stealLevels = 15
 // duration. The level is 0 for tasks with no dependencies, higher for tasks that are more
 // expensive to move, and -1 for tasks that are never stolen.
 func (s *stealing) levelOf(t *task) int {
-	if t.flags&(flagActor|flagSeceded|flagStealing) != 0 || t.hasStarted() {
+	if t.flags&(flagActor|flagSeceded|flagStealing|flagStarted) != 0 || t.hasStarted() {
 		return -1
 	}
 	if len(t.dependencies) == 0 {
@@ -425,13 +473,8 @@ func (s *stealing) levelOf(t *task) int {
 // transferSeconds returns how long w would take to fetch the dependencies of t that it
 // does not hold.
 func (s *stealing) transferSeconds(t *task, w *worker) float64 {
-	missing := int64(0)
-	for i := range t.dependencies {
-		if d := t.dependencies[i].task; d.whoHas.find(w) == nil {
-			missing += s.sizeOf(d)
-		}
-	}
-	return float64(missing) / s.workers.bandwidth
+	seconds, _ := s.transferTo(w, t)
+	return seconds
 }
 
 // StealingStats holds cumulative steal request statistics by steal level.

@@ -31,6 +31,8 @@ type demand struct {
 	*restrictions
 	threads  int  // that it lacks, apart from those of the workers that are about to serve it
 	unserved bool // no worker serves it, or is about to
+
+	candidates []*worker // see findCandidates; nil until the first choice
 }
 
 // switchPlan holds the state of one review.
@@ -47,6 +49,10 @@ func (m *Machine) reviewEnvironments() bool {
 	ix := &m.placement.environments
 	if !ix.anySent() || m.recovery != nil { // recovered tasks, actors and shuffles are not known yet
 		ix.changed = false
+		return false
+	}
+
+	if _, isTick := m.event.value.(Tick); m.workers.defersReviews() && !isTick {
 		return false
 	}
 
@@ -72,6 +78,10 @@ func (m *Machine) reviewEnvironments() bool {
 	}
 
 	m.placement.workersChanged()
+	if m.placement.reviews.due {
+		m.placement.review()
+	}
+
 	ix.changed = false
 	return true
 }
@@ -239,19 +249,50 @@ func (a *switchCost) compare(b *switchCost) int {
 
 // chooseWorker returns the best worker to switch for d, or nil if d is not entitled to any.
 func (p *switchPlan) chooseWorker(d *demand) (best *worker) {
+	if d.candidates == nil {
+		d.candidates = p.findCandidates(d)
+	}
+
 	var lowest switchCost
-	for _, w := range p.workers.list {
-		if !w.running() || p.targets[w] != nil || d.allows(w) || !d.allowsAfterSwitch(w) || p.obstacleTo(w) != "" {
-			continue
+	compared := 0
+	for _, w := range d.candidates {
+		if compared == maxComparedWorkers {
+			break
 		}
 
 		cost := p.costOf(w)
-		if p.isEntitled(d, w, &cost) && (best == nil || cost.compare(&lowest) < 0) {
+		if p.targets[w] != nil || !p.isEntitled(d, w, &cost) {
+			if compared == 0 && !p.workers.isSmall() {
+				d.candidates = d.candidates[1:]
+			}
+			continue
+		}
+
+		compared++
+		if best == nil || cost.compare(&lowest) < 0 {
 			best = w
 			lowest = cost
 		}
 	}
 	return best
+}
+
+// findCandidates returns the workers that could serve d after a switch. In a large cluster, the
+// best come first, so that a choice need not compare them all.
+func (p *switchPlan) findCandidates(d *demand) []*worker {
+	candidates := []*worker{}
+	costs := map[*worker]*switchCost{}
+	for w := range p.workers.selected(d.restrictions) {
+		if w.running() && !d.allows(w) && d.allowsAfterSwitch(w) && p.obstacleTo(w) == "" {
+			candidates = append(candidates, w)
+			costs[w] = new(p.costOf(w))
+		}
+	}
+
+	if !p.workers.isSmall() {
+		slices.SortStableFunc(candidates, func(a, b *worker) int { return costs[a].compare(costs[b]) })
+	}
+	return candidates
 }
 
 func (p *switchPlan) costOf(w *worker) switchCost {

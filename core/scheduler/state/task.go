@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-type taskFlags uint16
+type taskFlags uint32
 
 const (
 	flagActor            taskFlags = 1 << iota
@@ -29,6 +29,7 @@ const (
 	flagVisited                    // temporary mark of neededFor
 	flagRecovering                 // read from the journal, and a worker that has not reconnected yet may hold the result
 	flagCountedErred               // counted as erred rather than done; see countedIn
+	flagStarted                    // its worker has said that it is running
 )
 
 // taskIndex holds all known tasks and their counters.

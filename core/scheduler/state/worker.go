@@ -24,6 +24,10 @@ type workerIndex struct {
 	available     [3][]*worker // running workers that can accept tasks; see withIdleThread
 	nextAvailable int          // rotates the sample when there are too many workers to compare
 
+	sets       workerSets
+	changes    workerChanges
+	timeLeftAt time.Time // when worker.secondsLeft was last updated
+
 	runningCount   int // cached number of running workers, as of runningVersion
 	runningVersion uint64
 
@@ -84,6 +88,8 @@ type worker struct {
 	python workerPython
 
 	availability availability
+	index        indexEntry
+	line         line
 	neighbors    queueRange // claimed range of related queued tasks
 	runOrder     runOrder
 	inputs       heldInputs
@@ -125,15 +131,6 @@ type worker struct {
 type availability struct {
 	list  int8 // index into available; -1 if unavailable
 	index int
-}
-
-// heldInputs is a worker's share of the inputs of the task being placed. It is valid for
-// a single placement decision.
-type heldInputs struct {
-	decisionID uint64
-	nbytes     int64
-	count      int
-	listed     bool // whether the worker is in placement.holders
 }
 
 // stealSums holds the totals of the in-flight steal requests that involve a worker.
@@ -309,6 +306,7 @@ func (p *placement) availabilityOf(w *worker) int8 {
 	case !w.running():
 	case n < min(w.slots, w.nthreads):
 		return withIdleThread
+	case w.line.overdue:
 	case n < w.slots:
 		return withFreeSlot
 	case p.hasPipelineRoom(w):
@@ -319,6 +317,12 @@ func (p *placement) availabilityOf(w *worker) int8 {
 
 // updateAvailability moves w to the appropriate availability list.
 func (p *placement) updateAvailability(w *worker) {
+	p.workers.markChanged(w)
+	if !w.running() {
+		p.unwatchLine(w)
+		p.setReservation(w, nil)
+	}
+
 	want := p.availabilityOf(w)
 	if want == w.availability.list {
 		return
@@ -383,6 +387,7 @@ func (e Heartbeat) apply(m *Machine) {
 		}
 
 		if d.Seconds >= 0 && d.Seconds < maxSeconds {
+			t.set(flagStarted)
 			t.markStarted(m.event.now.Add(-time.Duration(d.Seconds * float64(time.Second))))
 		}
 
@@ -450,6 +455,7 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 	}
 
 	ix.checkLost(report)
+	ix.checkSets(report)
 }
 
 func (w *worker) checkProcessing(m *Machine, report reportFunc) {

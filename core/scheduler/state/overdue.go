@@ -1,0 +1,187 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/heap"
+)
+
+// Tasks are sent ahead because others of their prefix were short, or to keep them near their inputs.
+// If a worker with such a line reports nothing for much longer than they take, all of its threads
+// have been running one task for that long. Its line is then taken back for the idle threads, without
+// waiting for a heartbeat or a round of stealing, and it gets no new line until a task finishes.
+
+const (
+	// minOverdueTime exceeds the delays of a healthy worker's reports.
+	minOverdueTime = 20 * time.Millisecond
+
+	// minLineCheckDelay and maxLineCheckDelay bound Output.CheckLinesIn. Ticks cover longer delays.
+	minLineCheckDelay, maxLineCheckDelay = 10 * time.Millisecond, 250 * time.Millisecond
+
+	// maxLineCheckInterval is the longest time between the checks of a line whose tasks could not move.
+	maxLineCheckInterval = time.Second
+)
+
+// line describes the tasks that wait for a worker's threads.
+type line struct {
+	lastProgress time.Time // when one of its threads last started or finished a task, as far as is known
+	nextCheck    time.Time
+	position     int // in placement.lines, from 1; 0 if it is not watched
+	overdue      bool
+}
+
+func newLineHeap() heap.Heap[*worker] {
+	return heap.NewIndexed(
+		func(a, b *worker) bool { return a.line.nextCheck.Before(b.line.nextCheck) },
+		func(w *worker, i int) { w.line.position = i + 1 },
+	)
+}
+
+// CheckLines is the event that Output.CheckLinesIn asks for.
+type CheckLines struct{}
+
+func (CheckLines) apply(m *Machine) { m.stealing.checkLines() }
+
+// noteProgress records that one of w's threads has started or finished a task. The caller must
+// update w's availability.
+func (p *placement) noteProgress(w *worker) {
+	w.line.lastProgress = p.event.now
+	w.line.overdue = false
+}
+
+// watchLine schedules a check of w, which has a line, unless one is pending.
+func (p *placement) watchLine(w *worker) {
+	if w.line.position > 0 || !p.config.WorkStealing || p.unlimitedSlots() || !w.running() {
+		return
+	}
+
+	newest := w.processing[len(w.processing)-1]
+	expected := minOverdueTime + 2*seconds(newest.prefix.typicalSeconds())
+	waited := p.event.now.Sub(w.line.lastProgress)
+
+	w.line.nextCheck = p.event.now.Add(min(max(expected-waited, waited/2, minLineCheckDelay), maxLineCheckInterval))
+	p.lines.Push(w)
+}
+
+func (p *placement) unwatchLine(w *worker) {
+	if w.line.position > 0 {
+		p.lines.Remove(w.line.position - 1)
+		w.line.position = 0
+	}
+}
+
+// hasLinesToCheck reports whether some threads are idle while others may have a line.
+func (s *stealing) hasLinesToCheck() bool {
+	return s.placement.lines.Len() > 0 && len(s.workers.available[withIdleThread]) > 0
+}
+
+// requestLineCheck asks for a CheckLines event if one is due before the next tick.
+func (s *stealing) requestLineCheck() {
+	if !s.hasLinesToCheck() {
+		return
+	}
+
+	delay := max(s.placement.lines.First().line.nextCheck.Sub(s.event.now), minLineCheckDelay)
+	pending := s.nextLineCheck.Sub(s.event.now)
+	if delay < maxLineCheckDelay && (pending <= 0 || pending > delay+minLineCheckDelay) {
+		s.nextLineCheck = s.event.now.Add(delay)
+		s.output.CheckLinesIn = delay
+	}
+}
+
+func (s *stealing) checkLines() {
+	p := s.placement
+	s.nextLineCheck = time.Time{}
+	check := lineCheck{stealing: s, tasksLeft: maxStealCandidates, transfersLeft: len(s.workers.available[withIdleThread])}
+
+	for check.tasksLeft > 0 && s.hasLinesToCheck() && !p.lines.First().line.nextCheck.After(s.event.now) {
+		w := p.lines.First()
+		p.unwatchLine(w)
+
+		if w.usedSlots() > w.nthreads {
+			check.recallOverdue(w)
+			p.watchLine(w)
+		}
+	}
+}
+
+// lineCheck holds the limits of one check.
+type lineCheck struct {
+	*stealing
+	tasksLeft     int
+	transfersLeft int // tasks with large inputs move only for threads that are idle now
+}
+
+// recallOverdue asks w for the tasks that have waited too long and that an idle worker could run.
+func (c *lineCheck) recallOverdue(w *worker) {
+	p := c.placement
+	waited := c.event.now.Sub(w.line.lastProgress)
+	if waited < minOverdueTime {
+		return
+	}
+
+	var last *restrictions
+	var thief *worker
+	for _, t := range w.waitingTasks() {
+		c.tasksLeft--
+		patience := p.patience(t)
+		if t.prefix.samples == 0 && (patience == 0 || !c.workers.spansHosts()) {
+			continue // it was not taken for short, so rounds of stealing will move it
+		}
+
+		surplus := (waited - minOverdueTime).Seconds() - max(2*t.prefix.typicalSeconds(), patience)
+		if surplus < 0 || (patience > 0 && c.transfersLeft == 0) {
+			continue
+		}
+
+		if t.restrictions != last {
+			last = t.restrictions
+			thief = c.idleWorkerFor(t)
+		}
+		if thief == nil || surplus < minWaitRatio*c.transferSeconds(t, thief) || !c.canTake(thief, t) {
+			continue
+		}
+
+		if patience > 0 {
+			c.transfersLeft--
+		}
+
+		p.updateExpectedTime(t)
+		c.count(t, t.expected.seconds())
+		c.request(t, nil, t.expected.seconds(), 0)
+
+		w.line.overdue = true
+		p.updateAvailability(w)
+	}
+}
+
+// waitingTasks returns the tasks that w could give up, leaving out those that its threads are probably running.
+func (w *worker) waitingTasks() (tasks []*task) {
+	unknown := w.nthreads // threads whose task is not known
+	for _, t := range w.processing {
+		switch {
+		case t.is(flagSeceded | flagStealing):
+		case t.is(flagStarted|flagActor) || t.hasStarted() || t.restrictions.threads > 1:
+			unknown -= t.restrictions.threads
+		default:
+			tasks = append(tasks, t)
+		}
+	}
+
+	slices.SortFunc(tasks, func(a, b *task) int { return cmp.Compare(a.runID, b.runID) })
+	return tasks[min(max(unknown, 0), len(tasks)):]
+}
+
+// idleWorkerFor returns another worker that could start t now and that t does not avoid, or nil.
+func (s *stealing) idleWorkerFor(t *task) *worker {
+	l := t.restrictions
+	q := workerQuery{restrictions: l, level: levelIdleThread, free: allFree, namedOnly: true, limit: maxComparedWorkers}
+	for w := range s.workers.search(q) {
+		if w.availability.list == withIdleThread && l.names(w) && l.hasResourcesFree(w) && s.canTake(w, t) {
+			return w
+		}
+	}
+	return nil
+}

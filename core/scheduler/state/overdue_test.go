@@ -1,0 +1,90 @@
+package state
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// centralMakespan returns how long the tasks take if each thread takes the next one when it is free.
+func centralMakespan(durations []float64, threads int) float64 {
+	busyUntil := make([]float64, threads)
+	for _, d := range durations {
+		busyUntil[slices.Index(busyUntil, slices.Min(busyUntil))] += d
+	}
+	return slices.Max(busyUntil)
+}
+
+func TestSteal_MakespanOfCentralQueue(t *testing.T) {
+	hidden := func(seconds float64) func(*rand.Rand, int) []float64 {
+		return func(random *rand.Rand, threads int) []float64 {
+			durations := slices.Repeat([]float64{1e-5}, 10_000)
+			for _, i := range random.Perm(len(durations))[:threads] {
+				durations[i] = seconds
+			}
+			return durations
+		}
+	}
+
+	skewed := func(random *rand.Rand, threads int) []float64 {
+		durations := make([]float64, 10*threads)
+		for i := range durations {
+			durations[i] = math.Exp(random.NormFloat64())
+		}
+		return durations
+	}
+
+	for _, c := range []struct {
+		name             string
+		workers, threads int
+		durations        func(*rand.Rand, int) []float64
+	}{
+		{"hidden 3 s", 96, 1, hidden(3)},
+		{"hidden 3 s, four threads", 24, 4, hidden(3)},
+		{"hidden 3 s, two workers", 2, 48, hidden(3)},
+		{"hidden 60 s", 200, 1, hidden(60)},
+		{"skewed", 1000, 1, skewed},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			durations := c.durations(rand.New(rand.NewPCG(1, 2)), c.workers*c.threads)
+			w := workload{dependencies: make([][]int, len(durations))}
+			byKey := map[wire.Key]float64{}
+			for i, d := range durations {
+				w.wanted = append(w.wanted, i)
+				byKey[taskKey(i)] = d
+			}
+
+			r := newClusterRun(t, w, c.workers, c.threads)
+			r.secondsOf = func(k wire.Key) float64 { return byKey[k] }
+
+			took := r.run().Seconds()
+			central := centralMakespan(durations, c.workers*c.threads)
+			t.Logf("%.2f s, and %.2f s with one queue", took, central)
+			if took > 1.1*central {
+				t.Error("more than 10% slower than one queue")
+			}
+		})
+	}
+}
+
+func TestSteal_LeavesLineThatAdvances(t *testing.T) {
+	w := workload{dependencies: make([][]int, 5000), seconds: 5e-4}
+	for i := range w.dependencies {
+		w.wanted = append(w.wanted, i)
+	}
+
+	r := newClusterRun(t, w, 4, 1)
+	r.restrict = func(i int, d *wire.TaskDef) {
+		d.Workers = []string{fmt.Sprint("w", i%2)}
+		d.AllowOther = true
+	}
+
+	r.run()
+	if r.steals > 0 {
+		t.Errorf("%d tasks were stolen", r.steals)
+	}
+}

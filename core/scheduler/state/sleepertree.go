@@ -1,0 +1,124 @@
+package state
+
+import "slices"
+
+// sleeper is a queue's entry in a waitList, and the root of a treap of such entries in the order
+// of their first tasks. Each node knows the least that any queue below it needs, so a search skips
+// the queues that a worker is too small for. A nil *sleeper is an empty tree.
+type sleeper struct {
+	restrictions *restrictions
+	list         *waitList
+	priority     [3]float64
+	serial       uint64 // unique
+	need         supply
+
+	left, right *sleeper
+	least       supply
+}
+
+func (e *sleeper) before(other *sleeper) bool {
+	if order := slices.Compare(e.priority[:], other.priority[:]); order != 0 {
+		return order < 0
+	}
+	return e.serial < other.serial
+}
+
+// weight balances the tree. It is a hash, since runs must be reproducible.
+func (e *sleeper) weight() uint64 {
+	h := e.serial * 0x9e3779b97f4a7c15
+	return (h ^ h>>32) * 0xd6e8feb86659fd93
+}
+
+// updated recomputes e.least, and returns e.
+func (e *sleeper) updated() *sleeper {
+	e.least = e.need
+	for _, child := range [...]*sleeper{e.left, e.right} {
+		if child == nil {
+			continue
+		}
+		for field := range e.least {
+			e.least[field] = min(e.least[field], child.least[field])
+		}
+	}
+	return e
+}
+
+// insert returns the tree with a new entry added.
+func (e *sleeper) insert(added *sleeper) *sleeper {
+	switch {
+	case e == nil || added.weight() > e.weight():
+		added.left, added.right = e.split(added)
+		return added.updated()
+	case added.before(e):
+		e.left = e.left.insert(added)
+	default:
+		e.right = e.right.insert(added)
+	}
+	return e.updated()
+}
+
+// remove returns the tree without one of its entries.
+func (e *sleeper) remove(removed *sleeper) *sleeper {
+	switch {
+	case e == removed:
+		return e.left.join(e.right)
+	case removed.before(e):
+		e.left = e.left.remove(removed)
+	default:
+		e.right = e.right.remove(removed)
+	}
+	return e.updated()
+}
+
+// split divides the tree into the entries before and after pivot.
+func (e *sleeper) split(pivot *sleeper) (before, after *sleeper) {
+	if e == nil {
+		return nil, nil
+	}
+
+	if e.before(pivot) {
+		e.right, after = e.right.split(pivot)
+		return e.updated(), after
+	}
+
+	before, e.left = e.left.split(pivot)
+	return before, e.updated()
+}
+
+// join combines the tree with one whose entries all come later.
+func (e *sleeper) join(later *sleeper) *sleeper {
+	switch {
+	case e == nil:
+		return later
+	case later == nil:
+		return e
+	case e.weight() > later.weight():
+		e.right = e.right.join(later)
+		return e.updated()
+	}
+
+	later.left = e.join(later.left)
+	return later.updated()
+}
+
+// firstCoveredBy returns the first entry whose need is covered, or nil.
+func (e *sleeper) firstCoveredBy(has *supply) *sleeper {
+	if e == nil || !has.covers(&e.least) {
+		return nil
+	}
+
+	if first := e.left.firstCoveredBy(has); first != nil {
+		return first
+	}
+	if has.covers(&e.need) {
+		return e
+	}
+	return e.right.firstCoveredBy(has)
+}
+
+func (e *sleeper) size() int {
+	if e == nil {
+		return 0
+	}
+	return e.left.size() + 1 + e.right.size()
+}

@@ -1,0 +1,210 @@
+package state
+
+import "slices"
+
+// With few queues, every dispatch tries them all. With many, such as one for each named worker or
+// amount of memory, a queue sleeps once no worker has room for its first task. It is woken when that
+// task changes, or when a worker changes that it could use and its turn on that worker has come.
+
+// maxAwakeQueues is the number of queues above which they sleep.
+const maxAwakeQueues = 16
+
+// maxOffersOfBusyWorker is the number of queues in a wait list that a reserved or full worker is offered to.
+// It is not worth more, since that worker will change again.
+const maxOffersOfBusyWorker = 2
+
+// sleepingQueues indexes the queues that are asleep.
+type sleepingQueues struct {
+	lists  map[selector][]*waitList // nil while queues do not sleep
+	awake  []*restrictions          // the other queues, some of which may be empty
+	serial uint64
+}
+
+// sleepState is a queue's part of the sleepingQueues.
+type sleepState struct {
+	entries []*sleeper
+	awake   bool // it is listed in sleepingQueues.awake
+}
+
+// waitList holds the queues that wait for workers with one property, and whose first tasks are in
+// one lane. The order of lanes changes with every assignment, but the order within a lane does not.
+type waitList struct {
+	selector
+	lane      *lane
+	reserving bool // the queues have yet to reserve a worker
+	root      *sleeper
+}
+
+func (s *sleepingQueues) inUse() bool { return s.lists != nil }
+
+// awakeQueues returns the queues that a dispatch must try. Some may be empty.
+func (p *placement) awakeQueues() []*restrictions {
+	if p.sleeping.inUse() {
+		return p.sleeping.awake
+	}
+	return p.queues
+}
+
+// wake makes the next dispatch try the queue of l.
+func (s *sleepingQueues) wake(l *restrictions) {
+	if !s.inUse() || l.sleep.awake {
+		return
+	}
+
+	for _, e := range l.sleep.entries {
+		list := e.list
+		list.root = list.root.remove(e)
+		if list.root != nil {
+			continue
+		}
+
+		s.lists[list.selector] = slices.DeleteFunc(s.lists[list.selector], func(o *waitList) bool { return o == list })
+		if len(s.lists[list.selector]) == 0 {
+			delete(s.lists, list.selector)
+		}
+	}
+
+	l.sleep = sleepState{awake: true}
+	s.awake = append(s.awake, l)
+}
+
+func (p *placement) wakeAllQueues() {
+	if !p.sleeping.inUse() {
+		return
+	}
+
+	for _, l := range slices.Concat(p.queues, p.sleeping.awake) {
+		l.sleep = sleepState{}
+	}
+	p.sleeping.lists = nil
+	p.sleeping.awake = nil
+}
+
+// putQueuesToSleep ends a dispatch.
+func (p *placement) putQueuesToSleep() {
+	if len(p.queues) <= maxAwakeQueues {
+		p.wakeAllQueues()
+		return
+	}
+
+	s := &p.sleeping
+	awake := p.awakeQueues()
+	if !s.inUse() {
+		s.lists = map[selector][]*waitList{}
+	}
+
+	for _, l := range awake {
+		l.sleep.awake = false
+		if t := l.queue.peek(); t != nil {
+			p.putToSleep(t)
+		}
+	}
+
+	clear(s.awake)
+	s.awake = s.awake[:0]
+}
+
+// putToSleep adds the queue that t is first in to the wait lists.
+func (p *placement) putToSleep(t *task) {
+	s := &p.sleeping
+	l := t.restrictions
+
+	q := workerQuery{restrictions: l, free: enoughToWait}
+	reserving := l.needsReservation()
+
+	for _, selector := range p.workers.narrowest(&q, maxComparedWorkers) {
+		lists := s.lists[selector]
+		i := slices.IndexFunc(lists, func(list *waitList) bool { return list.lane == t.lane && list.reserving == reserving })
+		if i < 0 {
+			i = len(lists)
+			lists = append(lists, &waitList{selector: selector, lane: t.lane, reserving: reserving})
+			s.lists[selector] = lists
+		}
+
+		s.serial++
+		e := &sleeper{
+			restrictions: l,
+			list:         lists[i],
+			priority:     t.priority,
+			serial:       s.serial,
+			need:         p.workers.needOf(&q, selector),
+		}
+		e.list.root = e.list.root.insert(e)
+		l.sleep.entries = append(l.sleep.entries, e)
+	}
+}
+
+// vacancy offers a worker that has changed to the queues in a wait list, one after another.
+type vacancy struct {
+	worker *worker
+	list   *waitList
+	offers int // number of queues that have been tried
+}
+
+// findVacancies returns the vacancies of this dispatch, and wakes the queues that have reserved their workers.
+func (p *placement) findVacancies() (all []vacancy) {
+	if !p.sleeping.inUse() {
+		return nil
+	}
+
+	p.workers.refreshSets()
+	for _, w := range p.workers.changes.sinceDispatch {
+		if t := w.reservedFor; t != nil {
+			p.sleeping.wake(t.restrictions)
+		}
+
+		for i := range w.index.memberships {
+			for _, list := range p.sleeping.lists[w.index.memberships[i].set.selector] {
+				all = append(all, vacancy{worker: w, list: list})
+			}
+		}
+	}
+	return all
+}
+
+// wakeNext wakes the first queue that may be able to use a vacancy, and returns its first task or nil.
+func (p *placement) wakeNext(v *vacancy) *task {
+	level := v.worker.loadLevel()
+	switch {
+	case level == levelStopped || (level == levelFull && p.shares.activeLanes < 2 && !v.list.reserving):
+		return nil
+	case level < levelFreeSlot && v.offers >= maxOffersOfBusyWorker:
+		return nil
+	}
+
+	has := p.workers.supplyOf(v.worker, v.list.selector)
+	if v.list.reserving && v.worker.reservedFor == nil { // a task that does not fit yet gets its turn to reserve it
+		has[supplyFreeMemory] = has[supplyMemory]
+		has[supplyFreeThreads] = has[supplyThreads]
+		has[supplyFreeResource] = has[supplyResource]
+	}
+
+	e := v.list.root.firstCoveredBy(&has)
+	if e == nil {
+		return nil
+	}
+
+	p.sleeping.wake(e.restrictions)
+	return e.restrictions.queue.peek()
+}
+
+// check verifies that every queue is asleep between events, if any is.
+func (s *sleepingQueues) check(queues []*restrictions, report reportFunc) {
+	entries := 0
+	for _, l := range queues {
+		entries += len(l.sleep.entries)
+		if s.inUse() == (len(l.sleep.entries) == 0) {
+			report("queue is neither asleep nor awake: "+l.id, "")
+		}
+	}
+
+	for _, lists := range s.lists {
+		for _, list := range lists {
+			entries -= list.root.size()
+		}
+	}
+
+	if entries != 0 || len(s.awake) > 0 {
+		report("stale entries in the wait lists", "")
+	}
+}

@@ -1,0 +1,264 @@
+package state
+
+import (
+	"iter"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// workerQuery describes the workers that a search looks for.
+type workerQuery struct {
+	restrictions *restrictions
+	level        loadLevel // the lowest that is of use
+	free         freeRequirement
+	onlySelects  bool // only restrictions.selects must hold, not restrictions.allows
+	namedOnly    bool // names count even if they are only a preference
+	limit        int  // of the workers to yield; 0 means all
+}
+
+// freeRequirement says how much of the resources that a task needs must be unused.
+type freeRequirement uint8
+
+const (
+	inUseOrFree  freeRequirement = iota
+	enoughToWait                 // see hasResourcesLeft
+	allFree                      // see hasResourcesFree
+)
+
+// isSmall reports whether visiting all workers is cheaper than using the sets.
+func (ix *workerIndex) isSmall() bool { return len(ix.list) <= maxComparedWorkers }
+
+// search yields every worker that matches q, and possibly others, so the caller must check each. In
+// a small cluster, it yields all workers in order. The caller must not change a worker and continue.
+func (ix *workerIndex) search(q workerQuery) iter.Seq[*worker] {
+	if ix.isSmall() {
+		return slices.Values(ix.list)
+	}
+
+	return func(yield func(*worker) bool) {
+		selectors := ix.narrowest(&q, math.MaxInt)
+		need := ix.needOf(&q, selectors[0])
+		ix.nextAvailable++
+
+		yielded := 0
+		limited := func(w *worker) bool {
+			yielded++
+			return yield(w) && yielded != q.limit
+		}
+
+		for i := range selectors {
+			set := ix.sets.bySelector[selectors[(ix.nextAvailable+i)%len(selectors)]]
+			if set != nil && !ix.searchSet(set, &need, limited) {
+				return
+			}
+		}
+	}
+}
+
+// selected yields every worker that l selects, and possibly others.
+func (ix *workerIndex) selected(l *restrictions) iter.Seq[*worker] {
+	return ix.search(workerQuery{restrictions: l, onlySelects: true})
+}
+
+func anyOf(workers iter.Seq[*worker], matches func(*worker) bool) bool {
+	for w := range workers {
+		if matches(w) {
+			return true
+		}
+	}
+	return false
+}
+
+// narrowest returns the requirement of q that the fewest workers meet, as selectors of which a worker
+// must have one. It passes over a list of more than maxNames names.
+func (ix *workerIndex) narrowest(q *workerQuery, maxNames int) (best []selector) {
+	fewest := math.MaxInt
+	consider := func(selectors ...selector) {
+		n := 0
+		for _, s := range selectors {
+			n += ix.count(s)
+		}
+
+		if n < fewest {
+			fewest = n
+			best = append(best[:0], selectors...)
+		}
+	}
+
+	l := q.restrictions
+	if n := len(l.workers); n > 0 && n <= maxNames && (q.namedOnly || !l.loose) {
+		names := make([]selector, 0, 2*n)
+		for _, name := range l.workers {
+			names = append(names, selector{hasName, name}, selector{onHost, name})
+		}
+
+		consider(names...)
+		if fewest <= maxComparedWorkers {
+			return best
+		}
+	}
+
+	for _, s := range l.resourceSelectors {
+		consider(s)
+	}
+	if l.isBatch() {
+		consider(selector{inGroup, l.group}, selector{kind: inEveryGroup})
+	}
+
+	if q.onlySelects {
+		consider(selector{kind: anyWorker})
+		return best
+	}
+
+	consider(selector{hasRuntime, l.runtime})
+	if l.environment != nil {
+		consider(selector{hasBinding, l.environment.id}, selector{kind: hasBinding})
+	}
+	if l.needsDedicated {
+		consider(selector{kind: pythonNotOnDemand})
+	}
+	return best
+}
+
+// resourceSelectors returns a selector for each resource that only some workers may have, in a fixed order.
+func resourceSelectors(resources wire.Resources) (all []selector) {
+	for name := range resources {
+		if name != wire.MemoryResource && name != wire.ThreadsResource {
+			all = append(all, selector{hasResource, name})
+		}
+	}
+
+	slices.SortFunc(all, func(a, b selector) int { return strings.Compare(a.value, b.value) })
+	return all
+}
+
+// workerChanges records the workers that may have gained room for a task.
+type workerChanges struct {
+	sinceDispatch []*worker
+	recent        [32]*worker // a ring
+	count         uint64      // of the entries ever added to recent
+}
+
+// markChanged must be called whenever the load or the status of w changes.
+func (ix *workerIndex) markChanged(w *worker) {
+	if !w.index.stale {
+		w.index.stale = true
+		ix.sets.stale = append(ix.sets.stale, w)
+	}
+
+	c := &ix.changes
+	if !w.index.changed {
+		w.index.changed = true
+		c.sinceDispatch = append(c.sinceDispatch, w)
+	}
+
+	c.recent[c.count%uint64(len(c.recent))] = w
+	c.count++
+}
+
+func (c *workerChanges) endDispatch() {
+	for i, w := range c.sinceDispatch {
+		w.index.changed = false
+		c.sinceDispatch[i] = nil
+	}
+	c.sinceDispatch = c.sinceDispatch[:0]
+}
+
+// failedSearch records that no worker had room for a task. Until something other than a worker's
+// load changes, only the workers that have changed since can have room for a similar one. This
+// covers what the sets cannot express, such as two resources that are free on different workers.
+type failedSearch struct {
+	conditions searchConditions
+	changes    uint64 // workerChanges.count at the time
+}
+
+// searchConditions holds everything but the restrictions and the worker that hasRoom depends on.
+type searchConditions struct {
+	review            uint64
+	prefix            *prefix // nil unless the task can be pipelined
+	priority          float64
+	nested            bool
+	otherLanesWaiting bool
+}
+
+func (c *workerChoice) conditions() searchConditions {
+	t := c.task
+	conditions := searchConditions{
+		review:            c.reviews.count + 1, // never equal to the zero value
+		priority:          t.priority[0],
+		nested:            t.priority[1] < 0,
+		otherLanesWaiting: c.otherLanesWaiting(t),
+	}
+
+	if c.pipelined {
+		conditions.prefix = t.prefix
+	}
+	return conditions
+}
+
+// considerChanged compares the workers in an availability list that have changed since a similar
+// search failed. It reports false if there was none, or if they are no longer known.
+func (c *workerChoice) considerChanged(list int8) bool {
+	failed := &c.task.restrictions.failedSearch
+	changes := &c.workers.changes
+	size := uint64(len(changes.recent))
+	if changes.count-failed.changes > size || failed.conditions != c.conditions() {
+		return false
+	}
+
+	for i := failed.changes; i < changes.count; i++ {
+		if w := changes.recent[i%size]; w.availability.list == list {
+			c.consider(w)
+		}
+	}
+	return true
+}
+
+// considerMatching compares up to n of the workers in an availability list that have room for the task.
+func (c *workerChoice) considerMatching(list int8, n int) {
+	l := c.task.restrictions
+	q := workerQuery{restrictions: l, level: listLevel(list), free: allFree, namedOnly: c.namedOnly}
+	c.considerUpTo(n, q)
+
+	if !c.found && !l.weighted && len(l.resourceSelectors) > 0 {
+		q.free = enoughToWait
+		c.considerUpTo(n, q)
+	}
+}
+
+// considerReserved compares some of the reserved workers, which the sets do not count as available.
+func (c *workerChoice) considerReserved() {
+	l := c.task.restrictions
+	if l.reserved != nil && l.reserved.availability.list >= 0 {
+		c.consider(l.reserved)
+	}
+	if w := c.lastFreed; w != nil && w.availability.list >= 0 {
+		c.consider(w)
+	}
+
+	c.considerUpTo(1, workerQuery{
+		restrictions: l,
+		level:        levelReserved,
+		free:         enoughToWait,
+		namedOnly:    c.namedOnly,
+		limit:        maxComparedIdle,
+	})
+}
+
+// considerUpTo compares the workers that match q until n of them were eligible.
+func (c *workerChoice) considerUpTo(n int, q workerQuery) {
+	// The iterator would move a captured c to the heap for every placement.
+	copied := *c
+	for w := range c.workers.search(q) {
+		if copied.consider(w) {
+			n--
+		}
+		if n == 0 {
+			break
+		}
+	}
+	*c = copied
+}
