@@ -16,7 +16,7 @@ import (
 )
 
 // livePath is the WebSocket from which a dashboard page receives its snapshots.
-const livePath = "/json/live"
+const livePath = "/json/live?bounded=true"
 
 // A benchmark fills in one or more rows for a cluster.
 type benchmark struct {
