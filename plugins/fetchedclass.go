@@ -41,6 +41,7 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 		return fmt.Errorf("%w; jobs need this plugin to reach the scheduler, so it must be installed on each machine", err)
 	}
 
+	c.fileServer = new(fileServer)
 	c.fetched = map[string]*fetchedClass{}
 	for _, name := range SplitClasses(class) {
 		if err := c.fetchClass(ctx, name, o); err != nil {
@@ -56,7 +57,7 @@ func (c *WorkerClasses) fetchClass(ctx context.Context, class string, o worker.S
 		return nil
 	}
 
-	f := &fetchedClass{name: class, worker: o, settings: &c.settings}
+	f := &fetchedClass{name: class, worker: o, settings: &c.settings, server: c.fileServer}
 	if command := c.catalog.Commands[class]; command != "" {
 		f.installed = []string{command}
 	} else {
@@ -140,6 +141,7 @@ type fetchedClass struct {
 	name      string
 	worker    worker.StartOptions
 	settings  *Settings
+	server    *fileServer
 	installed []string // where this machine may have its own copy
 
 	mu        sync.Mutex // guards the fields below
@@ -184,7 +186,7 @@ func (f *fetchedClass) update(ctx context.Context) error {
 		return nil
 	}
 
-	fetcher, closeFetcher, err := f.settings.newFetcher(f.worker)
+	fetcher, closeFetcher, err := f.settings.newFetcher(f.worker, f.server)
 	if err != nil {
 		return err
 	}
@@ -217,13 +219,13 @@ func (c *WorkerClasses) NewFetcher(o worker.StartOptions) (fetcher *delivery.Fet
 	if o, err = o.WithReadAddresses(); err != nil {
 		return nil, nil, err
 	}
-	return c.settings.newFetcher(o)
+	return c.settings.newFetcher(o, c.fileServer)
 }
 
 // fetchConnections limits the concurrent requests of a fetcher, which downloads several layers at a time.
 const fetchConnections = 10
 
-func (s *Settings) newFetcher(o worker.StartOptions) (fetcher *delivery.Fetcher, closeFetcher func(), err error) {
+func (s *Settings) newFetcher(o worker.StartOptions, server *fileServer) (fetcher *delivery.Fetcher, closeFetcher func(), err error) {
 	transports, err := s.Transports.WithSecurity(o.Security, security.Worker)
 	if err != nil {
 		return nil, nil, err
@@ -239,6 +241,7 @@ func (s *Settings) newFetcher(o worker.StartOptions) (fetcher *delivery.Fetcher,
 		Worker: o.Name,
 		Store:  o.Programs,
 		Logger: s.Logger,
+		Peers:  server.peersFor(o, transports, s.Logger),
 		Call: func(ctx context.Context, request wire.Msg, reply wire.Body) error {
 			return pool.Call(ctx, o.Scheduler, request, reply)
 		},

@@ -37,6 +37,7 @@ type launcher[C builtinClass] struct {
 	descriptions *descriptions
 	builds       *builds                  // files offered to jobs
 	fetched      map[string]*fetchedClass // by name; nil except in a job; see [WorkerClasses.JoinCluster]
+	fileServer   *fileServer              // likewise
 
 	frozenAfter time.Duration // see supervise.Settings
 }
@@ -318,6 +319,8 @@ func (l *launcher[C]) close(ctx context.Context) error {
 	if l.printer != nil {
 		l.printer.Flush(ctx)
 	}
+
+	l.fileServer.close()
 
 	var errs []error
 	for _, f := range l.fetched {

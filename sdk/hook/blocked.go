@@ -45,7 +45,7 @@ errors events explain feed gather get_cluster_state get_error_cause get_logs get
 get_task_prefix_states get_task_status get_task_stream get_task_stream_index has_what heartbeat_worker history
 identity job_logs log_event logs managed_workers memory_sampler_start memory_sampler_stop missing_workers multi_lock_acquire
 multi_lock_release nbytes ncores ncores_running performance_report pools processing profile program_find
-program_offer program_read program_remove program_upload programs proxy publish_delete publish_get
+program_have program_offer program_read program_remove program_upload programs proxy publish_delete publish_get
 publish_list publish_put publish_wait_flush queue_create queue_get queue_put queue_qsize rebalance register-client
 register-worker register_nanny register_nanny_plugin register_scheduler_plugin register_worker_plugin replicate restart
 restart_workers retire_workers retry run_function runtimes scale scatter semaphore_acquire semaphore_close
@@ -58,7 +58,7 @@ gdask_link_healed gdask_relay worker_exited worker_logs worker_runtime workers_t
 	"Worker": `
 actor_attribute actor_execute benchmark_disk benchmark_memory benchmark_network call_stack connection_stream
 dump_state echo free_keys gather gdask_output gdask_page get_data get_logs get_monitor_info get_story identity keys ping plugin-add
-plugin-remove profile profile_metadata run run_coroutine shuffle_inputs_done shuffle_receive terminate
+plugin-remove profile profile_metadata program_read run run_coroutine shuffle_inputs_done shuffle_receive terminate
 update_data upload_file versions`,
 	"Nanny": `
 close_gracefully connection_stream dump_state echo get_logs identity instantiate kill ping plugin_add

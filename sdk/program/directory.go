@@ -166,19 +166,27 @@ func (d *Directory) lockBuild(ctx context.Context) (release func(), err error) {
 		}
 	}
 
+	stop := keepTouching(ctx, path, builderStalled/10)
+	return func() {
+		stop()
+		unlock()
+	}, nil
+}
+
+// keepTouching shows other processes that the one that works on a file is not frozen.
+func keepTouching(ctx context.Context, path string, interval time.Duration) (stop func()) {
 	var beating sync.WaitGroup
-	building, stop := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	beating.Go(func() {
-		for wait.Sleep(building, builderStalled/10) == nil {
+		for wait.Sleep(ctx, interval) == nil {
 			touch(path)
 		}
 	})
 
 	return func() {
-		stop()
+		cancel()
 		beating.Wait()
-		unlock()
-	}, nil
+	}
 }
 
 func touch(path string) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -403,4 +404,25 @@ func TestStore_ImmediatelyExecutable(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+func TestWriter_KeepAliveHoldsBackOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openStore(t, filepath.Join(t.TempDir(), "programs"), 250)
+		_, id := script(t, 1)
+
+		w, err := s.Create(t.Context(), id, 100)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer w.Close()
+		touch(w.file.Name()) // with the simulated clock
+		defer w.KeepAlive(t.Context())()
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*writerStalled)
+		defer cancel()
+		if _, err := s.Create(ctx, id, 100); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a second writer did not wait: %v", err)
+		}
+	})
 }

@@ -132,6 +132,15 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 // Written returns the number of bytes written so far.
 func (w *Writer) Written() int64 { return w.written }
 
+// ReadAt implements io.ReaderAt for the bytes that have been written. It may be called concurrently
+// with the other methods, and fails after Commit or Close.
+func (w *Writer) ReadAt(b []byte, offset int64) (int, error) { return w.file.ReadAt(b, offset) }
+
+// KeepAlive makes other processes wait for this writer even while no data arrives, until stop is called.
+func (w *Writer) KeepAlive(ctx context.Context) (stop func()) {
+	return keepTouching(ctx, w.file.Name(), writerStalled/10)
+}
+
 // Write implements io.Writer. It returns an error if the data exceeds the program's size.
 func (w *Writer) Write(b []byte) (int, error) {
 	if int64(len(b)) > w.size-w.written {

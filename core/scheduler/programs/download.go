@@ -8,11 +8,19 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// Read returns a chunk of an executable to a worker.
+// Read returns a chunk of an executable to a worker, or names a peer from which to get the rest.
 func (p *Programs) Read(m *delivery.Read) (*delivery.ReadReply, error) {
 	read, err := p.readerOf(m.ID)
 	if err != nil {
 		return nil, err
+	}
+
+	source, checksums := p.trees.assign(m, read)
+	if source != nil {
+		if source.Checksums, err = checksums(); err != nil {
+			return nil, err
+		}
+		return &delivery.ReadReply{Source: source}, nil
 	}
 
 	if m.Raw {
@@ -27,6 +35,13 @@ func (p *Programs) Read(m *delivery.Read) (*delivery.ReadReply, error) {
 		return nil, err
 	}
 	return &delivery.ReadReply{Data: data}, nil
+}
+
+// Have adds a host that has an environment to the sources of its files.
+func (p *Programs) Have(m *delivery.Have) {
+	for _, x := range p.filesOf(m.Environment) {
+		p.trees.addSource(x.ID, m.Peer, m.Ticket)
+	}
 }
 
 // A Reader returns up to size bytes of an executable, starting at offset.

@@ -134,6 +134,9 @@ func (c *cluster) call(ctx context.Context, request wire.Msg, reply wire.Body) e
 		response, err = c.programs.Find(ctx, m)
 	case *delivery.Read:
 		response, err = c.programs.Read(m)
+	case *delivery.Have:
+		c.programs.Have(m)
+		return nil
 	}
 
 	if err != nil {

@@ -46,6 +46,7 @@ type Programs struct {
 	cluster Cluster
 	log     hclog.Logger
 	pieces  pieceCache
+	trees   trees
 	durable durable
 	changed wait.Notifier // signaled when waiting workers should check again
 

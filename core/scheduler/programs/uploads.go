@@ -203,6 +203,7 @@ func (p *Programs) closeUpload(id string, failure error) {
 // Close discards all incomplete uploads. No other method may be called afterward.
 func (p *Programs) Close() {
 	p.pieces.clear()
+	p.trees.clear()
 
 	p.mu.Lock()
 	ids := slices.Collect(maps.Keys(p.uploads))

@@ -6,6 +6,10 @@
 // other clients upload it in chunks. The worker then downloads it from the scheduler into
 // its own store, unless they share one.
 //
+// When more than two hosts download a file, the scheduler names a peer for each further one, so
+// that they form a tree in which chunks are passed on as they arrive; see [Peers]. A host whose
+// peer fails asks the scheduler for another, and finally for the chunks themselves.
+//
 // Workers that are already running the program skip all of this.
 //
 // Worker plugins reach a cluster's jobs the same way, except that they come from the

@@ -19,6 +19,7 @@ type Fetcher struct {
 	Worker string // worker address
 	Store  program.StoreOptions
 	Logger hclog.Logger
+	Peers  *Peers // nil to download only from the scheduler
 }
 
 // ErrElsewhere is returned for a program that was built for other workers' platforms but
@@ -75,8 +76,8 @@ func (f *Fetcher) FindPlugin(ctx context.Context, class, version string, timeout
 	return reply.Plugin, err
 }
 
-// OpenFound opens an executable from this worker's store, downloading it from the
-// scheduler if necessary. The caller must close it.
+// OpenFound opens an executable from this worker's store, downloading it if necessary.
+// The caller must close it.
 func (f *Fetcher) OpenFound(ctx context.Context, x Executable) (*program.Executable, error) {
 	store, err := program.OpenStore(f.Store)
 	if err != nil {
@@ -94,7 +95,7 @@ func (f *Fetcher) OpenFound(ctx context.Context, x Executable) (*program.Executa
 		return nil, err
 	}
 	if downloaded {
-		f.Logger.Info("downloaded program from scheduler",
+		f.Logger.Info("downloaded program",
 			"program", x.Name, "id", x.ID, "bytes", x.Size, "took", time.Since(start))
 	}
 	return store.Open(ctx, x.ID)
@@ -149,35 +150,23 @@ func (f *Fetcher) find(ctx context.Context, id string, environment bool) (Execut
 	}
 }
 
-// download copies an executable from the scheduler into the store. If another worker on
-// this host is already downloading it, download waits for that worker instead.
-func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executable, raw bool) (downloaded bool, err error) {
-	w, err := store.Create(ctx, e.ID, e.Size)
-	if w == nil || err != nil {
-		return false, err
-	}
-	defer func() { _ = w.Close() }()
-
-	for w.Written() < e.Size {
-		reply := new(ReadReply)
-		if err := f.Call.retryWhileUnreachable(ctx, &Read{ID: e.ID, Offset: w.Written(), Raw: raw}, reply); err != nil {
-			return false, fmt.Errorf("download from scheduler: %w", err)
-		}
-
-		chunk := reply.Data
-		if !raw {
-			chunk, err = Decompress(chunk)
-		}
-		if err != nil {
-			return false, fmt.Errorf("download from scheduler: %w", err)
-		}
-		if len(chunk) == 0 {
-			return false, fmt.Errorf("download from scheduler: the scheduler has only %d of %d bytes", w.Written(), e.Size)
-		}
-		if _, err := w.Write(chunk); err != nil {
-			return false, fmt.Errorf("download from scheduler: %w", err)
-		}
+// Announce tells the scheduler that this host serves the files of an environment that it has fetched.
+// A worker that switches environments is replaced right after its download, and with this call its
+// successor takes over the hosts that are still downloading.
+func (f *Fetcher) Announce(ctx context.Context, environment string, files []string) {
+	if f.Peers == nil {
+		return
 	}
 
-	return true, w.Commit(ctx)
+	store, err := program.OpenStore(f.Store)
+	address := f.Peers.Address(ctx)
+	if err != nil || address == "" {
+		return
+	}
+
+	ticket := f.Peers.add(&share{store: store}, files...)
+
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	_ = f.Call(ctx, &Have{Environment: environment, Peer: address, Ticket: ticket}, nil) // others have further sources
 }

@@ -118,16 +118,43 @@ type Plugin struct {
 	Problem string `msg:"problem,omitempty"`
 }
 
-// Read (worker to scheduler, "program_read") requests one chunk of an executable.
+// ReadOp is the operation of [Read].
+const ReadOp = "program_read"
+
+// Read (worker to scheduler or peer, "program_read") requests one chunk of an executable.
 type Read struct {
 	ID     string `msg:"id"`
 	Offset int64  `msg:"offset"`
 	Raw    bool   `msg:"raw,omitempty"` // asks for no compression; only for environments
+
+	// Ticket is the secret that gives access to one host's copy. A peer is sent its own ticket. The
+	// scheduler is sent the requester's, and may then respond with a Source. Older schedulers ignore it.
+	Ticket string `msg:"ticket,omitempty"`
+	Peer   string `msg:"peer,omitempty"`   // address at which the requester serves its copy, if it does
+	Failed string `msg:"failed,omitempty"` // ticket of the Source that did not deliver
 }
 
 // ReadReply is the response to Read.
 type ReadReply struct {
 	Data []byte `msg:"data"` // s2-compressed, unless the request was Raw
+
+	Source  *Source `msg:"source,omitempty"`  // from the scheduler, instead of Data
+	Pending bool    `msg:"pending,omitempty"` // from a peer that is still waiting for the chunk itself
+}
+
+// Source is a peer that has a file, or is downloading it.
+type Source struct {
+	Address   string `msg:"address"`
+	Ticket    string `msg:"ticket"`
+	Checksums []byte `msg:"checksums"` // the SHA-256 of each chunk, concatenated
+}
+
+// Have (worker to scheduler, "program_have") announces that a host serves the files of an
+// environment. The response is empty.
+type Have struct {
+	Environment string `msg:"environment"`
+	Peer        string `msg:"peer"`   // see Read
+	Ticket      string `msg:"ticket"` // see Read
 }
 
 // Info describes a program that the scheduler has accepted.
@@ -160,4 +187,7 @@ func (*Upload) Op() string { return "program_upload" }
 func (*Find) Op() string { return "program_find" }
 
 // Op implements wire.Msg.
-func (*Read) Op() string { return "program_read" }
+func (*Read) Op() string { return ReadOp }
+
+// Op implements wire.Msg.
+func (*Have) Op() string { return "program_have" }

@@ -427,6 +427,76 @@ func (z *FindReply) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z Have) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "environment"
+	o = append(o, 0x83, 0xab, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74)
+	o = msgp.AppendString(o, z.Environment)
+	// string "peer"
+	o = append(o, 0xa4, 0x70, 0x65, 0x65, 0x72)
+	o = msgp.AppendString(o, z.Peer)
+	// string "ticket"
+	o = append(o, 0xa6, 0x74, 0x69, 0x63, 0x6b, 0x65, 0x74)
+	o = msgp.AppendString(o, z.Ticket)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Have) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "environment":
+			z.Environment, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Environment")
+				return
+			}
+		case "peer":
+			z.Peer, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Peer")
+				return
+			}
+		case "ticket":
+			z.Ticket, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ticket")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Have) Msgsize() (s int) {
+	s = 1 + 12 + msgp.StringPrefixSize + len(z.Environment) + 5 + msgp.StringPrefixSize + len(z.Peer) + 7 + msgp.StringPrefixSize + len(z.Ticket)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Info) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 8
@@ -1116,15 +1186,27 @@ func (z *Plugin) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Read) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *Read) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Raw == false {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Ticket == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Peer == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Failed == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1141,6 +1223,21 @@ func (z Read) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "raw"
 			o = append(o, 0xa3, 0x72, 0x61, 0x77)
 			o = msgp.AppendBool(o, z.Raw)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "ticket"
+			o = append(o, 0xa6, 0x74, 0x69, 0x63, 0x6b, 0x65, 0x74)
+			o = msgp.AppendString(o, z.Ticket)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "peer"
+			o = append(o, 0xa4, 0x70, 0x65, 0x65, 0x72)
+			o = msgp.AppendString(o, z.Peer)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "failed"
+			o = append(o, 0xa6, 0x66, 0x61, 0x69, 0x6c, 0x65, 0x64)
+			o = msgp.AppendString(o, z.Failed)
 		}
 	}
 	return
@@ -1182,6 +1279,24 @@ func (z *Read) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Raw")
 				return
 			}
+		case "ticket":
+			z.Ticket, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ticket")
+				return
+			}
+		case "peer":
+			z.Peer, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Peer")
+				return
+			}
+		case "failed":
+			z.Failed, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Failed")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1195,18 +1310,58 @@ func (z *Read) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Read) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.Int64Size + 4 + msgp.BoolSize
+func (z *Read) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.Int64Size + 4 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Ticket) + 5 + msgp.StringPrefixSize + len(z.Peer) + 7 + msgp.StringPrefixSize + len(z.Failed)
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
 func (z *ReadReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 1
-	// string "data"
-	o = append(o, 0x81, 0xa4, 0x64, 0x61, 0x74, 0x61)
-	o = msgp.AppendBytes(o, z.Data)
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Source == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Pending == false {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "data"
+		o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+		o = msgp.AppendBytes(o, z.Data)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "source"
+			o = append(o, 0xa6, 0x73, 0x6f, 0x75, 0x72, 0x63, 0x65)
+			if z.Source == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 3
+				// string "address"
+				o = append(o, 0x83, 0xa7, 0x61, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
+				o = msgp.AppendString(o, z.Source.Address)
+				// string "ticket"
+				o = append(o, 0xa6, 0x74, 0x69, 0x63, 0x6b, 0x65, 0x74)
+				o = msgp.AppendString(o, z.Source.Ticket)
+				// string "checksums"
+				o = append(o, 0xa9, 0x63, 0x68, 0x65, 0x63, 0x6b, 0x73, 0x75, 0x6d, 0x73)
+				o = msgp.AppendBytes(o, z.Source.Checksums)
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "pending"
+			o = append(o, 0xa7, 0x70, 0x65, 0x6e, 0x64, 0x69, 0x6e, 0x67)
+			o = msgp.AppendBool(o, z.Pending)
+		}
+	}
 	return
 }
 
@@ -1234,6 +1389,64 @@ func (z *ReadReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Data")
 				return
 			}
+		case "source":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Source = nil
+			} else {
+				if z.Source == nil {
+					z.Source = new(Source)
+				}
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Source")
+					return
+				}
+				for zb0002 > 0 {
+					zb0002--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Source")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "address":
+						z.Source.Address, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Source", "Address")
+							return
+						}
+					case "ticket":
+						z.Source.Ticket, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Source", "Ticket")
+							return
+						}
+					case "checksums":
+						z.Source.Checksums, bts, err = msgp.ReadBytesBytes(bts, z.Source.Checksums)
+						if err != nil {
+							err = msgp.WrapError(err, "Source", "Checksums")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Source")
+							return
+						}
+					}
+				}
+			}
+		case "pending":
+			z.Pending, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Pending")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1248,7 +1461,83 @@ func (z *ReadReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ReadReply) Msgsize() (s int) {
-	s = 1 + 5 + msgp.BytesPrefixSize + len(z.Data)
+	s = 1 + 5 + msgp.BytesPrefixSize + len(z.Data) + 7
+	if z.Source == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 8 + msgp.StringPrefixSize + len(z.Source.Address) + 7 + msgp.StringPrefixSize + len(z.Source.Ticket) + 10 + msgp.BytesPrefixSize + len(z.Source.Checksums)
+	}
+	s += 8 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Source) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "address"
+	o = append(o, 0x83, 0xa7, 0x61, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
+	o = msgp.AppendString(o, z.Address)
+	// string "ticket"
+	o = append(o, 0xa6, 0x74, 0x69, 0x63, 0x6b, 0x65, 0x74)
+	o = msgp.AppendString(o, z.Ticket)
+	// string "checksums"
+	o = append(o, 0xa9, 0x63, 0x68, 0x65, 0x63, 0x6b, 0x73, 0x75, 0x6d, 0x73)
+	o = msgp.AppendBytes(o, z.Checksums)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Source) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "address":
+			z.Address, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Address")
+				return
+			}
+		case "ticket":
+			z.Ticket, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ticket")
+				return
+			}
+		case "checksums":
+			z.Checksums, bts, err = msgp.ReadBytesBytes(bts, z.Checksums)
+			if err != nil {
+				err = msgp.WrapError(err, "Checksums")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Source) Msgsize() (s int) {
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Address) + 7 + msgp.StringPrefixSize + len(z.Ticket) + 10 + msgp.BytesPrefixSize + len(z.Checksums)
 	return
 }
 

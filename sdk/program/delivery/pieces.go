@@ -3,6 +3,7 @@ package delivery
 import (
 	"bytes"
 	"compress/zlib"
+	"crypto/sha256"
 	"fmt"
 	"io"
 
@@ -56,4 +57,30 @@ func Decompress(data []byte) ([]byte, error) {
 		return nil, fmt.Errorf("decompress program chunk: %w", err)
 	}
 	return piece, nil
+}
+
+// Checksums returns the value of [Source.Checksums] for the file that read returns parts of.
+func Checksums(read func(offset int64, size int) ([]byte, error)) (sums []byte, err error) {
+	for offset := int64(0); ; offset += PieceSize {
+		piece, err := read(offset, PieceSize)
+		if err != nil || len(piece) == 0 {
+			return sums, err
+		}
+
+		sum := sha256.Sum256(piece)
+		sums = append(sums, sum[:]...)
+		if len(piece) < PieceSize {
+			return sums, nil
+		}
+	}
+}
+
+// verify returns an error unless piece is the file's chunk at offset.
+func (s *Source) verify(offset int64, piece []byte) error {
+	sum := sha256.Sum256(piece)
+	start := min(offset/PieceSize*sha256.Size, int64(len(s.Checksums)))
+	if !bytes.HasPrefix(s.Checksums[start:], sum[:]) {
+		return fmt.Errorf("checksum mismatch for the chunk at offset %d", offset)
+	}
+	return nil
 }

@@ -45,6 +45,12 @@ func OpenEnvironment(ctx context.Context, fetcher *delivery.Fetcher, id string, 
 		return nil, err
 	}
 
+	files := []string{id}
+	for _, l := range manifest.Layers {
+		files = append(files, l.ID)
+	}
+	fetcher.Announce(ctx, id, files)
+
 	e.id = id
 	return e, nil
 }

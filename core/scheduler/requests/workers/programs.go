@@ -70,6 +70,10 @@ func (w *Workers) programHandlers() request.Handlers {
 			return w.Programs.Find(c.Ctx, m)
 		}),
 		"program_read": typed(func(_ *request.Call, m *delivery.Read) (any, error) { return w.Programs.Read(m) }),
+		"program_have": typed(func(_ *request.Call, m *delivery.Have) (any, error) {
+			w.Programs.Have(m)
+			return nil, nil
+		}),
 		"program_offer": typed(func(c *request.Call, m *delivery.Offer) (any, error) {
 			c.AwaitSync = true
 			return w.Programs.Offer(c.Ctx, c.Conn.Owner.Host, m)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -91,8 +92,23 @@ func (w *Worker) newFetcher() *delivery.Fetcher {
 		Worker: w.address,
 		Store:  w.settings.Programs,
 		Logger: w.logs,
+		Peers:  w.programPeers,
 		Call: func(ctx context.Context, request wire.Msg, reply wire.Body) error {
 			return w.pool.Call(ctx, w.settings.Scheduler, request, reply)
+		},
+	}
+}
+
+// newProgramPeers returns the worker's part in passing programs and environments from host to host.
+func (w *Worker) newProgramPeers() *delivery.Peers {
+	return &delivery.Peers{
+		Dial: delivery.DialOnce(w.settings.Transports),
+		Wire: w.settings.Wire,
+		Address: func(context.Context) string {
+			if slices.Contains(w.settings.BlockedHandlers, delivery.ReadOp) {
+				return ""
+			}
+			return w.address
 		},
 	}
 }

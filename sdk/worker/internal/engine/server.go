@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 )
@@ -58,6 +59,10 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			if f, failed := reply.(*wire.Failure); failed && c.Peer().GDask == 0 {
 				reply = actorcall.PythonFailure("RuntimeError", f.ExceptionText)
 			}
+			break
+		}
+		if m.Op() == delivery.ReadOp {
+			reply = w.programPeers.Answer(w.ctx, m)
 			break
 		}
 		if w.python.handles(m) {

@@ -24,6 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
@@ -58,6 +59,8 @@ type Worker struct {
 
 	// programUnknown is set once the failure to identify this process's program has been logged.
 	programUnknown atomic.Bool
+
+	programPeers *delivery.Peers
 
 	output      *hostedOutput
 	actors      *actors.Actors
@@ -170,6 +173,7 @@ func newWorker(s Settings) *Worker {
 	w.stats.Store(&state.Stats{})
 	w.pool = wire.NewPool(w.dial, s.Wire, 0)
 	w.server = &wire.Server{Settings: s.Wire, Logger: w.logs, Handle: w.serveRequest}
+	w.programPeers = w.newProgramPeers()
 	w.actorCaller = &actor.Caller{Pool: w.pool, Scheduler: s.Scheduler}
 	return w
 }
