@@ -253,7 +253,7 @@ func (c *cluster) waitForCounts(ctx context.Context, condition func(counts) bool
 
 	var now counts
 	err = poll(ctx, func() bool {
-		response, err := http.DefaultClient.Do(request) //nolint:gosec // the benchmark's own scheduler
+		response, err := http.DefaultClient.Do(request)
 		if err != nil {
 			return false // a busy scheduler may not respond
 		}

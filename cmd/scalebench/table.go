@@ -65,11 +65,11 @@ func (t *table) print(w io.Writer) {
 
 	for _, cells := range lines {
 		last := len(cells) - 1
-		line := fmt.Sprintf("| %-52s |", cells[0])
+		_, _ = fmt.Fprintf(w, "| %-44s |", cells[0])
 		for _, cell := range cells[1:last] {
-			line += fmt.Sprintf(" %13s |", cell)
+			_, _ = fmt.Fprintf(w, " %13s |", cell)
 		}
-		_, _ = fmt.Fprintln(w, line, cells[last], "|")
+		_, _ = fmt.Fprintf(w, " %s |\n", cells[last])
 	}
 }
 
