@@ -298,6 +298,11 @@ func (o LocalOptions) StartCluster(ctx context.Context) (gdask.ClosableCluster, 
 	return c, nil
 }
 
+const (
+	maxPromptlyWatched  = 100
+	watchDelayPerWorker = 100 * time.Microsecond
+)
+
 // watchWorkers keeps the pools up to date with the set of connected workers.
 func (c *LocalCluster) watchWorkers() {
 	for {
@@ -311,6 +316,11 @@ func (c *LocalCluster) watchWorkers() {
 			p.joined(workers)
 		}
 		c.triggerLoadCheck()
+
+		// Each round visits all workers, so a large cluster handles its changes in groups.
+		if len(workers) > maxPromptlyWatched && wait.Sleep(c.ctx, time.Duration(len(workers))*watchDelayPerWorker) != nil {
+			return
+		}
 
 		select {
 		case <-changed:

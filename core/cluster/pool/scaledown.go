@@ -91,13 +91,15 @@ func compareProgress(a, b *worker) int {
 // candidates returns the names of the workers that can be retired. The first named
 // entries are those in Scale.RemoveFirst. Each group is ordered by descending worker number.
 func (p *Pool) candidates() (names []string, named int) {
+	removeFirst := setOf(p.removeFirst)
+
 	var first, others []string
 	for _, w := range slices.Backward(p.activeWorkers()) {
 		if !w.connected() {
 			continue
 		}
 
-		if slices.Contains(p.removeFirst, w.name) {
+		if removeFirst[w.name] {
 			first = append(first, w.name)
 		} else {
 			others = append(others, w.name)
@@ -116,20 +118,33 @@ func (e Chosen) apply(p *Pool) {
 	}
 
 	candidates, _ := p.candidates()
+	available := setOf(candidates)
+
 	var names []string
 	for _, name := range append(slices.Clone(e.Names), candidates...) {
-		if len(names) < surplus && slices.Contains(candidates, name) && !slices.Contains(names, name) {
+		if len(names) < surplus && available[name] {
+			delete(available, name)
 			names = append(names, name)
 		}
 	}
 	p.retireWorkers(names)
 }
 
+func setOf(names []string) map[string]bool {
+	set := make(map[string]bool, len(names))
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
+}
+
 // retireWorkers asks the scheduler to retire the named workers.
 func (p *Pool) retireWorkers(names []string) {
+	chosen := setOf(names)
+
 	var found []string
 	for _, w := range p.workers { // ordered by number
-		if slices.Contains(names, w.name) {
+		if chosen[w.name] {
 			w.stage = stageRetiring
 			w.reason = "transferring results to other workers"
 			found = append(found, w.name)

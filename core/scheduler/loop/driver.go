@@ -78,6 +78,9 @@ func (l *Loop) deliver(out *state.Output) {
 	for _, result := range out.OperationResults {
 		l.operations.finish(result)
 	}
+	if out.OperationsDeferred {
+		l.operations.continueLater(l)
+	}
 	l.shufflesChanged(out)
 	l.notifyRecoveryProgress(out)
 
@@ -102,6 +105,7 @@ func (l *Loop) deliver(out *state.Output) {
 }
 
 func (l *Loop) workerChanged(action string, w *session.Worker, fields ...message.Entry) {
+	l.topics.workers = l.session.NumWorkers()
 	l.recordPeerEvent(action, "worker", w.Address, fields...)
 	l.peersChanged.Notify()
 	l.recovery.progressed.Notify()

@@ -102,12 +102,13 @@ func (l *Loop) recordPeerEvent(action, kind, name string, fields ...message.Entr
 // Topics returns the recorded events.
 func (l *Loop) Topics() *Topics { return &l.topics }
 
-// maxTopics is the maximum number of topics for which events are recorded.
+// maxTopics is the maximum number of topics for which events are recorded, in addition to one per worker.
 const maxTopics = 10000
 
 // Topics holds recorded events and their subscribers. It is owned by the loop.
 type Topics struct {
 	maxEvents   int           // per topic
+	workers     int           // number of connected workers
 	delay       time.Duration // how long a topic is kept after its worker or client leaves
 	events      map[string][]Event
 	subscribers map[string][]string // client IDs by topic
@@ -139,7 +140,7 @@ func newTopics(maxEvents int, delay time.Duration) Topics {
 // CheckRecorded returns an error if events for topic are not being recorded because there
 // are too many topics.
 func (t *Topics) CheckRecorded(topic string) error {
-	if topic == "" || wire.IsOutputTopic(topic) || t.events[topic] != nil || len(t.events) < maxTopics ||
+	if topic == "" || wire.IsOutputTopic(topic) || t.events[topic] != nil || len(t.events) < maxTopics+t.workers ||
 		len(t.departures) > 0 {
 		return nil
 	}
@@ -176,7 +177,7 @@ func (t *Topics) unsubscribeAll(client string) {
 // evict, it discards the event and returns false.
 func (t *Topics) add(topic string, e Event) bool {
 	es, known := t.events[topic]
-	for !known && len(t.events) >= maxTopics {
+	for !known && len(t.events) >= maxTopics+t.workers {
 		if len(t.departures) == 0 {
 			return false
 		}
@@ -227,5 +228,5 @@ func (t *Topics) removeOldest(n int) {
 			delete(t.events, d.topic)
 		}
 	}
-	t.departures = slices.Delete(t.departures, 0, n)
+	t.departures = t.departures[n:]
 }

@@ -15,6 +15,10 @@ type item struct {
 	// from is the worker that sent the event. Messages from a removed worker are dropped,
 	// since its address may have been reused.
 	from *session.Worker
+
+	// endsPush marks the last of the items that were pushed together. They must share a turn, so
+	// that the journal holds either all of their effects or none.
+	endsPush bool
 }
 
 // inbox passes batches of items to the loop. Adding a batch costs one lock acquisition,
@@ -38,6 +42,10 @@ func (b *inbox) push(items ...item) bool {
 	}
 
 	b.items = append(b.items, items...)
+	if len(items) > 0 {
+		b.items[len(b.items)-1].endsPush = true
+	}
+
 	wake := b.waiting
 	b.waiting = false
 	b.mu.Unlock()

@@ -44,6 +44,10 @@ func (closedError) Is(target error) bool { return target == knownerrors.ErrNotHa
 // start while a long batch is still being processed.
 const flushEvery = 512
 
+// maxTurn is the time after which a turn leaves its remaining items to the next one, so that its messages are
+// sent and its records are saved.
+const maxTurn = 10 * time.Millisecond
+
 // Loop drives a session. Unless documented otherwise, its methods and the session may be used only
 // from functions passed to Do, Read or Post.
 type Loop struct {
@@ -215,15 +219,19 @@ func (l *Loop) Run() {
 			return
 		}
 
-		start := time.Now()
-		l.session.BeginTurn(start)
-		l.processTurn(items)
-		l.commit()
-		if l.suspended {
-			return
+		for rest := items; len(rest) > 0; {
+			start := time.Now()
+			l.session.BeginTurn(start)
+			n := l.processTurn(rest)
+			l.commit()
+			if l.suspended {
+				return
+			}
+
+			l.stats.recordTurn(time.Since(start), n)
+			rest = rest[n:]
 		}
 
-		l.stats.recordTurn(time.Since(start), len(items))
 		clear(items)
 		spare = items
 		if cap(spare) > maxReusedBuffer {
@@ -232,9 +240,12 @@ func (l *Loop) Run() {
 	}
 }
 
-func (l *Loop) processTurn(items []item) {
-	for i := range items {
-		it := &items[i]
+// processTurn processes at least one item, and returns how many.
+func (l *Loop) processTurn(items []item) (n int) {
+	for n < len(items) {
+		it := &items[n]
+		n++
+
 		switch {
 		case it.from != nil && it.from.Removed: // dropped; see item.from
 		case it.ev != nil:
@@ -245,15 +256,20 @@ func (l *Loop) processTurn(items []item) {
 		default:
 			it.fn()
 			if l.suspended {
-				return
+				return n
 			}
 		}
-		if i%flushEvery == flushEvery-1 {
+
+		if n%flushEvery == 0 {
 			l.session.Flush()
+		}
+		if it.endsPush && n < len(items) && time.Since(l.session.Now()) > maxTurn {
+			break
 		}
 	}
 
 	l.session.FinishTurn()
+	return n
 }
 
 // Apply passes an event to the state machine.

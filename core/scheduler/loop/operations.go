@@ -11,6 +11,21 @@ import (
 type pendingOperations struct {
 	lastID  int64
 	waiting map[int64]chan<- state.OperationResult
+
+	continues bool // a ContinueOperations event is in the inbox
+}
+
+// continueLater lets the operations continue after the work that is in the inbox now.
+func (p *pendingOperations) continueLater(l *Loop) {
+	if p.continues {
+		return
+	}
+
+	p.continues = true
+	l.Post(func() {
+		p.continues = false
+		l.Apply(state.ContinueOperations{})
+	})
 }
 
 // finish delivers an operation's result to the waiting request.
@@ -37,13 +52,16 @@ func (l *Loop) RunOperations(ctx context.Context, plan func() []func(id int64) s
 	var first int64
 	err := l.Do(ctx, func() {
 		first = l.operations.lastID + 1
+
+		var group state.OperationGroup
 		for _, event := range plan() {
 			done := make(chan state.OperationResult, 1) // buffered so that the loop never blocks
 			results = append(results, done)
 			l.operations.lastID++
 			l.operations.waiting[l.operations.lastID] = done
-			l.Apply(event(l.operations.lastID))
+			group = append(group, event(l.operations.lastID))
 		}
+		l.Apply(group)
 	})
 	if err != nil {
 		return nil, err

@@ -85,7 +85,7 @@ func (k *workerLink) removeOnExit(ctx context.Context, st *wire.Stream, c *wire.
 
 	for attempt := 0; ctx.Err() == nil; attempt++ {
 		if k.l.isRefused(ctx, k.worker.Address) {
-			k.l.Post(confirm)
+			_ = k.l.Do(ctx, confirm) // waits, or a busy loop would cause more probes; an error ends this loop
 		}
 		_ = probeBackoff.Wait(ctx, attempt)
 	}

@@ -233,6 +233,7 @@ func (s *Server) ServeConn(nc net.Conn) {
 
 		if m, ok := in.Msgs[0].(*wire.HeartbeatWorker); ok && !c.ReadOnly() {
 			worker = m.Address
+			s.scheduler.KeepOpen(r)
 		}
 
 		finished := dispatch(r, in)

@@ -2,7 +2,6 @@ package session
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -71,11 +70,18 @@ func (s *Session) beginAbsence(w *Worker, lastSign time.Time, reason string) {
 
 	w.absence = &absence{lastSign: lastSign, reason: reason}
 	s.absent[w.Address] = w
+	s.absentNamed.Add(w, w.Address, w.Name, w.Nanny)
 	s.Apply(state.SetAbsent{Address: w.Address, Absent: true})
 
 	s.log(hclog.Info, "worker absent", "address", w.Address, "name", w.Name, "reason", reason,
 		"kept for", s.config.WorkerGrace)
 	s.driver.Notify(WorkerAbsent{w})
+}
+
+func (s *Session) endAbsence(w *Worker) {
+	w.absence = nil
+	delete(s.absent, w.Address)
+	s.absentNamed.Remove(w, w.Address, w.Name, w.Nanny)
 }
 
 // ResumeWorker reports that a worker's stream continues, and that no message was lost in either direction.
@@ -84,9 +90,8 @@ func (s *Session) ResumeWorker(w *Worker) {
 		return
 	}
 
-	w.absence = nil
+	s.endAbsence(w)
 	w.Returns++
-	delete(s.absent, w.Address)
 	s.Apply(state.SetAbsent{Address: w.Address})
 
 	s.log(hclog.Info, "worker returned", "address", w.Address, "name", w.Name)
@@ -104,25 +109,34 @@ func (s *Session) ConfirmExit(w *Worker) {
 // expireAbsences removes the absent workers that have exited or whose grace period has passed.
 func (s *Session) expireAbsences() {
 	grace := s.config.WorkerGrace
-	for _, w := range slices.SortedFunc(maps.Values(s.absent), compareWorkers) {
+	hasExited := func(w *Worker) bool { return s.machine.HasExited(w.Address) || (w.Disconnected() && w.ExpectedExit) }
+
+	var expired []*Worker
+	for _, w := range s.absent {
 		// The worker may have been in reach, and renewed its lease, until the end of a pause.
 		silent := min(s.now.Sub(w.absence.lastSign), s.now.Sub(w.LastSeen()), s.now.Sub(s.pauseEnd))
-
-		switch {
-		case s.machine.HasExited(w.Address), w.Disconnected() && w.ExpectedExit:
-			s.RemoveWorker(w, w.absence.reason)
-		case silent >= grace:
-			w.GivenUp = true
-			s.RemoveWorker(w, fmt.Sprintf("%s, and it did not return within scheduler.worker-grace (%v)",
-				w.absence.reason, grace))
+		if hasExited(w) || silent >= grace {
+			expired = append(expired, w)
 		}
+	}
+
+	slices.SortFunc(expired, compareWorkers)
+	for _, w := range expired[:min(len(expired), maxExpiredPerTick)] {
+		if hasExited(w) {
+			s.RemoveWorker(w, w.absence.reason)
+			continue
+		}
+
+		w.GivenUp = true
+		s.RemoveWorker(w, fmt.Sprintf("%s, and it did not return within scheduler.worker-grace (%v)",
+			w.absence.reason, grace))
 	}
 }
 
 // removeReplaced removes the absent workers whose address, name or nanny a new process has taken.
 func (s *Session) removeReplaced(by *Worker) {
 	var replaced []*Worker
-	for _, w := range s.absent {
+	for _, w := range s.absentNamed.Get(by.Address, by.Name, by.Nanny) {
 		// A name proves nothing, but a container that is restarted at another address needs it back.
 		nameIsFree := w.Name == by.Name && (w.Disconnected() || s.machine.HasExited(w.Address))
 		if (w.sharesAddressOrNanny(by) || nameIsFree) && !w.isSameProcess(by) {

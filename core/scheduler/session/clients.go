@@ -120,6 +120,7 @@ func (s *Session) AddClient(m *wire.RegisterClient, from Origin, link Link) *Cli
 	delete(s.expiredCounts, c.ID)
 
 	s.clients[c.ID] = c
+	s.taskClients.Add(c, c.taskWorker)
 	s.totals.ClientsAdded++
 	s.describeClient(c, m)
 
@@ -205,6 +206,7 @@ func (s *Session) removeClient(c *Client, reason string) {
 	}
 	c.removed = true
 	delete(s.clients, c.ID)
+	s.taskClients.Remove(c, c.taskWorker)
 	s.totals.ClientsRemoved++
 
 	s.Record(record.Clients.Delete(c.ID))

@@ -23,11 +23,7 @@ func (s *Session) NumWorkers() int { return len(s.workers) }
 func (s *Session) Workers() iter.Seq[*Worker] { return maps.Values(s.workers) }
 
 // ListWorkers returns all workers in the order they joined.
-func (s *Session) ListWorkers() []*Worker {
-	all := slices.AppendSeq(make([]*Worker, 0, len(s.workers)), s.Workers())
-	slices.SortFunc(all, compareWorkers)
-	return all
-}
+func (s *Session) ListWorkers() []*Worker { return append([]*Worker{}, s.ordered...) }
 
 func compareWorkers(a, b *Worker) int {
 	return cmp.Or(a.Joined.Compare(b.Joined), strings.Compare(a.Address, b.Address))
@@ -36,14 +32,29 @@ func compareWorkers(a, b *Worker) int {
 // FindWorkers returns the workers that match names, without duplicates. If names is nil,
 // it returns all workers.
 func (s *Session) FindWorkers(names []string) []*Worker {
+	if len(names) == 1 && s.workers[names[0]] != nil {
+		return []*Worker{s.workers[names[0]]}
+	}
 	return matchWorkers(s.ListWorkers(), names)
 }
 
 // FindAwaited is like FindWorkers, for the previous scheduler's workers that may still return.
-func (s *Session) FindAwaited(names []string) []state.AbsentWorker {
-	return slices.DeleteFunc(s.AbsentWorkers(), func(a state.AbsentWorker) bool {
-		return s.workers[a.Address] != nil || len(matchWorkers([]*Worker{{Address: a.Address, Name: a.Name}}, names)) == 0
-	})
+func (s *Session) FindAwaited(names []string) (found []state.AbsentWorker) {
+	if s.machine.CountAwaited() == 0 {
+		return nil
+	}
+
+	var awaited []*Worker
+	for _, a := range s.AbsentWorkers() {
+		if s.workers[a.Address] == nil {
+			awaited = append(awaited, &Worker{Address: a.Address, Name: a.Name, Nanny: a.Nanny})
+		}
+	}
+
+	for _, w := range matchWorkers(awaited, names) {
+		found = append(found, state.AbsentWorker{Address: w.Address, Name: w.Name, Nanny: w.Nanny})
+	}
+	return found
 }
 
 // NotReplaced removes the workers whose address, name or nanny is registered.
@@ -61,34 +72,38 @@ func (s *Session) NotReplaced(workers []state.AbsentWorker) []state.AbsentWorker
 	})
 }
 
+// matchWorkers returns the workers whose address, name, host or host:port is among names, ordered by the first
+// name that they match.
 func matchWorkers(all []*Worker, names []string) []*Worker {
 	if names == nil {
 		return all
 	}
 
-	var found []*Worker
-	for _, n := range names {
-		address := n
-		if strings.Contains(n, ":") { // only addresses need normalizing
-			address, _ = comm.ReadAddress(n)
+	positions := make(map[string]int, len(names))
+	for i, name := range slices.Backward(names) {
+		positions[name] = i
+		if strings.Contains(name, ":") { // only addresses need normalizing
+			address, _ := comm.ReadAddress(name)
+			positions[address] = i
 		}
+	}
+	delete(positions, "")
 
-		for _, w := range all {
-			if (w.hasName(n) || w.hasName(address)) && !slices.Contains(found, w) {
-				found = append(found, w)
+	matches := make([][]*Worker, len(names))
+	for _, w := range all {
+		_, hostPort, _ := strings.Cut(w.Address, "://")
+		first := len(names)
+		for _, alias := range [...]string{w.Address, w.Name, message.Host(w.Address), hostPort} {
+			if i, ok := positions[alias]; ok {
+				first = min(first, i)
 			}
 		}
-	}
 
-	return found
-}
-
-func (w *Worker) hasName(name string) bool {
-	if name == "" {
-		return false
+		if first < len(names) {
+			matches[first] = append(matches[first], w)
+		}
 	}
-	return name == w.Address || name == w.Name || name == message.Host(w.Address) ||
-		strings.HasSuffix(w.Address, "://"+name)
+	return slices.Concat(matches...)
 }
 
 // ScatterTargets returns the running workers that match names, as in FindWorkers. For a

@@ -29,23 +29,14 @@ func (s *Session) Heartbeat(w *Worker, metrics wire.Metrics, running []state.Key
 		w.SetLastSeen(s.now)
 	}
 
-	w.Metrics = metrics
+	w.setMetrics(metrics)
+	w.heartbeat = seconds(WorkerHeartbeat(len(s.workers)))
 	s.Apply(state.Heartbeat{Address: w.Address, Metrics: metrics, Executing: running})
 }
 
 // WorkerHeartbeat returns the worker heartbeat interval in seconds. It grows with the
 // number of workers, n.
-func WorkerHeartbeat(n int) float64 {
-	switch {
-	case n <= 10:
-		return 0.5
-	case n < 50:
-		return 1
-	case n < 200:
-		return 2
-	}
-	return float64(n)/200 + 1
-}
+func WorkerHeartbeat(n int) float64 { return state.HeartbeatInterval(n) }
 
 // UnresponsiveThreshold returns how long a worker in a cluster of n may be silent before it is
 // shown as unresponsive. It is four heartbeats, but at least 3 seconds because heartbeats
@@ -65,9 +56,9 @@ func (s *Session) unresponsiveHosts() []string {
 	var hosts []string
 
 	late := seconds(4 * WorkerHeartbeat(len(s.workers)))
-	for _, w := range s.workers {
+	for _, w := range s.ordered {
 		missedHeartbeats := !w.GDask && s.now.Sub(w.LastSeen()) > late
-		if missedHeartbeats || w.Metrics.ExtraText(wire.SilentPython) != "" {
+		if missedHeartbeats || w.silentPython {
 			hosts = append(hosts, w.host)
 		}
 	}

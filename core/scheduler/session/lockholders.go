@@ -47,7 +47,11 @@ func (s *Session) holderGrace(c *Client) time.Duration {
 // removeTaskClients removes the clients created by tasks on a lost worker, since the tasks are rerun
 // elsewhere. Those that hold locks may still be running, so they remain as orphans.
 func (s *Session) removeTaskClients(w *Worker) {
-	for _, c := range s.selectClients(func(c *Client) bool { return c.taskWorker == w.Address && c.orphanOf == nil }) {
+	for _, c := range s.taskClients.Get(w.Address) {
+		if c.orphanOf != nil {
+			continue
+		}
+
 		c.orphanOf = w
 		c.revokedAt = c.LastSeen()
 		if c.restored {

@@ -81,13 +81,13 @@ func (s *Session) expireStartingNannies() {
 
 // RestartingNannies returns the gdask nannies that have no worker to learn of a shutdown from.
 func (s *Session) RestartingNannies() []string {
-	nannies := slices.Concat(s.NanniesWithoutWorker(true), s.machine.RestartingNannies())
+	hasWorker := map[string]bool{}
 	for _, w := range s.workers {
-		if w.Status != "init" {
-			nannies = slices.DeleteFunc(nannies, func(address string) bool { return address == w.Nanny })
-		}
+		hasWorker[w.Nanny] = hasWorker[w.Nanny] || w.Status != "init"
 	}
 
+	nannies := slices.Concat(s.NanniesWithoutWorker(true), s.machine.RestartingNannies())
+	nannies = slices.DeleteFunc(nannies, func(address string) bool { return hasWorker[address] })
 	slices.Sort(nannies)
 	return slices.Compact(nannies)
 }

@@ -75,6 +75,7 @@ func (s *Session) restoreClient(id string, saved record.Client) {
 		resumes:        saved.Resumes,
 		received:       saved.Received,
 	}
+	s.taskClients.Add(s.clients[id], saved.TaskWorker)
 	s.Apply(state.AddClient{ID: id, Program: saved.Process, Weight: saved.Weight, Python: python})
 }
 

@@ -2,12 +2,14 @@ package session
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -41,7 +43,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	s.Flush() // messages for an earlier worker at this address must not reach w
 	s.rejected = s.rejected[:0]
 	w.machine = s.machine
-	s.workers[w.Address] = w // the state machine may send to it immediately
+	s.listWorker(w) // the state machine may send to it immediately
 
 	event := addWorkerEvent(w)
 	event.Rejoins = rejoins
@@ -57,11 +59,19 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	if len(s.rejected) > 0 {
 		w.Removed = true
 		delete(s.workers, w.Address)
+		s.ordered = multimap.Without(s.ordered, w)
 		return s.rejected[0].Reason
 	}
 
 	s.workerAdded(w)
 	return ""
+}
+
+func (s *Session) listWorker(w *Worker) {
+	position, _ := slices.BinarySearchFunc(s.ordered, w, compareWorkers)
+	s.ordered = slices.Insert(s.ordered, position, w)
+	s.workers[w.Address] = w
+	w.heartbeat = seconds(WorkerHeartbeat(len(s.workers)))
 }
 
 func (s *Session) workerAdded(w *Worker) {
@@ -148,10 +158,10 @@ func (s *Session) RemoveWorker(w *Worker, reason string) {
 func (s *Session) unlistWorker(w *Worker, reason string) {
 	w.link.Detach(reason)
 	w.Removed = true
-	w.absence = nil
+	s.endAbsence(w)
 
 	delete(s.workers, w.Address)
-	delete(s.absent, w.Address)
+	s.ordered = multimap.Without(s.ordered, w)
 	s.totals.WorkersRemoved++
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
@@ -55,6 +56,11 @@ type Session struct {
 	startingNannies map[string]startingNanny
 	rejected        []state.RejectedWorker // by the state machine, during a registration
 	totals          Totals
+
+	ordered     []*Worker             // workers, sorted by compareWorkers
+	absentNamed multimap.Map[*Worker] // absent, by address, name and nanny
+	taskClients multimap.Map[*Client] // clients, by the worker whose task created them
+	survey      workerSurvey
 
 	// The recipients of the last messages, which usually receive the next ones too.
 	lastWorker *Worker

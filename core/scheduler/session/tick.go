@@ -13,6 +13,16 @@ const TickInterval = 250 * time.Millisecond
 // maxTickGap is the longest time between ticks for which the scheduler is assumed to have been running.
 const maxTickGap = 8 * TickInterval
 
+// maxExpiredPerTick limits the workers that one tick removes for one reason, which keeps its turn short.
+const maxExpiredPerTick = 200
+
+// workerSurvey holds the result of the last tick that visited all workers.
+type workerSurvey struct {
+	at                time.Time
+	unfinished        bool
+	unresponsiveHosts []string
+}
+
 // Tick enforces all timeouts.
 func (s *Session) Tick() {
 	var suspended time.Duration
@@ -23,7 +33,7 @@ func (s *Session) Tick() {
 	s.lastTick = s.now
 
 	s.expireAbsences()
-	s.expireWorkers()
+	s.surveyWorkers()
 	s.expireClients()
 	s.tickUploads()
 
@@ -32,13 +42,23 @@ func (s *Session) Tick() {
 	s.coordination.absentHosts = s.absentHosts()
 	s.Coordinate(coord.Tick{
 		Stopped:           suspended,
-		UnresponsiveHosts: s.unresponsiveHosts(),
+		UnresponsiveHosts: s.survey.unresponsiveHosts,
 		AbsentHosts:       s.coordination.absentHosts,
 	})
 
 	s.expireStartingNannies()
 	s.tickBatches()
 	s.checkIdle()
+}
+
+func (s *Session) surveyWorkers() {
+	if !s.survey.unfinished && s.now.Sub(s.survey.at).Abs() < state.SurveyInterval(len(s.workers)) {
+		return
+	}
+
+	s.survey.at = s.now
+	s.survey.unfinished = s.expireWorkers()
+	s.survey.unresponsiveHosts = s.unresponsiveHosts()
 }
 
 // extendDeadlines accounts for time during which the scheduler was suspended or too busy to read.

@@ -43,6 +43,9 @@ type Worker struct {
 	GivenUp      bool     // it was removed for being absent too long
 	exited       bool     // it was removed, and is known to have stopped its tasks
 
+	silentPython bool          // according to Metrics
+	heartbeat    time.Duration // the interval that it was last told
+
 	machine       *state.Machine // nil until it is added
 	link          WorkerLink
 	host          string // see Origin
@@ -59,15 +62,20 @@ func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, link WorkerLi
 		Registration: m,
 		GDask:        from.GDask,
 		Joined:       now,
-		Metrics:      m.Metrics,
 		Status:       m.Status,
 		link:         link,
 		host:         from.Host,
 	}
 
 	_, w.reportsStarts = m.Extra.Field(wire.WorkerReportsStarts)
+	w.setMetrics(m.Metrics)
 	w.SetLastSeen(now)
 	return w
+}
+
+func (w *Worker) setMetrics(metrics wire.Metrics) {
+	w.Metrics = metrics
+	w.silentPython = metrics.ExtraText(wire.SilentPython) != ""
 }
 
 // Link returns the worker's connection, which never changes.

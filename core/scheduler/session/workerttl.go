@@ -2,9 +2,11 @@ package session
 
 import (
 	"fmt"
-	"slices"
 	"time"
 )
+
+// maxShortHeartbeat is the longest heartbeat interval in clusters of up to 200 workers.
+const maxShortHeartbeat = 2 * time.Second
 
 // workerTTL returns how long a worker may be unresponsive. Zero means no limit.
 func (s *Session) workerTTL(gdask bool) time.Duration {
@@ -19,22 +21,33 @@ func (s *Session) workerTTL(gdask bool) time.Duration {
 	return max(s.config.State.WorkerTTL, tenHeartbeats)
 }
 
-// expireWorkers removes the workers that have sent no message of any type within their TTL.
-func (s *Session) expireWorkers() {
+// ttlOf is like workerTTL, but lets a worker in a large cluster miss two of the heartbeats that it was asked for,
+// even if the cluster has shrunk since.
+func (s *Session) ttlOf(w *Worker) time.Duration {
+	ttl := s.workerTTL(w.GDask)
+	if ttl > 0 && w.heartbeat > maxShortHeartbeat {
+		return max(ttl, 3*w.heartbeat)
+	}
+	return ttl
+}
+
+// expireWorkers removes the workers that have sent no message of any type within their TTL. It reports
+// whether it has left some for the next tick.
+func (s *Session) expireWorkers() (more bool) {
 	var expired []*Worker
-	for _, w := range s.workers {
-		ttl := s.workerTTL(w.GDask)
+	for _, w := range s.ordered {
+		ttl := s.ttlOf(w)
 		silent := s.now.Sub(w.LastSeen())
-		if ttl > 0 && silent > ttl {
+		if ttl > 0 && silent > ttl && len(expired) < maxExpiredPerTick {
 			w.expiry = fmt.Sprintf("no messages were received for %v, exceeding worker-ttl (%v)",
 				silent.Round(time.Second), ttl)
 			expired = append(expired, w)
 		}
 	}
 
-	slices.SortFunc(expired, compareWorkers)
 	for _, w := range expired {
 		s.RemoveWorker(w, w.expiry)
 		s.driver.Notify(WorkerExpired{w})
 	}
+	return len(expired) == maxExpiredPerTick
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -67,5 +68,31 @@ func TestHeartbeat_KeepsLaterLastSeen(t *testing.T) {
 
 	if got := w.LastSeen(); !got.Equal(later) {
 		t.Errorf("last seen at %v, want %v", got, later)
+	}
+}
+
+func TestWorkerTTL_LargeCluster(t *testing.T) {
+	const workers = 1000 // the last is asked for a heartbeat every 6 seconds
+
+	h := newHarness(t, Config{GDaskWorkerTTL: time.Second})
+	var last *Worker
+	for i := range workers {
+		last, _ = h.join(&wire.RegisterWorker{Address: fmt.Sprint("tcp://w:", i), Status: "running", NThreads: 1})
+	}
+
+	for range 17 {
+		before := h.NumWorkers()
+		h.run(time.Second)
+		if n := before - h.NumWorkers(); n > maxExpiredPerTick {
+			t.Fatalf("one tick removed %d workers", n)
+		}
+	}
+	if last.Removed {
+		t.Fatal("a worker was removed before it had missed three heartbeats")
+	}
+
+	h.run(5 * time.Second)
+	if n := h.NumWorkers(); n > 0 {
+		t.Errorf("%d silent workers remain", n)
 	}
 }

@@ -25,12 +25,10 @@ func (e SetAbsent) apply(m *Machine) {
 	m.placement.workersChanged()
 
 	if w.absent {
-		m.replicas.cancelWhere(func(p *pendingReplica) bool {
-			if p.recipient == w {
-				w.recent.abandoned = append(w.recent.abandoned, p.task.key)
-			}
-			return p.recipient == w
-		})
+		for _, p := range w.incoming {
+			w.recent.abandoned = append(w.recent.abandoned, p.task.key)
+		}
+		m.replicas.cancelAll(slices.Clone(w.incoming))
 	} else {
 		m.dropAbandonedInputs(w)
 	}
@@ -45,6 +43,7 @@ type heartbeatPeriod struct {
 }
 
 func (m *Machine) beginHeartbeatPeriod(w *worker) {
+	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
 	if !w.absent {
 		w.earlier = w.recent
 		w.recent = heartbeatPeriod{lastRunBefore: m.placement.lastRunID}

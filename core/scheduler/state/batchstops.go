@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -47,6 +48,33 @@ type stoppingRun struct {
 type batchStops struct {
 	runs map[wire.Key]*stoppingRun
 	ends []BatchEnd
+
+	keysOn multimap.Map[wire.Key] // keys of runs, by the address of their worker
+}
+
+func (s *batchStops) add(k wire.Key, r *stoppingRun) {
+	s.remove(k)
+	s.runs[k] = r
+	s.keysOn.Add(k, r.worker.address)
+}
+
+func (s *batchStops) remove(k wire.Key) {
+	if r := s.runs[k]; r != nil {
+		delete(s.runs, k)
+		s.keysOn.Remove(k, r.worker.address)
+	}
+}
+
+// on is like sorted, for the workers that had an address. An empty address selects all runs.
+func (s *batchStops) on(address string) (runs []*stoppingRun) {
+	if address == "" {
+		return s.sorted()
+	}
+
+	for _, k := range slices.Sorted(slices.Values(s.keysOn[address])) {
+		runs = append(runs, s.runs[k])
+	}
+	return runs
 }
 
 // sorted returns the runs in a reproducible order.
@@ -58,7 +86,7 @@ func (s *batchStops) sorted() (runs []*stoppingRun) {
 }
 
 func (s *batchStops) finish(r *stoppingRun) {
-	delete(s.runs, r.Key)
+	s.remove(r.Key)
 	s.ends = append(s.ends, r.BatchEnd)
 }
 
@@ -117,7 +145,7 @@ func (e StopStrayRun) apply(m *Machine) {
 
 	r.setWorker(r.worker)
 	r.Started = m.event.now
-	m.stops.runs[e.Key] = r
+	m.stops.add(e.Key, r)
 	m.probe(r)
 }
 
@@ -157,7 +185,7 @@ func (m *Machine) dropBatchTask(t *task) {
 		HasLarger:       t.hasStarted() && m.placement.largestWorker(t, w) != w,
 		AllowedFailures: m.config.AllowedFailures,
 	}
-	m.stops.runs[t.key] = r
+	m.stops.add(t.key, r)
 	m.probe(r)
 }
 
@@ -224,7 +252,7 @@ func (m *Machine) stopRunsOf(w *worker, expected bool) {
 	}
 	w.death.wasFull = busyThreads >= w.nthreads || w.death.alone != ""
 
-	runs := slices.DeleteFunc(m.stops.sorted(), func(r *stoppingRun) bool { return r.worker != w })
+	runs := slices.DeleteFunc(m.stops.on(w.address), func(r *stoppingRun) bool { return r.worker != w })
 	for _, r := range runs {
 		if !r.Started.IsZero() {
 			running++
@@ -282,7 +310,7 @@ func (m *Machine) checkStoppingRuns() {
 
 // explainLostRuns applies an exit report to the runs of a worker, which may have left cleanly.
 func (m *Machine) explainLostRuns(e WorkerExit) {
-	for _, r := range m.stops.sorted() {
+	for _, r := range m.stops.on(e.Address) {
 		if m.isConnected(r.worker) || !e.matches(r.worker) {
 			continue
 		}
@@ -296,8 +324,8 @@ func (m *Machine) explainLostRuns(e WorkerExit) {
 
 // resumeStoppingRuns continues to track the runs of a worker that had only lost its connection.
 func (m *Machine) resumeStoppingRuns(w *worker) {
-	for _, r := range m.stops.sorted() {
-		if r.worker.address == w.address && r.worker.registration.ServerID == w.registration.ServerID {
+	for _, r := range m.stops.on(w.address) {
+		if r.worker.registration.ServerID == w.registration.ServerID {
 			r.Death = &r.worker.death.Death
 			r.Suspected = false
 			r.worker = w

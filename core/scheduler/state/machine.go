@@ -33,6 +33,7 @@
 //   - unreadableinputs.go: inputs that cannot be transferred to a worker
 //   - brokenlinks.go, detours.go: workers that cannot reach each other
 //   - shuffles.go: P2P shuffles
+//   - departures.go: which workers hear of a removal
 //   - workerdeath.go: blame for deaths
 //   - outofmemory.go: running tasks alone after memory ran out
 package state
@@ -122,6 +123,7 @@ func New(c Config) *Machine {
 
 	s := &m.shared
 	m.stops.runs = map[wire.Key]*stoppingRun{}
+	m.workers.lostAt = map[string]*worker{}
 	m.clients = clientIndex{byID: map[string]*client{}}
 
 	m.placement = placement{
@@ -138,6 +140,7 @@ func New(c Config) *Machine {
 	m.stealing = stealing{shared: s, placement: &m.placement, inFlight: map[*task]*steal{}}
 	m.replicas = replicas{shared: s, pending: map[*task][]*pendingReplica{}}
 	m.operations = operationQueue{shared: s, replicas: &m.replicas, placement: &m.placement, stealing: &m.stealing}
+	m.operations.byID = map[int64]*operation{}
 
 	m.memoryManager = memoryManager{
 		shared:     s,
@@ -168,6 +171,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	m.event.stimulus = ""
 	m.event.value = e
 	m.event.count++
+	earlierMessages := len(m.output.WorkerMessages)
 	e.apply(m)
 	m.runTransitions()
 
@@ -185,6 +189,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	}
 
 	m.stealing.requestLineCheck()
+	m.recordFetches(m.output.WorkerMessages[earlierMessages:])
 	m.event.value = nil
 	if m.config.Validate {
 		m.validate()
@@ -198,8 +203,12 @@ type Tick struct {
 }
 
 func (e Tick) apply(m *Machine) {
-	m.sampleLoad()
-	m.sampleMemory()
+	surveys := m.isSurveyDue()
+	if surveys {
+		m.sampleLoad()
+		m.sampleMemory()
+	}
+
 	m.decayShares()
 	m.tasks.work.Backlog = e.BatchBacklog
 
@@ -218,9 +227,12 @@ func (e Tick) apply(m *Machine) {
 	m.checkStoppingRuns()
 	m.sendPendingErrors()
 	m.countConfirmedExits()
-	m.placement.findStalledTasks()
 	m.checkLinks()
-	m.updateTransferWaits()
+	if surveys {
+		m.placement.findStalledTasks()
+		m.updateTransferWaits()
+	}
+
 	m.stealing.moveBlockedTasks()
 	m.stealing.run()
 	m.stealing.checkLines()
@@ -236,8 +248,10 @@ func (e Tick) apply(m *Machine) {
 		}
 	}
 
-	for _, w := range m.workers.list {
-		m.fetchFailedInputs(w)
+	if surveys {
+		for _, w := range m.workers.list {
+			m.fetchFailedInputs(w)
+		}
 	}
 }
 
@@ -252,6 +266,9 @@ type Output struct {
 
 	// OperationResults holds the results of finished operations.
 	OperationResults []OperationResult
+
+	// OperationsDeferred asks the caller to apply ContinueOperations once it has handled other events.
+	OperationsDeferred bool
 
 	// RejectedWorkers lists the rejected registrations.
 	RejectedWorkers []RejectedWorker

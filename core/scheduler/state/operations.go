@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -19,8 +20,12 @@ type operationQueue struct {
 	running []*operation // in start order
 	waiting []*operation
 
+	byID        map[int64]*operation     // running operations
+	retirements multimap.Map[*operation] // running retirements, by address
+	scheduled   []*operation             // those that need a check, oldest request first
+
 	dirty     bool // runOperations must be called at the end of the event
-	checkAll  bool // every operation must be rechecked
+	budget    int  // what remains of maxOperationWork in this event
 	lastCheck time.Time
 }
 
@@ -75,17 +80,32 @@ type OperationResult struct {
 	Copied int        // number of new replicas
 }
 
+// OperationGroup applies events that start operations. Retirements in one group do not copy results to each
+// other's workers.
+type OperationGroup []Event
+
+func (g OperationGroup) apply(m *Machine) {
+	for _, e := range g {
+		e.apply(m)
+	}
+}
+
+// ContinueOperations does more of the work that Output.OperationsDeferred reported.
+type ContinueOperations struct{}
+
+func (ContinueOperations) apply(m *Machine) { m.operations.dirty = true }
+
 // CancelOperation cancels an operation. Cancelling a retirement keeps the worker in the cluster.
 type CancelOperation struct{ ID int64 }
 
 func (e CancelOperation) apply(m *Machine) {
-	m.operations.waiting = slices.DeleteFunc(m.operations.waiting, func(x *operation) bool { return x.id == e.ID })
-	for _, x := range slices.Clone(m.operations.running) {
-		if x.id == e.ID {
-			x.handler.cancel(&m.operations, x)
-		}
+	q := &m.operations
+	if op := q.byID[e.ID]; op != nil {
+		op.handler.cancel(q, op)
+	} else {
+		q.waiting = slices.DeleteFunc(q.waiting, func(x *operation) bool { return x.id == e.ID })
 	}
-	m.operations.dirty = true
+	q.dirty = true
 }
 
 // add queues an operation, which starts as soon as no other operation blocks it.
@@ -94,25 +114,26 @@ func (q *operationQueue) add(id int64, timeout time.Duration, handler operationH
 	q.dirty = true
 }
 
-// startWaiting starts waiting operations until one is blocked by a running operation.
-func (q *operationQueue) startWaiting() {
-	for len(q.waiting) > 0 {
-		next := q.waiting[0]
-		for _, x := range q.running {
-			if !x.handler.isShared() || !next.handler.isShared() {
-				return
-			}
-		}
+// canStart reports whether an operation is waiting that no running operation blocks.
+func (q *operationQueue) canStart() bool {
+	return len(q.waiting) > 0 && (len(q.running) == 0 || (!q.exclusiveRunning() && q.waiting[0].handler.isShared()))
+}
 
+// startWaiting starts waiting operations until one is blocked or the budget is used up.
+func (q *operationQueue) startWaiting() {
+	for q.canStart() && (q.budget > 0 || len(q.running) == 0) {
+		q.budget -= startWork
+		next := q.waiting[0]
 		q.waiting[0] = nil
 		q.waiting = q.waiting[1:]
 		next.deadline = q.event.now.Add(next.timeout)
 		q.running = append(q.running, next)
+		q.byID[next.id] = next
 		next.handler.start(q, next)
 	}
 }
 
-// finish reports the result of op and detaches its pending replicas.
+// finish reports the result of op. Its pending replicas continue without it.
 func (q *operationQueue) finish(op *operation, result OperationResult) {
 	if op.finished {
 		return
@@ -120,11 +141,8 @@ func (q *operationQueue) finish(op *operation, result OperationResult) {
 
 	op.finished = true
 	result.ID = op.id
-	q.running = slices.DeleteFunc(q.running, func(x *operation) bool { return x == op })
-
-	if op.pendingReplicas > 0 {
-		q.replicas.detach(op)
-	}
+	q.running = multimap.Without(q.running, op)
+	delete(q.byID, op.id)
 
 	q.output.OperationResults = append(q.output.OperationResults, result)
 	q.dirty = true
@@ -137,17 +155,6 @@ func (q *operationQueue) exclusiveRunning() bool {
 	return len(q.running) > 0 && !q.running[0].handler.isShared()
 }
 
-// detach dissociates op's pending replicas from op.
-func (r *replicas) detach(op *operation) {
-	for _, replicas := range r.pending {
-		for _, p := range replicas {
-			if p.operation == op {
-				p.operation = nil
-			}
-		}
-	}
-}
-
 const (
 	// maxCheckedOperations is the largest number of running operations that are rechecked
 	// on every change. Above it, they are rechecked once per second.
@@ -155,6 +162,12 @@ const (
 
 	// maxPendingReplicas limits the number of outstanding replica requests per operation.
 	maxPendingReplicas = 5000
+
+	// maxOperationWork limits what one event spends on operations, to a few milliseconds. Examining
+	// one result costs 1.
+	maxOperationWork = 5000
+	startWork        = 20
+	checkWork        = 5
 )
 
 // replicaBudget returns the number of replicas that op may request now. To batch requests,
@@ -176,21 +189,29 @@ func (q *operationQueue) scheduleCheck() {
 // scheduleCheckAll is like scheduleCheck but ignores maxCheckedOperations.
 func (q *operationQueue) scheduleCheckAll() {
 	q.dirty = true
-	q.checkAll = true
+	for _, op := range q.running {
+		q.scheduleCheckOne(op)
+	}
 }
 
 // scheduleCheckOne schedules a recheck of op.
 func (q *operationQueue) scheduleCheckOne(op *operation) {
 	q.dirty = true
-	op.needsCheck = true
+	if !op.needsCheck {
+		op.needsCheck = true
+		q.scheduled = append(q.scheduled, op)
+	}
 }
 
 // mustRun reports whether runOperations has work to do.
 func (q *operationQueue) mustRun() bool { return q.dirty || len(q.replicas.finished) > 0 }
 
-// runOperations advances the operations after an event until they can make no further progress.
+// runOperations advances the operations after an event until they can make no further progress, or have
+// used up the event's budget.
 func (m *Machine) runOperations() {
 	q := &m.operations
+	q.budget = maxOperationWork
+
 	for q.mustRun() {
 		q.dirty = false
 		q.notifyFinishedReplicas()
@@ -198,6 +219,8 @@ func (m *Machine) runOperations() {
 		q.startWaiting()
 		m.runTransitions()
 	}
+
+	m.output.OperationsDeferred = len(q.scheduled) > 0 || q.canStart()
 }
 
 // notifyFinishedReplicas notifies operations of their finished replicas.
@@ -207,9 +230,6 @@ func (q *operationQueue) notifyFinishedReplicas() {
 		q.replicas.finished = q.replicas.finished[1:]
 
 		op := p.operation
-		if op == nil {
-			continue // the operation already finished
-		}
 		op.pendingReplicas--
 
 		if !op.finished {
@@ -221,15 +241,25 @@ func (q *operationQueue) notifyFinishedReplicas() {
 
 // runScheduledChecks runs the rechecks scheduled by scheduleCheckAll and scheduleCheckOne.
 func (q *operationQueue) runScheduledChecks() {
-	all := q.checkAll
-	q.checkAll = false
+	if q.canStart() && len(q.running) > maxCheckedOperations {
+		return // results would be copied to workers that are about to retire
+	}
 
-	for _, op := range slices.Clone(q.running) {
-		if all || op.needsCheck {
-			op.needsCheck = false
-			if !op.finished {
-				op.handler.check(q, op)
-			}
+	if len(q.running) <= maxCheckedOperations { // the oldest chooses its recipients first
+		slices.SortStableFunc(q.scheduled, func(a, b *operation) int {
+			return slices.Index(q.running, a) - slices.Index(q.running, b)
+		})
+	}
+
+	for n := len(q.scheduled); n > 0 && q.budget > 0; n-- {
+		op := q.scheduled[0]
+		q.scheduled[0] = nil
+		q.scheduled = q.scheduled[1:]
+		op.needsCheck = false
+
+		if !op.finished {
+			q.budget -= checkWork
+			op.handler.check(q, op)
 		}
 	}
 }
@@ -249,7 +279,7 @@ func (q *operationQueue) check(m *Machine, report reportFunc) {
 	pending := map[*operation]int{}
 	for _, replicas := range m.replicas.pending {
 		for _, p := range replicas {
-			if p.operation != nil {
+			if p.operation != nil && !p.operation.finished {
 				pending[p.operation]++
 			}
 		}

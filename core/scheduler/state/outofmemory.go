@@ -157,6 +157,10 @@ func (t *task) memoryOn(w *worker) int64 {
 // largestWorker returns the least busy of the workers with the highest memory limit that
 // can run t, or w if none has a higher limit than w.
 func (p *placement) largestWorker(t *task, w *worker) *worker {
+	if w.capacity() >= p.workers.maxCapacity {
+		return w
+	}
+
 	best := w
 	for _, c := range p.workers.list {
 		if c.capacity() <= w.capacity() || !c.isActive() || !t.restrictions.allows(c) ||

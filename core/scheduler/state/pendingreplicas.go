@@ -14,7 +14,7 @@ const (
 	// the expected transfer time, before another worker is asked.
 	acquireTimeout = 10 * time.Second
 
-	// A worker is deprioritized if it has sent nothing for unresponsiveAfter, or if it
+	// A worker is deprioritized if it has sent nothing for unresponsiveAfter and two heartbeats, or if it
 	// timed out fetching a replica within the last stallCooldown.
 	unresponsiveAfter = 10 * time.Second
 	stallCooldown     = time.Minute
@@ -31,6 +31,7 @@ type pendingReplica struct {
 	bytes     int64
 	deadline  time.Time
 	succeeded bool
+	position  int // in the recipient's incoming list
 }
 
 // pendingOn returns the pending replica of t on w, or nil.
@@ -50,6 +51,8 @@ func (r *replicas) pendingOn(t *task, w *worker) *pendingReplica {
 // request asks a worker to fetch a replica.
 func (r *replicas) request(t *task, recipient *worker, op *operation) *pendingReplica {
 	p := &pendingReplica{task: t, recipient: recipient, operation: op, bytes: r.sizeOf(t)}
+	p.position = len(recipient.incoming)
+	recipient.incoming = append(recipient.incoming, p)
 	recipient.incomingBytes += p.bytes
 
 	transfer := time.Duration(float64(min(recipient.incomingBytes, maxNbytes)) / r.workers.bandwidth * float64(time.Second))
@@ -79,7 +82,7 @@ func (r *replicas) arrived(t *task, w *worker) {
 // finish removes a pending replica. Its operation is notified at the end of the event.
 func (r *replicas) finish(p *pendingReplica, succeeded bool) {
 	p.succeeded = succeeded
-	p.recipient.incomingBytes -= p.bytes
+	p.recipient.removeIncoming(p)
 	others := slices.DeleteFunc(r.pending[p.task], func(x *pendingReplica) bool { return x == p })
 	r.pending[p.task] = others
 
@@ -90,6 +93,15 @@ func (r *replicas) finish(p *pendingReplica, succeeded bool) {
 	if p.operation != nil {
 		r.finished = append(r.finished, p)
 	}
+}
+
+func (w *worker) removeIncoming(p *pendingReplica) {
+	end := len(w.incoming) - 1
+	w.incoming[p.position] = w.incoming[end]
+	w.incoming[p.position].position = p.position
+	w.incoming[end] = nil
+	w.incoming = w.incoming[:end]
+	w.incomingBytes -= p.bytes
 }
 
 // cancel cancels all pending replicas of a result that is no longer in memory. The
@@ -114,8 +126,12 @@ func (r *replicas) cancelWhere(condition func(*pendingReplica) bool) {
 			}
 		}
 	}
+	r.cancelAll(cancelled)
+}
 
-	slices.SortFunc(cancelled, func(a, b *pendingReplica) int { // map iteration order is random
+// cancelAll cancels pending replicas in a reproducible order. It sorts its argument.
+func (r *replicas) cancelAll(cancelled []*pendingReplica) {
+	slices.SortFunc(cancelled, func(a, b *pendingReplica) int {
 		return cmp.Or(cmp.Compare(a.task.key, b.task.key), strings.Compare(a.recipient.address, b.recipient.address))
 	})
 
@@ -157,8 +173,9 @@ func (r *replicas) isUnreliable(w *worker) bool {
 // recipientQueue orders running workers by ascending memory usage. It is filled at most
 // once per event.
 type recipientQueue struct {
-	event uint64 // event count at the last refill
-	heap  heap.Heap[recipient]
+	event  uint64 // event count at the last refill
+	filled time.Time
+	heap   heap.Heap[recipient]
 }
 
 // recipient is a worker that can receive replicas.
@@ -186,6 +203,8 @@ func (q *recipientQueue) refill(r *replicas, among []*worker) {
 	}
 
 	q.event = r.event.count
+	q.filled = r.event.now
+
 	recipients := q.heap.Items()[:0]
 	for i, w := range among {
 		if w.running() {
@@ -197,9 +216,12 @@ func (q *recipientQueue) refill(r *replicas, among []*worker) {
 	q.heap.Fill(recipients)
 }
 
-// allRecipients returns the queue of all running workers.
+// allRecipients returns the queue of all running workers. A large cluster reuses it for several events,
+// so it may lack the newest workers until requestUpTo runs out of others.
 func (r *replicas) allRecipients() *recipientQueue {
-	r.recipients.refill(r, r.workers.list)
+	if r.event.now.Sub(r.recipients.filled).Abs() >= SurveyInterval(len(r.workers.list)) {
+		r.recipients.refill(r, r.workers.list)
+	}
 	return &r.recipients
 }
 
@@ -229,6 +251,11 @@ func (r *replicas) requestUpTo(q *recipientQueue, t *task, n int, by *operation)
 
 	for _, x := range tried {
 		q.heap.Push(x)
+	}
+
+	if requested < n && q == &r.recipients && q.event != r.event.count {
+		q.refill(r, r.workers.list)
+		requested += r.requestUpTo(q, t, n-requested, by)
 	}
 	return requested
 }

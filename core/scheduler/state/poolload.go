@@ -124,17 +124,20 @@ func (m *Machine) addInterruptedRuns(p *workerPool, load *PoolLoad) {
 // adopted and are too small for them. Such a worker is replaced if it is idle, and otherwise
 // counts as fully used.
 func (s *scaling) discountExpiring(p *workerPool, kinds []waitingGroup, load *PoolLoad) {
+	closable := setOf(load.Closable)
+	adopted := setOf(p.Adopted)
+
 	for _, name := range p.Workers {
 		w := s.workers.byName[name]
 		needsNew := func(k waitingGroup) bool {
 			l := k.restrictions
-			return (l.seconds > w.secondsLeft || (!l.hasResources(w) && slices.Contains(p.Adopted, name))) && p.mayRun(l)
+			return (l.seconds > w.secondsLeft || (!l.hasResources(w) && adopted[name])) && p.mayRun(l)
 		}
 		if w == nil || !w.isActive() || !slices.ContainsFunc(kinds, needsNew) {
 			continue
 		}
 
-		if slices.Contains(load.Closable, name) {
+		if closable[name] {
 			load.Expiring = append(load.Expiring, name)
 		} else {
 			load.Workers += max(1-w.load(p.targetSeconds()), 0)
@@ -144,6 +147,8 @@ func (s *scaling) discountExpiring(p *workerPool, kinds []waitingGroup, load *Po
 
 // runningLoad returns the load of a pool, excluding waiting tasks.
 func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) {
+	allowed := setOf(mayClose)
+
 	var all, idle []*worker
 	for _, name := range p.Workers {
 		w := s.workers.byName[name]
@@ -161,7 +166,7 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 			load.Nbytes += w.nbytes
 		}
 		if w.isActive() && !w.absent && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 &&
-			!s.shuffles.includes(w) && (mayClose == nil || slices.Contains(mayClose, w.address)) {
+			!s.shuffles.includes(w) && (mayClose == nil || allowed[w.address]) {
 			idle = append(idle, w)
 		}
 	}
@@ -175,13 +180,22 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 			cmp.Compare(a.occupancy/float64(a.nthreads), b.occupancy/float64(b.nthreads)))
 	})
 
+	closable := setOf(load.Closable)
 	for _, w := range all {
-		if !slices.Contains(load.Closable, w.registration.Name) {
+		if !closable[w.registration.Name] {
 			load.Others = append(load.Others, w.registration.Name)
 		}
 	}
 
 	return load
+}
+
+func setOf(names []string) map[string]bool {
+	set := make(map[string]bool, len(names))
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
 }
 
 // load returns the fraction of w needed to finish its tasks within duration seconds. A

@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -25,7 +24,7 @@ func (e RevivePools) apply(m *Machine) {
 // against them, which limits the number of jobs that they can kill.
 func (ix *workerIndex) revivePoolOf(w *worker) {
 	for _, p := range ix.pools {
-		if (len(w.processing) > 0 || w.interruptedRun) && slices.Contains(p.Workers, w.registration.Name) {
+		if (len(w.processing) > 0 || w.interruptedRun) && p.includes(w) {
 			p.revivals++
 		}
 	}

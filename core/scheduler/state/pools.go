@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 )
 
@@ -68,6 +69,8 @@ type workerPool struct {
 	members   []*worker                      // those that have joined
 	newest    *AddWorker                     // registration of the most recent worker; nil if none has joined
 	withdrawn map[string]runtimes.Withdrawal // runtimes that new workers would announce but fail to start
+
+	named map[string]*worker // has an entry for each name in Workers, which is nil until that worker joins
 
 	newestAdopted bool // see WorkerPool.Adopted
 	revivals      int  // see PoolLoad.Revivals
@@ -131,10 +134,41 @@ func (e WorkersGone) apply(m *Machine) {
 func (ix *workerIndex) updatePoolOf(w *worker) {
 	ix.assignGroup(w)
 	for _, p := range ix.pools {
-		if slices.Contains(p.Workers, w.registration.Name) {
+		if p.includes(w) {
 			p.learn(ix)
 		}
 	}
+}
+
+// addToPool is like updatePoolOf for a worker that has just joined, and avoids visiting the other members.
+func (ix *workerIndex) addToPool(w *worker) {
+	ix.assignGroup(w)
+	for _, p := range ix.pools {
+		switch {
+		case !p.includes(w):
+		case len(p.withdrawn)+len(w.registration.Withdrawn) > 0:
+			p.learn(ix)
+		default:
+			p.addMember(w)
+			p.learnFrom(w)
+		}
+	}
+}
+
+func (p *workerPool) includes(w *worker) bool {
+	_, ok := p.named[w.registration.Name]
+	return ok
+}
+
+func (p *workerPool) addMember(w *worker) {
+	if old := p.named[w.registration.Name]; old != nil {
+		p.members = multimap.Without(p.members, old)
+	}
+
+	w.inPool = true
+	w.poolName = p.Name
+	p.named[w.registration.Name] = w
+	p.members = append(p.members, w)
 }
 
 // maxStartup is the most of its lifetime that a worker is assumed to spend before it joins.
@@ -151,14 +185,15 @@ func (p *workerPool) learn(ix *workerIndex) {
 	var newest *worker
 	startedPython := false
 	p.members = nil
+	p.named = make(map[string]*worker, len(p.Workers))
+
 	for _, name := range p.Workers {
+		p.named[name] = nil
 		w := ix.byName[name]
 		if w == nil {
 			continue
 		}
-		w.inPool = true
-		w.poolName = p.Name
-		p.members = append(p.members, w)
+		p.addMember(w)
 
 		if newest == nil || !w.registeredAt.Before(newest.registeredAt) {
 			newest = w
@@ -173,6 +208,11 @@ func (p *workerPool) learn(ix *workerIndex) {
 	if startedPython {
 		delete(p.withdrawn, pythonRuntime)
 	}
+	p.learnFrom(newest)
+}
+
+// learnFrom describes the pool's next worker after its newest member, which may be nil.
+func (p *workerPool) learnFrom(newest *worker) {
 	if newest != nil {
 		p.newest = new(newest.registration)
 		p.newestAdopted = slices.Contains(p.Adopted, newest.registration.Name)

@@ -74,6 +74,7 @@ func (e Recover) apply(m *Machine) {
 
 	for _, w := range record.Workers.All(e.State) {
 		m.workers.awaited[w.Key] = w.Value
+		m.workers.awaitedNamed.Add(w.Key, w.Key, w.Value.Name, w.Value.Nanny)
 		if w.Value.Python {
 			AwaitDedicatedPython{}.apply(m)
 		}
@@ -236,7 +237,7 @@ func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 // address, its name or its nanny.
 func (m *Machine) workerReturned(w *worker) {
 	joined := &w.registration
-	for _, address := range slices.Sorted(maps.Keys(m.workers.awaited)) {
+	for _, address := range m.workers.awaitedLike(w) {
 		old := m.workers.awaited[address]
 		if address == w.address || old.Name == joined.Name || (old.Nanny != "" && old.Nanny == joined.Nanny) {
 			delete(m.workers.awaited, address)
@@ -249,6 +250,17 @@ func (m *Machine) workerReturned(w *worker) {
 	if m.recovery != nil && len(m.workers.awaited) == 0 {
 		m.finishRecovery()
 	}
+}
+
+// awaitedLike returns the sorted addresses of the awaited workers that may share w's address, name or nanny.
+func (ix *workerIndex) awaitedLike(w *worker) []string {
+	addresses := ix.awaitedNamed.Get(w.address, w.registration.Name, w.registration.Nanny)
+	slices.Sort(addresses)
+
+	return slices.DeleteFunc(addresses, func(address string) bool {
+		_, awaited := ix.awaited[address]
+		return !awaited
+	})
 }
 
 // recordWorker journals what the next scheduler cannot learn from w or its successor.

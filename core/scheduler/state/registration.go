@@ -2,10 +2,12 @@ package state
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -17,6 +19,23 @@ const (
 	// maxLostWorkers is the maximum number of lost workers retained after rejoinTimeout.
 	maxLostWorkers = 64
 )
+
+// memberIndex finds the workers that a join or removal concerns, without visiting the others.
+type memberIndex struct {
+	lostAt       map[string]*worker    // workerIndex.lost, by address
+	replaced     multimap.Map[*worker] // workers that are being replaced, by nannyKey
+	heirs        multimap.Map[*worker] // by their former names
+	awaitedNamed multimap.Map[string]  // addresses that are or were in workerIndex.awaited, by name and nanny
+	maxCapacity  int64                 // of all workers that have ever joined
+	lastSurvey   time.Time             // see isSurveyDue
+}
+
+// memberState holds what a worker's removal must undo, and what shows that it is alive.
+type memberState struct {
+	uses              peerUses
+	incoming          []*pendingReplica // in no particular order
+	heartbeatInterval time.Duration     // as it was last told
+}
 
 // AddWorker registers a worker. Failed registrations are reported in Output.RejectedWorkers.
 type AddWorker struct {
@@ -95,14 +114,20 @@ func (e AddWorker) apply(m *Machine) {
 	m.workers.list = append(m.workers.list, w)
 	m.workers.threads += w.nthreads
 	m.workers.lastJoin = m.event.now
+	m.workers.maxCapacity = max(m.workers.maxCapacity, w.capacity())
+	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
 
-	m.workers.updatePoolOf(w)
+	m.workers.addToPool(w)
 	m.workerJoined(w)
 	m.pythonWorkerJoined(w)
 	m.addJoinEvent(w)
 
 	outdated := m.definedSinceDisconnect(e.Address)
-	m.workers.lost = slices.DeleteFunc(m.workers.lost, func(x *worker) bool { return x.address == e.Address })
+	if lost := m.workers.lostAt[e.Address]; lost != nil {
+		delete(m.workers.lostAt, e.Address)
+		m.workers.lost = multimap.Without(m.workers.lost, lost)
+	}
+
 	m.placement.updateAvailability(w)
 	m.shuffles.workerReturned(w)
 
@@ -143,13 +168,10 @@ func (s *shared) rejectWorker(e AddWorker, reason string) {
 func (m *Machine) definedSinceDisconnect(address string) func(wire.Key) bool {
 	era := uint8(1)
 	lost := m.workers.hasPredecessor
-	var last *worker
-	for _, w := range m.workers.lost {
-		if w.address == address {
-			era = w.lostInEra
-			lost = true
-			last = w
-		}
+	last := m.workers.lostAt[address]
+	if last != nil {
+		era = last.lostInEra
+		lost = true
 	}
 
 	return func(k wire.Key) bool {
@@ -204,7 +226,9 @@ func (e RemoveWorker) apply(m *Machine) {
 	m.journal.add(record.Workers.Delete(e.Address))
 	delete(m.workers.byAddress, e.Address)
 	delete(m.workers.byName, w.registration.Name)
-	m.workers.list = slices.DeleteFunc(m.workers.list, func(x *worker) bool { return x == w })
+	m.workers.list = multimap.Without(m.workers.list, w)
+	m.workers.replaced.Remove(w, w.nannyKey())
+	m.workers.heirs.Remove(w, slices.Collect(maps.Keys(w.python.formerNames))...)
 	m.workers.threads -= w.nthreads
 	w.status = "closed"
 	w.lastSeen = m.event.now
@@ -242,7 +266,8 @@ func (e RemoveWorker) apply(m *Machine) {
 
 	m.placement.environments.switchingWorkerLeft(w)
 	m.recordWorkerExit(w, expected, e.Reason)
-	m.replicas.cancelWhere(func(p *pendingReplica) bool { return p.recipient == w })
+	m.replicas.cancelAll(slices.Clone(w.incoming))
+	told := m.workersToTell(w)
 	m.shuffles.restartAllOf(w, "left")
 
 	m.stopRunsOf(w, expected)
@@ -259,7 +284,7 @@ func (e RemoveWorker) apply(m *Machine) {
 		}
 	}
 
-	for _, o := range m.workers.list {
+	for _, o := range told {
 		m.output.sendToWorker(o, &wire.RemoveWorker{Worker: e.Address, StimulusID: m.stimulusName()})
 	}
 
@@ -274,9 +299,12 @@ func (e RemoveWorker) apply(m *Machine) {
 func (ix *workerIndex) rememberLost(w *worker) {
 	ix.era++
 	ix.lost = append(ix.lost, w)
+	ix.lostAt[w.address] = w
 	w.lostInEra = ix.era
+
 	old := 0
 	for len(ix.lost)-old > maxLostWorkers && w.lastSeen.Sub(ix.lost[old].lastSeen) >= rejoinTimeout {
+		delete(ix.lostAt, ix.lost[old].address)
 		old++
 		ix.forgotLost = true
 	}

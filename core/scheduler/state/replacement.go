@@ -12,6 +12,7 @@ type CancelReplacement struct{ Address string }
 func (e CancelReplacement) apply(m *Machine) {
 	if w := m.workers.byAddress[e.Address]; w != nil {
 		w.retirement.replaced = ""
+		m.workers.replaced.Remove(w, w.nannyKey())
 		m.finishReplacement(w)
 		m.placement.workersChanged()
 	}
@@ -25,6 +26,7 @@ func (q *operationQueue) beginReplacement(w *worker) {
 
 	w.retirement.replaced = w.replacementCause()
 	w.retirement.sharesName = true
+	q.workers.replaced.Add(w, w.nannyKey())
 	if q.workers.byName[w.registration.Name] == w {
 		delete(q.workers.byName, w.registration.Name)
 	}
@@ -47,11 +49,13 @@ func (w *worker) replacementCause() string {
 	return cause
 }
 
+// nannyKey returns what w shares with its successor. It is never empty.
+func (w *worker) nannyKey() string { return "nanny " + w.registration.Nanny }
+
 // findPredecessor links a new worker to the one that it replaces, if that is still connected.
 func (ix *workerIndex) findPredecessor(w *worker) {
-	for _, old := range ix.list {
-		if r := &old.retirement; r.replaced != "" && r.successor == nil &&
-			old.registration.Nanny == w.registration.Nanny {
+	for _, old := range ix.replaced[w.nannyKey()] {
+		if r := &old.retirement; r.successor == nil {
 			r.successor = w
 			w.retirement.predecessor = old
 			return

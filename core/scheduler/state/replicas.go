@@ -187,7 +187,7 @@ func (t *task) isUsedOn(w *worker) bool {
 
 // isResponsive reports whether w sent a message recently. An unresponsive worker may be dead.
 func (r *replicas) isResponsive(w *worker) bool {
-	return !w.absent && r.event.now.Sub(w.lastSeen) <= unresponsiveAfter
+	return !w.absent && r.event.now.Sub(w.lastSeen) <= max(unresponsiveAfter, 2*w.heartbeatInterval)
 }
 
 // canDrop reports whether w can drop its replica of t. This requires that another

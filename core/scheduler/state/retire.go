@@ -101,6 +101,7 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 		return
 	}
 
+	q.retirements.Add(op, r.Address)
 	r.worker.retirement.operations++
 	if r.worker.retirement.operations == 1 {
 		r.worker.retirement.statusBefore = r.worker.status
@@ -123,7 +124,7 @@ func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *p
 	if p.succeeded {
 		r.copied++
 		if q.workers.byAddress[r.Address] == r.worker && r.dropsCopied() &&
-			q.replicas.responsiveReplicas(p.task) >= q.replicas.wanted(p.task) && q.replicas.canDrop(p.task, r.worker) {
+			q.replicas.hasEnough(p.task) && q.replicas.canDrop(p.task, r.worker) {
 			q.replicas.drop(p.task, r.worker) // makes room to unspill the remaining results for copying
 		}
 	} else {
@@ -145,7 +146,7 @@ func (q *operationQueue) scheduleRetirementCheck(w *worker) {
 		return
 	}
 
-	for _, op := range q.running {
+	for _, op := range q.retirements[w.address] {
 		if r, ok := op.handler.(*retireOperation); ok && r.worker == w {
 			r.changed = true
 			q.scheduleCheckOne(op)
@@ -197,10 +198,13 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	} else if r.stuckSince.IsZero() {
 		r.stuckSince = q.event.now
 	}
+	if len(stuck) > 0 {
+		q.budget -= len(q.workers.list) / 10
+	}
 
-	paused := q.workers.anyWithStatus(statusPaused)
-	absent := slices.ContainsFunc(q.workers.list, func(w *worker) bool { return w.absent })
-	mayRunSoon := (paused || absent || q.workers.anyWithStatus(statusInit)) && r.worker.retirement.replaced == ""
+	paused := len(stuck) > 0 && q.workers.anyWithStatus(statusPaused)
+	mayRunSoon := len(stuck) > 0 && r.worker.retirement.replaced == "" &&
+		(paused || slices.ContainsFunc(q.workers.list, func(w *worker) bool { return w.absent || w.status == statusInit }))
 	runsTasks := len(r.worker.processing) > 0 && !(r.Replaced && r.worker.status == statusPaused)
 	busy := copying > 0 || runsTasks
 
@@ -225,11 +229,12 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copying int, stuck []wire.Key) {
 	room := op.replicaBudget()
 	r.incomplete = false
+	q.budget -= len(r.worker.hasWhat)
 
 	for _, t := range slices.Backward(r.worker.hasWhat) { // dropping a replica removes it from hasWhat
 		switch {
 		case t.is(flagActor): // cannot be copied
-		case q.replicas.responsiveReplicas(t) >= q.replicas.wanted(t):
+		case q.replicas.hasEnough(t):
 			if r.dropsCopied() && q.replicas.canDrop(t, r.worker) {
 				q.replicas.drop(t, r.worker)
 			}
@@ -261,14 +266,15 @@ func (r *replicas) wanted(t *task) int {
 	return n
 }
 
-// responsiveReplicas returns the number of replicas on responsive workers that are not leaving.
-func (r *replicas) responsiveReplicas(t *task) (n int) {
-	for i := range t.whoHas.len() {
+// hasEnough reports whether the wanted replicas are on responsive workers that are not leaving.
+func (r *replicas) hasEnough(t *task) bool {
+	missing := r.wanted(t)
+	for i := 0; i < t.whoHas.len() && missing > 0; i++ {
 		if w := t.whoHas.at(i); w.isActive() && r.isResponsive(w) {
-			n++
+			missing--
 		}
 	}
-	return n
+	return missing == 0
 }
 
 // activeReplicas returns the number of replicas on workers that are not leaving, whether
@@ -386,6 +392,7 @@ func (r *retireOperation) keepWorker(q *operationQueue, op *operation, result Op
 }
 
 func (r *retireOperation) finish(q *operationQueue, op *operation, result OperationResult) {
+	q.retirements.Remove(op, r.Address)
 	r.worker.retirement.operations--
 	q.finish(op, result)
 }

@@ -88,8 +88,8 @@ func (e WithdrawRuntime) apply(m *Machine) {
 // since its new registration merely omits them.
 func (ix *workerIndex) recallWithdrawals(w *worker) {
 	old := ix.byAddress[w.address] // away since a scheduler restart
-	if i := slices.IndexFunc(ix.lost, func(x *worker) bool { return x.address == w.address }); i >= 0 {
-		old = ix.lost[i]
+	if lost := ix.lostAt[w.address]; lost != nil {
+		old = lost
 	}
 	if old != nil && old.registration.ServerID == w.registration.ServerID && len(old.registration.Withdrawn) > 0 {
 		w.registration.Withdrawn = maps.Clone(old.registration.Withdrawn)

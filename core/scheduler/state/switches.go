@@ -232,12 +232,13 @@ func (m *Machine) pythonWorkerJoined(w *worker) {
 		ix.get(r.Binding)
 	}
 
-	for _, o := range m.workers.list { // ports are reused
+	for _, o := range m.workers.heirs.Get(w.address, w.hostPort) { // ports are reused
 		delete(o.python.formerNames, w.address)
 		delete(o.python.formerNames, w.hostPort)
+		m.workers.heirs.Remove(o, w.address, w.hostPort)
 	}
 
-	for _, address := range slices.Sorted(maps.Keys(m.workers.awaited)) {
+	for _, address := range m.workers.awaitedLike(w) {
 		if old := m.workers.awaited[address]; r.Nanny != "" && old.Nanny == r.Nanny {
 			w.inheritNames(old.FormerNames...)
 			if address == w.address && old.ID == r.ServerID {
@@ -252,6 +253,8 @@ func (m *Machine) pythonWorkerJoined(w *worker) {
 	if i >= 0 {
 		m.succeed(ix.switches[i], w)
 	}
+
+	m.workers.heirs.Add(w, slices.Collect(maps.Keys(w.python.formerNames))...)
 	ix.changed = ix.changed || ix.anySent()
 }
 

@@ -28,6 +28,8 @@ type workerIndex struct {
 	changes    workerChanges
 	timeLeftAt time.Time // when worker.secondsLeft was last updated
 
+	memberIndex
+
 	runningCount   int // cached number of running workers, as of runningVersion
 	runningVersion uint64
 
@@ -125,6 +127,8 @@ type worker struct {
 	death            *workerDeath
 	lastProgramDeath programDeath
 	history          *history.Worker
+
+	memberState
 }
 
 // availability is a worker's position in workerIndex.available.

@@ -194,20 +194,29 @@ type WorkerExit struct {
 func (e WorkerExit) apply(m *Machine) {
 	defer m.explainLostRuns(e)
 
-	for _, w := range slices.Backward(m.workers.lost) {
+	lost := m.workers.lost
+	connected := m.workers.list
+	if e.Address != "" {
+		lost = listOf(m.workers.lostAt[e.Address])
+		connected = listOf(m.workers.byAddress[e.Address])
+	}
+
+	for _, w := range slices.Backward(lost) {
 		// A second report about the same process is more complete than the first.
 		if e.matches(w) && (!w.death.Reported || w.death.pid == e.Pid) {
 			w.setReport(e)
 			m.updateExitEvent(w, false)
 			m.reviseBlame(w)
 			m.failHeldTasks()
-			m.countConfirmedExits()
+			if x := &m.records.exits; slices.Contains(x.byIdentity[w.address], w) && m.confirmExit(w) {
+				x.resolve(w)
+			}
 			m.sendPendingErrors()
 			return
 		}
 	}
 
-	for _, w := range m.workers.list {
+	for _, w := range connected {
 		if e.matches(w) {
 			if w.death != nil && len(w.death.running) > 0 {
 				return // the worker's own report is more detailed than the supervisor's
@@ -217,6 +226,13 @@ func (e WorkerExit) apply(m *Machine) {
 			return
 		}
 	}
+}
+
+func listOf(w *worker) []*worker {
+	if w == nil {
+		return nil
+	}
+	return []*worker{w}
 }
 
 // matches reports whether e refers to w. A supervisor may know only the PID of a worker

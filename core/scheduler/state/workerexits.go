@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -22,8 +23,9 @@ const (
 // workerExits records unexpected worker exits. A worker that merely lost its connection
 // may reconnect, so an exit is counted only once it is confirmed.
 type workerExits struct {
-	unconfirmed []*worker // lost workers that may still reconnect or get an exit report
-	awaited     []*worker // lost workers whose exit report decides whether a task fails
+	unconfirmed []*worker             // lost workers that may still reconnect or get an exit report
+	byIdentity  multimap.Map[*worker] // the same workers, by address and identities
+	awaited     []*worker             // lost workers whose exit report decides whether a task fails
 	latest      []*ExitRecord
 	reasons     map[string]int64
 	crashed     map[string]*crashes // keyed by nanny and by name, which survive a restart
@@ -79,8 +81,15 @@ func (m *Machine) recordWorkerExit(w *worker, expected bool, reason string) {
 		return
 	}
 
-	m.records.exits.unconfirmed = append(m.records.exits.unconfirmed, w)
-	m.countConfirmedExits()
+	if x := &m.records.exits; !m.confirmExit(w) {
+		x.unconfirmed = append(x.unconfirmed, w)
+		x.byIdentity.Add(w, w.addressAndIdentities()...)
+	}
+}
+
+func (x *workerExits) resolve(w *worker) {
+	x.unconfirmed = multimap.Without(x.unconfirmed, w)
+	x.byIdentity.Remove(w, w.addressAndIdentities()...)
 }
 
 // workerJoined determines whether w is a lost worker that reconnected or a restarted
@@ -89,42 +98,51 @@ func (m *Machine) workerJoined(w *worker) {
 	m.workers.findPredecessor(w)
 
 	x := &m.records.exits
-	x.unconfirmed = slices.DeleteFunc(x.unconfirmed, func(old *worker) bool {
+	for _, old := range x.byIdentity.Get(w.addressAndIdentities()...) {
 		same := old.address == w.address && old.registration.ServerID != "" &&
 			old.registration.ServerID == w.registration.ServerID
-		if !same && slices.ContainsFunc(w.identities(), func(id string) bool { return slices.Contains(old.identities(), id) }) {
+
+		switch {
+		case same:
+			x.resolve(old)
+			m.recordReconnect(old)
+		case slices.ContainsFunc(w.identities(), func(id string) bool { return slices.Contains(old.identities(), id) }):
+			x.resolve(old)
 			x.count(old)
 			m.updateExitEvent(old, true)
-			return true
 		}
-
-		if same {
-			m.recordReconnect(old)
-		}
-		return same
-	})
+	}
 }
 
-// countConfirmedExits counts the exits of lost workers that will not reconnect. Dask workers
-// never reconnect.
+// countConfirmedExits counts the exits of lost workers that will not reconnect.
 func (m *Machine) countConfirmedExits() {
 	x := &m.records.exits
 	x.unconfirmed = slices.DeleteFunc(x.unconfirmed, func(w *worker) bool {
-		wait := rejoinTimeout
-		if w.isDaskWorker() {
-			wait = exitReportTimeout
+		confirmed := m.confirmExit(w)
+		if confirmed {
+			x.byIdentity.Remove(w, w.addressAndIdentities()...)
 		}
-
-		switch {
-		case w.death.Reported && w.death.expected && !w.death.IsHostFailure():
-			return true
-		case w.death.Reported, m.event.now.Sub(w.lastSeen) >= wait:
-			x.count(w)
-			m.updateExitEvent(w, true)
-			return true
-		}
-		return false
+		return confirmed
 	})
+}
+
+// confirmExit reports whether a lost worker will not reconnect, and then counts its exit unless it was
+// deliberate. Dask workers never reconnect.
+func (m *Machine) confirmExit(w *worker) bool {
+	wait := rejoinTimeout
+	if w.isDaskWorker() {
+		wait = exitReportTimeout
+	}
+
+	switch {
+	case w.death.Reported && w.death.expected && !w.death.IsHostFailure():
+		return true
+	case w.death.Reported, m.event.now.Sub(w.lastSeen) >= wait:
+		m.records.exits.count(w)
+		m.updateExitEvent(w, true)
+		return true
+	}
+	return false
 }
 
 func (x *workerExits) count(w *worker) {
@@ -190,6 +208,8 @@ func (w *worker) identities() (ids []string) {
 	}
 	return ids
 }
+
+func (w *worker) addressAndIdentities() []string { return append(w.identities(), w.address) }
 
 // restartTime is how long a nanny is assumed to be busy starting a lost worker again.
 const restartTime = 5 * time.Minute

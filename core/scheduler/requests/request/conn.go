@@ -3,6 +3,7 @@ package request
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/sdk/comm"
@@ -17,6 +18,7 @@ type Conn struct {
 	FromPython    bool          // used by Python code running in the scheduler
 	ReplyExpected bool          // the caller is waiting for a response to the current request
 	AfterResponse func()        // if non-nil, called after the response is sent
+	keptOpen      bool          // see KeepOpen
 	next          chan received // delivers the next request during read-ahead; otherwise nil
 }
 
@@ -31,9 +33,24 @@ func (s *Scheduler) NewConn(c *wire.Conn) *Conn {
 	return &Conn{Conn: c, Owner: coord.Owner{Conn: s.lastConnID.Add(1), Host: comm.PeerHost(c.NetConn())}}
 }
 
+// maxKeptOpen leaves most file descriptors to streams and to other requests.
+var maxKeptOpen = sync.OnceValue(func() int64 { return maxOpenFiles() / 8 })
+
+// KeepOpen exempts a connection that carries heartbeats from the limit on idle connections, if there are enough
+// file descriptors. Heartbeats take turns, so above that limit each would need a new connection.
+func (s *Scheduler) KeepOpen(c *Conn) {
+	if !c.keptOpen && s.keptOpen.Load() < maxKeptOpen() {
+		c.keptOpen = true
+		s.keptOpen.Add(1)
+	}
+}
+
 // Finish closes the connection and releases anything that only it owned.
 func (s *Scheduler) Finish(c *Conn) {
 	_ = c.Close()
+	if c.keptOpen {
+		s.keptOpen.Add(-1)
+	}
 	if c.next != nil { // wait for CancelOnDisconnect's goroutine
 		<-c.next
 	}
@@ -44,7 +61,7 @@ func (s *Scheduler) Finish(c *Conn) {
 
 // Next returns the next request.
 func (c *Conn) Next() (wire.Incoming, error) {
-	if c.MayOwn { // closing it would release a lock
+	if c.MayOwn || c.keptOpen { // closing an owner would release its lock
 		return c.receive()
 	}
 	return c.WaitForRequest(c.receive)

@@ -34,6 +34,7 @@ type Scheduler struct {
 	pools      atomic.Pointer[options.Pools]
 	actorCalls actorcall.Sender
 	lastConnID atomic.Uint64 // number of connections so far
+	keptOpen   atomic.Int64  // number of connections; see KeepOpen
 
 	lastReservation atomic.Int64
 }

@@ -156,6 +156,7 @@ type retirement struct {
 
 	workers       []*session.Worker
 	retired, kept message.OrderedMap // by address: the worker's identity, or the reason it was kept
+	keptNames     map[string]string  // kept, by name
 }
 
 // retire retires all workers in r concurrently and waits for them. On error, all workers
@@ -163,6 +164,7 @@ type retirement struct {
 func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 	r.retired = message.OrderedMap{}
 	r.kept = message.OrderedMap{}
+	r.keptNames = map[string]string{}
 	if r.workerLeaves && w.SkipRetirement.Load() {
 		return nil
 	}
@@ -199,7 +201,7 @@ func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 		r.awaitRetiring(c)
 	}
 
-	err = c.Change(func(l *loop.Loop) { r.finish(l, results) })
+	err = r.finish(c, results)
 	if err == nil && r.close {
 		r.waitForExit(c.Ctx)
 	}
@@ -224,7 +226,7 @@ func (r *retirement) waitForExit(ctx context.Context) {
 	defer cancel()
 
 	for _, w := range r.workers {
-		if !w.GDask && slices.ContainsFunc(r.retired, func(e message.Entry) bool { return e.Name == w.Address }) {
+		if _, kept := r.keptNames[w.Name]; !w.GDask && !kept {
 			select {
 			case <-loop.WorkerDisconnected(w):
 			case <-ctx.Done():
@@ -265,22 +267,46 @@ const (
 	exitTimeout     = 5 * time.Second // timeout for waitForExit
 )
 
+// finishedPerTurn is the number of retired workers that are removed before the loop may do other work.
+const finishedPerTurn = 100
+
 // finish removes the workers that retired successfully and records events.
-func (r *retirement) finish(l *loop.Loop, results []state.OperationResult) {
-	if r.beforeExit != nil {
-		var names []string
-		for i, w := range r.workers {
-			if results[i].Status == state.OperationOK {
-				names = append(names, w.Name)
+func (r *retirement) finish(c *request.Call, results []state.OperationResult) error {
+	ctx := c.Ctx
+	for start := 0; start < len(results); start += finishedPerTurn {
+		end := min(start+finishedPerTurn, len(results))
+		err := c.Loop.Do(ctx, func() {
+			if start == 0 {
+				r.announceExits(results)
 			}
+			for i := start; i < end; i++ {
+				r.finishWorker(c.Loop, r.workers[i], results[i])
+			}
+			if end == len(results) {
+				r.recordEvents(c.Loop)
+			}
+		})
+		if err != nil {
+			return err
 		}
-		r.beforeExit(names)
+
+		ctx = c.Lifetime // it is too late to keep all workers
+	}
+	return nil
+}
+
+func (r *retirement) announceExits(results []state.OperationResult) {
+	if r.beforeExit == nil {
+		return
 	}
 
+	var names []string
 	for i, w := range r.workers {
-		r.finishWorker(l, w, results[i])
+		if results[i].Status == state.OperationOK {
+			names = append(names, w.Name)
+		}
 	}
-	r.recordEvents(l)
+	r.beforeExit(names)
 }
 
 // finishWorker handles the result for one worker.
@@ -292,6 +318,7 @@ func (r *retirement) finishWorker(l *loop.Loop, w *session.Worker, result state.
 		}
 		l.Log().Log(level, "failed to retire worker", "address", w.Address, "name", w.Name, "reason", result.Reason)
 		r.kept = append(r.kept, message.Entry{w.Address, result.Reason})
+		r.keptNames[w.Name] = result.Reason
 		return
 	}
 
@@ -353,16 +380,7 @@ func (w *Workers) Retire(c *request.Call, workers []string, timeout time.Duratio
 	if err := w.retire(c, &r); err != nil {
 		return nil, err
 	}
-
-	kept = make(map[string]string, len(r.kept))
-	for _, f := range r.kept {
-		for _, w := range r.workers {
-			if w.Address == f.Name {
-				kept[w.Name], _ = f.Value.(string)
-			}
-		}
-	}
-	return kept, nil
+	return r.keptNames, nil
 }
 
 // maxNamedWorkers is the maximum number of workers listed in a history event.

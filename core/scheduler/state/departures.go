@@ -1,0 +1,152 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A worker that hears of a peer's removal stops waiting for that peer. Telling everyone is quadratic when
+// many workers leave, so a large cluster tells only those that may be waiting. The others are never given
+// the address again, and TCP keepalives close their idle connections to it.
+
+const (
+	// maxToldWorkers is the size of the largest cluster in which every worker hears of every removal.
+	maxToldWorkers = 100
+
+	// The participants of a shuffle that lost a worker may still be sending shards to others, such as
+	// those on the same host. They hear of up to maxShuffleDepartures removals within shuffleAftermath.
+	maxShuffleDepartures = 16
+	shuffleAftermath     = time.Minute
+
+	// minFetchesToPrune is the length below which a worker's list of fetches is not pruned.
+	minFetchesToPrune = 16
+)
+
+// peerUses records which workers may be waiting for a worker.
+type peerUses struct {
+	fetches []fetch
+	pruneAt int // length of fetches at which the finished ones are dropped
+	shuffle *abortedShuffle
+}
+
+// fetch records that a worker was given an address from which to fetch a result.
+type fetch struct {
+	by  *worker
+	key wire.Key
+}
+
+// abortedShuffle holds the participants of a shuffle that a removal has ended.
+type abortedShuffle struct {
+	participants []*worker
+	at           time.Time
+	departures   int
+}
+
+// recordFetches notes the addresses that messages hand out. The current holders of a task's inputs would
+// not do, since a retiring worker drops its replicas before it leaves.
+func (m *Machine) recordFetches(messages []WorkerMessage) {
+	for _, message := range messages {
+		var inputs wire.KeyAddresses
+		switch msg := message.Msg.(type) {
+		case *wire.ComputeTask:
+			inputs = msg.WhoHas
+		case *wire.AcquireReplicas:
+			inputs = msg.WhoHas
+		case *wire.RefreshWhoHas:
+			inputs = msg.WhoHas
+		}
+		if len(inputs) == 0 {
+			continue
+		}
+
+		by := m.workers.byAddress[message.Address]
+		for _, input := range inputs {
+			for _, address := range input.Addresses {
+				if source := m.workers.byAddress[address]; source != nil && by != nil && source != by {
+					m.recordFetch(source, fetch{by, input.Key})
+				}
+			}
+		}
+	}
+}
+
+func (m *Machine) recordFetch(source *worker, f fetch) {
+	uses := &source.uses
+	if len(uses.fetches) >= uses.pruneAt {
+		uses.fetches = slices.DeleteFunc(uses.fetches, m.isFetchOver)
+		uses.pruneAt = max(2*len(uses.fetches), minFetchesToPrune)
+	}
+	uses.fetches = append(uses.fetches, f)
+}
+
+func (m *Machine) isFetchOver(f fetch) bool {
+	t := m.tasks.Get(f.key)
+	return t == nil || f.by.status == "closed" || t.whoHas.find(f.by) != nil
+}
+
+// workersToTell returns the workers that must hear of w's removal. It must be called while w still has its
+// results and shuffles.
+func (m *Machine) workersToTell(w *worker) []*worker {
+	defer func() { w.uses = peerUses{} }()
+	if len(m.workers.list) <= maxToldWorkers {
+		return m.workers.list
+	}
+
+	users := m.shuffles.peersOf(w)
+	for _, f := range w.uses.fetches {
+		if !m.isFetchOver(f) {
+			users = append(users, f.by)
+		}
+	}
+
+	for _, t := range w.hasWhat {
+		if t.actorHome() == w { // the other replicas are handles
+			for i := range t.whoHas.len() {
+				users = append(users, t.whoHas.at(i))
+			}
+		}
+	}
+
+	seen := map[*worker]bool{}
+	return slices.DeleteFunc(users, func(o *worker) bool {
+		isRepeated := seen[o]
+		seen[o] = true
+		isLeaving := o.status == "closed" || (o.status == statusRetiring && len(o.processing) == 0)
+		return isRepeated || isLeaving
+	})
+}
+
+// peersOf returns, in a new slice, the workers that may be sending shards to w, which is being removed.
+func (ix *shuffleIndex) peersOf(w *worker) []*worker {
+	if ix.includes(w) {
+		aborted := &abortedShuffle{at: ix.event.now}
+		w.uses.shuffle = aborted
+
+		for _, o := range ix.workers.list { // restarting the shuffle involves each participant anyway
+			if ix.connects(w, o) {
+				aborted.participants = append(aborted.participants, o)
+				o.uses.shuffle = aborted
+			}
+		}
+	}
+
+	aborted := w.uses.shuffle
+	if aborted == nil || aborted.departures == maxShuffleDepartures || ix.event.now.Sub(aborted.at) > shuffleAftermath {
+		return nil
+	}
+
+	aborted.departures++
+	return slices.Clone(aborted.participants)
+}
+
+// connects reports whether two workers participate in the same active shuffle.
+func (ix *shuffleIndex) connects(a, b *worker) bool {
+	for _, s := range ix.active {
+		if s.workers[a] && s.workers[b] {
+			return true
+		}
+	}
+	return false
+}
