@@ -259,13 +259,17 @@ func (c *Conn) SendValue(v any) error {
 
 	b := c.writer.begin()
 	var err error
-	if r, ok := v.(*GetDataReply); ok {
+	r, isData := v.(*GetDataReply)
+	if isData {
 		b, err = c.writer.appendData(b, r)
 	} else {
 		b, err = AppendValue(b, v)
 	}
 
 	c.writer.sent(v)
+	if isData && r.Checksum {
+		return c.finishWithChecksum(b, err)
+	}
 	return c.finish(b, err)
 }
 
@@ -280,6 +284,10 @@ func (o *opaqueReply) MarshalMsg(b []byte) ([]byte, error) { return o.o.MarshalM
 // finish sends the message whose frame 0 is at the end of b. If encoding failed, nothing
 // is sent and the connection remains usable.
 func (c *Conn) finish(b []byte, err error) error {
+	return c.finishWith(b, err, func() error { return c.writer.flush(c.nc, c.writeTimeout) })
+}
+
+func (c *Conn) finishWith(b []byte, err error, flush func() error) error {
 	defer c.writer.reset()
 
 	if err != nil {
@@ -295,7 +303,7 @@ func (c *Conn) finish(b []byte, err error) error {
 	}
 
 	c.writer.end(b)
-	if err := c.writer.flush(c.nc, c.writeTimeout); err != nil {
+	if err := flush(); err != nil {
 		c.broken = &WriteError{Addr: c.nc.RemoteAddr(), Err: err}
 	}
 	return c.broken

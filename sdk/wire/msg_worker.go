@@ -183,10 +183,16 @@ type GetData struct {
 	// Serializers lists the serializers that the requester supports, such as "dask" and
 	// "msgpack". Empty means all. Python workers honor it.
 	Serializers []string `msg:"serializers,omitempty"`
+
+	// Checksum asks for a checksum of a large response. [Pool.GetData] sends it only to gdask peers on other hosts.
+	Checksum bool `msg:"gdask_checksum,omitempty"`
 }
 
 // GetDataReply is the response to GetData. Status is "OK" or "busy".
 type GetDataReply struct {
 	Status string  `msg:"status"`
 	Data   DataMap `msg:"data"`
+
+	// Checksum makes [Conn.SendValue] send a checksum after the response. It may be set only if the request asked for one.
+	Checksum bool `msg:"gdask_checksum,omitempty"`
 }

@@ -73,12 +73,16 @@ func (z CloseWorker) Msgsize() (s int) {
 func (z *GetData) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Serializers == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Checksum == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -102,6 +106,11 @@ func (z *GetData) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0001 := range z.Serializers {
 				o = msgp.AppendString(o, z.Serializers[za0001])
 			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "gdask_checksum"
+			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x63, 0x68, 0x65, 0x63, 0x6b, 0x73, 0x75, 0x6d)
+			o = msgp.AppendBool(o, z.Checksum)
 		}
 	}
 	return
@@ -156,6 +165,12 @@ func (z *GetData) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "gdask_checksum":
+			z.Checksum, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Checksum")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -174,22 +189,41 @@ func (z *GetData) Msgsize() (s int) {
 	for za0001 := range z.Serializers {
 		s += msgp.StringPrefixSize + len(z.Serializers[za0001])
 	}
+	s += 15 + msgp.BoolSize
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
 func (z *GetDataReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 2
-	// string "status"
-	o = append(o, 0x82, 0xa6, 0x73, 0x74, 0x61, 0x74, 0x75, 0x73)
-	o = msgp.AppendString(o, z.Status)
-	// string "data"
-	o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
-	o, err = z.Data.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "Data")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Checksum == false {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "status"
+		o = append(o, 0xa6, 0x73, 0x74, 0x61, 0x74, 0x75, 0x73)
+		o = msgp.AppendString(o, z.Status)
+		// string "data"
+		o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+		o, err = z.Data.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Data")
+			return
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "gdask_checksum"
+			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x63, 0x68, 0x65, 0x63, 0x6b, 0x73, 0x75, 0x6d)
+			o = msgp.AppendBool(o, z.Checksum)
+		}
 	}
 	return
 }
@@ -224,6 +258,12 @@ func (z *GetDataReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Data")
 				return
 			}
+		case "gdask_checksum":
+			z.Checksum, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Checksum")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -238,7 +278,7 @@ func (z *GetDataReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *GetDataReply) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Status) + 5 + z.Data.Msgsize()
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Status) + 5 + z.Data.Msgsize() + 15 + msgp.BoolSize
 	return
 }
 

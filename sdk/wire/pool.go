@@ -104,7 +104,7 @@ func (p *Pool) CallConfirmed(ctx context.Context, address string, req Msg) (Opaq
 func (p *Pool) GetData(ctx context.Context, address string, req *GetData) (*GetDataReply, error) {
 	out := new(GetDataReply)
 	err := p.withConn(ctx, address, req.Op(), func(c *Conn) error {
-		if err := call(c, address, req, out); err != nil {
+		if err := c.getData(address, *req, out); err != nil {
 			return err
 		}
 		if out.Status != "OK" {

@@ -102,7 +102,13 @@ func (w *frameWriter) appendData(b []byte, r *GetDataReply) ([]byte, error) {
 	}
 
 	b = slices.Grow(b, size)
-	b = msgp.AppendString(append(b, "\x82\xa6status"...), r.Status)
+	if r.Checksum {
+		b = msgp.AppendBool(append(b, "\x83\xaegdask_checksum"...), true)
+	} else {
+		b = append(b, 0x82)
+	}
+
+	b = msgp.AppendString(append(b, "\xa6status"...), r.Status)
 	b = msgp.AppendMapHeader(append(b, "\xa4data"...), uint32(len(r.Data)))
 
 	for i := range r.Data {

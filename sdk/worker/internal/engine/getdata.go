@@ -13,6 +13,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
+// minCheckedBytes is the size from which a response has a checksum, which costs an additional message.
+const minCheckedBytes = 256 << 10
+
 // storedValue is a value that is about to be sent.
 type storedValue struct {
 	key    wire.Key
@@ -57,6 +60,7 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any,
 		}
 	}
 
+	out.Checksum = m.Checksum && nbytes >= minCheckedBytes
 	return out, nbytes
 }
 

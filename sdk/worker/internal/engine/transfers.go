@@ -78,6 +78,10 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	start := time.Now()
 	v, err := w.programs.Gather(ctx, g.Program, g.Peer, g.Keys[0])
 	if err != nil {
+		if strings.Contains(err.Error(), wire.ErrChecksum.Error()) { // only the text reaches this process
+			return w.damaged(g.Peer, g.Keys, err)
+		}
+
 		w.logs.Debug("program host failed to fetch value", "peer", g.Peer, "key", g.Keys[0].Short(), "error", err)
 		return nil
 	}
@@ -100,10 +104,12 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	result := &state.Gathered{Peer: peer, Keys: keys}
 	start := time.Now()
 
-	reply, err := w.pool.GetData(ctx, peer, &wire.GetData{Keys: keys, Who: w.address})
+	reply, err := w.pool.GetData(ctx, peer, &wire.GetData{Keys: keys, Who: w.address, Checksum: true})
 	_, refused := errors.AsType[*wire.RemoteError](err)
 	_, noRoom := errors.AsType[*sharedmemory.NoRoomError](err)
 	switch {
+	case errors.Is(err, wire.ErrChecksum):
+		return w.damaged(peer, keys, err)
 	case (refused || noRoom) && len(keys) > 1: // find out which key failed
 		return w.gatherIndividually(ctx, result)
 	case refused || noRoom:
@@ -143,6 +149,17 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 
 	w.transfers.bandwidth.add(nbytes, took)
 	w.transfers.received.Add(1)
+	return result
+}
+
+// damaged returns the result of a fetch whose checksum was wrong. The values are fetched again, from other holders if possible.
+func (w *Worker) damaged(peer string, keys []wire.Key, err error) *state.Gathered {
+	w.logs.Warn("received damaged values; fetching them again", "peer", peer, "key", keys[0].Short(), "error", err)
+
+	result := &state.Gathered{Peer: peer, Keys: keys}
+	for _, k := range keys {
+		result.Items = append(result.Items, state.Item{Key: k, Err: err})
+	}
 	return result
 }
 

@@ -285,7 +285,8 @@ func (h *programHost) gather(request wire.Opaque) (any, error) {
 	ctx, cancel := context.WithTimeout(h.ctx, time.Duration(r.Timeout*float64(time.Second)))
 	defer cancel()
 
-	reply, err := h.worker.pool.GetData(ctx, r.Peer, &wire.GetData{Keys: []wire.Key{r.Key}, Who: h.worker.Address()})
+	get := &wire.GetData{Keys: []wire.Key{r.Key}, Who: h.worker.Address(), Checksum: true}
+	reply, err := h.worker.pool.GetData(ctx, r.Peer, get)
 	if err != nil {
 		return nil, err
 	}
