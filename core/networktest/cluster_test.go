@@ -80,12 +80,16 @@ func (c *testCluster) start(protocol string) {
 
 	c.startScheduler()
 	for _, h := range c.workers {
-		h.Start(gdaskBinary, "worker", "--scheduler-file", schedulerFile, "--host", h.IP, "--name", h.Name,
-			"--worker-class=mycustom", "--nthreads=12", "--resources=commands=1", "--log-level=info")
+		c.startWorker(h)
 	}
 
 	c.client = c.connect()
 	c.check(c.client.WaitForWorkers(c.ctx, len(c.workers)))
+}
+
+func (c *testCluster) startWorker(h *testhosts.Host) {
+	h.Start(gdaskBinary, "worker", "--scheduler-file", schedulerFile, "--host", h.IP, "--name", h.Name,
+		"--worker-class=mycustom", "--nthreads=12", "--resources=commands=1", "--log-level=info")
 }
 
 func (c *testCluster) startScheduler() {

@@ -50,6 +50,37 @@ func TestVanishedHost_WorkMoves(t *testing.T) {
 	})
 }
 
+func TestVanishedHost_OthersPassValueOn(t *testing.T) {
+	onHosts(t, scenarioTimeout, func(c *testCluster) {
+		c.start("tcp")
+
+		want := bytes.Repeat(value(1), 10)
+		shared, err := gdask.Scatter(c.ctx, c.client, [][]byte{want}, gdask.ScatterOptions{Broadcast: true})
+		c.check(err)
+
+		// The three holders take turns, so one of these workers is sent to the host that has vanished.
+		latecomers := []string{"w3", "w4", "w5"}
+		for _, name := range latecomers {
+			c.startWorker(c.network.AddHost(name))
+		}
+		c.check(c.client.WaitForWorkers(c.ctx, len(c.workers)+len(latecomers)))
+		c.workers[0].Vanish()
+
+		var copies []*gdask.Future[[]byte]
+		for _, name := range latecomers {
+			copies = append(copies, concatenate.With(on(name)).Submit(c.client, shared[0], []byte{}))
+		}
+
+		for i, future := range copies {
+			got, err := future.Result(c.ctx)
+			c.check(err)
+			if !bytes.Equal(got, want) {
+				c.Errorf("%s got a wrong value", latecomers[i])
+			}
+		}
+	})
+}
+
 func TestCutLink_WorkFinishes(t *testing.T) {
 	forProtocols(t, []string{"tcp", "tls"}, func(c *testCluster, protocol string) {
 		c.start(protocol)

@@ -317,6 +317,9 @@ type RefreshWhoHas struct {
 	StimulusID string       `msg:"stimulus_id"`
 }
 
+// SilentHolderStimulus marks a RefreshWhoHas whose holders replace those that the worker is fetching from.
+const SilentHolderStimulus = "holder-is-silent"
+
 // StealRequest (scheduler to worker) asks the worker to give up a task.
 type StealRequest struct {
 	Key        Key    `msg:"key"`

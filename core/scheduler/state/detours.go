@@ -33,8 +33,8 @@ func (ix *linkTable) blocks(w *worker, t *task) bool {
 	return ix.blocked > 0 && slices.ContainsFunc(t.dependencies, func(e edge) bool { return isCutOff(w, e.task, ix.isBlocked) })
 }
 
-// holdersFor returns the addresses from which w should fetch t.
-func (s *shared) holdersFor(w *worker, t *task) []string {
+// reachableHolders returns the holders of t that w can reach, or else what makes w wait for a detour.
+func (s *shared) reachableHolders(w *worker, t *task) []string {
 	if s.links.broken == 0 {
 		return t.addresses()
 	}
@@ -74,16 +74,25 @@ func (s *shared) intermediary(w *worker, t *task) *worker {
 
 // locate responds to w's request for the holders of t.
 func (m *Machine) locate(w *worker, t *task) []string {
-	m.suspectLinks(w, t, m.holdersFor(w, t))
-	if wait, ok := m.links.waits[w]; ok {
-		wait.attempt = m.event.now
-		m.links.waits[w] = wait
+	defer m.noteAttempt(w)
+	if addresses := m.repeatTurn(w, t); addresses != nil {
+		return addresses
 	}
+
+	m.suspectLinks(w, t, m.otherHolders(w, t))
 
 	if via := m.intermediary(w, t); via != nil && m.replicas.pendingOn(t, via) == nil {
 		m.replicas.request(t, via, nil)
 	}
-	return m.holdersFor(w, t)
+	return m.otherHolders(w, t)
+}
+
+// noteAttempt records that w has just been told where to fetch something.
+func (s *shared) noteAttempt(w *worker) {
+	if wait, ok := s.links.waits[w]; ok {
+		wait.attempt = s.event.now
+		s.links.waits[w] = wait
+	}
 }
 
 // blockedTasks iterates over the assigned tasks that are cut off from an input.

@@ -97,7 +97,7 @@ func (m *Machine) addRun(t *task, w *worker, r *history.Run, cause *failure.Caus
 
 	w.growth.Ran(t.prefix.name)
 	if len(r.Phases) > 1 {
-		r.Fetched = t.fetchedPrefix(r.Phases)
+		r.Fetched = t.fetchedPrefix(r.Phases, &m.workers)
 	}
 
 	m.records.history.AddRun(m.event.now, w.history, r)
@@ -111,14 +111,13 @@ const maxComparedInputs = 64
 
 // fetchedPrefix returns the task prefix of the largest input fetched from another worker.
 // The input has to be inferred because workers report only the source of each transfer.
-func (t *task) fetchedPrefix(phases []wire.StartStop) string {
+func (t *task) fetchedPrefix(phases []wire.StartStop, workers *workerIndex) string {
 	kind := history.Others
 	largest := int64(-1)
 	for i := range min(len(t.dependencies), maxComparedInputs) {
 		d := t.dependencies[i].task
-		for j := 0; d.nbytes > largest && j < d.whoHas.len(); j++ {
-			holder := d.whoHas.at(j).address
-			if slices.ContainsFunc(phases, func(p wire.StartStop) bool { return p.Source == holder }) {
+		for j := 0; d.nbytes > largest && j < len(phases); j++ {
+			if source := workers.byAddress[phases[j].Source]; source != nil && d.whoHas.find(source) != nil {
 				kind = d.prefix.name
 				largest = d.nbytes
 			}

@@ -31,6 +31,7 @@
 //   - environments.go, switches.go, switchplan.go: which Python environment each worker serves
 //   - shares.go, lanes.go: how programs, and small and large graphs, share the threads
 //   - unreadableinputs.go: inputs that cannot be transferred to a worker
+//   - distribution.go: large results that many hosts need
 //   - brokenlinks.go, detours.go: workers that cannot reach each other
 //   - shuffles.go: P2P shuffles
 //   - departures.go: which workers hear of a removal
@@ -79,6 +80,8 @@ type shared struct {
 	links       linkTable
 	transitions transitionEngine
 	journal     *recorder
+
+	distributions distributionIndex
 }
 
 // currentEvent describes the event that Apply is handling.
@@ -122,6 +125,7 @@ func New(c Config) *Machine {
 	}}
 
 	s := &m.shared
+	m.distributions.byTask = map[*task]*distribution{}
 	m.stops.runs = map[wire.Key]*stoppingRun{}
 	m.workers.lostAt = map[string]*worker{}
 	m.clients = clientIndex{byID: map[string]*client{}}
@@ -138,7 +142,7 @@ func New(c Config) *Machine {
 	}
 
 	m.stealing = stealing{shared: s, placement: &m.placement, inFlight: map[*task]*steal{}}
-	m.replicas = replicas{shared: s, pending: map[*task][]*pendingReplica{}}
+	m.replicas = replicas{shared: s, pending: map[*task][]*pendingReplica{}, byRecipient: map[replica]*pendingReplica{}}
 	m.operations = operationQueue{shared: s, replicas: &m.replicas, placement: &m.placement, stealing: &m.stealing}
 	m.operations.byID = map[int64]*operation{}
 
@@ -228,6 +232,7 @@ func (e Tick) apply(m *Machine) {
 	m.sendPendingErrors()
 	m.countConfirmedExits()
 	m.checkLinks()
+	m.checkTurns()
 	if surveys {
 		m.placement.findStalledTasks()
 		m.updateTransferWaits()

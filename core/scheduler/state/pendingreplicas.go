@@ -32,6 +32,14 @@ type pendingReplica struct {
 	deadline  time.Time
 	succeeded bool
 	position  int // in the recipient's incoming list
+
+	taskPosition int // in the task's list in replicas.pending
+}
+
+// replica identifies a result on a worker.
+type replica struct {
+	task   *task
+	worker *worker
 }
 
 // pendingOn returns the pending replica of t on w, or nil.
@@ -39,13 +47,7 @@ func (r *replicas) pendingOn(t *task, w *worker) *pendingReplica {
 	if !t.is(flagReplicating) {
 		return nil
 	}
-
-	for _, p := range r.pending[t] {
-		if p.recipient == w {
-			return p
-		}
-	}
-	return nil
+	return r.byRecipient[replica{t, w}]
 }
 
 // request asks a worker to fetch a replica.
@@ -61,7 +63,9 @@ func (r *replicas) request(t *task, recipient *worker, op *operation) *pendingRe
 		r.nextTimeout = p.deadline
 	}
 
+	p.taskPosition = len(r.pending[t])
 	r.pending[t] = append(r.pending[t], p)
+	r.byRecipient[replica{t, recipient}] = p
 	t.set(flagReplicating)
 	if op != nil {
 		op.pendingReplicas++
@@ -83,7 +87,13 @@ func (r *replicas) arrived(t *task, w *worker) {
 func (r *replicas) finish(p *pendingReplica, succeeded bool) {
 	p.succeeded = succeeded
 	p.recipient.removeIncoming(p)
-	others := slices.DeleteFunc(r.pending[p.task], func(x *pendingReplica) bool { return x == p })
+	delete(r.byRecipient, replica{p.task, p.recipient})
+
+	others := r.pending[p.task]
+	end := len(others) - 1
+	others[end].taskPosition = p.taskPosition
+	others[p.taskPosition] = others[end]
+	others = slices.Delete(others, end, end+1)
 	r.pending[p.task] = others
 
 	if len(others) == 0 {
@@ -149,6 +159,11 @@ func (r *replicas) timeOut() {
 
 	next := r.event.now.Add(time.Hour)
 	r.cancelWhere(func(p *pendingReplica) bool {
+		extended := r.event.now.Add(acquireTimeout)
+		if r.distributions.turnOf(p.recipient, p.task).isWaiting() && extended.After(p.deadline) {
+			p.deadline = extended
+		}
+
 		expired := r.event.now.After(p.deadline)
 		if expired {
 			p.recipient.lastReplicaTimeout = r.event.now

@@ -18,6 +18,7 @@ type replicas struct {
 	targeted   taskSet // tasks with a replica target above 1
 
 	pending     map[*task][]*pendingReplica
+	byRecipient map[replica]*pendingReplica
 	nextTimeout time.Time         // earliest deadline of a pending replica
 	finished    []*pendingReplica // resolved replicas that their operation has not processed yet
 
@@ -44,6 +45,7 @@ func (r *replicas) add(t *task, w *worker) {
 	if t.is(flagReplicating) {
 		r.arrived(t, w)
 	}
+	r.distributeFrom(w, t)
 }
 
 // remove records that w no longer holds t's result. It reports whether w held it before.
@@ -56,6 +58,7 @@ func (r *replicas) remove(t *task, w *worker) bool {
 	pos := int(l.index)
 	end := len(w.hasWhat) - 1
 	t.whoHas.remove(l)
+	r.distributions.removeHolder(w, t)
 
 	if pos != end {
 		moved := w.hasWhat[end]
@@ -79,6 +82,7 @@ func (r *replicas) remove(t *task, w *worker) bool {
 
 // free instructs all holders to drop t's result.
 func (r *replicas) free(t *task) {
+	r.distributions.forget(t)
 	for t.whoHas.len() > 0 {
 		w := t.whoHas.at(t.whoHas.len() - 1)
 		r.freeKey(w, t.key)
@@ -186,8 +190,8 @@ func (t *task) isUsedOn(w *worker) bool {
 }
 
 // isResponsive reports whether w sent a message recently. An unresponsive worker may be dead.
-func (r *replicas) isResponsive(w *worker) bool {
-	return !w.absent && r.event.now.Sub(w.lastSeen) <= max(unresponsiveAfter, 2*w.heartbeatInterval)
+func (s *shared) isResponsive(w *worker) bool {
+	return !w.absent && s.event.now.Sub(w.lastSeen) <= max(unresponsiveAfter, 2*w.heartbeatInterval)
 }
 
 // canDrop reports whether w can drop its replica of t. This requires that another
@@ -454,10 +458,8 @@ func (r *replicas) check(m *Machine, report reportFunc) {
 				report("pending replica on "+p.recipient.address+", which already holds one or has left", t.key)
 			}
 
-			for _, other := range pending[:i] {
-				if p.recipient == other.recipient {
-					report("duplicate pending replica on "+p.recipient.address, t.key)
-				}
+			if r.pendingOn(t, p.recipient) != p || p.taskPosition != i {
+				report("duplicate pending replica on "+p.recipient.address, t.key)
 			}
 			incoming[p.recipient] += p.bytes
 		}
@@ -476,6 +478,7 @@ func (r *replicas) check(m *Machine, report reportFunc) {
 		report("orders were not sent", "")
 	}
 	r.checkSets(m, report)
+	r.distributions.check(report)
 }
 
 func (r *replicas) checkSets(m *Machine, report reportFunc) {

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -74,6 +75,10 @@ func (r *replicateOperation) start(q *operationQueue, op *operation) {
 
 	for _, t := range r.tasks {
 		q.replicas.setTarget(t, r.N)
+		if t.rare != nil {
+			t.rare.branchingFactor = r.BranchingFactor
+		}
+
 		if surplus := r.replicasOf(t) - r.N; surplus > 0 { // absent holders first, since they may not return
 			q.replicas.dropUpTo(t, surplus, func(w *worker) bool { return r.isRecipient[w] && w.absent })
 		}
@@ -128,8 +133,16 @@ func (r *replicateOperation) replicaFinished(q *operationQueue, op *operation, p
 	if p.succeeded {
 		r.copied++
 	}
-	r.requestNext(q, op, p.task)
+	if !p.succeeded || !p.task.is(flagReplicating) || isMilestone(p.task.whoHas.len()) {
+		r.requestNext(q, op, p.task)
+	}
 	r.requestMore(q, op)
+}
+
+// isMilestone is true for eight numbers between each power of two and the next. Choosing recipients examines all workers,
+// so it must not happen for each of thousands of replicas.
+func isMilestone(holders int) bool {
+	return bits.Len(uint(holders))-bits.TrailingZeros(uint(holders)) <= 4
 }
 
 // check rescans the tasks from the beginning if nothing is pending or the workers have

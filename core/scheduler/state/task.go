@@ -104,6 +104,7 @@ type rareFields struct {
 	unreadableOn    []string           // addresses of the workers that could not read the result
 	readError       string             // most recent read error
 	replicaTarget   int                // requested number of replicas; 0 means 1
+	branchingFactor int                // of the latest Replicate; see task.fanOut
 	lostReason      string             // why the task can never run, reported to its clients
 	actorHome       *worker            // worker that hosts the actor
 	unbound         *workerRestriction // original restriction of an output task that a shuffle bound to a worker

@@ -215,6 +215,8 @@ func (d *watchdog) checkIdleTask(t *task, w *worker, executing int) {
 		// All threads are busy with long tasks.
 	case t.restrictions != nil && len(t.restrictions.resources) > 0 && executing > 0:
 		// The executing tasks may be holding the resources that this task needs.
+	case d.distributions.waitsForTurn(w, t):
+		// Turns have deadlines.
 	default:
 		d.suspect(t, "worker %s has not started it, although only %d of its %d threads are busy%s",
 			w.address, executing, w.nthreads, fetchingText(t))

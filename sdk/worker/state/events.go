@@ -163,6 +163,7 @@ type Output struct {
 	Execute     []*Task    // tasks to run, in order
 	Cancel      []wire.Key // running tasks whose contexts must be cancelled
 	Rejoined    []wire.Key // tasks that have reacquired a slot
+	Abandon     []string   // peers whose earlier Gather should be cancelled; it still needs a Gathered event
 	Gather      []Gather
 	Send        []wire.Msg // messages for the scheduler, in order
 	Timers      []Timer
@@ -176,7 +177,7 @@ type Output struct {
 // Empty reports whether o contains no instructions.
 func (o *Output) Empty() bool {
 	count := len(o.Execute) + len(o.Cancel) + len(o.Rejoined) + len(o.Gather) + len(o.Send) +
-		len(o.Timers) + len(o.Spill) + len(o.DropFiles) + len(o.EndedActors) + len(o.FreedValues)
+		len(o.Timers) + len(o.Spill) + len(o.DropFiles) + len(o.EndedActors) + len(o.FreedValues) + len(o.Abandon)
 	return count == 0 && o.Memory == MemoryOrders{}
 }
 

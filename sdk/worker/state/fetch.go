@@ -308,6 +308,9 @@ func (m *Machine) refreshWhoHas(e *wire.RefreshWhoHas) {
 		switch t.State {
 		case Flight:
 			m.addWhoHas(t, e.WhoHas[i].Addresses)
+			if e.StimulusID == wire.SilentHolderStimulus && !slices.Contains(e.WhoHas[i].Addresses, t.source.address) {
+				m.out.Abandon = append(m.out.Abandon, t.source.address)
+			}
 		case Fetch, Missing:
 			m.stopFetch(t)
 			m.setWhoHas(t, e.WhoHas[i].Addresses)

@@ -130,3 +130,23 @@ func TestFree_ReportsOnlyFreedValues(t *testing.T) {
 		t.Errorf("sends %+v", o.Send)
 	}
 }
+
+func TestReplicas_AbandonSilentHolder(t *testing.T) {
+	m := New(Config{})
+	apply(t, m, task(9, 0, at(1, peerA)))
+
+	others := &wire.RefreshWhoHas{WhoHas: wire.KeyAddresses{at(1, peerB)}}
+	if out := apply(t, m, others); len(out.Abandon) > 0 {
+		t.Errorf("abandons %v after an ordinary response", out.Abandon)
+	}
+
+	others.StimulusID = wire.SilentHolderStimulus
+	if out := apply(t, m, others); len(out.Abandon) != 1 || out.Abandon[0] != peerA {
+		t.Errorf("abandons %v", out.Abandon)
+	}
+
+	out := apply(t, m, &Gathered{Peer: peerA, Keys: []wire.Key{key(1)}, Err: errors.New("cancelled")})
+	if len(out.Gather) != 1 || out.Gather[0].Peer != peerB {
+		t.Errorf("fetches %v", out.Gather)
+	}
+}

@@ -144,6 +144,12 @@ func (w *Worker) afterBatch(s *taskState) {
 		w.send(s, stream, out.Send)
 	}
 
+	for _, peer := range out.Abandon {
+		if cancel := s.gathers[peer]; cancel != nil {
+			cancel()
+		}
+	}
+
 	for _, g := range out.Gather {
 		w.startGather(s, g)
 	}

@@ -1,0 +1,465 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A large result spreads over the hosts as a tree. Each host sends it to at most fanOut others, and one worker fetches it
+// for its whole host. The other workers wait for their turn: they are given their own address, which every kind of
+// worker ignores, and later get the holders in an unrequested refresh-who-has.
+//
+// Turns only limit who is told of which holders. A worker that fails, or whose turn has lapsed, asks again and learns
+// of the other holders, so that nothing depends on the tree.
+
+const (
+	// minDistributed is the size below which waiting for a turn would take longer than sending all copies from one place.
+	minDistributed = 256 << 10
+
+	fanOut = 3
+
+	// startPatience is how long a worker may take to start the transfer once it has its turn.
+	startPatience = 2 * time.Second
+
+	// A turn ends after turnTimeout plus the transfer time at minTurnRate, in bytes per second.
+	turnTimeout = 30 * time.Second
+	minTurnRate = 1e6
+)
+
+// distributionIndex holds the distributions of the large results that are needed on more than one host.
+type distributionIndex struct {
+	byTask map[*task]*distribution
+	turns  []*turn // granted turns, oldest first; the next tick drops those that have ended
+}
+
+// distribution tracks where one result is, and who is waiting for it.
+type distribution struct {
+	task    *task
+	hosts   map[string]*hostCopies
+	turns   map[*worker]*turn
+	senders []*hostCopies // hosts that may send further copies, in rotation
+	waiting []*hostCopies // hosts that wait for a sender, oldest first
+	granted int           // transfers between hosts in progress
+}
+
+// hostCopies is one host's part of a distribution.
+type hostCopies struct {
+	holders   []*worker
+	line      []*turn // workers that wait for their turn, and entries that have ended
+	receiving bool    // one of its workers has been granted a turn
+	isWaiting bool    // it is in distribution.waiting
+	sent      int
+}
+
+// turn is a worker's claim to a copy. It is waiting until it has addresses.
+type turn struct {
+	distribution *distribution
+	worker       *worker
+	addresses    []string
+	sender       *hostCopies // nil if no holder was usable
+	since        time.Time   // when it was granted
+	announced    bool        // a request for holders may have crossed the message that granted it
+	tasksRemoved uint64      // worker.tasksRemoved when the worker was last known to need the result
+}
+
+func (u *turn) isCurrent() bool { return u.distribution.turns[u.worker] == u }
+func (u *turn) isWaiting() bool { return u != nil && u.addresses == nil }
+
+// turnOf returns w's turn to fetch t, or nil.
+func (ix *distributionIndex) turnOf(w *worker, t *task) *turn {
+	if d := ix.byTask[t]; d != nil {
+		return d.turns[w]
+	}
+	return nil
+}
+
+// waitsForTurn reports whether w has not been allowed yet to fetch an input of t.
+func (ix *distributionIndex) waitsForTurn(w *worker, t *task) bool {
+	return slices.ContainsFunc(t.dependencies, func(e edge) bool { return ix.turnOf(w, e.task).isWaiting() })
+}
+
+func (d *distribution) hostOf(w *worker) *hostCopies {
+	h := d.hosts[w.registration.Host]
+	if h == nil {
+		h = &hostCopies{}
+		d.hosts[w.registration.Host] = h
+	}
+	return h
+}
+
+func (d *distribution) addHolder(w *worker) {
+	h := d.hostOf(w)
+	h.holders = append(h.holders, w)
+	if len(h.holders) == 1 && h.sent == 0 {
+		d.senders = append(d.senders, h)
+	}
+}
+
+// holdersFor returns the addresses from which w should fetch t. It must be called only for a message that makes w fetch t.
+func (s *shared) holdersFor(w *worker, t *task) []string {
+	d := s.distributionFor(w, t)
+	if d == nil {
+		return s.reachableHolders(w, t)
+	}
+	if !s.isResponsive(w) { // it must not hold up others
+		return s.otherHolders(w, t)
+	}
+
+	u := d.turns[w]
+	if u == nil {
+		h := d.hostOf(w)
+		if local := s.usableHolders(w, h); len(local) > 0 {
+			return local
+		}
+
+		u = &turn{distribution: d, worker: w, tasksRemoved: w.tasksRemoved}
+		d.turns[w] = u
+		if h.receiving || !s.hasSender(d) {
+			h.line = append(h.line, u)
+			d.enqueue(h)
+		} else {
+			s.grant(u)
+		}
+	}
+
+	if u.isWaiting() {
+		return w.addressList
+	}
+	return u.addresses
+}
+
+// distributionFor returns the distribution through which w gets t, or nil if none is needed.
+func (s *shared) distributionFor(w *worker, t *task) *distribution {
+	if t.nbytes < minDistributed || t.is(flagActor) || t.whoHas.find(w) != nil {
+		return nil
+	}
+	if d := s.distributions.byTask[t]; d != nil {
+		return d
+	}
+
+	allLocal := true
+	for i := range min(t.whoHas.len(), maxAddresses) {
+		allLocal = allLocal && t.whoHas.at(i).registration.Host == w.registration.Host
+	}
+	if allLocal {
+		return nil
+	}
+
+	d := &distribution{task: t, hosts: map[string]*hostCopies{}, turns: map[*worker]*turn{}}
+	for i := range t.whoHas.len() {
+		d.addHolder(t.whoHas.at(i))
+	}
+	s.distributions.byTask[t] = d
+	return d
+}
+
+// enqueue makes h wait for a sender, if it needs one.
+func (d *distribution) enqueue(h *hostCopies) {
+	if len(h.line) > 0 && !h.receiving && !h.isWaiting {
+		h.isWaiting = true
+		d.waiting = append(d.waiting, h)
+	}
+}
+
+// hasSender reports whether another transfer may start. If transfers have failed or holders were lost, hosts
+// send more than their share.
+func (s *shared) hasSender(d *distribution) bool {
+	for len(d.senders) > 0 && !slices.ContainsFunc(d.senders[0].holders, s.canSend) {
+		d.senders = d.senders[1:]
+	}
+	return len(d.senders) > 0 || d.granted < d.task.fanOut()
+}
+
+// fanOut returns the number of other hosts to which each host sends t.
+func (t *task) fanOut() int {
+	if t.rare == nil {
+		return fanOut
+	}
+	return max(fanOut, t.rare.branchingFactor)
+}
+
+func (s *shared) canSend(holder *worker) bool { return s.isResponsive(holder) && !holder.silentPython }
+
+func (s *shared) canSendTo(holder, w *worker) bool {
+	return s.canSend(holder) && !s.links.get(w, holder).isBroken() && !s.links.isAvoided(w, holder)
+}
+
+// usableHolders returns the addresses of some holders on h that can send to w.
+func (s *shared) usableHolders(w *worker, h *hostCopies) (addresses []string) {
+	for i := len(h.holders) - 1; i >= 0 && len(addresses) < maxAddresses; i-- {
+		if s.canSendTo(h.holders[i], w) {
+			addresses = append(addresses, h.holders[i].address)
+		}
+	}
+	return addresses
+}
+
+// grant lets a worker fetch the result from another host. The caller must have checked hasSender.
+func (s *shared) grant(u *turn) {
+	d := u.distribution
+	u.since = s.event.now
+	u.sender = s.nextSender(d, u.worker)
+
+	if u.sender != nil {
+		u.addresses = s.usableHolders(u.worker, u.sender)
+	}
+	if len(u.addresses) == 0 {
+		u.sender = nil
+		u.addresses = s.reachableHolders(u.worker, d.task)
+	}
+
+	d.hostOf(u.worker).receiving = true
+	d.granted++
+	s.distributions.turns = append(s.distributions.turns, u)
+}
+
+// nextSender returns the host that sends the next copy, or nil if none can.
+func (s *shared) nextSender(d *distribution, to *worker) (h *hostCopies) {
+	if len(d.senders) > 0 {
+		h = d.senders[0]
+		d.senders = d.senders[1:]
+		h.sent++
+		if h.sent < d.task.fanOut() {
+			d.senders = append(d.senders, h)
+		}
+		return h
+	}
+
+	for i := range d.task.whoHas.len() {
+		holder := d.task.whoHas.at(i)
+		if other := d.hostOf(holder); s.canSendTo(holder, to) && (h == nil || other.sent < h.sent) {
+			h = other
+		}
+	}
+	if h != nil {
+		h.sent++
+	}
+	return h
+}
+
+// endTurn forgets a turn. The caller must then call advance.
+func (d *distribution) endTurn(u *turn) {
+	delete(d.turns, u.worker)
+	if u.isWaiting() {
+		return
+	}
+
+	h := d.hostOf(u.worker)
+	h.receiving = false
+	d.granted--
+	d.enqueue(h)
+}
+
+// advance grants turns to the waiting hosts for which there are senders.
+func (s *shared) advance(d *distribution) {
+	for len(d.waiting) > 0 && s.hasSender(d) {
+		h := d.waiting[0]
+		d.waiting = d.waiting[1:]
+		h.isWaiting = false
+
+		for len(h.line) > 0 && !h.receiving {
+			u := h.line[0]
+			h.line = h.line[1:]
+
+			switch {
+			case !u.isCurrent():
+			case !s.isUseful(u):
+				d.endTurn(u)
+			default:
+				s.grant(u)
+				u.announced = true
+				s.announce(u, u.addresses, s.stimulusName())
+			}
+		}
+	}
+}
+
+// isUseful reports whether u's worker is there and still needs the result.
+func (s *shared) isUseful(u *turn) bool {
+	w := u.worker
+	t := u.distribution.task
+	if s.workers.byAddress[w.address] != w || !s.isResponsive(w) {
+		return false
+	}
+	if u.tasksRemoved == w.tasksRemoved || t.is(flagReplicating) {
+		return true
+	}
+
+	u.tasksRemoved = w.tasksRemoved
+	return t.isUsedOn(w)
+}
+
+func (s *shared) announce(u *turn, addresses []string, stimulus string) {
+	whoHas := wire.KeyAddresses{{Key: u.distribution.task.key, Addresses: addresses}}
+	s.output.sendToWorker(u.worker, &wire.RefreshWhoHas{WhoHas: whoHas, StimulusID: stimulus})
+	s.noteAttempt(u.worker)
+}
+
+// distributeFrom lets a new holder of t serve its own host and others.
+func (s *shared) distributeFrom(w *worker, t *task) {
+	d := s.distributions.byTask[t]
+	if d == nil {
+		return
+	}
+
+	d.addHolder(w)
+	if u := d.turns[w]; u != nil {
+		d.endTurn(u)
+	}
+
+	h := d.hostOf(w)
+	for _, u := range h.line {
+		if !u.isCurrent() {
+			continue
+		}
+
+		d.endTurn(u)
+		if s.isUseful(u) {
+			s.announce(u, w.addressList, s.stimulusName())
+		}
+	}
+
+	h.line = nil
+	s.advance(d)
+}
+
+// removeHolder records that w no longer holds t.
+func (ix *distributionIndex) removeHolder(w *worker, t *task) {
+	d := ix.byTask[t]
+	if d == nil {
+		return
+	}
+
+	h := d.hostOf(w)
+	h.holders = slices.DeleteFunc(h.holders, func(x *worker) bool { return x == w })
+	if t.whoHas.len() == 0 {
+		ix.forget(t)
+	}
+}
+
+func (ix *distributionIndex) forget(t *task) {
+	if d := ix.byTask[t]; d != nil {
+		clear(d.turns)
+		delete(ix.byTask, t)
+	}
+}
+
+// otherHolders returns the holders for a worker that has no turn, or has failed to use it.
+func (s *shared) otherHolders(w *worker, t *task) []string {
+	if addresses := s.alternatives(w, t); len(addresses) > 0 {
+		return addresses
+	}
+	return s.reachableHolders(w, t)
+}
+
+// alternatives returns usable holders of a distributed result, except on the host from which w was to fetch it.
+func (s *shared) alternatives(w *worker, t *task) []string {
+	d := s.distributions.byTask[t]
+	if d == nil {
+		return nil
+	}
+
+	var tried *hostCopies
+	if u := d.turns[w]; u != nil {
+		tried = u.sender
+	}
+
+	own := d.hostOf(w)
+	addresses := s.usableHolders(w, own)
+	for i := t.whoHas.len() - 1; i >= 0 && len(addresses) < maxAddresses; i-- { // the newest have sent the least
+		holder := t.whoHas.at(i)
+		if h := d.hostOf(holder); h != own && h != tried && s.canSendTo(holder, w) {
+			addresses = append(addresses, holder.address)
+		}
+	}
+	return addresses
+}
+
+// repeatTurn returns the response to a request for holders that does not indicate a failed fetch, or else nil.
+func (s *shared) repeatTurn(w *worker, t *task) []string {
+	u := s.distributions.turnOf(w, t)
+	switch {
+	case u.isWaiting():
+		return w.addressList
+	case u != nil && u.announced && s.event.now.Sub(u.since) < startPatience:
+		u.announced = false
+		return u.addresses
+	}
+	return nil
+}
+
+// checkTurns ends the turns that would hold up other workers. Their transfers continue, unless the sender is silent.
+func (s *shared) checkTurns() {
+	ix := &s.distributions
+	for _, u := range ix.turns { // turns that are granted meanwhile are checked next time
+		if !u.isCurrent() {
+			continue
+		}
+
+		d := u.distribution
+		if s.hasLapsed(u) || s.redirect(u) {
+			d.endTurn(u)
+			s.advance(d)
+		}
+	}
+
+	ix.turns = slices.DeleteFunc(ix.turns, func(u *turn) bool { return !u.isCurrent() })
+}
+
+func (s *shared) hasLapsed(u *turn) bool {
+	w := u.worker
+	d := u.distribution
+	size := d.task.nbytes
+
+	notFetching := w.lastHeartbeat.Sub(u.since) > startPatience && w.metrics.Transfer.InBytes < size
+	overdue := s.event.now.Sub(u.since) > turnTimeout+seconds(min(float64(size)/minTurnRate, maxSeconds))
+	if notFetching || overdue || !s.isResponsive(w) {
+		return true
+	}
+
+	othersWait := len(d.turns) > d.granted
+	return (othersWait || s.workers.byAddress[w.address] != w) && !s.isUseful(u)
+}
+
+// redirect points a worker to other holders if its sender has fallen silent. A host that vanishes or freezes closes
+// no connections, so the worker would otherwise wait for a timeout.
+func (s *shared) redirect(u *turn) bool {
+	if u.sender == nil || len(u.sender.holders) == 0 || slices.ContainsFunc(u.sender.holders, s.isResponsive) {
+		return false
+	}
+
+	addresses := s.alternatives(u.worker, u.distribution.task)
+	if len(addresses) == 0 {
+		return false
+	}
+
+	s.announce(u, addresses, wire.SilentHolderStimulus)
+	return true
+}
+
+// check verifies that the distributions agree with the replicas, and that every waiting worker will get a turn.
+func (ix *distributionIndex) check(report reportFunc) {
+	for t, d := range ix.byTask {
+		holders := 0
+		receiving := 0
+		for _, h := range d.hosts {
+			holders += len(h.holders)
+			if h.receiving {
+				receiving++
+			}
+		}
+		if holders == 0 || holders != t.whoHas.len() || receiving != d.granted {
+			report("incorrect number of holders or transfers in its distribution", t.key)
+		}
+
+		for w, u := range d.turns {
+			h := d.hostOf(w)
+			willBeServed := slices.Contains(h.line, u) && (h.receiving || (h.isWaiting && d.granted > 0))
+			if u.isWaiting() && !willBeServed {
+				report(w.address+" waits for a turn that will not come", t.key)
+			}
+		}
+	}
+}
