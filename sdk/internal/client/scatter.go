@@ -38,24 +38,37 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 	}
 
 	keys := make([]wire.Key, len(items))
+	var nbytes int64
 	for i := range items {
 		keys[i] = items[i].Key
+		nbytes += items[i].Nbytes
 	}
 
 	var targets []string
-	for {
+	var passOn bool
+	for losses := 0; ; {
 		var err error
 		targets, err = c.waitForTargets(ctx, workers)
 		epoch := c.epoch()
 
 		if err == nil {
 			replicas := min(max(copies, 1), len(targets))
-			if replicas > 1 && !c.routes.Direct(ctx, targets[0], items[0].Nbytes) {
+			passOn = replicas > 1 && nbytes >= min(minPassedOn, maxRepeatedUpload/int64(replicas))
+			if passOn || (replicas > 1 && !c.routes.Direct(ctx, targets[0], items[0].Nbytes)) {
 				replicas = 1 // the workers copy it from each other
 			}
 
 			holders := c.assignWorkers(items, targets, replicas)
 			targets, err = c.placeItems(ctx, items, holders, targets)
+		}
+
+		if err == nil && passOn {
+			var lost bool
+			lost, err = c.passOn(ctx, keys, Replication{N: min(copies, len(targets)), Workers: targets})
+			if lost && losses < maxPlacements-1 {
+				losses++
+				continue
+			}
 		}
 
 		// The scheduler will soon have a disconnected worker back, or stop listing it.
@@ -75,7 +88,7 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 
 	copies = min(max(copies, 1), len(targets))
 	futures := c.FuturesOf(keys)
-	if copies == 1 {
+	if copies == 1 || passOn {
 		return futures, nil
 	}
 
@@ -87,6 +100,37 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 	}
 
 	return futures, nil
+}
+
+// Workers pass values on to each other if they have minPassedOn bytes, or all copies together have maxRepeatedUpload.
+// Otherwise it is faster for the client to send every copy.
+const (
+	minPassedOn       = 256 << 10
+	maxRepeatedUpload = 1 << 20
+)
+
+// passOn has the workers copy values that were uploaded once. It reports whether a value was lost before that was done.
+func (c *Client) passOn(ctx context.Context, keys []wire.Key, r Replication) (lost bool, err error) {
+	err = c.Replicate(ctx, keys, r)
+	if _, partial := errors.AsType[*CopiesError](err); err != nil && !partial {
+		return false, err
+	}
+
+	holders, lookupErr := c.WhoHas(ctx, keys)
+	if lookupErr != nil {
+		return false, lookupErr
+	}
+
+	held := map[wire.Key]bool{}
+	for _, h := range holders {
+		held[h.Key] = len(h.Addresses) > 0
+	}
+
+	missing := slices.DeleteFunc(slices.Clone(keys), func(k wire.Key) bool { return held[k] })
+	if len(missing) > 0 {
+		return true, &CopiesError{Op: "replicate", Keys: missing}
+	}
+	return false, err
 }
 
 // epoch returns the epoch of the current or latest session.

@@ -30,3 +30,35 @@ func TestScatter_FailureReleasesKeys(t *testing.T) {
 		}
 	})
 }
+
+func TestScatter_UploadsLargeValueOnceUnlessLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		c, _ := f.dial(Settings{DirectToWorkers: new(true)})
+		done := make(chan error, 1)
+		go func() {
+			items := []Item{{Key: wire.StrKey("x"), Value: encodedInt(1), Nbytes: minPassedOn}}
+			_, err := c.Scatter(t.Context(), items, nil, AllWorkers)
+			done <- err
+		}()
+
+		// Nothing listens at the second address, and the turn of the first worker is restored for the second attempt.
+		first := f.l.ContactAddress()
+		for _, holders := range [][]string{{}, {first}} {
+			running := f.request("ncores_running")
+			c.mu.Lock()
+			c.keys.scattered = 0
+			c.mu.Unlock()
+			running.response <- map[string]any{first: 1, "zzz://b:1": 1}
+
+			for _, op := range []string{"update_data", "update_data", "replicate"} {
+				f.request(op).response <- map[string]any{"status": "OK"}
+			}
+			f.request("who_has").response <- map[string]any{"x": holders}
+		}
+
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -56,14 +56,39 @@ func scatter(c *request.Call, scattered *atomic.Uint32) (any, error) {
 			err = registerScattered(c, shares)
 		}
 		if err == nil {
-			return message.NewResponse(keys), copyScattered(c, keys, workers)
+			err = copyScattered(c, keys, workers)
+			if !c.Bool("broadcast", false) || allInMemory(c, keys) || !mayResend(c, shares, attempt) {
+				return message.NewResponse(keys), err
+			}
+			continue
 		}
 
 		undoScatter(c, shares)
-		if attempt == maxScatterAttempts || !anySwitched(c, shares) {
+		retry := mayResend(c, shares, attempt) || (attempt < maxScatterAttempts && anySwitched(c, shares))
+		if !retry {
 			return nil, err
 		}
 	}
+}
+
+// maxBroadcastAttempts limits the workers that are tried as the source of a broadcast, since the value may be what kills them.
+const maxBroadcastAttempts = 3
+
+// mayResend reports whether a broadcast has lost a worker that was to pass values on, and may try another.
+func mayResend(c *request.Call, shares []scatterShare, attempt int) bool {
+	isLost := func(s scatterShare) bool { return s.to.Ctx.Err() != nil }
+	return c.Bool("broadcast", false) && attempt < maxBroadcastAttempts && slices.ContainsFunc(shares, isLost)
+}
+
+func allInMemory(c *request.Call, keys []wire.Key) bool {
+	missing := false
+	err := c.Loop.Do(c.Ctx, func() {
+		missing = slices.ContainsFunc(keys, func(k wire.Key) bool {
+			current, _ := c.Loop.Machine().State(k)
+			return current != state.Memory
+		})
+	})
+	return err != nil || !missing
 }
 
 // maxScatterAttempts limits how often values are sent again because a worker switched environments.
