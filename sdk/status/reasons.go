@@ -82,3 +82,26 @@ func (r Reason) WithAdvice(advice string) Reason {
 	r.Advice = advice
 	return r
 }
+
+// Condense shortens reasons for display. If more than eight have the same code, as when a fault
+// affects many workers, it keeps the first three and counts the others in the third.
+func Condense(reasons []Reason) []Reason {
+	const maxAlike, kept = 8, 3
+	total := map[string]int{}
+	for i := range reasons {
+		total[reasons[i].Code]++
+	}
+
+	condensed := []Reason{}
+	seen := map[string]int{}
+	for _, r := range reasons {
+		seen[r.Code]++
+		switch n := seen[r.Code]; {
+		case total[r.Code] <= maxAlike || n < kept:
+			condensed = append(condensed, r)
+		case n == kept:
+			condensed = append(condensed, r.And(" (and %v more like this)", total[r.Code]-kept))
+		}
+	}
+	return condensed
+}

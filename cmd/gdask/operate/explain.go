@@ -110,7 +110,7 @@ func (e *explanation) text(width int) string {
 	}
 
 	var reasons []string
-	for _, r := range e.Reasons {
+	for _, r := range status.Condense(e.Reasons) {
 		reasons = append(reasons, strings.TrimSpace(r.Text+". "+r.Advice))
 	}
 	return b.String() + section("Bottlenecks", reasons, width)

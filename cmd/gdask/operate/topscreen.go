@@ -85,7 +85,7 @@ func fit(blocks []*block, lines int) {
 func topText(s *status.Cluster, width, height int) string {
 	findings := &block{noun: "findings", weight: 4}
 	for _, level := range []status.Level{status.Problem, status.Slow, status.Note} {
-		for _, text := range sentences(s.Reasons, level) {
+		for _, text := range sentences(status.Condense(s.Reasons), level) {
 			findings.items = append(findings.items, wrap(string(level)+": "+textutil.EscapeLine(text), width)[2:])
 		}
 	}

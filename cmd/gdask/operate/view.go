@@ -21,7 +21,8 @@ type clusterView struct {
 	*status.Cluster
 	Problems []string `json:"problems"`
 
-	versions workerVersions
+	versions  workerVersions
+	condensed []string // Problems for display
 }
 
 func newClusterView(s *status.Cluster, pools []scaling.Pool) *clusterView {
@@ -34,6 +35,12 @@ func newClusterView(s *status.Cluster, pools []scaling.Pool) *clusterView {
 	}
 
 	v.Problems = append(v.Problems, v.versions.mismatches()...)
+
+	v.condensed = slices.Concat(v.Problems, problemsOf(s))
+	if s.Reasons != nil {
+		v.condensed = slices.Concat(v.Problems, sentences(status.Condense(s.Reasons), status.Problem))
+	}
+
 	v.Problems = append(v.Problems, problemsOf(s)...)
 	return v
 }
@@ -102,7 +109,7 @@ func (v *clusterView) text(width int) string {
 	}
 
 	var warnings, bottlenecks []string
-	for _, r := range v.Reasons {
+	for _, r := range status.Condense(v.Reasons) {
 		switch {
 		case r.Code == status.DisabledUploads || (r.Code == status.WaitingForEnvironment && r.Level != status.Problem):
 			warnings = append(warnings, r.Text)
@@ -112,7 +119,7 @@ func (v *clusterView) text(width int) string {
 	}
 
 	return truncate(b.String(), width) +
-		section("Problems", v.Problems, width) +
+		section("Problems", v.condensed, width) +
 		section("Warnings", warnings, width) +
 		section("Bottlenecks", bottlenecks, width)
 }
@@ -202,14 +209,16 @@ type workerView struct {
 // newWorkerViews returns the workers that have joined and those that a pool has requested.
 func newWorkerViews(s *status.Cluster, pools []scaling.Pool) []workerView {
 	views := make([]workerView, len(s.Workers))
+	byAddress := make(map[string]int, len(s.Workers))
 	for i, w := range s.Workers {
 		views[i].Worker = w
+		byAddress[w.Address] = i
 	}
 
 	for _, p := range pools {
 		for _, w := range p.Workers {
-			i := slices.IndexFunc(views, func(v workerView) bool { return v.Address != "" && v.Address == w.Address })
-			if i < 0 {
+			i, listed := byAddress[w.Address]
+			if !listed || w.Address == "" {
 				views = append(views, workerView{Worker: status.Worker{
 					Name:        w.Name,
 					Address:     w.Address,
@@ -219,6 +228,7 @@ func newWorkerViews(s *status.Cluster, pools []scaling.Pool) []workerView {
 				}})
 
 				i = len(views) - 1
+				byAddress[w.Address] = i
 				views[i].Restarts, views[i].LastExit = exitsOf(s, w.Name)
 			}
 

@@ -16,8 +16,9 @@ import (
 // Requests is the set of scheduler requests that the dashboard uses. All other data is
 // read directly from the scheduler's loop.
 type Requests interface {
-	// Identity describes the scheduler and its workers. It is called on the loop.
-	Identity() message.OrderedMap
+	// Identity describes the scheduler and its workers. It is called on the loop, and its
+	// result off the loop.
+	Identity() func() message.OrderedMap
 
 	// Pools returns the worker pools managed by the cluster. It must not be called on the loop.
 	Pools() []scaling.Pool

@@ -36,7 +36,9 @@ func (noRequests) Pools() []scaling.Pool {
 	}}
 }
 
-func (noRequests) Identity() message.OrderedMap { return message.OrderedMap{{"type", "Scheduler"}} }
+func (noRequests) Identity() func() message.OrderedMap {
+	return func() message.OrderedMap { return message.OrderedMap{{"type", "Scheduler"}} }
+}
 
 func (noRequests) TaskRuns(context.Context, time.Time) ([]state.FinishedRun, error) { return nil, nil }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
@@ -23,12 +24,14 @@ func ago(last time.Duration) time.Time {
 func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.History, error) {
 	h := &status.History{Since: d.options.Started}
 	since := ago(last)
+
+	var runs history.PrefixRuns
 	err := d.loop.Read(ctx, func() {
 		all := d.loop.Machine().History()
 		if start := all.Start(); !start.IsZero() && start.Before(h.Since) {
 			h.Since = start
 		}
-		h.Kinds = all.Prefixes(since)
+		runs = all.PrefixRuns(since)
 		h.Minutes = all.Minutes(since)
 		h.Events = all.Events(since)
 	})
@@ -37,6 +40,7 @@ func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.Hi
 		h.Since = since
 	}
 
+	h.Kinds = runs.ByPrefix()
 	redactEvents(h.Events)
 	return h, err
 }

@@ -40,7 +40,8 @@ const (
 // Snapshots are pushed over WebSockets. Server-sent events would be simpler, but browsers
 // allow only six HTTP/1.1 connections per server, so a seventh tab would never load.
 type live struct {
-	d *Dashboard
+	d       *Dashboard
+	bounded bool // see newSnapshot
 
 	buildLock chan struct{} // held while building a snapshot; guards the fields below
 	current   *sharedSnapshot
@@ -61,8 +62,9 @@ type sharedSnapshot struct {
 	text        []byte // JSON
 	reasons     []status.Reason
 	builtAt     time.Time
-	minInterval time.Duration // minimum time until the next snapshot
-	runs        uint64        // total number of runs so far
+	minInterval time.Duration   // minimum time until the next snapshot
+	workers     []status.Worker // all of them, by name
+	runs        *streamRuns
 	version     version
 }
 
@@ -73,8 +75,8 @@ type version struct {
 	working              bool
 }
 
-func newLive(d *Dashboard) *live {
-	l := &live{d: d, buildLock: make(chan struct{}, 1)}
+func newLive(d *Dashboard, bounded bool) *live {
+	l := &live{d: d, bounded: bounded, buildLock: make(chan struct{}, 1)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
@@ -125,10 +127,10 @@ func (l *live) version(ctx context.Context, now time.Time) (v version, err error
 func (l *live) renew(ctx context.Context, v version, now time.Time) error {
 	var runs uint64
 	if l.current != nil {
-		runs = l.current.runs
+		runs = l.current.runs.total
 	}
 
-	s, err := l.d.newSnapshot(ctx, runs)
+	s, err := l.d.newSnapshot(ctx, runs, l.bounded)
 	if err != nil {
 		return err
 	}
@@ -143,7 +145,8 @@ func (l *live) renew(ctx context.Context, v version, now time.Time) error {
 		reasons:     s.Cluster.Reasons,
 		builtAt:     now,
 		minInterval: min(maxLoopShare*s.took, idleInterval),
-		runs:        s.Stream.Total,
+		workers:     s.workers,
+		runs:        s.runs,
 		version:     v,
 	}
 	return nil

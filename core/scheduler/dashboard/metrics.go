@@ -175,13 +175,13 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 
 	e := emitter{out: out, descriptions: c.descriptions}
+	e.emitWorkerMetrics(s.status)
 	e.load(&s.load)
 	e.peers(&s)
 	e.tasks(s.tasks)
-	e.cluster(s.cluster)
+	e.cluster(s.status.finish())
 	e.stealing(&s.stealing)
 	e.semaphores(s.semaphores)
-	e.emitWorkerMetrics(s.heartbeats)
 }
 
 // metricsSnapshot holds the scheduler state that the metrics are derived from.
@@ -193,10 +193,9 @@ type metricsSnapshot struct {
 	totals     session.Totals
 	exits      map[string]int64 // unexpected worker exits by reason
 	tasks      *taskStats
-	cluster    *status.Cluster // excludes task prefixes
+	status     *statusDraft // excludes task prefixes
 	stealing   state.StealingStats
 	semaphores []coord.SemaphoreStats
-	heartbeats map[string]wire.Metrics // latest heartbeat by worker name
 }
 
 func (s *metricsSnapshot) read(d *Dashboard) {
@@ -204,7 +203,7 @@ func (s *metricsSnapshot) read(d *Dashboard) {
 	exits, _ := l.Machine().UnexpectedExits()
 	*s = metricsSnapshot{
 		exits:      exits,
-		cluster:    d.status(time.Now(), nil, 0),
+		status:     d.readStatus(time.Now(), nil, 0),
 		load:       l.Load(),
 		clients:    l.Session().NumClients(),
 		desired:    l.Machine().AdaptiveTarget(0),
@@ -213,11 +212,6 @@ func (s *metricsSnapshot) read(d *Dashboard) {
 		tasks:      taskStatsOf(l),
 		stealing:   l.Machine().StealingStats(),
 		semaphores: l.Session().CoordinationMachine().Semaphores(),
-		heartbeats: make(map[string]wire.Metrics, l.Session().NumWorkers()),
-	}
-
-	for w := range l.Session().Workers() {
-		s.heartbeats[w.Name] = w.Metrics
 	}
 }
 
@@ -238,7 +232,12 @@ func countWorkers(l *loop.Loop) map[string]int {
 	saturated := l.Machine().Saturated()
 
 	// A worker with many very short tasks can be both idle and saturated. Count it as idle.
-	saturated = slices.DeleteFunc(saturated, func(address string) bool { return slices.Contains(idle, address) })
+	isIdle := make(map[string]bool, len(idle))
+	for _, address := range idle {
+		isIdle[address] = true
+	}
+	saturated = slices.DeleteFunc(saturated, func(address string) bool { return isIdle[address] })
+
 	n["idle"] = len(idle)
 	n["saturated"] = len(saturated)
 	n["partially_saturated"] -= len(idle) + len(saturated)
@@ -363,11 +362,11 @@ func (e emitter) stealing(s *state.StealingStats) {
 	}
 }
 
-// emitWorkerMetrics emits the custom metrics of worker classes and programs.
-func (e emitter) emitWorkerMetrics(heartbeats map[string]wire.Metrics) {
-	byWorker := make(map[string][]usermetrics.Metric, len(heartbeats))
-	for name, m := range heartbeats {
-		byWorker[name] = usermetrics.Of(&m)
+// emitWorkerMetrics emits the custom metrics of worker classes and programs. The draft must not be finished.
+func (e emitter) emitWorkerMetrics(draft *statusDraft) {
+	byWorker := make(map[string][]usermetrics.Metric, len(draft.unparsed))
+	for i, u := range draft.unparsed {
+		byWorker[draft.cluster.Workers[i].Name] = usermetrics.Of(&wire.Metrics{Raw: u.raw, Extra: u.custom})
 	}
 
 	for _, m := range usermetrics.Merge(byWorker) {

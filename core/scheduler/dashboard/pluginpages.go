@@ -69,7 +69,7 @@ func (d *Dashboard) chooseWorker(ctx context.Context, data *pluginPage, wanted s
 	err = d.loop.Read(ctx, func() {
 		for _, w := range workersByName(d.loop) {
 			if classWithPage(w) == data.Name {
-				data.Workers.add(w.Address, w.Name, wanted)
+				data.Workers.addWorker(w.Address, w.Name, wanted)
 				address = cmp.Or(address, w.Address)
 				if w.Address == wanted {
 					address = wanted

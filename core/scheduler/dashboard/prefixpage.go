@@ -20,6 +20,8 @@ type prefixPage struct {
 	Workers  []workerRuns
 	Minutes  []minuteRuns // newest first
 	Errors   []errorGroup
+
+	MoreWorkers int // the number of workers that are not listed
 }
 
 type stateCount struct {
@@ -42,7 +44,18 @@ const maxMinuteRows = 60
 
 func (d *Dashboard) prefixPage(ctx context.Context, r pageRequest) (page, error) {
 	var data *prefixPage
-	err := d.loop.Read(ctx, func() { data = d.readPrefix(r.name) })
+	var runs history.PrefixRuns
+	addresses := map[string]string{}
+	err := d.loop.Read(ctx, func() {
+		data = d.readPrefix(r.name)
+		runs = d.loop.Machine().History().PrefixRuns(time.Time{})
+		for w := range d.loop.Session().Workers() {
+			addresses[w.Name] = w.Address
+		}
+	})
+	if err == nil && data != nil {
+		data.addWorkers(runs.ByPrefix(), addresses)
+	}
 	if err == nil && data == nil {
 		err = &notFoundError{"no task prefix " + r.name +
 			"; if the cluster has had very many, it may be part of " + history.Others}
@@ -78,7 +91,6 @@ func (d *Dashboard) readPrefix(name string) *prefixPage {
 		}
 	}
 
-	data.Workers = d.prefixWorkerRows(name)
 	data.Minutes = prefixMinuteRows(m.History().Minutes(time.Time{}), name)
 
 	groups := m.History().Errors(time.Time{})
@@ -88,21 +100,17 @@ func (d *Dashboard) readPrefix(name string) *prefixPage {
 	return data
 }
 
-func (d *Dashboard) prefixWorkerRows(name string) (rows []workerRuns) {
-	addresses := map[string]string{}
-	for w := range d.loop.Session().Workers() {
-		addresses[w.Name] = w.Address
-	}
-
-	for _, k := range d.loop.Machine().History().Prefixes(time.Time{}) {
-		if k.Name != name {
+func (p *prefixPage) addWorkers(prefixes []status.KindHistory, addresses map[string]string) {
+	for _, k := range prefixes {
+		if k.Name != p.Name {
 			continue
 		}
+
 		for i := range min(len(k.Workers), maxRows) {
-			rows = append(rows, workerRuns{NamedRuns: k.Workers[i], Address: addresses[k.Workers[i].Name]})
+			p.Workers = append(p.Workers, workerRuns{NamedRuns: k.Workers[i], Address: addresses[k.Workers[i].Name]})
 		}
+		p.MoreWorkers = len(k.Workers) - len(p.Workers)
 	}
-	return rows
 }
 
 func prefixMinuteRows(minutes []status.Minute, name string) (rows []minuteRuns) {

@@ -50,6 +50,7 @@ func share(n, all int64) string { return fmt.Sprintf("%.1f%%", 100*float64(n)/fl
 type choice struct {
 	Name, Label string
 	Options     []option
+	More        int // the number of workers that are not listed
 }
 
 type option struct {
@@ -59,6 +60,15 @@ type option struct {
 
 func (c *choice) add(value, text, selected string) {
 	c.Options = append(c.Options, option{Value: value, Text: text, Selected: value == selected})
+}
+
+// addWorker is like add, but lists only the first workers and the selected one.
+func (c *choice) addWorker(address, text, selected string) {
+	if len(c.Options) > maxListedWorkers && address != selected {
+		c.More++
+		return
+	}
+	c.add(address, text, selected)
 }
 
 // schedulerChoice is the value that selects the scheduler in the worker drop-down.
@@ -85,7 +95,7 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 
 	err := d.loop.Read(ctx, func() {
 		for _, w := range workersByName(d.loop) {
-			workers.add(w.Address, "worker "+w.Name, worker)
+			workers.addWorker(w.Address, "worker "+w.Name, worker)
 		}
 
 		for _, p := range d.loop.Machine().Prefixes() {

@@ -23,7 +23,7 @@ var readOnlyPages = slices.Concat(
 		info info/{$} info/assets/{name} info/worker/{name} info/logs/{name} info/task/{name} info/kind/{name}
 		info/main/logs.html info/main/tasks.html info/main/search.html
 		json/{$} json/index.html json/counts.json json/identity.json json/status.json json/programs.json json/exceptions.json
-		json/history.json json/errors.json json/snapshot.json json/taskstream.json json/graph.json
+		json/history.json json/errors.json json/snapshot.json json/taskstream.json json/graph.json json/workers.json
 		api/v1 api/v1/get_workers api/v1/adaptive_target api/v1/check_idle
 		workers exceptions graph groups system hardware`),
 	[]string{workersPath, graphPath, errorsPath, eventsPath, programsPath, httpserver.LivePath[1:]},

@@ -92,19 +92,23 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 	var steps []history.Step
 	var memory []history.MemoryStep
 	var runs streamRuns
-	var s *status.Cluster
+	var draft *statusDraft
+	var prefixes history.PrefixRuns
 	err = d.loop.Read(ctx, func() {
 		m := d.loop.Machine()
 		p.To = time.Now()
 		steps = m.Timeline(p.From, p.To)
 		memory, _ = m.History().MemorySteps(p.From.Unix(), p.To.Unix()+1)
-		s = d.status(p.To, steps, maxSnapshotPrefixes)
 
-		setDiagnosis(s, diagnosis.Since(m, p.From, p.To))
-		s.Events = latestEvents(m.History().Events(p.From))
+		draft = d.readStatus(p.To, steps, maxSnapshotPrefixes)
+		draft.diagnosis = diagnosis.Since(m, p.From, p.To)
+		draft.before = nil
+		draft.after = nil
+		draft.cluster.Events = m.History().Events(p.From)
+
 		p.Errors = redactErrors(m.History().Errors(p.From))
 		p.Bandwidth = bandwidths(d.loop)
-		p.Runs = limitPrefixes(s, m.History().Prefixes(p.From))
+		prefixes = m.History().PrefixRuns(p.From)
 		runs.read(m, 0, history.StreamLength, p.To)
 		d.limitRuns(&runs, p.From, recorded)
 	})
@@ -112,6 +116,9 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 		return err
 	}
 
+	s := draft.finish()
+	s.Reasons = status.Condense(s.Reasons)
+	p.Runs = limitPrefixes(s, prefixes.ByPrefix())
 	for i := range s.Workers {
 		p.Memory += s.Workers[i].MemoryLimit
 	}
@@ -176,7 +183,13 @@ func (d *Dashboard) limitRuns(s *streamRuns, since time.Time, recorded []state.F
 func bandwidths(l *loop.Loop) []fact {
 	perSecond := func(bytes float64) string { return digits.Bytes(int64(bytes)) + "/s" }
 	facts := []fact{{"all workers", perSecond(l.Machine().Bandwidth())}}
-	for _, w := range workersByName(l) {
+	workers := workersByName(l)
+	if len(workers) > maxListedWorkers {
+		facts = append(facts, fact{"listed below", fmt.Sprintf("the first %d of %d workers", maxListedWorkers, len(workers))})
+		workers = workers[:maxListedWorkers]
+	}
+
+	for _, w := range workers {
 		if w.Metrics.Bandwidth >= 1 {
 			facts = append(facts, fact{"to worker " + w.Name, perSecond(w.Metrics.Bandwidth)})
 		}

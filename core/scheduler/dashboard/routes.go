@@ -110,8 +110,8 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 		"hardware":       redirect("status"),
 		"profile-server": redirect("profile?worker=" + schedulerChoice),
 
-		"status":                        d.htmlPage(d.live.page("status", "Status")),
-		"tasks":                         d.htmlPage(d.live.page("stream", "Task stream")),
+		"status":                        d.htmlPage(d.bounded.page("status", "Status")),
+		"tasks":                         d.htmlPage(d.bounded.page("stream", "Task stream")),
 		"tasks/stream.html":             http.HandlerFunc(d.serveStreamDrawing),
 		"profile":                       d.htmlPage(d.profilePage),
 		workersPath:                     d.htmlPage(d.workersPage),
@@ -131,7 +131,7 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 		"json/{$}":              jsonIndex,
 		"json/index.html":       jsonIndex,
 		"json/counts.json":      d.jsonPage(func() any { return countsOf(d.loop) }),
-		"json/identity.json":    d.jsonPage(func() any { return d.requests.Identity() }),
+		"json/identity.json":    jsonFunc(d.identityJSON),
 		"json/status.json":      jsonFunc(func(ctx context.Context, _ *http.Request) (any, error) { return d.Status(ctx) }),
 		"json/programs.json":    jsonFunc(d.programsJSON),
 		"json/exceptions.json":  jsonFunc(d.failedTasksJSON),
@@ -144,7 +144,7 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 // handler may predate the built-in page.
 func (d *Dashboard) replaceablePages() map[string]http.Handler {
 	pages := map[string]http.Handler{
-		graphPath:               d.htmlPage(d.live.page("graph", "Graph")),
+		graphPath:               d.htmlPage(d.bounded.page("graph", "Graph")),
 		eventsPath:              d.htmlPage(d.eventsPage),
 		"info/main/tasks.html":  d.htmlPage(d.taskListPage),
 		"info/main/search.html": d.htmlPage(d.searchPage),
@@ -157,9 +157,10 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 		"json/history.json":     sinceLast(d.History),
 		"json/errors.json":      sinceLast(d.Errors),
 		"json/snapshot.json":    jsonFunc(d.snapshotJSON),
+		"json/workers.json":     jsonFunc(d.workersJSON),
 		"json/graph.json":       jsonFunc(d.live.graphJSON),
 		"json/taskstream.json":  jsonFunc(d.taskStreamJSON),
-		httpserver.LivePath[1:]: http.HandlerFunc(d.live.serve),
+		httpserver.LivePath[1:]: http.HandlerFunc(d.serveLive),
 	}
 
 	maps.Copy(pages, d.panelPages())

@@ -109,7 +109,9 @@ func (d *Dashboard) searchNames(s *search, prefixes, workers, programs *searchRe
 	present := map[string]bool{}
 	for _, w := range workersByName(d.loop) {
 		present[w.Name] = true
-		s.offer(workers, status.WorkerPart(w.Name, w.Address), w.Name, w.Address)
+		if s.matches(w.Name) || s.matches(w.Address) {
+			s.offer(workers, status.WorkerPart(w.Name, w.Address), w.Name, w.Address)
+		}
 	}
 
 	for _, e := range m.History().Events(time.Time{}) {

@@ -70,8 +70,9 @@ type Dashboard struct {
 	requests  Requests
 	options   Options
 	templates func() (*template.Template, error) // parsed on first use
-	live      *live
-	linkKey   string // see newLinkKey
+	live      *live                              // complete snapshots
+	bounded   *live                              // the snapshots that the pages use
+	linkKey   string                             // see newLinkKey
 	server    *http.Server
 	serving   sync.WaitGroup
 
@@ -101,7 +102,8 @@ func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
 		linkKey:   newLinkKey(o),
 		Listen:    tcpsocket.Listen,
 	}
-	d.live = newLive(d)
+	d.live = newLive(d, false)
+	d.bounded = newLive(d, true)
 	return d
 }
 
@@ -252,6 +254,7 @@ func (d *Dashboard) Close(ctx context.Context) error {
 	defer d.serving.Wait()
 
 	d.live.close()
+	d.bounded.close()
 	if err := d.server.Shutdown(ctx); err != nil {
 		return d.server.Close()
 	}

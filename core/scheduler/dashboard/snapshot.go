@@ -1,10 +1,12 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -22,7 +24,12 @@ type snapshot struct {
 	Chart   threadChart     `json:"chart"`
 	Stream  taskStream      `json:"stream"`
 
-	took time.Duration // time spent on the loop
+	// Totals is set only in a bounded snapshot of a large cluster, whose lists are incomplete. See bound.
+	Totals *workerTotals `json:"totals,omitempty"`
+
+	took    time.Duration   // time spent on the loop
+	workers []status.Worker // all of them, by name
+	runs    *streamRuns
 }
 
 // taskStream holds the most recent task runs.
@@ -52,53 +59,95 @@ const (
 	maxNewRuns          = 1000
 )
 
-// newSnapshot returns the cluster state, skipping the first n runs.
-func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error) {
-	s := &snapshot{Started: unixSeconds(d.options.Started)}
+// newSnapshot returns the cluster state, skipping the first n runs. If bounded is
+// true, the size of the result does not depend on the number of workers.
+func (d *Dashboard) newSnapshot(ctx context.Context, n uint64, bounded bool) (*snapshot, error) {
+	s := &snapshot{Started: unixSeconds(d.options.Started), runs: new(streamRuns)}
 	pools := status.NewPools(d.requests.Pools())
 
 	var steps []history.Step
 	var memory []history.MemoryStep
-	var runs streamRuns
+	var draft *statusDraft
+	large := false
 	now := time.Now()
 	err := d.loop.Read(ctx, func() {
 		now = time.Now()
 		steps = latestSteps(d.loop.Machine(), now)
 		memory = latestMemory(d.loop.Machine(), steps, now)
-		s.Cluster = d.status(now, steps, maxSnapshotPrefixes)
-		runs.read(d.loop.Machine(), n, maxNewRuns, now)
+		draft = d.readStatus(now, steps, maxSnapshotPrefixes)
+
+		large = bounded && len(draft.cluster.Workers) > maxListedWorkers
+		if large {
+			s.runs.read(d.loop.Machine(), 0, history.StreamLength, now)
+		} else {
+			s.runs.read(d.loop.Machine(), n, maxNewRuns, now)
+		}
 		s.took = time.Since(now)
 	})
 	if err != nil {
 		return nil, err
 	}
 
+	s.Cluster = draft.finish()
 	s.Cluster.Pools = pools
+	s.workers = s.Cluster.Workers
 	s.Memory = newMemoryChart(memory)
 	s.Chart = newThreadChart(steps, s.Cluster.Prefixes, now)
-	s.Stream = runs.describe()
+
+	if bounded {
+		s.Cluster.Reasons = status.Condense(s.Cluster.Reasons)
+	}
+	if large {
+		s.bound()
+	} else {
+		s.Stream = s.runs.describe()
+	}
 	return s, nil
 }
 
 // streamRuns is the raw data for a taskStream. It is copied on the loop; the slower
 // conversion happens off the loop.
 type streamRuns struct {
-	total             uint64
-	finished, running []history.StreamRun
-	colors            map[string]int
-	events            []status.Event
-	now               time.Time
+	total    uint64
+	finished []history.StreamRun
+	running  []state.RunningTask
+	colors   map[string]int
+	events   []status.Event
+	now      time.Time
 }
 
 func (s *streamRuns) read(m *state.Machine, after uint64, limit int, now time.Time) {
 	s.finished, s.total = m.History().Stream(after, limit)
 	s.events = m.History().Events(time.Time{})
+	s.running = m.Running(now)
 	s.now = now
+	s.readColors(m)
+}
 
-	running := m.Running(now)
+func (s *streamRuns) readColors(m *state.Machine) {
+	s.colors = map[string]int{}
+	add := func(prefix string) {
+		if _, known := s.colors[prefix]; !known {
+			s.colors[prefix] = m.History().Color(prefix)
+		}
+	}
+
+	for i := range s.finished {
+		add(s.finished[i].Prefix)
+	}
+	for i := range s.running {
+		add(s.running[i].Prefix)
+	}
+}
+
+// longestRunning returns the runs in progress that started first.
+func (s *streamRuns) longestRunning() (runs []history.StreamRun) {
+	running := slices.Clone(s.running)
+	slices.SortStableFunc(running, func(a, b state.RunningTask) int { return cmp.Compare(b.Seconds, a.Seconds) })
+
+	end := unixSeconds(s.now)
 	for _, r := range running[:min(len(running), maxNewRuns)] {
-		end := unixSeconds(now)
-		s.running = append(s.running, history.StreamRun{
+		runs = append(runs, history.StreamRun{
 			Key:     r.Key,
 			Prefix:  r.Prefix,
 			Worker:  r.Worker,
@@ -106,19 +155,7 @@ func (s *streamRuns) read(m *state.Machine, after uint64, limit int, now time.Ti
 			Compute: [2]float64{end - r.Seconds, end},
 		})
 	}
-
-	s.readColors(m)
-}
-
-func (s *streamRuns) readColors(m *state.Machine) {
-	s.colors = map[string]int{}
-	for _, runs := range [][]history.StreamRun{s.finished, s.running} {
-		for i := range runs {
-			if _, known := s.colors[runs[i].Prefix]; !known {
-				s.colors[runs[i].Prefix] = m.History().Color(runs[i].Prefix)
-			}
-		}
-	}
+	return runs
 }
 
 func (s *streamRuns) describe() taskStream {
@@ -148,7 +185,7 @@ func (s *streamRuns) describe() taskStream {
 	return taskStream{
 		Total:   s.total,
 		Runs:    describe(s.finished),
-		Running: describe(s.running),
+		Running: describe(s.longestRunning()),
 		Marks:   streamMarks(s.events, s.now),
 	}
 }
@@ -174,17 +211,36 @@ func (d *Dashboard) latestRuns(ctx context.Context, n uint64, limit int) (taskSt
 }
 
 // taskStreamJSON serves the runs that a page missed: all retained runs, or only those
-// following the "after" query parameter.
+// following the "after" query parameter. With "sample", it serves the runs of some of the
+// workers that match its value, by name or task prefix.
 func (d *Dashboard) taskStreamJSON(ctx context.Context, r *http.Request) (any, error) {
+	if r.URL.Query().Has("sample") {
+		s, err := d.bounded.latest(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return s.runs.sample(s.workers, r.URL.Query().Get("sample"), new(budget(maxSnapshotBytes))), nil
+	}
+
 	after, _ := strconv.ParseUint(r.URL.Query().Get("after"), 10, 64) // 0 if missing
 	return d.latestRuns(ctx, after, history.StreamLength)
 }
 
 // snapshotJSON is the polling fallback for pages whose WebSocket is blocked by a proxy.
-func (d *Dashboard) snapshotJSON(ctx context.Context, _ *http.Request) (any, error) {
-	s, err := d.live.latest(ctx)
+func (d *Dashboard) snapshotJSON(ctx context.Context, r *http.Request) (any, error) {
+	s, err := d.liveFor(r).latest(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return json.RawMessage(s.text), nil
 }
+
+// liveFor returns the snapshots that a request asks for.
+func (d *Dashboard) liveFor(r *http.Request) *live {
+	if r.URL.Query().Get("bounded") == "true" {
+		return d.bounded
+	}
+	return d.live
+}
+
+func (d *Dashboard) serveLive(w http.ResponseWriter, r *http.Request) { d.liveFor(r).serve(w, r) }

@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 	"time"
 
@@ -30,17 +31,22 @@ const (
 )
 
 // Status returns the current state of the cluster.
-func (d *Dashboard) Status(ctx context.Context) (s *status.Cluster, err error) {
+func (d *Dashboard) Status(ctx context.Context) (*status.Cluster, error) {
 	pools := status.NewPools(d.requests.Pools())
-	err = d.loop.Read(ctx, func() {
+
+	var draft *statusDraft
+	err := d.loop.Read(ctx, func() {
 		now := time.Now()
-		s = d.status(now, latestSteps(d.loop.Machine(), now), maxPrefixes)
-		s.Pools = pools
+		draft = d.readStatus(now, latestSteps(d.loop.Machine(), now), maxPrefixes)
 	})
-	if err == nil {
-		d.nameEnvironments(ctx, s.Workers)
+	if err != nil {
+		return nil, err
 	}
-	return s, err
+
+	s := draft.finish()
+	s.Pools = pools
+	d.nameEnvironments(ctx, s.Workers)
+	return s, nil
 }
 
 // nameEnvironments adds the names of sent environments. It must not be called on the loop.
@@ -60,9 +66,26 @@ func (d *Dashboard) nameEnvironments(ctx context.Context, workers []status.Worke
 	}
 }
 
-// status builds the cluster status, including a diagnosis of the most recent work. It
+// statusDraft is what the loop copies for a status. Decoding, sorting and comparing the
+// workers takes much longer, and happens off the loop.
+type statusDraft struct {
+	cluster       *status.Cluster
+	unparsed      []unparsedWorker // in the order of cluster.Workers
+	diagnosis     *diagnosis.Draft
+	before, after []status.Reason // reasons that precede and follow those of the diagnosis
+}
+
+// unparsedWorker refers to values that the loop replaces, but never modifies.
+type unparsedWorker struct {
+	extra     wire.Opaque
+	raw       []byte
+	custom    map[string]any
+	withdrawn map[string]string
+}
+
+// readStatus starts the cluster status, including a diagnosis of the most recent work. It
 // must be called on the loop.
-func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *status.Cluster {
+func (d *Dashboard) readStatus(now time.Time, steps []history.Step, prefixes int) *statusDraft {
 	m := d.loop.Machine()
 	load := d.loop.Load()
 	tasks := taskStatsOf(d.loop)
@@ -78,10 +101,12 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 		Finished:       tasks.finished,
 		Tasks:          tasks.states,
 		TasksPerSecond: runsPerSecond(steps, now),
-		Workers:        workerStatuses(d.loop, now),
 		Exits:          exitsOf(d.loop, now),
-		Events:         latestEvents(m.History().Events(time.Time{})),
+		Events:         m.History().Events(time.Time{}),
 	}
+
+	draft := &statusDraft{cluster: s}
+	draft.readWorkers(d.loop, now)
 
 	s.Journal = journalStatus(d.loop, now)
 	s.Batches = d.loop.Session().BatchOverview()
@@ -95,8 +120,30 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 	setWork(s, m, tasks, now)
 	s.Programs = m.ProgramLoads()
 
-	found := diagnosis.Latest(m, now)
-	found.Reasons = slices.Concat(d.loop.Session().BatchProblems(), found.Reasons, d.loop.Session().UploadReasons())
+	draft.diagnosis = diagnosis.Latest(m, now)
+	draft.before = d.loop.Session().BatchProblems()
+	draft.after = d.loop.Session().UploadReasons()
+	return draft
+}
+
+// finish completes the status. It must be called only once.
+func (draft *statusDraft) finish() *status.Cluster {
+	s := draft.cluster
+	for i := range s.Workers {
+		draft.unparsed[i].describe(&s.Workers[i])
+	}
+
+	slices.SortFunc(s.Workers, func(a, b status.Worker) int {
+		return cmp.Or(compareNames(a.Name, b.Name), cmp.Compare(a.Address, b.Address))
+	})
+
+	s.Events = latestEvents(s.Events)
+	for i := range s.Exits.Latest {
+		redactExit(&s.Exits.Latest[i])
+	}
+
+	found := draft.diagnosis.Finish()
+	found.Reasons = slices.Concat(draft.before, found.Reasons, draft.after)
 	setDiagnosis(s, found)
 	return s
 }
@@ -165,52 +212,70 @@ func latestEvents(all []status.Event) []status.Event {
 	return redactEvents(latest)
 }
 
-// workerStatuses returns the status of each worker, ordered as in workersByName.
-func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
-	workers := []status.Worker{}
+func (draft *statusDraft) readWorkers(l *loop.Loop, now time.Time) {
+	summaries := l.Machine().WorkerSummaries()
+	workers := make([]status.Worker, 0, len(summaries))
+	draft.unparsed = make([]unparsedWorker, 0, len(summaries))
+
 	usual := session.UnresponsiveThreshold(l.Session().NumWorkers())
-	for _, w := range workersByName(l) {
-		info, _ := l.Machine().Worker(w.Address)
+	for i := range summaries {
+		info := &summaries[i]
+		w := l.Session().Worker(info.Address)
+		if w == nil {
+			continue
+		}
+
 		silent := max(0, now.Sub(w.LastSeen()))
 		restarts := l.Machine().RestartsOf(w.Address)
-		class, version := w.Class()
 
 		binding, next := w.Binding()
-		if !w.Runs(runtimes.Python) && binding == wire.OwnEnvironment {
+		if binding == wire.OwnEnvironment && !w.Runs(runtimes.Python) {
 			binding = ""
 		}
 
+		draft.unparsed = append(draft.unparsed, unparsedWorker{w.Registration.Extra, w.Metrics.Raw, w.Metrics.Extra, w.Withdrawn})
 		workers = append(workers, status.Worker{
-			Address:          w.Address,
-			Name:             w.Name,
-			Status:           w.Status,
-			Class:            class,
-			ClassVersion:     version,
-			Threads:          w.Registration.NThreads,
-			CPU:              w.Metrics.CPU,
-			Memory:           w.Metrics.Memory,
-			MemoryLimit:      int64(w.Registration.MemoryLimit),
-			Managed:          info.Memory.Managed,
-			Unmanaged:        info.Memory.Unmanaged(),
-			Spilled:          info.OnDisk,
-			Occupancy:        info.Occupancy,
-			Processing:       info.Processing,
-			InMemory:         info.HasWhat,
-			Silent:           silent.Seconds(),
-			Unresponsive:     silent > usual || w.Absent(),
-			Absent:           w.Absent(),
-			Environment:      binding,
-			SwitchingTo:      next,
-			Restarts:         restarts.Count,
-			LastExit:         newExit(restarts.Last, now),
-			DiskProblem:      w.Metrics.ExtraText(wire.DiskProblem),
-			SilentPython:     w.Metrics.ExtraText(wire.SilentPython),
-			OverdueFunctions: w.Metrics.ExtraText(wire.OverdueFunctions),
-			RuntimeProblem:   secrets.RedactText(runtimes.Describe(w.Withdrawn)),
+			Address:      w.Address,
+			Name:         w.Name,
+			Status:       w.Status,
+			Threads:      w.Registration.NThreads,
+			CPU:          w.Metrics.CPU,
+			Memory:       w.Metrics.Memory,
+			MemoryLimit:  int64(w.Registration.MemoryLimit),
+			Managed:      info.Memory.Managed,
+			Unmanaged:    info.Memory.Unmanaged(),
+			Spilled:      info.OnDisk,
+			Occupancy:    info.Occupancy,
+			Processing:   info.Processing,
+			InMemory:     info.HasWhat,
+			Silent:       silent.Seconds(),
+			Unresponsive: silent > usual || w.Absent(),
+			Absent:       w.Absent(),
+			Environment:  binding,
+			SwitchingTo:  next,
+			Restarts:     restarts.Count,
+			LastExit:     newExit(restarts.Last, now),
 		})
 	}
 
-	return workers
+	draft.cluster.Workers = workers
+}
+
+func (u *unparsedWorker) describe(w *status.Worker) {
+	class, _ := u.extra.Field(wire.WorkerClass)
+	version, _ := u.extra.Field(wire.WorkerClassVersion)
+	w.Class = class.Text()
+	w.ClassVersion = version.Text()
+
+	metrics := wire.Metrics{Raw: u.raw, Extra: u.custom}
+	w.DiskProblem = metrics.ExtraText(wire.DiskProblem)
+	w.SilentPython = metrics.ExtraText(wire.SilentPython)
+	w.OverdueFunctions = metrics.ExtraText(wire.OverdueFunctions)
+
+	if len(u.withdrawn) > 0 {
+		w.RuntimeProblem = secrets.RedactText(runtimes.Describe(u.withdrawn))
+	}
+	redactExit(w.LastExit)
 }
 
 // exitsOf returns the unexpected worker exits, including workers that were not
@@ -228,6 +293,7 @@ func exitsOf(l *loop.Loop, now time.Time) status.Exits {
 	return exits
 }
 
+// newExit returns an exit that has yet to be passed to redactExit.
 func newExit(e *state.ExitRecord, now time.Time) *status.Exit {
 	if e == nil {
 		return nil
@@ -239,18 +305,32 @@ func newExit(e *state.ExitRecord, now time.Time) *status.Exit {
 		Time:       e.At,
 		SecondsAgo: max(0, now.Sub(e.At)).Seconds(),
 		Reason:     e.Kind(),
-		Cause:      secrets.RedactText(e.Summary()),
+		Cause:      e.Summary(),
+	}
+}
+
+func redactExit(e *status.Exit) {
+	if e != nil {
+		e.Cause = secrets.RedactText(e.Cause)
 	}
 }
 
 func workersByName(l *loop.Loop) []*session.Worker {
-	workers := l.Session().ListWorkers()
-	slices.SortStableFunc(workers, func(a, b *session.Worker) int { return compareNames(a.Name, b.Name) })
+	workers := slices.Collect(l.Session().Workers())
+	slices.SortFunc(workers, func(a, b *session.Worker) int { return compareNames(a.Name, b.Name) })
 	return workers
 }
 
 // compareNames sorts 10 after 9, since most worker names end in a number.
 func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) }
+
+func (d *Dashboard) identityJSON(ctx context.Context, _ *http.Request) (any, error) {
+	var describe func() message.OrderedMap
+	if err := d.loop.Read(ctx, func() { describe = d.requests.Identity() }); err != nil {
+		return nil, err
+	}
+	return describe(), nil
+}
 
 // countsOf returns the contents of /json/counts.json, using Dask's field names.
 func countsOf(l *loop.Loop) message.OrderedMap {

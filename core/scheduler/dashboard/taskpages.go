@@ -20,6 +20,7 @@ type taskPage struct {
 	Explain                    []string
 	Facts                      []fact // empty if the task was forgotten
 	Workers                    []status.Part
+	MoreWorkers                int // the number of workers that are not listed
 	NDependencies, NDependents int
 	Dependencies, Dependents   []string // truncated to the first keys
 	Text, Traceback            string   // set if the task failed
@@ -90,7 +91,8 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		return
 	}
 
-	for _, address := range workers {
+	data.MoreWorkers = max(len(workers)-maxListedWorkers, 0)
+	for _, address := range workers[:len(workers)-data.MoreWorkers] {
 		link := d.workerPart(address)
 		if link.Text != address {
 			link.Text += " at " + address

@@ -11,18 +11,48 @@ import (
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func (d *Dashboard) workersPage(ctx context.Context, _ pageRequest) (page, error) {
-	s, err := d.Status(ctx)
-	return page{template: "workers", title: "Workers", data: s}, err
+// workersPage is the template data for the list of workers.
+type workersPage struct {
+	*status.Cluster
+	Listed []status.Worker
 }
 
-func (d *Dashboard) schedulerLogPage(context.Context, pageRequest) (page, error) {
-	return page{template: "logs", title: "Scheduler log", data: d.logLines(time.Time{})}, nil
+func (d *Dashboard) workersPage(ctx context.Context, _ pageRequest) (page, error) {
+	s, err := d.Status(ctx)
+	if err != nil {
+		return page{}, err
+	}
+
+	data := workersPage{Cluster: s, Listed: s.Workers}
+	if len(s.Workers) > maxListedWorkers {
+		data.Listed = firstWorkers(orderWorkers(s.Workers, urgency), maxListedWorkers)
+	}
+	return page{template: "workers", title: "Workers", data: data}, nil
+}
+
+// logPage is the template data for the scheduler's log.
+type logPage struct {
+	Filter string
+	Lines  []LogLine
+	Total  int
+}
+
+func (d *Dashboard) schedulerLogPage(_ context.Context, r pageRequest) (page, error) {
+	data := logPage{Filter: r.query.Get("filter"), Lines: d.logLines(time.Time{})}
+	data.Total = len(data.Lines)
+	if data.Filter != "" {
+		// Matching the original text would reveal secrets one character at a time.
+		data.Lines = slices.DeleteFunc(data.Lines, func(l LogLine) bool {
+			return !containsFold(l.Level+" "+secrets.RedactText(l.Text), data.Filter)
+		})
+	}
+	return page{template: "schedulerlog", title: "Scheduler log", data: data}, nil
 }
 
 // logLines returns the scheduler's log lines since the given time, newest first.
@@ -67,48 +97,62 @@ type workerPrefixRow struct {
 
 func (d *Dashboard) workerPage(ctx context.Context, r pageRequest) (page, error) {
 	data := workerPage{Address: r.name}
+
+	var draft *statusDraft
+	var events []status.Event
+	var runs history.PrefixRuns
 	err := d.loop.Read(ctx, func() {
-		d.readWorker(&data)
-		data.addHistory(d.loop.Machine().History())
+		draft = d.readWorker(&data)
+		events = d.loop.Machine().History().Events(time.Time{})
+		runs = d.loop.Machine().History().PrefixRuns(time.Time{})
 	})
-	if err == nil && len(data.Table) > 0 {
+	if err != nil {
+		return page{}, err
+	}
+
+	data.addHistory(events, runs.ByPrefix())
+	if draft != nil {
+		data.addStatus(draft.finish())
 		d.nameEnvironments(ctx, data.Table)
 		data.Facts = slices.Insert(data.Facts, 1, fact{"Python environment", data.Table[0].DescribeEnvironment()})
 		data.Facts = slices.Insert(data.Facts, 0, fact{"Worker class", data.Table[0].DescribeClasses()})
 	}
-	if err == nil && data.Name == "" {
+	if data.Name == "" {
 		err = workerNotFound(r.name)
 	}
 	return page{template: "worker", title: "Worker " + data.Name, data: data}, err
 }
 
-func (d *Dashboard) readWorker(p *workerPage) {
+// readWorker returns nil if the worker has left.
+func (d *Dashboard) readWorker(p *workerPage) *statusDraft {
 	w := d.loop.Session().Worker(p.Address)
 	m := d.loop.Machine()
 	if w == nil {
-		return
+		return nil
 	}
 
 	info, _ := m.Worker(p.Address)
-	s := d.status(time.Now(), nil, 0)
-	link := status.WorkerPart(w.Name, w.Address)
 	p.Name = w.Name
 	p.Facts = workerFacts(w, &info)
 	p.Dashboard = proxyLink(w)
 	p.Plugin = classWithPage(w)
 
-	p.Table = slices.DeleteFunc(s.Workers, func(w status.Worker) bool { return w.Address != p.Address })
-	p.Reasons = slices.DeleteFunc(s.Reasons, func(r status.Reason) bool { return !slices.Contains(r.Parts, link) })
 	p.NProcessing = info.Processing
 	p.NInMemory = info.HasWhat
 	p.Processing = firstKeys(m.Processing(p.Address))
 	p.InMemory = firstKeys(m.HasWhat(p.Address))
+	return d.readStatus(time.Now(), nil, 0)
+}
+
+func (p *workerPage) addStatus(s *status.Cluster) {
+	link := status.WorkerPart(p.Name, p.Address)
+	p.Table = slices.DeleteFunc(s.Workers, func(w status.Worker) bool { return w.Address != p.Address })
+	p.Reasons = slices.DeleteFunc(s.Reasons, func(r status.Reason) bool { return !slices.Contains(r.Parts, link) })
 }
 
 // addHistory fills in the history of all workers with this name, which is available even
 // after the worker has left.
-func (p *workerPage) addHistory(h *history.History) {
-	events := h.Events(time.Time{})
+func (p *workerPage) addHistory(events []status.Event, prefixes []status.KindHistory) {
 	i := slices.IndexFunc(events, func(e status.Event) bool { return e.Address == p.Address })
 	if i >= 0 && p.Name == "" {
 		p.Name = events[i].Worker
@@ -117,7 +161,7 @@ func (p *workerPage) addHistory(h *history.History) {
 	p.Events = redactEvents(slices.DeleteFunc(events, func(e status.Event) bool { return e.Worker != p.Name }))
 	slices.Reverse(p.Events)
 
-	for _, k := range h.Prefixes(time.Time{}) {
+	for _, k := range prefixes {
 		row := workerPrefixRow{NamedRuns: status.NamedRuns{Name: k.Name}}
 		for i := range k.Workers {
 			if k.Workers[i].Name == p.Name {

@@ -48,14 +48,24 @@ type facts struct {
 	steps       []history.Step
 	workStart   time.Time // may precede the steps; zero in reports
 	inProgress  bool      // the work is still in progress
-	workers     []state.WorkerInfo
-	cells       []history.Cell
-	cpu         map[string]float64
+	workers     []state.WorkerSummary
+	times       []history.WorkerTime
 	timings     []history.Timing
+
+	// The sums of times. They are set by slowWorkers.
+	timeByWorker map[string]history.WorkerTime
+	totalTime    history.WorkerTime
+}
+
+// Draft is a diagnosis that lacks the comparison of workers, which is slow for a large cluster.
+type Draft struct {
+	facts         *facts
+	whole         *threadTime
+	before, after []status.Reason // reasons that precede and follow those about slow workers
 }
 
 // Latest diagnoses the work in progress or, if the cluster is idle, the most recent work.
-func Latest(m *state.Machine, now time.Time) Diagnosis {
+func Latest(m *state.Machine, now time.Time) *Draft {
 	last := m.History().LastWork()
 	steps := m.Timeline(last.Add(-workTime), now)
 	f := newFacts(m, now, afterLastPause(steps))
@@ -72,7 +82,7 @@ func Latest(m *state.Machine, now time.Time) Diagnosis {
 
 	d := f.diagnose()
 	if !f.inProgress && len(f.steps) > 0 {
-		d.Reasons = append(d.Reasons, status.NewReason("ended", status.Note,
+		d.after = append(d.after, status.NewReason("ended", status.Note,
 			"the cluster is idle; timings refer to work that finished %v ago",
 			units.FormatDuration(now.Sub(last).Truncate(time.Second))))
 	}
@@ -80,7 +90,7 @@ func Latest(m *state.Machine, now time.Time) Diagnosis {
 }
 
 // Since diagnoses all work since the given time. It is used for reports.
-func Since(m *state.Machine, since, now time.Time) Diagnosis {
+func Since(m *state.Machine, since, now time.Time) *Draft {
 	steps := m.Timeline(since, now)
 	for len(steps) > 0 && steps[0].IsIdle() {
 		steps = steps[1:]
@@ -93,11 +103,11 @@ func Since(m *state.Machine, since, now time.Time) Diagnosis {
 }
 
 func newFacts(m *state.Machine, now time.Time, steps []history.Step) *facts {
-	return &facts{m: m, now: now, steps: steps, workers: m.Workers()}
+	return &facts{m: m, now: now, steps: steps, workers: m.WorkerSummaries()}
 }
 
 func (f *facts) readRuns(since time.Time) {
-	f.cells, f.cpu = f.m.History().Cells(since)
+	f.times = f.m.History().WorkerTimes(since)
 	f.timings = f.m.History().Timings(since)
 }
 
@@ -122,18 +132,24 @@ func afterLastPause(steps []history.Step) []history.Step {
 	return steps[start:]
 }
 
-func (f *facts) diagnose() Diagnosis {
-	speeds := map[string]Speed{}
-	whole := sumSteps(f.steps)
-	reasons := slices.Concat(f.unrunnable(), f.environmentWaits(), f.brokenLinks(), f.m.SlowShuffle(), f.exits(),
-		f.slowWorkers(speeds), f.threadTime(whole), f.memory(), f.failures())
-	Sort(reasons)
-
-	d := Diagnosis{Reasons: reasons, Speeds: speeds, Seconds: whole.span, Shares: map[string]float64{}}
-	for prefix, k := range whole.prefixes {
-		d.Shares[prefix] = fraction(k.Compute, whole.compute)
-	}
+func (f *facts) diagnose() *Draft {
+	d := &Draft{facts: f, whole: sumSteps(f.steps)}
+	d.before = slices.Concat(f.unrunnable(), f.environmentWaits(), f.brokenLinks(), f.m.SlowShuffle(), f.exits())
+	d.after = slices.Concat(f.threadTime(d.whole), f.memory(), f.failures())
+	f.m = nil
 	return d
+}
+
+// Finish completes the diagnosis. It does not access the state machine, so the scheduler need not wait for it.
+func (d *Draft) Finish() Diagnosis {
+	found := Diagnosis{Speeds: map[string]Speed{}, Seconds: d.whole.span, Shares: map[string]float64{}}
+	found.Reasons = slices.Concat(d.before, d.facts.slowWorkers(found.Speeds), d.after)
+	Sort(found.Reasons)
+
+	for prefix, k := range d.whole.prefixes {
+		found.Shares[prefix] = fraction(k.Compute, d.whole.compute)
+	}
+	return found
 }
 
 // Sort orders reasons by severity, most severe first.

@@ -25,7 +25,7 @@ func lastWorker(change func(w *worker)) func(int, *worker) {
 
 func TestDiagnosis_HealthyCluster(t *testing.T) {
 	c := newCluster(t, 4, lastWorker(func(w *worker) { w.clockAhead = 3600 }))
-	if reasons := Latest(c.m, c.now).Reasons; len(reasons) > 0 {
+	if reasons := Latest(c.m, c.now).Finish().Reasons; len(reasons) > 0 {
 		t.Errorf("before the first task: %v", reasons)
 	}
 
@@ -404,7 +404,7 @@ func TestDiagnosis_ReportTimeRange(t *testing.T) {
 	c.submit("measured", 80, work{seconds: 0.5})
 	c.wait(10)
 
-	reasons := Since(c.m, since, c.now).Reasons
+	reasons := Since(c.m, since, c.now).Finish().Reasons
 	if len(reasons) != 1 || reasons[0].Text != "measured tasks take the most time: 100% of all compute time, over 80 runs averaging 500ms" {
 		t.Errorf("%+v", reasons)
 	}

@@ -180,7 +180,7 @@ func (g *generated) runHealthy() {
 			g.submitMixed()
 		}
 
-		g.expectNothing(Latest(g.m, g.now))
+		g.expectNothing(Latest(g.m, g.now).Finish())
 	}
 
 	g.releaseAll()
@@ -210,9 +210,9 @@ func TestGenerated_HealthyClusters(t *testing.T) {
 			for range 3 {
 				g.runHealthy()
 				g.wait(math.Exp(g.between(0, 3.7)))
-				g.expectNothing(Latest(g.m, g.now))
+				g.expectNothing(Latest(g.m, g.now).Finish())
 			}
-			g.expectNothing(Since(g.m, g.start, g.now))
+			g.expectNothing(Since(g.m, g.start, g.now).Finish())
 		})
 	}
 }
@@ -302,7 +302,7 @@ func TestGenerated_InjectedCause(t *testing.T) {
 				g.note("planting: %s", name)
 
 				code, words := plant(g)
-				if found := g.findings(Latest(g.m, g.now)); len(found) != 1 || found[0].Code != code ||
+				if found := g.findings(Latest(g.m, g.now).Finish()); len(found) != 1 || found[0].Code != code ||
 					!strings.Contains(found[0].Text, words) {
 					g.fail(fmt.Sprintf("want only %s with %q", code, words), found...)
 				}

@@ -133,7 +133,7 @@ func (f *facts) spilling(spilled int64, workers int, peak int64) []status.Reason
 
 // unmanaged reports the worker with the most long-lived unmanaged memory.
 func (f *facts) unmanaged() []status.Reason {
-	var worst *state.WorkerInfo
+	var worst *state.WorkerSummary
 	for i := range f.workers {
 		w := &f.workers[i]
 		if w.MemoryLimit > 0 && float64(w.Memory.UnmanagedOld) >= highUnmanaged*float64(w.MemoryLimit) &&

@@ -310,7 +310,7 @@ func (c *cluster) heartbeat(w *worker) {
 }
 
 func (c *cluster) reason(code string) (status.Reason, bool) {
-	reasons := Latest(c.m, c.now).Reasons
+	reasons := Latest(c.m, c.now).Finish().Reasons
 	if i := slices.IndexFunc(reasons, func(r status.Reason) bool { return r.Code == code }); i >= 0 {
 		return reasons[i], true
 	}
@@ -338,7 +338,7 @@ func (c *cluster) says(code string, words ...string) status.Reason {
 // expectOnly checks that every reason other than a note has one of the given codes.
 func (c *cluster) expectOnly(codes ...string) {
 	c.t.Helper()
-	for _, r := range Latest(c.m, c.now).Reasons {
+	for _, r := range Latest(c.m, c.now).Finish().Reasons {
 		if r.Level != status.Note && !slices.Contains(codes, r.Code) {
 			c.t.Errorf("%s: %s", r.Code, r.Text)
 		}
@@ -353,7 +353,7 @@ func (c *cluster) expectAbsent(code string) {
 }
 
 func (c *cluster) sentences() (all string) {
-	for _, r := range Latest(c.m, c.now).Reasons {
+	for _, r := range Latest(c.m, c.now).Finish().Reasons {
 		all += r.Code + ": " + r.Text + "\n"
 	}
 	return all

@@ -316,10 +316,12 @@ func compareOverTime(timings []history.Timing, pinned bool) (whole, slow map[str
 
 // slowWorkers reports the workers whose runs take longer, and fills in speeds.
 func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
+	f.sumTimes()
+
 	var slow, uneven []status.Reason
 	for _, pinned := range []bool{false, true} {
 		whole, found := compareOverTime(f.timings, pinned)
-		var workers []*state.WorkerInfo
+		var workers []*state.WorkerSummary
 		for i := range f.workers {
 			w := &f.workers[i]
 			if c := whole[w.Address]; c != nil && !pinned {
@@ -330,7 +332,7 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 			}
 		}
 
-		slices.SortStableFunc(workers, func(a, b *state.WorkerInfo) int {
+		slices.SortStableFunc(workers, func(a, b *state.WorkerSummary) int {
 			return cmp.Compare(found[b.Address].slowdown(), found[a.Address].slowdown())
 		})
 
@@ -367,7 +369,7 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 	return append(slow, uneven[:min(len(uneven), maxPerCategory)]...)
 }
 
-func (c *comparison) describe(w *state.WorkerInfo) status.Reason {
+func (c *comparison) describe(w *state.WorkerSummary) status.Reason {
 	verb, period := "takes", ""
 	if c.recovered {
 		verb = "took"
@@ -383,7 +385,7 @@ func (c *comparison) describe(w *state.WorkerInfo) status.Reason {
 }
 
 // explainImbalance returns a sentence suffix if differences between tasks may explain a worker's longer runs.
-func (f *facts) explainImbalance(w *state.WorkerInfo, c *comparison, pinned bool) string {
+func (f *facts) explainImbalance(w *state.WorkerSummary, c *comparison, pinned bool) string {
 	p := c.worst
 
 	// Run time can grow faster than size, as in sorting or matrix multiplication.
@@ -413,7 +415,7 @@ const busyCores = 0.3
 
 // explainSlowdown returns the likely cause of a worker's slowness, as a sentence suffix, and
 // advice for fixing it.
-func (f *facts) explainSlowdown(w *state.WorkerInfo, c *comparison) (cause, advice string) {
+func (f *facts) explainSlowdown(w *state.WorkerSummary, c *comparison) (cause, advice string) {
 	retire := "Run `gdask retire " + w.Name + "` to move its work to the other workers."
 	cores, otherCores, known := f.coresPerTask(w.Name)
 	switch {
@@ -439,21 +441,24 @@ func (f *facts) explainSlowdown(w *state.WorkerInfo, c *comparison) (cause, advi
 // coresPerTask returns the CPU time per second of run time, for the given worker and for
 // all others.
 func (f *facts) coresPerTask(worker string) (cores, otherCores float64, known bool) {
-	var ownTime, otherTime, otherCPU float64
-	for i := range f.cells {
-		if c := &f.cells[i]; c.Worker == worker {
-			ownTime += c.ComputeSeconds
-		} else {
-			otherTime += c.ComputeSeconds
-		}
-	}
+	own := f.timeByWorker[worker]
+	otherTime := f.totalTime.Compute - own.Compute
+	otherCPU := f.totalTime.CPU - own.CPU
 
-	for name, seconds := range f.cpu {
-		if name != worker {
-			otherCPU += seconds
-		}
-	}
+	known = f.totalTime.CPU > 0 && own.Compute > 0 && otherTime > 0
+	return own.CPU / own.Compute, otherCPU / otherTime, known
+}
 
-	known = len(f.cpu) > 0 && ownTime > 0 && otherTime > 0
-	return f.cpu[worker] / ownTime, otherCPU / otherTime, known
+func (f *facts) sumTimes() {
+	f.timeByWorker = map[string]history.WorkerTime{}
+	f.totalTime = history.WorkerTime{}
+	for _, t := range f.times {
+		sum := f.timeByWorker[t.Worker]
+		sum.Compute += t.Compute
+		sum.CPU += t.CPU
+		f.timeByWorker[t.Worker] = sum
+
+		f.totalTime.Compute += t.Compute
+		f.totalTime.CPU += t.CPU
+	}
 }

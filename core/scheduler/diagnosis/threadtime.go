@@ -247,9 +247,14 @@ func (f *facts) fewTasks(t *threadTime, minShare float64) []status.Reason {
 			n, prefixPart(prefix))
 	}
 
-	running := f.m.Running(f.now)
-	if f.inProgress && len(running) > 0 && running[0].Prefix == prefix && running[0].Seconds >= minSeconds {
-		longest := running[0]
+	var longest state.RunningTask
+	for _, task := range f.m.Running(f.now) {
+		if task.Seconds > longest.Seconds {
+			longest = task
+		}
+	}
+
+	if f.inProgress && longest.Prefix == prefix && longest.Seconds >= minSeconds {
 		task := status.Part{Text: longest.Key.Short(), Page: TaskPage(longest.Key.Short())}
 		r = r.And("; %v has been running for %v on worker %v",
 			task, digits.Seconds(longest.Seconds), status.WorkerPart(longest.Worker, longest.Address))

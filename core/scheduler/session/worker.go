@@ -125,6 +125,20 @@ func (w *Worker) Binding() (binding, switchingTo string) {
 	return w.machine.Binding(w.Address)
 }
 
+// CopyIdentity returns a copy that is good only for calling Identity, also off the loop.
+func (w *Worker) CopyIdentity() *Worker {
+	c := &Worker{
+		Address:      w.Address,
+		Name:         w.Name,
+		Nanny:        w.Nanny,
+		Registration: new(*w.Registration),
+		Metrics:      w.Metrics,
+		Status:       w.Status,
+	}
+	c.SetLastSeen(w.LastSeen())
+	return c
+}
+
 // Identity describes the worker using Dask's field names.
 func (w *Worker) Identity() message.OrderedMap {
 	name := w.Registration.Name

@@ -24,8 +24,10 @@ const (
 	// maxExplanationLine is the number of bytes kept per line, which may quote an error message.
 	maxExplanationLine = 8000
 
-	// maxExplainedWorkers is the number of absent workers that are named.
+	// maxExplainedWorkers is the number of absent workers that are named, and
+	// maxExplainedHolders the number of workers that hold a result.
 	maxExplainedWorkers = 5
+	maxExplainedHolders = 20
 )
 
 // Explain returns a human-readable explanation of why a task is not running, or of its
@@ -140,22 +142,26 @@ func (x *explainer) task(t *task) {
 	case Processing:
 		x.processing(t)
 	case Memory:
-		x.addLine("%v is in memory%s on %s", t.key, x.enteredText(t), strings.Join(t.addresses(), ", "))
+		x.addLine("%v is in memory%s on %s", t.key, x.enteredText(t), listFirst(t.addresses(), maxExplainedHolders))
 	case Erred:
 		x.erred(t)
 	}
 }
 
+// listFirst joins up to limit names, and counts the others.
+func listFirst(names []string, limit int) string {
+	text := strings.Join(names[:min(len(names), limit)], ", ")
+	if n := len(names) - limit; n > 0 {
+		text += fmt.Sprintf(" and %d more", n)
+	}
+	return text
+}
+
 func (x *explainer) recovering(t *task) {
 	absent := x.m.AbsentWorkers()
-	names := strings.Join(absent[:min(len(absent), maxExplainedWorkers)], ", ")
-	if n := len(absent) - maxExplainedWorkers; n > 0 {
-		names += fmt.Sprintf(" and %d more", n)
-	}
-
 	x.addLine("%v was recovered after a scheduler restart and is waiting for %s to reconnect (%s), "+
 		"in case it already ran there; the wait ends in at most %v",
-		t.key, units.Count(len(absent), "worker"), names,
+		t.key, units.Count(len(absent), "worker"), listFirst(absent, maxExplainedWorkers),
 		max(x.m.workers.maxWait-x.m.workers.waited, time.Second).Round(time.Second))
 }
 

@@ -276,7 +276,7 @@ func (e TaskErred) apply(m *Machine) {
 	m.addRun(t, w, &run, cause)
 
 	m.placement.charge(t, e.StartStops)
-	w.forgetExecuting(t)
+	m.forgetExecuting(t, w)
 	m.taskFailed(t, w, cause)
 }
 

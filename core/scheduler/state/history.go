@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -139,9 +138,10 @@ func (m *Machine) runningFor(t *task, w *worker) float64 {
 
 // forgetExecuting removes t from the worker's executing list, so that a completed run is
 // not mistaken for an active one if t is assigned to the same worker again.
-func (w *worker) forgetExecuting(t *task) {
+func (m *Machine) forgetExecuting(t *task, w *worker) {
 	if i := slices.IndexFunc(w.executing, func(r KeyDuration) bool { return r.Key == t.key }); i >= 0 {
 		w.executing = slices.Concat(w.executing[:i], w.executing[i+1:]) // copy: the old slice may be shared
+		m.workers.totals.updateThreads(w)
 	}
 }
 
@@ -149,7 +149,7 @@ func (w *worker) forgetExecuting(t *task) {
 func (m *Machine) addAbandonedRun(t *task, w *worker) {
 	if took := m.runningFor(t, w); took > 0 {
 		m.records.history.AddTime(m.event.now, t.prefix.name, took)
-		w.forgetExecuting(t)
+		m.forgetExecuting(t, w)
 	}
 }
 
@@ -158,7 +158,7 @@ func (m *Machine) addKilledRun(t *task, w *worker, cause *failure.Cause) {
 	now := float64(m.event.now.UnixMicro()) / 1e6
 	phases := []wire.StartStop{{Action: "compute", Start: now - m.runningFor(t, w), Stop: now}}
 	m.addRun(t, w, &history.Run{Phases: phases}, cause)
-	w.forgetExecuting(t)
+	m.forgetExecuting(t, w)
 }
 
 // programDeath deduplicates program host deaths, which a worker reports once for each
@@ -215,15 +215,10 @@ func (m *Machine) sampleLoad() {
 		l.Ready += counts[NoWorker]
 	}
 
-	for _, w := range m.workers.list {
-		used := min(w.usedSlots(), w.nthreads)
-		if !w.running() {
-			used = min(used, len(w.executing))
-		}
-		l.Reserved += float64(used) * min(float64(w.extraSlots)/float64(max(w.usedSlots(), 1)), 1)
-		l.Free += w.nthreads - used
-		l.Ready += w.usedSlots() - used
-	}
+	use := m.workers.totals.threads
+	l.Free = l.Threads - use.used
+	l.Ready += use.ready
+	l.Reserved = float64(use.reserved) / reservedScale
 
 	m.records.history.Sample(m.event.now, l)
 }
@@ -249,8 +244,9 @@ type RunningTask struct {
 	Seconds                 float64
 }
 
-// Running returns the tasks that are running at time now, longest-running first.
-func (m *Machine) Running(now time.Time) (running []RunningTask) {
+// Running returns the tasks that are running at time now, in unspecified order.
+func (m *Machine) Running(now time.Time) []RunningTask {
+	running := make([]RunningTask, 0, max(m.workers.totals.threads.used, 0))
 	for _, w := range m.workers.list {
 		for _, r := range w.executing {
 			if t := m.tasks.Get(r.Key); t != nil && t.processingOn == w && r.Seconds >= 0 && r.Seconds < maxSeconds {
@@ -258,8 +254,6 @@ func (m *Machine) Running(now time.Time) (running []RunningTask) {
 			}
 		}
 	}
-
-	slices.SortStableFunc(running, func(a, b RunningTask) int { return cmp.Compare(b.Seconds, a.Seconds) })
 	return running
 }
 
@@ -271,12 +265,34 @@ func (m *Machine) Timeline(since, now time.Time) []history.Step {
 		return nil
 	}
 
-	first := float64(steps[0].Start)
+	// Tasks that started in the same second cover the same steps, so they are spread together.
+	type cohort struct {
+		prefix string
+		second int64
+	}
+	type total struct{ tasks, seconds float64 }
+
+	var cohorts []cohort
+	totals := map[cohort]*total{}
 	end := float64(now.UnixMicro()) / 1e6
 	for _, r := range m.Running(now) {
-		start := max(end-r.Seconds, first)
-		history.Spread(steps, start, end-start, func(s *history.Step, seconds float64) {
-			s.Of(r.Prefix).Compute += seconds
+		start := max(end-r.Seconds, float64(steps[0].Start))
+		c := cohort{r.Prefix, int64(start)}
+		t := totals[c]
+		if t == nil {
+			t = new(total)
+			totals[c] = t
+			cohorts = append(cohorts, c)
+		}
+		t.tasks++
+		t.seconds += end - start
+	}
+
+	for _, c := range cohorts {
+		t := totals[c]
+		mean := t.seconds / t.tasks
+		history.Spread(steps, end-mean, mean, func(s *history.Step, seconds float64) {
+			s.Of(c.prefix).Compute += t.tasks * seconds
 		})
 	}
 	return steps

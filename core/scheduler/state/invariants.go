@@ -45,6 +45,7 @@ func (m *Machine) validate() {
 		{"replicas", m.replicas.check},
 		{"operations", m.operations.check},
 		{"records", m.records.check},
+		{"totals", m.workers.totals.check},
 		{"watchdog", m.watchdog.check},
 		{"suspects", checkSuspects},
 	} {

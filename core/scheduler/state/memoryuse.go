@@ -3,8 +3,6 @@ package state
 import (
 	"slices"
 	"time"
-
-	"github.com/gdask/gdask/core/scheduler/state/history"
 )
 
 // MemoryUse is a worker's memory usage in bytes, broken down as in Dask. Process is the sum of
@@ -119,34 +117,6 @@ func (m *Machine) Memory() (sum MemoryUse) {
 		sum.Spilled += r.Spilled
 	}
 	return sum
-}
-
-// sampleMemory adds the workers' last heartbeats to the history. It does not use the sizes
-// that the scheduler knows, since they are newer than the sizes of what was spilled.
-func (m *Machine) sampleMemory() {
-	sum := history.Memory{}
-	unlimited := false
-	for _, w := range m.workers.list {
-		process := clampBytes(w.metrics.Memory)
-		spilled := clampBytes(w.metrics.SpilledMem)
-		limit := clampBytes(w.registration.MemoryLimit)
-		sum.Process += process
-		sum.Managed += min(max(clampBytes(w.metrics.Managed)-spilled, 0), process)
-		sum.Spilled += spilled
-		sum.Limit += limit
-
-		if limit == 0 {
-			unlimited = true
-		} else if used := float64(process) / float64(limit); used > sum.MaxUtilization {
-			sum.MaxUtilization = used
-			sum.Worker = w.registration.Name
-		}
-	}
-
-	if unlimited {
-		sum.Limit = 0
-	}
-	m.records.history.SampleMemory(m.event.now, &sum)
 }
 
 // clampBytes clamps a reported size so that sums cannot overflow.

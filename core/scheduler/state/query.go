@@ -450,6 +450,35 @@ func (m *Machine) Workers() []WorkerInfo {
 	return r
 }
 
+// WorkerSummary holds the fields of a [WorkerInfo] that the status needs. It is much cheaper to compute.
+type WorkerSummary struct {
+	Address, Name       string
+	NThreads            int
+	Processing, HasWhat int
+	Occupancy           float64
+	Memory              MemoryUse
+	MemoryLimit, OnDisk int64
+}
+
+// WorkerSummaries returns a summary of each worker, in unspecified order.
+func (m *Machine) WorkerSummaries() []WorkerSummary {
+	r := make([]WorkerSummary, len(m.workers.list))
+	for i, w := range m.workers.list {
+		r[i] = WorkerSummary{
+			Address:     w.address,
+			Name:        w.registration.Name,
+			NThreads:    w.registration.NThreads,
+			Processing:  len(w.processing),
+			HasWhat:     len(w.hasWhat),
+			Occupancy:   w.occupancy,
+			Memory:      w.memory(),
+			MemoryLimit: w.registration.MemoryLimit,
+			OnDisk:      clampBytes(w.metrics.SpilledMem),
+		}
+	}
+	return r
+}
+
 // Worker returns the details of a worker, or false if the address is unknown.
 func (m *Machine) Worker(address string) (WorkerInfo, bool) {
 	w := m.workers.byAddress[address]

@@ -145,7 +145,9 @@ func TestRebalance_Limits(t *testing.T) {
 		}, 4},
 		"no limits of memory": {nil, Rebalance{}, func(s *script) {
 			s.m.workers.byAddress["u"].registration.MemoryLimit = 0
+			s.m.workers.totals.update(s.m.workers.byAddress["u"])
 			s.m.workers.byAddress["v"].registration.MemoryLimit = 0
+			s.m.workers.totals.update(s.m.workers.byAddress["v"])
 		}, 5},
 		"too large for the mean": {nil, Rebalance{Keys: ks("y")}, func(s *script) { s.data("y", "u", 1000) }, 0},
 	} {

@@ -113,6 +113,7 @@ func (e AddWorker) apply(m *Machine) {
 	m.workers.byName[w.registration.Name] = w
 	m.workers.list = append(m.workers.list, w)
 	m.workers.threads += w.nthreads
+	m.workers.totals.update(w)
 	m.workers.lastJoin = m.event.now
 	m.workers.maxCapacity = max(m.workers.maxCapacity, w.capacity())
 	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
@@ -230,6 +231,7 @@ func (e RemoveWorker) apply(m *Machine) {
 	m.workers.replaced.Remove(w, w.nannyKey())
 	m.workers.heirs.Remove(w, slices.Collect(maps.Keys(w.python.formerNames))...)
 	m.workers.threads -= w.nthreads
+	m.workers.totals.remove(w)
 	w.status = "closed"
 	w.lastSeen = m.event.now
 	w.failedInputs = failedInputs{}

@@ -19,7 +19,8 @@ type workerIndex struct {
 	byName    map[string]*worker
 	list      []*worker // all workers, in registration order
 	threads   int       // total across all workers
-	version   uint64    // incremented whenever the set of workers, a status or a resource changes
+	totals    workerTotals
+	version   uint64 // incremented whenever the set of workers, a status or a resource changes
 
 	available     [3][]*worker // running workers that can accept tasks; see withIdleThread
 	nextAvailable int          // rotates the sample when there are too many workers to compare
@@ -127,6 +128,7 @@ type worker struct {
 	death            *workerDeath
 	lastProgramDeath programDeath
 	history          *history.Worker
+	counted          countedUse
 
 	memberState
 }
@@ -321,6 +323,7 @@ func (p *placement) availabilityOf(w *worker) int8 {
 
 // updateAvailability moves w to the appropriate availability list.
 func (p *placement) updateAvailability(w *worker) {
+	p.workers.totals.updateThreads(w)
 	p.workers.markChanged(w)
 	if !w.running() {
 		p.unwatchLine(w)
@@ -382,6 +385,7 @@ func (e Heartbeat) apply(m *Machine) {
 	m.beginHeartbeatPeriod(w)
 	w.silentPython = isPythonSilent(&w.metrics)
 	m.recordUnmanagedMemory(w)
+	m.workers.totals.update(w)
 	m.workers.updateBandwidth(e.Metrics.Bandwidth)
 
 	for _, d := range e.Executing {

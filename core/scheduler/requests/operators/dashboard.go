@@ -46,7 +46,7 @@ type dashboardRequests struct {
 }
 
 // Identity implements dashboard.Requests.
-func (d dashboardRequests) Identity() message.OrderedMap { return Identity(d.Scheduler, -1) }
+func (d dashboardRequests) Identity() func() message.OrderedMap { return readIdentity(d.Scheduler, -1) }
 
 // Pools implements dashboard.Requests.
 func (d dashboardRequests) Pools() []scaling.Pool { return workers.ListPools(d.Scheduler) }

@@ -31,7 +31,11 @@ var statusHandlers = request.Handlers{
 }
 
 // Identity describes the scheduler and up to limit workers. A limit of -1 includes all workers.
-func Identity(s *request.Scheduler, limit int) message.OrderedMap {
+func Identity(s *request.Scheduler, limit int) message.OrderedMap { return readIdentity(s, limit)() }
+
+// readIdentity copies what Identity needs. The result may be called off the loop, since
+// describing thousands of workers takes a while.
+func readIdentity(s *request.Scheduler, limit int) func() message.OrderedMap {
 	workers := s.Loop.Session().ListWorkers()
 	threads := 0
 	memory := int64(0)
@@ -44,12 +48,12 @@ func Identity(s *request.Scheduler, limit int) message.OrderedMap {
 		limit = len(workers)
 	}
 
-	described := make(message.OrderedMap, 0, limit)
-	for _, w := range workers[:limit] {
-		described = append(described, message.Entry{w.Address, w.Identity()})
+	for i := range limit {
+		workers[i] = workers[i].CopyIdentity()
 	}
 
-	return message.OrderedMap{
+	described := make(message.OrderedMap, limit)
+	identity := message.OrderedMap{
 		{"type", "Scheduler"},
 		{"id", s.ID},
 		{"address", s.Address()},
@@ -65,6 +69,21 @@ func Identity(s *request.Scheduler, limit int) message.OrderedMap {
 		{"gdask_shared_parts", true},
 		{"gdask_repeated_frames", true},
 	}
+
+	return func() message.OrderedMap {
+		for i, w := range workers[:limit] {
+			described[i] = message.Entry{w.Address, w.Identity()}
+		}
+		return identity
+	}
+}
+
+func queryIdentity(c *request.Call, limit int) (message.OrderedMap, error) {
+	describe, err := request.Query(c, func(*loop.Loop) func() message.OrderedMap { return readIdentity(c.Scheduler, limit) })
+	if err != nil {
+		return nil, err
+	}
+	return describe(), nil
 }
 
 // services returns the ports of the scheduler's other servers.
@@ -78,7 +97,7 @@ func services(s *request.Scheduler) message.OrderedMap {
 // IdentityJSON returns the JSON contents of a scheduler file: the address, ID, services
 // and current workers.
 func IdentityJSON(c *request.Call) ([]byte, error) {
-	o, err := request.Query(c, func(*loop.Loop) message.OrderedMap { return Identity(c.Scheduler, -1) })
+	o, err := queryIdentity(c, -1)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +106,7 @@ func IdentityJSON(c *request.Call) ([]byte, error) {
 
 func identity(c *request.Call) (any, error) {
 	limit := int(c.Float("n_workers", -1))
-	o, err := request.Query(c, func(*loop.Loop) message.OrderedMap { return Identity(c.Scheduler, limit) })
+	o, err := queryIdentity(c, limit)
 	for i := range o {
 		if o[i].Name == "gdask_dashboard" {
 			o[i].Value = dashboardLink(c)

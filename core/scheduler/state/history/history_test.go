@@ -37,7 +37,7 @@ func TestRuns_SummedByPrefixWorkerAndMinute(t *testing.T) {
 	ran(h, a, "load", 55, 2)
 	ran(h, a, "train", 130, 20)
 
-	prefixes := h.Prefixes(time.Time{})
+	prefixes := h.PrefixRuns(time.Time{}).ByPrefix()
 	want := "[{train {1 0 20 20 0 0 10} [{a {1 0 20 20 0 0 10}}]} {load {3 0 6 3 0 0 30} [{a {2 0 3 2 0 0 20}} {b {1 0 3 3 0 0 10}}]}]"
 	if got := fmt.Sprint(prefixes); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
@@ -48,7 +48,7 @@ func TestRuns_SummedByPrefixWorkerAndMinute(t *testing.T) {
 		!minutes[1].Start.Equal(at(120)) {
 		t.Errorf("%v", minutes)
 	}
-	if got := h.Prefixes(at(52)); len(got) != 2 || got[1].Runs.Count != 1 || len(got[1].Workers) != 1 {
+	if got := h.PrefixRuns(at(52)).ByPrefix(); len(got) != 2 || got[1].Runs.Count != 1 || len(got[1].Workers) != 1 {
 		t.Errorf("since the cut: %v", got)
 	}
 }

@@ -17,7 +17,7 @@ func shown(t *testing.T, h *History) string {
 	t.Helper()
 
 	var all time.Time
-	b, err := json.Marshal([]any{h.Start(), h.Prefixes(all), h.Prefixes(start), h.Minutes(all), h.Events(all), h.Errors(all)})
+	b, err := json.Marshal([]any{h.Start(), h.PrefixRuns(all).ByPrefix(), h.PrefixRuns(start).ByPrefix(), h.Minutes(all), h.Events(all), h.Errors(all)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,9 +53,9 @@ func TestJournal_BoundedRoundTrip(t *testing.T) {
 			len(record.HistoryEvents.All(&saved)), len(record.ErrorGroups.All(&saved)), len(record.PrefixTotals.All(&saved)),
 			len(record.WorkerTotals.All(&saved)), len(record.Minutes.All(&saved)),
 		}
-		if fmt.Sprint(kept) != fmt.Sprint(stored) || len(h.Prefixes(start)) > MaxPrefixes {
+		if fmt.Sprint(kept) != fmt.Sprint(stored) || len(h.PrefixRuns(start).ByPrefix()) > MaxPrefixes {
 			t.Fatalf("round %d: the history has %v entries and %d prefixes, and the journal %v",
-				round, kept, len(h.Prefixes(start)), stored)
+				round, kept, len(h.PrefixRuns(start).ByPrefix()), stored)
 		}
 
 		h.Cut()

@@ -2,7 +2,6 @@ package history
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -225,13 +224,25 @@ func (m *minutes) trimTotals(j *journal) {
 		return
 	}
 
-	keys := slices.SortedFunc(maps.Keys(m.totals), func(a, b cellKey) int {
-		return cmp.Or(cmp.Compare(m.totals[a].last, m.totals[b].last), cmp.Compare(a.worker, b.worker),
-			cmp.Compare(a.prefix, b.prefix))
+	type aged struct {
+		cellKey
+		last float64
+	}
+
+	keys := make([]aged, 0, len(m.totals))
+	for k, t := range m.totals {
+		keys = append(keys, aged{k, t.last})
+	}
+
+	slices.SortFunc(keys, func(a, b aged) int {
+		if a.last != b.last {
+			return cmp.Compare(a.last, b.last)
+		}
+		return cmp.Or(cmp.Compare(a.worker, b.worker), cmp.Compare(a.prefix, b.prefix))
 	})
 	for _, k := range keys[:len(keys)/2] {
-		t := m.totals[k]
-		m.removeTotal(k, j)
+		t := m.totals[k.cellKey]
+		m.removeTotal(k.cellKey, j)
 		m.addTotal(cellKey{k.prefix, Others}, &t.Runs, t.last)
 	}
 }
@@ -252,29 +263,25 @@ func (m *minutes) since(t time.Time) (after []*minute) {
 	return after
 }
 
-// Cells returns the runs per task prefix and worker since approximately the given time,
-// along with each worker's CPU time.
-func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) {
-	cpu = map[string]float64{}
+// WorkerTime is a part of the time that a worker spent on tasks, in seconds.
+type WorkerTime struct {
+	Worker       string
+	Compute, CPU float64
+}
 
-	index := map[cellKey]int{}
+// WorkerTimes returns the workers' times since approximately the given time. A worker can have
+// many entries, which the caller adds up, so that copying them is all that the scheduler waits for.
+func (h *History) WorkerTimes(since time.Time) (times []WorkerTime) {
 	for _, m := range h.minutes.since(since) {
+		times = slices.Grow(times, len(m.cpu)+len(m.cells))
 		for worker, s := range m.cpu {
-			cpu[worker] += s
+			times = append(times, WorkerTime{Worker: worker, CPU: s})
 		}
-
 		for _, c := range m.cells {
-			i, known := index[cellKey{c.Prefix, c.Worker}]
-			if !known {
-				index[cellKey{c.Prefix, c.Worker}] = len(cells)
-				cells = append(cells, c.Cell)
-				continue
-			}
-			cells[i].Add(&c.Runs)
+			times = append(times, WorkerTime{Worker: c.Worker, Compute: c.ComputeSeconds})
 		}
 	}
-
-	return cells, cpu
+	return times
 }
 
 // Minutes returns the runs per wall-clock minute since approximately the given time.
@@ -304,29 +311,45 @@ func (m *minute) addPrefixesTo(sums map[string]status.Runs) {
 	}
 }
 
-// Prefixes returns the runs per task prefix since approximately the given time, with a
-// breakdown by worker. The zero time selects the entire history.
-func (h *History) Prefixes(since time.Time) []status.KindHistory {
-	sums := map[string]status.Runs{}
-	var cells []Cell
-	if since.IsZero() {
-		sums = h.Totals()
-		for key, t := range h.minutes.totals {
-			cells = append(cells, Cell{Prefix: key.prefix, Worker: key.worker, Runs: t.Runs})
+// PrefixRuns is a copy of the runs of a period.
+type PrefixRuns struct {
+	sums  map[string]status.Runs
+	cells []Cell // a prefix and worker can have several
+}
+
+// PrefixRuns copies the runs since approximately the given time. The zero time selects the entire history.
+func (h *History) PrefixRuns(since time.Time) PrefixRuns {
+	r := PrefixRuns{sums: map[string]status.Runs{}}
+	addCells := func(m *minute) {
+		r.cells = slices.Grow(r.cells, len(m.cells))
+		for _, c := range m.cells {
+			r.cells = append(r.cells, c.Cell)
 		}
-		for _, c := range h.minutes.open.cells {
-			cells = append(cells, c.Cell)
-		}
-	} else {
-		for _, m := range h.minutes.since(since) {
-			m.addPrefixesTo(sums)
-		}
-		cells, _ = h.Cells(since)
 	}
 
+	if !since.IsZero() {
+		for _, m := range h.minutes.since(since) {
+			m.addPrefixesTo(r.sums)
+			addCells(m)
+		}
+		return r
+	}
+
+	r.sums = h.Totals()
+	r.cells = make([]Cell, 0, len(h.minutes.totals)+len(h.minutes.open.cells))
+	for key, t := range h.minutes.totals {
+		r.cells = append(r.cells, Cell{Prefix: key.prefix, Worker: key.worker, Runs: t.Runs})
+	}
+	addCells(&h.minutes.open)
+	return r
+}
+
+// ByPrefix returns the runs per task prefix, with a breakdown by worker. It is slow for a
+// large cluster, but does not access the history.
+func (r PrefixRuns) ByPrefix() []status.KindHistory {
 	workers := map[string]map[string]status.Runs{}
-	for i := range cells {
-		c := &cells[i]
+	for i := range r.cells {
+		c := &r.cells[i]
 		if workers[c.Prefix] == nil {
 			workers[c.Prefix] = map[string]status.Runs{}
 		}
@@ -334,7 +357,7 @@ func (h *History) Prefixes(since time.Time) []status.KindHistory {
 	}
 
 	all := []status.KindHistory{}
-	for _, k := range longestFirst(sums) {
+	for _, k := range longestFirst(r.sums) {
 		if k.Runs.Count > 0 {
 			all = append(all, status.KindHistory{Name: k.Name, Runs: k.Runs, Workers: longestFirst(workers[k.Name])})
 		}

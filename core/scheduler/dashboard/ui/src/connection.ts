@@ -38,7 +38,7 @@ export async function untilVisible(): Promise<void> {
 
 /** Resolves when the WebSocket closes. The result is true if it delivered at least one message. */
 function listen(listener: Listener): Promise<boolean> {
-  const socket = new WebSocket(new URL("json/live", document.baseURI).href.replace(/^http/, "ws"));
+  const socket = new WebSocket(new URL("json/live?bounded=true", document.baseURI).href.replace(/^http/, "ws"));
   let worked = false;
   // Count checks instead of elapsed time: a busy page delays both messages and checks, which is not a timeout.
   let silent = 0;
@@ -70,7 +70,7 @@ function listen(listener: Listener): Promise<boolean> {
  */
 async function poll(listener: Listener, times: number): Promise<void> {
   for (let left = times; left > 0 && !document.hidden; left--) {
-    const snapshot = await getJSON<Snapshot>("json/snapshot.json").catch(() => undefined);
+    const snapshot = await getJSON<Snapshot>("json/snapshot.json?bounded=true").catch(() => undefined);
     listener.connected(snapshot !== undefined);
     if (snapshot) listener.snapshot(snapshot);
     else left = 2;

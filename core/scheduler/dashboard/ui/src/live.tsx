@@ -22,9 +22,10 @@ export function Live({ view: Content, first, withStream }: Props): JSX.Element {
   const [connected, setConnected] = useState(true);
   useEffect(() => {
     const buffer = new StreamBuffer((after) => getJSON<TaskStream>(`json/taskstream.json?after=${after}`));
-    const withRuns = (s: Snapshot): Snapshot => ({ ...s, stream: { ...s.stream, runs: buffer.runs } });
+    // The snapshots of a large cluster hold a sample of all retained runs instead of the new ones.
+    const withRuns = (s: Snapshot): Snapshot => (s.totals ? s : { ...s, stream: { ...s.stream, runs: buffer.runs } });
     const show = (next: Snapshot): void => {
-      if (withStream) buffer.add(next.started, next.stream, () => setSnapshot((s) => s && withRuns(s)));
+      if (withStream && !next.totals) buffer.add(next.started, next.stream, () => setSnapshot((s) => s && withRuns(s)));
       setSnapshot(withRuns(next));
     };
     if (first) show(first);

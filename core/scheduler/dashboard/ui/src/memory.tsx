@@ -3,7 +3,7 @@ import { Swatch } from "./colors";
 import { bytes, compareNames, count, sum } from "./format";
 import { Link, workerPage, workersPage } from "./links";
 import { Panel } from "./panel";
-import type { Cluster, Worker } from "./types";
+import type { Snapshot, Worker } from "./types";
 import "./memory.css";
 
 /** Sizes in bytes. Managed memory is a part of process memory, and a limit of 0 means that there is none. */
@@ -23,6 +23,8 @@ export function memoryOf(workers: Worker[]): Use {
     limit: workers.every((w) => w.memory_limit_bytes > 0) ? sum(workers, (w) => w.memory_limit_bytes) : 0,
   };
 }
+
+export const totalMemory = ({ totals, cluster }: Snapshot): Use => totals ?? memoryOf(cluster.workers);
 
 const fullness = (use: Use): number => (use.limit ? use.process / use.limit : 0);
 
@@ -50,13 +52,21 @@ export function MemoryBar({ use, scale = extent(use) }: { use: Use; scale?: numb
   );
 }
 
-/** Shows the `rows` workers that are closest to their limits, in the order of their names. */
-export function WorkerBars({ workers, rows }: { workers: Worker[]; rows?: number }): JSX.Element {
+/** Shows the `rows` workers that are closest to their limits, in the order of their names unless `ranked`. */
+export function WorkerBars({
+  workers,
+  rows,
+  ranked,
+}: {
+  workers: Worker[];
+  rows?: number;
+  ranked?: boolean;
+}): JSX.Element {
   const shown = workers
     .map((w) => ({ w, use: memoryOf([w]) }))
     .sort((a, b) => fullness(b.use) - fullness(a.use) || b.use.process - a.use.process)
     .slice(0, rows)
-    .sort((a, b) => compareNames(a.w.name, b.w.name));
+    .sort((a, b) => (ranked ? 0 : compareNames(a.w.name, b.w.name)));
   const scale = scaleOf(shown.map(({ w }) => w));
   return workers.length === 0 ? (
     <p class="dim">No workers are connected.</p>
@@ -80,10 +90,12 @@ export function WorkerBars({ workers, rows }: { workers: Worker[]; rows?: number
   );
 }
 
-export function Memory({ cluster: { workers }, rows = 8 }: { cluster: Cluster; rows?: number }): JSX.Element {
-  const use = memoryOf(workers);
-  const note = workers.length > rows && (
-    <Link to={workersPage}>{`fullest ${rows} of ${count(workers.length)} workers`}</Link>
+export function Memory({ snapshot, rows = 8 }: { snapshot: Snapshot; rows?: number }): JSX.Element {
+  const { workers } = snapshot.cluster;
+  const use = totalMemory(snapshot);
+  const all = snapshot.totals?.workers ?? workers.length;
+  const note = all > rows && (
+    <Link to={workersPage}>{`fullest ${Math.min(rows, workers.length)} of ${count(all)} workers`}</Link>
   );
   const parts = [
     ["managed", "managed", use.managed],

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import type uPlot from "uplot";
 import { cssColor, Swatch } from "./colors";
 import { bytes, clock, percent } from "./format";
-import { memoryOf, ofLimit } from "./memory";
+import { ofLimit, totalMemory } from "./memory";
 import { Panel } from "./panel";
 import { TimePlot } from "./timeplot";
 import type { MemoryChart as Chart, Snapshot } from "./types";
@@ -26,9 +26,10 @@ function options(): { axis: uPlot.Axis; series: uPlot.Series[] } {
 const sampleAge = 2;
 
 /** Returns the chart with the current values in its last step, so that its peak is never below the bars beside it. */
-export function upToNow({ memory, cluster }: Snapshot): Chart {
+export function upToNow(snapshot: Snapshot): Chart {
+  const { memory, cluster } = snapshot;
   if (memory.end + sampleAge < cluster.time_seconds) return memory;
-  const now = memoryOf(cluster.workers);
+  const now = totalMemory(snapshot);
   const raise = (key: "process" | "managed" | "spilled"): number[] =>
     memory[key].map((n, i, all) => (i === all.length - 1 ? Math.max(n, now[key]) : n));
   return { ...memory, process: raise("process"), managed: raise("managed"), spilled: raise("spilled") };

@@ -5,6 +5,7 @@ import { Bar, prefixColor } from "./colors";
 import { sleep, untilVisible } from "./connection";
 import { bytes, compareNames, count, duration, percent } from "./format";
 import { LiveGraph } from "./graph";
+import { Omitted, WorkerPages } from "./largecluster";
 import { Banner, Live } from "./live";
 import { Memory, WorkerBars } from "./memory";
 import { MemoryChart, upToNow } from "./memorychart";
@@ -28,7 +29,7 @@ interface Row {
 function Bars({ rows, empty }: { rows: (Row & { id: string; name: ComponentChildren })[]; empty: string }) {
   const largest = rows.reduce((most, row) => Math.max(most, row.parts[0]?.[1] ?? 0), 0);
   return (
-    <Panel id="bars" title={document.title}>
+    <>
       <ul class="sizes">
         {rows.map((row) => (
           <li key={row.id}>
@@ -39,31 +40,44 @@ function Bars({ rows, empty }: { rows: (Row & { id: string; name: ComponentChild
         ))}
       </ul>
       {rows.length === 0 && <p class="dim">{empty}</p>}
-    </Panel>
+    </>
   );
 }
 
-function byWorker(row: (w: Worker) => Row): View {
-  return ({ snapshot }) => (
-    <Bars
-      empty="No workers yet."
-      rows={[...snapshot.cluster.workers]
-        .sort((a, b) => compareNames(a.name, b.name))
-        .map((w) => ({ id: w.address, name: <span class="name">{w.name}</span>, ...row(w) }))}
-    />
+/** Number of workers in a panel of a large cluster. */
+const pageRows = 20;
+
+function byWorker(sort: string, row: (w: Worker) => Row): View {
+  const rowOf = (w: Worker) => ({ id: w.address, name: <span class="name">{w.name}</span>, ...row(w) });
+  return ({ snapshot: { cluster, totals } }) => (
+    <Panel id="bars" title={document.title}>
+      {totals ? (
+        <WorkerPages sort={sort} rows={pageRows} order="highest first">
+          {(workers) => <Bars empty="" rows={workers.map(rowOf)} />}
+        </WorkerPages>
+      ) : (
+        <Bars
+          empty="No workers yet."
+          rows={[...cluster.workers].sort((a, b) => compareNames(a.name, b.name)).map(rowOf)}
+        />
+      )}
+    </Panel>
   );
 }
 
 /** Shows the task prefixes that have a positive rank, highest first. */
 function byPrefix(rank: (k: Prefix) => number, row: (k: Prefix) => Row, empty = "No tasks yet."): View {
   return ({ snapshot }) => (
-    <Bars
-      empty={empty}
-      rows={snapshot.cluster.prefixes
-        .filter((k) => rank(k) > 0)
-        .sort((a, b) => rank(b) - rank(a) || compareNames(a.name, b.name))
-        .map((k) => ({ id: k.name, name: <PrefixName prefix={k} />, ...row(k) }))}
-    />
+    <Panel id="bars" title={document.title}>
+      <Bars
+        empty={empty}
+        rows={snapshot.cluster.prefixes
+          .filter((k) => rank(k) > 0)
+          .sort((a, b) => rank(b) - rank(a) || compareNames(a.name, b.name))
+          .map((k) => ({ id: k.name, name: <PrefixName prefix={k} />, ...row(k) }))}
+      />
+      <Omitted totals={snapshot.totals} />
+    </Panel>
   );
 }
 
@@ -71,7 +85,9 @@ function amountByPrefix(amount: (k: Prefix) => number, format: (n: number) => st
   return byPrefix(amount, (k) => ({ parts: [[prefixColor(k.colour), amount(k)]], text: format(amount(k)) }), empty);
 }
 
-const TaskStream: View = ({ snapshot }) => <Stream stream={snapshot.stream} seconds={60} fill />;
+const TaskStream: View = ({ snapshot }) => (
+  <Stream stream={snapshot.stream} sampledFrom={snapshot.totals?.workers} seconds={60} fill />
+);
 const graph: View = () => <LiveGraph />;
 const threads: View = ({ snapshot }) => <ThreadTime chart={snapshot.chart} />;
 
@@ -85,21 +101,30 @@ const liveViews: Record<string, View> = {
   groups: graph,
   "group-progress": threads,
   "aggregate-time-per-action": threads,
-  workers: ({ snapshot }) => <Workers cluster={snapshot.cluster} />,
+  workers: ({ snapshot }) => <Workers snapshot={snapshot} />,
   "workers-memory": ({ snapshot }) => (
     <Panel id="memory" title={document.title}>
-      <WorkerBars workers={snapshot.cluster.workers} />
+      {snapshot.totals ? (
+        <WorkerPages sort="fullness" rows={pageRows} order="fullest first">
+          {(workers) => workers.length > 0 && <WorkerBars workers={workers} ranked />}
+        </WorkerPages>
+      ) : (
+        <WorkerBars workers={snapshot.cluster.workers} />
+      )}
     </Panel>
   ),
   "memory-over-time": ({ snapshot }) => <MemoryChart chart={upToNow(snapshot)} />,
-  "cluster-memory": ({ snapshot }) => <Memory cluster={snapshot.cluster} />,
-  cpu: byWorker((w) => ({
+  "cluster-memory": ({ snapshot }) => <Memory snapshot={snapshot} />,
+  cpu: byWorker("cpu_percent", (w) => ({
     parts: [["done", w.cpu_percent]],
     whole: 100 * w.threads,
     text: percent(w.cpu_percent / 100),
   })),
-  nprocessing: byWorker((w) => ({ parts: [["done", w.processing]], text: count(w.processing) })),
-  occupancy: byWorker((w) => ({ parts: [["done", w.occupancy_seconds]], text: duration(w.occupancy_seconds) })),
+  nprocessing: byWorker("processing", (w) => ({ parts: [["done", w.processing]], text: count(w.processing) })),
+  occupancy: byWorker("occupancy_seconds", (w) => ({
+    parts: [["done", w.occupancy_seconds]],
+    text: duration(w.occupancy_seconds),
+  })),
   "memory-by-key": amountByPrefix((k) => k.result_bytes, bytes, "No results are stored on workers."),
   "compute-time-per-key": amountByPrefix((k) => k.runs.compute_seconds, duration),
   bottlenecks: ({ snapshot }) => <Reasons cluster={snapshot.cluster} open />,

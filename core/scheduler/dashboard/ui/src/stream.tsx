@@ -2,9 +2,10 @@ import "./stream.css";
 import type { JSX, RefObject } from "preact";
 import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { prefixColor, Swatch, useAppearance } from "./colors";
-import { clock, counted, duration } from "./format";
+import { clock, compareNames, count, counted, duration } from "./format";
 import { Link, Linked, prefixPage, taskPage } from "./links";
 import { Panel } from "./panel";
+import { usePolled } from "./polling";
 import { axisHeight, type Box, StreamCanvas } from "./streamcanvas";
 import { latestPeriod, layOut, type Period, type PlacedRun, periodOf } from "./streamlayout";
 import { Filter } from "./table";
@@ -19,6 +20,8 @@ interface Props {
   maxHeight?: number;
   /** Shows controls only while zoomed. */
   fill?: boolean;
+  /** Size of the cluster, if the stream covers only a sample of its workers. */
+  sampledFrom?: number | undefined;
 }
 
 /** A user-selected time range and the runs at the time of selection. The stream is paused while zoomed. */
@@ -36,6 +39,9 @@ const markNames: Record<string, string> = {
   restart: "scheduler restarted",
 };
 
+/** If more than maxWorkers have runs, as in a report on a large cluster, only the first sampledWorkers are drawn. */
+const [maxWorkers, sampledWorkers] = [200, 24];
+
 const shortestPeriod = 1e-4;
 
 function scaled([start, stop]: Period, factor: number, around = (start + stop) / 2): Period {
@@ -47,9 +53,11 @@ function shifted([start, stop]: Period, by: number): Period {
   return [start + by * (stop - start), stop + by * (stop - start)];
 }
 
-export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX.Element {
+export function Stream({ stream: given, seconds, maxHeight, fill, sampledFrom }: Props): JSX.Element {
   const [zoom, setZoom] = useState<Zoom | undefined>(undefined);
   const [filter, setFilter] = useState("");
+  const searched = sampledFrom && filter ? `json/taskstream.json?sample=${encodeURIComponent(filter)}` : undefined;
+  const latest = usePolled<TaskStream>(searched) ?? given;
   const place = useRef<HTMLDivElement>(null);
   const room = useWindowHeight(place, fill ? 50 : 320, maxHeight === undefined);
   const height = maxHeight ?? room - axisHeight;
@@ -58,34 +66,48 @@ export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX
     () => zoom?.period ?? latestPeriod([...stream.runs, ...stream.running], seconds, stream.marks),
     [zoom, stream],
   );
-  const { layout, marks } = useMemo(() => {
+  const { layout, marks, active } = useMemo(() => {
     const shown = (run: StreamRun): boolean =>
       (run.worker.includes(filter) || run.kind.includes(filter)) &&
       periodOf(run)[1] >= period[0] &&
       periodOf(run)[0] <= period[1];
-    const [ended, running] = [stream.runs.filter(shown), stream.running.filter(shown)];
+    const active = [...new Set([...stream.runs, ...stream.running].filter(shown).map((run) => run.worker))];
+    const drawn = new Set(active.length > maxWorkers ? active.sort(compareNames).slice(0, sampledWorkers) : active);
+    const isDrawn = (run: StreamRun): boolean => drawn.has(run.worker) && shown(run);
+    const [ended, running] = [stream.runs.filter(isDrawn), stream.running.filter(isDrawn)];
     const marks = stream.marks.filter(
       (m) =>
         m.period[1] >= period[0] &&
         m.period[0] <= period[1] &&
         (!m.worker || m.worker.includes(filter) || ended.some((run) => run.worker === m.worker)),
     );
-    return { marks, layout: layOut(ended, running, height, marks.map((m) => m.worker).filter(Boolean)) };
+    return {
+      marks,
+      active: active.length,
+      layout: layOut(ended, running, height, marks.map((m) => m.worker).filter(Boolean)),
+    };
   }, [stream, period, filter, height]);
   const choose = (next: Period | undefined): void => setZoom(next && { period: next, stream });
+  const search = (text: string): void => {
+    setFilter(text);
+    if (sampledFrom) setZoom(undefined); // a paused stream has only the runs of the previous sample
+  };
   const button = (label: string, next: Period | undefined) => (
     <button type="button" onClick={() => choose(next)}>
       {label}
     </button>
   );
-  if (stream.runs.length + stream.running.length === 0) {
+  if (stream.runs.length + stream.running.length === 0 && !searched) {
     return (
       <Panel id="stream" title="Task stream">
         <p class="dim">{stream.total > 0 ? "No runs to show." : "No tasks have run yet."}</p>
       </Panel>
     );
   }
-  const note = `${counted(layout.runs.length, "run")} on ${counted(layout.workers.length, "worker")}; drag to zoom`;
+  const all = sampledFrom ?? (active > maxWorkers ? active : 0);
+  const lanes = layout.workers.length;
+  const workers = all ? `a sample of ${count(lanes)} of ${count(all)} workers` : counted(lanes, "worker");
+  const note = `${counted(layout.runs.length, "run")} on ${workers}; drag to zoom`;
   return (
     <Panel id="stream" title="Task stream" note={note}>
       <Drawing place={place} marks={marks} layout={layout} period={period} choose={choose} />
@@ -97,7 +119,7 @@ export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX
           {button("Earlier", shifted(period, -0.5))}
           {button("Later", shifted(period, 0.5))}
           {zoom ? button("Reset", undefined) : button("Pause", period)}
-          {!fill && <Filter name="worker or prefix" onChange={setFilter} />}
+          {!fill && <Filter name="worker or prefix" onChange={search} />}
         </div>
       )}
     </Panel>

@@ -2,11 +2,12 @@ import type { JSX } from "preact";
 import { bytes, count, counted, percent } from "./format";
 import { tasksPage, workersPage } from "./links";
 import { Panel } from "./panel";
-import type { Cluster } from "./types";
+import type { Snapshot } from "./types";
 
 type Stat = [value: string, label: string, page: string, style?: string];
 
-export function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
+export function Summary({ snapshot: { cluster, totals } }: { snapshot: Snapshot }): JSX.Element {
+  const workers = totals?.workers ?? cluster.workers.length;
   const inState = (state: string, style?: string, label = state): Stat => [
     count(cluster.tasks[state] ?? 0),
     label,
@@ -14,11 +15,7 @@ export function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
     cluster.tasks[state] ? style : "minor",
   ];
   const stats: Stat[] = [
-    [
-      count(cluster.workers.length),
-      `${cluster.workers.length === 1 ? "worker" : "workers"}, ${counted(cluster.threads, "thread")}`,
-      workersPage,
-    ],
+    [count(workers), `${workers === 1 ? "worker" : "workers"}, ${counted(cluster.threads, "thread")}`, workersPage],
     [count(cluster.tasks_per_second), "tasks/s", "tasks"],
     [count(cluster.finished), "finished in total", "info/main/graph.html"],
     inState("processing"),

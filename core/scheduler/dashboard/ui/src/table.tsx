@@ -10,6 +10,8 @@ export interface Column<Row> {
   value(row: Row): number | string;
   cell(row: Row): ComponentChildren;
   class?: string;
+  /** The sort parameter, if the scheduler sorts the rows. */
+  sort?: string;
 }
 
 interface Props<Row> {
@@ -22,7 +24,7 @@ interface Props<Row> {
   limit: number;
 }
 
-interface Order {
+export interface Order {
   column: string;
   reversed: boolean;
 }
@@ -51,32 +53,19 @@ export function Table<Row>({ name, columns, rows, id, limit }: Props<Row>): JSX.
   const [order, setOrder] = useState<Order>({ column: "", reversed: false });
   const [filter, setFilter] = useState("");
   const [all, setAll] = useState(false);
-  const body = useRef<HTMLTableSectionElement>(null);
   const matching = rows.filter((row) =>
     [id(row), ...columns.map((c) => c.value(row))].some(
       (text) => typeof text === "string" && text.toLowerCase().includes(filter.toLowerCase()),
     ),
   );
   const by = columns.find((c) => c.title === order.column);
-  const shown = useSteadyOrder(sorted(matching, by, order.reversed), id, body.current);
   return (
     <>
-      <div class="wide" tabIndex={0}>
-        <table aria-label={name}>
-          <Head columns={columns} example={rows[0]} order={order} setOrder={setOrder} />
-          <tbody ref={body}>
-            {shown.slice(0, all ? undefined : limit).map((row) => (
-              <tr key={id(row)}>
-                {columns.map((c) => (
-                  <td key={c.title} class={c.class}>
-                    {c.cell(row)}
-                  </td>
-                ))}
-              </tr>
-            ))}
-          </tbody>
-        </table>
-      </div>
+      <Grid
+        {...{ name, columns, id, order, setOrder }}
+        rows={sorted(matching, by, order.reversed)}
+        limit={all ? matching.length : limit}
+      />
       {(rows.length > limit || filter) && (
         <div class="controls">
           <button type="button" onClick={() => setAll(!all)}>
@@ -86,6 +75,31 @@ export function Table<Row>({ name, columns, rows, id, limit }: Props<Row>): JSX.
         </div>
       )}
     </>
+  );
+}
+
+/** A table of rows that are already sorted. */
+export function Grid<Row>(props: Props<Row> & Pick<HeadProps<Row>, "order" | "setOrder">): JSX.Element {
+  const { name, columns, rows, id, limit, order, setOrder } = props;
+  const body = useRef<HTMLTableSectionElement>(null);
+  const shown = useSteadyOrder(rows, id, body.current);
+  return (
+    <div class="wide" tabIndex={0}>
+      <table aria-label={name}>
+        <Head columns={columns} example={rows[0]} order={order} setOrder={setOrder} />
+        <tbody ref={body}>
+          {shown.slice(0, limit).map((row) => (
+            <tr key={id(row)}>
+              {columns.map((c) => (
+                <td key={c.title} class={c.class}>
+                  {c.cell(row)}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </div>
   );
 }
 

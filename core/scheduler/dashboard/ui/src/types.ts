@@ -259,12 +259,25 @@ export interface TaskStream {
   marks: StreamMark[];
 }
 
+export interface WorkerTotals {
+  workers: number;
+  slow: number;
+  unwell: number;
+  process: number;
+  managed: number;
+  spilled: number;
+  limit: number;
+  spread: Record<string, number[]>;
+  omitted: Record<string, number>;
+}
+
 export interface Snapshot {
   started: number;
   cluster: Cluster;
   memory: MemoryChart;
   chart: ThreadChart;
   stream: TaskStream;
+  totals?: WorkerTotals;
 }
 
 export interface TaskGroup {
@@ -281,4 +294,9 @@ export interface TaskGroup {
 export interface GroupGraph {
   groups: TaskGroup[];
   total: number;
+}
+
+export interface WorkerList {
+  matching: number;
+  workers: Worker[];
 }

@@ -5,6 +5,7 @@ import { Batches } from "./batches";
 import { Events } from "./events";
 import { LiveGraph, PrefixGraph } from "./graph";
 import { Job } from "./job";
+import { Omitted } from "./largecluster";
 import { Memory } from "./memory";
 import { MemoryChart, upToNow } from "./memorychart";
 import { Prefixes } from "./prefixes";
@@ -25,16 +26,16 @@ const aroundStream = 112;
 const [aroundWorkers, workerRow] = [90, 20];
 
 /** The charts of the first screen. Their sizes depend on the window only, so that new data moves nothing. */
-function Overview({ snapshot, snapshot: { cluster, stream } }: { snapshot: Snapshot }): JSX.Element {
+function Overview({ snapshot, snapshot: { cluster, stream, totals } }: { snapshot: Snapshot }): JSX.Element {
   const [height, setHeight] = useState(innerHeight);
   useEffect(() => addEventListener("resize", () => setHeight(innerHeight)), []);
   const upper = Math.min(Math.max(height - 640, 220), 520);
   return (
     <div class="overview" style={{ "--upper": `${upper}px` }}>
-      <Stream stream={stream} seconds={60} maxHeight={upper - aroundStream} fill />
+      <Stream stream={stream} sampledFrom={totals?.workers} seconds={60} maxHeight={upper - aroundStream} fill />
       <Prefixes prefixes={cluster.prefixes} rows={8} shareSeconds={cluster.share_seconds} />
       <div class="side">
-        <Memory cluster={cluster} rows={Math.floor((upper - aroundWorkers) / workerRow)} />
+        <Memory snapshot={snapshot} rows={Math.floor((upper - aroundWorkers) / workerRow)} />
         <MemoryChart chart={upToNow(snapshot)} />
       </div>
     </div>
@@ -46,17 +47,18 @@ export const views: Record<string, View> = {
     <>
       <Reasons cluster={cluster} />
       <Job cluster={cluster} />
-      <Summary cluster={cluster} />
+      <Summary snapshot={snapshot} />
       <Overview snapshot={snapshot} />
+      <Omitted totals={snapshot.totals} />
       <Batches cluster={cluster} />
       <ThreadTime chart={snapshot.chart} />
-      <Workers cluster={cluster} />
+      <Workers snapshot={snapshot} />
       <Programs cluster={cluster} />
       <Events cluster={cluster} />
       <Pools pools={cluster.pools} />
     </>
   ),
-  report: ({ snapshot: { cluster, chart, memory, stream } }) => (
+  report: ({ snapshot, snapshot: { cluster, chart, memory, stream } }) => (
     <>
       <Reasons cluster={cluster} open />
       <div class="columns">
@@ -64,18 +66,18 @@ export const views: Record<string, View> = {
         <MemoryChart chart={memory} />
       </div>
       <Prefixes prefixes={cluster.prefixes} />
-      <Workers cluster={cluster} />
+      <Workers snapshot={snapshot} />
       <Stream stream={stream} seconds={Number.POSITIVE_INFINITY} maxHeight={360} />
       <Events cluster={cluster} />
       <Pools pools={cluster.pools} />
       <PrefixGraph prefixes={cluster.prefixes} />
     </>
   ),
-  stream: ({ snapshot }) => <Stream stream={snapshot.stream} seconds={900} />,
+  stream: ({ snapshot }) => <Stream stream={snapshot.stream} sampledFrom={snapshot.totals?.workers} seconds={900} />,
   graph: () => <LiveGraph />,
   workers: ({ snapshot }) => (
     <>
-      <Workers cluster={snapshot.cluster} detailed />
+      <Workers snapshot={snapshot} detailed />
       <Pools pools={snapshot.cluster.pools} />
     </>
   ),

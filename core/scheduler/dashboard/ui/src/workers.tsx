@@ -1,10 +1,12 @@
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 import { bytes, clock, compareNames, count, duration, percent } from "./format";
+import { Spread, WorkerPages } from "./largecluster";
 import { Link, tasksPage, workerPage } from "./links";
 import { MemoryBar, memoryOf, ofLimit } from "./memory";
 import { Panel } from "./panel";
-import { type Column, Table } from "./table";
-import type { Cluster, Pool, Worker } from "./types";
+import { type Column, Grid, type Order, Table } from "./table";
+import type { Pool, Snapshot, Worker } from "./types";
 import "./workers.css";
 
 const isWell = (w: Worker): boolean => w.status === "running" && !w.unresponsive;
@@ -25,18 +27,20 @@ function worstFirst(a: Worker, b: Worker): number {
   );
 }
 
-function size(title: string, value: (w: Worker) => number, hint: string): Column<Worker> {
-  return { title, hint, class: "n", value, cell: (w) => (value(w) ? bytes(value(w)) : "") };
+function size(title: string, sort: string, value: (w: Worker) => number, hint: string): Column<Worker> {
+  return { title, sort, hint, class: "n", value, cell: (w) => (value(w) ? bytes(value(w)) : "") };
 }
 
-function tasks(title: string, state: string, value: (w: Worker) => number): Column<Worker> {
+function tasks(title: string, state: string, sort: "processing" | "in_memory"): Column<Worker> {
+  const value = (w: Worker) => w[sort];
   const cell = (w: Worker) => <Link to={tasksPage({ worker: w.address, state })}>{count(value(w))}</Link>;
-  return { title, class: "n", value, cell };
+  return { title, sort, class: "n", value, cell };
 }
 
 const columns: Column<Worker>[] = [
   {
     title: "Name",
+    sort: "name",
     class: "text",
     value: (w) => w.name,
     cell: (w) => (
@@ -47,12 +51,14 @@ const columns: Column<Worker>[] = [
   },
   {
     title: "Status",
+    sort: "status",
     class: "text",
     value: stateOf,
     cell: (w) => <span class={isWell(w) ? "" : "bad"}>{stateOf(w)}</span>,
   },
   {
     title: "Time per task",
+    sort: "slowdown",
     hint: "Run time relative to other workers for the same task prefixes",
     class: "n",
     value: (w) => w.slowdown,
@@ -61,9 +67,10 @@ const columns: Column<Worker>[] = [
         <span class={w.slow ? "bad" : ""}>{`${w.slow ? "slow: " : ""}${w.slowdown.toFixed(1)} ×`}</span>
       ),
   },
-  { title: "Threads", class: "n", value: (w) => w.threads, cell: (w) => w.threads },
+  { title: "Threads", sort: "threads", class: "n", value: (w) => w.threads, cell: (w) => w.threads },
   {
     title: "CPU",
+    sort: "cpu_percent",
     hint: "CPU usage, where 100% is one core",
     class: "n",
     value: (w) => w.cpu_percent,
@@ -71,6 +78,7 @@ const columns: Column<Worker>[] = [
   },
   {
     title: "Memory",
+    sort: "memory_bytes",
     value: (w) => w.memory_bytes,
     cell: (w) => (
       <span class="gauge">
@@ -78,15 +86,21 @@ const columns: Column<Worker>[] = [
       </span>
     ),
   },
-  size("Managed", (w) => memoryOf([w]).managed, "Managed memory: task results held in memory"),
-  size("Unmanaged", (w) => w.unmanaged_bytes, "Unmanaged memory: process memory not used by task results"),
-  size("Spilled", (w) => w.spilled_bytes, "Task results spilled to disk"),
-  tasks("Tasks processing", "processing", (w) => w.processing),
-  tasks("Tasks in memory", "memory", (w) => w.in_memory),
+  size("Managed", "managed_bytes", (w) => memoryOf([w]).managed, "Managed memory: task results held in memory"),
+  size(
+    "Unmanaged",
+    "unmanaged_bytes",
+    (w) => w.unmanaged_bytes,
+    "Unmanaged memory: process memory not used by task results",
+  ),
+  size("Spilled", "spilled_bytes", (w) => w.spilled_bytes, "Task results spilled to disk"),
+  tasks("Tasks processing", "processing", "processing"),
+  tasks("Tasks in memory", "memory", "in_memory"),
 ];
 
 const nameWithAddress: Column<Worker> = {
   title: "Name",
+  sort: "name",
   class: "text",
   value: (w) => w.name,
   cell: (w) => (
@@ -100,6 +114,7 @@ const nameWithAddress: Column<Worker> = {
 const moreColumns: Column<Worker>[] = [
   {
     title: "Occupancy",
+    sort: "occupancy_seconds",
     hint: "Total expected run time of the assigned tasks",
     class: "n",
     value: (w) => w.occupancy_seconds,
@@ -107,6 +122,7 @@ const moreColumns: Column<Worker>[] = [
   },
   {
     title: "Restarts",
+    sort: "restarts",
     class: "text",
     value: (w) => w.restarts,
     cell: (w) => (
@@ -118,20 +134,49 @@ const moreColumns: Column<Worker>[] = [
   },
 ];
 
-export function Workers({ cluster, detailed }: { cluster: Cluster; detailed?: boolean }): JSX.Element {
-  const { workers } = cluster;
-  const slow = workers.filter((w) => w.slow).length;
-  const unwell = workers.filter((w) => !isWell(w)).length;
-  const note = `${count(workers.length)} total, ${slow} slow, ${unwell} not running; slowest first`;
+/** A table of workers that the scheduler sorts, filters and divides into pages. */
+function PagedTable({ columns, rows }: { columns: Column<Worker>[]; rows: number }): JSX.Element {
+  const [order, setOrder] = useState<Order>({ column: "", reversed: false });
   return (
-    <Panel id="workers" title={detailed ? "Connected workers" : "Workers"} note={workers.length > 0 && note}>
+    <WorkerPages
+      sort={columns.find((c) => c.title === order.column)?.sort ?? "attention"}
+      reversed={order.reversed}
+      rows={rows}
+      order={order.column ? `sorted by ${order.column}` : "those that need attention first"}
+    >
+      {(workers) => (
+        <Grid name="workers" rows={workers} id={(w) => w.address} limit={rows} {...{ columns, order, setOrder }} />
+      )}
+    </WorkerPages>
+  );
+}
+
+export function Workers({ snapshot, detailed }: { snapshot: Snapshot; detailed?: boolean }): JSX.Element {
+  const { totals } = snapshot;
+  const { workers } = snapshot.cluster;
+  const slow = totals?.slow ?? workers.filter((w) => w.slow).length;
+  const unwell = totals?.unwell ?? workers.filter((w) => !isWell(w)).length;
+  const note = `${count(totals?.workers ?? workers.length)} total, ${count(slow)} slow, ${count(unwell)} not running`;
+  const title = detailed ? "Connected workers" : "Workers";
+  const shown = detailed ? [nameWithAddress, ...columns.slice(1), ...moreColumns] : columns;
+  const limit = detailed ? 25 : 8;
+  if (totals) {
+    return (
+      <Panel id="workers" title={title} note={note}>
+        <Spread totals={totals} />
+        <PagedTable columns={shown} rows={limit} />
+      </Panel>
+    );
+  }
+  return (
+    <Panel id="workers" title={title} note={workers.length > 0 && `${note}; slowest first`}>
       {workers.length ? (
         <Table
           name="workers"
-          columns={detailed ? [nameWithAddress, ...columns.slice(1), ...moreColumns] : columns}
+          columns={shown}
           rows={[...workers].sort(worstFirst)}
           id={(w) => w.address}
-          limit={detailed ? 25 : 8}
+          limit={limit}
         />
       ) : (
         <p class="dim">No workers yet.</p>

@@ -131,6 +131,23 @@ test("a table of 200 workers stays compact and can be filtered and sorted", asyn
   await visitor.leave();
 });
 
+test("a larger cluster is shown in pages that the scheduler sorts and filters", async (t) => {
+  const size = ["--n-workers=201", "--threads-per-worker=1", "--no-processes", "--memory-limit=0"];
+  const { root } = await newMachine(t).startCluster([...size, "--dashboard-address=127.0.0.1:0"]);
+  const visitor = await Visitor.of(browser);
+  const page = await visitor.open(`${root}status`);
+  await page.getByText("1 to 8 of 201 workers, those that need attention first").waitFor();
+  await page.getByText(/^fullest \d+ of 201 workers$/).waitFor();
+  const firstName = () =>
+    page.getByRole("table", { name: "workers", exact: true }).getByRole("link").first().textContent();
+  await page.locator("#workers").getByRole("button", { name: "Name" }).click();
+  await page.getByRole("button", { name: "Next" }).click();
+  await eventually(async () => assert.equal(await firstName(), "8"));
+  await page.getByRole("searchbox", { name: "Filter workers" }).fill("no such worker");
+  await page.getByText("None of 0 matching workers").waitFor();
+  await visitor.leave();
+});
+
 test("a page under an internal name cannot read the metrics, even if it poses as Prometheus", async (t) => {
   const { root } = await newMachine(t).startCluster(alone);
   const visitor = await Visitor.of(browser, { userAgent: "Prometheus/3.5.0" });
