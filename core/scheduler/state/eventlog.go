@@ -13,6 +13,7 @@ type records struct {
 	transitions ring.Ring[Transition]
 	exits       workerExits
 	history     *history.History
+	running     runningCache
 	traces      traces
 	collectors  []*taskCollector
 	reported    map[wire.Key]struct{} // keys to report in Output.ForgottenKeys

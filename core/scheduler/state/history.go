@@ -244,8 +244,23 @@ type RunningTask struct {
 	Seconds                 float64
 }
 
-// Running returns the tasks that are running at time now, in unspecified order.
+// Running returns the tasks that are running at time now, in unspecified order. The result
+// must not be modified: one status needs it several times, so it is shared until the next event.
 func (m *Machine) Running(now time.Time) []RunningTask {
+	c := &m.records.running
+	if c.tasks == nil || c.event != m.event.count || !c.at.Equal(now) {
+		*c = runningCache{tasks: m.findRunning(now), event: m.event.count, at: now}
+	}
+	return c.tasks
+}
+
+type runningCache struct {
+	tasks []RunningTask
+	event uint64
+	at    time.Time
+}
+
+func (m *Machine) findRunning(now time.Time) []RunningTask {
 	running := make([]RunningTask, 0, max(m.workers.totals.threads.used, 0))
 	for _, w := range m.workers.list {
 		for _, r := range w.executing {
