@@ -159,9 +159,9 @@ func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log
 		packages:     schedulerPackages{known: make(chan struct{})},
 		computations: ring.New[*Computation](maxComputations),
 		done:         make(chan struct{}),
-		lineCheck:    time.NewTimer(session.TickInterval),
 	}
 
+	l.lineCheck = time.NewTimer(session.TickInterval)
 	l.session = session.New(time.Now(), sessionConfig(o), driver{l})
 	l.topics.isConnected = func(topic string) bool { return l.session.Worker(topic) != nil || l.session.Client(topic) != nil }
 	return l
