@@ -426,7 +426,12 @@ func (s *shared) hasLapsed(u *turn) bool {
 // redirect points a worker to other holders if its sender has fallen silent. A host that vanishes or freezes closes
 // no connections, so the worker would otherwise wait for a timeout.
 func (s *shared) redirect(u *turn) bool {
-	if u.sender == nil || len(u.sender.holders) == 0 || slices.ContainsFunc(u.sender.holders, s.isResponsive) {
+	// The sender may no longer count as a holder, since the memory manager drops surplus replicas.
+	responds := func(address string) bool {
+		sender := s.workers.byAddress[address]
+		return sender != nil && s.isResponsive(sender)
+	}
+	if u.sender == nil || slices.ContainsFunc(u.addresses, responds) {
 		return false
 	}
 

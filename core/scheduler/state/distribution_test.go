@@ -176,6 +176,8 @@ func TestDistribution_SenderFails(t *testing.T) {
 	s.expect("h4.0: who has x=[h1.0]", "h4.0: who has x=[h0.0]")
 	s.replica("h4.0", "x")
 
+	s.do(MissingData{Worker: "h1.0", Keys: ks("x")}) // it may still be sending
+	s.skip()
 	s.beat(unresponsiveAfter+time.Second, "h1.0")
 	s.expect("h5.0: who has x=[h4.0 h0.0]", "h6.0: who has x=[h4.0 h0.0]")
 }
