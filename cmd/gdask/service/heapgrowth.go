@@ -15,6 +15,9 @@ const (
 	largeHeap        = 512 << 20
 	largeHeapPercent = 50
 	defaultPercent   = 100
+
+	// heapInterval is how often the live heap is sampled.
+	heapInterval = time.Second
 )
 
 // LimitHeapGrowth collects garbage more often while the heap is large, until stop is called.
@@ -28,7 +31,7 @@ func LimitHeapGrowth(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		tick := time.NewTicker(allocationInterval)
+		tick := time.NewTicker(heapInterval)
 		defer tick.Stop()
 
 		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}

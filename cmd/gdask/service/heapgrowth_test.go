@@ -20,7 +20,7 @@ func TestLargeHeap_LimitsGrowth(t *testing.T) {
 			t.Helper()
 
 			runtime.GC()
-			<-time.After(2 * allocationInterval)
+			<-time.After(2 * heapInterval)
 			sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}
 			metrics.Read(sample)
 			if sample[0].Value.Uint64() != percent {
