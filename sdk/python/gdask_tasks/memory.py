@@ -16,6 +16,7 @@ import threading
 import time
 
 from gdask_program import allocators
+from gdask_program.sharedmemory import pool
 
 # mallopt parameters in glibc
 M_TRIM_THRESHOLD = -1
@@ -30,6 +31,8 @@ MAX_BLOCKS = 64  # limit on the free blocks that are released individually
 # Bytes of freed memory per thread above which whole huge pages are released, and all pages. The latter are slow to get back.
 RELEASE_HUGE_ABOVE = 8 << 20
 RELEASE_ALL_ABOVE = 28 << 20
+
+SPARE_AGE = 0.15  # seconds that unused shared memory waits for another transfer, while tasks cannot use it
 
 CHECK_INTERVAL = 0.01  # minimum seconds between checks for freed memory
 CHECK_SHARE = 100  # checking takes at most 1/100 of the time
@@ -109,6 +112,7 @@ class Heap:
         start = time.thread_time()
         share = CHECK_SHARE
         try:
+            pool.trim(SPARE_AGE)
             overhead = self.overhead()
             if _huge_pages and overhead > self.after_huge + RELEASE_HUGE_ABOVE * self.threads:
                 self.release_huge_pages()

@@ -5,6 +5,7 @@ import gc
 import os
 import subprocess
 import sys
+import time
 import weakref
 
 import cloudpickle
@@ -97,6 +98,24 @@ def test_memory_returned_between_tasks(client):
 
     huge, everything, intact = client.submit(task, pure=False).result(timeout=START)
     assert huge > FREED / 4 and everything > FREED * 3 / 4 and intact
+
+
+def test_spare_shared_memory_returned_between_tasks(client):
+    def task():
+        import gdask_tasks
+        from gdask_program.sharedmemory import pool
+        from gdask_tasks.memory import SPARE_AGE
+
+        memory = pool.take(1 << 20)
+        pool.free.insert(0, (memory, time.monotonic() - SPARE_AGE))
+        memory = weakref.ref(memory)
+
+        heap = gdask_tasks.process.heap
+        heap.next_check = 0
+        heap.release_excess()
+        return memory() is None
+
+    assert client.submit(task, pure=False).result(timeout=START)
 
 
 def test_cycles_collected_as_in_plain_python(client):
