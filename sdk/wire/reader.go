@@ -220,7 +220,7 @@ func (fr *frameReader) readFirst() (reused bool, err error) {
 func (fr *frameReader) readRest() error {
 	for i := 1; i < len(fr.lengths); {
 		if fr.lengths[i] >= slabFrame {
-			b, err := fr.readFrame(fr.lengths[i])
+			b, err := fr.readValueFrame(fr.lengths[i])
 			if err != nil {
 				return err
 			}
@@ -250,6 +250,20 @@ func (fr *frameReader) readRest() error {
 	}
 
 	return nil
+}
+
+// readValueFrame is like readFrame, for a frame that may be passed on to another process.
+func (fr *frameReader) readValueFrame(n uint64) ([]byte, error) {
+	if n < MinShared || n >= minRecycled || !receivesShared.Load() {
+		return fr.readFrame(n)
+	}
+
+	buf, err := sharedmemory.AllocatePart(int(n), fr.bytes)
+	if err != nil {
+		return buf, err
+	}
+	err = fr.readTo(buf)
+	return buf, err
 }
 
 // readFrame reads n bytes into a new allocation.

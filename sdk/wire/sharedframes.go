@@ -48,6 +48,14 @@ func canReceiveFiles() bool {
 	return time.Since(lostAt) > sharingCooldown
 }
 
+// receivesShared is set by ReceiveIntoSharedMemory.
+var receivesShared atomic.Bool
+
+// ReceiveIntoSharedMemory makes this process read all frames of at least [MinShared] bytes
+// into shared memory, and not only the largest. That saves a copy if it passes most of them on
+// to a local process.
+func ReceiveIntoSharedMemory() { receivesShared.Store(true) }
+
 // sharedWriter places a message's frames in shared memory.
 type sharedWriter struct {
 	socket      *fileSocket // nil if the peer cannot read shared memory

@@ -84,6 +84,17 @@ func FreeUnused() {
 	process.freeUnusedLocked()
 }
 
+// ReleaseUnused releases the shared memory that has been cached for at least age. Unlike
+// FreeUnused, it keeps what other processes still read, since that would free nothing and the
+// memory would no longer be charged to any process.
+func ReleaseUnused(age time.Duration) {
+	process.mu.Lock()
+	defer process.mu.Unlock()
+
+	now := time.Now()
+	process.releaseFree(func(s *segment) bool { return now.Sub(s.freeSince) >= age && !s.hasReaders() })
+}
+
 // freeUnusedLocked implements FreeUnused. The caller must hold p.mu.
 func (p *pool) freeUnusedLocked() {
 	p.noCacheUntil = time.Now().Add(2 * checkInterval)

@@ -12,7 +12,7 @@
 //
 // Shared memory behaves like any other Go memory and is freed once it is unreachable. The
 // owner keeps freed memory for a few seconds to reuse it, since faulting in new memory
-// costs several times as much as copying into used memory.
+// costs several times as much as copying into used memory; see [ReleaseUnused].
 //
 // Only 64-bit Linux is supported. On other platforms, functions return [ErrUnsupported]
 // and values are sent instead.

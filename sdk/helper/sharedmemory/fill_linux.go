@@ -24,7 +24,7 @@ var fillBuffers = sync.Pool{New: func() any { return new([fillStep]byte) }}
 func Fill(b []byte, r io.Reader) error {
 	file := -1
 	offset := 0
-	if len(b) >= fillStep {
+	if len(b) >= smallest {
 		file, offset = process.freshBackingFile(b)
 	}
 	if file < 0 {

@@ -8,7 +8,11 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestOwn_LastOwnerFrees(t *testing.T) {
@@ -86,4 +90,51 @@ func TestLedger_MatchesMappings(t *testing.T) {
 		t.Error("a forked child would be measured with the ledger of its parent")
 	}
 	runtime.KeepAlive([][]byte{own, mapped})
+}
+
+func TestReleaseUnused_KeepsRecentAndRead(t *testing.T) {
+	releaseAll(t)
+	ReleaseUnused(0) // a finalizer may have cached memory since
+	before := segments()
+
+	unread, err := Allocate(1 << 20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	read, err := Allocate(2 << 20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	reader, _, err := Open(read)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	free := Own(unread, read)
+	free()
+
+	// Otherwise they would expire by themselves if this test stalled.
+	setFreeSince := func(when time.Time) {
+		process.mu.Lock()
+		defer process.mu.Unlock()
+		for _, s := range slices.Concat(process.free[1<<20], process.free[2<<20]) {
+			s.freeSince = when
+		}
+	}
+	setFreeSince(time.Now().Add(time.Hour))
+
+	expect := func(when string, age time.Duration, want int) {
+		t.Helper()
+		ReleaseUnused(age)
+		if got := segments() - before; got != want {
+			t.Errorf("%s: %d segments are left, want %d", when, got, want)
+		}
+	}
+
+	expect("both are recent", 0, 2)
+	expect("one has a reader", -2*time.Hour, 1)
+	if err := unix.Close(reader); err != nil {
+		t.Fatal(err)
+	}
+	expect("the reader has left", -2*time.Hour, 0)
 }

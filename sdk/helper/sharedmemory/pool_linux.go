@@ -275,9 +275,14 @@ func (p *pool) trimFree() {
 		cacheTTL = 0
 	}
 
+	p.releaseFree(func(s *segment) bool { return now.Sub(s.freeSince) >= cacheTTL })
+}
+
+// releaseFree releases the cached segments that have expired. The caller must hold p.mu.
+func (p *pool) releaseFree(expired func(*segment) bool) {
 	for size, free := range p.free {
 		free = slices.DeleteFunc(free, func(s *segment) bool {
-			if now.Sub(s.freeSince) < cacheTTL {
+			if !expired(s) {
 				return false
 			}
 			restorePages(s.pages)

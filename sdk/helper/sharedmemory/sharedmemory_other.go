@@ -6,6 +6,7 @@ import (
 	"io"
 	"runtime/debug"
 	"slices"
+	"time"
 )
 
 // CanShare returns false.
@@ -58,6 +59,9 @@ func FreeOSMemory() { debug.FreeOSMemory() }
 
 // FreeUnused does nothing.
 func FreeUnused() {}
+
+// ReleaseUnused does nothing.
+func ReleaseUnused(time.Duration) {}
 
 // Own returns a function that does nothing.
 func Own(...[]byte) (free func()) { return func() {} }

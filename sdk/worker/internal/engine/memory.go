@@ -160,6 +160,7 @@ func (w *Worker) watchMemory() {
 	for {
 		if w.isIdle(stats) {
 			w.memory.ticks.interrupt()
+			w.releaseSpareMemory(0)
 		}
 		stats = w.sleepWhileIdle(stats)
 
@@ -181,6 +182,7 @@ func (w *Worker) watchMemory() {
 			collected = max(time.Since(collectionStart), 1)
 		}
 
+		w.releaseSpareMemory(spareAge)
 		if w.settings.MemoryLimit <= 0 {
 			continue
 		}

@@ -249,6 +249,7 @@ func (p *pythonProcess) launch(ctx context.Context, binding string) error {
 	}
 
 	w.inbox.Do(func(s *taskState) { s.prefetch.Seconds = pythonPrefetch })
+	w.leaveMemoryToPython()
 	p.started.Store(started)
 	p.notifyStatus()
 

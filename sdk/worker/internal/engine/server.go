@@ -66,7 +66,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			break
 		}
 		if w.python.handles(m) {
-			reply = w.python.forward(w.ctx, m)
+			reply = w.forwardRequest(c, m)
 			break
 		}
 		if op := m.Op(); op != "plugin-add" && op != "plugin-remove" {
