@@ -32,7 +32,7 @@ MAX_BLOCKS = 64  # limit on the free blocks that are released individually
 RELEASE_HUGE_ABOVE = 8 << 20
 RELEASE_ALL_ABOVE = 28 << 20
 
-SPARE_AGE = 0.15  # seconds that unused shared memory waits for another transfer, while tasks cannot use it
+SPARE_AGE = 0.4  # seconds that unused shared memory waits for another transfer, while tasks cannot use it
 
 CHECK_INTERVAL = 0.01  # minimum seconds between checks for freed memory
 CHECK_SHARE = 100  # checking takes at most 1/100 of the time

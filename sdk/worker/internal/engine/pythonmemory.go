@@ -12,7 +12,7 @@ import (
 // reuse what it keeps. So it keeps as little as is cheap to get back.
 
 // spareAge is how long unused shared memory waits for another transfer while there is work.
-const spareAge = 150 * time.Millisecond
+const spareAge = 400 * time.Millisecond
 
 // opReceiveShards is the request with which Dask workers send each other shuffle data.
 const opReceiveShards = "shuffle_receive"
