@@ -23,6 +23,7 @@ const (
 // memberIndex finds the workers that a join or removal concerns, without visiting the others.
 type memberIndex struct {
 	lostAt       map[string]*worker    // workerIndex.lost, by address
+	lostNamed    multimap.Map[*worker] // the same, by each name and by host
 	replaced     multimap.Map[*worker] // workers that are being replaced, by nannyKey
 	heirs        multimap.Map[*worker] // by their former names
 	awaitedNamed multimap.Map[string]  // addresses that are or were in workerIndex.awaited, by name and nanny
@@ -125,7 +126,7 @@ func (e AddWorker) apply(m *Machine) {
 
 	outdated := m.definedSinceDisconnect(e.Address)
 	if lost := m.workers.lostAt[e.Address]; lost != nil {
-		delete(m.workers.lostAt, e.Address)
+		m.workers.unindexLost(lost)
 		m.workers.lost = multimap.Without(m.workers.lost, lost)
 	}
 
@@ -302,15 +303,21 @@ func (ix *workerIndex) rememberLost(w *worker) {
 	ix.era++
 	ix.lost = append(ix.lost, w)
 	ix.lostAt[w.address] = w
+	ix.lostNamed.Add(w, append(w.names(), w.registration.Host)...)
 	w.lostInEra = ix.era
 
 	old := 0
 	for len(ix.lost)-old > maxLostWorkers && w.lastSeen.Sub(ix.lost[old].lastSeen) >= rejoinTimeout {
-		delete(ix.lostAt, ix.lost[old].address)
+		ix.unindexLost(ix.lost[old])
 		old++
 		ix.forgotLost = true
 	}
 	ix.lost = slices.Delete(ix.lost, 0, old)
+}
+
+func (ix *workerIndex) unindexLost(w *worker) {
+	delete(ix.lostAt, w.address)
+	ix.lostNamed.Remove(w, append(w.names(), w.registration.Host)...)
 }
 
 // WorkerStatus reports a worker's new status, such as running, paused, closing_gracefully

@@ -52,7 +52,6 @@ type restrictions struct {
 	resourceSelectors []selector
 	failedSearch      failedSearch
 	sleep             sleepState
-	lostWorker        *worker // the last one found that could run the tasks if it returned
 
 	environment   *environment // nil unless they are Python tasks
 	pythonVersion string       // of their client; empty if any will do
@@ -265,18 +264,13 @@ func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 // awaitsLostWorker reports whether a worker that may still reconnect could run the tasks.
 func (p *placement) awaitsLostWorker(l *restrictions) bool {
 	isAwaited := func(w *worker) bool { return p.event.now.Sub(w.lastSeen) < rejoinTimeout && l.allowsAfterSwitch(w) }
-	if w := l.lostWorker; w != nil && p.workers.byAddress[w.address] == nil && isAwaited(w) {
-		return true
+	if len(l.workers) == 0 || l.loose {
+		return slices.ContainsFunc(p.workers.lost, isAwaited)
 	}
 
-	l.lostWorker = nil
-	for _, w := range p.workers.lost {
-		if isAwaited(w) {
-			l.lostWorker = w
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(l.workers, func(name string) bool {
+		return slices.ContainsFunc(p.workers.lostNamed[name], isAwaited)
+	})
 }
 
 // explainUnrunnable names the requirement that no worker meets, or what delays a switch.

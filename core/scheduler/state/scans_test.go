@@ -38,6 +38,24 @@ func needs(resources wire.Resources) func(*testing.T, *clusterRun) {
 	return runsTasks(func(_, _ int, d *wire.TaskDef) { d.Resources = resources })
 }
 
+// removesHalf returns an activity that removes half of the workers while each has tasks that name it.
+func removesHalf(remove func(address string) Event) func(*testing.T, *clusterRun) {
+	return func(_ *testing.T, r *clusterRun) {
+		g := UpdateGraph{Client: "c"}
+		for i := range 6 * len(r.workers) {
+			d := wire.TaskDef{Key: taskKey(i), RunSpec: wire.StringOpaque("f"), Workers: []string{fmt.Sprint("w", i/6)}}
+			g.Tasks = append(g.Tasks, d)
+			g.Keys = append(g.Keys, d.Key)
+		}
+		r.do(g)
+
+		for i := range len(r.workers) / 2 {
+			r.do(remove(fmt.Sprint("w", 2*i)))
+		}
+		r.do(Tick{})
+	}
+}
+
 func everyOtherHasGPU(i int, w *AddWorker) {
 	if i%2 == 0 {
 		w.Resources = map[string]float64{"GPU": 1}
@@ -93,6 +111,12 @@ var scanCases = map[string]scanCase{
 			d.Dependencies = []wire.Key{taskKey(0)}
 		}
 	})},
+	"joins": {run: func(_ *testing.T, r *clusterRun) {
+		for i := range len(r.workers) {
+			r.join(AddWorker{Address: fmt.Sprint("new", i), NThreads: 2})
+		}
+	}},
+	"losses": {run: removesHalf(func(address string) Event { return RemoveWorker{Address: address} })},
 	"heartbeats and ticks": {run: func(_ *testing.T, r *clusterRun) {
 		for address := range r.workers {
 			r.do(Heartbeat{Address: address})

@@ -70,6 +70,11 @@ type indexEntry struct {
 	changed       bool       // it is listed in workerChanges.sinceDispatch
 }
 
+// names returns what tasks may call w, apart from its host.
+func (w *worker) names() []string {
+	return slices.AppendSeq([]string{w.address, w.hostPort, w.registration.Name}, maps.Keys(w.python.formerNames))
+}
+
 // selectors returns all of w's properties.
 func (w *worker) selectors() []selector {
 	r := &w.registration
@@ -82,7 +87,7 @@ func (w *worker) selectors() []selector {
 		}
 	}
 
-	add(hasName, slices.AppendSeq([]string{w.address, w.hostPort, r.Name}, maps.Keys(w.python.formerNames)))
+	add(hasName, w.names())
 	add(hasResource, slices.Collect(maps.Keys(r.Resources)))
 	add(hasRuntime, slices.Clone(r.Runtimes))
 

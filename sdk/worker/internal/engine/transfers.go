@@ -87,8 +87,7 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	}
 
 	took := time.Since(start)
-	w.transfers.bandwidth.add(v.Nbytes, took)
-	w.transfers.received.Add(1)
+	w.recordTransfer(g.Peer, v.Nbytes, took)
 
 	return &state.Gathered{
 		Peer:  g.Peer,
@@ -147,8 +146,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 		nbytes += item.Nbytes
 	}
 
-	w.transfers.bandwidth.add(nbytes, took)
-	w.transfers.received.Add(1)
+	w.recordTransfer(peer, nbytes, took)
 	return result
 }
 

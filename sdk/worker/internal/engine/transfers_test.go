@@ -365,10 +365,21 @@ func TestBandwidth_LargeTransfers(t *testing.T) {
 		"clock set": {2_000_000, -time.Hour, 195e6},
 	} {
 		var b bandwidth
-		b.add(c.nbytes, c.took)
+		b.add(c.nbytes, c.took, false)
 		if got := b.get(); math.Abs(got-c.want) > 1 {
 			t.Errorf("%s: %v bytes/s, want %v", name, got, c.want)
 		}
+	}
+}
+
+func TestBandwidth_NetworkTakesPrecedence(t *testing.T) {
+	var b bandwidth
+	b.add(2_000_000, time.Millisecond, false)
+	b.add(2_000_000, 20*time.Millisecond, true)
+	b.add(2_000_000, time.Millisecond, false)
+
+	if got := b.get(); math.Abs(got-100e6) > 1 {
+		t.Errorf("%v bytes/s, want the network's", got)
 	}
 }
 
