@@ -10,6 +10,7 @@ import (
 
 	"github.com/gobwas/ws"
 
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/procfs"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -28,7 +29,6 @@ type benchmark struct {
 
 var benchmarks = []benchmark{
 	{name: "join", run: measureJoin, onDask: true},
-	{name: "idle", run: measureIdle, onDask: true},
 	{name: "status", run: measureStatus},
 	{name: "plain", run: plainTasks.measure, onDask: true},
 	{name: "tree", run: treeTasks.measure},
@@ -43,6 +43,7 @@ var benchmarks = []benchmark{
 	{name: "time-limit", run: measureTimeLimit},
 	{name: "hidden-long", run: measureHiddenLongTasks},
 	{name: "dashboard", run: measureSnapshot},
+	{name: "idle", run: measureIdle, onDask: true},
 
 	// Each of these needs a new cluster, because the scheduler reports its longest turn since startup.
 	{name: "retire", run: measureRetirement, removesWorkers: true},
@@ -61,12 +62,13 @@ func measureJoin(_ context.Context, c *cluster) error {
 }
 
 func measureIdle(ctx context.Context, c *cluster) error {
-	// Heartbeats are up to five seconds apart, and a worker's first one opens a connection.
-	period := min(5*time.Second, time.Second+time.Duration(c.size)*10*time.Millisecond)
-	if err := wait.Sleep(ctx, period); err != nil {
+	// A worker's first heartbeat opens a connection.
+	heartbeat := time.Duration(state.HeartbeatInterval(c.size) * float64(time.Second))
+	if err := wait.Sleep(ctx, max(time.Until(c.joined.Add(heartbeat)), time.Second)); err != nil {
 		return err
 	}
 
+	period := min(4*heartbeat, 6*time.Second)
 	before, start := c.cpuTime(), time.Now()
 	if err := wait.Sleep(ctx, period); err != nil {
 		return err

@@ -63,6 +63,7 @@ type cluster struct {
 	halves             [2][]*exec.Cmd // simulator processes
 	client             *gdask.Client  // nil on Dask
 	joinCPU            time.Duration
+	joined             time.Time
 }
 
 // measure runs a benchmark, and starts the cluster first if necessary.
@@ -100,7 +101,9 @@ func (c *cluster) start(ctx context.Context) error {
 	}
 
 	var err error
-	if c.joinCPU, err = c.cpuOf(ctx, func() error { return c.startWorkers(ctx) }); err != nil || c.dask {
+	c.joinCPU, err = c.cpuOf(ctx, func() error { return c.startWorkers(ctx) })
+	c.joined = time.Now()
+	if err != nil || c.dask {
 		return err
 	}
 
@@ -140,7 +143,7 @@ func (c *cluster) startScheduler(ctx context.Context) (err error) {
 		Address  string
 		Services struct{ Dashboard int }
 	}
-	err = poll(ctx, func() bool {
+	err = poll(ctx, pollInterval, func() bool {
 		text, _ := os.ReadFile(c.path("scheduler.json"))
 		return json.Unmarshal(text, &file) == nil
 	})
@@ -251,8 +254,11 @@ func (c *cluster) waitForCounts(ctx context.Context, condition func(counts) bool
 		return err
 	}
 
+	// The counts visit all workers, so frequent requests would distort a large cluster's results.
+	interval := pollInterval * time.Duration(1+c.size/1000)
+
 	var now counts
-	err = poll(ctx, func() bool {
+	err = poll(ctx, interval, func() bool {
 		response, err := http.DefaultClient.Do(request)
 		if err != nil {
 			return false // a busy scheduler may not respond
@@ -267,9 +273,9 @@ func (c *cluster) waitForCounts(ctx context.Context, condition func(counts) bool
 	return nil
 }
 
-func poll(ctx context.Context, condition func() bool) error {
+func poll(ctx context.Context, interval time.Duration, condition func() bool) error {
 	for !condition() {
-		if err := wait.Sleep(ctx, pollInterval); err != nil {
+		if err := wait.Sleep(ctx, interval); err != nil {
 			return err
 		}
 	}

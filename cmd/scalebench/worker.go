@@ -73,13 +73,10 @@ func simulateWorkers(ctx context.Context, spec string) error {
 		joining <- struct{}{}
 		running.Go(func() {
 			w := &worker{index: index, scheduler: scheduler, settings: settings}
-			conn, interval, err := w.register(ctx)
-			<-joining
-
-			joined <- err
-			if err == nil {
-				w.serve(ctx, conn, interval)
-			}
+			w.run(ctx, func(err error) {
+				<-joining
+				joined <- err
+			})
 		})
 	}
 
@@ -116,6 +113,33 @@ func (w *worker) dial(ctx context.Context, address string) (net.Conn, error) {
 	return dialer.DialContext(ctx, "tcp", strings.TrimPrefix(address, "tcp://"))
 }
 
+// run calls registered once the worker has joined or failed to, and returns when the worker has left.
+func (w *worker) run(ctx context.Context, registered func(error)) {
+	// The scheduler connects to a worker's port to tell an exit from an outage.
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", hostOf(w.index)+":0")
+	if err != nil {
+		registered(err)
+		return
+	}
+
+	var accepting sync.WaitGroup
+	defer accepting.Wait()
+	defer func() { _ = listener.Close() }()
+
+	accepting.Go(func() {
+		for c, err := listener.Accept(); err == nil; c, err = listener.Accept() {
+			_ = c.Close()
+		}
+	})
+
+	w.address = "tcp://" + listener.Addr().String()
+	conn, interval, err := w.register(ctx)
+	registered(err)
+	if err == nil {
+		w.serve(ctx, conn, interval)
+	}
+}
+
 func (w *worker) register(ctx context.Context) (_ *wire.Conn, heartbeatInterval float64, _ error) {
 	socket, err := w.dial(ctx, w.scheduler)
 	if err != nil {
@@ -126,7 +150,6 @@ func (w *worker) register(ctx context.Context) (_ *wire.Conn, heartbeatInterval 
 		return nil, 0, err
 	}
 
-	w.address = "tcp://" + socket.LocalAddr().String() // a port on which no other program can be listening
 	w.isGDask = conn.Peer().GDask > 0
 	w.executing = map[*wire.ComputeTask]time.Time{}
 	w.results = map[wire.Key]bool{}

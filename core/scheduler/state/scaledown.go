@@ -76,23 +76,22 @@ type closeGroup struct {
 
 // closeGroups returns the groups of workers that can be closed, cheapest first.
 func (s *scaling) closeGroups(options ScaleDown) []*closeGroup {
-	var groups []*closeGroup
+	storage := make([]closeGroup, len(s.workers.list))
+	groups := make([]*closeGroup, 0, len(storage))
 	byName := map[string]*closeGroup{}
 	valid := make(map[string]int, len(options.Valid)) // 1-based positions
 	for i, a := range options.Valid {
 		valid[a] = i + 1
 	}
 
-	for _, w := range s.workers.list {
-		name := w.address
+	for i, w := range s.workers.list {
+		g := &storage[i]
 		if options.Group != nil {
-			name = options.Group(w.info())
-		}
-
-		g := byName[name]
-		if g == nil {
-			g = &closeGroup{}
+			name := options.Group(w.info())
+			g = cmp.Or(byName[name], g)
 			byName[name] = g
+		}
+		if g == &storage[i] {
 			groups = append(groups, g)
 		}
 
