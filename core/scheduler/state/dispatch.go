@@ -318,7 +318,7 @@ func (p *placement) checkNoWorkerTimeouts() {
 	p.nextNoWorkerTimeout = p.event.now.Add(limit)
 
 	p.unrunnable.each(func(t *task) {
-		if p.awaitsSwitch(t.restrictions) {
+		if now, _ := p.placeable(t.restrictions); now || p.awaitsSwitch(t.restrictions) {
 			return
 		}
 

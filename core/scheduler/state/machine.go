@@ -40,6 +40,7 @@
 package state
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
@@ -256,8 +257,10 @@ func (e Tick) apply(m *Machine) {
 	if surveys {
 		for _, w := range m.workers.list {
 			m.fetchFailedInputs(w)
+			w.uses.fetches = slices.DeleteFunc(w.uses.fetches, m.isFetchOver) // a key keeps its whole graph message alive
 		}
 	}
+	m.records.running = runningCache{} // likewise
 }
 
 // Output holds the instructions that the caller must carry out. Messages to the same

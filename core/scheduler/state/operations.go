@@ -251,7 +251,10 @@ func (q *operationQueue) runScheduledChecks() {
 		})
 	}
 
-	for n := len(q.scheduled); n > 0 && q.budget > 0; n-- {
+	// If all workers retire, those that have to stay must not become recipients for the rest.
+	inOnePass := len(q.scheduled) > 0 && !q.workers.anyAvailable() && q.workers.countRunning() == 0
+
+	for n := len(q.scheduled); n > 0 && (q.budget > 0 || inOnePass); n-- {
 		op := q.scheduled[0]
 		q.scheduled[0] = nil
 		q.scheduled = q.scheduled[1:]

@@ -94,7 +94,8 @@ func (s *stealing) requestLineCheck() {
 func (s *stealing) checkLines() {
 	p := s.placement
 	s.nextLineCheck = time.Time{}
-	check := lineCheck{stealing: s, tasksLeft: maxStealCandidates, transfersLeft: len(s.workers.available[withIdleThread])}
+	idleThreads := s.workers.threads - s.workers.totals.threads.used
+	check := lineCheck{stealing: s, tasksLeft: maxStealCandidates, transfersLeft: idleThreads}
 
 	for check.tasksLeft > 0 && s.hasLinesToCheck() && !p.lines.First().line.nextCheck.After(s.event.now) {
 		w := p.lines.First()
@@ -136,7 +137,7 @@ func (c *lineCheck) recallOverdue(w *worker) {
 			continue
 		}
 
-		if t.restrictions != last {
+		if t.restrictions != last || t.item() != nil {
 			last = t.restrictions
 			thief = c.idleWorkerFor(t)
 		}
@@ -148,12 +149,23 @@ func (c *lineCheck) recallOverdue(w *worker) {
 			c.transfersLeft--
 		}
 
-		p.updateExpectedTime(t)
-		c.count(t, t.expected.seconds())
-		c.request(t, nil, t.expected.seconds(), 0)
-
+		c.recallTask(t, thief)
 		w.line.overdue = true
 		p.updateAvailability(w)
+	}
+}
+
+// recallTask asks for t, which is then placed again. A batch's task goes to the thief instead, since
+// its batch would replace it and count its attempts from 1.
+func (c *lineCheck) recallTask(t *task, thief *worker) {
+	c.placement.updateExpectedTime(t)
+	seconds := t.expected.seconds()
+	c.count(t, seconds)
+
+	if t.item() != nil {
+		c.request(t, thief, seconds, seconds)
+	} else {
+		c.request(t, nil, seconds, 0)
 	}
 }
 
@@ -162,7 +174,7 @@ func (w *worker) waitingTasks() (tasks []*task) {
 	unknown := w.nthreads // threads whose task is not known
 	for _, t := range w.processing {
 		switch {
-		case t.is(flagSeceded | flagStealing):
+		case t.is(flagSeceded | flagStealing | flagShuffleOutput): // an output would only come back
 		case t.is(flagStarted|flagActor) || t.hasStarted() || t.restrictions.threads > 1:
 			unknown -= t.restrictions.threads
 		default:
@@ -174,14 +186,18 @@ func (w *worker) waitingTasks() (tasks []*task) {
 	return tasks[min(max(unknown, 0), len(tasks)):]
 }
 
-// idleWorkerFor returns another worker that could start t now and that t does not avoid, or nil.
-func (s *stealing) idleWorkerFor(t *task) *worker {
+// idleWorkerFor returns a worker that could start t now and that t does not avoid, or nil. Of a few such
+// workers, it prefers the one that has been promised the fewest tasks.
+func (s *stealing) idleWorkerFor(t *task) (best *worker) {
 	l := t.restrictions
-	q := workerQuery{restrictions: l, level: levelIdleThread, free: allFree, namedOnly: true, limit: maxComparedWorkers}
+	q := workerQuery{restrictions: l, level: levelIdleThread, free: allFree, namedOnly: l.loose, limit: maxComparedIdle, rotates: true}
 	for w := range s.workers.search(q) {
+		if best != nil && w.steals.incoming >= best.steals.incoming {
+			continue
+		}
 		if w.availability.list == withIdleThread && l.names(w) && l.hasResourcesFree(w) && s.canTake(w, t) {
-			return w
+			best = w
 		}
 	}
-	return nil
+	return best
 }

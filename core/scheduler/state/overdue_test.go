@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -86,5 +87,29 @@ func TestSteal_LeavesLineThatAdvances(t *testing.T) {
 	r.run()
 	if r.steals > 0 {
 		t.Errorf("%d tasks were stolen", r.steals)
+	}
+}
+
+func TestSteal_OverdueLineFillsAllIdleThreads(t *testing.T) {
+	s := newScript(t, func(c *Config) { c.WorkStealingInterval = time.Hour })
+	s.wait(time.Millisecond)
+	s.do(AddWorker{Address: "w", NThreads: 1, Status: statusRunning})
+
+	for i := range 20 {
+		key := fmt.Sprint("x-", i)
+		s.submit(key, key)
+		s.timed("w", key, 10*time.Microsecond)
+	}
+
+	s.submit("x-100", "x-100")
+	for i := range 5 {
+		s.data(fmt.Sprint("in", i), "w", 2*minLocalBytes)
+		s.submit(fmt.Sprint("x-", 101+i), fmt.Sprintf("x-%d<-in%d", 101+i, i))
+	}
+
+	s.do(AddWorker{Address: "v", NThreads: 4, Status: statusRunning})
+	s.wait(time.Second)
+	if n := s.m.StealingStats().InFlight; n != 4 {
+		t.Errorf("%d tasks were recalled for 4 idle threads", n)
 	}
 }

@@ -192,9 +192,14 @@ func (c *workerChoice) considerList(list int8) {
 		return
 	}
 
+	if c.task.is(flagActor) {
+		c.considerForActor(list)
+		return
+	}
+
 	isFree := c.task.restrictions.isFree()
 	n := maxComparedWorkers
-	if (list == withIdleThread || !isFree) && !c.task.is(flagActor) {
+	if list == withIdleThread || !isFree {
 		n = maxComparedIdle
 	}
 

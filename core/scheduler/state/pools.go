@@ -134,7 +134,12 @@ func (e WorkersGone) apply(m *Machine) {
 func (ix *workerIndex) updatePoolOf(w *worker) {
 	ix.assignGroup(w)
 	for _, p := range ix.pools {
-		if p.includes(w) {
+		if !p.includes(w) {
+			continue
+		}
+
+		// Only a withdrawal depends on the other members.
+		if len(p.withdrawn)+len(w.registration.Withdrawn) > 0 || len(p.members) <= maxComparedWorkers {
 			p.learn(ix)
 		}
 	}

@@ -203,9 +203,20 @@ func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best
 		}
 	}
 
-	for w := range p.workers.search(workerQuery{restrictions: t.restrictions, level: levelFull, limit: maxComparedIdle}) {
-		consider(w)
+	// A more urgent task can take over a reservation, which is rare, so one reserved worker is enough.
+	for _, q := range [...]workerQuery{{unreserved: true, limit: maxComparedIdle}, {limit: 1}} {
+		q.restrictions = t.restrictions
+		q.level = levelFull
+		q.rotates = true
+
+		for w := range p.workers.search(q) {
+			consider(w)
+		}
+		if p.workers.isSmall() {
+			return best
+		}
 	}
+
 	if p.lastFreed != nil {
 		consider(p.lastFreed)
 	}

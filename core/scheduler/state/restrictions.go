@@ -52,6 +52,7 @@ type restrictions struct {
 	resourceSelectors []selector
 	failedSearch      failedSearch
 	sleep             sleepState
+	fewestActors      int // see considerForActor
 
 	environment   *environment // nil unless they are Python tasks
 	pythonVersion string       // of their client; empty if any will do

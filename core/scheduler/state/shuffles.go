@@ -320,7 +320,7 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 	}
 
 	if best == nil {
-		for w := range p.workers.search(workerQuery{restrictions: l, level: levelFull, limit: maxComparedWorkers}) {
+		for w := range p.workers.search(workerQuery{restrictions: l, level: levelFull, limit: maxComparedWorkers, rotates: true}) {
 			if w.running() && l.allows(w) && !w.drainsPast(t) && (best == nil || w.usedSlots()*best.nthreads < best.usedSlots()*w.nthreads) {
 				best = w
 			}

@@ -51,7 +51,7 @@ func (s *standbyState) remember(w *worker) {
 // anyDedicated reports whether a connected, departed or upcoming dedicated worker that l selects matches.
 func (ix *workerIndex) anyDedicated(l *restrictions, matches func(*worker) bool) bool {
 	counts := func(w *worker) bool { return w.isDedicatedToPython() && matches(w) && l.selects(w) }
-	return (ix.count(selector{kind: pythonDedicated}) > 0 && anyOf(ix.selected(l), counts)) ||
+	return anyOf(ix.search(workerQuery{restrictions: l, onlySelects: true, dedicated: true}), counts) ||
 		slices.ContainsFunc(ix.standby.departed, counts) ||
 		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return counts(p.next) })
 }

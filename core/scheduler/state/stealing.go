@@ -407,7 +407,7 @@ func (r *stealRun) fastestThief(t *task, namedOnly bool) *worker {
 	}
 
 	if c.best == nil {
-		q := workerQuery{restrictions: t.restrictions, level: levelFreeSlot, free: enoughToWait, namedOnly: namedOnly}
+		q := workerQuery{restrictions: t.restrictions, level: levelFreeSlot, free: enoughToWait, namedOnly: namedOnly, rotates: true}
 		for w := range r.workers.search(q) {
 			c.consider(w)
 			if c.best != nil || r.comparisonsLeft <= 0 {

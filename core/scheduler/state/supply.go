@@ -13,7 +13,8 @@ type supply [supplyFields]float32
 
 // Indexes into supply.
 const (
-	supplyLevel = iota // a loadLevel
+	supplyLevel      = iota // a loadLevel
+	supplyUnreserved        // 1 or 0
 	supplyMemory
 	supplyFreeMemory
 	supplyThreads
@@ -66,6 +67,9 @@ func (ix *workerIndex) supplyOf(w *worker, s selector) (has supply) {
 	set(supplyThreads, w.offers(wire.ThreadsResource))
 	set(supplyFreeThreads, float64(w.nthreads-w.usedSlots()))
 
+	if w.reservedFor == nil {
+		has[supplyUnreserved] = 1
+	}
 	if s.kind == hasResource {
 		set(supplyResource, w.offers(s.value))
 		set(supplyFreeResource, w.offers(s.value)-w.usedResources[s.value])
@@ -93,6 +97,9 @@ func (ix *workerIndex) needOf(q *workerQuery, s selector) (need supply) {
 	set(supplyMemory, l.resources[wire.MemoryResource])
 	set(supplyThreads, float64(l.threads))
 
+	if q.unreserved {
+		need[supplyUnreserved] = 1
+	}
 	if s.kind == hasResource {
 		set(supplyResource, l.resources[s.value])
 	}

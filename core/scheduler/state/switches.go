@@ -105,10 +105,6 @@ func (p *placement) longestTask(w *worker) time.Duration {
 // continueDrain requests the switch once its worker has nothing left to do.
 func (m *Machine) continueDrain(s *environmentSwitch) {
 	w := s.worker
-	s.takesNested = !slices.ContainsFunc(m.workers.list, func(o *worker) bool {
-		return o.running() && o.python.switching == nil && o.registration.Binding == s.from
-	})
-
 	if len(w.processing) > 0 || m.placement.servesRequest(w) {
 		return
 	}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -52,7 +53,9 @@ func (m *Machine) reviewEnvironments() bool {
 		return false
 	}
 
-	if _, isTick := m.event.value.(Tick); m.workers.defersReviews() && !isTick {
+	_, isTick := m.event.value.(Tick)
+	surveys := isTick && m.workers.lastSurvey.Equal(m.event.now)
+	if m.workers.defersReviews() && !surveys {
 		return false
 	}
 
@@ -71,8 +74,16 @@ func (m *Machine) reviewEnvironments() bool {
 		}
 	}
 
+	staying := map[string]bool{} // bindings that keep a running worker
+	for _, w := range m.workers.list {
+		if w.running() && w.python.switching == nil {
+			staying[w.registration.Binding] = true
+		}
+	}
+
 	for _, s := range ix.switches {
 		if !s.requested() {
+			s.takesNested = !staying[s.from]
 			m.continueDrain(s)
 		}
 	}
@@ -88,7 +99,7 @@ func (m *Machine) reviewEnvironments() bool {
 
 // make chooses one worker at a time for the neediest demand that can get one.
 func (p *switchPlan) make() {
-	for _, w := range p.placement.currentAndSwitching() {
+	for _, w := range p.placement.currentAndSwitching(slices.Values(p.workers.list)) {
 		p.counts[w.nextBinding()]++
 	}
 
@@ -121,8 +132,8 @@ func (p *switchPlan) plan(w *worker, to *environment, demands []*demand) {
 
 // currentAndSwitching returns the workers that run tasks or are about to. A worker that is being
 // switched stands for its successor. Paused and absent workers may never continue, so they do not count.
-func (p *placement) currentAndSwitching() (workers []*worker) {
-	for _, w := range p.workers.list {
+func (p *placement) currentAndSwitching(among iter.Seq[*worker]) (workers []*worker) {
+	for w := range among {
 		if w.running() || (w.status == statusInit && !w.absent && w.retirement.predecessor == nil) {
 			workers = append(workers, w)
 		}
@@ -158,10 +169,14 @@ func (p *switchPlan) findDemands() (demands []*demand) {
 		}
 	}
 
-	workers := p.placement.currentAndSwitching()
+	all := p.placement.currentAndSwitching(slices.Values(p.workers.list))
 	add := func(l *restrictions, waiting int) {
 		d := demand{restrictions: l}
-		if waiting+assigned[l] > 0 && p.counts[l.environment.id] < len(workers) { // otherwise there is nothing to gain
+		if waiting+assigned[l] > 0 && p.counts[l.environment.id] < len(all) { // otherwise there is nothing to gain
+			workers := all
+			if len(l.workers) > 0 && !l.loose {
+				workers = p.placement.currentAndSwitching(p.workers.selected(l))
+			}
 			d = l.demandOn(workers, waiting, assigned[l])
 		}
 

@@ -16,6 +16,9 @@ type workerQuery struct {
 	free         freeRequirement
 	onlySelects  bool // only restrictions.selects must hold, not restrictions.allows
 	namedOnly    bool // names count even if they are only a preference
+	unreserved   bool
+	dedicated    bool // to Python
+	rotates      bool // the next search begins elsewhere; only for choosing a worker, so that runs are reproducible
 	limit        int  // of the workers to yield; 0 means all
 }
 
@@ -28,6 +31,9 @@ const (
 	allFree                      // see hasResourcesFree
 )
 
+// maxSearchedNames is the length above which a list of names costs more to look up than to check.
+const maxSearchedNames = 100
+
 // isSmall reports whether visiting all workers is cheaper than using the sets.
 func (ix *workerIndex) isSmall() bool { return len(ix.list) <= maxComparedWorkers }
 
@@ -39,9 +45,16 @@ func (ix *workerIndex) search(q workerQuery) iter.Seq[*worker] {
 	}
 
 	return func(yield func(*worker) bool) {
-		selectors := ix.narrowest(&q, math.MaxInt)
+		maxNames := maxSearchedNames
+		if q.namedOnly {
+			maxNames = math.MaxInt // the other workers may all be available
+		}
+
+		selectors := ix.narrowest(&q, maxNames)
 		need := ix.needOf(&q, selectors[0])
-		ix.nextAvailable++
+		if q.rotates {
+			ix.nextAvailable++
+		}
 
 		yielded := 0
 		limited := func(w *worker) bool {
@@ -51,7 +64,16 @@ func (ix *workerIndex) search(q workerQuery) iter.Seq[*worker] {
 
 		for i := range selectors {
 			set := ix.sets.bySelector[selectors[(ix.nextAvailable+i)%len(selectors)]]
-			if set != nil && !ix.searchSet(set, &need, limited) {
+			if set == nil {
+				continue
+			}
+
+			cursor := set.cursor
+			more := ix.searchSet(set, &need, limited)
+			if !q.rotates {
+				set.cursor = cursor
+			}
+			if !more {
 				return
 			}
 		}
@@ -106,6 +128,10 @@ func (ix *workerIndex) narrowest(q *workerQuery, maxNames int) (best []selector)
 	}
 	if l.isBatch() {
 		consider(selector{inGroup, l.group}, selector{kind: inEveryGroup})
+	}
+
+	if q.dedicated {
+		consider(selector{kind: pythonDedicated})
 	}
 
 	if q.onlySelects {
@@ -221,6 +247,11 @@ func (c *workerChoice) considerChanged(list int8) bool {
 func (c *workerChoice) considerMatching(list int8, n int) {
 	l := c.task.restrictions
 	q := workerQuery{restrictions: l, level: listLevel(list), free: allFree, namedOnly: c.namedOnly}
+	if list == withPipelineRoom { // the sets do not know what fits in a pipeline, and these workers have work
+		q.limit = maxComparedWorkers
+		c.considerLastFreed()
+	}
+
 	c.considerUpTo(n, q)
 
 	if !c.found && !l.weighted && len(l.resourceSelectors) > 0 {
@@ -235,9 +266,7 @@ func (c *workerChoice) considerReserved() {
 	if l.reserved != nil && l.reserved.availability.list >= 0 {
 		c.consider(l.reserved)
 	}
-	if w := c.lastFreed; w != nil && w.availability.list >= 0 {
-		c.consider(w)
-	}
+	c.considerLastFreed()
 
 	c.considerUpTo(1, workerQuery{
 		restrictions: l,
@@ -248,8 +277,35 @@ func (c *workerChoice) considerReserved() {
 	})
 }
 
+func (c *workerChoice) considerLastFreed() {
+	if w := c.lastFreed; w != nil && w.availability.list >= 0 {
+		c.consider(w)
+	}
+}
+
+// considerForActor compares workers until it finds one with as few actors as any had last time. A sample
+// would put two actors on one worker while others have none.
+func (c *workerChoice) considerForActor(list int8) {
+	l := c.task.restrictions
+	q := workerQuery{restrictions: l, level: listLevel(list), free: enoughToWait, namedOnly: c.namedOnly, rotates: true}
+
+	copied := *c // see considerUpTo
+	for w := range c.workers.search(q) {
+		if copied.consider(w) && !copied.cost.waitsForResources && w.actors <= l.fewestActors {
+			break
+		}
+	}
+
+	*c = copied
+	if c.found {
+		l.fewestActors = c.best.actors
+	}
+}
+
 // considerUpTo compares the workers that match q until n of them were eligible.
 func (c *workerChoice) considerUpTo(n int, q workerQuery) {
+	q.rotates = true
+
 	// The iterator would move a captured c to the heap for every placement.
 	copied := *c
 	for w := range c.workers.search(q) {

@@ -168,3 +168,24 @@ func TestReview_LargeClusterWaitsForTick(t *testing.T) {
 	s.wait(tickInterval)
 	s.states("x processing")
 }
+
+func TestPlacement_SpreadsActorsOverLargeCluster(t *testing.T) {
+	const workers = 70
+
+	s := newScript(t)
+	for i := range workers {
+		s.join(fmt.Sprint("w", i))
+	}
+
+	for i := range 2 * workers {
+		key := fmt.Sprint("a", i)
+		s.submit(key, actorDef(key))
+		s.finish(s.where(key), key)
+	}
+
+	for _, w := range s.m.workers.list {
+		if w.actors != 2 {
+			t.Errorf("%s has %d actors", w.address, w.actors)
+		}
+	}
+}
