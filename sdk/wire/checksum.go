@@ -1,14 +1,16 @@
 package wire
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"net"
-	"sync"
 
 	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
 // The checksum of a GetDataReply follows it as a separate message, so that both sides can compute it while the bytes
@@ -37,11 +39,16 @@ func (c *Conn) usesChecksums() bool {
 func (c *Conn) finishWithChecksum(b []byte, err error) error {
 	var sum uint32
 	err = c.finishWith(b, err, func() error {
-		var summing sync.WaitGroup
-		defer summing.Wait()
+		summed := make(chan error, 1)
+		go func() {
+			summed <- sharedmemory.CatchReadError(func() error { // a spilled value is a mapped file
+				sum = c.writer.checksum()
+				return nil
+			})
+		}()
 
-		summing.Go(func() { sum = c.writer.checksum() })
-		return c.writer.flush(c.nc, c.writeTimeout)
+		flushErr := c.writer.flush(c.nc, c.writeTimeout)
+		return cmp.Or(<-summed, flushErr)
 	})
 	if err != nil {
 		return err

@@ -285,16 +285,16 @@ func memoryOf(records []record.Record) (size int64) {
 		case *record.Graph:
 			for i := range r.Tasks {
 				t := &r.Tasks[i]
-				size += int64(perTask + perKey*len(t.Dependencies) + len(t.RunSpec.Raw))
+				size += int64(perTask + perKey*len(t.Dependencies))
 
-				for n, f := range t.RunSpec.Frames {
-					if n > 0 && sharedspec.Is(t.RunSpec) {
-						if counted[idOf(f)] {
+				for n, p := range sharedspec.Pieces(t.RunSpec) {
+					if p.Shared || (n > 1 && sharedspec.Is(t.RunSpec)) {
+						if counted[idOf(p.Data)] {
 							continue
 						}
-						counted[idOf(f)] = true
+						counted[idOf(p.Data)] = true
 					}
-					size += int64(len(f))
+					size += int64(len(p.Data))
 				}
 			}
 		case *record.Data:

@@ -16,6 +16,9 @@ const (
 	maxKeptBytes    = 256 << 20
 	keptMemoryShare = 1.0 / 8
 
+	// maxBorrowedBytes limits the arguments of an in-process client that the loop compares for each task.
+	maxBorrowedBytes = 64 << 20
+
 	// A part is dropped once this many checks in a row have found that its latest task has finished.
 	// The delay bridges the gaps in a loop that waits for each result.
 	maxIdleChecks     = 3
@@ -71,7 +74,7 @@ func (k *workerLink) shareParts(ct *wire.ComputeTask, borrowed bool) {
 	shared := &k.l.sharedParts
 	var pieces specparts.Spec
 	if borrowed {
-		pieces = shared.borrowed.Borrow(ct.RunSpec, limit)
+		pieces = shared.borrowed.Borrow(ct.RunSpec, min(limit, maxBorrowedBytes))
 	} else {
 		pieces = sharedspec.Pieces(ct.RunSpec)
 	}
@@ -150,7 +153,8 @@ func (l *Loop) dropIdleParts(now time.Time) {
 				part.idleChecks = 0
 			}
 
-			if part.idleChecks >= maxIdleChecks {
+			isOversized := memory.Size > k.roomForParts() // it cannot be spilled
+			if part.idleChecks >= maxIdleChecks || (isOversized && part.idleChecks > 0) {
 				delete(kept.parts, memory)
 				kept.bytes -= memory.Size
 				k.queue(specparts.DropMessage(part.number))

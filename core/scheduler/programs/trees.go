@@ -17,6 +17,9 @@ const (
 	// maxCandidates limits the free slots that are considered for one request.
 	maxCandidates = 32
 
+	// maxReports is the number of failed parents after which a host is taken to be behind a firewall.
+	maxReports = 4
+
 	// treeLifetime is how long a tree outlasts the last request for its file. Hosts are not removed when
 	// they leave, so an old tree would mostly name hosts that are gone.
 	treeLifetime = time.Minute
@@ -43,6 +46,7 @@ type host struct {
 	parent   *host // nil for the scheduler
 	children int
 	failed   bool // a child has given up on it
+	reports  int  // number of parents that it has given up on
 }
 
 // assign returns the peer from which the sender of m should get the file, or nil if the scheduler should send
@@ -133,6 +137,12 @@ func (t *tree) parentOf(m *delivery.Read) *host {
 		t.add(h)
 
 	case h.parent != nil && h.parent.ticket == m.Failed:
+		h.reports++
+		if h.reports > maxReports {
+			h.parent = nil
+			break
+		}
+
 		h.parent.failed = true
 		t.attach(h)
 	}

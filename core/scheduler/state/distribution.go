@@ -267,6 +267,9 @@ func (s *shared) advance(d *distribution) {
 			case !u.isCurrent():
 			case !s.isUseful(u):
 				d.endTurn(u)
+				if s.isSilentWaiter(u) {
+					s.announce(u, s.otherHolders(u.worker, d.task), s.stimulusName())
+				}
 			default:
 				s.grant(u)
 				u.announced = true
@@ -289,6 +292,12 @@ func (s *shared) isUseful(u *turn) bool {
 
 	u.tasksRemoved = w.tasksRemoved
 	return t.isUsedOn(w)
+}
+
+// isSilentWaiter reports whether u's worker loses its turn only for being unresponsive. It must still learn of
+// holders, since a Dask worker may not ask again.
+func (s *shared) isSilentWaiter(u *turn) bool {
+	return s.isConnected(u.worker) && !s.isResponsive(u.worker)
 }
 
 func (s *shared) announce(u *turn, addresses []string, stimulus string) {
@@ -316,7 +325,7 @@ func (s *shared) distributeFrom(w *worker, t *task) {
 		}
 
 		d.endTurn(u)
-		if s.isUseful(u) {
+		if s.isUseful(u) || s.isSilentWaiter(u) {
 			s.announce(u, w.addressList, s.stimulusName())
 		}
 	}

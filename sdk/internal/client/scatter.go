@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -53,7 +55,7 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 
 		if err == nil {
 			replicas := min(max(copies, 1), len(targets))
-			passOn = replicas > 1 && nbytes >= min(minPassedOn, maxRepeatedUpload/int64(replicas))
+			passOn = replicas > 1 && nbytes >= min(minPassedOn, maxRepeatedUpload/int64(replicas)) && c.keepsTypes(ctx, items)
 			if passOn || (replicas > 1 && !c.routes.Direct(ctx, targets[0], items[0].Nbytes)) {
 				replicas = 1 // the workers copy it from each other
 			}
@@ -109,6 +111,31 @@ const (
 	maxRepeatedUpload = 1 << 20
 )
 
+// keepsTypes reports whether the items are unchanged by passing through any worker. Dask's workers drop the
+// notes that record Go types.
+func (c *Client) keepsTypes(ctx context.Context, items []Item) bool {
+	hasNotes := func(item Item) bool { return len(item.Value.WithoutNotes().Raw) != len(item.Value.Raw) }
+	if !slices.ContainsFunc(items, hasNotes) {
+		return true
+	}
+
+	running, err := c.runningWorkers(ctx, nil)
+	if err != nil {
+		return false
+	}
+
+	field, err := c.Call(ctx, "runtimes")
+	if err != nil {
+		return false
+	}
+	for _, name := range []string{"runtimes", "go", "workers"} {
+		field, _ = field.Field(name)
+	}
+
+	goWorkers, _, err := msgp.ReadIntBytes(field.Raw)
+	return err == nil && goWorkers >= len(running)
+}
+
 // passOn has the workers copy values that were uploaded once. It reports whether a value was lost before that was done.
 func (c *Client) passOn(ctx context.Context, keys []wire.Key, r Replication) (lost bool, err error) {
 	err = c.Replicate(ctx, keys, r)
@@ -117,6 +144,9 @@ func (c *Client) passOn(ctx context.Context, keys []wire.Key, r Replication) (lo
 	}
 
 	holders, lookupErr := c.WhoHas(ctx, keys)
+	if _, blocked := errors.AsType[*wire.RemoteError](lookupErr); blocked {
+		return false, err
+	}
 	if lookupErr != nil {
 		return false, lookupErr
 	}

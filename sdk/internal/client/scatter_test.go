@@ -62,3 +62,22 @@ func TestScatter_UploadsLargeValueOnceUnlessLost(t *testing.T) {
 		}
 	})
 }
+
+func TestScatter_KeepsGoTypesFromDaskWorkers(t *testing.T) {
+	for goWorkers, want := range map[int]bool{1: false, 2: true} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeScheduler(t)
+			c, _ := f.dial(Settings{})
+			typed := Item{Value: wire.Opaque{Raw: append(wire.AppendNote(nil, "type"), 1)}}
+
+			keeps := make(chan bool, 1)
+			go func() { keeps <- c.keepsTypes(t.Context(), []Item{typed}) }()
+
+			f.request("ncores_running").response <- map[string]any{"a": 1, "b": 1}
+			f.request("runtimes").response <- map[string]any{"runtimes": map[string]any{"go": map[string]any{"workers": goWorkers}}}
+			if got := <-keeps; got != want {
+				t.Errorf("with %d Go workers of 2: got %t", goWorkers, got)
+			}
+		})
+	}
+}

@@ -27,6 +27,7 @@ DASK_SETTINGS = {
     "DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False",
     "DASK_DISTRIBUTED__ADMIN__TICK__INTERVAL": "500ms",
     "DASK_DISTRIBUTED__ADMIN__SYSTEM_MONITOR__INTERVAL": "5s",
+    "MALLOC_TRIM_THRESHOLD_": "65536",  # as its nanny would set; without it, Dask keeps the memory that it has freed
 }
 
 
