@@ -68,7 +68,7 @@ func measureIdle(ctx context.Context, c *cluster) error {
 		return err
 	}
 
-	period := min(4*heartbeat, 6*time.Second)
+	period := min(max(heartbeat, 4*time.Second), 30*time.Second)
 	before, start := c.cpuTime(), time.Now()
 	if err := wait.Sleep(ctx, period); err != nil {
 		return err

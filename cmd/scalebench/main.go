@@ -69,7 +69,7 @@ func parseOptions() (options, error) {
 	rows := flag.String("rows", strings.Join(names, " "), "benchmarks to run")
 	flag.StringVar(&o.python, "python", "", "interpreter with which to measure Dask's scheduler too")
 	flag.DurationVar(&o.taskTime, "task-time", 50*time.Millisecond, "duration of a task")
-	flag.DurationVar(&o.timeout, "timeout", time.Minute, "time limit for each measurement")
+	flag.DurationVar(&o.timeout, "timeout", 2*time.Minute, "time limit for each measurement")
 	flag.Parse()
 
 	if flag.NArg() == 0 {

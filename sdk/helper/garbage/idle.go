@@ -43,7 +43,7 @@ func (a *allocations) shouldFree(total, scannable uint64) bool {
 	a.last = total
 
 	maxGrowth := uint64(idleBytes)
-	minGarbage := uint64(minBytesToFree)
+	minGarbage := max(minBytesToFree, scannable) // the heartbeats of a large cluster would otherwise cause frequent, long collections
 	if scannable <= smallHeap {
 		maxGrowth = Minimum
 		minGarbage = max(smallBytesToFree, scannable/2) // scannable includes the garbage

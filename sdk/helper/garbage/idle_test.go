@@ -26,7 +26,7 @@ func TestFreeWhenIdle_OnlyAfterWork(t *testing.T) {
 		{2 * mib, true},
 	} {
 		total += s.allocated
-		if got := a.shouldFree(total, 100*mib); got != s.free {
+		if got := a.shouldFree(total, 30*mib); got != s.free {
 			t.Errorf("second %d: free %v, want %v", i, got, s.free)
 		}
 	}
@@ -51,5 +51,12 @@ func TestFreeWhenIdle_SmallHeapDuringModerateWork(t *testing.T) {
 		if got := a.shouldFree(total, 2*mib); got != s.free {
 			t.Errorf("second %d: free %v, want %v", i, got, s.free)
 		}
+	}
+}
+
+func TestFreeWhenIdle_LargeHeapNeedsMoreGarbage(t *testing.T) {
+	a := allocations{last: 100 * mib, freed: mib}
+	if a.shouldFree(101*mib, 200*mib) {
+		t.Error("collected 200 MiB for 100 MiB of garbage")
 	}
 }
