@@ -50,17 +50,18 @@ func (r Reason) And(format string, values ...any) Reason {
 
 	for i, text := range strings.Split(format, "%v") {
 		r.add(Part{Text: text})
-		if i >= len(values) {
-			continue
+		if i < len(values) {
+			r.add(partOf(values[i]))
 		}
-
-		part, ok := values[i].(Part)
-		if !ok {
-			part.Text = fmt.Sprint(values[i])
-		}
-		r.add(part)
 	}
 	return r
+}
+
+func partOf(value any) Part {
+	if part, ok := value.(Part); ok {
+		return part
+	}
+	return Part{Text: fmt.Sprint(value)}
 }
 
 func (r *Reason) add(p Part) {
