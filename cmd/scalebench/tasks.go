@@ -204,7 +204,7 @@ func (j job) measureOnDask(ctx context.Context, c *cluster) error {
 	// Heartbeats while Python starts are not part of the tasks' cost.
 	before := c.cpuTime()
 	startErr := c.waitForCounts(ctx, func(now counts) bool {
-		if now.Clients <= 1 { // Dask counts a client of its own
+		if now.Clients <= 1 { // Dask counts an internal client
 			before = c.cpuTime()
 		}
 		return now.Tasks > 0

@@ -32,11 +32,11 @@ func TestDashboard_LargeCluster(t *testing.T) {
 
 		type snapshot struct {
 			Cluster status.Cluster
-			Totals  struct{ Workers, Unwell int }
+			Totals  struct{ Workers, Unhealthy int }
 		}
 
 		bounded := getJSON[snapshot](t, s, "/json/snapshot.json?bounded=true")
-		if c := bounded.Cluster; bounded.Totals.Workers != workers || bounded.Totals.Unwell != 21 || len(c.Workers) > 30 ||
+		if c := bounded.Cluster; bounded.Totals.Workers != workers || bounded.Totals.Unhealthy != 21 || len(c.Workers) > 30 ||
 			len(c.Reasons) != 3 || !strings.HasSuffix(c.Reasons[2].Text, "(and 18 more like this)") {
 			t.Errorf("bounded snapshot: totals %+v, %d workers, reasons %+v", bounded.Totals, len(c.Workers), c.Reasons)
 		}

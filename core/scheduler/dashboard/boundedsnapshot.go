@@ -25,9 +25,9 @@ const (
 
 // workerTotals describes all workers of a cluster that is too large to list them.
 type workerTotals struct {
-	Workers int `json:"workers"`
-	Slow    int `json:"slow"`
-	Unwell  int `json:"unwell"`
+	Workers   int `json:"workers"`
+	Slow      int `json:"slow"`
+	Unhealthy int `json:"unhealthy"`
 
 	// Memory in bytes. Limit is 0 if any worker has none.
 	Process int64 `json:"process"`
@@ -49,7 +49,7 @@ func newWorkerTotals(workers []status.Worker) *workerTotals {
 		if w.Slow {
 			t.Slow++
 		}
-		t.Unwell += int(unwell(w))
+		t.Unhealthy += int(unhealthy(w))
 		t.Process += w.Memory
 		t.Managed += min(w.Managed, w.Memory)
 		t.Spilled += w.Spilled

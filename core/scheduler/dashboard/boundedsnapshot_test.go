@@ -67,7 +67,7 @@ func TestBoundedSnapshot_SizeIsIndependentOfWorkers(t *testing.T) {
 		if err != nil || len(text) > 100_000 {
 			t.Errorf("%d workers: %d bytes, %v", n, len(text), err)
 		}
-		if s.Totals.Workers != n || s.Totals.Unwell != n/10 || s.Totals.Process != int64(n*(n-1)/2)*1e6 {
+		if s.Totals.Workers != n || s.Totals.Unhealthy != n/10 || s.Totals.Process != int64(n*(n-1)/2)*1e6 {
 			t.Errorf("%d workers: totals %+v", n, s.Totals)
 		}
 		if shown := len(s.Cluster.Prefixes); shown == 0 || shown+s.Totals.Omitted["task prefixes"] != maxSnapshotPrefixes {

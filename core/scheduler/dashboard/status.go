@@ -72,7 +72,7 @@ type statusDraft struct {
 	cluster       *status.Cluster
 	unparsed      []unparsedWorker // in the order of cluster.Workers
 	diagnosis     *diagnosis.Draft
-	before, after []status.Reason // reasons that precede and follow those of the diagnosis
+	before, after []status.Reason // reasons that precede and follow the diagnosis's
 }
 
 // unparsedWorker refers to values that the loop replaces, but never modifies.

@@ -31,7 +31,7 @@ var workerMeasures = map[string]workerMeasure{
 	"attention":         urgency,
 	"fullness":          fullness,
 	"name":              func(*status.Worker) float64 { return 0 },
-	"status":            unwell,
+	"status":            unhealthy,
 	"slowdown":          func(w *status.Worker) float64 { return w.Slowdown },
 	"threads":           func(w *status.Worker) float64 { return float64(w.Threads) },
 	"cpu_percent":       func(w *status.Worker) float64 { return w.CPU },
@@ -45,8 +45,8 @@ var workerMeasures = map[string]workerMeasure{
 	"restarts":          func(w *status.Worker) float64 { return float64(w.Restarts) },
 }
 
-// unwell returns 1 for a worker that is not running or not responding, and otherwise 0.
-func unwell(w *status.Worker) float64 {
+// unhealthy returns 1 for a worker that is not running or not responding, and otherwise 0.
+func unhealthy(w *status.Worker) float64 {
 	if w.Status != "running" || w.Unresponsive {
 		return 1
 	}
@@ -64,7 +64,7 @@ func urgency(w *status.Worker) float64 {
 	switch {
 	case w.Slow:
 		return 5
-	case unwell(w) > 0:
+	case unhealthy(w) > 0:
 		return 4
 	case w.DiskProblem != "" || w.RuntimeProblem != "" || w.OverdueFunctions != "":
 		return 3

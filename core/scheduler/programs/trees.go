@@ -11,7 +11,7 @@ const (
 	// fanOut is the number of hosts to which the scheduler, and each host, sends a file.
 	fanOut = 2
 
-	// maxChildren limits the hosts that one serves after it has adopted those of failed hosts.
+	// maxChildren limits the hosts that one serves, including the children that it adopts from failed hosts.
 	maxChildren = 2 * fanOut
 
 	// maxCandidates limits the free slots that are considered for one request.

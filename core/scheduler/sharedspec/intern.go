@@ -26,8 +26,8 @@ const (
 )
 
 // An Interner makes equal bytes of separately encoded run specs the same memory. It compares
-// frames as a whole. It also finds a common middle in heads, which hold the values that are not in frames
-// of their own: the msgpack value of a Go call, or the header frame with a Python task's pickle.
+// frames as a whole. It also finds a common middle in heads, which hold the values that are not in separate
+// frames: the msgpack value of a Go call, or the header frame with a Python task's pickle.
 //
 // It keeps nothing alive, and is not safe for concurrent use. The zero value is ready to use.
 type Interner struct {
@@ -120,7 +120,7 @@ func (in *Interner) remember(key uint64, frame weakBytes) {
 	in.frames[key] = frame
 }
 
-// splitHead cuts a large head into three pieces if its middle is that of a recent one.
+// splitHead cuts a large head into three pieces if it shares its middle with a recent one.
 func (in *Interner) splitHead(s specparts.Spec) specparts.Spec {
 	at := 0
 	if len(s) > 1 && len(s[0].Data) < minInterned {

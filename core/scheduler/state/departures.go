@@ -37,7 +37,7 @@ type fetch struct {
 	key wire.Key
 }
 
-// abortedShuffle holds the participants of a shuffle that a removal has ended.
+// abortedShuffle holds the participants of a shuffle that a removal aborted.
 type abortedShuffle struct {
 	participants []*worker
 	at           time.Time

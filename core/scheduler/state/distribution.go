@@ -31,7 +31,7 @@ const (
 // distributionIndex holds the distributions of the large results that are needed on more than one host.
 type distributionIndex struct {
 	byTask map[*task]*distribution
-	turns  []*turn // granted turns, oldest first; the next tick drops those that have ended
+	turns  []*turn // granted turns, oldest first; the next tick drops the finished ones
 }
 
 // distribution tracks where one result is, and who is waiting for it.
@@ -47,7 +47,7 @@ type distribution struct {
 // hostCopies is one host's part of a distribution.
 type hostCopies struct {
 	holders   []*worker
-	line      []*turn // workers that wait for their turn, and entries that have ended
+	line      []*turn // workers that wait for their turn, and stale entries
 	receiving bool    // one of its workers has been granted a turn
 	isWaiting bool    // it is in distribution.waiting
 	sent      int

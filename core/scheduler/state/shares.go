@@ -38,7 +38,7 @@ type share struct {
 	weight          float64
 	lanes           [mainLane + 1]lane
 	tasks           int          // number of known tasks, in any state
-	contested       []*laneQueue // its queues that take turns with those of other lanes
+	contested       []*laneQueue // its queues that take turns with other lanes' queues
 	turn            uint64       // increases with each assignment; breaks ties
 
 	lastLarge, lastSmall time.Time  // when the main lane, and any other, last received a graph

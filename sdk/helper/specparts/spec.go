@@ -26,7 +26,7 @@ type Piece struct {
 	Shared    bool // other tasks may have the same memory, which must never change
 }
 
-// Spec is a run spec in pieces: first those of its msgpack value, then those of each frame.
+// Spec is a run spec in pieces: first its msgpack value's, then each frame's.
 // A task that waits in this form, as the Ref of its run spec, has no copy of the shared pieces.
 type Spec []Piece
 

@@ -78,10 +78,6 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	start := time.Now()
 	v, err := w.programs.Gather(ctx, g.Program, g.Peer, g.Keys[0])
 	if err != nil {
-		if strings.Contains(err.Error(), wire.ErrChecksum.Error()) { // only the text reaches this process
-			return w.damaged(g.Peer, g.Keys, err)
-		}
-
 		w.logs.Debug("program host failed to fetch value", "peer", g.Peer, "key", g.Keys[0].Short(), "error", err)
 		return nil
 	}

@@ -262,7 +262,7 @@ export interface TaskStream {
 export interface WorkerTotals {
   workers: number;
   slow: number;
-  unwell: number;
+  unhealthy: number;
   process: number;
   managed: number;
   spilled: number;

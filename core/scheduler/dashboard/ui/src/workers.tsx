@@ -155,8 +155,8 @@ export function Workers({ snapshot, detailed }: { snapshot: Snapshot; detailed?:
   const { totals } = snapshot;
   const { workers } = snapshot.cluster;
   const slow = totals?.slow ?? workers.filter((w) => w.slow).length;
-  const unwell = totals?.unwell ?? workers.filter((w) => !isWell(w)).length;
-  const note = `${count(totals?.workers ?? workers.length)} total, ${count(slow)} slow, ${count(unwell)} not running`;
+  const unhealthy = totals?.unhealthy ?? workers.filter((w) => !isWell(w)).length;
+  const note = `${count(totals?.workers ?? workers.length)} total, ${count(slow)} slow, ${count(unhealthy)} not running`;
   const title = detailed ? "Connected workers" : "Workers";
   const shown = detailed ? [nameWithAddress, ...columns.slice(1), ...moreColumns] : columns;
   const limit = detailed ? 25 : 8;
