@@ -126,6 +126,20 @@ type plugins struct {
 
 	inFlight  map[string]int // number of unanswered changes, by address; owned by the loop
 	delivered wait.Notifier  // signaled when one of those numbers drops to zero
+
+	// registering holds the plugins that a client's request is about to deliver, with the addresses of
+	// their recipients, or nil until those are chosen. It is owned by the loop.
+	registering map[*uploads.Upload]map[string]bool
+}
+
+func newPlugins(addOp, removeOp string, nannies bool) *plugins {
+	return &plugins{
+		addOp:       addOp,
+		removeOp:    removeOp,
+		nannies:     nannies,
+		inFlight:    map[string]int{},
+		registering: map[*uploads.Upload]map[string]bool{},
+	}
 }
 
 func (w *Workers) pluginHandlers() request.Handlers {
@@ -186,6 +200,9 @@ func (p *plugins) register(c *request.Call) (any, error) {
 		u.Plugin.Program = c.Text(hook.ProgramField)
 	}
 
+	c.Loop.Post(func() { p.registering[u] = nil })
+	defer c.Loop.Post(func() { delete(p.registering, u) })
+
 	added, err := p.forPeers(gdask).register(c, u, c.Bool("idempotent", false))
 	if err != nil || !added {
 		return message.NewResponse(message.OrderedMap{}), err
@@ -197,7 +214,7 @@ func (p *plugins) register(c *request.Call) (any, error) {
 		}
 	}
 
-	peers := peerSet{started: forwardsLogs(name) && !c.FromDask(), missed: missed}
+	peers := peerSet{started: forwardsLogs(name) && !c.FromDask(), missed: missed, upload: u}
 	responses, err := p.sendToPeers(c, peers, p.setup(u))
 
 	if !gdask && !p.nannies {
@@ -274,6 +291,7 @@ type peerSet struct {
 	present bool             // leave the absent workers to SyncPlugins
 	only    map[string]bool  // if not nil, skip the peers with other addresses
 	missed  []request.Target // see awaitPeers
+	upload  *uploads.Upload  // see plugins.registering; may be nil
 }
 
 // sendToPeers sends a request to the selected workers or nannies and returns their
@@ -305,6 +323,14 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, change pluginChange) 
 					Starting: true,
 				})
 			}
+		}
+
+		if _, ok := p.registering[to.upload]; ok {
+			recipients := make(map[string]bool, len(targets))
+			for _, t := range targets {
+				recipients[t.Address] = true
+			}
+			p.registering[to.upload] = recipients
 		}
 	})
 	if err != nil {

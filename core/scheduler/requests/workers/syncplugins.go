@@ -125,7 +125,15 @@ func (p *plugins) withheldFrom(catalog *uploads.Catalog, w *session.Worker) []*u
 		isOnItsWay := p.inFlight[w.Address] > 0 && catalog.IsUnconfirmed(w.Address, id) // it may be what started Python
 		return !id.Go && wasWithheld && !isOnItsWay && p.accepts(w, id)
 	})
-	return missing
+	return p.withoutRegistering(missing, w.Address)
+}
+
+// withoutRegistering removes the plugins that a client's request will deliver to address. They would be set up twice.
+func (p *plugins) withoutRegistering(missing []*uploads.Upload, address string) []*uploads.Upload {
+	return slices.DeleteFunc(missing, func(u *uploads.Upload) bool {
+		recipients, isRegistering := p.registering[u]
+		return isRegistering && (recipients == nil || recipients[address])
+	})
 }
 
 // isReturning reports whether a worker had finished starting before it registered.

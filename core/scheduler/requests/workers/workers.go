@@ -30,8 +30,8 @@ type Workers struct {
 func New(s *request.Scheduler) *Workers {
 	w := &Workers{
 		scheduler:    s,
-		plugins:      &plugins{addOp: "plugin-add", removeOp: "plugin-remove", inFlight: map[string]int{}},
-		nannyPlugins: &plugins{addOp: "plugin_add", removeOp: "plugin_remove", nannies: true, inFlight: map[string]int{}},
+		plugins:      newPlugins("plugin-add", "plugin-remove", false),
+		nannyPlugins: newPlugins("plugin_add", "plugin_remove", true),
 		syncing:      map[*session.Worker]bool{},
 		Programs:     programs.New(s.Options.Programs, programCluster{s}, s.Log),
 	}

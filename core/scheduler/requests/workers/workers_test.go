@@ -84,6 +84,24 @@ func TestRetire_ReconnectedWorker(t *testing.T) {
 	}
 }
 
+// A worker that starts Python while a client registers a plugin must get it from only one of the two.
+func TestPlugins_SetUpOnceWhilePythonStarts(t *testing.T) {
+	const address = "tcp://127.0.0.1:1"
+
+	p := newPlugins("add", "remove", false)
+	u := new(uploads.Upload)
+
+	for _, c := range []struct {
+		recipients map[string]bool
+		want       int
+	}{{nil, 0}, {map[string]bool{address: true}, 0}, {map[string]bool{}, 1}} {
+		p.registering[u] = c.recipients
+		if got := p.withoutRegistering([]*uploads.Upload{u}, address); len(got) != c.want {
+			t.Errorf("with the recipients %v, the worker gets %d plugins", c.recipients, len(got))
+		}
+	}
+}
+
 // FuzzDurations feeds arbitrary worker input to readDurations.
 func FuzzDurations(f *testing.F) {
 	f.Add(msgp.AppendFloat64(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "x"), 2.5))
