@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -107,9 +108,10 @@ func TestPitfalls_AllCovered(t *testing.T) {
 		}
 
 		for path, text := range tr.sources {
-			// These packages start commands and tests, not plugins, and keep the forking thread alive.
+			// These packages start commands, tests and benchmarks, not plugins, and keep the forking thread alive.
 			dir := filepath.ToSlash(filepath.Dir(path))
-			startsCommands := x.absent == "Pdeathsig" && (dir == "../sdk/helper/command" || dir == "../sdk/helper/testing/testhosts")
+			startsCommands := x.absent == "Pdeathsig" &&
+				slices.Contains([]string{"../sdk/helper/command", "../sdk/helper/testing/testhosts", "../cmd/scalebench"}, dir)
 			if x.absent != "" && strings.Contains(text, x.absent) && !startsCommands {
 				t.Errorf("pitfall %d: %s has %q", x.number, path, x.absent)
 			}

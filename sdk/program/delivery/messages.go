@@ -1,6 +1,9 @@
 package delivery
 
 //go:generate msgp -io=false -tests=false -o messages_gen.go -file messages.go
+//
+// Read keeps the value receivers that it was released with.
+//go:generate sh -c "sed -i.bak 's/^func (z \\*Read) M/func (z Read) M/' messages_gen.go && rm messages_gen.go.bak"
 
 // Executable describes one build of a program. A program has several if the workers
 // differ in operating system or architecture.
