@@ -105,7 +105,7 @@ type environment struct {
 
 // RequestServer is the part of the scheduler that handles requests.
 type RequestServer interface {
-	// AssignPlugins adds the plugins that a new worker must install to its registration reply.
+	// AssignPlugins adds the plugins that a new worker must install to its registration reply. It is called on the loop.
 	AssignPlugins(w *session.Worker, response *wire.RegisterWorkerReply)
 
 	// SyncPlugins gives a worker that has registered or returned exactly the scheduler's plugins. It must

@@ -132,7 +132,7 @@ func (d duringRegistration) AssignPlugins(*session.Worker, *wire.RegisterWorkerR
 func TestRetire_WhileJoining(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	l, _ := runLoop(t, options.Options{})
-	l.requests = duringRegistration{do: func() { onLoop(t, l, func() { l.CloseWorker(l.session.Worker(address), true, true) }) }}
+	l.requests = duringRegistration{do: func() { l.CloseWorker(l.session.Worker(address), true, true) }} // runs on the loop
 
 	worker := serve(t, func(c *wire.Conn) {
 		l.ServeWorker(c, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1})

@@ -37,6 +37,9 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 			refusal = l.session.AddWorker(w)
 		}
 		reply = l.registrationReply(w)
+
+		// A plugin that is registered after this turn is sent separately, and must not be in the reply too.
+		l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply)
 	})
 	if err != nil {
 		return
@@ -48,8 +51,6 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 		l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
 	}
 
-	// Pass a copy, because the loop may already be changing the worker.
-	l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply)
 	err = l.sendRegistrationReply(c, reply)
 	if refusal != "" {
 		return
