@@ -22,8 +22,8 @@
 //   - operations.go: replicate, rebalance and retire, which span many events
 //   - neighbors.go: placing tasks that feed the same dependent on one worker
 //   - transfercost.go: keeping tasks on the host of their inputs
-//   - workersets.go, workersearch.go, sleepingqueues.go, review.go: placement without scanning a large cluster
-//   - stealing.go, overdue.go: moving tasks that wait on busy workers
+//   - workersets.go, workersearch.go, sleepingqueues.go, waitingtasks.go: placement without scanning a large cluster
+//   - stealing.go, overduelines.go: moving tasks that wait on busy workers
 //   - stalledtasks.go: tasks waiting for results from a process that holds the GIL
 //   - journal.go: what the journal records
 //   - recovery.go: continuing from the journal
@@ -31,7 +31,7 @@
 //   - environments.go, switches.go, switchplan.go: which Python environment each worker serves
 //   - shares.go, lanes.go: how programs, and small and large graphs, share the threads
 //   - unreadableinputs.go: inputs that cannot be transferred to a worker
-//   - distribution.go: large results that many hosts need
+//   - resultdistribution.go: large results that many hosts need
 //   - brokenlinks.go, detours.go: workers that cannot reach each other
 //   - shuffles.go: P2P shuffles
 //   - departures.go: which workers hear of a removal
