@@ -65,11 +65,20 @@ func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange fu
 		MaxDepth:       16,
 	}
 
-	stop := context.AfterFunc(ctx, func() { _ = c.nc.SetDeadline(expiredDeadline) })
+	expired := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(expired)
+		_ = c.nc.SetDeadline(expiredDeadline)
+	})
+
 	err := exchange(ctx)
 	c.reader.limits = limits
 
 	interrupted := !stop()
+	if interrupted {
+		<-expired // or it could expire a connection that has been returned as healthy
+	}
+
 	switch {
 	case interrupted && err != nil:
 		err = fmt.Errorf("%w (%w)", context.Cause(ctx), err)

@@ -7,6 +7,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/tinylib/msgp/msgp"
 )
@@ -69,4 +71,35 @@ func TestHandshake_VersionMismatchError(t *testing.T) {
 			t.Errorf("version %d: %v", c.version, err)
 		}
 	}
+}
+
+// lateExpiryConn delays the deadline that interrupts it, as a goroutine does that is scheduled late.
+type lateExpiryConn struct{ net.Conn }
+
+func (c lateExpiryConn) SetDeadline(at time.Time) error {
+	if at.Equal(expiredDeadline) {
+		<-time.After(time.Second)
+	}
+	return c.Conn.SetDeadline(at)
+}
+
+func TestHandshake_CancelledAsItCompletes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer near.Close()
+
+		ctx, cancel := context.WithCancel(t.Context())
+		err := NewPlainConn(lateExpiryConn{near}, Settings{}).establish(ctx, 0, func(context.Context) error {
+			cancel()
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		time.AfterFunc(time.Minute, func() { _ = far.Close() })
+		if _, err := near.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+			t.Errorf("the established connection was interrupted: %v", err)
+		}
+	})
 }
