@@ -113,3 +113,25 @@ func TestSteal_OverdueLineFillsAllIdleThreads(t *testing.T) {
 		t.Errorf("%d tasks were recalled for 4 idle threads", n)
 	}
 }
+
+func TestActor_SpreadsToOverdueWorker(t *testing.T) {
+	s := newScript(t, func(c *Config) {
+		c.WorkStealingInterval = time.Hour
+		c.WorkerSaturation = 1.1
+	})
+	s.wait(time.Millisecond)
+	s.join("w")
+	s.submit("x-0", "x-0")
+	s.timed("w", "x-0", 10*time.Microsecond)
+
+	s.submit("x-1 x-2", "x-1", "x-2")
+	s.join("v")
+	s.wait(time.Second)
+	s.yields("w", "x-2", "ready")
+	s.finish("v", "x-2")
+
+	s.submit("a b", actorDef("a"), actorDef("b"))
+	if s.m.Actors("v") != 1 || s.m.Actors("w") != 1 {
+		t.Errorf("%d actors on the idle worker and %d on the overdue one", s.m.Actors("v"), s.m.Actors("w"))
+	}
+}

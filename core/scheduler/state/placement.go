@@ -144,7 +144,24 @@ func (p *placement) decideWorker(t *task) *worker {
 	}
 
 	c.considerBusyHolders()
+	c.considerOverdue()
 	return c.best
+}
+
+// considerOverdue lets an actor wait behind an overdue task, such as one whose program is still starting.
+// Actors never move, so a short delay must not gather them on the other workers of a small cluster.
+func (c *workerChoice) considerOverdue() {
+	if !c.task.is(flagActor) || !c.workers.isSmall() || c.best.availability.list == withIdleThread {
+		return
+	}
+
+	l := c.task.restrictions
+	for _, w := range c.workers.list {
+		hasFreeSlot := w.line.overdue && w.running() && w.usedSlots() < w.slots
+		if hasFreeSlot && l.allows(w) && (!c.namedOnly || l.names(w)) && w.accepts(c.task) {
+			c.compare(w)
+		}
+	}
 }
 
 // considerFree compares the workers with free slots, preferring those with an idle thread.
