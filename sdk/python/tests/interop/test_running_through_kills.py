@@ -77,15 +77,21 @@ class Cluster:
 
 
 @pytest.fixture(scope="module")
-def killed(tmp_path_factory):
+def shared_cluster(tmp_path_factory):
     with ExitStack() as stack, dask.config.set({"array.rechunk.method": "p2p"}):
         cluster = Cluster(tmp_path_factory.mktemp("kills"))
         stack.callback(cluster.stop)
         options = "--worker-class", "python", "--nworkers", "2", "--nthreads", "2"
         stack.callback(Process("workers", BINARY, "worker", cluster.address, *options, GDASK_PYTHON=sys.executable).stop)
         cluster.client = stack.enter_context(gdask.Client(cluster.address, timeout=START))
-        cluster.client.wait_for_workers(2, timeout=START)
         yield cluster
+
+
+@pytest.fixture
+def killed(shared_cluster):
+    """A test can end while one of the workers is still reconnecting."""
+    shared_cluster.client.wait_for_workers(2, timeout=START)
+    return shared_cluster
 
 
 def test_scheduler_kill_reruns_no_task(killed, tmp_path):
