@@ -20,6 +20,7 @@ func TestCluster_StateSurvivesSignals(t *testing.T) {
 	defer cancel()
 
 	runtimeDirectory(t)
+	shareProgramStore(t)
 
 	states := t.TempDir()
 	start := func(workers string) (*child, string) {

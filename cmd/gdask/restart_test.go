@@ -76,6 +76,7 @@ func TestRestart_LosesNothing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 
+	shareProgramStore(t)
 	s := startSession(ctx, t, "tcp")
 	g := testgate.New(t)
 
@@ -148,6 +149,7 @@ func TestRestart_FireAndForgetAndLostState(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 
+	shareProgramStore(t)
 	s := startSession(ctx, t, "tcp")
 	other, err := gdask.NewClient(ctx, s.address, gdask.ClientOptions{NotDefault: true})
 	if err != nil {
@@ -252,7 +254,9 @@ func TestRestart_WorkersExitWithoutSuccessor(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
-	s := startSession(ctx, t, "tcp", "--death-timeout=10s") // also applies at startup
+	// Otherwise the death timeout would also limit the start of each worker's process.
+	slowStart := write(t, "worker.yaml", fmt.Sprintf("plugins: {worker: {subprocess: {start-timeout: %v}}}", testTimeout))
+	s := startSession(ctx, t, "tcp", "--death-timeout=10s", "--config="+slowStart)
 	s.stopScheduler(t)
 
 	s.workers.expectExit(t, exitFailed)

@@ -48,6 +48,7 @@ func TestRestart_RunningTasksRunOnce(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 
+	shareProgramStore(t)
 	s := startSession(ctx, t, "tcp")
 	check := func(err error) {
 		t.Helper()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/program"
 )
 
 // stubborn signals that it has started by connecting to an address, and then blocks forever.
@@ -53,6 +54,10 @@ func spawnChanged(t *testing.T, change func(cmd *exec.Cmd), args ...string) *chi
 
 	c := &child{cmd: exec.Command(self, args...), out: new(transcript), err: new(transcript), done: make(chan struct{})}
 	c.cmd.Env = environ(t, commandEnv+"=1", "GORACE=atexit_sleep_ms=0", "XDG_RUNTIME_DIR="+os.Getenv("XDG_RUNTIME_DIR"))
+	if store := os.Getenv(program.DirectoryEnv); store != "" {
+		c.cmd.Env = append(c.cmd.Env, program.DirectoryEnv+"="+store)
+	}
+
 	c.cmd.Stdout = c.out
 	c.cmd.Stderr = c.err
 	c.cmd.WaitDelay = time.Second
@@ -72,6 +77,14 @@ func spawnChanged(t *testing.T, change func(cmd *exec.Cmd), args ...string) *chi
 		<-c.done
 	})
 	return c
+}
+
+// shareProgramStore gives the test's clients and processes one program store, as one user's have.
+// A client that leaves tasks behind then copies the test binary when it closes. Uploading it
+// under the race detector can take longer than Close allows.
+func shareProgramStore(t *testing.T) {
+	t.Helper()
+	t.Setenv(program.DirectoryEnv, filepath.Join(t.TempDir(), "programs"))
 }
 
 func (c *child) signal(t *testing.T, s os.Signal) {
