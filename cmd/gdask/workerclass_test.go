@@ -205,10 +205,14 @@ func TestWorker_StartTimeoutExtendsSetup(t *testing.T) {
 	scheduler := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
 	address := scheduler.waitForOutput(t, "Scheduler at:")
 
+	// The death timeout also limits the nanny's registration. That begins later, so with so small a
+	// difference, the limit is reached first however slow the scheduler is.
 	limit := testprofile.Scale(3 * time.Second)
+	deathTimeout := limit - time.Microsecond
+
 	u := newClassUser(t)
 	file := write(t, "c.yaml", fmt.Sprintf("plugins: {worker: {mark: {start-timeout: %v, config: {hangs: true}}}}", limit))
-	u.start("worker", address, "--config", file, "--worker-class=mark", fmt.Sprint("--death-timeout=", limit*2/3)).result(t).
+	u.start("worker", address, "--config", file, "--worker-class=mark", "--nworkers=1", fmt.Sprint("--death-timeout=", deathTimeout)).result(t).
 		want(t, exitFailed, fmt.Sprint("within ", limit), "raise plugins.worker.mark.start-timeout")
 	scheduler.close(t)
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -355,7 +357,29 @@ func TestLogger_SetDuringStart(t *testing.T) {
 	}
 }
 
-// gpuExecutor adds an environment variable when starting programs.
+type hangingSetup struct{ Passthrough }
+
+func (hangingSetup) Setup(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestStart_DeathTimeoutExcludesSetup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+
+		o := StartOptions{Scheduler: "tcp://127.0.0.1:1"} // never dialed
+		o.DeathTimeout = time.Second
+
+		began := time.Now()
+		_, err := classWith("slow", hangingSetup{}).Start(ctx, o)
+		if took := time.Since(began); took != time.Hour || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v after %v, want the context's deadline", err, took)
+		}
+	})
+}
+
 func TestStart_MissingPreload(t *testing.T) {
 	t.Setenv("GDASK_PYTHON", "/no/such/python")
 	o := StartOptions{
