@@ -11,6 +11,7 @@ import os
 import pathlib
 import re
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -79,6 +80,11 @@ class Process:
         if self.popen.poll() is None:
             self.popen.send_signal(number)
 
+    def pause(self):
+        """Suspend the process. Its threads keep running after the signal until one of them has been scheduled to handle it."""
+        self.signal(signal.SIGSTOP)
+        os.waitpid(self.popen.pid, os.WUNTRACED)
+
     def stop(self, timeout: float = STOP) -> int | None:
         """Interrupt the process and return its exit code, or None if it had to be killed."""
         self.signal(signal.SIGINT)
@@ -93,6 +99,23 @@ class Process:
         self.popen.wait(timeout)
         self.reader.join(timeout)
         return code
+
+
+_reservations: list[socket.socket] = []
+
+
+def reserve_port() -> int:
+    """Return a port that no other process gets by chance, before a server listens on it or while that restarts."""
+    holder = socket.socket()
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    port: int = holder.getsockname()[1]
+
+    if sys.platform == "linux":  # elsewhere, the holder would keep the server from binding
+        _reservations.append(holder)
+    else:
+        holder.close()
+    return port
 
 
 @functools.cache

@@ -2,7 +2,6 @@
 
 import os
 import signal
-import socket
 import sys
 import time
 from collections import Counter
@@ -17,7 +16,7 @@ import pytest
 from distributed import Queue, fire_and_forget, get_client, worker_client
 
 import gdask
-from conftest import ROOT, START, Process, until
+from conftest import ROOT, START, Process, reserve_port, until
 
 pytestmark = pytest.mark.usefixtures("background_policies")  # stealing must not repeat a task either
 
@@ -55,9 +54,7 @@ class Gates:
 
 class Cluster:
     def __init__(self, directory: Path):
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            self.port = free.getsockname()[1]
+        self.port = reserve_port()
         self.address, self.config = f"tcp://127.0.0.1:{self.port}", directory / "config.yaml"
         self.config.write_text(f"scheduler:\n  state-directory: {directory / 'state'}\n")
         self.start()
@@ -137,7 +134,7 @@ def test_fire_and_forget_survives_kill(killed, tmp_path):
     future = client.submit(parent)
     until(lambda: gates.runs()["parent"], timeout=START)
     client.set_metadata("synced", True)
-    killed.scheduler.signal(signal.SIGSTOP)  # it never reads the submission
+    killed.scheduler.pause()  # it never reads the submission
     gates.open("paused")
     until(lambda: gates.runs()["returned"], timeout=START)
     killed.scheduler.signal(signal.SIGKILL)

@@ -85,7 +85,7 @@ def test_task_waits_for_fire_and_forget(client, scheduler, tmp_path, name):
     futures.append(client.submit(Path.touch, tmp_path / "next", workers=name))  # needs the parent's thread
     until(lambda: any(futures[1].key in keys for keys in client.processing().values()), timeout=START)
 
-    scheduler.signal(signal.SIGSTOP)
+    scheduler.pause()
     try:
         (tmp_path / "paused").touch()
         until((tmp_path / "returned").exists, timeout=START)

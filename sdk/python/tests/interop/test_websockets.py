@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import subprocess
 import urllib.request
 
@@ -11,13 +10,7 @@ import pytest
 from distributed import Client
 from distributed.security import Security
 
-from conftest import START, start_scheduler, start_worker
-
-
-def free_port() -> int:
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+from conftest import START, reserve_port, start_scheduler, start_worker
 
 
 @pytest.fixture
@@ -33,7 +26,7 @@ def certificate(tmp_path):
 def test_websocket_shares_dashboard_port(protocol, certificate):
     files = ["--tls-ca-file", certificate, "--tls-cert", certificate]
     encrypted = protocol == "wss"
-    port = str(free_port())
+    port = str(reserve_port())
     options = ["--protocol", protocol, "--port", port, "--dashboard-address", ":" + port]
     processes = [start_scheduler(*options, *(files if encrypted else []))]
     address = f"{protocol}://127.0.0.1:{port}"

@@ -7,7 +7,7 @@ import pytest
 from distributed import Client, get_worker
 
 import jobs
-from conftest import ROOT, START, Process, scaled, start_scheduler, until
+from conftest import ROOT, START, Process, reserve_port, scaled, start_scheduler, until
 
 LIMIT = scaled(60)  # timeout for each wait, in seconds
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
@@ -95,8 +95,9 @@ def test_restart_and_retirement(cluster_of_class):
     until(lambda: [w["name"] for w in info(client).values()] == ["0"], what="the end of worker 1")
 
 
-def test_worker_reconnects_after_scheduler_restart():
-    scheduler = start_scheduler()
+def test_worker_reconnects_after_scheduler_restart(tmp_path):
+    options = "--port", reserve_port(), "--state-directory", tmp_path / "state"
+    scheduler = start_scheduler(*options)
     workers = start("worker", scheduler.address, "--name", "again", GDASK_PLUGINS__WORKER__PYTHON__CONFIG='{"class": "workerclass.Worker"}')
     try:
         with Client(scheduler.address, timeout=START, set_as_default=False) as client:
@@ -104,7 +105,7 @@ def test_worker_reconnects_after_scheduler_restart():
             assert client.submit(lambda: get_worker().greeting).result(timeout=LIMIT) == "hello"
         os.kill(scheduler.popen.pid, signal.SIGKILL)
         scheduler.stop()
-        scheduler = start_scheduler("--port", scheduler.address.rpartition(":")[2])
+        scheduler = start_scheduler(*options)
         with Client(scheduler.address, timeout=START, set_as_default=False) as client:
             client.wait_for_workers(1, timeout=START)
             assert client.submit(jobs.inc, 1).result(timeout=LIMIT) == 2

@@ -10,6 +10,7 @@ from __future__ import annotations
 import faulthandler
 import pathlib
 import signal
+import socket
 import sys
 from collections.abc import Iterator
 
@@ -20,6 +21,22 @@ from testprofile import PATIENCE, background_policies, process_profile, scaled, 
 
 WAIT = PATIENCE  # seconds to wait for an event on a busy machine
 TEST = scaled(180)  # timeout for each test, in seconds
+
+_reservations: list[socket.socket] = []
+
+
+def reserve_port(host: str = "127.0.0.1") -> int:
+    """Return a port that no other process gets by chance, before a server listens on it or while that restarts."""
+    holder = socket.socket()
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind((host, 0))
+    port: int = holder.getsockname()[1]
+
+    if sys.platform == "linux":  # elsewhere, the holder would keep the server from binding
+        _reservations.append(holder)
+    else:
+        holder.close()
+    return port
 
 
 @pytest.fixture(scope="session")

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from conftest import until
+from conftest import reserve_port, until
 from gdask import command
 
 ENDING = 30  # seconds to wait for a process to exit
@@ -24,8 +24,7 @@ class Scheduler:
     """A `gdask scheduler` process that can be restarted at the same address."""
 
     def __init__(self, directory: pathlib.Path, *options: str, python: str = sys.executable) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port = free.getsockname()[1]
+        self.port = reserve_port()
         self.address = f"tcp://127.0.0.1:{self.port}"
         self.log = directory / "scheduler.log"
         self.options = [f"--port={self.port}", "--host=127.0.0.1", "--dashboard-address=:0", *options]
@@ -92,7 +91,7 @@ class Network:
         self.flowing = threading.Event()
         self.flowing.set()
         self.listener: socket.socket | None = None
-        self.port = 0
+        self.port = reserve_port()
         self.mend()
 
     @property
@@ -104,7 +103,6 @@ class Network:
         self.flowing.set()
         if self.listener is None:
             self.listener = socket.create_server(("127.0.0.1", self.port))
-            self.port = self.listener.getsockname()[1]
             threading.Thread(target=self._accept, args=(self.listener,), daemon=True).start()
 
     def cut(self) -> None:

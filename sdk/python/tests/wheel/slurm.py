@@ -15,6 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from conftest import reserve_port
+
 SOURCE = Path(__file__).parents[3] / "helper" / "testing" / "slurmtest"
 
 
@@ -41,7 +43,7 @@ def _configuration(folder: Path, nodes: list[str]) -> str:
     """Render the slurm.conf template."""
     host = socket.gethostname()
     address = socket.gethostbyname(host)
-    ports = _free_ports(address, len(nodes) + 1)
+    ports = [reserve_port(address) for _ in range(len(nodes) + 1)]
     text = (SOURCE / "slurm.conf").read_text()
     each = re.search(r"{{range \.Nodes}}(.*?){{end}}", text, re.DOTALL)
     assert each
@@ -52,8 +54,3 @@ def _configuration(folder: Path, nodes: list[str]) -> str:
 
 def _fill(template: str, values: dict[str, object]) -> str:
     return re.sub(r"{{\.(\w+)}}", lambda found: str(values[found[1]]), template)
-
-
-def _free_ports(address: str, count: int) -> list[int]:
-    with contextlib.ExitStack() as open_together:  # hold all sockets open so that the ports are distinct
-        return [open_together.enter_context(socket.create_server((address, 0))).getsockname()[1] for _ in range(count)]

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from conftest import until
+from conftest import reserve_port, until
 
 SERVER = "/usr/sbin/sshd"  # sshd must be started by its absolute path
 
@@ -39,8 +39,7 @@ def start(folder: Path) -> Iterator[dict[str, Any]]:
         os.makedirs("/run/sshd", exist_ok=True)
     for name in ("host", "key"):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / name], check=True)
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = reserve_port()
     variables = " ".join(f"{name}={os.environ[name]}" for name in ("PATH", "PYTHONPATH", "GDASK_BIN") if name in os.environ)
     text = CONFIGURATION.format(port=port, folder=folder, variables=variables)
     (folder / "server.conf").write_text(text)
