@@ -11,7 +11,7 @@ from distributed import Client, get_task_stream
 from distributed.cluster_dump import DumpArtefact
 
 import jobs
-from conftest import START, Process, scaled, start_scheduler, start_worker, until
+from conftest import START, Cluster, Process, scaled, start_scheduler, start_worker, until
 
 LIMIT = scaled(60)  # timeout for each wait, in seconds
 
@@ -58,7 +58,19 @@ def test_task_stream(client):
     assert [d["key"] for d in client.get_task_stream(count=2)] == [d["key"] for d in recent[-2:]]
 
 
-def test_cluster_dump_readable_by_dask(client, tmp_path):
+@pytest.fixture
+def fresh_client():
+    """A client of a new cluster. The history of the shared one takes minutes to write and read as YAML."""
+    cluster = Cluster()
+    try:
+        with cluster.client() as client:
+            yield client
+    finally:
+        cluster.close()
+
+
+def test_cluster_dump_readable_by_dask(fresh_client, tmp_path):
+    client = fresh_client
     future = client.submit(jobs.inc, 1, key="dump-1")
     future.result(timeout=LIMIT)
     for form in ("msgpack", "yaml"):
