@@ -274,7 +274,7 @@ def test_coordination_with_go_program(client, cluster):
             numbers.put(n)
         assert sorted(squares.get(timeout=LIMIT) for _ in range(25)) == sorted(n * n for n in range(-5, 20))
         until(lambda: done.get() == 25, what="the count")
-        assert not Lock("counter").locked()
+        until(lambda: not Lock("counter").locked(), what="the release that follows the last count")
         Event("enough").set()
         for p in peers:
             assert p.popen.wait(LIMIT) == 0, p.text()

@@ -21,6 +21,12 @@ def slow(i):
     return i
 
 
+def have_finished(client, futures):
+    """Ask the scheduler. A bar has its own connection and thread, so it can end before the client has updated its futures."""
+    holders = client.who_has(futures)
+    return all(holders[future.key] for future in futures)
+
+
 def test_progress_text_bar_completes(client, capsys, monkeypatch, tmp_path):
     draw = TextProgressBar._draw_bar
 
@@ -31,7 +37,7 @@ def test_progress_text_bar_completes(client, capsys, monkeypatch, tmp_path):
     monkeypatch.setattr(TextProgressBar, "_draw_bar", draw_and_release_tasks)
     futures = client.map(jobs.gated_inc, range(50), gate=tmp_path / "go", pure=False)
     progress(futures)
-    assert all(f.status == "finished" for f in futures)
+    assert have_finished(client, futures)
     printed = capsys.readouterr().out
     assert "100% Completed" in printed and printed.count("% Completed") > 1
 
@@ -41,7 +47,7 @@ def test_progress_persisted_array(client, capsys):
     x = da.ones((100, 100), chunks=10)
     y = (x + x.T).sum(axis=0).persist()
     progress(y)
-    assert all(f.status == "finished" for f in futures_of(y))
+    assert have_finished(client, futures_of(y))
     assert "100% Completed" in capsys.readouterr().out
 
 

@@ -10,12 +10,21 @@ import pytest
 from gdask_plugin import server
 
 
+def start_daemon():
+    """Wait until it runs, since Popen returns in the middle of the exec, when /proc shows no environment."""
+    daemon = subprocess.Popen([sys.executable, "-Sc", "import os, time; os.close(1); time.sleep(100)"],
+                              stdout=subprocess.PIPE, start_new_session=True)  # fmt: skip
+    with daemon.stdout:
+        daemon.stdout.read()
+    return daemon
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="processes are found in /proc")
 def test_daemons_exit_with_parent(monkeypatch):
     monkeypatch.setenv("GDASK_DESCENDANT_OF", f"test-{os.getpid()}")
-    mine = subprocess.Popen(["sleep", "100"], start_new_session=True)
+    mine = start_daemon()
     monkeypatch.setenv("GDASK_DESCENDANT_OF", "another")
-    other = subprocess.Popen(["sleep", "100"], start_new_session=True)
+    other = start_daemon()
     monkeypatch.setenv("GDASK_DESCENDANT_OF", f"test-{os.getpid()}")
     try:
         server.kill_daemons()

@@ -238,6 +238,7 @@ def test_missing_module_fails_only_its_task(cluster, client, name, on):
 def test_warning_after_scheduler_restart(cluster, client, warned, name):
     write(cluster.theirs, name, 2)
     client.gather([client.submit(importing(name), workers=[worker], pure=False) for worker in ("gdask", "dask")])
+    client.close()  # it could send those tasks again after the restart, and warn too
     write(cluster.ours, name, 30)
     cluster.scheduler.end(9)
     cluster.scheduler.start()

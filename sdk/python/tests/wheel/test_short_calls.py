@@ -26,6 +26,7 @@ import numpy
 import pytest
 
 import gdask
+from conftest import until
 from gdask import functions
 from gdask_pickle import size_of
 
@@ -355,6 +356,8 @@ def test_priority_order(client: gdask.Client) -> None:
     worker = next(iter(client.scheduler_info()["workers"]))
     busy = client.submit(lambda: distributed.Event("start").wait(), workers=worker, pure=False)
     futures = [client.submit(time.time, workers=worker, priority=priority, pure=False) for priority in (0, 0, 0, 10)]
+    last = futures[-1].key
+    until(lambda: client.sync(client.scheduler.get_task_status, keys=[last])[last], what="the last task, which the event could overtake")
     start.set()
     order = client.gather(futures)
     assert busy.result() and sorted(order).index(order[3]) <= 1  # the worker had already been sent one task
