@@ -31,9 +31,19 @@ type Peers struct {
 
 	mu     sync.Mutex
 	shares map[shareKey]*share
+	issued []issuedKey // oldest first
 }
 
 type shareKey struct{ id, ticket string }
+
+type issuedKey struct {
+	key shareKey
+	at  time.Time
+}
+
+// ticketLifetime is the least time for which a ticket is valid. A peer whose ticket has been
+// forgotten asks the scheduler for another source.
+const ticketLifetime = time.Hour
 
 // DialOnce returns a function that makes a single attempt to connect, since a peer that refuses has exited.
 func DialOnce(transports *comm.Set) wire.DialFunc {
@@ -59,9 +69,17 @@ func (p *Peers) add(s *share, ids ...string) (ticket string) {
 		p.shares = map[shareKey]*share{}
 	}
 
+	now := time.Now()
+	for len(p.issued) > 0 && now.Sub(p.issued[0].at) > ticketLifetime {
+		delete(p.shares, p.issued[0].key)
+		p.issued = p.issued[1:]
+	}
+
 	ticket = rand.Text()
 	for _, id := range ids {
-		p.shares[shareKey{id, ticket}] = s
+		key := shareKey{id, ticket}
+		p.shares[key] = s
+		p.issued = append(p.issued, issuedKey{key: key, at: now})
 	}
 	return ticket
 }
