@@ -34,7 +34,7 @@
 //   - resultdistribution.go: large results that many hosts need
 //   - brokenlinks.go, detours.go: workers that cannot reach each other
 //   - shuffles.go: P2P shuffles
-//   - departures.go: which workers hear of a removal
+//   - removalnotices.go: which workers hear of a removal
 //   - workerdeath.go: blame for deaths
 //   - outofmemory.go: running tasks alone after memory ran out
 package state
