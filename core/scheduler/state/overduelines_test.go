@@ -135,3 +135,24 @@ func TestActor_SpreadsToOverdueWorker(t *testing.T) {
 		t.Errorf("%d actors on the idle worker and %d on the overdue one", s.m.Actors("v"), s.m.Actors("w"))
 	}
 }
+
+// A worker calls all tasks of a group "executing", although its program host may return them unstarted.
+func TestSteal_AsksAgainAfterRefusedRecall(t *testing.T) {
+	s := newScript(t)
+	s.wait(time.Millisecond)
+	s.join("w")
+	s.submit("x-0", "x-0")
+	s.timed("w", "x-0", 10*time.Microsecond)
+
+	s.submit("x-1 x-2", "x-1", "x-2")
+	s.join("v")
+	s.wait(100 * time.Millisecond)
+	s.yields("w", "x-2", "executing")
+	s.skip()
+
+	s.do(Heartbeat{Address: "w", Executing: []KeyDuration{{Key: wire.StrKey("x-1"), Seconds: 5}}})
+	s.wait(5 * time.Second)
+	if s.countSaid("give up x-2") == 0 {
+		t.Errorf("x-2 stays behind the long task: %q", s.lines)
+	}
+}

@@ -29,7 +29,7 @@ const (
 	flagVisited                    // temporary mark of neededFor
 	flagRecovering                 // read from the journal, and a worker that has not reconnected yet may hold the result
 	flagCountedErred               // counted as erred rather than done; see countedIn
-	flagStarted                    // its worker has said that it is running
+	flagStarted                    // its worker has said that it is running, which for a task in a group may be premature
 )
 
 // taskIndex holds all known tasks and their counters.
