@@ -69,7 +69,8 @@ type Nanny struct {
 	plugins  *hook.Set[hook.Nanny]
 	python   *python // nil unless the worker runs Python
 
-	legacyScheduler atomic.Bool // see HasLegacyScheduler
+	legacyScheduler atomic.Bool   // see HasLegacyScheduler
+	supervised      chan struct{} // closed by Supervise
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
@@ -79,6 +80,7 @@ type Nanny struct {
 
 	mu       sync.Mutex // guards the fields below
 	control  Control    // nil before Supervise
+	launched bool       // a process has been given its environment
 	environ  map[string]string
 	exits    []worker.ExitReport // reports not yet sent
 	reported chan struct{}       // closed once all reports are sent; nil if none are pending
@@ -88,7 +90,7 @@ var _ hook.Nanny = (*Nanny)(nil)
 
 // Start creates a nanny and starts listening. ctx applies only to startup.
 func Start(ctx context.Context, s Settings) (*Nanny, error) {
-	n := &Nanny{settings: s, environ: map[string]string{}}
+	n := &Nanny{settings: s, environ: map[string]string{}, supervised: make(chan struct{})}
 	if n.settings.Registry == nil {
 		n.settings.Registry = task.NewRegistry()
 	}
@@ -132,6 +134,10 @@ func (n *Nanny) wireSettings() wire.Settings {
 func (n *Nanny) Supervise(c Control) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
+	if n.control == nil {
+		close(n.supervised)
+	}
 	n.control = c
 }
 
@@ -144,6 +150,25 @@ func (n *Nanny) currentControl() (Control, error) {
 		return nil, fmt.Errorf("nanny for worker %s: worker process is still starting; try again later", n.settings.Name)
 	}
 	return n.control, nil
+}
+
+// awaitControl is like currentControl, but waits while the first process is starting. A worker joins the
+// cluster before its supervisor knows, so a client may already be asking to restart it.
+func (n *Nanny) awaitControl() (Control, error) {
+	if n.hasLaunched() {
+		select {
+		case <-n.supervised:
+		case <-n.ctx.Done():
+		case <-time.After(restartTimeout):
+		}
+	}
+	return n.currentControl()
+}
+
+func (n *Nanny) hasLaunched() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.launched
 }
 
 // Address returns the nanny's contact address.
@@ -188,7 +213,7 @@ func (n *Nanny) Unsetenv(name string) {
 	delete(n.environ, name)
 }
 
-// Environ returns env with the changes made by plugins applied.
+// Environ returns env with the changes made by plugins applied, for a process that is about to start.
 func (n *Nanny) Environ(ctx context.Context, env []string) []string {
 	if n.python != nil {
 		changes := n.python.prepare(ctx)
@@ -201,6 +226,8 @@ func (n *Nanny) Environ(ctx context.Context, env []string) []string {
 
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
+	n.launched = true
 	return process.WithOverrides(env, n.environ)
 }
 

@@ -162,6 +162,16 @@ func TestOperations_ReachSupervisor(t *testing.T) {
 	}
 }
 
+func TestRestart_BeforeFirstStartHasReturned(t *testing.T) {
+	n := startNanny(t, Settings{})
+	n.Environ(t.Context(), nil)
+	time.AfterFunc(100*time.Millisecond, func() { n.Supervise(&recorder{}) })
+
+	if got, err := call(t, n, "restart", nil); err != nil || got != "OK" {
+		t.Errorf("got %v, %v", got, err)
+	}
+}
+
 func TestRestart_TimeoutIsNotError(t *testing.T) {
 	n := startNanny(t, Settings{})
 	n.Supervise(&recorder{restart: func(ctx context.Context) error {

@@ -99,7 +99,7 @@ type Switcher interface {
 }
 
 func (n *Nanny) switchEnvironment(m wire.Opaque) error {
-	control, err := n.currentControl()
+	control, err := n.awaitControl()
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (n *Nanny) switchEnvironment(m wire.Opaque) error {
 
 // controlWorker forwards an operation to the supervisor.
 func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
-	control, err := n.currentControl()
+	control, err := n.awaitControl()
 	if err != nil {
 		return nil, err
 	}
@@ -210,9 +210,12 @@ func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 		return reply, nil
 	}
 
-	control, err := n.currentControl()
+	control, err := n.awaitControl()
+	if err != nil && !n.hasLaunched() {
+		return reply, nil // the first process will see the plugin's changes
+	}
 	if err != nil {
-		return reply, nil // the first process is still starting and will see the plugin's changes
+		return nil, fmt.Errorf("nanny: plugin was installed, but the worker was not restarted: %w", err)
 	}
 
 	killCtx, cancel := context.WithTimeout(ctx, restartTimeout)

@@ -27,8 +27,6 @@ class Workers:
         self.add()
         self.client = Client(self.scheduler.address, timeout=START, set_as_default=False)
         self.client.wait_for_workers(1, timeout=START)
-        if nannies == GDASK:
-            self.processes[0].wait_for("Worker at:")  # the worker registers before its nanny can restart it
 
     def add(self) -> None:
         name = str(len(self.processes))
