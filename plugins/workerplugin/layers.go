@@ -23,6 +23,9 @@ const (
 	// sees the connection break before the process has been reaped.
 	lossDelay = time.Second
 
+	// lossSteps divides that wait, so that a pause of this process uses up only one step.
+	lossSteps = 20
+
 	// abortTimeout is how long an engine may outlive a layer. It still tears down the other classes.
 	abortTimeout = time.Minute
 
@@ -148,12 +151,14 @@ func (l *Layers) awaitLoss(ctx context.Context) *LayerError {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, lossDelay)
-	defer cancel()
-
-	select {
-	case <-l.lost:
-	case <-ctx.Done():
+	for range lossSteps {
+		select {
+		case <-l.lost:
+			return l.loss.Load()
+		case <-ctx.Done():
+			return l.loss.Load()
+		case <-time.After(lossDelay / lossSteps):
+		}
 	}
 	return l.loss.Load()
 }
