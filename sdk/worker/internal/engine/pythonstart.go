@@ -333,7 +333,7 @@ func (p *pythonProcess) args(string) []string {
 
 // report tells the scheduler the binding, and what has happened to the process since registration.
 func (p *pythonProcess) report(ctx context.Context, fields ...any) error {
-	return p.reportWithin(ctx, reportTimeout, fields...)
+	return p.reportWithin(ctx, heartbeatTimeout, fields...)
 }
 
 func (p *pythonProcess) reportWithin(ctx context.Context, timeout time.Duration, fields ...any) error {
