@@ -75,7 +75,9 @@ func count(ctx context.Context, c *gdask.Client) (err error) {
 	if err := lock.Lock(ctx); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, lock.Unlock(ctx)) }()
+
+	// The release must complete even if the program is told to stop meanwhile.
+	defer func() { err = errors.Join(err, lock.Unlock(context.WithoutCancel(ctx))) }()
 
 	done := gdask.NewVariable[int](c, "done")
 	n, err := done.Get(ctx)
