@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -106,8 +107,9 @@ func isMapped(b []byte) bool {
 	return sharedmemory.Contains(uintptr(unsafe.Pointer(unsafe.SliceData(b))))
 }
 
-// countFiles returns the number of shared memory descriptors open in this process.
-func countFiles(t *testing.T) (n int) {
+// countFiles returns the number of descriptors that this process has for each shared memory file, by inode.
+// Their total can fall at any time, when the values of earlier tests are collected.
+func countFiles(t *testing.T) map[uint64]int {
 	t.Helper()
 
 	files, err := os.ReadDir("/proc/self/fd")
@@ -115,12 +117,17 @@ func countFiles(t *testing.T) (n int) {
 		t.Fatal(err)
 	}
 
+	counts := map[uint64]int{}
 	for _, f := range files {
-		if target, err := os.Readlink("/proc/self/fd/" + f.Name()); err == nil && strings.HasPrefix(target, "/memfd:gdask") {
-			n++
+		path := "/proc/self/fd/" + f.Name()
+		target, _ := os.Readlink(path) // it may have been closed meanwhile
+
+		var stat unix.Stat_t
+		if err := unix.Stat(path, &stat); err == nil && strings.HasPrefix(target, "/memfd:gdask") {
+			counts[stat.Ino]++
 		}
 	}
-	return n
+	return counts
 }
 
 // The sender is killed after the descriptors and part of a message have arrived.
@@ -154,10 +161,15 @@ func TestSharedFrames_PartialMessageClosesFiles(t *testing.T) {
 		if err := server.Close(); err != nil {
 			t.Error(err)
 		}
-		if after := countFiles(t); after != before {
-			t.Errorf("read: %v; %d files are open, and %d before", reads, after, before)
+
+		for inode, after := range countFiles(t) {
+			if after > before[inode] {
+				t.Errorf("read: %v; a file is open %d times, and %d times before", reads, after, before[inode])
+			}
 		}
 	}
+
+	runtime.KeepAlive(value)
 }
 
 // TestSharedFrames_BeyondFileLimit runs in a subprocess that is limited to a few
