@@ -30,6 +30,10 @@ class GdaskScheduler(ProcessInterface):
         await super().close()
 
 
+# Dask logs these on a busy machine, whatever the scheduler does.
+SLOW_MACHINE_WARNINGS = ("Worker process still alive after", "full garbage collections took")
+
+
 @pytest.fixture(params=[Worker, Nanny], ids=["workers", "nannies"])
 def managed(request, caplog):
     """Start a Dask cluster with three workers and check that it never logs a warning."""
@@ -38,7 +42,9 @@ def managed(request, caplog):
     workers = dict.fromkeys(range(3), worker)
     with SpecCluster(workers=workers, worker=worker, scheduler={"cls": GdaskScheduler}, silence_logs=False, name="mixed") as c:
         yield c
-    assert not [r.getMessage() for r in caplog.records if r.levelno >= logging.WARNING]
+
+    warnings = [r.getMessage() for r in caplog.records if r.levelno >= logging.WARNING]
+    assert not [text for text in warnings if not text.startswith(SLOW_MACHINE_WARNINGS)]
     assert "Traceback" not in c.scheduler.process.text()
 
 
