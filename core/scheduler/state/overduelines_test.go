@@ -150,9 +150,29 @@ func TestSteal_AsksAgainAfterRefusedRecall(t *testing.T) {
 	s.yields("w", "x-2", "executing")
 	s.skip()
 
-	s.do(Heartbeat{Address: "w", Executing: []KeyDuration{{Key: wire.StrKey("x-1"), Seconds: 5}}})
+	s.do(Heartbeat{Address: "w", Executing: []KeyDuration{{Key: wire.StrKey("x-1"), Seconds: 5}, {Key: wire.StrKey("x-2")}}})
 	s.wait(5 * time.Second)
 	if s.countSaid("give up x-2") == 0 {
 		t.Errorf("x-2 stays behind the long task: %q", s.lines)
+	}
+}
+
+// Asking for the running task would use up the worker's surplus in every round.
+func TestSteal_PassesOverRunningTask(t *testing.T) {
+	s := newScript(t, func(c *Config) { c.WorkerSaturation = 1.1 })
+	s.wait(time.Millisecond)
+	s.join("w")
+	s.submit("x-0", "x-0")
+	s.timed("w", "x-0", time.Second)
+
+	s.data("in", "w", 100)
+	s.submit("x-1", "x-1")
+	s.submit("y", "y<-in")
+	s.do(Heartbeat{Address: "w", Executing: []KeyDuration{{Key: wire.StrKey("x-1"), Seconds: 5}}})
+
+	s.join("v")
+	s.wait(5 * time.Second)
+	if s.countSaid("give up y") == 0 {
+		t.Errorf("y stays behind the long task: %q", s.lines)
 	}
 }

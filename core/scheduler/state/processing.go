@@ -65,7 +65,7 @@ func (m *Machine) removeProcessing(t *task) *worker {
 	}
 
 	if t.is(flagStarted) || w.usedSlots() < w.nthreads {
-		t.clear(flagStarted)
+		t.clear(flagStarted | flagRunning)
 		m.placement.noteProgress(w)
 	}
 

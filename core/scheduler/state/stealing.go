@@ -450,7 +450,7 @@ const stealLevels = 15
 // duration. The level is 0 for tasks with no dependencies, higher for tasks that are more
 // expensive to move, and -1 for tasks that are never stolen.
 func (s *stealing) levelOf(t *task) int {
-	if t.flags&(flagActor|flagSeceded|flagStealing) != 0 || t.hasStarted() {
+	if t.flags&(flagActor|flagSeceded|flagStealing|flagRunning) != 0 || t.hasStarted() {
 		return -1
 	}
 	if len(t.dependencies) == 0 {

@@ -30,6 +30,7 @@ const (
 	flagRecovering                 // read from the journal, and a worker that has not reconnected yet may hold the result
 	flagCountedErred               // counted as erred rather than done; see countedIn
 	flagStarted                    // its worker has said that it is running, which for a task in a group may be premature
+	flagRunning                    // a heartbeat has shown for how long it has been running
 )
 
 // taskIndex holds all known tasks and their counters.

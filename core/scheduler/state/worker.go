@@ -398,6 +398,9 @@ func (e Heartbeat) apply(m *Machine) {
 			t.set(flagStarted)
 			t.markStarted(m.event.now.Add(-time.Duration(d.Seconds * float64(time.Second))))
 		}
+		if d.Seconds > 0 && d.Seconds < maxSeconds {
+			t.set(flagRunning)
+		}
 
 		t.prefix.recordRunning(d.Seconds)
 		m.placement.updateExpectedTime(t)
