@@ -154,12 +154,11 @@ func (n *Nanny) currentControl() (Control, error) {
 
 // awaitControl is like currentControl, but waits while the first process is starting. A worker joins the
 // cluster before its supervisor knows, so a client may already be asking to restart it.
-func (n *Nanny) awaitControl() (Control, error) {
+func (n *Nanny) awaitControl(ctx context.Context) (Control, error) {
 	if n.hasLaunched() {
 		select {
 		case <-n.supervised:
-		case <-n.ctx.Done():
-		case <-time.After(restartTimeout):
+		case <-ctx.Done():
 		}
 	}
 	return n.currentControl()

@@ -71,7 +71,7 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 	case "plugin_remove":
 		return n.removePlugin(ctx, m)
 	case "switch_environment":
-		return nil, n.switchEnvironment(m)
+		return nil, n.switchEnvironment(m) //nolint:contextcheck // bound to the nanny's lifetime
 	case "kill", "replace", "restart", "instantiate", "close_gracefully", "terminate":
 		return n.controlWorker(op, m) //nolint:contextcheck // stop the worker even if the caller disconnects
 	}
@@ -99,7 +99,10 @@ type Switcher interface {
 }
 
 func (n *Nanny) switchEnvironment(m wire.Opaque) error {
-	control, err := n.awaitControl()
+	ctx, cancel := context.WithTimeout(n.ctx, restartTimeout)
+	defer cancel()
+
+	control, err := n.awaitControl(ctx)
 	if err != nil {
 		return err
 	}
@@ -116,11 +119,6 @@ func (n *Nanny) switchEnvironment(m wire.Opaque) error {
 
 // controlWorker forwards an operation to the supervisor.
 func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
-	control, err := n.awaitControl()
-	if err != nil {
-		return nil, err
-	}
-
 	reason := "nanny-" + op
 	if o, ok := m.Field("reason"); ok && o.Text() != "" {
 		reason = o.Text()
@@ -133,6 +131,15 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 
 	ctx, cancel := context.WithTimeout(n.ctx, timeoutField(m, defaultTimeout))
 	defer cancel()
+
+	// A starting worker may send close_gracefully itself, and a closing scheduler must not wait for one.
+	control, err := n.currentControl()
+	if op != "close_gracefully" && op != "terminate" {
+		control, err = n.awaitControl(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
 
 	n.log.Info("received request to "+op, "reason", reason, "worker", control.Worker(), "pid", control.Pid())
 
@@ -210,7 +217,7 @@ func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 		return reply, nil
 	}
 
-	control, err := n.awaitControl()
+	control, err := n.awaitControl(ctx)
 	if err != nil && !n.hasLaunched() {
 		return reply, nil // the first process will see the plugin's changes
 	}
