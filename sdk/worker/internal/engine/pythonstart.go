@@ -33,7 +33,7 @@ const (
 // returned.
 const pythonPrefetch = 2e-3
 
-// reportTimeout limits the calls that report the state of the Python process to the scheduler.
+// reportTimeout limits most of the calls that report a change in the Python process, or forget it.
 const reportTimeout = 5 * time.Second
 
 // pluginsTimeout limits the report of a sent environment's start, during which the scheduler installs
