@@ -215,22 +215,23 @@ func TestJob_KeepsPluginUnknownToScheduler(t *testing.T) {
 	}
 }
 
+// No other test may run a protocol of this name, since any of the user's running instances counts as installed.
 func TestJob_VerifiesCommPlugin(t *testing.T) {
 	const locked = "#!/bin/sh\n# 1\n"
 	for name, c := range map[string]struct{ platform, host, fails string }{
 		"same":            {lockfile.Platform(), locked, ""},
-		"missing":         {lockfile.Platform(), "", "copy the locked gdask-plugin-comm-mine for " + lockfile.Platform()},
+		"missing":         {lockfile.Platform(), "", "copy the locked gdask-plugin-comm-idle for " + lockfile.Platform()},
 		"other":           {lockfile.Platform(), "#!/bin/sh\n", "does not match the cluster's"},
 		"script from far": {"linux/s390x", locked, ""},
 		"other from far":  {"linux/s390x", "#!/bin/sh\n", "plugin install --platform " + lockfile.Platform()},
 	} {
 		dir := t.TempDir()
-		putFile(t, filepath.Join(dir, "gdask-plugin-comm-mine"), c.host)
+		putFile(t, filepath.Join(dir, "gdask-plugin-comm-idle"), c.host)
 
 		sent, err := Settings{
 			Dirs:     []string{dir},
 			Strict:   true,
-			LockFile: lockIn(t, dir, "comm/mine", map[string]string{c.platform: locked}),
+			LockFile: lockIn(t, dir, "comm/idle", map[string]string{c.platform: locked}),
 		}.ForJob()
 		must(t, err)
 		text, err := json.Marshal(sent)
@@ -248,7 +249,7 @@ func TestJob_VerifiesCommPlugin(t *testing.T) {
 		must(t, err)
 
 		err = classes.ExplainInJob(classes.JoinCluster(t.Context(), worker.Threadpool,
-			worker.StartOptions{Scheduler: "mine://127.0.0.1:1"}))
+			worker.StartOptions{Scheduler: "idle://127.0.0.1:1"}))
 		if (c.fails == "" && err != nil) ||
 			(c.fails != "" && (err == nil || !strings.Contains(err.Error(), c.fails) ||
 				!strings.HasPrefix(err.Error(), "on host "))) {
