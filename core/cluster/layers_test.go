@@ -21,6 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
+	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -116,10 +117,15 @@ func TestLayers_RunProgramFunctionsOnInstalledEngine(t *testing.T) {
 				}
 			}
 
-			s, err := client.Admin().Status(ctx)
-			if err != nil {
-				t.Fatal(err)
-			}
+			// Only the nanny knows the cause, and it reports in the background.
+			var s *status.Cluster
+			testprofile.Eventually(t, "the cause of the exit", func() bool {
+				if s, err = client.Admin().Status(ctx); err != nil {
+					t.Fatal(err)
+				}
+				return len(s.Exits.Latest) > 0 && strings.Contains(s.Exits.Latest[0].Cause, "exited (signal: killed)")
+			})
+
 			if w := s.Workers[0]; w.Class != tt.list || w.ClassVersion != tt.versions {
 				t.Errorf("the worker has the classes %q with the versions %q", w.Class, w.ClassVersion)
 			}
