@@ -22,5 +22,7 @@ func TestMain(m *testing.M) {
 	}
 
 	testprofile.Use()
-	goleak.VerifyTestMain(m)
+
+	// A worker hashes the executable in the background, which can outlast a short run.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/gdask/gdask/sdk/program.Self"))
 }

@@ -101,6 +101,7 @@ func onlyLayer(mode string) {
 }
 
 func TestLayer_ClassWithEngine(t *testing.T) {
+	t.Setenv("SUITE_TEST_LICENSE", "") // parallel suites of an earlier run may have restored it
 	w := &whole{report: &report{ctx: t.Context()}, prefix: "layer/"}
 	Worker(w, program(t, "license"))
 
