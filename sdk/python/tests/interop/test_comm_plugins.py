@@ -110,12 +110,18 @@ def test_run_with_certificates(env, tmp_path):
 """, BINARY, "run", "--protocol=quic", "--security", "--n-workers=1", "--dashboard-address=none", "--")
 
 
-def test_own_addresses_and_configuration(env, tmp_path):
-    plugin = tmp_path / "gdask-plugin-comm-named"
+@pytest.fixture(scope="module")
+def named_plugin(tmp_path_factory):
+    """A plugin with addresses of its own. The module's scope keeps the build out of the test's time limit."""
+    plugin = tmp_path_factory.mktemp("plugins") / "gdask-plugin-comm-named"
     as_make = {"CGO_ENABLED": "0"} | os.environ  # same as make, to reuse its build cache
     subprocess.run(["go", "build", "-o", plugin, "./sdk/python/tests/interop/testdata/named"], cwd=ROOT, check=True, env=as_make)
     plugin.chmod(0o700)
-    settings = {"cmd": str(plugin), "config": {"directory": env["XDG_RUNTIME_DIR"]}}
+    return plugin
+
+
+def test_own_addresses_and_configuration(env, tmp_path, named_plugin):
+    settings = {"cmd": str(named_plugin), "config": {"directory": env["XDG_RUNTIME_DIR"]}}
     (tmp_path / "cluster.yaml").write_text(json.dumps({"plugins": {"comm": {"named": settings}}}))
 
     run(env, tmp_path, f"""
@@ -142,6 +148,10 @@ def test_client_starts_plugin_and_survives_its_death(env, tmp_path):
     try:
         address = scheduler.wait_for(r"quic://127\.0\.0\.1:\d+")
         run(env, tmp_path, f"""
+    import gdask_token.pluginsocket
+
+    gdask_token.pluginsocket.KEEP_TIME = {TEST}  # both clients use the plugin process whose ID the backend has
+
     with pytest.MonkeyPatch.context() as patch, pytest.raises(ImportError, match="uses a different token"):
         patch.setenv("GDASK_TOKEN", "x" * 32)
         gdask.Client({address!r})
