@@ -140,6 +140,7 @@ class ReconnectingClient(distributed.Client):
         self._counted_at = 0.0  # time of the last heartbeat that counted as missed
         self._in_event_handler = False  # no messages are read until the program's handler returns
         self._stream: Any = None  # the connection on which resume-client was sent; set only with the send lock
+        self._reconnector: asyncio.Task[Any] | None = None  # the task that is reconnecting
         self._outdated = False  # the client has refused a scheduler since it last connected
         self._abandoned_changes = False  # the client has given up waiting for a confirmation
         self._confirmed = asyncio.Event()  # set by each confirmation
@@ -567,6 +568,13 @@ class ReconnectingClient(distributed.Client):
     # Reconnecting
 
     async def _reconnect(self) -> None:
+        self._reconnector = asyncio.current_task()
+        try:
+            await self._reconnect_or_close()
+        finally:
+            self._reconnector = None
+
+    async def _reconnect_or_close(self) -> None:
         self._threads_send = False
         link = self._link
         if not link.connection_lost(time.monotonic()):  # hold messages before other threads can see the new connection
@@ -618,6 +626,12 @@ class ReconnectingClient(distributed.Client):
     async def _close(self, *args: Any, **options: Any) -> None:
         if self.cluster is not None and self.futures and self._cluster_is_stopping():  # the cluster may notice before the client does
             self._cancel_futures(self._cluster_stop_reason())
+
+        # An attempt that succeeded now would mark the client as running again, and leave its connection open.
+        reconnector, self._reconnector = self._reconnector, None
+        if reconnector and reconnector is not asyncio.current_task():
+            reconnector.cancel()
+
         await super()._close(*args, **options)
 
     def _cancel_futures(self, message: str) -> None:

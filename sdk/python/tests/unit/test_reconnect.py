@@ -29,6 +29,8 @@ class SilentScheduler:
         self.received: list[dict[str, Any]] = []
         self.epoch = {"cluster": "x", "number": 2}
         self.resumed: dict[str, Any] = {"known": False, "received": 0, "unknown": [], "unfinished": []}
+        self.may_register = asyncio.Event()
+        self.may_register.set()
 
     def operations(self) -> list[str]:
         return [message["op"] for message in self.received if message["op"] != "subscribe-topic"]
@@ -46,6 +48,7 @@ class SilentScheduler:
             while (await comm.read())["op"] == "identity":
                 await comm.write({"type": "Scheduler", "workers": {}})
             self.stream = comm
+            await self.may_register.wait()
             await comm.write([{"op": "stream-start", "gdask_epoch": self.epoch}])
             while not comm.closed():
                 for message in await comm.read():
@@ -236,6 +239,23 @@ async def test_close_waits_for_fire_and_forget(scheduler: SilentScheduler, clien
     await scheduler.stream.write([{"op": "messages-confirmed", "received": before + count(scheduler), "needed": []}])
     await closing
     assert client.status == "closed"
+
+
+@with_client
+async def test_close_stops_reconnecting(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    lost = scheduler.stream
+    scheduler.may_register.clear()
+    lost.abort()
+    await until(lambda: scheduler.stream is not lost)
+
+    closing = asyncio.ensure_future(client.close())
+    await until(lambda: client.status != "connecting")
+    scheduler.may_register.set()
+    await closing
+
+    assert client.status == "closed"
+    assert client._link.connection == 1
+    await until(scheduler.stream.closed)
 
 
 @with_client
