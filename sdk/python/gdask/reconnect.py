@@ -140,7 +140,6 @@ class ReconnectingClient(distributed.Client):
         self._counted_at = 0.0  # time of the last heartbeat that counted as missed
         self._in_event_handler = False  # no messages are read until the program's handler returns
         self._stream: Any = None  # the connection on which resume-client was sent; set only with the send lock
-        self._reconnector: asyncio.Task[Any] | None = None  # the task that is reconnecting
         self._outdated = False  # the client has refused a scheduler since it last connected
         self._abandoned_changes = False  # the client has given up waiting for a confirmation
         self._confirmed = asyncio.Event()  # set by each confirmation
@@ -302,7 +301,7 @@ class ReconnectingClient(distributed.Client):
                 arguments["handshake_overrides"] = {**arguments.get("handshake_overrides", {}), "gdask-sends-tasks": True}
 
         before = self.scheduler_comm
-        with streamstart.checked_by(self._check_epoch):
+        with streamstart.checked_by(self._check_stream_start):
             await super()._ensure_connected(timeout=timeout)
         if self.scheduler_comm is before or self.scheduler_comm is None:
             return
@@ -315,6 +314,11 @@ class ReconnectingClient(distributed.Client):
                 self._link.resume_abandoned()
                 self._cancel_futures(self._replacement_reason())
             self._threads_send = hasattr(self._comm, "abort_threadsafe")  # a gdask.stream.Stream, whose module may not be importable
+
+    def _check_stream_start(self, start: Message) -> None:
+        if self._link.connection > 0 and self.status in ("closing", "closed"):  # Dask would mark the client as running again
+            raise ConnectionError("the client was closed while it was reconnecting")
+        self._check_epoch(start)
 
     def _check_epoch(self, start: Message) -> None:
         fields = start.get("gdask_epoch", {})
@@ -568,13 +572,6 @@ class ReconnectingClient(distributed.Client):
     # Reconnecting
 
     async def _reconnect(self) -> None:
-        self._reconnector = asyncio.current_task()
-        try:
-            await self._reconnect_or_close()
-        finally:
-            self._reconnector = None
-
-    async def _reconnect_or_close(self) -> None:
         self._threads_send = False
         link = self._link
         if not link.connection_lost(time.monotonic()):  # hold messages before other threads can see the new connection
@@ -626,12 +623,6 @@ class ReconnectingClient(distributed.Client):
     async def _close(self, *args: Any, **options: Any) -> None:
         if self.cluster is not None and self.futures and self._cluster_is_stopping():  # the cluster may notice before the client does
             self._cancel_futures(self._cluster_stop_reason())
-
-        # An attempt that succeeded now would mark the client as running again, and leave its connection open.
-        reconnector, self._reconnector = self._reconnector, None
-        if reconnector and reconnector is not asyncio.current_task():
-            reconnector.cancel()
-
         await super()._close(*args, **options)
 
     def _cancel_futures(self, message: str) -> None:
