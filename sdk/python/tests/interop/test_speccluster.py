@@ -31,7 +31,11 @@ class GdaskScheduler(ProcessInterface):
 
 
 # Dask logs these on a busy machine, whatever the scheduler does.
-SLOW_MACHINE_WARNINGS = ("Worker process still alive after", "full garbage collections took")
+SLOW_MACHINE_WARNINGS = (
+    "Worker process still alive after",
+    "full garbage collections took",
+    "Failed to communicate with scheduler during heartbeat",  # a closing worker ends its own request
+)
 
 
 @pytest.fixture(params=[Worker, Nanny], ids=["workers", "nannies"])
