@@ -1,6 +1,7 @@
 """Tests for everyday Dask usage against the gdask scheduler."""
 
 import os
+import re
 import signal
 import traceback
 
@@ -309,7 +310,12 @@ def test_clean_close():
         c.shutdown()  # after a signal, workers would wait for the scheduler to restart
     assert s.popen.wait(timeout=LIMIT) == 0, s.text()
     assert w.popen.wait(timeout=LIMIT) == 0, w.text()
+
+    # A Dask worker logs this record if a heartbeat is under way when it closes, whatever the scheduler does.
+    interrupted_heartbeat = r"(?ms) ERROR - Failed to communicate with scheduler during heartbeat\..*?(?=^\d{4}-\d\d-\d\d |\Z)"
     for p in (s, w):
-        alarming = [x for x in p.lines if "Traceback" in x or "panic" in x or "[ERROR]" in x or " ERROR " in x]
+        running, stopping, rest = p.text().partition("Stopping worker at")
+        lines = (running + stopping + re.sub(interrupted_heartbeat, "\n", rest)).splitlines()
+        alarming = [x for x in lines if "Traceback" in x or "panic" in x or "[ERROR]" in x or " ERROR " in x]
         assert not alarming, p.text()
     until(lambda: not any(map(alive, readers)), LIMIT, "the end of the graph reader")
