@@ -111,6 +111,8 @@ func (c *Client) handle(conn *connection, m wire.Msg) error {
 }
 
 func (c *Client) keyInMemory(m *wire.KeyInMemory) {
+	c.link.outbox.actors.markCreated(m.Key)
+
 	s := c.keys.table.Get(m.Key)
 	if s == nil || s.status == Cancelled {
 		return

@@ -41,6 +41,7 @@ type outbox struct {
 	backlog        int        // see confirmEvery; counted since the last request
 	confirmPending bool       // confirm-messages is unanswered
 	heartbeats     []int64    // unless mode is byCount, total() at each unanswered heartbeat
+	actors         unconfirmedActors
 }
 
 func (o *outbox) total() int64 { return o.confirmed + int64(len(o.messages)) }
@@ -51,6 +52,7 @@ func (o *outbox) add(ms []wire.Msg) {
 		o.backlog++
 		if g, ok := m.(*wire.UpdateGraph); ok {
 			o.backlog += len(g.Tasks) / 16
+			o.actors.add(g)
 		}
 	}
 }
@@ -64,6 +66,8 @@ func (o *outbox) confirm(count int64) bool {
 
 	o.messages = slices.Delete(o.messages, 0, int(count-o.confirmed))
 	o.confirmed = count
+	o.actors.retain(o.messages)
+
 	if len(o.messages) == 0 && cap(o.messages) > 1<<14 {
 		o.messages = nil
 	}

@@ -189,7 +189,9 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	}
 	c.lease.Renew(n.lastAnswered, n.leaseDuration())
 
+	created := c.createdActors()
 	missing := link.outbox.restart(mode, count, exact)
+	missing = withoutActors(missing, created)
 
 	link.current = n
 	link.latest = n

@@ -120,6 +120,45 @@ func TestResume_ResendsInOrderExactlyOnce(t *testing.T) {
 	})
 }
 
+func TestResume_ResendsOnlyNewActors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		c, s := f.dialCounting(Settings{})
+		actors := tasks("released", "held", "new")
+		for i := range actors {
+			actors[i].Actor = true
+		}
+
+		released := c.Submit(Graph{Tasks: actors[:1]})
+		others := c.Submit(Graph{Tasks: actors[1:]})
+		s.expect(t, "update-graph released", "update-graph new held")
+
+		s.send(t, f.inMemory("released"), f.inMemory("held"))
+		if err := others[0].Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		released[0].Release()
+		s.expect(t, "client-releases-keys released")
+
+		s = f.restart(s, epoch("y", 1), &wire.ClientResumed{Unknown: keys("held")})
+		resent := receive[*wire.UpdateGraph](t, s)
+		if len(resent.Tasks) != 1 || !slices.Equal(resent.Keys, keys("new")) {
+			t.Errorf("resent %d tasks for %v, want only the new actor", len(resent.Tasks), resent.Keys)
+		}
+		s.expect(t, "client-releases-keys released", "client-desires-keys new held")
+
+		s.send(t, &wire.MessagesConfirmed{Received: 3})
+		synctest.Wait()
+
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if kept := c.link.outbox.actors; len(kept) > 0 {
+			t.Errorf("the client still tracks the confirmed actors %v", kept)
+		}
+	})
+}
+
 func TestResume_RemovedClientSkipsHandledMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
