@@ -386,6 +386,8 @@ class ReconnectingClient(distributed.Client):
         counted = self._sent.confirm(received)  # the count can outlast the client's removal
         only_removed = not known and (received > 0 or self._link.has_same_journal())
         loss = self._link.explain_loss(known, known and counted, confirmed)
+        unknown = self._withdraw_lost_actors(unknown)
+
         if known and not loss:
             resend = self._sent.not_received()
         else:
@@ -417,6 +419,20 @@ class ReconnectingClient(distributed.Client):
         log = logger.warning if lost or (loss and not self._worker) else logger.info
         log(text, self._address, seconds, len(self._kept_keys()), len(self._resubmitted), len(lost), why)
 
+    def _withdraw_lost_actors(self, unknown: list[Key]) -> list[Key]:
+        """Drop the graphs that would create a lost actor again, without its state. Return `unknown` with their keys added."""
+        assert self._sent
+        if not self._sent.actors:
+            return unknown
+
+        finished = {key for key, state in list(self.futures.items()) if state.status == "finished"}
+        created = {key for key, reported in list(self._sent.actors.items()) if reported or key in finished}
+        surviving = set(self._kept_keys()).difference(unknown)
+
+        requested = self._sent.remove_graphs_of(created - surviving)
+        pending = [key for key in requested if key not in finished]  # some may be newer than the request to resume
+        return list(dict.fromkeys([*unknown, *pending]))
+
     def _cancel_as_lost(self, key: Key) -> None:
         self.futures[key].cancel(reason="lost-data", msg=f"{self._loss}. This future cannot be recomputed; submit or scatter it again.")
 
@@ -438,6 +454,12 @@ class ReconnectingClient(distributed.Client):
                     if key in self.futures:
                         self.futures[key].cancel(reason="not-sent", msg=f"The task cannot be sent to the scheduler: {error}")
         return sendable
+
+    def _handle_key_in_memory(self, key: Any = None, type: Any = None, workers: Any = None, **fields: Any) -> None:
+        sent = self._link.sent
+        if sent is not None and key in sent.actors:  # its future may be released before the graph is confirmed
+            sent.actors[key] = True
+        super()._handle_key_in_memory(key=key, type=type, workers=workers, **fields)
 
     def _handle_messages_confirmed(self, received: int, needed: list[Key]) -> None:
         self._link.messages_confirmed()

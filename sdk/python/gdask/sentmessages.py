@@ -47,6 +47,7 @@ class SentMessages:
         self.confirmed = 0  # number of messages known to have arrived
         self.unconfirmed: deque[tuple[Message, int]] = deque()  # (message, size)
         self.unconfirmed_size = 0
+        self.actors: dict[Key, bool] = {}  # the actors of unconfirmed graphs, and whether each has been created
 
         self.graphs: dict[Graph, None] = {}  # in the order sent
         self.wanted: dict[Key, Graph | None] = {}  # None if created elsewhere, or if the graph was too large to keep
@@ -88,10 +89,14 @@ class SentMessages:
         return message
 
     def _add_graph(self, message: Message, size: int) -> Message:
+        actors = actors_of(message)
+        if actors:
+            self.actors.update(dict.fromkeys(actors, False))
+
         keys = set(message["keys"])
         if all(self.wanted.get(key) for key in keys):
             return message  # the scheduler keeps the existing tasks
-        if self.size + size > self.limit or creates_actors(message):  # a recreated actor would have lost its state
+        if self.size + size > self.limit or actors:  # a recreated actor would have lost its state
             self.wanted.update(dict.fromkeys(keys - self.wanted.keys()))
             return message
 
@@ -151,6 +156,11 @@ class SentMessages:
         for _ in range(received - self.confirmed):
             self.unconfirmed_size -= self.unconfirmed.popleft()[1]
         self.confirmed = received
+
+        if self.actors:
+            needed = {key for message, _ in self.unconfirmed for key in actors_of(message)}
+            for key in self.actors.keys() - needed:
+                del self.actors[key]
         return True
 
     # After a reconnect
@@ -160,6 +170,17 @@ class SentMessages:
         for queried in self.queried:
             self.released.extend(queried)
         self.queried.clear()
+
+    def remove_graphs_of(self, actors: set[Key]) -> list[Key]:
+        """Drop the unconfirmed graphs that create any of the actors. Return the keys that those graphs requested."""
+        if not actors:
+            return []
+
+        removed = [message for message, _ in self.unconfirmed if not actors.isdisjoint(actors_of(message))]
+        identities = set(map(id, removed))
+        self.unconfirmed = deque((message, size) for message, size in self.unconfirmed if id(message) not in identities)
+        self.unconfirmed_size = sum(size for _, size in self.unconfirmed)
+        return list(self.keys_of(removed))
 
     def not_received(self) -> list[Message]:
         """Return the messages for a scheduler that has all the confirmed ones."""
@@ -239,9 +260,11 @@ def outlives_client(message: Message) -> bool:
     return operation in ("variable_delete", "queue-future-release") or (operation == "cancel-keys" and bool(message.get("force")))
 
 
-def creates_actors(message: Message) -> bool:
-    """Return whether the message creates an actor."""
-    return bool(message.get("actors")) or any(task.get("actor") for task in message.get("gdask_tasks", ()))
+def actors_of(message: Message) -> Collection[Key]:
+    """Return the keys of the actors that a message creates."""
+    if actors := message.get("actors"):
+        return list(message["keys"] if actors is True else actors)
+    return [task["key"] for task in message.get("gdask_tasks", ()) if task.get("actor")]
 
 
 def data_size(message: Message) -> int:

@@ -145,6 +145,7 @@ PARTS = {
             _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key) _retry(futures)
             _handle_cancelled_keys(keys, reason, msg) _handle_event(topic, event) _stream_handlers _timeout connection_args
             _scatter(data, workers, broadcast, direct, local_worker, timeout, hash) _handle_report()
+            _handle_key_in_memory(key, type, workers)
         distributed.client: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
         distributed.client.FutureState: cancel(reason, msg)
         distributed.comm: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)

@@ -203,6 +203,46 @@ async def test_resume_resubmits_lost_graphs(scheduler: SilentScheduler, client: 
         await data
 
 
+async def created_actor(scheduler: SilentScheduler, client: Any) -> Any:
+    """Return the future of an actor that exists, although its graph is unconfirmed."""
+    actor = client.submit(dict, actor=True)
+    await until(lambda: "update-graph" in scheduler.operations())
+    await scheduler.stream.write([{"op": "key-in-memory", "key": actor.key}])
+    await until(actor.done)
+    return actor
+
+
+def resent_keys(scheduler: SilentScheduler) -> list[Any]:
+    return [key for message in scheduler.received if message["op"] == "update-graph" for key in message["keys"]]
+
+
+@with_client
+async def test_resume_resends_only_new_actors(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    before = count(scheduler)
+    created = await created_actor(scheduler, client)
+    new = client.submit(dict, actor=True)
+    await until(lambda: scheduler.operations().count("update-graph") == 2)
+
+    await scheduler.restart(known=True, received=before, unknown=[created.key, new.key])
+    assert resent_keys(scheduler) == [new.key]
+    with pytest.raises(FutureCancelledError, match="lost-data"):
+        await created
+
+    await scheduler.stream.write([{"op": "messages-confirmed", "received": before + count(scheduler), "needed": []}])
+    await until(lambda: not client._sent.actors)
+
+
+@with_client
+async def test_resume_skips_released_actor(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    actor = await created_actor(scheduler, client)
+    user = client.submit(repr, actor)
+    actor.release()
+    await until(lambda: "client-releases-keys" in scheduler.operations())
+
+    await scheduler.restart(known=False, received=0, unknown=[user.key])
+    assert resent_keys(scheduler) == [user.key]
+
+
 @with_client
 async def test_resume_after_removal_skips_fire_and_forget(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     held = client.submit(abs, -1)

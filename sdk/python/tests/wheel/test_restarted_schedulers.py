@@ -211,6 +211,21 @@ def test_actor_not_silently_recreated(client: gdask.Client, scheduler: Scheduler
         future.result(WAIT)
 
 
+def test_unconfirmed_actor_not_recreated(client: gdask.Client, scheduler: Scheduler) -> None:
+    client.sync(_stop_heartbeats, client)  # which would confirm the graph
+    future = client.submit(list, actor=True)
+    future.result(WAIT).append(1).result(WAIT)
+
+    scheduler.lose_state()
+    scheduler.start()
+    with pytest.raises(FutureCancelledError, match="lost-data"):
+        until(lambda: future.result(WAIT) is None, what="the loss of the actor")
+
+
+async def _stop_heartbeats(client: gdask.Client) -> None:
+    client._periodic_callbacks["heartbeat"].stop()
+
+
 def test_large_arguments_released(client: gdask.Client, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
     assert client._sent
     monkeypatch.setattr(client._sent, "limit", 1_000_000)
