@@ -189,9 +189,11 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	}
 	c.lease.Renew(n.lastAnswered, n.leaseDuration())
 
-	created := c.createdActors()
+	actors := link.outbox.actors
 	missing := link.outbox.restart(mode, count, exact)
-	missing = withoutActors(missing, created)
+	if !exact || n.epoch != link.epoch { // otherwise, the graphs never arrived
+		missing = withoutCreated(missing, actors)
+	}
 
 	link.current = n
 	link.latest = n

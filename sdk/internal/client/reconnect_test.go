@@ -159,6 +159,32 @@ func TestResume_ResendsOnlyNewActors(t *testing.T) {
 	})
 }
 
+func TestResume_RepeatedActorTask(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for number, wantTasks := range map[int64]int{2: 2, 3: 1} { // the same scheduler, and its successor
+			f := newFakeScheduler(t)
+			c, s := f.dialCounting(Settings{})
+			defs := tasks("actor", "user")
+			defs[0].Actor = true
+
+			actor := c.Submit(Graph{Tasks: defs[:1]})
+			s.send(t, &wire.MessagesConfirmed{Received: 1}, f.inMemory("actor"))
+			if err := actor[0].Wait(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+
+			c.Submit(Graph{Tasks: defs, Wanted: keys("user")})
+			actor[0].Release()
+			s.expect(t, "update-graph actor", "update-graph user", "client-releases-keys actor")
+
+			s = f.restart(s, epoch("x", number), &wire.ClientResumed{Known: true, Received: 1})
+			if got := len(receive[*wire.UpdateGraph](t, s).Tasks); got != wantTasks {
+				t.Errorf("epoch %d: resent %d tasks, want %d", number, got, wantTasks)
+			}
+		}
+	})
+}
+
 func TestResume_RemovedClientSkipsHandledMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)

@@ -137,7 +137,9 @@ func (c *Client) sendGraph(g Graph) {
 			m.Keys[i] = g.Tasks[i].Key
 		}
 	}
+
 	c.send(m)
+	c.markFinishedActors(m)
 }
 
 // FuturesOf returns futures for keys that the scheduler already knows, such as published

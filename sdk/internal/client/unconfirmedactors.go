@@ -8,7 +8,8 @@ import (
 
 // An actor can be in use long before the scheduler confirms its graph. Resending that graph
 // to a scheduler that has lost it would replace the actor with a new one, and silently
-// discard its state.
+// discard its state. An actor that was never reported is reachable only through the graphs
+// that are resent with it, so they can start again together.
 
 // unconfirmedActors has the actors of unconfirmed graphs, and whether each has been created.
 // The futures cannot tell, because they may be released while tasks still use the actor.
@@ -52,27 +53,28 @@ func (a *unconfirmedActors) retain(messages []wire.Msg) {
 	}
 }
 
-// createdActors returns the actors of unconfirmed graphs that exist or have existed. The
+// markFinishedActors records the actors of a graph that existed before it was sent. The
 // caller must hold c.mu.
-func (c *Client) createdActors() map[wire.Key]bool {
-	created := map[wire.Key]bool{}
-	for k, reported := range c.link.outbox.actors {
-		s := c.keys.table.Get(k)
-		if reported || (s != nil && s.status == Finished) {
-			created[k] = true
+func (c *Client) markFinishedActors(g *wire.UpdateGraph) {
+	for i := range g.Tasks {
+		if !g.Tasks[i].Actor {
+			continue
+		}
+
+		if s := c.keys.table.Get(g.Tasks[i].Key); s != nil && s.status == Finished {
+			c.link.outbox.actors.markCreated(s.key)
 		}
 	}
-	return created
 }
 
-// withoutActors returns the messages with the actors removed from their graphs. The other
-// tasks then use the existing actor, or are cancelled if the scheduler does not have it.
-func withoutActors(messages []wire.Msg, actors map[wire.Key]bool) []wire.Msg {
+// withoutCreated returns the messages with the created actors removed from their graphs. The
+// other tasks then use the existing actor, or are cancelled if the scheduler does not have it.
+func withoutCreated(messages []wire.Msg, actors unconfirmedActors) []wire.Msg {
 	if len(actors) == 0 {
 		return messages
 	}
 
-	isActor := func(k wire.Key) bool { return actors[k] }
+	isCreated := func(k wire.Key) bool { return actors[k] }
 	createsActor := func(t wire.TaskDef) bool { return actors[t.Key] }
 
 	var result []wire.Msg
@@ -85,7 +87,7 @@ func withoutActors(messages []wire.Msg, actors map[wire.Key]bool) []wire.Msg {
 
 		rest := *g
 		rest.Tasks = slices.DeleteFunc(slices.Clone(g.Tasks), createsActor)
-		rest.Keys = slices.DeleteFunc(slices.Clone(g.Keys), isActor)
+		rest.Keys = slices.DeleteFunc(slices.Clone(g.Keys), isCreated)
 		if len(rest.Keys) > 0 {
 			result = append(result, &rest)
 		}

@@ -385,9 +385,10 @@ class ReconnectingClient(distributed.Client):
         confirmed = self._sent.confirmed > 0
         counted = self._sent.confirm(received)  # the count can outlast the client's removal
         only_removed = not known and (received > 0 or self._link.has_same_journal())
-        loss = self._link.explain_loss(known, known and counted, confirmed)
-        unknown = self._withdraw_lost_actors(unknown)
+        if not (known and counted and self._link.has_same_epoch()):  # otherwise, the unconfirmed graphs never arrived
+            self._sent.withdraw_lost_actors(surviving=set(self._kept_keys()).difference(unknown))
 
+        loss = self._link.explain_loss(known, known and counted, confirmed)
         if known and not loss:
             resend = self._sent.not_received()
         else:
@@ -418,20 +419,6 @@ class ReconnectingClient(distributed.Client):
         why = f". {loss}; datasets, queues, variables and locks may be lost too" if loss else ""
         log = logger.warning if lost or (loss and not self._worker) else logger.info
         log(text, self._address, seconds, len(self._kept_keys()), len(self._resubmitted), len(lost), why)
-
-    def _withdraw_lost_actors(self, unknown: list[Key]) -> list[Key]:
-        """Drop the graphs that would create a lost actor again, without its state. Return `unknown` with their keys added."""
-        assert self._sent
-        if not self._sent.actors:
-            return unknown
-
-        finished = {key for key, state in list(self.futures.items()) if state.status == "finished"}
-        created = {key for key, reported in list(self._sent.actors.items()) if reported or key in finished}
-        surviving = set(self._kept_keys()).difference(unknown)
-
-        requested = self._sent.remove_graphs_of(created - surviving)
-        pending = [key for key in requested if key not in finished]  # some may be newer than the request to resume
-        return list(dict.fromkeys([*unknown, *pending]))
 
     def _cancel_as_lost(self, key: Key) -> None:
         self.futures[key].cancel(reason="lost-data", msg=f"{self._loss}. This future cannot be recomputed; submit or scatter it again.")

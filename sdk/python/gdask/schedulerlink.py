@@ -71,11 +71,15 @@ class SchedulerLink:
         """Return whether another scheduler can continue the session of the latest one."""
         return bool(self.epoch.cluster) or self.restarted_on == self.connection
 
+    def has_same_epoch(self) -> bool:
+        """Return whether the scheduler has the epoch of the last session. Call this before `explain_loss`."""
+        return self.epoch == self._resumed_in
+
     def has_same_journal(self) -> bool:
         """Return whether the scheduler has the complete journal of the last session. Call this before `explain_loss`."""
         if not self.epoch.cluster or self.epoch.cluster != self._resumed_in.cluster:
             return False
-        return self.epoch == self._resumed_in or not self._incomplete
+        return self.has_same_epoch() or not self._incomplete
 
     def explain_loss(self, known: bool, exact: bool, confirmed: bool) -> str:
         """Return why the scheduler lacks state that the client relied on, or "" if it does not. Each loss is reported once.

@@ -47,7 +47,7 @@ class SentMessages:
         self.confirmed = 0  # number of messages known to have arrived
         self.unconfirmed: deque[tuple[Message, int]] = deque()  # (message, size)
         self.unconfirmed_size = 0
-        self.actors: dict[Key, bool] = {}  # the actors of unconfirmed graphs, and whether each has been created
+        self.actors: dict[Key, bool] = {}  # actors with futures or unconfirmed graphs, and whether each has been created
 
         self.graphs: dict[Graph, None] = {}  # in the order sent
         self.wanted: dict[Key, Graph | None] = {}  # None if created elsewhere, or if the graph was too large to keep
@@ -89,9 +89,9 @@ class SentMessages:
         return message
 
     def _add_graph(self, message: Message, size: int) -> Message:
-        actors = actors_of(message)
-        if actors:
-            self.actors.update(dict.fromkeys(actors, False))
+        actors = self._actors_of(message)
+        for key in actors:
+            self.actors[key] = key in self.wanted and self.actors.get(key, False)  # after a release, the key names a new actor
 
         keys = set(message["keys"])
         if all(self.wanted.get(key) for key in keys):
@@ -110,6 +110,17 @@ class SentMessages:
                 self.released.append((key, before))
             self.wanted[key] = graph
         return message
+
+    def _actors_of(self, message: Message) -> Collection[Key]:
+        """Return the actors that a message defines. A graph can repeat the task of an actor without marking it as one."""
+        actors = message.get("actors")
+        if not actors:
+            return [task["key"] for task in message.get("gdask_tasks", ()) if task.get("actor") or task["key"] in self.actors]
+
+        try:
+            return set(actors)
+        except TypeError:  # True, or a form that only the scheduler interprets
+            return set(message["keys"])
 
     def forget_tasks(self) -> None:
         """Drop all graphs after a cluster restart."""
@@ -158,9 +169,10 @@ class SentMessages:
         self.confirmed = received
 
         if self.actors:
-            needed = {key for message, _ in self.unconfirmed for key in actors_of(message)}
+            needed = {key for message, _ in self.unconfirmed for key in self._actors_of(message)}
             for key in self.actors.keys() - needed:
-                del self.actors[key]
+                if key not in self.wanted:
+                    del self.actors[key]
         return True
 
     # After a reconnect
@@ -171,16 +183,22 @@ class SentMessages:
             self.released.extend(queried)
         self.queried.clear()
 
-    def remove_graphs_of(self, actors: set[Key]) -> list[Key]:
-        """Drop the unconfirmed graphs that create any of the actors. Return the keys that those graphs requested."""
-        if not actors:
-            return []
+    def withdraw_lost_actors(self, surviving: Collection[Key]) -> None:
+        """Replace the unconfirmed graphs that would create a lost actor again, without its state.
 
-        removed = [message for message, _ in self.unconfirmed if not actors.isdisjoint(actors_of(message))]
-        identities = set(map(id, removed))
-        self.unconfirmed = deque((message, size) for message, size in self.unconfirmed if id(message) not in identities)
-        self.unconfirmed_size = sum(size for _, size in self.unconfirmed)
-        return list(self.keys_of(removed))
+        The replacement only asks for a graph's keys, so the scheduler cancels those that it does not have.
+        """
+        lost = {key for key, created in list(self.actors.items()) if created}.difference(surviving)
+        if not lost:
+            return
+
+        messages = deque[tuple[Message, int]]()
+        for message, size in self.unconfirmed:
+            if lost.isdisjoint(self._actors_of(message)):
+                messages.append((message, size))
+            else:
+                messages.append(({"op": "client-desires-keys", "keys": list(message["keys"])}, size))
+        self.unconfirmed = messages
 
     def not_received(self) -> list[Message]:
         """Return the messages for a scheduler that has all the confirmed ones."""
@@ -258,13 +276,6 @@ def outlives_client(message: Message) -> bool:
     if operation == "client-desires-keys":
         return message.get("client") == "fire-and-forget"
     return operation in ("variable_delete", "queue-future-release") or (operation == "cancel-keys" and bool(message.get("force")))
-
-
-def actors_of(message: Message) -> Collection[Key]:
-    """Return the keys of the actors that a message creates."""
-    if actors := message.get("actors"):
-        return list(message["keys"] if actors is True else actors)
-    return [task["key"] for task in message.get("gdask_tasks", ()) if task.get("actor")]
 
 
 def data_size(message: Message) -> int:

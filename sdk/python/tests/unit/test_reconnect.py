@@ -14,6 +14,7 @@ import distributed
 import pytest
 from distributed.client import FutureCancelledError
 from distributed.comm import CommClosedError, listen
+from distributed.protocol import Serialized
 
 from gdask import reconnect
 
@@ -228,8 +229,10 @@ async def test_resume_resends_only_new_actors(scheduler: SilentScheduler, client
     with pytest.raises(FutureCancelledError, match="lost-data"):
         await created
 
+    created.release()
+    await until(lambda: "client-releases-keys" in scheduler.operations())
     await scheduler.stream.write([{"op": "messages-confirmed", "received": before + count(scheduler), "needed": []}])
-    await until(lambda: not client._sent.actors)
+    await until(lambda: list(client._sent.actors) == [new.key])
 
 
 @with_client
@@ -241,6 +244,32 @@ async def test_resume_skips_released_actor(scheduler: SilentScheduler, client: A
 
     await scheduler.restart(known=False, received=0, unknown=[user.key])
     assert resent_keys(scheduler) == [user.key]
+
+
+@with_client
+async def test_resume_skips_repeated_actor_task(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    actor = await created_actor(scheduler, client)
+    await scheduler.stream.write([{"op": "messages-confirmed", "received": count(scheduler), "needed": []}])
+    await until(lambda: not client._sent.unconfirmed)
+
+    client._send_to_scheduler({"op": "update-graph", "keys": ["user"], "gdask_tasks": [task(actor.key), task("user")]})
+    actor.release()
+    await until(lambda: "client-releases-keys" in scheduler.operations())
+
+    await scheduler.restart(known=False, received=0)
+    assert resent_keys(scheduler) == []
+    assert {"op": "client-desires-keys", "keys": ("user",)} in scheduler.received
+
+
+def task(key: str) -> dict[str, Any]:
+    return {"key": key, "run_spec": Serialized({}, [])}
+
+
+@with_client
+async def test_send_accepts_any_form_of_actors(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    client._send_to_scheduler({"op": "update-graph", "keys": ["x"], "actors": [{"x": True}]})
+    await until(lambda: "update-graph" in scheduler.operations())
+    assert client._sent.actors == {"x": False}
 
 
 @with_client
