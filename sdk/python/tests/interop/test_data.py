@@ -60,8 +60,12 @@ def test_replicate_keeps_replicas_until_reduced(client):
     client.replicate(x, n=1)
     assert len(holders(client, x)) == 1
     target = next(a for a in client.nthreads() if a not in holders(client, x))
-    client.replicate(x, n=1, workers=[target])
-    assert target in holders(client, x)
+    client.amm.stop()  # it would drop one of the two replicas
+    try:
+        client.replicate(x, n=1, workers=[target])
+        assert target in holders(client, x)
+    finally:
+        client.amm.start()
     with pytest.raises(ValueError):
         client.replicate(x, n=0)
     assert x.result(timeout=LIMIT) == 2

@@ -85,14 +85,14 @@ def test_big_arguments(client):
 @pytest.mark.parametrize("direct", [False, True])
 @pytest.mark.parametrize("broadcast", [False, True])
 def test_scatter(client, direct, broadcast):
-    data = {"a": np.arange(10), "b": [1, {"c": 2}]}
-    futures = client.scatter(data, direct=direct, broadcast=broadcast)
-    assert set(futures) == {"a", "b"}
-    assert futures["b"].result(timeout=LIMIT) == [1, {"c": 2}]
-    total = client.submit(lambda a, b: int(a.sum()) + len(b), futures["a"], futures["b"], pure=False)
+    a, b = (f"{name}-{direct}-{broadcast}" for name in "ab")  # the workers may still be releasing the previous case's
+    futures = client.scatter({a: np.arange(10), b: [1, {"c": 2}]}, direct=direct, broadcast=broadcast)
+    assert set(futures) == {a, b}
+    assert futures[b].result(timeout=LIMIT) == [1, {"c": 2}]
+    total = client.submit(lambda a, b: int(a.sum()) + len(b), futures[a], futures[b], pure=False)
     assert total.result(timeout=LIMIT) == 47
     if broadcast:
-        assert len(client.who_has(futures["a"])["a"]) == 2
+        assert len(client.who_has(futures[a])[a]) == 2
 
 
 def test_delayed(client):
@@ -218,7 +218,7 @@ def test_worker_plugins(client, cluster):
     try:
         until(lambda: "late" in workers_named(client), START, "the third worker")
         address, _ = workers_named(client)["late"]
-        assert client.run(jobs.mark, workers=[address]) == {address: "set up"}
+        until(lambda: client.run(jobs.mark, workers=[address]) == {address: "set up"}, LIMIT, "the plugin's setup")
     finally:
         extra.stop()
     until(lambda: "late" not in workers_named(client), LIMIT, "the end of the third worker")
@@ -283,7 +283,7 @@ def test_killed_worker_blames_task(cluster):
                 w.wait_for("Worker at:")  # the command fails if its worker dies during startup
             f = c.submit(jobs.die, dask_nanny, pure=False)
             with pytest.raises(KilledWorker):
-                f.result(timeout=100)
+                f.result(timeout=4 * START)  # it includes starting each worker
     finally:
         w.stop()
         s.stop()

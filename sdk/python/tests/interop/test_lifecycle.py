@@ -103,7 +103,7 @@ def test_plugins_match_worker_type(mixed, old):
     mixed.restart_workers(["python"], timeout=LIMIT)
     until(lambda: len(info(mixed)) == 2, what="two workers")
     address = addresses(mixed)["python"]
-    assert mixed.run(jobs.mark, workers=[address]) == {address: "set up"}  # also set up on the restarted worker
+    until(lambda: mixed.run(jobs.mark, workers=[address]) == {address: "set up"}, what="the setup on the restarted worker")
     mixed.unregister_worker_plugin("marker")
     with pytest.raises(ValueError, match="marker"):
         mixed.unregister_worker_plugin("marker")

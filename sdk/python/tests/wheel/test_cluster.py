@@ -100,6 +100,8 @@ def test_asynchronous_cluster_from_file(tmp_path: Path) -> None:
                 await cluster.scale(1)
             cluster.scale(1, pool="b")  # as in Dask, it need not be awaited
             await client.wait_for_workers(1, WAIT)
+            while not cluster.workers:  # the cluster learns of them on its own connection
+                await asyncio.sleep(0.01)
             assert list(cluster.workers) == ["b-0"]
 
         with pytest.raises(ValueError, match="n_workers has no effect"):

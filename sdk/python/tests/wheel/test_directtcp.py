@@ -97,6 +97,9 @@ def test_receive_in_waiting_thread() -> None:
             return message < 3
 
         thread = asyncio.create_task(asyncio.to_thread(near.receive_until, lambda: len(handled) == 3, handle, None))
+        while not near._receiver:
+            await asyncio.sleep(0.01)
+
         for message in (1, 2, 3):
             await other.write(message)
         await thread

@@ -196,6 +196,7 @@ def test_actor_not_silently_recreated(client: gdask.Client, scheduler: Scheduler
     counter = future.result(WAIT)
     assert counter.increment().result(WAIT) == 1
     scheduler.end()
+    until(lambda: client.status == "connecting", what="the loss of the connection")
     scheduler.start()
     until(lambda: client.status == "running", what="the next connection")
     client.wait_for_workers(1, WAIT)
