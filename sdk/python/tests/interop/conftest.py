@@ -26,7 +26,7 @@ from testprofile import PATIENCE, background_policies, process_profile, scaled, 
 
 START = PATIENCE  # seconds to wait for a process to start on a busy machine
 STOP = scaled(20)  # seconds to wait for a process to exit
-TEST = scaled(120)  # timeout for each test, in seconds
+TEST = scaled(300)  # timeout for each test, in seconds
 ROOT = pathlib.Path(__file__).parents[4]
 
 

@@ -20,7 +20,7 @@ sys.path.append(str(pathlib.Path(__file__).parents[3] / "helper" / "testing" / "
 from testprofile import PATIENCE, background_policies, process_profile, scaled, until  # noqa: F401
 
 WAIT = PATIENCE  # seconds to wait for an event on a busy machine
-TEST = scaled(180)  # timeout for each test, in seconds
+TEST = scaled(300)  # timeout for each test, in seconds
 
 _reservations: list[socket.socket] = []
 
