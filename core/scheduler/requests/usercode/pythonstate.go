@@ -59,7 +59,8 @@ func stateTasks(c *request.Call, keys []wire.Key) (any, error) {
 	rows := taskRows{}
 	for next := 0; next < len(keys); {
 		err := c.Read(func(l *loop.Loop) {
-			for end := min(next+request.Chunk, len(keys)); next < end; next++ {
+			// A chunk includes the dependencies that it discovers, so that a small graph is read at one instant.
+			for end := next + request.Chunk; next < min(end, len(keys)); next++ {
 				t, known := l.Machine().TaskSummary(keys[next])
 				if !known {
 					continue
