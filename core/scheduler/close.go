@@ -16,8 +16,8 @@ const (
 	closeTimeout = 10 * time.Second
 
 	// drainTimeout limits the time spent replying to pending callers that they should
-	// retry with the next scheduler.
-	drainTimeout = time.Second
+	// retry with the next scheduler. Clients repeat the requests that get no reply.
+	drainTimeout = 5 * time.Second
 )
 
 // Close shuts down the workers, notifies clients, stops listening, deletes the journal,

@@ -19,7 +19,7 @@ import (
 // Limits for scheduler plugins.
 const (
 	maxPluginCalls        = 10_000          // queue length per plugin; a batch of transitions counts as one call
-	pluginResponseTimeout = time.Second     // for hooks that return a value
+	pluginResponseTimeout = 5 * time.Second // for hooks that return a value
 	pluginCloseTimeout    = 2 * time.Second // for before_close and close, shared by all plugins
 )
 

@@ -28,7 +28,7 @@ from gdask.serverprocess import ServerProcess
 
 logger = logging.getLogger("distributed.scheduler")  # so that existing logging configuration applies
 
-_DASHBOARD_TIMEOUT = 0.1  # seconds to wait for the dashboard URL after the scheduler prints its address
+_DASHBOARD_TIMEOUT = 5  # seconds to wait for the dashboard URL after the scheduler prints its address
 
 # Hide worker and nanny preloads from the command, which would warn that it cannot find
 # them although Python runs them.
