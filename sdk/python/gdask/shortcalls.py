@@ -117,11 +117,19 @@ class ShortCalls(distributed.Client):
                 logger.exception("Failed to handle a task result")
         return True
 
-    def sync(self, *args: Any, **options: Any) -> Any:
+    def sync(self, func: Any, *args: Any, **options: Any) -> Any:
         """Run a coroutine function on the event loop, after sending pending releases."""
         self._release_now()
         self._flush_now()
-        return super().sync(*args, **options)
+
+        # The loop holds Dask's arguments until after the caller wakes up. Futures among them would
+        # outlive the call, and an identical next call would get their results.
+        calls = [functools.partial(func, *args)]
+
+        def call_once(**keywords: Any) -> Any:
+            return calls.pop()(**keywords)
+
+        return super().sync(call_once, **options)
 
     # Submitting
 

@@ -147,6 +147,27 @@ def test_release_then_resubmit(client: gdask.Client, tmp_path: Any) -> None:
         assert call() == str(number)
 
 
+def test_sync_drops_arguments(client: gdask.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def use(_: object) -> None:
+        pass
+
+    passed: list[Any] = []
+    original = distributed.utils.sync
+
+    def sync(*args: Any, **options: Any) -> Any:
+        passed.append(args)  # like an event loop that is preempted after it has woken the caller
+        return original(*args, **options)
+
+    monkeypatch.setattr(distributed.utils, "sync", sync)
+    future = client.submit(abs, -1)
+    reference = weakref.ref(future)
+    client.sync(use, future)
+    del future
+
+    assert passed
+    until(lambda: reference() is None, what="the end of the future")
+
+
 def test_release_ignores_stale_result(client: gdask.Client) -> None:
     client.submit(double, 1, key="reused", resources={"missing": 1}).release()
     future = client.submit(double, 2, key="reused", resources={"missing": 1})
