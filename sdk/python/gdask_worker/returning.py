@@ -29,11 +29,13 @@ class Returning(CheckedPlugin):
     def change(self, worker: Any) -> None:
         """Change what the worker does at the end of its connection."""
         self.close, self.away = worker.close, False
+        self.has_returned = False
         worker.handle_scheduler, worker.close = self.handle_scheduler, self.close_worker
 
     async def close_worker(self, *args: Any, reason: str = "worker-close", **options: Any) -> Any:
         """Close the worker, but not because the next scheduler does not know it yet."""
-        if self.away and reason == "worker-heartbeat-missing":
+        if reason == "worker-heartbeat-missing" and (self.away or self.has_returned):
+            self.has_returned = False  # the heartbeat may predate the registration; the next one cannot
             return None
         return await self.close(*args, reason=reason, **options)
 
@@ -131,4 +133,5 @@ class Returning(CheckedPlugin):
         for name in ("keep-alive", "heartbeat"):
             worker.periodic_callbacks[name].start()
         worker.loop.add_callback(worker.handle_scheduler, comm)
+        self.has_returned = True
         logger.warning("Reconnected to scheduler %s", worker.scheduler.address)
