@@ -123,7 +123,10 @@ func (p *Process) Shutdown(ctx context.Context, grace time.Duration, reason stri
 const configureTimeout = time.Minute
 
 // exitDelay is how long to wait for the process to exit after losing the connection.
-const exitDelay = time.Second
+const exitDelay = 5 * time.Second
+
+// deadlineSkew is how much earlier than its caller a plugin may notice a deadline.
+const deadlineSkew = time.Second
 
 // StartFailed describes a failure after the handshake. It reports the given reason if
 // the plugin rejected the call; if the process exited instead, the reason is derived from
@@ -131,7 +134,7 @@ const exitDelay = time.Second
 func (p *Process) StartFailed(ctx context.Context, reason process.Reason, err error) *process.StartError {
 	// The plugin also enforces the call's deadline, and may do so slightly before ctx expires.
 	interrupted := status.Code(err) == codes.Canceled || status.Code(err) == codes.DeadlineExceeded
-	if deadline, ok := ctx.Deadline(); ok && interrupted && time.Until(deadline) < exitDelay {
+	if deadline, ok := ctx.Deadline(); ok && interrupted && time.Until(deadline) < deadlineSkew {
 		<-ctx.Done()
 	}
 

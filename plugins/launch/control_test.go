@@ -58,7 +58,7 @@ func TestCall_PluginSideDeadline(t *testing.T) {
 
 	p := start(t, s)
 	for _, code := range []codes.Code{codes.Canceled, codes.DeadlineExceeded} {
-		ctx, cancel := context.WithTimeout(t.Context(), exitDelay/10)
+		ctx, cancel := context.WithTimeout(t.Context(), deadlineSkew/10)
 		err := p.StartFailed(ctx, process.ReasonConfig,
 			status.Error(code, "stream terminated by RST_STREAM with error code: CANCEL"))
 		cancel()
