@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"syscall"
 	"testing"
 	"time"
@@ -33,6 +34,9 @@ func checkCleanedUp(t *testing.T, pidFile string, worker int) {
 	}
 }
 
+// slownessWarnings matches the lines that only a busy machine causes.
+var slownessWarnings = regexp.MustCompile(`(?m)^.*(?:waiting for workers to (?:start|exit)|creating the local directory was slow).*\n`)
+
 // When a terminal or SSH session closes, both the shell and the terminal send SIGHUP.
 func TestHangup_GracefulShutdown(t *testing.T) {
 	c, pidFile, worker := startWithPidFile(t, func(*exec.Cmd) {})
@@ -45,7 +49,7 @@ func TestHangup_GracefulShutdown(t *testing.T) {
 	_ = c.cmd.Process.Signal(syscall.SIGHUP) // the process may have exited
 
 	c.expectExit(t, exitOK)
-	if got := c.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
+	if got := slownessWarnings.ReplaceAllString(c.err.String(), ""); got != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
 	}
 	checkCleanedUp(t, pidFile, worker)

@@ -106,6 +106,10 @@ func testOverlay(t *testing.T, tree, old string) string {
 		}
 		add(path)
 
+		if filepath.Base(path) == "tasks_test.go" {
+			replace[tree+strings.TrimPrefix(path, old)] = withoutCollectionRace(t, path)
+		}
+
 		for _, imported := range file.Imports {
 			dir, ok := strings.CutPrefix(strings.Trim(imported.Path.Value, `"`), modulePath)
 			if _, err := os.Stat(tree + dir); !ok || err == nil {
@@ -120,6 +124,22 @@ func testOverlay(t *testing.T, tree, old string) string {
 	overlay := filepath.Join(t.TempDir(), "overlay.json")
 	writeFile(t, overlay, asJSON(t, map[string]any{"Replace": replace}))
 	return overlay
+}
+
+// withoutCollectionRace returns the path of a copy of a released test file that keeps one future alive.
+// The original deadlocks if garbage collection releases that result before it is used again.
+func withoutCollectionRace(t *testing.T, path string) string {
+	t.Helper()
+
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const statement = "done := gdask.AsCompleted(inc.Submit(c, 1), slow,"
+	corrected := filepath.Join(t.TempDir(), filepath.Base(path))
+	writeFile(t, corrected, strings.Replace(string(text), statement, "defer inc.Submit(c, 1).Release()\n"+statement, 1))
+	return corrected
 }
 
 // These tests use only Dask's own client and workers.

@@ -99,12 +99,8 @@ func TestSpill_RecomputesCorruptValues(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	files := filesOnDisk(t, o)
-	if len(files) == 0 {
-		t.Fatal("nothing is on disk")
-	}
-
-	for _, path := range files {
+	testprofile.Eventually(t, "spilled values", func() bool { return len(filesOnDisk(t, o)) > 0 })
+	for _, path := range filesOnDisk(t, o) {
 		if err := os.Truncate(path, size/2); err != nil && !errors.Is(err, os.ErrNotExist) {
 			t.Fatal(err)
 		}

@@ -284,7 +284,10 @@ func testMapOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 
 func testAsCompleted(t *testing.T, ctx context.Context, c *gdask.Client) {
 	slow := sleep.With(gdask.Options{Impure: true}).Submit(c, 30, 9)
-	done := gdask.AsCompleted(inc.Submit(c, 1), slow, inc.Submit(c, 2))
+	first := inc.Submit(c, 1)
+	defer first.Release() // it is used again while the only thread is busy
+
+	done := gdask.AsCompleted(first, slow, inc.Submit(c, 2))
 	var got []int
 	for f, err := range done.All(ctx) {
 		if err != nil {

@@ -39,7 +39,12 @@ func TestTimeout_IgnoredByFunction(t *testing.T) {
 			_, err := inc.Submit(c, 1).Result(ctx) // wait for the program host to start
 			must(t, err)
 			gate := testgate.New(t)
-			limited := deaf.With(gdask.Options{Timeout: 100 * time.Millisecond, Retries: 2})
+			timeout := 100 * time.Millisecond
+			if o.WorkerClass == "strict" { // the time includes passing the call to the program's process
+				timeout = 3 * time.Second
+			}
+
+			limited := deaf.With(gdask.Options{Timeout: timeout, Retries: 2})
 			if got, err := limited.Submit(c, gate.Address()).Result(ctx); got != 0 || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("got %d, %v", got, err)
 			}

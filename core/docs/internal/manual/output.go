@@ -7,8 +7,9 @@ import (
 )
 
 // notes matches incidental output: the go command's messages about downloading modules,
-// and gdask's warning that the dashboard port is in use.
-var notes = regexp.MustCompile(`(?m)^(?:go: (?:downloading|finding|found|creating) .*|go: to add .*\n\t.*|.*dashboard address already in use.*)\n`)
+// and gdask's warnings that the dashboard port is in use or that the machine is slow.
+var notes = regexp.MustCompile(`(?m)^(?:go: (?:downloading|finding|found|creating) .*|go: to add .*\n\t.*|` +
+	`.*(?:dashboard address already in use|waiting for workers to (?:start|exit)|creating the local directory was slow).*)\n`)
 
 // MatchOutput compares a command's output with the output shown on a page. In wanted, a line
 // consisting of "..." matches any number of lines, and "..." within a line matches any
