@@ -61,6 +61,7 @@ def test_python_worker_joins(scheduler):
                 x = da.ones((100, 100), chunks=(10, 100)).rechunk((100, 10))
                 assert client.compute(x.sum()).result(timeout=START) == 10_000
             client.restart(timeout=START)
+            client.wait_for_workers(2, timeout=START)  # restart also counts workers that are still setting up plugins
             assert set(client.run(lambda dask_worker: dask_worker.marked).values()) == {True}
             assert not addresses & set(client.scheduler_info()["workers"])
             client.retire_workers(list(client.scheduler_info()["workers"])[:1])

@@ -64,13 +64,19 @@ def in_cycle():
 @pytest.mark.parametrize("allocate", [in_arrow, in_malloc, in_cycle])
 def test_collect_garbage_during_task(client, allocate):
     def task():
+        import gc
+
         import gdask_tasks
 
-        gdask_tasks.process.operations["collect-garbage"](None)  # the next request is too soon for a full collection
-        before = resident()
-        allocate()
-        gdask_tasks.process.operations["collect-garbage"](None)
-        return resident() - before
+        gc.disable()  # an automatic collection could make the cycle old while it is still in use
+        try:
+            gdask_tasks.process.operations["collect-garbage"](None)  # the next request is too soon for a full collection
+            before = resident()
+            allocate()
+            gdask_tasks.process.operations["collect-garbage"](None)
+            return resident() - before
+        finally:
+            gc.enable()
 
     assert client.submit(task, pure=False).result(timeout=START) < FREED / 2
 

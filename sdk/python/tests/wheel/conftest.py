@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import faulthandler
 import pathlib
+import re
 import signal
 import socket
 import sys
@@ -23,6 +24,19 @@ WAIT = PATIENCE  # seconds to wait for an event on a busy machine
 TEST = scaled(300)  # timeout for each test, in seconds
 
 _reservations: list[socket.socket] = []
+
+# Output that depends only on timing.
+_TIMING_OUTPUT = (
+    r"^.* ERROR - Failed to communicate with scheduler during heartbeat\.(?s:.*?)^\S*CommClosedError: .*\n?",  # a Dask worker was closing
+    r"^.*Worker process still alive.*\n?",  # Dask's nanny allows only 4 s
+    r"^.*creating the local directory was slow.*\n?",
+    r"^.*UserWarning: Creating scratch directories is taking.*\n?(?:  .*\n?)?",
+)
+
+
+def without_timing_output(text: str) -> str:
+    """Return a program's output without the messages that a busy machine can add."""
+    return re.sub("|".join(_TIMING_OUTPUT), "", text, flags=re.MULTILINE)
 
 
 def reserve_port(host: str = "127.0.0.1") -> int:

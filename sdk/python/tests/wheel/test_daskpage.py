@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import re
+import tempfile
 
 import nbformat
 import pytest
 from nbclient import NotebookClient
+from traitlets.config import Config
+
+from conftest import without_timing_output
 
 ADDRESS = r"'tcp://127\.0\.0\.1:\d+'"
 LINK = r"http://127\.0\.0\.1:\d+"
@@ -46,7 +50,9 @@ CELLS = [
 def notebook() -> nbformat.NotebookNode:
     """Execute all cells and return the notebook."""
     typed = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(code) for code, _ in CELLS])
-    return NotebookClient(typed, timeout=170, kernel_name="python3", allow_errors=True).execute()
+    with tempfile.TemporaryDirectory() as sockets:  # another process could take TCP ports before the kernel binds them
+        config = Config({"KernelManager": {"transport": "ipc", "ip": f"{sockets}/kernel"}})
+        return NotebookClient(typed, timeout=170, kernel_name="python3", allow_errors=True, config=config).execute()
 
 
 def plain(cell: nbformat.NotebookNode) -> str:
@@ -58,7 +64,7 @@ def plain(cell: nbformat.NotebookNode) -> str:
         else:
             texts.append(output.text if output.output_type == "stream" else output.data.get("text/plain", ""))
     taken = r"(?m)^\d.* dashboard address already in use, .*\n?"  # by another program on this host
-    return re.sub(taken, "", "\n".join(texts)).strip()
+    return without_timing_output(re.sub(taken, "", "\n".join(texts))).strip()
 
 
 @pytest.mark.parametrize("number", range(len(CELLS)), ids=[code.splitlines()[-1][:40] for code, _ in CELLS])

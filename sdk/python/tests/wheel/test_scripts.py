@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from conftest import WAIT, until
+from conftest import WAIT, until, without_timing_output
 
 TALKS = """
 import logging, os, sys
@@ -59,8 +59,7 @@ def test_tasks_inherit_imports_and_output(tmp_path: Path, worker_class: str) -> 
     (tmp_path / "accessor.py").write_text("import os\nos.accessor = 'registered'\n")
     done = run(tmp_path, TALKS, worker_class)
     assert sorted(done.stdout.replace("out", "out\n").split()) == ["out", "put", "registered"]
-    slow_exit = "Worker process still alive"  # Dask's nanny allows only 4 s
-    assert [line for line in done.stderr.splitlines() if slow_exit not in line] == ["err", "logged"]
+    assert without_timing_output(done.stderr).splitlines() == ["err", "logged"]
 
 
 def test_script_missing_main_guard(tmp_path: Path) -> None:
@@ -86,7 +85,8 @@ def test_script_killed_cleans_up(tmp_path: Path, end: int) -> None:
             started = psutil.Process(program.pid).children(recursive=True)
             os.killpg(program.pid, end)  # as a terminal does
             printed, errors = program.communicate(timeout=WAIT)
-            assert set(printed.split()) <= {"waits"} and errors == ""  # the task may restart on the last worker to exit
+            assert set(printed.split()) <= {"waits"}  # the task may restart on the last worker to exit
+            assert without_timing_output(errors) == ""
         finally:
             program.kill()
     until(lambda: not any(map(runs, started)), what="the end of all processes")

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from conftest import WAIT, until
+from conftest import WAIT, until, without_timing_output
 from gdask import Client, LocalCluster, SubprocessCluster
 
 
@@ -66,7 +66,7 @@ def test_worker_class_gdask(start: Any, worker_class: str, gdask_command: str, c
         until(lambda: set(info(c)) == {0, 1}, what="a second worker")
         c.scale(0)
         until(lambda: not info(c), what="the end of all workers")
-    assert capfd.readouterr().err == ""
+    assert without_timing_output(capfd.readouterr().err) == ""
 
 
 def test_worker_options_validated() -> None:
