@@ -205,6 +205,7 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 
 	c.resubscribe()
 	c.send(missing...)
+	link.outbox.actors.inherit(actors)
 
 	// Markers that the previous scheduler counted are not among the missing messages.
 	for _, m := range link.markers {

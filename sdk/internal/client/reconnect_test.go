@@ -181,6 +181,11 @@ func TestResume_RepeatedActorTask(t *testing.T) {
 			if got := len(receive[*wire.UpdateGraph](t, s).Tasks); got != wantTasks {
 				t.Errorf("epoch %d: resent %d tasks, want %d", number, got, wantTasks)
 			}
+
+			s = f.restart(s, epoch("y", 1), &wire.ClientResumed{})
+			if got := len(receive[*wire.UpdateGraph](t, s).Tasks); got != 1 {
+				t.Errorf("epoch %d, then a loss: resent %d tasks, want 1", number, got)
+			}
 		}
 	})
 }

@@ -47,7 +47,11 @@ func (a *unconfirmedActors) retain(messages []wire.Msg) {
 			a.add(g)
 		}
 	}
+	a.inherit(before)
+}
 
+// inherit records which of the actors were already known to have been created.
+func (a *unconfirmedActors) inherit(before unconfirmedActors) {
 	for k := range *a {
 		(*a)[k] = before[k]
 	}
