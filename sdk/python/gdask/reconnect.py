@@ -349,6 +349,7 @@ class ReconnectingClient(distributed.Client):
             self._stream_handlers.update(
                 {
                     "client-resumed": self._handle_client_resumed,
+                    "key-in-memory": self._handle_result,
                     "messages-confirmed": self._handle_messages_confirmed,
                     "scheduler-restarts": self._link.restart_announced,
                     "close-stream": self._link.shutdown_announced,
@@ -442,11 +443,11 @@ class ReconnectingClient(distributed.Client):
                         self.futures[key].cancel(reason="not-sent", msg=f"The task cannot be sent to the scheduler: {error}")
         return sendable
 
-    def _handle_key_in_memory(self, key: Any = None, type: Any = None, workers: Any = None, **fields: Any) -> None:
+    def _handle_result(self, key: Key, **fields: Any) -> None:
         sent = self._link.sent
         if sent is not None and key in sent.actors:  # its future may be released before the graph is confirmed
             sent.actors[key] = True
-        super()._handle_key_in_memory(key=key, type=type, workers=workers, **fields)
+        self._handle_key_in_memory(key=key, **fields)
 
     def _handle_messages_confirmed(self, received: int, needed: list[Key]) -> None:
         self._link.messages_confirmed()

@@ -111,7 +111,6 @@ distributed.client:Client._close
 distributed.client:Client._ensure_connected
 distributed.client:Client._handle_cancelled_keys
 distributed.client:Client._handle_event
-distributed.client:Client._handle_key_in_memory
 distributed.client:Client._handle_restart
 distributed.client:Client._heartbeat
 distributed.client:Client._scatter
