@@ -115,9 +115,23 @@ func (e *env) close() error {
 	}
 
 	if e.directory != "" {
-		errs = append(errs, os.RemoveAll(e.directory))
+		errs = append(errs, removeUsedDirectory(e.directory))
 	}
 	return errors.Join(errs...)
+}
+
+// removeUsedDirectory removes a directory in which jobs that are still exiting may create files.
+// It renames the directory first, so that their paths no longer lead there.
+func removeUsedDirectory(path string) error {
+	renamed := path + "-removed"
+	if os.Rename(path, renamed) != nil {
+		return os.RemoveAll(path)
+	}
+
+	if os.RemoveAll(renamed) == nil {
+		return nil
+	}
+	return os.RemoveAll(renamed) // a job had looked up its path before the rename
 }
 
 // stderrText returns the last lines that the processes wrote to stderr.
