@@ -117,19 +117,16 @@ class ShortCalls(distributed.Client):
                 logger.exception("Failed to handle a task result")
         return True
 
-    def sync(self, func: Any, *args: Any, **options: Any) -> Any:
+    def sync(self, *args: Any, **options: Any) -> Any:
         """Run a coroutine function on the event loop, after sending pending releases."""
         self._release_now()
         self._flush_now()
 
         # The loop holds Dask's arguments until after the caller wakes up. Futures among them would
         # outlive the call, and an identical next call would get their results.
-        calls = [functools.partial(func, *args)]
-
-        def call_once(**keywords: Any) -> Any:
-            return calls.pop()(**keywords)
-
-        return super().sync(call_once, **options)
+        if len(args) > 1:
+            args = (_bind_once(*args),)
+        return super().sync(*args, **options)
 
     # Submitting
 
@@ -347,3 +344,13 @@ def _warn_large_graph(expr: Any) -> None:
             f"Sending large graph of size {format_bytes(size)}. To avoid the delay, load the data in tasks or use Client.scatter. "
             "The threshold is distributed.admin.large-graph-warning-threshold.",
             stacklevel=2)
+
+
+def _bind_once(function: Any, *args: Any) -> Callable[..., Any]:
+    """Like `functools.partial`, but the result can be called only once, and then no longer refers to the arguments."""
+    calls = [functools.partial(function, *args)]
+
+    def call(**keywords: Any) -> Any:
+        return calls.pop()(**keywords)
+
+    return call

@@ -84,7 +84,6 @@ distributed.comm.core:Comm.write
 distributed.client:Client._gather
 distributed.client:Client._graph_to_futures
 distributed.client:Client.submit
-distributed.client:Client.sync
 distributed.client:Future.release
 distributed.client:Future.result
 distributed.client:FutureState.wait
@@ -95,6 +94,7 @@ distributed.client:Client._handle_key_in_memory
 distributed.client:Client.get
 distributed.client:Client.map
 distributed.client:Client.run
+distributed.client:Client.sync
 distributed.client:FutureState.cancel
 distributed.client:FutureState.finish
 distributed.client:FutureState.set_error
@@ -398,11 +398,9 @@ distributed.threadpoolexecutor.secede aa71d4e4fb 2025.4.0
 distributed.threadpoolexecutor.threads_lock 22cfd0cae7 2025.4.0
 distributed.utils.All dd7e93f462 2025.4.0
 distributed.utils.Any e17d7d3842 2025.4.0
-distributed.utils.SyncMethodMixin.asynchronous 01a3e5d941 2025.4.0
 distributed.utils.SyncMethodMixin.sync b131f205d2 2025.4.0
 distributed.utils._offload_executor f27cce43f7 2025.4.0
 distributed.utils.empty_context 1c486b279c 2025.4.0
-distributed.utils.in_async_call 8e6b67b362 2025.4.0
 distributed.utils.iscoroutinefunction 48bc7697b3 2025.4.0
 distributed.utils.log_errors ced68a35ec 2025.4.0
 distributed.utils.offload ac619380ee 2025.4.0
