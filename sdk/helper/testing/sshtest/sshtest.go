@@ -190,9 +190,9 @@ func (h *Hosts) startServer(i int) error {
 		return err
 	}
 
-	var log bytes.Buffer
+	output := &serverLog{listening: make(chan struct{})}
 	cmd := exec.Command("/bin/sh", "-c", serverScript, server, "-D", "-e", "-f", h.path("host"+strconv.Itoa(i)+".conf"))
-	cmd.Stderr = &log
+	cmd.Stderr = output
 	cmd.Env = []string{}
 	cmd.WaitDelay = time.Second
 	cmd.ExtraFiles = []*os.File{theirs}
@@ -214,23 +214,34 @@ func (h *Hosts) startServer(i int) error {
 		<-done
 	})
 
-	deadline := time.Now().Add(startTimeout)
-	for {
-		c, err := net.Dial("tcp", "127.0.0.1:"+h.ports[i])
-		select {
-		case <-done: // another program took the port and may have accepted our connection
-			h.servers[i] = nil
-			return fmt.Errorf("server for host %d exited: %s", i, &log)
-		case <-time.After(10 * time.Millisecond):
-		}
-
-		if err == nil {
-			return c.Close()
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("server for host %d failed to start: %w", i, err)
-		}
+	// Connecting would prove nothing, since another program may have taken the port.
+	select {
+	case <-output.listening:
+		return nil
+	case <-done:
+		h.servers[i] = nil
+		return fmt.Errorf("server for host %d exited: %s", i, &output.text)
+	case <-time.After(startTimeout):
+		return fmt.Errorf("server for host %d did not start within %v", i, startTimeout)
 	}
+}
+
+// serverLog collects a server's output, and closes listening once the server has bound its port.
+type serverLog struct {
+	text      bytes.Buffer
+	listening chan struct{}
+	listens   bool
+}
+
+// Write implements io.Writer.
+func (l *serverLog) Write(b []byte) (int, error) {
+	l.text.Write(b)
+
+	if !l.listens && bytes.Contains(l.text.Bytes(), []byte("Server listening on")) {
+		l.listens = true
+		close(l.listening)
+	}
+	return len(b), nil
 }
 
 // StopHost kills everything running on a host, simulating a power failure.
