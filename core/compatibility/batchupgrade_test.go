@@ -9,47 +9,48 @@ import (
 	"testing"
 )
 
+// Only the first release with batches could not change them, and stored version 1.
 func TestUpgrade_ChangesReleasedBatch(t *testing.T) {
-	forReleases(t, firstWithJournal, func(t *testing.T, commit string) {
-		released := listingBinary(t, releasedTree(t, commit))
-		current := listingBinary(t, candidate(t))
-		env := privateEnv(t)
-		dir := t.TempDir()
-		port := freePort(t)
-		address := "tcp://127.0.0.1:" + port
-		writeFile(t, filepath.Join(dir, "cluster.yaml"), "cluster: {scheduler-port: "+port+"}\n")
-		writeFile(t, filepath.Join(dir, "rows.csv"), "n\n1\n2\n")
-		defer func() { _, _ = tryRun(t.Context(), dir, env, current, "stop", address) }() // it may not be running
+	t.Parallel()
 
-		fails := func(want, gdask string, args ...string) {
-			t.Helper()
-			out, err := tryRun(t.Context(), dir, env, gdask, args...)
-			if err == nil || !strings.Contains(fmt.Sprint(string(out), err), want) {
-				t.Fatalf("%q did not fail with %q: %s, %v", args, want, out, err)
-			}
+	released := listingBinary(t, releasedTree(t, firstWithJournal))
+	current := listingBinary(t, candidate(t))
+	env := privateEnv(t)
+	dir := t.TempDir()
+	port := freePort(t)
+	address := "tcp://127.0.0.1:" + port
+	writeFile(t, filepath.Join(dir, "cluster.yaml"), "cluster: {scheduler-port: "+port+"}\n")
+	writeFile(t, filepath.Join(dir, "rows.csv"), "n\n1\n2\n")
+	defer func() { _, _ = tryRun(t.Context(), dir, env, current, "stop", address) }() // it may not be running
+
+	fails := func(want, gdask string, args ...string) {
+		t.Helper()
+		out, err := tryRun(t.Context(), dir, env, gdask, args...)
+		if err == nil || !strings.Contains(fmt.Sprint(string(out), err), want) {
+			t.Fatalf("%q did not fail with %q: %s, %v", args, want, out, err)
 		}
-		submit := func(script string) []string {
-			return []string{
-				"--config=cluster.yaml", "submit", "background", "--name=rows", "--csv=rows.csv", "--env=N={n}",
-				"--wait", "--shell", "--", script,
-			}
+	}
+	submit := func(script string) []string {
+		return []string{
+			"--config=cluster.yaml", "submit", "background", "--name=rows", "--csv=rows.csv", "--env=N={n}",
+			"--wait", "--shell", "--", script,
 		}
+	}
 
-		fails("1 failed", released, submit("test {n} = 1 && echo old")...)
-		fails("earlier release", current, "delete", "background", "rows")
-		fails("earlier release", current, "retry", "background", "rows", "--", "true")
-		run(t, dir, env, released, "stop", address)
+	fails("1 failed", released, submit("test {n} = 1 && echo old")...)
+	fails("earlier release", current, "delete", "background", "rows")
+	fails("earlier release", current, "retry", "background", "rows", "--", "true")
+	run(t, dir, env, released, "stop", address)
 
-		const corrected = "echo {n}$N"
-		fails("--csv", current, "retry", "background", "rows", "--", corrected)
-		run(t, dir, env, current, "retry", "background", "rows", "--csv=rows.csv", "--wait", "--", corrected)
+	const corrected = "echo {n}$N"
+	fails("--csv", current, "retry", "background", "rows", "--", corrected)
+	run(t, dir, env, current, "retry", "background", "rows", "--csv=rows.csv", "--wait", "--", corrected)
 
-		writeFile(t, filepath.Join(dir, "rows.csv"), "n\n3\n2\n1\n")
-		if out := run(t, dir, env, current, submit(corrected)...); !strings.Contains(string(out), "33\n22\nold\n") {
-			t.Errorf("the output is %q", out)
-		}
+	writeFile(t, filepath.Join(dir, "rows.csv"), "n\n3\n2\n1\n")
+	if out := run(t, dir, env, current, submit(corrected)...); !strings.Contains(string(out), "33\n22\nold\n") {
+		t.Errorf("the output is %q", out)
+	}
 
-		run(t, dir, env, current, "stop", address)
-		fails("newer release", released, "batches", "background")
-	})
+	run(t, dir, env, current, "stop", address)
+	fails("newer release", released, "batches", "background")
 }

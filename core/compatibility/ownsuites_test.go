@@ -142,7 +142,7 @@ func withoutCollectionRace(t *testing.T, path string) string {
 	return corrected
 }
 
-// These tests use only Dask's own client and workers.
+// These tests come from a release's interop suite.
 func TestOwnSuite_Dask(t *testing.T) {
 	forReleases(t, firstRelease, func(t *testing.T, commit string) {
 		runPytest(t, commit, "dask", candidate(t))
