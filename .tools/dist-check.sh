@@ -15,7 +15,7 @@ fail() { echo "${0##*/}: $*" >&2; exit 1; }
 
 as_user gdask version | grep -q '^commit: [0-9a-f]\{40\} from [-0-9: ]* UTC$' || fail "gdask version does not print the commit: $(as_user gdask version)"
 as_user gdask config check examples/cluster.yaml
-for page in README.md docs/*.md; do
+for page in README.md CHANGELOG.md docs/*.md; do
   while IFS= read -r link; do
     [ -e "$(dirname "$page")/$link" ] || fail "broken link in $page: $link"
   done < <(grep -oE '\]\(([a-z./-]+\.md|\.\./[^)#]+)' "$page" | cut -c3-)

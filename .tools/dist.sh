@@ -46,7 +46,8 @@ use_module() {
 # Files common to all archives.
 common=$work/common
 mkdir -p "$common/docs" "$common/completions" "$common/modules/$module/@v"
-cp -R "$work/source/LICENSE" "$work/source/CHANGELOG.md" "$work/source/examples" "$common"
+cp -R "$work/source/LICENSE" "$work/source/examples" "$common"
+sed 's|](core/docs/|](docs/|g' "$work/source/CHANGELOG.md" >"$common/CHANGELOG.md"
 { cat "$work/source/.tools/dist-README.md" && sed -n '/^|.*](core\/docs\//s|core/docs/|docs/|p' "$work/source/README.md"; } >"$common/README.md"
 # Protocol definitions for plugins and programs written in other languages.
 git -C "$work/source" ls-files -z 'sdk/*.proto' 'sdk/*/CONTRACT.md' | "$tar" -C "$work/source" --null -T - -cf - | "$tar" -C "$common" -xf -
