@@ -168,3 +168,27 @@ func TestBatch_ExplainsWaitForDisk(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// The second attempt may already be overwriting the files of the first, even on the same worker.
+func TestBatch_IgnoresLateSuccessWhileSameWorkerRunsNextAttempt(t *testing.T) {
+	h := newBatchHarness(t)
+	w, first := h.assign(map[string]any{wire.WorkerReportsStarts: true})
+	h.Apply(WorkerEvent(w.Address, &wire.TaskStarted{Key: first.Key, RunID: first.RunID}))
+	w.expiry = "it was unreachable"
+	h.RemoveWorker(w, w.expiry)
+	h.FinishTurn()
+
+	w, second := h.assign(map[string]any{wire.WorkerReportsStarts: true})
+	h.Apply(WorkerEvent(w.Address, &wire.TaskStarted{Key: second.Key, RunID: second.RunID}))
+	h.reportOutcome(w, &wire.Outcome{Task: first.Item.Task})
+	h.FinishTurn()
+	if got := h.summary(); got.Done != 0 || got.Running != 1 {
+		t.Fatalf("after the first attempt's success: %+v", got.Batch)
+	}
+
+	h.reportOutcome(w, &wire.Outcome{Task: second.Item.Task, Status: "exit code 1", ExitCode: 1})
+	h.FinishTurn()
+	if got := h.summary(); got.Done != 0 || got.Failed != 1 {
+		t.Errorf("after the second attempt's failure: %+v", got.Batch)
+	}
+}

@@ -142,3 +142,30 @@ func TestAbsence_ReplicateWaits(t *testing.T) {
 		}
 	}
 }
+
+// A heartbeat may have been on its way while the assignment was lost, so only a second one
+// shows that the worker's result is that of the current task.
+func TestAbsence_KeepsUnreportedResultOnlyAfterTwoHeartbeats(t *testing.T) {
+	for heartbeats, want := range []State{Processing, Processing, Memory} {
+		s := newScript(t)
+		s.join("w")
+		s.submit("a", "a")
+		s.finish("w", "a")
+		s.do(Heartbeat{Address: "w"})
+
+		s.release("a")
+		s.submit("a", "a")
+		for range heartbeats {
+			s.do(Heartbeat{Address: "w"})
+		}
+		s.do(SetAbsent{Address: "w", Absent: true})
+
+		e := returning("w", "a")
+		e.Rejoins = true
+		s.do(e)
+
+		if got, _ := s.m.State(wire.StrKey("a")); got != want {
+			t.Errorf("after %d heartbeats, the redefined task is %v, want %v", heartbeats, got, want)
+		}
+	}
+}
