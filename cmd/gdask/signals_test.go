@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testsignals"
 	"github.com/gdask/gdask/sdk/program"
 )
 
@@ -63,7 +64,7 @@ func spawnChanged(t *testing.T, change func(cmd *exec.Cmd), args ...string) *chi
 	c.cmd.WaitDelay = time.Second
 	change(c.cmd)
 
-	if err := c.cmd.Start(); err != nil {
+	if err := testsignals.Start(c.cmd); err != nil {
 		t.Fatal(err)
 	}
 

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strconv"
 	"syscall"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testsignals"
 )
 
 // group is a process group: a process and its descendants.
@@ -34,7 +36,7 @@ exit 1`
 // start starts cmd in a new process group that will be stopped with the given signal.
 func start(cmd *exec.Cmd, signal string) (*group, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := cmd.Start(); err != nil {
+	if err := testsignals.Start(cmd); err != nil {
 		return nil, err
 	}
 

@@ -6,6 +6,7 @@ import json
 import math
 import os
 import pathlib
+import signal
 import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
@@ -47,9 +48,23 @@ def until(condition: Callable[[], T], timeout: float = PATIENCE, what: str = "th
     return result
 
 
+def reset_signals_in_children() -> None:
+    """Give child processes the default disposition for the signals that nohup and background jobs ignore.
+
+    Executing a program resets the signals that are caught, but not those that are ignored. This
+    process remains immune to them.
+    """
+    for name in ("SIGHUP", "SIGINT", "SIGQUIT"):
+        number = getattr(signal, name, None)  # Windows has only SIGINT
+        if number is not None and signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, lambda *_: None)
+
+
 @pytest.fixture(scope="session", autouse=True)
 def process_profile() -> Iterator[None]:
     """Apply the profile to every process that the tests start."""
+    reset_signals_in_children()
+
     with pytest.MonkeyPatch.context() as environment:
         for name, value in PROFILE["policies"].items():
             environment.setenv(name, value)

@@ -22,6 +22,9 @@ import tempfile
 
 from upstream import fastpython, table
 
+sys.path.append(str(pathlib.Path(__file__).parents[3] / "helper" / "testing" / "testprofile"))
+from testprofile import reset_signals_in_children
+
 HERE = pathlib.Path(__file__).parent
 SCHEDULER_TABLE, WORKERS_TABLE = HERE / "results.txt", HERE / "results-workers.txt"
 QUICK = 6  # --quick runs every sixth test
@@ -142,6 +145,7 @@ def main() -> int:
     parser.add_argument("--processes", type=int, default=2 * (os.cpu_count() or 1), help="number of tests to run in parallel")
     parser.add_argument("tests", nargs="*", help="substrings of the test names to run; for select, the files to run")
     o = parser.parse_intermixed_args()
+    reset_signals_in_children()  # distributed's tests stop their processes with SIGINT
     o.table = o.table or (WORKERS_TABLE if o.workers else SCHEDULER_TABLE)
     head = table.HEAD_OF_WORKERS if o.workers else table.HEAD
     known = table.read(o.table)
