@@ -57,13 +57,13 @@ func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange fu
 	defer cancel()
 
 	limits := c.reader.limits
-	c.reader.limits = Limits{
+	c.setReadLimits(Limits{
 		MaxFrames:      16,
 		MaxFrameBytes:  maxBuffer,
 		MaxBytes:       maxBuffer,
 		MaxHeaderBytes: maxBuffer,
 		MaxDepth:       16,
-	}
+	})
 
 	expired := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -72,7 +72,7 @@ func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange fu
 	})
 
 	err := exchange(ctx)
-	c.reader.limits = limits
+	c.setReadLimits(limits)
 
 	interrupted := !stop()
 	if interrupted {
@@ -93,6 +93,17 @@ func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange fu
 	}
 
 	return nil
+}
+
+// bufferingConn is implemented by a transport that must receive a whole message before it can
+// pass on the header. The reader's checks would come too late, so the transport applies the limits too.
+type bufferingConn interface{ SetReadLimits(Limits) }
+
+func (c *Conn) setReadLimits(limits Limits) {
+	c.reader.limits = limits
+	if nc, ok := c.nc.(bufferingConn); ok {
+		nc.SetReadLimits(limits)
+	}
 }
 
 // HandshakeError is returned when a connection's handshake fails.

@@ -4,9 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/gobwas/ws"
+
+	"github.com/gdask/gdask/sdk/helper/bounded"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 const (
@@ -14,15 +16,15 @@ const (
 	// Dask's own limit.
 	maxMessage = 10_000_000_000
 
-	// maxGreeting is the limit for the first message, which arrives before the peer is
-	// authenticated.
+	// maxGreeting is the limit for all frames of the first message, unless SetReadLimits is
+	// called. That message arrives before the peer is authenticated.
 	maxGreeting = 64 << 10
+
+	// maxTotal is the limit for each later message in that case. It matches wire's default.
+	maxTotal = 64 << 30
 
 	// maxFrames is the maximum number of frames in a Dask message.
 	maxFrames = 1 << 20
-
-	// allocationStep limits how much memory is allocated ahead of the data.
-	allocationStep = 64 << 20
 
 	// joinBytes is the size below which frames are batched into one write.
 	joinBytes = 16 << 10
@@ -38,15 +40,31 @@ const (
 type daskConn struct {
 	*conn
 
-	received  [][]byte // unread remainder of the current message
-	limit     int64    // maximum binary message size in bytes
-	readError error    // sticky error after a partially received message
+	received  [][]byte    // unread remainder of the current message
+	limits    wire.Limits // for the next message
+	limitsSet bool        // whether SetReadLimits has been called
+	readError error       // sticky error after a partially received message
 
 	sending    messageHead
 	writeError error // sticky error after a partially sent message
 }
 
-func newDaskConn(c *conn) *daskConn { return &daskConn{conn: c, limit: maxGreeting} }
+func newDaskConn(c *conn) *daskConn { return &daskConn{conn: c, limits: totalLimit(maxGreeting)} }
+
+// totalLimit returns limits that allow n bytes in a message, however they are divided.
+func totalLimit(n int64) wire.Limits {
+	return wire.Limits{MaxFrames: maxFrames, MaxHeaderBytes: n, MaxFrameBytes: n, MaxBytes: n}
+}
+
+// SetReadLimits limits the following messages. Package wire calls it before and after the
+// handshake, since only it knows when the peer has authenticated.
+func (c *daskConn) SetReadLimits(limits wire.Limits) {
+	c.readMu.Lock()
+	defer c.readMu.Unlock()
+
+	c.limits = limits
+	c.limitsSet = true
+}
 
 // Read implements net.Conn.
 func (c *daskConn) Read(p []byte) (int, error) {
@@ -84,13 +102,15 @@ func (c *daskConn) readMessage() error {
 	}
 
 	c.received, c.readError = c.readFrames()
-	c.limit = maxMessage
+	if !c.limitsSet {
+		c.limits = totalLimit(maxTotal)
+	}
 	return c.readError
 }
 
 // readFrames reads a Dask message after its first WebSocket header has been read.
 func (c *daskConn) readFrames() ([][]byte, error) {
-	count, err := c.readBinary(8)
+	count, err := c.readBinary(0, 8)
 	if err != nil {
 		return nil, err
 	}
@@ -103,21 +123,29 @@ func (c *daskConn) readFrames() ([][]byte, error) {
 	if n == 0 || n > maxFrames {
 		return nil, fmt.Errorf("comm: websocket: invalid frame count %d: must be between 1 and %d", n, maxFrames)
 	}
+	if limit := uint64(c.limits.MaxFrames); n > limit {
+		return nil, &wire.LimitError{What: "frames", Value: n, Limit: limit}
+	}
 
 	head := append(make([]byte, 8), count...)
 	frames := [][]byte{nil}
+	total := int64(0)
+	frameLimit := min(c.limits.MaxHeaderBytes, c.limits.MaxFrameBytes, maxMessage)
+
 	for range n {
 		if err := c.in.nextFrame(); err != nil {
 			return nil, c.in.cut(err)
 		}
 
-		frame, err := c.readBinary(c.limit)
+		frame, err := c.readBinary(total, frameLimit)
 		if err != nil {
 			return nil, err
 		}
 
 		head = binary.LittleEndian.AppendUint64(head, uint64(len(frame)))
 		frames = append(frames, frame)
+		total += int64(len(frame))
+		frameLimit = min(c.limits.MaxFrameBytes, maxMessage)
 	}
 
 	binary.LittleEndian.PutUint64(head, uint64(len(head)-8)) // the leading region ends before the first frame
@@ -125,20 +153,28 @@ func (c *daskConn) readFrames() ([][]byte, error) {
 	return frames, nil
 }
 
-// readBinary reads a binary message after its first header has been read.
-func (c *daskConn) readBinary(limit int64) ([]byte, error) {
+// readBinary reads a binary message after its first header has been read. earlier is the
+// size of the frames that precede it in the Dask message.
+func (c *daskConn) readBinary(earlier, limit int64) ([]byte, error) {
 	var b []byte
 	for {
-		if size := int64(len(b)) + c.in.left; size > limit {
+		size := uint64(len(b)) + uint64(c.in.left) // the sum can overflow an int64
+		if size > uint64(limit) {
 			return nil, fmt.Errorf("comm: websocket: binary message too large: at least %d bytes, the limit is %d",
 				size, limit)
 		}
+		if total := uint64(earlier) + size; total > uint64(c.limits.MaxBytes) {
+			return nil, &wire.LimitError{What: "bytes", Value: total, Limit: uint64(c.limits.MaxBytes)}
+		}
+
+		// Leave room for further fragments, or each would copy all that came before it.
+		capacity := int64(size)
+		if !c.in.header.Fin {
+			capacity = max(capacity, 2*int64(len(b)))
+		}
 
 		for c.in.left > 0 {
-			if len(b) == cap(b) {
-				b = slices.Grow(b, int(min(c.in.left, allocationStep)))
-			}
-
+			b = bounded.Grow(b, 1, capacity)
 			n, err := c.in.readPayload(b[len(b):cap(b)])
 			if err != nil {
 				return nil, err

@@ -3,10 +3,14 @@ package websocket
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"net"
 
 	"github.com/gobwas/ws"
 )
+
+// maxResponse limits a server's response to the upgrade request, whose lines gobwas/ws buffers whole.
+const maxResponse = 1 << 20
 
 // httpConn is a connection whose peer must start by speaking HTTP. Schedulers and clients
 // that use Dask's protocol over another transport do not, and without this check both
@@ -14,6 +18,9 @@ import (
 type httpConn struct {
 	net.Conn
 	check func(first []byte) error // nil after the first read
+
+	limit    int // most bytes that may be read; 0 on a server, where net/http limits headers
+	received int
 }
 
 // NetConn returns the underlying connection.
@@ -21,7 +28,13 @@ func (c *httpConn) NetConn() net.Conn { return c.Conn }
 
 // Read implements net.Conn.
 func (c *httpConn) Read(p []byte) (int, error) {
+	if c.limit > 0 && c.received >= c.limit {
+		return 0, fmt.Errorf("comm: websocket: the server's HTTP response exceeds the limit of %d bytes; "+
+			"check that the address is a scheduler's or a worker's", c.limit)
+	}
+
 	n, err := c.Conn.Read(p)
+	c.received += n
 	if n > 0 && c.check != nil {
 		if checkErr := c.check(p[:n]); checkErr != nil {
 			return 0, checkErr
@@ -48,7 +61,7 @@ func expectHTTPResponse(nc net.Conn) net.Conn {
 		}
 		return nil
 	}
-	return &httpConn{Conn: nc, check: check}
+	return &httpConn{Conn: nc, check: check, limit: maxResponse}
 }
 
 // isRequestPrefix reports whether first could be the start of an HTTP method such as GET.
