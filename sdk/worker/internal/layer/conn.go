@@ -5,13 +5,14 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"math"
 	"net"
 	"runtime"
 	"sync"
 
 	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/helper/bounded"
 )
 
 const (
@@ -194,9 +195,12 @@ func read(r *bufio.Reader) (*Message, error) {
 		return nil, fmt.Errorf("a message starts with % x; expected a 4-byte length and a msgpack map", start)
 	}
 
-	data := make([]byte, headerSize+int64(binary.BigEndian.Uint32(start)))
-	if _, err := io.ReadFull(r, data); err != nil {
+	data, err := bounded.ReadFull(r, headerSize+int64(binary.BigEndian.Uint32(start)))
+	if err != nil {
 		return nil, err
+	}
+	if err := bounded.CheckMsgpack(data[headerSize:]); err != nil {
+		return nil, fmt.Errorf("invalid message: %w", err)
 	}
 
 	m := &Message{}
