@@ -97,7 +97,7 @@ func call[R any](ctx context.Context, c Client, op string, request any) (respons
 		return response, err
 	}
 
-	if err := msgpack.Unmarshal(encoded, &response); err != nil {
+	if err := Unmarshal(encoded, &response); err != nil {
 		return response, fmt.Errorf("%s: invalid response: %w", op, err)
 	}
 	return response, nil
@@ -106,7 +106,7 @@ func call[R any](ctx context.Context, c Client, op string, request any) (respons
 // Serve decodes a request, passes it to handle and encodes the response.
 func Serve[Q, R any](encoded []byte, handle func(Q) (R, error)) ([]byte, error) {
 	var request Q
-	if err := msgpack.Unmarshal(encoded, &request); err != nil {
+	if err := Unmarshal(encoded, &request); err != nil {
 		return nil, fmt.Errorf("invalid request: %w", err)
 	}
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gdask/gdask/sdk/helper/bounded"
 	"github.com/gdask/gdask/sdk/helper/garbage"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 )
@@ -23,6 +24,15 @@ type Part struct{ Offset, Total int }
 
 // IsMiddle reports whether other parts precede and follow p.
 func (p Part) IsMiddle() bool { return p.Offset > 0 && p.Offset+partSize < p.Total }
+
+// AppendPart appends a part to a list whose sender announced total bytes. The list grows only as
+// its parts arrive.
+func AppendPart(rows, part []byte, total int) []byte {
+	if len(part) > cap(rows)-len(rows) {
+		rows = garbage.Exempt(bounded.Grow(rows, len(part), int64(total)))
+	}
+	return append(rows, part...)
+}
 
 func (c Client) submitInParts(ctx context.Context, r *SubmitRequest) (Submitted, error) {
 	rows := r.Items.Rows
@@ -62,11 +72,7 @@ func (c Client) Definition(ctx context.Context, r DefinitionRequest) (*Definitio
 			return nil, err
 		}
 
-		if rows == nil {
-			rows = garbage.Exempt(make([]byte, 0, d.TotalBytes))
-		}
-		rows = append(rows, d.Items.Rows...)
-
+		rows = AppendPart(rows, d.Items.Rows, d.TotalBytes)
 		if len(d.Items.Rows) < partSize {
 			d.Items.Rows = rows
 			return &d, nil

@@ -19,6 +19,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
@@ -82,7 +83,11 @@ func readLaunchFile(path string) (*launch, error) {
 	}
 	defer func() { _ = f.Close() }()
 
-	if err := msgpack.NewDecoder(f).Decode(l); err != nil {
+	encoded, err := io.ReadAll(f)
+	if err != nil {
+		return nil, err
+	}
+	if err := batch.Unmarshal(encoded, l); err != nil {
 		return nil, fmt.Errorf("%s is damaged (%w); remove it and submit again", path, err)
 	}
 	if l.Version > launchVersion {

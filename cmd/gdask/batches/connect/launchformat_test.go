@@ -4,7 +4,10 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testalloc"
 )
 
 func TestReadLaunch_Version1(t *testing.T) {
@@ -42,4 +45,22 @@ func TestReadLaunch_Version1(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
+}
+
+func TestReadLaunch_DamagedCount(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Chmod(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	path := filepath.Join(dir, "launch")
+	if err := os.WriteFile(path, []byte("\x81\xa5Files\xdd\x00\x40\x00\x00"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	testalloc.Check(t, 0, func() {
+		if _, err := readLaunchFile(path); err == nil || !strings.Contains(err.Error(), "is damaged") {
+			t.Errorf("got %v", err)
+		}
+	})
 }

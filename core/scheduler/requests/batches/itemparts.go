@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
-	"github.com/gdask/gdask/sdk/helper/garbage"
 )
 
 // partTimeout is how long an incomplete list waits for its next part.
@@ -39,11 +38,10 @@ func (u *uploads) add(r *batch.SubmitRequest) (missing int, err error) {
 	defer list.mu.Unlock()
 
 	if list.expiry == nil {
-		list.rows = garbage.Exempt(make([]byte, 0, part.Total))
 		list.expiry = time.AfterFunc(partTimeout, func() { u.byID.Delete(id) })
 	}
 	if part.Offset == len(list.rows) { // otherwise it is a repetition, or follows parts that were lost
-		list.rows = append(list.rows, r.Items.Rows...)
+		list.rows = batch.AppendPart(list.rows, r.Items.Rows, part.Total)
 	}
 	if len(list.rows) < part.Total {
 		list.expiry.Reset(partTimeout)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/testing/testalloc"
 )
 
 func TestUploads_RestartBetweenParts(t *testing.T) {
@@ -37,4 +38,15 @@ func TestUploads_RestartBetweenParts(t *testing.T) {
 	if err != nil || !bytes.Equal(received, rows) || cap(received) != len(rows) {
 		t.Errorf("received %d bytes in a buffer of %d: %v", len(received), cap(received), err)
 	}
+}
+
+func TestUploads_AllocateAsPartsArrive(t *testing.T) {
+	var u uploads
+	r := &batch.SubmitRequest{ID: "id", Items: batch.Items{Rows: []byte("a")}, Part: &batch.Part{Total: batch.MaxItemBytes}}
+
+	testalloc.Check(t, 1, func() {
+		if missing, err := u.add(r); err != nil || missing != batch.MaxItemBytes-1 {
+			t.Errorf("%d bytes are missing: %v", missing, err)
+		}
+	})
 }
