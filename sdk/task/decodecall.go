@@ -19,7 +19,7 @@ func DecodeCall(o wire.Opaque) (*Call, error) {
 		return nil, fmt.Errorf("task: empty run spec (%T), expected a Go call", o.Ref)
 	}
 
-	d := callDecoder{b: o.Raw, frames: o.Frames}
+	d := callDecoder{b: o.Raw, frames: o.Frames, unclaimed: len(o.Raw)}
 	c, err := d.call()
 	if err != nil {
 		return nil, fmt.Errorf("task: run spec of %d bytes: %w", len(o.Raw), err)
@@ -28,8 +28,9 @@ func DecodeCall(o wire.Opaque) (*Call, error) {
 }
 
 type callDecoder struct {
-	b      []byte
-	frames [][]byte
+	b         []byte
+	frames    [][]byte
+	unclaimed int // bytes of the input, less one for each array item announced so far
 }
 
 func (d *callDecoder) call() (*Call, error) {
@@ -66,17 +67,18 @@ func (d *callDecoder) call() (*Call, error) {
 	return c, nil
 }
 
-// array reads an array's length. The length may not exceed the remaining input, so that a
-// small message cannot force a large allocation.
+// array reads an array's length. All lengths together may not exceed the input, so that a small
+// message cannot force a large allocation, even with nested arrays that claim the same bytes.
 func (d *callDecoder) array() (int, error) {
 	n, b, err := msgp.ReadArrayHeaderBytes(d.b)
 	if err != nil {
 		return 0, err
 	}
-	if int(n) > len(b) {
-		return 0, fmt.Errorf("array length %d exceeds the remaining %d bytes", n, len(b))
+	if remaining := min(len(b), d.unclaimed); int(n) > remaining {
+		return 0, fmt.Errorf("array length %d exceeds the remaining %d bytes", n, remaining)
 	}
 
+	d.unclaimed -= int(n)
 	d.b = b
 	return int(n), nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gdask/gdask/sdk/helper/testing/testalloc"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -118,4 +119,13 @@ func BenchmarkEachReference(b *testing.B) {
 			b.Fatal(found)
 		}
 	}
+}
+
+func TestDecodeCall_NestedCountsShareInput(t *testing.T) {
+	raw := append([]byte("\x93\xa1f\x01"), testalloc.NestedArrays(string(rune(NestList)))...)
+	testalloc.Check(t, len(raw), func() {
+		if _, err := DecodeCall(wire.Opaque{Raw: raw}); err == nil {
+			t.Error("a truncated call was accepted")
+		}
+	})
 }

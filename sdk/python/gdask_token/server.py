@@ -77,6 +77,12 @@ async def _read_plain(comm: Any) -> dict[str, Any]:
         if size > _MAX_BYTES:
             raise ValueError(f"message is too large ({size} bytes)")
         frames, _ = unpack_frames(await comm.stream.read_bytes(size), partial=True)
+
+        # loads() allocates what each array announces, so first check that all items are present.
+        unpacker = msgpack.Unpacker()
+        unpacker.feed(frames[0])
+        unpacker.skip()
+
         message = msgpack.loads(frames[0], use_list=False, strict_map_key=False)
         if not isinstance(message, dict):
             raise ValueError("expected a handshake or a request")

@@ -2,6 +2,7 @@ package failure
 
 import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/helper/bounded"
 )
 
 // Record returns the cause in the form in which the journal stores it.
@@ -41,6 +42,10 @@ func FromRecord(f *record.Failure) *Cause {
 		memoryNote:    f.MemoryNote,
 	}
 	for _, b := range f.Deaths {
+		if bounded.CheckMsgpack(b) != nil {
+			continue
+		}
+
 		d := new(Death)
 		if _, err := d.UnmarshalMsg(b); err == nil {
 			c.Deaths = append(c.Deaths, d)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/bounded"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -18,8 +19,18 @@ func IsPlainPython(o wire.Opaque) bool {
 	if len(o.Frames) == 0 {
 		return true
 	}
-	header, _, err := msgp.ReadIntfBytes(o.Frames[0])
+	header, err := readHeader(o.Frames[0])
 	return err == nil && isPlainPart(header, o.Frames[1:])
+}
+
+// readHeader decodes a value's header frame. Unlike frame 0 of a message, it arrives unchecked.
+func readHeader(frame []byte) (any, error) {
+	if err := bounded.CheckMsgpack(frame); err != nil {
+		return nil, err
+	}
+
+	header, _, err := msgp.ReadIntfBytes(frame)
+	return header, err
 }
 
 // isPlainPart implements IsPlainPython for a value or an element of a collection.

@@ -35,7 +35,7 @@ func CheckReceived(o wire.Opaque) error {
 		return nil
 	}
 
-	header, _, err := msgp.ReadIntfBytes(o.Frames[0])
+	header, err := readHeader(o.Frames[0])
 	if err == nil && !hasSubstitute(header) { // an unreadable header still contains the mark
 		return nil
 	}
