@@ -3,7 +3,9 @@ package graphplugin
 import (
 	"fmt"
 	"iter"
+	"slices"
 
+	"github.com/gdask/gdask/sdk/helper/bounded"
 	graphv1 "github.com/gdask/gdask/sdk/proto/gdask/graph/v1"
 )
 
@@ -64,16 +66,15 @@ func (j *joiner) add(part [][]byte, rest uint64) error {
 		}
 
 		last := &j.frames[len(j.frames)-1]
+		*last = bounded.Grow(*last, len(f), int64(len(*last))+int64(j.remaining))
 		*last = append(*last, f...)
 		j.remaining -= uint64(len(f))
 	}
 
-	// Allocate an incomplete frame at its final size, since it may take up most of the memory.
 	if j.remaining == 0 && rest > 0 && rest <= maxRemaining && len(j.frames) > 0 {
 		j.remaining = rest
 		last := &j.frames[len(j.frames)-1]
-		frame := make([]byte, 0, uint64(len(*last))+rest)
-		*last = append(frame, *last...)
+		*last = slices.Clip(*last) // its spare capacity may belong to another frame
 	}
 
 	if j.remaining != rest {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gdask/gdask/sdk/helper/testing/testalloc"
 	graphv1 "github.com/gdask/gdask/sdk/proto/gdask/graph/v1"
 )
 
@@ -83,4 +84,18 @@ func TestParts_Interleaved(t *testing.T) {
 	if want := []string{"", "", "whole", "", "xy", "abc"}; !slices.Equal(got, want) || len(started) > 0 {
 		t.Errorf("got %q, want %q; %d messages are left", got, want, len(started))
 	}
+}
+
+func FuzzJoiner(f *testing.F) {
+	f.Add([]byte("first"), []byte("second"), uint64(6))
+	f.Add([]byte("first"), []byte("second"), uint64(1<<30))
+
+	f.Fuzz(func(t *testing.T, first, second []byte, rest uint64) {
+		testalloc.Check(t, len(first)+len(second), func() {
+			var j joiner
+			if j.add([][]byte{first}, rest) == nil {
+				_ = j.add([][]byte{second}, rest-uint64(len(second)))
+			}
+		})
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/gdask/gdask/sdk/helper/bounded"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
@@ -177,10 +178,11 @@ func readHeader(r io.Reader) (header []byte, parts []part, err error) {
 		return nil, nil, fmt.Errorf("program wrote %d parts, expected 1 to %d", n, maxParts)
 	}
 
-	header = append(header, make([]byte, n*entrySize)...)
-	if _, err := io.ReadFull(r, header[fixedSize:]); err != nil {
+	entries, err := bounded.ReadFull(r, int64(n)*entrySize)
+	if err != nil {
 		return nil, nil, fmt.Errorf("read the header that the program wrote: %w", err)
 	}
+	header = append(header, entries...)
 
 	parts = make([]part, n)
 	for i := range parts {
