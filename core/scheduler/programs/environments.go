@@ -106,7 +106,8 @@ func (p *Programs) checkEnvironment(files []delivery.Executable) error {
 			"and install the code on the workers", p.cluster.Address(), options.Nobody)
 	}
 	if m := files[0]; !program.ValidID(m.ID) || m.Size <= 0 || m.Size > environment.MaxManifestSize {
-		return fmt.Errorf("invalid environment: ID %.70q, with a manifest of %d bytes", m.ID, m.Size)
+		return fmt.Errorf("invalid environment: ID %.70q, with a manifest of %d bytes; the limit is %d",
+			m.ID, m.Size, environment.MaxManifestSize)
 	}
 
 	for _, x := range files {

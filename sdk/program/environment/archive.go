@@ -22,6 +22,9 @@ const (
 	// maxWindow limits the memory that decompressing a layer takes.
 	maxWindow = 64 << 20
 
+	// maxLinkBytes limits the paths of a layer's symbolic links, which wait in memory for its end.
+	maxLinkBytes = 256 << 20
+
 	bufferSize = 256 << 10
 )
 
@@ -106,13 +109,13 @@ func extract(ctx context.Context, compressed io.Reader, l Layer, dir string) err
 	buffer := make([]byte, bufferSize)
 	parent := parentDir{root: root}
 	defer parent.close()
-	var links []*tar.Header
+	links := pendingLinks{limit: maxLinkBytes}
 
 	for files, bytes := l.Files, l.Unpacked; ctx.Err() == nil; files-- {
 		header, err := archive.Next()
 		switch {
 		case errors.Is(err, io.EOF) && files == 0 && bytes == 0:
-			return createLinks(root, links)
+			return links.create(root)
 		case err != nil:
 			return fmt.Errorf("incomplete archive: %w", err)
 		case files <= 0 || header.Size < 0 || header.Size > bytes:
@@ -128,7 +131,9 @@ func extract(ctx context.Context, compressed io.Reader, l Layer, dir string) err
 
 		switch header.Typeflag {
 		case tar.TypeSymlink:
-			links = append(links, header)
+			if err := links.add(header); err != nil {
+				return err
+			}
 		case tar.TypeReg:
 			if err := extractFile(parent.dir, header, archive, buffer, l.modTime()); err != nil {
 				return err
@@ -187,13 +192,33 @@ func extractFile(parent *os.Root, header *tar.Header, content io.Reader, buffer 
 	return parent.Chtimes(name, time.Time{}, modTime)
 }
 
-// createLinks runs after all files and directories exist, so that nothing is written through a link.
-func createLinks(root *os.Root, links []*tar.Header) error {
-	for _, link := range links {
-		if err := checkLink(link.Name, link.Linkname); err != nil {
+// pendingLinks holds the symbolic links of a layer that is being unpacked.
+type pendingLinks struct {
+	links       []pendingLink
+	size, limit int // bytes in their paths
+}
+
+type pendingLink struct{ name, target string }
+
+func (p *pendingLinks) add(header *tar.Header) error {
+	p.size += len(header.Name) + len(header.Linkname)
+	if p.size > p.limit {
+		return fmt.Errorf("the paths of %d symbolic links take %d bytes, and the limit is %d; send fewer links",
+			len(p.links)+1, p.size, p.limit)
+	}
+
+	// Each string may be part of an extended header of 1 MiB, which compresses to a few bytes.
+	p.links = append(p.links, pendingLink{name: strings.Clone(header.Name), target: strings.Clone(header.Linkname)})
+	return nil
+}
+
+// create runs after all files and directories exist, so that nothing is written through a link.
+func (p *pendingLinks) create(root *os.Root) error {
+	for _, link := range p.links {
+		if err := checkLink(link.name, link.target); err != nil {
 			return err
 		}
-		if err := root.Symlink(link.Linkname, link.Name); err != nil {
+		if err := root.Symlink(link.target, link.name); err != nil {
 			return err
 		}
 	}

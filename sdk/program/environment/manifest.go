@@ -86,8 +86,13 @@ func ReadManifest(r io.Reader) (*Manifest, error) {
 	return m, nil
 }
 
-// maxUnpacked keeps sums of sizes from overflowing.
-const maxUnpacked = 1 << 40
+const (
+	// maxUnpacked keeps sums of sizes from overflowing.
+	maxUnpacked = 1 << 40
+
+	// maxFiles limits the files in all layers. Empty files take inodes, but no room in the store.
+	maxFiles = 10_000_000
+)
 
 func (m *Manifest) check() error {
 	if m.Version < 1 || m.PythonVersion() == "" {
@@ -100,6 +105,7 @@ func (m *Manifest) check() error {
 		}
 	}
 
+	files := 0
 	for _, l := range m.Layers {
 		if !slices.Contains([]Role{Code, Package, Interpreter}, l.Role) {
 			return fmt.Errorf("layer %q has the unknown role %q", l.Name, l.Role)
@@ -107,6 +113,12 @@ func (m *Manifest) check() error {
 		if !program.ValidID(l.ID) || l.Size <= 0 || l.Unpacked < 0 || max(l.Size, l.Unpacked) > maxUnpacked {
 			return fmt.Errorf("layer %q has an invalid ID or size", l.Name)
 		}
+
+		if l.Files < 0 || l.Files > maxFiles-files {
+			return fmt.Errorf("layer %q has %d files after %d in earlier layers, and the limit is %d in total; "+
+				"send fewer files, or install them on the workers", l.Name, l.Files, files, maxFiles)
+		}
+		files += l.Files
 	}
 	return nil
 }
