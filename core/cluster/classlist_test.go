@@ -64,3 +64,11 @@ func TestStartTimeout_ExtendsLimits(t *testing.T) {
 		t.Errorf("jobs have %v: %s", p.size.JoinTimeout, p.size.JoinAdvice)
 	}
 }
+
+func TestChooseClass_LongList(t *testing.T) {
+	o := LocalOptions{WorkerClass: strings.Repeat("unknown,", 14_999) + "last"}
+	_, err := o.chooseClass(&PoolOptions{})
+	if err == nil || !strings.Contains(err.Error(), "the limit is 1000") || len(err.Error()) > 300 {
+		t.Errorf("got %.400v", err)
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/hook"
@@ -107,6 +108,9 @@ func JoinClasses(names []string) string {
 // chooseClass returns the worker class for a pool.
 func (o *LocalOptions) chooseClass(p *PoolOptions) (string, error) {
 	class := WorkerClass(cmp.Or(p.WorkerClass, o.WorkerClass))
+	if err := catalog.CheckClassList(class); err != nil {
+		return "", field.Errorf("cluster: %s: %w", p.field("WorkerClass"), err)
+	}
 
 	// Dask's documentation lists cluster types and worker classes together.
 	for _, name := range plugins.SplitClasses(class) {

@@ -54,3 +54,10 @@ pools:
 		}
 	}
 }
+
+func TestClassName_LongList(t *testing.T) {
+	_, err := className(strings.Repeat("unknown,", 14_999) + "last")
+	if err == nil || !strings.Contains(err.Error(), "15000 worker classes") || len(err.Error()) > 300 {
+		t.Errorf("got %.400v", err)
+	}
+}

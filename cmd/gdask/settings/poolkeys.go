@@ -10,6 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/scaling"
 )
@@ -73,7 +74,12 @@ func className(v any) (string, error) {
 	}
 
 	names, err := config.List(v)
-	return cluster.JoinClasses(names), err
+	if err != nil {
+		return "", err
+	}
+
+	list := cluster.JoinClasses(names)
+	return list, catalog.CheckClassList(list)
 }
 
 // classVersions parses the version of a pool's class, or a mapping from class names to versions.
