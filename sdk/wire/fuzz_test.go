@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testalloc"
 )
 
 // FuzzRecv feeds arbitrary input to Recv. Any message that decodes must survive a round trip.
@@ -158,5 +160,21 @@ func FuzzKeyNames(f *testing.F) {
 			(len(a.String()) <= maxShortKey && text != a.String()) {
 			t.Errorf("%.50q is printed as %.2000q", name, text)
 		}
+	})
+}
+
+func FuzzPlain(f *testing.F) {
+	const placeholder = "\x81\xae" + serializedMark + "\x01"
+	const header = "\x83\xaaserializer\xa5gdask\xa4type\xa6[]int8\xaenum-sub-frames"
+	f.Add([]byte(placeholder), []byte(header+"\x01"), []byte("data"))
+	f.Add([]byte(placeholder), []byte(header+"\xce\x10\x00\x00\x00"), []byte("data"))
+	f.Add([]byte(placeholder), []byte(framedHeader+"\x01"), []byte(testalloc.HugeArray))
+
+	f.Fuzz(func(t *testing.T, raw, head, data []byte) {
+		testalloc.Check(t, len(raw)+len(head)+len(data), func() {
+			if o, err := DecodeFrames([][]byte{raw, head, data}); err == nil {
+				_, _ = o.Msgpack()
+			}
+		})
 	})
 }
