@@ -100,11 +100,12 @@ func TestResult_RejectsCorrupt(t *testing.T) {
 // The samples were written by the first release of the format, and must never be regenerated.
 func TestResult_StableFormat(t *testing.T) {
 	for name, c := range map[string]struct {
-		typ   string
-		value any
+		typ    string
+		nbytes int64
+		value  any
 	}{
-		"go":     {"[]interface {}", []any{int8(1), "two", task.Array[int16]{Shape: []int{2}, Data: []int16{3, 4}}}},
-		"python": {"list", []any{1, "two"}},
+		"go":     {"[]interface {}", 152, []any{int8(1), "two", task.Array[int16]{Shape: []int{2}, Data: []int16{3, 4}}}},
+		"python": {"list", 160, []any{1, "two"}},
 	} {
 		data, err := os.ReadFile("testdata/result-01-" + name + ".bin")
 		if err != nil {
@@ -113,7 +114,17 @@ func TestResult_StableFormat(t *testing.T) {
 
 		hosted, got := restore(t, data)
 		if !reflect.DeepEqual(got, c.value) || hosted.Type() != c.typ || (hosted.result.Python != nil) != (name == "python") {
-			t.Errorf("%s: got %#v of type %s", name, got, hosted.Type())
+			t.Fatalf("%s: got %#v of type %s", name, got, hosted.Type())
+		}
+		if hosted.Nbytes() != c.nbytes {
+			t.Errorf("%s: got a size of %d bytes, want %d", name, hosted.Nbytes(), c.nbytes)
+		}
+
+		if python := hosted.result.Python; python != nil {
+			class, pickled := python.Class.Raw, hosted.result.Pickled.Raw
+			if !bytes.Contains(class, []byte("builtins")) || !bytes.Contains(pickled, []byte("two")) {
+				t.Errorf("got the pickled class %q and the pickled value %q", class, pickled)
+			}
 		}
 	}
 }

@@ -96,10 +96,10 @@ func TestCompaction_KeepsAllRecords(t *testing.T) {
 	}
 }
 
-func TestFormat_ReadsVersion1(t *testing.T) { wantSample(t, sampleFiles(t, 1), sample()) }
+func TestFormat_ReadsVersion1(t *testing.T) { wantSample(t, sampleFiles(t, "v1"), sample()) }
 
 func TestFormat_ContinuesVersion1(t *testing.T) {
-	files := sampleFiles(t, 1)
+	files := sampleFiles(t, "v1")
 	added := sharingGraph(3, []byte("part"))
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(files)
@@ -112,13 +112,30 @@ func TestFormat_ContinuesVersion1(t *testing.T) {
 }
 
 func TestFormat_ReadsVersion2(t *testing.T) {
-	wantSample(t, sampleFiles(t, 2), append(sample(), sharingGraph(3, []byte("part"))...))
+	wantSample(t, sampleFiles(t, "v2"), append(sample(), sharingGraph(3, []byte("part"))...))
 }
 
-func sampleFiles(t *testing.T, version int) map[string][]byte {
+// extendedSample returns records with the fields that version 2 gained after its first sample.
+// testdata/v2-extended holds them and the newer tables, so they must not change.
+func extendedSample() []record.Record {
+	records := sharingGraph(3, []byte("part"))
+	graph := records[0].(*record.Graph)
+	graph.Python = "python:3.13:1f9"
+
+	failure := &record.Failure{Origin: graph.Tasks[1].Key, ExceptionText: "killed", MemoryNote: "it needs 2 GiB"}
+	return append(records,
+		&record.Amend{Key: graph.Tasks[0].Key, Amendment: record.Amendment{Retries: 1, Attempts: 2}},
+		&record.Amend{Key: graph.Tasks[1].Key, Amendment: record.Amendment{Deaths: 4, Attempts: 3, Failure: failure}})
+}
+
+func TestFormat_ReadsExtendedVersion2(t *testing.T) {
+	wantSample(t, sampleFiles(t, "v2-extended"), extendedSample())
+}
+
+func sampleFiles(t *testing.T, name string) map[string][]byte {
 	t.Helper()
 
-	directory := fmt.Sprintf("testdata/v%d", version)
+	directory := filepath.Join("testdata", name)
 	entries, err := os.ReadDir(directory)
 	must(t, err)
 
