@@ -238,16 +238,19 @@ func (i *instance) Signal(sig os.Signal) {
 	}
 }
 
-// Close kills the process if it is still running and this instance has not detached.
-func (i *instance) Close() {
-	select {
-	case <-i.done:
-	default: // frozen
-		if i.child == nil {
-			_ = killServer(context.Background(), i.socket)
-		}
+// Kill kills the process, even if another program started it.
+func (i *instance) Kill() {
+	if i.child != nil {
+		i.child.Kill()
+		return
 	}
 
+	_ = killServer(context.Background(), i.socket)
+	_ = i.use.Close() // ends watch even if the process survives
+}
+
+// Close releases all resources. A process that this instance has detached from keeps running.
+func (i *instance) Close() {
 	_ = i.use.Close()
 	if i.child == nil {
 		i.watcher.Wait()

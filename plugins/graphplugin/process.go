@@ -21,7 +21,7 @@ const name = "python"
 
 const (
 	stopTimeout = 5 * time.Second // how long the process has to exit when the reader is closed
-	exitDelay   = 5 * time.Second // how long to wait for an exit after losing the connection
+	exitDelay   = time.Second     // how long to wait for an exit after losing the connection
 )
 
 // readerProcess is a running graph reader.

@@ -123,7 +123,7 @@ func (p *Process) Shutdown(ctx context.Context, grace time.Duration, reason stri
 const configureTimeout = time.Minute
 
 // exitDelay is how long to wait for the process to exit after losing the connection.
-const exitDelay = 5 * time.Second
+const exitDelay = time.Second
 
 // deadlineSkew is how much earlier than its caller a plugin may notice a deadline.
 const deadlineSkew = time.Second

@@ -247,7 +247,7 @@ func (p *Process) handshakeError(err error) error {
 
 	var exit process.Exit
 	if child != nil {
-		<-child.Done()
+		<-child.Exited()
 		exit = child.Exit()
 		startErr.Stderr = append(p.runner.output.early(), exit.Stderr...)
 	}
@@ -311,8 +311,22 @@ func (s Spec) mainHint() string {
 // Conn returns the control connection, for calling kind-specific services.
 func (p *Process) Conn() *grpc.ClientConn { return p.conn }
 
-// Close kills the process group if it is still running and removes the process's
-// directory. It is safe to call more than once.
+// Done returns a channel that is closed as soon as the exit status is known. Only Close waits
+// until the plugin's daemons have been killed.
+func (p *Process) Done() <-chan struct{} { return p.Exited() }
+
+// HasEnded reports whether Done is closed.
+func (p *Process) HasEnded() bool {
+	select {
+	case <-p.Done():
+		return true
+	default:
+		return false
+	}
+}
+
+// Close kills the process group and its daemons if they are still running, and removes the
+// process's directory. It is safe to call more than once.
 func (p *Process) Close() {
 	p.runner.kill()
 	if started := p.runner.started(); started != nil {

@@ -97,7 +97,7 @@ func (r *processRunner) Wait(ctx context.Context) error {
 	}
 
 	select {
-	case <-p.Done():
+	case <-p.Exited():
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -115,7 +115,7 @@ func (r *processRunner) Kill(ctx context.Context) error {
 	}
 
 	select {
-	case <-p.Done():
+	case <-p.Exited():
 	case <-time.After(exitTimeout):
 	}
 

@@ -27,7 +27,7 @@ const (
 	changesTimeout = 30 * time.Second
 
 	// exitDelay is how long to wait for the process to exit after losing the connection.
-	exitDelay = 5 * time.Second
+	exitDelay = time.Second
 )
 
 // PythonSettings enables a nanny to run code from Dask clients: nanny

@@ -331,7 +331,7 @@ func TestKilledWorker_IncludesSupervisorReport(t *testing.T) {
 		want  string
 	}{
 		"it comes":       {0, WorkerExit{Address: "w", ExitCode: 9}, "w: exit code 9"},
-		"it never comes": {heldErrorTimeout, Tick{}, "w: lost; its exit status is unknown"},
+		"it never comes": {exitReportTimeout, Tick{}, "w: lost; its exit status is unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := blamed(t, "go")

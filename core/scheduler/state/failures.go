@@ -184,15 +184,10 @@ func (m *Machine) freeErred(t *task) {
 	t.rare.erredOn = nil
 }
 
-// The scheduler detects a lost connection before the supervisor detects the process exit.
-const (
-	// exitReportTimeout is how long to wait for an exit report that may never come.
-	exitReportTimeout = time.Second
-
-	// heldErrorTimeout is how long the error of a killed task is held back for the exit
-	// report of its last worker. The supervisor first kills what the worker left behind.
-	heldErrorTimeout = 5 * time.Second
-)
+// exitReportTimeout is how long the error of a killed task is held back while waiting for
+// the exit report of its last worker. The scheduler detects the lost connection before
+// the supervisor detects the process exit.
+const exitReportTimeout = time.Second
 
 // pendingError is a failure that has not been sent to the task's clients yet.
 type pendingError struct {
@@ -222,13 +217,13 @@ func (m *Machine) sendError(t *task) {
 }
 
 // sendPendingErrors sends the pending errors that are now complete or have been held for
-// heldErrorTimeout.
+// exitReportTimeout.
 func (m *Machine) sendPendingErrors() {
 	m.clients.pendingErrors = slices.DeleteFunc(m.clients.pendingErrors, func(e pendingError) bool {
 		if e.task.state != Erred || e.task.cause() != e.cause {
 			return true // retried or no longer wanted
 		}
-		if !e.cause.IsComplete() && m.event.now.Sub(e.since) < heldErrorTimeout {
+		if !e.cause.IsComplete() && m.event.now.Sub(e.since) < exitReportTimeout {
 			return false
 		}
 

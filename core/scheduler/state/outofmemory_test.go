@@ -81,7 +81,7 @@ func TestOOM_FailsOnlyIfAlone(t *testing.T) {
 func TestOOM_HeldTaskFailsOnOtherCause(t *testing.T) {
 	for name, end := range map[string]func(*script){
 		"crash":     func(s *script) { s.do(WorkerExit{Address: "a", ExitCode: 3}) },
-		"no report": func(s *script) { s.wait(heldErrorTimeout) },
+		"no report": func(s *script) { s.wait(exitReportTimeout) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t, allowFailures(0))
@@ -89,7 +89,7 @@ func TestOOM_HeldTaskFailsOnOtherCause(t *testing.T) {
 			s.submit("x", "x")
 			s.joinLimited("b", 1000)
 			s.lose("a")
-			s.wait(heldErrorTimeout / 2)
+			s.wait(exitReportTimeout / 2)
 			s.states("x no-worker")
 			end(s)
 			s.contains(s.said("c: x erred"), "1 worker died", "allowed-failures is 0")

@@ -321,7 +321,7 @@ func (m *Machine) failHeldTasks() {
 	}
 
 	exits.awaited = slices.DeleteFunc(exits.awaited, func(w *worker) bool {
-		if !w.death.Reported && m.event.now.Sub(w.lastSeen) < heldErrorTimeout {
+		if !w.death.Reported && m.event.now.Sub(w.lastSeen) < exitReportTimeout {
 			return false
 		}
 

@@ -101,3 +101,20 @@ func TestDaemons_SearchSkipsEmptyEnvironment(t *testing.T) {
 		t.Error("the process has an environment")
 	}
 }
+
+func TestExited_PrecedesSearchForDaemons(t *testing.T) {
+	p, daemon := startWithDaemon(t, true)
+
+	daemons.running.Lock() // as if another search were stuck
+	p.Kill()
+	<-p.Exited()
+	searched := p.HasEnded()
+	daemons.running.Unlock()
+
+	if searched || p.Exit().Signal != "killed" {
+		t.Errorf("exit = %v, reported after the search: %v", p.Exit(), searched)
+	}
+
+	exit(t, p)
+	awaitGrandchild(t, daemon)
+}

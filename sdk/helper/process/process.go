@@ -89,8 +89,9 @@ type Process struct {
 	cmd    *exec.Cmd
 	output *output
 	stderr *OutputPipe
-	done   chan struct{}
-	exit   Exit // set before done is closed
+	exit   Exit          // set before exited is closed
+	exited chan struct{} // see Exited
+	done   chan struct{} // see Done; closed after exited
 
 	// descendantID is set in the environment of every descendant. It is empty if
 	// descendants may outlive the process.
@@ -133,8 +134,10 @@ func (p *Process) waitForExit(pipes []pipe) {
 	p.closeLifelineLocked()
 	p.mu.Unlock()
 
-	killDescendants(p.descendantID)
-	dependents.Delete(p)
+	// The search reads the environment of every process on the machine, which can take seconds.
+	// Peers that have lost their connection are waiting for the exit status, so it must not wait for the search.
+	var search sync.WaitGroup
+	search.Go(func() { killDescendants(p.descendantID) })
 
 	deadline := time.Now().Add(outputTimeout)
 	for _, out := range pipes {
@@ -150,14 +153,22 @@ func (p *Process) waitForExit(pipes []pipe) {
 	p.exit.OOMKilled = isOOM && p.exit.Signal == syscall.SIGKILL.String()
 	p.exit.Panicked = p.output.sawPanic() && (p.output.logsText || p.exit.looksLikePanic())
 	p.exit.Stderr = p.output.tail()
+	close(p.exited)
+
+	search.Wait()
+	dependents.Delete(p)
 	close(p.done)
 }
 
 // Pid returns the process ID, which is also the process group ID.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-// Done returns a channel that is closed once the process has exited and been reaped, its
-// group has been killed, and its output has been read.
+// Exited returns a channel that is closed once the process has exited and been reaped, its
+// group has been killed, and its output has been read. Daemons that it started may still be running.
+func (p *Process) Exited() <-chan struct{} { return p.exited }
+
+// Done returns a channel that is closed after Exited, once the daemons have been killed too.
+// See [Command].EndDaemons.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
 // HasEnded reports whether Done is closed.
@@ -170,7 +181,7 @@ func (p *Process) HasEnded() bool {
 	}
 }
 
-// Exit returns how the process exited. It is valid only after Done is closed.
+// Exit returns how the process exited. It is valid only after Exited is closed.
 func (p *Process) Exit() Exit { return p.exit }
 
 // LastLines returns the most recent lines of output, oldest first.

@@ -122,6 +122,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 		stderr:       errPipe,
 		lifeline:     ours,
 		oomKills:     oomKills,
+		exited:       make(chan struct{}),
 		done:         make(chan struct{}),
 		descendantID: descendantID,
 	}

@@ -73,7 +73,7 @@ func (e *PermanentError) Error() string { return e.Err.Error() }
 // Unwrap returns the underlying error.
 func (e *PermanentError) Unwrap() error { return e.Err }
 
-// describeExit builds the ExitError for an unexpected exit. p must already be closed.
+// describeExit builds the ExitError for an unexpected exit. p must have exited.
 func (s *Supervisor) describeExit(p Instance, reason exitReason) *ExitError {
 	exit := p.Exit()
 	e := &ExitError{

@@ -20,20 +20,21 @@ import (
 
 // fakeProcess is a configurable Instance that records its calls.
 type fakeProcess struct {
-	pid      int
-	done     chan struct{}
-	ended    chan struct{}
-	workErr  error
-	stops    atomic.Uint64                       // counts suspends and resumes; odd while suspended
-	shutdown func(ctx context.Context) error     // if nil, the process exits cleanly
-	signal   func(f *fakeProcess, sig os.Signal) // if nil, SIGTERM terminates the process
-	stderr   []string                            // reported by Exit
-	maxRSS   int64                               // reported by Exit
-	started  time.Time                           // reference time for recorded calls
-	mu       sync.Mutex                          // guards the fields below
-	exit     process.Exit
-	dead     bool
-	recorded []string
+	pid       int
+	done      chan struct{}
+	ended     chan struct{}
+	workErr   error
+	stops     atomic.Uint64                       // counts suspends and resumes; odd while suspended
+	shutdown  func(ctx context.Context) error     // if nil, the process exits cleanly
+	signal    func(f *fakeProcess, sig os.Signal) // if nil, SIGTERM terminates the process
+	cleanedUp chan struct{}                       // if not nil, Close blocks until it is closed
+	stderr    []string                            // reported by Exit
+	maxRSS    int64                               // reported by Exit
+	started   time.Time                           // reference time for recorded calls
+	mu        sync.Mutex                          // guards the fields below
+	exit      process.Exit
+	dead      bool
+	recorded  []string
 }
 
 func newFakeProcess(pid int) *fakeProcess {
@@ -103,9 +104,13 @@ func (f *fakeProcess) Signal(sig os.Signal) {
 	}
 }
 
+func (f *fakeProcess) Kill() { f.exitWith(-1, "killed") }
+
 func (f *fakeProcess) Close() {
 	f.record("close")
-	f.exitWith(-1, "killed")
+	if f.cleanedUp != nil {
+		<-f.cleanedUp
+	}
 }
 
 // waitForever simulates a call that never gets a response.

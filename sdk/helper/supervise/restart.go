@@ -119,32 +119,45 @@ func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, ol
 		return nil
 	}
 
-	last := exitRecord{now: time.Now(), beforeReady: !diedWhileStarting(err)}
-	return s.restartAfterExit(past, last, failedStart(s.settings.Name, err), old)
+	return s.restartAfterExit(past, s.decideFailedStart(past, err), old)
 }
 
-// restartAfterExit applies the restart policy after an unexpected exit. It returns the
-// new process, or nil if none is running afterward. A failed start counts as another
-// exit.
-func (s *Supervisor) restartAfterExit(past *history, last exitRecord, exit *ExitError, old Instance) Instance {
+// restartDecision is what the policy makes of an unexpected exit.
+type restartDecision struct {
+	last  exitRecord
+	exit  *ExitError    // its Restart field is the decision
+	delay time.Duration // before the restart
+}
+
+// decideAndReport applies the restart policy to an unexpected exit, and reports the exit.
+func (s *Supervisor) decideAndReport(past *history, last exitRecord, exit *ExitError) restartDecision {
+	restart, delay := past.decide(s.settings.Policy, last)
+	_, permanent := errors.AsType[*PermanentError](exit.Err)
+	exit.Restart = restart && !permanent
+
+	if !last.clean || exit.Restart {
+		s.reportExit(exit)
+	}
+	return restartDecision{last: last, exit: exit, delay: delay}
+}
+
+// decideFailedStart is like decideAndReport for a failed start, which counts as another exit.
+func (s *Supervisor) decideFailedStart(past *history, err error) restartDecision {
+	last := exitRecord{now: time.Now(), beforeReady: !diedWhileStarting(err)}
+	return s.decideAndReport(past, last, failedStart(s.settings.Name, err))
+}
+
+// restartAfterExit carries out a decision. It returns the new process, or nil if none is
+// running afterward.
+func (s *Supervisor) restartAfterExit(past *history, decision restartDecision, old Instance) Instance {
 	for {
-		restart, delay := past.decide(s.settings.Policy, last)
-		if _, permanent := errors.AsType[*PermanentError](exit.Err); permanent {
-			restart = false
-		}
-		exit.Restart = restart
-
-		if !last.clean || restart {
-			s.reportExit(exit)
-		}
-
-		if !restart {
-			s.setFinalState(past, last, exit, old)
+		if !decision.exit.Restart {
+			s.setFinalState(past, decision.last, decision.exit, old)
 			return nil
 		}
 
 		s.setState(Backoff, old)
-		if !s.backOff(delay) {
+		if !s.backOff(decision.delay) {
 			s.setState(Stopped, old)
 			return nil
 		}
@@ -158,8 +171,7 @@ func (s *Supervisor) restartAfterExit(past *history, last exitRecord, exit *Exit
 			return nil
 		}
 
-		exit = failedStart(s.settings.Name, err)
-		last = exitRecord{now: time.Now(), beforeReady: !diedWhileStarting(err)}
+		decision = s.decideFailedStart(past, err)
 	}
 }
 
@@ -251,6 +263,7 @@ func (s *Supervisor) relaunch(old Instance) (Instance, error) {
 
 		if r := <-launched; r.err == nil { // it is ready and may hold data
 			s.stopProcess(r.p, exitReason{stopped: true, request: request})
+			r.p.Close()
 		}
 		return nil, errStopped
 	}

@@ -309,3 +309,30 @@ func TestRestart_PermanentError(t *testing.T) {
 		}
 	})
 }
+
+func TestRestart_ReportsBeforeCleanupAndStartsAfter(t *testing.T) {
+	for name, end := range map[string]func(*fakeProcess){
+		"crashed": func(f *fakeProcess) { f.exitWith(7, "") },
+		"killed":  func(f *fakeProcess) { f.finishWork(errTest) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cleanedUp := make(chan struct{})
+				n := newFakeLauncher()
+				n.setup = func(_ int, f *fakeProcess) { f.cleanedUp = cleanedUp }
+				s := n.start(t, n.settings())
+
+				end(<-n.launched)
+				advance(time.Minute)
+				if reports, starts := n.unexpectedExits(), n.startTimes(); len(reports) != 1 || len(starts) != 1 {
+					t.Errorf("during cleanup: reports %v and %d starts, want one of each", reports, len(starts))
+				}
+
+				close(cleanedUp)
+				advance(time.Minute)
+				checkState(t, s, Ready, 2, 1)
+				stop(t, s)
+			})
+		})
+	}
+}

@@ -103,11 +103,9 @@ func AwaitExit(ctx context.Context, p Process, timeout time.Duration) bool {
 	}
 }
 
-// stopProcess stops the process in the way appropriate for reason, and then kills anything
-// still running. It reports whether the process had to be killed.
+// stopProcess stops the process in the way appropriate for reason, and returns once it has
+// exited. It reports whether the process had to be killed.
 func (s *Supervisor) stopProcess(p Instance, reason exitReason) (killed bool) {
-	defer p.Close()
-
 	switch {
 	case reason.killNow:
 	case reason.stopped, reason.restart != nil:
@@ -126,8 +124,11 @@ func (s *Supervisor) stopProcess(p Instance, reason exitReason) (killed bool) {
 	case <-p.Done():
 		return false
 	default:
-		return true
 	}
+
+	p.Kill()
+	<-p.Done()
+	return true
 }
 
 // announceExit reports an expected exit in advance, so that the scheduler does not blame

@@ -44,7 +44,10 @@ type Instance interface {
 	// only after WorkDone is closed.
 	WorkErr() error
 
-	// Close kills the process group if it is still running and releases all resources.
+	// Kill kills the process group without waiting. Done is closed as a result.
+	Kill()
+
+	// Close kills what the process has left behind and releases all resources, which can take seconds.
 	Close()
 }
 
@@ -152,17 +155,27 @@ func (s *Supervisor) run(p Instance) {
 		reason := s.watch(p)
 		s.setState(Draining, p)
 		reason.killed = s.stopProcess(p, reason)
-		stopWatching()
+		release := func() {
+			p.Close()
+			stopWatching()
+		}
 
 		switch {
 		case reason.stopped, reason.restart == nil && s.exitExpected.Load():
+			release()
 			s.setState(Stopped, p)
 			return
 		case reason.restart != nil:
+			release()
 			p = s.restartOnRequest(reason.restart, &past, p)
 		default:
-			exit := exitRecord{now: time.Now(), uptime: time.Since(started), clean: reason.clean}
-			p = s.restartAfterExit(&past, exit, s.describeExit(p, reason), p)
+			// The report precedes Close, because the scheduler has already lost the connection and
+			// holds back errors only briefly. The next process follows Close, because a daemon of
+			// this one may hold a port or a GPU.
+			last := exitRecord{now: time.Now(), uptime: time.Since(started), clean: reason.clean}
+			decision := s.decideAndReport(&past, last, s.describeExit(p, reason))
+			release()
+			p = s.restartAfterExit(&past, decision, p)
 		}
 	}
 }

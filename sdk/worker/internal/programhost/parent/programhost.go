@@ -175,7 +175,7 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 		if err == nil {
 			return nil
 		}
-	case <-h.process.Done():
+	case <-h.process.Exited():
 		err = fmt.Errorf("process exited before connecting: %v", h.process.Exit())
 
 		switch {
@@ -308,11 +308,13 @@ func (h *programHost) connectionLost(cause error) error {
 	defer t.Stop()
 
 	select {
-	case <-h.gone:
+	case <-h.process.Exited():
 	case <-t.C:
 		h.kill(process.ReasonHandshake, fmt.Errorf("connection to the program failed: %w", cause))
-		<-h.gone
 	}
+
+	// The task may be retried as soon as it has its error, so its daemons are killed first.
+	<-h.gone
 	return h.exit
 }
 
@@ -346,7 +348,7 @@ var _ supervise.Process = (*programHost)(nil)
 func (h *programHost) Pid() int { return h.process.Pid() }
 
 // Done implements supervise.Process.
-func (h *programHost) Done() <-chan struct{} { return h.process.Done() }
+func (h *programHost) Done() <-chan struct{} { return h.process.Exited() }
 
 // Signal implements supervise.Process.
 func (h *programHost) Signal(sig os.Signal) { h.process.Signal(sig) }
@@ -355,7 +357,7 @@ func (h *programHost) Signal(sig os.Signal) { h.process.Signal(sig) }
 func (h *programHost) Shutdown(ctx context.Context, grace time.Duration, _ string) error {
 	h.control.send(&programhost.ToHost{Stop: &programhost.Stop{Patience: grace.Seconds()}})
 	select {
-	case <-h.process.Done():
+	case <-h.process.Exited():
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
