@@ -17,7 +17,7 @@ const (
 
 	// drainTimeout limits the time spent replying to pending callers that they should
 	// retry with the next scheduler. Clients repeat the requests that get no reply.
-	drainTimeout = 5 * time.Second
+	drainTimeout = time.Second
 )
 
 // Close shuts down the workers, notifies clients, stops listening, deletes the journal,

@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"reflect"
 	"slices"
@@ -178,5 +179,35 @@ func TestGraphReader_PreparedForFirstPythonClient(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, s, "a Python client prepares the reader", func() bool { return r.prepared.Load() == 1 })
+	})
+}
+
+// downscaler is a scheduler plugin that agrees to close every worker, once the channel is closed.
+type downscaler chan struct{}
+
+func (downscaler) Start(context.Context, hook.Scheduler) error { return nil }
+
+func (d downscaler) ValidWorkersDownscaling(workers []string) []string {
+	<-d
+	return workers
+}
+
+func TestScaleDown_SilentPluginApprovesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1})
+
+		answer := make(downscaler)
+		if err := s.loop.AddSchedulerPlugin(t.Context(), "slow", answer, nil); err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(mustRequest(t, s, "workers_to_close", "n", 1)); got != "[]" {
+			t.Errorf("without an answer, the workers to close are %s", got)
+		}
+
+		close(answer)
+		if got := fmt.Sprint(mustRequest(t, s, "workers_to_close", "n", 1)); got != "[tcp://127.0.0.1:1]" {
+			t.Errorf("with an answer, the workers to close are %s", got)
+		}
 	})
 }

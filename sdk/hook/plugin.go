@@ -130,8 +130,8 @@ type EventLogger interface {
 }
 
 // Downscaler is implemented by scheduler plugins that protect workers from being removed
-// when the cluster scales down. Its method must return within a second, and may be called
-// concurrently with the plugin's other methods.
+// when the cluster scales down. Its method may be called concurrently with the plugin's
+// other methods. If it takes more than five seconds, no worker is removed in that round.
 type Downscaler interface {
 	// ValidWorkersDownscaling returns the subset of workers that may be shut down.
 	ValidWorkersDownscaling(workers []string) []string

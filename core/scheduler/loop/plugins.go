@@ -433,7 +433,8 @@ func (l *Loop) transitionBatch(ts []state.Transition) *TransitionBatch {
 	return b
 }
 
-// ApproveScaleDown returns the subset of addresses that all plugins agree to close.
+// ApproveScaleDown returns the subset of addresses that all plugins agree to close. A plugin
+// that does not answer in time agrees to none.
 func (l *Loop) ApproveScaleDown(ctx context.Context, addresses []string) []string {
 	for _, r := range l.plugins.sorted() {
 		h, ok := r.plugin.(hook.Downscaler)
@@ -451,6 +452,9 @@ func (l *Loop) ApproveScaleDown(ctx context.Context, addresses []string) []strin
 
 		if err != nil {
 			l.LogPluginError(r.name, "valid_workers_downscaling", err)
+			if errors.Is(err, context.DeadlineExceeded) {
+				return nil // its answer may be a veto, and the caller asks again later
+			}
 			continue
 		}
 		addresses = valid
