@@ -28,8 +28,6 @@ from gdask.serverprocess import ServerProcess
 
 logger = logging.getLogger("distributed.scheduler")  # so that existing logging configuration applies
 
-_DASHBOARD_TIMEOUT = 5  # seconds to wait for the dashboard URL after the scheduler prints its address
-
 # Hide worker and nanny preloads from the command, which would warn that it cannot find
 # them although Python runs them.
 _PRELOADS = [f"distributed.{server}.{key}" for server in ("worker", "nanny") for key in ("preload", "preload-argv")]
@@ -107,7 +105,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
 
         environment = config.environment() | _interpreter() | scheduleroptions.environment(self.options)
         arguments = [command.find(), "scheduler", *scheduleroptions.arguments(self.options)]
-        self._has_dashboard = "--dashboard-address=none" not in arguments
+        self._has_dashboard = scheduleroptions.has_dashboard(arguments)
         read = self._in_loop(lambda output: self._read(*output))
         with programinfo.described(config.pickled, {"stdout": 1}) as (variables, files):
             return ChildProcess(arguments, environment | variables, lambda *output: read(output), self._in_loop(self._handle_exit), files)
@@ -139,7 +137,8 @@ class Scheduler(ClosesWithCluster, ServerProcess):
 
         if line.startswith("Scheduler at:"):
             self.address = line.split()[-1]
-            self._loop.call_later(_DASHBOARD_TIMEOUT if self._has_dashboard else 0, self._start)
+            if not self._has_dashboard:  # otherwise its link follows, since a scheduler that cannot serve it exits
+                self._start()
         elif line.startswith("Dashboard at:"):
             self.dashboard_link = line.split()[-1]
             self._start()

@@ -75,6 +75,11 @@ def environment(options: Mapping[str, Any]) -> dict[str, str]:
     return commandline.variables(values) | security.scheduler_environment(options["security"])
 
 
+def has_dashboard(flags: list[str]) -> bool:
+    """Report whether a scheduler that is started with these flags serves a dashboard."""
+    return "--dashboard-address=none" not in map(str.lower, flags)
+
+
 def _dashboard_address(options: Mapping[str, Any], host: str | None) -> str:
     """Return the dashboard's listen address.
 
@@ -92,10 +97,10 @@ def _dashboard_address(options: Mapping[str, Any], host: str | None) -> str:
     if isinstance(address, (list, tuple)):
         address = address[0]
 
-    if address is None:
+    text = "" if address is None else str(address).strip()
+    if not text:
         return "none" if options.get("dashboard") is False else ":8787"
 
-    text = str(address)
     text = ":" + text if text.isdigit() else text
     return (host or "") + text if text.startswith(":") else text
 

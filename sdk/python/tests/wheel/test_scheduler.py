@@ -169,8 +169,8 @@ def test_invalid_setting_fails_start() -> None:
         LocalCluster(**EMPTY, scheduler_kwargs={"worker_saturation": "much"})
 
 
-def test_start_does_not_wait_for_absent_dashboard(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gdask.scheduler._DASHBOARD_TIMEOUT", 3600)  # longer than the test may take
-    with LocalCluster(n_workers=0, dashboard_address=None) as cluster:
+@pytest.mark.parametrize("address", [None, "None"])
+def test_start_does_not_wait_for_absent_dashboard(address) -> None:
+    with LocalCluster(n_workers=0, dashboard_address=address) as cluster:
         assert cluster.status == Status.running
         assert not cluster.dashboard_link
