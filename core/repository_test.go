@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -37,48 +38,63 @@ func (f goFile) test() bool { return strings.HasSuffix(f.path, "_test.go") }
 
 func (f goFile) line(p token.Pos) int { return f.fset.Position(p).Line }
 
-// goFiles parses every Go file in the repository, skipping hidden directories, testdata,
-// bin and node_modules.
-func goFiles(t *testing.T) []goFile {
+// sourceFiles lists the files of the repository, skipping hidden directories, testdata, bin, dist and node_modules.
+func sourceFiles(t *testing.T) (paths []string) {
 	t.Helper()
 
-	var files []goFile
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 
 		name := d.Name()
-		if d.IsDir() && path != "." &&
-			(strings.HasPrefix(name, ".") || name == "testdata" || name == "bin" || name == "node_modules") {
+		if !d.IsDir() {
+			paths = append(paths, filepath.ToSlash(path))
+		} else if path != "." && (strings.HasPrefix(name, ".") || slices.Contains([]string{"testdata", "bin", "dist", "node_modules"}, name)) {
 			return filepath.SkipDir
 		}
-		if d.IsDir() || !strings.HasSuffix(name, ".go") {
-			return nil
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return paths
+}
+
+// parsedFiles is set by the first call of goFiles, since parsing takes seconds. These tests do not run in parallel.
+var parsedFiles []goFile
+
+// goFiles returns the Go files among the source files.
+func goFiles(t *testing.T) []goFile {
+	t.Helper()
+	if parsedFiles != nil {
+		return parsedFiles
+	}
+
+	var files []goFile
+	for _, path := range sourceFiles(t) {
+		if !strings.HasSuffix(path, ".go") {
+			continue
 		}
 
 		text, err := os.ReadFile(path)
 		if err != nil {
-			return err
+			t.Fatal(err)
 		}
 
 		fset := token.NewFileSet()
 		parsed, err := parser.ParseFile(fset, path, text, parser.ParseComments)
 		if err != nil {
-			return err
+			t.Fatal(err)
 		}
-
-		files = append(files, goFile{filepath.ToSlash(path), string(text), parsed, fset, ast.IsGenerated(parsed)})
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
+		files = append(files, goFile{path, string(text), parsed, fset, ast.IsGenerated(parsed)})
 	}
 
 	if len(files) < 20 {
 		t.Fatalf("found %d Go files; the test must see the whole tree", len(files))
 	}
 
+	parsedFiles = files
 	return files
 }
 

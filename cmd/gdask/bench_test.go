@@ -13,6 +13,10 @@ import (
 
 // The values depend on the machine's load, so only their presence is checked.
 func TestBench_AllTargets(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipping in short mode: it runs every benchmark")
+	}
+
 	testprofile.EnablePolicies(t) // the targets apply to the defaults
 
 	for _, workload := range bench.Targets() {

@@ -34,6 +34,10 @@ var holdMemory = gdask.Func[int]("holdmemory", func(ctx context.Context, id, meb
 })
 
 func TestOOM_FailsOnlyOversizedTasks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipping in short mode: it fills gigabytes of memory")
+	}
+
 	ctx := testContext(t, 3*time.Minute)
 	o := smallMemoryLimit()
 	o.Threads = 3

@@ -878,17 +878,17 @@ sections:
   features:
     - name: '`tcp://`'
       status: same
-      tests: sdk/comm.TestTCP_Conformance
+      tests: sdk/comm/transports.TestTCP_Conformance
     - name: '`tls://` with per-role certificates'
       status: same
-      tests: sdk/comm.TestTLS_Conformance TestEncryption_Clusters cmd/gdask.TestCertificates_CommandsConnect test_tls.py::test_tls_dask_uses_same_certificates
+      tests: sdk/comm/transports.TestTLS_Conformance TestEncryption_Clusters cmd/gdask.TestCertificates_CommandsConnect test_tls.py::test_tls_dask_uses_same_certificates
     - name: Read-only access
       status: only in gdask
       note: A [read-only token](security.md#give-read-only-access) shows status, history, logs and the dashboard.
       tests: cmd/gdask.TestToken_ReadOnly
     - name: '`ws://`, `wss://`'
       status: same
-      tests: sdk/comm/websocket.TestConformance_WS sdk/comm/websocket.TestConformance_WSS sdk/comm/websocket.TestDaskConn_ReadsAsByteStream test_websockets.py::test_websocket_shares_dashboard_port
+      tests: sdk/comm/transports.TestWS_Conformance sdk/comm/transports.TestWSS_Conformance sdk/comm/websocket.TestDaskConn_ReadsAsByteStream test_websockets.py::test_websocket_shares_dashboard_port
     - name: WebSocket connections on the dashboard port
       status: same
       tests: cmd/gdask.TestCluster_SinglePortBehindProxy core/scheduler.TestDashboard_SharedPort
@@ -897,7 +897,7 @@ sections:
       tests: builtin/comm/inproc.TestConformance
     - name: '`unix://`'
       status: only in gdask
-      tests: sdk/comm.TestUnix_Conformance
+      tests: sdk/comm/transports.TestUnix_Conformance
     - name: Comm protocol plugins
       status: only in gdask
       note: Plugins are executables written in any language, and Python clients and tasks use them too. Dask's comm backends are Python classes.

@@ -317,6 +317,10 @@ func bugNamed(t *testing.T, name string) *InjectedBug {
 }
 
 func TestSimulation_FindsInjectedBugs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipping in short mode: it searches up to 400 worlds for each bug")
+	}
+
 	for _, plant := range injectedBugs() {
 		t.Run(plant().Name, func(t *testing.T) {
 			startTime := time.Now()
