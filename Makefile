@@ -42,6 +42,15 @@ SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/sta
   ./cmd/gdask/batches/define ./cmd/gdask/pages ./cmd/gdask/skeleton ./sdk/internal/configstruct ./sdk/status \
   $(addprefix ./sdk/helper/,dump field heap keytable pickle placeholder ring textutil units/...) \
   ./core ./core/compatibility ./cmd/gdask-vet/...
+# These packages test concurrent code within one process.
+IN_PROCESS := ./core/scheduler ./core/scheduler/loop ./core/scheduler/journal ./sdk/internal/client ./sdk/worker/internal/engine ./sdk/wire
+# These packages test through child processes, which are the test binary again. The race detector would instrument all of them.
+COMMANDS := ./cmd/gdask ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/...
+# make test leaves out the examples and the tools for developers, each of which links most of gdask.
+AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/...
+# $(call packages,PATTERNS) and $(call packages-except,PATTERNS) list the directories of packages.
+packages = $(patsubst $(CURDIR)/%,./%,$(shell $(GO) list -e -f '{{.Dir}}' $(1)))
+packages-except = $(filter-out $(call packages,$(1)),$(call packages,$(PKGS)))
 MODULES := examples/worker-minimal examples/comm-quic
 # Without cgo, an executable runs on any Linux distribution, starts faster and uses 1 MiB
 # less memory. On macOS, system metrics need cgo.
@@ -54,10 +63,25 @@ TEST_ENV   := env -u GOGC -u GOMEMLIMIT
 # This unit test downloads packages and compiles gdask again, so it runs with the wheel's tests.
 PIP_BUILD_TEST := test_pip_builds_from_repository_url
 
+# How many packages go test builds or runs at a time. CI sets it to 1 for steps that run in pairs.
+JOBS ?= 2
+GO_TEST = $(GO) test -vet=off -p $(JOBS)
+PYTEST  = $(VENV)/bin/python -m pytest -q
+
+# The gate runs these parts of the long suites, as the targets named *-quick. A new file is in the full run unless it is listed here.
+# Each of the Python files shares one cluster among its tests.
+GATE_INTEROP := $(patsubst %,sdk/python/tests/interop/test_%.py,interop actors annotations coordination task_values task_worker task_shuffles)
+GATE_PACKAGE := $(patsubst %,sdk/python/tests/wheel/test_%.py,short_calls functions graphs stream lost_connections)
+LATEST_RELEASE  := $(shell tail -n 1 core/compatibility/testdata/released.txt)
+GATE_COMPATIBLE := ^TestReleased|^TestCompare_|^TestMixedVersions_/$(LATEST_RELEASE)
+GATE_NETWORK    := ^TestVanishedHost_WorkMoves
+# The full run sets EXCEPT_GATE, to leave those parts out.
+except-gate = $(if $(EXCEPT_GATE),$(1))
+
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -86,7 +110,7 @@ tour: build ## demonstrate and check the features of local clusters, from Go and
 test: ## run the fast Go tests, the Python unit tests and a Python job on a plugin worker class
 	@problem=$$(.tools/python-problem.sh); \
 	if [ -z "$$problem" ]; then \
-	  $(MAKE) --no-print-directory --jobs=2 test-go test-python; \
+	  $(MAKE) --no-print-directory test-go test-python; \
 	  echo "The Go and Python tests passed."; \
 	else \
 	  $(MAKE) --no-print-directory test-go; \
@@ -94,28 +118,37 @@ test: ## run the fast Go tests, the Python unit tests and a Python job on a plug
 	fi
 
 test-go: ## run only the fast Go tests (no network, Python or root needed)
-	$(FAST_BUILD) $(GO) test -short -vet=off -p 4 -parallel 8 -timeout 30m -exec '$(TEST_ENV)' $(SLOWEST) $(PKGS) | grep --line-buffered -vF '[no test files]'
+	$(FAST_BUILD) $(GO_TEST) -short -parallel 8 -timeout 30m -exec '$(TEST_ENV)' $(SLOWEST) $(call packages-except,$(AUXILIARY)) | grep --line-buffered -vF '[no test files]'
 
 # These builds have the flags of make demo, and reuse what it compiled.
 test-python: $(VENV)/.unit-ready ## run only the Python part of make test
 	$(FAST_BUILD) $(GO) build -ldflags -w -o $(BIN)/test/ ./cmd/gdask
 	$(FAST_BUILD) $(WORKSPACE) $(GO) build -ldflags -w -o $(BIN)/test/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
-	$(VENV)/bin/python -m pytest -q sdk/python/tests/unit -k 'not $(PIP_BUILD_TEST)'
-	GDASK_BIN=$(BIN)/test/gdask $(VENV)/bin/python -m pytest -q sdk/python/tests/interop/test_localcluster_plugins.py::test_plugin_class_inherits_program_environment
+	$(PYTEST) sdk/python/tests/unit -k 'not $(PIP_BUILD_TEST)'
+	GDASK_BIN=$(BIN)/test/gdask $(PYTEST) sdk/python/tests/interop/test_localcluster_plugins.py::test_plugin_class_inherits_program_environment
 
 # A process built with -race sleeps for a second on exit unless GORACE says otherwise. Programs that
 # tests build use the same cgo setting as `make build`, so that they share its build cache.
-race: ## run the Go tests, including the slow ones, with the race detector, except for the sequential packages
-	CGO_ENABLED=1 $(FAST_BUILD) GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off -p 3 -parallel 8 -timeout 60m -exec '$(TEST_ENV) $(STATIC)' \
-	  $(SLOWEST) $$($(GO) list $(PKGS) | grep -vxFf <($(GO) list $(SEQUENTIAL)))
+RACE_TEST = CGO_ENABLED=1 $(FAST_BUILD) GORACE=atexit_sleep_ms=0 $(GO_TEST) -race -parallel 8 -timeout 30m -exec '$(TEST_ENV) $(STATIC)'
 
-test-long: build ## run what test and race leave out: long tests of sequential packages, memory tests, and a tiny bench-scale
-	$(GO) test -vet=off -timeout 20m $$(for d in $$($(GO) list -f '{{.Dir}}' $(SEQUENTIAL)); do ! grep -qs 'testing.Short()' $$d/*_test.go || echo $$d; done)
-	$(GO) test -vet=off -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
+race: ## run the tests of the scheduler, journal, client, engine and wire protocol with the race detector
+	$(RACE_TEST) $(IN_PROCESS)
+
+race-long: ## run the tests of the other concurrent packages, including the slow ones, with the race detector
+	$(RACE_TEST) $(call packages-except,$(SEQUENTIAL) $(IN_PROCESS) $(COMMANDS))
+
+test-long: build ## run what test and the race targets leave out: slow tests of the command and of sequential packages, memory tests, and a tiny bench-scale
+	$(GO_TEST) -parallel 8 -timeout 20m $(COMMANDS) ./cmd/gdask-vet/... $(foreach p,$(call packages,$(SEQUENTIAL)),$(if $(shell grep -ls 'testing.Short()' $(p)/*_test.go),$(p)))
+	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 
+COMPATIBLE_TEST = GDASK_PYTHON=$(VENV)/bin/python $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 40m ./core/compatibility
+
 compatible: venv ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
-	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -vet=off -count=1 -parallel 3 -timeout 40m ./core/compatibility -run='$(RUN)' -candidate=$(CANDIDATE)
+	$(COMPATIBLE_TEST) -run '$(RUN)' -skip '$(call except-gate,$(GATE_COMPATIBLE))' -candidate=$(CANDIDATE)
+
+compatible-quick: venv ## check the names of all releases, and mixed versions with the latest
+	$(COMPATIBLE_TEST) -run '$(GATE_COMPATIBLE)'
 
 compatible-lists: venv ## record the commit RELEASED as a release that make compatible checks against
 	@test -n "$(RELEASED)" || { echo "missing commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }
@@ -124,7 +157,7 @@ compatible-lists: venv ## record the commit RELEASED as a release that make comp
 
 manual: build venv ## run the commands in README.md and core/docs, and check their output
 	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags manual -vet=off -count=1 -timeout 40m -parallel 2 ./core/docs \
-	  -run "^($$(grep -l '^//go:build manual' core/docs/*_test.go | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd'|' -))$$"
+	  -run '^($(shell grep -l '^//go:build manual' core/docs/*_test.go | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd'|' -))$$'
 
 pages: ## regenerate the reference pages in core/docs: keys, commands and features
 	$(GO) test ./cmd/gdask -count=1 -run TestGeneratedPages -write-pages
@@ -173,20 +206,23 @@ package-test-wheel:
 	$(MAKE) wheel WHEELS=$(BIN)/wheel PLATFORMS=$$($(GO) env GOHOSTOS)/$$($(GO) env GOHOSTARCH)
 
 package-test-default: package-test-wheel venv
-	SHARED=$(VENV) $(call package-test,python3,requirements.txt,.)
-	$(VENV)/bin/python -m pytest -q sdk/python/tests/unit/test_build.py::$(PIP_BUILD_TEST)
+	SHARED=$(VENV) $(call package-test,python3,requirements.txt,sdk/python/tests/wheel $(call except-gate,$(GATE_PACKAGE:%=--ignore=%)))
+	$(PYTEST) sdk/python/tests/unit/test_build.py::$(PIP_BUILD_TEST)
+
+package-test-quick: package-test-wheel venv ## run the gate's part of package-test
+	SHARED=$(VENV) $(call package-test,python3,requirements.txt,$(GATE_PACKAGE))
 
 package-test-oldest: package-test-wheel
-	$(if $(PACKAGE_OLDEST_PYTHON),$(call package-test,$(PACKAGE_OLDEST_PYTHON),requirements-oldest.txt,$(PACKAGE_TESTS)),@echo "skipped: PACKAGE_OLDEST_PYTHON is not set")
+	$(if $(PACKAGE_OLDEST_PYTHON),$(call package-test,$(PACKAGE_OLDEST_PYTHON),requirements-oldest.txt,$(addprefix sdk/python/tests/wheel/,$(PACKAGE_TESTS))),@echo "skipped: PACKAGE_OLDEST_PYTHON is not set")
 
 package-test-newest: package-test-wheel
-	$(if $(PACKAGE_NEWEST_PYTHON),$(call package-test,$(PACKAGE_NEWEST_PYTHON),requirements.txt,$(PACKAGE_TESTS)),@echo "skipped: PACKAGE_NEWEST_PYTHON is not set")
+	$(if $(PACKAGE_NEWEST_PYTHON),$(call package-test,$(PACKAGE_NEWEST_PYTHON),requirements.txt,$(addprefix sdk/python/tests/wheel/,$(PACKAGE_TESTS))),@echo "skipped: PACKAGE_NEWEST_PYTHON is not set")
 
 package-test = GDASK_TESTED_RELEASE='$(VERSION)' .tools/package-test.sh $(1) $(BIN)/wheel/*.whl sdk/python/$(2) $(3)
 
-ecosystem: package-test-wheel $(ECOSYSTEM)/.ready ## test the wheel with xarray, joblib, XGBoost, LightGBM, Optuna and Prefect (not part of ci)
+ecosystem: package-test-wheel $(ECOSYSTEM)/.ready ## test the wheel with xarray, joblib, XGBoost, LightGBM, Optuna and Prefect
 	$(ECOSYSTEM)/bin/pip install --quiet --disable-pip-version-check --no-deps --force-reinstall $(BIN)/wheel/*.whl
-	cd sdk/python/tests/ecosystem && env -u GDASK_BIN -u GDASK_PYTHON -u PYTHONPATH $(ECOSYSTEM)/bin/python -m pytest -v -p no:cacheprovider
+	env -u GDASK_BIN -u GDASK_PYTHON -u PYTHONPATH $(ECOSYSTEM)/bin/python -m pytest -v -p no:cacheprovider sdk/python/tests/ecosystem
 
 $(ECOSYSTEM)/.ready: sdk/python/tests/ecosystem/requirements.txt
 	python3 -m venv $(ECOSYSTEM)
@@ -202,7 +238,7 @@ conformance: build plugins sql-example ## install the example plugins, and run t
 	$(BIN)/gdask plugin test threadpool
 	$(BIN)/gdask plugin test quic
 	$(BIN)/gdask plugin test comm/tcp
-	for m in $(MODULES); do (cd $$m && $(GO) vet ./... && $(GO) test -vet=off ./...); done
+	$(foreach m,$(MODULES),$(GO) -C $(m) vet ./...; $(GO) -C $(m) test -vet=off ./...;)
 
 # SQLite takes a minute to compile, so only this target builds it, and go vet does not analyze it.
 sql-example: venv ## test examples/worker-sql from Go and from Python
@@ -297,7 +333,7 @@ build-released = commit=$$(git rev-parse --short=8 '$(RELEASED)'); \
   .tools/extract-commit.sh $$commit $(RELEASES)/$$commit; \
   $(STATIC) $(GO) -C $(RELEASES)/$$commit build -buildvcs=false -ldflags "-X main.version=$$commit" -o bin/ ./cmd/gdask
 
-compare-release compare-environments: RELEASED ?= $(shell tail -n 1 core/compatibility/testdata/released.txt)
+compare-release compare-environments: RELEASED ?= $(LATEST_RELEASE)
 compare-release: build ## compare task rate, latency, startup and idle memory with the latest release, or with the commit RELEASED
 	$(build-released); \
 	python3 sdk/python/tests/bench/release.py $(RELEASES)/$$commit/bin/gdask $(BIN)/gdask $(if $(ROUNDS),--rounds=$(ROUNDS))
@@ -319,7 +355,10 @@ chaos: build ## run random graphs for CHAOSTIME (default 60s) while killing the 
 
 # The scenarios mostly wait, so they all run at once.
 network-test: build plugins venv ## test clusters on separate hosts through vanished hosts, cut links and pauses (Linux, as root); RUN selects tests
-	@$(call network-tests,-parallel 32 -run '$(RUN)' -skip '^Test(Target|Compare)')
+	@$(call network-tests,-parallel 32 -run '$(RUN)' -skip '^Test(Target|Compare)$(call except-gate,|$(GATE_NETWORK))')
+
+network-test-quick: build plugins venv ## run the gate's part of network-test
+	@$(call network-tests,-run '$(GATE_NETWORK)')
 
 network-bench: build plugins venv ## measure recovery from network faults against its targets, next to Dask (Linux, as root)
 	@$(call network-tests,-parallel 1 -v -run '^TestTarget_$(RUN)')
@@ -364,9 +403,14 @@ golden: venv ## regenerate the wire protocol's golden vectors with distributed, 
 	@git diff --exit-code --stat -- sdk/wire/testdata/golden || { echo "the golden vectors changed; review the difference and commit it"; exit 1; }
 
 interop: build plugins venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
-	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache/...
-	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -vet=off -timeout 15m ./cmd/gdask -run '^TestWorkerClass_(Every|IsNever)'
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 4500 $(VENV)/bin/python -m pytest -q --durations=25 sdk/python/tests/interop
+	GDASK_PYTHON=$(VENV)/bin/python $(GO_TEST) -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache/...
+	GDASK_PYTHON=$(VENV)/bin/python $(GO_TEST) -timeout 15m ./cmd/gdask -run '^TestWorkerClass_(Every|IsNever)'
+	$(INTEROP_TEST) sdk/python/tests/interop $(call except-gate,$(GATE_INTEROP:%=--ignore=%))
+
+interop-quick: build plugins venv ## run the gate's part of interop
+	$(INTEROP_TEST) $(GATE_INTEROP)
+
+INTEROP_TEST = GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 4500 $(PYTEST) --durations=25
 
 dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the python class
 	$(call dask-tests,check)
@@ -431,8 +475,17 @@ $(TOOLS)/golangci-lint $(TOOLS)/msgp &: .tools/go.mod .tools/go.sum
 	cd .tools && $(GO) build -o $(TOOLS)/ tool
 	@touch $(TOOLS)/golangci-lint $(TOOLS)/msgp
 
-ci: ## run everything that a change must pass, and print the wall and CPU time of each step
-	@$(MAKE) --no-print-directory --file .ci/steps.mk ci
+download: venv tools $(UI)/node_modules/.package-lock.json ## download all that the tests need, including the released commits' modules
+	for m in . $(MODULES) examples/worker-sql; do $(GO) -C $$m mod download; done
+	$(WORKSPACE) $(GO) list -deps -test ./... $(addprefix ./,$(addsuffix /...,$(MODULES) examples/worker-sql)) >/dev/null
+	for commit in $$(cat core/compatibility/testdata/released.txt); do \
+	  .tools/extract-commit.sh $$commit $(RELEASES)/$$commit; $(GO) -C $(RELEASES)/$$commit mod download; done
+
+ci: ## run the gate, which every change must pass, and print the time of each step
+	@$(MAKE) --no-print-directory --file .ci/steps.mk gate
+
+ci-full: ## run all tests that the gate leaves out
+	@$(MAKE) --no-print-directory --file .ci/steps.mk full
 
 release-check: ## run what a release must pass in addition: other Python, Dask and Go versions, and other platforms
 	@$(MAKE) --no-print-directory --file .ci/steps.mk release-check

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Prints the outcome of a CI run: the messages of all failed tests first, since the logs of failed
 # steps can be very long, then those logs, then the summary.
-#   report.sh DIRECTORY
+#   report.sh DIRECTORY SECONDS
 set -u
 failed=$(awk '$1 == "FAIL" { print $2 }' "$1/summary")
 for name in $failed; do
@@ -13,3 +13,7 @@ for name in $failed; do
 done
 echo
 cat "$1/summary"
+awk -v wall="$2" '{ cpu += $7; budget += $10; count[$1]++ } END {
+  printf "%-28s wall %4d s   CPU %4d s   budget %4d s\n", "total", wall, cpu, budget
+  printf "steps: %d passed, %d failed\n", count["ok"], count["FAIL"]
+}' "$1/summary"

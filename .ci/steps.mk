@@ -1,10 +1,10 @@
-# The schedules of `make ci` and `make release-check`. Each step is a target of the top-level Makefile.
+# The schedules of .ci/run. Each step is a target of the top-level Makefile.
 # Stages run in order, and a failure in one skips the later ones.
 SHELL := /bin/bash
 LOGS  := bin/ci
 
-# With the same flags everywhere, all steps but race share one set of compiled packages, and
-# -trimpath keeps that cache valid in any clone.
+# With the same flags everywhere, all steps but the race tests share one set of compiled packages,
+# and -trimpath keeps that cache valid in any clone.
 export GOFLAGS += -trimpath
 # Tests link hundreds of executables, and none needs debug information.
 export GOFLAGS += -ldflags=-w
@@ -12,51 +12,82 @@ ifeq ($(shell go env GOOS),linux)
 export CGO_ENABLED := 0
 endif
 
-# Cheapest first, since the first failure stops the run.
-CHECKS := format-check tidy-check venv lint-python generate-check dashboard-check lint
-README := demo test
+# The steps of a stage are STEP:BUDGET, longest first. A budget is CPU seconds with warm caches.
+# These write files that other steps read, so they finish first.
+GENERATE := dashboard-check:20 generate-check:20
+BUILD    := package-test-wheel:20 build:15 plugins:5
 
-# These steps write to bin/ or rewrite generated files, so they finish before the tests start.
-SETUP := build plugins package-test-wheel golden tour
+# The gate. Its budgets, and 100 s that are reserved for a simulation of the whole system, must fit into 15 minutes on two cores.
+GATE_CHECKS := lint:60 lint-python:10 format-check:10 tidy-check:5
+GATE_README := demo:20 test:600
+GATE_TESTS  := race:200 package-test-quick:120 interop-quick:120 compatible-quick:120 network-test-quick:40
 
-# Longest first. Much of their time is spent waiting for other processes, so several run at once.
-TESTS := race interop package-test-default compatible manual portable-test dashboard-test test-long \
-  dist conformance wire-check dask-tests-reachable
+# The full run. The steps of FULL_ALONE inject faults by the clock, and a starved cluster never finishes its graph.
+FULL_SETUP := golden:10 tour:20
+FULL_TESTS := interop:800 package-test-default:700 race-long:800 compatible:600 test-long:300 manual:300 dashboard-test:150 \
+  portable-test:100 ecosystem:100 conformance:100 dist:60 wire-check:10 dask-tests-reachable:600
+FULL_ALONE := network-test:150 chaos:30
 
-RELEASE_SETUP := build package-test-wheel
-RELEASE_TESTS := cross dist interop-oldest package-test-oldest package-test-newest newest-go
+RELEASE_TESTS := cross:600 dist:600 interop-oldest:300 package-test-oldest:100 package-test-newest:100 newest-go:100
 
-# $(call stage,STEPS,FLAGS)
-stage = $(MAKE) -f .ci/steps.mk $(2) $(addprefix step-,$(1))
+GATE := download:10 $(GENERATE) $(GATE_CHECKS) $(GATE_README) $(BUILD) $(GATE_TESTS)
+FULL := $(FULL_SETUP) $(FULL_TESTS) $(FULL_ALONE)
 
-.PHONY: ci release-check ci-stages release-check-stages
-ci release-check:
+# These steps download packages, so they use the host's network, one at a time. See isolate.sh.
+ONLINE := download tidy-check package-test-wheel package-test-quick package-test-default ecosystem dask-tests-reachable \
+  cross interop-oldest package-test-oldest package-test-newest newest-go
+
+names  = $(foreach step,$(1),$(firstword $(subst :, ,$(step))))
+budget = $(or $(firstword $(patsubst $(1):%,%,$(filter $(1):%,$(STEP_BUDGETS) $(GATE) $(FULL)))),0)
+
+# $(call alone,STEPS) runs one step at a time, which may use both cores.
+# $(call paired,STEPS) runs two at a time, each of which builds or tests one Go package at a time.
+stage  = $(MAKE) --file .ci/steps.mk $(addprefix step-,$(call names,$(1)))
+alone  = $(stage)
+paired = $(stage) --jobs=2 --keep-going JOBS=1
+
+RUNS := gate full release-check selected
+.PHONY: $(RUNS) $(addsuffix -stages,$(RUNS)) commands
+$(RUNS):
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
-	@TIMEFORMAT='total: wall %0R s, CPU %0U s user and %0S s system'; time { \
-	  $(MAKE) -f .ci/steps.mk $@-stages; status=$$?; \
-	  .ci/report.sh $(LOGS); \
-	}; exit $$status
+	@$(MAKE) --file .ci/steps.mk $@-stages; status=$$?; .ci/report.sh $(LOGS) $$SECONDS; exit $$status
 
-ci-stages:
-	@$(call stage,$(CHECKS),--jobs=2)
-	@$(call stage,$(README))
-	@$(call stage,$(SETUP),--jobs=2)
-	@$(call stage,$(TESTS),--jobs=3 --keep-going PLATFORMS=)
-	@$(call stage,network-test chaos)
+gate-stages:
+	@$(call alone,download)
+	@$(call paired,$(GENERATE))
+	@$(call paired,$(GATE_CHECKS))
+	@$(call alone,$(GATE_README))
+	@$(call paired,$(BUILD))
+	@$(call paired,$(GATE_TESTS))
 
-release-check-stages:
-	@$(call stage,$(RELEASE_SETUP))
-	@$(call stage,$(RELEASE_TESTS),--jobs=2 --keep-going)
+full-stages: export EXCEPT_GATE = 1
+full-stages: export PLATFORMS =
+full-stages: setup-stages
+	@$(call paired,$(FULL_SETUP))
+	@status=0; $(call paired,$(FULL_TESTS)) || status=1; $(call alone,$(FULL_ALONE)) --keep-going && exit $$status
 
-step-lint-python: step-venv
-step-generate-check: step-format-check step-tidy-check
-step-dashboard-check: step-generate-check
-step-lint: step-dashboard-check
-step-tour: step-build
+release-check-stages: export STEP_BUDGETS = $(RELEASE_TESTS)
+release-check-stages: setup-stages
+	@$(call paired,$(RELEASE_TESTS))
 
-# Like network-test, it runs alone: faults arrive by the clock, and a starved cluster never finishes its graph.
+# The steps named by STEPS, as the gate or the full run would run them.
+selected-stages: export EXCEPT_GATE = 1
+selected-stages: export PLATFORMS =
+selected-stages: setup-stages
+	@$(call alone,$(filter-out download $(call names,$(BUILD)),$(STEPS))) --keep-going
+
+setup-stages:
+	@$(call alone,download)
+	@$(call paired,$(BUILD))
+
+# Prints the commands of the gate and the full run, for TestCI_RunsEveryTest. A dry run of
+# test or dask-tests-reachable would probe the machine.
+commands:
+	@$(MAKE) --dry-run EXCEPT_GATE=1 test-go test-python $(filter-out test dask-tests-reachable,$(call names,$(GATE) $(FULL)))
+
 step-chaos: ARGS = CHAOSTIME=15s SEED=1
 
 # --old-file keeps a step from rebuilding what other steps are using.
 step-%:
-	@MAKEFLAGS= .ci/step.sh $(LOGS) $* make $(addprefix --old-file=,$(filter-out $*,build plugins package-test-wheel golden)) $* $(ARGS)
+	@MAKEFLAGS= .ci/step.sh $(LOGS) $* $(call budget,$*) $(if $(filter $*,$(ONLINE)),online,offline) \
+	  make $(addprefix --old-file=,$(filter-out $*,$(call names,$(BUILD)) golden)) $* $(ARGS)

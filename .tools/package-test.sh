@@ -1,7 +1,8 @@
 #!/bin/bash
 # Installs the wheel into a new environment, as a user would, and runs tests from an empty directory.
-#   package-test.sh PYTHON WHEEL VERSIONS TEST...
-# VERSIONS is a pip constraints file. Packages in the environment named by SHARED are reused.
+#   package-test.sh PYTHON WHEEL VERSIONS PYTEST-ARGUMENT...
+# Paths of tests are relative to the repository. VERSIONS is a pip constraints file.
+# Packages in the environment named by SHARED are reused.
 set -euo pipefail
 python=$1 wheel=$(realpath "$2") versions=$(realpath "$3")
 sdk=$(realpath "$(dirname "$0")/../sdk")
@@ -24,4 +25,4 @@ cp -R "$sdk/helper/testing/slurmtest" "$work/sdk/helper/testing" # configuration
 cp -R "$sdk/helper/testing/testprofile" "$work/sdk/helper/testing"
 cd "$work/empty"
 unset GDASK_BIN PYTHONPATH
-python -m pytest -q -p no:cacheprovider "${@/#/$work/sdk/python/tests/wheel/}"
+python -m pytest -q -p no:cacheprovider --durations=25 "${@/sdk\/python\//$work/sdk/python/}"

@@ -278,7 +278,7 @@ func callee(c *ast.CallExpr) string {
 }
 
 // TestRepository_NoSkippedTests checks that tests do not skip or sleep, since a skipped test passes
-// silently. Skipping is allowed in short mode, which make test uses and make race does not.
+// silently. Skipping is allowed in short mode, which only make test uses.
 func TestRepository_NoSkippedTests(t *testing.T) {
 	for _, f := range goFiles(t) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {

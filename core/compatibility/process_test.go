@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testsignals"
 )
 
 // timeout is the timeout for events that should happen promptly. It allows for a machine
@@ -47,7 +49,7 @@ func start(t *testing.T, env []string, name string, args ...string) *process {
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = timeout
 
-	if err := cmd.Start(); err != nil {
+	if err := testsignals.Start(cmd); err != nil {
 		t.Fatal(err)
 	}
 
