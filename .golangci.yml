@@ -136,6 +136,9 @@ linters:
     generated: lax
     warn-unused: false
     rules:
+      # Stored spill files and released peers use S2, so its successor is not an option.
+      - linters: [staticcheck]
+        text: 'SA1019: .*compress/s2\.'
       - path: _test\.go$
         linters: [forbidigo, gosec, errcheck, unparam, contextcheck, bodyclose, revive]
       # Struct tags cannot be wrapped.
