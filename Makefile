@@ -358,7 +358,7 @@ network-test: build plugins venv ## test clusters on separate hosts through vani
 	@$(call network-tests,-parallel 32 -run '$(RUN)' -skip '^Test(Target|Compare)$(call except-gate,|$(GATE_NETWORK))')
 
 network-test-quick: build plugins venv ## run the gate's part of network-test
-	@$(call network-tests,-run '$(GATE_NETWORK)')
+	@$(call network-tests,-parallel 32 -run '$(GATE_NETWORK)')
 
 network-bench: build plugins venv ## measure recovery from network faults against its targets, next to Dask (Linux, as root)
 	@$(call network-tests,-parallel 1 -v -run '^TestTarget_$(RUN)')

@@ -19,18 +19,18 @@ BUILD    := package-test-wheel:20 build:15 plugins:5
 
 # The gate. Its budgets, and 100 s that are reserved for a simulation of the whole system, must fit into 15 minutes on two cores.
 GATE_CHECKS := lint:60 lint-python:10 format-check:10 tidy-check:5
-GATE_README := demo:20 test:600
-GATE_TESTS  := race:200 package-test-quick:120 interop-quick:120 compatible-quick:120 network-test-quick:40
+GATE_DEMO   := demo:40
+GATE_TESTS  := test:600 race:200 package-test-quick:120 interop-quick:120 compatible-quick:120 network-test-quick:40
 
 # The full run. The steps of FULL_ALONE inject faults by the clock, and a starved cluster never finishes its graph.
 FULL_SETUP := golden:10 tour:20
-FULL_TESTS := interop:800 package-test-default:700 race-long:800 compatible:600 test-long:300 manual:300 dashboard-test:150 \
+FULL_TESTS := race-long:800 interop:800 package-test-default:700 compatible:600 test-long:300 manual:300 dashboard-test:150 \
   portable-test:100 ecosystem:100 conformance:100 dist:60 wire-check:10 dask-tests-reachable:600
 FULL_ALONE := network-test:150 chaos:30
 
 RELEASE_TESTS := cross:600 dist:600 interop-oldest:300 package-test-oldest:100 package-test-newest:100 newest-go:100
 
-GATE := download:10 $(GENERATE) $(GATE_CHECKS) $(GATE_README) $(BUILD) $(GATE_TESTS)
+GATE := download:10 $(GENERATE) $(GATE_CHECKS) $(GATE_DEMO) $(BUILD) $(GATE_TESTS)
 FULL := $(FULL_SETUP) $(FULL_TESTS) $(FULL_ALONE)
 
 # These steps download packages, so they use the host's network, one at a time. See isolate.sh.
@@ -56,15 +56,16 @@ gate-stages:
 	@$(call alone,download)
 	@$(call paired,$(GENERATE))
 	@$(call paired,$(GATE_CHECKS))
-	@$(call alone,$(GATE_README))
+	@$(call alone,$(GATE_DEMO))
 	@$(call paired,$(BUILD))
 	@$(call paired,$(GATE_TESTS))
 
+# These suites spend a third of their time waiting, so three run at once.
 full-stages: export EXCEPT_GATE = 1
 full-stages: export PLATFORMS =
 full-stages: setup-stages
 	@$(call paired,$(FULL_SETUP))
-	@status=0; $(call paired,$(FULL_TESTS)) || status=1; $(call alone,$(FULL_ALONE)) --keep-going && exit $$status
+	@status=0; $(call paired,$(FULL_TESTS)) --jobs=3 || status=1; $(call alone,$(FULL_ALONE)) --keep-going && exit $$status
 
 release-check-stages: export STEP_BUDGETS = $(RELEASE_TESTS)
 release-check-stages: setup-stages
@@ -85,6 +86,8 @@ setup-stages:
 commands:
 	@$(MAKE) --dry-run EXCEPT_GATE=1 test-go test-python $(filter-out test dask-tests-reachable,$(call names,$(GATE) $(FULL)))
 
+# Most of its packages wait for other processes, and it is the longest step by far.
+step-test: ARGS = JOBS=2
 step-chaos: ARGS = CHAOSTIME=15s SEED=1
 
 # --old-file keeps a step from rebuilding what other steps are using.
