@@ -1,13 +1,13 @@
 # The text after "##" documents a target. Run `make` without arguments to list them.
-SHELL       := /bin/bash
-.SHELLFLAGS := -eu -o pipefail -c
+# The make that comes with macOS ignores .SHELLFLAGS.
+SHELL := /bin/bash -eu -o pipefail
 .DEFAULT_GOAL := help
 
 GO      ?= go
 BIN     := $(CURDIR)/bin
 TOOLS   ?= $(BIN)/tools
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
-LDFLAGS := -X main.version=$(VERSION)
+LDFLAGS := -X main.version=$(VERSION)$(if $(CI), -w)
 FUZZTIME ?= 10s
 EVENTS  ?= 10000000
 CHAOSTIME ?= 60s
@@ -64,8 +64,8 @@ TEST_ENV   := env -u GOGC -u GOMEMLIMIT
 PIP_BUILD_TEST := test_pip_builds_from_repository_url
 
 # How many packages go test builds or runs at a time. CI sets it to 1 for steps that run in pairs.
-JOBS ?= 2
-GO_TEST = $(GO) test -vet=off -p $(JOBS)
+TEST_JOBS ?= 2
+GO_TEST = $(GO) test -vet=off -p $(TEST_JOBS)
 PYTEST  = $(VENV)/bin/python -m pytest -q
 
 # The gate runs these parts of the long suites, as the targets named *-quick. A new file is in the full run unless it is listed here.

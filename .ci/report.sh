@@ -11,9 +11,10 @@ for name in $failed; do
   echo "==== $name"
   cat "$1/$name.log"
 done
+awk '$1 == "skip" { print $2 }' "$1/summary" | while read -r name; do grep '^skipped: ' "$1/$name.log"; done
 echo
 cat "$1/summary"
 awk -v wall="$2" '{ cpu += $7; budget += $10; count[$1]++ } END {
   printf "%-28s wall %4d s   CPU %4d s   budget %4d s\n", "total", wall, cpu, budget
-  printf "steps: %d passed, %d failed\n", count["ok"], count["FAIL"]
+  printf "steps: %d passed, %d failed, %d skipped\n", count["ok"], count["FAIL"], count["skip"]
 }' "$1/summary"

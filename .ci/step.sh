@@ -15,6 +15,7 @@ TIMEFORMAT='%R %U %S'
 status=$?
 
 result=ok
+! grep -q '^skipped: ' "$directory/$name.log" || result=skip # the target says why
 [ "$status" = 0 ] || result=FAIL
 awk -v name="$name" -v result="$result" -v budget="$budget" '{
   cpu = $2 + $3

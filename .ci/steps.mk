@@ -38,18 +38,18 @@ ONLINE := download tidy-check package-test-wheel package-test-quick package-test
   cross interop-oldest package-test-oldest package-test-newest newest-go
 
 names  = $(foreach step,$(1),$(firstword $(subst :, ,$(step))))
-budget = $(or $(firstword $(patsubst $(1):%,%,$(filter $(1):%,$(STEP_BUDGETS) $(GATE) $(FULL)))),0)
+budget = $(or $(firstword $(patsubst $(1):%,%,$(filter $(1):%,$(STEP_BUDGETS) $(GATE) $(FULL) $(RELEASE_TESTS)))),0)
 
 # $(call alone,STEPS) runs one step at a time, which may use both cores.
 # $(call paired,STEPS) runs two at a time, each of which builds or tests one Go package at a time.
 stage  = $(MAKE) --file .ci/steps.mk $(addprefix step-,$(call names,$(1)))
 alone  = $(stage)
-paired = $(stage) --jobs=2 --keep-going JOBS=1
+paired = $(stage) --jobs=2 --keep-going TEST_JOBS=1
 
 RUNS := gate full release-check selected
-.PHONY: $(RUNS) $(addsuffix -stages,$(RUNS)) commands
+.PHONY: $(RUNS) $(addsuffix -stages,$(RUNS)) setup-stages commands names
 $(RUNS):
-	@rm -rf $(LOGS) && mkdir -p $(LOGS)
+	@mkdir -p $(LOGS) && : >$(LOGS)/summary
 	@$(MAKE) --file .ci/steps.mk $@-stages; status=$$?; .ci/report.sh $(LOGS) $$SECONDS; exit $$status
 
 gate-stages:
@@ -71,11 +71,15 @@ release-check-stages: export STEP_BUDGETS = $(RELEASE_TESTS)
 release-check-stages: setup-stages
 	@$(call paired,$(RELEASE_TESTS))
 
-# The steps named by STEPS, as the gate or the full run would run them.
+# After the setup, the steps named by STEPS, as the gate or the full run would run them.
 selected-stages: export EXCEPT_GATE = 1
 selected-stages: export PLATFORMS =
 selected-stages: setup-stages
-	@$(call alone,$(filter-out download $(call names,$(BUILD)),$(STEPS))) --keep-going
+	@$(if $(AFTER_SETUP),$(call alone,$(AFTER_SETUP)) --keep-going)
+AFTER_SETUP = $(filter-out download $(call names,$(BUILD)),$(STEPS))
+
+names:
+	@echo $(sort $(call names,$(GATE) $(FULL) $(RELEASE_TESTS)))
 
 setup-stages:
 	@$(call alone,download)
@@ -87,7 +91,7 @@ commands:
 	@$(MAKE) --dry-run EXCEPT_GATE=1 test-go test-python $(filter-out test dask-tests-reachable,$(call names,$(GATE) $(FULL)))
 
 # Most of its packages wait for other processes, and it is the longest step by far.
-step-test: ARGS = JOBS=2
+step-test: ARGS = TEST_JOBS=2
 step-chaos: ARGS = CHAOSTIME=15s SEED=1
 
 # --old-file keeps a step from rebuilding what other steps are using.
