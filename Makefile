@@ -49,7 +49,7 @@ COMMANDS := ./cmd/gdask ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/..
 # make test leaves out the examples and the tools for developers, each of which links most of gdask.
 AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/...
 # $(call packages,PATTERNS) and $(call packages-except,PATTERNS) list the directories of packages.
-packages = $(patsubst $(CURDIR)/%,./%,$(shell $(GO) list -e -f '{{.Dir}}' $(1)))
+packages = $(patsubst github.com/gdask/gdask/%,./%,$(shell $(GO) list -e $(1)))
 packages-except = $(filter-out $(call packages,$(1)),$(call packages,$(PKGS)))
 MODULES := examples/worker-minimal examples/comm-quic
 # Without cgo, an executable runs on any Linux distribution, starts faster and uses 1 MiB
