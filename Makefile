@@ -45,7 +45,7 @@ SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/sta
 # These packages test concurrent code within one process.
 IN_PROCESS := ./core/scheduler ./core/scheduler/loop ./core/scheduler/journal ./sdk/internal/client ./sdk/worker/internal/engine ./sdk/wire
 # These packages test through child processes, which are the test binary again. The race detector would instrument all of them.
-COMMANDS := ./cmd/gdask ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/...
+COMMANDS := ./cmd/gdask $(addprefix ./cmd/gdask/,bench chaos install settings) ./core/docs ./sdk/conformance/...
 # make test leaves out the examples and the tools for developers, each of which links most of gdask.
 AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/...
 # $(call packages,PATTERNS) and $(call packages-except,PATTERNS) list the directories of packages.
@@ -137,8 +137,11 @@ race: ## run the tests of the scheduler, journal, client, engine and wire protoc
 race-long: ## run the tests of the other concurrent packages, including the slow ones, with the race detector
 	$(RACE_TEST) $(call packages-except,$(SEQUENTIAL) $(IN_PROCESS) $(COMMANDS))
 
+# $(call left-out,PACKAGE) is not empty if make test runs only some of its tests, or none.
+left-out = $(filter $(subst /...,%,$(AUXILIARY)),$(1))$(shell grep -ls 'testing.Short()' $(1)/*_test.go)
+
 test-long: build ## run what test and the race targets leave out: slow tests of the command and of sequential packages, memory tests, and a tiny bench-scale
-	$(GO_TEST) -parallel 8 -timeout 20m $(COMMANDS) ./cmd/gdask-vet/... $(foreach p,$(call packages,$(SEQUENTIAL)),$(if $(shell grep -ls 'testing.Short()' $(p)/*_test.go),$(p)))
+	$(GO_TEST) -parallel 8 -timeout 20m $(foreach p,$(call packages,$(SEQUENTIAL) $(COMMANDS)),$(if $(call left-out,$(p)),$(p)))
 	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 
