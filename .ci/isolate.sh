@@ -20,7 +20,13 @@ GOPROXY=file://$(go env GOMODCACHE)/cache/download
 export GOPROXY GOSUMDB=off
 unset XDG_RUNTIME_DIR
 
-exec unshare --net --mount bash -euc '
+private=$(mktemp -d)
+trap 'rm -rf "$private"' EXIT
+
+unshare --net --mount bash -euc '
+private=$1
+shift
+
 # Dask and gdask choose their address by the default route. This one leads nowhere.
 ip link set lo up
 ip link add host type veth peer name nowhere
@@ -35,9 +41,10 @@ for server in $(sed -n "s/^nameserver //p" /etc/resolv.conf); do
 done
 
 # Tokens and journals are stored by address, and two namespaces can use the same one.
+# Workers also spill to the first directory, so a tmpfs would not do.
 for directory in "/tmp/gdask-$(id -u)" "${XDG_STATE_HOME:-$HOME/.local/state}/gdask"; do
   install -d -m 700 "$directory"
-  mount -t tmpfs -o mode=700 private "$directory"
+  mount --bind "$(mktemp -d "$private/XXXX")" "$directory"
 done
 
-exec "$@"' isolate "$@"
+exec "$@"' isolate "$private" "$@"
