@@ -15,22 +15,22 @@ endif
 # The steps of a stage are STEP:BUDGET, longest first. A budget is CPU seconds with warm caches.
 # These write files that other steps read, so they finish first.
 GENERATE := dashboard-check:20 generate-check:20
-BUILD    := package-test-wheel:20 build:15 plugins:5
+BUILD    := package-test-wheel:20 build:30 plugins:20
 
 # The gate. Its budgets, and 100 s that are reserved for a simulation of the whole system, must fit into 15 minutes on two cores.
-GATE_CHECKS := lint:60 lint-python:10 format-check:10 tidy-check:5
+GATE_CHECKS := lint:90 lint-python:10 format-check:10 tidy-check:5
 GATE_DEMO   := demo:40
-GATE_TESTS  := test:600 race:200 package-test-quick:120 interop-quick:120 compatible-quick:120 network-test-quick:40
+GATE_TESTS  := test:600 race:160 compatible-quick:140 interop-quick:120 package-test-quick:80 network-test-quick:20
 
 # The full run. The steps of FULL_ALONE inject faults by the clock, and a starved cluster never finishes its graph.
 FULL_SETUP := golden:10 tour:20
-FULL_TESTS := race-long:800 interop:800 package-test-default:700 compatible:600 test-long:300 manual:300 dashboard-test:150 \
-  portable-test:100 ecosystem:100 conformance:100 dist:60 wire-check:10 dask-tests-reachable:600
+FULL_TESTS := interop:1200 race-long:800 package-test-default:600 test-long:500 compatible:500 manual:400 ecosystem:150 \
+  portable-test:150 dashboard-test:100 conformance:100 dist:60 wire-check:10 dask-tests-reachable:600
 FULL_ALONE := network-test:150 chaos:30
 
 RELEASE_TESTS := cross:600 dist:600 interop-oldest:300 package-test-oldest:100 package-test-newest:100 newest-go:100
 
-GATE := download:10 $(GENERATE) $(GATE_CHECKS) $(GATE_DEMO) $(BUILD) $(GATE_TESTS)
+GATE := download:20 $(GENERATE) $(GATE_CHECKS) $(GATE_DEMO) $(BUILD) $(GATE_TESTS)
 FULL := $(FULL_SETUP) $(FULL_TESTS) $(FULL_ALONE)
 
 # These steps download packages, so they use the host's network, one at a time. See isolate.sh.
