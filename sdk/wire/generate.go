@@ -5,3 +5,4 @@ package wire
 //go:generate ./generate.sh msg_worker
 //go:generate ./generate.sh msg_failure
 //go:generate ./generate.sh msg_data
+//go:generate ./generate.sh msg_generation

@@ -54,6 +54,9 @@ type StreamStart struct {
 
 	// Source is the client's address as the scheduler sees it, which reveals a proxy.
 	Source string `msg:"gdask_source,omitempty"`
+
+	// Generations reports that the scheduler repeats a [ClientGeneration].
+	Generations bool `msg:"gdask_generations,omitempty"`
 }
 
 // RevokeLocksOp (scheduler to client) tells a task's client that its worker has been removed, so it
@@ -78,6 +81,9 @@ type UpdateGraph struct {
 
 	// Program is the default for tasks that do not specify a program.
 	Program string `msg:"gdask_program,omitempty"`
+
+	// Generation numbers the submission within its client; see [ClientGeneration].
+	Generation int64 `msg:"gdask_generation,omitempty"`
 }
 
 // TaskDef describes one task in a graph. The scheduler reads every field except RunSpec,

@@ -1694,8 +1694,8 @@ func (z *ResumeClient) Msgsize() (s int) {
 func (z StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Epoch.IsZero() {
 		zb0001Len--
@@ -1712,6 +1712,10 @@ func (z StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Source == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Generations == false {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1749,6 +1753,11 @@ func (z StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_source"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x6f, 0x75, 0x72, 0x63, 0x65)
 			o = msgp.AppendString(o, z.Source)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "gdask_generations"
+			o = append(o, 0xb1, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+			o = msgp.AppendBool(o, z.Generations)
 		}
 	}
 	return
@@ -1837,6 +1846,12 @@ func (z *StreamStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Source")
 				return
 			}
+		case "gdask_generations":
+			z.Generations, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Generations")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1851,7 +1866,7 @@ func (z *StreamStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z StreamStart) Msgsize() (s int) {
-	s = 1 + 8 + msgp.StringPrefixSize + len(z.Warning) + 6 + msgp.StringPrefixSize + len(z.Error) + 12 + 1 + 8 + msgp.StringPrefixSize + len(z.Epoch.Cluster) + 7 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.Lost) + 17 + msgp.Float64Size + 13 + msgp.StringPrefixSize + len(z.Source)
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Warning) + 6 + msgp.StringPrefixSize + len(z.Error) + 12 + 1 + 8 + msgp.StringPrefixSize + len(z.Epoch.Cluster) + 7 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.Lost) + 17 + msgp.Float64Size + 13 + msgp.StringPrefixSize + len(z.Source) + 18 + msgp.BoolSize
 	return
 }
 
@@ -2357,8 +2372,8 @@ func (z UnsubscribeTopic) Msgsize() (s int) {
 func (z *UpdateGraph) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.Tasks.IsZero() {
 		zb0001Len--
@@ -2367,6 +2382,10 @@ func (z *UpdateGraph) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Program == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.Generation == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2449,6 +2468,11 @@ func (z *UpdateGraph) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_program"
 			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d)
 			o = msgp.AppendString(o, z.Program)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "gdask_generation"
+			o = append(o, 0xb0, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e)
+			o = msgp.AppendInt64(o, z.Generation)
 		}
 	}
 	return
@@ -2538,6 +2562,12 @@ func (z *UpdateGraph) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Program")
 				return
 			}
+		case "gdask_generation":
+			z.Generation, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Generation")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -2552,6 +2582,6 @@ func (z *UpdateGraph) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *UpdateGraph) Msgsize() (s int) {
-	s = 1 + 9 + z.ExprSer.Msgsize() + 5 + z.Keys.Msgsize() + 18 + z.InternalPriority.Msgsize() + 16 + z.SubmittingTask.Msgsize() + 13 + z.FifoTimeout.Msgsize() + 7 + z.Actors.Msgsize() + 5 + z.Code.Msgsize() + 12 + z.Annotations.Msgsize() + 14 + z.SpanMetadata.Msgsize() + 12 + z.Tasks.Msgsize() + 14 + msgp.StringPrefixSize + len(z.Program)
+	s = 1 + 9 + z.ExprSer.Msgsize() + 5 + z.Keys.Msgsize() + 18 + z.InternalPriority.Msgsize() + 16 + z.SubmittingTask.Msgsize() + 13 + z.FifoTimeout.Msgsize() + 7 + z.Actors.Msgsize() + 5 + z.Code.Msgsize() + 12 + z.Annotations.Msgsize() + 14 + z.SpanMetadata.Msgsize() + 12 + z.Tasks.Msgsize() + 14 + msgp.StringPrefixSize + len(z.Program) + 17 + msgp.Int64Size
 	return
 }

@@ -9,6 +9,14 @@ type UpdateData struct {
 	WhoHas KeyAddresses `msg:"who_has,omitzero"`
 	Nbytes KeySizes     `msg:"nbytes,omitzero"`
 	Client string       `msg:"client,omitempty"`
+
+	// Placement is a random number that both requests of one scatter share; see [ClaimValues]. Dask's
+	// workers reject it, so the worker's request has it only for gdask peers. gdask only.
+	Placement int64 `msg:"gdask_placement,omitempty"`
+
+	// Replace reports that the caller chose the keys, so that copies from an earlier scatter may hold
+	// other values. gdask only.
+	Replace bool `msg:"gdask_replace,omitempty"`
 }
 
 // UpdateDataReply is the response to UpdateData. It holds the sizes of the values as

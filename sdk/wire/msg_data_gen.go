@@ -10,8 +10,8 @@ import (
 func (z *UpdateData) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Report == false {
 		zb0001Len--
@@ -28,6 +28,14 @@ func (z *UpdateData) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Client == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Placement == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.Replace == false {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -68,6 +76,16 @@ func (z *UpdateData) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "client"
 			o = append(o, 0xa6, 0x63, 0x6c, 0x69, 0x65, 0x6e, 0x74)
 			o = msgp.AppendString(o, z.Client)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "gdask_placement"
+			o = append(o, 0xaf, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x6d, 0x65, 0x6e, 0x74)
+			o = msgp.AppendInt64(o, z.Placement)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "gdask_replace"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65)
+			o = msgp.AppendBool(o, z.Replace)
 		}
 	}
 	return
@@ -121,6 +139,18 @@ func (z *UpdateData) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Client")
 				return
 			}
+		case "gdask_placement":
+			z.Placement, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Placement")
+				return
+			}
+		case "gdask_replace":
+			z.Replace, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Replace")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -135,7 +165,7 @@ func (z *UpdateData) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *UpdateData) Msgsize() (s int) {
-	s = 1 + 5 + z.Data.Msgsize() + 7 + msgp.BoolSize + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Client)
+	s = 1 + 5 + z.Data.Msgsize() + 7 + msgp.BoolSize + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Client) + 16 + msgp.Int64Size + 14 + msgp.BoolSize
 	return
 }
 

@@ -44,6 +44,11 @@ type ComputeTask struct {
 	// that failed or died with a worker. They are sent only with [WorkerWantsOrigins]. gdask only.
 	Client          string `msg:"gdask_client,omitempty"`
 	EarlierAttempts int    `msg:"gdask_earlier_attempts,omitempty"`
+
+	// Generation is that of the key, and InputGenerations has that of each entry in WhoHas. They
+	// are sent only with [WorkerTracksGenerations]. gdask only.
+	Generation       int64   `msg:"gen,omitempty"`
+	InputGenerations []int64 `msg:"input_gens,omitempty,allownil"`
 }
 
 // WorkerWantsOrigins is the entry in a registration's extra field with which a worker asks
@@ -273,6 +278,9 @@ type WorkerDeath struct {
 type FreeKeys struct {
 	Keys       []Key  `msg:"keys"`
 	StimulusID string `msg:"stimulus_id"`
+
+	// Generation, if not zero, spares the keys of which the worker has another one. gdask only.
+	Generation int64 `msg:"gdask_generation,omitempty"`
 }
 
 // ReleaseWorkerData (worker to scheduler, "release-worker-data") is the response to
@@ -284,8 +292,9 @@ type ReleaseWorkerData struct {
 
 // AddKeys (worker to scheduler, "add-keys") reports replicas fetched from peers.
 type AddKeys struct {
-	Keys       []Key  `msg:"keys"`
-	StimulusID string `msg:"stimulus_id"`
+	Keys        []Key   `msg:"keys"`
+	StimulusID  string  `msg:"stimulus_id"`
+	Generations []int64 `msg:"gdask_generations,omitempty,allownil"` // of each key; gdask only
 }
 
 // LongRunning (worker to scheduler, "long-running") reports that a task seceded.
@@ -313,8 +322,9 @@ type RequestRefreshWhoHas struct {
 
 // RefreshWhoHas (scheduler to worker) is the response to RequestRefreshWhoHas.
 type RefreshWhoHas struct {
-	WhoHas     KeyAddresses `msg:"who_has"`
-	StimulusID string       `msg:"stimulus_id"`
+	WhoHas      KeyAddresses `msg:"who_has"`
+	StimulusID  string       `msg:"stimulus_id"`
+	Generations []int64      `msg:"gdask_generations,omitempty,allownil"` // of each key; gdask only
 }
 
 // SilentHolderStimulus marks a RefreshWhoHas whose holders replace those that the worker is fetching from.
@@ -336,9 +346,10 @@ type StealResponse struct {
 
 // AcquireReplicas (scheduler to worker) asks the worker to fetch replicas.
 type AcquireReplicas struct {
-	WhoHas     KeyAddresses `msg:"who_has"`
-	Nbytes     KeySizes     `msg:"nbytes"`
-	StimulusID string       `msg:"stimulus_id"`
+	WhoHas      KeyAddresses `msg:"who_has"`
+	Nbytes      KeySizes     `msg:"nbytes"`
+	StimulusID  string       `msg:"stimulus_id"`
+	Generations []int64      `msg:"gdask_generations,omitempty,allownil"` // of each key; gdask only
 }
 
 // RemoveReplicas (scheduler to worker) asks the worker to drop replicas.

@@ -9,24 +9,45 @@ import (
 // MarshalMsg implements msgp.Marshaler
 func (z *AcquireReplicas) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 3
-	// string "who_has"
-	o = append(o, 0x83, 0xa7, 0x77, 0x68, 0x6f, 0x5f, 0x68, 0x61, 0x73)
-	o, err = z.WhoHas.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "WhoHas")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Generations == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
-	// string "nbytes"
-	o = append(o, 0xa6, 0x6e, 0x62, 0x79, 0x74, 0x65, 0x73)
-	o, err = z.Nbytes.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "Nbytes")
-		return
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "who_has"
+		o = append(o, 0xa7, 0x77, 0x68, 0x6f, 0x5f, 0x68, 0x61, 0x73)
+		o, err = z.WhoHas.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "WhoHas")
+			return
+		}
+		// string "nbytes"
+		o = append(o, 0xa6, 0x6e, 0x62, 0x79, 0x74, 0x65, 0x73)
+		o, err = z.Nbytes.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Nbytes")
+			return
+		}
+		// string "stimulus_id"
+		o = append(o, 0xab, 0x73, 0x74, 0x69, 0x6d, 0x75, 0x6c, 0x75, 0x73, 0x5f, 0x69, 0x64)
+		o = msgp.AppendString(o, z.StimulusID)
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "gdask_generations"
+			o = append(o, 0xb1, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Generations)))
+			for za0001 := range z.Generations {
+				o = msgp.AppendInt64(o, z.Generations[za0001])
+			}
+		}
 	}
-	// string "stimulus_id"
-	o = append(o, 0xab, 0x73, 0x74, 0x69, 0x6d, 0x75, 0x6c, 0x75, 0x73, 0x5f, 0x69, 0x64)
-	o = msgp.AppendString(o, z.StimulusID)
 	return
 }
 
@@ -66,6 +87,30 @@ func (z *AcquireReplicas) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "StimulusID")
 				return
 			}
+		case "gdask_generations":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Generations = nil
+			} else {
+				var zb0002 uint32
+				zb0002, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Generations")
+					return
+				}
+				if z.Generations != nil && cap(z.Generations) >= int(zb0002) {
+					z.Generations = (z.Generations)[:zb0002]
+				} else {
+					z.Generations = make([]int64, zb0002)
+				}
+				for za0001 := range z.Generations {
+					z.Generations[za0001], bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Generations", za0001)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -80,27 +125,48 @@ func (z *AcquireReplicas) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *AcquireReplicas) Msgsize() (s int) {
-	s = 1 + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID)
+	s = 1 + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 18 + msgp.ArrayHeaderSize + (len(z.Generations) * (msgp.Int64Size))
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
 func (z *AddKeys) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 2
-	// string "keys"
-	o = append(o, 0x82, 0xa4, 0x6b, 0x65, 0x79, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
-	for za0001 := range z.Keys {
-		o, err = z.Keys[za0001].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Keys", za0001)
-			return
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Generations == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "keys"
+		o = append(o, 0xa4, 0x6b, 0x65, 0x79, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
+		for za0001 := range z.Keys {
+			o, err = z.Keys[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Keys", za0001)
+				return
+			}
+		}
+		// string "stimulus_id"
+		o = append(o, 0xab, 0x73, 0x74, 0x69, 0x6d, 0x75, 0x6c, 0x75, 0x73, 0x5f, 0x69, 0x64)
+		o = msgp.AppendString(o, z.StimulusID)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "gdask_generations"
+			o = append(o, 0xb1, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Generations)))
+			for za0002 := range z.Generations {
+				o = msgp.AppendInt64(o, z.Generations[za0002])
+			}
 		}
 	}
-	// string "stimulus_id"
-	o = append(o, 0xab, 0x73, 0x74, 0x69, 0x6d, 0x75, 0x6c, 0x75, 0x73, 0x5f, 0x69, 0x64)
-	o = msgp.AppendString(o, z.StimulusID)
 	return
 }
 
@@ -147,6 +213,30 @@ func (z *AddKeys) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "StimulusID")
 				return
 			}
+		case "gdask_generations":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Generations = nil
+			} else {
+				var zb0003 uint32
+				zb0003, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Generations")
+					return
+				}
+				if z.Generations != nil && cap(z.Generations) >= int(zb0003) {
+					z.Generations = (z.Generations)[:zb0003]
+				} else {
+					z.Generations = make([]int64, zb0003)
+				}
+				for za0002 := range z.Generations {
+					z.Generations[za0002], bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Generations", za0002)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -165,7 +255,7 @@ func (z *AddKeys) Msgsize() (s int) {
 	for za0001 := range z.Keys {
 		s += z.Keys[za0001].Msgsize()
 	}
-	s += 12 + msgp.StringPrefixSize + len(z.StimulusID)
+	s += 12 + msgp.StringPrefixSize + len(z.StimulusID) + 18 + msgp.ArrayHeaderSize + (len(z.Generations) * (msgp.Int64Size))
 	return
 }
 
@@ -508,8 +598,8 @@ func (z *CapturedOutput) Msgsize() (s int) {
 func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(19)
-	var zb0001Mask uint32 /* 19 bits */
+	zb0001Len := uint32(21)
+	var zb0001Mask uint32 /* 21 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -542,6 +632,14 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.EarlierAttempts == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40000
+	}
+	if z.Generation == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x80000
+	}
+	if z.InputGenerations == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -663,6 +761,19 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_earlier_attempts"
 			o = append(o, 0xb6, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72, 0x5f, 0x61, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74, 0x73)
 			o = msgp.AppendInt(o, z.EarlierAttempts)
+		}
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+			// string "gen"
+			o = append(o, 0xa3, 0x67, 0x65, 0x6e)
+			o = msgp.AppendInt64(o, z.Generation)
+		}
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+			// string "input_gens"
+			o = append(o, 0xaa, 0x69, 0x6e, 0x70, 0x75, 0x74, 0x5f, 0x67, 0x65, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.InputGenerations)))
+			for za0002 := range z.InputGenerations {
+				o = msgp.AppendInt64(o, z.InputGenerations[za0002])
+			}
 		}
 	}
 	return
@@ -829,6 +940,36 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "EarlierAttempts")
 				return
 			}
+		case "gen":
+			z.Generation, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Generation")
+				return
+			}
+		case "input_gens":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.InputGenerations = nil
+			} else {
+				var zb0003 uint32
+				zb0003, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "InputGenerations")
+					return
+				}
+				if z.InputGenerations != nil && cap(z.InputGenerations) >= int(zb0003) {
+					z.InputGenerations = (z.InputGenerations)[:zb0003]
+				} else {
+					z.InputGenerations = make([]int64, zb0003)
+				}
+				for za0002 := range z.InputGenerations {
+					z.InputGenerations[za0002], bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "InputGenerations", za0002)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -849,27 +990,45 @@ func (z *ComputeTask) Msgsize() (s int) {
 	} else {
 		s += z.Item.Msgsize()
 	}
-	s += 13 + msgp.StringPrefixSize + len(z.Client) + 23 + msgp.IntSize
+	s += 13 + msgp.StringPrefixSize + len(z.Client) + 23 + msgp.IntSize + 4 + msgp.Int64Size + 11 + msgp.ArrayHeaderSize + (len(z.InputGenerations) * (msgp.Int64Size))
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
 func (z *FreeKeys) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 2
-	// string "keys"
-	o = append(o, 0x82, 0xa4, 0x6b, 0x65, 0x79, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
-	for za0001 := range z.Keys {
-		o, err = z.Keys[za0001].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Keys", za0001)
-			return
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Generation == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "keys"
+		o = append(o, 0xa4, 0x6b, 0x65, 0x79, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
+		for za0001 := range z.Keys {
+			o, err = z.Keys[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Keys", za0001)
+				return
+			}
+		}
+		// string "stimulus_id"
+		o = append(o, 0xab, 0x73, 0x74, 0x69, 0x6d, 0x75, 0x6c, 0x75, 0x73, 0x5f, 0x69, 0x64)
+		o = msgp.AppendString(o, z.StimulusID)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "gdask_generation"
+			o = append(o, 0xb0, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e)
+			o = msgp.AppendInt64(o, z.Generation)
 		}
 	}
-	// string "stimulus_id"
-	o = append(o, 0xab, 0x73, 0x74, 0x69, 0x6d, 0x75, 0x6c, 0x75, 0x73, 0x5f, 0x69, 0x64)
-	o = msgp.AppendString(o, z.StimulusID)
 	return
 }
 
@@ -916,6 +1075,12 @@ func (z *FreeKeys) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "StimulusID")
 				return
 			}
+		case "gdask_generation":
+			z.Generation, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Generation")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -934,7 +1099,7 @@ func (z *FreeKeys) Msgsize() (s int) {
 	for za0001 := range z.Keys {
 		s += z.Keys[za0001].Msgsize()
 	}
-	s += 12 + msgp.StringPrefixSize + len(z.StimulusID)
+	s += 12 + msgp.StringPrefixSize + len(z.StimulusID) + 17 + msgp.Int64Size
 	return
 }
 
@@ -1725,17 +1890,38 @@ func (z *OutputChunk) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *RefreshWhoHas) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 2
-	// string "who_has"
-	o = append(o, 0x82, 0xa7, 0x77, 0x68, 0x6f, 0x5f, 0x68, 0x61, 0x73)
-	o, err = z.WhoHas.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "WhoHas")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Generations == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
 	}
-	// string "stimulus_id"
-	o = append(o, 0xab, 0x73, 0x74, 0x69, 0x6d, 0x75, 0x6c, 0x75, 0x73, 0x5f, 0x69, 0x64)
-	o = msgp.AppendString(o, z.StimulusID)
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "who_has"
+		o = append(o, 0xa7, 0x77, 0x68, 0x6f, 0x5f, 0x68, 0x61, 0x73)
+		o, err = z.WhoHas.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "WhoHas")
+			return
+		}
+		// string "stimulus_id"
+		o = append(o, 0xab, 0x73, 0x74, 0x69, 0x6d, 0x75, 0x6c, 0x75, 0x73, 0x5f, 0x69, 0x64)
+		o = msgp.AppendString(o, z.StimulusID)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "gdask_generations"
+			o = append(o, 0xb1, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Generations)))
+			for za0001 := range z.Generations {
+				o = msgp.AppendInt64(o, z.Generations[za0001])
+			}
+		}
+	}
 	return
 }
 
@@ -1769,6 +1955,30 @@ func (z *RefreshWhoHas) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "StimulusID")
 				return
 			}
+		case "gdask_generations":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Generations = nil
+			} else {
+				var zb0002 uint32
+				zb0002, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Generations")
+					return
+				}
+				if z.Generations != nil && cap(z.Generations) >= int(zb0002) {
+					z.Generations = (z.Generations)[:zb0002]
+				} else {
+					z.Generations = make([]int64, zb0002)
+				}
+				for za0001 := range z.Generations {
+					z.Generations[za0001], bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Generations", za0001)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1783,7 +1993,7 @@ func (z *RefreshWhoHas) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *RefreshWhoHas) Msgsize() (s int) {
-	s = 1 + 8 + z.WhoHas.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID)
+	s = 1 + 8 + z.WhoHas.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 18 + msgp.ArrayHeaderSize + (len(z.Generations) * (msgp.Int64Size))
 	return
 }
 

@@ -27,7 +27,8 @@ type RegisterWorker struct {
 	Runtimes []string `msg:"runtimes,omitempty,allownil"`
 
 	// Held lists the results that a reconnecting worker still holds. gdask only.
-	Held KeySizes `msg:"held,omitzero"`
+	Held            KeySizes `msg:"held,omitzero"`
+	HeldGenerations []int64  `msg:"gdask_held_generations,omitempty,allownil"` // of each entry in Held
 
 	// Program is the SHA-256 of the worker's executable, if known. gdask only.
 	Program string `msg:"program,omitempty"`
@@ -91,9 +92,10 @@ type StreamReceived struct {
 
 // RunningTask is a run that began before the worker lost its connection.
 type RunningTask struct {
-	Key     Key   `msg:"key"`
-	RunID   int64 `msg:"run_id"`
-	Seceded bool  `msg:"seceded,omitempty"`
+	Key        Key   `msg:"key"`
+	RunID      int64 `msg:"run_id"`
+	Seceded    bool  `msg:"seceded,omitempty"`
+	Generation int64 `msg:"generation,omitempty"`
 }
 
 // RegisterWorkerReply is the response to RegisterWorker, sent as a plain map.
@@ -117,6 +119,9 @@ type RegisterWorkerReply struct {
 
 	// Grace is the number of seconds for which the scheduler keeps an absent worker. gdask only.
 	Grace float64 `msg:"gdask_grace,omitempty"`
+
+	// Generations reports that the scheduler accepts [WorkerTracksGenerations]. gdask only.
+	Generations bool `msg:"gdask_generations,omitempty"`
 
 	// Received is the number of stream messages received, in response to ResumeWorker.
 	Received int64 `msg:"gdask_received,omitempty"`

@@ -570,8 +570,8 @@ func (z *LogEvent) Msgsize() (s int) {
 func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(30)
-	var zb0001Mask uint32 /* 30 bits */
+	zb0001Len := uint32(31)
+	var zb0001Mask uint32 /* 31 bits */
 	_ = zb0001Mask
 	if z.Runtimes == nil {
 		zb0001Len--
@@ -581,49 +581,53 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x40000
 	}
-	if z.Program == "" {
+	if z.HeldGenerations == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80000
 	}
-	if z.Platform == "" {
+	if z.Program == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100000
 	}
-	if z.Python == false {
+	if z.Platform == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200000
 	}
-	if z.Running == nil {
+	if z.Python == false {
 		zb0001Len--
 		zb0001Mask |= 0x400000
 	}
-	if z.Outcomes == nil {
+	if z.Running == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800000
 	}
-	if z.Stopping == nil {
+	if z.Outcomes == nil {
 		zb0001Len--
 		zb0001Mask |= 0x1000000
 	}
-	if z.Stream == "" {
+	if z.Stopping == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2000000
 	}
-	if z.Environments == false {
+	if z.Stream == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4000000
 	}
-	if z.Binding == "" {
+	if z.Environments == false {
 		zb0001Len--
 		zb0001Mask |= 0x8000000
 	}
-	if z.Refused == "" {
+	if z.Binding == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10000000
 	}
-	if z.Refusal == "" {
+	if z.Refused == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20000000
+	}
+	if z.Refusal == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -731,105 +735,89 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+			// string "gdask_held_generations"
+			o = append(o, 0xb6, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x68, 0x65, 0x6c, 0x64, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.HeldGenerations)))
+			for za0002 := range z.HeldGenerations {
+				o = msgp.AppendInt64(o, z.HeldGenerations[za0002])
+			}
+		}
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "program"
 			o = append(o, 0xa7, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d)
 			o = msgp.AppendString(o, z.Program)
 		}
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "platform"
 			o = append(o, 0xa8, 0x70, 0x6c, 0x61, 0x74, 0x66, 0x6f, 0x72, 0x6d)
 			o = msgp.AppendString(o, z.Platform)
 		}
-		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
 			// string "gdask_python"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x70, 0x79, 0x74, 0x68, 0x6f, 0x6e)
 			o = msgp.AppendBool(o, z.Python)
 		}
-		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
 			// string "gdask_running"
 			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x75, 0x6e, 0x6e, 0x69, 0x6e, 0x67)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Running)))
-			for za0002 := range z.Running {
-				// check for omitted fields
-				zb0002Len := uint32(3)
-				var zb0002Mask uint8 /* 3 bits */
-				_ = zb0002Mask
-				if z.Running[za0002].Seceded == false {
-					zb0002Len--
-					zb0002Mask |= 0x4
-				}
-				// variable map header, size zb0002Len
-				o = append(o, 0x80|uint8(zb0002Len))
-
-				// skip if no fields are to be emitted
-				if zb0002Len != 0 {
-					// string "key"
-					o = append(o, 0xa3, 0x6b, 0x65, 0x79)
-					o, err = z.Running[za0002].Key.MarshalMsg(o)
-					if err != nil {
-						err = msgp.WrapError(err, "Running", za0002, "Key")
-						return
-					}
-					// string "run_id"
-					o = append(o, 0xa6, 0x72, 0x75, 0x6e, 0x5f, 0x69, 0x64)
-					o = msgp.AppendInt64(o, z.Running[za0002].RunID)
-					if (zb0002Mask & 0x4) == 0 { // if not omitted
-						// string "seceded"
-						o = append(o, 0xa7, 0x73, 0x65, 0x63, 0x65, 0x64, 0x65, 0x64)
-						o = msgp.AppendBool(o, z.Running[za0002].Seceded)
-					}
-				}
-			}
-		}
-		if (zb0001Mask & 0x800000) == 0 { // if not omitted
-			// string "gdask_outcomes"
-			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6f, 0x75, 0x74, 0x63, 0x6f, 0x6d, 0x65, 0x73)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Outcomes)))
-			for za0003 := range z.Outcomes {
-				if z.Outcomes[za0003] == nil {
-					o = msgp.AppendNil(o)
-				} else {
-					o, err = z.Outcomes[za0003].MarshalMsg(o)
-					if err != nil {
-						err = msgp.WrapError(err, "Outcomes", za0003)
-						return
-					}
-				}
-			}
-		}
-		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
-			// string "gdask_stopping"
-			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x74, 0x6f, 0x70, 0x70, 0x69, 0x6e, 0x67)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Stopping)))
-			for za0004 := range z.Stopping {
-				o, err = z.Stopping[za0004].MarshalMsg(o)
+			for za0003 := range z.Running {
+				o, err = z.Running[za0003].MarshalMsg(o)
 				if err != nil {
-					err = msgp.WrapError(err, "Stopping", za0004)
+					err = msgp.WrapError(err, "Running", za0003)
 					return
 				}
 			}
 		}
+		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
+			// string "gdask_outcomes"
+			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6f, 0x75, 0x74, 0x63, 0x6f, 0x6d, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Outcomes)))
+			for za0004 := range z.Outcomes {
+				if z.Outcomes[za0004] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Outcomes[za0004].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Outcomes", za0004)
+						return
+					}
+				}
+			}
+		}
 		if (zb0001Mask & 0x2000000) == 0 { // if not omitted
+			// string "gdask_stopping"
+			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x74, 0x6f, 0x70, 0x70, 0x69, 0x6e, 0x67)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Stopping)))
+			for za0005 := range z.Stopping {
+				o, err = z.Stopping[za0005].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Stopping", za0005)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x4000000) == 0 { // if not omitted
 			// string "gdask_stream"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x74, 0x72, 0x65, 0x61, 0x6d)
 			o = msgp.AppendString(o, z.Stream)
 		}
-		if (zb0001Mask & 0x4000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
 			// string "gdask_environments"
 			o = append(o, 0xb2, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74, 0x73)
 			o = msgp.AppendBool(o, z.Environments)
 		}
-		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
 			// string "gdask_binding"
 			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x62, 0x69, 0x6e, 0x64, 0x69, 0x6e, 0x67)
 			o = msgp.AppendString(o, z.Binding)
 		}
-		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
 			// string "gdask_refused"
 			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x66, 0x75, 0x73, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Refused)
 		}
-		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
 			// string "gdask_refusal"
 			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x66, 0x75, 0x73, 0x61, 0x6c)
 			o = msgp.AppendString(o, z.Refusal)
@@ -988,6 +976,30 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Held")
 				return
 			}
+		case "gdask_held_generations":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.HeldGenerations = nil
+			} else {
+				var zb0003 uint32
+				zb0003, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "HeldGenerations")
+					return
+				}
+				if z.HeldGenerations != nil && cap(z.HeldGenerations) >= int(zb0003) {
+					z.HeldGenerations = (z.HeldGenerations)[:zb0003]
+				} else {
+					z.HeldGenerations = make([]int64, zb0003)
+				}
+				for za0002 := range z.HeldGenerations {
+					z.HeldGenerations[za0002], bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "HeldGenerations", za0002)
+						return
+					}
+				}
+			}
 		case "program":
 			z.Program, bts, err = readSharedText(bts)
 			if err != nil {
@@ -1011,57 +1023,22 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				bts = bts[1:]
 				z.Running = nil
 			} else {
-				var zb0003 uint32
-				zb0003, bts, err = readListHeader(bts)
+				var zb0004 uint32
+				zb0004, bts, err = readListHeader(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Running")
 					return
 				}
-				if z.Running != nil && cap(z.Running) >= int(zb0003) {
-					z.Running = (z.Running)[:zb0003]
+				if z.Running != nil && cap(z.Running) >= int(zb0004) {
+					z.Running = (z.Running)[:zb0004]
 				} else {
-					z.Running = make([]RunningTask, zb0003)
+					z.Running = make([]RunningTask, zb0004)
 				}
-				for za0002 := range z.Running {
-					var zb0004 uint32
-					zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+				for za0003 := range z.Running {
+					bts, err = z.Running[za0003].UnmarshalMsg(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Running", za0002)
+						err = msgp.WrapError(err, "Running", za0003)
 						return
-					}
-					for zb0004 > 0 {
-						zb0004--
-						field, bts, err = msgp.ReadMapKeyZC(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Running", za0002)
-							return
-						}
-						switch msgp.UnsafeString(field) {
-						case "key":
-							bts, err = z.Running[za0002].Key.UnmarshalMsg(bts)
-							if err != nil {
-								err = msgp.WrapError(err, "Running", za0002, "Key")
-								return
-							}
-						case "run_id":
-							z.Running[za0002].RunID, bts, err = readInt64(bts)
-							if err != nil {
-								err = msgp.WrapError(err, "Running", za0002, "RunID")
-								return
-							}
-						case "seceded":
-							z.Running[za0002].Seceded, bts, err = readBool(bts)
-							if err != nil {
-								err = msgp.WrapError(err, "Running", za0002, "Seceded")
-								return
-							}
-						default:
-							bts, err = skip(bts)
-							if err != nil {
-								err = msgp.WrapError(err, "Running", za0002)
-								return
-							}
-						}
 					}
 				}
 			}
@@ -1081,20 +1058,20 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				} else {
 					z.Outcomes = make([]*Outcome, zb0005)
 				}
-				for za0003 := range z.Outcomes {
+				for za0004 := range z.Outcomes {
 					if msgp.IsNil(bts) {
 						bts, err = msgp.ReadNilBytes(bts)
 						if err != nil {
 							return
 						}
-						z.Outcomes[za0003] = nil
+						z.Outcomes[za0004] = nil
 					} else {
-						if z.Outcomes[za0003] == nil {
-							z.Outcomes[za0003] = new(Outcome)
+						if z.Outcomes[za0004] == nil {
+							z.Outcomes[za0004] = new(Outcome)
 						}
-						bts, err = z.Outcomes[za0003].UnmarshalMsg(bts)
+						bts, err = z.Outcomes[za0004].UnmarshalMsg(bts)
 						if err != nil {
-							err = msgp.WrapError(err, "Outcomes", za0003)
+							err = msgp.WrapError(err, "Outcomes", za0004)
 							return
 						}
 					}
@@ -1116,10 +1093,10 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				} else {
 					z.Stopping = make([]Key, zb0006)
 				}
-				for za0004 := range z.Stopping {
-					bts, err = z.Stopping[za0004].UnmarshalMsg(bts)
+				for za0005 := range z.Stopping {
+					bts, err = z.Stopping[za0005].UnmarshalMsg(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Stopping", za0004)
+						err = msgp.WrapError(err, "Stopping", za0005)
 						return
 					}
 				}
@@ -1172,21 +1149,21 @@ func (z *RegisterWorker) Msgsize() (s int) {
 	for za0001 := range z.Runtimes {
 		s += msgp.StringPrefixSize + len(z.Runtimes[za0001])
 	}
-	s += 5 + z.Held.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Program) + 9 + msgp.StringPrefixSize + len(z.Platform) + 13 + msgp.BoolSize + 14 + msgp.ArrayHeaderSize
-	for za0002 := range z.Running {
-		s += 1 + 4 + z.Running[za0002].Key.Msgsize() + 7 + msgp.Int64Size + 8 + msgp.BoolSize
+	s += 5 + z.Held.Msgsize() + 23 + msgp.ArrayHeaderSize + (len(z.HeldGenerations) * (msgp.Int64Size)) + 8 + msgp.StringPrefixSize + len(z.Program) + 9 + msgp.StringPrefixSize + len(z.Platform) + 13 + msgp.BoolSize + 14 + msgp.ArrayHeaderSize
+	for za0003 := range z.Running {
+		s += z.Running[za0003].Msgsize()
 	}
 	s += 15 + msgp.ArrayHeaderSize
-	for za0003 := range z.Outcomes {
-		if z.Outcomes[za0003] == nil {
+	for za0004 := range z.Outcomes {
+		if z.Outcomes[za0004] == nil {
 			s += msgp.NilSize
 		} else {
-			s += z.Outcomes[za0003].Msgsize()
+			s += z.Outcomes[za0004].Msgsize()
 		}
 	}
 	s += 15 + msgp.ArrayHeaderSize
-	for za0004 := range z.Stopping {
-		s += z.Stopping[za0004].Msgsize()
+	for za0005 := range z.Stopping {
+		s += z.Stopping[za0005].Msgsize()
 	}
 	s += 13 + msgp.StringPrefixSize + len(z.Stream) + 19 + msgp.BoolSize + 14 + msgp.StringPrefixSize + len(z.Binding) + 14 + msgp.StringPrefixSize + len(z.Refused) + 14 + msgp.StringPrefixSize + len(z.Refusal)
 	return
@@ -1196,8 +1173,8 @@ func (z *RegisterWorker) Msgsize() (s int) {
 func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.Message == "" {
 		zb0001Len--
@@ -1227,9 +1204,13 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Received == 0 {
+	if z.Generations == false {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Received == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1300,6 +1281,11 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendFloat64(o, z.Grace)
 		}
 		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "gdask_generations"
+			o = append(o, 0xb1, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+			o = msgp.AppendBool(o, z.Generations)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "gdask_received"
 			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x63, 0x65, 0x69, 0x76, 0x65, 0x64)
 			o = msgp.AppendInt64(o, z.Received)
@@ -1414,6 +1400,12 @@ func (z *RegisterWorkerReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Grace")
 				return
 			}
+		case "gdask_generations":
+			z.Generations, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Generations")
+				return
+			}
 		case "gdask_received":
 			z.Received, bts, err = readInt64(bts)
 			if err != nil {
@@ -1441,7 +1433,7 @@ func (z *RegisterWorkerReply) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
 		}
 	}
-	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize() + 12 + msgp.Float64Size + 15 + msgp.Int64Size
+	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize() + 12 + msgp.Float64Size + 18 + msgp.BoolSize + 15 + msgp.Int64Size
 	return
 }
 
@@ -1589,12 +1581,16 @@ func (z *ResumeWorker) Msgsize() (s int) {
 func (z *RunningTask) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Seceded == false {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Generation == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1615,6 +1611,11 @@ func (z *RunningTask) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "seceded"
 			o = append(o, 0xa7, 0x73, 0x65, 0x63, 0x65, 0x64, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Seceded)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "generation"
+			o = append(o, 0xaa, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e)
+			o = msgp.AppendInt64(o, z.Generation)
 		}
 	}
 	return
@@ -1656,6 +1657,12 @@ func (z *RunningTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Seceded")
 				return
 			}
+		case "generation":
+			z.Generation, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Generation")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1670,7 +1677,7 @@ func (z *RunningTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *RunningTask) Msgsize() (s int) {
-	s = 1 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 8 + msgp.BoolSize
+	s = 1 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 8 + msgp.BoolSize + 11 + msgp.Int64Size
 	return
 }
 

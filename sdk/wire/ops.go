@@ -59,6 +59,9 @@ var ops = map[string]func() Msg{
 	"gdask-outcomes-saved":      func() Msg { return new(OutcomesSaved) },
 	"gdask-resume-worker":       func() Msg { return new(ResumeWorker) },
 	"gdask-received":            func() Msg { return new(StreamReceived) },
+	"gdask-claim":               func() Msg { return new(ClaimValues) },
+	"gdask-claimed":             func() Msg { return new(ValuesClaimed) },
+	"gdask-generation":          func() Msg { return new(ClientGeneration) },
 	"gdask-switch-environment":  func() Msg { return new(SwitchEnvironment) },
 }
 
@@ -332,6 +335,15 @@ func (*ConfirmMessages) Op() string { return "confirm-messages" }
 
 // Op implements Msg.
 func (*MessagesConfirmed) Op() string { return "messages-confirmed" }
+
+// Op implements Msg.
+func (*ClaimValues) Op() string { return "gdask-claim" }
+
+// Op implements Msg.
+func (*ValuesClaimed) Op() string { return "gdask-claimed" }
+
+// Op implements Msg.
+func (*ClientGeneration) Op() string { return "gdask-generation" }
 
 // RestartsOp is the message that a scheduler sends to gdask clients when it shuts down
 // and its successor will resume their tasks. Requests that have not received a response
