@@ -222,11 +222,13 @@ func (d *decoder) record() {
 	case tagGraph:
 		r = d.graph()
 	case tagData:
-		r = &record.Data{Keys: d.keyList()}
+		data := &record.Data{}
+		data.Keys = d.keyList(&data.KeyGeneration)
+		r = data
 	case tagWant:
-		r = allocValue(&d.wants, record.Want{Client: d.name(), Keys: d.keyList()})
+		r = allocValue(&d.wants, record.Want{Client: d.name(), Keys: d.keyList(nil)})
 	case tagRelease:
-		r = allocValue(&d.releases, record.Release{Client: d.name(), Keys: d.keyList()})
+		r = allocValue(&d.releases, record.Release{Client: d.name(), Keys: d.keyList(nil)})
 	case tagAmend:
 		a := &record.Amend{Key: d.key()}
 		d.entry(&a.Amendment)
@@ -250,13 +252,17 @@ func (d *decoder) record() {
 	d.records = append(d.records, r)
 }
 
-func (d *decoder) keyList() (keys []wire.Key) {
+// keyList reads a record's keys, and their generation if that is not nil.
+func (d *decoder) keyList(generation *int64) (keys []wire.Key) {
 	for d.inRecord() {
-		if d.tag == tagCount && keys == nil {
+		switch {
+		case d.tag == tagCount && keys == nil:
 			count := int(max(min(d.n, d.size/2), 0)) // not trusted beyond the size of the file
 			keys = allocSlice(&d.keys, count, blockSize/16)[:0]
-		} else if d.tag == tagKey {
+		case d.tag == tagKey:
 			keys = append(keys, d.key())
+		case d.tag == tagKeyGeneration && generation != nil:
+			*generation = d.n
 		}
 	}
 	return keys
@@ -316,6 +322,8 @@ func (d *decoder) graph() *record.Graph {
 			g.Python = d.name()
 		case tagGeneration:
 			g.Generation = d.float()
+		case tagKeyGeneration:
+			g.KeyGeneration = d.n
 		case tagCount:
 			remaining = d.n
 		}

@@ -64,6 +64,8 @@ const (
 	tagActor      = 136
 	tagTimeout    = 137
 	tagSameFrame  = 138 // repeats a tagSharedFrame, counted from 0 in each group
+
+	tagKeyGeneration = 139 // of a graph's tasks or of scattered keys
 )
 
 // bufferSize is how much is collected for a frame, and the size from which values are
@@ -187,6 +189,7 @@ func (e *encoder) record(r record.Record) {
 		e.graph(r)
 	case *record.Data:
 		e.keys(tagData, "", r.Keys)
+		e.number(tagKeyGeneration, r.KeyGeneration)
 	case *record.Want:
 		e.keys(tagWant, r.Client, r.Keys)
 	case *record.Release:
@@ -240,6 +243,7 @@ func (e *encoder) graph(g *record.Graph) {
 	e.optionalText(tagGraphProgram, g.Program)
 	e.optionalText(tagGraphPython, g.Python)
 	e.float(tagGeneration, g.Generation)
+	e.number(tagKeyGeneration, g.KeyGeneration)
 	e.number(tagCount, int64(len(g.Tasks)))
 
 	var lost []*record.Amend

@@ -56,7 +56,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 		return
 	}
 
-	start := &wire.StreamStart{Epoch: l.session.Epoch(), Lost: l.session.Incomplete()}
+	start := &wire.StreamStart{Epoch: l.session.Epoch(), Lost: l.session.Incomplete(), Generations: true}
 	if c.Peer().GDask > 0 {
 		start.LockGrace = lockGrace.Seconds()
 		if socket := tcpsocket.Of(c.NetConn()); socket != nil {
@@ -206,6 +206,8 @@ func (r *clientReader) handle(m wire.Msg) {
 		r.apply(state.CancelKeys{Client: r.id, Keys: m.Keys, Force: m.Force, Reason: m.Reason, Msg: m.Msg})
 	case *wire.ReportKey:
 		r.apply(state.ReportKey{Client: r.id, Key: m.Key})
+	case *wire.ClientGeneration:
+		r.apply(state.ClientGeneration{Client: r.id, Generation: m.Generation})
 	case *wire.HeartbeatClient:
 		r.do(func() {
 			l.session.AfterSync(func() { // the reply acknowledges the earlier messages
@@ -297,13 +299,13 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		r.apply(state.ReadingGraph{Start: start, Done: true})
 
 		if err != nil {
-			r.failGraph(m.Keys, err)
+			r.failGraph(m, err)
 			return
 		}
 	}
 
 	if err := sharedspec.Link(tasks); err != nil {
-		r.failGraph(m.Keys, err)
+		r.failGraph(m, err)
 		return
 	}
 
@@ -333,6 +335,7 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		SubmittingTask: m.SubmittingTask,
 		FifoTimeout:    time.Duration(float64(m.FifoTimeout) * float64(time.Second)),
 		StimulusID:     stimulus,
+		Generation:     m.Generation,
 	})
 }
 
@@ -363,7 +366,8 @@ func (r *clientReader) readGraph(m *wire.UpdateGraph) ([]wire.TaskDef, error) {
 }
 
 // failGraph reports err for every requested key of a graph that could not be read.
-func (r *clientReader) failGraph(keys wire.KeySet, err error) {
+func (r *clientReader) failGraph(m *wire.UpdateGraph, err error) {
+	keys := m.Keys
 	r.l.log.Warn("failed to read graph", "client", r.id, "keys", len(keys), "error", err)
 	failure := wire.TaskErred{
 		Exception:     wire.BytesOpaque(pickle.Error("RuntimeError", err.Error())),
@@ -379,7 +383,12 @@ func (r *clientReader) failGraph(keys wire.KeySet, err error) {
 		}
 	}
 
+	if m.Generation != 0 {
+		r.apply(state.ClientGeneration{Client: r.id, Generation: m.Generation})
+	}
+
 	r.do(func() {
+		r.l.session.Flush() // the errors bypass the state machine's messages, which must come first
 		for _, k := range keys {
 			one := failure
 			one.Key = k
@@ -428,6 +437,9 @@ func ReadUpdateData(r *message.Fields, owner string) (state.UpdateData, error) {
 	if r.Has("client") {
 		e.Client = r.Text("client")
 	}
+
+	e.Replace = r.Bool("gdask_replace", false)
+	e.Placement, _, _ = msgp.ReadInt64Bytes(r.Raw("gdask_placement")) // 0 from senders that name none
 
 	for name, into := range map[string]msgp.Unmarshaler{"who_has": &e.WhoHas, "nbytes": &e.Nbytes} {
 		if !r.Has(name) {

@@ -113,6 +113,7 @@ func (l *Loop) registrationReply(w *session.Worker) *wire.RegisterWorkerReply {
 		Epoch:             l.session.Epoch(),
 	}
 	if w.GDask {
+		reply.Generations = true
 		reply.Grace = max(l.options.WorkerGrace, 0).Seconds()
 	}
 	return reply

@@ -114,7 +114,7 @@ func (s *Session) ScatterTargets(names []string, python bool) []*Worker {
 		return w.Status != "running" || s.machine.IsSwitching(w.Address)
 	})
 	able := slices.DeleteFunc(slices.Clone(running), func(w *Worker) bool {
-		return python && (w.Withdrawn[runtimes.Python] != "" || (w.Standby && names == nil))
+		return w.Absent() || (python && (w.Withdrawn[runtimes.Python] != "" || (w.Standby && names == nil)))
 	})
 	if len(able) == 0 {
 		return running

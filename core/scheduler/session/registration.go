@@ -93,6 +93,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 	_, runsAlone := m.Extra.Field("gdask_runs_alone")
 	_, wantsOrigins := m.Extra.Field(wire.WorkerWantsOrigins)
 	_, runsBatches := m.Extra.Field(wire.WorkerRunsBatches)
+	_, generations := m.Extra.Field(wire.WorkerTracksGenerations)
 	return state.AddWorker{
 		Address:          m.Address,
 		Name:             w.Name,
@@ -111,6 +112,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		Services:         m.Services,
 		Versions:         m.Versions,
 		Held:             m.Held,
+		HeldGenerations:  m.HeldGenerations,
 		Running:          m.Running,
 		StimulusID:       m.StimulusID,
 		Program:          m.Program,
@@ -126,6 +128,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		Refusal:          m.Refusal,
 		RunsAlone:        runsAlone,
 		WantsOrigins:     wantsOrigins,
+		Generations:      generations && w.GDask,
 		RunsBatches:      runsBatches,
 		ReportsStarts:    w.reportsStarts,
 		ReservableMemory: int64(extraNumber(m, "gdask_reservable_memory", 1)),

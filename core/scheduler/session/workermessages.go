@@ -22,6 +22,8 @@ func WorkerEvent(address string, m wire.Msg) state.Event {
 		return state.ReleaseWorkerData{Worker: address, ReleaseWorkerData: m}
 	case *wire.AddKeys:
 		return state.AddKeys{Worker: address, AddKeys: m}
+	case *wire.ValuesClaimed:
+		return state.ValuesClaimed{Worker: address, ValuesClaimed: m}
 	case *wire.LongRunning:
 		return state.LongRunning{Worker: address, LongRunning: m}
 	case *wire.Reschedule:

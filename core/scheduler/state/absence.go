@@ -25,50 +25,9 @@ func (e SetAbsent) apply(m *Machine) {
 	m.placement.workersChanged()
 
 	if w.absent {
-		for _, p := range w.incoming {
-			w.recent.abandoned = append(w.recent.abandoned, p.task.key)
-		}
 		m.replicas.cancelAll(slices.Clone(w.incoming))
-	} else {
-		m.dropAbandonedInputs(w)
 	}
 	m.operations.scheduleCheck()
-}
-
-// heartbeatPeriod describes the time between two heartbeats. An absence is noticed late, so the
-// messages of a worker's last two periods may not have arrived.
-type heartbeatPeriod struct {
-	lastRunBefore int64      // ID of the cluster's latest run when the period began
-	abandoned     []wire.Key // inputs that it may have fetched, but had not reported when they became unnecessary
-}
-
-func (m *Machine) beginHeartbeatPeriod(w *worker) {
-	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
-	if !w.absent {
-		w.earlier = w.recent
-		w.recent = heartbeatPeriod{lastRunBefore: m.placement.lastRunID}
-	}
-}
-
-// abandonInputs is called when a task on w is cancelled.
-func (w *worker) abandonInputs(t *task) {
-	for _, e := range t.dependencies {
-		if e.task.whoHas.find(w) == nil {
-			w.recent.abandoned = append(w.recent.abandoned, e.task.key)
-		}
-	}
-}
-
-// dropAbandonedInputs removes the replicas that a returning worker has yet to report. Their keys may have
-// been defined again, and nothing told the worker of the release.
-func (m *Machine) dropAbandonedInputs(w *worker) {
-	keys := slices.DeleteFunc(slices.Concat(w.earlier.abandoned, w.recent.abandoned), func(k wire.Key) bool {
-		t := m.tasks.Get(k)
-		return t != nil && (t.whoHas.find(w) != nil || t.processingOn == w)
-	})
-	if len(keys) > 0 {
-		m.output.sendToWorker(w, &wire.RemoveReplicas{Keys: keys, StimulusID: m.stimulusName()})
-	}
 }
 
 // AbsentWorker identifies a worker that may still return.
@@ -125,31 +84,23 @@ func (w *worker) statusText() string {
 	return w.status
 }
 
-// rememberResults records what w may offer if it returns after its removal. Anything else that it has
-// may belong to a task whose release it missed, and its actors are about to be reported as lost.
-func (w *worker) rememberResults() {
-	w.lastResults = make(map[wire.Key]bool, len(w.hasWhat))
-	for _, t := range w.hasWhat {
-		w.lastResults[t.key] = !t.is(flagActor)
-	}
-}
-
 // takeOver moves the results and actors of a worker to its new registration, and removes the old one.
 // Its runs start again, because a worker that cannot resume its stream cancels them.
-func (m *Machine) takeOver(old, w *worker, held wire.KeySizes) {
-	for _, h := range held {
+func (m *Machine) takeOver(old, w *worker, e *AddWorker) {
+	for i, h := range e.Held {
 		t := m.tasks.Get(h.Key)
-		if t == nil {
+		label := wire.GenerationAt(e.HeldGenerations, i)
+		if t == nil || t.isOtherGeneration(label) {
 			continue
 		}
 
-		// If it missed the assignment, its result belongs to an earlier task with that key.
-		if t.processingOn == old && t.item() == nil && t.runID <= old.earlier.lastRunBefore {
+		// The report was lost with the stream. A shuffle's task may have run for an earlier attempt.
+		if t.processingOn == old && t.item() == nil && t.mayAdopt(label) && len(t.fedBarriers(nil)) == 0 {
 			m.setNbytes(t, h.Nbytes)
 			m.toMemory(t, old, nil)
 		}
 
-		if t.whoHas.find(old) != nil {
+		if t.whoHas.find(old) != nil && !old.isClaiming(t.key) {
 			m.replicas.add(t, w)
 		}
 		if t.actorHome() == old {

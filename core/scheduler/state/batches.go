@@ -73,7 +73,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 
 	program := batchProgram + e.Group
 	s := m.shareOf(e.Client)
-	generation := m.nextGeneration(nil, 0)
+	priority := m.nextGraphPriority(nil, 0)
 	m.placement.alignUsage(s)
 
 	for i := range slices.Backward(e.Tasks) {
@@ -84,7 +84,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 		}
 
 		t := m.newTask(d.Key)
-		m.defineTask(t, d, graphPrograms{executable: program}, generation, s)
+		m.defineTask(t, d, graphPrograms{executable: program}, priority, s)
 		t.rareFields().item = e.Items[i]
 		t.rare.retried = e.Items[i].Attempt - 1
 		t.rare.batch = e.Batch

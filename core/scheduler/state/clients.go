@@ -28,6 +28,9 @@ type client struct {
 	journal     *recorder
 	backlog     int // see AddBatchTasks
 
+	// unreportedGeneration is set by a graph, and precedes the next message to the client. See wire.ClientGeneration.
+	unreportedGeneration int64
+
 	python        wire.PythonProgram
 	pythonProgram string                // python as a string
 	conflicts     map[wire.Key]wire.Key // its rejected keys, with the key that another environment held

@@ -98,7 +98,7 @@ func (s *shared) stimulusName() string {
 		return "cancel-keys"
 	case RetryKeys:
 		return "retry-keys"
-	case UpdateData:
+	case UpdateData, ValuesClaimed:
 		return "update-data"
 	case SetResources:
 		return "set-resources"

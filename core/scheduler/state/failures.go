@@ -326,6 +326,7 @@ func (e RetryKeys) apply(m *Machine) {
 		}
 
 		if root {
+			m.renew(t)
 			m.transitions.recommend(t, Released)
 		}
 	}

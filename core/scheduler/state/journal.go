@@ -84,6 +84,9 @@ func (r *recorder) amend(t *task) {
 		a.AllowOther = l.loose
 	}
 
+	if x.renewed {
+		a.KeyGeneration = t.generation
+	}
 	if x.actorHome != nil {
 		a.ActorHome = x.actorHome.address
 	}

@@ -68,6 +68,8 @@ type Machine struct {
 	records  records
 	watchdog watchdog
 	recovery *recovery // nil unless recovered tasks are waiting for their workers
+
+	completeScatters []*scatter // to report at the end of the event; empty between events
 }
 
 // shared holds the state common to all components. Each component has a pointer to it,
@@ -185,6 +187,9 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	}
 	if m.operations.mustRun() {
 		m.runOperations()
+	}
+	if len(m.completeScatters) > 0 {
+		m.finishScatters()
 	}
 	if len(m.replicas.workersWithRequests) > 0 {
 		m.replicas.sendRequests()
@@ -365,6 +370,10 @@ func (b *outputBuffer) sendToWorker(w *worker, msg wire.Msg) {
 }
 
 func (b *outputBuffer) sendToClient(c *client, msg wire.Msg) {
+	if c.unreportedGeneration != 0 {
+		b.ClientMessages = append(b.ClientMessages, ClientMessage{c.id, &wire.ClientGeneration{Generation: c.unreportedGeneration}})
+		c.unreportedGeneration = 0
+	}
 	b.ClientMessages = append(b.ClientMessages, ClientMessage{c.id, msg})
 }
 

@@ -3,7 +3,7 @@ package state
 import "slices"
 
 // A worker starts its tasks in the order of the priorities that it was sent. The scheduler
-// replaces the generation in them with a position in the worker's line, so that lanes are served
+// replaces the graph priority in them with a position in the worker's line, so that lanes are served
 // in the order in which they were given slots. A line can be long: short tasks are pipelined,
 // tasks wait at their inputs, shuffle outputs are never queued, and worker-saturation may be
 // infinite. A lane that uses less than the one in line therefore overtakes: it sends a few tasks
@@ -12,13 +12,13 @@ import "slices"
 // runOrder describes the order of the tasks on a worker.
 type runOrder struct {
 	lane           *lane   // of the task that last joined the line
-	offset         float64 // added to the generations of that lane's tasks
+	offset         float64 // added to the graph priorities of that lane's tasks
 	last           float64 // highest position in the line
 	lowestPriority float64 // lowest user priority since the line was last empty, negated
 	long, short    int     // number of overtaking tasks; short ones can be pipelined
 }
 
-// frontPosition plus a run ID's low bits is an exact position before every generation.
+// frontPosition plus a run ID's low bits is an exact position before every graph.
 const frontPosition = -(1 << 52)
 
 func (l *runOrder) overtakers(short bool) *int {
@@ -29,7 +29,7 @@ func (l *runOrder) overtakers(short bool) *int {
 }
 
 // assignPosition returns the position of a task that is about to be assigned to w. It is the task's
-// generation unless tasks of other lanes have been waiting there.
+// graph priority unless tasks of other lanes have been waiting there.
 func (p *placement) assignPosition(t *task, w *worker) float64 {
 	overtakes := p.mayOvertake(t, w)
 	if overtakes {
@@ -49,7 +49,7 @@ func (p *placement) assignPosition(t *task, w *worker) float64 {
 		l.last = 0
 		l.lowestPriority = t.priority[0]
 	} else if l.lane != t.lane {
-		l.offset = l.last + 2 // the generations of nested graphs are slightly negative
+		l.offset = l.last + 2 // the priorities of nested graphs are slightly negative
 	}
 
 	position := l.offset + t.priority[1]

@@ -380,6 +380,9 @@ func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, input
 func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 	p.lastRunID++
 	t.runID = p.lastRunID
+	if len(w.cancelledRuns) > 0 && w.cancelledRuns[t.key] {
+		p.probeCancelledRun(w, t)
+	}
 
 	position := p.assignPosition(t, w)
 	p.shares.takeTurn(t.lane.share)
@@ -412,6 +415,9 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 	}
 	c.ResourceRestrictions = t.restrictions.resources
 	c.Memory = t.memoryOn(w)
+	if w.registration.Generations {
+		c.Generation = t.generation
+	}
 
 	if x := t.rare; x != nil {
 		c.Annotations = x.annotations
@@ -454,7 +460,10 @@ func (p *placement) listInputsForDask(t *task, w *worker, c *wire.ComputeTask) {
 // the addresses of inputs that the worker already holds, and avoids making the worker
 // decode each key twice.
 func (p *placement) listInputsForGDask(t *task, w *worker, c *wire.ComputeTask) {
-	c.InputSizes = make([]int64, len(c.WhoHas))
+	n := len(c.WhoHas)
+	numbers := make([]int64, 2*n) // one allocation for both lists
+	c.InputSizes = numbers[:n:n]
+	c.InputGenerations = numbers[n:n]
 
 	for i := range t.dependencies {
 		d := t.dependencies[i].task
@@ -463,5 +472,6 @@ func (p *placement) listInputsForGDask(t *task, w *worker, c *wire.ComputeTask) 
 			c.WhoHas[i].Addresses = p.holdersFor(w, d)
 		}
 		c.InputSizes[i] = p.sizeOf(d)
+		c.InputGenerations = w.appendGeneration(c.InputGenerations, d)
 	}
 }

@@ -305,7 +305,7 @@ type TaskInfo struct {
 	Key           wire.Key
 	State         State
 	Prefix, Group string
-	Priority      [3]float64 // negated user priority, generation, graph order; lower runs first
+	Priority      [3]float64 // negated user priority, graph priority, graph order; lower runs first
 	Dependencies  []wire.Key
 	Dependents    []wire.Key
 	WaitingOn     []wire.Key // dependencies that are not in memory

@@ -153,7 +153,7 @@ func (q *taskQueue) dropFirst() {
 
 // comparePriority orders the tasks of a lane in the order they should run. A priority is a
 // triple, compared lexicographically with lower values first: the negated user priority,
-// the graph's generation, and the task's position within the graph.
+// the graph's priority, and the task's position within the graph.
 func comparePriority(a, b *task) int {
 	for i := range a.priority {
 		if a.priority[i] < b.priority[i] {

@@ -106,8 +106,6 @@ func (e Recover) apply(m *Machine) {
 
 	m.recoverHistory(e.State, r.tasks)
 	m.journal = &recorder{}
-	m.workers.era = 1
-	m.workers.hasPredecessor = e.Epoch > 1
 
 	for _, c := range m.clients.byID {
 		c.journal = m.journal
@@ -128,9 +126,12 @@ func (m *Machine) recoverTask(s *record.Task) *task {
 	t := m.newTask(s.Key)
 	if s.Definition != nil {
 		m.defineTask(t, s.Definition, graphPrograms{s.Graph.Program, s.Graph.Python}, s.Graph.Generation, m.shareOf(s.Graph.Client))
-		m.tasks.generation = max(m.tasks.generation, s.Graph.Generation)
+		m.tasks.graphPriority = max(m.tasks.graphPriority, s.Graph.Generation)
 	}
-	t.set(flagRecovering)
+
+	t.set(flagRecovering | flagInherited)
+	t.generation = s.KeyGeneration()
+	m.tasks.lastGeneration = max(m.tasks.lastGeneration, t.generation)
 
 	for _, id := range s.Clients {
 		m.getOrAddClient(id).addWant(t)
@@ -141,6 +142,7 @@ func (m *Machine) recoverTask(s *record.Task) *task {
 func (m *Machine) recoverAmendment(t *task, a *record.Amendment) {
 	t.rareFields().retries = a.Retries
 	t.rare.retried = a.Attempts
+	t.rare.renewed = a.KeyGeneration != 0
 	t.suspicious = uint8(min(a.Deaths, 255))
 	m.replicas.setTarget(t, a.Replicas)
 
@@ -364,7 +366,7 @@ func (m *Machine) settleRecovered(t *task, lostActor bool, summary *Recovery) {
 	case t.state == Processing:
 		summary.Running++
 		m.transitions.recommend(t, releasedIfUnneeded)
-	case lostActor && t.whoWants.len() > 0:
+	case lostActor:
 		summary.Lost = append(summary.Lost, t.key)
 		t.setCause(failure.ActorLost(t.key))
 		m.toErred(t)

@@ -54,6 +54,7 @@ type AddWorker struct {
 	Services            wire.Opaque
 	Versions            wire.Opaque
 	Held                wire.KeySizes // results that a reconnecting worker still holds
+	HeldGenerations     []int64       // of each entry in Held, if the worker knows them
 	Program             string        // ID of the worker's executable; empty if unknown
 	Platform            string        // such as "linux/amd64"; empty if unknown
 	Hostname, Job       string        // for display; empty if unknown
@@ -81,6 +82,7 @@ type AddWorker struct {
 	Lifetime, TimeLeft time.Duration
 
 	RunsAlone     bool // it honors wire.ComputeTask.Memory and reports StartedAlone
+	Generations   bool // see wire.WorkerTracksGenerations
 	RunsBatches   bool // see wire.WorkerRunsBatches
 	ReportsStarts bool // see wire.WorkerReportsStarts
 	WantsOrigins  bool // see wire.WorkerWantsOrigins
@@ -106,7 +108,7 @@ func (e AddWorker) apply(m *Machine) {
 	}
 
 	if old != nil {
-		m.takeOver(old, w, e.Held)
+		m.takeOver(old, w, &e)
 	}
 
 	m.workers.recallWithdrawals(w)
@@ -124,7 +126,6 @@ func (e AddWorker) apply(m *Machine) {
 	m.pythonWorkerJoined(w)
 	m.addJoinEvent(w)
 
-	outdated := m.definedSinceDisconnect(e.Address)
 	if lost := m.workers.lostAt[e.Address]; lost != nil {
 		m.workers.unindexLost(lost)
 		m.workers.lost = multimap.Without(m.workers.lost, lost)
@@ -133,21 +134,21 @@ func (e AddWorker) apply(m *Machine) {
 	m.placement.updateAvailability(w)
 	m.shuffles.workerReturned(w)
 
-	for _, h := range e.Held {
+	for i, h := range e.Held {
 		switch t := m.tasks.Get(h.Key); {
 		case t != nil && t.whoHas.find(w) != nil: // taken over
-		case outdated(h.Key):
-			m.freeKey(w, h.Key)
-		default:
+		case t.mayAdopt(wire.GenerationAt(e.HeldGenerations, i)):
 			m.adoptReplica(w, h)
+		default:
+			m.freeKey(w, h.Key)
 		}
 	}
 
 	for _, run := range e.Running {
-		if outdated(run.Key) {
-			m.freeKey(w, run.Key)
-		} else {
+		if m.tasks.Get(run.Key).mayAdopt(run.Generation) {
 			m.adoptRun(w, run)
+		} else {
+			m.freeKey(w, run.Key)
 		}
 	}
 
@@ -162,31 +163,6 @@ func (e AddWorker) apply(m *Machine) {
 
 func (s *shared) rejectWorker(e AddWorker, reason string) {
 	s.output.RejectedWorkers = append(s.output.RejectedWorkers, RejectedWorker{e.Address, reason})
-}
-
-// definedSinceDisconnect returns a function that reports whether a key was defined after the
-// worker at address lost contact with this scheduler or its predecessor. What the worker
-// has under such a key belongs to an earlier task, whose release it missed.
-func (m *Machine) definedSinceDisconnect(address string) func(wire.Key) bool {
-	era := uint8(1)
-	lost := m.workers.hasPredecessor
-	last := m.workers.lostAt[address]
-	if last != nil {
-		era = last.lostInEra
-		lost = true
-	}
-
-	return func(k wire.Key) bool {
-		if last == nil && m.workers.forgotLost {
-			return true
-		}
-		if last != nil && last.absent && !last.lastResults[k] {
-			return true
-		}
-
-		t := m.tasks.Get(k)
-		return lost && t != nil && t.item() == nil && t.era-era <= m.workers.era-era // eras wrap around
-	}
 }
 
 // adoptReplica handles a result that a reconnecting worker still holds.
@@ -251,9 +227,6 @@ func (e RemoveWorker) apply(m *Machine) {
 	// A worker that is stopped for exceeding its memory limit may still unregister cleanly.
 	expected := (e.Expected || w.death.expected) && !w.death.OutOfMemory
 	w.death.givenUp = e.GivenUp || e.Cause != ""
-	if e.GivenUp {
-		w.rememberResults()
-	}
 	if !expected || w.absent {
 		m.workers.rememberLost(w)
 	}
@@ -279,6 +252,7 @@ func (e RemoveWorker) apply(m *Machine) {
 		m.taskLostWorker(t, w, expected || (e.rejoins && t.item() == nil))
 	}
 
+	m.failClaims(w)
 	for len(w.hasWhat) > 0 {
 		t := w.hasWhat[len(w.hasWhat)-1]
 		m.replicas.remove(t, w)
@@ -300,17 +274,14 @@ func (e RemoveWorker) apply(m *Machine) {
 // supervisor to report how it exited. A host or partition failure can take out hundreds
 // of workers at the same time.
 func (ix *workerIndex) rememberLost(w *worker) {
-	ix.era++
 	ix.lost = append(ix.lost, w)
 	ix.lostAt[w.address] = w
 	ix.lostNamed.Add(w, append(w.names(), w.registration.Host)...)
-	w.lostInEra = ix.era
 
 	old := 0
 	for len(ix.lost)-old > maxLostWorkers && w.lastSeen.Sub(ix.lost[old].lastSeen) >= rejoinTimeout {
 		ix.unindexLost(ix.lost[old])
 		old++
-		ix.forgotLost = true
 	}
 	ix.lost = slices.Delete(ix.lost, 0, old)
 }

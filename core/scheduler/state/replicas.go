@@ -339,6 +339,7 @@ func (r *replicas) sendAcquire(w *worker, ts []*task) {
 		if r.pendingOn(t, w) != nil {
 			msg.WhoHas = append(msg.WhoHas, wire.KeyAddress{Key: t.key, Addresses: r.holdersFor(w, t)})
 			msg.Nbytes = append(msg.Nbytes, wire.KeySize{Key: t.key, Nbytes: r.sizeOf(t)})
+			msg.Generations = w.appendGeneration(msg.Generations, t)
 		}
 	}
 
@@ -363,12 +364,18 @@ func (e AddKeys) apply(m *Machine) {
 		return
 	}
 
-	for _, k := range e.Keys {
+	for i, k := range e.Keys {
 		m.operations.confirmDrop(w, k)
-		if t := m.tasks.Get(k); t != nil && t.state == Memory {
+		t := m.tasks.Get(k)
+		label := wire.GenerationAt(e.Generations, i)
+
+		switch {
+		case t != nil && t.isOtherGeneration(label): // w may have got the current one since
+			m.output.sendToWorker(w, &wire.FreeKeys{Keys: []wire.Key{k}, Generation: label, StimulusID: m.stimulusName()})
+		case t != nil && t.state == Memory:
 			m.links.fetched(w, t)
 			m.replicas.add(t, w)
-		} else if t == nil || t.processingOn != w {
+		case t == nil || t.processingOn != w:
 			m.freeKey(w, k)
 		}
 	}
@@ -399,7 +406,7 @@ type MissingData struct {
 func (e MissingData) apply(m *Machine) {
 	if w := m.workers.byAddress[e.Worker]; w != nil {
 		for _, k := range e.Keys {
-			if t := m.tasks.Get(k); t != nil && t.whoHas.find(w) != nil {
+			if t := m.tasks.Get(k); t != nil && t.whoHas.find(w) != nil && !w.isClaiming(k) {
 				m.freeKey(w, k) // the worker may have acquired the result again in the meantime
 				m.replicas.lost(w, k)
 			}
@@ -411,7 +418,7 @@ func (e MissingData) apply(m *Machine) {
 // released and is recomputed if still needed.
 func (r *replicas) lost(w *worker, k wire.Key) {
 	t := r.tasks.Get(k)
-	if t != nil && r.remove(t, w) && t.state == Memory && t.hasNoHolder() {
+	if t != nil && !w.isClaiming(k) && r.remove(t, w) && t.state == Memory && t.hasNoHolder() {
 		r.transitions.recommend(t, Released)
 	}
 }
@@ -431,11 +438,17 @@ func (e RequestRefreshWhoHas) apply(m *Machine) {
 
 	reply := &wire.RefreshWhoHas{StimulusID: e.StimulusID}
 	for _, k := range e.Keys {
-		if t := m.tasks.Get(k); t != nil {
-			reply.WhoHas = append(reply.WhoHas, wire.KeyAddress{Key: k, Addresses: m.locate(w, t)})
-		} else {
+		t := m.tasks.Get(k)
+		if t == nil {
 			m.freeKey(w, k)
+			continue
 		}
+
+		if w.registration.Generations {
+			m.replicas.lost(w, k) // if w was taken for a holder, it would otherwise wait for itself
+		}
+		reply.WhoHas = append(reply.WhoHas, wire.KeyAddress{Key: k, Addresses: m.locate(w, t)})
+		reply.Generations = w.appendGeneration(reply.Generations, t)
 	}
 
 	if len(reply.WhoHas) > 0 {

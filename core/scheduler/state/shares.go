@@ -14,7 +14,7 @@ import (
 // Among tasks of equal user priority, the next free slot goes to the program that uses the
 // least for its weight. A program has three lanes, which divide its share equally in the same
 // way: one for tiny graphs, one for small graphs, and the main lane for the rest. Within a
-// lane, tasks run by generation and graph order.
+// lane, tasks run by graph priority and graph order.
 //
 // Workers may hold many more tasks than they have threads, so the order of the queues is not
 // enough; see mayOvertake. None of this has any effect while only one lane has ready tasks.

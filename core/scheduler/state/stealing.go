@@ -56,8 +56,12 @@ func (e StealResponse) apply(m *Machine) {
 		return
 	}
 
+	if w == nil || m.handleProbe(w, e.StealResponse) {
+		return
+	}
+
 	t := m.tasks.Get(e.Key)
-	if w == nil || t == nil {
+	if t == nil {
 		return
 	}
 

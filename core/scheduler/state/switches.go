@@ -77,7 +77,7 @@ func (w *worker) drainsPast(t *task) bool {
 		return false
 	}
 
-	isNested := t.priority[1] < 0 // see nextGeneration
+	isNested := t.priority[1] < 0 // see nextGraphPriority
 	return !isNested || len(w.processing) == 0 || (!s.takesNested && t.restrictions.isFree())
 }
 

@@ -31,6 +31,7 @@ const (
 	flagCountedErred               // counted as erred rather than done; see countedIn
 	flagStarted                    // its worker has said that it is running, which for a task in a group may be premature
 	flagRunning                    // a heartbeat has shown for how long it has been running
+	flagInherited                  // its current generation began under an earlier scheduler
 )
 
 // taskIndex holds all known tasks and their counters.
@@ -46,8 +47,9 @@ type taskIndex struct {
 	needed        int // number of tasks with waiters
 	unreadable    int // number of tasks with flagUnreadable
 
-	generation float64   // priority of the latest graph
-	lastGraph  time.Time // when the current generation started
+	graphPriority  float64   // of the latest graph
+	lastGraph      time.Time // when graphPriority last changed
+	lastGeneration int64     // see newGeneration
 }
 
 // task is the scheduler's state for one key. There may be a million of these, so rarely
@@ -70,6 +72,7 @@ type task struct {
 	expected           expectedTime // expected run time on processingOn
 	nbytes             int64        // result size; -1 if unknown
 	runID              int64
+	generation         int64 // life of the key; 0 for a batch's task, and for one from an older journal
 	processingIndex    int32
 	waiters            int32 // number of dependents that are waiting, ready or running
 	waitingOn          int32 // number of dependencies not in memory; valid in the waiting state
@@ -78,7 +81,6 @@ type task struct {
 	flags              taskFlags
 	claim              usageClaim // valid in the processing state
 	suspicious         uint8
-	era                uint8 // workerIndex.era when the task was created
 	countedIn          uint8 // number of the work that counts its outcome; 0 if none
 }
 
@@ -90,6 +92,7 @@ type rareFields struct {
 	batchRetries    bool            // the batch replaces the task by another if it fails
 	batchClient     *client
 	origin          string    // see task.origin; empty while that is the client of the lane
+	renewed         bool      // its generation is not that of its definition; see renew
 	withdrawn       bool      // the batch wants the task back unless it has started
 	started         time.Time // of its run on processingOn; zero until the worker reports it
 	timeout         float64
@@ -168,6 +171,9 @@ func (t *task) lostDependenciesReason() string {
 	if t.rare != nil && t.rare.lostReason != "" {
 		return t.rare.lostReason
 	}
+	if t.is(flagActor) {
+		return "actor " + t.key.Short() + " was released, and a new one would lack its state; keep its future, or create it again"
+	}
 	return "the last copy of " + t.key.Short() + " was lost and cannot be recomputed; scatter it again"
 }
 
@@ -235,7 +241,6 @@ func (s *shared) newTask(k wire.Key) *task {
 	t.recommended = noRecommendation
 	t.processingIndex = -1
 	t.group = s.groupOf(k)
-	t.era = s.workers.era
 	t.prefix = t.group.prefix
 
 	t.group.tasks++

@@ -374,7 +374,7 @@ func (m *Machine) processingReleased(t *task) {
 	m.addAbandonedRun(t, w)
 	if m.workers.byAddress[w.address] == w {
 		m.freeKey(w, t.key)
-		w.abandonInputs(t)
+		m.probeCancelledRun(w, t)
 	}
 	m.toReleased(t)
 }
@@ -471,7 +471,7 @@ func (m *Machine) withdrawInlinedResult(t *task) {
 
 // memoryReleased releases a result that is no longer needed or whose last replica was lost.
 func (m *Machine) memoryReleased(t *task) {
-	if t.is(flagActor) && t.whoWants.len() > 0 && t.actorHome() == nil {
+	if t.is(flagActor) && t.needed() && t.actorHome() == nil {
 		t.setCause(failure.ActorLost(t.key))
 		m.transitions.recommend(t, Erred)
 		return
@@ -479,8 +479,10 @@ func (m *Machine) memoryReleased(t *task) {
 
 	m.replicas.free(t)
 	m.setState(t, Released)
+
+	// Like scattered data, an actor cannot be recomputed: a new one would silently lack its state.
 	if t.is(flagActor) {
-		m.journal.amend(t)
+		t.markLostDependencies(t.lostDependenciesReason())
 	}
 
 	for i := range t.whoWants.len() {

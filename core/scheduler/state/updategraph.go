@@ -22,11 +22,13 @@ type UpdateGraph struct {
 	SubmittingTask wire.Key
 	FifoTimeout    time.Duration
 	StimulusID     string
+	Generation     int64 // see wire.ClientGeneration
 }
 
 func (e UpdateGraph) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
 	c := m.getOrAddClient(e.Client)
+	c.unreportedGeneration = cmp.Or(e.Generation, c.unreportedGeneration)
 	for _, collector := range m.records.collectors {
 		collector.add(e.Keys)
 	}
@@ -35,15 +37,22 @@ func (e UpdateGraph) apply(m *Machine) {
 	programs := graphPrograms{executable: e.Program, python: c.pythonProgramUnder(parent)}
 	e = m.rejectConflicts(c, e, programs)
 
-	generation := m.nextGeneration(parent, e.FifoTimeout)
-	created := m.createTasks(e.Tasks, programs, generation, s)
+	priority := m.nextGraphPriority(parent, e.FifoTimeout)
+	generation := m.newGeneration()
+	created := m.createTasks(e.Tasks, programs, priority, s)
+	for _, t := range created {
+		t.generation = generation
+		t.clear(flagInherited)
+	}
+
 	inheritOrigin(created, parent)
 	m.journal.graph(record.Graph{
-		Client:     s.client,
-		Program:    programs.executable,
-		Python:     programs.python,
-		Generation: generation,
-		Tasks:      e.Tasks,
+		Client:        s.client,
+		Program:       programs.executable,
+		Python:        programs.python,
+		Generation:    priority,
+		KeyGeneration: generation,
+		Tasks:         e.Tasks,
 	}, created)
 
 	m.linkAllDependencies(created, e.Tasks)
@@ -129,7 +138,7 @@ func (m *Machine) wantKeys(c *client, keys []wire.Key, created []*task) (unfinis
 
 // createTasks creates and returns the tasks that do not exist yet. Existing tasks keep
 // their definition.
-func (m *Machine) createTasks(defs []wire.TaskDef, programs graphPrograms, generation float64, s *share) []*task {
+func (m *Machine) createTasks(defs []wire.TaskDef, programs graphPrograms, priority float64, s *share) []*task {
 	created := make([]*task, 0, len(defs))
 	for i := range defs {
 		d := &defs[i]
@@ -142,7 +151,7 @@ func (m *Machine) createTasks(defs []wire.TaskDef, programs graphPrograms, gener
 			continue
 		}
 
-		m.defineTask(t, d, programs, generation, s)
+		m.defineTask(t, d, programs, priority, s)
 		t.set(flagNewInGraph)
 		created = append(created, t)
 	}
@@ -151,14 +160,14 @@ func (m *Machine) createTasks(defs []wire.TaskDef, programs graphPrograms, gener
 }
 
 // defineTask copies a definition into t, except for the dependencies.
-func (m *Machine) defineTask(t *task, d *wire.TaskDef, programs graphPrograms, generation float64, s *share) {
+func (m *Machine) defineTask(t *task, d *wire.TaskDef, programs graphPrograms, graphPriority float64, s *share) {
 	t.set(flagRunSpec)
 	t.setLane(&s.lanes[mainLane])
 	t.runSpec = d.RunSpec
 	t.restrictions = m.placement.restrictionsOf(d, programs.of(d))
 	t.restrictions.tasks++
 
-	t.priority = [3]float64{-d.Priority, generation, float64(d.Order)}
+	t.priority = [3]float64{-d.Priority, graphPriority, float64(d.Order)}
 	if math.IsNaN(d.Priority) { // NaN cannot be ordered
 		t.priority[0] = 0
 	}
@@ -292,18 +301,18 @@ func (t *task) hasDependencies(keys []wire.Key) bool {
 	return missing == 0
 }
 
-// nextGeneration returns the generation for a new graph. Later graphs have lower
-// priority, unless they are submitted within FifoTimeout of each other. As in Dask, a
+// nextGraphPriority returns the middle part of a new graph's priorities. Later graphs run
+// later, unless they are submitted within FifoTimeout of each other. As in Dask, a
 // graph submitted by a task takes precedence over its program's other graphs, and more deeply
 // nested graphs take precedence over that, so nested work finishes first.
-func (m *Machine) nextGeneration(parent *task, fifoTimeout time.Duration) float64 {
+func (m *Machine) nextGraphPriority(parent *task, fifoTimeout time.Duration) float64 {
 	if parent != nil {
 		return min(parent.priority[0], parent.priority[1], 0) - 0.01
 	}
 
 	if m.tasks.lastGraph.IsZero() || m.event.now.Sub(m.tasks.lastGraph) > fifoTimeout {
-		m.tasks.generation++
+		m.tasks.graphPriority++
 		m.tasks.lastGraph = m.event.now
 	}
-	return m.tasks.generation
+	return m.tasks.graphPriority
 }

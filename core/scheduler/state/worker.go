@@ -39,18 +39,15 @@ type workerIndex struct {
 	maxWait  time.Duration
 	lastTick time.Time
 
-	forgotLost     bool               // workers were dropped from lost
-	lost           []*worker          // unexpectedly lost workers that may reconnect, newest last
-	departed       map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
-	standby        standbyState
-	pools          []*workerPool
-	groupProblems  map[string]string // see SetGroupProblem
-	managed        bool              // see ManagedWorkers
-	returning      bool              // workers of the previous scheduler are expected to reconnect
-	era            uint8             // advances whenever workers lose contact; see definedSinceDisconnect
-	hasPredecessor bool              // another scheduler came before this one
-	lastJoin       time.Time
-	bandwidth      float64 // mean bandwidth between workers, in bytes per second
+	lost          []*worker          // unexpectedly lost workers that may reconnect, newest last
+	departed      map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
+	standby       standbyState
+	pools         []*workerPool
+	groupProblems map[string]string // see SetGroupProblem
+	managed       bool              // see ManagedWorkers
+	returning     bool              // workers of the previous scheduler are expected to reconnect
+	lastJoin      time.Time
+	bandwidth     float64 // mean bandwidth between workers, in bytes per second
 }
 
 // worker is the scheduler's state for a registered worker.
@@ -120,11 +117,10 @@ type worker struct {
 
 	requestedStatuses []string // unacknowledged status changes, oldest first
 
-	recent, earlier heartbeatPeriod // since the last heartbeat, and before it
+	claims        claimQueue
+	cancelledRuns map[wire.Key]bool // keys whose cancelled run may be in progress; only for earlier releases
 
-	lastResults      map[wire.Key]bool // see rememberResults
-	lostInEra        uint8             // the era that began when it was lost
-	aloneRun         int64             // ID of the latest run that it started by itself
+	aloneRun         int64 // ID of the latest run that it started by itself
 	death            *workerDeath
 	lastProgramDeath programDeath
 	history          *history.Worker
@@ -267,6 +263,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		availability:  availability{list: -1},
 	}
 	w.registration.Held = nil
+	w.registration.HeldGenerations = nil
 	w.registration.Running = nil
 	w.history = &history.Worker{Name: e.Name, Address: e.Address, Threads: e.NThreads}
 	w.startedPython = wire.PackageVersions(e.Versions)["distributed"] != ""
@@ -382,7 +379,7 @@ func (e Heartbeat) apply(m *Machine) {
 	w.lastSeen = m.event.now
 	w.lastHeartbeat = m.event.now
 	w.executing = e.Executing
-	m.beginHeartbeatPeriod(w)
+	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
 	w.silentPython = isPythonSilent(&w.metrics)
 	m.recordUnmanagedMemory(w)
 	m.workers.totals.update(w)

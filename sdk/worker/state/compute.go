@@ -4,7 +4,7 @@ import "github.com/gdask/gdask/sdk/wire"
 
 // compute handles a compute-task message.
 func (m *Machine) compute(msg *wire.ComputeTask) {
-	t := m.getOrCreateTask(msg.Key)
+	t := m.taskFor(msg.Key, msg.Generation)
 	t.RunID = msg.RunID
 	if msg.Item != nil && m.repeatOutcome(t, msg.Item) {
 		return
@@ -60,11 +60,11 @@ func (m *Machine) addInputs(t *Task, msg *wire.ComputeTask) {
 
 	for i := range msg.WhoHas {
 		entry := &msg.WhoHas[i]
-		dep := m.getOrCreateTask(entry.Key)
-		if dep == t {
+		if entry.Key == t.Key {
 			continue
 		}
 
+		dep := m.taskFor(entry.Key, wire.GenerationAt(msg.InputGenerations, i))
 		t.Deps = append(t.Deps, dep)
 		dep.dependents++
 
@@ -343,7 +343,7 @@ func (m *Machine) storeResumedResult(t *Task, e *Done) {
 		m.sendFinished(t, e)
 		return
 	}
-	m.out.Send = append(m.out.Send, &wire.AddKeys{Keys: []wire.Key{t.Key}})
+	m.sendAddKeys([]wire.Key{t.Key}, "")
 }
 
 func (m *Machine) fail(t *Task, failure *Failure, e *Done) *wire.TaskErred {

@@ -7,8 +7,8 @@
 //
 //   - A task's inputs are dropped when it finishes rather than when it is forgotten.
 //   - A task waiting for one resource does not block tasks that need a different one.
-//   - If a cancelled task is needed again while still running, its result is used if it
-//     succeeds. Otherwise the task is rerun.
+//   - If the same generation of a cancelled task is needed again while still running, its
+//     result is used if it succeeds. Otherwise the task is rerun.
 //   - Tasks may have a timeout. A function that ignores it is tracked as an [Overdue].
 //   - A task starts only after room was made for the memory that its prefix needed before.
 //     While it waits for that, less urgent tasks that fit may pass it.

@@ -8,11 +8,11 @@ import (
 
 // An Event is an input to the machine. It is either a scheduler message
 // (*wire.ComputeTask, *wire.FreeKeys, *wire.AcquireReplicas, *wire.RemoveReplicas,
-// *wire.RefreshWhoHas, *wire.StealRequest, *wire.RemoveWorker or *wire.OutcomesSaved) or
-// one of the following:
+// *wire.RefreshWhoHas, *wire.StealRequest, *wire.RemoveWorker, *wire.ClaimValues or
+// *wire.OutcomesSaved) or one of the following:
 //
 //   - task events: *Done, *Revoked, *Secede, *Rejoin, *EndOverdue, SetPrefetch
-//   - transfer events: *Gathered, *PeerRetry, FindMissing, *UpdateData
+//   - transfer events: *Gathered, *PeerRetry, FindMissing, *StageData, *UpdateData, NotHeld
 //   - memory and disk events: *MemorySample, *Spilled, *SpillFailed, *Unspilled, []Lost,
 //     ForceResume
 //   - worker events: Pause, Unpause, Blocked, Reset, Disconnect, Clear
@@ -114,12 +114,21 @@ type Item struct {
 // PeerRetry reports that a busy peer may be tried again.
 type PeerRetry struct{ Peer string }
 
-// FindMissing makes the machine ask the scheduler for the holders of missing inputs. The
-// worker posts it about once per second.
+// FindMissing makes the machine ask the scheduler for the holders of missing inputs, and drop
+// the scattered values that were never claimed. The worker posts it about once per second.
 type FindMissing struct{}
 
-// UpdateData holds values scattered by a client.
+// StageData holds scattered values that become visible when the scheduler claims them.
+type StageData struct {
+	Placement int64 // see wire.UpdateData
+	Items     []Item
+}
+
+// UpdateData holds values that are visible immediately, since the scheduler may not claim them.
 type UpdateData struct{ Items []Item }
+
+// NotHeld lists keys that a peer asked for in vain.
+type NotHeld []wire.Key
 
 // PythonReport holds the Python-specific fields of a task-finished message.
 type PythonReport struct {

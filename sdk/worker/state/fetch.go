@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -246,7 +247,7 @@ func (m *Machine) failWaiters(t *Task, item *Item) {
 // reportCopies reports all new replicas to the scheduler in one message.
 func (m *Machine) reportCopies() {
 	if len(m.copies.newCopies) > 0 {
-		m.out.Send = append(m.out.Send, &wire.AddKeys{Keys: m.copies.newCopies})
+		m.sendAddKeys(m.copies.newCopies, "")
 		m.copies.newCopies = nil
 	}
 }
@@ -280,7 +281,7 @@ func (m *Machine) copyFailed(t *Task, p *peer, e *Gathered) {
 // acquireReplicas starts fetching the replicas that the scheduler requested.
 func (m *Machine) acquireReplicas(e *wire.AcquireReplicas) {
 	for i := range e.WhoHas {
-		t := m.getOrCreateTask(e.WhoHas[i].Key)
+		t := m.taskFor(e.WhoHas[i].Key, wire.GenerationAt(e.Generations, i))
 		if t.State == Memory || t.queued() || t.State == Executing || t.State == LongRunning {
 			continue
 		}
@@ -312,6 +313,7 @@ func (m *Machine) refreshWhoHas(e *wire.RefreshWhoHas) {
 				m.out.Abandon = append(m.out.Abandon, t.source.address)
 			}
 		case Fetch, Missing:
+			t.generation = cmp.Or(wire.GenerationAt(e.Generations, i), t.generation) // a scatter may have replaced the value
 			m.stopFetch(t)
 			m.setWhoHas(t, e.WhoHas[i].Addresses)
 			if len(t.whoHas) > 0 {

@@ -85,6 +85,7 @@ type Machine struct {
 	sequence        float64 // sequence number of the latest task; see Priority
 
 	tasks      *keytable.Table[Task]
+	staged     stagingArea
 	slots      slots
 	copies     copies
 	memory     memory
@@ -154,6 +155,7 @@ func New(c Config) *Machine {
 		host:   c.Host(c.Address),
 		rng:    rand.New(rand.NewPCG(c.Seed, 1)),
 		tasks:  keytable.New(func(t *Task) wire.Key { return t.Key }),
+		staged: stagingArea{},
 		slots:  slots{ready: newTaskQueue(), freeResources: make(map[string]float64)},
 		copies: copies{peers: make(map[string]*peer)},
 		log:    ring.New[Transition](c.LogLength),
@@ -257,9 +259,10 @@ func (m *Machine) Handle(e Event) error {
 		m.compute(e)
 	case *wire.FreeKeys:
 		m.stimulus = cmp.Or(e.StimulusID, "free-keys")
-		for _, k := range e.Keys {
-			m.freeKey(k, e.StimulusID)
-		}
+		m.freeKeys(e)
+	case *wire.ClaimValues:
+		m.stimulus = "claim"
+		m.claim(e)
 	case *Gathered:
 		m.stimulus = "gathered"
 		m.handleGathered(e)
@@ -303,6 +306,10 @@ func (m *Machine) handleOther(e Event) error {
 	case *UpdateData:
 		m.stimulus = "update-data"
 		m.updateData(e)
+	case *StageData:
+		m.stage(e)
+	case NotHeld:
+		m.reportNotHeld(e)
 	case *MemorySample:
 		m.sampleMemory(e)
 	case *Spilled:
@@ -319,6 +326,7 @@ func (m *Machine) handleOther(e Event) error {
 	case FindMissing:
 		m.stimulus = "find-missing"
 		m.findMissing()
+		m.dropStagedUntil(m.now - int64(stagingTimeout))
 	case Pause:
 		m.paused = true
 	case Unpause:

@@ -32,6 +32,7 @@ type Clear struct{}
 func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 	m.listOutcomes()
 	m.out.Send = nil
+	m.dropStagedUntil(m.now) // their claims were lost with the stream, and their senders learn of that
 
 	var unfinished []*Task
 	for t := range m.tasks.All() {
@@ -44,7 +45,12 @@ func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 	sortTasks(unfinished)
 
 	for _, t := range unfinished {
-		running = append(running, wire.RunningTask{Key: t.Key, RunID: t.RunID, Seceded: t.State == LongRunning})
+		running = append(running, wire.RunningTask{
+			Key:        t.Key,
+			RunID:      t.RunID,
+			Generation: t.generation,
+			Seceded:    t.State == LongRunning,
+		})
 		t.offered = t.Running()
 		if t.State == Error {
 			m.sendErred(t, nil)

@@ -11,6 +11,25 @@ func (m *Machine) getOrCreateTask(k wire.Key) *Task {
 	return t
 }
 
+// freeKeys handles a free-keys message.
+func (m *Machine) freeKeys(e *wire.FreeKeys) {
+	for _, k := range e.Keys {
+		if e.Generation == 0 || m.hasGeneration(k, e.Generation) {
+			m.freeKey(k, e.StimulusID)
+		}
+	}
+}
+
+// reportNotHeld corrects a scheduler that takes this worker for a holder. That happens if its
+// free-keys crosses the worker's add-keys, and the key is computed again meanwhile.
+func (m *Machine) reportNotHeld(keys NotHeld) {
+	for _, k := range keys {
+		if t := m.tasks.Get(k); t == nil || (t.State != Memory && t.replacement == nil) {
+			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: "not-held"})
+		}
+	}
+}
+
 // freeKey cancels or releases a task that the scheduler no longer needs on this worker,
 // regardless of its state.
 func (m *Machine) freeKey(k wire.Key, stimulus string) {
@@ -166,37 +185,6 @@ func (m *Machine) removeReplicas(e *wire.RemoveReplicas) {
 	}
 
 	if len(kept) > 0 {
-		m.out.Send = append(m.out.Send, &wire.AddKeys{Keys: kept, StimulusID: e.StimulusID})
-	}
-}
-
-// updateData stores values scattered by a client.
-func (m *Machine) updateData(e *UpdateData) {
-	for i := range e.Items {
-		item := &e.Items[i]
-		t := m.getOrCreateTask(item.Key)
-		if t.Actor { // the client scattered a handle to the actor
-			continue
-		}
-		if t.Running() { // handleDone chooses between this value and the result
-			t.replacement = item
-			continue
-		}
-
-		if t.State == Memory {
-			m.removeValue(t)
-		}
-		if t.queue != nil {
-			t.queue.remove(t)
-		}
-
-		assigned := t.queued() || t.State == Resumed
-		m.stopFetch(t)
-		m.storeItem(t, item)
-		t.Scattered = true
-
-		if assigned {
-			m.sendFinished(t, nil)
-		}
+		m.sendAddKeys(kept, e.StimulusID)
 	}
 }

@@ -77,6 +77,7 @@ type Task struct {
 	// Failure describes the error of a task in state Error.
 	Failure *Failure
 
+	generation    int64 // life of the key that the scheduler last asked for; 0 if it named none
 	priority      Priority
 	queue         *taskQueue // queue that holds the task, or nil
 	index         int
@@ -84,7 +85,7 @@ type Task struct {
 	next          State // in Resumed: Waiting or Fetch
 	hasSlot       bool  // occupies a slot
 	replicaWanted bool  // the scheduler requested a replica, regardless of dependents
-	foreign       bool  // the run or transfer in progress is of no use to the current scheduler
+	foreign       bool  // the run or transfer in progress belongs to another generation or cluster
 	offered       bool  // the run in progress was listed in a registration; see Snapshot
 	freed         bool  // the scheduler cancelled the run in progress
 	hasOutcome    bool  // in Memory and Error: it belongs to a batch

@@ -23,13 +23,19 @@ type Graph struct {
 	Python     string  // the wire.PythonProgram of Python tasks
 	Generation float64 // earlier graphs have lower values and run first
 
+	// KeyGeneration tells this life of the keys from others; see wire.ClaimValues. It is 0 in older journals.
+	KeyGeneration int64
+
 	// Tasks may hold run specs by reference. A task whose run spec cannot be encoded is
 	// read back with Amendment.Lost set.
 	Tasks []wire.TaskDef
 }
 
 // Data defines keys whose values a client scattered. They cannot be computed.
-type Data struct{ Keys []wire.Key }
+type Data struct {
+	Keys          []wire.Key
+	KeyGeneration int64 // as in Graph
+}
 
 // Want records that a client wants results. A key that has no definition is taken for Data.
 type Want struct {
@@ -59,6 +65,9 @@ type Amendment struct {
 	Replicas   int      `msgpack:"replicas,omitempty"`
 	ActorHome  string   `msgpack:"actor_home,omitempty"` // address of the worker that hosts the actor
 	Failure    *Failure `msgpack:"failure,omitempty"`
+
+	// KeyGeneration, if not 0, replaces that of the definition.
+	KeyGeneration int64 `msgpack:"key_generation,omitempty"`
 
 	// Lost explains why the task can never run again. Its dependencies no longer count.
 	Lost string `msgpack:"lost,omitempty"`

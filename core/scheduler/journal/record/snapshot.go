@@ -28,7 +28,7 @@ func (s *State) Records() []Record {
 	var records []Record
 	for rest := tasks; len(rest) > 0; {
 		n := 1
-		for n < len(rest) && rest[n].Graph == rest[0].Graph {
+		for n < len(rest) && rest[n].Graph == rest[0].Graph && rest[n].generation == rest[0].generation {
 			n++
 		}
 		records = append(records, define(rest[:n]))
@@ -90,14 +90,14 @@ func (s *State) ApplySnapshotStart(records []Record) (table string) {
 	return table
 }
 
-// define returns the record that defines tasks, which all have the same Graph.
+// define returns the record that defines tasks, which all have the same Graph and generation.
 func define(tasks []*Task) Record {
 	if tasks[0].Graph == nil {
 		keys := make([]wire.Key, len(tasks))
 		for i, t := range tasks {
 			keys[i] = t.Key
 		}
-		return &Data{keys}
+		return &Data{Keys: keys, KeyGeneration: tasks[0].generation}
 	}
 
 	g := *tasks[0].Graph

@@ -23,6 +23,7 @@ type Task struct {
 	Graph      *Graph        // the graph that defined it; nil for scattered data. Its Tasks are not valid.
 	Amendment  *Amendment    // nil if there is none
 	Clients    []string      // clients that want the result; may be shared with other tasks
+	generation int64         // of its definition
 	index      int32         // of Definition in its graph
 	hash       uint32
 	reached    bool
@@ -34,6 +35,14 @@ func (t *Task) Dependencies() []wire.Key {
 		return nil
 	}
 	return t.Definition.Dependencies
+}
+
+// KeyGeneration returns the task's current generation, or 0 if an older release defined it.
+func (t *Task) KeyGeneration() int64 {
+	if t.Amendment != nil {
+		return cmp.Or(t.Amendment.KeyGeneration, t.generation)
+	}
+	return t.generation
 }
 
 // Apply adds records to the state.
@@ -52,6 +61,7 @@ func (r *Graph) apply(s *State) {
 		t.Definition = &r.Tasks[i]
 		t.Graph = r
 		t.Amendment = nil
+		t.generation = r.KeyGeneration
 		t.index = int32(i)
 	}
 }
@@ -62,6 +72,7 @@ func (r *Data) apply(s *State) {
 		t.Definition = nil
 		t.Graph = nil
 		t.Amendment = nil
+		t.generation = r.KeyGeneration
 	}
 }
 

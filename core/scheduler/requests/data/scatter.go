@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -44,40 +47,93 @@ func scatter(c *request.Call, scattered *atomic.Uint32) (any, error) {
 	}
 
 	first := nextWorker(scattered, len(values))
-	for attempt := 1; ; attempt++ {
+	losses := 0
+	for attempt := 0; ; attempt++ {
 		workers, err := scatterTargets(c)
 		if err != nil {
 			return nil, err
 		}
 
 		shares := distribute(values, workers, first)
-		err = sendShares(c, shares)
-		if err == nil {
-			err = registerScattered(c, shares)
-		}
+		mayRepeat, err := place(c, shares)
 		if err == nil {
 			err = copyScattered(c, keys, workers)
-			if !c.Bool("broadcast", false) || allInMemory(c, keys) || !mayResend(c, shares, attempt) {
+			if !c.Bool("broadcast", false) || allInMemory(c, keys) {
 				return message.NewResponse(keys), err
 			}
-			continue
+			mayRepeat = true
+			err = cmp.Or(err, errors.New("scatter: values were lost with their worker before they were copied"))
 		}
 
-		undoScatter(c, shares)
-		retry := mayResend(c, shares, attempt) || (attempt < maxScatterAttempts && anySwitched(c, shares))
-		if !retry {
+		if anyLost(c, shares) {
+			losses++
+		}
+		if !mayRepeat || losses == maxScatterLosses || attempt == maxScatterRepeats || scatterBackoff.Wait(c.Ctx, attempt) != nil {
 			return nil, err
 		}
 	}
 }
 
-// maxBroadcastAttempts limits the workers that are tried as the source of a broadcast, since the value may be what kills them.
-const maxBroadcastAttempts = 3
+const (
+	maxScatterRepeats = 8
+	maxScatterLosses  = 3 // of workers, since the values may be what kills them
+)
 
-// mayResend reports whether a broadcast has lost a worker that was to pass values on, and may try another.
-func mayResend(c *request.Call, shares []scatterShare, attempt int) bool {
-	isLost := func(s scatterShare) bool { return s.to.Ctx.Err() != nil }
-	return c.Bool("broadcast", false) && attempt < maxBroadcastAttempts && slices.ContainsFunc(shares, isLost)
+// scatterBackoff is the delay before values are sent again.
+var scatterBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: time.Second}
+
+// place sends the shares to their workers and registers them. If that fails, it reports whether
+// the reason was a worker or a connection rather than the values.
+func place(c *request.Call, shares []scatterShare) (mayRepeat bool, err error) {
+	placement := wire.NewPlacement()
+	if err := sendShares(c, shares, placement); err != nil {
+		abandon(c, shares, placement)
+		_, refused := errors.AsType[*wire.RemoteError](err)
+		return !refused || errors.Is(err, knownerrors.ErrWorkerDisconnected), err
+	}
+
+	e := state.UpdateData{Client: c.Text("client"), Placement: placement, Replace: c.Bool("gdask_replace", false)}
+	for i := range shares {
+		s := &shares[i]
+		for _, d := range s.data {
+			e.WhoHas = append(e.WhoHas, wire.KeyAddress{Key: d.Key, Addresses: []string{s.to.Address}})
+		}
+		e.Nbytes = append(e.Nbytes, s.sizes...)
+	}
+
+	var switching error
+	result, err := register(c, func() state.UpdateData {
+		if switching = checkRecipients(c.Loop, shares); switching != nil {
+			return state.UpdateData{}
+		}
+		return e
+	})
+
+	switch {
+	case err != nil:
+		abandon(c, shares, placement)
+	case switching != nil:
+		abandon(c, shares, placement)
+		return true, switching
+	case result.Status != state.OperationOK:
+		return true, fmt.Errorf("scatter: %s; scatter them again", result.Reason)
+	}
+	return false, err
+}
+
+// register reports scattered values to the state machine, and waits until their workers have confirmed them.
+// It calls event on the loop.
+func register(c *request.Call, event func() state.UpdateData) (state.OperationResult, error) {
+	ctx, cancel := context.WithTimeoutCause(c.Ctx, copyTimeout,
+		fmt.Errorf("scatter: the workers did not confirm the values within %v; see `gdask status`", copyTimeout))
+	defer cancel()
+
+	c.AwaitSync = true
+	return c.Loop.RunOperation(ctx, func(id int64) state.Event {
+		e := event()
+		e.ID = id
+		return e
+	})
 }
 
 func allInMemory(c *request.Call, keys []wire.Key) bool {
@@ -91,16 +147,15 @@ func allInMemory(c *request.Call, keys []wire.Key) bool {
 	return err != nil || !missing
 }
 
-// maxScatterAttempts limits how often values are sent again because a worker switched environments.
-const maxScatterAttempts = 5
-
-// anySwitched reports whether a recipient was replaced for another Python environment.
-func anySwitched(c *request.Call, shares []scatterShare) bool {
-	switched := false
+// anyLost reports whether a recipient has left, other than to switch to another Python environment.
+func anyLost(c *request.Call, shares []scatterShare) bool {
+	lost := false
 	err := c.Loop.Do(c.Ctx, func() {
-		switched = slices.ContainsFunc(shares, func(s scatterShare) bool { return c.Loop.Machine().HasSwitched(s.to.Address) })
+		lost = slices.ContainsFunc(shares, func(s scatterShare) bool {
+			return s.to.Ctx.Err() != nil && !c.Loop.Machine().HasSwitched(s.to.Address)
+		})
 	})
-	return err == nil && switched
+	return err == nil && lost
 }
 
 // scatterShare is the subset of values sent to one worker.
@@ -188,11 +243,11 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 }
 
 // sendShares sends all shares concurrently.
-func sendShares(c *request.Call, shares []scatterShare) error {
+func sendShares(c *request.Call, shares []scatterShare, placement int64) error {
 	errs := make([]error, len(shares))
 	var wg sync.WaitGroup
 	for i := range shares {
-		wg.Go(func() { errs[i] = sendShare(c, &shares[i]) })
+		wg.Go(func() { errs[i] = sendShare(c, &shares[i], placement) })
 	}
 	wg.Wait()
 
@@ -204,74 +259,41 @@ func sendShares(c *request.Call, shares []scatterShare) error {
 	return nil
 }
 
-func sendShare(c *request.Call, s *scatterShare) error {
+func sendShare(c *request.Call, s *scatterShare, placement int64) error {
 	ctx, cancel := request.MergeCancel(c.Ctx, s.to.Ctx)
 	defer cancel()
 
 	var response wire.UpdateDataReply
 	err := request.AwaitBusy(ctx, func() error {
-		return c.Peers.Call(ctx, s.to.Address, &wire.UpdateData{Data: s.data}, &response)
+		return c.Peers.Call(ctx, s.to.Address, &wire.UpdateData{Data: s.data, Placement: placement}, &response)
 	})
 
 	s.sizes = response.Nbytes
 	return err
 }
 
-// undoScatter tells workers to delete the values from a failed scatter.
-func undoScatter(c *request.Call, shares []scatterShare) {
+// abandon tells workers to delete the values of a failed attempt.
+func abandon(c *request.Call, shares []scatterShare, placement int64) {
 	l := c.Loop
 	l.Post(func() {
-		for i := range shares {
-			w := l.Session().Worker(shares[i].to.Address) // the worker may have reconnected
-			if w == nil {
-				continue
+		for _, s := range shares {
+			e := state.AbandonScatter{Worker: s.to.Address, Placement: placement}
+			for _, d := range s.data {
+				e.Keys = append(e.Keys, d.Key)
 			}
-
-			m := &wire.FreeKeys{StimulusID: "scatter-failed"}
-			for _, d := range shares[i].data {
-				if _, known := l.Machine().State(d.Key); !known {
-					m.Keys = append(m.Keys, d.Key)
-				}
-			}
-
-			if len(m.Keys) > 0 {
-				l.Session().SendToWorker(w, m)
-			}
+			l.Apply(e)
 		}
-
-		l.Session().Flush()
 	})
 }
 
-// registerScattered registers the values with the state machine. It fails if a worker was
-// lost in the meantime, because a worker that reconnects is told to delete any values the
-// scheduler does not know.
-func registerScattered(c *request.Call, shares []scatterShare) error {
-	e := state.UpdateData{Client: c.Text("client")}
-	for i := range shares {
-		s := &shares[i]
-		for _, d := range s.data {
-			e.WhoHas = append(e.WhoHas, wire.KeyAddress{Key: d.Key, Addresses: []string{s.to.Address}})
+// checkRecipients fails if a worker that has accepted values is about to lose them.
+func checkRecipients(l *loop.Loop, shares []scatterShare) error {
+	for _, s := range shares {
+		if l.Machine().IsSwitching(s.to.Address) {
+			return fmt.Errorf("scatter to %s: it is switching to another Python environment; scatter the values again", s.to.Address)
 		}
-		e.Nbytes = append(e.Nbytes, s.sizes...)
 	}
-
-	var lost error
-	err := c.Commit(func(l *loop.Loop) {
-		for i := range shares {
-			to := shares[i].to
-			if to.Ctx.Err() != nil {
-				lost = fmt.Errorf("scatter to %s: %w; scatter the values again", to.Address, context.Cause(to.Ctx))
-				return
-			}
-			if l.Machine().IsSwitching(to.Address) {
-				lost = fmt.Errorf("scatter to %s: it is switching to another Python environment; scatter the values again", to.Address)
-				return
-			}
-		}
-		l.Apply(e)
-	})
-	return errors.Join(err, lost)
+	return nil
 }
 
 // copyScattered replicates the values to all workers, or to the number given in the

@@ -105,5 +105,10 @@ func updateData(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, c.Commit(func(l *loop.Loop) { l.Apply(e) })
+
+	result, err := register(c, func() state.UpdateData { return e })
+	if err != nil || result.Status == state.OperationOK {
+		return nil, err
+	}
+	return partialFailReply(result), nil // gdask's clients send those values again; Dask's ignore the response
 }

@@ -48,7 +48,7 @@ func (s *scheduler) checkOrder(m state.WorkerMessage) {
 	s.world.lastRun = c.RunID
 	model := s.world.oracle.model(c.Key)
 	if model == nil || len(c.WhoHas) > len(model.deps) ||
-		(len(c.WhoHas) < len(model.deps) && !model.mayBeLost && !model.wasAbandoned()) {
+		(len(c.WhoHas) < len(model.deps) && !model.wasAbandoned()) {
 		s.world.fail(c.Key, "%v is to run with %d inputs", c.Key, len(c.WhoHas))
 	}
 
@@ -359,7 +359,7 @@ func (model *taskModel) explainsFailure(text string) bool {
 
 // mayBeCancelled reports whether a future's task could have been cancelled.
 func (c *client) mayBeCancelled(f *future) bool {
-	return f.model.mayBeLost || c.removals > 0 || f.model.wasAbandoned()
+	return c.removals > 0 || f.model.wasAbandoned()
 }
 
 // wasAbandoned reports whether a client force-cancelled the task or one of its ancestors.

@@ -1,13 +1,11 @@
 package simulate
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
-	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
 
 func (c *client) submitRandomGraph() {
@@ -105,18 +103,14 @@ func (c *client) actRandomly() {
 	}
 
 	switch n := c.world.rng.IntN(100); {
-	case c.world.scenario.harmlessOutages && n < 85: // most other actions cause tasks to run again
+	case c.world.scenario.harmlessOutages: // other actions cause tasks to run again
 		c.useLock()
-	case c.world.scenario.harmlessOutages:
-		c.scatter()
 	case n < 35:
 		c.release(c.pickFutures(1 + c.world.rng.IntN(4)))
 	case n < 39:
 		c.cancel(c.pickFutures(1 + c.world.rng.IntN(2)))
 	case n < 47:
 		c.retry()
-	case n < 55:
-		c.scatter()
 	case n < 62:
 		c.resubmitOld()
 	case n < 70:
@@ -180,9 +174,7 @@ func (c *client) retry() {
 func (c *client) resubmitOld() {
 	if n := len(c.world.oracle.list); n > 0 {
 		model := c.world.oracle.list[c.world.rng.IntN(n)]
-		if !model.scattered {
-			c.submit(withAncestors(model), []*taskModel{model}, "")
-		}
+		c.submit(withAncestors(model), []*taskModel{model}, "")
 	}
 }
 
@@ -217,130 +209,10 @@ func withAncestors(model *taskModel) (r []*taskModel) {
 		for _, in := range x.deps {
 			visit(in)
 		}
-
-		if !x.scattered {
-			r = append(r, x)
-		}
+		r = append(r, x)
 	}
 
 	visit(model)
-	return r
-}
-
-// scatter scatters a new value from the client to the workers.
-func (c *client) scatter() {
-	w := c.world
-	model := &taskModel{
-		name:      fmt.Sprintf("data-%d", len(w.oracle.list)),
-		scattered: true,
-		mayBeLost: true,
-		nbytes:    int64(w.rng.IntN(5000)),
-	}
-	w.oracle.add(model)
-	w.scheduler.after(w.delay(), func() { w.scheduler.scatter(c, model) })
-}
-
-// scatter sends the value to running workers and registers it for the client.
-func (s *scheduler) scatter(c *client, model *taskModel) {
-	targets := s.running()
-	s.world.rng.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
-	targets = targets[:min(len(targets), 1+s.world.rng.IntN(2))]
-
-	var have []*workerSession
-	left := len(targets)
-	for _, ses := range targets {
-		n := ses.worker
-		responded := false
-		end := func(ok bool) {
-			if responded {
-				if ok { // too late
-					s.deleteScattered(model, []*workerSession{ses})
-				}
-				return
-			}
-
-			responded = true
-			if ok {
-				have = append(have, ses)
-			}
-
-			left--
-			if left == 0 {
-				s.registerScattered(c, model, have)
-			}
-		}
-
-		s.after(peerTimeout, func() { end(false) })
-		s.world.after(s.world.delay(), func() {
-			n.post(func() {
-				took := n.store([]workerstate.Item{{Key: model.key, Data: model.value, Nbytes: model.nbytes}})
-				s.after(s.world.delay(), func() { end(took) })
-			})
-		})
-	}
-}
-
-// store stores scattered values. It rejects them while the worker is disconnected, since
-// the scheduler would never learn about them.
-func (n *worker) store(items []workerstate.Item) bool {
-	if n.link == nil || n.route.isCut() {
-		return false
-	}
-	n.apply(&workerstate.UpdateData{Items: items})
-	return true
-}
-
-// registerScattered registers the value and its holders with the scheduler, and then
-// creates the client's future.
-func (s *scheduler) registerScattered(c *client, model *taskModel, have []*workerSession) {
-	var addresses []string
-	for i, ses := range have {
-		if ses.gone { // the worker may have been told to delete it after reconnecting
-			s.deleteScattered(model, have[i:i+1])
-			continue
-		}
-		addresses = append(addresses, ses.worker.address)
-	}
-
-	if s.session.Client(c.id) == nil || len(addresses) == 0 {
-		s.deleteScattered(model, have)
-		return
-	}
-
-	s.apply(state.UpdateData{
-		Client: c.id,
-		WhoHas: wire.KeyAddresses{{Key: model.key, Addresses: addresses}},
-		Nbytes: wire.KeySizes{{Key: model.key, Nbytes: model.nbytes}},
-	})
-
-	s.sync() // before the response
-
-	s.world.after(s.world.delay(), func() {
-		c.post(func() {
-			f := c.want(model)
-			f.outOfOrder = true // reports may already have arrived
-			c.send(state.ClientDesiresKeys{Client: c.id, Keys: []wire.Key{model.key}})
-			c.send(state.ReportKey{Client: c.id, Key: model.key})
-		})
-	})
-}
-
-// deleteScattered deletes a scattered value that was never registered for a client.
-func (s *scheduler) deleteScattered(model *taskModel, have []*workerSession) {
-	for _, ses := range have {
-		ses = s.sessions[ses.worker.address]
-		if ses != nil {
-			s.sendTo(ses, &wire.FreeKeys{Keys: []wire.Key{model.key}})
-		}
-	}
-}
-
-func (s *scheduler) running() (r []*workerSession) {
-	for _, ses := range s.list {
-		if i, ok := s.machine.Worker(ses.worker.address); ok && i.Status == "running" {
-			r = append(r, ses)
-		}
-	}
 	return r
 }
 
@@ -348,7 +220,7 @@ func (s *scheduler) running() (r []*workerSession) {
 // afterward, while reports from the first run are still in flight.
 func (c *client) resubmitUnfinished() {
 	es := c.pickFutures(1)
-	if len(es) == 0 || es[0].status != pending || es[0].model.scattered {
+	if len(es) == 0 || es[0].status != pending {
 		return
 	}
 

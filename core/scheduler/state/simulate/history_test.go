@@ -166,12 +166,6 @@ func appendDescription(b []byte, what any) []byte {
 			b = appendKeys(b, x.Items[i].Key)
 		}
 		return b
-	case *workerstate.UpdateData:
-		b = append(b, "update-data"...)
-		for i := range x.Items {
-			b = appendKeys(b, x.Items[i].Key)
-		}
-		return b
 	case *workerstate.Revoked:
 		return appendKeys(append(b, "unstarted"...), x.Key)
 	case *workerstate.Secede:
@@ -254,12 +248,6 @@ func appendRareEvent(b []byte, e state.Event) []byte {
 		return appendKeys(append(append(b, e.Client...), " asks about"...), e.Key)
 	case state.MissingData:
 		return appendKeys(append(append(b, e.Worker...), " has not"...), e.Keys...)
-	case state.UpdateData:
-		b = append(append(b, e.Client...), " scattered"...)
-		for _, k := range e.WhoHas {
-			b = fmt.Appendf(appendKeys(b, k.Key), "=%v", k.Addresses)
-		}
-		return b
 	case state.AddWorker:
 		b = append(append(b, "add-worker "...), e.Address...)
 		for _, h := range e.Held {

@@ -15,26 +15,22 @@ type oracle struct {
 // taskModel describes a task, its correct result and the ways in which it may fail. A key
 // always refers to the same task.
 type taskModel struct {
-	key       wire.Key
-	name      string
-	deps      []*taskModel
-	scattered bool // scattered, not computed
-	task      wire.TaskDef
-	program   program
-	value     uint64 // the correct result
-	nbytes    int64
+	key     wire.Key
+	name    string
+	deps    []*taskModel
+	task    wire.TaskDef
+	program program
+	value   uint64 // the correct result
+	nbytes  int64
 
-	// mayFail and mayBeLost indicate that the task or one of its inputs may end up
-	// without a value, because of a failure or because scattered data is lost,
-	// respectively.
-	mayFail, mayBeLost bool
-	unsendable         bool // the value cannot be sent to other workers
-	cancelledForAll    bool // cancelled for all clients, including by a restart
-	borrowed           bool // wanted by another client that holds none of its inputs
-	attempts           int  // number of runs started
-	deaths             int  // number of workers that died while running it
-	excused            int  // number of workers that ran out of memory while processing it
-	children           []*taskModel
+	mayFail         bool // the task or one of its inputs may fail
+	unsendable      bool // the value cannot be sent to other workers
+	cancelledForAll bool // cancelled for all clients, including by a restart
+	borrowed        bool // wanted by another client that holds none of its inputs
+	attempts        int  // number of runs started
+	deaths          int  // number of workers that died while running it
+	excused         int  // number of workers that ran out of memory while processing it
+	children        []*taskModel
 }
 
 // program describes what a task does when it runs.
@@ -70,7 +66,6 @@ func (o *oracle) add(model *taskModel) {
 	for _, in := range model.deps {
 		model.value += scramble(in.value)
 		model.mayFail = model.mayFail || in.mayFail || in.unsendable
-		model.mayBeLost = model.mayBeLost || in.mayBeLost
 	}
 
 	model.value = scramble(model.value)

@@ -248,6 +248,7 @@ func (n *worker) join() {
 	m.Stopping = n.machine.Stopping()
 	m.Outcomes = n.machine.UnsavedOutcomes()
 	slices.SortFunc(m.Held, func(a, b wire.KeySize) int { return cmp.Compare(a.Key, b.Key) })
+	m.HeldGenerations = n.machine.Generations(m.Held)
 	l.toScheduler(func() { s.register(n, l, m) })
 }
 
@@ -275,6 +276,7 @@ func (n *worker) registration() *wire.RegisterWorker {
 	}
 	if !n.released {
 		extra[wire.WorkerReportsStarts] = true
+		extra[wire.WorkerTracksGenerations] = true
 	}
 	if !n.epoch.IsZero() {
 		extra["gdask_last_epoch"] = map[string]any{"cluster": n.epoch.Cluster, "number": n.epoch.Number}

@@ -13,6 +13,9 @@
 // state machines are checked against it after each step. At the end, every future must
 // have its value or a failure that the oracle can explain, and no state may remain once
 // the clients have left.
+//
+// Its clients and engines are imitations, which makes it fast enough for placement, memory, links and Dask's
+// workers. What programs can rely on is checked by package simulation, with the real ones.
 package simulate
 
 import (

@@ -91,7 +91,7 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 		w.python.notify(msg)
 	case *wire.ComputeTask:
 		w.python.route(msg)
-	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas, *wire.OutcomesSaved:
+	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas, *wire.OutcomesSaved, *wire.ClaimValues:
 	default:
 		w.handleControlMessage(msg)
 		return

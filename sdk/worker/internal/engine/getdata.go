@@ -36,7 +36,12 @@ func (l *loans) release() {
 // their total size. The reply is valid until lent is given back.
 func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any, nbytes int64) {
 	var found []storedValue
-	w.inbox.Do(func(s *taskState) { found, nbytes = retainValues(s.machine, m.Keys) })
+	w.inbox.Do(func(s *taskState) {
+		found, nbytes = retainValues(s.machine, m.Keys)
+		if len(found) < len(m.Keys) && w.session.claims.Load() {
+			w.apply(s, state.NotHeld(m.Keys))
+		}
+	})
 	defer releaseValues(found)
 
 	hosted := fetchHosted(found, c, m, lent)

@@ -36,6 +36,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	w.session.stream.Store(nil)
 
 	resumable := w.session.resumable.Load() != nil
+	w.session.lostWhileRetiring.Store(!w.leaving.Load() && w.askedToRetire())
 	if w.leaving.Load() || w.askedToRetire() || (isLeaving(w.Status()) && !resumable) {
 		w.startLeaving(nil)
 		return

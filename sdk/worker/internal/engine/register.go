@@ -117,6 +117,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 		m.Runtimes = w.settings.Runtimes.Names()
 		w.inbox.Do(func(s *taskState) {
 			m.Held, m.Running = s.machine.Snapshot()
+			m.HeldGenerations = s.machine.Generations(m.Held)
 			m.Outcomes = s.machine.UnsavedOutcomes()
 			m.Stopping = s.machine.Stopping()
 			s.registering = true
@@ -147,6 +148,8 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 	if err != nil {
 		return nil, err
 	}
+
+	w.session.claims.Store(reply.Generations)
 	if reply.Warning != "" {
 		w.logs.Warn("received warning from scheduler", "warning", reply.Warning)
 	}
@@ -206,13 +209,14 @@ func (w *Worker) registration() *wire.RegisterWorker {
 func (w *Worker) startupInformation() map[string]any {
 	host, job := w.location()
 	info := map[string]any{
-		"gdask_hostname":          host,
-		"gdask_job":               job,
-		"gdask_runs_alone":        true,
-		wire.WorkerReportsStarts:  true,
-		wire.WorkerRunsBatches:    true,
-		specparts.Capability:      true,
-		"gdask_reservable_memory": w.reservableMemory(),
+		"gdask_hostname":             host,
+		"gdask_job":                  job,
+		"gdask_runs_alone":           true,
+		wire.WorkerReportsStarts:     true,
+		wire.WorkerRunsBatches:       true,
+		wire.WorkerTracksGenerations: true,
+		specparts.Capability:         true,
+		"gdask_reservable_memory":    w.reservableMemory(),
 	}
 
 	// The time left is sent as a duration, since the scheduler's clock may differ.

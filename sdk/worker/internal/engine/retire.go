@@ -67,8 +67,11 @@ func waitFor(ctx context.Context, done <-chan struct{}) bool {
 }
 
 func (w *Worker) requestRetirement(ctx context.Context) error {
-	if w.session.stream.Load() == nil || w.hasLeft() {
+	if w.hasLeft() {
 		return nil
+	}
+	if w.session.stream.Load() == nil {
+		return w.disconnectedError()
 	}
 
 	w.setStatus("closing_gracefully")
@@ -76,10 +79,27 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 	if err == nil {
 		err = w.pool.Call(ctx, w.settings.Scheduler, m, nil)
 	}
-	if err != nil && !w.hasLeft() {
-		return fmt.Errorf("worker %s: failed to retire: %w", w.address, err)
+	switch {
+	case err == nil:
+		return nil
+	case w.session.lostWhileRetiring.Load():
+		return w.disconnectedError()
+	case w.hasLeft(): // the scheduler has closed it
+		return nil
 	}
-	return nil
+	return fmt.Errorf("worker %s: failed to retire: %w", w.address, err)
+}
+
+// disconnectedError returns the error of a retirement that has no scheduler to complete it, or nil if
+// the worker has nothing to hand off.
+func (w *Worker) disconnectedError() error {
+	stats := w.stats.Load()
+	values := stats.InMemory + stats.OnDisk
+	if values == 0 {
+		return nil
+	}
+	return fmt.Errorf("worker %s: failed to retire: it is disconnected from scheduler %s, so its %d values were not "+
+		"copied to other workers; scattered data among them may have to be sent again", w.address, w.Scheduler(), values)
 }
 
 // hasLeft reports whether the worker has left the cluster, after which its requests fail.

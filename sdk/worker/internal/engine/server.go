@@ -45,7 +45,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		defer w.transfers.sendingBytes.Add(-nbytes)
 
 	case *wire.UpdateData:
-		reply = w.updateData(m.Data, c.ByReference())
+		reply = w.updateData(m, c.ByReference())
 
 	case *wire.CloseStream:
 		return true

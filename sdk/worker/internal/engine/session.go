@@ -22,12 +22,15 @@ type session struct {
 	resumable atomic.Pointer[wire.Stream] // like stream, but kept while disconnected; nil if it cannot be resumed
 	grace     atomic.Int64                // see Worker.grace
 
+	claims atomic.Bool // the scheduler that accepted the latest registration claims scattered values
+
 	parts atomic.Pointer[specparts.Store] // of the resumable stream; used only by the goroutine that reads it
 
 	watch  atomic.Pointer[schedulerWatch] // nil unless a resumable stream is connected
 	stalls int                            // consecutive connections that stalled; owned by the heartbeat goroutine
 
-	pauseExpired atomic.Bool // the connection was closed because pauseLimit had passed
+	pauseExpired      atomic.Bool // the connection was closed because pauseLimit had passed
+	lostWhileRetiring atomic.Bool // the connection broke after retire was called, so the worker left
 
 	// These are used only by the goroutine that is joining. See wire.ResumeWorker.
 	streamID string

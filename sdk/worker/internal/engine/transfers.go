@@ -283,12 +283,18 @@ func (w *Worker) gatherWhenFree(ctx context.Context, peer string, keys []wire.Ke
 }
 
 // updateData handles update_data, which stores values scattered by a client.
-func (w *Worker) updateData(data wire.DataMap, inProcess bool) any {
+func (w *Worker) updateData(m *wire.UpdateData, inProcess bool) any {
+	data := m.Data
 	items := make([]state.Item, len(data))
 	reply := &wire.UpdateDataReply{Status: "OK", Nbytes: make(wire.KeySizes, len(data))}
 	for i := range data {
 		items[i] = w.newItem(&data[i], inProcess)
 		reply.Nbytes[i] = wire.KeySize{Key: data[i].Key, Nbytes: items[i].Nbytes}
+	}
+
+	if w.session.claims.Load() {
+		w.inbox.Do(func(s *taskState) { w.apply(s, &state.StageData{Placement: m.Placement, Items: items}) })
+		return reply
 	}
 
 	if !w.storeItems(items) {
