@@ -87,7 +87,7 @@ func (a Actor[T]) caller(ctx context.Context) (*actor.Caller, []wire.Key, error)
 		return nil, nil, fmt.Errorf("gdask: decoded actor %s is not bound to a client; "+
 			"use Bind, or call it with a task's context", a.Key())
 	}
-	if a.keepAlive != nil && a.keepAlive.Status() == Erred {
+	if a.keepAlive != nil && (a.keepAlive.Status() == Erred || a.keepAlive.Status() == Cancelled) { // its key may name a new actor
 		return nil, nil, a.keepAlive.Exception(ctx)
 	}
 	return a.c.client.Actors(), nil, nil

@@ -54,6 +54,7 @@ func TaskClient(ctx context.Context) (*Client, error) {
 		Task:             holder,
 		Locate:           scope.Scheduler,
 		CallsRefused:     c.logRefusedCalls,
+		ResultReused:     c.logReusedResult,
 		ReconnectTimeout: taskReconnectTimeout,
 	})
 	if err != nil {

@@ -2,6 +2,7 @@ package gdask
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/gdask/gdask/sdk/internal/client"
 	"github.com/gdask/gdask/sdk/task"
@@ -41,6 +43,21 @@ func (f *Function[R]) Submit(c *Client, args ...any) *Future[R] {
 
 	submitted := c.submitGraph(client.Graph{Tasks: []wire.TaskDef{def}})
 	return newFutures[R](c, submitted)[0]
+}
+
+// Do runs a call to f on a worker and returns its result, which the cluster does not keep:
+//
+//	text, err := read.Do(ctx, c, path)
+//
+// Unlike [Function.Submit], it never reuses the result of an equal call, unless [Options.Key]
+// gives both the same key. If ctx is done first, the task is cancelled.
+func (f *Function[R]) Do(ctx context.Context, c *Client, args ...any) (R, error) {
+	impure := *f
+	impure.options.Impure = true
+
+	future := impure.Submit(c, args...)
+	defer future.Release()
+	return future.Result(ctx)
 }
 
 // Map submits one call to f for each element of a slice:
@@ -114,6 +131,20 @@ func (f *Function[R]) refused(c *Client, k wire.Key, err error) *Future[R] {
 // be checked, while other parts of the program wait for the calls' side effects.
 func (c *Client) logRefusedCalls(function string, calls int, reason error) {
 	c.logger.Error("rejected calls will not run", "function", function, "calls", calls, "reason", reason)
+}
+
+// reuseInTaskReported limits the clients of tasks to one warning per process, since each task has its own.
+var reuseInTaskReported atomic.Bool
+
+// logReusedResult warns that a call did not run again. The program may have dropped the earlier future, in which
+// case the same call runs after the next garbage collection.
+func (c *Client) logReusedResult(key wire.Key) {
+	if c.parentTask != "" && reuseInTaskReported.Swap(true) {
+		return
+	}
+
+	c.logger.Warn("a call reuses an outcome that this program has already received, because a future for it has not been "+
+		"released; to run it each time, use Do, Future.Release or Options.Impure", "key", key.String())
 }
 
 // mapKeys returns a function that yields the keys of n calls in order, or nil if keys are

@@ -89,6 +89,10 @@ type Settings struct {
 	// reason is the first call's error.
 	CallsRefused func(function string, calls int, reason error)
 
+	// ResultReused, if not nil, is called when a submission first reuses an outcome that the program has
+	// already received. It must not call the client.
+	ResultReused func(key wire.Key)
+
 	// ConnectionLimit is the maximum number of open connections to workers. The default is 512.
 	ConnectionLimit int
 
@@ -144,12 +148,13 @@ type Client struct {
 	lease      renewal
 	runtimes   atomic.Pointer[runtimeTable] // nil until first needed
 
-	mu      sync.Mutex // guards the fields below
-	err     error      // why the client is unusable; nil while it is usable
-	link    schedulerLink
-	keys    keyStates
-	topics  map[string][]*Subscription
-	cluster clusterInfo
+	mu          sync.Mutex // guards the fields below
+	err         error      // why the client is unusable; nil while it is usable
+	link        schedulerLink
+	keys        keyStates
+	generations generations
+	topics      map[string][]*Subscription
+	cluster     clusterInfo
 
 	usedPrograms     []string // non-empty program IDs used by submitted tasks
 	hasDetachedTasks bool     // whether some tasks may be needed after the client closes
@@ -201,6 +206,7 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 
 	c.link.current = conn
 	c.link.latest = conn
+	c.generations.areRepeated = conn.repeatsGenerations
 	c.lease.Renew(conn.lastAnswered, conn.leaseDuration())
 	c.link.peer = conn.conn.Peer()
 	c.link.epoch = conn.epoch
@@ -333,7 +339,7 @@ func (c *Client) failLocked(err error) {
 	c.link.confirmed.Notify()
 	c.link.changed.Notify()
 
-	for s := range c.keys.table.All() {
+	for s := range c.keys.all() {
 		if !s.status.done() {
 			c.complete(s, Erred, err)
 		}

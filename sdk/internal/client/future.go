@@ -92,6 +92,7 @@ func (f *Future) Exception(ctx context.Context) error {
 
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
+	f.state.received = true
 	return markObserved(f.state.err)
 }
 
@@ -159,13 +160,23 @@ func (c *Client) releaseLocked(s *keyState) {
 		c.complete(s, Cancelled, ErrReleased)
 	}
 
+	s.workers = nil // the table allocates states in blocks, which may outlive s
+
+	latest := s
 	if !s.inTable {
+		latest = c.keys.table.Get(s.key)
+	}
+	if latest == nil || c.err != nil {
 		return
 	}
 
-	s.inTable = false
-	c.keys.table.Remove(s)
-	s.workers = nil // the table allocates states in blocks, which may outlive s
+	latest.dropUnwanted()
+	if latest.futures > 0 || latest.earlier != nil {
+		return
+	}
+
+	latest.inTable = false
+	c.keys.table.Remove(latest)
 	c.keys.released = append(c.keys.released, s.key)
 	signal(c.keys.wakeReleases)
 }

@@ -41,6 +41,7 @@ func (f *Future) cached() (_ wire.Opaque, known bool, _ error) {
 	defer f.c.mu.Unlock()
 
 	s := f.state
+	s.received = s.received || s.status.done()
 	switch {
 	case s.status == Finished && s.value != nil:
 		return *s.value, true, nil
@@ -156,6 +157,7 @@ func (g *gatherState) planFetches(failFast bool) ([]*fetchBatch, error) {
 	remaining := g.remaining[:0]
 	for _, i := range g.remaining {
 		s := g.futures[i].state
+		s.received = s.received || s.status.done()
 		switch {
 		case s.status == Erred || s.status == Cancelled:
 			if failFast {
@@ -332,7 +334,7 @@ func (g *gatherState) fetchViaScheduler(ctx context.Context) error {
 			g.unreadable = fmt.Errorf("client: cannot read the result of %s: %w", s.key, refusal)
 			g.outcomes[j] = Outcome{Err: g.unreadable}
 			g.fetched[j] = true
-		case s.status == Finished && s.inTable:
+		case s.status == Finished:
 			s.reset(Lost)
 			queries = append(queries, &wire.ReportKey{Key: s.key})
 		}
@@ -442,7 +444,7 @@ func (c *Client) forgetWorker(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	for s := range c.keys.table.All() {
+	for s := range c.keys.all() {
 		if slices.Contains(s.workers, address) {
 			s.workers = slices.DeleteFunc(slices.Clone(s.workers), func(a string) bool { return a == address })
 		}

@@ -49,7 +49,7 @@ func (c *Client) handle(conn *connection, m wire.Msg) error {
 	case *wire.KeyInMemory:
 		c.keyInMemory(m)
 	case *wire.TaskErred:
-		if s := c.keys.table.Get(m.Key); s != nil && s.status != Cancelled {
+		for s := range c.reportedStates(m.Key) {
 			c.complete(s, Erred, taskError(m))
 		}
 	case *wire.CancelledKeys:
@@ -64,6 +64,9 @@ func (c *Client) handle(conn *connection, m wire.Msg) error {
 		for s := range c.keys.table.All() {
 			c.cancelKey(s.key, "restart", "the cluster was restarted")
 		}
+	case *wire.ClientGeneration:
+		c.generations.acknowledged = max(c.generations.acknowledged, m.Generation)
+		c.link.confirmed.Notify()
 	case *wire.ClientResumed:
 		if c.link.current == conn { // the first connection does not wait for this
 			c.messagesConfirmed(m.Received)
@@ -112,12 +115,12 @@ func (c *Client) handle(conn *connection, m wire.Msg) error {
 
 func (c *Client) keyInMemory(m *wire.KeyInMemory) {
 	c.link.outbox.actors.markCreated(m.Key)
-
-	s := c.keys.table.Get(m.Key)
-	if s == nil || s.status == Cancelled {
-		return
+	for s := range c.reportedStates(m.Key) {
+		c.setResult(s, m)
 	}
+}
 
+func (c *Client) setResult(s *keyState, m *wire.KeyInMemory) {
 	s.workers = m.Workers
 	s.nbytes = m.Nbytes
 	s.resumed = false
@@ -135,11 +138,12 @@ func (c *Client) keyInMemory(m *wire.KeyInMemory) {
 }
 
 func (c *Client) cancelKey(k wire.Key, reason, msg string) {
-	s := c.keys.table.Get(k)
-	if s == nil || s.status == Cancelled {
-		return
+	for s := range c.reportedStates(k) {
+		c.cancelState(s, reason, msg)
 	}
+}
 
+func (c *Client) cancelState(s *keyState, reason, msg string) {
 	// If the key was lost during a reconnect, say why.
 	if s.resumed && c.link.loss != "" {
 		switch reason {
@@ -150,11 +154,11 @@ func (c *Client) cancelKey(k wire.Key, reason, msg string) {
 			msg += "; " + c.link.loss
 		}
 	}
-	c.complete(s, Cancelled, &CancelledError{Key: k, Reason: reason, Msg: msg})
+	c.complete(s, Cancelled, &CancelledError{Key: s.key, Reason: reason, Msg: msg})
 }
 
 func (c *Client) resetKey(k wire.Key, to Status) {
-	if s := c.keys.table.Get(k); s != nil && s.status != Cancelled {
+	for s := range c.reportedStates(k) {
 		s.reset(to)
 	}
 }

@@ -139,7 +139,7 @@ func (c *Client) closeLostSession(ctx context.Context, wasConnected bool) {
 }
 
 // requestResume asks the scheduler what it knows about this client, and in particular
-// about the results that the client considers finished. If the scheduler cannot be asked,
+// about the futures that the client considers done. If the scheduler cannot be asked,
 // it resumes immediately and returns true.
 func (c *Client) requestResume(n *connection) (resumed bool) {
 	c.mu.Lock()
@@ -151,8 +151,8 @@ func (c *Client) requestResume(n *connection) (resumed bool) {
 	}
 
 	m := &wire.ResumeClient{}
-	for s := range c.keys.table.All() {
-		if s.status == Finished {
+	for s := range c.keys.all() {
+		if s.status.done() {
 			m.Keys = append(m.Keys, s.key)
 		}
 	}
@@ -195,8 +195,11 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 		missing = withoutCreated(missing, actors)
 	}
 
+	handled := c.generationBefore(missing)
+
 	link.current = n
 	link.latest = n
+	c.generations.areRepeated = n.repeatsGenerations
 	link.peer = n.conn.Peer()
 	link.epoch = n.epoch
 	link.sessions++
@@ -212,7 +215,8 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 		c.send(m)
 	}
 
-	keys := c.unfinishedKeys(reply)
+	keys := c.doubtfulKeys(reply, handled)
+	c.sendGeneration()
 	if len(keys) > 0 {
 		c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})
 	}
@@ -227,23 +231,37 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 		"address", c.Address(), "keys", c.keys.table.Len(), "resent", len(missing))
 }
 
-// unfinishedKeys resets the finished futures whose results the scheduler has not
-// confirmed, and returns the keys of all futures that are not done.
-func (c *Client) unfinishedKeys(reply *wire.ClientResumed) (keys []wire.Key) {
+// doubtfulKeys resets the futures whose outcome the scheduler no longer has, and returns the keys on which it
+// must report again. handled is the generation up to which it has the client's messages.
+func (c *Client) doubtfulKeys(reply *wire.ClientResumed, handled int64) (keys []wire.Key) {
+	unknown := map[wire.Key]bool{}
+	unfinished := map[wire.Key]bool{}
 	if reply != nil {
-		for _, k := range append(reply.Unknown, reply.Unfinished...) {
-			if s := c.keys.table.Get(k); s != nil && s.status == Finished {
-				s.reset(Lost)
-			}
+		for _, k := range reply.Unknown {
+			unknown[k] = true
+		}
+		for _, k := range reply.Unfinished {
+			unfinished[k] = true
 		}
 	}
 
-	for s := range c.keys.table.All() {
-		if reply == nil && s.status == Finished {
-			s.reset(Lost)
+	for s := range c.keys.all() {
+		if s.generation == unsubmitted {
+			continue
 		}
-		if !s.status.done() {
-			s.resumed = true
+
+		isLost := reply == nil || unknown[s.key] || unfinished[s.key] || s.generation > handled
+		switch {
+		case s.status == Finished && isLost:
+			s.reset(Lost)
+		case s.status == Erred && (unfinished[s.key] || (s.generation > handled && !s.neverSent)):
+			s.reset(Pending) // it was retried, or is sent again
+		}
+
+		// The reports that came with the reply did not apply to unacknowledged states.
+		missedReport := !c.isAcknowledged(s.generation) && !unknown[s.key]
+		if !s.status.done() || missedReport {
+			s.resumed = !s.status.done()
 			keys = append(keys, s.key)
 		}
 	}

@@ -81,12 +81,6 @@ func isLost(err error) bool {
 	return slices.ContainsFunc(lost, func(target error) bool { return errors.Is(err, target) })
 }
 
-// isTimedOut reports whether err means that an established connection timed out.
-func isTimedOut(err error) bool {
-	opErr, ok := errors.AsType[*net.OpError](err)
-	return ok && opErr.Op != "dial" && opErr.Timeout()
-}
-
 // isNotSent reports whether err means that the request was never sent because dialing failed.
 func isNotSent(err error) bool {
 	opErr, ok := errors.AsType[*net.OpError](err)

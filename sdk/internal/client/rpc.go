@@ -32,6 +32,20 @@ func (c *Client) Call(ctx context.Context, op string, fields ...any) (wire.Opaqu
 	return c.callUsing(ctx, false, c.pool.CallRaw, op, fields...)
 }
 
+// CallInOrder is like Call, for a request that changes futures. It follows all earlier submissions
+// and releases, and the futures reflect it when it returns.
+func (c *Client) CallInOrder(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
+	if err := c.CatchUp(ctx); err != nil {
+		return wire.Opaque{}, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
+	}
+
+	o, err := c.Call(ctx, op, fields...)
+	if catchUpErr := c.CatchUp(ctx); err == nil && catchUpErr != nil {
+		err = fmt.Errorf("client: the scheduler accepted %s, but its reports did not arrive: %w", op, catchUpErr)
+	}
+	return o, err
+}
+
 // CallOnce is like Call, for requests that must not be handled twice. If the connection
 // breaks before the response arrives, it returns an error, and the request may or may not
 // have been handled. The exception is a planned scheduler restart, after which the
@@ -66,13 +80,17 @@ func (c *Client) callUsing(
 		return wire.Opaque{}, err
 	}
 
+	if err := c.awaitCancellations(ctx); err != nil {
+		return wire.Opaque{}, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
+	}
+
 	c.recordSharedTasks(op)
 	send := func() (wire.Opaque, error) { return call(ctx, c.dialled, m) }
 	o, err := c.repeat(ctx, once, send)
 
-	// Short outages can time out a request's connection, yet spare the session's.
+	// A fault can break a request's connection, yet spare the session's.
 	repeatable := !once && !stopsWorkers[op]
-	for drops := 0; repeatable && drops < maxDrops && isTimedOut(err) && ctx.Err() == nil && c.Err() == nil; drops++ {
+	for drops := 0; repeatable && drops < maxDrops && isLost(err) && ctx.Err() == nil && c.Err() == nil; drops++ {
 		c.pool.Forget(c.dialled)
 		o, err = c.repeat(ctx, once, send)
 	}

@@ -40,68 +40,119 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 	}
 
 	keys := make([]wire.Key, len(items))
-	var nbytes int64
 	for i := range items {
 		keys[i] = items[i].Key
+	}
+
+	// The futures exist from the start, so that no release of an earlier one can follow the registration.
+	futures := c.unsubmittedFutures(keys)
+	err := c.distribute(ctx, items, keys, workers, copies)
+	if err == nil {
+		err = c.adopt(ctx, futures, keys)
+	}
+	if err != nil {
+		ReleaseAll(futures)
+		return nil, err
+	}
+	return futures, nil
+}
+
+// unsubmittedFutures returns futures that ignore all reports, such as the losses of a failed attempt, until adopt.
+func (c *Client) unsubmittedFutures(keys []wire.Key) []Future {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	futures := make([]Future, len(keys))
+	states := make(map[wire.Key]*keyState, len(keys)) // equal values have the same key
+	for i, k := range keys {
+		if s := states[k]; s != nil {
+			s.futures++
+		} else {
+			states[k] = c.newState(k, unsubmitted)
+		}
+
+		futures[i].c = c
+		futures[i].state = states[k]
+	}
+	return futures
+}
+
+// adopt waits until the futures reflect the values that have just been registered.
+func (c *Client) adopt(ctx context.Context, futures []Future, keys []wire.Key) error {
+	c.mu.Lock()
+	generation := c.sendGeneration()
+	for i := range futures {
+		futures[i].state.generation = generation
+	}
+
+	c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})
+	if c.link.peer.GDask == 0 { // Dask's scheduler does not report unknown keys unasked
+		for _, k := range keys {
+			c.send(&wire.ReportKey{Key: k})
+		}
+	}
+	c.mu.Unlock()
+
+	return c.CatchUp(ctx)
+}
+
+// errValuesLost means that a worker no longer had values when the scheduler claimed them.
+var errValuesLost = errors.New("client: scattered values were lost before their worker confirmed them; scatter them again")
+
+// distribute stores and registers the items, and repeats that if they are lost meanwhile.
+func (c *Client) distribute(ctx context.Context, items []Item, keys []wire.Key, workers []string, copies int) error {
+	for losses := 0; ; {
+		epoch := c.epoch()
+		err := c.distributeOnce(ctx, items, keys, workers, copies)
+
+		switch {
+		case ctx.Err() != nil || c.Err() != nil:
+			return err
+		case c.epoch() != epoch:
+			// A new scheduler makes workers drop the values that it does not know, and may be sent old releases again.
+		case errors.Is(err, knownerrors.ErrWorkerDisconnected):
+			// The scheduler will soon have the worker back, or stop listing it.
+			if wait.Sleep(ctx, 100*time.Millisecond) != nil {
+				return err
+			}
+		case errors.Is(err, errValuesLost) && losses < maxDrops:
+			if dropBackoff.Wait(ctx, losses) != nil {
+				return err
+			}
+			losses++
+		default:
+			return err
+		}
+	}
+}
+
+func (c *Client) distributeOnce(ctx context.Context, items []Item, keys []wire.Key, workers []string, copies int) error {
+	if err := c.CatchUp(ctx); err != nil { // earlier releases of the keys must come first
+		return err
+	}
+
+	targets, err := c.waitForTargets(ctx, workers)
+	if err != nil {
+		return err
+	}
+
+	var nbytes int64
+	for i := range items {
 		nbytes += items[i].Nbytes
 	}
 
-	var targets []string
-	var passOn bool
-	for losses := 0; ; {
-		var err error
-		targets, err = c.waitForTargets(ctx, workers)
-		epoch := c.epoch()
-
-		if err == nil {
-			replicas := min(max(copies, 1), len(targets))
-			passOn = replicas > 1 && nbytes >= min(minPassedOn, maxRepeatedUpload/int64(replicas)) && c.keepsTypes(ctx, items)
-			if passOn || (replicas > 1 && !c.routes.Direct(ctx, targets[0], items[0].Nbytes)) {
-				replicas = 1 // the workers copy it from each other
-			}
-
-			holders := c.assignWorkers(items, targets, replicas)
-			targets, err = c.placeItems(ctx, items, holders, targets)
-		}
-
-		if err == nil && passOn {
-			var lost bool
-			lost, err = c.passOn(ctx, keys, Replication{N: min(copies, len(targets)), Workers: targets})
-			if lost && losses < maxPlacements-1 {
-				losses++
-				continue
-			}
-		}
-
-		// The scheduler will soon have a disconnected worker back, or stop listing it.
-		if errors.Is(err, knownerrors.ErrWorkerDisconnected) && wait.Sleep(ctx, 100*time.Millisecond) == nil {
-			continue
-		}
-		if err != nil {
-			c.releaseUnconfirmed(keys)
-			return nil, err
-		}
-
-		// A new scheduler makes workers drop the values that it does not know, so they must be sent again.
-		if c.epoch() == epoch {
-			break
-		}
+	replicas := min(max(copies, 1), len(targets))
+	passOn := replicas > 1 && nbytes >= min(minPassedOn, maxRepeatedUpload/int64(replicas)) && c.keepsTypes(ctx, items)
+	if passOn || (replicas > 1 && !c.routes.Direct(ctx, targets[0], items[0].Nbytes)) {
+		replicas = 1 // the workers copy it from each other
 	}
 
-	copies = min(max(copies, 1), len(targets))
-	futures := c.FuturesOf(keys)
-	if copies == 1 || passOn {
-		return futures, nil
+	targets, err = c.placeItems(ctx, items, c.assignWorkers(items, targets, replicas), targets)
+	copies = min(copies, len(targets))
+	if err != nil || copies <= 1 {
+		return err
 	}
-
-	if err := c.Replicate(ctx, keys, Replication{N: copies, Workers: targets}); err != nil {
-		for i := range futures {
-			futures[i].Release()
-		}
-		return nil, err
-	}
-
-	return futures, nil
+	return c.passOn(ctx, keys, Replication{N: copies, Workers: targets})
 }
 
 // Workers pass values on to each other if they have minPassedOn bytes, or all copies together have maxRepeatedUpload.
@@ -136,19 +187,19 @@ func (c *Client) keepsTypes(ctx context.Context, items []Item) bool {
 	return err == nil && goWorkers >= len(running)
 }
 
-// passOn has the workers copy values that were uploaded once. It reports whether a value was lost before that was done.
-func (c *Client) passOn(ctx context.Context, keys []wire.Key, r Replication) (lost bool, err error) {
-	err = c.Replicate(ctx, keys, r)
+// passOn has the workers make the missing copies, and the scheduler maintain their number.
+func (c *Client) passOn(ctx context.Context, keys []wire.Key, r Replication) error {
+	err := c.Replicate(ctx, keys, r)
 	if _, partial := errors.AsType[*CopiesError](err); err != nil && !partial {
-		return false, err
+		return err
 	}
 
 	holders, lookupErr := c.WhoHas(ctx, keys)
 	if _, blocked := errors.AsType[*wire.RemoteError](lookupErr); blocked {
-		return false, err
+		return err
 	}
 	if lookupErr != nil {
-		return false, lookupErr
+		return lookupErr
 	}
 
 	held := map[wire.Key]bool{}
@@ -158,9 +209,9 @@ func (c *Client) passOn(ctx context.Context, keys []wire.Key, r Replication) (lo
 
 	missing := slices.DeleteFunc(slices.Clone(keys), func(k wire.Key) bool { return held[k] })
 	if len(missing) > 0 {
-		return true, &CopiesError{Op: "replicate", Keys: missing}
+		return fmt.Errorf("%w: %w", errValuesLost, &CopiesError{Op: "replicate", Keys: missing})
 	}
-	return false, err
+	return err
 }
 
 // epoch returns the epoch of the current or latest session.
@@ -173,25 +224,42 @@ func (c *Client) epoch() wire.Epoch {
 // maxPlacements limits the workers that are tried for an item, since it may be what kills them.
 const maxPlacements = 3
 
-// placeItems sends the items to their workers and registers them with the scheduler. The items of a
-// lost worker go to the other targets. It returns the targets that remain.
+// placeItems sends the items to their workers and registers them with the scheduler. Those whose connection
+// breaks are sent again, to the other targets if their worker is gone. It returns the targets that remain.
 func (c *Client) placeItems(ctx context.Context, items []Item, holders map[string][]int, targets []string) ([]string, error) {
+	placement := wire.NewPlacement()
 	unsent := holders
-	for attempt := 1; ; attempt++ {
-		failed, err := c.sendItems(ctx, items, unsent)
+	losses := 0
+	for attempt := 0; ; attempt++ {
+		failed, err := c.sendItems(ctx, items, unsent, placement)
 		if err == nil {
-			return targets, c.reportHolders(ctx, items, holders)
+			return targets, c.reportHolders(ctx, items, holders, placement)
 		}
-		if attempt == maxPlacements || len(failed) == len(targets) {
+		if attempt == maxDrops || dropBackoff.Wait(ctx, attempt) != nil {
 			return nil, err
 		}
 
-		targets, _ = c.runningWorkers(ctx, targets) // err says more than a second failure
-		isRunning := func(address string) bool { return slices.Contains(targets, address) }
-		if len(targets) == 0 || slices.ContainsFunc(failed, isRunning) {
-			return nil, err
+		running, lookupErr := c.runningWorkers(ctx, nil)
+		isGone := func(address string) bool { return !slices.Contains(running, address) }
+		gone := slices.DeleteFunc(slices.Clone(failed), func(address string) bool { return !isGone(address) })
+		if len(gone) > 0 {
+			losses++
 		}
-		unsent = reassignItems(holders, failed, targets)
+
+		targets = slices.DeleteFunc(slices.Clone(targets), isGone)
+		switch {
+		case lookupErr != nil || losses == maxPlacements || (len(gone) == 0 && !isLost(err)):
+			return nil, err
+		case len(targets) == 0:
+			return nil, fmt.Errorf("%w: %w", errValuesLost, err) // others may have joined
+		}
+
+		unsent = reassignItems(holders, gone, targets)
+		for _, address := range failed {
+			if !isGone(address) {
+				unsent[address] = holders[address]
+			}
+		}
 	}
 }
 
@@ -219,20 +287,6 @@ func reassignItems(holders map[string][]int, lost, targets []string) map[string]
 		added[address] = append(added[address], i)
 	}
 	return added
-}
-
-// releaseUnconfirmed releases keys that the scheduler may have registered for this client
-// even though its response never arrived.
-func (c *Client) releaseUnconfirmed(keys []wire.Key) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	for _, k := range keys {
-		if c.keys.table.Get(k) == nil {
-			c.keys.released = append(c.keys.released, k)
-		}
-	}
-	c.flushReleases()
 }
 
 // waitForTargets waits until at least one of the wanted workers is running, and returns
@@ -279,14 +333,16 @@ func (c *Client) assignWorkers(items []Item, targets []string, copies int) map[s
 }
 
 // sendItems sends the items to their workers concurrently, and returns the workers for which that failed.
-func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string][]int) (failed []string, err error) {
+func (c *Client) sendItems(
+	ctx context.Context, items []Item, holders map[string][]int, placement int64,
+) (failed []string, err error) {
 	results := map[string]chan error{}
 	for address, indexes := range holders {
 		errs := make(chan error, 1)
 		results[address] = errs
 
 		go func() { // awaited below
-			m := &wire.UpdateData{Data: make(wire.DataMap, len(indexes))}
+			m := &wire.UpdateData{Data: make(wire.DataMap, len(indexes)), Placement: placement}
 			var nbytes int64
 			for i, j := range indexes {
 				nbytes += items[j].Nbytes
@@ -314,6 +370,12 @@ func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string
 
 // sendToWorker stores values on a worker, using the route that works.
 func (c *Client) sendToWorker(ctx context.Context, address string, m *wire.UpdateData, nbytes int64) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	watch := time.AfterFunc(c.settings.FetchCheckInterval, func() { c.watchWorker(ctx, cancel, address) })
+	defer watch.Stop()
+
 	direct := func(ctx context.Context) error { return c.pool.Call(ctx, address, m, nil) }
 	if c.routes.Direct(ctx, address, nbytes) {
 		err := c.routes.Watch(ctx, address, direct)
@@ -337,8 +399,24 @@ func (c *Client) sendToWorker(ctx context.Context, address string, m *wire.Updat
 	return err
 }
 
+// watchWorker cancels a request when its worker has left the cluster. A dial would otherwise continue
+// until the caller's deadline.
+func (c *Client) watchWorker(ctx context.Context, cancel context.CancelCauseFunc, address string) {
+	for {
+		v, err := c.callForValue(ctx, "ncores", "workers", []string{address})
+		if workers, _ := v.(map[string]any); err == nil && workers[address] == nil {
+			cancel(errWorkerGone)
+			return
+		}
+
+		if wait.Sleep(ctx, c.settings.FetchCheckInterval) != nil {
+			return
+		}
+	}
+}
+
 // reportHolders reports to the scheduler which workers hold each item.
-func (c *Client) reportHolders(ctx context.Context, items []Item, holders map[string][]int) error {
+func (c *Client) reportHolders(ctx context.Context, items []Item, holders map[string][]int, placement int64) error {
 	whoHas := make(wire.KeyAddresses, len(items))
 	sizes := make(wire.KeySizes, len(items))
 	for i, item := range items {
@@ -352,6 +430,14 @@ func (c *Client) reportHolders(ctx context.Context, items []Item, holders map[st
 		}
 	}
 
-	_, err := c.Call(ctx, "update_data", "who_has", whoHas, "nbytes", sizes, "client", c.id)
+	fields := []any{"who_has", whoHas, "nbytes", sizes, "client", c.id}
+	if c.latest().repeatsGenerations { // Dask's scheduler rejects unknown fields
+		fields = append(fields, "gdask_placement", placement)
+	}
+
+	reply, err := c.Call(ctx, "update_data", fields...)
+	if status, _ := reply.Field("status"); err == nil && status.Text() == "partial-fail" {
+		return errValuesLost
+	}
 	return err
 }

@@ -28,7 +28,7 @@ type schedulerLink struct {
 	sessions    int                 // number of connections so far
 	restarted   int                 // last session in which the scheduler announced a restart
 	changed     wait.Notifier       // notified when current, sessions or Client.err changes
-	confirmed   wait.Notifier       // notified when messages leave the outbox or are resent
+	confirmed   wait.Notifier       // notified when messages leave the outbox or are resent, or a generation is acknowledged
 }
 
 // connection is one connection to the scheduler.
@@ -41,11 +41,12 @@ type connection struct {
 	failure  error         // error in the batch that resumed the session
 	received chan struct{} // capacity 1; signals traffic since the last heartbeat
 
-	lockGrace time.Duration // see wire.StreamStart; 0 in process, where nothing can interrupt the connection
-	revokes   bool          // the scheduler waits until lock holders are cancelled
-	direct    bool          // no proxy is involved
-	paused    atomic.Bool   // closed because the scheduler was silent although its host was not
-	exited    atomic.Bool   // closed by the scheduler's exit
+	lockGrace          time.Duration // see wire.StreamStart; 0 in process, where nothing can interrupt the connection
+	repeatsGenerations bool          // see wire.StreamStart
+	revokes            bool          // the scheduler waits until lock holders are cancelled
+	direct             bool          // no proxy is involved
+	paused             atomic.Bool   // closed because the scheduler was silent although its host was not
+	exited             atomic.Bool   // closed by the scheduler's exit
 
 	// These are guarded by Client.mu. The times are those at which requests were sent; see requestCount.
 	revoked      bool
@@ -139,6 +140,7 @@ func (c *Client) register(n *connection) error {
 
 	n.epoch = start.Epoch
 	n.lost = start.Lost
+	n.repeatsGenerations = start.Generations
 	c.link.newest = cmp.Or(start.Epoch, c.link.newest)
 
 	n.lastAnswered = n.lastRequest
@@ -182,6 +184,8 @@ func (c *Client) run(conn *connection) {
 			}
 		}
 
+		// The next scheduler may lack the unconfirmed messages, and report on the lives that they ended.
+		c.generations.acknowledged = min(c.generations.acknowledged, c.generationBefore(c.link.outbox.messages))
 		c.link.current = nil
 		c.link.changed.Notify()
 		c.mu.Unlock()

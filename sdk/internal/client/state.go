@@ -1,6 +1,8 @@
 package client
 
 import (
+	"iter"
+
 	"github.com/gdask/gdask/sdk/helper/keytable"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -27,10 +29,11 @@ func (s Status) done() bool { return s == Finished || s == Erred || s == Cancell
 
 // keyStates tracks the keys for which the client has futures.
 type keyStates struct {
-	table        *keytable.Table[keyState]
-	released     []wire.Key    // released keys not yet reported to the scheduler
-	wakeReleases chan struct{} // capacity 1; signals that released is not empty
-	scattered    int           // values scattered so far, for round-robin placement
+	table         *keytable.Table[keyState]
+	released      []wire.Key    // released keys not yet reported to the scheduler
+	wakeReleases  chan struct{} // capacity 1; signals that released is not empty
+	scattered     int           // values scattered so far, for round-robin placement
+	reportedReuse bool          // Settings.ResultReused has been called
 }
 
 func newKeyStates() keyStates {
@@ -40,17 +43,33 @@ func newKeyStates() keyStates {
 	}
 }
 
-// keyState is the client's view of one key, shared by all futures for that key. Its
+// all iterates over the states that have futures, except for cancelled ones.
+func (ks *keyStates) all() iter.Seq[*keyState] {
+	return func(yield func(*keyState) bool) {
+		for latest := range ks.table.All() {
+			for s := latest; s != nil; s = s.earlier {
+				if s.isWanted() && !yield(s) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// keyState is the client's view of one life of a key, shared by its futures. Its
 // fields are guarded by Client.mu.
 type keyState struct {
 	key        wire.Key
 	futures    int32 // number of unreleased futures
 	status     Status
-	inTable    bool
-	neverSent  bool   // the task failed before it was sent
-	hasSpec    bool   // see Future.MarkRuntimeTask
-	version    uint32 // incremented on each status change
-	resumed    bool   // it was unfinished at a reconnect, and has not finished since
+	inTable    bool      // it is the key's latest state
+	received   bool      // the program has read its result or error
+	neverSent  bool      // the task failed before it was sent
+	hasSpec    bool      // see Future.MarkRuntimeTask
+	version    uint32    // incremented on each status change
+	resumed    bool      // it was unfinished at a reconnect, and has not finished since
+	generation int64     // of the message that told the scheduler of it
+	earlier    *keyState // previous state of the key, which may be the same life; nil once that has no use
 	nbytes     int64
 	workers    []string
 	resultType string
@@ -58,6 +77,19 @@ type keyState struct {
 	value      *wire.Opaque  // result, if the scheduler sent it inline
 	doneSignal chan struct{} // created by the first Future.Wait; closed when the key is done
 	waiters    *waiterEntry
+}
+
+func (s *keyState) isWanted() bool { return s.futures > 0 && s.status != Cancelled }
+
+// dropUnwanted unlinks the earlier states that no report can concern any more.
+func (s *keyState) dropUnwanted() {
+	for s.earlier != nil {
+		if s.earlier.isWanted() {
+			s = s.earlier
+		} else {
+			s.earlier = s.earlier.earlier
+		}
+	}
 }
 
 // waiterEntry links a waiter into one key's list of waiters.
@@ -128,5 +160,6 @@ func (s *keyState) reset(to Status) {
 	s.err = nil
 	s.workers = nil
 	s.value = nil
+	s.received = false
 	s.version++
 }

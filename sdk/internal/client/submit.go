@@ -45,15 +45,19 @@ func (c *Client) Submit(g Graph) []Future {
 		return c.rejectGraph(&g, n)
 	}
 
+	c.flushReleases()
+	generation := c.generations.next()
+
 	known := 0
 	for i := range futures {
 		k := g.key(i)
-		s := c.keys.table.Get(k)
-		if s == nil || s.status == Cancelled {
-			s = c.newState(k)
+		s := c.reusableState(k)
+		if s == nil {
+			s = c.newState(k, generation)
 		} else {
 			known++
 			s.futures++
+			c.reportReuse(s)
 		}
 
 		futures[i].c = c
@@ -61,10 +65,19 @@ func (c *Client) Submit(g Graph) []Future {
 	}
 
 	if known < n || (n == 0 && len(g.Tasks) > 0) {
-		c.sendGraph(g)
+		c.sendGraph(g, generation)
 	}
 
 	return futures
+}
+
+// reportReuse reports the first submission that gets an outcome which the program has already read. Unless it
+// kept the future on purpose, whether the task runs again depends on the garbage collector.
+func (c *Client) reportReuse(s *keyState) {
+	if s.received && !c.keys.reportedReuse && c.settings.ResultReused != nil {
+		c.keys.reportedReuse = true
+		c.settings.ResultReused(s.key)
+	}
 }
 
 // rejectGraph returns n failed futures for a graph submitted to a Dask scheduler.
@@ -98,32 +111,36 @@ func (g *Graph) key(i int) wire.Key {
 	return g.Wanted[i]
 }
 
-// newState creates the state for a key that is unknown or was cancelled. Existing futures
-// for a cancelled key keep their old state. The caller must hold c.mu.
-func (c *Client) newState(k wire.Key) *keyState {
+// newState creates the state for a new life of a key. Existing futures keep their state.
+// The caller must hold c.mu.
+func (c *Client) newState(k wire.Key, generation int64) *keyState {
 	if c.err != nil {
 		return failedState(k, c.err)
 	}
 
-	if old := c.keys.table.Get(k); old != nil {
-		old.inTable = false
+	earlier := c.keys.table.Get(k)
+	if earlier != nil {
+		earlier.inTable = false
 	}
 
 	s := c.keys.table.Add(k)
 	s.key = k
 	s.futures = 1
 	s.inTable = true
+	s.generation = generation
+	s.earlier = earlier
+	s.dropUnwanted()
 	return s
 }
 
-func (c *Client) sendGraph(g Graph) {
-	c.flushReleases()
+func (c *Client) sendGraph(g Graph, generation int64) {
 	c.recordPrograms(&g)
 
 	m := &wire.UpdateGraph{
 		Tasks:          g.Tasks,
 		Program:        g.Program,
 		SubmittingTask: g.SubmittingTask,
+		Generation:     generation,
 		FifoTimeout:    wire.Duration(g.FifoTimeout),
 	}
 	if g.FifoTimeout == 0 {
@@ -150,13 +167,15 @@ func (c *Client) FuturesOf(keys []wire.Key) []Future {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.flushReleases()
-
+	var generation int64
 	var queries []wire.Msg
 	for i, k := range keys {
-		s := c.keys.table.Get(k)
-		if s == nil || s.status == Cancelled {
-			s = c.newState(k)
+		s := c.reusableState(k)
+		if s == nil {
+			if generation == 0 {
+				generation = c.sendGeneration()
+			}
+			s = c.newState(k, generation)
 			queries = append(queries, &wire.ReportKey{Key: k})
 		} else {
 			s.futures++
@@ -215,20 +234,37 @@ func (c *Client) Cancel(futures []*Future, force bool) {
 	defer c.mu.Unlock()
 
 	for _, f := range futures {
-		if f.state.status == Cancelled {
+		s := f.state
+		if !s.isWanted() { // the key may have a later life by now
 			continue
 		}
-		keys = append(keys, f.state.key)
-		c.complete(f.state, Cancelled, &CancelledError{Key: f.state.key, Reason: reason})
+
+		c.complete(s, Cancelled, &CancelledError{Key: s.key, Reason: reason})
+		if force || !(s.neverSent || c.isWantedLater(s)) {
+			keys = append(keys, s.key)
+		}
 	}
 
 	if len(keys) > 0 {
+		c.flushReleases()
 		c.send(&wire.CancelKeys{Keys: keys, Force: force, Reason: reason})
+		c.generations.lastCancel = c.sendGeneration()
 	}
 }
 
-// Retry reruns failed tasks, along with any dependencies that caused them to fail.
+// isWantedLater reports whether a later submission of the key has a future. The caller must hold c.mu.
+func (c *Client) isWantedLater(s *keyState) bool {
+	for later := c.keys.table.Get(s.key); later != nil && later != s; later = later.earlier {
+		if later.isWanted() {
+			return true
+		}
+	}
+	return false
+}
+
+// Retry reruns failed tasks, along with any dependencies that caused them to fail. When it returns,
+// their futures no longer have the old outcome.
 func (c *Client) Retry(ctx context.Context, keys []wire.Key) error {
-	_, err := c.Call(ctx, "retry", "keys", keys, "client", c.id)
+	_, err := c.CallInOrder(ctx, "retry", "keys", keys, "client", c.id)
 	return err
 }

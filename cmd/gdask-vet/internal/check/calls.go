@@ -69,7 +69,7 @@ func (c *checker) isMethodExpression(s *ast.SelectorExpr) bool {
 // takesFutures reports whether fn creates tasks and therefore accepts futures as arguments.
 func takesFutures(fn *types.Func) bool {
 	switch fn.Name() {
-	case "Submit", "Map", "Delay":
+	case "Submit", "Do", "Map", "Delay":
 		return true
 	}
 	return false

@@ -1,0 +1,131 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"math"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// The scheduler's reports name only a key. If the program releases or cancels a key and submits it again, those
+// about its earlier life may still be on their way. So the client numbers its submissions, each state remembers
+// the number that created it, and the scheduler repeats a number before anything that it reports afterwards.
+// A report applies only to the states whose number has come back.
+
+// unsubmitted is the generation of a state that the scheduler has not been told about yet.
+const unsubmitted = math.MaxInt64
+
+// generations holds those numbers. Its fields are guarded by Client.mu.
+type generations struct {
+	areRepeated  bool  // by the latest scheduler; see wire.StreamStart
+	latest       int64 // given to the latest submission
+	acknowledged int64 // repeated by the scheduler; it moves back when a connection is lost
+	lastCancel   int64 // sent after the latest cancellation
+}
+
+func (g *generations) next() int64 {
+	g.latest++
+	return g.latest
+}
+
+// isAcknowledged reports whether the scheduler's next message follows the given generation. With a scheduler
+// that repeats none, the client has to assume so. The caller must hold c.mu.
+func (c *Client) isAcknowledged(generation int64) bool {
+	if !c.generations.areRepeated {
+		return generation != unsubmitted
+	}
+	return generation <= c.generations.acknowledged
+}
+
+// reportedStates iterates over the states to which a report about k applies. The caller must hold c.mu.
+func (c *Client) reportedStates(k wire.Key) iter.Seq[*keyState] {
+	return func(yield func(*keyState) bool) {
+		for s := c.keys.table.Get(k); s != nil; s = s.earlier {
+			if s.isWanted() && c.isAcknowledged(s.generation) && !yield(s) {
+				return
+			}
+		}
+	}
+}
+
+// reusableState returns the state that a new future for k can share, or nil. A cancellation also reaches
+// dependents, and until it is acknowledged the client does not know which. The caller must hold c.mu.
+func (c *Client) reusableState(k wire.Key) *keyState {
+	s := c.keys.table.Get(k)
+	if s == nil || !s.isWanted() || s.generation == unsubmitted {
+		return nil
+	}
+	if cancel := c.generations.lastCancel; s.generation < cancel && !c.isAcknowledged(cancel) {
+		return nil
+	}
+	return s
+}
+
+// sendGeneration starts a new generation, and has the scheduler repeat it. The caller must hold c.mu.
+func (c *Client) sendGeneration() int64 {
+	c.flushReleases()
+
+	generation := c.generations.next()
+	if c.generations.areRepeated {
+		c.send(&wire.ClientGeneration{Generation: generation})
+	}
+	return generation
+}
+
+// CatchUp waits until the scheduler has handled all messages so far, and the client has handled all that
+// the scheduler sent until then. Requests use other connections, so this is what orders them with the stream.
+func (c *Client) CatchUp(ctx context.Context) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	var generation int64
+	session := 0
+	for c.err == nil {
+		if session != c.link.sessions { // reports were lost with the connection, and have been requested again
+			session = c.link.sessions
+			generation = c.sendGeneration()
+		}
+		if c.isAcknowledged(generation) {
+			return nil
+		}
+
+		acknowledged := c.link.confirmed.Next()
+		c.mu.Unlock()
+		select {
+		case <-acknowledged:
+		case <-ctx.Done():
+		}
+		c.mu.Lock()
+
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
+	return c.err
+}
+
+// awaitCancellations keeps a request from overtaking an earlier Cancel.
+func (c *Client) awaitCancellations(ctx context.Context) error {
+	c.mu.Lock()
+	isPending := !c.isAcknowledged(c.generations.lastCancel)
+	c.mu.Unlock()
+
+	if !isPending {
+		return nil
+	}
+	return c.CatchUp(ctx)
+}
+
+// generationBefore returns the latest generation that precedes all the given messages.
+func (c *Client) generationBefore(messages []wire.Msg) int64 {
+	for _, m := range messages {
+		switch m := m.(type) {
+		case *wire.UpdateGraph:
+			return m.Generation - 1
+		case *wire.ClientGeneration:
+			return m.Generation - 1
+		}
+	}
+	return c.generations.latest
+}
