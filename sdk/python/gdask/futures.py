@@ -22,10 +22,12 @@ class State(FutureState):
     Any thread may mark the task as done.
     """
 
-    __slots__ = ("_callbacks", "_client", "has_spec", "small_result")
+    __slots__ = ("_callbacks", "_client", "futures", "generation", "has_spec", "small_result")
 
-    def __init__(self, key: Any, client: Any) -> None:
+    def __init__(self, key: Any, client: Any, generation: int = 0) -> None:
         super().__init__(key)
+        self.generation = generation  # of the submission that created it; see generations.py
+        self.futures = 0  # number of unreleased futures whose `counted_in` is this state
         self._client = client
         self._event: Any = asyncio.Event()
         self.small_result: bytes | None = None  # kept pickled so that each caller gets a separate copy
@@ -134,6 +136,8 @@ def set_result(future: asyncio.Future[None]) -> None:
 class Future(distributed.Future):  # type: ignore[type-arg]  # not generic in the oldest supported version
     """A `distributed.Future` whose `result` method bypasses the event loop for small results."""
 
+    counted_in: State | None = None  # set if the client created it for a submission
+
     def result(self, timeout: Any = None) -> Any:
         """Wait until the computation completes, and return its result."""
         state = self._state
@@ -153,7 +157,7 @@ class Future(distributed.Future):  # type: ignore[type-arg]  # not generic in th
         client: Any = self.client
         if not self._cleared and client.generation == self._generation:
             self._cleared = True
-            client._release_soon(self.key)
+            client._release_soon(self.key, self.counted_in)
 
 
 async def all_done(states: Collection[State]) -> None:

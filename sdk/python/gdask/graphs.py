@@ -15,6 +15,8 @@ import dask.order
 from dask._expr import LLGExpr
 from dask._task_spec import GraphNode, convert_legacy_graph
 
+from gdask_pickle import mapkeywords
+
 
 @dataclass
 class Graph:
@@ -41,6 +43,7 @@ def _materialize(expr: Any, keys: Collection[Any], order: Mapping[Any, int] | No
         annotations = expr.__dask_annotations__()
         if isinstance(expr, LLGExpr):  # other expressions cull themselves
             nodes = _cull(nodes, keys)
+        nodes = mapkeywords.with_own_keys(expr, nodes)
     return Graph(nodes, order or dask.order.order(dsk=nodes), annotations)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import atexit
+import functools
 import logging
 import os
 import threading
@@ -23,9 +24,9 @@ from distributed.core import ConnectionPool, PooledRPCCall, Status
 from distributed.protocol.core import dumps
 
 import gdask_compat
-from gdask import actorcalls, findscheduler, pauses, streamstart
+from gdask import actorcalls, findscheduler, generations, pauses, streamstart
 from gdask.schedulerlink import Epoch, SchedulerLink
-from gdask.sentmessages import Key, Message, SentMessages, outlives_client
+from gdask.sentmessages import Key, Message, SentMessages, outlives_client, with_own_data
 from gdask_compat import coordination  # crashsafequeues.py, by the name that every host has
 
 logger = logging.getLogger("distributed.client")  # the logger that programs already watch for client events
@@ -41,6 +42,7 @@ UNCONFIRMED_SIZE = 16 * 2**20  # bytes sent before the client requests a confirm
 UNCONFIRMED_MESSAGES = 5000
 DRAIN_TIMEOUT = 12  # seconds within which a restarting scheduler closes its other connections
 NOTICE_TIMEOUT = 2  # seconds allowed after a failed request for the client to detect a lost connection
+MAX_DROPS = 8  # how often a request is repeated because its own connection or worker failed
 
 STOPPED_STATES = (Status.closing, Status.closed, Status.failed)  # cluster states in which the scheduler will not come back
 
@@ -55,6 +57,19 @@ _IDEMPOTENT = """
     unregister_worker_plugin unregister_nanny_plugin unregister_scheduler_plugin
 """
 REPEATED = frozenset(_IDEMPOTENT.split())
+
+# Requests that must not overtake the submissions and releases that the client has sent on its stream.
+ORDERED = frozenset({"scatter", "update_data", "retry", "restart"})
+
+
+def _is_broken_connection(error: BaseException) -> bool:
+    """Return whether a request failed on its way, as opposed to an OSError that its handler raised."""
+    return isinstance(error, CommClosedError) or (isinstance(error, OSError) and str(error).startswith("Timed out "))
+
+
+def _stays_failed(state: Any, handled: int) -> bool:
+    """Return whether a future keeps its failure although the scheduler has lost its task. One that it never saved runs again."""
+    return bool(state.status == "cancelled" or (state.status == "error" and generations.generation_of(state) <= handled))
 
 
 class _Scheduler(PooledRPCCall):
@@ -75,23 +90,35 @@ class _Scheduler(PooledRPCCall):
 
         async def call_with_retries(**arguments: Any) -> Any:
             deadline = time.monotonic() + pauses.MAX_PAUSE
+            drops = 0
             while True:
                 while self.client._link.holding and self.client.status == "connecting":  # the next scheduler may be elsewhere, or outdated
                     await asyncio.sleep(0.02)
 
                 connection = self.client._link.connection
+                if operation in ORDERED:
+                    await self.client._catch_up()
+
                 try:
                     return await call(**arguments)
                 except (OSError, asyncio.TimeoutError) as error:
                     if pauses.is_stalled(error) and self.client.status == "running" and time.monotonic() < deadline:
                         continue
-                    if not await self.client._connected_after(connection):
-                        raise
 
                     is_repeatable = operation in REPEATED or (operation == "proxy" and actorcalls.is_repeatable(arguments["msg"]))
-                    if not is_repeatable and self.client._link.restarted_on != connection:  # the request may have been handled
+                    if await self.client._connected_after(connection):
+                        if not is_repeatable and self.client._link.restarted_on != connection:  # the request may have been handled
+                            raise
+                        continue
+
+                    # A fault can break the request's connection, yet spare the stream.
+                    drops += 1
+                    is_open = self.client.status == "running" and self.client._sent is not None
+                    if not (is_repeatable and is_open and _is_broken_connection(error)) or drops > MAX_DROPS:
                         raise
 
+        if operation in ("scatter", "update_data") and generations.scattering.get() is not None:
+            return functools.partial(self.client._register_scattered, call_with_retries)
         if operation in coordination.OPERATIONS:
             return self._coordinator.method(operation, call_with_retries)
         return call if operation == "identity" else call_with_retries  # identity is requested while connecting
@@ -124,7 +151,7 @@ if threading.main_thread().is_alive():  # also run before thread pools shut down
     getattr(threading, "_register_atexit", atexit.register)(_confirm_at_exit)
 
 
-class ReconnectingClient(distributed.Client):
+class ReconnectingClient(generations.Generations):
     """A client whose futures survive the loss of its connection to a gdask scheduler."""
 
     # A worker sets these on the client of its tasks.
@@ -133,12 +160,11 @@ class ReconnectingClient(distributed.Client):
 
     def __init__(self, *args: Any, **options: Any) -> None:
         self._unsent: deque[Message] = deque()  # in submission order across all threads
-        self._sending = threading.Lock()  # the holder sends for all threads, and may access _sent
+        self._sending: Any = threading.RLock()  # the holder sends for all threads, and may access _sent
         self._threads_send = False  # threads send directly, bypassing the event loop
 
         self._link = SchedulerLink()
         self._counted_at = 0.0  # time of the last heartbeat that counted as missed
-        self._in_event_handler = False  # no messages are read until the program's handler returns
         self._stream: Any = None  # the connection on which resume-client was sent; set only with the send lock
         self._outdated = False  # the client has refused a scheduler since it last connected
         self._abandoned_changes = False  # the client has given up waiting for a confirmation
@@ -182,6 +208,9 @@ class ReconnectingClient(distributed.Client):
             super()._send_to_scheduler(msg)  # raises the usual error
             return
 
+        if msg["op"] == "update-graph":  # now, since the program may reuse its arrays as soon as the call returns
+            msg = with_own_data(msg)
+
         self._unsent.append(msg)
         if self._on_handover is not None and outlives_client(msg):
             self._on_handover(self, msg)
@@ -198,16 +227,28 @@ class ReconnectingClient(distributed.Client):
         If another thread is already sending, it sends this thread's messages too. This method never
         blocks, which matters because garbage collection can release futures at any point.
         """
-        while self._unsent and self._sending.acquire(blocking=False):
-            try:
-                while self._unsent:
-                    self._send_next()
-            finally:
+        if self._sending._is_owned():  # garbage collection has interrupted this thread's own sending
+            return
+
+        try:
+            self._send_while_free()
+        except BaseException:  # Ctrl-C can land between any two steps
+            with suppress(RuntimeError):  # this thread does not hold it
                 self._sending.release()
+            loop: Any = self.loop
+            loop.add_callback(self._send_unsent)
+            raise
+
+    def _send_while_free(self) -> None:
+        while self._unsent and self._sending.acquire(blocking=False):
+            while self._unsent:
+                self._send_next()
+            self._sending.release()
 
     def _send_next(self) -> None:
         try:
             self._send_to_scheduler_safe(self._unsent[0])
+            self._unsent.popleft()
         except Exception:
             self._unsent.popleft()  # do not block the messages behind it
             raise
@@ -215,7 +256,6 @@ class ReconnectingClient(distributed.Client):
             if abort_threadsafe := getattr(self._comm, "abort_threadsafe", None):
                 abort_threadsafe()
             raise
-        self._unsent.popleft()
 
     @contextmanager
     def _exclusive_send(self) -> Iterator[None]:
@@ -300,6 +340,7 @@ class ReconnectingClient(distributed.Client):
             for arguments in (self.connection_args, self.rpc.connection_args):
                 arguments["handshake_overrides"] = {**arguments.get("handshake_overrides", {}), "gdask-sends-tasks": True}
 
+        self._stream_handlers[generations.OPERATION] = self._handle_generation
         before = self.scheduler_comm
         with streamstart.checked_by(self._check_stream_start):
             await super()._ensure_connected(timeout=timeout)
@@ -308,6 +349,7 @@ class ReconnectingClient(distributed.Client):
 
         with self._exclusive_send():
             self._link.connected()
+            self._repeats_generations &= self._on_gdask()
             if self._on_gdask():
                 self._request_resume()
             elif self._sent is not None:
@@ -319,6 +361,7 @@ class ReconnectingClient(distributed.Client):
         if self._link.connection > 0 and self.status in ("closing", "closed"):  # Dask would mark the client as running again
             raise ConnectionError("the client was closed while it was reconnecting")
         self._check_epoch(start)
+        self._repeats_generations = bool(start.get("gdask_generations"))
 
     def _check_epoch(self, start: Message) -> None:
         fields = start.get("gdask_epoch", {})
@@ -358,11 +401,17 @@ class ReconnectingClient(distributed.Client):
 
         self._link.resume_requested(sent)
         sent.connection_lost()
+
+        # This scheduler may lack the unconfirmed messages, and report on the lives that they ended.
+        self._acknowledged = min(self._acknowledged, self._generation_before(message for message, _ in sent.unconfirmed))
+
         keys = self._kept_keys()
         self._stream = self._comm
         for key in keys:  # scattered data is kept only while it is finished, and the reply can reset that
             sent.wanted.setdefault(key, None)
-        self._send({"op": "resume-client", "keys": keys})
+
+        failed = [key for key, state in list(self.futures.items()) if state.status == "error" and key in sent.wanted]
+        self._send({"op": "resume-client", "keys": keys + failed})  # they may have been retried meanwhile
 
     def _kept_keys(self) -> list[Key]:
         """Return the keys of all futures already sent to the scheduler, except failed and cancelled ones."""
@@ -389,20 +438,22 @@ class ReconnectingClient(distributed.Client):
         if not (known and counted and self._link.has_same_epoch()):  # otherwise, the unconfirmed graphs never arrived
             self._sent.withdraw_lost_actors(surviving=set(self._kept_keys()).difference(unknown))
 
+        handled = self._generation_before(message for message, _ in self._sent.unconfirmed)
         loss = self._link.explain_loss(known, known and counted, confirmed)
         if known and not loss:
             resend = self._sent.not_received()
         else:
-            failed = [key for key, state in list(self.futures.items()) if state.status in ("error", "cancelled")]
+            failed = [key for key, state in list(self.futures.items()) if _stays_failed(state, handled)]
             handed_over = self._sent.handed_over() if only_removed else set()
             resend = self._sent.replay(handed_over.union(failed), received)
         if self._link.resending(received):  # no progress: a message may be breaking the connection
             resend = self._without_unsendable(resend)
 
         computed = set(self._sent.keys_of(resend))
-        for key in (*unfinished, *computed.intersection(unknown)):
-            if key in self.futures and self.futures[key].status != "pending":
-                self._handle_retried_key(key)
+        resubmitted = [key for key in computed if generations.generation_of(self.futures.get(key)) > handled]
+        for key in (*unfinished, *computed.intersection(unknown), *resubmitted):
+            if (state := self.futures.get(key)) and state.status not in ("pending", "cancelled"):
+                state.retry()
 
         terminal = ("error", "cancelled")  # a graph that could not be read has an error, but no tasks
         lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status not in terminal]
@@ -414,12 +465,27 @@ class ReconnectingClient(distributed.Client):
 
         self._link.resent()
         self._send(*resend)
+        self._request_ignored_reports(computed.union(unknown))
 
         seconds = time.monotonic() - self._link.lost_at
         text = "Reconnected to scheduler %s after %.1f s: %d futures resumed (%d resubmitted), %d lost%s"
         why = f". {loss}; datasets, queues, variables and locks may be lost too" if loss else ""
         log = logger.warning if lost or (loss and not self._worker) else logger.info
         log(text, self._address, seconds, len(self._kept_keys()), len(self._resubmitted), len(lost), why)
+
+    def _request_ignored_reports(self, skipped: set[Key]) -> None:
+        """Ask again about the futures to which the reports that came with the reply did not apply."""
+        with self._refcount_lock:
+            self._release_now()
+            wanted = self._sent.wanted if self._sent else {}
+            keys = [
+                key
+                for key, state in list(self.futures.items())
+                if key in wanted and key not in skipped and state.status != "cancelled" and self._reported_state(key) is None
+            ]
+            self._send_generation()
+            if keys:
+                self._send_to_scheduler({"op": "client-desires-keys", "keys": keys})
 
     def _cancel_as_lost(self, key: Key) -> None:
         self.futures[key].cancel(reason="lost-data", msg=f"{self._loss}. This future cannot be recomputed; submit or scatter it again.")
@@ -476,11 +542,25 @@ class ReconnectingClient(distributed.Client):
         if isinstance(data, Iterator):
             data = list(data)
         direct = options.get("direct") or options.get("local_worker") or self.direct_to_workers
-        while True:
-            epoch = self._link.epoch
-            futures = await super()._scatter(data, *args, **options)
-            if not direct or self._link.epoch == epoch:  # a new scheduler makes workers drop the values that it does not know
-                return futures
+        token = generations.scattering.set(isinstance(data, dict))
+        drops = 0
+        try:
+            while True:
+                epoch = self._link.epoch
+                try:
+                    futures = await super()._scatter(data, *args, **options)
+                except OSError as error:
+                    drops += 1
+                    is_lost = isinstance(error, generations.ValuesLostError) or (direct and _is_broken_connection(error))
+                    if not is_lost or drops > MAX_DROPS or self.status not in ("running", "connecting"):
+                        raise
+                    await asyncio.sleep(0.05 * drops)
+                    continue
+
+                if not direct or self._link.epoch == epoch:  # a new scheduler makes workers drop the values that it does not know
+                    return futures
+        finally:
+            generations.scattering.reset(token)
 
     async def _retry(self, futures: Any) -> None:
         """Retry tasks, without losing an outcome that arrives on the stream before the response does."""
@@ -496,8 +576,9 @@ class ReconnectingClient(distributed.Client):
         for key in retried:
             state = self.futures.get(key)
             if state is not None and state.done():  # with the old outcome or the new one; only the scheduler knows
-                self._handle_retried_key(key)
+                state.retry()
                 self._send_to_scheduler({"op": "report-key", "key": key})
+        await self._catch_up()  # their dependents are retried too
 
     # Closing
 

@@ -67,8 +67,9 @@ class RuntimeTasks(shortcalls.ShortCalls):
         with self._refcount_lock:
             self._runtimes = self._runtimes or Runtimes()
             self._release_now()
+            self._end_if_cancelled(key)
             if key not in self.futures:
-                self.futures[key] = state = State(key, self)
+                self.futures[key] = state = State(key, self, self._latest_generation + 1)  # that of the message below
                 state.has_spec = True
             return self._send_tasks(tasks.message([task], [key], parse_timedelta(options["fifo_timeout"])))[key]
 

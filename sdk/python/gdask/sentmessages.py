@@ -26,6 +26,7 @@ class Graph:
     message: Message
     size: int
     keys: set[Key]  # keys whose definitions the scheduler may still need
+    shared: set[Key]  # keys that the client wanted already; the others begin a new life
 
     def resend(self, without: Collection[Key] = ()) -> Message:
         """Return a copy of the message that requests only the keys still needed."""
@@ -100,8 +101,9 @@ class SentMessages:
             self.wanted.update(dict.fromkeys(keys - self.wanted.keys()))
             return message
 
-        message = message.kept_for(keys) if isinstance(message, Loan) else with_own_data(message)
-        graph = Graph(message, size, keys)
+        if isinstance(message, Loan):
+            message.kept_for(keys)
+        graph = Graph(message, size, keys, {key for key in keys if key in self.wanted})
         self.graphs[graph] = None
         self.size += size
 
@@ -227,10 +229,19 @@ class SentMessages:
         """
         recent = {id(message) for message, _ in self.unconfirmed}
         graphs = {id(graph.message): graph for graph in self.graphs}
-        messages = [graph.resend(done) for number, graph in graphs.items() if number not in recent]
-        for message, _ in self.unconfirmed:
+        older = [graph.message for number, graph in graphs.items() if number not in recent]
+
+        # An earlier graph must not define a key whose current life has a graph that was not kept, or was scattered.
+        done = {*done, *(key for key, _ in self.released if key in self.wanted and self.wanted[key] is None)}
+
+        messages: list[Message] = []
+        defined: set[Key] = set()
+        for message in (*older, *(message for message, _ in self.unconfirmed)):
             if graph := graphs.get(id(message)):
                 message = graph.resend(done)
+                if ended := defined.intersection(message["keys"]) - graph.shared:  # the scheduler would keep the first definition
+                    messages.append({"op": "client-releases-keys", "keys": list(ended)})
+                defined.update(message["keys"])
             messages.append(message)
 
         messages = [message for message in messages if message["op"] not in GRAPHS or message["keys"]]
@@ -296,6 +307,9 @@ def frame_size(frame: Any) -> int:
 
 def with_own_data(message: Message) -> Message:
     """Return the message with copies of any buffers that the program could modify later, such as arrays."""
+    if isinstance(message, Loan):  # the program is blocked for as long as they are needed
+        return message
+
     if graph := message.get("expr_ser"):
         message = {**message, "expr_ser": copied(graph)}
     if any(task["run_spec"].frames for task in message.get("gdask_tasks", ())):

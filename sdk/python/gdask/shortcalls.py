@@ -10,7 +10,7 @@ import os
 import pickle
 import warnings
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -25,7 +25,7 @@ from distributed.protocol.serialize import serialize, to_serialize
 from distributed.utils import nbytes
 from distributed.utils_comm import pack_data, unpack_remotedata
 
-from gdask import functions, graphs, keysalt, loans, mismatches, tasks
+from gdask import functions, generations, graphs, keysalt, loans, mismatches, tasks
 from gdask.directtcp import DirectTCP
 from gdask.futures import Future, State, all_done
 from gdask.stream import RELEASE_DELAY, Stream
@@ -33,7 +33,6 @@ from gdask.stream import RELEASE_DELAY, Stream
 logger = logging.getLogger(__name__)
 
 SUBMIT_OPTIONS = frozenset(inspect.signature(distributed.Client.submit).parameters)  # all other keywords go to the function
-ABANDONED_KEYS = 100_000  # how many keys that were released before they finished are remembered
 OWN_FRAMES = 8  # an upper bound on this package's frames between the program and Dask
 
 _bytes = functools.cache(parse_bytes)
@@ -51,7 +50,7 @@ def _gc_paused() -> Iterator[None]:
             gc.enable()
 
 
-class ShortCalls(distributed.Client):
+class ShortCalls(generations.Generations):
     """A client that sends tasks already encoded for the workers, and has small results pushed to it.
 
     With a Dask scheduler, it sends expressions, as `distributed.Client` does.
@@ -63,8 +62,7 @@ class ShortCalls(distributed.Client):
     _takes_repeated_frames = False  # and parts that refer to frames of earlier ones
 
     def __init__(self, *args: Any, **options: Any) -> None:
-        self._released: deque[tuple[Any, int]] = deque()  # key and client generation of futures whose release is pending
-        self._abandoned: set[Any] = set()  # keys released before they finished, whose results may be in flight
+        self._released: deque[tuple[Any, int, State | None]] = deque()  # futures whose release is pending; see _release_soon
         self._release_scheduled = False
         self._comparison = mismatches.Comparison()
         super().__init__(*args, **options)
@@ -85,7 +83,8 @@ class ShortCalls(distributed.Client):
             stream.please_stop = True  # it has not started sending yet
             self.scheduler_comm: Any = Stream(comm)
             # Small results are always pickled, which in-process workers and custom deserializers avoid.
-            if getattr(self.cluster, "processes", True) and not self._deserializers:
+            # Without generations, one could come from an earlier life of its key.
+            if getattr(self.cluster, "processes", True) and not self._deserializers and self._repeats_generations:
                 self.scheduler_comm.send({"op": "send-small-results"})
 
     def _flush_now(self) -> None:
@@ -105,12 +104,15 @@ class ShortCalls(distributed.Client):
 
     def _handle_results(self, messages: Any) -> bool:
         """Handle a batch that only reports finished tasks. Return False to leave it to the event loop."""
-        if any(message["op"] != "key-in-memory" for message in messages):
+        if any(message["op"] not in ("key-in-memory", generations.OPERATION) for message in messages):
             return False
 
         handle: Any = self._stream_handlers["key-in-memory"]
         for message in messages:
-            del message["op"]
+            if message.pop("op") == generations.OPERATION:
+                self._handle_generation(**message)
+                continue
+
             try:
                 handle(**message)
             except Exception:
@@ -143,6 +145,8 @@ class ShortCalls(distributed.Client):
             if options.get("key") is None and options.get("pure", True) and not options.get("actor") and not options.get("actors"):
                 keywords = {name: value for name, value in options.items() if name not in SUBMIT_OPTIONS}
                 options["key"] = function.key(args, keywords)
+        if isinstance(options.get("key"), Hashable):  # Dask would return the cancelled future
+            self._end_if_cancelled(options.get("key"))
         return super().submit(func, *args, **options)
 
     def map(self, func: Any, *iterables: Any, **options: Any) -> Any:
@@ -168,10 +172,10 @@ class ShortCalls(distributed.Client):
         """Submit a call without options. This is the fast path for the most common case."""
         key = function.key(args, keywords)
         with self._refcount_lock:
-            if key in self.futures:
+            if self._is_reusable(key):
                 if self._comparison.subscribe(self):  # the result may be from before a module was reloaded
                     self._send_to_scheduler({"op": "report-key", "key": key})
-                return Future(key, self)
+                return self._new_future(key)
 
         if not keywords and (task := tasks.encode_plain_call(key, function, args)):
             return self._send_tasks(tasks.message([task], [key]))[key]
@@ -217,8 +221,8 @@ class ShortCalls(distributed.Client):
         _pickled_size(expr)
         with self._refcount_lock:
             self._release_now()
-            new = [key for key in keys if key not in self.futures]
-            futures = self._new_futures(keys)
+            new = [key for key in keys if not self._is_reusable(key)]
+            futures = self._new_futures(keys, 0)
             for key in new:
                 self.futures[key].set_error(error, error.__traceback__)
         return futures
@@ -234,26 +238,52 @@ class ShortCalls(distributed.Client):
         with self._refcount_lock:
             self._release_now()
             self._comparison.subscribe(self)
-            futures = self._new_futures(message["keys"])
+            generation = message["gdask_generation"] = self._next_generation()
+            futures = self._new_futures(message["keys"], generation)
             self._send_to_scheduler(message)
         return futures
 
-    def _new_futures(self, keys: Collection[Any]) -> dict[Any, Future]:
+    def _new_futures(self, keys: Collection[Any], generation: int) -> dict[Any, Future]:
         for key in keys:
-            if key not in self.futures:
-                self.futures[key] = State(key, self)
-        return {key: Future(key, self) for key in keys}
+            if key in self.futures:
+                self._end_if_cancelled(key)
+
+            state = self.futures.get(key)
+            if state is None:
+                self.futures[key] = State(key, self, generation)
+            elif isinstance(state, State) and not self._is_reusable(key):
+                state.generation = max(state.generation, generation)  # this submission undoes a pending cancellation
+        return {key: self._new_future(key) for key in keys}
+
+    def _new_future(self, key: Any) -> Future:
+        future = Future(key, self)
+        if isinstance(state := future._state, State):
+            state.futures += 1
+            future.counted_in = state
+        return future
 
     # Releasing
 
-    def _release_soon(self, key: Any) -> None:
+    def _end_life(self, key: Any) -> None:
+        # Dask counts references by key, so the futures of this life would keep the next one from being released.
+        state = self.futures.pop(key, None)
+        if isinstance(state, State):
+            count, state.futures = state.futures, 0
+            for _ in range(count):
+                self._dec_ref(key)
+
+    def _release_soon(self, key: Any, counted_in: State | None) -> None:
         """Release a key before the next call or after a short delay, to avoid waking the event loop for each key."""
-        self._released.append((key, self.generation))
+        self._released.append((key, self.generation, counted_in))
         if not self._release_scheduled:
-            self._release_scheduled = True
             loop: Any = self.loop
-            with suppress(TypeError):  # raised during interpreter shutdown; distributed ignores it too
-                loop.add_callback(loop.call_later, RELEASE_DELAY, self._release_on_timer)
+            try:
+                self._release_scheduled = True
+                with suppress(TypeError):  # raised during interpreter shutdown; distributed ignores it too
+                    loop.add_callback(loop.call_later, RELEASE_DELAY, self._release_on_timer)
+            except BaseException:  # after Ctrl-C, no timer may be set
+                self._release_scheduled = False
+                raise
 
     def _release_on_timer(self) -> None:
         self._release_scheduled = False
@@ -267,23 +297,23 @@ class ShortCalls(distributed.Client):
 
         with self._refcount_lock:  # a key leaves the queue and `futures` in one step, as seen by threads that submit
             while self._released:
-                key, generation = self._released.popleft()
-                if generation != self.generation:  # a restart has reset the reference counts
+                key, restarts, state = self._released.popleft()
+                if restarts != self.generation:  # a restart has reset the reference counts
                     continue
-                if self.refcount.get(key) == 1 and (state := self.futures.get(key)) and state.status != "finished":
-                    if len(self._abandoned) >= ABANDONED_KEYS:
-                        self._abandoned.clear()
-                    self._abandoned.add(key)
-                self._dec_ref(key)
+
+                if state is None:
+                    self._dec_ref(key)
+                elif state.futures > 0:  # otherwise _end_life has released it
+                    state.futures -= 1
+                    self._dec_ref(key)
 
     # Receiving results
 
     def _handle_key_in_memory(self, key: Any = None, type: Any = None, workers: Any = None, gdask_value: bytes | None = None) -> None:
-        state = self.futures.get(key)
-        if isinstance(state, State):
-            # If the key was abandoned and submitted again, this report may be about the earlier task.
-            state.small_result = None if key in self._abandoned else gdask_value
-        super()._handle_key_in_memory(key=key, type=type, workers=workers)
+        if state := self._reported_state(key):
+            if isinstance(state, State):
+                state.small_result = gdask_value
+            generations.finish(state, type)
 
     def run(self, function: Any, *args: Any, **options: Any) -> Any:
         """Run a function on workers. See `distributed.Client.run`."""

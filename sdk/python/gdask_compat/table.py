@@ -145,9 +145,10 @@ PARTS = {
             _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key) _retry(futures)
             _handle_cancelled_keys(keys, reason, msg) _handle_event(topic, event) _stream_handlers _timeout connection_args
             _scatter(data, workers, broadcast, direct, local_worker, timeout, hash) _handle_report()
-            _handle_key_in_memory(key, type, workers)
+            _handle_key_in_memory(key, type, workers) _handle_task_erred(key, exception, traceback) _handle_lost_data(key)
+            _cancel(futures, reason, msg, force) _restart(timeout, wait_for_workers) _inc_ref(key) _dec_ref(key) _refcount_lock
         distributed.client: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
-        distributed.client.FutureState: cancel(reason, msg)
+        distributed.client.FutureState: cancel(reason, msg) finish(type) set_error(exception, traceback) lose() retry()
         distributed.comm: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
         distributed.comm.addressing: get_address_host_port
         distributed.comm.core: CommClosedError connect
@@ -156,6 +157,7 @@ PARTS = {
         distributed.core.ConnectionPool: remove(addr, reason) connect(addr, timeout) reuse(addr, comm) connection_args occupied
         distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)
         distributed.protocol.core: dumps
+        distributed.protocol.pickle: loads
         distributed.worker.Worker: _get_client(timeout) _client _initialized_clients
         distributed.worker_state_machine: RescheduleEvent
         """,
@@ -206,7 +208,7 @@ PARTS = {
         "the gdask scheduler cannot read graphs from Dask's own client",
         """
         dask._expr: LLGExpr
-        dask._task_spec: GraphNode convert_legacy_graph(dsk, all_keys)
+        dask._task_spec: DataNode GraphNode convert_legacy_graph(dsk, all_keys)
         dask._task_spec.Task: data_producer
         distributed.comm: get_address_host get_address_host_port
         distributed.core: clean_exception error_message _expects_comm

@@ -20,6 +20,7 @@ from distributed.protocol.core import dumps, loads
 from distributed.protocol.pickle import dumps as pickle_dumps
 from distributed.utils import ensure_memoryview
 
+from gdask_pickle import mapkeywords
 from gdask_pickle.runspecs import RunSpecs
 
 
@@ -66,7 +67,7 @@ def read(frames: list) -> Iterator[Task]:
     if isinstance(expr, Mapping):  # what a client sends that recreates a task
         graph, annotations = convert_legacy_graph(expr), {}
     else:
-        graph = convert_legacy_graph(expr.__dask_graph__())
+        graph = mapkeywords.with_own_keys(expr, convert_legacy_graph(expr.__dask_graph__()))
         annotations = merge_annotations(expr.__dask_annotations__())
     if isinstance(expr, (LLGExpr, Mapping)):
         graph = cull(graph, keys)

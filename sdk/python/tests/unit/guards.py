@@ -21,6 +21,7 @@ GUARDS = {
     "gdask.directtcp": ["direct TCP"],
     "gdask.stream": ["direct TCP"],
     "gdask.forks": ["direct TCP"],
+    "gdask.generations": ["reconnection"],
     "gdask.actorcalls": ["reconnection"],
     "gdask.pauses": ["reconnection"],
     "gdask.reconnect": ["reconnection"],
