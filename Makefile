@@ -9,7 +9,8 @@ TOOLS   ?= $(BIN)/tools
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 LDFLAGS := -X main.version=$(VERSION)$(if $(CI), -w)
 FUZZTIME ?= 10s
-EVENTS  ?= 10000000
+EVENTS  ?= 1000000
+TIME    ?= 10m
 CHAOSTIME ?= 60s
 VENV    ?= $(CURDIR)/.venv
 DASKTESTS := $(CURDIR)/.dask-tests
@@ -46,8 +47,9 @@ SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/sta
 IN_PROCESS := ./core/scheduler ./core/scheduler/loop ./core/scheduler/journal ./sdk/internal/client ./sdk/worker/internal/engine ./sdk/wire
 # These packages test through child processes, which are the test binary again. The race detector would instrument all of them.
 COMMANDS := ./cmd/gdask $(addprefix ./cmd/gdask/,bench chaos install settings) ./core/docs ./sdk/conformance/...
-# make test leaves out the examples and the tools for developers, each of which links most of gdask.
-AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/...
+SIMULATION := ./core/scheduler/simulation
+# make test leaves out the examples, the simulation and the tools for developers, each of which links most of gdask.
+AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/... $(SIMULATION)
 # $(call packages,PATTERNS) and $(call packages-except,PATTERNS) list the directories of packages.
 packages = $(patsubst github.com/gdask/gdask/%,./%,$(shell $(GO) list -e $(1)))
 packages-except = $(filter-out $(call packages,$(1)),$(call packages,$(PKGS)))
@@ -81,7 +83,7 @@ except-gate = $(if $(EXCEPT_GATE),$(1))
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate simulate-quick conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -232,8 +234,12 @@ $(ECOSYSTEM)/.ready: sdk/python/tests/ecosystem/requirements.txt
 	$(ECOSYSTEM)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
 	touch $@
 
-simulate: ## simulate clusters under faults for EVENTS events (default 10 million), seeded with today's date
-	$(GO) test -count=1 -timeout 60m -run 'TestSimulation_ConvergesUnderFaults' -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%Y%m%d0000)
+simulate-quick: ## run the simulation of the whole system with its fixed seeds
+	$(GO_TEST) -count=1 $(SIMULATION)
+
+simulate: ## search new seeds: of the whole system for TIME (default 10m), then of the state machines for EVENTS events
+	$(GO) test -count=1 -timeout 0 -run TestSimulation_KeepsGuarantees -v $(SIMULATION) -time=$(TIME) -first=$$(date +%s)000
+	$(GO) test -count=1 -timeout 0 -run TestSimulation_ConvergesUnderFaults -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%s)000
 
 conformance: build plugins sql-example ## install the example plugins, and run the conformance suites on them and on the built-in ones
 	$(WORKSPACE) $(STATIC) .tools/install-examples.sh $(BIN)/gdask

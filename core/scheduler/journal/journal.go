@@ -79,6 +79,10 @@ type Recovered struct {
 	Incomplete string
 }
 
+// SimulatedDirectory, if not nil, returns the file system that Open uses instead of a directory. Only
+// the simulation sets it.
+var SimulatedDirectory func(path string) FileSystem
+
 // Open locks the directory and reads the journal in it, without changing the content of any
 // file. While another process has the lock, Open waits until ctx is done. It fails if the
 // journal is damaged, has a newer format, or could have been written by other users. A
@@ -86,6 +90,10 @@ type Recovered struct {
 func Open(ctx context.Context, o Options) (*Journal, Recovered, error) {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
+	}
+
+	if SimulatedDirectory != nil {
+		return OpenFS(context.WithoutCancel(ctx), SimulatedDirectory(o.Directory), o)
 	}
 
 	dir := &directory{path: filepath.Clean(o.Directory), log: o.Log}

@@ -164,8 +164,15 @@ func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log
 	l.lineCheck = time.NewTimer(session.TickInterval)
 	l.session = session.New(time.Now(), sessionConfig(o), driver{l})
 	l.topics.isConnected = func(topic string) bool { return l.session.Worker(topic) != nil || l.session.Client(topic) != nil }
+
+	if Created != nil {
+		Created(l)
+	}
 	return l
 }
+
+// Created, if not nil, is called with each new loop. Only the simulation sets it, to pause and inspect a scheduler.
+var Created func(*Loop)
 
 func sessionConfig(o options.Options) session.Config {
 	c := session.Config{

@@ -35,7 +35,7 @@ func Threshold(grace time.Duration) time.Duration {
 func UsesNetwork(c net.Conn) bool {
 	_, isLocal := c.(*net.UnixConn)
 	_, isSocket := c.(syscall.Conn)
-	return tcpsocket.Of(c) != nil || (isSocket && !isLocal)
+	return tcpsocket.Of(c) != nil || tcpsocket.Simulated(c) != nil || (isSocket && !isLocal)
 }
 
 // Host follows one peer's host. It is not safe for concurrent use.
@@ -131,19 +131,37 @@ func (h *Host) Probe(ctx context.Context) {
 
 // dialTCP bypasses the peer's protocol, whose handshake may need a running process.
 func (h *Host) dialTCP(ctx context.Context) (answered bool) {
-	dialer := net.Dialer{Timeout: probeTimeout, KeepAlive: -1}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+
+	dial := dialProbe
+	if simulated := tcpsocket.Simulated(h.Stream); simulated != nil {
+		dial = simulated.DialTCP
+	}
+
 	_, address := comm.Split(h.Address, "")
-	c, err := dialer.DialContext(ctx, "tcp", address)
+	c, err := dial(ctx, address)
 	if err != nil {
 		// A refusal comes from a live host, but means that a peer that listened on TCP is gone.
 		_, usesUDP := h.Stream.RemoteAddr().(*net.UDPAddr)
 		return usesUDP && errors.Is(err, syscall.ECONNREFUSED)
 	}
 
-	keepAlive := net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3}
-	tcpsocket.Warn("TCP keepalive", tcpsocket.Of(c).SetKeepAliveConfig(keepAlive))
 	h.probe = c
 	return true
+}
+
+// dialProbe opens a connection that the kernel closes soon after the host stops answering.
+func dialProbe(ctx context.Context, address string) (net.Conn, error) {
+	dialer := net.Dialer{KeepAlive: -1}
+	c, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+
+	keepAlive := net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3}
+	tcpsocket.Warn("TCP keepalive", tcpsocket.Of(c).SetKeepAliveConfig(keepAlive))
+	return c, nil
 }
 
 // dialTransport reaches a comm plugin, which accepts connections even for a stopped process.

@@ -7,8 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Inspect returns the state of c. It is unknown if c is closed or is not carried by a TCP socket.
-func Inspect(c net.Conn) (s State, known bool) {
+func inspect(c net.Conn) (s State, known bool) {
 	socket := Of(c)
 	if socket == nil {
 		return State{}, false

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// Inspect reports that the state is unknown, since only Linux records when a peer last answered.
-func Inspect(net.Conn) (s State, known bool) { return State{}, false }
+func inspect(net.Conn) (s State, known bool) { return State{}, false }
 
 // Monitor is a no-op, since only Linux applies the timeout to a live peer that does not read.
 func Monitor(net.Conn, time.Duration) {}

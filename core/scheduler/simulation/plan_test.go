@@ -1,0 +1,123 @@
+package simulation
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A plan says what one run does. The seed also decides the cluster's size and speed, and every random choice.
+type plan struct {
+	seed      uint64
+	workloads []string
+	faults    []string
+}
+
+// pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
+var pastFailures = map[string]plan{
+	"failed task is sent again after a crash": {17, []string{"retry"}, []string{"cut", "pause", "power-loss"}},
+}
+
+func planOf(seed uint64) plan {
+	p := plan{seed: seed}
+	rng := p.random("plan")
+
+	// Half of the plans have only faults that may cost nothing, so that no error is excused.
+	mayCost := rng.IntN(2) == 0
+	for _, name := range slices.Sorted(maps.Keys(faults)) {
+		if isHarmless := faults[name].isHarmless; (isHarmless && rng.IntN(3) == 0) || (!isHarmless && mayCost && rng.IntN(4) == 0) {
+			p.faults = append(p.faults, name)
+		}
+	}
+
+	names := slices.Sorted(maps.Keys(workloads))
+	for _, i := range rng.Perm(len(names))[:1+rng.IntN(4)] {
+		p.workloads = append(p.workloads, names[i])
+	}
+	return p
+}
+
+// restrictedTo replaces the workloads or faults by the names in a flag, unless that is empty.
+func (p plan) restrictedTo(workloadNames, faultNames string) plan {
+	if workloadNames != "" {
+		p.workloads = strings.Split(workloadNames, ",")
+	}
+	if faultNames != "" {
+		p.faults = slices.DeleteFunc(strings.Split(faultNames, ","), func(name string) bool { return name == "none" })
+	}
+	return p
+}
+
+// String returns the flags that run the plan.
+func (p plan) String() string {
+	return fmt.Sprintf("-first=%d -seeds=1 -workloads=%s -faults=%s",
+		p.seed, strings.Join(p.workloads, ","), cmp.Or(strings.Join(p.faults, ","), "none"))
+}
+
+// random returns a generator for one purpose, so that leaving out a workload does not change the choices of others.
+func (p plan) random(purpose string) *rand.Rand {
+	h := fnv.New64a()
+	h.Write([]byte(purpose))
+	return rand.New(rand.NewPCG(p.seed, h.Sum64()))
+}
+
+// shrinkAttempts is how often a smaller plan is run, since the same plan does not always fail.
+const shrinkAttempts = 3
+
+// shrink leaves out each workload and fault without which the same guarantee is still broken.
+func shrink(t *testing.T, p plan, failed outcome) outcome {
+	stillFails := func(smaller plan) bool {
+		for range shrinkAttempts {
+			if o := run(t, smaller); o.violation != nil && o.violation.guarantee == failed.violation.guarantee {
+				p = smaller
+				failed = o
+				return true
+			}
+		}
+		return false
+	}
+
+	for _, name := range p.workloads {
+		if len(p.workloads) > 1 {
+			stillFails(plan{p.seed, without(p.workloads, name), p.faults})
+		}
+	}
+	for _, name := range p.faults {
+		stillFails(plan{p.seed, p.workloads, without(p.faults, name)})
+	}
+	return failed
+}
+
+func without(names []string, name string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(other string) bool { return other == name })
+}
+
+func pick[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }
+
+func between(rng *rand.Rand, low, high time.Duration) time.Duration {
+	return low + time.Duration(rng.Int64N(int64(high-low)+1))
+}
+
+// logUniform makes each order of magnitude about equally likely.
+func logUniform(rng *rand.Rand, low, high time.Duration) time.Duration {
+	for high/2 > low && rng.IntN(5) > 0 {
+		high /= 2
+	}
+	return between(rng, max(low, high/2), high)
+}
+
+// sleep lets simulated time pass.
+func sleep(d time.Duration) { <-time.After(d) }
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
