@@ -32,6 +32,7 @@ from gdask_worker import unpickling
 from . import codeidentity, comparing, importreports, mainthread, memory, messages, shardstore, spilling, taskworker
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
+from .movable import is_movable
 from .profiles import Profile, call_stacks
 from .run import Run
 from .taskthread import TaskThread
@@ -371,7 +372,7 @@ class Process:
 
         # Whatever else refers to a mutable value would keep using the original. Exact values are being spilled.
         immutable = tables.is_arrow(value)
-        moves = self.shares_memory and not exact and (is_unshared or immutable)
+        moves = self.shares_memory and not exact and (immutable or (is_unshared and is_movable(value)))
         replace = functools.partial(self.values.replace, handle, immutable=immutable) if moves else None
         return message.value(value, exact, replace)
 

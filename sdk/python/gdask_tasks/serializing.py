@@ -14,11 +14,8 @@ from typing import Any
 from distributed.protocol.serialize import deserialize, serialize
 
 from gdask_program import sharedmemory, tables
-from gdask_program.values import type_name
 
 CONTAINERS = (list, tuple, dict)
-
-MOVABLE = ("numpy.ndarray", "pandas.DataFrame", "pandas.Series")  # plus Arrow data; other types may not survive a pickle round trip
 
 # The header and frames of Arrow data that was moved to shared memory, keyed by id. The
 # data is immutable, and serializing it again would copy it.
@@ -73,10 +70,19 @@ def has_pickled_arrow(header: dict[str, Any], parts: list[Any]) -> bool:
     return False
 
 
+def has_same_arrow_type(value: Any, copy: Any) -> bool:
+    if type(copy) is not type(value):
+        return False
+    return bool(copy.schema.equals(value.schema, check_metadata=True) if hasattr(value, "schema") else copy.type == value.type)
+
+
 def move(value: Any, header: dict[str, Any], parts: list[Any]) -> tuple[Any, list[Any]]:
-    """Move a value's large frames to shared memory, if that saves memory. Return the value and its frames."""
+    """Move a value's large frames to shared memory, if that saves memory. Return the value and its frames.
+
+    The value must be Arrow data, or pass `movable.is_movable`.
+    """
     large = [i for i, part in enumerate(parts) if len(part) >= sharedmemory.SMALLEST]
-    if not large or not (type_name(value) in MOVABLE or tables.is_arrow(value)):
+    if not large:
         return value, parts
     if large[0] == 0 and (header["serializer"] != "dask" or header["sub-header"].get("pickle")):
         return value, parts  # mostly Python objects, which cannot be shared
@@ -93,7 +99,9 @@ def move(value: Any, header: dict[str, Any], parts: list[Any]) -> tuple[Any, lis
     except Exception:  # the recipient will get the same error
         return value, shared
 
-    if tables.is_arrow(moved):
+    if tables.is_arrow(value):
+        if not has_same_arrow_type(value, moved):  # an extension type that is not registered, for example
+            return value, shared
         _streams[id(moved)] = dict(header), shared
         weakref.finalize(moved, _streams.pop, id(moved)).atexit = False
     return moved, shared

@@ -612,3 +612,12 @@ def test_untested_release_sends_graphs(tmp_path: Any) -> None:
     program.write_text(OTHER_RELEASE)
     done = subprocess.run([sys.executable, str(program)], check=False, capture_output=True, text=True)
     assert done.stdout == "False 9 [1, 2]\n", done.stderr
+
+
+def test_result_leaves_workers_object_alone(client: gdask.Client) -> None:
+    here = {"workers": list(client.nthreads())[:1], "pure": False}
+    weights = client.submit(numpy.zeros, (2, 100_000), **here)
+    layer = client.submit(lambda w: w[0], weights, **here)
+    for value in (1, 2):
+        client.submit(numpy.ndarray.fill, weights, value, **here).result()
+        assert layer.result()[0] == value
