@@ -27,6 +27,10 @@ type QueuePut struct {
 	Caller
 	Name   wire.Key
 	Record Record
+
+	// Front returns the item of a cancelled get: it goes to the front, even if the queue is
+	// full. A scheduler that recovers the queue orders it like an appended item.
+	Front bool
 }
 
 // QueueGet waits for Batch items and removes them. A zero Batch means one item. If All is
@@ -114,6 +118,13 @@ func (e QueuePut) apply(m *Machine) {
 
 	if e.Record.Key != "" {
 		m.retainKey(queueClient(q.name), e.Record.Key)
+	}
+
+	if e.Front {
+		q.items.pushFront(q.recordItem(m, e.Record))
+		m.ok(e.Ticket)
+		q.serve(m)
+		return
 	}
 
 	q.putters.push(putter{e.Caller, e.Record})

@@ -16,7 +16,7 @@ import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, ClassVar
 
 import distributed
 from dask.utils import parse_timedelta
@@ -43,6 +43,7 @@ MAX_DIAL_TIMEOUT = 16  # seconds after which a scheduler that does not accept a 
 MAX_OUTAGE = 3600  # seconds; normally the client or worker gives up first
 MAX_PAUSE = 300  # seconds for which other requests wait for a paused scheduler
 MAX_DROPS = 5  # times in a row that one scheduler may drop a request's connection
+RETURN_TIMEOUT = 5  # seconds for which a cancelled get waits until its items are back in the queue
 KEPT_LIMITS = 10_000  # semaphores whose limits are remembered
 
 
@@ -95,6 +96,7 @@ class Coordinator:
         self._limits: dict[str, Fields] = {}  # by semaphore, in case the scheduler loses its registration
         self._watcher: asyncio.Future[None] | None = None
         _send_while_reconnecting()
+        _return_items_of_cancelled_gets()
 
     def method(self, operation: str, plain: Method) -> Method:
         """Return the RPC method for one of OPERATIONS. It falls back on `plain` if the scheduler cannot recognize repeats."""
@@ -122,7 +124,7 @@ class Coordinator:
             text = f"{operation} for {fields['name']!r} timed out after {fields['timeout']} s: scheduler {self._rpc.addr} is unreachable"
             raise TimeoutError(text) from unreachable.__cause__
         except _NoJournal:
-            fields = {name: value for name, value in request.current_fields().items() if name in fields}
+            fields = {name: value for name, value in request.current_fields().items() if name in fields and name != "gdask_front"}
         return await plain(**fields)
 
     def _prepare(self, operation: str, fields: Fields) -> Fields:
@@ -147,7 +149,7 @@ class Coordinator:
         lanes = self._free
         try:
             response = await self._send(request)
-            while request.operation == "queue_get" and response and not await self._confirm(number):
+            while request.operation == "queue_get" and response and not await self._confirm_despite_cancel(number):
                 response = await self._send(request)
         except (_Unreachable, CommClosedError, asyncio.CancelledError):
             if request.sent:
@@ -164,6 +166,16 @@ class Coordinator:
         self._held[_lock_id(fields)] = _Request(CLAIMS[request.operation], fields, epoch=request.epoch, comm=request.comm)
         self._start_watching()
         return True
+
+    async def _confirm_despite_cancel(self, number: Fields) -> bool:
+        """Confirm a get. If it is cancelled meanwhile, this process may have the only copy of the items, so `_Get` must receive them."""
+        confirmation = asyncio.ensure_future(self._confirm(number))
+        try:
+            return await asyncio.shield(confirmation)
+        except asyncio.CancelledError:
+            if await confirmation:
+                return True
+            raise
 
     async def _confirm(self, number: Fields) -> bool:
         """Take the items of a get permanently. Return False if they have gone back to the queue."""
@@ -302,6 +314,55 @@ class WaitingScheduler(PooledRPCCall):
         return call
 
 
+class _Get:
+    """One call of Queue.get, which returns its items to the queue if they do not reach the caller."""
+
+    _returning: ClassVar[set[asyncio.Future[None]]] = set()  # the loop holds only weak references to tasks
+
+    def __init__(self, queue: Any, get: Method, is_batch: bool) -> None:
+        self._queue = queue
+        self._get = get
+        self._is_batch = is_batch
+        self._request: asyncio.Future[Any] | None = None  # set by `run`, which Ctrl-C can overtake
+        self._undoing: asyncio.Future[None] | None = None  # set by the first `undo`
+
+    async def run(self) -> Any:
+        if self._undoing:
+            return None
+
+        self._request = asyncio.ensure_future(self._get())
+        try:
+            return await asyncio.shield(self._request)
+        except asyncio.CancelledError:
+            await self.undo()
+            raise
+
+    async def undo(self) -> None:
+        """Cancel the request, and wait for its items to be back, so that the next call or closing the client cannot overtake them."""
+        if not self._undoing:
+            self._undoing = asyncio.ensure_future(self._return_items())
+            self._returning.add(self._undoing)
+            self._undoing.add_done_callback(self._returning.discard)
+        await asyncio.wait([self._undoing], timeout=RETURN_TIMEOUT)
+
+    async def _return_items(self) -> None:
+        if not self._request:
+            return
+
+        self._request.cancel()
+        await asyncio.wait([self._request])
+        if self._request.cancelled() or self._request.exception():
+            return
+
+        result = self._request.result()
+        for item in reversed(result) if self._is_batch else [result]:
+            fields = {"key": item.key} if isinstance(item, distributed.Future) else {"data": item}
+            try:
+                await self._queue.client.scheduler.queue_put(name=self._queue.name, gdask_front=True, **fields)
+            except Exception as error:
+                logger.warning("Failed to return the item of a cancelled get to queue %r: %s", self._queue.name, error)
+
+
 def is_stalled(error: BaseException) -> bool:
     """Return whether Dask gave up on a connection that was not refused, as it does with TLS during a pause."""
     return isinstance(error.__cause__, asyncio.TimeoutError) and str(error).startswith("Timed out trying to connect")
@@ -314,6 +375,29 @@ def _lock_id(fields: Fields) -> str:
 def _is_lost(comm: Comm, error: BaseException) -> bool:
     """Return whether the scheduler has gone or is stopping, as opposed to having answered with an error."""
     return comm.closed() or isinstance(error, (CommClosedError, ConnectionError))
+
+
+@functools.cache
+def _return_items_of_cancelled_gets() -> None:
+    """Make Queue.get take nothing if it is cancelled or interrupted, also after the event loop has received the items."""
+    original = distributed.Queue.get
+
+    @functools.wraps(original)
+    def get(self: Any, timeout: Any = None, batch: Any = False, **options: Any) -> Any:
+        client = self.client
+        if not client or not isinstance(getattr(client.scheduler, "_coordinator", None), Coordinator):
+            return original(self, timeout, batch, **options)
+
+        call = _Get(self, functools.partial(original, self, timeout, batch, asynchronous=True), batch is not False)
+        try:
+            return client.sync(call.run, **options)
+        except BaseException:
+            if not client.asynchronous:
+                with suppress(RuntimeError, asyncio.TimeoutError, TimeoutError):  # the event loop has stopped, or is blocked
+                    client.sync(call.undo, callback_timeout=RETURN_TIMEOUT)
+            raise
+
+    distributed.Queue.get = get  # type: ignore[method-assign]
 
 
 @functools.cache

@@ -32,12 +32,13 @@ func queuePut(c *request.Call) (any, error) {
 		return nil, err
 	}
 
+	front := c.Bool("gdask_front", false)
 	timeout := timeoutField(c, noTimeout)
 	reply, err := submit(c, session.CoordinationRequest{
 		Key:     r.Key,
 		Timeout: timeout,
 		Make: func(caller coord.Caller) coord.Event {
-			return coord.QueuePut{Caller: caller, Name: name, Record: r}
+			return coord.QueuePut{Caller: caller, Name: name, Record: r, Front: front}
 		},
 	})
 	if err == nil && reply.TimedOut {

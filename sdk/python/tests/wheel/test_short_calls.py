@@ -28,6 +28,7 @@ import pytest
 import gdask
 from conftest import until
 from gdask import functions
+from gdask_compat.crashsafequeues import Coordinator
 from gdask_pickle import size_of
 
 
@@ -621,3 +622,45 @@ def test_result_leaves_workers_object_alone(client: gdask.Client) -> None:
     for value in (1, 2):
         client.submit(numpy.ndarray.fill, weights, value, **here).result()
         assert layer.result()[0] == value
+
+
+@pytest.mark.parametrize("batch", [False, 2])
+def test_get_cancelled_during_confirmation(client: gdask.Client, monkeypatch: pytest.MonkeyPatch, batch: Any) -> None:
+    queue = distributed.Queue(maxsize=3)
+    for item in (client.submit(add, 1, 2, pure=False), "b", "c"):
+        queue.put(item)
+    confirm = Coordinator._confirm
+
+    async def cancel_get() -> None:
+        async def confirm_then_cancel(coordinator: Coordinator, number: Any) -> bool:
+            confirmed = await confirm(coordinator, number)
+            await queue.put("d")
+            get.cancel()
+            await asyncio.sleep(0)
+            return confirmed
+
+        with monkeypatch.context() as patch, pytest.raises(asyncio.CancelledError):
+            patch.setattr(Coordinator, "_confirm", confirm_then_cancel)
+            get = asyncio.ensure_future(queue.get(batch=batch))
+            await get
+
+    client.sync(cancel_get)
+    future, *others = queue.get(batch=True)
+    assert others == ["b", "c", "d"] and future.result() == 3
+
+
+def test_get_interrupted_after_response(client: gdask.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    queue = distributed.Queue()
+    queue.put("a")
+    queue.put("b")
+    sync = distributed.utils.sync
+
+    def interrupt_once(*args: Any, **options: Any) -> None:
+        monkeypatch.undo()
+        sync(*args, **options)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(distributed.utils, "sync", interrupt_once)
+    with pytest.raises(KeyboardInterrupt):
+        queue.get()
+    assert queue.get(batch=True) == ["a", "b"]
