@@ -117,6 +117,42 @@ func TestRestart_ReplacesWorkers(t *testing.T) {
 	})
 }
 
+func TestRestart_WaitsForPluginSetup(t *testing.T) {
+	for _, op := range []string{"restart", "restart_workers"} {
+		t.Run(op, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := start(t, nil)
+				killed := make(chan struct{})
+				nanny := wire.StringOpaque(serveNanny(t, s, func(*dataServer) any {
+					close(killed)
+					return nil
+				}))
+				register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: nanny})
+
+				done := make(chan struct{})
+				go func() {
+					defer close(done)
+					mustRequest(t, s, op)
+				}()
+				<-killed
+				synctest.Wait()
+
+				successor, _ := register(t, s,
+					&wire.RegisterWorker{Address: "tcp://127.0.0.1:2001", Status: "init", NThreads: 1, Nanny: nanny})
+				synctest.Wait()
+				select {
+				case <-done:
+					t.Fatal("the request returned while the new worker was setting up its plugins")
+				default:
+				}
+
+				successor.send(&wire.WorkerStatusChange{Status: "running"})
+				<-done
+			})
+		})
+	}
+}
+
 func TestRestartWorkers_ResultPerWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const back, gone, bare = "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002", "tcp://127.0.0.1:1003"

@@ -45,6 +45,7 @@ type workerRestart struct {
 	nannies      []request.Target  // parallel to workers
 	expected     int               // number of workers before the restart
 	withoutNanny []string          // closed and not restarted
+	existing     []*session.Worker // all workers before the restart
 	outcomes     map[string]string
 }
 
@@ -136,7 +137,8 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 // restarted, so they are closed. It must be called on the loop.
 func (r *workerRestart) selectWorkers(names []string) {
 	l := r.Loop
-	r.expected = l.Session().NumWorkers()
+	r.existing = slices.Collect(l.Session().Workers())
+	r.expected = len(r.existing)
 
 	var restarted []string
 	for _, w := range l.Session().FindWorkers(names) {
@@ -247,7 +249,8 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 	return err
 }
 
-// awaitWorkers waits until there are as many workers as before, or a nanny gives up.
+// awaitWorkers waits until there are as many workers as before and the new ones have set up
+// their plugins, or until a nanny gives up.
 func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
@@ -262,20 +265,22 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 		}
 	}
 
-	var nannies []string // nannies of the connected workers
-	var connected int
+	var nannies []string // nannies of the workers that are ready
+	var ready int
 	for {
 		var changed <-chan struct{}
 		err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // must run even after the timeout
 			l := r.Loop
 			changed = l.PeersChanged()
-			connected = l.Session().NumWorkers()
 			nannies = nannies[:0]
 			for w := range l.Session().Workers() {
-				nannies = append(nannies, w.Nanny)
+				if !r.isSettingUp(w) {
+					nannies = append(nannies, w.Nanny)
+				}
 			}
+			ready = len(nannies)
 		})
-		if err != nil || connected >= r.expected {
+		if err != nil || ready >= r.expected {
 			return err
 		}
 
@@ -284,9 +289,17 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 		case err := <-failed:
 			return err
 		case <-ctx.Done():
-			return r.reportMissing(connected, nannies)
+			return r.reportMissing(ready, nannies)
 		}
 	}
+}
+
+// isSettingUp reports whether w is a new worker that has yet to set up its plugins. A worker
+// gets them in the response to its registration, and reports its next status when it is done.
+// It must be called on the loop.
+func (r *workerRestart) isSettingUp(w *session.Worker) bool {
+	lacksPlugins := w.Status == "init" || r.Loop.IsHeld(w.Address)
+	return lacksPlugins && !slices.Contains(r.existing, w)
 }
 
 // watchInterval is the delay before asking a nanny again after an inconclusive response.
@@ -313,8 +326,8 @@ func (r *workerRestart) watchNanny(ctx context.Context, w *session.Worker, faile
 }
 
 // reportMissing returns or logs the workers that did not come back in time. Its arguments
-// are the number of connected workers and their nannies.
-func (r *workerRestart) reportMissing(connected int, nannies []string) error {
+// are the number of ready workers and their nannies.
+func (r *workerRestart) reportMissing(ready int, nannies []string) error {
 	var missing []string
 	for _, w := range r.workers {
 		if !slices.Contains(nannies, w.Nanny) {
@@ -324,7 +337,7 @@ func (r *workerRestart) reportMissing(connected int, nannies []string) error {
 	}
 
 	text := fmt.Sprintf("Waited for %d workers to come back after the restart, but after %v, %d have not returned",
-		r.expected, r.timeout, r.expected-connected)
+		r.expected, r.timeout, r.expected-ready)
 	if len(missing) > 0 {
 		text += ": " + strings.Join(missing, ", ")
 	}
@@ -333,7 +346,7 @@ func (r *workerRestart) reportMissing(connected int, nannies []string) error {
 			len(r.withoutNanny), strings.Join(r.withoutNanny, ", "))
 	}
 
-	text += "; increase the timeout, or do not wait for workers"
+	text += "; increase the timeout, which includes the setup of plugins, or do not wait for workers"
 	if r.strict {
 		return message.PythonError("TimeoutError", "%s", text)
 	}
