@@ -23,8 +23,10 @@ from distributed.protocol.utils import host_array, pack_frames_prelude, unpack_f
 from distributed.utils import nbytes
 
 from gdask import forks
+from gdask.ownedlock import OwnedLock
 
 CHUNK = 2**16  # bytes per recv call; larger frames are received directly into their final buffer
+MAX_WAIT = 86400  # seconds for which a thread waits for a message; poll accepts at most 24 days
 NOT_READY = (BlockingIOError, InterruptedError)
 
 
@@ -66,12 +68,14 @@ class DirectTCP(Comm):
         self._loop = asyncio.get_running_loop()
         self._closed = False
         self._incoming: deque[Any] = deque()  # received messages, as frames or Decoded
-        self._order = threading.Lock()  # held while taking from _incoming, so messages are handled in order
+        # Held while taking from _incoming, so messages are handled in order. Only its holder can release an RLock.
+        self._order = threading.RLock()
         self._reader: asyncio.Future[None] | None = None  # awaited by read(); None while the event loop is handling a message
 
         self._parser = self._parse()
         self._missing = next(self._parser)
-        self._receiving = threading.Lock()  # held while reading from the socket
+        self._receiving = OwnedLock()  # held while reading from the socket
+        self._torn = False  # bytes may have left the socket without reaching the parser; guarded by _receiving
         self._receiver = 0  # ID of the thread in receive_until, or 0
 
         self._wakeup = os.pipe()
@@ -121,11 +125,11 @@ class DirectTCP(Comm):
         self._closed = True
         self._receiver = 0
         if was_open:
-            self._receiving = threading.Lock()  # a thread of the parent may have held it
+            self._receiving = OwnedLock()  # a thread of the parent may have held it
             self._close_files()  # keeps the lock, so nothing reads again
 
     def _close_files(self) -> None:
-        if not self._receiving.acquire(blocking=False):
+        if not self._receiving.acquire(object()):
             return  # still in use; the reading thread calls this again when it is done
         self._readiness.close()
         self._socket.close()
@@ -191,36 +195,41 @@ class DirectTCP(Comm):
             self._reader.set_result(None)
 
     def _receive_in_loop(self) -> None:
-        if self._receiving.acquire(blocking=False):
-            try:
+        owner = object()
+        try:
+            if self._receiving.acquire(owner):
                 self._receive()
-            finally:
-                self._receiving.release()
-            if self._incoming:
-                self._wake_reader()
+                self._receiving.release(owner)
+                if self._incoming:
+                    self._wake_reader()
+        except BaseException:
+            self._recover(owner)
+            raise
 
     def _receive(self) -> bool:
-        """Read the available data. At EOF, return False and have the event loop close the connection."""
-        disconnected = True
-        try:
-            if self._missing is None:
-                data = self._socket.recv(CHUNK)
-                self._bytes += data
-                count = len(data)
-            else:
-                count = self._socket.recv_into(self._missing)
+        """Read the available data. If the stream has ended or is torn, return False and have the event loop close the connection."""
+        if not self._torn:
+            self._torn = True
+            try:
+                if self._missing is None:
+                    data = self._socket.recv(CHUNK)
+                    self._bytes += data
+                    count = len(data)
+                else:
+                    count = self._socket.recv_into(self._missing)
+            except NOT_READY:
+                self._torn = False
+                return True
+            except OSError:
+                count = 0
 
             if count:
                 self._missing = self._parser.send(count)
-                disconnected = False
-        except NOT_READY:
-            disconnected = False
-        except OSError:
-            pass
-        finally:  # also runs if Ctrl-C interrupts the parser
-            if disconnected:
-                self._loop.call_soon_threadsafe(self.abort)
-        return not disconnected
+                self._torn = False
+                return True
+
+        self._loop.call_soon_threadsafe(self.abort)
+        return False
 
     def _parse(self) -> Generator[memoryview | None, int, None]:
         """Assemble messages from the byte stream.
@@ -260,34 +269,54 @@ class DirectTCP(Comm):
         """Read and handle messages in the calling thread until `done()` returns true.
 
         Messages for which `handle()` returns false are passed to the event loop. Returns early if
-        the deadline passes, the connection closes, or another thread is already reading.
+        the deadline or MAX_WAIT passes, the connection closes, or another thread is already reading.
         """
-        if not self._receiving.acquire(blocking=False):
-            return
-
-        self._receiver = threading.get_ident()
+        owner = object()
         try:
-            if not self._closed:
-                self._readiness.modify(self._socket, 0)
+            if self._receiving.acquire(owner):
+                self._receive_in_thread(done, handle, deadline)
+                self._stop_receiving(owner)
+        except BaseException:
+            self._recover(owner)
+            raise
 
-            while not done() and not self._closed:
-                ready = [file for file, _ in self._poll.poll(None if deadline is None else max(0, deadline - time.monotonic()) * 1000)]
-                if not ready:
+    def _receive_in_thread(self, done: Callable[[], bool], handle: Callable[[Any], bool], deadline: float | None) -> None:
+        self._receiver = threading.get_ident()
+        if not self._closed:
+            self._readiness.modify(self._socket, 0)
+
+        while not done() and not self._closed:
+            timeout = None if deadline is None else min(max(0, deadline - time.monotonic()), MAX_WAIT) * 1000
+            ready = [file for file, _ in self._poll.poll(timeout)]
+            if not ready:
+                return
+            if self._wakeup[0] in ready:
+                os.read(self._wakeup[0], 100)
+
+            if self._socket.fileno() in ready:
+                if not self._receive():
                     return
-                if self._wakeup[0] in ready:
-                    os.read(self._wakeup[0], 100)
+                self._hand_over(handle)
 
-                if self._socket.fileno() in ready:
-                    if not self._receive():
-                        return
-                    self._hand_over(handle)
-        finally:
+    def _stop_receiving(self, owner: object) -> None:
+        """Give the socket back to the event loop. This may be repeated, wherever an earlier call was interrupted."""
+        if self._receiving.is_held_by(owner):
             self._receiver = 0
             if not self._closed:
                 self._readiness.modify(self._socket, select.EPOLLIN)
-            self._receiving.release()
-            if self._closed:
-                self._close_files()
+            self._receiving.release(owner)
+        if self._closed:
+            self._close_files()
+
+    def _recover(self, owner: object) -> None:
+        """Clean up after an exception, such as KeyboardInterrupt, at any point of a read."""
+        with suppress(RuntimeError):  # this thread does not hold it
+            self._order.release()
+
+        is_torn = self._receiving.is_held_by(owner) and self._torn
+        self._stop_receiving(owner)
+        if not self._closed:  # after an abort, the client reconnects and learns what it missed
+            self._loop.call_soon_threadsafe(self.abort if is_torn else self._wake_reader)
 
     def wake_receiver(self) -> None:
         """Make `receive_until` check its `done` condition again."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-import threading
 from collections import deque
 from typing import Any
 
 from distributed.comm.core import Comm, CommClosedError
 
 from gdask.directtcp import DirectTCP, take_over
+from gdask.ownedlock import OwnedLock
 
 logger = logging.getLogger(__name__)
 
@@ -32,7 +32,7 @@ class Stream:
         comm.allow_offload = False  # skip distributed's size check; large payloads are already pickled
 
         self._unsent: deque[Any] = deque()
-        self._writing = threading.Lock()  # never waited on: the holder writes for all threads
+        self._writing = OwnedLock()  # never waited on: the holder writes for all threads
         self._loop = asyncio.get_running_loop()
         self._next_batch = 0.0  # messages sent after this time are not batched
         self._flush_at = math.inf  # time of the next scheduled flush
@@ -51,6 +51,13 @@ class Stream:
         if self.closed():
             raise CommClosedError(f"{self.comm!r} is already closed")
 
+        try:
+            self._enqueue(messages)
+        except BaseException:  # Ctrl-C may have left messages, or _flush_at, without a timer
+            self._loop.call_soon_threadsafe(self._flush_on_timer)
+            raise
+
+    def _enqueue(self, messages: tuple[Any, ...]) -> None:
         self._unsent.extend(messages)
         now = self._loop.time()
         if all(message["op"] == "client-releases-keys" for message in messages):
@@ -77,31 +84,38 @@ class Stream:
 
     def flush(self) -> None:
         """Start sending the pending messages."""
-        while self._unsent and not self._broken and self._writing.acquire(blocking=False):
-            done = False
-            try:
-                batch = [self._unsent.popleft() for _ in range(len(self._unsent))]
-                self._next_batch = self._loop.time() + MAX_DELAY
-                unwritten = self.comm.write_now(batch) if isinstance(self.comm, DirectTCP) else None
-                done = unwritten == []
-                if not done:
-                    self._loop.call_soon_threadsafe(self._start_write, batch, unwritten)
-            except BaseException as error:  # a partial message may have been sent
-                self._broken = done = True
+        owner = object()
+        try:
+            self._write_unsent(owner)
+        except BaseException as error:
+            if self._writing.is_held_by(owner):  # a partial message may have been sent
+                self._broken = True
+                self._writing.release(owner)
                 self._loop.call_soon_threadsafe(self._fail, error)
-                if not isinstance(error, Exception):
-                    raise
-            finally:
-                if done:
-                    self._writing.release()
+            else:  # other threads may have left their messages to this one
+                self._loop.call_soon_threadsafe(self.flush)
 
-            if not done:
+            if not isinstance(error, Exception):
+                raise
+
+    def _write_unsent(self, owner: object) -> None:
+        while self._unsent and self._writing.acquire(owner):
+            if self._broken:  # checked with the lock, since the previous holder sets it
+                self._writing.release(owner)
                 return
 
-    def _start_write(self, batch: list[Any], unwritten: list[Any] | None) -> None:
-        self._writer = self._loop.create_task(self._write(batch, unwritten))  # the loop holds only a weak reference
+            batch = [self._unsent.popleft() for _ in range(len(self._unsent))]
+            self._next_batch = self._loop.time() + MAX_DELAY
+            unwritten = self.comm.write_now(batch) if isinstance(self.comm, DirectTCP) else None
+            if unwritten != []:
+                self._loop.call_soon_threadsafe(self._start_write, owner, batch, unwritten)
+                return
+            self._writing.release(owner)
 
-    async def _write(self, batch: list[Any], unwritten: list[Any] | None) -> None:
+    def _start_write(self, owner: object, batch: list[Any], unwritten: list[Any] | None) -> None:
+        self._writer = self._loop.create_task(self._write(owner, batch, unwritten))  # the loop holds only a weak reference
+
+    async def _write(self, owner: object, batch: list[Any], unwritten: list[Any] | None) -> None:
         """Write what the sending thread could not: the remaining bytes, or else the whole batch."""
         try:
             if unwritten and isinstance(self.comm, DirectTCP):
@@ -111,7 +125,7 @@ class Stream:
         except Exception as error:
             self._fail(error)
         finally:
-            self._writing.release()
+            self._writing.release(owner)
         self.flush()
 
     def abort_threadsafe(self) -> None:
@@ -121,7 +135,7 @@ class Stream:
 
     def _fail(self, error: BaseException) -> None:
         self._broken = True
-        if isinstance(error, (CommClosedError, OSError)) or self.comm.closed():
+        if isinstance(error, (CommClosedError, OSError, KeyboardInterrupt)) or self.comm.closed():
             logger.info("Connection to scheduler closed: %r", self.comm)
         else:
             logger.error("Failed to send a message to the scheduler", exc_info=error)
