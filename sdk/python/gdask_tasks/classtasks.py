@@ -157,7 +157,7 @@ class WorkerCall:
         self.key = request["key"]
         self.runtime: str = request["runtime"]
         self.origin: Origin = request["origin"]
-        self.annotations: dict[str, Any] = messages.load_value(request["annotations"], []) or {}
+        self.annotations: dict[str, Any] = messages.load_annotations(request["annotations"], [])
         self.hooks: list[SecedeHooks] = []
         self.steps: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()  # replies to the worker
         self.outcomes: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()  # of the function's calls

@@ -128,6 +128,14 @@ def load_value(value: Any, parts: list[Any]) -> Any:
     return {key: load_value(item, parts) for key, item in value.items()}
 
 
+def load_annotations(value: Any, parts: list[Any]) -> dict[str, Any]:
+    """Return a task's annotations from a message."""
+    annotations: dict[str, Any] = load_value(value, parts) or {}
+    if type(span := annotations.get("span")) is dict:  # `distributed.span` appends tuples to its name and IDs
+        annotations["span"] = {field: tuple(item) if type(item) is list else item for field, item in span.items()}
+    return annotations
+
+
 def load_serialized(parts: list[Any], place: int) -> Any:
     header = msgpack.unpackb(parts[place], object_hook=msgpack_decode_default, use_list=False, strict_map_key=False)
     own = parts[place + 1 : place + 1 + header["num-sub-frames"]]

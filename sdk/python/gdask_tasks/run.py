@@ -76,7 +76,7 @@ class Run:
 
     @property
     def annotations(self) -> dict[str, Any]:
-        return messages.load_value(self._message.get("annotations"), self._frames) or {}
+        return messages.load_annotations(self._message.get("annotations"), self._frames)
 
     @property
     def assigned(self) -> dict[str, str]:

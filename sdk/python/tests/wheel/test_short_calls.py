@@ -624,6 +624,15 @@ def test_result_leaves_workers_object_alone(client: gdask.Client) -> None:
         assert layer.result()[0] == value
 
 
+def test_span_nests_in_task(client: gdask.Client) -> None:
+    def nested_name() -> Any:
+        with distributed.span("inner"):
+            return dask.get_annotations()["span"]["name"]
+
+    with distributed.span("outer"):
+        assert client.submit(nested_name).result() == ("outer", "inner")
+
+
 @pytest.mark.parametrize("batch", [False, 2])
 def test_get_cancelled_during_confirmation(client: gdask.Client, monkeypatch: pytest.MonkeyPatch, batch: Any) -> None:
     queue = distributed.Queue(maxsize=3)
