@@ -169,6 +169,7 @@ func (w *Worker) Identity() message.OrderedMap {
 		{"local_directory", w.Registration.LocalDirectory}, {"name", named}, {"nthreads", w.Registration.NThreads},
 		{"memory_limit", int64(w.Registration.MemoryLimit)}, {"last_seen", message.UnixSeconds(w.LastSeen())},
 		{"services", served}, {"metrics", &wire.Opaque{Raw: measured}}, {"status", w.Status}, {"nanny", nanny},
+		{"gdask_pid", w.Registration.Pid},
 	}
 	return append(out, w.extra(out)...)
 }

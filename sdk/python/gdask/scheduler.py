@@ -192,7 +192,14 @@ class Scheduler(ClosesWithCluster, ServerProcess):
     @property
     def workers(self) -> dict[str, SimpleNamespace]:
         """The cluster's information about each worker, keyed by address."""
-        return {address: _worker(address, info) for address, info in self._info()["workers"].items()}
+        pids = self._pids()
+        return {address: _worker(address, info, pids.get(address)) for address, info in self._info()["workers"].items()}
+
+    def _pids(self) -> dict[str | None, int | None]:
+        """Return the IDs of the processes that run Python tasks, by worker address, as far as the cluster knows them."""
+        cluster = self._cluster()
+        workers = list(cluster.workers.values()) if cluster else []
+        return {getattr(worker, "worker_address", None): getattr(worker, "pid", None) for worker in workers}
 
     @property
     def total_nthreads(self) -> int:
@@ -229,9 +236,10 @@ def _interpreter() -> dict[str, str]:
     return programinfo.interpreter(has_packages) | {"GDASK_PYTHON_PACKAGES": json.dumps(versions.get_versions()["packages"])}
 
 
-def _worker(address: str, info: Mapping[str, Any]) -> SimpleNamespace:
+def _worker(address: str, info: Mapping[str, Any], pid: int | None) -> SimpleNamespace:
     status = info.get("status", "running")
-    return SimpleNamespace(**{**info, "address": address, "status": Status[status] if isinstance(status, str) else status})
+    pid = pid or info.get("gdask_pid")  # the process that registered; a gdask worker runs Python in a child of it
+    return SimpleNamespace(**{"pid": pid, **info, "address": address, "status": Status[status] if isinstance(status, str) else status})
 
 
 async def _without_scheduler(cluster: SpecCluster, why: str) -> None:

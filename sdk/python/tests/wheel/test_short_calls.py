@@ -633,6 +633,10 @@ def test_span_nests_in_task(client: gdask.Client) -> None:
         assert client.submit(nested_name).result() == ("outer", "inner")
 
 
+def test_cluster_knows_pids(client: gdask.Client, cluster: gdask.LocalCluster) -> None:
+    assert {address: worker.pid for address, worker in cluster.scheduler.workers.items()} == client.run(os.getpid)
+
+
 @pytest.mark.parametrize("batch", [False, 2])
 def test_get_cancelled_during_confirmation(client: gdask.Client, monkeypatch: pytest.MonkeyPatch, batch: Any) -> None:
     queue = distributed.Queue(maxsize=3)
