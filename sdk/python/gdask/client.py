@@ -155,6 +155,9 @@ class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
             return ""
         return link and dashboardlink.with_key(link, self._scheduler_identity.get("gdask_dashboard", ""))
 
+    def _repr_html_(self) -> Any:
+        return dashboardlink.without_missing(super()._repr_html_())
+
     def submit_runtime(
         self,
         runtime: str,

@@ -1,10 +1,16 @@
-"""Add the key that opens the dashboard on systems that cannot identify local users."""
+"""Correct the dashboard links that Dask formats."""
 
 from __future__ import annotations
 
 import re
 
-_KEYED_PAGE = re.compile(r"/key-[A-Z2-7]+/status$")
+_KEYED_PAGE = re.compile(r"/key-[A-Z2-7]+/status$")  # the key opens the dashboard on systems that cannot identify local users
+_MISSING = re.compile(r'<strong>Dashboard: ?</strong>\s*<a href="(?:None)?"[^>]*>(?:None)?</a>')
+
+
+def without_missing(html: str) -> str:
+    """Remove the links that Dask's HTML views show for servers without a dashboard, such as gdask workers."""
+    return _MISSING.sub("", html)
 
 
 def with_key(link: str, schedulers_link: str) -> str:

@@ -637,6 +637,12 @@ def test_cluster_knows_pids(client: gdask.Client, cluster: gdask.LocalCluster) -
     assert {address: worker.pid for address, worker in cluster.scheduler.workers.items()} == client.run(os.getpid)
 
 
+def test_html_omits_missing_dashboards(client: gdask.Client, cluster: gdask.LocalCluster) -> None:
+    with gdask.Client(cluster.scheduler_address, set_as_default=False) as by_address:
+        for html in (view._repr_html_() for view in (client, by_address)):
+            assert "Worker: " in html and 'href="None"' not in html
+
+
 @pytest.mark.parametrize("batch", [False, 2])
 def test_get_cancelled_during_confirmation(client: gdask.Client, monkeypatch: pytest.MonkeyPatch, batch: Any) -> None:
     queue = distributed.Queue(maxsize=3)
