@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import abc
+import functools
 import importlib
 import warnings
 from collections.abc import Callable, Mapping, Sequence
@@ -42,7 +43,7 @@ class Startup(distributed.Client):
         return self
 
 
-class InProcessWorkers(distributed.Client):
+class InProcessWorkers(scopedrequests.ScopedRequests):
     """A client that shares objects with the workers that run in its process."""
 
     async def _gather(self, futures: Any, errors: str = "raise", direct: bool | None = None, local_worker: Any = None) -> Any:
@@ -50,6 +51,13 @@ class InProcessWorkers(distributed.Client):
 
     async def _scatter(self, data: Any, direct: bool | None = None, **options: Any) -> Any:  # type: ignore[override]
         return await super()._scatter(data, direct=self._bypass_scheduler() or direct, **options)
+
+    def _call_scoped(self, call: Callable[..., Any], /, **fields: Any) -> Any:
+        message = fields.get("msg")
+        is_run = isinstance(message, dict) and message.get("op") == "run" and isinstance(message.get("kwargs"), bytes)
+        if is_run and self._bypass_scheduler():
+            call = functools.partial(inprocess.run_sharing_results, call)
+        return super()._call_scoped(call, **fields)
 
     def _bypass_scheduler(self) -> bool:
         return self.scheduler is not None and inprocess.belong_to(self.scheduler.address)

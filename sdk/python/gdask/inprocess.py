@@ -8,7 +8,8 @@ and connections from this process are redirected to it.
 from __future__ import annotations
 
 import os
-from collections.abc import Hashable
+import uuid
+from collections.abc import Awaitable, Callable, Hashable
 from typing import Any, NamedTuple
 
 import distributed
@@ -24,10 +25,48 @@ _shortcuts: dict[str, _Shortcut] = {}  # by the worker's network address
 if hasattr(os, "register_at_fork"):  # not on Windows
     os.register_at_fork(after_in_child=_shortcuts.clear)
 
+TAG_SIZE = 16  # bytes of a UUID
+_run_results: dict[bytes, list[tuple[str, Any]]] = {}  # worker addresses and results, by the tag of a pending `run` call
+
 
 def belong_to(scheduler: str | None) -> bool:
     """Return whether any worker of a scheduler shares objects with this process."""
     return any(shortcut.scheduler == scheduler for shortcut in list(_shortcuts.values()))
+
+
+async def run_sharing_results(broadcast: Callable[..., Awaitable[Any]], msg: dict[str, Any], **fields: Any) -> Any:
+    """Broadcast a `run` request, and get the results of this process's workers by reference.
+
+    Workers in other processes would reject an additional field, so the tag that identifies the call
+    follows the pickled keywords, where they ignore it.
+    """
+    tag = uuid.uuid4().bytes
+    results = _run_results[tag] = []
+    try:
+        responses = await broadcast(msg={**msg, "kwargs": msg["kwargs"] + tag}, **fields)
+    finally:
+        del _run_results[tag]
+
+    for address, result in results:
+        for response in responses.values():  # their keys may be the workers' names
+            if isinstance(response, dict) and response.get("gdask_shared_by") == address:
+                response["result"] = result
+    return responses
+
+
+def _share_run_results(worker: distributed.Worker) -> None:
+    run = worker.handlers["run"]
+
+    async def run_without_copy(comm: Any, kwargs: Any = None, **fields: Any) -> Any:
+        response = await run(comm, kwargs=kwargs, **fields)
+        results = _run_results.get(bytes(kwargs[-TAG_SIZE:])) if kwargs else None
+        if results is None or response["status"] != "OK":
+            return response
+
+        results.append((worker.address, response["result"].data))
+        return {"status": "OK", "gdask_shared_by": worker.address}
+
+    worker.handlers["run"] = run_without_copy
 
 
 class ShareObjects(distributed.WorkerPlugin):
@@ -41,6 +80,7 @@ class ShareObjects(distributed.WorkerPlugin):
         await worker.listen("inproc://")
         _redirect(address.partition("://")[0])
         _shortcuts[address] = _Shortcut(worker.listeners[-1].contact_address.removeprefix("inproc://"), worker.scheduler.address)
+        _share_run_results(worker)
 
         send = worker.batched_send
 

@@ -683,3 +683,15 @@ def test_get_interrupted_after_response(client: gdask.Client, monkeypatch: pytes
     with pytest.raises(KeyboardInterrupt):
         queue.get()
     assert queue.get(batch=True) == ["a", "b"]
+
+
+def test_run_in_process_returns_unpicklable() -> None:
+    async def new_lock(dask_worker: Any) -> Any:
+        dask_worker.lock = threading.Lock()
+        return dask_worker.lock
+
+    with gdask.Client(processes=False, n_workers=2, threads_per_worker=1, dashboard_address=None, set_as_default=False) as client:
+        assert client.run(new_lock) == {worker.address: worker.lock for worker in client.cluster.workers.values()}
+        assert {worker.pid for worker in client.cluster.scheduler.workers.values()} == {os.getpid()}
+        with gdask.Client(client.scheduler.address, set_as_default=False) as other, pytest.raises(ZeroDivisionError):
+            other.run(divmod, 1, 0)
