@@ -57,10 +57,16 @@ type lane struct {
 	number uint64
 }
 
-// Do sends actor_execute or actor_attribute to the worker at address. The caller must
+// IsRepeatable reports whether sending a request of this package twice cannot run a method twice.
+func IsRepeatable(m *wire.UnknownMsg) bool {
+	_, numbered := m.Map.Field(laneField)
+	return numbered || m.Name != "actor_execute"
+}
+
+// Do sends actor_execute, actor_attribute or identity to the worker at address. The caller must
 // cancel ctx when that worker is gone.
 func (s *Sender) Do(ctx context.Context, address string, m *wire.UnknownMsg, send SendFunc) (wire.Opaque, error) {
-	if _, numbered := m.Map.Field(laneField); numbered || m.Name == "actor_attribute" {
+	if IsRepeatable(m) {
 		return repeat(ctx, m, true, send)
 	}
 

@@ -1,6 +1,7 @@
 package request
 
 import (
+	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -14,7 +15,7 @@ func (c *Call) CallActor(t Target, m *wire.UnknownMsg) (wire.Opaque, error) {
 	response, err := c.actorCalls.Do(registered, t.Address, m, attempt)
 
 	// The next scheduler can get the reply from the worker.
-	if !HasResponded(err) && c.Lifetime.Err() != nil && hasField(m, "gdask_lane") {
+	if !HasResponded(err) && c.Lifetime.Err() != nil && actorcall.IsRepeatable(m) {
 		known := knownerrors.Encode(knownerrors.ErrNotHandled)
 		return response, &wire.RemoteError{Op: m.Name, Address: t.Address, ExceptionText: err.Error(), KnownErrors: known}
 	}

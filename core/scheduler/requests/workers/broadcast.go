@@ -196,14 +196,13 @@ func proxy(c *request.Call) (any, error) {
 		return nil, message.PythonError("OSError", "no worker %q", c.Text("worker"))
 	}
 
-	if m.Name == "actor_execute" || m.Name == "actor_attribute" {
+	// A caller asks for the identity to learn whether it may repeat its calls, so that must outlast the same faults.
+	if m.Name == "actor_execute" || m.Name == "actor_attribute" || m.Name == "identity" {
 		response, err := c.CallActor(targets[0], m)
 
-		_, isNumbered := m.Map.Field("gdask_lane")
-		isRepeatable := isNumbered || m.Name == "actor_attribute"
 		isInterrupted := err != nil && c.Lifetime.Err() != nil
 		switch {
-		case isInterrupted && !isRepeatable:
+		case isInterrupted && !actorcall.IsRepeatable(m):
 			// It looks like an error of the method, because gdask.Client sends failed requests to the next scheduler.
 			const text = "the scheduler stopped during this actor call; the method may still have run"
 			return actorcall.PythonFailure("OSError", text), nil
