@@ -154,6 +154,10 @@ func (p *peer) run() {
 				if a, ok := m.(*wire.AcquireReplicas); ok && p.copies {
 					p.stream.Send(copiesOf(a))
 				}
+				if r, ok := m.(*wire.StealRequest); ok && r.StimulusID == "probe-claim" { // a scatter waits for this
+					p.stream.Send(&wire.StealResponse{Key: r.Key, State: "memory", StimulusID: r.StimulusID})
+					continue
+				}
 				p.got <- m
 			}
 		}

@@ -90,7 +90,7 @@ func TestVersions_MismatchWarning(t *testing.T) {
 		s := start(t, func(o *Options) { o.GraphReader = reader })
 		same := packages(t, "2026.1.0", "3.12")
 		other := packages(t, "2031.5.0", "3.12")
-		if got := greet(t, s, "alone", same); *got != (wire.StreamStart{Epoch: got.Epoch, LockGrace: got.LockGrace}) {
+		if got := greet(t, s, "alone", same); *got != (wire.StreamStart{Epoch: got.Epoch, LockGrace: got.LockGrace, Generations: true}) {
 			t.Errorf("the same versions: %+v", got)
 		}
 

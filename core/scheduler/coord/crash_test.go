@@ -131,7 +131,7 @@ func (c *crashes) startPut(p *program) {
 	c.lastItem++
 	item := strconv.Itoa(c.lastItem)
 	p.start(func(by Caller) Event {
-		return QueuePut{by, x, Record{Key: wire.StrKey(item)}}
+		return QueuePut{Caller: by, Name: x, Record: Record{Key: wire.StrKey(item)}}
 	}, func(Reply) { c.put[item]++ })
 }
 

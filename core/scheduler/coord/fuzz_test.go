@@ -48,7 +48,7 @@ func (d *driver) event(op, a, b byte) Event {
 	case 0:
 		return QueueCreate{d.caller(b), name, int(a%4) - 1}
 	case 1, 2, 3:
-		return QueuePut{d.caller(b), name, Record{Key: key}}
+		return QueuePut{Caller: d.caller(b), Name: name, Record: Record{Key: key}}
 	case 4, 5:
 		return QueueGet{Caller: d.caller(b), Name: name, Batch: int(a>>4)%4 - 1, All: a&8 != 0}
 	case 6:

@@ -98,12 +98,12 @@ func TestQueue_Fairness(t *testing.T) {
 	second := w.apply(QueueGet{Caller: w.newCaller(bob), Name: x, Batch: 2})
 
 	for i := range 5 {
-		w.expect(w.apply(QueuePut{w.newCaller(ann), x, value(i)}), "ok")
+		w.expect(w.apply(QueuePut{Caller: w.newCaller(ann), Name: x, Record: value(i)}), "ok")
 	}
 	w.expectRecords(first, value(0))
 	w.expectRecords(second, value(1), value(2))
 
-	full := w.apply(QueuePut{w.newCaller(bob), x, value(5)})
+	full := w.apply(QueuePut{Caller: w.newCaller(bob), Name: x, Record: value(5)})
 	w.expect(full, "waits")
 	w.expectRecords(w.apply(QueueGet{Caller: w.newCaller(ann), Name: x, All: true}), value(3), value(4), value(5))
 	w.expect(full, "ok")
@@ -115,7 +115,7 @@ func TestQueue_Unbounded(t *testing.T) {
 		w := newFixture(t)
 		w.apply(QueueCreate{w.newCaller(ann), x, limit})
 		for i := range 100 {
-			w.expect(w.apply(QueuePut{w.newCaller(ann), x, value(i)}), "ok")
+			w.expect(w.apply(QueuePut{Caller: w.newCaller(ann), Name: x, Record: value(i)}), "ok")
 		}
 		if n := w.replies[w.apply(QueueSize{w.newCaller(ann), x})].N; n != 100 {
 			t.Errorf("limit %d: %d items", limit, n)
@@ -129,7 +129,7 @@ func TestQueue_AbortedWaits(t *testing.T) {
 
 	w.apply(QueueCreate{w.newCaller(ann), x, 1})
 	late := w.apply(QueueGet{Caller: w.newCaller(ann), Name: x, Batch: 2})
-	w.apply(QueuePut{w.newCaller(ann), x, value(1)})
+	w.apply(QueuePut{Caller: w.newCaller(ann), Name: x, Record: value(1)})
 	w.apply(Expire{late})
 	w.expect(late, "late")
 
@@ -137,12 +137,12 @@ func TestQueue_AbortedWaits(t *testing.T) {
 	w.apply(ClientGone{Client: "bob"})
 	w.expect(gone, "RuntimeError")
 
-	blocked := w.apply(QueuePut{w.newCaller(eve), x, value(2)})
+	blocked := w.apply(QueuePut{Caller: w.newCaller(eve), Name: x, Record: value(2)})
 	w.expect(blocked, "waits")
 
 	c := w.newCaller(eve)
 	c.NoWait = true
-	w.expect(w.apply(QueuePut{c, x, value(3)}), "late")
+	w.expect(w.apply(QueuePut{Caller: c, Name: x, Record: value(3)}), "late")
 
 	w.apply(QueueRelease{ann, x})
 	w.expect(blocked, "RuntimeError")
@@ -153,8 +153,8 @@ func TestQueue_RequeuesUndeliveredFirst(t *testing.T) {
 	w := newFixture(t)
 	w.apply(QueueCreate{w.newCaller(ann), x, 0})
 	k := Record{Key: wire.StrKey("k")}
-	w.apply(QueuePut{w.newCaller(ann), x, k})
-	w.apply(QueuePut{w.newCaller(ann), x, value(2)})
+	w.apply(QueuePut{Caller: w.newCaller(ann), Name: x, Record: k})
+	w.apply(QueuePut{Caller: w.newCaller(ann), Name: x, Record: value(2)})
 	w.expectRecords(w.apply(QueueGet{Caller: w.newCaller(bob), Name: x}), k)
 
 	w.apply(QueueReturn{bob, x, []Record{k}})
@@ -174,7 +174,7 @@ func TestMachine_KeepsFuturesAlive(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)
 			w.apply(QueueCreate{w.newCaller(ann), x, 0})
-			w.apply(QueuePut{w.newCaller(ann), x, Record{Key: k}})
+			w.apply(QueuePut{Caller: w.newCaller(ann), Name: x, Record: Record{Key: k}})
 
 			w.apply(QueueGet{Caller: w.newCaller(bob), Name: x})
 			if !slices.Equal(w.references, []KeyReference{on}) {
@@ -190,7 +190,7 @@ func TestMachine_KeepsFuturesAlive(t *testing.T) {
 
 	w := newFixture(t)
 	w.apply(QueueCreate{w.newCaller(eve), x, 0})
-	w.apply(QueuePut{w.newCaller(eve), x, Record{Key: k}})
+	w.apply(QueuePut{Caller: w.newCaller(eve), Name: x, Record: Record{Key: k}})
 
 	w.apply(QueueRelease{ann, x}) // sent over the stream, which identifies the client
 	if !slices.Equal(w.references, []KeyReference{on, off, {Client: "queue-x"}}) {

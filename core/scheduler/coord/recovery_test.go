@@ -46,7 +46,7 @@ func (w *fixture) numbered(o Owner, lane string, number int64) Caller {
 func TestRecovery_KeepsClientState(t *testing.T) {
 	f := newJournaled(t)
 	f.apply(QueueCreate{f.newCaller(eve), x, 2})
-	f.apply(QueuePut{f.newCaller(ann), x, Record{Value: wire.StringOpaque("item")}})
+	f.apply(QueuePut{Caller: f.newCaller(ann), Name: x, Record: Record{Value: wire.StringOpaque("item")}})
 	f.apply(VariableSet{f.newCaller(ann), x, Record{Value: wire.StringOpaque("v")}})
 	f.apply(FlagSet{f.newCaller(ann), x})
 	f.apply(SemaphoreRegister{f.newCaller(ann), x, 1, 0})
@@ -112,7 +112,7 @@ func TestRecovery_RequeuesItemsOfLostGetter(t *testing.T) {
 		f := newJournaled(t)
 		f.apply(QueueCreate{f.newCaller(ann), x, 0})
 		for i := range 3 {
-			f.apply(QueuePut{f.newCaller(ann), x, value(i)})
+			f.apply(QueuePut{Caller: f.newCaller(ann), Name: x, Record: value(i)})
 		}
 
 		f.apply(QueueGet{Caller: f.numbered(o, "confirms", 1), Name: x})
@@ -170,7 +170,7 @@ func TestRecovery_IncompleteJournal(t *testing.T) {
 	f.restart("the disk was full")
 
 	f.restart("") // before the claims are in
-	if err := f.replies[f.apply(QueuePut{f.newCaller(ann), x, value(0)})].Err; err == nil ||
+	if err := f.replies[f.apply(QueuePut{Caller: f.newCaller(ann), Name: x, Record: value(0)})].Err; err == nil ||
 		!strings.Contains(err.Text, "crashed (the disk was full)") {
 		t.Errorf("put: %v", err)
 	}

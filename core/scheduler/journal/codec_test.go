@@ -41,7 +41,9 @@ func fullGraph() *record.Graph {
 func TestCodec_SampleCoversGraphFields(t *testing.T) {
 	g := fullGraph()
 	g.Python = "python:3.13:1f9" // newer than the files in testdata
-	records := append(sample(), g, record.Platforms.Delete("z"))
+	g.KeyGeneration = 1 << 60
+	data := &record.Data{Keys: []wire.Key{"scattered"}, KeyGeneration: 7}
+	records := append(sample(), data, &record.Want{Client: "c", Keys: data.Keys}, g, record.Platforms.Delete("z"))
 	wantState(t, recovered(t, stored(t, records...)).State, records...)
 
 	for _, v := range []reflect.Value{reflect.ValueOf(*g), reflect.ValueOf(g.Tasks[0])} {

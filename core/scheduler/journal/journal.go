@@ -79,8 +79,8 @@ type Recovered struct {
 	Incomplete string
 }
 
-// SimulatedDirectory, if not nil, returns the file system that Open uses instead of a directory. Only
-// the simulation sets it.
+// SimulatedDirectory returns the file system that Open uses instead of a directory. It is nil except
+// in the simulation.
 var SimulatedDirectory func(path string) FileSystem
 
 // Open locks the directory and reads the journal in it, without changing the content of any

@@ -171,7 +171,7 @@ func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log
 	return l
 }
 
-// Created, if not nil, is called with each new loop. Only the simulation sets it, to pause and inspect a scheduler.
+// Created is called with each new loop. It is nil except in the simulation, which pauses and inspects schedulers.
 var Created func(*Loop)
 
 func sessionConfig(o options.Options) session.Config {

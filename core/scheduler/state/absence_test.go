@@ -52,23 +52,6 @@ func TestAbsence_PrefersAndKeepsReachableReplica(t *testing.T) {
 	}
 }
 
-func TestAbsence_DropsUnreportedInputs(t *testing.T) {
-	s := newScript(t)
-	s.join("v", "w")
-	s.scatter("c", "v", "a")
-	s.status("v", "paused")
-	b := taskDef("b")
-	b.Dependencies = ks("a")
-	s.submit("b", b)
-	s.release("a", "b")
-
-	s.do(SetAbsent{Address: "w", Absent: true})
-	s.m.Apply(s.m.event.now, SetAbsent{Address: "w"})
-	if sent := s.m.Drain().WorkerMessages; len(sent) != 1 || sent[0].Msg.Op() != "remove-replicas" {
-		t.Errorf("sent %v", sent)
-	}
-}
-
 func TestAbsence_ReturnWithoutStream(t *testing.T) {
 	for _, givenUp := range []bool{false, true} {
 		s := newScript(t)
@@ -82,6 +65,7 @@ func TestAbsence_ReturnWithoutStream(t *testing.T) {
 			s.finish("w", key)
 		}
 
+		e := s.withCurrentGenerations(returning("w", "actor", "kept", "redefined"))
 		s.release("redefined")
 		s.submit("redefined", "redefined")
 		s.do(SetAbsent{Address: "w", Absent: true})
@@ -89,7 +73,6 @@ func TestAbsence_ReturnWithoutStream(t *testing.T) {
 			s.do(RemoveWorker{Address: "w", GivenUp: true})
 		}
 
-		e := returning("w", "actor", "kept", "redefined")
 		e.Rejoins = !givenUp
 		s.do(e)
 
@@ -139,33 +122,6 @@ func TestAbsence_ReplicateWaits(t *testing.T) {
 			if got := s.done(); got != "1 OK" {
 				t.Errorf("returns=%v: ends: %s", returns, got)
 			}
-		}
-	}
-}
-
-// A heartbeat may have been on its way while the assignment was lost, so only a second one
-// shows that the worker's result is that of the current task.
-func TestAbsence_KeepsUnreportedResultOnlyAfterTwoHeartbeats(t *testing.T) {
-	for heartbeats, want := range []State{Processing, Processing, Memory} {
-		s := newScript(t)
-		s.join("w")
-		s.submit("a", "a")
-		s.finish("w", "a")
-		s.do(Heartbeat{Address: "w"})
-
-		s.release("a")
-		s.submit("a", "a")
-		for range heartbeats {
-			s.do(Heartbeat{Address: "w"})
-		}
-		s.do(SetAbsent{Address: "w", Absent: true})
-
-		e := returning("w", "a")
-		e.Rejoins = true
-		s.do(e)
-
-		if got, _ := s.m.State(wire.StrKey("a")); got != want {
-			t.Errorf("after %d heartbeats, the redefined task is %v, want %v", heartbeats, got, want)
 		}
 	}
 }

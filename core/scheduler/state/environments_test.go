@@ -101,7 +101,7 @@ func TestEnvironments_OtherPythonVersion(t *testing.T) {
 	s.skip()
 
 	s.do(StartedRuntime{Worker: "old", Runtime: "python", Versions: pythonVersions("3.12")})
-	s.expect("old: free x")
+	s.expect("old: free x", "old: give up x")
 	s.wait(time.Second)
 	s.contains(s.said("c: x erred"), "Python 3.11", "Python 3.12", `send="environment"`)
 

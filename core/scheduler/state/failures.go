@@ -325,15 +325,20 @@ func (e RetryKeys) apply(m *Machine) {
 			}
 		}
 
-		if root {
-			m.renew(t)
+		if !root {
+			continue
+		}
+
+		m.renew(t)
+		if t.state == Erred || t.state == Memory || t.state == Processing { // any other has yet to start
 			m.transitions.recommend(t, Released)
 		}
 	}
 }
 
-// isRecomputable reports whether the result can be recomputed. Scattered data cannot be, and
-// an actor would lose its state.
+// isRecomputable reports whether the task may have had a result that can be recomputed. That includes one
+// on a worker that may yet return. Scattered data cannot be recomputed, and an actor would lose its state.
 func (t *task) isRecomputable() bool {
-	return t.state == Memory && t.hasRunSpec() && t.needed() && !t.is(flagActor)
+	mayHaveFinished := t.state == Memory || t.nbytes >= 0 || t.is(flagRecovering)
+	return mayHaveFinished && t.hasRunSpec() && t.needed() && !t.is(flagActor)
 }

@@ -40,6 +40,11 @@ func (s *journaled) crash() {
 // rejoin registers a worker that holds a result, unless held is empty, and is still running tasks.
 func (s *journaled) rejoin(worker, held string, running ...string) {
 	s.t.Helper()
+	s.do(s.registration(worker, held, running...))
+}
+
+func (s *journaled) registration(worker, held string, running ...string) AddWorker {
+	s.t.Helper()
 
 	e := AddWorker{Address: worker, NThreads: 1, Status: "running", GDask: true}
 	if held != "" {
@@ -49,7 +54,7 @@ func (s *journaled) rejoin(worker, held string, running ...string) {
 	for _, key := range running {
 		e.Running = append(e.Running, wire.RunningTask{Key: wire.StrKey(key), RunID: s.run(worker, key).RunID})
 	}
-	s.do(e)
+	return e
 }
 
 func (s *journaled) timeOut() {
@@ -259,11 +264,12 @@ func TestRecovery_RejectsStaleResult(t *testing.T) {
 			s := newJournaled(t, "a")
 			s.submit("x y", "x", "y")
 			s.finish("a", "x")
+			stale := s.withCurrentGenerations(s.registration("a", "x", "y"))
 			loseContact(s)
 			s.release("x", "y")
 			s.submit("x y", "x", "y")
 			s.skip()
-			s.rejoin("a", "x", "y")
+			s.do(stale)
 			s.expect("a: free x y", "a: compute x")
 		})
 	}

@@ -276,13 +276,13 @@ func TestActor_LostWithWorker(t *testing.T) {
 	s.expect("c: a retried", "c: y retried", "v: compute a")
 }
 
-func TestActor_RecreatedIfNeverDelivered(t *testing.T) {
+func TestActor_LossFailsTasksThatOnlyDependOnIt(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("y", actorDef("a"), "y<-a")
 	s.finish("w", "a")
 	s.lose("w")
-	s.states("a no-worker", "y waiting")
+	s.states("a erred", "y erred")
 }
 
 func TestActor_LossFailsDependents(t *testing.T) {

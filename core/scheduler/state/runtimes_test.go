@@ -125,7 +125,7 @@ func TestRuntimes_StrictSaturationOnlyForPython(t *testing.T) {
 
 func TestWithdrawal_MovesTasksWithoutBlame(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
-	s.do(ofBoth("a"))
+	s.do(labeling(ofBoth("a")))
 	actor := taskDef("actor")
 	actor.Actor = true
 	s.submit("x actor g", "x", actor, goDef("g"))

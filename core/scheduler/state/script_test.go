@@ -51,6 +51,10 @@ func newScript(t *testing.T, change ...func(*Config)) *script {
 func (s *script) do(e Event) {
 	s.t.Helper()
 
+	if w, ok := e.(AddWorker); ok {
+		e = s.withCurrentGenerations(w)
+	}
+
 	s.now = s.now.Add(time.Millisecond)
 	before := s.m.Transitions()
 	s.m.Apply(s.now, e)

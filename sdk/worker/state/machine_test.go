@@ -31,7 +31,14 @@ func apply(t *testing.T, m *Machine, es ...Event) Output {
 }
 
 func task(k int, prio float64, deps ...wire.KeyAddress) *wire.ComputeTask {
-	return &wire.ComputeTask{Key: key(k), RunID: int64(100 + k), Priority: wire.Priority{0, 0, prio}, WhoHas: deps}
+	return &wire.ComputeTask{
+		Key:              key(k),
+		RunID:            int64(100 + k),
+		Priority:         wire.Priority{0, 0, prio},
+		WhoHas:           deps,
+		Generation:       1,
+		InputGenerations: slices.Repeat([]int64{1}, len(deps)),
+	}
 }
 
 func at(k int, addresses ...string) wire.KeyAddress {

@@ -11,8 +11,8 @@ func TestReconnect_Snapshot(t *testing.T) {
 	done := &Done{Key: key(9), Data: 1}
 	failed := &Done{Key: key(9), Failure: &Failure{Text: "no"}}
 	free := &wire.FreeKeys{Keys: keys(9)}
-	running := []wire.RunningTask{{Key: key(9), RunID: 109}}
-	seceded := []wire.RunningTask{{Key: key(9), RunID: 109, Seceded: true}}
+	running := []wire.RunningTask{{Key: key(9), RunID: 109, Generation: 1}}
+	seceded := []wire.RunningTask{{Key: key(9), RunID: 109, Seceded: true, Generation: 1}}
 	for name, c := range map[string]struct {
 		events  []Event
 		held    []wire.Key

@@ -24,14 +24,6 @@ type stagedValue struct {
 // stagingArea holds the staged values by placement. Senders that name none share placement 0.
 type stagingArea map[int64]map[wire.Key]*stagedValue
 
-// Staged returns the number of values that are waiting for a claim.
-func (m *Machine) Staged() (n int) {
-	for _, values := range m.staged {
-		n += len(values)
-	}
-	return n
-}
-
 func (m *Machine) stage(e *StageData) {
 	values := m.staged[e.Placement]
 	if values == nil {

@@ -103,7 +103,8 @@ func place(c *request.Call, shares []scatterShare) (mayRepeat bool, err error) {
 
 	var switching error
 	result, err := register(c, func() state.UpdateData {
-		if switching = checkRecipients(c.Loop, shares); switching != nil {
+		switching = checkRecipients(c.Loop, shares)
+		if switching != nil {
 			return state.UpdateData{}
 		}
 		return e

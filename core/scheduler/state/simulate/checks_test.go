@@ -362,9 +362,10 @@ func (c *client) mayBeCancelled(f *future) bool {
 	return c.removals > 0 || f.model.wasAbandoned()
 }
 
-// wasAbandoned reports whether a client force-cancelled the task or one of its ancestors.
+// wasAbandoned reports whether a client force-cancelled the task or one of its ancestors, or whether
+// one of them is an actor, which is not created again after its release.
 func (model *taskModel) wasAbandoned() bool {
-	return model.anyAncestor(func(x *taskModel) bool { return x.cancelledForAll || x.borrowed })
+	return model.anyAncestor(func(x *taskModel) bool { return x.cancelledForAll || x.borrowed || x.task.Actor })
 }
 
 // checkHolders verifies that the scheduler's view of the replicas matches what the workers hold.

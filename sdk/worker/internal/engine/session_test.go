@@ -29,7 +29,7 @@ func TestSession_NoStoresWhileDisconnected(t *testing.T) {
 		var between any
 		s.Configure(func() {
 			s.OnRegister = func(*wire.RegisterWorker) any {
-				between = w.updateData(data, true)
+				between = w.updateData(&wire.UpdateData{Data: data}, true)
 				return &wire.RegisterWorkerReply{Status: "OK", HeartbeatInterval: 0.5}
 			}
 		})
@@ -44,7 +44,7 @@ func TestSession_NoStoresWhileDisconnected(t *testing.T) {
 		if keys := w.storedKeys(); len(keys) > 0 {
 			t.Error("the value stays")
 		}
-		if r, ok := w.updateData(data, true).(*wire.UpdateDataReply); !ok || r.Status != "OK" {
+		if r, ok := w.updateData(&wire.UpdateData{Data: data}, true).(*wire.UpdateDataReply); !ok || r.Status != "OK" {
 			t.Errorf("back again it says %+v", r)
 		}
 	})

@@ -136,5 +136,5 @@ func runCall(t *testing.T, w *Worker, c *task.Call) (wire.Opaque, error) {
 // scatter stores a value on w the way a client would.
 func scatter(t *testing.T, w *Worker, key string, value string) {
 	t.Helper()
-	w.updateData(wire.DataMap{{Key: wire.StrKey(key), Value: wire.StringOpaque(value)}}, true)
+	w.updateData(&wire.UpdateData{Data: wire.DataMap{{Key: wire.StrKey(key), Value: wire.StringOpaque(value)}}}, true)
 }

@@ -1,0 +1,179 @@
+package state
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func labeling(w AddWorker) AddWorker {
+	w.GDask = true
+	w.Generations = true
+	return w
+}
+
+func (s *script) generation(k wire.Key) int64 {
+	if t := s.m.tasks.Get(k); t != nil {
+		return t.generation
+	}
+	return 0
+}
+
+// withCurrentGenerations labels a registration's results and runs as current, unless a test has labeled them.
+func (s *script) withCurrentGenerations(w AddWorker) AddWorker {
+	if w.HeldGenerations != nil {
+		return w
+	}
+
+	for _, h := range w.Held {
+		w.HeldGenerations = append(w.HeldGenerations, s.generation(h.Key))
+	}
+
+	w.Running = slices.Clone(w.Running)
+	for i := range w.Running {
+		w.Running[i].Generation = s.generation(w.Running[i].Key)
+	}
+	return w
+}
+
+func TestGeneration_ReturningWorkerOffersEarlierLife(t *testing.T) {
+	for name, isLabeled := range map[string]bool{"labeled": true, "earlier release": false} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(t)
+			s.submit("x y", "x", "y")
+			w := returning("w", "x")
+			w.Status = "paused"
+			w.Running = []wire.RunningTask{{Key: wire.StrKey("y"), RunID: 1}}
+			w.HeldGenerations = []int64{}
+			if isLabeled {
+				w.HeldGenerations = []int64{s.generation(wire.StrKey("x"))}
+				w.Running[0].Generation = s.generation(wire.StrKey("y"))
+			}
+
+			s.release("x", "y")
+			s.submit("x y", "x", "y")
+			s.do(w)
+			s.expect("w: free x y")
+		})
+	}
+}
+
+func TestGeneration_LateReplicaOfEarlierLife(t *testing.T) {
+	s := newScript(t)
+	s.join("v")
+	s.submit("x", "x")
+	old := s.generation(wire.StrKey("x"))
+	s.release("x")
+	s.submit("x", "x")
+	s.finish("v", "x")
+	s.do(labeling(returning("w")))
+	s.skip()
+
+	s.do(AddKeys{Worker: "w", AddKeys: &wire.AddKeys{Keys: ks("x"), Generations: []int64{old}}})
+	s.expect("w: free x")
+	if holders := s.m.HasWhat("w"); len(holders) > 0 {
+		t.Errorf("w counts as a holder of %v", holders)
+	}
+}
+
+func TestGeneration_RetryDisownsEarlierResult(t *testing.T) {
+	s := newScript(t)
+	s.join("v")
+	s.submit("x", "x")
+	s.finish("v", "x")
+	w := s.withCurrentGenerations(returning("w", "x"))
+
+	s.do(RetryKeys{Keys: ks("x")})
+	s.do(w)
+	s.states("x processing")
+}
+
+func TestGeneration_WorkerThatLacksValueIsNoHolder(t *testing.T) {
+	s := newScript(t)
+	s.do(labeling(returning("w")))
+	s.submit("x", "x")
+	s.finish("w", "x")
+
+	s.do(RequestRefreshWhoHas{Worker: "w", RequestRefreshWhoHas: &wire.RequestRefreshWhoHas{Keys: ks("x")}})
+	s.states("x processing")
+}
+
+func TestActor_NotCreatedAgainForLostDependent(t *testing.T) {
+	s := newScript(t)
+	s.join("w")
+	s.submit("y", actorDef("a"), "y<-a")
+	s.finish("w", "a")
+	s.finish("w", "y")
+	s.skip()
+
+	s.lose("w")
+	s.contains(s.said("c: y cancelled"), "actor a was released")
+}
+
+func TestLegacyWorker_CancelledRunDoesNotAnswerNextTask(t *testing.T) {
+	for answer, want := range map[string]State{"cancelled": Processing, "": Memory} {
+		s := newScript(t)
+		s.do(ofBoth("old"))
+		s.submit("x", "x")
+		s.release("x")
+		s.yields("old", "x", "cancelled")
+
+		s.submit("x", "x")
+		s.yields("old", "x", answer)
+		s.finish("old", "x")
+		s.wantState("x", want)
+	}
+}
+
+func scatterTo(worker, key string) UpdateData {
+	return UpdateData{ID: 1, Client: "c", WhoHas: wire.KeyAddresses{{Key: wire.StrKey(key), Addresses: []string{worker}}}}
+}
+
+func TestScatter_WaitsForClaim(t *testing.T) {
+	releaseOfEarlierLife := ReleaseWorkerData{Worker: "w", ReleaseWorkerData: &wire.ReleaseWorkerData{Key: wire.StrKey("x")}}
+	for name, c := range map[string]struct {
+		worker AddWorker
+		answer func(*script)
+		want   string
+	}{
+		"claimed": {labeling(returning("w")), func(s *script) {
+			s.do(ValuesClaimed{Worker: "w", ValuesClaimed: &wire.ValuesClaimed{}})
+		}, "1 OK"},
+		"missing": {labeling(returning("w")), func(s *script) {
+			s.do(ValuesClaimed{Worker: "w", ValuesClaimed: &wire.ValuesClaimed{Missing: ks("x")}})
+		}, "1 partial-fail x"},
+		"worker lost":   {labeling(returning("w")), func(s *script) { s.lose("w") }, "1 partial-fail x"},
+		"Dask has it":   {returning("w"), func(s *script) { s.yields("w", "x", "memory") }, "1 OK"},
+		"Dask freed it": {returning("w"), func(s *script) { s.yields("w", "x", "") }, "1 partial-fail x"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(t)
+			s.do(c.worker)
+			s.do(scatterTo("w", "x"))
+			s.do(releaseOfEarlierLife)
+			if got := s.done(); got != "" {
+				t.Fatalf("ended before the worker answered: %s", got)
+			}
+
+			c.answer(s)
+			if got := s.done(); got != c.want {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestScatter_ReplacesOtherCopies(t *testing.T) {
+	s := newScript(t)
+	s.join("v", "w")
+	s.scatter("c", "v", "x")
+	s.skip()
+
+	e := scatterTo("w", "x")
+	e.Replace = true
+	s.do(e)
+	s.said("v: free x")
+	s.yields("w", "x", "memory")
+	s.said("v: fetch x")
+}
