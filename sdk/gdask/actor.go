@@ -87,8 +87,11 @@ func (a Actor[T]) caller(ctx context.Context) (*actor.Caller, []wire.Key, error)
 		return nil, nil, fmt.Errorf("gdask: decoded actor %s is not bound to a client; "+
 			"use Bind, or call it with a task's context", a.Key())
 	}
-	if a.keepAlive != nil && (a.keepAlive.Status() == Erred || a.keepAlive.Status() == Cancelled) { // its key may name a new actor
+	if a.keepAlive != nil && a.keepAlive.Status() == Erred {
 		return nil, nil, a.keepAlive.Exception(ctx)
+	}
+	if a.keepAlive != nil && a.keepAlive.Status() == Cancelled { // its key may name a new actor by now
+		return nil, nil, &ActorLostError{Key: a.ref.Key, Address: a.ref.Address, Err: a.keepAlive.Exception(ctx)}
 	}
 	return a.c.client.Actors(), nil, nil
 }

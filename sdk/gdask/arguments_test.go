@@ -125,7 +125,7 @@ func TestArguments_WarnOnceOfPossibleMismatch(t *testing.T) {
 		}
 	}
 
-	if _, err := twice.Submit(c, add.Submit(c, 1, 2)).Result(ctx); err != nil || strings.Count(log(), "\n") != 3 {
+	if _, err := twice.Submit(c, add.Submit(c, 1, 2)).Result(ctx); err != nil || strings.Count(log(), "future type differs") != 3 {
 		t.Errorf("%v; logged\n%s", err, log())
 	}
 }

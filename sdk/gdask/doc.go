@@ -44,7 +44,7 @@
 // See tasks.md for examples.
 //
 //   - [Function.Submit] runs a function once; [Function.Map] runs it for each element of
-//     a slice.
+//     a slice. [Function.Do] also waits for the result and releases it, so each call runs.
 //   - [Options] control a task's priority, retries, timeout and placement. Set them with
 //     [Function.With] or [Client.Annotate].
 //   - [Future.Result] returns one result; [Gather] returns many.

@@ -17,7 +17,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 var (
@@ -243,7 +242,6 @@ func testRetries(t *testing.T, ctx context.Context, c *gdask.Client) {
 		t.Fatal(err)
 	}
 
-	testprofile.Eventually(t, "another try", func() bool { return f.Status() != gdask.Erred })
 	if got, err := f.Result(ctx); err != nil || got != 3 {
 		t.Errorf("by hand: %d, %v", got, err)
 	}

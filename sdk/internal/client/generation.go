@@ -79,6 +79,10 @@ func (c *Client) CatchUp(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	if c.link.sessions == 0 { // a read-only client has no stream
+		return nil
+	}
+
 	var generation int64
 	session := 0
 	for c.err == nil {

@@ -126,11 +126,10 @@ func (c *Client) setResult(s *keyState, m *wire.KeyInMemory) {
 	s.resumed = false
 	s.resultType = cmp.Or(m.Typename, s.resultType) // a recovered result has no type
 
-	if m.Value != nil {
-		s.value = m.Value
-	}
+	// The report of a loss or a retry may have gone with a connection, so an earlier value is not kept.
+	s.value = m.Value
 
-	if s.status == Finished { // only the set of workers changed
+	if s.status == Finished {
 		s.version++
 		return
 	}

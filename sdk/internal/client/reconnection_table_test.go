@@ -179,7 +179,7 @@ func (r *scenarioRun) resume(request *wire.ResumeClient) {
 // serve handles the client's messages until neither side has more to say.
 func (r *scenarioRun) serve() {
 	for {
-		time.Sleep(time.Second) // both sides batch their messages on timers
+		<-time.After(time.Second) // both sides batch their messages on timers
 		synctest.Wait()
 		if len(r.stream.received) == 0 {
 			return

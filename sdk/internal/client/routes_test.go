@@ -22,6 +22,7 @@ func TestScatter_BroadcastsOneCopyThroughScheduler(t *testing.T) {
 		for _, op := range []string{"scatter", "update_data", "replicate"} {
 			f.request(op).response <- map[string]any{"status": "OK"}
 		}
+		f.request("who_has").response <- map[string]any{"x": []string{"tcp://a:1", "tcp://b:1"}}
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
