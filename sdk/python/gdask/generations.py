@@ -81,30 +81,47 @@ class Generations(distributed.Client):
         # A cancellation also reaches dependents, and until it is acknowledged the client does not know which.
         return self._is_acknowledged(self._last_cancel) or generation_of(state) > self._last_cancel
 
+    def _has_later_life(self, future: Any) -> bool:
+        """Return whether a future is cancelled, and its key has been submitted again."""
+        state = self.futures.get(future.key)
+        return bool(future.cancelled()) and state is not None and state.status != "cancelled"
+
     async def _catch_up(self, statuses: tuple[str, ...] = ("running", "connecting")) -> None:
         """Wait until the scheduler has handled all messages so far, and this client all that it sent until then.
 
         Requests use other connections, so this is what orders them with the stream.
         """
-        if self.status not in statuses:
-            return
-
+        generation = 0
+        sent_in = None
         self._catching_up += 1
         try:
-            generation = self._send_generation()
-            self._flush_now()
-            while not self._is_acknowledged(generation) and self.status in statuses and not self._in_event_handler:
+            while self.status in statuses and self._repeats_generations and not self._in_event_handler:
+                session = self._session()
+                if session is not None and session != sent_in:  # reports that a connection lost have been requested again
+                    sent_in = session
+                    generation = self._send_generation()
+                    self._flush_now()
+                elif session is not None and self._is_acknowledged(generation):
+                    return
+
                 self._has_acknowledged.clear()
                 with suppress(asyncio.TimeoutError):
                     await asyncio.wait_for(self._has_acknowledged.wait(), STATUS_INTERVAL)
         finally:
             self._catching_up -= 1
 
+    def _session(self) -> int | None:
+        """Return a number that changes with each reconnect, or None during one."""
+        return 0
+
     def _flush_now(self) -> None:
         """Flush pending messages because a caller is blocked on them."""
 
     def _release_now(self) -> None:
         """Release the keys of futures that the program has dropped."""
+
+    def _may_redefine(self, key: Key, generation: int) -> None:
+        """Note that a submission gives the key a new definition if an unanswered cancellation has reached it."""
 
     def _end_life(self, key: Key) -> None:
         """Forget a cancelled state, so that the key's next future gets a new one."""
@@ -153,8 +170,7 @@ class Generations(distributed.Client):
 
     async def _cancel(self, futures: Any, reason: Any = None, msg: Any = None, force: bool = False) -> None:
         with self._refcount_lock:
-            # A future that was cancelled before must not reach a later life of its key.
-            keys = {f.key for f in distributed.futures_of(futures) if not f.cancelled() or not self._is_reusable(f.key)}
+            keys = {future.key for future in distributed.futures_of(futures) if not self._has_later_life(future)}
             self._send_to_scheduler({"op": "cancel-keys", "keys": list(keys), "force": force, "reason": reason, "msg": msg})
             for key in keys:
                 if state := self.futures.get(key):

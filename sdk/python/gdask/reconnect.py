@@ -188,6 +188,9 @@ class ReconnectingClient(generations.Generations):
     def _comm(self) -> Any:
         return self.scheduler_comm
 
+    def _session(self) -> int | None:
+        return self._link.connection if self.status == "running" and not self._link.holding else None
+
     def _on_gdask(self) -> bool:
         return "gdask" in self._comm.comm.remote_info
 
@@ -413,6 +416,10 @@ class ReconnectingClient(generations.Generations):
         failed = [key for key, state in list(self.futures.items()) if state.status == "error" and key in sent.wanted]
         self._send({"op": "resume-client", "keys": keys + failed})  # they may have been retried meanwhile
 
+    def _may_redefine(self, key: Key, generation: int) -> None:
+        if self._sent:
+            self._sent.redefined[key] = generation
+
     def _kept_keys(self) -> list[Key]:
         """Return the keys of all futures already sent to the scheduler, except failed and cancelled ones."""
         assert self._sent
@@ -456,7 +463,15 @@ class ReconnectingClient(generations.Generations):
                 state.retry()
 
         terminal = ("error", "cancelled")  # a graph that could not be read has an error, but no tasks
-        lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status not in terminal]
+        last_sent = self._generation_before(list(self._unsent))  # the reply says nothing about later submissions
+        lost = [
+            key
+            for key in unknown
+            if key not in computed
+            and (state := self.futures.get(key))
+            and state.status not in terminal
+            and generations.generation_of(state) <= last_sent
+        ]
         self._loss = loss or "The task was cancelled or its data was lost while this client was disconnected from the scheduler"
         self._resubmitted = computed.intersection(unknown)
         self._unrecoverable = set(lost)

@@ -52,6 +52,7 @@ class SentMessages:
 
         self.graphs: dict[Graph, None] = {}  # in the order sent
         self.wanted: dict[Key, Graph | None] = {}  # None if created elsewhere, or if the graph was too large to keep
+        self.redefined: dict[Key, int] = {}  # wanted keys whose graph is replaced by that of the given generation
         self.released: list[tuple[Key, Graph]] = []  # released keys that other tasks may still need
         self.queried: deque[list[tuple[Key, Graph]]] = deque()  # released keys awaiting the scheduler's reply
 
@@ -95,6 +96,12 @@ class SentMessages:
             self.actors[key] = key in self.wanted and self.actors.get(key, False)  # after a release, the key names a new actor
 
         keys = set(message["keys"])
+        for key in keys.intersection(self.redefined.copy()) if self.redefined else ():  # other threads add to it
+            if self.redefined[key] <= message.get("gdask_generation", 0):
+                del self.redefined[key]
+                if before := self.wanted.pop(key, None):
+                    self.released.append((key, before))
+
         if all(self.wanted.get(key) for key in keys):
             return message  # the scheduler keeps the existing tasks
         if self.size + size > self.limit or actors:  # a recreated actor would have lost its state

@@ -63,6 +63,7 @@ class ShortCalls(generations.Generations):
 
     def __init__(self, *args: Any, **options: Any) -> None:
         self._released: deque[tuple[Any, int, State | None]] = deque()  # futures whose release is pending; see _release_soon
+        self._set_aside: dict[Any, Any] = {}  # states that _submit_through_dask hides from Dask; guarded by _refcount_lock
         self._release_scheduled = False
         self._comparison = mismatches.Comparison()
         super().__init__(*args, **options)
@@ -145,9 +146,23 @@ class ShortCalls(generations.Generations):
             if options.get("key") is None and options.get("pure", True) and not options.get("actor") and not options.get("actors"):
                 keywords = {name: value for name, value in options.items() if name not in SUBMIT_OPTIONS}
                 options["key"] = function.key(args, keywords)
-        if isinstance(options.get("key"), Hashable):  # Dask would return the cancelled future
-            self._end_if_cancelled(options.get("key"))
-        return super().submit(func, *args, **options)
+        return self._submit_through_dask(func, args, options)
+
+    def _submit_through_dask(self, func: Any, args: tuple[Any, ...], options: dict[str, Any]) -> Any:
+        key = options.get("key")
+        if not isinstance(key, Hashable) or key not in self.futures or self._is_reusable(key):
+            return super().submit(func, *args, **options)
+
+        # The key is or may be cancelled, and Dask would only return another future for it.
+        with self._refcount_lock:  # reentrant; the key must not seem to be unknown to other threads
+            self._end_if_cancelled(key)
+            if state := self.futures.pop(key, None):
+                self._set_aside[key] = state
+            try:
+                return super().submit(func, *args, **options)
+            finally:
+                if state := self._set_aside.pop(key, None):
+                    self.futures.setdefault(key, state)
 
     def map(self, func: Any, *iterables: Any, **options: Any) -> Any:
         """Submit a function call for each element. See `distributed.Client.map`."""
@@ -188,7 +203,7 @@ class ShortCalls(generations.Generations):
             large = 0
 
         if not encoded or (large and large > _large_graph_threshold()):
-            return super().submit(func, *args, key=key, **keywords)  # reports the error or the warning
+            return self._submit_through_dask(func, args, {**keywords, "key": key})  # reports the error or the warning
         return self._send_tasks(tasks.message(encoded, [key]))[key]
 
     def _graph_to_futures(self, expr: Any, keys: Any, *args: Any, **options: Any) -> Any:
@@ -244,6 +259,10 @@ class ShortCalls(generations.Generations):
         return futures
 
     def _new_futures(self, keys: Collection[Any], generation: int) -> dict[Any, Future]:
+        if self._set_aside:
+            self.futures.update(self._set_aside)
+            self._set_aside.clear()
+
         for key in keys:
             if key in self.futures:
                 self._end_if_cancelled(key)
@@ -253,6 +272,10 @@ class ShortCalls(generations.Generations):
                 self.futures[key] = State(key, self, generation)
             elif isinstance(state, State) and not self._is_reusable(key):
                 state.generation = max(state.generation, generation)  # this submission undoes a pending cancellation
+                self._may_redefine(key, generation)
+                if state.done():  # the scheduler reports the outcome again if it still holds
+                    state.small_result = None
+                    state.retry()
         return {key: self._new_future(key) for key in keys}
 
     def _new_future(self, key: Any) -> Future:

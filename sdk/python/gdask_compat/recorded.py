@@ -83,6 +83,7 @@ distributed.comm.core:Comm.write
     "short calls": ("""
 distributed.client:Client._gather
 distributed.client:Client._graph_to_futures
+distributed.client:Client._handle_key_in_memory
 distributed.client:Client.submit
 distributed.client:Future.release
 distributed.client:Future.result
@@ -90,7 +91,6 @@ distributed.client:FutureState.wait
 """, """
 distributed.client:Client._ensure_connected
 distributed.client:Client._gather_remote
-distributed.client:Client._handle_key_in_memory
 distributed.client:Client.get
 distributed.client:Client.map
 distributed.client:Client.run
@@ -101,6 +101,12 @@ distributed.client:FutureState.set_error
 """),
     "reconnection": ("""
 distributed.client:Client.__aexit__
+distributed.client:Client._cancel
+distributed.client:Client._handle_cancelled_keys
+distributed.client:Client._handle_key_in_memory
+distributed.client:Client._handle_lost_data
+distributed.client:Client._handle_retried_key
+distributed.client:Client._handle_task_erred
 distributed.client:Client._reconnect
 distributed.client:Client._retry
 distributed.client:Client._send_to_scheduler
@@ -109,10 +115,10 @@ distributed.client:Client._send_to_scheduler_safe
 distributed.client:Client._adjust_heartbeat_intervals
 distributed.client:Client._close
 distributed.client:Client._ensure_connected
-distributed.client:Client._handle_cancelled_keys
 distributed.client:Client._handle_event
 distributed.client:Client._handle_restart
 distributed.client:Client._heartbeat
+distributed.client:Client._restart
 distributed.client:Client._scatter
 distributed.client:Client.close
 distributed.core:ConnectionPool.__call__
@@ -188,6 +194,7 @@ distributed.client.ALL_COMPLETED 88f7ad0f12 2025.4.0
 distributed.client.Client.__aexit__ 716620003a 2025.4.0
 distributed.client.Client.__aexit__ a88b0fb8b3 2026.6.0
 distributed.client.Client._adjust_heartbeat_intervals 420afba234 2025.4.0
+distributed.client.Client._cancel fd3cdfed01 2025.4.0
 distributed.client.Client._close f66cfb5c5c 2025.4.0
 distributed.client.Client._ensure_connected 6dd422f33f 2025.4.0
 distributed.client.Client._gather b1ac8b67f8 2025.4.0
@@ -197,11 +204,15 @@ distributed.client.Client._graph_to_futures f79b0cc41e 2025.4.0
 distributed.client.Client._handle_cancelled_keys 48d7199fc1 2025.4.0
 distributed.client.Client._handle_event 5bbc08a2b9 2025.4.0
 distributed.client.Client._handle_key_in_memory 43619e7ee4 2025.4.0
+distributed.client.Client._handle_lost_data a2d05c9d58 2025.4.0
 distributed.client.Client._handle_report 7a5d7a84d4 2025.4.0
 distributed.client.Client._handle_restart 3cebbb24ac 2025.4.0
+distributed.client.Client._handle_retried_key 7a1ba5f865 2025.4.0
+distributed.client.Client._handle_task_erred db79a0103c 2025.4.0
 distributed.client.Client._heartbeat e4de759f57 2025.4.0
 distributed.client.Client._is_finalizing b0f07b6e19 2025.4.0
 distributed.client.Client._reconnect 959afb4a8c 2025.4.0
+distributed.client.Client._restart f0761a5958 2025.4.0
 distributed.client.Client._retry a2e506a0df 2025.4.0
 distributed.client.Client._scatter 07d61b06a2 2026.7.0
 distributed.client.Client._scatter 173f72c048 2025.4.0

@@ -6,14 +6,13 @@ key, so a second call would compute with the argument of the first.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any
 
 from dask._task_spec import DataNode
 from dask.tokenize import tokenize
 
 
-def with_own_keys(expr: Any, nodes: Mapping[Any, Any]) -> Mapping[Any, Any]:
+def with_own_keys(expr: Any, nodes: dict[Any, Any]) -> dict[Any, Any]:
     """Return the tasks of an expression, with those keys replaced if it comes from `Client.map`."""
     if type(expr).__name__ != "_MapExpr":
         return nodes

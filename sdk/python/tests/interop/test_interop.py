@@ -85,7 +85,7 @@ def test_big_arguments(client):
 @pytest.mark.parametrize("direct", [False, True])
 @pytest.mark.parametrize("broadcast", [False, True])
 def test_scatter(client, direct, broadcast):
-    a, b = (f"{name}-{direct}-{broadcast}" for name in "ab")  # the workers may still be releasing the previous case's
+    a, b = (f"{name}-{direct}-{broadcast}" for name in "ab")  # Dask's client may still be releasing the previous case's
     futures = client.scatter({a: np.arange(10), b: [1, {"c": 2}]}, direct=direct, broadcast=broadcast)
     assert set(futures) == {a, b}
     assert futures[b].result(timeout=LIMIT) == [1, {"c": 2}]

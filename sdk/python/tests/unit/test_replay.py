@@ -13,9 +13,10 @@ def graph(key, definition, size=0):
     return {"op": "update-graph", "keys": [key], "gdask_tasks": [task]}
 
 
-def replayed(messages, confirmed):
+def replayed(messages, confirmed, redefined=()):
     """Return the definitions that an empty scheduler has after the replay. It keeps the first one of each life."""
     sent = SentMessages(LIMIT)
+    sent.redefined.update(redefined)
     for message in messages:
         sent.add(message)
     assert sent.confirm(confirmed)
@@ -40,6 +41,13 @@ def test_replay_defines_latest_life(end, confirmed):
 @pytest.mark.parametrize("confirmed", range(3))
 def test_replay_keeps_first_definition_of_one_life(confirmed):
     assert replayed([graph("x", "first"), graph("x", "second")], confirmed) == {"x": "first"}
+
+
+def test_replay_defines_dependent_that_was_submitted_after_unanswered_cancel():
+    old = {**graph("dependent", "old"), "gdask_generation": 1}
+    new = {**graph("dependent", "new"), "gdask_generation": 2}
+    messages = [old, {"op": "cancel-keys", "keys": ["input"]}, new]
+    assert replayed(messages, len(messages), redefined={"dependent": 2}) == {"dependent": "new"}
 
 
 @pytest.mark.parametrize("confirmed", range(4))
