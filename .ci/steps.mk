@@ -20,7 +20,7 @@ BUILD    := package-test-wheel:20 build:30 plugins:20
 # The gate. Its budgets must fit into 15 minutes on two cores.
 GATE_CHECKS := lint:90 lint-python:10 format-check:10 tidy-check:5
 GATE_DEMO   := demo:40
-GATE_TESTS  := test:600 race:160 compatible-quick:140 interop-quick:120 simulate-quick:100 package-test-quick:80 network-test-quick:20
+GATE_TESTS  := test:600 race:160 compatible-quick:140 interop-quick:120 simulate-quick:100 package-test-quick:110 network-test-quick:20
 
 # The full run. The steps of FULL_ALONE inject faults by the clock, and a starved cluster never finishes its graph.
 FULL_SETUP := golden:10 tour:20

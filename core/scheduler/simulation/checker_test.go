@@ -44,6 +44,7 @@ const (
 	lostValues      cost = "scattered values"
 	lostActors      cost = "actors"
 	lostLocks       cost = "locks" // whose holder is told first
+	lostReports     cost = "the answer to a cancellation"
 	repeatedRuns    cost = "single runs"
 	lostSubmissions cost = "the submissions of the last moments" // they are sent again, so their tasks start again
 )
@@ -223,7 +224,8 @@ func (w *world) awaitCleanup() {
 	var key, left string
 	for delay := time.Second; delay < patience/2; delay *= 2 {
 		sleep(delay)
-		if key, left = w.findLeftover(); left == "" {
+		key, left = w.findLeftover()
+		if left == "" {
 			return
 		}
 	}

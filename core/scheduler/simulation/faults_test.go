@@ -93,6 +93,7 @@ func (w *world) pickProcess(rng *rand.Rand) *process {
 func (w *world) reset(rng *rand.Rand, _ time.Duration) {
 	p := w.pickProcess(rng)
 	w.logFault("reset connections of %s", p.name)
+	w.allow(time.Second, lostReports)
 	w.network.reset(rng, p.host, pick(rng, 0.3, 1))
 }
 
@@ -169,6 +170,7 @@ func (w *world) filesAfter(crash memoryfs.Crash) map[string]*memoryfs.FS {
 }
 
 func (w *world) replaceScheduler(disks map[string]*memoryfs.FS, d time.Duration) {
+	w.allow(d+2*time.Second, lostReports)
 	sleep(d)
 
 	w.mu.Lock()

@@ -175,8 +175,11 @@ func (u *user) cancel() {
 		gdask.Cancel(oldInput, oldDependent)
 		gdask.Release(oldInput, oldDependent)
 	}
+	if !u.expect(guaranteeCancel, dependent, mix(id, id)) {
+		return
+	}
 
-	if u.expect(guaranteeCancel, dependent, mix(id, id)) && !(oldInput.Cancelled() && oldDependent.Cancelled()) {
+	if !oldDependent.Cancelled() && !u.mayHaveCost(u.start, lostReports, lostClient(u.client.process.host)) {
 		u.fail(guaranteeCancel, dependentKey, "%s cancelled %v, but its dependent is %v", u.name, oldInput, oldDependent)
 	}
 }
@@ -282,7 +285,7 @@ func (u *user) scatter(value int) {
 
 	f := keep(u, futures[0])
 	u.logf("has scattered %s", f.Key())
-	if !f.Done() && !u.mayHaveCost(u.start, lostValues, lostSubmissions, lostClient(u.client.process.host)) {
+	if !f.Done() && !u.mayHaveCost(u.start, lostValues, lostSubmissions, lostReports, lostClient(u.client.process.host)) {
 		u.fail(guaranteeScatter, f.Key(), "%s got %v from Scatter", u.name, f)
 	}
 

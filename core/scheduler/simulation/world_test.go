@@ -84,7 +84,7 @@ func run(t *testing.T, p plan) (o outcome) {
 	})
 	defer watchdog.Stop()
 
-	directory := must(os.MkdirTemp("", "gdask-simulation-"))
+	directory := must(os.MkdirTemp("", "gdask-simulation-")) //nolint:usetesting // t.TempDir would keep the files of all seeds until the end
 	defer os.RemoveAll(directory)
 
 	w := &world{plan: p, checker: newChecker(), directory: directory}
