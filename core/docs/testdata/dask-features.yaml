@@ -19,7 +19,7 @@ differences:
 - A Go task that no worker can run fails with the reason. A Python task waits, as in Dask.
 - A task that is waiting for a [resource](tasks.md) never blocks other tasks.
 - Replicas created by `replicate` and `scatter(broadcast=True)` are kept. Dask eventually drops them.
-- '[Locks, queues and semaphores](shared-state.md) serve waiters in FIFO order, and a holder [is told before its lock passes on](guarantees.md#locks).'
+- '[Locks, queues and semaphores](shared-state.md) serve waiters in FIFO order; see [locks](guarantees.md#locks).'
 - Python functions and plugins on the scheduler run in a subprocess, with a read-only copy of the scheduler state.
 - The [dashboard](dashboard.md) has its own pages and does not use Bokeh. `:8787` listens on loopback only.
 - '`performance_report` writes a self-contained page that loads no external resources.'
