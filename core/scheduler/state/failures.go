@@ -303,7 +303,7 @@ type RetryKeys struct{ Keys []wire.Key }
 func (e RetryKeys) apply(m *Machine) {
 	var stack []*task
 	for _, k := range e.Keys {
-		if t := m.tasks.Get(k); t != nil && (t.state == Erred || t.isRecomputable()) {
+		if t := m.tasks.Get(k); t != nil && (t.state == Erred || t.isRecomputable() || t.mayHaveFailed()) {
 			stack = append(stack, t)
 		}
 	}
@@ -319,9 +319,12 @@ func (e RetryKeys) apply(m *Machine) {
 
 		root := true
 		for i := range t.dependencies {
-			if d := t.dependencies[i].task; d.state == Erred {
+			switch d := t.dependencies[i].task; {
+			case d.state == Erred:
 				stack = append(stack, d)
 				root = false
+			case t.state != Memory && d.mayHaveFailed():
+				stack = append(stack, d)
 			}
 		}
 
@@ -334,6 +337,13 @@ func (e RetryKeys) apply(m *Machine) {
 			m.transitions.recommend(t, Released)
 		}
 	}
+}
+
+// mayHaveFailed reports whether an earlier scheduler may have reported an error of the task that the journal
+// lacks. A returning worker would report it again, after the retry.
+func (t *task) mayHaveFailed() bool {
+	isUnsettled := t.state == Waiting || t.state == Processing || (t.state == Released && t.is(flagRecovering))
+	return t.is(flagInherited) && isUnsettled && t.hasRunSpec() && !t.is(flagActor)
 }
 
 // isRecomputable reports whether the task may have had a result that can be recomputed. That includes one
