@@ -342,6 +342,10 @@ func (e RetryKeys) apply(m *Machine) {
 // mayHaveFailed reports whether an earlier scheduler may have reported an error of the task that the journal
 // lacks. A returning worker would report it again, after the retry.
 func (t *task) mayHaveFailed() bool {
+	if t.is(flagRunning) { // a heartbeat has shown that it has not failed
+		return false
+	}
+
 	isUnsettled := t.state == Waiting || t.state == Processing || (t.state == Released && t.is(flagRecovering))
 	return t.is(flagInherited) && isUnsettled && t.hasRunSpec() && !t.is(flagActor)
 }

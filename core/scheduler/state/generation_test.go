@@ -89,6 +89,26 @@ func TestGeneration_RetryDisownsEarlierResult(t *testing.T) {
 	s.states("x processing")
 }
 
+func TestGeneration_RetryAfterCrashSparesRunningInput(t *testing.T) {
+	for name, isRunning := range map[string]bool{"running": true, "may have failed": false} {
+		t.Run(name, func(t *testing.T) {
+			s := newJournaled(t, "a")
+			s.submit("y", "x", "y<-x")
+			s.crash()
+			s.rejoin("a", "", "x")
+			if isRunning {
+				s.do(Heartbeat{Address: "a", Executing: []KeyDuration{{Key: wire.StrKey("x"), Seconds: 50}}})
+			}
+
+			before := s.generation(wire.StrKey("x"))
+			s.do(RetryKeys{Keys: ks("y")})
+			if isKept := s.generation(wire.StrKey("x")) == before; isKept != isRunning {
+				t.Errorf("the input's run is kept: %v, want %v", isKept, isRunning)
+			}
+		})
+	}
+}
+
 func TestGeneration_WorkerThatLacksValueIsNoHolder(t *testing.T) {
 	s := newScript(t)
 	s.do(labeling(returning("w")))
