@@ -23,6 +23,7 @@ type plan struct {
 var pastFailures = map[string]plan{
 	"failed task is sent again after a crash":      {17, []string{"retry"}, []string{"cut", "pause", "power-loss"}},
 	"retry before the failure's worker is back":    {17, []string{"retry", "lock"}, []string{"cut", "pause", "power-loss", "reset"}},
+	"scatter to a paused worker":                   {5193, []string{"actor", "scatter"}, []string{"kill", "long-pause"}},
 	"retry before the result's worker is back":     {10, []string{"retry", "variable", "redefine", "scatter"}, []string{"reset", "restart"}},
 	"value is retried while its report is lost":    {125, []string{"scatter", "retry"}, []string{"reset"}},
 	"scheduler stops before an actor's first call": {204, []string{"actor"}, []string{"restart"}},

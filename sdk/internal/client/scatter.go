@@ -247,8 +247,9 @@ func (c *Client) placeItems(ctx context.Context, items []Item, holders map[strin
 		}
 
 		targets = slices.DeleteFunc(slices.Clone(targets), isGone)
+		isPermanent := len(gone) == 0 && !isLost(err) && !isStalled(err)
 		switch {
-		case lookupErr != nil || losses == maxPlacements || (len(gone) == 0 && !isLost(err)):
+		case lookupErr != nil || losses == maxPlacements || isPermanent:
 			return nil, err
 		case len(targets) == 0:
 			return nil, fmt.Errorf("%w: %w", errValuesLost, err) // others may have joined
