@@ -19,7 +19,7 @@ const WorkerTracksGenerations = "gdask_generations"
 // ClaimValues (scheduler to worker, "gdask-claim") turns scattered values into results. They reach the worker
 // on another connection, so it keeps them aside until this message gives them their place in the stream.
 type ClaimValues struct {
-	// Placement is that of the [UpdateData] request. Unless it is zero, the worker drops
+	// Placement identifies the [UpdateData] request. Unless it is zero, the worker drops
 	// the placement's values that are not listed.
 	Placement   int64   `msg:"placement"`
 	Keys        []Key   `msg:"keys"`

@@ -45,7 +45,7 @@ type ComputeTask struct {
 	Client          string `msg:"gdask_client,omitempty"`
 	EarlierAttempts int    `msg:"gdask_earlier_attempts,omitempty"`
 
-	// Generation is that of the key, and InputGenerations has that of each entry in WhoHas. They
+	// Generation is the key's generation, and InputGenerations has one for each entry in WhoHas. They
 	// are sent only with [WorkerTracksGenerations]. gdask only.
 	Generation       int64   `msg:"gen,omitempty"`
 	InputGenerations []int64 `msg:"input_gens,omitempty,allownil"`

@@ -92,7 +92,7 @@ type rareFields struct {
 	batchRetries    bool            // the batch replaces the task by another if it fails
 	batchClient     *client
 	origin          string    // see task.origin; empty while that is the client of the lane
-	renewed         bool      // its generation is not that of its definition; see renew
+	renewed         bool      // its generation has changed since it was defined; see renew
 	withdrawn       bool      // the batch wants the task back unless it has started
 	started         time.Time // of its run on processingOn; zero until the worker reports it
 	timeout         float64

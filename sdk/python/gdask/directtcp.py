@@ -207,7 +207,7 @@ class DirectTCP(Comm):
             raise
 
     def _receive(self) -> bool:
-        """Read the available data. If the stream has ended or is torn, return False and have the event loop close the connection."""
+        """Read the available data. At EOF or after an interrupted read, return False and have the event loop close the connection."""
         if not self._torn:
             self._torn = True
             try:

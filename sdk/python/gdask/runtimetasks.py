@@ -69,7 +69,7 @@ class RuntimeTasks(shortcalls.ShortCalls):
             self._release_now()
             self._end_if_cancelled(key)
             if key not in self.futures:
-                self.futures[key] = state = State(key, self, self._latest_generation + 1)  # that of the message below
+                self.futures[key] = state = State(key, self, self._latest_generation + 1)  # the next message's generation
                 state.has_spec = True
             return self._send_tasks(tasks.message([task], [key], parse_timedelta(options["fifo_timeout"])))[key]
 

@@ -52,7 +52,7 @@ class SentMessages:
 
         self.graphs: dict[Graph, None] = {}  # in the order sent
         self.wanted: dict[Key, Graph | None] = {}  # None if created elsewhere, or if the graph was too large to keep
-        self.redefined: dict[Key, int] = {}  # wanted keys whose graph is replaced by that of the given generation
+        self.redefined: dict[Key, int] = {}  # for each key, the generation whose graph replaces the kept one
         self.released: list[tuple[Key, Graph]] = []  # released keys that other tasks may still need
         self.queried: deque[list[tuple[Key, Graph]]] = deque()  # released keys awaiting the scheduler's reply
 

@@ -66,7 +66,7 @@ type Amendment struct {
 	ActorHome  string   `msgpack:"actor_home,omitempty"` // address of the worker that hosts the actor
 	Failure    *Failure `msgpack:"failure,omitempty"`
 
-	// KeyGeneration, if not 0, replaces that of the definition.
+	// KeyGeneration, if not 0, overrides the definition's generation.
 	KeyGeneration int64 `msgpack:"key_generation,omitempty"`
 
 	// Lost explains why the task can never run again. Its dependencies no longer count.

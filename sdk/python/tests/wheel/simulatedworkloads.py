@@ -164,7 +164,7 @@ class User:
         assert path.read_text() == "run\n", f"single-run: task {number} ran more than once"
 
     def redefine(self):
-        """Give the same three keys a new meaning each time, often while the old tasks run or their results travel."""
+        """Give the same three keys a new meaning each time, often while the old tasks run or their results are in flight."""
         number = self.world.new_number()
         left = self.submit(self.key("left"), number)
         right = self.submit(self.key("right"), -number)

@@ -2,7 +2,7 @@ package state
 
 import "github.com/gdask/gdask/sdk/wire"
 
-// Dask's workers, and those of earlier releases, know nothing of generations. They all answer a steal request
+// Dask's workers and older gdask workers do not track generations. They all answer a steal request
 // with the state of its key, in order with their reports, and that is enough to detect the two cases in which
 // they would confuse a key's lives.
 
