@@ -27,11 +27,3 @@ func Simulated(c net.Conn) SimulatedConn {
 		}
 	}
 }
-
-// Inspect returns the state of c. It is unknown if c is closed or is not carried by a TCP socket.
-func Inspect(c net.Conn) (s State, known bool) {
-	if simulated := Simulated(c); simulated != nil {
-		return simulated.TCPState(), true
-	}
-	return inspect(c)
-}
