@@ -164,8 +164,8 @@ func (m *Machine) recoverAmendment(t *task, a *record.Amendment) {
 
 // reviseWhileRecovering drops the recommendations that depend on knowing which results exist.
 func (t *task) reviseWhileRecovering(s State) State {
-	if s == Waiting && t.state.active() {
-		return Released // it lost an input
+	if s == Waiting && (t.state.active() || t.state == Erred) {
+		return Released // it lost an input, or one was retried
 	}
 	if s == Waiting || s == releasedIfUnneeded || (s == Forgotten && !t.unreferenced()) {
 		return noRecommendation

@@ -227,6 +227,21 @@ func TestRecovery_FailuresAndRetries(t *testing.T) {
 	s.expect("a: compute x")
 }
 
+func TestRecovery_RetryReachesFailedDependents(t *testing.T) {
+	s := newJournaled(t, "a", "b")
+	s.submit("y", "x", "y<-x")
+	s.crash()
+	s.rejoin("a", "", "x")
+	s.fail("a", "x")
+	s.has("y", Erred)
+
+	s.do(RetryKeys{Keys: ks("y")})
+	s.has("y", Released)
+	s.rejoin("b", "")
+	s.has("x", Processing)
+	s.has("y", Waiting)
+}
+
 func TestRecovery_SkipsFinishedFireAndForget(t *testing.T) {
 	s := newJournaled(t, "a")
 	s.submit("x y z", "x", "y", "z")
