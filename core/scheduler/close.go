@@ -67,6 +67,7 @@ func (s *Scheduler) shutdown(ctx context.Context, leavePeers func(context.Contex
 		err = errors.Join(err, leavePeers(ctx))
 	}
 
+	s.stopListening()
 	s.cancel(loop.ErrClosed)
 	s.closeConns()
 	err = errors.Join(err, s.pool.Close(), s.waitForGoroutines(ctx))
@@ -84,6 +85,7 @@ func (s *Scheduler) endSession(ctx context.Context) error {
 	_ = s.loop.Do(ctx, s.loop.Session().CancelBatches) // if the loop has stopped, the next scheduler continues them
 	s.loop.Plugins().BeforeClose(ctx)
 	s.sessionEnded = s.loop.FlushAndClose(ctx)
+	s.stopListening() // only now, so that no worker finds the scheduler gone before it is told to exit
 	s.loop.Plugins().Close(ctx)
 	s.preloads.End(ctx, s.info)
 	return nil
@@ -91,6 +93,7 @@ func (s *Scheduler) endSession(ctx context.Context) error {
 
 // suspendSession tells the workers and clients to wait for the next scheduler.
 func (s *Scheduler) suspendSession(ctx context.Context) error {
+	s.stopListening()
 	s.loop.Plugins().BeforeClose(ctx)
 	s.loop.Plugins().Close(ctx)
 	s.preloads.End(ctx, s.info)
@@ -137,18 +140,29 @@ func (s *Scheduler) closeJournal(ctx context.Context) error {
 	return j.Close(ctx)
 }
 
-// enterClosing stops accepting new connections. It reports whether Start was called.
+// enterClosing reports whether Start was called, and makes later calls to it fail.
 func (s *Scheduler) enterClosing() bool {
 	s.mu.Lock()
+	defer s.mu.Unlock()
+
 	started := s.state != fresh
 	s.state = closing
+	return started
+}
+
+// stopListening does nothing after its first call.
+func (s *Scheduler) stopListening() {
+	s.mu.Lock()
+	wasListening := s.state != unreachable
+	s.state = unreachable
 	listeners := s.listeners
 	s.mu.Unlock()
 
-	for _, l := range listeners {
-		_ = l.Close()
+	if wasListening {
+		for _, l := range listeners {
+			_ = l.Close()
+		}
 	}
-	return started
 }
 
 func (s *Scheduler) closeConns() {

@@ -15,10 +15,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// serveConn serves nc in a new goroutine, or closes it if the scheduler is shutting down.
+// serveConn serves nc in a new goroutine, or closes it if the scheduler has stopped listening.
 func (s *Scheduler) serveConn(nc net.Conn) {
 	s.mu.Lock()
-	if s.state != running {
+	if s.state == unreachable {
 		s.mu.Unlock()
 		_ = nc.Close()
 		return

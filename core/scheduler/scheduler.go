@@ -68,7 +68,7 @@ type Scheduler struct {
 // lifecycle holds the scheduler's run state and the resources that Close must release.
 type lifecycle struct {
 	mu           sync.Mutex
-	state        int // fresh, running or closing
+	state        int // fresh, running, closing or unreachable
 	listeners    []*comm.Listener
 	inProcess    *comm.Listener // the in-process entry of listeners; nil if inproc is unavailable
 	conns        map[net.Conn]struct{}
@@ -79,11 +79,12 @@ type lifecycle struct {
 	done         chan struct{} // closed when the scheduler has closed
 }
 
-// Scheduler states: not yet started, started, and closing or closed.
+// Scheduler states: not yet started, started, closing but still listening, and no longer listening.
 const (
 	fresh = iota
 	running
 	closing
+	unreachable
 )
 
 // New validates o and returns a scheduler. The scheduler does not listen until Start is called.

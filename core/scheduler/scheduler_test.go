@@ -380,6 +380,40 @@ func TestClose_NotifiesPeers(t *testing.T) {
 	})
 }
 
+// A Dask worker logs an error if a heartbeat fails, and a Dask client reconnects when its stream closes.
+func TestClose_ServesDaskWorkersUntilTheyLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		w := &peer{t: t, s: s, name: "Dask worker", conn: dialAsDask(t, s)}
+		if err := w.conn.Send(&wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1}); err != nil {
+			t.Fatal(err)
+		}
+		w.run()
+		synctest.Wait()
+
+		closed := make(chan error, 1)
+		go func() { closed <- s.Close(t.Context()) }()
+
+		next[*wire.CloseWorker](w)
+		synctest.Wait()
+		mustRequest(t, s, "identity")
+
+		late := dial(t, s)
+		if err := late.Send(&wire.RegisterClient{Client: "late"}); err != nil {
+			t.Fatal(err)
+		}
+		if in, err := late.Recv(); err == nil {
+			t.Errorf("a closing scheduler answered a registration with %v", in.Msgs)
+		}
+
+		w.stop()
+		synctest.Wait()
+		if len(closed) == 0 {
+			t.Error("Close still waits after the worker has left")
+		}
+	})
+}
+
 // registeringConn registers over a pipe, so the scheduler's reply blocks until the test
 // reads it.
 func registeringConn(t *testing.T, s *Scheduler, m wire.Msg) *wire.Conn {

@@ -45,14 +45,14 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	var onWorkers []wire.Opaque
 	var uploadsGate gate
 	var lockGrace time.Duration
-	err := l.Do(l.ctx, func() {
+	admitted := l.admit(func() {
 		r.register(m, done)
 		onWorkers = l.workerVersions()
 		r.link.noteWarned(onWorkers)
 		uploadsGate = l.programGate
 		lockGrace = l.session.LockGrace(r.client)
 	})
-	if err != nil {
+	if !admitted {
 		return
 	}
 

@@ -43,7 +43,7 @@ func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 		}
 
 		for _, st := range streams {
-			wg.Go(func() { _ = st.Close(ctx, st.notify) })
+			wg.Go(func() { st.close(ctx) })
 		}
 
 		notified = true
@@ -59,6 +59,18 @@ func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 	}
 }
 
+// admit runs a peer's registration on the loop, unless the scheduler is shutting down.
+func (l *Loop) admit(register func()) (admitted bool) {
+	isOpen := false
+	err := l.Do(l.ctx, func() {
+		isOpen = !l.closing
+		if isOpen {
+			register()
+		}
+	})
+	return err == nil && isOpen
+}
+
 // closingStream is a stream to be closed once its messages have been written.
 type closingStream struct {
 	*wire.Stream
@@ -66,27 +78,51 @@ type closingStream struct {
 	// notify sends "close-stream" as the last message. Dask clients do not support it:
 	// they try to reconnect when the connection closes, and then cancel their futures.
 	notify bool
+
+	// left is closed when a Dask worker has hung up, and is nil for other peers. Until then, its
+	// heartbeats must be answered, or it logs an error.
+	left <-chan struct{}
+}
+
+func (st closingStream) close(ctx context.Context) {
+	if st.left == nil {
+		_ = st.Close(ctx, st.notify)
+		return
+	}
+
+	st.Send(&wire.CloseStream{})
+	select {
+	case <-st.left:
+	case <-ctx.Done():
+	}
+	st.Abort()
 }
 
 // closeStreams queues the final messages and returns the streams to close. It also
 // reports whether any connected peer is still waiting for its stream.
 func (l *Loop) closeStreams() (streams []closingStream, registering bool) {
+	l.closing = true
 	l.session.Flush()
 	l.session.ExpectDisconnects()
 
 	for w := range l.session.Workers() {
-		out := &workerLinkOf(w).out
-		if out.stream != nil {
-			out.stream.Send(&wire.CloseWorker{Reason: "scheduler-close"})
-			streams = append(streams, closingStream{out.stream, true})
-			out.drop()
+		k := workerLinkOf(w)
+		if k.out.stream != nil {
+			st := closingStream{Stream: k.out.stream, notify: true}
+			if !w.GDask {
+				st.left = k.closed
+			}
+
+			st.Send(&wire.CloseWorker{Reason: "scheduler-close"})
+			streams = append(streams, st)
+			k.out.drop()
 		}
-		registering = registering || !out.closed
+		registering = registering || !k.out.closed
 	}
 
 	for k := range l.clientLinks() {
 		if k.out.stream != nil {
-			streams = append(streams, closingStream{k.out.stream, k.client.Reconnects()})
+			streams = append(streams, closingStream{Stream: k.out.stream, notify: k.client.Reconnects()})
 			k.out.drop()
 		}
 		registering = registering || !k.out.closed

@@ -76,6 +76,7 @@ type Loop struct {
 
 	done      chan struct{}
 	suspended bool  // see Suspend
+	closing   bool  // peers have been told of the shutdown, so no others may join
 	panicked  error // panic that stopped the loop; valid once done is closed
 }
 

@@ -32,7 +32,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 
 	refusal := cmp.Or(l.rejectRelease("worker", m.Versions), rejectLongNames(w))
 	var reply *wire.RegisterWorkerReply
-	err := l.Do(l.ctx, func() {
+	admitted := l.admit(func() {
 		if refusal == "" {
 			refusal = l.session.AddWorker(w)
 		}
@@ -41,7 +41,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 		// A plugin that is registered after this turn is sent separately, and must not be in the reply too.
 		l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply)
 	})
-	if err != nil {
+	if !admitted {
 		return
 	}
 
@@ -49,9 +49,12 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 		reply.Status = "error"
 		reply.Message = refusal
 		l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
+	} else {
+		// The next scheduler waits only for the workers in the journal, and would repeat what any other has started.
+		_ = l.Sync() // it fails after a panic, which closes the connection too
 	}
 
-	err = l.sendRegistrationReply(c, reply)
+	err := l.sendRegistrationReply(c, reply)
 	if refusal != "" {
 		return
 	}
