@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/memoryfs"
+	"github.com/gdask/gdask/core/scheduler/state"
 )
 
 // A fault is one row of the table of faults in guarantees.md.
@@ -127,7 +128,30 @@ func (w *world) longPause(rng *rand.Rand, _ time.Duration) {
 	d := between(rng, 31*time.Second, 75*time.Second)
 	p := pick(rng, w.servers()...)
 	w.allow(d, lostLocks) // to a lock's holder, every route here looks like a tunnel
+	if p == w.schedulerProcess {
+		w.allow(d+2*time.Second, lostReports) // so clients reconnect
+	}
+
 	w.freeze(p, d)
+	w.allowLateWorkers()
+}
+
+// allowLateWorkers counts a worker as dead if a new scheduler waits for it while it is paused for longer than an outage.
+func (w *world) allowLateWorkers() {
+	var absent []state.AbsentWorker
+	_ = w.loop.Do(context.Background(), func() {
+		machine := w.loop.Machine()
+		absent = slices.DeleteFunc(machine.Absences(), func(a state.AbsentWorker) bool { return !machine.Awaits(a.Address) })
+	})
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	for _, a := range absent {
+		if d := w.processes[a.Address].remainsFrozen(); d > 2*maxOutage {
+			w.allow(d+lossNoticed, lostValues, lostActors, repeatedRuns)
+		}
+	}
 }
 
 // freeze imitates a stopped process. Its timers keep running, except for those of the scheduler's loop.
@@ -179,6 +203,7 @@ func (w *world) replaceScheduler(disks map[string]*memoryfs.FS, d time.Duration)
 
 	w.startScheduler()
 	w.logFault("over: a new scheduler runs")
+	w.allowLateWorkers()
 }
 
 func (w *world) kill(rng *rand.Rand, d time.Duration) {

@@ -148,6 +148,13 @@ func (p *process) freeze(d time.Duration) {
 	p.frozenUntil = later(p.frozenUntil, time.Now().Add(d))
 }
 
+// remainsFrozen returns for how long.
+func (p *process) remainsFrozen() time.Duration {
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
+	return max(time.Until(p.frozenUntil), 0)
+}
+
 func (p *process) Listen(_ context.Context, address string) (net.Listener, error) {
 	n := p.network
 	n.mu.Lock()
