@@ -25,6 +25,7 @@ var pastFailures = map[string]plan{
 	"retry before the failure's worker is back":    {17, []string{"retry", "lock"}, []string{"cut", "pause", "power-loss", "reset"}},
 	"retry of a dependent that failed in recovery": {88, []string{"fresh", "retry", "actor"}, []string{"crash"}},
 	"batch starts before its workers are recorded": {5679, []string{"batch"}, []string{"power-loss"}},
+	"scheduler is paused during the first batch":   {10057, []string{"batch"}, []string{"crash", "long-pause", "reset", "restart"}},
 	"scatter to a paused worker":                   {5193, []string{"actor", "scatter"}, []string{"kill", "long-pause"}},
 	"retry before the result's worker is back":     {10, []string{"retry", "variable", "redefine", "scatter"}, []string{"reset", "restart"}},
 	"value is retried while its report is lost":    {125, []string{"scatter", "retry"}, []string{"reset"}},

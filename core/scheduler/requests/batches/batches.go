@@ -92,19 +92,20 @@ func (b *Batches) Recover(ctx context.Context, directory string) error {
 }
 
 func (b *Batches) open(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
-	defer cancel()
-
+	// The holder's deadline bounds this wait. A second one would expire while the scheduler is paused.
 	select {
 	case b.lock <- struct{}{}:
 		defer func() { <-b.lock }()
 	case <-ctx.Done():
-		return fmt.Errorf("timed out opening the directory for batches: %w", context.Cause(ctx))
+		return fmt.Errorf("cannot open the directory for batches: %w", context.Cause(ctx))
 	}
 
 	if b.store != nil {
 		return nil
 	}
+
+	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
 
 	if b.directory == "" {
 		b.directory, err = os.MkdirTemp("", "gdask-batches-")
