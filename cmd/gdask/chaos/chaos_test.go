@@ -3,7 +3,6 @@
 package chaos
 
 import (
-	"bytes"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -165,9 +164,18 @@ func TestLeftovers_Detected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd.Stdout = new(bytes.Buffer)
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+
+	// Start can return before the kernel has set the command line, but cat cannot answer before that.
+	_, _ = io.WriteString(in, "x")
+	if _, err := out.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if err := v.processes(); err == nil || !strings.Contains(err.Error(), "cat") {
