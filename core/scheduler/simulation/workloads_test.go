@@ -272,15 +272,31 @@ func (u *user) spill() {
 	u.expect(guaranteeResult, keep(u, sumLarge.Submit(u.client.Client, values)), want)
 }
 
-// scatterAgain uses the same two values, and so the same keys, in both clients. scatterFresh never repeats one.
+// scatterAgain uses the same two values, and so the same keys, in both clients.
 func (u *user) scatterAgain() { u.scatter(u.rng.IntN(2)) }
-func (u *user) scatterFresh() { u.scatter(1000 + u.newID()) }
 
-func (u *user) scatter(value int) {
+// scatterFresh uses a value that no other operation has.
+func (u *user) scatterFresh() {
+	value := 1000 + u.newID()
+	key := u.scatter(value)
+	if key == "" || u.either() {
+		return
+	}
+
+	// The key's next life is a task, which may still be running when the value is scattered again.
+	u.release()
+	task := u.submit(u.client.Client, key, u.newID())
+	u.maybeSleep()
+	task.Cancel()
+	u.scatter(value)
+}
+
+// scatter returns the value's key, or "" if it has none.
+func (u *user) scatter(value int) (key string) {
 	c := u.client.Client
 	futures, err := gdask.Scatter(u.ctx, c, []int{value}, gdask.ScatterOptions{Broadcast: u.rng.IntN(3) == 0})
 	if !u.succeeded(guaranteeScatter, "int-", err) {
-		return
+		return ""
 	}
 
 	f := keep(u, futures[0])
@@ -294,4 +310,5 @@ func (u *user) scatter(value int) {
 	if u.succeeded(guaranteeScatter, f.Key(), err, lostValues) {
 		u.expect(guaranteeScatter, f, value, lostValues)
 	}
+	return f.Key()
 }

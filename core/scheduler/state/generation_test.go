@@ -184,6 +184,29 @@ func TestScatter_WaitsForClaim(t *testing.T) {
 	}
 }
 
+func TestScatter_ReplacesRunOrError(t *testing.T) {
+	for name, fails := range map[string]bool{"running": false, "failed": true} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(t)
+			s.do(labeling(returning("w")))
+			s.submit("x y", "x", "y<-x")
+			if fails {
+				s.fail("w", "x")
+			}
+
+			before := s.generation(wire.StrKey("x"))
+			e := scatterTo("w", "x")
+			e.Replace = true
+			s.do(e)
+
+			s.states("x memory", "y processing")
+			if s.generation(wire.StrKey("x")) == before {
+				t.Error("the worker cannot tell the value from the task's outcome")
+			}
+		})
+	}
+}
+
 func TestScatter_ReplacesOtherCopies(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")

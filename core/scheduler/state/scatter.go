@@ -82,7 +82,7 @@ func (m *Machine) defineScattered(e *UpdateData, s *scatter) []*task {
 			t = m.newTask(h.Key)
 			t.generation = created.KeyGeneration
 			created.Keys = append(created.Keys, h.Key)
-		case e.Replace && t.state == Memory && !t.is(flagActor):
+		case e.Replace && !t.is(flagActor):
 			m.dropReplaced(t, h.Addresses, s)
 		}
 
@@ -99,12 +99,17 @@ func (m *Machine) defineScattered(e *UpdateData, s *scatter) []*task {
 	return tasks
 }
 
-// dropReplaced drops the copies of t that the scatter did not overwrite, so that all tasks see the new value.
+// dropReplaced disowns t's earlier value, error or run, so that all tasks see the new value.
 func (m *Machine) dropReplaced(t *task, recipients []string, s *scatter) {
 	isRegistered := func(address string) bool { return m.workers.byAddress[address] != nil }
 	if !slices.ContainsFunc(recipients, isRegistered) {
 		s.lost = append(s.lost, t.key)
 		return
+	}
+
+	if t.state == Erred {
+		m.erredReleased(t)
+		t.recommended = noRecommendation // the value takes the place of another run
 	}
 
 	for i := range t.whoHas.len() {

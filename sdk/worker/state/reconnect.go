@@ -40,6 +40,8 @@ func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 			held = append(held, wire.KeySize{Key: t.Key, Nbytes: t.Nbytes})
 		} else if t.started() || t.queued() { // the executor may have returned a task since Disconnect
 			unfinished = append(unfinished, t)
+		} else if t.replacement != nil {
+			held = append(held, wire.KeySize{Key: t.Key, Nbytes: t.replacement.Nbytes})
 		}
 	}
 	sortTasks(unfinished)

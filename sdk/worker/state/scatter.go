@@ -93,6 +93,10 @@ func (m *Machine) updateData(e *UpdateData) {
 	}
 }
 
+// Replacement returns the value that was scattered while a run of the same key has yet to return, or nil.
+// The scheduler already counts the worker as its holder.
+func (t *Task) Replacement() *Item { return t.replacement }
+
 func (m *Machine) storeScattered(t *Task, item *Item) {
 	if t.Actor { // the client scattered a handle to the actor
 		m.discardCopy(item)

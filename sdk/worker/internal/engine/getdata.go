@@ -76,17 +76,25 @@ func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbyte
 
 	for _, k := range keys {
 		t := m.Task(k)
-		if t == nil || t.State != state.Memory {
+		var data any
+		switch {
+		case t == nil:
+			continue
+		case t.State == state.Memory:
+			m.MarkUsed(t)
+			data = t.Data
+			nbytes += t.Nbytes
+		case t.Replacement() != nil:
+			data = t.Replacement().Data
+			nbytes += t.Replacement().Nbytes
+		default:
 			continue
 		}
-		m.MarkUsed(t)
 
-		if v, ok := t.Data.(values.Retained); ok {
+		if v, ok := data.(values.Retained); ok {
 			v.Retain()
 		}
-
-		found = append(found, storedValue{key: k, data: t.Data, hosted: hostedForm(t.Data)})
-		nbytes += t.Nbytes
+		found = append(found, storedValue{key: k, data: data, hosted: hostedForm(data)})
 	}
 
 	return found, nbytes
