@@ -200,6 +200,13 @@ func (w *world) takeAll(c *client) {
 
 // variable has the first client count upwards. A read returns at least the last acknowledged value.
 func (u *user) variable() {
+	switch u.rng.IntN(4) {
+	case 0:
+		u.deleteVariable()
+	case 1:
+		u.setNewLife()
+	}
+
 	v := gdask.NewVariable[int](u.client.Client, "variable")
 	if u.client == u.clients[0] {
 		n := withModel(u.checker, func(m *model) int {
@@ -221,6 +228,46 @@ func (u *user) variable() {
 	if u.succeeded(guaranteeVariable, "variable", err) && got < least {
 		u.fail(guaranteeVariable, "variable", "%s read %d after %d was acknowledged", u.name, got, least)
 	}
+}
+
+// deleteVariable checks that a deletion does not reach the value that is set after it.
+func (u *user) deleteVariable() {
+	id := u.newID()
+	name := fmt.Sprintf("deleted-%d.", id)
+	v := gdask.NewVariable[int](u.client.Client, name)
+	if !u.succeeded(guaranteeVariable, name, v.Delete()) || !u.succeeded(guaranteeVariable, name, v.Set(u.ctx, id)) {
+		return
+	}
+
+	u.maybeSleep()
+	got, err := v.Get(u.ctx)
+	if u.succeeded(guaranteeVariable, name, err) && got != id {
+		u.fail(guaranteeVariable, name, "%s read %d instead of %d", u.name, got, id)
+	}
+}
+
+// setNewLife checks that a variable gets the life of a key that its future stands for.
+func (u *user) setNewLife() {
+	if slices.Contains(u.faults, "long-cut") { // a lost client would leave the variable behind
+		return
+	}
+
+	c := u.client.Client
+	id := u.newID()
+	key := fmt.Sprintf("shared-%d.", id)
+	if !u.expect(guaranteeResult, u.submit(c, key, -id), mix(-id)) {
+		return
+	}
+	u.release()
+
+	v := gdask.NewVariable[int](c, key)
+	if u.succeeded(guaranteeVariable, key, v.SetFuture(u.ctx, u.submit(c, key, id))) {
+		got, err := v.Get(u.ctx)
+		if u.succeeded(guaranteeVariable, key, err) && got != mix(id) {
+			u.fail(guaranteeNewLife, key, "%s read %d instead of %d", u.name, got, mix(id))
+		}
+	}
+	u.succeeded(guaranteeVariable, key, v.Delete())
 }
 
 // batch runs a small batch, as gdask submit does.

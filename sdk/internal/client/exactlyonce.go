@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -91,6 +92,13 @@ func (c *Client) recognizesRepeats() bool {
 func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 	if ctx.Err() != nil {
 		return wire.Opaque{}, context.Cause(ctx)
+	}
+
+	// Locks are left out, so that a backlog on the stream cannot delay their renewal.
+	if strings.HasPrefix(r.op, "queue_") || strings.HasPrefix(r.op, "variable_") {
+		if err := c.awaitEarlierCalls(ctx); err != nil {
+			return r.result(ctx, wire.Opaque{}, err)
+		}
 	}
 
 	c.recordSharedTasks(r.op)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"math"
 
@@ -22,6 +23,7 @@ type generations struct {
 	latest       int64 // given to the latest submission
 	acknowledged int64 // repeated by the scheduler; it moves back when a connection is lost
 	lastCancel   int64 // sent after the latest cancellation
+	lastDeletion int64 // the first to follow the latest deletion of a variable or release of a queue
 }
 
 func (g *generations) next() int64 {
@@ -109,16 +111,47 @@ func (c *Client) CatchUp(ctx context.Context) error {
 	return c.err
 }
 
-// awaitCancellations keeps a request from overtaking an earlier Cancel.
-func (c *Client) awaitCancellations(ctx context.Context) error {
+// sendDeletion sends a message that removes shared state, which later requests must not overtake.
+func (c *Client) sendDeletion(op, name string) error {
+	if err := c.sendOp(op, "name", name); err != nil {
+		return err
+	}
+
 	c.mu.Lock()
-	isPending := !c.isAcknowledged(c.generations.lastCancel)
+	defer c.mu.Unlock()
+	c.generations.lastDeletion = c.generations.latest + 1
+	return nil
+}
+
+// awaitEarlierCalls keeps a request from overtaking the calls that return as soon as their message is queued.
+func (c *Client) awaitEarlierCalls(ctx context.Context) error {
+	c.mu.Lock()
+	isPending := !c.isAcknowledged(max(c.generations.lastCancel, c.generations.lastDeletion))
 	c.mu.Unlock()
 
 	if !isPending {
 		return nil
 	}
 	return c.CatchUp(ctx)
+}
+
+// awaitSubmission keeps a request that names f's key from reaching an earlier life of that key. f may be nil.
+func (f *Future) awaitSubmission(ctx context.Context) error {
+	if f == nil {
+		return nil
+	}
+
+	f.c.mu.Lock()
+	isPending := !f.c.isAcknowledged(f.state.generation)
+	f.c.mu.Unlock()
+
+	if !isPending {
+		return nil
+	}
+	if err := f.c.CatchUp(ctx); err != nil {
+		return fmt.Errorf("client: the scheduler has not confirmed task %s: %w", f.Key(), err)
+	}
+	return nil
 }
 
 // generationBefore returns the latest generation that precedes all the given messages.

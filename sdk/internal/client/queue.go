@@ -70,7 +70,7 @@ func (q *Queue) create(ctx context.Context) error {
 
 	q.created = true
 	if q.closed { // Close was called while the queue was being created
-		err := q.c.sendOp("queue_release", "name", q.name)
+		err := q.c.sendDeletion("queue_release", q.name)
 		return errors.Join(errQueueClosed, err)
 	}
 	return nil
@@ -99,6 +99,9 @@ func (q *Queue) Put(ctx context.Context, e Entry) error {
 func (q *Queue) put(ctx context.Context, e Entry) error {
 	name, value, err := e.field()
 	if err != nil {
+		return err
+	}
+	if err := e.Future.awaitSubmission(ctx); err != nil {
 		return err
 	}
 
@@ -186,7 +189,7 @@ func (q *Queue) Close() error {
 	if !q.created {
 		return nil
 	}
-	return q.c.sendOp("queue_release", "name", q.name)
+	return q.c.sendDeletion("queue_release", q.name)
 }
 
 // decodeEntry decodes an item, converting a key into a future that belongs to c.

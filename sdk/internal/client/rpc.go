@@ -80,7 +80,7 @@ func (c *Client) callUsing(
 		return wire.Opaque{}, err
 	}
 
-	if err := c.awaitCancellations(ctx); err != nil {
+	if err := c.awaitEarlierCalls(ctx); err != nil {
 		return wire.Opaque{}, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
 	}
 

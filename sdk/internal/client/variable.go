@@ -26,6 +26,10 @@ func (v *Variable) Set(ctx context.Context, e Entry) error {
 	if err != nil {
 		return err
 	}
+	if err := e.Future.awaitSubmission(ctx); err != nil {
+		return err
+	}
+
 	_, err = v.c.callAndWait(ctx, "variable_set", "name", v.name, name, value)
 	return err
 }
@@ -48,4 +52,4 @@ func (v *Variable) Get(ctx context.Context) (Entry, error) {
 }
 
 // Delete deletes the variable for all clients.
-func (v *Variable) Delete() error { return v.c.sendOp("variable_delete", "name", v.name) }
+func (v *Variable) Delete() error { return v.c.sendDeletion("variable_delete", v.name) }

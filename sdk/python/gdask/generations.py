@@ -20,6 +20,7 @@ from distributed.protocol.pickle import loads
 from gdask.sentmessages import Key, Message
 
 OPERATION = "gdask-generation"
+DELETIONS = frozenset(["variable_delete", "queue_release"])  # stream messages that later requests must not overtake
 STATUS_INTERVAL = 0.05  # seconds after which a wait checks again whether the client is still connected
 
 # Set while the current task scatters: whether the program chose the keys.
@@ -45,6 +46,7 @@ class Generations(distributed.Client):
         self._latest_generation = 0  # changed only with _refcount_lock, which must be held until its message is queued
         self._acknowledged = 0  # the latest that the scheduler has repeated; it moves back when a connection is lost
         self._last_cancel = 0  # the generation that was sent after the latest cancellation
+        self._last_deletion = 0  # the first generation to follow the latest message in DELETIONS
         self._catching_up = 0  # number of tasks in _catch_up
         self._has_acknowledged = asyncio.Event()  # wakes them
         super().__init__(*args, **options)
@@ -109,6 +111,11 @@ class Generations(distributed.Client):
                     await asyncio.wait_for(self._has_acknowledged.wait(), STATUS_INTERVAL)
         finally:
             self._catching_up -= 1
+
+    async def _await_earlier_calls(self, key: Key | None) -> None:
+        """Keep a request to a queue or variable from overtaking a deletion, or the submission of the key that it names."""
+        if not self._is_acknowledged(max(self._last_deletion, generation_of(self.futures.get(key)))):
+            await self._catch_up(statuses=("running",))
 
     def _session(self) -> int | None:
         """Return a number that changes with each reconnect, or None during one."""

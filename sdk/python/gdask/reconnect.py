@@ -82,6 +82,7 @@ class _Scheduler(PooledRPCCall):
             self,
             is_open=lambda: client.status in ("running", "connecting"),
             is_connected=lambda: client.status == "running" and not client._link.holding,
+            await_earlier_calls=client._await_earlier_calls,
         )
         self.proxy = actorcalls.Proxy(self.__getattr__("proxy"))
 
@@ -215,6 +216,8 @@ class ReconnectingClient(generations.Generations):
             msg = with_own_data(msg)
 
         self._unsent.append(msg)
+        if msg["op"] in generations.DELETIONS:
+            self._last_deletion = self._latest_generation + 1
         if self._on_handover is not None and outlives_client(msg):
             self._on_handover(self, msg)
 

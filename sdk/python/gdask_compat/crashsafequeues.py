@@ -80,15 +80,21 @@ class Coordinator:
     """Send coordination requests, waiting out scheduler restarts. Must be used on the event loop of `rpc`.
 
     `is_open` reports whether the scheduler may still come back. `is_connected` returns False while
-    requests must be held back.
+    requests must be held back. `await_earlier_calls` takes the key that a request to a queue or variable
+    names, if any, and waits for the stream messages that the request must follow.
     """
 
     def __init__(
-        self, rpc: PooledRPCCall, is_open: Callable[[], bool] = lambda: True, is_connected: Callable[[], bool] = lambda: True
+        self,
+        rpc: PooledRPCCall,
+        is_open: Callable[[], bool] = lambda: True,
+        is_connected: Callable[[], bool] = lambda: True,
+        await_earlier_calls: Callable[[Any], Awaitable[None]] | None = None,
     ) -> None:
         self._rpc = rpc
         self._is_open = is_open
         self._is_connected = is_connected
+        self._await_earlier_calls = await_earlier_calls
         self._epochs: weakref.WeakKeyDictionary[Comm, str] = weakref.WeakKeyDictionary()  # empty if it cannot recognize repeats
         self._free: list[Fields] = []  # the latest request ID of each lane that is not in use
         self._abandoned: list[Fields] = []  # request IDs that the scheduler has yet to be told about
@@ -192,6 +198,10 @@ class Coordinator:
         failure: BaseException = CommClosedError("the client lost its connection and did not reconnect")
 
         while True:
+            # Locks are left out, so that a backlog on the stream cannot delay their renewal.
+            if self._await_earlier_calls and self._is_connected() and request.operation.startswith(("queue_", "variable_")):
+                await self._await_earlier_calls(request.fields.get("key"))
+
             slow = False
             if self._is_connected():
                 comm = None
