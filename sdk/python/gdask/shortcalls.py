@@ -8,6 +8,7 @@ import inspect
 import logging
 import os
 import pickle
+import threading
 import warnings
 from collections import deque
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
@@ -17,9 +18,9 @@ from typing import Any
 import dask.config
 import distributed
 from dask._task_spec import Task, parse_input
-from dask.base import get_annotations
+from dask.base import get_annotations, tokenize
 from dask.core import validate_key
-from dask.utils import format_bytes, parse_bytes
+from dask.utils import format_bytes, funcname, parse_bytes
 from distributed.batched import BatchedSend
 from distributed.protocol.serialize import serialize, to_serialize
 from distributed.utils import nbytes
@@ -34,6 +35,7 @@ logger = logging.getLogger(__name__)
 
 SUBMIT_OPTIONS = frozenset(inspect.signature(distributed.Client.submit).parameters)  # all other keywords go to the function
 OWN_FRAMES = 8  # an upper bound on this package's frames between the program and Dask
+BLOCKED_LOOP_TIMEOUT = 1  # seconds for which a submission waits for releases on the event loop
 
 _bytes = functools.cache(parse_bytes)
 
@@ -140,16 +142,21 @@ class ShortCalls(generations.Generations):
                 return ShortCalls.submit(self, func, *args, **options)
 
         self._release_now()  # otherwise the call could get the result of an identical, released one
-        if self._takes_tasks and (function := functions.pickled(func)):
-            if SUBMIT_OPTIONS.isdisjoint(options) and not get_annotations() and not _recorded_frames():
-                return self._submit_call(func, function, args, options)
-            if options.get("key") is None and options.get("pure", True) and not options.get("actor") and not options.get("actors"):
-                keywords = {name: value for name, value in options.items() if name not in SUBMIT_OPTIONS}
-                options["key"] = function.key(args, keywords)
+        function = functions.pickled(func) if self._takes_tasks else None
+        if function and SUBMIT_OPTIONS.isdisjoint(options) and not get_annotations() and not _recorded_frames():
+            return self._submit_call(func, function, args, options)
+
+        # Dask would choose the same key, but share its state without checking whether that life is over.
+        is_pure = options.get("pure", True) and not options.get("actor") and not options.get("actors")
+        if self._takes_tasks and options.get("key") is None and is_pure and callable(func):
+            keywords = {name: value for name, value in options.items() if name not in SUBMIT_OPTIONS}
+            options["key"] = function.key(args, keywords) if function else f"{funcname(func)}-{tokenize(func, keywords, *args)}"
         return self._submit_through_dask(func, args, options)
 
     def _submit_through_dask(self, func: Any, args: tuple[Any, ...], options: dict[str, Any]) -> Any:
         key = options.get("key")
+        if isinstance(key, Hashable) and key in self.futures:
+            self._release_lingering([key])
         if not isinstance(key, Hashable) or key not in self.futures or self._is_reusable(key):
             return super().submit(func, *args, **options)
 
@@ -186,6 +193,9 @@ class ShortCalls(generations.Generations):
     def _submit_call(self, func: Any, function: functions.Pickled, args: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
         """Submit a call without options. This is the fast path for the most common case."""
         key = function.key(args, keywords)
+        if key in self.futures:
+            self._release_lingering([key])
+
         with self._refcount_lock:
             if self._is_reusable(key):
                 if self._comparison.subscribe(self):  # the result may be from before a module was reloaded
@@ -215,6 +225,7 @@ class ShortCalls(generations.Generations):
         for key in keys:
             validate_key(key)
         tasks.check_keys(keys)
+        self._release_lingering(keys)
 
         actors = options.get("actors")
         actors = () if actors is None or actors is False else set(keys if actors is True else self._expand_key(actors))
@@ -294,6 +305,36 @@ class ShortCalls(generations.Generations):
             count, state.futures = state.futures, 0
             for _ in range(count):
                 self._dec_ref(key)
+
+    def _release_lingering(self, keys: Collection[Any]) -> None:
+        """Release the futures that the program has dropped but the client still holds, before their keys are submitted again.
+
+        The caller must not hold _refcount_lock if any of the keys is known.
+        """
+        states = [state for key in keys if (state := self.futures.get(key))]
+
+        # Raising an error adds the callers' frames to it, and with them their futures.
+        failed = [state for state in states if state.status == "error" and state.exception is not None]
+        raised = [state for state in failed if state.exception.__traceback__ is not state.traceback]
+        for state in raised:
+            state.exception.__traceback__ = state.traceback
+
+        # The futures that Dask creates, as for actors and queue items, are dropped and released on the event loop.
+        if raised or any(self.refcount.get(state.key, 0) > getattr(state, "futures", 0) for state in states):
+            self._yield_to_loop()
+
+        self._release_now()
+        if any(state.key in self.futures for state in raised):
+            gc.collect()  # those frames are often part of cycles
+            self._release_now()
+
+    def _yield_to_loop(self) -> None:
+        """Wait until the event loop has run its pending callbacks, and those that they add."""
+        if not self.asynchronous:
+            loop: Any = self.loop
+            has_run = threading.Event()
+            loop.add_callback(loop.add_callback, has_run.set)
+            has_run.wait(BLOCKED_LOOP_TIMEOUT)
 
     def _release_soon(self, key: Any, counted_in: State | None) -> None:
         """Release a key before the next call or after a short delay, to avoid waking the event loop for each key."""

@@ -109,6 +109,35 @@ def test_new_life_ignores_running_task(client, gate, end):
     assert new.result(WAIT) == 10
 
 
+@pytest.mark.parametrize("read", [lambda client, future: future.result(WAIT), lambda client, future: client.gather([future])])
+def test_raised_error_does_not_keep_its_life(client, tmp_path, read):
+    def load():
+        future = client.submit(os.path.getsize, tmp_path / "input")
+        try:
+            return read(client, future)
+        except FileNotFoundError:
+            return None
+
+    assert load() is None
+    (tmp_path / "input").write_text("abc")
+    assert load() in (3, [3])
+
+
+def test_dropped_queue_item_does_not_keep_its_life(client):
+    queue = distributed.Queue(client=client)
+    for number in range(10):
+        queue.put(client.submit(int, number, key="queued"))
+        result = queue.get(WAIT).result(WAIT)
+        assert result == number
+
+
+def test_dropped_actor_does_not_keep_its_life(client):
+    for number in range(10):
+        client.submit(dict, actor=True, key="actor-or-task").result(WAIT)
+        result = client.submit(int, number, key="actor-or-task").result(WAIT)
+        assert result == number
+
+
 def test_new_life_ignores_error_in_flight(client, proxy):
     with proxy.holding(FROM_SCHEDULER):
         old = client.submit(int, "not a number", key="parsed")
@@ -293,6 +322,55 @@ def test_scatter_dictionary_replaces_all_copies(client, direct):
     seen = [client.submit(str, new, pure=False, workers=name).result(WAIT) for name in WORKERS]
     assert seen == ["new", "new"]
     assert new.result(WAIT) == "new"
+
+
+@pytest.mark.parametrize("holder", WORKERS)
+@pytest.mark.parametrize("state", ["running", "cancelled", "failed"])
+def test_scatter_dictionary_replaces_task(client, gate, state, holder):
+    task = client.submit(gate.task(), -1, key=f"replaced-{state}-{holder}", workers="a")
+    until(gate.run, what="the start of the task")
+    if state == "cancelled":
+        task.cancel()
+    elif state == "failed":
+        gate.open()
+        task.exception(WAIT)
+
+    value = client.scatter({task.key: "value"}, workers=[holder])[task.key]
+    assert value.result(WAIT) == "value"
+    gate.open()
+    assert [client.submit(str, value, pure=False, workers=name).result(WAIT) for name in WORKERS] == ["value", "value"]
+
+
+# Shared state
+
+
+def test_put_follows_submission(client, proxy):
+    queue = distributed.Queue(client=client)
+    old = client.submit(int, 1, key="put-again")
+    old.result(WAIT)
+    with proxy.holding(TO_SCHEDULER, unless=GENERATION):
+        old.release()
+        queue.put(client.submit(int, 2, key=old.key))
+
+    assert queue.get(WAIT).result(WAIT) == 2
+
+
+def test_set_follows_delete(client, proxy):
+    variable = distributed.Variable(client=client)
+    with proxy.holding(TO_SCHEDULER, unless=GENERATION):
+        variable.delete()
+        variable.set(2)
+
+    round_trip(client)
+    assert variable.get(WAIT) == 2
+
+
+def test_new_queue_follows_close(client, proxy):
+    old = distributed.Queue(client=client)
+    old.put("old")
+    with proxy.holding(TO_SCHEDULER, unless=GENERATION):
+        old.close()
+        assert distributed.Queue(old.name, client=client).qsize() == 0
 
 
 # Retrying and fetching
