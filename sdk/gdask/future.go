@@ -158,8 +158,8 @@ func (f *Future[R]) Traceback(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-// Retry reruns a failed task, along with any dependencies that caused it to fail. When it returns,
-// the future no longer has the old outcome.
+// Retry reruns a finished or failed task, along with any dependencies that caused it to fail. When it
+// returns, the future no longer has the old outcome. It does not affect a running or cancelled task, or a live actor.
 func (f *Future[R]) Retry(ctx context.Context) error {
 	return f.untypedFuture.Client().Retry(ctx, []wire.Key{f.TaskKey()})
 }
