@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/memoryfs"
-	"github.com/gdask/gdask/core/scheduler/state"
 )
 
 // A fault is one row of the table of faults in guarantees.md.
@@ -96,6 +95,7 @@ func (w *world) reset(rng *rand.Rand, _ time.Duration) {
 	w.logFault("reset connections of %s", p.name)
 	w.allow(time.Second, lostReports)
 	w.network.reset(rng, p.host, pick(rng, 0.3, 1))
+	w.disconnect()
 }
 
 func (w *world) shortCut(rng *rand.Rand, d time.Duration) {
@@ -136,19 +136,20 @@ func (w *world) longPause(rng *rand.Rand, _ time.Duration) {
 	w.allowLateWorkers()
 }
 
-// allowLateWorkers counts a worker as dead if a new scheduler waits for it while it is paused for longer than an outage.
+// disconnect records that workers may have to connect again.
+func (w *world) disconnect() {
+	w.disconnectedAt = time.Now()
+	w.allowLateWorkers()
+}
+
+// allowLateWorkers counts a worker as dead if a long pause keeps it from connecting again.
 func (w *world) allowLateWorkers() {
-	var absent []state.AbsentWorker
-	_ = w.loop.Do(context.Background(), func() {
-		machine := w.loop.Machine()
-		absent = slices.DeleteFunc(machine.Absences(), func(a state.AbsentWorker) bool { return !machine.Awaits(a.Address) })
-	})
+	if time.Since(w.disconnectedAt) > maxOutage {
+		return
+	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
-
-	for _, a := range absent {
-		if d := w.processes[a.Address].remainsFrozen(); d > 2*maxOutage {
+	for _, p := range w.servers() {
+		if d := p.remainsFrozen(); p != w.schedulerProcess && d > 2*maxOutage {
 			w.allow(d+lossNoticed, lostValues, lostActors, repeatedRuns)
 		}
 	}
@@ -203,7 +204,7 @@ func (w *world) replaceScheduler(disks map[string]*memoryfs.FS, d time.Duration)
 
 	w.startScheduler()
 	w.logFault("over: a new scheduler runs")
-	w.allowLateWorkers()
+	w.disconnect()
 }
 
 func (w *world) kill(rng *rand.Rand, d time.Duration) {

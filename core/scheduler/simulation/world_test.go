@@ -57,6 +57,7 @@ type world struct {
 	schedulerProcess *process
 	loop             *loop.Loop
 	clients          []*client
+	disconnectedAt   time.Time // of the latest reset or new scheduler
 
 	mu        sync.Mutex // guards the fields below
 	disks     map[string]*memoryfs.FS
