@@ -82,7 +82,12 @@ func (t *Task) started() bool {
 // reset cancels every task that has no value, except for started tasks if keepStarted is set.
 func (m *Machine) reset(keepStarted bool) {
 	var all []*Task
+	scattered := map[*Task]*Item{}
 	for t := range m.tasks.All() {
+		if keepStarted && t.replacement != nil {
+			scattered[t] = t.replacement
+		}
+
 		t.replicaWanted = false
 		t.offered = false
 		if t.State != Memory && !(keepStarted && t.started()) {
@@ -101,6 +106,10 @@ func (m *Machine) reset(keepStarted bool) {
 		if t.State != Forgotten {
 			m.cancel(t)
 		}
+	}
+
+	for t, item := range scattered { // these are values too
+		t.replacement = item
 	}
 	m.copies.keysToLocate = nil
 }

@@ -178,6 +178,11 @@ func (m *Machine) removeReplicas(e *wire.RemoveReplicas) {
 		case t.State == Memory:
 			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: e.StimulusID})
 			m.release(t)
+		case t.replacement != nil && t.State == Cancelled:
+			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: e.StimulusID})
+			t.replacement = nil
+		case t.replacement != nil:
+			kept = append(kept, k)
 		case t.replicaWanted: // still fetched if a task needs it
 			t.replicaWanted = false
 			m.cancel(t)

@@ -69,6 +69,15 @@ func TestScatter_AllStates(t *testing.T) {
 			data:     5,
 			finished: true,
 		},
+		"cancelled, across a reconnect": {
+			before: []Event{task(9, 0), free(9)},
+			after:  []Event{Disconnect{}, failed},
+			data:   5,
+		},
+		"removed as a replica": {
+			before: []Event{task(9, 0), free(9)},
+			after:  []Event{&wire.RemoveReplicas{Keys: []wire.Key{key(9)}}, failed},
+		},
 		"freed after it came": {before: []Event{task(9, 0)}, after: []Event{free(9), failed}},
 	} {
 		t.Run(name, func(t *testing.T) {
