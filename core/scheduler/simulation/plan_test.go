@@ -26,6 +26,8 @@ var pastFailures = map[string]plan{
 	"retry of a dependent that failed in recovery": {88, []string{"fresh", "retry", "actor"}, []string{"crash"}},
 	"batch starts before its workers are recorded": {5679, []string{"batch"}, []string{"power-loss"}},
 	"scheduler is paused during the first batch":   {10057, []string{"batch"}, []string{"crash", "long-pause", "reset", "restart"}},
+	"crash while a value awaits a cancelled run":   {50313, []string{"pipeline", "fresh"}, []string{"crash"}},
+	"scheduler is paused during a publication":     {50364, []string{"dataset", "variable", "scatter", "lock"}, []string{"drain", "long-pause", "power-loss"}},
 	"scatter to a paused worker":                   {5193, []string{"actor", "scatter"}, []string{"kill", "long-pause"}},
 	"retry before the result's worker is back":     {10, []string{"retry", "variable", "redefine", "scatter"}, []string{"reset", "restart"}},
 	"value is retried while its report is lost":    {125, []string{"scatter", "retry"}, []string{"reset"}},

@@ -48,6 +48,16 @@ func (c *Client) flushStream() (uid string, done func(), err error) {
 	return uid, done, nil
 }
 
+// callAfterStream sends a request once its marker has arrived, since the scheduler's wait for it would not outlast a pause.
+func (c *Client) callAfterStream(ctx context.Context, op string, fields ...any) error {
+	if err := c.CatchUp(ctx); err != nil {
+		return fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
+	}
+
+	_, err := c.Call(ctx, op, fields...)
+	return err
+}
+
 // Publish stores a dataset on the scheduler until Unpublish is called, even after this
 // client closes. If the name is in use, Publish replaces the dataset if override is set
 // and returns [ErrExists] otherwise.
@@ -58,7 +68,7 @@ func (c *Client) Publish(ctx context.Context, name string, d Dataset, override b
 	}
 	defer done()
 
-	_, err = c.Call(ctx, "publish_put", "name", name, "keys", d.Keys, "data", d.Data,
+	err = c.callAfterStream(ctx, "publish_put", "name", name, "keys", d.Keys, "data", d.Data,
 		"override", override, "client", c.id, "uid", uid)
 	err = withKnownError(err)
 	if errors.Is(err, ErrNotFound) {
@@ -76,8 +86,7 @@ func (c *Client) Unpublish(ctx context.Context, name string) error {
 	}
 	defer done()
 
-	_, err = c.Call(ctx, "publish_delete", "name", name, "client", c.id, "uid", uid)
-	return err
+	return c.callAfterStream(ctx, "publish_delete", "name", name, "client", c.id, "uid", uid)
 }
 
 // Datasets returns the sorted names of all datasets.

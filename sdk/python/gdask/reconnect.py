@@ -59,7 +59,7 @@ _IDEMPOTENT = """
 REPEATED = frozenset(_IDEMPOTENT.split())
 
 # Requests that must not overtake the submissions and releases that the client has sent on its stream.
-ORDERED = frozenset({"scatter", "update_data", "retry", "restart"})
+ORDERED = frozenset({"scatter", "update_data", "retry", "restart", "publish_put", "publish_delete"})
 
 
 def _is_broken_connection(error: BaseException) -> bool:
