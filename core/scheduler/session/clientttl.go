@@ -60,7 +60,7 @@ func (s *Session) expireClients() {
 		if c.link == nil {
 			return s.now.Sub(c.disconnectedAt) > s.clientGrace(c)
 		}
-		return c.GDask && ttl > 0 && s.now.Sub(c.LastSeen()) > ttl
+		return c.GDask && ttl > 0 && s.now.Sub(c.LastSeen()) > ttl && !s.isPausedWithWorker(c, ttl)
 	}
 
 	for _, c := range s.selectClients(isOverdue) {
@@ -73,6 +73,13 @@ func (s *Session) expireClients() {
 			"client", c.ID, "silent for", s.now.Sub(c.LastSeen()))
 		c.link.Close() // the driver reports the disconnect
 	}
+}
+
+// isPausedWithWorker reports whether a silent client belongs to a task whose worker is silent too, but not absent.
+// The task will continue with the worker, and still needs its futures. Locks do not wait that long.
+func (s *Session) isPausedWithWorker(c *Client, ttl time.Duration) bool {
+	w := s.workers[c.taskWorker]
+	return w != nil && !w.Absent() && s.now.Sub(w.LastSeen()) > ttl/2 && !s.holdsLocks(c)
 }
 
 // expireClient removes a client whose grace period has passed.

@@ -130,15 +130,23 @@ func (p *process) kill() {
 	defer n.mu.Unlock()
 
 	p.isDead.Store(true)
+	wasFrozen := p.frozenUntil.After(time.Now())
+	p.frozenUntil = time.Time{}
+
 	for _, l := range n.listeners {
 		if l.process == p {
 			l.close()
 		}
 	}
 	for _, c := range n.conns {
-		if c.process == p {
-			c.close()
+		if c.process != p {
+			continue
 		}
+
+		if wasFrozen { // it never got to write these
+			c.peer.incoming = slices.DeleteFunc(c.peer.incoming, func(s segment) bool { return s.err == nil && s.at.After(time.Now()) })
+		}
+		c.close()
 	}
 }
 

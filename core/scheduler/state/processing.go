@@ -206,6 +206,12 @@ func (e TaskFinished) apply(m *Machine) {
 	if t == nil {
 		m.rescheduleStale(w, e.Key)
 		t = m.tasks.Get(e.Key)
+
+		// A scattered value never ran, so the report is of an earlier life, which w has been told to free.
+		// Another order could reach a replica that w has fetched since, and that may soon be the only one.
+		if t != nil && !t.hasRunSpec() && w.registration.Generations {
+			return
+		}
 		if t == nil || (t.processingOn != w && t.whoHas.find(w) == nil) {
 			m.freeKey(w, e.Key)
 		}

@@ -190,7 +190,9 @@ func (c *Client) keepsTypes(ctx context.Context, items []Item) bool {
 // passOn has the workers make the missing copies, and the scheduler maintain their number.
 func (c *Client) passOn(ctx context.Context, keys []wire.Key, r Replication) error {
 	err := c.Replicate(ctx, keys, r)
-	if _, partial := errors.AsType[*CopiesError](err); err != nil && !partial {
+	_, partial := errors.AsType[*CopiesError](err)
+	_, refused := errors.AsType[*wire.RemoteError](err) // perhaps because all of the workers have left
+	if err != nil && !partial && !refused {
 		return err
 	}
 
