@@ -31,6 +31,8 @@ var pastFailures = map[string]plan{
 	"late result of a key that is now scattered":   {61348, []string{"fresh", "redefine"}, []string{"cut"}},
 	"all holders of a broadcast vanish":            {70247, []string{"retry", "fresh", "queue"}, []string{"reset", "vanish"}},
 	"a task's client is paused with its worker":    {60618, []string{"spill", "nested"}, []string{"cut", "drain", "kill", "long-pause", "power-loss"}},
+	"repeated retry overtakes the new stream":      {72356, []string{"retry"}, []string{"reset", "restart"}},
+	"actor's worker registers again during a call": {70287, []string{"lock", "actor"}, []string{"power-loss", "reset"}},
 	"scatter to a paused worker":                   {5193, []string{"actor", "scatter"}, []string{"kill", "long-pause"}},
 	"retry before the result's worker is back":     {10, []string{"retry", "variable", "redefine", "scatter"}, []string{"reset", "restart"}},
 	"value is retried while its report is lost":    {125, []string{"scatter", "retry"}, []string{"reset"}},

@@ -216,6 +216,9 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	}
 
 	keys := c.doubtfulKeys(reply, handled)
+	if exact { // a repeated request can overtake the stream, and what it causes must not be ignored
+		c.generations.acknowledged = max(c.generations.acknowledged, handled)
+	}
 	c.sendGeneration()
 	if len(keys) > 0 {
 		c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})

@@ -484,6 +484,8 @@ class ReconnectingClient(generations.Generations):
         self._link.resent()
         self._send(*resend)
         self._request_ignored_reports(computed.union(unknown))
+        if known and not loss:  # a repeated request can overtake the stream, and what it causes must not be ignored
+            self._acknowledged = max(self._acknowledged, min(handled, last_sent))
 
         seconds = time.monotonic() - self._link.lost_at
         text = "Reconnected to scheduler %s after %.1f s: %d futures resumed (%d resubmitted), %d lost%s"

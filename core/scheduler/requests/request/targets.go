@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -272,7 +273,7 @@ func (s *Scheduler) Send(ctx context.Context, t Target, m wire.Msg) (response wi
 	}
 
 	returned, missed := s.awaitReturn(ctx, t)
-	if missed != nil || returned == nil || (once && !isUnsent(err)) {
+	if missed != nil || returned == nil || (once && !isUnsent(err) && !isNumberedCall(m)) {
 		return response, cmp.Or(missed, err)
 	}
 	return s.Send(ctx, *returned, m)
@@ -282,6 +283,12 @@ func (s *Scheduler) Send(ctx context.Context, t Target, m wire.Msg) (response wi
 func HasResponded(err error) bool {
 	_, rejected := errors.AsType[*wire.RemoteError](err)
 	return err == nil || rejected
+}
+
+// isNumberedCall reports whether m is an actor call that its worker recognizes if it arrives twice.
+func isNumberedCall(m wire.Msg) bool {
+	call, ok := m.(*wire.UnknownMsg)
+	return ok && call.Name == "actor_execute" && actorcall.IsRepeatable(call)
 }
 
 func isUnsent(err error) bool {
