@@ -95,7 +95,7 @@ func (st closingStream) close(ctx context.Context) {
 	case <-st.left:
 	case <-ctx.Done():
 	}
-	st.Abort()
+	_ = st.Close(ctx, false)
 }
 
 // closeStreams queues the final messages and returns the streams to close. It also
