@@ -46,3 +46,25 @@ func TestConfirmMessages_OnlyAfterSyncOnSameLink(t *testing.T) {
 		t.Errorf("sent %d replies on the old link and %d on the current one, want 0 and 1", len(old.sent), len(current.sent))
 	}
 }
+
+func TestClientTTL_WaitsForPausedWorker(t *testing.T) {
+	for name, isPaused := range map[string]bool{"paused": true, "running": false} {
+		t.Run(name, func(t *testing.T) {
+			h := newHarness(t, Config{ClientTTL: 30 * time.Second})
+			w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
+			link := new(fakeLink)
+			h.AddClient(&wire.RegisterClient{Client: "c", Worker: w.Address}, Origin{GDask: true}, link)
+
+			for range 40 {
+				if !isPaused {
+					w.SetLastSeen(h.Now())
+				}
+				h.run(time.Second)
+			}
+
+			if isKept := link.closes == 0; isKept != isPaused {
+				t.Errorf("the silent client keeps its connection: %v, want %v", isKept, isPaused)
+			}
+		})
+	}
+}
