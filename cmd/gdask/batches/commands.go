@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/cmd/gdask/batches/connect"
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
@@ -41,6 +42,7 @@ func usagef(format string, args ...any) error {
 // command holds the flags and the connection that all commands have.
 type command struct {
 	*operate.Program
+	flagSet *pflag.FlagSet
 	cluster connect.Flags
 	json    bool
 	timeout time.Duration
@@ -52,7 +54,7 @@ type command struct {
 }
 
 func newCommand(p *operate.Program, cmd *cobra.Command, mayStart bool) *command {
-	c := &command{Program: p}
+	c := &command{Program: p, flagSet: cmd.Flags()}
 	c.cluster.AddTo(p, cmd, mayStart)
 	cmd.Flags().BoolVar(&c.json, "json", false, "print JSON with stable field names")
 	flagvalue.DurationVar(cmd.Flags(), &c.timeout, "timeout", 0,
@@ -92,6 +94,13 @@ func (c *command) setBatchHandler(
 		}
 		return found, cobra.ShellCompDirectiveNoFileComp
 	}
+}
+
+func (c *command) configuredShell() (string, error) {
+	if _, err := c.Security(c.flagSet); err != nil { // loads the configuration
+		return "", err
+	}
+	return c.Settings().Shell, nil
 }
 
 func read() connect.Need   { return connect.Read }

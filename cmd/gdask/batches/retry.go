@@ -138,7 +138,7 @@ func (c *retrier) redefine(ctx context.Context, r batch.DefinitionRequest) (*bat
 		return nil, err
 	}
 
-	in := define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: c.environ}
+	in := define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: c.environ, Shell: c.configuredShell}
 	if in.Dir, err = os.Getwd(); err != nil {
 		return nil, fmt.Errorf("cannot determine the working directory: %w", err)
 	}

@@ -48,7 +48,7 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 			"is printed; use `gdask output --json` for the output.",
 		Example: "  find scans -name '*.tif' | gdask submit --each-line - --wait -- convert {} png/{/.}.png\n" +
 			"  gdask submit --name grid --csv grid.csv --threads 4 -- ./train --rate {rate}\n" +
-			"  gdask submit --after grid --shell -- 'sort -g scores/* | head -1 > best.txt'",
+			"  gdask submit --after grid --shell=bash -- 'sort -g scores/* | head -1 > best.txt'",
 	}
 
 	s := &submission{command: newCommand(p, cmd, true), environ: environ}
@@ -113,6 +113,10 @@ func (s *submission) split(cmd *cobra.Command, args []string) ([]string, error) 
 		args = f.Args()
 	}
 
+	if len(args) > 1 && args[1] == "--" && f.Changed("shell") && (args[0] == "bash" || args[0] == "sh") {
+		return nil, usagef("to name the shell, write --shell=%s", args[0])
+	}
+
 	// Otherwise the name of a stopped cluster would run as a command.
 	if f.ArgsLenAtDash() != 0 && slices.Contains(args, "--") {
 		return nil, usagef("%q is not a flag, an address or a running cluster; if it is the command, put -- before it",
@@ -157,7 +161,7 @@ func (s *submission) schema(ctx context.Context) (schema []byte, err error) {
 }
 
 func (s *submission) define(ctx context.Context, args []string) (d *define.Definition, err error) {
-	in := define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: s.environ}
+	in := define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: s.environ, Shell: s.configuredShell}
 	if info, err := os.Stdin.Stat(); err == nil {
 		in.Piped = info.Mode().IsRegular() || info.Mode()&os.ModeNamedPipe != 0
 	}

@@ -70,6 +70,7 @@ var keyGroups = []keyGroup{
 		`distributed.worker.preload distributed.worker.preload-argv distributed.scheduler.preload
 		distributed.scheduler.preload-argv distributed.nanny`},
 	{"Client programs", "Workers run your program's functions in a copy of the program.", "programs"},
+	{"Batches", "See [Run commands in batches](batches.md).", "submit"},
 	{"SSH", "For `cluster.manager: ssh`. See [Run workers on other machines](other-machines.md#ssh).",
 		"plugins.cluster.ssh.config.hosts plugins.cluster.ssh"},
 	{"Slurm", "For `cluster.manager: slurm`. See [Run workers on other machines](other-machines.md#slurm).",

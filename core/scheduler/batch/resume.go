@@ -92,7 +92,7 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (s Submitted, err error) 
 	}
 
 	o := *cmp.Or(r.Options, &b.Options)
-	if err := cmp.Or(checkOptions(&o), checkSpec(d.Spec, environment)); err != nil {
+	if err := cmp.Or(CheckOptions(&o), checkSpec(d.Spec, environment)); err != nil {
 		return s, err
 	}
 

@@ -53,7 +53,7 @@ func (r *SubmitRequest) check() error {
 	if r.ID == "" {
 		return errors.New("invalid request: a batch needs an ID")
 	}
-	return cmp.Or(checkSpec(r.Spec, r.Environment), checkOptions(&r.Options))
+	return cmp.Or(checkSpec(r.Spec, r.Environment), CheckOptions(&r.Options))
 }
 
 func checkSpec(spec, environment []byte) error {
@@ -69,7 +69,8 @@ func checkSpec(spec, environment []byte) error {
 	return nil
 }
 
-func checkOptions(o *Options) error {
+// CheckOptions returns an error if a scheduler would refuse o.
+func CheckOptions(o *Options) error {
 	for name, amount := range o.Resources {
 		if !(amount > 0) || math.IsInf(amount, 0) {
 			return fmt.Errorf("--resources: %s is %v; use a positive number", name, amount)

@@ -169,6 +169,7 @@ func (l *launch) resolve(dir string) (s *settings.Settings, err error) {
 	}
 
 	l.Values = s.ExplicitValues()
+	delete(l.Values, "submit.shell") // it changes no worker
 	l.BatchDirectory = cmp.Or(s.Options.Scheduler.BatchDirectory, filepath.Join(dir, "batches"))
 	l.Values["cluster.manager"] = cmp.Or(s.Options.Manager, "local")
 	l.Remote = isRemote(&s.Options)

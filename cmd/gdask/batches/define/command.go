@@ -1,6 +1,7 @@
 package define
 
 import (
+	"cmp"
 	"fmt"
 	"hash/maphash"
 	"maps"
@@ -18,24 +19,34 @@ import (
 
 // commandSpec defines a template of a command.Spec.
 func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (err error) {
+	if f.shell == shellUnnamed && in.Shell != nil {
+		configured, err := in.Shell()
+		if err != nil {
+			return err
+		}
+		f.shell = cmp.Or(shellFlag(configured), shellUnnamed)
+	}
+
 	args = f.appendItems(p, args)
 	p.command = strings.Join(args, " ")
 	f.checkArguments(p, args, in)
 
 	d.identify("command", args...)
-	d.identify("--shell", fmt.Sprint(f.shell))
+	d.identify("--shell", f.shell.String())
 	d.Request.Environment = command.EncodeSubmitter(in.Environ)
 
 	env := f.variables(d, p, in.Environ)
-	scripts := f.readScripts(p, in)
+	scripts, indirect := f.readScripts(p, in)
 	d.addArrayVariables(p, env, p.command+scripts, in)
+	d.addJobID(p, env, p.command+scripts+indirect)
 
 	var argv []any
-	if f.shell {
+	if f.shell.isSet() {
 		d.Request.Label = "sh"
 		d.Request.Command = p.command
 		s := parseScript(p, p.command)
-		argv = append(s.shell(in, env, scripts), s.rewrite(env))
+		argv = f.shellCommand(s, in, env, scripts)
+		argv = append(argv, s.rewrite(env))
 	} else {
 		d.Request.Label = filepath.Base(args[0])
 		if strings.ContainsAny(args[0], " \t\n=") {
@@ -46,7 +57,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 			t := p.parse(arg)
 			argv = append(argv, specValue(t))
 			if len(t.Parts) > 1 && isScript(args, i) && p.requireIntegers(t.Parts) != nil {
-				p.warnf("the shell will parse each item as part of %s; use --shell to pass items unchanged", quote(arg))
+				p.warnf("the shell will parse each item as part of %s; use --shell=bash to pass items unchanged", quote(arg))
 			}
 		}
 	}

@@ -30,6 +30,9 @@ type Input struct {
 	Environ []string
 	Dir     string // the submitter's working directory, as an absolute path
 	Schema  []byte // JSON Schema of the runtime, if known
+
+	// Shell returns the shell that the configuration names for a plain --shell, or "". It may be nil.
+	Shell func() (string, error)
 }
 
 func (in Input) path(name string) string {
@@ -79,33 +82,27 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 		return nil, err
 	}
 
-	args, lists := f.cutLists(args, in)
 	d := &Definition{showDir: f.dir != "", Request: batch.SubmitRequest{
 		ID:       rand.Text(),
 		Name:     f.name,
 		Runtime:  f.Runtime,
 		After:    f.after,
-		Command:  quoteAll(args),
 		Identity: map[string]string{},
 	}}
 	if err := f.options(&d.Request.Options); err != nil {
 		return nil, err
 	}
-
-	if f.Runtime == command.Runtime && (len(args) == 0 || args[0] == "") {
-		return nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}; %s", runItems)
+	if err := batch.CheckOptions(&d.Request.Options); err != nil {
+		return nil, err
 	}
 
 	var err error
-	if lists != nil {
-		d.items, err = f.combineLists(lists)
-	} else {
-		d.items, err = f.readItems(in)
-	}
+	args, d.items, err = f.readCommand(args, in)
 	if err != nil {
 		return nil, err
 	}
 
+	d.Request.Command = quoteAll(args)
 	d.Request.Items = d.items.Items
 	d.Request.ColumnNames = d.items.names
 	d.Request.Directory = in.Dir
@@ -137,9 +134,7 @@ func (f *Flags) defineSpec(d *Definition, args []string, in Input) error {
 	if specErr != nil {
 		return specErr
 	}
-	if err := f.checkItems(d, p, in); err != nil {
-		return err
-	}
+	f.checkItems(d, p)
 
 	d.Warnings = p.warnings
 	d.identify("runtime", f.Runtime)

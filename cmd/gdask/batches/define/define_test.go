@@ -134,7 +134,7 @@ func TestDefine(t *testing.T) {
 		{"a\n", lines, "sh|-c|cat {}", "warning: the shell will parse…"},
 		{"a b\n", lines, "sh|-c|{}", "sh -c 'a b'"},
 
-		{"f,n o\nd/x.c,1\n", csv, "e|{f/.}|{n o}|{print}", "e x 1 {print}"},
+		{"f,n o\nd/x.c,1\n", csv, "e|{f/.}|{n o}|{print}", "warning: {print} is left unchanged; the placeholders are {f}, {n o} and {#}\ne x 1 {print}"},
 		{"f\na;b\n", csv, "e|{}|{f}", "e 'a;b' 'a;b'"},
 		{"f\n\"\"\n", csv, "e|{f}", "e ''"},
 		{"a,b\n1,2\n", csv, "e|{.}", "usage: …{a.}, {b.}"},

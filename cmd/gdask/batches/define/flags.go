@@ -34,7 +34,8 @@ type Flags struct {
 	name, array, eachLine, csv string
 	dir, stdin, stdout, stderr string
 	replace                    string
-	null, shell                bool
+	null                       bool
+	shell                      shellFlag
 	env, after                 []string
 	options                    func(*batch.Options) error
 }
@@ -53,8 +54,8 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 	set.StringSliceVar(&f.after, "after", nil, "start when this `batch` has succeeded (repeatable)")
 	flagvalue.BoolVar(set, &f.DryRun, "dry-run", false, "print the commands instead of submitting them")
 
-	flagvalue.BoolVar(set, &f.shell, "shell", false,
-		"run the command as a /bin/sh script, or with Bash if it needs that; the shell does not parse the values of placeholders")
+	set.VarPF(&f.shell, "shell", "", "run the command as a script, with --shell=bash or --shell=sh; without a name, "+
+		"the key submit.shell or else the script decides").NoOptDefVal = shellUnnamed
 	set.StringArrayVar(&f.env, "env", nil,
 		"set an environment variable, as `NAME=VALUE`, or pass one on, as NAME (repeatable)")
 	set.StringVar(&f.dir, "dir", "", "working `directory` of the tasks (default the current one)")

@@ -2,26 +2,30 @@ package define
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
-// This file finds habits from GNU parallel and xargs that mean something else to gdask. A command
-// line is refused if it can hardly be meant literally, and otherwise gets a warning.
+// This file warns about habits from GNU parallel and xargs that mean something else to gdask. It refuses
+// nothing, since any of them may be meant literally.
+
+// expressionCommand matches the start of a command whose next argument is a regular expression or a program.
+const expressionCommand = `^(tr( \S+)?|([efz]?grep|\w*awk|sed|jq)( -\S+)*)$`
 
 var (
 	// takesBraces matches commands that have placeholders of their own, or take {} as JSON.
 	takesBraces = lazyregexp.New(`(^|[\s/|;&('])(-(exec|ok)(dir)?|xargs|(env_)?parallel|fd|fdfind|rush|jq|gdask)\s`)
-	optionValue = lazyregexp.New(`(--[\w-]+ |-d |=)\{\}`)
 
-	itemBraces     = lazyregexp.New(`^\{(/\.|//|/|\.)?\}`)
-	numberedBraces = lazyregexp.New(`^\{-?[1-9]\d*(/\.|//|/|\.)?\}`)
-	perlBraces     = lazyregexp.New(`^\{(-?\d*=.+?=|\d*/?\.{2,3}|\+[/.]+|##)\}|^\{\d*=$`)
-	repeatable     = lazyregexp.New(`[[:alnum:]\]).]$`) // in a regular expression
+	itemBraces = lazyregexp.New(`^\{(/\.|//|/|\.)?\}`)
+	anyBraces  = lazyregexp.New(`^\{[^{}]*\}?`)
 
 	// shellSyntax matches an argument that is an operator or expansion, or has one next to a placeholder.
 	shellSyntax = lazyregexp.New(`^([|&]{1,2}( \w.*)?|;|<|[12&]?>>?(&\d|\pL+| ?\S*[./{]\S+)?|\$\(.*|\$\{?[A-Z_]{3}\S*|~/.*)$|` +
@@ -34,80 +38,86 @@ var (
 
 	// takesSyntax matches the start of a command whose next argument may look like shell syntax.
 	takesSyntax = lazyregexp.New(`(^| )(-(exec|ok)(dir)?|ssh|expr|test|parallel|sqlite3) |` +
-		`^(tr( \S+)?|([efz]?grep|\w*awk|sed|jq)( -\S+)*)$| (-[dtFs]|-\w*[ce]|--(sep|delim|wrap)\w*)$`)
+		expressionCommand + `| (-[dtFs]|-\w*[ce]|--(sep|delim|wrap)\w*)$`)
+	takesExpression = lazyregexp.New(expressionCommand)
 
 	// needsItems matches commands that do nothing useful without an argument or input.
 	needsItems = lazyregexp.New(`^(echo|z?cat|wc|sort|head|tail|b?gzip|gunzip|pigz|bzip2|xz|zstd|\w+\dsum)( -[^-Vh]\S*)*$`)
 )
 
-// objectf refuses the command line, or only warns.
-func (p *parser) objectf(refuse bool, format string, args ...any) {
-	if refuse {
-		p.failf(format, args...)
-	} else {
-		p.warnf(format, args...)
+// addLiteralBraces is called for the braces at the start of text, which are not a placeholder. bare means that they are
+// not part of a quoted string or program.
+func (p *parser) addLiteralBraces(text string, bare bool) {
+	found := anyBraces().FindString(text)
+	switch {
+	case p.command == "" || (p.replace != "" && found == "{}"):
+	case p.Columns+len(p.Ranges) > 0:
+		p.literal = append(p.literal, found)
+	case itemBraces().MatchString(text) && (bare || p.piped) && !takesBraces().MatchString(p.command):
+		p.warnf("%s is not replaced, because there are no items; if you want some, "+
+			"add --each-line - to read them from standard input, or ::: ITEMS after the command", found)
 	}
 }
 
-// checkLiteralBraces is called for braces at text[i] that are not a placeholder. bare means that
-// they are not part of a quoted string or program.
-func (p *parser) checkLiteralBraces(text string, i int, bare bool) {
-	if p.command == "" || takesLists().MatchString(p.command) {
+// warnOfLiteralBraces gives one warning for all braces that are not placeholders.
+func (p *parser) warnOfLiteralBraces() {
+	if len(p.literal) == 0 || p.Count == 0 {
 		return
 	}
 
-	objectf := func(refuse bool, format, found string) {
-		if p.replace == "" {
-			format += " (for literal braces, choose another placeholder, as in -I @@)"
-		}
-		p.objectf(refuse && p.replace == "" && !takesBraces().MatchString(p.command), format, found)
+	others := ""
+	if slices.ContainsFunc(p.literal, func(text string) bool { return text != p.literal[0] }) {
+		others = ", like other braces"
 	}
 
-	rest := text[i:]
-	isCertain := bare || p.isNumbered()
-	switch {
-	case p.Columns+len(p.Ranges) == 0:
-		found := itemBraces().FindString(rest)
-		if found != "" && bare && p.replace == "" && !takesBraces().MatchString(p.command) {
-			objectf(p.piped && !optionValue().MatchString(p.command), "%s is not replaced, because there are no items; "+
-				"add --each-line - to read them from standard input, or ::: ITEMS after the command", found)
+	placeholders := "{}, {.}, {/}, {/.}, {//}"
+	if len(p.names) > 0 {
+		placeholders = "{" + strings.Join(p.names, "}, {") + "}"
+	}
+	p.warnf("%s is left unchanged%s; the placeholders are %s and {#}", textutil.Shorten(p.literal[0], 40), others, placeholders)
+}
+
+// checkGlobs warns about the first pattern that GNU parallel's shell would expand: one beside a placeholder, or one that matches a file.
+func (p *parser) checkGlobs(args []string, in Input) {
+	for i, arg := range args {
+		if p.Count == 0 || !strings.ContainsAny(arg, "*?[") || isScript(args, i) {
+			continue
 		}
-	case strings.HasPrefix(rest, "{%}"):
-		objectf(isCertain, "%s is not supported; use {#} for a unique number, or --gpus for a GPU", "{%}")
-	case strings.HasPrefix(rest, "{0}") && (bare || p.isNumbered()): // common in format strings
-		objectf(p.isNumbered(), "%s is not a placeholder; use {} for the item", "{0}")
-	case perlBraces().MatchString(rest):
-		objectf(isCertain, `%s is not supported; use --shell, as in 'f={}; echo "${f/R1/R2}" "${f%%.fq.gz}"'`,
-			perlBraces().FindString(rest))
-	case numberedBraces().MatchString(rest):
-		isCount := repeatable().MatchString(text[:i])
-		if !isCount || strings.HasPrefix(rest, "{1}") {
-			objectf(isCertain && !isCount,
-				"%s is not the number of a list after :::; use {} for the item, or --csv with a header and {COLUMN}",
-				numberedBraces().FindString(rest))
+
+		matches, _ := filepath.Glob(in.path(arg)) // an invalid pattern matches nothing
+		if len(matches) > 0 || !isConstant(p.probe().parse(arg)) {
+			p.warnf("the pattern %s is not expanded, because no shell runs the command; to expand it, %s", quote(arg), shellRemedy)
+			return
 		}
 	}
 }
 
+const shellRemedy = "add --shell=bash, and put the whole command in single quotes"
+
 // checkArguments looks for shell syntax that no shell will read.
 func (f *Flags) checkArguments(p *parser, args []string, in Input) {
-	const remedy = "add --shell, and put the whole command in single quotes"
+	hasShell := f.shell.isSet()
+	if !hasShell {
+		p.checkGlobs(args, in)
+	}
+
 	for i, arg := range args {
 		before := strings.Join(args[:i], " ")
 		if listSeparator().MatchString(arg) && !takesLists().MatchString(args[0]) {
-			p.warnf("%s is an argument of the command here, and adds no items; to give gdask items, use --each-line", arg)
-		} else if !f.shell && shellSyntax().MatchString(arg) && !takesSyntax().MatchString(before) {
-			p.objectf(p.isNumbered(), "%s is an ordinary argument, because no shell runs the command; for shell syntax, %s",
-				quote(arg), remedy)
-		} else if !f.shell && p.Columns > 0 && nestedQuotes().MatchString(arg) {
-			p.objectf(p.isNumbered(), "the program gets %s with its quotes, because no shell runs the command; "+
-				"remove them, or %s", arg, remedy)
+			p.warnf("::: is an argument of the command here, and adds no items; %v",
+				cmp.Or(p.listErr, errors.New("to give gdask items, use --each-line")))
+		} else if !hasShell && shellSyntax().MatchString(arg) && !takesSyntax().MatchString(before) {
+			p.warnf("%s is an ordinary argument, because no shell runs the command; for shell syntax, %s",
+				quote(arg), shellRemedy)
+		} else if !hasShell && p.Columns > 0 && nestedQuotes().MatchString(arg) {
+			p.warnf("the program gets %s with its quotes, because no shell runs the command; "+
+				"remove them, or %s", arg, shellRemedy)
 		}
 	}
 
 	t := p.probe().parse(args[0])
 	isItem := len(args) == 1 && len(t.Parts) == 1 && !isConstant(t)
-	if p.Count == 0 || (f.shell && !isItem) {
+	if p.Count == 0 || (hasShell && !isItem) {
 		return
 	}
 
@@ -120,46 +130,41 @@ func (f *Flags) checkArguments(p *parser, args []string, in Input) {
 		return
 	}
 
-	// A path with spaces may exist only later, or on the workers.
-	isCertain := end >= 0 && !strings.Contains(program[:end], "/") && f.dir == "" && f.after == nil
 	if isItem {
-		p.objectf(isCertain, "the item %.80q is not a program; %s", program, runItems)
+		p.warnf("the item %.80q is not a program; %s", program, runItems)
 	} else {
-		hasItems := p.Columns+len(p.Ranges) > 0 // a single task fails with the documented exit code 127
-		p.objectf(isCertain && hasItems, "%.80q is not a program; to run a command line or a function, %s", args[0], remedy)
+		p.warnf("%.80q is not a program; to run a command line or a function, %s", args[0], shellRemedy)
 	}
 }
 
 const runItems = "to run each item as a command line, use -- bash -c {} without --shell"
 
 // checkItems looks for input that the tasks would miss, and for rows that are not meant as items.
-func (f *Flags) checkItems(d *Definition, p *parser, in Input) error {
+func (f *Flags) checkItems(d *Definition, p *parser) {
 	// Loops and CI jobs also have piped input, so it is evidence only if the command is useless without it.
 	if p.piped && p.Columns+len(p.Ranges) == 0 && f.stdin == "" && needsItems().MatchString(p.command) {
-		p.failf("the task does not get gdask's standard input; to read items from it, add --each-line - and {}, " +
+		p.warnf("the task does not get gdask's standard input; to read items from it, add --each-line - and {}, " +
 			"or else use --stdin FILE")
 	}
 	if d.ignoresRows() {
-		p.objectf(f.stdin == "" && needsItems().MatchString(p.command),
-			"the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM; add {} where they belong")
+		p.warnf("the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM; add {} where they belong")
 	}
 
 	if parallelVariable().MatchString(p.command) && !takesLists().MatchString(p.command) {
-		p.objectf(p.isNumbered(), "gdask does not set the variables of GNU parallel; use {#} for a unique number")
+		p.warnf("gdask does not set the variables of GNU parallel; use {#} for a unique number")
 	}
 
 	if f.csv != "" && len(p.used) == 0 && len(p.names) > 0 {
-		p.objectf(strings.Contains(p.names[0], ".") && slices.ContainsFunc(p.names, in.isFile),
-			"the first row of %s (%.80s) is the header, and gets no task; if it is an item, add a header or use --each-line",
+		p.warnf("the first row of %s (%.80s) is the header, and gets no task; if it is an item, add a header or use --each-line",
 			p.source, strings.Join(p.names, ", "))
 	}
 
 	if strings.Contains(p.command+f.stdout, ".}") && bytes.Contains(p.Rows, []byte(".\x00")) {
-		p.warnf(`an item ends with a dot, which {.} keeps; to remove it, use --shell with f={} and "${f%%.*}"`)
+		p.warnf(`an item ends with a dot, which {.} keeps; to remove it, use --shell=bash with f={} and "${f%%.*}"`)
 	}
 
 	if f.csv+f.eachLine == "" || bytes.IndexByte(p.Rows, '#') < 0 {
-		return p.err
+		return
 	}
 	for index := 1; index <= p.Count; index++ {
 		if strings.HasPrefix(p.Row(index)[0], "#") {
@@ -167,7 +172,6 @@ func (f *Flags) checkItems(d *Definition, p *parser, in Input) error {
 			break
 		}
 	}
-	return p.err
 }
 
 func (in Input) isFile(name string) bool {
@@ -192,7 +196,7 @@ func FlagRemedy(name string) string {
 		"results tag tagstring o output error": "for each task's output, use --stdout 'logs/{#}.out' and --stderr",
 		"u ungroup line-buffer lb":             "for live output, use gdask output BATCH INDEX --follow",
 		"pipe pipepart block":                  "split the input into files, and use --stdin {}",
-		"plus rpl":                             `use --shell, as in 'f={}; echo "${f%.fq.gz}"'`,
+		"plus rpl":                             `use --shell=bash, as in 'f={}; echo "${f%.fq.gz}"'`,
 		"wd workdir chdir":                     "use --dir",
 		"cpus-per-task mem time gres job-name": "use --threads, --memory, --time-limit, --gpus or --name",
 	} {

@@ -28,6 +28,7 @@ type items struct {
 	lines    []int32  // of each row
 	names    []string // of the CSV columns
 	warnings []string
+	listErr  error // why the arguments after ::: are not items
 }
 
 func (f *Flags) readItems(in Input) (*items, error) {

@@ -3,7 +3,11 @@ package define
 import (
 	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
@@ -18,24 +22,52 @@ const (
 var (
 	fileWord  = lazyregexp.New(`[^\s;&|<>()'"]+`)
 	directive = lazyregexp.New(`(?m)^#SBATCH[ \t]+[^#\r\n]*`)
+	comment   = lazyregexp.New(`(?m)^\s*#.*`)
+
+	scriptName = lazyregexp.New(`[\w$~{}./-]*\.(sh|bash|env|py|R|pl|jl)\b|\./[\w./-]+`)
+	jobIDName  = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
+
+	// needsRealJob matches the programs that pass the ID to Slurm, and a test for whether there is a job.
+	needsRealJob = lazyregexp.New(`\b(s(run|batch|alloc|cancel|control|queue|acct|stat|bcast|gather|eff)|mpi(run|exec))\b|` +
+		`-[nzv] +"?\$?\{?SLURM_JOB_?ID`)
 )
 
-// readScripts returns the contents of the small text files that a command names.
-func (f *Flags) readScripts(p *parser, in Input) string {
+// readScripts returns the contents of the small text files that a command names. For an array, indirect has the scripts
+// that those name in turn, and the program if it is a script on the PATH.
+func (f *Flags) readScripts(p *parser, in Input) (direct, indirect string) {
 	in.Dir = in.path(in.expandHome(f.dir))
+	resolve := func(word string) string { return in.path(in.expandHome(os.Expand(word, in.getenv))) }
 
-	var all []byte
+	var named []string
 	for i, word := range fileWord().FindAllString(p.command, maxScriptWords) {
-		name := in.path(in.expandHome(os.Expand(word, in.getenv)))
-		if data := readScript(name); data != nil {
-			all = fmt.Appendf(all, "\n%s", data)
-			isProgram := i == 0 && strings.Contains(word, "/")
-			if isProgram && !bytes.HasPrefix(data, []byte("#!")) && parseScript(p, string(data)).needsBash() {
-				p.warnf("%s has Bash syntax, but may run under /bin/sh; make #!/bin/bash its first line", word)
+		data := readScript(resolve(word))
+		if data != nil {
+			direct += "\n" + string(data)
+			named = append(named, resolve(word))
+		} else if path, err := exec.LookPath(word); i == 0 && err == nil {
+			named = append(named, path)
+		}
+
+		isProgram := i == 0 && strings.Contains(word, "/")
+		if isProgram && data != nil && !bytes.HasPrefix(data, []byte("#!")) && parseScript(p, string(data)).needsBash() {
+			p.warnf("%s has Bash syntax, but may run under /bin/sh; make #!/bin/bash its first line", word)
+		}
+	}
+
+	for i := 0; i < min(len(named), maxScriptWords) && len(p.Ranges) > 0; i++ {
+		data := string(readScript(named[i]))
+		indirect += "\n" + data
+
+		for _, word := range scriptName().FindAllString(data, maxScriptWords) {
+			// The second form finds "$(dirname "$0")/common.sh".
+			for _, path := range []string{resolve(word), filepath.Join(filepath.Dir(named[i]), filepath.Base(word))} {
+				if in.isFile(path) && !slices.Contains(named, path) {
+					named = append(named, path)
+				}
 			}
 		}
 	}
-	return string(all)
+	return direct, indirect
 }
 
 // readScript returns the content of a small text file, or nil for anything else.
@@ -91,5 +123,29 @@ func (d *Definition) addArrayVariables(p *parser, env map[string]any, text strin
 			env[name] = value
 			d.implicit = append(d.implicit, name)
 		}
+	}
+}
+
+// addJobID gives each task of --array its own SLURM_JOB_ID, after which scripts name their scratch directories. Under
+// sbatch it has one, but here tasks share a job or have none. text is the command and its scripts. The variable is
+// set only if they name it, since other programs take it as a sign of a real job.
+func (d *Definition) addJobID(p *parser, env map[string]any, text string) {
+	names := slices.DeleteFunc(jobIDName().FindAllString(text, -1), func(name string) bool { return env[name] != nil })
+	if len(p.Ranges) == 0 || len(names) == 0 {
+		return
+	}
+
+	if use := needsRealJob().FindString(comment().ReplaceAllString(text, "")); use != "" {
+		p.warnf("%s is not unique: tasks share that of their worker's job, or have none. It is unchanged because of %q; "+
+			"name files after ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID instead", names[0], use)
+		return
+	}
+	p.warnf("each task gets its own %s, which is not that of a Slurm job", names[0])
+
+	// Ten digits or more exceed any real ID, and the random ones keep concurrent batches apart.
+	prefix := fmt.Sprint(900_000_000 + rand.IntN(100_000_000))
+	for _, name := range names {
+		env[name] = placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: prefix}, {}}}
+		d.implicit = append(d.implicit, name)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
+	commandruntime "github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
@@ -21,6 +22,32 @@ var (
 	// forwardsLists matches a script line that passes all arguments to parallel, and has no other source of items.
 	forwardsLists = lazyregexp.New(`(?m)^\s*(exec )?([\w/.]*/|env_)?parallel\s([^:\n]|:[^:\n])*"?\$\{?[@*]\}?"?\s*$`)
 )
+
+// readCommand returns the command and its items, from ::: or from a flag.
+func (f *Flags) readCommand(args []string, in Input) (command []string, it *items, err error) {
+	command, lists := f.cutLists(args, in)
+	if f.Runtime == commandruntime.Runtime && (len(command) == 0 || command[0] == "") {
+		return nil, nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}; %s", runItems)
+	}
+	if lists == nil {
+		it, err = f.readItems(in)
+		return command, it, err
+	}
+
+	// Invalid lists are ordinary arguments, as they were before ::: had a meaning. That is not safe if the command has
+	// a placeholder, since `rm {}.tmp` would remove the items themselves, or if a shell would run them.
+	it, listErr := f.combineLists(lists)
+	if listErr == nil || strings.Contains(strings.Join(command, " "), "{") || f.replace != "" ||
+		(f.shell.isSet() && quoteAll(lists) != strings.Join(lists, " ")) {
+		return command, it, listErr
+	}
+
+	it, err = f.readItems(in)
+	if err == nil {
+		it.listErr = listErr
+	}
+	return args, it, err
+}
 
 // cutLists splits args before the first :::, unless that is an argument of the command.
 func (f *Flags) cutLists(args []string, in Input) (command, lists []string) {
@@ -119,6 +146,8 @@ func (f *Flags) appendItems(p *parser, args []string) []string {
 	if !p.isNumbered() || strings.Contains(text, "GDASK_ITEM") || !isConstant(p.probe().parse(text)) {
 		return args
 	}
+
+	p.warnf("the items after ::: are appended to the command; write {} where they belong, or pass ::: on by adding --array 1")
 
 	args = slices.Clone(args)
 	for _, name := range p.names {

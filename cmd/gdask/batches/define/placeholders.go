@@ -16,6 +16,7 @@ type parser struct {
 	*items
 	used    map[int]bool // by field
 	unknown []string     // names in braces that are not columns
+	literal []string     // braces that are not placeholders
 	err     error
 
 	replace string // what stands for the item, if not {}
@@ -45,7 +46,6 @@ func (p *parser) warnf(format string, args ...any) {
 
 var (
 	braces     = lazyregexp.New(`^\{([^{}]*)\}`)
-	pathLike   = lazyregexp.New(`^[\w=/.:-]*\{[^\s{}]*\}[\w/.-]*$`)
 	columnLike = lazyregexp.New(`^(\pL(?:[\pL\pN_ -]*[\pL\pN])?|_\w+)(?:/\.|//|/|\.)?$`)
 )
 
@@ -108,11 +108,12 @@ func (p *parser) finish() error {
 		case closest != "" && !p.used[slices.Index(p.names, closest)+1]:
 			p.failf("%s has no column %q; did you mean {%s}? If the braces are not a placeholder, write { %[2]s }",
 				p.source, name, closest)
-		case closest != "" || !strings.Contains(name, " "):
-			p.warnf("{%s} is left unchanged, because the columns of %s are: %s",
-				name, p.source, strings.Join(p.names, ", "))
+		default:
+			p.literal = append(p.literal, "{"+name+"}")
 		}
 	}
+
+	p.warnOfLiteralBraces()
 	return p.err
 }
 
@@ -138,7 +139,7 @@ func (p *parser) parse(text string) placeholder.Template {
 			t.Parts = append(t.Parts, part)
 			start = i + n
 		} else {
-			p.checkLiteralBraces(text, i, plainWord().MatchString(text) || strings.HasPrefix(text[i:], "{=") || pathLike().MatchString(text))
+			p.addLiteralBraces(text[i:], plainWord().MatchString(text))
 		}
 	}
 

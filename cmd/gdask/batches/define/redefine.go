@@ -73,6 +73,9 @@ func (f *Flags) Redefine(b *batch.Definition, args []string, in Input) (warnings
 
 // keepSyntax makes sure that a new command is not read differently than the user expects.
 func (f *Flags) keepSyntax(b *batch.Definition, args []string) error {
+	shells := []shellFlag{shellUnnamed, shellSh, shellBash}
+	stored := slices.IndexFunc(shells, func(s shellFlag) bool { return b.Identity["--shell"] == digest(string(s)) })
+
 	switch {
 	case len(args) == 0 && (f.set.Changed("shell") || f.replace != ""):
 		return usagef("--shell and --replace require the command; put it after --")
@@ -81,9 +84,9 @@ func (f *Flags) keepSyntax(b *batch.Definition, args []string) error {
 		return usagef("a retry takes a command without items; to add items, submit the batch again")
 	case b.Identity["--replace"] != "" && f.replace == "":
 		return usagef("the batch was submitted with --replace; repeat it, or use --replace {}")
-	case b.Identity["--shell"] != digest("true") || f.set.Changed("shell"):
-	case len(args) == 1 || quoteAll(args) == strings.Join(args, " "):
-		f.shell = true
+	case stored < 0 || (f.set.Changed("shell") && f.shell != shellUnnamed):
+	case f.shell.isSet() || len(args) == 1 || quoteAll(args) == strings.Join(args, " "):
+		f.shell = shells[stored]
 	default:
 		return usagef("the batch was submitted with --shell, which would parse these arguments; " +
 			"add --shell or --shell=false")

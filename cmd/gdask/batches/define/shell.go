@@ -17,6 +17,8 @@ import (
 type script struct {
 	*parser
 	text     string
+	masked   string        // text with letters instead of placeholders
+	shell    string        // that runs it; set by shellCommand
 	nodes    []syntax.Node // of the syntax tree, parents first
 	posixErr error         // why it is not a POSIX script
 	err      error         // why it is not a Bash script either
@@ -35,9 +37,12 @@ func covers(n syntax.Node, offset int) bool {
 	return n != nil && int(n.Pos().Offset()) <= offset && offset < int(n.End().Offset())
 }
 
-func (s *script) textOf(n syntax.Node) string {
-	end := min(int(n.End().Offset()), len(s.text))
-	return s.text[min(int(n.Pos().Offset()), end):end]
+func (s *script) textOf(n syntax.Node) string       { return extentOf(n, s.text) }
+func (s *script) maskedTextOf(n syntax.Node) string { return extentOf(n, s.masked) }
+
+func extentOf(n syntax.Node, text string) string {
+	end := min(int(n.End().Offset()), len(text))
+	return text[min(int(n.Pos().Offset()), end):end]
 }
 
 // rewrite returns the script for the shell, and adds the variables that it needs to env.
@@ -90,15 +95,68 @@ func (s *script) placeholderAt(offset int) (part placeholder.Part, n int, at pos
 
 	part, n = s.match(rest)
 	if n == 0 {
-		s.checkLiteralBraces(s.text, offset, at.format == unquoted)
+		if !s.isShellBrace(offset) {
+			s.addLiteralBraces(rest, at.format == unquoted)
+		}
+	} else if s.err != nil {
+		s.checkUnparsed(rest[:n], part)
 	} else if at.refusal != "" {
 		s.failf(`--shell cannot substitute %s %s; use --env 'NAME=%[1]s' and "$NAME" instead`, rest[:n], at.refusal)
 	} else if at.format == unquoted && inSequence().MatchString(s.text[:offset]+"\x00"+rest[n:]) {
-		s.failf("--shell cannot substitute %s in {FIRST..LAST}; use $(seq FIRST LAST) instead", rest[:n])
+		s.warnf("the shell does not expand {FIRST..LAST} if it contains %s; use $(seq FIRST LAST) instead", rest[:n])
 	} else if at.evaluated != "" {
 		s.checkEvaluated(at.evaluated, part)
 	}
 	return part, n, at
+}
+
+// isShellBrace reports whether the brace at the offset starts a command list, or a brace expansion that Bash performs.
+func (s *script) isShellBrace(offset int) bool {
+	return slices.ContainsFunc(s.nodes, func(node syntax.Node) bool {
+		switch n := node.(type) {
+		case *syntax.Block:
+			return int(n.Lbrace.Offset()) == offset
+		case *syntax.Word:
+			return s.shell != shellSh && covers(n, offset) && hasBraceExpansion(n)
+		}
+		return false
+	})
+}
+
+// checkUnparsed handles a placeholder in a script that only a shell may be able to parse. Nothing tells whether the
+// shell evaluates the item there, so it must be harmless as code.
+func (s *script) checkUnparsed(text string, part placeholder.Part) {
+	s.warnf("gdask cannot parse the script (%v), so check its quoting with --dry-run", s.err)
+
+	err := s.each(func(index int, fields []string) error {
+		if item := expand(placeholder.Template{Parts: []placeholder.Part{part}}, index, fields); strings.ContainsAny(item, "$`;&|<>()\n") {
+			return fmt.Errorf("%.80q has shell syntax", item)
+		}
+		return nil
+	})
+	if err != nil {
+		s.failf(`%w, so --shell cannot substitute %s in a script that it cannot parse (%v); use --env 'NAME=%[2]s' and "$NAME" instead`,
+			err, text, s.err)
+	}
+}
+
+// formatByQuotes returns the format for the place after text, judging only by its quotes.
+func formatByQuotes(text string) string {
+	format := unquoted
+	for i := range len(text) {
+		switch c := text[i]; {
+		case c == '\'' && format == singleQuoted:
+			format = unquoted
+		case format == singleQuoted || isEscaped(text, i):
+		case c == '"' && format == expanded:
+			format = unquoted
+		case c == '"':
+			format = expanded
+		case c == '\'' && format == unquoted:
+			format = singleQuoted
+		}
+	}
+	return format
 }
 
 // The formats of a reference to a variable, for each kind of quoting around it.
@@ -123,11 +181,11 @@ var (
 )
 
 func (s *script) positionOf(offset int) position {
-	at := position{format: unquoted}
 	if s.err != nil {
-		at.refusal = fmt.Sprintf("in a script that it cannot parse (%v)", s.err)
+		return position{format: formatByQuotes(s.text[:offset])}
 	}
 
+	at := position{format: unquoted}
 	for _, node := range s.nodes {
 		if r, ok := node.(*syntax.Redirect); ok && r.Hdoc != nil && covers(r.Hdoc, offset) {
 			at.format = expanded

@@ -88,7 +88,6 @@ func TestShell_Rejections(t *testing.T) {
 
 	for _, script := range []string{
 		"echo ${x:-{}}", "echo $'{}'", "cat <<'E'\n{}\nE", "cat <<{}", "echo `echo \\`echo {}\\``",
-		"echo {1..{}}", "echo {{}..9}", "echo {} |",
 	} {
 		expect(t, script, outcome(define("1", "--each-line - --shell", script)), "usage: --shell cannot substitute {}…")
 	}
@@ -131,4 +130,65 @@ func TestShell_HostWithoutBash(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect(t, "output", runDry(t, d, "/bin/sh"), "ran\n")
+}
+
+func TestShell_RunsWhatItCannotParse(t *testing.T) {
+	const script = `printf '[%s]' {} "{}" '{}' "'{}"; false && echo ${a;b}`
+	d, err := define("a  b", "--each-line - --shell=sh", script)
+	expect(t, "outcome", outcome(d, err), "warning: gdask cannot parse…")
+	expect(t, "output", runDry(t, d, "/bin/sh"), "[a  b][a  b][a  b]['a  b]")
+	expect(t, "code as an item", outcome(define("$(a)", "--each-line - --shell=sh", script)), "usage: …has shell syntax")
+}
+
+func TestShell_Choice(t *testing.T) {
+	const sh, bash, either = "/bin/sh", "Bash, and", "Bash if the host has it"
+	for script, want := range map[string]string{ // "" stands for /bin/sh without a warning
+		`cd {//} && tool -x "$HOME" '$y' < {} | sort > {.}.out 2>&1 || exit 1`:                 "",
+		`n=$(wc -l < {}); if [ "$n" -gt 2 ]; then printf '%s\n' "${n%0}" $((n * 2 - {#})); fi`: "",
+		`for f in a b; do echo done {} & done; wait; export A=~x`:                              sh,
+		`for f in a b; do echo done {} & done; wait; export A=b`:                               "",
+
+		`tool & for p in $(jobs -p); do wait $p; done`: sh,
+		`builtin cd {}`:               sh,
+		`printf -- '\x41'`:            sh,
+		`ulimit -f 1`:                 sh,
+		`cat .* {}`:                   sh,
+		`echo "$HOME"`:                sh,
+		`e $0`:                        sh,
+		`e $SHELLOPTS`:                sh,
+		`$tool {}`:                    sh,
+		`set -e; e {}`:                sh,
+		`grep -E a{2,3}b {}`:          sh,
+		`sed s/[^a-z]//g {}`:          sh,
+		`echo "a\tb" x{1,2}`:          sh,
+		`. ./lib; GROUPS=a; e`:        sh,
+		`grep --include=*.{c,h} x {}`: bash,
+		`echo -e "a\tb" x{1,2}`:       bash,
+		`[[ a ]] && echo "a\tb"`:      bash,
+		`. ./lib; e {}`:               either,
+	} {
+		d, err := defineIn(Input{Environ: []string{"HOME=/h"}}, "--shell --array 1", script)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if want != "" {
+			want = "the script runs under " + want + "…--shell=bash"
+		}
+		expect(t, script, strings.Join(d.Warnings, "\n"), want)
+	}
+}
+
+func TestShell_Named(t *testing.T) {
+	const script = `[[ $BASH_VERSION ]]`
+	for _, c := range [][3]string{ // flag, key, outcome
+		{"--shell=sh", "bash", "/bin/sh -c '" + script + "'"},
+		{"--shell=/bin/bash", "", "bash --norc -c '" + script + "'"},
+		{"--shell", "sh", "/bin/sh -c '" + script + "'"},
+		{"--shell=yes", "bash", "bash --norc -c '" + script + "'"},
+		{"--shell=zsh", "", "error: …must be bash or sh"},
+	} {
+		in := Input{Shell: func() (string, error) { return c[1], nil }}
+		expect(t, c[:2], outcome(defineIn(in, c[0], script)), c[2])
+	}
 }

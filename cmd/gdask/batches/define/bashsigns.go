@@ -12,21 +12,17 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
-// preferBash runs the script in $1 with Bash if the host has it. As under the host's sh, echo may
-// interpret backslashes, aliases work, and sourcing a missing file is fatal.
-const preferBash = `command -v bash >/dev/null || exec /bin/sh -c "$1"; ` +
-	`exec bash --norc -O expand_aliases "$([ "$(echo "\t")" = "\t" ] && echo +O || echo -O)" xpg_echo -c ` +
-	`"shopt -s inherit_errexit 2>/dev/null; trap '[[ \$BASH_COMMAND != .\ */* || -r \$_ ]] || exit 2' ERR; $1" /bin/sh`
-
-// These match what is valid in the POSIX grammar, but has its intended meaning only in Bash.
+// These match what is valid in the POSIX grammar, but has its intended meaning only in Bash. The list exists for
+// compatibility and must not grow: scripts outside commonshell.go get a warning, and users can name the shell.
 var (
 	bashCommand = lazyregexp.New(`(?s)^((source|declare|typeset|shopt|pushd|popd|dirs|mapfile|readarray|disown|compgen|` +
-		`caller|echo( -n)* -[neE]*[eE]n?|(test|\[) (.* (==|-[no]t)|(! )?-[avN]))( |$)|` +
+		`caller|printf -v|(test|\[) (.* (==|-[no]t)|(! )?-[avN]))( |$)|` +
 		`trap .* (ERR|DEBUG|RETURN|SIG\w+)( [A-Z\d]+)*$|` +
 		`set (.*o (pipefail|errtrace|functrace)|-\w*[ETBHP])|read( -r)?$|read (.* )?-r?[adeinNstu]|` +
 		`(export|local|readonly) +-[^p]|(wait|type|exec) -\w|kill (-s |-)SIG|ulimit -\w*u)`)
 	bashHandler   = lazyregexp.New(`echo -e|\[\[|&>|LINENO|SECONDS|BASH|\{\S+,`)
-	bashPrintf    = lazyregexp.New(`^printf (-v|.*%b.*\\[xuUE])`)
+	bashEcho      = lazyregexp.New(`^echo( -n)* -[neE]*[eE]n?( |$)`)
+	bashPrintf    = lazyregexp.New(`^printf .*%b.*\\[xuUE]`)
 	bashFormat    = lazyregexp.New(`(^|[^%])%[-\d.]*[q(']|(^|[^\\])\\[xuUeE]`)
 	bashWord      = lazyregexp.New(`^(\w+=~(/|$)|~[+-]|/dev/(tcp|udp)/)|\[\^`)
 	bashOperator  = lazyregexp.New(`^\$\[|\*\*|\d#`)
@@ -37,59 +33,68 @@ var (
 
 var (
 	echoEscape       = lazyregexp.New(`\\[abcefnrtv0-7\\]`)
-	readsText        = lazyregexp.New(`(\$\(|\x60)(cat|jq|curl) |\bread -r`)
 	countsCharacters = lazyregexp.New(`\$\{(#\w|\w+[%#][^}]*\?)`)
 	identifier       = lazyregexp.New(`[\w:.-]+`)
 	descriptor       = lazyregexp.New(`^"?(\d|-|\$\w+|\$\{\w+(:?-\d)?\})"?$`)
 )
 
-// shell returns the command that runs the script, given as one more argument. POSIX scripts get
-// /bin/sh, which every host has and which starts faster. files holds the scripts that this one names.
-func (s *script) shell(in Input, env map[string]any, files string) []any {
-	bash := []any{"bash", "--norc", "-c"} // under sshd, Bash would read .bashrc
+// guessShell returns the shell for a plain --shell: shellSh, shellBash or shellBashIfPresent. One release always
+// used /bin/sh, and the next used Bash on seeing the signs in this file. Both kinds of script must keep working, so a sign
+// that /bin/sh merely reads differently loses against a sign of /bin/sh. files holds the scripts that this one names.
+func (s *script) guessShell(in Input, env map[string]any, files string) string {
 	if s.needsBash() {
-		return bash
+		return shellBash
 	}
 
 	isMultibyte := func(r rune) bool { return r >= utf8.RuneSelf } // dash takes each byte for a character
 	mayNeedBash := s.err != nil || (countsCharacters().MatchString(s.text) && bytes.ContainsFunc(s.Rows, isMultibyte))
-	echoesInput := false
 	usesVariable := false
-	echoDiffers := false
+	echoesEscapes := false
+	echoesItemEscapes := false
+	assignsReserved := slices.ContainsFunc(s.nodes, assignsBashVariable)
 	for _, node := range s.nodes {
-		if quoted, ok := node.(*syntax.DblQuoted); ok && quoted.Dollar {
-			s.objectf(s.isNumbered(), `only some shells keep the dollar sign of $"..."; remove it, or write \$`)
-		}
-
-		name, args, _ := strings.Cut(s.simpleCommand(node), " ")
+		text := s.simpleCommand(node)
+		name, args, _ := strings.Cut(text, " ")
 		variable := s.bashVariable(node, env)
 		switch {
 		case in.hasFunction(name):
-			return bash
+			return shellBash
 		case variable != "" && variable != "BASH_VERSION" && !strings.Contains(s.text, variable+":-"):
 			usesVariable = true
-		case name == "." || name == "eval" || (name == "trap" && bashHandler().MatchString(args)) || variable != "":
+		case name == ".":
 			mayNeedBash = true
-		case name == "echo":
-			printsItem := strings.ContainsAny(args, "{$") && bytes.IndexByte(s.Rows, '\\') >= 0
-			echoDiffers = echoDiffers || printsItem || echoEscape().MatchString(args)
-			echoesInput = echoesInput || (strings.Contains(args, "$") && readsText().MatchString(s.text))
+			assignsReserved = assignsReserved || slices.ContainsFunc(parseScript(s.parser, files).nodes, assignsBashVariable)
+		case name == "eval" || (name == "trap" && bashHandler().MatchString(args)) || variable != "":
+			mayNeedBash = true
+		case name == "echo" && !bashEcho().MatchString(text):
+			echoesEscapes = echoesEscapes || echoEscape().MatchString(args)
+			echoesItemEscapes = echoesItemEscapes || (strings.ContainsAny(args, "{$") && bytes.IndexByte(s.Rows, '\\') >= 0)
 		}
 	}
 
 	// Dash removes exported functions from the environment of its children.
-	if !echoDiffers && (usesVariable || slices.ContainsFunc(identifier().FindAllString(s.text+" "+files, -1), in.hasFunction)) {
-		return bash
+	passesFunction := slices.ContainsFunc(identifier().FindAllString(s.text+" "+files, -1), in.hasFunction)
+	switch suggestsBash := slices.ContainsFunc(s.nodes, s.suggestsBash); {
+	case assignsReserved || (suggestsBash && echoesEscapes):
+		return shellSh
+	case suggestsBash || ((usesVariable || passesFunction) && !echoesEscapes && !echoesItemEscapes):
+		return shellBash
+	case mayNeedBash || usesVariable:
+		return shellBashIfPresent
 	}
+	return shellSh
+}
 
-	if echoDiffers || echoesInput {
-		s.warnf(`the echo of /bin/sh may interpret backslashes, unlike that of Bash; ` +
-			`write echo -e to interpret them, or echo -E to print them`)
+// assignsBashVariable reports whether the node sets a variable that Bash does not let scripts set.
+func assignsBashVariable(node syntax.Node) bool {
+	var name *syntax.Lit
+	switch n := node.(type) {
+	case *syntax.Assign:
+		name = n.Name
+	case *syntax.WordIter:
+		name = n.Name
 	}
-	if mayNeedBash || usesVariable {
-		return []any{"/bin/sh", "-c", preferBash, "sh"}
-	}
-	return []any{"/bin/sh", "-c"}
+	return name != nil && slices.Contains([]string{"GROUPS", "UID", "EUID"}, name.Value)
 }
 
 // bashVariable returns the name of a variable that the node reads and only Bash sets, or "".
@@ -111,6 +116,7 @@ func (s *script) bashVariable(node syntax.Node, env map[string]any) (name string
 	return name
 }
 
+// needsBash reports whether the script has syntax or commands that /bin/sh lacks.
 func (s *script) needsBash() bool {
 	return s.err == nil && (s.posixErr != nil || slices.ContainsFunc(s.nodes, s.isBashOnly))
 }
@@ -124,8 +130,6 @@ func (s *script) isBashOnly(node syntax.Node) bool {
 	case *syntax.TimeClause: // sh runs the program, which has other options and output
 		_, err := exec.LookPath("time")
 		return err != nil && (n.Stmt == nil || !strings.HasPrefix(s.textOf(n.Stmt), "-"))
-	case *syntax.SglQuoted:
-		return n.Dollar
 	case *syntax.Assign:
 		return n.Append || n.Index != nil
 	case *syntax.ArithmExp:
@@ -134,36 +138,54 @@ func (s *script) isBashOnly(node syntax.Node) bool {
 		return n.Op == syntax.Inc || n.Op == syntax.Dec
 	case *syntax.BinaryArithm:
 		return n.Op == syntax.Comma
-	case *syntax.Word:
-		return bashMessage().MatchString(s.textOf(n))
 	case *syntax.CmdSubst: // $(< file)
 		return len(n.Stmts) == 1 && n.Stmts[0].Cmd == nil
+	case *syntax.Redirect:
+		toFile := n.Op == syntax.DplOut && !descriptor().MatchString(s.textOf(n.Word))
+		return toFile || (n.N != nil && len(n.N.Value) > 1)
+	}
+	return bashCommand().MatchString(s.simpleCommand(node))
+}
+
+// suggestsBash reports whether the node is valid in both shells, but probably meant as Bash reads it.
+func (s *script) suggestsBash(node syntax.Node) bool {
+	switch n := node.(type) {
+	case *syntax.SglQuoted:
+		return n.Dollar
+	case *syntax.Word:
+		return bashMessage().MatchString(s.textOf(n))
 	case *syntax.CaseItem:
 		return slices.ContainsFunc(n.Patterns, isBashWord)
 	case *syntax.WordIter:
 		return slices.ContainsFunc(n.Items, isBashWord)
 	case *syntax.Redirect:
-		toFile := n.Op == syntax.DplOut && !descriptor().MatchString(s.textOf(n.Word))
-		return toFile || (n.N != nil && len(n.N.Value) > 1) || isBashWord(n.Word)
+		return isBashWord(n.Word)
 	case *syntax.CallExpr:
-		isPrintf := len(n.Args) > 1 && n.Args[0].Lit() == "printf"
-		if (isPrintf && bashFormat().MatchString(s.textOf(n.Args[1]))) || slices.ContainsFunc(n.Args, isBashWord) {
-			return true
+		words := s.words(n)
+		for i, arg := range n.Args {
+			isExpression := !strings.HasPrefix(words[i], "-") && takesExpression().MatchString(strings.Join(words[:i], " "))
+			isFormat := i == 1 && words[0] == "printf"
+			if (isBashWord(arg) && !isExpression) || (isFormat && bashFormat().MatchString(s.textOf(arg))) {
+				return true
+			}
 		}
 	}
 
 	text := s.simpleCommand(node)
-	return bashCommand().MatchString(text) || bashPrintf().MatchString(text)
+	return bashEcho().MatchString(text) || bashPrintf().MatchString(text)
 }
 
 func isBashWord(word *syntax.Word) bool {
+	return hasBraceExpansion(word) || hasUnquoted(word, bashWord().MatchString)
+}
+
+func hasBraceExpansion(word *syntax.Word) bool {
 	split := *word
 	syntax.SplitBraces(&split)
 
 	return slices.ContainsFunc(split.Parts, func(part syntax.WordPart) bool {
 		_, isBraces := part.(*syntax.BraceExp)
-		literal, isLiteral := part.(*syntax.Lit)
-		return isBraces || (isLiteral && bashWord().MatchString(literal.Value))
+		return isBraces
 	})
 }
 
