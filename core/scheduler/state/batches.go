@@ -51,6 +51,7 @@ type AddBatchTasks struct {
 	Tasks           []wire.TaskDef
 	Items           []*wire.BatchItem // one for each task
 	Retried         []bool            // for each task, whether the batch retries it if it fails
+	FailedAt        []Location        // for each task, where it has just failed, if it is a retry
 	Batch           string            // its name or number
 	Limit           int               // its --limit
 	Group           string            // see GroupOf
@@ -93,6 +94,9 @@ func (e AddBatchTasks) apply(m *Machine) {
 		t.rare.batchClient = c
 		c.addWant(t)
 
+		if i < len(e.FailedAt) && e.FailedAt[i].Worker != "" {
+			m.avoidLocation(t, e.FailedAt[i])
+		}
 		if n, ok := e.Interruptions[e.Items[i].Task.Index]; ok {
 			t.followInterruptions(n)
 		}

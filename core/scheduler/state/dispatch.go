@@ -19,7 +19,7 @@ func (p *placement) place(t *task) {
 		p.transitions.recommend(t, Erred)
 		return
 	}
-	p.updateAnyPlatform(l) // the restrictions may be new
+	p.updateFallbacks(l) // the restrictions may be new
 
 	if t.is(flagShuffleOutput) && !p.otherLanesWaiting(t) && p.placeShuffleOutput(t) {
 		return
@@ -341,7 +341,7 @@ func (p *placement) withRoomFor(t *task) *worker {
 	exhaustive := p.workers.isSmall() && !p.sleeping.inUse()
 	for w := range p.workers.search(workerQuery{restrictions: t.restrictions, level: levelFreeSlot, free: enoughToWait}) {
 		hasSlot := w.availability.list == withIdleThread || w.availability.list == withFreeSlot
-		if !hasSlot || !w.running() || !t.restrictions.allows(w) || !w.accepts(t) {
+		if !hasSlot || !w.running() || !t.restrictions.prefers(w) || !w.accepts(t) {
 			continue
 		}
 

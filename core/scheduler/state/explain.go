@@ -232,7 +232,7 @@ func (x *explainer) queued(t *task) {
 	var reservedFor *task
 	withoutResources := 0
 	for _, w := range x.m.workers.list {
-		if w.running() && t.restrictions.allows(w) {
+		if w.running() && t.restrictions.prefers(w) {
 			allowed = append(allowed, w)
 			if w.usedSlots() < w.slots && !t.restrictions.hasResourcesLeft(w) {
 				withoutResources++

@@ -277,6 +277,7 @@ func (e TaskErred) apply(m *Machine) {
 
 	m.placement.charge(t, e.StartStops)
 	m.forgetExecuting(t, w)
+	m.countOutcome(t, w, true)
 	m.taskFailed(t, w, cause)
 }
 
@@ -287,6 +288,7 @@ func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) {
 		m.addFailure(t, failure.NewTask(c, m.event.now, submitterOf(t), w.addressList), true)
 		rare.retries--
 		rare.retried++
+		m.avoidLocation(t, w.location())
 		m.journal.amend(t)
 		m.transitions.recommend(t, Released)
 		return

@@ -229,6 +229,8 @@ func (e Tick) apply(m *Machine) {
 	if m.recovery != nil || len(m.workers.awaited) > 0 {
 		m.checkRecoveryTimeout()
 	}
+	m.reviewRests()
+	m.placement.checkRetries()
 	m.placement.reviewIfDue()
 
 	m.checkEnvironments()

@@ -89,7 +89,7 @@ func (p *placement) holderWithRoom(t *task) *worker {
 	c.sumInputs()
 
 	for _, w := range p.holders {
-		if w.running() && !w.line.overdue && w.hasRoomAtInputs() && l.allows(w) && p.canQueueOn(t, w) {
+		if w.running() && !w.line.overdue && w.hasRoomAtInputs() && l.prefers(w) && p.canQueueOn(t, w) {
 			c.compare(w)
 		}
 	}

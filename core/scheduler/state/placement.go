@@ -20,7 +20,8 @@ type placement struct {
 	platforms        map[string][]string      // build platforms of the programs that were not built for every worker
 
 	environments environmentIndex
-	reservations int // number of reserved workers
+	hasRetries   bool // some restrictions may avoid where their tasks have failed
+	reservations int  // number of reserved workers
 	sleeping     sleepingQueues
 	reviews      reviewSchedule
 	lines        heap.Heap[*worker] // workers that may have a line, by the time of their next check
@@ -158,7 +159,7 @@ func (c *workerChoice) considerOverdue() {
 	l := c.task.restrictions
 	for _, w := range c.workers.list {
 		hasFreeSlot := w.line.overdue && w.running() && w.usedSlots() < w.slots
-		if hasFreeSlot && l.allows(w) && (!c.namedOnly || l.names(w)) && w.accepts(c.task) {
+		if hasFreeSlot && l.prefers(w) && (!c.namedOnly || l.names(w)) && w.accepts(c.task) {
 			c.compare(w)
 		}
 	}
@@ -234,7 +235,7 @@ func (c *workerChoice) considerList(list int8) {
 
 // consider compares w if it can take the task, and reports whether it can.
 func (c *workerChoice) consider(w *worker) (eligible bool) {
-	if !c.task.restrictions.allows(w) || (c.namedOnly && !c.task.restrictions.names(w)) {
+	if !c.task.restrictions.prefers(w) || (c.namedOnly && !c.task.restrictions.names(w)) {
 		return false
 	}
 
@@ -306,7 +307,7 @@ func (c *workerChoice) considerBusyHolders() {
 		hasShortBacklog := w.usedSlots() >= w.slots && w.usedSlots() < 2*w.slots+2
 		heldBytes, _, _ := c.heldBy(w)
 		savedSeconds := float64(heldBytes) / c.workers.bandwidth
-		if hasShortBacklog && c.task.restrictions.allows(w) && savedSeconds >= minTransferSeconds {
+		if hasShortBacklog && c.task.restrictions.prefers(w) && savedSeconds >= minTransferSeconds {
 			c.compare(w)
 		}
 	}
@@ -382,6 +383,10 @@ func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 	t.runID = p.lastRunID
 	if len(w.cancelledRuns) > 0 && w.cancelledRuns[t.key] {
 		p.probeCancelledRun(w, t)
+	}
+
+	if l := t.restrictions; l.avoid.isRetry() {
+		l.avoid.progress = p.event.now
 	}
 
 	position := p.assignPosition(t, w)

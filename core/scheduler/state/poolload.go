@@ -82,6 +82,11 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 		if n := m.scaling.countEnvironments(p.members, isFirstChoice); n > 1 {
 			loads[i].Workers = max(loads[i].Workers, float64(n))
 		}
+
+		// Another job could take hours to start, or land on the node where the task failed.
+		if m.awaitsRetry(p) {
+			loads[i].Workers = max(loads[i].Workers, float64(len(p.Workers)))
+		}
 	}
 
 	if text := m.scaling.describeUnsuited(kinds); text != "" {
@@ -216,7 +221,8 @@ func (w *worker) load(duration float64) float64 {
 // closed only if other pools provide that memory.
 func (s *scaling) closable(all, idle []*worker) (names []string) {
 	slices.SortStableFunc(idle, func(a, b *worker) int {
-		return cmp.Or(cmp.Compare(min(len(a.hasWhat), 1), min(len(b.hasWhat), 1)), cmp.Compare(a.nbytes, b.nbytes))
+		return cmp.Or(cmp.Compare(min(len(a.hasWhat), 1), min(len(b.hasWhat), 1)), cmp.Compare(a.nbytes, b.nbytes),
+			cmp.Compare(b.health.streak, a.health.streak))
 	})
 
 	pool, cluster := memoryBudgetOf(all), memoryBudgetOf(s.remaining())

@@ -74,6 +74,8 @@ type workerPool struct {
 
 	newestAdopted bool // see WorkerPool.Adopted
 	revivals      int  // see PoolLoad.Revivals
+
+	lastRetry time.Time // when a batch's task with retries left last failed on a member
 }
 
 func (e SetWorkerPools) apply(m *Machine) {
@@ -88,6 +90,7 @@ func (e SetWorkerPools) apply(m *Machine) {
 		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
 		if j >= 0 {
 			n.revivals = old[j].revivals
+			n.lastRetry = old[j].lastRetry
 		}
 		if j >= 0 && maps.Equal(p.Runtimes, old[j].Runtimes) { // otherwise the class has changed
 			n.newest = old[j].newest

@@ -195,7 +195,7 @@ func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best
 		}
 
 		wantedAhead := slices.ContainsFunc(ahead, func(a *task) bool {
-			return a.restrictions.allows(w) && a.restrictions.hasResourcesLeft(w)
+			return a.restrictions.prefers(w) && a.restrictions.hasResourcesLeft(w)
 		})
 		if !wantedAhead {
 			best = w
@@ -224,7 +224,7 @@ func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best
 }
 
 func (w *worker) mayBeReservedFor(l *restrictions) bool {
-	return w.running() && l.allows(w) && w.canDrainFor(l)
+	return w.running() && l.prefers(w) && w.canDrainFor(l)
 }
 
 // setReservation replaces w's reservation. t may be nil.

@@ -48,6 +48,7 @@ type restrictions struct {
 	support        runtimeSupport // as of checkedVersion
 	mayGetWorker   bool           // a worker could run them after a switch, as of checkedVersion
 
+	avoid             avoidance
 	workerSet         map[string]bool // workers, if there are many
 	resourceSelectors []selector
 	failedSearch      failedSearch
@@ -63,6 +64,11 @@ type restrictions struct {
 // restrictionsOf returns the shared restrictions for task d, whose function is defined in
 // program.
 func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restrictions {
+	return p.restrictionsAvoiding(d, program, Location{})
+}
+
+// restrictionsAvoiding is like restrictionsOf, for a retry of a run that failed at a location, unless that is zero.
+func (p *placement) restrictionsAvoiding(d *wire.TaskDef, program string, failedAt Location) *restrictions {
 	runtime := d.Runtime
 	if runtime == "" {
 		runtime = pythonRuntime
@@ -71,13 +77,16 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 	needs := positiveResources(d.Resources)
 	loose := d.AllowOther && len(d.Workers) > 0
 	if l := p.lastRestrictions; l != nil && l.runtime == runtime && l.program == program && l.loose == loose &&
-		slices.Equal(l.workers, d.Workers) && maps.Equal(l.requested, needs) {
+		slices.Equal(l.workers, d.Workers) && maps.Equal(l.requested, needs) && l.avoid.failedAt == failedAt {
 		return l
 	}
 
 	id := runtime + "\x00" + program
 	if len(d.Workers) > 0 || len(needs) > 0 {
 		id = restrictionsID(d, needs, id)
+	}
+	if failedAt != (Location{}) {
+		id += fmt.Sprintf("\x00%q", failedAt)
 	}
 
 	l := p.restrictions[id]
@@ -90,6 +99,7 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 			workers:   slices.Clone(d.Workers),
 			loose:     loose,
 			platforms: p.platforms[program],
+			avoid:     avoidance{failedAt: failedAt},
 		}
 
 		l.group = GroupOf(strings.TrimPrefix(l.program, batchProgram))
@@ -106,9 +116,14 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 	return l
 }
 
+// definition returns the part of a task's definition from which l was made.
+func (l *restrictions) definition() *wire.TaskDef {
+	return &wire.TaskDef{Runtime: l.runtime, Resources: l.requested, Workers: l.workers, AllowOther: l.loose}
+}
+
 // isFree reports whether there are no worker or resource restrictions.
 func (l *restrictions) isFree() bool {
-	return len(l.workers) == 0 && len(l.requested) == 0 && l.group == ""
+	return len(l.workers) == 0 && len(l.requested) == 0 && l.group == "" && !l.avoid.isRetry()
 }
 
 // positiveResources returns r without any zero or negative amounts.
@@ -232,28 +247,30 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 	return l.placeableNow, l.placeableLater
 }
 
-// updateAnyPlatform refreshes l.anyPlatform. It must be called for new restrictions and
+// updateFallbacks refreshes l.anyPlatform and l.avoid.tolerated. It must be called for new restrictions and
 // whenever the workers change.
-func (p *placement) updateAnyPlatform(l *restrictions) {
-	if l.platforms != nil {
+func (p *placement) updateFallbacks(l *restrictions) {
+	if l.platforms != nil || p.mayAvoid(l) {
 		p.placeable(l)
 	}
 }
 
-// findPlaceable computes the result of placeable, and sets l.anyPlatform as a side effect.
+// findPlaceable computes the result of placeable, and sets the fallbacks as a side effect.
 func (p *placement) findPlaceable(l *restrictions) (now, later bool) {
 	l.anyPlatform = false
+	p.updateTolerance(l)
 	now, later = p.findAllowed(l)
 	if now || l.platforms == nil {
 		return now, later
 	}
 	l.anyPlatform = true
+	p.updateTolerance(l)
 	return p.findAllowed(l)
 }
 
 func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 	ix := &p.workers
-	runsNow := func(w *worker) bool { return w.running() && l.allows(w) }
+	runsNow := func(w *worker) bool { return w.running() && l.prefers(w) }
 	if anyOf(ix.search(workerQuery{restrictions: l, level: levelFull}), runsNow) {
 		return true, true
 	}
@@ -290,6 +307,8 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	switch shortage := l.describeShortage(workers); {
 	case !none(func(w *worker) bool { return w.absent && l.allows(w) }):
 		return "an eligible worker is absent, and the scheduler is waiting for it to reconnect"
+	case !none(func(w *worker) bool { return w.running() && l.allows(w) && !l.prefers(w) }):
+		return "they have failed on the connected workers, and wait for one that is starting"
 	case !none(l.allows):
 		return "all eligible workers are paused or shutting down"
 	case l.support.problem != "":
@@ -398,12 +417,10 @@ func (m *Machine) restrictWorkers(t *task, workers []string, loose bool) {
 	old := t.restrictions
 	m.placement.releaseRestrictions(t)
 
-	t.restrictions = m.placement.restrictionsOf(&wire.TaskDef{
-		Runtime:    old.runtime,
-		Resources:  old.requested,
-		Workers:    workers,
-		AllowOther: loose,
-	}, old.program)
+	d := old.definition()
+	d.Workers = workers
+	d.AllowOther = loose
+	t.restrictions = m.placement.restrictionsOf(d, old.program)
 	t.restrictions.tasks++
 }
 

@@ -88,7 +88,7 @@ func (e StealResponse) apply(m *Machine) {
 
 // canTake reports whether w is still able to take t.
 func (s *stealing) canTake(w *worker, t *task) bool {
-	if !w.running() || !t.restrictions.allows(w) || !w.accepts(t) || (s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0) {
+	if !w.running() || !t.restrictions.prefers(w) || !w.accepts(t) || (s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0) {
 		return false
 	}
 	if s.links.blocks(w, t) {

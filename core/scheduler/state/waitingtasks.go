@@ -55,9 +55,9 @@ func (p *placement) review() {
 		}
 	}
 
-	if len(p.platforms) > 0 {
+	if len(p.platforms) > 0 || p.hasRetries || len(p.workers.failing) > 0 {
 		for _, l := range p.restrictions {
-			p.updateAnyPlatform(l)
+			p.updateFallbacks(l)
 		}
 	}
 

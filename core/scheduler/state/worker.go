@@ -41,6 +41,8 @@ type workerIndex struct {
 
 	lost          []*worker          // unexpectedly lost workers that may reconnect, newest last
 	departed      map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
+	failing       []*worker          // those with a long streak of failures, as of the last reviewRests
+	newRests      []Rest             // see TakeNewRests
 	standby       standbyState
 	pools         []*workerPool
 	groupProblems map[string]string // see SetGroupProblem
@@ -86,6 +88,7 @@ type worker struct {
 	interruptedRun   bool // see BatchShutdown
 
 	python workerPython
+	health health
 
 	availability availability
 	index        indexEntry

@@ -418,9 +418,9 @@ func (w *Worker) Err() error {
 	}
 }
 
-// location returns the host name and the batch system's job ID, for display.
+// location returns the host name and the batch system's job ID, for display. Retries also tell nodes apart by it.
 func (w *Worker) location() (host, job string) {
 	host, _ = os.Hostname()
 	getenv := func(name string) string { return cmp.Or(os.Getenv(name), w.settings.Environment[name]) }
-	return host, schedulerfile.CurrentJob(getenv)
+	return cmp.Or(getenv("SLURMD_NODENAME"), host), schedulerfile.CurrentJob(getenv)
 }

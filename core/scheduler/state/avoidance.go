@@ -1,0 +1,148 @@
+package state
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+)
+
+// A task avoids the workers on which it is likely to fail: the one where it has just failed, the others on that
+// host, and for a batch's task those that are resting. It waits for the best of the workers that could run it,
+// however busy they are, since a broken worker is always the first to be free. It never waits for a worker that
+// does not exist.
+
+const (
+	// poolPatience is how long a pool keeps its size after a batch's task has failed and will be retried, and
+	// how long the retry waits for the pool's starting workers. It exceeds the longest delay of a retry.
+	poolPatience = 30 * time.Second
+
+	// retryPatience is how long a program's retries wait while the other workers take none of them, for each task that
+	// failed in the same place. One failure may be the task's fault, and the other workers may be waiting for its result.
+	retryPatience, maxRetryPatience = 500 * time.Millisecond, time.Minute
+)
+
+// Location says where a task has run.
+type Location struct{ Worker, Host string } // names
+
+func (w *worker) location() Location {
+	r := &w.registration
+	return Location{Worker: cmp.Or(r.Name, w.address), Host: cmp.Or(r.Hostname, r.Host)}
+}
+
+// avoidance is the part of restrictions that says which workers its tasks avoid.
+type avoidance struct {
+	failedAt  Location  // zero unless the tasks are retries
+	tolerated int       // the highest risk of a worker that may run them; set by findPlaceable
+	progress  time.Time // when a task was last added or assigned
+	lapsed    bool      // they have run out of retryPatience
+}
+
+func (a *avoidance) isRetry() bool { return a.failedAt.Worker != "" }
+
+// risk ranks w by how likely the tasks are to fail on it. 0 means that nothing speaks against it.
+func (l *restrictions) risk(w *worker) (risk int) {
+	if w.health.resting && l.isBatch() {
+		risk += 4
+	}
+	if !l.avoid.isRetry() {
+		return risk
+	}
+
+	at := w.location()
+	if at.Host == l.avoid.failedAt.Host {
+		risk += 2
+	}
+	if at == l.avoid.failedAt {
+		risk++
+	}
+	return risk
+}
+
+// prefers reports whether w is allowed and not avoided. It is for choosing among workers. Whether a task
+// can run at all, as with inputs that only one worker can read, depends on allows alone.
+func (l *restrictions) prefers(w *worker) bool {
+	return l.allows(w) && ((!w.health.resting && !l.avoid.isRetry()) || l.risk(w) <= l.avoid.tolerated)
+}
+
+// mayAvoid reports whether l.avoid.tolerated matters.
+func (p *placement) mayAvoid(l *restrictions) bool {
+	return l.avoid.isRetry() || (len(p.workers.failing) > 0 && l.isBatch())
+}
+
+// updateTolerance makes the tasks tolerate only the running workers with the lowest risk.
+func (p *placement) updateTolerance(l *restrictions) {
+	l.avoid.tolerated = math.MaxInt
+	if !p.mayAvoid(l) || l.avoid.lapsed {
+		return
+	}
+
+	// A broken node's worker may be the first to join.
+	isStarting := func(pool *workerPool) bool {
+		return len(pool.members) < len(pool.Workers) && p.awaitsRetry(pool) && pool.mayRun(l)
+	}
+	if l.avoid.isRetry() && l.isBatch() && slices.ContainsFunc(p.workers.pools, isStarting) {
+		l.avoid.tolerated = 0
+		return
+	}
+
+	lowest := math.MaxInt
+	for w := range p.workers.search(workerQuery{restrictions: l, level: levelFull}) {
+		if w.running() && l.allows(w) {
+			lowest = min(lowest, l.risk(w))
+		}
+		if lowest == 0 {
+			break
+		}
+	}
+	l.avoid.tolerated = lowest
+}
+
+// awaitsRetry reports whether a batch's task that failed in the pool may be about to run again.
+func (s *shared) awaitsRetry(pool *workerPool) bool {
+	return s.event.now.Sub(pool.lastRetry) < poolPatience
+}
+
+// avoidLocation makes t a retry of a run that failed there.
+func (m *Machine) avoidLocation(t *task, failedAt Location) {
+	p := &m.placement
+	old := t.restrictions
+	p.releaseRestrictions(t)
+
+	l := p.restrictionsAvoiding(old.definition(), old.program, failedAt)
+	l.tasks++
+	l.avoid.progress = m.event.now
+	t.restrictions = l
+	p.hasRetries = true
+
+	if l.avoid.lapsed {
+		l.avoid.lapsed = false
+		l.checkedVersion = 0
+	}
+}
+
+// checkRetries is called on every tick. It lets a program's retries run anywhere once they have waited long enough.
+func (p *placement) checkRetries() {
+	if !p.hasRetries {
+		return
+	}
+
+	p.hasRetries = false
+	changed := false
+	for _, l := range p.restrictions {
+		if !l.avoid.isRetry() || l.avoid.lapsed {
+			continue
+		}
+
+		p.hasRetries = true
+		if !l.isBatch() && p.event.now.Sub(l.avoid.progress) > min(time.Duration(l.tasks)*retryPatience, maxRetryPatience) {
+			l.avoid.lapsed = true
+			l.avoid.tolerated = math.MaxInt
+			changed = true
+		}
+	}
+
+	if changed {
+		p.workersChanged()
+	}
+}
