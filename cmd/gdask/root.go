@@ -251,6 +251,7 @@ func addCommands(root *cobra.Command, id, title string, commands ...*cobra.Comma
 
 // operator returns the commands that operate a running cluster.
 func (a *app) operator() *operate.Program {
+	var loadedFor *pflag.FlagSet // loading again would repeat the warnings
 	return &operate.Program{
 		Out:      a.out,
 		Err:      a.err,
@@ -258,11 +259,13 @@ func (a *app) operator() *operate.Program {
 		Sources:  a.sources,
 		Settings: func() *settings.Settings { return a.settings },
 		Security: func(flags *pflag.FlagSet) (security.Options, error) {
-			s, err := a.load(flags, nil)
-			if err != nil {
-				return security.Options{}, err
+			if flags != loadedFor || a.settings == nil {
+				if _, err := a.load(flags, nil); err != nil {
+					return security.Options{}, err
+				}
+				loadedFor = flags
 			}
-			return s.Security, nil
+			return a.settings.Security, nil
 		},
 	}
 }

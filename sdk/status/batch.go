@@ -31,6 +31,10 @@ type Batch struct {
 	Cancelled int `json:"cancelled"`
 	Running   int `json:"running"`
 
+	// Dropped counts the tasks whose items were missing from a resubmitted list. They keep their indexes,
+	// but are not among the tasks above.
+	Dropped int `json:"dropped,omitempty"`
+
 	// Stopping counts the cancelled or queued tasks whose last run may not be over yet.
 	Stopping int `json:"stopping,omitempty"`
 

@@ -98,7 +98,7 @@ func (c *command) checkNumbersAfterName(args []string, found []batch.Summary, fi
 	switch {
 	case findErr != nil:
 		return fmt.Errorf("%w; %s", findErr, advice)
-	case found[0].Tasks == 1 || found[1].Number > int64(found[0].Tasks):
+	case found[0].Tasks == 1 || found[1].Number > int64(lastIndex(&found[0])):
 	case newSink(c.Out).terminal:
 		return usagef("this would cancel all of %s and of %s; %s; to cancel the batches, put the name last",
 			title(&found[0]), title(&found[1]), advice)

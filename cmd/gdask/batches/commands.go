@@ -50,11 +50,12 @@ type command struct {
 	address   string
 	session   *connect.Session // nil until open succeeds
 	watched   []batch.Summary  // the batches that the command waits for
+	warned    map[int64]string // the latest warning that was printed, by batch
 	unprinted []batch.Span     // the tasks to print after the printer's current range
 }
 
 func newCommand(p *operate.Program, cmd *cobra.Command, mayStart bool) *command {
-	c := &command{Program: p, flagSet: cmd.Flags()}
+	c := &command{Program: p, flagSet: cmd.Flags(), warned: map[int64]string{}}
 	c.cluster.AddTo(p, cmd, mayStart)
 	cmd.Flags().BoolVar(&c.json, "json", false, "print JSON with stable field names")
 	flagvalue.DurationVar(cmd.Flags(), &c.timeout, "timeout", 0,

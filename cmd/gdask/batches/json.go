@@ -37,6 +37,7 @@ func newBatchJSON(b *batch.Summary) batchJSON {
 		Directory: text(b.TaskDirectory),
 		Workers:   text(b.Options.Request.Description),
 	}
+	j.State = stateOf(b)
 	j.After = append([]string{}, j.After...) // never null
 	return j
 }
@@ -107,7 +108,7 @@ func newTaskJSON(t *batch.Task) taskJSON {
 		Warning:    text(t.Warning),
 	}
 
-	if t.State == batch.Done || t.State == batch.Failed {
+	if t.State == batch.Done || t.State == batch.Failed || (t.State == batch.Dropped && t.Attempts > 0) {
 		j.ExitCode = &t.ExitCode
 	}
 	return j

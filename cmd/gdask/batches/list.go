@@ -106,7 +106,7 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 
 	rows := [][]string{{"BATCH", "NAME", "STATE", "DONE", "FAILED", "RUNNING", "LEFT"}}
 	for _, b := range all {
-		state := b.State
+		state := stateOf(&b)
 		switch b.State {
 		case status.BatchWaiting:
 			state = "waits for " + strings.Join(b.After, ", ")

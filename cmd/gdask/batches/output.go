@@ -55,9 +55,9 @@ func outputCommand(p *operate.Program) *cobra.Command {
 		p := c.newPrinter(b)
 		if len(args) == 2 {
 			index, err := strconv.Atoi(args[1])
-			if err != nil || index < 1 || index > b.Tasks {
+			if err != nil || index < 1 || index > lastIndex(b) {
 				return usagef("invalid index %q: %s has %s, counted from 1; `%s` lists them",
-					args[1], title(b), tasks(b.Tasks), c.suggest("batches", b))
+					args[1], title(b), tasks(lastIndex(b)), c.suggest("batches", b))
 			}
 			p.request.From = index
 			p.request.To = index
@@ -77,6 +77,9 @@ func outputCommand(p *operate.Program) *cobra.Command {
 
 	return cmd
 }
+
+// lastIndex exceeds b.Tasks if some were dropped.
+func lastIndex(b *batch.Summary) int { return b.Tasks + b.Dropped }
 
 // printer prints the output of a batch's tasks in order.
 type printer struct {
@@ -124,7 +127,7 @@ func (c *command) newPrinter(b *batch.Summary) *printer {
 		command: c,
 		screen:  newScreen(c.Program),
 		array:   array{w: c.Out},
-		request: batch.TasksRequest{Batch: number(b), From: 1, To: b.Tasks, Output: true},
+		request: batch.TasksRequest{Batch: number(b), From: 1, To: lastIndex(b), Output: true},
 	}
 }
 
@@ -151,7 +154,7 @@ func (p *printer) printAll(ctx context.Context, b *batch.Summary, follow bool) (
 		}
 	}
 
-	if p.request.Failed && p.request.From <= 1 && p.request.To == b.Tasks {
+	if p.request.Failed && p.request.From <= 1 && p.request.To == lastIndex(b) {
 		p.unfinished = b.Tasks - b.Done - b.Failed - b.Cancelled
 	}
 

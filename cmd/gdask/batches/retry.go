@@ -79,6 +79,10 @@ func (c *retrier) retry(ctx context.Context, args []string) error {
 		c.noteStoredEnvironment(&r)
 	}
 
+	if len(b.Outdated) > 0 && b.Done > 0 && !c.all {
+		c.notef("warning: batch %d (--after) has changed since tasks of %s finished; to run those again too, add --all", b.Outdated[0], title(b))
+	}
+
 	redefined := request.Definition != nil || c.currentEnv
 	if b.Running > 0 && redefined {
 		c.notef("warning: the change does not reach the %s already running", tasks(b.Running))

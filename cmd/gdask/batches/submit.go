@@ -29,6 +29,8 @@ type submission struct {
 	rerun   bool
 	tagged  bool
 	environ []string
+
+	dropMissing, keepMissing bool
 }
 
 func submitCommand(p *operate.Program, environ []string) *cobra.Command {
@@ -54,6 +56,9 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 	s := &submission{command: newCommand(p, cmd, true), environ: environ}
 	cmd.Flags().BoolVar(&s.wait, "wait", false, "wait for the batch, and print its output and progress")
 	cmd.Flags().BoolVar(&s.rerun, "rerun", false, "replace the finished batch of this --name, and run all items again")
+	cmd.Flags().BoolVar(&s.dropMissing, "drop-missing", false,
+		"drop all tasks of this --name whose items are missing from the list, not only the failed and cancelled ones")
+	cmd.Flags().BoolVar(&s.keepMissing, "keep-missing", false, "keep all tasks of this --name whose items are missing from the list")
 	cmd.Flags().BoolVar(&s.tagged, "tag", false, "with --wait, "+tagUsage)
 	s.flags.AddTo(cmd.Flags())
 	cmd.Flags().VarPF(helpFlag{}, "help", "h", "help for submit, or for the runtime of --runtime").NoOptDefVal = "true"
@@ -202,6 +207,10 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 		d.Request.Needs = append(d.Request.Needs, "--rerun")
 	}
 
+	if err := s.setMissing(&d.Request); err != nil {
+		return err
+	}
+
 	for _, w := range d.Warnings {
 		s.notef("warning: %s", w)
 	}
@@ -241,6 +250,21 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 	return err
 }
 
+func (s *submission) setMissing(r *batch.SubmitRequest) error {
+	switch {
+	case s.dropMissing && s.keepMissing:
+		return usagef("--drop-missing and --keep-missing are mutually exclusive")
+	case (s.dropMissing || s.keepMissing) && (r.Name == "" || s.rerun):
+		return usagef("--drop-missing and --keep-missing apply when a batch is resumed; use them with --name, and without --rerun")
+	case s.dropMissing:
+		r.Missing = batch.DropMissing
+		r.Needs = append(r.Needs, batch.DropMissingFlag)
+	case !s.keepMissing:
+		r.Missing = batch.DropUnsuccessful
+	}
+	return nil
+}
+
 // printOutput waits for b. If the reader of its output exits, as head does, it says that b continues.
 func (s *submission) printOutput(ctx context.Context, b *batch.Summary, p *printer) error {
 	restoreSIGPIPE := lifeline.IgnoreBrokenPipes()
@@ -257,6 +281,8 @@ func (s *submission) printOutput(ctx context.Context, b *batch.Summary, p *print
 // announce says what a submit request did.
 func (s *submission) announce(r *batch.Submitted) {
 	switch b := &r.Batch; {
+	case r.Restarted:
+		s.notef("%s runs again, because a batch of its --after has changed: %s", title(b), tasks(b.Tasks))
 	case r.Added > 0:
 		s.notef("%s already exists; %s added for new items, and finished tasks do not run again: %s",
 			title(b), tasks(r.Added), counts(b))
@@ -285,12 +311,20 @@ func (s *submission) announce(r *batch.Submitted) {
 // explainResume says how a resumed batch differs from a new one.
 func (s *submission) explainResume(r *batch.Submitted) {
 	b := &r.Batch
-	if others := b.Tasks - batch.CountTasks(r.Order); others > 0 {
-		s.notef("the batch also has %s for other items; --wait omits their output, but its exit code includes them",
+	if b.Dropped > 0 {
+		s.notef("dropped %s for items that are not in this list; to run and count those again, list them or add --keep-missing",
+			tasks(b.Dropped))
+	}
+	if r.MissingQueued > 0 {
+		s.notef("warning: the batch still runs %s for items that are not in this list; to drop those, add --drop-missing",
+			tasks(r.MissingQueued))
+	}
+	if others := b.Tasks - batch.CountTasks(r.Order) - r.MissingQueued; others > 0 {
+		s.notef("the batch also has %s for other items, which count but are not printed; to drop those, add --drop-missing",
 			tasks(others))
 	}
 
-	if r.Added+r.Changed == 0 && !b.Finished.IsZero() {
+	if r.Added+r.Changed == 0 && !r.Restarted && !b.Finished.IsZero() {
 		s.notef("warning: nothing was run, and the output is from an earlier run; to run all items again, add --rerun")
 	}
 	if !s.wait {

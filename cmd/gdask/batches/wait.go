@@ -160,6 +160,9 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 		}
 
 		for i, b := range c.watched {
+			if !b.Settled() {
+				c.noteWarning(s.notef, &b)
+			}
 			if o := blockedReason(&b); o != "" && o != noted[i] && !b.Settled() {
 				s.notef("%s", o)
 				noted[i] = o
@@ -239,13 +242,22 @@ func (c *command) result(ctx context.Context, b *batch.Summary, withFailures boo
 	r.Failures = found.sorted()
 	r.ExitCode = new(operate.ExitTasksFailed)
 
-	if b.State == status.BatchDone {
+	if stateOf(b) == status.BatchDone {
 		*r.ExitCode = operate.ExitOK
 	} else if b.Tasks == 1 && len(r.Failures) == 1 {
 		*r.ExitCode = cmp.Or(r.Failures[0].ExitCode, operate.ExitFailed)
 	}
 
 	return r, nil
+}
+
+// stateOf returns "outdated" for a named batch that has succeeded with inputs that have changed since. The scheduler
+// calls it done, because earlier clients would wait forever for a state that they do not know.
+func stateOf(b *batch.Summary) string {
+	if b.State == status.BatchDone && b.Named && len(b.Outdated) > 0 {
+		return "outdated"
+	}
+	return b.State
 }
 
 // summary describes a settled batch.
@@ -274,12 +286,18 @@ func retryFlags(failures []*cause) (flags string) {
 
 // noteCaveats says why the results of b may not be what they seem.
 func (c *command) noteCaveats(b *batch.Summary) {
-	if b.Warning != "" {
-		c.notef("warning: %s; `%s` shows the tasks", b.Warning, c.suggest("batches", b))
-	}
+	c.noteWarning(c.notef, b)
 	if len(b.Outdated) > 0 {
 		c.notef("warning: %s started before the latest tasks of batch %d (--after); to run it again: %s --all",
 			title(b), b.Outdated[0], c.suggest("retry", b))
+	}
+}
+
+// noteWarning prints the first of b's warnings while it runs, and the latest once it has settled.
+func (c *command) noteWarning(notef func(format string, args ...any), b *batch.Summary) {
+	if noted := c.warned[b.Number]; b.Warning != "" && b.Warning != noted && (noted == "" || b.Settled()) {
+		notef("warning: %s; `%s` shows the tasks", b.Warning, c.suggest("batches", b))
+		c.warned[b.Number] = b.Warning
 	}
 }
 
@@ -296,5 +314,6 @@ func counts(b *batch.Summary) string {
 	add(b.Cancelled, batch.Cancelled)
 	add(b.Running, batch.Running)
 	add(b.Tasks-b.Done-b.Failed-b.Cancelled-b.Running, batch.Queued)
+	add(b.Dropped, batch.Dropped)
 	return strings.Join(list, ", ")
 }

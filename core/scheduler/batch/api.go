@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
@@ -13,7 +14,28 @@ import (
 
 // Version is the version of these requests. The first schedulers report none, and ignore the
 // fields that they do not know.
-const Version = 2
+const Version = 3
+
+// DropMissingFlag is the feature that version 3 added.
+const DropMissingFlag = "--drop-missing"
+
+// VersionFor returns the first Version that has the features in SubmitRequest.Needs.
+func VersionFor(needs []string) int {
+	if slices.Contains(needs, DropMissingFlag) {
+		return 3
+	}
+	return 2
+}
+
+// Missing says what happens to the tasks whose items are missing from a resubmitted list.
+type Missing int
+
+// A dropped task neither runs nor counts, until its item is submitted again. Its outcome stays stored.
+const (
+	KeepMissing      Missing = iota // none is dropped, as the first clients expect
+	DropUnsuccessful                // the failed and cancelled ones are dropped
+	DropMissing                     // all are dropped
+)
 
 // SubmitRequest defines a batch.
 type SubmitRequest struct {
@@ -41,7 +63,8 @@ type SubmitRequest struct {
 	ColumnNames   []string // of the items, for the placeholders of a corrected command
 
 	// ByItem lets a batch be resumed with other items. The client must then use Submitted.Order.
-	ByItem bool
+	ByItem  bool
+	Missing Missing
 
 	// Rerun replaces a finished batch of the same name, instead of resuming it.
 	Rerun bool
@@ -68,6 +91,9 @@ type Submitted struct {
 	Order     []Span   // the tasks of the submitted items, if the batch was resumed
 	Notes     []string // likely mistakes
 	Temporary bool     // the batch is deleted when the cluster stops
+
+	Restarted     bool // a resumed batch runs all items again, because a batch of its --after has changed
+	MissingQueued int  // unfinished tasks that continue although their items are missing from the list
 
 	// OtherPaths names the search paths, such as PATH, that the batch had with another value than the request.
 	OtherPaths []string
@@ -150,7 +176,8 @@ type TasksRequest struct {
 	Failed   bool // only failed tasks
 	Stored   bool // only tasks that are done, and have output on disk
 
-	// Output adds the kept output, and omits tasks that succeeded without any.
+	// Output adds the kept output. It omits tasks that succeeded without any, and dropped ones
+	// unless the range is only that task.
 	Output bool
 
 	// Finished ends the page before the first task that is queued, running or waiting for the disk.
@@ -172,6 +199,7 @@ const (
 	Done      = "done"
 	Failed    = "failed"
 	Cancelled = "cancelled"
+	Dropped   = "dropped" // see Missing
 )
 
 // Task is the state of one task. Its outcome and output are those of the latest attempt.

@@ -19,6 +19,8 @@ func (b *batch) addAttempt(index, serial int, running bool) int {
 		b.active = map[int]attempt{}
 	}
 
+	delete(b.delayed, index)
+
 	number := int(b.task(index).started)
 	if !running {
 		number++
@@ -39,6 +41,8 @@ func (b *batch) requeue(index int) {
 
 // stopCancelled stops the attempts of cancelled tasks. They stay active until they are over.
 func (m *Machine) stopCancelled(b *batch) {
+	maps.DeleteFunc(b.delayed, func(index int, _ time.Time) bool { return !b.isUnfinished(index) })
+
 	for _, index := range slices.Sorted(maps.Keys(b.active)) {
 		if a := b.active[index]; !a.stopping && !b.isUnfinished(index) {
 			a.stopping = true
@@ -247,18 +251,19 @@ func (b *batch) countFailure(a *record.BatchAttempt, missed int) {
 	a.Failures += uint16(missed) + 1
 	a.Interruptions = record.BatchInterruptions{}
 
-	if int(a.Failures) <= b.Options.Retries {
-		b.retryQueue = append(b.retryQueue, a.Index)
-	} else {
+	if int(a.Failures) > b.Options.Retries {
 		a.State = failed
 	}
 }
 
 func (m *Machine) recordAttempt(now time.Time, b *batch, a record.BatchAttempt) {
+	hasFailed := a.Failures > b.task(a.Index).failures
 	m.record(b, &record.BatchEvent{Time: now, Attempts: []record.BatchAttempt{a}})
 
 	if a.State == failed {
 		m.checkMaxFailures(now, b)
+	} else if hasFailed {
+		m.delayRetry(now, b, a.Index)
 	}
 }
 

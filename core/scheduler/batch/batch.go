@@ -25,7 +25,7 @@ type batch struct {
 	tasks        []task // by index minus 1, as far as tasks have had an attempt
 	workers      names[location]
 	causes       names[cause]
-	done, failed int
+	done, failed int     // without the dropped tasks, like cancelledCount
 	seconds      float64 // total duration of the tasks that are done
 	failedBefore int     // failed tasks that do not count toward MaxFailures
 	outputEnd    int64
@@ -34,8 +34,10 @@ type batch struct {
 	warning      string // see Summary.Warning
 	changed      time.Time
 
-	cancelledTasks spanSet // cancelled one by one; only the pending ones count
+	cancelledTasks spanSet // cancelled one by one, or dropped; only the pending ones count
 	cancelledCount int
+	dropped        spanSet // see Missing
+	droppedCount   int
 
 	interruptions map[int]record.BatchInterruptions // of pending tasks, by index
 
@@ -49,9 +51,10 @@ type batch struct {
 	requeued   bool            // an attempt has ended without a result since tasks were last added
 	next       int             // no task before this index needs to start, except those in retryQueue
 	retryQueue []int
-	backlog    int  // as last reported to the scheduler
-	unsynced   int  // requests that are not on disk yet
-	recovered  bool // workers may be running tasks for an earlier scheduler
+	delayed    map[int]time.Time // when the retries that are not in retryQueue yet are due, by index
+	backlog    int               // as last reported to the scheduler
+	unsynced   int               // requests that are not on disk yet
+	recovered  bool              // workers may be running tasks for an earlier scheduler
 	isFeeding  bool
 	isWaiting  bool // counted in Machine.waiting
 }
@@ -133,12 +136,15 @@ func (b *batch) task(index int) task {
 	return b.tasks[index-1]
 }
 
+// size returns the number of tasks that count.
+func (b *batch) size() int { return b.items.Count - b.droppedCount }
+
 // unfinished returns the number of tasks that are queued or running.
 func (b *batch) unfinished() int {
 	if b.cancelled != "" {
 		return 0
 	}
-	return b.items.Count - b.done - b.failed - b.cancelledCount
+	return b.size() - b.done - b.failed - b.cancelledCount
 }
 
 // unstarted returns the number of unfinished tasks that are ready for an attempt.
@@ -147,7 +153,7 @@ func (b *batch) unstarted() int {
 		return 0
 	}
 
-	n := b.unfinished() - len(b.active)
+	n := b.unfinished() - len(b.active) - len(b.delayed)
 	if b.stopping == 0 || b.unfinished() == 0 {
 		return max(n, 0)
 	}
@@ -161,7 +167,7 @@ func (b *batch) unstarted() int {
 }
 
 func (b *batch) succeeded() bool {
-	return b.done == b.items.Count && len(b.awaits) == 0 && len(b.storing) == 0
+	return b.done == b.size() && len(b.awaits) == 0 && len(b.storing) == 0
 }
 
 // serial returns the serial number of the task's current or next attempt.
@@ -190,13 +196,7 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		c.warning, _, _ = strings.Cut(c.warning, ":")
 	}
 
-	if t.state == failed {
-		b.failed--
-	}
-	if t.state == pending && a.State != pending && b.cancelledTasks.contains(a.Index) {
-		b.cancelledCount--
-	}
-
+	b.count(a.Index, -1)
 	*t = task{
 		start:    a.Start,
 		seconds:  a.Seconds,
@@ -211,6 +211,9 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		state:    a.State,
 	}
 
+	b.count(a.Index, 1)
+
+	delete(b.delayed, a.Index)
 	delete(b.interruptions, a.Index)
 	if a.State == pending && !a.Interruptions.IsZero() {
 		if b.interruptions == nil {
@@ -219,15 +222,34 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		b.interruptions[a.Index] = a.Interruptions
 	}
 
-	switch t.state {
-	case done:
-		b.done++
-		b.seconds += float64(a.Seconds)
-	case failed:
-		b.failed++
-	}
 	b.warning = cmp.Or(a.Warning, b.warning)
 	b.outputEnd = max(b.outputEnd, a.Offset+int64(a.Length))
+}
+
+// count adds a task to the counts for its state, or takes it out if sign is -1.
+func (b *batch) count(index, sign int) {
+	switch t := b.task(index); {
+	case b.dropped.contains(index):
+	case t.state == done:
+		b.done += sign
+		b.seconds += float64(sign) * float64(t.seconds)
+	case t.state == failed:
+		b.failed += sign
+	case b.cancelledTasks.contains(index):
+		b.cancelledCount += sign
+	}
+}
+
+// recount computes the counts after a change to many tasks.
+func (b *batch) recount() {
+	b.done, b.failed, b.seconds = 0, 0, 0
+	b.droppedCount = CountTasks(b.dropped)
+
+	// The tasks beyond b.tasks are all pending.
+	b.cancelledCount = b.cancelledTasks.countAfter(len(b.tasks)) - b.dropped.countAfter(len(b.tasks))
+	for index := 1; index <= len(b.tasks); index++ {
+		b.count(index, 1)
+	}
 }
 
 func (b *batch) resume(r *record.BatchResume) {
@@ -236,26 +258,26 @@ func (b *batch) resume(r *record.BatchResume) {
 		b.round++
 	}
 
+	b.dropped = r.Dropped
 	for i := range b.tasks {
-		if t := &b.tasks[i]; r.Failed && t.state != done {
+		if t := &b.tasks[i]; r.Failed && t.state != done && !b.dropped.contains(i+1) {
 			t.state = pending
 			t.failures = 0
 		}
-	}
-
-	if r.Failed {
-		b.failed = 0
 	}
 
 	if r.Options.Memory != b.Options.Memory || r.Options.TimeLimit != b.Options.TimeLimit {
 		b.interruptions = nil
 	}
 
-	b.setCancelledTasks(r.Except)
+	b.cancelledTasks = newSpanSet(r.Except, r.Dropped)
+	b.recount()
+
 	b.Options = r.Options
 	b.failedBefore = b.failed
 	b.next = 1
 	b.retryQueue = nil
+	b.delayed = nil
 }
 
 // singleTaskClient is the client of all batches with one task, so that they run in order and cost no

@@ -34,19 +34,6 @@ func (m *Machine) CancelTasks(now time.Time, r CancelTasksRequest) ([]Submitted,
 	return []Submitted{s}, nil
 }
 
-func (b *batch) setCancelledTasks(set spanSet) {
-	b.cancelledTasks = set
-	b.cancelledCount = CountTasks(set)
-
-	for _, s := range set {
-		for index := s.First; index <= min(s.Last, len(b.tasks)); index++ {
-			if b.task(index).state != pending {
-				b.cancelledCount--
-			}
-		}
-	}
-}
-
 // isUnfinished reports whether a task is queued or running.
 func (b *batch) isUnfinished(index int) bool {
 	return b.task(index).state == pending && b.cancelled == "" && !b.cancelledTasks.contains(index)

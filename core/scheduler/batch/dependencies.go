@@ -53,16 +53,23 @@ func (m *Machine) awaitDependencies(batches ...*batch) {
 }
 
 // reopenDependents handles new work for b. The batches after it wait again, unless they have started.
-func (m *Machine) reopenDependents(b *batch) {
+// replaced means that b has also lost results.
+func (m *Machine) reopenDependents(b *batch, replaced bool) {
 	for _, d := range m.sorted() {
 		switch {
-		case !slices.Contains(d.After, b.Number) || slices.Contains(d.Outdated, b.Number):
+		case !slices.Contains(d.After, b.Number):
+		case slices.Contains(d.Outdated, b.Number):
+			if replaced && !d.InputsReplaced {
+				d.InputsReplaced = true
+				m.save(d)
+			}
 		case len(d.awaits) > 0:
 			// A batch that was started over replaces its predecessor.
 			d.awaits = slices.DeleteFunc(d.awaits, func(p *batch) bool { return p != m.batches[p.Number] })
 			m.awaitDependencies(d)
 		default:
 			d.Outdated = append(slices.Clip(d.Outdated), b.Number)
+			d.InputsReplaced = d.InputsReplaced || replaced
 			m.save(d)
 		}
 	}

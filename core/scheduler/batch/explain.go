@@ -44,7 +44,7 @@ func (m *Machine) Counts() map[string]Counts {
 		case len(b.awaits) > 0:
 			c.Waiting += b.unfinished()
 		default:
-			c.Queued += b.unstarted()
+			c.Queued += b.unstarted() + len(b.delayed)
 			c.Failed += b.failed
 		}
 
@@ -156,6 +156,8 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 		add("no worker can run it: %s", r.Reason)
 	case limit > 0 && len(runs) >= limit:
 		add("it may run only %s at a time (--limit)", units.Count(limit, "task"))
+	case len(b.active) == len(runs) && len(b.delayed) > 0:
+		add("its failed tasks are retried after a delay of at most %v", maxRetryDelay)
 	case len(b.active) == len(runs):
 		add("its next tasks start once the scheduler has written its changes to disk")
 	default:
@@ -187,6 +189,8 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 		return []string{fmt.Sprintf("%s succeeded in %s (%s)", name, units.FormatSeconds(t.Duration.Seconds()), attempt), output}
 	case t.State == Failed:
 		return []string{fmt.Sprintf("%s failed: %s (%s)", name, t.Status, attempt), output}
+	case t.State == Dropped:
+		return []string{name + " was dropped, because its item was missing when the batch was submitted again", output}
 	case t.State == Cancelled:
 		lines = append([]string{name + " was cancelled"}, b.explain(s)...)
 	case active:

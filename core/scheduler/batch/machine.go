@@ -33,6 +33,7 @@ type Machine struct {
 	last         int64            // highest number so far
 	environments map[string]*environment
 	feeding      []*batch // batches that may have tasks to start
+	delaying     []*batch // batches that may have delayed retries
 	waiting      int      // batches whose tasks wait for another batch that can still succeed
 	out          Output
 }
@@ -161,7 +162,10 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 		ColumnNames:   r.ColumnNames,
 	}
 	if old != nil {
-		return m.startOver(old, d, items, r.Environment)
+		if err := old.checkFinished(); err != nil {
+			return Submitted{}, err
+		}
+		return m.startOver(old, d, items, r.Environment).submitted(false, items.Count), nil
 	}
 
 	m.last++
@@ -318,7 +322,8 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 	}
 
 	if e.CancelTasks != nil {
-		b.setCancelledTasks(newSpanSet(b.cancelledTasks, e.CancelTasks))
+		b.cancelledTasks = newSpanSet(b.cancelledTasks, e.CancelTasks)
+		b.recount()
 		m.stopCancelled(b)
 	}
 
@@ -331,9 +336,11 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 
 	if e.Resume != nil {
 		b.resume(e.Resume)
+		m.stopCancelled(b)
 		m.withdraw(b)
 	}
 
+	b.warning = cmp.Or(e.Warning, b.warning)
 	b.changed = e.Time
 	m.update(b)
 }

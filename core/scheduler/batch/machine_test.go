@@ -141,6 +141,7 @@ func (r *rig) runAll(failing ...int) (runs int) {
 			return a.Task.Index - b.Task.Index
 		})
 		r.Report(r.now, "w", outcome(item, slices.Contains(failing, item.Task.Index)))
+		r.QueueRetries(r.now.Add(maxRetryDelay))
 		r.turn(false)
 	}
 	return runs

@@ -123,7 +123,7 @@ func (m *Machine) LoseOutput(now time.Time, losses ...Loss) {
 		lost := &record.BatchLoss{Index: l.Task.Index, Reason: textutil.Shorten(l.Reason, maxDetail)}
 		m.record(b, &record.BatchEvent{Time: now, Lost: lost})
 		if hadSucceeded {
-			m.reopenDependents(b)
+			m.reopenDependents(b, false)
 		}
 	}
 }
@@ -134,11 +134,10 @@ func (b *batch) applyLoss(l *record.BatchLoss) {
 		return
 	}
 
+	b.count(l.Index, -1)
 	t.state = failed
 	t.cause = b.causes.add(cause{exitCode: 1, status: OutputLost, detail: l.Reason})
-	b.seconds -= float64(t.seconds)
-	b.done--
-	b.failed++
+	b.count(l.Index, 1)
 }
 
 // CheckSpill returns an error unless a task may store output.

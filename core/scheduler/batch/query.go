@@ -66,7 +66,7 @@ const maxStopTime = time.Minute
 // MayHaveRuns reports whether workers may be running or stopping tasks for an earlier scheduler.
 func (m *Machine) MayHaveRuns(now time.Time) bool {
 	for _, b := range m.batches {
-		wasCancelled := b.done+b.failed < b.items.Count && len(b.awaits) == 0
+		wasCancelled := (b.done+b.failed < b.size() || b.droppedCount > 0) && len(b.awaits) == 0
 		if !b.settled || (wasCancelled && now.Sub(b.changed) < maxStopTime) {
 			return true
 		}
@@ -164,10 +164,11 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 		Runtime:     b.Runtime,
 		After:       []string{},
 		Prefix:      b.prefix,
-		Tasks:       b.items.Count,
+		Tasks:       b.size(),
+		Dropped:     b.droppedCount,
 		Done:        b.done,
 		Failed:      b.failed,
-		Cancelled:   b.items.Count - b.done - b.failed - b.unfinished(),
+		Cancelled:   b.size() - b.done - b.failed - b.unfinished(),
 		Running:     len(runs),
 		Submitted:   b.Submitted,
 		SecondsLeft: b.secondsLeft(runs),
@@ -272,7 +273,8 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 		matchesFailed := t.state == failed || !r.Failed
 		matchesOutput := t.state != done || t.offset != 0 || !r.Output
 		matchesStored := (t.state == done && t.offset != 0 && !b.storing[t.offset]) || !r.Stored
-		if matchesFailed && matchesOutput && matchesStored {
+		isOmitted := (r.Failed || r.Output || r.Stored) && r.From != r.To && b.dropped.contains(page.Next)
+		if matchesFailed && matchesOutput && matchesStored && !isOmitted {
 			page.Tasks = append(page.Tasks, b.describe(page.Next, runs))
 		}
 	}
@@ -325,6 +327,8 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 		info.Worker = run.Worker
 		info.Started = run.Started
 		info.Duration = time.Duration(run.Seconds * float64(time.Second))
+	} else if b.dropped.contains(index) {
+		info.State = Dropped
 	} else if t.state == pending && !b.isUnfinished(index) {
 		info.State = Cancelled
 	}

@@ -3,6 +3,7 @@ package batch
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
@@ -16,23 +17,100 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 
 	merged := items.merge
 	added := merged.all.Count - b.items.Count
-	before := b.unfinished()
 	paths := otherPaths(b.environment, r.Environment)
 	oldSpec := b.Spec
+	missing := newSpanSet(merged.order).complement(merged.all.Count)
+
+	var notes []string
+	after, restarts := m.isStale(b, r, added > 0)
+	if restarts {
+		d := b.Batch
+		d.ID = r.ID
+		d.After = after
+		d.Submitted = now
+		b = m.startOver(b, d, b.items, r.Environment)
+		paths = nil
+	} else if len(b.Outdated) > 0 && added > 0 {
+		notes = append(notes, fmt.Sprintf("batch %d (--after) has changed since this one started; "+
+			"if that affects its finished tasks, submit again with --rerun", b.Outdated[0]))
+	}
+
+	hadSucceeded := b.succeeded()
+	doneBefore := b.done
+	before := b.unfinished() - b.countUnfinished(missing)
 	if added > 0 {
 		if err := m.extend(b, r, merged.all); err != nil {
 			return Submitted{}, err
 		}
 	}
 
-	m.resume(now, b, record.BatchResume{Options: r.Options, Except: b.cancelledExcept(merged.order)})
+	resume := record.BatchResume{Options: r.Options, Except: b.cancelledExcept(merged.order)}
+	switch {
+	case r.Missing == DropMissing || (r.Missing == DropUnsuccessful && restarts):
+		resume.Dropped = missing
+	case r.Missing == DropUnsuccessful:
+		resume.Dropped = b.unsuccessful(missing)
+	}
 
-	s := b.submitted(true, b.unfinished()-before-added)
+	m.resume(now, b, resume)
+	if b.done != doneBefore || (hadSucceeded && !b.succeeded()) {
+		m.reopenDependents(b, b.done < doneBefore)
+	}
+
+	missingQueued := b.countUnfinished(missing)
+	s := b.submitted(true, b.unfinished()-missingQueued-before-added)
 	s.Added = added
 	s.Order = merged.order
 	s.OtherPaths = paths
-	s.Notes = changedArraySize(oldSpec, b.Spec)
+	s.Notes = append(notes, changedArraySize(oldSpec, b.Spec)...)
+	s.Restarted = restarts
+	s.MissingQueued = missingQueued
 	return s, nil
+}
+
+// isStale reports whether a finished batch must run again because of its --after batches, and returns those. A batch
+// that gains items while they only gained some too is taken to process one item at a time, and keeps its results.
+func (m *Machine) isStale(b *batch, r *SubmitRequest, gainsItems bool) (after []int64, stale bool) {
+	after, err := m.findDependencies(b, r.After)
+	if err != nil || b.checkFinished() != nil { // they may have expired
+		return nil, false
+	}
+
+	isNew := func(number int64) bool { return !slices.Contains(b.After, number) } // it was deleted and submitted again
+	return after, b.InputsReplaced || slices.ContainsFunc(after, isNew) || (len(b.Outdated) > 0 && !gainsItems)
+}
+
+// unsuccessful returns those of the given tasks that have failed, are cancelled or were dropped before.
+func (b *batch) unsuccessful(tasks spanSet) spanSet {
+	var finished [failed + 1]spanSet // by state
+	for _, s := range tasks {
+		for index := s.First; index <= min(s.Last, len(b.tasks)); index++ {
+			state := b.task(index).state
+			finished[state] = finished[state].add(index)
+		}
+	}
+
+	count := b.items.Count
+	cancelled := b.cancelledExcept(tasks.complement(count)).without(finished[done], count)
+	return newSpanSet(cancelled, finished[failed], b.dropped.without(tasks.complement(count), count))
+}
+
+// countUnfinished returns how many of the given tasks are queued or running.
+func (b *batch) countUnfinished(tasks spanSet) int {
+	if b.cancelled != "" {
+		return 0
+	}
+
+	tasks = tasks.without(b.cancelledTasks, b.items.Count)
+	n := tasks.countAfter(len(b.tasks))
+	for _, s := range tasks {
+		for index := s.First; index <= min(s.Last, len(b.tasks)); index++ {
+			if b.task(index).state == pending {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // extend gives b more items. Like those of a new batch, they run in their submitter's environment.
@@ -57,7 +135,7 @@ func (m *Machine) extend(b *batch, r *SubmitRequest, items *ItemList) error {
 
 	m.save(b)
 	m.awaitDependencies(b)
-	m.reopenDependents(b)
+	m.reopenDependents(b, false)
 	return nil
 }
 
@@ -99,12 +177,18 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (s Submitted, err error) 
 	redefined := r.Definition != nil || r.ReplaceEnvironment
 	switch {
 	case r.RerunID == b.ID: // the request was repeated
-		s = b.submitted(false, b.items.Count)
+		s = b.submitted(false, b.size())
+	case r.RerunID != "" && b.checkFinished() != nil:
+		err = b.checkFinished()
 	case r.RerunID != "":
 		d.ID = r.RerunID
 		d.Options = o
 		d.Submitted = now
-		s, err = m.startOver(b, d, b.items, environment)
+		again := m.startOver(b, d, b.items, environment)
+		if len(b.dropped) > 0 {
+			m.resume(now, again, record.BatchResume{Options: o, Dropped: b.dropped})
+		}
+		s = again.submitted(false, again.size())
 	case redefined && b.succeeded():
 		err = fmt.Errorf("all tasks of %s have succeeded; to run them again with this change, add --all", b.title())
 	default:
@@ -113,7 +197,7 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (s Submitted, err error) 
 			m.setEnvironment(b, environment)
 			m.save(b)
 		}
-		requeued := m.resume(now, b, record.BatchResume{Options: o, Failed: true})
+		requeued := m.resume(now, b, record.BatchResume{Options: o, Failed: true, Dropped: b.dropped})
 		s = b.submitted(false, requeued)
 	}
 
@@ -136,13 +220,10 @@ func (m *Machine) resume(now time.Time, b *batch, r record.BatchResume) int {
 
 // startOver replaces a finished batch with a new one that has its number. The new ID keeps late
 // outcomes from counting.
-func (m *Machine) startOver(old *batch, d record.Batch, items *ItemList, environment []byte) (Submitted, error) {
-	if err := old.checkFinished(); err != nil {
-		return Submitted{}, err
-	}
-
+func (m *Machine) startOver(old *batch, d record.Batch, items *ItemList, environment []byte) *batch {
 	d.Number = old.Number
 	d.Outdated = nil
+	d.InputsReplaced = false
 	d.WasSingle = false
 	for index := 1; index <= len(old.tasks)+1; index++ {
 		d.FirstSerial = max(d.FirstSerial, old.serial(index)+1)
@@ -151,6 +232,6 @@ func (m *Machine) startOver(old *batch, d record.Batch, items *ItemList, environ
 	m.forget(old)
 	b := m.create(d, items, environment)
 	b.recovered = old.recovered
-	m.reopenDependents(b)
-	return b.submitted(false, items.Count), nil
+	m.reopenDependents(b, true)
+	return b
 }

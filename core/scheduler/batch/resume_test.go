@@ -10,6 +10,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -213,5 +214,133 @@ func TestResubmit_WarnsOfChangedArraySize(t *testing.T) {
 
 	if len(notes) != 1 || !strings.Contains(notes[0], "COUNT is now 3, but was 2") {
 		t.Errorf("got %q", notes)
+	}
+}
+
+// listed submits the items with the given numbers, as the current command does.
+func listed(name string, missing Missing, numbers []int64, after ...string) *SubmitRequest {
+	q := byItem(name, 0, after...)
+	q.Missing = missing
+	q.Items.Ranges = nil
+	for _, n := range numbers {
+		q.Items.Ranges = append(q.Items.Ranges, Range{First: n, Step: 1, Count: 1})
+	}
+	return q
+}
+
+func TestResubmit_DropsUnsuccessfulMissingItems(t *testing.T) {
+	r := newRig(t)
+	r.submit(listed("a", DropUnsuccessful, []int64{1, 2, 3, 4}))
+	r.submit(byItem("next", 1, "a"))
+	must(r.CancelTasks(r.now, CancelTasksRequest{Batch: "a", Tasks: []Span{{First: 4, Last: 4}}}))
+	r.turn(false)
+	r.runAll(2, 3)
+
+	r.submit(listed("a", DropUnsuccessful, []int64{3, 5}))
+	r.runAll()
+	r.want("a", status.BatchFailed, 2, 1, 0)
+
+	r.started(r.Retry(r.now, RetryRequest{Batch: "a"}))
+	if runs := r.runAll(); runs != 2 {
+		t.Errorf("%d tasks ran, want the listed failure and the next batch", runs)
+	}
+	r.want("a", status.BatchDone, 3, 0, 0)
+
+	page, _, _ := r.Tasks(nil, TasksRequest{Batch: "a", From: 2, To: 2, Output: true})
+	if len(page.Tasks) != 1 || page.Tasks[0].State != Dropped || page.Tasks[0].ExitCode != 1 {
+		t.Errorf("the dropped failure is %+v", page.Tasks)
+	}
+
+	r.submit(listed("a", KeepMissing, []int64{5}))
+	r.want("a", status.BatchFailed, 3, 1, 1)
+
+	r.submit(listed("a", DropUnsuccessful, []int64{5}))
+	r.started(r.Retry(r.now, RetryRequest{Batch: "a", RerunID: "again"}))
+	if runs := r.runAll(); runs != 3 {
+		t.Errorf("%d tasks ran again", runs)
+	}
+
+	r.submit(listed("a", DropUnsuccessful, []int64{4}))
+	r.runAll()
+	r.want("a", status.BatchDone, 4, 0, 0)
+}
+
+func TestResubmit_QueuedMissingItems(t *testing.T) {
+	r := newRig(t)
+	r.submit(listed("a", DropUnsuccessful, []int64{1, 2, 3}))
+	if s := r.submit(listed("a", DropUnsuccessful, []int64{3, 4})); s.MissingQueued != 2 || s.Changed != 0 || len(r.tasks) != 4 {
+		t.Errorf("got %+v and %d tasks", s, len(r.tasks))
+	}
+
+	late := outcome(r.tasks[wire.StrKey("a#1-1")], false)
+	r.running = map[wire.Key]bool{wire.StrKey("a#1-1"): true}
+	r.submit(listed("a", DropMissing, []int64{3, 4}))
+	r.Report(r.now, "w", late)
+	r.turn(false)
+
+	if runs := r.runAll(); runs != 2 {
+		t.Errorf("%d tasks ran", runs)
+	}
+	r.want("a", status.BatchDone, 2, 0, 0)
+}
+
+func TestResubmit_RepeatsStepWhoseInputsChanged(t *testing.T) {
+	one, two := []int64{1}, []int64{1, 2}
+	grow := func(r *rig) { r.submit(listed("a", DropUnsuccessful, []int64{1, 2, 3})) }
+	for name, c := range map[string]struct {
+		change func(r *rig)
+		items  []int64
+		runs   int
+	}{
+		"nothing changed":    {func(r *rig) { r.submit(listed("a", DropUnsuccessful, two)) }, one, 0},
+		"more items":         {grow, one, 1},
+		"more items in both": {grow, two, 1},
+		"dropped results":    {func(r *rig) { r.submit(listed("a", DropMissing, one)) }, two, 2},
+		"run again":          {func(r *rig) { r.started(r.Retry(r.now, RetryRequest{Batch: "a", RerunID: "again"})) }, two, 2},
+		"deleted and new": {func(r *rig) {
+			must(r, r.Delete([]int64{1}))
+			grow(r)
+		}, one, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.submit(listed("a", DropUnsuccessful, two))
+			r.submit(listed("step", DropUnsuccessful, one, "a"))
+			r.runAll()
+
+			c.change(r)
+			r.runAll()
+			r.restart(len(r.records))
+
+			for _, want := range []int{c.runs, 0} {
+				r.submit(listed("step", DropUnsuccessful, c.items, "a"))
+				if runs := r.runAll(); runs != want {
+					t.Errorf("%d tasks ran, want %d", runs, want)
+				}
+				r.want("step", status.BatchDone, len(c.items), 0, 0)
+			}
+		})
+	}
+}
+
+func TestRetry_IsDelayedOutsideTheLimit(t *testing.T) {
+	r := newRig(t)
+	r.submit(request("a", 2, Options{Retries: 2, Limit: 1}))
+
+	failure := outcome(r.tasks[wire.StrKey("a#1-1")], true)
+	failure.Host = "node"
+	r.Report(r.now, "w", failure)
+	r.turn(false)
+
+	r.Report(r.now, "w", outcome(r.tasks[wire.StrKey("a#1-2")], false))
+	r.QueueRetries(r.now.Add(firstRetryDelay / 2))
+	r.turn(false)
+	if len(r.tasks) > 0 || r.Settled(nil) {
+		t.Fatalf("during the delay, the tasks are %v", r.tasks)
+	}
+
+	r.QueueRetries(r.now.Add(firstRetryDelay))
+	if e := r.Start(1, false); len(e) != 1 || !slices.Equal(e[0].FailedAt, []state.Location{{Worker: "w", Host: "node"}}) {
+		t.Errorf("got %+v", e)
 	}
 }

@@ -62,3 +62,25 @@ func (set spanSet) complement(count int) (others spanSet) {
 	}
 	return others
 }
+
+// countAfter returns the number of tasks in the set with a higher index.
+func (set spanSet) countAfter(index int) (n int) {
+	for _, s := range set {
+		n += max(s.Last-max(s.First-1, index), 0)
+	}
+	return n
+}
+
+// without returns the tasks of a batch with count tasks that are in set, but not in other.
+func (set spanSet) without(other spanSet, count int) spanSet {
+	return newSpanSet(set.complement(count), other).complement(count)
+}
+
+// add appends an index that is higher than all in the set.
+func (set spanSet) add(index int) spanSet {
+	if n := len(set); n > 0 && set[n-1].Last == index-1 {
+		set[n-1].Last = index
+		return set
+	}
+	return append(set, Span{First: index, Last: index})
+}

@@ -65,7 +65,10 @@ func (m *Machine) Starting() bool {
 
 // HasBacklog reports whether some batch will add more tasks to the scheduler. It is called on every
 // tick, so its cost does not depend on the number of settled batches.
-func (m *Machine) HasBacklog() bool { return m.waiting > 0 || m.Starting() }
+func (m *Machine) HasBacklog() bool {
+	isDelaying := func(b *batch) bool { return len(b.delayed) > 0 }
+	return m.waiting > 0 || m.Starting() || slices.ContainsFunc(m.delaying, isDelaying)
+}
 
 // nextIndex returns the next task to start. There must be one.
 func (b *batch) nextIndex() int {
@@ -79,7 +82,8 @@ func (b *batch) nextIndex() int {
 			b.next++
 		}
 
-		if _, active := b.active[index]; !active && b.isUnfinished(index) {
+		_, active := b.active[index]
+		if _, delayed := b.delayed[index]; !active && !delayed && b.isUnfinished(index) {
 			return index
 		}
 	}
@@ -120,6 +124,7 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 
 	e.Tasks = append(e.Tasks, d)
 	e.Retried = append(e.Retried, int(b.task(index).failures) < b.Options.Retries)
+	e.FailedAt = append(e.FailedAt, b.failedAt(index))
 	e.Items = append(e.Items, &wire.BatchItem{
 		Task:        wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
 		BatchName:   b.Name,

@@ -153,6 +153,10 @@ func (s *Session) runBatches() {
 		}
 		b.messages = nil
 
+		for _, r := range s.machine.TakeNewRests() {
+			b.machine.WarnOfRest(s.now, r)
+		}
+
 		s.saveBatches()
 		s.startBatchTasks()
 		s.revivePools()
@@ -241,6 +245,7 @@ func (s *Session) tickBatches() {
 	}
 
 	b.machine.RecordRuns(s.now, s.machine.BatchRuns())
+	b.machine.QueueRetries(s.now)
 
 	if s.now.After(b.nextExpiry) {
 		b.machine.Expire(s.now)

@@ -33,6 +33,11 @@ func (s *Session) BatchProblems() (problems []status.Reason) {
 			"batches are not being saved: %v", p).
 			WithAdvice("Do not restart the scheduler until this is resolved, or finished commands run again."))
 	}
+
+	for _, r := range s.machine.Rests() {
+		problems = append(problems, status.NewReason("resting-worker", status.Problem, "%v", r.String()).
+			WithAdvice("Check that host's mounts, disks and software. It gets a task now and then, and more once one succeeds."))
+	}
 	return append(problems, s.batches.machine.Problems()...)
 }
 

@@ -44,7 +44,7 @@ func (l *link) sendIfSupported(ctx context.Context, r *request, payload []byte) 
 	if err != nil && !errors.Is(err, knownerrors.ErrUnknownOperation) {
 		return nil, err
 	}
-	if version < batch.Version {
+	if version < batch.VersionFor(r.needs) {
 		err := fmt.Errorf("the cluster runs an earlier release of gdask, which does not support %s; "+
 			"once its batches have finished, stop it with `gdask stop`, and try again with this release",
 			strings.Join(r.needs, ", "))

@@ -36,7 +36,7 @@ func (c *Check) Run(batches []batch.Summary) (found bool) {
 	for i := range batches {
 		b := &batches[i]
 		c.budget = quickBytes / int64(len(batches))
-		isSuspect := !c.Thorough && b.Settled() && c.checkFrom(b, b.Tasks-quickTasks/len(batches))
+		isSuspect := !c.Thorough && b.Settled() && c.checkFrom(b, b.Tasks+b.Dropped-quickTasks/len(batches))
 		if !isSuspect && !c.Thorough {
 			continue
 		}

@@ -43,6 +43,10 @@ type Batch struct {
 	// not wait for them again until it gets more work itself.
 	Outdated []int64 `msgpack:"outdated,omitempty"`
 
+	// InputsReplaced is set once a batch in Outdated has lost results that this one may have read,
+	// rather than only gained more.
+	InputsReplaced bool `msgpack:"inputs_replaced,omitempty"`
+
 	// WasSingle is set if items were added before the batch's only task had finished. Its
 	// tasks keep the keys of such a batch.
 	WasSingle bool `msgpack:"was_single,omitempty"`
@@ -116,6 +120,7 @@ type BatchEvent struct {
 	Resume   *BatchResume   `msgpack:"resume,omitempty"`
 
 	CancelTasks []BatchSpan `msgpack:"cancel_tasks,omitempty"`
+	Warning     string      `msgpack:"warning,omitempty"` // about the whole batch
 	Overlap     int         `msgpack:"overlap,omitempty"` // index of a task that two workers may have run at once
 }
 
@@ -135,8 +140,9 @@ type BatchLoss struct {
 // BatchResume queues the cancelled tasks again, with new options.
 type BatchResume struct {
 	Options BatchOptions `msgpack:"options"`
-	Failed  bool         `msgpack:"failed,omitempty"` // the failed tasks too
-	Except  []BatchSpan  `msgpack:"except,omitempty"` // tasks that stay cancelled
+	Failed  bool         `msgpack:"failed,omitempty"`  // the failed tasks too
+	Except  []BatchSpan  `msgpack:"except,omitempty"`  // tasks that stay cancelled
+	Dropped []BatchSpan  `msgpack:"dropped,omitempty"` // all tasks that no longer run or count
 }
 
 // BatchAttempt is the state of a task after an attempt.
