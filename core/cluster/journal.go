@@ -130,6 +130,7 @@ func (p *workerPool) save() {
 		Manager:     s.Manager,
 		Scheduler:   s.worker.Scheduler,
 		Environment: s.environment,
+		HasRun:      p.state.HasRun,
 		Size:        sizeOf(p.state.Target, p.adapting),
 		Configured:  sizeOf(s.Workers, s.Adapt),
 	}}
@@ -209,6 +210,9 @@ func (p *workerPool) firstEvent(workers int) pool.Event {
 	}
 
 	e := pool.Restore{Target: workers, Exited: true}
+	if old := p.settings.previous; old != nil && old.Environment == p.settings.environment {
+		e.HasRun = old.HasRun
+	}
 	if p.saved.id != "" {
 		e.LastJob = p.saved.LastJob
 		e.Jobs = p.saved.jobs

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/gdask"
@@ -192,6 +193,16 @@ func TestTakeOver_OtherEnvironment(t *testing.T) {
 		j.takeOver(s)
 		if s.hasAdoptedJobs() != adopts {
 			t.Errorf("with environment %q, adopted is %v", environment, !adopts)
+		}
+	}
+}
+
+func TestFirstEvent_KeepsHasRunUnlessEnvironmentChanged(t *testing.T) {
+	for environment, want := range map[string]bool{"before": true, "after": false} {
+		previous := &savedPool{Pool: record.Pool{Environment: "before", HasRun: true}}
+		p := &workerPool{journal: &poolJournal{resumed: true}, settings: poolSettings{previous: previous, environment: environment}}
+		if got := p.firstEvent(1).(pool.Restore).HasRun; got != want {
+			t.Errorf("%s: got %v", environment, got)
 		}
 	}
 }

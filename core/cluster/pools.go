@@ -31,7 +31,7 @@ func (c *LocalCluster) Pools() []scaling.Pool {
 			Workers:     s.Workers,
 			Decisions:   s.Decisions,
 			Adaptive:    p.adaptive(),
-			Paused:      s.Paused || s.Rejected, // clients stop waiting for workers in both cases
+			Paused:      s.Paused || s.Rejected || s.BackingOff, // clients stop waiting for workers in all cases
 			Problem:     cmp.Or(s.StartProblem, s.ScaleDownProblem, s.ManagerProblem),
 		}
 	}

@@ -138,7 +138,7 @@ func (p *workerPool) failure(s *pool.State) error {
 
 	// A local worker that failed to start would fail again, so report it without waiting
 	// for the retries.
-	if s.StartProblem != "" && ((s.Paused && !s.ReadingLog) || s.Rejected || p.settings.isLocal()) {
+	if s.StartProblem != "" && ((s.Paused && !s.ReadingLog) || s.Rejected || s.BackingOff || p.settings.isLocal()) {
 		text = s.StartProblem
 	}
 

@@ -108,9 +108,14 @@ func shareJobs(pools []*workerPool, described []state.WorkerPool, loads []state.
 			budgets[key] = &jobBudget{tenants: map[string]bool{}}
 		}
 
-		// Jobs that are never released must not keep other pools waiting.
+		// Jobs that are never released, or that fail to start, must not keep other pools waiting.
+		snapshot := p.snapshot()
+		jobs := snapshot.Target
+		if snapshot.BackingOff {
+			jobs = len(snapshot.Workers)
+		}
 		if o := p.adaptive(); o != nil && !described[i].Paused {
-			budgets[key].add(p.settings.sharing.Tenant, p.snapshot().Target-o.Minimum, described[i].Maximum)
+			budgets[key].add(p.settings.sharing.Tenant, jobs-o.Minimum, described[i].Maximum)
 		}
 	}
 

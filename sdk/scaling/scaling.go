@@ -51,7 +51,7 @@ type Pool struct {
 	Workers     []Worker   `json:"workers"`
 	Adaptive    *Adaptive  `json:"adaptive,omitempty"`  // nil if the pool is scaled manually
 	Problem     string     `json:"problem,omitempty"`   // why the pool cannot reach its target
-	Paused      bool       `json:"paused,omitempty"`    // paused after failures; refused submissions are still retried
+	Paused      bool       `json:"paused,omitempty"`    // workers keep failing; Problem says whether the pool still retries
 	Decisions   []Decision `json:"decisions,omitempty"` // most recent decisions, oldest first
 }
 

@@ -7,13 +7,14 @@ import (
 
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/retry"
+	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// replaceBackoff is the delay before replacing a worker. It needs no limit, since the pool pauses after maxFailures.
-var replaceBackoff = retry.Policy{Initial: initialDelay}
+// replaceBackoff is the delay before replacing a worker.
+var replaceBackoff = retry.Policy{Initial: initialDelay, Max: 2 * time.Minute}
 
-// failures tracks consecutive unexpected worker exits. After maxFailures, the pool pauses
-// until it is revived or scaled manually.
+// failures tracks consecutive unexpected worker exits. After maxFailures, a pool that has never had a worker is
+// probably misconfigured, and pauses until it is revived or scaled manually. Any other pool only backs off.
 type failures struct {
 	count   int
 	attempt int       // newest attempt at the last failure; workers started by then are not counted again
@@ -22,7 +23,20 @@ type failures struct {
 	text    string // latest reason; "" once all workers have started
 
 	startText string // latest reason if that worker never joined; "" once another has
-	pauseText string // one line about the pause; "" until the log is read
+	summary   string // one line about repeated failures; "" until the log is read, and once a worker has joined
+}
+
+// noteJoin records that the pool's workers can start. It ends a pause, since jobs on a broken node can fail
+// several times before those on healthy nodes have joined.
+func (p *Pool) noteJoin() {
+	if p.failure.paused {
+		p.failure.text = ""
+	}
+
+	p.hasRun = true
+	p.failure.paused = false
+	p.failure.startText = ""
+	p.failure.summary = ""
 }
 
 func (e Revive) apply(p *Pool) {
@@ -60,15 +74,15 @@ func (p *Pool) countFailure(w *worker, reason string) {
 		return
 	}
 
-	failure.paused = true
+	failure.paused = !p.hasRun
 	for _, w := range p.workers {
-		if !w.submitted && w.stage == stageNeeded {
+		if failure.paused && !w.submitted && w.stage == stageNeeded {
 			p.stopWorker(w, "pool is paused")
 		}
 	}
 
 	if p.readLog.busy {
-		return // the pause is reported when the log arrives
+		return // the failure is reported when the log arrives
 	}
 
 	p.readLog.busy = true
@@ -91,20 +105,30 @@ func (p *Pool) hasStableWorker(w *worker) bool {
 
 func (e LogRead) apply(p *Pool) {
 	p.readLog.busy = false
-	if !p.failure.paused {
-		return // the pool was revived or scaled in the meantime
+	failure := &p.failure
+	if failure.count < maxFailures || failure.text == "" {
+		return // the pool was revived, was scaled or reached its target in the meantime
 	}
 
 	const briefLines = 3
-	p.failure.pauseText = fmt.Sprintf("stopped starting workers after %d failures: %s", maxFailures, p.failure.text)
+	brief := failure.text
 	if len(e.Lines) > 0 {
-		p.failure.pauseText += "; last output: " + strings.Join(e.Lines[max(0, len(e.Lines)-briefLines):], " | ")
-		p.failure.text += "; last output:\n  " + strings.Join(e.Lines, "\n  ")
+		brief += "; last output: " + strings.Join(e.Lines[max(0, len(e.Lines)-briefLines):], " | ")
+		failure.text += "; last output:\n  " + strings.Join(e.Lines, "\n  ")
 	}
 
-	p.failure.text = fmt.Sprintf("stopped starting workers after %d consecutive failures; "+
-		"scale the pool to retry; last failure: %s", maxFailures, p.failure.text)
-	p.log(Error, "%s", p.failure.text)
+	if !failure.paused {
+		failure.summary = fmt.Sprintf("workers have failed %d times in a row; trying again in %s; last failure: %s",
+			failure.count, units.FormatDuration(replaceBackoff.Delay(failure.count-1)), brief)
+		failure.text = failure.summary
+		p.log(Warn, "%s", failure.summary)
+		return
+	}
+
+	failure.summary = fmt.Sprintf("stopped starting workers after %d failures: %s", maxFailures, brief)
+	failure.text = fmt.Sprintf("stopped starting workers after %d consecutive failures; "+
+		"scale the pool to retry; last failure: %s", maxFailures, failure.text)
+	p.log(Error, "%s", failure.text)
 }
 
 // clearFailure clears the failure reason once the pool has reached its target.
@@ -122,6 +146,7 @@ func (p *Pool) clearFailure() {
 
 	if connected >= p.target {
 		p.failure.text = ""
+		p.failure.summary = ""
 	}
 }
 

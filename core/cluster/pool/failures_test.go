@@ -109,3 +109,53 @@ func TestWaitReason_QueuedJob(t *testing.T) {
 		now = now.Add(briefQueueTime)
 	}
 }
+
+func TestPool_OutlastsFailedStartsOnceItHasRun(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		w := newWorld(t, remoteSettings(), 1)
+		w.apply(scaleTo(1))
+		w.run(time.Minute)
+
+		w.startFails = true
+		w.kill(clustermanager.NodeLost)
+		w.run(10 * time.Second)
+		if restarts {
+			w.sync()
+			w.restart(w.synced)
+		}
+
+		w.run(time.Hour)
+		s := w.p.State()
+		isExplained := strings.Contains(s.WaitReason, "trying again in 2m") && strings.Contains(s.WaitReason, "the last line")
+		if s.Paused || !s.BackingOff || !isExplained || len(w.jobs) > 40 {
+			t.Errorf("restarts %v: %d jobs, state %+v", restarts, len(w.jobs), s)
+		}
+
+		w.startFails = false
+		w.run(replaceBackoff.Max + 15*time.Second)
+		if s := w.p.State(); w.working() != "0" || s.BackingOff || s.WaitReason != "" || s.StartProblem != "" {
+			t.Errorf("restarts %v: after the outage: %+v", restarts, s)
+		}
+	}
+}
+
+func TestPool_LateJoinEndsPause(t *testing.T) {
+	w := newWorld(t, Settings{ListInterval: time.Second}, 1)
+	w.starts = time.Minute // the job on the healthy node
+	w.apply(scaleTo(1))
+	w.run(5 * time.Second)
+
+	w.starts = time.Second
+	w.startFails = true
+	w.apply(scaleTo(2))
+	w.run(40 * time.Second)
+	if s := w.p.State(); !s.Paused {
+		t.Fatalf("before the first worker: %+v", s)
+	}
+
+	w.startFails = false
+	w.run(time.Minute)
+	if s := w.p.State(); w.working() != "0 1" || s.Paused || s.StartProblem != "" {
+		t.Errorf("after the first worker: %+v", s)
+	}
+}

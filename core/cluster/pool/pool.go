@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// maxFailures is the number of consecutive worker failures after which the pool pauses.
+	// maxFailures is the number of consecutive worker failures after which the pool pauses or reports that it backs off.
 	maxFailures = 3
 
 	// initialDelay is the delay before replacing a worker that never joined. It doubles
@@ -161,6 +161,7 @@ type Pool struct {
 
 	warnedTimeLimit bool // the short time limit warning was logged
 
+	hasRun           bool // a worker has joined, in this process or an earlier one
 	failure          failures
 	rejection        rejections
 	revivals         int

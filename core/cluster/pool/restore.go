@@ -47,6 +47,7 @@ type Restore struct {
 	Target  int
 	LastJob int
 	Jobs    []record.Job
+	HasRun  bool // from [State]
 
 	// Exited means that the jobs are known to have exited with the earlier process. Their
 	// workers start again immediately, under the same names.
@@ -58,6 +59,7 @@ type Restore struct {
 
 func (e Restore) apply(p *Pool) {
 	p.jobs = e.LastJob
+	p.hasRun = e.HasRun
 	p.reservedNames = e.ReservedNames
 	p.setTarget(e.Target, "cluster restarted")
 

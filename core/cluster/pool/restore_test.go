@@ -11,7 +11,7 @@ import (
 
 // sync writes the pool to the journal.
 func (w *world) sync() {
-	w.synced = Restore{Target: w.p.target}
+	w.synced = Restore{Target: w.p.target, HasRun: w.p.State().HasRun}
 	w.synced.LastJob, w.synced.Jobs = w.p.Jobs()
 }
 

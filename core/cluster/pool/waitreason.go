@@ -12,7 +12,7 @@ const briefQueueTime = 5 * time.Second
 func (p *Pool) waitReason() string {
 	switch {
 	case p.failure.paused:
-		return cmp.Or(p.failure.pauseText, p.failure.text)
+		return cmp.Or(p.failure.summary, p.failure.text)
 	case p.problems.list != "":
 		return p.problems.list + "; retrying"
 	}
@@ -27,5 +27,5 @@ func (p *Pool) waitReason() string {
 	if p.rejection.text != "" {
 		return p.rejection.text + "; trying again within a minute"
 	}
-	return p.failure.startText
+	return cmp.Or(p.failure.summary, p.failure.startText)
 }

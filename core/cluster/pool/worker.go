@@ -137,7 +137,7 @@ func (p *Pool) updateMember(w *worker) {
 	case ok && m.Ready && (!p.settings.Supervised || !w.started.IsZero()):
 		if w.joined.IsZero() {
 			w.joined = p.now
-			p.failure.startText = ""
+			p.noteJoin()
 			if w.stage == stageStopping && w.cancelled.IsZero() && !p.closing {
 				// If it is surplus, it must now be retired first.
 				w.stage = stageNeeded
@@ -184,6 +184,12 @@ type State struct {
 	// callers should stop waiting for it.
 	Rejected bool
 
+	// BackingOff is like Rejected, for workers that keep failing in a pool that has had some.
+	BackingOff bool
+
+	// HasRun means that a worker has joined. The caller stores it for [Restore].
+	HasRun bool
+
 	// WaitReason tells users whose tasks have no worker what the pool is waiting for. It is
 	// empty while workers start normally.
 	WaitReason string
@@ -208,6 +214,8 @@ func (p *Pool) State() State {
 		ReadingLog:       p.readLog.busy,
 		Revivals:         p.revivals,
 		Rejected:         p.rejection.count >= maxFailures,
+		BackingOff:       !p.failure.paused && p.failure.summary != "",
+		HasRun:           p.hasRun,
 		WaitReason:       p.waitReason(),
 		ScaleDownProblem: p.scaleDownProblem,
 		ManagerProblem:   cmp.Or(p.problems.list, p.problems.cancel),

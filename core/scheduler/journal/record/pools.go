@@ -19,6 +19,8 @@ type Pool struct {
 	Group string `msgpack:"group,omitempty"` // see BatchRequest
 
 	Environment string `msgpack:"environment,omitempty"` // ID of the Python environment that its jobs start with
+
+	HasRun bool `msgpack:"has_run,omitempty"` // one of its workers has joined, so failed starts do not pause it
 }
 
 // PoolSize says how many workers a pool should have.
