@@ -131,3 +131,17 @@ func TestBackgroundPools_ShareMaximum(t *testing.T) {
 	spawn(t, "adapt", u.cluster().Address, "cpu=0:2").result(t).want(t, exitOK)
 	waiting.result(t).want(t, exitOK, "1 done")
 }
+
+func TestBackgroundPools_SlurmOutlivesDirectory(t *testing.T) {
+	slurmtest.Start(t, 2)
+	u := newBackgroundUser(t)
+	trial := t.TempDir()
+	u.submitIn(trial, nil, "--cluster=slurm", "--", "true").want(t, exitOK)
+	if err := os.RemoveAll(trial); err != nil {
+		t.Fatal(err)
+	}
+
+	// The first batch shares the pool of the removed directory, and the second needs a new job.
+	u.submitIn(u.home, nil, "--cluster=slurm", "--timeout=1m", "--", "true").want(t, exitOK)
+	u.submitIn(u.home, nil, "--cluster=slurm", "--timeout=1m", "--threads=2", "--", "true").want(t, exitOK)
+}

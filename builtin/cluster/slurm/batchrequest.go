@@ -13,7 +13,7 @@ import (
 // Request is what one submitter adds to the configuration of a manager.
 type Request struct {
 	Environ   []string // for the Slurm commands and the jobs; nil means this process's
-	Directory string   // working directory of the jobs
+	Directory string   // working directory of the jobs, for as long as it exists
 
 	Partition, Account string // these override the configuration
 
@@ -51,7 +51,7 @@ func (e *TimeLimitError) Error() string {
 // applyTo adds the request to the options of a pool's jobs.
 func (r *Request) applyTo(s *jobSettings, pool clustermanager.Pool) {
 	if r.Directory != "" {
-		s.Options = append([]string{"--chdir=" + r.Directory}, s.Options...)
+		s.Options = append([]string{"--chdir=" + r.jobDirectory()}, s.Options...)
 	}
 	if r.Partition != "" {
 		s.Options = append(s.Options, "--partition="+r.Partition)

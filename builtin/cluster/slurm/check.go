@@ -22,7 +22,7 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	}
 
 	testArgs := append([]string{"--test-only"}, s.arguments()...)
-	_, refusal := run(ctx, jobEnvironment(m.config.environ(), nil), s.script(), "sbatch", testArgs...)
+	_, refusal := runIn(ctx, m.config.request.jobDirectory(), jobEnvironment(m.config.environ(), nil), s.script(), "sbatch", testArgs...)
 
 	args := []string{"--noheader", "--format=%P|%a|%l|%T"}
 	userOptions := s.settings.allOptions()
@@ -34,7 +34,7 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 		args = append(args, "--partition="+partition)
 	}
 
-	out, err := run(ctx, m.config.queryEnvironment(m.config.clusters()), "", "sinfo", args...)
+	out, err := run(ctx, m.config.queryEnvironment(m.config.clusters()), "sinfo", args...)
 	if err != nil && refusal != nil {
 		return clustermanager.Warning{Err: refusal}
 	}

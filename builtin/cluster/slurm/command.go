@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -13,11 +14,41 @@ import (
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/processlimits"
+	"github.com/gdask/gdask/sdk/helper/userdirs"
 )
 
-// run runs a Slurm command and returns its output.
-func run(ctx context.Context, env []string, input, name string, args ...string) (string, error) {
+// ownDirectory returns a working directory that does not disappear with one of the user's projects.
+func ownDirectory() string {
+	dir, err := userdirs.Cache("slurm")
+	if err != nil || os.MkdirAll(dir, 0o700) != nil {
+		return string(filepath.Separator)
+	}
+	return dir
+}
+
+// jobDirectory returns the directory in which sbatch runs and jobs start. That is the user's for as long as it exists,
+// because sbatch resolves relative paths in its options from there, and reports it as SLURM_SUBMIT_DIR.
+func (r *Request) jobDirectory() string {
+	dir := r.Directory
+	if dir == "" {
+		dir, _ = os.Getwd() // fails if it has been removed
+	}
+
+	info, err := os.Stat(dir)
+	if err != nil || !info.IsDir() {
+		return ownDirectory()
+	}
+	return dir
+}
+
+// run runs a Slurm command that queries or cancels jobs, and returns its output.
+func run(ctx context.Context, env []string, name string, args ...string) (string, error) {
+	return runIn(ctx, ownDirectory(), env, "", name, args...)
+}
+
+func runIn(ctx context.Context, dir string, env []string, input, name string, args ...string) (string, error) {
 	cmd := exec.Command(findCommand(env, name), args...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
+	cmd.Dir = dir
 	cmd.Env = env
 	cmd.Stdin = strings.NewReader(input)
 

@@ -40,7 +40,7 @@ func (c *config) listJobs(ctx context.Context) ([]slurmJob, error) {
 		args = append(args, "--noheader") // with clusters, the headers are needed for the cluster names
 	}
 
-	out, err := run(ctx, c.queryEnvironment(clusters), "", "squeue", args...)
+	out, err := run(ctx, c.queryEnvironment(clusters), "squeue", args...)
 	if err != nil {
 		return nil, err
 	}

@@ -175,7 +175,7 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 		return err
 	}
 
-	_, err = run(ctx, jobEnvironment(m.config.environ(), pool.Env), s.script(), "sbatch", s.arguments()...)
+	_, err = runIn(ctx, m.config.request.jobDirectory(), jobEnvironment(m.config.environ(), pool.Env), s.script(), "sbatch", s.arguments()...)
 	if err == nil {
 		m.expectChange()
 		m.follow(pool.ID, jobs)
@@ -323,7 +323,7 @@ func (m *manager) cancelJobs(ctx context.Context, jobs []slurmJob) error {
 	var errs []error
 	for cluster, jobNumbers := range numbers {
 		args := append([]string{"--quiet"}, jobNumbers...)
-		_, err := run(ctx, m.config.queryEnvironment(cluster), "", "scancel", args...)
+		_, err := run(ctx, m.config.queryEnvironment(cluster), "scancel", args...)
 		errs = append(errs, err)
 		m.expectChange()
 	}

@@ -478,3 +478,33 @@ func TestIsTemporary_DrainedNodes(t *testing.T) {
 		t.Errorf("drained nodes: %v", err)
 	}
 }
+
+func TestManager_JobDirectory(t *testing.T) {
+	slurmtest.Start(t, 1)
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	project := t.TempDir()
+	t.Chdir(project)
+	m := newTestManager(t, config{})
+
+	wantStartIn := func(job int, want string) {
+		t.Helper()
+
+		pool := newPool(fmt.Sprintf(`test . -ef %q && test . -ef "$SLURM_SUBMIT_DIR"`, want))
+		pool.ID += fmt.Sprint(job)
+		if err := m.Submit(t.Context(), pool, newJobs(job, 1)); err != nil {
+			t.Fatal(err)
+		}
+		if jobs := await(t, m, pool.ID, "the end", allFinished); jobs[0].Cause != clustermanager.Succeeded {
+			t.Errorf("not in %s: %+v", want, jobs)
+		}
+	}
+
+	wantStartIn(1, project)
+	if err := os.Remove(project); err != nil {
+		t.Fatal(err)
+	}
+	wantStartIn(2, ownDirectory())
+
+	m.config.request.Directory = project
+	wantStartIn(3, ownDirectory())
+}

@@ -169,3 +169,17 @@ func TestSession_GivesUp(t *testing.T) {
 		}
 	}
 }
+
+func TestHasRelativePaths_WordsOfOptions(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "nodes"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for value, want := range map[string]bool{`["--nodefile=nodes"]`: true, `["-F nodes"]`: true, `["--nodefile=/nodes"]`: false} {
+		l := &launch{Directory: dir, Values: map[string]string{"plugins.cluster.slurm.config.options": value}}
+		if got := l.hasRelativePaths(); got != want {
+			t.Errorf("%s: got %v", value, got)
+		}
+	}
+}

@@ -197,15 +197,20 @@ func (l *launch) differences(other *launch) []string {
 func (l *launch) hasRelativePaths() bool {
 	for key, value := range l.Values {
 		mayBePath := strings.Contains(key, "config") || strings.Contains(key, "secrets") || strings.Contains(key, "dir")
-		if !mayBePath || filepath.IsAbs(value) {
-			continue
-		}
-
-		if _, err := os.Stat(filepath.Join(l.Directory, value)); err == nil {
+		if mayBePath && l.namesRelativePath(value) {
 			return true
 		}
 	}
 	return false
+}
+
+// namesRelativePath reports whether a value, or a word in a list or an option, is a file in the working directory.
+func (l *launch) namesRelativePath(value string) bool {
+	words := strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(` =,"[]{}`, r) })
+	return slices.ContainsFunc(append(words, value), func(word string) bool {
+		_, err := os.Stat(filepath.Join(l.Directory, word))
+		return err == nil && !filepath.IsAbs(word)
+	})
 }
 
 // defaults returns environment variables for the keys that the user has not set in s.

@@ -280,7 +280,7 @@ func (l *launch) setContext(s *plugins.Settings, devices map[string]int) {
 		if class.Name() == slurm.Name {
 			s.BuiltinManagers[i] = slurm.NewFor(slurm.Request{
 				Environ:   s.Environ,
-				Directory: s.Directory,
+				Directory: l.Directory,
 				Partition: l.Needs.Partition,
 				Account:   l.Needs.Account,
 				GPUs:      devices,
