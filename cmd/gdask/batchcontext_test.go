@@ -54,3 +54,16 @@ func TestBatchContext_SlurmPrologue(t *testing.T) {
 	u.submitAfter("unset KEY; export DISPLAY=b CPATH=/b; umask 002", show, "--env=MODE=flag").
 		want(t, exitOK, "<||/module:/b|flag|0002|200>")
 }
+
+func TestBatchContext_OnlyGPUsOfJob(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	writeIn(t, u.home, "context.yaml", "{cluster: {n-workers: 1}, distributed: {worker: {resources: {GPU: 1}}}}")
+
+	const inJob = "export SLURM_JOB_ID=7; unset CUDA_VISIBLE_DEVICES"
+	const show = `echo "<$CUDA_VISIBLE_DEVICES>"`
+	u.submitAfter(inJob, show, "--gpus=1").want(t, 126, "Slurm job 7 has no GPU")
+	u.submitAfter(inJob, show, "--gpus=1", "--env=CUDA_VISIBLE_DEVICES=0").want(t, 126, "Slurm job 7 has no GPU")
+	u.submitAfter(inJob, show, "--resources=GPU=1").want(t, exitOK, "<>", "Slurm job 7 has no GPU")
+}

@@ -57,7 +57,7 @@ func (r *Request) gpuOptions(user []option, needed int) (options []string, count
 
 	for _, name := range []string{"gres", "gpus", "gpus-per-node", "gpus-per-task", "gpus-per-socket"} {
 		entries := strings.Split(valueOf(name), ",")
-		i := slices.IndexFunc(entries, func(e string) bool { return e != "" && (name != "gres" || strings.Contains(e, "gpu")) })
+		i := slices.IndexFunc(entries, func(e string) bool { return e != "" && (name != "gres" || isGPU(e)) })
 		if i < 0 {
 			continue
 		}
@@ -78,9 +78,17 @@ func (r *Request) gpuOptions(user []option, needed int) (options []string, count
 	}
 
 	if count < needed { // a second --gres replaces the first
-		return []string{"--gres=" + strings.TrimPrefix(valueOf("gres")+",gpu:", ",") + strconv.Itoa(needed)}, needed
+		others := slices.DeleteFunc(strings.Split(valueOf("gres"), ","), func(e string) bool { return e == "" || strings.EqualFold(e, "none") })
+		return []string{"--gres=" + strings.Join(append(others, "gpu:"+strconv.Itoa(needed)), ",")}, needed
 	}
 	return options, count
+}
+
+// isGPU reports whether an entry of --gres, name[:type][:count], requests GPUs. Sites also have names such as gpumem.
+func isGPU(entry string) bool {
+	entry = strings.TrimPrefix(strings.TrimPrefix(entry, "gres:"), "gres/")
+	name, _, _ := strings.Cut(entry, ":")
+	return name == "gpu"
 }
 
 // parseMebibytes parses an sbatch size, such as 512 or 4G. It returns 0 if the text is invalid.

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/gpus"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -111,7 +112,7 @@ func (g *gpu) available(ctx context.Context, info worker.Info) (devices []string
 	ctx, cancel := context.WithTimeout(ctx, time.Minute) // a broken driver can hang
 	defer cancel()
 
-	cmd := exec.CommandContext(ctx, "nvidia-smi", "--query-gpu=index", "--format=csv,noheader")
+	cmd := exec.CommandContext(ctx, "nvidia-smi", "-L")
 	cmd.WaitDelay = time.Second
 
 	out, err := cmd.Output()
@@ -119,7 +120,7 @@ func (g *gpu) available(ctx context.Context, info worker.Info) (devices []string
 		return nil, "", fmt.Errorf("cannot list GPUs with nvidia-smi: %w%s; set %s or plugins.worker.gpu.config.devices",
 			err, strings.TrimRight(" "+string(out), " \n"), visibleDevices)
 	}
-	return strings.Fields(string(out)), "nvidia-smi", nil
+	return gpus.ParseListing(string(out)), "nvidia-smi", nil
 }
 
 // endsDeviceList reports whether an entry names no GPU, which makes CUDA ignore the rest of the

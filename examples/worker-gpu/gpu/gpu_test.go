@@ -21,7 +21,8 @@ func TestMain(m *testing.M) { cluster.RunTests(m) }
 
 func TestDevice_Selection(t *testing.T) {
 	bin := t.TempDir()
-	if err := os.WriteFile(filepath.Join(bin, "nvidia-smi"), []byte("#!/bin/sh\necho 0; echo 1; echo 2\n"), 0o700); err != nil {
+	const script = "#!/bin/sh\nfor i in 0 1 2; do echo \"GPU $i: NVIDIA A100 (UUID: GPU-a$i)\"; done\n"
+	if err := os.WriteFile(filepath.Join(bin, "nvidia-smi"), []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
 

@@ -52,8 +52,28 @@ func Visible(environ []string) []string {
 	if devices, variable := Listed(environ); variable != "" {
 		return devices
 	}
-	return Indexes(len(installed()))
+	return ParseListing(listing())
 }
+
+// ParseListing returns the devices in the output of nvidia-smi -L. A GPU that is divided into MIG instances counts as those.
+func ParseListing(text string) []string {
+	uuids := uuidSyntax().FindAllString(text, -1)
+	if !slices.ContainsFunc(uuids, isMIG) {
+		return Indexes(len(uuids))
+	}
+
+	// Instances follow their GPU, and CUDA accepts only their UUIDs.
+	var devices []string
+	for i, uuid := range uuids {
+		isDivided := !isMIG(uuid) && i+1 < len(uuids) && isMIG(uuids[i+1])
+		if !isDivided {
+			devices = append(devices, uuid)
+		}
+	}
+	return devices
+}
+
+func isMIG(uuid string) bool { return strings.HasPrefix(uuid, "MIG-") }
 
 // Indexes returns the names of the first count devices.
 func Indexes(count int) []string {
@@ -86,30 +106,26 @@ func Select(source, devices []string) map[string]string {
 	return selected
 }
 
-var uuidSyntax = lazyregexp.New(`GPU-[\w-]+`)
+var uuidSyntax = lazyregexp.New(`(GPU|MIG)-[\w/-]+`)
 
-// installed returns the UUIDs of the NVIDIA devices that this process can access, by index.
-var installed = sync.OnceValue(func() (uuids []string) {
+// listing returns what nvidia-smi says about the NVIDIA devices that this process can access, or "" if it fails.
+var listing = sync.OnceValue(func() string {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // a broken driver can hang
 	defer cancel()
 
-	cmd := exec.CommandContext(ctx, "nvidia-smi", "--query-gpu=uuid", "--format=csv,noheader")
+	cmd := exec.CommandContext(ctx, "nvidia-smi", "-L")
 	cmd.WaitDelay = time.Second
 	output, err := cmd.Output()
 	if err != nil {
-		return nil
+		return ""
 	}
-
-	for line := range strings.Lines(strings.TrimSpace(string(output))) {
-		uuids = append(uuids, uuidSyntax().FindString(line))
-	}
-	return uuids
+	return string(output)
 })
 
 // identity returns the same name for a device's index, UUID and abbreviated UUID.
 func identity(device string) string {
-	for i, uuid := range installed() {
-		if uuid != "" && (device == strconv.Itoa(i) || strings.HasPrefix(uuid, device)) {
+	for i, uuid := range slices.DeleteFunc(uuidSyntax().FindAllString(listing(), -1), isMIG) {
+		if device == strconv.Itoa(i) || strings.HasPrefix(uuid, device) {
 			return uuid
 		}
 	}
