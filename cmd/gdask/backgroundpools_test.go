@@ -78,6 +78,7 @@ func TestBackgroundPools_Flags(t *testing.T) {
 	submit("--gpus=1", "-j2", "--", "true").want(t, exitFailed, "lower -j")
 	submit("--gpus=2", "--", "true").want(t, operate.ExitUsage, "shows 1 GPU")
 	submit("--partition=main", "--", "true").want(t, operate.ExitUsage, "add --cluster slurm")
+	submit("--sbatch=--qos=long", "--", "true").want(t, operate.ExitUsage, "add --cluster slurm")
 	submit("--worker-class=missing", "--", "true").want(t, exitFailed, "missing")
 }
 
@@ -144,4 +145,28 @@ func TestBackgroundPools_SlurmOutlivesDirectory(t *testing.T) {
 	// The first batch shares the pool of the removed directory, and the second needs a new job.
 	u.submitIn(u.home, nil, "--cluster=slurm", "--timeout=1m", "--", "true").want(t, exitOK)
 	u.submitIn(u.home, nil, "--cluster=slurm", "--timeout=1m", "--threads=2", "--", "true").want(t, exitOK)
+}
+
+func TestBackgroundPools_SbatchOptions(t *testing.T) {
+	slurmtest.Start(t, 2)
+	u := newBackgroundUser(t)
+	writeIn(t, u.home, "slurm.yaml", "{cluster: {manager: slurm}, plugins: {cluster: {slurm: {config: {options: [--comment=configured]}}}}}")
+	submit := func(flags ...string) result {
+		const show = `squeue -h -j "$SLURM_JOB_ID" -o '<%k>'`
+		return u.submitIn(u.home, nil, append(flags, "--config=slurm.yaml", "--", "sh", "-c", show)...)
+	}
+
+	submit("--sbatch=-Jname").want(t, operate.ExitUsage, "reserved by gdask")
+	submit("--sbatch=qos=long").want(t, operate.ExitUsage, "not one sbatch option")
+	submit("--sbatch=-pmain", "--partition=short").want(t, operate.ExitUsage, "conflicts")
+	submit("--sbatch=--mem=100", "--memory=500MiB").want(t, exitFailed, "--mem=100 is less than a task needs")
+	submit("--sbatch=--no-such-option").want(t, exitFailed, "--no-such-option")
+	submit("--name=a", "--sbatch=--comment=one, two", "--sbatch", "--nice=1").want(t, exitOK, "<one, two>")
+	submit().want(t, exitOK, "<configured>")
+	u.stop()
+
+	for _, c := range [][2]string{{"--all", "<one, two>"}, {"--sbatch=--comment=other", "<other>"}, {"--sbatch=", "<configured>"}} {
+		u.run("retry", "a", "--all", "--wait", c[0]).want(t, exitOK)
+		u.run("output", "a").want(t, exitOK, c[1])
+	}
 }

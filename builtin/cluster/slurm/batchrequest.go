@@ -15,7 +15,9 @@ type Request struct {
 	Environ   []string // for the Slurm commands and the jobs; nil means this process's
 	Directory string   // working directory of the jobs, for as long as it exists
 
-	Partition, Account string // these override the configuration
+	// These override the configuration.
+	Partition, Account string
+	Options            []string // for sbatch
 
 	// What a task needs. Options that request less are overridden.
 	Threads  int
@@ -48,11 +50,43 @@ func (e *TimeLimitError) Error() string {
 		"another partition", e.Source, e.Maximum, e.Wanted)
 }
 
+// CheckOptions returns an error that quotes the first of r.Options that sbatch must not get.
+func (r *Request) CheckOptions() error {
+	for _, text := range r.Options {
+		if !strings.HasPrefix(strings.TrimSpace(text), "-") || strings.Contains(text, " --") {
+			return fmt.Errorf("%q is not one sbatch option; repeat the flag for each, as in --sbatch=--qos=long", text)
+		}
+
+		for _, o := range parseOption(text) {
+			if hint := hintForOption(o); hint != "" {
+				return fmt.Errorf("%q is reserved by gdask; remove it: %s", text, hint)
+			}
+			if (o.name == "partition" && r.Partition != "") || (o.name == "account" && r.Account != "") {
+				return fmt.Errorf("%q conflicts with the batch's --%s; use only that flag", text, o.name)
+			}
+		}
+	}
+	return nil
+}
+
+// checkSizes returns an error if a job's options override one of r.Options, which means that it is too small.
+func (r *Request) checkSizes(job []option) error {
+	requested := (&jobSettings{Options: r.Options}).allOptions()
+	for _, kind := range []optionKind{cpuOptions, memoryOptions, timeOptions} {
+		o, isRequested := kind.lastOption(requested)
+		if final, _ := kind.lastOption(job); isRequested && o != final {
+			return fmt.Errorf("--%s=%s is less than a task needs; raise it to %s, or remove it", o.name, o.value, final.value)
+		}
+	}
+	return nil
+}
+
 // applyTo adds the request to the options of a pool's jobs.
 func (r *Request) applyTo(s *jobSettings, pool clustermanager.Pool) {
 	if r.Directory != "" {
 		s.Options = append([]string{"--chdir=" + r.jobDirectory()}, s.Options...)
 	}
+	s.Options = append(s.Options, r.Options...)
 	if r.Partition != "" {
 		s.Options = append(s.Options, "--partition="+r.Partition)
 	}

@@ -21,11 +21,15 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 		return err
 	}
 
+	userOptions := s.settings.allOptions()
+	if err := m.config.request.checkSizes(userOptions); err != nil {
+		return err
+	}
+
 	testArgs := append([]string{"--test-only"}, s.arguments()...)
 	_, refusal := runIn(ctx, m.config.request.jobDirectory(), jobEnvironment(m.config.environ(), nil), s.script(), "sbatch", testArgs...)
 
 	args := []string{"--noheader", "--format=%P|%a|%l|%T"}
-	userOptions := s.settings.allOptions()
 	partition, isSet := partitionOptions.last(userOptions)
 	if !isSet {
 		partition = cmp.Or(s.settings.Partition, m.config.getenv("SBATCH_PARTITION"))

@@ -39,6 +39,7 @@ var (
 		{names: []string{"requeue"}, hint: "gdask replaces workers whose node is lost"},
 		{names: []string{"wait"}, hint: "gdask waits for its jobs itself"},
 		{names: []string{"wrap"}, hint: "use prologue instead"},
+		{names: []string{"test-only", "help", "usage", "version"}, hint: "sbatch would submit no job"},
 	}
 )
 
@@ -165,6 +166,8 @@ func (s *jobSettings) allOptions() []option {
 // clusters returns the clusters that sbatch chooses from, in SLURM_CLUSTERS format, or ""
 // for the default cluster.
 func (c *config) clusters() string {
-	names, _ := clusterOptions.last(c.allOptions())
+	s := c.jobSettings
+	s.Options = slices.Concat(s.Options, c.request.Options)
+	names, _ := clusterOptions.last(s.allOptions())
 	return cmp.Or(names, c.getenv("SLURM_CLUSTERS"), c.getenv("SBATCH_CLUSTERS")) // same precedence as sbatch
 }

@@ -99,7 +99,11 @@ func (s *Session) checkJobs(ctx context.Context, l *launch) error {
 	if err != nil && slurm.IsTemporary(err) {
 		notes = []error{fmt.Errorf("warning: the batch will wait until Slurm runs its jobs: %w", loaded.Explain(err))}
 	} else if err != nil {
-		return fmt.Errorf("%w%s", loaded.Explain(err), flagHint(err))
+		hint := flagHint(err)
+		if len(l.Sbatch) > 0 {
+			hint += "; the batch has --sbatch " + strings.Join(l.Sbatch, " ")
+		}
+		return fmt.Errorf("%w%s", loaded.Explain(err), hint)
 	}
 
 	for _, note := range append(notes, loaded.TimeLimitNotes()...) {
@@ -111,6 +115,8 @@ func (s *Session) checkJobs(ctx context.Context, l *launch) error {
 // flagHint names the flags that could make sbatch accept a job.
 func flagHint(err error) string {
 	hints := []struct{ match, flags string }{
+		{"Invalid qos", "--sbatch=--qos=NAME"},
+		{"Invalid feature", "--sbatch=--constraint=FEATURE"},
 		{"gres", "--gpus or --partition"},
 		{"ime limit", "--time-limit or --partition"},
 		{"node configuration", "--threads, --memory, --gpus or --partition"},
@@ -143,6 +149,7 @@ func (l *launch) describeNeeds(o *cluster.LocalOptions) string {
 		}
 	}
 
+	parts = append(parts, l.Sbatch...)
 	if l.Remote {
 		parts = append(parts, withPrefixes(l.Environ, []string{"SBATCH_PARTITION=", "SBATCH_ACCOUNT="})...)
 	}

@@ -4,6 +4,7 @@ package connect
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -40,6 +41,7 @@ type Flags struct {
 	manager string
 
 	partition, account, class string
+	sbatch                    []string
 }
 
 // AddTo adds --scheduler-file to cmd, and the flags that choose workers if the command adds tasks.
@@ -52,6 +54,7 @@ func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 			"run in the background cluster, with workers from this `manager`: local, ssh, slurm, kubernetes or a plugin")
 		f.flags.StringVar(&f.partition, "partition", "", "Slurm `partition` of the batch's jobs")
 		f.flags.StringVar(&f.account, "account", "", "Slurm `account` to charge the batch's jobs to")
+		f.flags.StringArrayVar(&f.sbatch, "sbatch", nil, "pass this `option` to sbatch for the batch's jobs, as in --sbatch=--qos=long; repeatable")
 		f.flags.StringVar(&f.class, "worker-class", "",
 			"run the batch on workers of this `class`, or of a list such as audit,cache, in the background cluster")
 	}
@@ -78,7 +81,15 @@ func (f *Flags) backgroundFlag() string {
 			return "--" + name
 		}
 	}
+	if len(f.sbatchOptions()) > 0 {
+		return "--sbatch"
+	}
 	return ""
+}
+
+// sbatchOptions returns the values of --sbatch. An empty one only removes the batch's stored options.
+func (f *Flags) sbatchOptions() []string {
+	return slices.DeleteFunc(slices.Clone(f.sbatch), func(option string) bool { return option == "" })
 }
 
 // selectsWorkers reports whether the configuration asks for workers that another cluster may not have.
@@ -99,11 +110,17 @@ func (f *Flags) applyTo(r *record.BatchRequest, from origin) {
 	if f.manager != "" && f.manager != slurm.Name {
 		from.Partition = ""
 		from.Account = ""
+		from.Sbatch = nil
 	}
 
 	r.Partition = choose("partition", f.partition, from.Partition)
 	r.Account = choose("account", f.account, from.Account)
 	r.WorkerClass = choose("worker-class", f.class, from.WorkerClass)
+
+	r.Sbatch = f.sbatchOptions()
+	if from.isOwn && !f.flags.Changed("sbatch") {
+		r.Sbatch = from.Sbatch
+	}
 }
 
 // isBackgroundAddress reports whether the background cluster listens at address.

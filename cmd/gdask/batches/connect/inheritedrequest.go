@@ -128,6 +128,7 @@ func (s *Session) wanted(r *request, from origin) (*launch, error) {
 	request := &r.options.Request
 	s.flags.applyTo(request, from)
 	l.Class = request.WorkerClass
+	l.Sbatch = request.Sbatch
 
 	// Reuse the command's configuration, because loading it again would take a third of a submit's time.
 	if l.Manager == "" && l.Class == "" && from.group == nil && len(from.Files) == 0 {

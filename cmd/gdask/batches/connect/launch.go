@@ -51,7 +51,8 @@ type launch struct {
 
 	// For a group.
 	Group          string
-	Class          string // --worker-class
+	Class          string   // --worker-class
+	Sbatch         []string // --sbatch
 	Needs          needs
 	JobTime        time.Duration // time limit that suits Needs.TaskTime
 	LongestJob     time.Duration // see record.BatchRequest.JobTime
@@ -201,7 +202,7 @@ func (l *launch) hasRelativePaths() bool {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(l.Sbatch, l.namesRelativePath)
 }
 
 // namesRelativePath reports whether a value, or a word in a list or an option, is a file in the working directory.

@@ -36,7 +36,8 @@ type startupInfo struct {
 	schedulerfile.File
 	Pid         int    `json:"pid"`
 	Description string `json:"description"`
-	CPUs        string `json:"cpus,omitempty"` // see allowedCPUs
+	CPUs        string `json:"cpus,omitempty"`         // see allowedCPUs
+	KnowsSbatch bool   `json:"knows_sbatch,omitempty"` // false for a release that would ignore launch.Sbatch
 }
 
 // allowedCPUs returns this process's CPU affinity, such as 0-3, or "" if it is unknown.
@@ -98,7 +99,7 @@ func ServeInBackground(
 		watcher.Go(func() { l.expireGroups(watchCtx, dir, c) })
 
 		description := describe(c.Pools(), s.Options.Scheduler.IdleTimeout)
-		content := startupInfo{File: *f, Pid: os.Getpid(), Description: description, CPUs: allowedCPUs()}
+		content := startupInfo{File: *f, Pid: os.Getpid(), Description: description, CPUs: allowedCPUs(), KnowsSbatch: true}
 
 		started := *l
 		started.IsNew = false

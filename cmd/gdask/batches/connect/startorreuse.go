@@ -100,6 +100,18 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 		replace = replace || (!l.Remote && s.mustChangeCPUs(ctx, current))
 	}
 
+	if c := s.readStartupInfo(); len(l.Sbatch) > 0 && inUse && !current.stored && c != nil && !c.KnowsSbatch {
+		busy, err := unfinished(ctx, current.send, nil)
+		if err != nil {
+			return nil, err
+		}
+		if len(busy) > 0 {
+			return nil, fmt.Errorf("the background cluster is from an earlier release, which would ignore --sbatch; "+
+				"wait for its batches (%s), or use the Slurm manager's options in a configuration file", abbreviateNames(busy))
+		}
+		replace = true
+	}
+
 	if isLegacy && !replace {
 		if l.Remote && !s.flags.selectsCluster() {
 			s.notef("using the background cluster on %s", l.Values["cluster.manager"])

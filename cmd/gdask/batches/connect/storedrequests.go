@@ -76,6 +76,9 @@ func (l *launch) nameGroup() {
 	text := fmt.Sprintf("%q", values)
 	hasPrologue := l.Remote && strings.Contains(text, "prologue")
 	hasPlugin := strings.Contains(text, "worker-class") || strings.Contains(text, "preload")
+	if len(l.Sbatch) > 0 { // they count as configuration, and requests without them keep their names
+		text += fmt.Sprintf("%q", l.Sbatch)
+	}
 
 	var variables []string
 	for _, entry := range withoutPrefixes(l.Environ, shellVariables) {

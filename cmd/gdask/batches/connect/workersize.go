@@ -65,9 +65,14 @@ func (l *launch) setNeeds(configured cluster.LocalOptions, o *batch.Options) err
 	// The request reaches only the built-in manager, in the cluster's process.
 	manager := configured.Plugins.Managers[slurm.Name]
 	usesSlurm = usesSlurm && manager.Run == "" && !manager.Override
-	if !usesSlurm && r.Partition+r.Account != "" {
-		return usagef("--partition and --account apply only to the built-in Slurm manager; " +
+	if !usesSlurm && (r.Partition+r.Account != "" || len(r.Sbatch) > 0) {
+		return usagef("--partition, --account and --sbatch apply only to the built-in Slurm manager; " +
 			"add --cluster slurm, or remove them")
+	}
+
+	request := slurm.Request{Partition: r.Partition, Account: r.Account, Options: r.Sbatch}
+	if err := request.CheckOptions(); err != nil {
+		return usagef("invalid --sbatch: %w", err)
 	}
 
 	count := int(math.Ceil(o.Resources[gpus.Resource]))
@@ -109,7 +114,7 @@ var sizeOption = lazyregexp.New(`[\s"\[:](--(mem|time|cpus)|-[ct] ?\d)`)
 
 // dropMetNeeds forgets the sizes that would change no pool, so that more batches share workers.
 func (l *launch) dropMetNeeds(pools []cluster.PoolOptions) {
-	if sizeOption().MatchString(fmt.Sprint(l.Values)) {
+	if sizeOption().MatchString(fmt.Sprint(l.Values, l.Sbatch)) {
 		return
 	}
 
@@ -283,6 +288,7 @@ func (l *launch) setContext(s *plugins.Settings, devices map[string]int) {
 				Directory: l.Directory,
 				Partition: l.Needs.Partition,
 				Account:   l.Needs.Account,
+				Options:   l.Sbatch,
 				GPUs:      devices,
 				Threads:   l.Threads,
 				Memory:    l.Memory,

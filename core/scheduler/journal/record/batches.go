@@ -105,6 +105,8 @@ type BatchRequest struct {
 	Jobs        int    `msgpack:"jobs,omitempty"`
 	GPUs        int    `msgpack:"gpus,omitempty"`
 
+	Sbatch []string `msgpack:"sbatch,omitempty"` // the values of --sbatch
+
 	// JobTime is the longest time limit of the group's jobs, or 0 if it is unknown.
 	JobTime time.Duration `msgpack:"job_time,omitempty"`
 }
