@@ -175,3 +175,20 @@ func TestBatch_Views(t *testing.T) {
 	v.shows("status", exitOK, "Tasks: none", "2 next cancelled")
 	r.close(t)
 }
+
+func TestErrorsPage_CountsBatchFailures(t *testing.T) {
+	t.Parallel()
+
+	r := begin(t, environ(t, security.TokenEnv+"="+batchViewsToken), "--no-processes", "--n-workers=1", "--threads-per-worker=1",
+		"--dashboard-address=127.0.0.1:0", "--port=0")
+	v := batchViews{t, r.waitForOutput(t, "Scheduler at:"), strings.TrimSuffix(r.waitForOutput(t, "Dashboard at:"), "/status")}
+	r.waitForOutput(t, "Interrupt (Ctrl-C)")
+
+	v.as(batchViewsToken, "submit", "--name=old", "--wait", "--", "false").want(t, exitFailed)
+	v.as(batchViewsToken, "submit", "--name=scans", "--array=1-4", "--", "sh", "-c", "test $GDASK_INDEX = 4 && sleep 600").want(t, exitOK)
+	testprofile.Eventually(t, "three tasks have failed", func() bool {
+		return strings.Contains(v.as(batchViewsToken, "status").out, "3 erred")
+	})
+
+	v.page("/info/main/exceptions.html", "Erred tasks: 3<", "Batch 2 (scans): 3 of 4 failed", "Batch 1 (old) has finished: 1 of 1 failed")
+}

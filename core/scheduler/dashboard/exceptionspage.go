@@ -3,6 +3,7 @@ package dashboard
 import (
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -34,15 +35,17 @@ func (d *Dashboard) withClients(groups []status.ErrorGroup) (all []errorGroup) {
 
 func (d *Dashboard) exceptionsPage(ctx context.Context, _ pageRequest) (page, error) {
 	var data struct {
-		Groups []errorGroup
-		Erred  int
+		Groups  []errorGroup
+		Erred   int
+		Batches []status.Batch // those of the overview that have failed tasks
 	}
 
 	e, err := d.Errors(ctx, 0)
 	if err == nil {
 		err = d.loop.Read(ctx, func() {
 			data.Groups = d.withClients(e.Groups)
-			data.Erred = d.loop.Machine().Counts()[state.Erred]
+			data.Erred = taskStatsOf(d.loop).states[state.Erred.String()]
+			data.Batches = slices.DeleteFunc(d.loop.Session().BatchOverview(), func(b status.Batch) bool { return b.Failed == 0 })
 		})
 	}
 	return page{template: "exceptions", title: "Errors", data: data}, err
