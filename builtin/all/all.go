@@ -33,7 +33,7 @@ func Workers(reg *task.Registry, set *comm.Set) []*worker.Class {
 
 // Managers returns the built-in cluster managers.
 func Managers() []*clustermanager.Class {
-	return []*clustermanager.Class{kubernetes.New(), slurm.New(), ssh.New(), subprocess.New()}
+	return []*clustermanager.Class{kubernetes.New(), slurm.New(), slurm.NewAllocation(), ssh.New(), subprocess.New()}
 }
 
 // FindClass looks up a built-in worker class, comm protocol or cluster manager by kind

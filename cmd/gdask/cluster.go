@@ -116,7 +116,7 @@ func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 		f.String("adapt", "",
 			"scale the number of workers adaptively within this `range`, MINIMUM:MAXIMUM, such as 1:10; 1: means no upper limit")
 		f.String("cluster", "",
-			"cluster `manager` that starts the workers: local, subprocess, ssh, slurm, kubernetes or a plugin (default local)")
+			"cluster `manager` that starts the workers: local, subprocess, ssh, slurm, slurm-allocation, kubernetes or a plugin (default local)")
 		flagvalue.Bool(f, "processes", true, "run each worker in a separate process")
 		flagvalue.Bool(f, "no-processes", false, "run all workers in this process")
 	})

@@ -3,6 +3,9 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/gdask/gdask/sdk/helper/testing/slurmtest"
@@ -18,4 +21,85 @@ func TestSlurm_ShowsPendingWorkers(t *testing.T) {
 		"PartitionDown: the partition is unavailable; choose another partition")
 	command(t, environ(t), "explain", address).want(t, exitOK, "3 queued (Slurm job ")
 	r.close(t)
+}
+
+// inAllocation runs a Bash script in a job of three nodes, in which gdask is a function.
+func inAllocation(t *testing.T, script string) result {
+	t.Helper()
+
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	home := t.TempDir()
+	env := environ(t, commandEnv+"=1", "SELF="+self, "HOME="+home, "GDASK_CLUSTER__HOST=127.0.0.1", "SLURM_CONF="+os.Getenv("SLURM_CONF"))
+	job := writeIn(t, home, "job.sh", `#!/bin/bash
+gdask() { "$SELF" "$@"; }
+trap 'gdask stop background >/dev/null 2>&1' EXIT
+`+script)
+
+	r, files := runInProject(t, env, "sbatch --wait --quiet --nodes=3 --ntasks=6 --output=out --error=err "+job)
+	return result{r.code, files["out"], r.err + files["err"]}
+}
+
+func TestSlurm_FillsAllocation(t *testing.T) {
+	slurmtest.Start(t, 3)
+
+	// Each task waits for all others, so they must run at the same time.
+	r := inAllocation(t, `
+gdask submit --cluster slurm-allocation --array 1-6 --wait --timeout 1m --shell=bash -- \
+  'touch {}.on; until [ $(ls *.on | wc -l) = 6 ]; do sleep 0.1; done; srun --overlap -N1 -n1 -w $SLURMD_NODENAME printenv SLURMD_NODENAME' | sort
+squeue --noheader | wc -l
+gdask stop background >/dev/null
+gdask run --cluster slurm-allocation --no-dashboard -- "$SELF" workers --json | grep -c '"address"'`)
+	r.wantOut(t, exitOK, "node1\nnode1\nnode2\nnode2\nnode3\nnode3\n1\n3\n")
+	if strings.Contains(r.err, "only one machine") {
+		t.Errorf("got %s", r.err)
+	}
+}
+
+func TestSlurm_WarnsOfUnusedNodes(t *testing.T) {
+	slurmtest.Start(t, 3)
+
+	r := inAllocation(t, "gdask submit background --wait -- true; gdask run --n-workers=1 --no-dashboard -- true; gdask run --cluster=local --no-dashboard -- true")
+	if n := strings.Count(r.err, "this Slurm job has 3 nodes, but gdask uses only one"); r.code != exitOK || n != 2 {
+		t.Errorf("got %d warnings: %+v", n, r)
+	}
+
+	newBackgroundUser(t).run("submit", "--cluster=slurm-allocation", "--", "true").want(t, exitFailed, "run this inside sbatch or salloc")
+}
+
+func TestSlurm_SurvivesBrokenNode(t *testing.T) {
+	slurmtest.Start(t, 3)
+	u := newBackgroundUser(t)
+
+	// The first tasks on the healthy nodes last until the broken one has had its share.
+	const script = `if [ $SLURMD_NODENAME = node1 ]; then echo >>failures; exit 1; fi; until [ "$(cat failures | wc -l)" -ge 10 ]; do sleep 0.1; done`
+	u.run("submit", "--cluster=slurm", "-j6", "--array=1-60", "--retries=1", "--wait", "--timeout=2m", "--shell=sh", "--", script).
+		want(t, exitOK, "60 done")
+}
+
+func TestSubmit_ArrayMatchesSbatch(t *testing.T) {
+	slurmtest.Start(t, 1)
+	u := newBackgroundUser(t)
+
+	const job = `#!/bin/bash
+scratch=scratch/$SLURM_JOB_ID
+mkdir -p "$scratch"
+echo "$SLURM_ARRAY_TASK_ID of $SLURM_ARRAY_TASK_COUNT" >"$scratch/input"
+touch "$SLURM_ARRAY_TASK_ID.on"
+until [ -e 4.on ] && [ -e 7.on ]; do sleep 0.1; done
+mv "$scratch/input" "$SLURM_ARRAY_TASK_ID.out"
+rmdir "$scratch"
+`
+	path := writeIn(t, u.home, "job.sh", job)
+	_, want := runInProject(t, os.Environ(), "sbatch --wait --quiet --array=4-8:3 --mem=100 --output=/dev/null "+path)
+
+	u.run("submit", "--array=4-8:3", "-j2", "--wait", "--", "bash", path).want(t, exitOK, "its own SLURM_JOB_ID")
+	for _, name := range []string{"4.out", "7.out"} {
+		if got, _ := os.ReadFile(filepath.Join(u.home, name)); len(got) == 0 || string(got) != want[name] {
+			t.Errorf("%s has %q, and under sbatch %q", name, got, want[name])
+		}
+	}
 }

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -161,6 +163,12 @@ func startLocal(ctx context.Context, o LocalOptions, customize func(*LocalCluste
 		return nil, err
 	}
 	customize(c)
+
+	startsHere := func(p poolSettings) bool { return p.isLocal() && (p.Workers > 0 || p.Adapt != nil) }
+	isLocalByDefault := o.Manager == "" && len(c.settings) == 1 && startsHere(c.settings[0])
+	if warning := slurm.UnusedNodesWarning(os.Getenv); warning != "" && isLocalByDefault {
+		o.logger().Warn(warning)
+	}
 
 	c.releaseStartLock = releaseStartLock
 	if mainCalled.Load() { // Main cancels the program's context on hangup

@@ -51,7 +51,7 @@ type LocalOptions struct {
 	MemoryLimit string
 
 	// Manager is the cluster manager that starts the workers: "local" (the default),
-	// "subprocess", "ssh", "slurm", "kubernetes", or the name of a cluster plugin.
+	// "subprocess", "ssh", "slurm", "slurm-allocation", "kubernetes", or the name of a cluster plugin.
 	// Managers are configured in Plugins.Managers.
 	Manager string
 

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/cluster/adaptive"
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/machine"
@@ -167,6 +169,9 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 
 		if p.Adapt == nil {
 			p.Adapt = o.Adapt
+		}
+		if p.Manager == slurm.AllocationName && p.Workers == 0 && p.Adapt == nil {
+			p.Workers = slurm.AllocatedNodes(os.Getenv)
 		}
 		if p.Resources == nil {
 			p.Resources = o.Worker.Resources

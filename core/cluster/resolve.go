@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/plugins"
@@ -34,6 +35,13 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 	pools, poolsErr := o.pools()
 	isInProcess := !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.isInProcess() })
 	blockedErr := o.checkBlocked()
+
+	// Choosing this manager must be all that it takes. A token or certificates protect the address.
+	usesAllocation := slices.ContainsFunc(pools, func(p PoolOptions) bool { return p.Manager == slurm.AllocationName })
+	if usesAllocation && o.Host+o.Interface == "" && len(o.Scheduler.Listen) == 0 {
+		o.Host = "0.0.0.0"
+	}
+
 	addressErr := o.setAddress(isInProcess)
 	if err := errors.Join(deprecatedErr, blockedErr, poolsErr, addressErr); err != nil {
 		return o, nil, err

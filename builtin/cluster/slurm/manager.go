@@ -24,6 +24,9 @@
 //
 // All job state is stored in Slurm: each job's name contains its pool and job IDs, so a
 // restarted manager or cluster can adopt its jobs.
+//
+// A second manager, slurm-allocation, submits no jobs. Inside sbatch or salloc, it starts a
+// worker on each node of that job with srun.
 package slurm
 
 import (

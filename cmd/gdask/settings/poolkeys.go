@@ -36,9 +36,9 @@ const daskAdaptive = "distributed.adaptive"
 func (s *Settings) poolKeys(k *config.Keys) {
 	o := &s.Options
 	config.Var(k, "cluster.manager", `cluster manager that starts the workers: local or subprocess for this machine, `+
-		`ssh, slurm or kubernetes for other machines, or a plugin name; "" means local`, managerName, &o.Manager).
+		`ssh, slurm, slurm-allocation or kubernetes for other machines, or a plugin name; "" means local`, managerName, &o.Manager).
 		Matches(pluginNamePattern,
-			"must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
+			"must be local, subprocess, ssh, slurm, slurm-allocation, kubernetes or a plugin name of lowercase letters, digits and dashes")
 	s.adapt.keys(k, "cluster.adapt", daskAdaptive)
 
 	a := &s.adaptiveDefaults
@@ -102,10 +102,10 @@ func classVersions(v any) (string, error) {
 
 func (p *poolSettings) keys(k *config.Keys) {
 	config.Var(k, "manager",
-		"cluster manager that starts the pool's workers: local, subprocess, ssh, slurm, kubernetes or a plugin name",
+		"cluster manager that starts the pool's workers: local, subprocess, ssh, slurm, slurm-allocation, kubernetes or a plugin name",
 		managerName, &p.Manager).OrElse("cluster.manager").
 		Matches(pluginNamePattern,
-			"must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
+			"must be local, subprocess, ssh, slurm, slurm-allocation, kubernetes or a plugin name of lowercase letters, digits and dashes")
 
 	config.Var(k, "worker-class",
 		"built-in worker class, plugin, or Python class such as mypackage.MyClass, or a list of them, outermost first",

@@ -33,8 +33,8 @@ class Cluster(ClusterWithScheduler):
     >>> with Cluster("ssh", hosts=["node1", "node2"], send="environment") as cluster, Client(cluster) as client:
     ...     client.submit(sum, [1, 2]).result()
 
-    `manager` is "ssh", "slurm", "kubernetes", "local" or the name of a plugin. By default, gdask's
-    configuration selects it. These keyword arguments apply to every manager:
+    `manager` is "ssh", "slurm", "slurm-allocation", "kubernetes", "local" or the name of a plugin. By default,
+    gdask's configuration selects it. These keyword arguments apply to every manager:
 
     - Workers: `n_workers`, `threads_per_worker`, `memory_limit`, `resources`, `adapt`, `pools`, `time_limit`, `lifetime`,
       `lifetime_stagger`, `lifetime_restart`, `death_timeout`, `processes`, `local_directory`

@@ -51,7 +51,7 @@ func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 	operate.AddSchedulerFile(f.flags, &f.file)
 	if mayStart {
 		f.flags.StringVar(&f.manager, "cluster", "",
-			"run in the background cluster, with workers from this `manager`: local, ssh, slurm, kubernetes or a plugin")
+			"run in the background cluster, with workers from this `manager`: local, ssh, slurm, slurm-allocation, kubernetes or a plugin")
 		f.flags.StringVar(&f.partition, "partition", "", "Slurm `partition` of the batch's jobs")
 		f.flags.StringVar(&f.account, "account", "", "Slurm `account` to charge the batch's jobs to")
 		f.flags.StringArrayVar(&f.sbatch, "sbatch", nil, "pass this `option` to sbatch for the batch's jobs, as in --sbatch=--qos=long; repeatable")

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/vmihailenco/msgpack/v5"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/builtin/cluster/ssh"
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
@@ -247,6 +248,9 @@ func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 			continue
 		}
 
+		if manager == slurm.AllocationName { // it has a worker for each node
+			continue
+		}
 		if manager == ssh.Name { // each worker uses a whole host
 			set(key+"adapt", fmt.Sprint("0:", countHosts(s)), counts...)
 			continue

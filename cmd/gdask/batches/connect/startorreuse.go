@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
@@ -231,6 +232,11 @@ func (s *Session) announceGroup(l *launch, from origin, saved *launch, isAdded b
 	if l.LongestJob > 0 && l.LongestJob < l.Needs.TaskTime {
 		s.notef("warning: --time-limit is %v, but jobs last at most %v, so longer tasks will fail; "+
 			"lower --time-limit, or choose another --partition", l.Needs.TaskTime, l.LongestJob)
+	}
+
+	isLocalByDefault := !l.Remote && l.Manager == ""
+	if warning := slurm.UnusedNodesWarning(s.flags.program.Getenv); warning != "" && isLocalByDefault {
+		s.notef("warning: %s", warning)
 	}
 
 	place := l.Description

@@ -83,6 +83,15 @@ func (l *launch) setNeeds(configured cluster.LocalOptions, o *batch.Options) err
 		}
 	}
 
+	if configured.Pools[0].Manager == slurm.AllocationName && count > 0 && !declaresGPUs {
+		perNode := cmp.Or(l.getenv("SLURM_GPUS_ON_NODE"), l.getenv("SLURM_GPUS_PER_NODE"))
+		l.Needs.GPUs, _ = strconv.Atoi(perNode[strings.LastIndexByte(perNode, ':')+1:]) // may follow a type
+		if l.Needs.GPUs < count {
+			return usagef("a task needs %s, but this Slurm job has %d per node; request them with --gpus-per-node",
+				units.Count(count, "GPU"), l.Needs.GPUs)
+		}
+	}
+
 	// A plugin's class may declare GPUs itself, which a number for its pool would override.
 	hasPlugin := slices.ContainsFunc(configured.Pools, func(p cluster.PoolOptions) bool {
 		return cluster.HasCustomClass(p.WorkerClass) || p.WorkerClass == worker.Dask
@@ -123,7 +132,7 @@ func (l *launch) dropMetNeeds(pools []cluster.PoolOptions) {
 	hasMemory := true
 	hasTime := true
 	for _, p := range pools {
-		if p.Manager == ssh.Name || cluster.StartsHere(p.Manager) {
+		if p.Manager == ssh.Name || p.Manager == slurm.AllocationName || cluster.StartsHere(p.Manager) {
 			continue
 		}
 
@@ -133,7 +142,7 @@ func (l *launch) dropMetNeeds(pools []cluster.PoolOptions) {
 		hasTime = hasTime && state.UsableLifetime(p.TimeLimit) >= l.Needs.TaskTime
 	}
 
-	if hasThreads {
+	if hasThreads && (l.Needs.Jobs == 0 || pools[0].Manager != slurm.AllocationName) { // there, -j sets the threads
 		l.Threads = 1
 	}
 	if hasMemory {
@@ -227,7 +236,10 @@ func (l *launch) enlarge(p *cluster.PoolOptions) {
 			adapt.Maximum = 1
 		}
 	}
-	if !l.Remote || p.Manager == ssh.Name {
+	if p.Manager == slurm.AllocationName && jobs > 0 && p.Workers > 0 {
+		p.Threads = (jobs + p.Workers - 1) / p.Workers * l.Threads
+	}
+	if !l.Remote || p.Manager == ssh.Name || p.Manager == slurm.AllocationName {
 		return
 	}
 
@@ -301,7 +313,7 @@ func (l *launch) setContext(s *plugins.Settings, devices map[string]int) {
 	// These managers use the environment of their process.
 	managers := map[string]plugins.ManagerSettings{}
 	maps.Copy(managers, s.Managers)
-	for _, name := range []string{ssh.Name, kubernetes.Name} {
+	for _, name := range []string{ssh.Name, kubernetes.Name, slurm.AllocationName} {
 		manager := managers[name]
 		manager.Run = plugins.RunProcess
 		managers[name] = manager

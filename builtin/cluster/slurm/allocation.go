@@ -1,0 +1,228 @@
+package slurm
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/clustermanager"
+)
+
+// AllocationName is the name of the manager that runs workers as steps of the job that it runs in.
+const AllocationName = "slurm-allocation"
+
+// NewAllocation returns that manager's class.
+func NewAllocation() *clustermanager.Class {
+	return clustermanager.New(AllocationName, newAllocation, clustermanager.Version("1.0.0"))
+}
+
+// AllocatedNodes returns the number of nodes of the Slurm job that a process with this environment runs in, or 0.
+func AllocatedNodes(getenv func(name string) string) int {
+	n, _ := strconv.Atoi(getenv("SLURM_JOB_NUM_NODES"))
+	return n
+}
+
+// UnusedNodesWarning returns what to tell a user whose workers all start on this machine, or "".
+func UnusedNodesWarning(getenv func(name string) string) string {
+	inParallelStep := cmp.Or(getenv("SLURM_STEP_NUM_NODES"), "1") != "1" // the other nodes run the same command
+	if n := AllocatedNodes(getenv); n > 1 && !inParallelStep {
+		return fmt.Sprintf("this Slurm job has %d nodes, but gdask uses only one machine; "+
+			"to use all of them, choose the cluster manager %s, as in --cluster %[2]s", n, AllocationName)
+	}
+	return ""
+}
+
+// allocationConfig is the schema of plugins.cluster.slurm-allocation.config.
+type allocationConfig struct {
+	Options    []string `json:"options" doc:"additional srun options, such as --gres=gpu:4; they override the options that gdask sets"`
+	Executable string   `json:"executable" doc:"path to this program on the nodes; defaults to its path on this machine"`
+}
+
+type allocation struct {
+	clustermanager.JobTable[*step]
+	config *allocationConfig
+	slurm  config // for Slurm's commands
+	job    string // its ID
+	output io.Writer
+
+	submitting sync.Mutex
+	steps      []*step // that may be running; guarded by submitting
+}
+
+// step is the srun process of one worker.
+type step struct {
+	*clustermanager.Process
+	node, name string
+	signalled  atomic.Bool // Cancel has asked its worker to stop
+}
+
+var (
+	_ clustermanager.Checker       = (*allocation)(nil)
+	_ clustermanager.OutputPrinter = (*allocation)(nil)
+)
+
+func newAllocation(c *allocationConfig) (*allocation, error) {
+	if c.Executable != "" && !filepath.IsAbs(c.Executable) {
+		return nil, sdk.FieldErrorf("executable", "%q is not an absolute path; it must start with /", c.Executable)
+	}
+	return &allocation{config: c, job: os.Getenv("SLURM_JOB_ID"), output: io.Discard}, nil
+}
+
+// PrintTo implements clustermanager.OutputPrinter.
+func (a *allocation) PrintTo(out io.Writer) { a.output = out }
+
+// Check implements clustermanager.Checker.
+func (a *allocation) Check(ctx context.Context, _ clustermanager.Pool) error {
+	_, err := a.nodes(ctx)
+	return err
+}
+
+func (a *allocation) nodes(ctx context.Context) ([]string, error) {
+	list := os.Getenv("SLURM_JOB_NODELIST")
+	if a.job == "" || list == "" {
+		return nil, errors.New("SLURM_JOB_ID and SLURM_JOB_NODELIST are not set, so there is no allocation to use; " +
+			"run this inside sbatch or salloc, or choose the cluster manager slurm to submit jobs")
+	}
+
+	out, err := run(ctx, a.slurm.queryEnvironment(""), "scontrol", "show", "hostnames", list)
+	if err == nil && strings.TrimSpace(out) == "" {
+		err = fmt.Errorf("scontrol finds no nodes in SLURM_JOB_NODELIST (%s)", list)
+	}
+	return strings.Fields(out), err
+}
+
+// Submit implements clustermanager.Manager. Each worker goes to the node that has the fewest of its pool.
+func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
+	nodes, err := a.nodes(ctx)
+	if err != nil {
+		return err
+	}
+	if len(pool.Command) == 0 {
+		return fmt.Errorf("pool %s has no command", pool.ID)
+	}
+
+	program := a.config.Executable
+	if program == "" {
+		if program, err = sharedProgram(ctx, pool.Command[0]); err != nil {
+			return err
+		}
+	}
+	pool.Command = append([]string{program}, pool.Command[1:]...)
+
+	a.submitting.Lock()
+	defer a.submitting.Unlock()
+
+	a.steps = slices.DeleteFunc(a.steps, func(s *step) bool { return s.Status().State == clustermanager.Ended })
+	workers := map[string]int{}
+	for _, s := range a.steps {
+		if strings.HasPrefix(s.name, pool.ID+".") && !s.signalled.Load() {
+			workers[s.node]++
+		}
+	}
+
+	return a.Start(pool.ID, jobs, func(j clustermanager.Job) (s *step, err error) {
+		s = &step{name: jobName(pool.ID, j.ID, false)}
+		s.node = slices.MinFunc(nodes, func(x, y string) int { return workers[x] - workers[y] })
+		if s.Process, err = clustermanager.StartProcess(a.throughSrun(pool, s), j, a.output); err != nil {
+			return nil, err
+		}
+
+		workers[s.node]++
+		a.steps = append(a.steps, s)
+		go func() { // Close waits for the process
+			<-s.Done()
+			a.Notify()
+		}()
+		return s, nil
+	})
+}
+
+// throughSrun returns the pool with a command that runs its own as a step.
+func (a *allocation) throughSrun(pool clustermanager.Pool, s *step) clustermanager.Pool {
+	// srun would take this job's variables, such as SLURM_NTASKS, as options, and pass this machine's on.
+	command := []string{"env"}
+	for _, entry := range os.Environ() {
+		if name, _, _ := strings.Cut(entry, "="); isLocalVariable(name) || name == "SRUN_CPUS_PER_TASK" {
+			command = append(command, "-u", name)
+		}
+	}
+
+	command = append(command, "srun", "--jobid="+a.job, "--job-name="+s.name, "--nodelist="+s.node, "--nodes=1", "--ntasks=1",
+		"--whole", "--cpu-bind=none", // all that the job has on the node
+		"--overlap",  // the tasks may start steps too
+		"--mpi=none", // and they are not ranks
+		"--export=ALL", "--input=none", "--chdir="+a.slurm.request.jobDirectory())
+	for _, o := range a.config.Options {
+		command = append(command, optionWords(o)...)
+	}
+	pool.Command = append(command, pool.Command...)
+
+	env := map[string]string{}
+	for _, entry := range jobEnvironment(os.Environ(), pool.Env) {
+		name, value, _ := strings.Cut(entry, "=")
+		env[name] = value
+	}
+	pool.Env = env
+	return pool
+}
+
+// Cancel implements clustermanager.Manager. When srun gets SIGTERM it kills its step, so the signal goes through Slurm.
+func (a *allocation) Cancel(ctx context.Context, pool string, ids []string, grace time.Duration) error {
+	env := a.slurm.queryEnvironment("")
+	listed, _ := run(ctx, env, "squeue", "--steps", "--noheader", "--jobs="+a.job, "--format=%j %i") // the others are killed
+
+	numbers := []string{"--quiet", "--signal=TERM"}
+	var steps []*step
+	a.Lock()
+	for _, id := range ids {
+		s, ok := a.Find(pool, id)
+		_, rest, isListed := strings.Cut(listed, jobName(pool, id, false)+" ")
+		if ok && isListed {
+			numbers = append(numbers, strings.Fields(rest)[0])
+			steps = append(steps, s)
+		} else if ok {
+			s.End(clustermanager.Cancelled, grace)
+		}
+	}
+	a.Unlock()
+
+	for _, s := range steps {
+		s.signalled.Store(true)
+		time.AfterFunc(grace, func() { s.Process.End(clustermanager.Cancelled, grace) })
+	}
+	if len(steps) == 0 {
+		return nil
+	}
+
+	_, err := run(ctx, env, "scancel", numbers...)
+	return err
+}
+
+// End implements clustermanager.TableJob. It leaves a signalled worker its grace period.
+func (s *step) End(cause clustermanager.Cause, grace time.Duration) {
+	if !s.signalled.Load() {
+		s.Process.End(cause, grace)
+	}
+}
+
+// Status implements clustermanager.TableJob.
+func (s *step) Status() clustermanager.JobStatus {
+	status := s.Process.Status()
+	status.Host = s.node
+	status.Pid = 0 // that of srun, on this machine
+	if status.State == clustermanager.Ended && s.signalled.Load() {
+		status.Cause = clustermanager.Cancelled
+	}
+	return status
+}
