@@ -78,6 +78,14 @@ func TestCommands_RerunAfterWorkerExit(t *testing.T) {
 	}
 }
 
+func TestCommands_SuspensionExtendsTimeout(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+
+	// The last sleep gives a timer that expired meanwhile the time to fire.
+	f := shellCommand("", "kill -STOP $PPID; sleep 4; kill -CONT $PPID; sleep 0.2").Submit(c, gdask.Options{Timeout: 3 * time.Second})
+	must(t, errorOf(f.Result(ctx)))
+}
+
 func TestCommands_RejectedIfProgramsBanned(t *testing.T) {
 	o := oneWorkerProcess()
 	ctx := testContext(t, 90*time.Second)

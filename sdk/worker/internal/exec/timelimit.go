@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/sdk/internal/awake"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
@@ -30,15 +31,16 @@ const (
 
 // timeLimit enforces a run's timeout in three stages. First it cancels the function's
 // context. If the function does not return, it fails the task. Finally it frees the slot,
-// even though the function may still be running.
+// even though the function may still be running. Time for which the worker is suspended does not count.
 type timeLimit struct {
 	run     *Run
 	timeout time.Duration
 
 	mu        sync.Mutex
-	deadline  time.Time     // zero if a program host enforces the deadline
-	remaining time.Duration // time left while paused; otherwise 0
-	timer     *time.Timer
+	deadline  time.Time      // before any suspension; zero if a program host enforces the deadline
+	remaining time.Duration  // time left while paused; otherwise 0
+	expiry    *awake.Timer   // runs until the timeout, and is replaced after a pause
+	timer     *awake.Timer   // for the next stage
 	returned  bool           // the function has returned
 	abandoned bool           // the executor no longer waits for the function
 	overdue   *state.Overdue // set if the task was failed with the function still running
@@ -73,7 +75,8 @@ func (l *timeLimit) after(d time.Duration, next func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.returned {
-		l.timer = time.AfterFunc(d, next)
+		l.timer = awake.AfterFunc(d, next)
+		l.expiry = cmp.Or(l.expiry, l.timer)
 	}
 }
 
@@ -96,7 +99,7 @@ func (l *timeLimit) failTask() {
 		return
 	}
 	if l.awaited || time.Since(l.awaitedUntil) < stoppedGracePeriod {
-		l.timer = time.AfterFunc(returnGracePeriod, l.failTask)
+		l.timer = awake.AfterFunc(returnGracePeriod, l.failTask)
 		return
 	}
 
@@ -124,7 +127,7 @@ func (l *timeLimit) failTask() {
 	r.executor.settings.Post(done)
 
 	keepSlotFor := min(max(l.timeout, minSlotHold), maxSlotHold)
-	l.timer = time.AfterFunc(keepSlotFor, l.releaseSlot)
+	l.timer = awake.AfterFunc(keepSlotFor, l.releaseSlot)
 }
 
 // AwaitAfterTimeout keeps a timeout from failing the task before [Run.StopAwaiting]. It is for
@@ -186,7 +189,23 @@ func (l *timeLimit) passed() bool {
 func (l *timeLimit) getDeadline() (at time.Time, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.deadline, !l.deadline.IsZero()
+
+	if l.deadline.IsZero() {
+		return time.Time{}, false
+	}
+	return l.deadline.Add(l.expiry.Suspended()), true
+}
+
+// Suspended returns how much of the run's time does not count against its timeout, because the worker was suspended.
+func (r *Run) Suspended() time.Duration {
+	l := r.limit
+	if l == nil {
+		return 0
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.expiry.Suspended()
 }
 
 // PauseTimeLimit stops the timeout clock while a program host starts, since startup has
@@ -200,7 +219,7 @@ func (r *Run) PauseTimeLimit() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	left := time.Until(l.deadline)
+	left := time.Until(l.deadline) + l.expiry.Suspended()
 	if left <= 0 || l.returned {
 		return
 	}
@@ -221,7 +240,8 @@ func (r *Run) ResumeTimeLimit() {
 
 	if l.remaining > 0 && !l.returned {
 		l.deadline = time.Now().Add(l.remaining)
-		l.timer = time.AfterFunc(l.remaining, l.cancelContext)
+		l.timer = awake.AfterFunc(l.remaining, l.cancelContext)
+		l.expiry = l.timer
 	}
 	l.remaining = 0
 }

@@ -277,7 +277,7 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 // themselves, but some cannot interrupt their functions. Both processes' clocks must
 // agree that the call was late, in case the program host's clock was adjusted.
 func (g *sentGroup) checkTime(o *outcome) {
-	limit := time.Duration(o.call.run.Message().Timeout * float64(time.Second))
+	limit := time.Duration(o.call.run.Message().Timeout*float64(time.Second)) + o.call.run.Suspended()
 	if o.notStarted || time.Duration(o.stop-o.start) < limit || time.Since(g.sentAt) < limit {
 		return
 	}
