@@ -86,6 +86,17 @@ func TestCommands_SuspensionExtendsTimeout(t *testing.T) {
 	must(t, errorOf(f.Result(ctx)))
 }
 
+func TestCommands_TimeoutAfterExitSucceeds(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+
+	// The first sleep reads a pipe and never finishes. The second keeps the input of sort open.
+	cmd := gdask.Command{Args: []any{"bash", "-c", "echo > >(exec sleep 1000); exec > >(sort); echo a; sleep 1000 &"}}
+	out, err := cmd.Submit(c, gdask.Options{Timeout: 2 * time.Second}).Result(ctx)
+	if err != nil || string(out.Stdout) != "a\n" || !strings.Contains(string(out.Stderr), "--grace-period") {
+		t.Errorf("got %q, %v", out, err)
+	}
+}
+
 func TestCommands_RejectedIfProgramsBanned(t *testing.T) {
 	o := oneWorkerProcess()
 	ctx := testContext(t, 90*time.Second)

@@ -2,10 +2,8 @@ package command
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"io"
-	"net"
 	"strconv"
 	"strings"
 	"testing"
@@ -30,81 +28,63 @@ func TestRun_AwaitsBackgroundProcesses(t *testing.T) {
 	}
 }
 
-func TestRun_KillsBackgroundProcesses(t *testing.T) {
-	const asleep = `until grep -q '(sleep) S' /proc/$!/stat; do :; done`
-	const childAsleep = `until grep -qs "(sleep) S $! " /proc/[0-9]*/stat; do :; done`
+// withGrace returns a Bash script that has the given grace period, in a directory of its own.
+func withGrace(t *testing.T, grace, script string) Spec {
+	spec := bash(script)
+	spec.Dir = t.TempDir()
+	spec.Env = map[string]string{GracePeriodEnv: grace}
+	return spec
+}
 
-	server, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = server.Close() }()
-	connection := "/dev/tcp/" + strings.Replace(server.Addr().String(), ":", "/", 1)
-
-	for name, c := range map[string]struct {
-		script, killed, status string
-		announced              bool
-	}{
-		"idle helper":      {"sleep 1000 & " + asleep, "(sleep)", "", false},
-		"stalled filter":   {"echo > >(exec sleep 1000); " + asleep, "(sleep)", "unfinished", true},
-		"stalled download": {"sleep 1000 <" + connection + " & " + asleep, "(sleep)", "unfinished", true},
-		"watchdog":         {"(sleep 1000; kill $$) & " + childAsleep, "(bash, sleep)", "", true},
-		"monitor":          {"while echo >&2; do sleep 1000; done & " + childAsleep, "(bash, sleep)", "", true},
-		"always busy":      {"while :; do :; done &", "(bash)", "unfinished", true},
-		"failed command":   {"while :; do :; done & exit 3", "(bash)", "exit code 3", false},
+func TestRun_StopsAllButReaders(t *testing.T) {
+	const slowly = "sleep 1; " // outlasts the grace period
+	for name, c := range map[string]struct{ script, stdout, killed string }{
+		"idle filter":            {"echo a > >(" + slowly + "cat)", "a\n", ""},
+		"chain of filters":       {"exec > >(cat | (" + slowly + "sort)); echo b; echo a", "a\nb\n", ""},
+		"child of a filter":      {"echo a > >(cat; sleep 1 </dev/null && echo b)", "a\nb\n", ""},
+		"reader of a FIFO":       {"mkfifo f; (exec 3<f; " + slowly + "cat <&3) & echo a >f", "a\n", ""},
+		"idle helper":            {"sleep 1000 &", "", "(sleep)"},
+		"busy monitor":           {"while :; do echo >log; done &", "", "(bash)"},
+		"watchdog":               {"(sleep 1000; echo fired) &", "", "(bash, sleep)"},
+		"helper holds a pipe":    {"exec > >(sort); echo b; echo a; sleep 1000 &", "a\nb\n", "(sleep)"},
+		"monitor feeds a filter": {"(echo a; exec sleep 1000) | sort | (cat; " + slowly + "echo b) &", "a\nb\n", "(sleep)"},
+		"filter is a child":      {"sleep 1000 > >(cat; echo a) &", "a\n", "(sleep)"},
+		"pipe from a child":      {"(echo a; x=$(sleep 1000); echo b) | sort &", "a\n", "(bash, sleep)"},
+		"pipe to itself":         {"mkfifo f; sleep 1000 3<>f 4<f &", "", "(sleep)"},
+		"stopped":                {"(kill -STOP $BASHPID; echo a) &", "", "(bash)"},
+		"ignores SIGTERM":        {"trap '' TERM; sleep 1000 | wc -c &", "0\n", "(sleep)"},
+		"cleans up":              {"(trap '" + slowly + "echo $?; exit' TERM; while :; do :; done) &", "0\n", "(bash)"},
 	} {
-		r := newRunner(t)
-		r.interval = time.Microsecond
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRunner(t)
+			r.killDelay = 3 * time.Second
 
-		var stdout, stderr bytes.Buffer
-		cmd := newCommand(bash("printf $$; "+c.script), &stdout, &stderr)
-		status := ""
-		if e, ok := errors.AsType[*Error](r.Run(t.Context(), cmd)); ok {
-			status = e.Status
-		}
+			var stdout, stderr bytes.Buffer
+			cmd := newCommand(withGrace(t, "0.5s", c.script), &stdout, &stderr)
+			err := r.Run(t.Context(), cmd)
 
-		session, _ := strconv.Atoi(stdout.String())
-		if status != c.status || isRunning(session) || !strings.Contains(cmd.Report.Warning, c.killed) {
-			t.Errorf("%s: status %q, warning %q, members %v", name, status, cmd.Report.Warning, listMembers(session))
-		}
-		if text := stderr.String(); !strings.Contains(text, c.killed) || strings.Contains(text, "waiting") != c.announced {
-			t.Errorf("%s: stderr %q", name, text)
-		}
+			warning := cmd.Report.Warning
+			if err != nil || stdout.String() != c.stdout || !strings.Contains(warning, c.killed) || (warning == "") != (c.killed == "") {
+				t.Errorf("got %v, stdout %q and the warning %q", err, &stdout, warning)
+			}
+			if !strings.Contains(stderr.String(), warning) {
+				t.Errorf("stderr is %q", &stderr)
+			}
+		})
 	}
 }
 
-func TestRun_FilterOutlivesIdleHelper(t *testing.T) {
-	r := newRunner(t)
-	r.interval = 50 * time.Millisecond
+func TestRun_LeftoversKeepExitCode(t *testing.T) {
+	err := newRunner(t).Run(t.Context(), newCommand(withGrace(t, "0", "sleep 1000 & exit 3"), io.Discard, io.Discard))
+	if e, ok := errors.AsType[*Error](err); !ok || e.ExitCode != 3 {
+		t.Errorf("got %v", err)
+	}
+}
 
-	got := outcome(t, r, bash("exec > >(sort); echo b; echo a; sleep 1000 &"))
-	if !strings.HasPrefix(got, "a\nb\n|") || !strings.Contains(got, "the command (sleep)") {
+func TestRun_InvalidGracePeriod(t *testing.T) {
+	if got := outcome(t, newRunner(t), withGrace(t, "soon", "echo ran")); !strings.HasPrefix(got, "||126 cannot start: "+GracePeriodEnv) {
 		t.Errorf("got %q", got)
-	}
-}
-
-func TestRun_MonitorWithinTimeLimit(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
-	defer cancel()
-
-	cmd := newCommand(shell("while echo; do sleep 1000; done &"), io.Discard, io.Discard)
-	if err := newRunner(t).Run(ctx, cmd); err != nil || cmd.Report.Warning == "" {
-		t.Errorf("got %v with the warning %q", err, cmd.Report.Warning)
-	}
-}
-
-func TestIsBusy_Thresholds(t *testing.T) {
-	before := map[int]member{1: {cpuTime: time.Second, written: busyBytes}}
-	for after, want := range map[member]bool{
-		{cpuTime: 1010 * time.Millisecond, written: busyBytes}:                false,
-		{cpuTime: 2 * time.Second, written: busyBytes}:                        true,
-		{cpuTime: time.Second, written: busyBytes + 1}:                        false,
-		{cpuTime: time.Second, written: 2 * busyBytes}:                        true,
-		{cpuTime: time.Second, written: busyBytes + 1, inputPipe: "pipe:[1]"}: true,
-	} {
-		if isBusy(before, map[int]member{1: after}, backgroundInterval) != want {
-			t.Errorf("%+v: want %v", after, want)
-		}
 	}
 }
 

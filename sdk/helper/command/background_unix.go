@@ -3,8 +3,9 @@
 package command
 
 import (
+	"cmp"
+	"context"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -12,145 +13,167 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gdask/gdask/sdk/helper/procfs"
+	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/internal/awake"
 )
 
-// Processes that outlive their command are examined once per interval. They may be doing its work,
-// like the filter in `> >(gzip >out)`, or be helpers that never exit, like `tail -f log &`.
+// Processes that outlive their command are stopped after a grace period, except for readers of pipes.
+// Those are doing the command's work, like the filter in `> >(gzip >out)`, and exit at the end of their input.
 const (
-	backgroundInterval = 10 * time.Second
-	maxQuietIntervals  = 6   // in a row, for processes that are neither busy nor known helpers
-	maxIntervals       = 360 // for busy ones
+	defaultGracePeriod = 10 * time.Second
+	minGracePeriod     = 250 * time.Millisecond // a filter that was just forked still holds both ends of its pipe
 
-	busyCPUDivisor = 50       // using 2% of a CPU is busy
-	busyBytes      = 32 << 10 // and so is writing this much in one interval
+	maxDrainTime = time.Hour
+	minDrainTime = 2 * time.Second // after the grace period, which may be what ends a reader's input
 )
 
-// A member is a live process in a command's session. Counters include its reaped children,
-// and fields that the system does not provide are zero.
+// A member is a live process in a command's session.
 type member struct {
-	name           string
-	runnable       bool // or waiting for a disk
-	cpuTime        time.Duration
-	written        int64
-	peakMemory     int64
-	inputPipe      string // empty unless stdin is a pipe
-	stdout, stderr string
-
-	sockets procfs.Sockets // read only at the end of an interval
+	name       string
+	parent     int
+	peakMemory int64 // 0 if the system does not provide it
 }
 
-// finishBackground waits for the processes that outlived the command. It returns those that it gave up
-// on, which the caller must terminate, and whether their work is evidently unfinished.
-func (p *running) finishBackground(interval time.Duration, failed bool, log io.Writer) (map[int]member, bool) {
-	members, unfinished := p.awaitProgress(interval, failed, log)
-	if len(members) == 0 || unfinished {
-		return members, unfinished
+// finishBackground waits for the processes that outlived the command, and returns those that it killed.
+func (r *Runner) finishBackground(ctx context.Context, p *running, c *Command, grace time.Duration) map[int]member {
+	// The command met its time limit, which now only shortens the wait.
+	if c.TimeLimit != nil {
+		c.TimeLimit.PauseTimeLimit()
+		defer c.TimeLimit.ResumeTimeLimit()
 	}
 
-	// A helper may be keeping a filter's input open, so the filters get another chance without it.
-	killed := map[int]member{}
-	for pid, m := range members {
-		if m.inputPipe == "" {
-			killed[pid] = m
-		}
+	limit := maxDrainTime
+	if deadline, ok := ctx.Deadline(); ok {
+		grace = min(grace, time.Until(deadline))
+		limit = min(limit, time.Until(deadline))
 	}
-	if len(killed) == len(members) {
-		return killed, false
-	}
+	grace = max(grace, minGracePeriod)
+	limit = max(limit, grace+minDrainTime)
 
-	for pid := range killed {
-		_ = unix.Kill(pid, unix.SIGTERM)
-	}
+	s := stopper{killDelay: cmp.Or(r.killDelay, killDelay), signalledAt: map[int]time.Duration{}, killed: map[int]member{}}
+	clock := awake.Start()
+	announced := false
 
-	members, unfinished = p.awaitProgress(interval, failed, log)
-	maps.Copy(killed, members)
-	return killed, unfinished
-}
-
-// awaitProgress copies output while the session's processes make progress. Its results are as for finishBackground.
-func (p *running) awaitProgress(interval time.Duration, failed bool, log io.Writer) (map[int]member, bool) {
-	var before map[int]member
-	quietIntervals := 0
-
-	for n := 1; ; n++ {
-		start := time.Now()
-		p.blocked = 0
-		members := p.awaitSession(func(current map[int]member) bool {
-			if before == nil {
-				before = current
-			}
-			return time.Since(start)-p.blocked > interval || p.isTerminated()
-		})
-		if len(members) == 0 || p.isTerminated() {
-			return nil, false
-		}
-
-		for pid, m := range members {
-			m.sockets = procfs.Process(pid).Sockets()
-			members[pid] = m
-		}
-
-		busy := isBusy(before, members, interval)
-		before = members
-		unfinished := busy || awaitsInput(members)
-
-		quietIntervals++
-		if busy {
-			quietIntervals = 0
-		}
-
-		if (!unfinished && areHelpers(members)) || failed || quietIntervals == maxQuietIntervals || n == maxIntervals {
-			return members, unfinished
-		}
-
-		if n == 1 {
-			_, _ = fmt.Fprintf(log, "gdask: the command has exited; waiting up to %v for its background processes: %s\n",
-				maxIntervals*interval, listNames(members))
-		}
-	}
-}
-
-// isBusy compares the members at the start and the end of an interval. The input of a filter or
-// a download is finite, so it is busy however little it writes.
-func isBusy(before, after map[int]member, interval time.Duration) (busy bool) {
-	var cpuTime time.Duration
-	var written int64
-	for pid, m := range after {
-		cpuTime += m.cpuTime - before[pid].cpuTime
-		written += m.written - before[pid].written
-		busy = busy || m.runnable
-	}
-
-	return busy || cpuTime >= interval/busyCPUDivisor || written >= busyBytes || (written > 0 && awaitsInput(after))
-}
-
-// areHelpers reports whether all members are of a kind that has no work to finish.
-func areHelpers(members map[int]member) bool {
-	for _, m := range members {
-		if m.name != "sleep" && m.name != "tail" && m.inputPipe == "" && !m.sockets.Listening {
-			return false
-		}
-	}
-	return true
-}
-
-// awaitsInput reports whether a member is a network client, or reads from a pipe whose writer has exited.
-func awaitsInput(members map[int]member) bool {
-	outputs := map[string]bool{}
-	for _, m := range members {
-		outputs[m.stdout] = true
-		outputs[m.stderr] = true
-	}
-
-	for _, m := range members {
-		if (m.sockets.Connected && !m.sockets.Listening) || (m.inputPipe != "" && !outputs[m.inputPipe]) {
+	remaining := p.awaitSession(func(members map[int]member) bool {
+		elapsed := clock.Elapsed()
+		if elapsed >= limit || p.isTerminated() {
 			return true
 		}
+
+		if elapsed >= grace {
+			s.stopAllButReaders(members, elapsed)
+		}
+		if elapsed >= grace+minDrainTime && len(members) > len(s.signalledAt) && !announced {
+			announced = true
+			_, _ = fmt.Fprintf(c.Err, "gdask: the command has exited; waiting up to %v for its background processes: %s\n",
+				limit.Round(time.Second), listNames(members))
+		}
+		return false
+	})
+
+	if len(remaining) > 0 && !p.isTerminated() {
+		maps.Copy(s.killed, remaining)
+		p.terminate(s.killDelay)
+		p.awaitTermination()
 	}
-	return false
+	return s.killed
 }
 
+// A stopper stops processes one by one, since they share their process group with readers.
+type stopper struct {
+	killDelay   time.Duration
+	suspects    map[int]bool          // not readers in the previous search
+	signalledAt map[int]time.Duration // when each live process got SIGTERM
+	killed      map[int]member        // all that got SIGTERM
+}
+
+// stopAllButReaders takes the result of each search of the session.
+func (s *stopper) stopAllButReaders(members map[int]member, now time.Duration) {
+	for pid, at := range s.signalledAt {
+		if _, alive := members[pid]; !alive {
+			delete(s.signalledAt, pid) // the ID may be reused
+		} else if now-at >= s.killDelay {
+			_ = unix.Kill(pid, unix.SIGKILL)
+		}
+	}
+
+	readers := findReaders(members)
+	suspects := map[int]bool{}
+	var due []int
+	for pid, m := range members {
+		_, signalled := s.signalledAt[pid]
+		_, cleaningUp := s.signalledAt[m.parent]
+		suspects[pid] = !readers[node{pid: pid}] && !signalled && !cleaningUp
+
+		// One search is not proof, because a reader closes its pipe just before it exits.
+		if suspects[pid] && s.suspects[pid] {
+			due = append(due, pid)
+			s.signalledAt[pid] = now
+			s.killed[pid] = m
+		}
+	}
+	s.suspects = suspects
+
+	// Without SIGSTOP, a script could continue with its next step when the current one dies.
+	for _, signal := range []unix.Signal{unix.SIGSTOP, unix.SIGTERM, unix.SIGCONT} {
+		for _, pid := range due {
+			_ = unix.Kill(pid, signal)
+		}
+	}
+}
+
+// A node is a process or a pipe.
+type node struct {
+	pid  int
+	pipe string
+}
+
+// A flow leads from each process to its children and the pipes that it can write, and from each pipe to its readers.
+type flow map[node][]node
+
+// mark adds a node, and all that it leads to, to a set.
+func (f flow) mark(n node, set map[node]bool) {
+	if set[n] {
+		return
+	}
+
+	set[n] = true
+	for _, next := range f[n] {
+		f.mark(next, set)
+	}
+}
+
+// findReaders returns the members whose input has ended, or will once the other members are gone, and all that they
+// lead to. A pipe does not count if its reader keeps it open, as a server does with those to itself and its children.
+func findReaders(members map[int]member) map[node]bool {
+	f := flow{}
+	inputs := map[node][]node{}
+	for pid, m := range members {
+		process, parent := node{pid: pid}, node{pid: m.parent}
+		f[parent] = append(f[parent], process)
+
+		for pipe, writable := range openPipes(pid) {
+			if end := (node{pipe: pipe}); writable {
+				f[process] = append(f[process], end)
+			} else {
+				f[end] = append(f[end], process)
+				inputs[process] = append(inputs[process], end)
+			}
+		}
+	}
+
+	readers := map[node]bool{}
+	for process, pipes := range inputs {
+		downstream := map[node]bool{}
+		f.mark(process, downstream)
+		if slices.ContainsFunc(pipes, func(pipe node) bool { return !downstream[pipe] }) {
+			maps.Copy(readers, downstream)
+		}
+	}
+	return readers
+}
+
+// listNames leaves room for the rest of a warning.
 func listNames(members map[int]member) string {
 	var names []string
 	for _, m := range members {
@@ -158,5 +181,5 @@ func listNames(members map[int]member) string {
 	}
 
 	slices.Sort(names)
-	return shorten(strings.Join(slices.Compact(names), ", "))
+	return textutil.Shorten(strings.Join(slices.Compact(names), ", "), maxDetail/3)
 }

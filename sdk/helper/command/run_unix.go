@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
@@ -24,7 +25,7 @@ const bufferSize = 64 << 10
 var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
 // Run runs a command, and returns once no process of its session is left. Those that outlive
-// the command are killed when they stop making progress. A failure is an *[Error] or [ErrInterrupted].
+// the command are awaited or killed, which does not fail it. A failure is an *[Error] or [ErrInterrupted].
 //
 // When ctx is done, the session receives SIGTERM, and SIGKILL 10 seconds later. Run then
 // returns the context's error, whatever the command's exit code.
@@ -35,6 +36,11 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 
 	if err := ctx.Err(); err != nil {
 		return err
+	}
+
+	grace, err := c.gracePeriod()
+	if err != nil {
+		return CannotStart(err)
 	}
 
 	p := &running{polled: [3]unix.PollFd{{Fd: -1}, {Fd: -1}, {Fd: -1}}, writers: [2]io.Writer{c.Out, c.Err}}
@@ -57,7 +63,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		c.Started()
 	}
 
-	stopWatching := context.AfterFunc(ctx, func() { p.terminate(cmp.Or(r.grace, gracePeriod)) })
+	stopWatching := context.AfterFunc(ctx, func() { p.terminate(cmp.Or(r.killDelay, killDelay)) })
 	defer stopWatching()
 
 	status, err := p.wait()
@@ -68,7 +74,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 
 	// A shell reports the signal that killed its child as an exit code.
 	outOfMemory := exitCode == 128+int(unix.SIGKILL) && childexit.CountOOMKills() > oomKills
-	sessionErr := r.finishSession(ctx, p, c, exitCode != 0)
+	r.finishSession(ctx, p, c, grace)
 	release() // the ID may be reused while the result is held
 
 	switch {
@@ -76,7 +82,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		return ctx.Err()
 	case err != nil:
 		return fmt.Errorf("cannot wait for the command: %w", err)
-	case r.shutdown.interrupted(ctx, p, exitCode, cmp.Or(r.grace, gracePeriod)):
+	case r.shutdown.interrupted(ctx, p, exitCode, cmp.Or(r.killDelay, killDelay)):
 		return ErrInterrupted
 	}
 
@@ -88,24 +94,27 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		c.Report.OutOfMemory = outOfMemory
 		return p.exitError(status, exitCode, outOfMemory)
 	}
-	return cmp.Or(sessionErr, preemptionErr)
+	return preemptionErr
+}
+
+func (c *Command) gracePeriod() (time.Duration, error) {
+	text := c.Env[GracePeriodEnv]
+	if text == "" {
+		return defaultGracePeriod, nil
+	}
+
+	grace, err := units.ParseDuration(text)
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", GracePeriodEnv, err)
+	}
+	return grace, nil
 }
 
 // finishSession waits for the processes that outlived a command, and reads the remaining output.
-// It fails if it had to kill processes whose work was evidently unfinished.
-func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, failed bool) error {
+func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, grace time.Duration) {
 	var killed map[int]member
-	var unfinished bool
 	if mayHaveMembers(p.pid, time.Since(p.startedAt)) {
-		interval := cmp.Or(r.interval, backgroundInterval)
-		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
-			interval = min(interval, time.Until(deadline)/(maxQuietIntervals+2)) // a monitor must not make the task time out
-		}
-		killed, unfinished = p.finishBackground(interval, failed, c.Err)
-	}
-
-	if len(killed) > 0 {
-		p.terminate(cmp.Or(r.grace, gracePeriod))
+		killed = r.finishBackground(ctx, p, c, grace)
 	}
 	p.awaitTermination()
 
@@ -117,18 +126,10 @@ func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, fail
 	}
 
 	c.Report.PeakMemory = p.peakMemory
-	if len(killed) == 0 {
-		return nil
+	if len(killed) > 0 {
+		c.Warn("killed background processes that outlived the command (" + listNames(killed) +
+			`); have the script "wait" for them, or give them longer with --grace-period`)
 	}
-
-	text := "killed background processes that outlived the command (" + listNames(killed) +
-		`); have the script "wait" for them, or stop them itself`
-	c.Warn(text)
-
-	if unfinished {
-		return &Error{ExitCode: 1, Status: "unfinished", Detail: shorten(text)}
-	}
-	return nil
 }
 
 func (p *running) exitError(status unix.WaitStatus, exitCode int, outOfMemory bool) *Error {
@@ -170,7 +171,6 @@ type running struct {
 	sentinelDeaths int  // before it started
 	stepCancelled  bool // see checkPreemption
 	peakMemory     int64
-	blocked        time.Duration // spent in the writers, which stalls the processes too
 
 	mu     sync.Mutex
 	killer *time.Timer // set once the session has received SIGTERM
@@ -235,9 +235,7 @@ func (p *running) copyOutput(timeout int) (copied bool) {
 
 		buffer := buffers.Get().(*[bufferSize]byte)
 		if n, _ := unix.Read(int(p.polled[i].Fd), buffer[:]); n > 0 {
-			start := time.Now()
 			_, _ = w.Write(buffer[:n])
-			p.blocked += time.Since(start)
 
 			copied = true
 			p.stepCancelled = p.stepCancelled || reportsCancelledStep(buffer[:n])

@@ -168,7 +168,7 @@ func TestRun_Cancellation(t *testing.T) {
 		r := newRunner(t)
 		group := 0
 		last := ""
-		r.grace = c.grace
+		r.killDelay = c.grace
 
 		ctx, cancel := context.WithCancel(t.Context())
 		err := r.Run(ctx, newCommand(shell(c.script), onWrite(func(text string) {

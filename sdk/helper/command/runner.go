@@ -16,21 +16,27 @@ import (
 )
 
 const (
-	// gracePeriod is the time between SIGTERM and SIGKILL.
-	gracePeriod = 10 * time.Second
-	maxDetail   = 300 // bytes of Error.Detail
-	tailSize    = 4 << 10
+	// killDelay is the time between SIGTERM and SIGKILL.
+	killDelay = 10 * time.Second
+	maxDetail = 300 // bytes of Error.Detail
+	tailSize  = 4 << 10
 )
 
 // A Command is a Spec that is ready to run.
 type Command struct {
-	Spec                  // Env is ignored
+	Spec                  // Env is read only for GracePeriodEnv
 	Path        string    // file to execute; the default is to look up Args[0] like execvp
 	Environment []string  // complete, as NAME=VALUE
 	Out, Err    io.Writer // receive the streams that Spec does not redirect; errors are ignored
 	Started     func()    // if not nil, it is called once the process exists
 
 	Limits processlimits.Limits // those that differ from this process's
+
+	// TimeLimit, if not nil, pauses the context's deadline while processes that outlived the command are awaited.
+	TimeLimit interface {
+		PauseTimeLimit()
+		ResumeTimeLimit()
+	}
 
 	Report Report // set by Runner.Run
 }
@@ -61,10 +67,9 @@ var ErrInterrupted = fmt.Errorf("the command was interrupted by a shutdown: %w",
 // not outlive this process. It is safe for concurrent use. The zero value is ready for use,
 // and must be closed after its last command.
 type Runner struct {
-	grace    time.Duration // replaces gracePeriod in tests
-	interval time.Duration // replaces backgroundInterval in tests
-	guard    guard
-	shutdown shutdown
+	killDelay time.Duration // replaces the constant in tests
+	guard     guard
+	shutdown  shutdown
 
 	mu         sync.Mutex
 	oomKills   int

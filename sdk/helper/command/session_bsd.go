@@ -24,7 +24,7 @@ func listMembers(session int) map[int]member {
 	ctx, cancel := context.WithTimeout(context.Background(), psTimeout)
 	defer cancel()
 
-	table, err := exec.CommandContext(ctx, "/bin/ps", "-A", "-o", "pid,state,time,comm").Output()
+	table, err := exec.CommandContext(ctx, "/bin/ps", "-A", "-o", "pid,state,ppid,comm").Output()
 	if err != nil && mayHaveMembers(session, 0) {
 		return map[int]member{session: {name: fmt.Sprint("process group ", session)}}
 	}
@@ -41,12 +41,11 @@ func listMembers(session int) map[int]member {
 			continue
 		}
 
-		cpuTime, _ := time.ParseDuration(strings.Replace(fields[2], ":", "m", 1) + "s")
-		members[pid] = member{
-			name:     filepath.Base(strings.Join(fields[3:], " ")),
-			runnable: strings.ContainsAny(fields[1][:1], "RDU"),
-			cpuTime:  cpuTime,
-		}
+		parent, _ := strconv.Atoi(fields[2])
+		members[pid] = member{name: filepath.Base(strings.Join(fields[3:], " ")), parent: parent}
 	}
 	return members
 }
+
+// openPipes finds none without /proc, so all processes get only the grace period.
+func openPipes(int) map[string]bool { return nil }

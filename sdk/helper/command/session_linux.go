@@ -1,7 +1,8 @@
 package command
 
 import (
-	"strings"
+	"fmt"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -56,22 +57,31 @@ func listMembers(session int) map[int]member {
 			continue
 		}
 
-		inputPipe := proc.FDTarget(0)
-		if !strings.HasPrefix(inputPipe, "pipe:") {
-			inputPipe = ""
-		}
-
 		status, _ := proc.Status()
-		members[pid] = member{
-			name:       stat.Name,
-			runnable:   stat.State == "R" || stat.State == "D",
-			cpuTime:    stat.CPUTime,
-			written:    proc.BytesWritten(),
-			peakMemory: status.Bytes("VmHWM"),
-			inputPipe:  inputPipe,
-			stdout:     proc.FDTarget(1),
-			stderr:     proc.FDTarget(2),
-		}
+		members[pid] = member{name: stat.Name, parent: stat.Parent, peakMemory: status.Bytes("VmHWM")}
 	}
 	return members
+}
+
+// workerPipes are not the command's, although it inherits those that the worker itself inherited.
+var workerPipes = sync.OnceValue(func() map[string]bool { return listPipes(procfs.Self, nil) })
+
+// openPipes returns the pipes and FIFOs that a process has open, and for each whether it can write to it.
+func openPipes(pid int) map[string]bool { return listPipes(procfs.Process(pid), workerPipes()) }
+
+func listPipes(proc procfs.Proc, except map[string]bool) map[string]bool {
+	pipes := map[string]bool{}
+	fds, _ := proc.FDs()
+	for _, fd := range fds {
+		var file, link unix.Stat_t // the link's permissions are the descriptor's access mode
+		if unix.Stat(proc.FDPath(fd), &file) != nil || file.Mode&unix.S_IFMT != unix.S_IFIFO || unix.Lstat(proc.FDPath(fd), &link) != nil {
+			continue
+		}
+
+		id := fmt.Sprint(file.Dev, file.Ino)
+		if _, excluded := except[id]; !excluded {
+			pipes[id] = pipes[id] || link.Mode&unix.S_IWUSR != 0
+		}
+	}
+	return pipes
 }

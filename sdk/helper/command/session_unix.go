@@ -20,8 +20,8 @@ func inSession(pid, session int) bool {
 	return err == nil && id == session && unix.Kill(pid, 0) == nil
 }
 
-// terminate asks the session to exit, and kills it after the grace period.
-func (p *running) terminate(grace time.Duration) {
+// terminate asks the session to exit, and kills it after the delay.
+func (p *running) terminate(delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -31,7 +31,7 @@ func (p *running) terminate(grace time.Duration) {
 
 	p.signal(unix.SIGTERM, unix.SIGCONT) // a stopped process would not handle the first
 
-	p.killer = time.AfterFunc(grace, func() {
+	p.killer = time.AfterFunc(delay, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 

@@ -46,7 +46,7 @@ func TestRun_SignalsWithoutShutdown(t *testing.T) {
 	} {
 		r := newRunner(t)
 		outcome(t, r, shell("true"))
-		r.grace = 100 * time.Millisecond
+		r.killDelay = 100 * time.Millisecond
 
 		if got := outcome(t, r, shell(fmt.Sprintf(script, r.shutdown.sentinel.pid))); got != "|" {
 			t.Errorf("%s: got %q", script, got)

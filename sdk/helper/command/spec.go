@@ -19,6 +19,10 @@ type Spec struct {
 	Stderr string            `json:"stderr,omitempty" raw:"true" doc:"file that receives standard error instead of the result"`
 }
 
+// GracePeriodEnv is the key in Spec.Env for how long processes may outlive the command, such as "30s".
+// It is not a field of Spec, because workers reject fields that they do not know.
+const GracePeriodEnv = "GDASK_GRACE_PERIOD"
+
 // MaxOutput is the number of bytes that each stream of a [Result] can hold.
 const MaxOutput = 64 << 20
 

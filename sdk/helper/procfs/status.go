@@ -42,9 +42,3 @@ func (s Status) Bytes(name string) int64 {
 func (p Proc) ResetPeakMemory() error {
 	return os.WriteFile(p.Path("clear_refs"), []byte("5"), 0)
 }
-
-// BytesWritten returns how much the process and its reaped children have written to files and pipes.
-func (p Proc) BytesWritten() int64 {
-	text, _ := p.read("io")
-	return int64(Status(text).Count("wchar"))
-}

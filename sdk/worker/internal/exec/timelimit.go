@@ -208,8 +208,8 @@ func (r *Run) Suspended() time.Duration {
 	return l.expiry.Suspended()
 }
 
-// PauseTimeLimit stops the timeout clock while a program host starts, since startup has
-// separate timeouts.
+// PauseTimeLimit stops the timeout clock during a wait that has separate timeouts, such as
+// the start of a program host.
 func (r *Run) PauseTimeLimit() {
 	l := r.limit
 	if l == nil {
