@@ -225,7 +225,7 @@ package-test-newest: package-test-wheel
 
 package-test = GDASK_TESTED_RELEASE='$(VERSION)' .tools/package-test.sh $(1) $(BIN)/wheel/*.whl sdk/python/$(2) $(3)
 
-ecosystem: package-test-wheel $(ECOSYSTEM)/.ready ## test the wheel with xarray, joblib, XGBoost, LightGBM, Optuna and Prefect
+ecosystem: package-test-wheel $(ECOSYSTEM)/.ready ## test the wheel with xarray, joblib, XGBoost, LightGBM, Optuna, Prefect and Snakemake
 	$(ECOSYSTEM)/bin/pip install --quiet --disable-pip-version-check --no-deps --force-reinstall $(BIN)/wheel/*.whl
 	env -u GDASK_BIN -u GDASK_PYTHON -u PYTHONPATH $(ECOSYSTEM)/bin/python -m pytest -v -p no:cacheprovider sdk/python/tests/ecosystem
 
