@@ -98,11 +98,19 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 
 var variableSyntax = lazyregexp.New(`^[A-Za-z_]\w*$`)
 
+// allVariables returns the values of --env, and the variable that stands for --grace-period.
+func (f *Flags) allVariables() []string {
+	if f.gracePeriod == "" {
+		return f.env
+	}
+	return append(slices.Clip(f.env), f.gracePeriod)
+}
+
 // variables returns the variables of --env.
 func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string]any {
 	env := map[string]any{}
 	entries := map[string]string{}
-	for _, entry := range f.env {
+	for _, entry := range f.allVariables() {
 		name, value, ok := strings.Cut(entry, "=")
 		if !variableSyntax().MatchString(name) || name == placeholder.Mark {
 			p.failf("invalid --env name %q; use NAME=VALUE, with letters, digits and underscores in the name", name)

@@ -160,14 +160,14 @@ func (d *Definition) ignoresRows() bool {
 
 func (f *Flags) check() error {
 	names := []string{
-		"array", "each-line", "csv", "name", "runtime", "dir", "stdin", "stdout", "stderr", "env", "shell", "after",
+		"array", "each-line", "csv", "name", "runtime", "dir", "stdin", "stdout", "stderr", "env", "shell", "after", "grace-period",
 	}
 
 	var sources []string
 	for _, name := range names {
 		switch flag := f.set.Lookup(name); {
 		case !flag.Changed:
-		case flag.Value.String() == "" || (name == "after" && (len(f.after) == 0 || slices.Contains(f.after, ""))):
+		case (flag.Value.String() == "" && name != "grace-period") || (name == "after" && (len(f.after) == 0 || slices.Contains(f.after, ""))):
 			// The value probably came from an unset shell variable.
 			return usagef("--%s is empty; give it a value or omit it", name)
 		case name == "array" || name == "each-line" || name == "csv":

@@ -33,7 +33,7 @@ type Flags struct {
 	set                        *pflag.FlagSet
 	name, array, eachLine, csv string
 	dir, stdin, stdout, stderr string
-	replace                    string
+	replace, gracePeriod       string
 	null                       bool
 	shell                      shellFlag
 	env, after                 []string
@@ -58,6 +58,8 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 		"the key submit.shell or else the script decides").NoOptDefVal = shellUnnamed
 	set.StringArrayVar(&f.env, "env", nil,
 		"set an environment variable, as `NAME=VALUE`, or pass one on, as NAME (repeatable)")
+	set.Func("grace-period", "stop processes that outlive the command after this `duration`, unless they read its pipes (default 10s)",
+		f.setGracePeriod)
 	set.StringVar(&f.dir, "dir", "", "working `directory` of the tasks (default the current one)")
 	set.StringVar(&f.stdin, "stdin", "", "`file` that a task reads as standard input")
 	set.StringVar(&f.stdout, "stdout", "",
@@ -67,6 +69,13 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 	set.StringVar(&f.Runtime, "runtime", command.Runtime,
 		"`name` of the runtime; other runtimes take FIELD=VALUE arguments, which --help then lists")
 	f.options = AddOptionFlags(set)
+}
+
+// setGracePeriod passes the value to the workers in the command's environment, which those of all releases accept.
+func (f *Flags) setGracePeriod(text string) error {
+	_, err := units.ParseDuration(text)
+	f.gracePeriod = command.GracePeriodEnv + "=" + text
+	return err
 }
 
 // AddOptionFlags adds the flags for a batch's options to set. The returned function changes
@@ -85,6 +94,7 @@ func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
 		"run this many tasks at a time, even on fewer cores, or in more jobs than the default")
 	flagvalue.IntVar(set, &parsed.Request.GPUs, "gpus", "", 0,
 		"GPUs that each task gets for itself, from Slurm or from those visible on this machine")
+	set.Lookup("gpus").Value = gpusFlag{set.Lookup("gpus").Value}
 	flagvalue.IntVar(set, &parsed.Retries, "retries", "", 0, "run a failed task again up to this many times")
 	flagvalue.IntVar(set, &parsed.MaxFailures, "max-failures", "", 0,
 		"cancel the rest of the batch once this many tasks have failed")
@@ -133,6 +143,16 @@ func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
 		}
 		return applyRequest(set, &parsed, o)
 	}
+}
+
+// gpusFlag explains what to do with sbatch's TYPE:COUNT.
+type gpusFlag struct{ pflag.Value }
+
+func (g gpusFlag) Set(text string) error {
+	if i := strings.LastIndexByte(text, ':'); i >= 0 {
+		return fmt.Errorf("must be a number; to choose a type, use --gpus %s --sbatch=--gres=gpu:%s", text[i+1:], text)
+	}
+	return g.Value.Set(text)
 }
 
 // applyRequest applies -j and --gpus, which imply --limit and a resource.

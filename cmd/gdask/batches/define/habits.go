@@ -198,7 +198,9 @@ func FlagRemedy(name string) string {
 		"pipe pipepart block":                  "split the input into files, and use --stdin {}",
 		"plus rpl":                             `use --shell=bash, as in 'f={}; echo "${f%.fq.gz}"'`,
 		"wd workdir chdir":                     "use --dir",
-		"cpus-per-task mem time gres job-name": "use --threads, --memory, --time-limit, --gpus or --name",
+		"cpus-per-task mem time gres job-name": "use --threads, --memory, --time-limit, --gpus or --name, or else --sbatch=OPTION",
+		"qos constraint ntasks nodes exclusive exclude nodelist reservation mail-user mail-type comment nice begin " +
+			"licenses mem-per-cpu gpus-per-node gpus-per-task ntasks-per-node tmp hint clusters": "pass it to Slurm, as in --sbatch=--" + name + "=VALUE",
 	} {
 		if slices.Contains(strings.Fields(names), name) {
 			return remedy

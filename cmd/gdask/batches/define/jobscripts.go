@@ -91,7 +91,7 @@ func (d *Definition) addArrayVariables(p *parser, env map[string]any, text strin
 	if lines := directive().FindAllString(text, -1); lines != nil && !submitsJob {
 		options := strings.Fields(strings.ReplaceAll(strings.Join(lines, " "), "#SBATCH", ""))
 		p.warnf("#SBATCH lines are ignored (%s); use flags such as --array, --threads, --memory, --time-limit, "+
-			"--gpus, --partition and --stdout", strings.Join(options, " "))
+			"--gpus, --partition and --stdout, or --sbatch for the others", strings.Join(options, " "))
 	}
 
 	if len(p.Ranges) == 0 {

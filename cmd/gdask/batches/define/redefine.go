@@ -13,7 +13,7 @@ import (
 )
 
 // commandFlags are the flags of gdask submit with which gdask retry corrects a command.
-var commandFlags = []string{"shell", "replace", "env", "dir", "stdin", "stdout", "stderr"}
+var commandFlags = []string{"shell", "replace", "env", "grace-period", "dir", "stdin", "stdout", "stderr"}
 
 // AddCommandFlags is like AddTo, but for Redefine.
 func (f *Flags) AddCommandFlags(set *pflag.FlagSet) {
@@ -154,7 +154,7 @@ func (f *Flags) keepOmitted(d *Definition, b *batch.Definition, hasCommand bool)
 		}
 	}
 
-	if len(f.env) == 0 {
+	if len(f.allVariables()) == 0 {
 		identity["--env"] = b.Identity["--env"]
 	} else if keepsUserVariable { // their original text is unknown, so no submission can match
 		d.identify("--env", b.Identity["--env"], identity["--env"])
