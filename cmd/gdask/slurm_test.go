@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/sdk/helper/testing/slurmtest"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 func TestSlurm_ShowsPendingWorkers(t *testing.T) {
@@ -39,12 +40,13 @@ gdask() { "$SELF" "$@"; }
 trap 'gdask stop background >/dev/null 2>&1' EXIT
 `+script)
 
-	r, files := runInProject(t, env, "sbatch --wait --quiet --nodes=3 --ntasks=6 --output=out --error=err "+job)
-	return result{r.code, files["out"], r.err + files["err"]}
+	r, _ := runInProject(t, env, "salloc --quiet --nodes=3 --ntasks=6 bash "+job)
+	return r
 }
 
 func TestSlurm_FillsAllocation(t *testing.T) {
 	slurmtest.Start(t, 3)
+	testprofile.EnablePolicies(t) // the last worker to join must steal its tasks
 
 	// Each task waits for all others, so they must run at the same time.
 	r := inAllocation(t, `
@@ -62,7 +64,9 @@ gdask run --cluster slurm-allocation --no-dashboard -- "$SELF" workers --json | 
 func TestSlurm_WarnsOfUnusedNodes(t *testing.T) {
 	slurmtest.Start(t, 3)
 
-	r := inAllocation(t, "gdask submit background --wait -- true; gdask run --n-workers=1 --no-dashboard -- true; gdask run --cluster=local --no-dashboard -- true")
+	r := inAllocation(t, `gdask submit background --wait -- true
+gdask run --n-workers=1 --no-dashboard -- true
+gdask run --cluster=local --no-dashboard -- true`)
 	if n := strings.Count(r.err, "this Slurm job has 3 nodes, but gdask uses only one"); r.code != exitOK || n != 2 {
 		t.Errorf("got %d warnings: %+v", n, r)
 	}
@@ -74,10 +78,19 @@ func TestSlurm_SurvivesBrokenNode(t *testing.T) {
 	slurmtest.Start(t, 3)
 	u := newBackgroundUser(t)
 
-	// The first tasks on the healthy nodes last until the broken one has had its share.
-	const script = `if [ $SLURMD_NODENAME = node1 ]; then echo >>failures; exit 1; fi; until [ "$(cat failures | wc -l)" -ge 10 ]; do sleep 0.1; done`
-	u.run("submit", "--cluster=slurm", "-j6", "--array=1-60", "--retries=1", "--wait", "--timeout=2m", "--shell=sh", "--", script).
-		want(t, exitOK, "60 done")
+	// Slurm prefers the first node, so the jobs of a small batch all start there.
+	for _, flags := range [][]string{{"--array=1-2"}, {"--array=1-60", "-j6"}} {
+		args := append(flags, "--cluster=slurm", "--retries=1", "--wait", "--shell=sh", "--", "[ $SLURMD_NODENAME != node1 ]")
+		u.run("submit", args...).want(t, exitOK)
+	}
+}
+
+func TestSlurm_AvoidsNodeWhereJobsFail(t *testing.T) {
+	slurmtest.Start(t, 2)
+	u := newBackgroundUser(t)
+	writeIn(t, u.home, "slurm.yaml", `{cluster: {manager: slurm, adapt: "0:1"},
+  plugins: {cluster: {slurm: {config: {prologue: ["[ $SLURMD_NODENAME != node1 ] || exit 1"]}}}}}`)
+	u.run("submit", "--config=slurm.yaml", "--wait", "--", "printenv", "SLURMD_NODENAME").wantOut(t, exitOK, "node2\n")
 }
 
 func TestSubmit_ArrayMatchesSbatch(t *testing.T) {

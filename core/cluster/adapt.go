@@ -152,6 +152,7 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 		var load *state.PoolLoad
 		if err == nil {
 			load = &loads[i]
+			p.failingHosts.Store(&load.FailingHosts)
 		}
 		if load != nil && load.Revivals != described[i].Revivals {
 			p.apply(pool.Revive{Count: load.Revivals})

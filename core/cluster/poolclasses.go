@@ -230,6 +230,7 @@ func (s *poolSettings) initialDescription(address string) state.WorkerPool {
 			Lifetime:    s.lifetime,
 		},
 		AllCores: s.allCores,
+		Remote:   !s.onThisMachine(),
 	}
 
 	if s.isForPython() {

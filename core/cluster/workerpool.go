@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster/adaptive"
@@ -63,11 +64,13 @@ type workerPool struct {
 	controller   *adaptive.Controller
 	nextDecision time.Time // time of the controller's next decision
 
-	mu           sync.Mutex
-	machine      *pool.Pool
-	state        pool.State        // latest snapshot of machine
-	adapting     *scaling.Adaptive // the controller's options, for the journal
-	saved        savedPool         // what the journal has
+	mu       sync.Mutex
+	machine  *pool.Pool
+	state    pool.State        // latest snapshot of machine
+	adapting *scaling.Adaptive // the controller's options, for the journal
+
+	failingHosts atomic.Pointer[[]string] // from the latest state.PoolLoad
+	saved        savedPool                // what the journal has
 	stopRetiring context.CancelFunc
 	closed       bool // no further actions are started
 }
@@ -263,6 +266,13 @@ func (p *workerPool) startAction(a pool.Action) {
 			described, err := p.describeJobs(p.memoryLimit())
 			if err != nil {
 				return err
+			}
+
+			if hosts := p.failingHosts.Load(); hosts != nil {
+				described.AvoidHosts = slices.Clone(*hosts)
+			}
+			if a.AvoidHost != "" {
+				described.AvoidHosts = append(described.AvoidHosts, a.AvoidHost)
 			}
 
 			if !p.settings.onThisMachine() { // otherwise a crash would leak the jobs

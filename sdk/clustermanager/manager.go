@@ -81,6 +81,10 @@ type Pool struct {
 	// TimeLimit is how long a job may run; zero means no limit. Workers transfer their
 	// results to other workers before it expires.
 	TimeLimit time.Duration
+
+	// AvoidHosts names the hosts on which workers or tasks have recently failed. It is a hint
+	// for Submit, which should start the jobs elsewhere if it can.
+	AvoidHosts []string
 }
 
 // JobMemory returns the memory that a job needs in bytes, rounded up to a whole MiB, or 0

@@ -22,6 +22,7 @@ const limitGrace = 30 * time.Second
 // and is safe for concurrent use.
 type Process struct {
 	process  *process.Process
+	input    io.Closer // of a launcher; nil for other processes
 	host     string    // local host name; "" if unknown
 	deadline time.Time // zero if there is no time limit
 
@@ -40,6 +41,32 @@ var _ TableJob = (*Process)(nil)
 // Its output is written to out as by [JobLogger] and [JobPrinter]. Pass os.Stderr or the
 // writer given to an [OutputPrinter].
 func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
+	return startProcess(pool, job, out, nil, nil)
+}
+
+// StartLauncher is like [StartProcess], for a command that runs the job on another machine and would
+// kill it on SIGTERM. Instead of that signal, the command's standard input is closed. The same happens
+// if the calling process dies.
+func StartLauncher(pool Pool, job Job, out io.Writer) (*Process, error) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = r.Close() }()
+
+	p, err := startProcess(pool, job, out, r, w)
+	if err != nil {
+		return nil, errors.Join(err, w.Close())
+	}
+
+	go func() { // returns when the process exits
+		<-p.Done()
+		_ = w.Close()
+	}()
+	return p, nil
+}
+
+func startProcess(pool Pool, job Job, out io.Writer, stdin *os.File, input io.Closer) (*Process, error) {
 	if len(pool.Command) == 0 {
 		return nil, errors.New("pool " + pool.ID + " has no command")
 	}
@@ -54,6 +81,7 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 		Path:   pool.Command[0],
 		Args:   pool.Command[1:],
 		Env:    process.FullEnvironment(os.Environ(), env),
+		Stdin:  stdin,
 		Logger: JobLogger(out, worker),
 		Print:  JobPrinter(out, worker),
 	})
@@ -61,7 +89,7 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 		return nil, err
 	}
 
-	p := &Process{process: started}
+	p := &Process{process: started, input: input}
 	p.host, _ = os.Hostname()
 
 	if pool.TimeLimit > 0 {
@@ -97,7 +125,11 @@ func (p *Process) End(cause Cause, grace time.Duration) {
 	case p.kill == nil:
 		p.cause = cause
 		p.killAt = killAt
-		p.process.Signal(syscall.SIGTERM)
+		if p.input != nil {
+			_ = p.input.Close()
+		} else {
+			p.process.Signal(syscall.SIGTERM)
+		}
 		p.kill = time.AfterFunc(grace, p.Kill)
 	case killAt.Before(p.killAt):
 		p.killAt = killAt

@@ -12,11 +12,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/clustermanager"
+	"github.com/gdask/gdask/sdk/helper/process"
 )
 
 // AllocationName is the name of the manager that runs workers as steps of the job that it runs in.
@@ -63,8 +62,7 @@ type allocation struct {
 // step is the srun process of one worker.
 type step struct {
 	*clustermanager.Process
-	node, name string
-	signalled  atomic.Bool // Cancel has asked its worker to stop
+	pool, node string
 }
 
 var (
@@ -126,15 +124,15 @@ func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs 
 	a.steps = slices.DeleteFunc(a.steps, func(s *step) bool { return s.Status().State == clustermanager.Ended })
 	workers := map[string]int{}
 	for _, s := range a.steps {
-		if strings.HasPrefix(s.name, pool.ID+".") && !s.signalled.Load() {
+		if s.pool == pool.ID {
 			workers[s.node]++
 		}
 	}
 
 	return a.Start(pool.ID, jobs, func(j clustermanager.Job) (s *step, err error) {
-		s = &step{name: jobName(pool.ID, j.ID, false)}
+		s = &step{pool: pool.ID}
 		s.node = slices.MinFunc(nodes, func(x, y string) int { return workers[x] - workers[y] })
-		if s.Process, err = clustermanager.StartProcess(a.throughSrun(pool, s), j, a.output); err != nil {
+		if s.Process, err = clustermanager.StartLauncher(a.throughSrun(pool, s.node), j, a.output); err != nil {
 			return nil, err
 		}
 
@@ -148,25 +146,28 @@ func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs 
 	})
 }
 
+// stopAtEndOfInput runs a worker, and asks it to stop once srun's input is closed. Slurm's own signals reach its tasks too.
+const stopAtEndOfInput = `exec 3<&0; (read -r _ <&3; kill $$) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-`
+
 // throughSrun returns the pool with a command that runs its own as a step.
-func (a *allocation) throughSrun(pool clustermanager.Pool, s *step) clustermanager.Pool {
+func (a *allocation) throughSrun(pool clustermanager.Pool, node string) clustermanager.Pool {
 	// srun would take this job's variables, such as SLURM_NTASKS, as options, and pass this machine's on.
-	command := []string{"env"}
+	command := []string{"/usr/bin/env", "-u", process.LifelineEnv}
 	for _, entry := range os.Environ() {
 		if name, _, _ := strings.Cut(entry, "="); isLocalVariable(name) || name == "SRUN_CPUS_PER_TASK" {
 			command = append(command, "-u", name)
 		}
 	}
 
-	command = append(command, "srun", "--jobid="+a.job, "--job-name="+s.name, "--nodelist="+s.node, "--nodes=1", "--ntasks=1",
+	command = append(command, "srun", "--jobid="+a.job, "--job-name=gdask-worker", "--nodelist="+node, "--nodes=1", "--ntasks=1",
 		"--whole", "--cpu-bind=none", // all that the job has on the node
 		"--overlap",  // the tasks may start steps too
 		"--mpi=none", // and they are not ranks
-		"--export=ALL", "--input=none", "--chdir="+a.slurm.request.jobDirectory())
+		"--quiet", "--export=ALL", "--chdir="+a.slurm.request.jobDirectory())
 	for _, o := range a.config.Options {
 		command = append(command, optionWords(o)...)
 	}
-	pool.Command = append(command, pool.Command...)
+	pool.Command = slices.Concat(command, []string{"/bin/sh", "-c", stopAtEndOfInput, "sh"}, pool.Command)
 
 	env := map[string]string{}
 	for _, entry := range jobEnvironment(os.Environ(), pool.Env) {
@@ -177,52 +178,10 @@ func (a *allocation) throughSrun(pool clustermanager.Pool, s *step) clustermanag
 	return pool
 }
 
-// Cancel implements clustermanager.Manager. When srun gets SIGTERM it kills its step, so the signal goes through Slurm.
-func (a *allocation) Cancel(ctx context.Context, pool string, ids []string, grace time.Duration) error {
-	env := a.slurm.queryEnvironment("")
-	listed, _ := run(ctx, env, "squeue", "--steps", "--noheader", "--jobs="+a.job, "--format=%j %i") // the others are killed
-
-	numbers := []string{"--quiet", "--signal=TERM"}
-	var steps []*step
-	a.Lock()
-	for _, id := range ids {
-		s, ok := a.Find(pool, id)
-		_, rest, isListed := strings.Cut(listed, jobName(pool, id, false)+" ")
-		if ok && isListed {
-			numbers = append(numbers, strings.Fields(rest)[0])
-			steps = append(steps, s)
-		} else if ok {
-			s.End(clustermanager.Cancelled, grace)
-		}
-	}
-	a.Unlock()
-
-	for _, s := range steps {
-		s.signalled.Store(true)
-		time.AfterFunc(grace, func() { s.Process.End(clustermanager.Cancelled, grace) })
-	}
-	if len(steps) == 0 {
-		return nil
-	}
-
-	_, err := run(ctx, env, "scancel", numbers...)
-	return err
-}
-
-// End implements clustermanager.TableJob. It leaves a signalled worker its grace period.
-func (s *step) End(cause clustermanager.Cause, grace time.Duration) {
-	if !s.signalled.Load() {
-		s.Process.End(cause, grace)
-	}
-}
-
 // Status implements clustermanager.TableJob.
 func (s *step) Status() clustermanager.JobStatus {
 	status := s.Process.Status()
 	status.Host = s.node
 	status.Pid = 0 // that of srun, on this machine
-	if status.State == clustermanager.Ended && s.signalled.Load() {
-		status.Cause = clustermanager.Cancelled
-	}
 	return status
 }

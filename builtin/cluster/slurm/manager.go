@@ -178,7 +178,18 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 		return err
 	}
 
-	_, err = runIn(ctx, m.config.request.jobDirectory(), jobEnvironment(m.config.environ(), pool.Env), s.script(), "sbatch", s.arguments()...)
+	sbatch := func(args ...string) error {
+		_, err := runIn(ctx, m.config.request.jobDirectory(), jobEnvironment(m.config.environ(), pool.Env), s.script(), "sbatch", args...)
+		return err
+	}
+
+	// sbatch itself accepts a job that excludes the only suitable nodes, which then waits forever.
+	args := s.arguments()
+	if avoiding := append(s.arguments(), s.exclusion()); len(pool.AvoidHosts) > 0 && sbatch(append(avoiding, "--test-only")...) == nil {
+		args = avoiding
+	}
+
+	err = sbatch(args...)
 	if err == nil {
 		m.expectChange()
 		m.follow(pool.ID, jobs)

@@ -21,6 +21,7 @@ var (
 	memoryOptions = optionKind{names: []string{"mem", "mem-per-cpu", "mem-per-gpu"}}
 	timeOptions   = optionKind{names: []string{"time"}}
 
+	excludeOptions = optionKind{names: []string{"exclude"}}
 	clusterOptions = optionKind{names: []string{"clusters", "cluster"}}
 
 	// These have configuration keys, which take precedence over environment variables.
@@ -61,6 +62,7 @@ var shortNames = map[byte]string{
 	'a': "array",
 	'o': "output",
 	'e': "error",
+	'x': "exclude",
 	'J': "job-name",
 	'W': "wait",
 }

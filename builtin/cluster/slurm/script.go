@@ -70,6 +70,15 @@ func (s submission) arguments() []string {
 	return args
 }
 
+// exclusion returns the option that excludes the pool's AvoidHosts. It replaces the user's, so it repeats their nodes.
+func (s submission) exclusion() string {
+	hosts := slices.Compact(slices.Sorted(slices.Values(s.pool.AvoidHosts)))
+	if own, ok := excludeOptions.last(s.settings.allOptions()); ok {
+		hosts = append(hosts, own)
+	}
+	return "--exclude=" + strings.Join(hosts, ",")
+}
+
 // script returns the batch script. It contains no secrets; those are passed in the environment.
 func (s submission) script() string {
 	var b strings.Builder

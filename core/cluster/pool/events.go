@@ -100,7 +100,10 @@ type Action interface{ action() }
 // which have no result.
 type (
 	// Submit asks the manager to start jobs.
-	Submit struct{ Jobs []clustermanager.Job }
+	Submit struct {
+		Jobs      []clustermanager.Job
+		AvoidHost string // where a worker has just failed to start, or ""
+	}
 
 	// List asks the manager for the state of all jobs.
 	List struct{}

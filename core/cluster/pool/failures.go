@@ -22,6 +22,7 @@ type failures struct {
 	paused  bool
 	text    string // latest reason; "" once all workers have started
 
+	host      string // where the latest worker failed to start; "" once all have started
 	startText string // latest reason if that worker never joined; "" once another has
 	summary   string // one line about repeated failures; "" until the log is read, and once a worker has joined
 }
@@ -48,6 +49,9 @@ func (e Revive) apply(p *Pool) {
 // countFailure records a worker's unexpected exit.
 func (p *Pool) countFailure(w *worker, reason string) {
 	failure := &p.failure
+	if w.joined.IsZero() { // a broken node is always free, so it would get the replacement too
+		failure.host = w.job.Host
+	}
 	if failure.paused || (failure.count > 0 && w.attempt <= failure.attempt) {
 		return
 	}
@@ -147,6 +151,7 @@ func (p *Pool) clearFailure() {
 	if connected >= p.target {
 		p.failure.text = ""
 		p.failure.summary = ""
+		p.failure.host = ""
 	}
 }
 

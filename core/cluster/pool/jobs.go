@@ -126,6 +126,7 @@ func (p *Pool) handleFinishedJob(w *worker, j clustermanager.JobStatus) {
 	staying := w.stage == stageNeeded && !p.isExpiring(w)
 	w.stage = stageExited
 	w.finishedAt = p.now
+	w.job.Host = cmp.Or(j.Host, w.job.Host)
 	p.submitSoon() // the job no longer counts toward a submit limit
 
 	if !w.connected() || p.closing {

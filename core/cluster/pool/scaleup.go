@@ -71,7 +71,7 @@ func (p *Pool) submitJobs() {
 	if len(jobs) > 0 {
 		p.submit.busy = true
 		p.submitting = jobs
-		p.do(Submit{Jobs: jobs})
+		p.do(Submit{Jobs: jobs, AvoidHost: p.failure.host})
 	}
 }
 

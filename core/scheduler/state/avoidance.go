@@ -79,7 +79,8 @@ func (p *placement) updateTolerance(l *restrictions) {
 
 	// A broken node's worker may be the first to join.
 	isStarting := func(pool *workerPool) bool {
-		return len(pool.members) < len(pool.Workers) && p.awaitsRetry(pool) && pool.mayRun(l)
+		expected := max(len(pool.Workers), min(pool.retries.workers, pool.Maximum))
+		return len(pool.members) < expected && p.awaitsRetry(pool) && pool.mayRun(l)
 	}
 	if l.avoid.isRetry() && l.isBatch() && slices.ContainsFunc(p.workers.pools, isStarting) {
 		l.avoid.tolerated = 0
@@ -98,9 +99,45 @@ func (p *placement) updateTolerance(l *restrictions) {
 	l.avoid.tolerated = lowest
 }
 
+// poolRetries describes the latest failures of batches' tasks on a pool's workers that will be retried.
+type poolRetries struct {
+	last    time.Time
+	host    string // of the first of them, if all workers were on that host
+	workers int    // that the pool needs until they have run
+}
+
+// expectRetry keeps a pool's jobs for a retry, since new ones could take hours to start. If they
+// are all on the host where the task failed, the pool asks once for one more, elsewhere.
+func (s *shared) expectRetry(pool *workerPool, failedOn *worker) {
+	if !s.awaitsRetry(pool) {
+		pool.retries = poolRetries{workers: len(pool.Workers)}
+
+		host := failedOn.location().Host
+		if pool.Remote && !slices.ContainsFunc(pool.members, func(w *worker) bool { return w.location().Host != host }) {
+			pool.retries.host = host
+			pool.retries.workers++
+		}
+	}
+	pool.retries.last = s.event.now
+}
+
+// addRetries adds what a pool's failed tasks need to its load.
+func (m *Machine) addRetries(pool *workerPool, load *PoolLoad) {
+	if m.awaitsRetry(pool) {
+		load.Workers = max(load.Workers, float64(pool.retries.workers))
+		if pool.retries.host != "" {
+			load.FailingHosts = append(load.FailingHosts, pool.retries.host)
+		}
+	}
+
+	for _, r := range m.Rests() {
+		load.FailingHosts = append(load.FailingHosts, r.Host)
+	}
+}
+
 // awaitsRetry reports whether a batch's task that failed in the pool may be about to run again.
 func (s *shared) awaitsRetry(pool *workerPool) bool {
-	return s.event.now.Sub(pool.lastRetry) < poolPatience
+	return s.event.now.Sub(pool.retries.last) < poolPatience
 }
 
 // avoidLocation makes t a retry of a run that failed there.

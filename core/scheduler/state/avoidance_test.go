@@ -68,11 +68,11 @@ func TestRetry_OfCommandWaitsForBestWorker(t *testing.T) {
 
 func TestRetry_OfCommandWaitsForStartingWorker(t *testing.T) {
 	s := newScript(t)
-	s.do(SetWorkerPools{Pools: []WorkerPool{{Name: "p", Workers: []string{"p-0", "p-1"}, Maximum: 2, Next: AddWorker{NThreads: 1}}}})
+	s.do(SetWorkerPools{Pools: []WorkerPool{{Name: "p", Workers: []string{"p-0", "p-1"}, Maximum: 9, Remote: true, Next: AddWorker{NThreads: 1}}}})
 	s.joinOn("a", "p-0")
 	s.failNext("p-0", 1)
-	if load := s.m.PoolLoads(nil)[0]; load.Workers != 2 {
-		t.Errorf("during the retry's delay, the pool needs %v workers", load.Workers)
+	if load := s.m.PoolLoads(nil)[0]; load.Workers != 3 || !slices.Equal(load.FailingHosts, []string{"a"}) {
+		t.Errorf("during the retry's delay, the load is %+v", load)
 	}
 
 	s.addCommand("r", Location{Worker: "p-0", Host: "a"})

@@ -47,6 +47,9 @@ type PoolLoad struct {
 	// Unsuited describes the waiting tasks that no pool can run. It is empty if there are none.
 	Unsuited string
 
+	// FailingHosts holds the hosts that new workers should avoid, because tasks fail there.
+	FailingHosts []string
+
 	// Revivals changes whenever the pool should forget its failures: a batch that it suits was
 	// submitted or retried, or one of its workers died while it had tasks.
 	Revivals int
@@ -82,11 +85,7 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 		if n := m.scaling.countEnvironments(p.members, isFirstChoice); n > 1 {
 			loads[i].Workers = max(loads[i].Workers, float64(n))
 		}
-
-		// Another job could take hours to start, or land on the node where the task failed.
-		if m.awaitsRetry(p) {
-			loads[i].Workers = max(loads[i].Workers, float64(len(p.Workers)))
-		}
+		m.addRetries(p, &loads[i])
 	}
 
 	if text := m.scaling.describeUnsuited(kinds); text != "" {

@@ -38,6 +38,9 @@ type WorkerPool struct {
 	// Next.NThreads is a guess until one has joined.
 	AllCores bool
 
+	// Remote means that a new worker may start on another host than the existing ones.
+	Remote bool
+
 	// Runtimes maps the runtimes that the pool's workers are expected to offer to their
 	// JSON schemas, which are empty for built-in runtimes. It is nil if they are unknown.
 	// What the pool's most recent worker announces takes precedence.
@@ -75,7 +78,7 @@ type workerPool struct {
 	newestAdopted bool // see WorkerPool.Adopted
 	revivals      int  // see PoolLoad.Revivals
 
-	lastRetry time.Time // when a batch's task with retries left last failed on a member
+	retries poolRetries
 }
 
 func (e SetWorkerPools) apply(m *Machine) {
@@ -90,7 +93,7 @@ func (e SetWorkerPools) apply(m *Machine) {
 		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
 		if j >= 0 {
 			n.revivals = old[j].revivals
-			n.lastRetry = old[j].lastRetry
+			n.retries = old[j].retries
 		}
 		if j >= 0 && maps.Equal(p.Runtimes, old[j].Runtimes) { // otherwise the class has changed
 			n.newest = old[j].newest

@@ -88,7 +88,7 @@ func (m *Machine) countOutcome(t *task, w *worker, failed bool) {
 	h.lastFailure = t.item().Task
 	for _, pool := range m.workers.pools {
 		if t.rare.batchRetries && w.inPool && pool.Name == w.poolName {
-			pool.lastRetry = m.event.now
+			m.expectRetry(pool, w)
 		}
 	}
 

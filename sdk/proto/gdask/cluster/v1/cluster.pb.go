@@ -55,7 +55,10 @@ type Pool struct {
 	Memory int64 `protobuf:"varint,6,opt,name=memory,proto3" json:"memory,omitempty"`
 	// Time limit per job, in milliseconds; 0 means no limit. Workers transfer their results
 	// to other workers before it expires.
-	TimeLimitMs   int64 `protobuf:"varint,7,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`
+	TimeLimitMs int64 `protobuf:"varint,7,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`
+	// Hosts on which workers or tasks have recently failed. New jobs should start elsewhere
+	// if they can.
+	AvoidHosts    []string `protobuf:"bytes,8,rep,name=avoid_hosts,json=avoidHosts,proto3" json:"avoid_hosts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,6 +140,13 @@ func (x *Pool) GetTimeLimitMs() int64 {
 		return x.TimeLimitMs
 	}
 	return 0
+}
+
+func (x *Pool) GetAvoidHosts() []string {
+	if x != nil {
+		return x.AvoidHosts
+	}
+	return nil
 }
 
 // Job is a process that runs one worker.
@@ -974,7 +984,7 @@ var File_gdask_cluster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_gdask_cluster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1egdask/cluster/v1/cluster.proto\x12\x10gdask.cluster.v1\"\x85\x02\n" +
+	"\x1egdask/cluster/v1/cluster.proto\x12\x10gdask.cluster.v1\"\xa6\x02\n" +
 	"\x04Pool\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -982,7 +992,9 @@ const file_gdask_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x03env\x18\x04 \x03(\v2\x1f.gdask.cluster.v1.Pool.EnvEntryR\x03env\x12\x18\n" +
 	"\athreads\x18\x05 \x01(\x05R\athreads\x12\x16\n" +
 	"\x06memory\x18\x06 \x01(\x03R\x06memory\x12\"\n" +
-	"\rtime_limit_ms\x18\a \x01(\x03R\vtimeLimitMs\x1a6\n" +
+	"\rtime_limit_ms\x18\a \x01(\x03R\vtimeLimitMs\x12\x1f\n" +
+	"\vavoid_hosts\x18\b \x03(\tR\n" +
+	"avoidHosts\x1a6\n" +
 	"\bEnvEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +

@@ -16,19 +16,21 @@ func NewPool(p clustermanager.Pool) *Pool {
 		Threads:     int32(p.Threads),
 		Memory:      p.Memory,
 		TimeLimitMs: p.TimeLimit.Milliseconds(),
+		AvoidHosts:  p.AvoidHosts,
 	}
 }
 
 // Value converts x to a clustermanager.Pool.
 func (x *Pool) Value() clustermanager.Pool {
 	return clustermanager.Pool{
-		ID:        x.GetId(),
-		Name:      x.GetName(),
-		Command:   x.GetCommand(),
-		Env:       x.GetEnv(),
-		Threads:   int(x.GetThreads()),
-		Memory:    x.GetMemory(),
-		TimeLimit: time.Duration(x.GetTimeLimitMs()) * time.Millisecond,
+		ID:         x.GetId(),
+		Name:       x.GetName(),
+		Command:    x.GetCommand(),
+		Env:        x.GetEnv(),
+		Threads:    int(x.GetThreads()),
+		Memory:     x.GetMemory(),
+		TimeLimit:  time.Duration(x.GetTimeLimitMs()) * time.Millisecond,
+		AvoidHosts: x.GetAvoidHosts(),
 	}
 }
 
