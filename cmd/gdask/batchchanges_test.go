@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 func TestBatch_Changes(t *testing.T) {
@@ -125,4 +126,56 @@ func (c batchCluster) testDelete(t *testing.T, dir, state string) {
 	if files := filesWithSecret(); files != "" {
 		t.Errorf("the secret is still in %s", files)
 	}
+}
+
+func TestSubmit_CorrectedListStaysCorrected(t *testing.T) {
+	u := newBackgroundUser(t)
+	train := func(rows string, flags ...string) result {
+		writeIn(t, u.home, "grid.csv", "model,rate\n"+rows)
+		args := []string{"--name=grid", "--csv=grid.csv", "--wait", "--shell=sh", "--", "echo {rate} | tee {model}.result; [ {rate} -lt 10 ]"}
+		return u.run("submit", append(flags, args...)...)
+	}
+	merge := func() result {
+		return u.run("submit", "--name=merge", "--after=grid", "--wait", "--", "sh", "-c", "cat *.result")
+	}
+
+	train("a,10\nb,2\n").want(t, operate.ExitTasksFailed, "1 failed")
+	train("a,1\nb,2\n").wantOut(t, exitOK, "1\n2\n", "dropped 1 task")
+	u.run("retry", "grid", "--wait").want(t, exitOK, "2 done, 1 dropped")
+	u.run("output", "grid").wantOut(t, exitOK, "2\n1\n")
+	u.run("output", "grid", "1").wantOut(t, exitOK, "10\n")
+	merge().wantOut(t, exitOK, "1\n2\n")
+
+	train("a,1\nb,2\nc,3\n").want(t, exitOK)
+	u.run("wait", "merge").want(t, operate.ExitTasksFailed, "started before the latest tasks")
+	u.run("batches").want(t, exitOK, "outdated")
+	merge().wantOut(t, exitOK, "1\n2\n3\n", "runs again")
+
+	train("c,3\n", "--keep-missing").want(t, operate.ExitTasksFailed, "3 done, 1 failed")
+	train("c,3\n", "--drop-missing").want(t, exitOK, "dropped 3 tasks")
+}
+
+func TestSubmit_RetriesLeaveBrokenWorker(t *testing.T) {
+	cluster := begin(t, environ(t), "--n-workers=0", "--dashboard-address=none", "--port=0")
+	c := batchCluster{cluster.waitForOutput(t, "Scheduler at:")}
+	for _, name := range []string{"good", "broken"} {
+		begin(t, environ(t), "worker", c.address, "--name="+name, "--nthreads=1").waitForOutput(t, "Worker at:")
+	}
+
+	// The good worker's first task lasts until the other has been rested.
+	dir := t.TempDir()
+	const script = `"$SELF" batches "$ADDRESS" 1 | grep "^$GDASK_INDEX .* broken " && exit 1; until [ -e go ]; do sleep 0.05; done`
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.run(t, dir, "submit", "--array=1-20", "--retries=1", "--env=SELF="+self, "--env=ADDRESS="+c.address, "--env="+commandEnv+"=1",
+		"--shell=sh", "--", script).want(t, exitOK)
+	testprofile.Eventually(t, "status names the worker", func() bool {
+		return strings.Contains(c.run(t, dir, "status").out, "worker broken on ")
+	})
+
+	writeIn(t, dir, "go", "")
+	c.run(t, dir, "wait", "1").want(t, exitOK, "20 done", "warning: worker broken on ")
+	cluster.close(t)
 }

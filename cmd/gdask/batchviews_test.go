@@ -187,7 +187,8 @@ func TestErrorsPage_CountsBatchFailures(t *testing.T) {
 	v.as(batchViewsToken, "submit", "--name=old", "--wait", "--", "false").want(t, exitFailed)
 	v.as(batchViewsToken, "submit", "--name=scans", "--array=1-4", "--", "sh", "-c", "test $GDASK_INDEX = 4 && sleep 600").want(t, exitOK)
 	testprofile.Eventually(t, "three tasks have failed", func() bool {
-		return strings.Contains(v.as(batchViewsToken, "status").out, "3 erred")
+		out := v.as(batchViewsToken, "status").out
+		return strings.Contains(out, "3 erred") && strings.Contains(strings.Join(strings.Fields(out), " "), "0/4 3 1")
 	})
 
 	v.page("/info/main/exceptions.html", "Erred tasks: 3<", "Batch 2 (scans): 3 of 4 failed", "Batch 1 (old) has finished: 1 of 1 failed")

@@ -50,7 +50,7 @@ func (s *script) guessShell(in Input, env map[string]any, files string) string {
 	mayNeedBash := s.err != nil || (countsCharacters().MatchString(s.text) && bytes.ContainsFunc(s.Rows, isMultibyte))
 	usesVariable := false
 	echoesEscapes := false
-	echoesItemEscapes := false
+	mayEchoEscapes := false
 	assignsReserved := slices.ContainsFunc(s.nodes, assignsBashVariable)
 	for _, node := range s.nodes {
 		text := s.simpleCommand(node)
@@ -67,8 +67,9 @@ func (s *script) guessShell(in Input, env map[string]any, files string) string {
 		case name == "eval" || (name == "trap" && bashHandler().MatchString(args)) || variable != "":
 			mayNeedBash = true
 		case name == "echo" && !bashEcho().MatchString(text):
-			echoesEscapes = echoesEscapes || echoEscape().MatchString(args)
-			echoesItemEscapes = echoesItemEscapes || (strings.ContainsAny(args, "{$") && bytes.IndexByte(s.Rows, '\\') >= 0)
+			printsItemEscapes := strings.ContainsAny(args, "{$") && bytes.IndexByte(s.Rows, '\\') >= 0
+			mayEchoEscapes = mayEchoEscapes || printsItemEscapes || echoEscape().MatchString(args)
+			echoesEscapes = echoesEscapes || hasQuotedEscape(node)
 		}
 	}
 
@@ -77,12 +78,28 @@ func (s *script) guessShell(in Input, env map[string]any, files string) string {
 	switch suggestsBash := slices.ContainsFunc(s.nodes, s.suggestsBash); {
 	case assignsReserved || (suggestsBash && echoesEscapes):
 		return shellSh
-	case suggestsBash || ((usesVariable || passesFunction) && !echoesEscapes && !echoesItemEscapes):
+	case suggestsBash || ((usesVariable || passesFunction) && !mayEchoEscapes):
 		return shellBash
 	case mayNeedBash || usesVariable:
 		return shellBashIfPresent
 	}
 	return shellSh
+}
+
+// hasQuotedEscape reports whether a command's own arguments have an escape sequence, as in "a\tb".
+func hasQuotedEscape(command syntax.Node) (found bool) {
+	syntax.Walk(command, func(node syntax.Node) bool {
+		switch n := node.(type) {
+		case *syntax.CmdSubst, *syntax.ParamExp:
+			return false
+		case *syntax.SglQuoted:
+			found = found || (!n.Dollar && echoEscape().MatchString(n.Value))
+		case *syntax.Lit:
+			found = found || echoEscape().MatchString(n.Value)
+		}
+		return true
+	})
+	return found
 }
 
 // assignsBashVariable reports whether the node sets a variable that Bash does not let scripts set.
