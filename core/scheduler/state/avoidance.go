@@ -143,11 +143,10 @@ func (s *shared) awaitsRetry(pool *workerPool) bool {
 // avoidLocation makes t a retry of a run that failed there.
 func (m *Machine) avoidLocation(t *task, failedAt Location) {
 	p := &m.placement
-	old := t.restrictions
-	p.releaseRestrictions(t)
-
-	l := p.restrictionsAvoiding(old.definition(), old.program, failedAt)
+	l := p.restrictionsAvoiding(t.restrictions.definition(), t.restrictions.program, failedAt)
 	l.tasks++
+	p.releaseRestrictions(t) // only now, or a Python environment without other tasks would be forgotten
+
 	l.avoid.progress = m.event.now
 	t.restrictions = l
 	p.hasRetries = true

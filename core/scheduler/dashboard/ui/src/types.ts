@@ -155,6 +155,7 @@ export interface Batch {
   failed: number;
   cancelled: number;
   running: number;
+  dropped?: number;
   stopping?: number;
   submitted: string;
   finished: string;
