@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -80,7 +81,7 @@ func TestSlurm_SurvivesBrokenNode(t *testing.T) {
 
 	// Slurm prefers the first node, so the jobs of a small batch all start there.
 	for _, flags := range [][]string{{"--array=1-2"}, {"--array=1-60", "-j6"}} {
-		args := append(flags, "--cluster=slurm", "--retries=1", "--wait", "--shell=sh", "--", "[ $SLURMD_NODENAME != node1 ]")
+		args := slices.Concat(flags, []string{"--cluster=slurm", "--retries=1", "--wait", "--shell=sh", "--", "[ $SLURMD_NODENAME != node1 ]"})
 		u.run("submit", args...).want(t, exitOK)
 	}
 }

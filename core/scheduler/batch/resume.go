@@ -62,7 +62,7 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 	s.Added = added
 	s.Order = merged.order
 	s.OtherPaths = paths
-	s.Notes = append(notes, changedArraySize(oldSpec, b.Spec)...)
+	s.Notes = slices.Concat(notes, changedArraySize(oldSpec, b.Spec))
 	s.Restarted = restarts
 	s.MissingQueued = missingQueued
 	return s, nil

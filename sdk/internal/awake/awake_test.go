@@ -9,9 +9,9 @@ import (
 func TestClock_LateReadingsStillCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clock := Start()
-		for n := range time.Duration(3) {
+		for want := maxGap; want <= 3*maxGap; want += maxGap {
 			<-time.After(time.Minute)
-			if got, want := clock.Elapsed(), (n+1)*maxGap; got != want {
+			if got := clock.Elapsed(); got != want {
 				t.Errorf("got %v, want %v", got, want)
 			}
 		}

@@ -71,7 +71,7 @@ func (s *script) isCommon(node syntax.Node, in Input, env map[string]any) bool {
 	case *syntax.ArithmExp:
 		return commonArithmetic().MatchString(s.maskedTextOf(n)) && !bashVariables().MatchString(s.textOf(n))
 	case *syntax.ParamExp:
-		return commonParameter().MatchString(s.maskedTextOf(n)) && (strings.Contains("?!$", n.Param.Value) || isOwn(n.Param.Value))
+		return commonParameter().MatchString(s.maskedTextOf(n)) && (slices.Contains([]string{"?", "!", "$"}, n.Param.Value) || isOwn(n.Param.Value))
 	case *syntax.Assign:
 		return !n.Append && n.Index == nil && n.Name != nil && isOwn(n.Name.Value)
 	case *syntax.DeclClause:
