@@ -80,7 +80,8 @@ func (p *placement) updateTolerance(l *restrictions) {
 	// A broken node's worker may be the first to join.
 	isStarting := func(pool *workerPool) bool {
 		expected := max(len(pool.Workers), min(pool.retries.workers, pool.Maximum))
-		return len(pool.members) < expected && p.awaitsRetry(pool) && pool.mayRun(l)
+		isSettingUp := slices.ContainsFunc(pool.members, func(w *worker) bool { return w.status == statusInit })
+		return (len(pool.members) < expected || isSettingUp) && p.awaitsRetry(pool) && pool.mayRun(l)
 	}
 	if l.avoid.isRetry() && l.isBatch() && slices.ContainsFunc(p.workers.pools, isStarting) {
 		l.avoid.tolerated = 0

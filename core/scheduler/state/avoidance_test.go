@@ -82,6 +82,20 @@ func TestRetry_OfCommandWaitsForStartingWorker(t *testing.T) {
 	s.wantOn("r", "p-0")
 }
 
+func TestRetry_OfCommandWaitsWhileWorkerSetsUp(t *testing.T) {
+	s := newScript(t)
+	s.do(SetWorkerPools{Pools: []WorkerPool{{Name: "p", Workers: []string{"p-0"}, Maximum: 2, Remote: true, Next: AddWorker{NThreads: 1}}}})
+	s.joinOn("a", "p-0")
+	s.failNext("p-0", 1)
+	s.addCommand("r", Location{Worker: "p-0", Host: "a"})
+
+	s.do(SetWorkerPools{Pools: []WorkerPool{{Name: "p", Workers: []string{"p-0", "p-1"}, Maximum: 2, Remote: true, Next: AddWorker{NThreads: 1}}}})
+	s.do(AddWorker{Address: "p-1", Name: "p-1", Hostname: "b", NThreads: 1, Runtimes: []string{"command"}, RunsBatches: true})
+	s.wantOn("r", "")
+	s.status("p-1", "running")
+	s.wantOn("r", "p-1")
+}
+
 func TestRetry_OfFunctionPrefersAnotherWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
