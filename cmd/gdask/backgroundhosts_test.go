@@ -59,8 +59,8 @@ func TestBackgroundCluster_LaterJobResumes(t *testing.T) {
 	third := u.session("SLURM_JOB_ID=203", filepath.Base(first.state))
 	gate, awaitStart := u.gated()
 	args := []string{
-		"--name=long", "--array=1-2", "--limit=1", "--shell", "--",
-		"if [ {} = 2 ]; then " + gate + "; fi; echo $SLURM_JOB_ID",
+		"--name=long", "--limit=1", "--shell", "--",
+		"if [ {} = 2 ]; then " + gate + "; fi; echo $SLURM_JOB_ID", ":::", "1", "2",
 	}
 
 	first.run("submit", args...).want(t, exitOK)

@@ -155,22 +155,39 @@ func TestSubmit_CorrectedListStaysCorrected(t *testing.T) {
 	train("c,3\n", "--drop-missing").want(t, exitOK, "dropped 3 tasks")
 }
 
+func TestSubmit_CorrectedRowOutdatesLaterSteps(t *testing.T) {
+	u := newBackgroundUser(t)
+	first := func(rows string, flags ...string) result {
+		writeIn(t, u.home, "rows.csv", "s,v\n"+rows)
+		return u.run("submit", append(flags, "--name=first", "--csv=rows.csv", "--wait", "--shell=sh", "--", "echo {v} >{s}.v")...)
+	}
+	second := func(shell string, samples ...string) result {
+		return u.run("submit", append([]string{"--name=second", "--after=first", "--wait", shell, "--", "cat {}.v", ":::"}, samples...)...)
+	}
+
+	first("a,1\nb,2\n").want(t, exitOK)
+	second("--shell", "a", "b").wantOut(t, exitOK, "1\n2\n")
+	u.run("submit", "--name=third", "--after=second", "--wait", "--", "true").want(t, exitOK)
+
+	first("a,9\nb,2\nc,3\n", "--drop-missing").want(t, exitOK)
+	u.run("wait", "third").want(t, operate.ExitTasksFailed, "started before the latest tasks")
+	second("--shell=sh", "a", "b", "c").wantOut(t, exitOK, "9\n2\n3\n")
+
+	first("a,1\nb,2\nc,3\n", "--drop-missing").want(t, exitOK, "not run again")
+	u.run("wait", "second").want(t, operate.ExitTasksFailed)
+}
+
 func TestSubmit_RetriesLeaveBrokenWorker(t *testing.T) {
 	cluster := begin(t, environ(t), "--n-workers=0", "--dashboard-address=none", "--port=0")
 	c := batchCluster{cluster.waitForOutput(t, "Scheduler at:")}
 	for _, name := range []string{"good", "broken"} {
-		begin(t, environ(t), "worker", c.address, "--name="+name, "--nthreads=1").waitForOutput(t, "Worker at:")
+		begin(t, environ(t, "ROLE="+name), "worker", c.address, "--name="+name, "--nthreads=1").waitForOutput(t, "Worker at:")
 	}
 
 	// The good worker's first task lasts until the other has been rested.
 	dir := t.TempDir()
-	const script = `"$SELF" batches "$ADDRESS" 1 | grep "^$GDASK_INDEX .* broken " && exit 1; until [ -e go ]; do sleep 0.05; done`
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.run(t, dir, "submit", "--array=1-20", "--retries=1", "--env=SELF="+self, "--env=ADDRESS="+c.address, "--env="+commandEnv+"=1",
-		"--shell=sh", "--", script).want(t, exitOK)
+	const script = `[ "$ROLE" = good ] || exit 1; until [ -e "$D/go" ]; do sleep 0.05; done`
+	c.run(t, dir, "submit", "--array=1-20", "--retries=1", "--shell=sh", "--", script).want(t, exitOK)
 	testprofile.Eventually(t, "status names the worker", func() bool {
 		return strings.Contains(c.run(t, dir, "status").out, "worker broken on ")
 	})

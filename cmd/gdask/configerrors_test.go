@@ -65,7 +65,7 @@ func TestConfigErrors_Common(t *testing.T) {
 			`cluster.yaml:3: pools.gpu.worker-class: no worker plugin "treadpool", did you mean "threadpool"? ` +
 				`Available plugins: dask, python, subprocess, threadpool`},
 		{"an unknown manager", "cluster:\n  manager: subproces\n", `cluster.yaml:2: cluster.manager: ` +
-			`no cluster plugin "subproces", did you mean "subprocess"? Available plugins: kubernetes, slurm, ssh, subprocess`},
+			`no cluster plugin "subproces", did you mean "subprocess"? Available plugins: kubernetes, slurm, slurm-allocation, ssh, subprocess`},
 		{"a class of Dask's clusters", "worker-class: SubprocessCluster\n", `cluster.yaml:1: ` +
 			`worker-class is "SubprocessCluster"; this is a cluster type, not a worker class; ` +
 			`use --cluster=subprocess, or cluster.manager in a file`},

@@ -62,6 +62,18 @@ gdask run --cluster slurm-allocation --no-dashboard -- "$SELF" workers --json | 
 	}
 }
 
+func TestSlurm_NextAllocationResumes(t *testing.T) {
+	slurmtest.Start(t, 3)
+
+	// The first job leaves its cluster behind, since salloc runs the script outside Slurm's control.
+	home := "export HOME=" + t.TempDir() + `; cd; submit() {
+  gdask submit --cluster slurm-allocation --name night "$@" --shell=sh -- 'until [ -e go ]; do sleep 0.1; done; echo done'
+}
+`
+	inAllocation(t, home+"trap - EXIT; submit").want(t, exitOK)
+	inAllocation(t, home+"touch go; submit --wait --timeout 1m").wantOut(t, exitOK, "done\n")
+}
+
 func TestSlurm_WarnsOfUnusedNodes(t *testing.T) {
 	slurmtest.Start(t, 3)
 

@@ -42,6 +42,18 @@ func UnusedNodesWarning(getenv func(name string) string) string {
 	return ""
 }
 
+// HasEnded reports whether another job of this user is known to be over. It is false outside Slurm's jobs.
+func HasEnded(ctx context.Context, getenv func(name string) string, job string) bool {
+	own := getenv("SLURM_JOB_ID")
+	if own == "" || job == "" {
+		return false
+	}
+
+	out, err := run(ctx, new(config).queryEnvironment(""), "squeue", "--noheader", "--all", "--format=%A", "--user="+strconv.Itoa(os.Getuid()))
+	jobs := strings.Fields(out)
+	return err == nil && slices.Contains(jobs, own) && !slices.Contains(jobs, job)
+}
+
 // allocationConfig is the schema of plugins.cluster.slurm-allocation.config.
 type allocationConfig struct {
 	Options    []string `json:"options" doc:"additional srun options, such as --gres=gpu:4; they override the options that gdask sets"`

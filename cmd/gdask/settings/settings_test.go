@@ -319,7 +319,7 @@ plugins:
 func TestKeys_InvalidValues(t *testing.T) {
 	for yaml, want := range map[string][]string{
 		"zzz: 1": {"valid keys: allow-unauthenticated, cluster, " +
-			"distributed, log-file, log-format, log-level, plugins, pools, programs, protocol, scheduler, security, " +
+			"distributed, log-file, log-format, log-level, plugins, pools, programs, protocol, scheduler, security, submit, " +
 			"temporary-directory, token, token-file, websocket-headers, worker-class, worker-config, worker-secrets"},
 		"worker-class: My_Class":                                                            {"worker-class is", "lowercase letters"},
 		"cluster: {n-workers: -1}":                                                          {"cluster.n-workers", "must be at least 0"},

@@ -55,8 +55,12 @@ type SubmitRequest struct {
 	// name for error messages such as "command" or "--stdout". A request with the name
 	// of an existing batch resumes it if these digests are equal.
 	Identity map[string]string
-	After    []string // batches that must succeed first
-	Options  Options
+
+	// IdentityAliases holds a second digest for the parts that can be written in two ways.
+	IdentityAliases map[string]string
+
+	After   []string // batches that must succeed first
+	Options Options
 
 	Directory     string   // the submitter's working directory
 	TaskDirectory string   // for display; may have placeholders

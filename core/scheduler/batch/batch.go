@@ -242,7 +242,9 @@ func (b *batch) count(index, sign int) {
 
 // recount computes the counts after a change to many tasks.
 func (b *batch) recount() {
-	b.done, b.failed, b.seconds = 0, 0, 0
+	b.done = 0
+	b.failed = 0
+	b.seconds = 0
 	b.droppedCount = CountTasks(b.dropped)
 
 	// The tasks beyond b.tasks are all pending.

@@ -74,3 +74,19 @@ func (m *Machine) reopenDependents(b *batch, replaced bool) {
 		}
 	}
 }
+
+// changedDependencies returns the batches that got more work after b, or a step between them and b, had started.
+func (m *Machine) changedDependencies(b *batch, seen map[*batch]bool) []int64 {
+	if b == nil || seen[b] {
+		return nil
+	}
+	seen[b] = true
+
+	changed := b.Outdated
+	for _, n := range b.After {
+		if len(changed) == 0 && len(b.awaits) == 0 {
+			changed = m.changedDependencies(m.batches[n], seen)
+		}
+	}
+	return changed
+}

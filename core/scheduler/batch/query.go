@@ -80,7 +80,7 @@ func (m *Machine) List(s Scheduler, batches []string) ([]Summary, error) {
 	if len(batches) == 0 {
 		found = m.sorted()
 	}
-	return summarize(s, found), err
+	return m.summarize(s, found), err
 }
 
 // Overview returns up to limit batches: the oldest unsettled ones, then the most recent others.
@@ -101,7 +101,7 @@ func (m *Machine) Overview(s Scheduler, limit int) []status.Batch {
 	}
 
 	all := []status.Batch{}
-	for _, summary := range summarize(s, first) {
+	for _, summary := range m.summarize(s, first) {
 		all = append(all, summary.Batch)
 	}
 	return all
@@ -136,7 +136,7 @@ func runsOf(s Scheduler, batches ...*batch) map[int64]map[int]state.BatchRun {
 	return runs
 }
 
-func summarize(s Scheduler, batches []*batch) []Summary {
+func (m *Machine) summarize(s Scheduler, batches []*batch) []Summary {
 	runs := runsOf(s, batches...)
 	all := make([]Summary, len(batches))
 	for i, b := range batches {
@@ -148,7 +148,7 @@ func summarize(s Scheduler, batches []*batch) []Summary {
 			Version:       Version,
 			Identity:      b.Identity,
 			Directory:     b.Directory,
-			Outdated:      b.Outdated,
+			Outdated:      m.changedDependencies(b, map[*batch]bool{}),
 			Warning:       b.warning,
 			TaskDirectory: b.TaskDirectory,
 		}

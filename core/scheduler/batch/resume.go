@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/helper/units"
 )
 
 // resubmit resumes the tasks of the submitted items, and adds the missing ones.
@@ -37,6 +38,16 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 
 	hadSucceeded := b.succeeded()
 	doneBefore := b.done
+	revived := b.countDone(b.dropped.without(missing, merged.all.Count))
+	if revived > 0 {
+		notes = append(notes, fmt.Sprintf("%s had succeeded before being dropped, and will not run again; "+
+			"if other items have overwritten the results, submit again with --rerun", units.Count(revived, "task")))
+	}
+
+	// A list that keeps some items, and has new ones instead of finished ones, was corrected rather than extended.
+	keepsItems := CountTasks(missing) < b.items.Count
+	isCorrected := added > 0 && keepsItems && b.countDone(missing.without(b.dropped, merged.all.Count)) > 0
+
 	before := b.unfinished() - b.countUnfinished(missing)
 	if added > 0 {
 		if err := m.extend(b, r, merged.all); err != nil {
@@ -53,8 +64,9 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 	}
 
 	m.resume(now, b, resume)
-	if b.done != doneBefore || (hadSucceeded && !b.succeeded()) {
-		m.reopenDependents(b, b.done < doneBefore)
+	replaced := isCorrected || b.done < doneBefore+revived
+	if replaced || b.done != doneBefore || (hadSucceeded && !b.succeeded()) {
+		m.reopenDependents(b, replaced)
 	}
 
 	missingQueued := b.countUnfinished(missing)
@@ -93,6 +105,18 @@ func (b *batch) unsuccessful(tasks spanSet) spanSet {
 	count := b.items.Count
 	cancelled := b.cancelledExcept(tasks.complement(count)).without(finished[done], count)
 	return newSpanSet(cancelled, finished[failed], b.dropped.without(tasks.complement(count), count))
+}
+
+// countDone returns how many of the given tasks have succeeded, whether or not they count.
+func (b *batch) countDone(tasks spanSet) (n int) {
+	for _, s := range tasks {
+		for index := s.First; index <= min(s.Last, len(b.tasks)); index++ {
+			if b.task(index).state == done {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // countUnfinished returns how many of the given tasks are queued or running.

@@ -93,7 +93,8 @@ func (b *batch) checkSame(r *SubmitRequest, items *ItemList) error {
 	slices.Sort(parts)
 
 	for _, part := range slices.Compact(parts) {
-		if b.Identity[part] != r.Identity[part] {
+		alias, hasAlias := r.IdentityAliases[part]
+		if b.Identity[part] != r.Identity[part] && (!hasAlias || b.Identity[part] != alias) {
 			differences = append(differences, part)
 		}
 	}

@@ -10,8 +10,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/userdirs"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
@@ -139,6 +141,15 @@ func (s *Session) checkMayAddTasks(ctx context.Context) error {
 	busy, err := unfinished(ctx, l.send, nil)
 	if err != nil {
 		return err
+	}
+
+	// The cluster outlives its job after salloc, whose shell runs on the login node. It stops as if Slurm had stopped it.
+	if c := s.readStartupInfo(); len(busy) > 0 && c != nil && c.Pid > 0 && slurm.HasEnded(ctx, s.flags.program.Getenv, f.Origin.Job) {
+		process, err := os.FindProcess(c.Pid)
+		if err == nil {
+			err = process.Signal(syscall.SIGTERM)
+		}
+		return lostError{cmp.Or(err, errors.New("the background cluster of a finished job is stopping"))}
 	}
 	if len(busy) > 0 {
 		return fmt.Errorf("the batch belongs to the background cluster %s, which is still running batch %s; "+

@@ -52,11 +52,16 @@ const preferBash = `command -v bash >/dev/null || exec /bin/sh -c "$1"; ` +
 	`"shopt -s inherit_errexit 2>/dev/null; trap '[[ \$BASH_COMMAND != .\ */* || -r \$_ ]] || exit 2' ERR; $1" /bin/sh`
 
 // shellCommand returns the command that runs s, given as one more argument. files holds the scripts that s names.
-func (f *Flags) shellCommand(s *script, in Input, env map[string]any, files string) []any {
+func (f *Flags) shellCommand(d *Definition, s *script, in Input, env map[string]any, files string) []any {
+	// Naming the shell that a plain --shell chooses, as its warning advises, must not make it another batch.
 	s.shell = f.shell.String()
-	if s.shell == shellUnnamed {
-		s.shell = s.guessShell(in, env, files)
+	switch guess := s.guessShell(in, env, files); s.shell {
+	case shellUnnamed:
+		s.shell = guess
 		s.warnOfGuess(in, env)
+		d.Request.IdentityAliases = map[string]string{"--shell": digest(guess)}
+	case guess:
+		d.Request.IdentityAliases = map[string]string{"--shell": digest(shellUnnamed)}
 	}
 
 	switch s.shell {

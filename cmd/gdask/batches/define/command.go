@@ -36,16 +36,16 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	d.Request.Environment = command.EncodeSubmitter(in.Environ)
 
 	env := f.variables(d, p, in.Environ)
-	scripts, indirect := f.readScripts(p, in)
+	scripts, indirect, unread := f.readScripts(p, in)
 	d.addArrayVariables(p, env, p.command+scripts, in)
-	d.addJobID(p, env, p.command+scripts+indirect)
+	d.addJobID(p, env, p.command+scripts+indirect, unread)
 
 	var argv []any
 	if f.shell.isSet() {
 		d.Request.Label = "sh"
 		d.Request.Command = p.command
 		s := parseScript(p, p.command)
-		argv = f.shellCommand(s, in, env, scripts)
+		argv = f.shellCommand(d, s, in, env, scripts)
 		argv = append(argv, s.rewrite(env))
 	} else {
 		d.Request.Label = filepath.Base(args[0])

@@ -71,7 +71,7 @@ func (p *parser) warnOfLiteralBraces() {
 	}
 
 	placeholders := "{}, {.}, {/}, {/.}, {//}"
-	if len(p.names) > 0 {
+	if len(p.names) > 1 || (len(p.names) == 1 && !p.isNumbered()) {
 		placeholders = "{" + strings.Join(p.names, "}, {") + "}"
 	}
 	p.warnf("%s is left unchanged%s; the placeholders are %s and {#}", textutil.Shorten(p.literal[0], 40), others, placeholders)

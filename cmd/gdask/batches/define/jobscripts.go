@@ -24,8 +24,9 @@ var (
 	directive = lazyregexp.New(`(?m)^#SBATCH[ \t]+[^#\r\n]*`)
 	comment   = lazyregexp.New(`(?m)^\s*#.*`)
 
-	scriptName = lazyregexp.New(`[\w$~{}./-]*\.(sh|bash|env|py|R|pl|jl)\b|\./[\w./-]+`)
-	jobIDName  = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
+	scriptName  = lazyregexp.New(`[\w$~{}./-]*\.(sh|bash|env|py|R|pl|jl)\b|\./[\w./-]+`)
+	sourcedFile = lazyregexp.New(`(?m)(?:^|[;&]|\bthen)\s*(?:source|\.) +((?:\$\([^)]*\)|[^\s;&|<>()])+)`)
+	jobIDName   = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
 
 	// needsRealJob matches the programs that pass the ID to Slurm, and a test for whether there is a job.
 	needsRealJob = lazyregexp.New(`\b(s(run|batch|alloc|cancel|control|queue|acct|stat|bcast|gather|eff)|mpi(run|exec))\b|` +
@@ -33,8 +34,8 @@ var (
 )
 
 // readScripts returns the contents of the small text files that a command names. For an array, indirect has the scripts
-// that those name in turn, and the program if it is a script on the PATH.
-func (f *Flags) readScripts(p *parser, in Input) (direct, indirect string) {
+// that those name in turn, and the program if it is a script on the PATH. unread is a file that they source, but that was not found.
+func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread string) {
 	in.Dir = in.path(in.expandHome(f.dir))
 	resolve := func(word string) string { return in.path(in.expandHome(os.Expand(word, in.getenv))) }
 
@@ -58,16 +59,41 @@ func (f *Flags) readScripts(p *parser, in Input) (direct, indirect string) {
 		data := string(readScript(named[i]))
 		indirect += "\n" + data
 
-		for _, word := range scriptName().FindAllString(data, maxScriptWords) {
-			// The second form finds "$(dirname "$0")/common.sh".
-			for _, path := range []string{resolve(word), filepath.Join(filepath.Dir(named[i]), filepath.Base(word))} {
-				if in.isFile(path) && !slices.Contains(named, path) {
-					named = append(named, path)
+		find := func(word string) (found bool) {
+			for _, path := range append(candidatePaths(word, in.Dir, filepath.Dir(named[i])), resolve(word)) {
+				if in.isFile(path) {
+					found = true
+					if !slices.Contains(named, path) {
+						named = append(named, path)
+					}
 				}
+			}
+			return found
+		}
+
+		for _, word := range scriptName().FindAllString(data, maxScriptWords) {
+			find(word)
+		}
+		for _, match := range sourcedFile().FindAllStringSubmatch(comment().ReplaceAllString(data, ""), maxScriptWords) {
+			// An absolute path that exists only on the nodes is the site's, such as the setup of modules.
+			word := strings.ReplaceAll(match[1], `"`, "")
+			if !find(word) && !filepath.IsAbs(word) {
+				unread = word
 			}
 		}
 	}
-	return direct, indirect
+	return direct, indirect, unread
+}
+
+// candidatePaths returns each tail of a path below each directory, since its start is often a variable, as
+// in $SLURM_SUBMIT_DIR/lib/common.sh or $(dirname $0)/common.sh.
+func candidatePaths(path string, dirs ...string) (candidates []string) {
+	for tail, more := path, true; more; _, tail, more = strings.Cut(tail, "/") {
+		for _, dir := range dirs {
+			candidates = append(candidates, filepath.Join(dir, tail))
+		}
+	}
+	return candidates
 }
 
 // readScript returns the content of a small text file, or nil for anything else.
@@ -129,8 +155,12 @@ func (d *Definition) addArrayVariables(p *parser, env map[string]any, text strin
 // addJobID gives each task of --array its own SLURM_JOB_ID, after which scripts name their scratch directories. Under
 // sbatch it has one, but here tasks share a job or have none. text is the command and its scripts. The variable is
 // set only if they name it, since other programs take it as a sign of a real job.
-func (d *Definition) addJobID(p *parser, env map[string]any, text string) {
+func (d *Definition) addJobID(p *parser, env map[string]any, text, unread string) {
 	names := slices.DeleteFunc(jobIDName().FindAllString(text, -1), func(name string) bool { return env[name] != nil })
+	if len(p.Ranges) > 0 && len(names) == 0 && unread != "" && env["SLURM_JOB_ID"] == nil {
+		p.warnf("SLURM_JOB_ID is not unique, in case %s uses it: tasks share that of their worker's job, or have none; "+
+			"name files after ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID instead", unread)
+	}
 	if len(p.Ranges) == 0 || len(names) == 0 {
 		return
 	}

@@ -22,6 +22,9 @@ func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 	}{
 		{job: "# no srun here\n" + scratch, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
 		{job: `. "$(dirname "$0")/lib.sh"`, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
+		{job: `source $SLURM_SUBMIT_DIR/lib.sh`, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
+		{job: "cd lib; source other.sh", warning: "SLURM_JOB_ID is not unique, in case other.sh…"},
+		{job: "source /no/such/modules.sh"},
 		{job: scratch + "srun tool", warning: `SLURM_JOB_ID is not unique…"srun"`},
 		{job: `[ -n "$SLURM_JOB_ID" ] && module load x`, warning: "SLURM_JOB_ID is not unique…"},
 		{job: scratch, flags: "--env SLURM_JOB_ID=7", ids: 1},
