@@ -64,7 +64,7 @@ func (s *script) guessShell(in Input, env map[string]any, files string) string {
 		case name == ".":
 			mayNeedBash = true
 			assignsReserved = assignsReserved || slices.ContainsFunc(parseScript(s.parser, files).nodes, assignsBashVariable)
-		case name == "eval" || (name == "trap" && bashHandler().MatchString(args)) || variable != "":
+		case name == "eval" || isBeyondSh(name) || (name == "trap" && bashHandler().MatchString(args)) || variable != "":
 			mayNeedBash = true
 		case name == "echo" && !bashEcho().MatchString(text):
 			printsItemEscapes := strings.ContainsAny(args, "{$") && bytes.IndexByte(s.Rows, '\\') >= 0

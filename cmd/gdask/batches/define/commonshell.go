@@ -18,6 +18,16 @@ const builtins = ` . : [ alias bg bind break builtin caller cd chdir command com
 	`printf pushd pwd read readarray readonly return set shift shopt source suspend test times trap true type typeset ulimit ` +
 	`umask unalias unset wait `
 
+// shBuiltins holds those that a script can use under any /bin/sh. Job control needs an interactive shell there.
+const shBuiltins = ` . : [ alias break cd chdir command continue echo eval exec exit export false getopts hash kill local printf ` +
+	`pwd read readonly return set shift test times trap true type ulimit umask unalias unset wait `
+
+// isBeyondSh reports whether a command is a builtin that /bin/sh is not known to provide.
+func isBeyondSh(name string) bool {
+	word := " " + name + " "
+	return strings.Contains(builtins, word) && !strings.Contains(shBuiltins, word)
+}
+
 var (
 	// commonBuiltin matches the uses of builtins that agree, apart from echo.
 	commonBuiltin = lazyregexp.New(`(?s)^((:|true|false|cd|exit|exec|break|continue)( [^-].*)?|pwd|wait|set -u|` +

@@ -148,7 +148,7 @@ func TestShell_Choice(t *testing.T) {
 		`for f in a b; do echo done {} & done; wait; export A=~x`:                              sh,
 		`for f in a b; do echo done {} & done; wait; export A=b`:                               "",
 
-		`tool & for p in $(jobs -p); do wait $p; done`: sh,
+		`tool & for p in $(jobs -p); do wait $p; done`: either,
 		`builtin cd {}`:               sh,
 		`printf -- '\x41'`:            sh,
 		`ulimit -f 1`:                 sh,
