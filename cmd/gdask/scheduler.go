@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -181,7 +182,7 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 			return err
 		}
 		// The file is removed first, while the next scheduler is still waiting for this one to stop.
-		defer func() { err = errors.Join(err, os.Remove(file)) }()
+		defer func() { err = errors.Join(err, removeSchedulerFile(file, s.ID())) }()
 	}
 
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
@@ -212,6 +213,15 @@ func stopScheduler(ctx context.Context, s *scheduler.Scheduler, deathTimeout tim
 		return closeWithTimeout(ctx, s.Close)
 	}
 	return closeWithTimeout(ctx, func(ctx context.Context) error { return s.Suspend(ctx, deathTimeout) })
+}
+
+// removeSchedulerFile leaves the file alone if a later scheduler has written it.
+func removeSchedulerFile(file, id string) error {
+	text, err := os.ReadFile(file)
+	if err != nil || !bytes.Contains(text, []byte(id)) {
+		return err
+	}
+	return os.Remove(file)
 }
 
 // writeSchedulerFile writes the scheduler file, including the token. It creates the token

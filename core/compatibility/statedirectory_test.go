@@ -26,7 +26,7 @@ func TestUpgrade_StateLeavesCacheAndMoves(t *testing.T) {
 		removeAll(t, cache)
 
 		scheduler = start(t, env, current,
-			"scheduler", "--dashboard-address=none", "--port="+freePort(t), "--state-directory="+filepath.Join(home, ".local/state/gdask"))
+			"scheduler", "--dashboard-address=none", args[2], "--state-directory="+filepath.Join(home, ".local/state/gdask"))
 		address := scheduler.says(t, "Scheduler at:")
 		startWorker(t, env, current, address, "--worker-class=python", "--resources=later=1")
 		runPython(t, env, candidate(t), "check_state", address)

@@ -41,10 +41,6 @@ func (s *Scheduler) reportChoice(e *statefile.Entry) {
 		return
 	}
 
-	if e.IsBackup {
-		s.log.Warn("a scheduler at another address has taken over this one's journal; using the backup from before that, "+
-			"so tasks and commands may run again", "journal", e.Name)
-	}
 	if !s.options.StartEmpty && e.HasMoved(s.stateQuery().Addresses) {
 		s.log.Warn("continuing the journal of a scheduler that had another address or host; "+
 			"to keep schedulers apart, give each its own --journal-name", "journal", e.Name, "previous address", e.Address)
@@ -52,7 +48,7 @@ func (s *Scheduler) reportChoice(e *statefile.Entry) {
 
 	var ignored []string
 	for _, other := range statefile.List(filepath.Dir(e.Journal())) {
-		if other.Name != e.Name && other.HasState() && !other.IsBackup {
+		if other.Name != e.Name && other.HasState() {
 			ignored = append(ignored, other.Name)
 		}
 	}
@@ -60,16 +56,6 @@ func (s *Scheduler) reportChoice(e *statefile.Entry) {
 		s.log.Warn("ignoring other journals in the state directory; to continue one instead, stop its scheduler and "+
 			"pass its name to --journal-name", "using", e.Name, "ignored", strings.Join(ignored, ", "))
 	}
-}
-
-// backUpState keeps a copy of the entry, whose journal is locked, for the scheduler that this one may displace.
-func (s *Scheduler) backUpState(e *statefile.Entry) {
-	backup, err := e.BackUp()
-	if err != nil { // a full disk must not prevent a move
-		s.log.Warn("cannot back up the journal; a scheduler that returns to the previous address may start empty", "error", err)
-		return
-	}
-	s.log.Warn("kept a backup in case a scheduler returns to the previous address", "backup", backup.Journal())
 }
 
 // claimState records that the entry, whose journal is locked, belongs to this scheduler.

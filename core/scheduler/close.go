@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/statefile"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -109,6 +110,20 @@ func (s *Scheduler) suspendSession(ctx context.Context) error {
 	defer stop()
 	s.requests.WaitForResponses(responding)
 	return err
+}
+
+// stopIfReplaced stops the scheduler once a later one has taken over its journal, as can happen on a file
+// system without locks. Its peers are told nothing, so they look for the later one as after a crash.
+func (s *Scheduler) stopIfReplaced(j *journal.Journal) {
+	select {
+	case <-s.ctx.Done():
+		return
+	case <-j.Replaced():
+	}
+
+	go func() { // stop waits for this function
+		_ = s.stop(context.Background(), func(context.Context) error { return nil }) // closing the journal gives the reason
+	}()
 }
 
 // closeBatches saves the batches, with its own deadline like closeJournal.

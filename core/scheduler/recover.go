@@ -94,8 +94,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	locking, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 
-	query := s.stateQuery()
-	entry, release, err := statefile.Reserve(locking, query)
+	entry, release, err := statefile.Reserve(locking, s.stateQuery())
 	defer release()
 	if err == nil && s.options.StateDirectory == "" {
 		err = entry.Migrate(locking, s.log)
@@ -104,7 +103,6 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 		return err
 	}
 	s.reportChoice(&entry)
-	needsBackup := !s.options.StartEmpty && query.Displaces(&entry) // before the journal is created
 
 	var pools []record.Record
 	if s.options.StartEmpty {
@@ -129,9 +127,6 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 		return unreadableState(err)
 	}
 
-	if needsBackup {
-		s.backUpState(&entry)
-	}
 	if err := s.recoverBatches(ctx, directory); err != nil {
 		return err
 	}
@@ -145,7 +140,8 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 		new(sharedspec.Interner).Intern(len(tasks), func(i int) *wire.TaskDef { return tasks[i].Definition })
 	}
 
-	epoch := j.Begin() //nolint:contextcheck // the journal outlives startup
+	epoch := j.Begin()                      //nolint:contextcheck // the journal outlives startup
+	s.wg.Go(func() { s.stopIfReplaced(j) }) //nolint:contextcheck // it outlives startup
 	if len(pools) > 0 {
 		found.Found = true
 		found.State.Apply(pools...)

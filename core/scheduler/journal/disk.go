@@ -223,6 +223,9 @@ func (d *disk) append(records []record.Record) error {
 // checkInPlace returns an error if the next scheduler would not find the last log.
 func (d *disk) checkInPlace() error {
 	if err := d.fs.Stat(d.current().name()); err != nil {
+		if errors.Is(d.checkUnused(d.current().number+1), errReplaced) { // a later scheduler has sealed the log
+			return errReplaced
+		}
 		return fmt.Errorf("the journal was deleted or moved: %w", err)
 	}
 	d.progress.Add(1)

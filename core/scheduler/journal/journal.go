@@ -38,6 +38,7 @@ type Journal struct {
 	due    *time.Timer   // fires when the queue has waited for syncDelay
 	urgent chan struct{} // the queue should be taken now
 	done   chan struct{} // closed when the writer has exited
+	lost   chan struct{} // see Replaced
 	err    error         // the result of Close or Remove, once done
 	tasks  atomic.Int64  // see SetTasks
 
@@ -128,6 +129,7 @@ func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered,
 		due:    time.NewTimer(syncDelay),
 		urgent: make(chan struct{}, 1),
 		done:   make(chan struct{}),
+		lost:   make(chan struct{}),
 		status: Status{Directory: o.Directory, Bytes: totalSize(d.files)},
 
 		compactNow: make(chan chan *compaction),
@@ -174,6 +176,10 @@ func (j *Journal) Append(records []record.Record) {
 	}
 	j.queue.records = append(j.queue.records, records...)
 }
+
+// Replaced returns a channel that is closed once another scheduler has taken over the directory. Nothing is
+// saved or acknowledged after that, until Close, which leaves the files alone and returns an error.
+func (j *Journal) Replaced() <-chan struct{} { return j.lost }
 
 // SetTasks tells the journal how many tasks the scheduler has, so that it does not compact
 // files that are mostly still needed.
@@ -226,6 +232,19 @@ func (j *Journal) acknowledge(b writeGroup) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.writing = false
+}
+
+// putBack returns waiters to the queue without calling them.
+func (j *Journal) putBack(waiters []func()) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.queue.waiters = append(waiters, j.queue.waiters...)
+}
+
+func (j *Journal) isClosing() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.closeMode != running
 }
 
 // queued returns the records in the queue, and leaves them there.

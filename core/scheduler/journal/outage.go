@@ -64,6 +64,10 @@ func (o *outage) takeBacklog() []record.Record {
 
 // beginOutage leaves a marker, so that records can be acknowledged without being saved.
 func (w *writer) beginOutage(cause error) {
+	if w.yieldIfReplaced(cause) {
+		return
+	}
+
 	o := &outage{
 		marker:     marker{since: time.Now(), epoch: w.disk.epoch, reason: reasonFor(cause)},
 		cause:      cause,
@@ -232,7 +236,7 @@ func (w *writer) continueOutage() {
 	if err == nil {
 		err = o.onSuccess()
 	}
-	if err == nil {
+	if err == nil || w.yieldIfReplaced(err) {
 		return
 	}
 
@@ -256,7 +260,7 @@ func (w *writer) continueOutage() {
 func (w *writer) finalAttempt() error {
 	o := w.outage
 	mayRetry := true
-	for w.outage != nil {
+	for w.outage != nil && !w.replaced {
 		if o.job == nil {
 			if !mayRetry || o.unrecoverable {
 				return o.cause

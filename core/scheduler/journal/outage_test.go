@@ -315,13 +315,21 @@ func TestOutage_ReplacedSchedulerStopsWriting(t *testing.T) {
 		j := start(t, m)
 		save(j, step(1)...)
 
-		save(old, step(7)...)
-		if err := old.Close(t.Context()); !errors.Is(err, errReplaced) {
+		var acknowledged atomic.Bool
+		old.Append(step(7))
+		old.AfterSync(true, func() { acknowledged.Store(true) })
+		<-old.Replaced()
+
+		synctest.Wait()
+		if acknowledged.Load() {
+			t.Error("the replaced journal acknowledged a change")
+		}
+		if err := old.Remove(t.Context()); !errors.Is(err, errReplaced) {
 			t.Error(err)
 		}
 
 		must(t, j.Close(t.Context()))
-		if r := recovered(t, m.After(memoryfs.Killed)); steps(t, r) != 2 || r.Incomplete == "" {
+		if r := recovered(t, m.After(memoryfs.Killed)); steps(t, r) != 2 || r.Incomplete != "" {
 			t.Errorf("%+v", r)
 		}
 	})

@@ -64,6 +64,7 @@ type writer struct {
 	startTime time.Time
 	used      bool // the journal has records, or is not new
 	suspect   bool // a sync of the files may have failed, so they should be rewritten
+	replaced  bool // another scheduler has taken over the directory
 	outage    *outage
 	compactor
 }
@@ -148,8 +149,11 @@ func (w *writer) run() error {
 	defer maintenance.Stop()
 
 	for {
-		if w.outage == nil {
+		if w.outage == nil && !w.replaced {
 			w.compactIfDue()
+		}
+		if w.replaced {
+			return w.awaitClose()
 		}
 
 		var retry <-chan time.Time
@@ -192,6 +196,10 @@ func (w *writer) run() error {
 		if mode != removing {
 			w.save(b.records)
 		}
+		if w.replaced {
+			w.journal.putBack(b.waiters)
+			continue
+		}
 		w.journal.acknowledge(b)
 
 		if mode != running {
@@ -216,7 +224,48 @@ func (w *writer) save(records []record.Record) {
 		}
 		w.beginOutage(err)
 	}
-	w.keep(records)
+	if !w.replaced {
+		w.keep(records)
+	}
+}
+
+// yieldIfReplaced stops saving for good if err says that another scheduler has the directory. Treating
+// that as an outage would acknowledge changes from memory, so that both would deliver the same queue item.
+func (w *writer) yieldIfReplaced(err error) bool {
+	if !errors.Is(err, errReplaced) {
+		return false
+	}
+
+	w.replaced = true
+	if w.outage != nil {
+		w.outage.cancel()
+	}
+
+	problem := w.replacedError().Error()
+	w.journal.updateStatus(func(s *Status) { s.Problem = problem })
+	w.log.Error(problem)
+	close(w.journal.lost)
+	return true
+}
+
+func (w *writer) replacedError() error {
+	return fmt.Errorf("%w %s, so this one stops; run one scheduler at a time, or give each its own --journal-name",
+		errReplaced, w.journal.Status().Directory)
+}
+
+// awaitClose keeps the callers of AfterSync waiting until the journal is closed, and then releases the files unchanged.
+func (w *writer) awaitClose() error {
+	for !w.journal.isClosing() {
+		<-w.journal.urgent
+	}
+
+	c := w.abandonCompaction()
+	_ = w.await(w.spawnLast(func() error { // a disk that hangs keeps the files open
+		c.close()
+		w.disk.release()
+		return nil
+	}))
+	return w.replacedError()
 }
 
 func (w *writer) runMaintenance() {
@@ -248,6 +297,9 @@ func (w *writer) shutdown(mode closeMode) error {
 			unsaved = w.finalAttempt()
 		}
 		o.cancel()
+	}
+	if w.replaced {
+		return w.awaitClose()
 	}
 
 	c := w.abandonCompaction()

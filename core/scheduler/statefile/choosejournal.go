@@ -83,7 +83,6 @@ func Choose(q Query) (Entry, error) {
 	if q.Name == "" {
 		// A journal that the user named is found only by that name.
 		found = q.match(directory, filter(entries, func(e Entry) bool { return strings.Contains(e.Name, ":") && !e.IsBackup }))
-		found = q.preferBackup(found, entries)
 	}
 	if len(found) == 0 {
 		return unusedEntry(directory, prefix+cmp.Or(q.Name, q.Addresses[0]), entries), nil
@@ -125,8 +124,8 @@ func (q *Query) match(directory string, entries []Entry) []Entry {
 	case len(labeled) == 1:
 		return append(filter(labeled, becomesIdle), here...)
 	case q.IsRandom: // every start has a new address, which does not indicate a move
-	case len(here) == 0 && len(entries) == 1 && !q.NoGuess && q.mayHaveWritten(directory, entries[0]):
-		if q.Displaces(&entries[0]) && journal.IsIdle(entries[0].Journal()) {
+	case len(here) == 0 && len(entries) == 1 && !q.NoGuess && q.mayHaveMovedFrom(entries[0]) && q.mayHaveWritten(directory, entries[0]):
+		if !entries[0].hadRandomPort() && journal.IsIdle(entries[0].Journal()) {
 			time.Sleep(ownerHeadStart) //nolint:forbidigo // a process that may be starting sends no event
 		}
 		return filter(entries, becomesIdle)
@@ -164,6 +163,27 @@ func (q *Query) hasSameLabel(e Entry) bool { return q.label() != "" && q.label()
 // isSameCluster recognizes a cluster that chooses its own port.
 func (q *Query) isSameCluster(e Entry) bool {
 	return q.IsCluster && e.IsCluster && q.Listen == e.Listen && q.GivenName == e.GivenName
+}
+
+// mayHaveMovedFrom reports whether e's scheduler may have become this one. Another port on the same host is another
+// scheduler, which would run the first one's commands.
+func (q *Query) mayHaveMovedFrom(e Entry) bool {
+	host, _ := os.Hostname()
+	port := portOf(e.Address)
+	hasSamePort := port != "" && port == portOf(q.Addresses[0])
+	return hasSamePort || e.hadRandomPort() || (e.Host != "" && e.Host != host)
+}
+
+// hadRandomPort reports whether e's scheduler cannot return to its address.
+func (e *Entry) hadRandomPort() bool { return !e.IsCluster && strings.HasSuffix(e.Listen, ":0") }
+
+// portOf returns "" for an address without a port.
+func portOf(address string) string {
+	port := address[strings.LastIndexByte(address, ':')+1:]
+	if strings.Trim(port, "0123456789") != "" {
+		return ""
+	}
+	return port
 }
 
 // mayHaveWritten reports whether nothing but the address distinguishes the scheduler from e's owner.

@@ -47,7 +47,7 @@ type Entry struct {
 	Certificates string    `json:"certificates"` // the address in the name of the certificates' file
 	Directory    string    `json:"directory"`    // where it was claimed; a copy is elsewhere
 	Claimed      time.Time `json:"claimed"`
-	IsBackup     bool      `json:"is_backup,omitempty"` // see [Entry.BackUp]
+	IsBackup     bool      `json:"is_backup,omitempty"` // a copy that an earlier release made; continued only by name
 
 	Name string `json:"-"` // the first scheduler's address, unless the user chose a name
 	stem string // the path of its files, without their suffixes
