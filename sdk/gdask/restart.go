@@ -49,6 +49,20 @@ const (
 func (a Admin) RestartWorkers(
 	ctx context.Context, workers []string, timeout time.Duration,
 ) (map[string]RestartOutcome, error) {
+	return a.restartWorkers(ctx, workers, timeout, false)
+}
+
+// RestartWorkersKeepingResults is like [Admin.RestartWorkers], but restarts none of the workers if a result that only
+// they hold cannot be copied to another. Schedulers of earlier releases restart them regardless.
+func (a Admin) RestartWorkersKeepingResults(
+	ctx context.Context, workers []string, timeout time.Duration,
+) (map[string]RestartOutcome, error) {
+	return a.restartWorkers(ctx, workers, timeout, true)
+}
+
+func (a Admin) restartWorkers(
+	ctx context.Context, workers []string, timeout time.Duration, keepResults bool,
+) (map[string]RestartOutcome, error) {
 	if timeout <= 0 {
 		timeout = defaultRestartTimeout
 	}
@@ -59,7 +73,7 @@ func (a Admin) RestartWorkers(
 	}
 
 	reply, err := a.c.client.Call(ctx, "restart_workers", "workers", addresses,
-		"timeout", timeout.Seconds(), "on_error", "return",
+		"timeout", timeout.Seconds(), "on_error", "return", "keep_results", keepResults,
 		"client", a.c.ID(), "stimulus_id", "client-restart-workers")
 	if err != nil {
 		return nil, err

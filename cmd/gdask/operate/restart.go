@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 func (p *Program) restartCommand() *cobra.Command {
@@ -22,7 +26,7 @@ func (p *Program) restartCommand() *cobra.Command {
 		Short: "Restart the whole cluster or individual workers",
 		Long: "Without arguments, cancel the tasks of all clients, discard all results and restart every worker.\n" +
 			"With worker names, restart only those workers; other workers take over their tasks and results.\n" +
-			"With --rolling, restart the named workers, or all of them, one at a time, so that results are kept.",
+			"With --rolling, restart the named workers, or all of them, one at a time, and stop rather than lose a result.",
 	}, 0, 1000, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		checkCtx, cancel := context.WithTimeout(ctx, q.timeout) // ctx has no deadline with --rolling
 		defer cancel()
@@ -81,23 +85,16 @@ func rollingRestart(
 	ctx context.Context, a gdask.Admin, names []string, timeout time.Duration,
 ) (map[string]gdask.RestartOutcome, error) {
 	if len(names) == 0 {
-		statusCtx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-
-		s, err := a.Status(statusCtx)
-		if err != nil {
+		var err error
+		if names, err = awaitAllWorkers(ctx, a, timeout); err != nil {
 			return nil, err
-		}
-
-		for _, w := range s.Workers {
-			names = append(names, w.Name)
 		}
 	}
 
 	outcomes := map[string]gdask.RestartOutcome{}
 	for i, name := range names {
 		restartCtx, cancel := context.WithTimeout(ctx, timeout+closeReserve)
-		outcome, err := a.RestartWorkers(restartCtx, []string{name}, timeout)
+		outcome, err := a.RestartWorkersKeepingResults(restartCtx, []string{name}, timeout)
 		cancel()
 		maps.Copy(outcomes, outcome)
 
@@ -113,4 +110,58 @@ func rollingRestart(
 	}
 
 	return outcomes, nil
+}
+
+// awaitAllWorkers returns the names of the workers, once none is absent or starting. Such a worker
+// would be skipped, and may have loaded the old version.
+func awaitAllWorkers(ctx context.Context, a gdask.Admin, timeout time.Duration) (names []string, err error) {
+	deadline := time.Now().Add(timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout+closeReserve)
+	defer cancel()
+
+	for {
+		s, statusErr := a.Status(ctx)
+		pools, poolsErr := a.Pools(ctx)
+		if err := cmp.Or(statusErr, poolsErr); err != nil {
+			return nil, err
+		}
+
+		away := workersAway(s, pools)
+		if len(away) == 0 {
+			for _, w := range s.Workers {
+				names = append(names, w.Name)
+			}
+			return names, nil
+		}
+
+		if time.Now().After(deadline) || wait.Sleep(ctx, scaleInterval) != nil {
+			return nil, fmt.Errorf("no worker was restarted, because these were still absent or starting after %v: %s; "+
+				"raise --timeout, or name the workers to restart", timeout, strings.Join(away, ", "))
+		}
+	}
+}
+
+// workersAway returns the names of the workers whose process exists, but is not connected. A queued job has yet to load its class.
+func workersAway(s *status.Cluster, pools []scaling.Pool) (names []string) {
+	connected := map[string]bool{}
+	for _, w := range s.Workers {
+		connected[w.Name] = !w.Absent
+		if w.Absent {
+			names = append(names, w.Name)
+		}
+	}
+
+	for _, p := range pools {
+		for _, w := range p.Workers {
+			if (w.State == scaling.Starting || w.State == scaling.Running) && !connected[w.Name] {
+				names = append(names, w.Name)
+			}
+		}
+	}
+
+	if s.Journal != nil {
+		names = append(names, s.Journal.AbsentWorkers...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }

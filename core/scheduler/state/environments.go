@@ -39,7 +39,8 @@ func (e *environment) isSent() bool { return e != nil && e.id != wire.OwnEnviron
 // workerPython is what the scheduler knows about a worker's Python, besides AddWorker.Binding.
 type workerPython struct {
 	ownVersion string    // of the worker's own Python; empty if unknown
-	boundAt    time.Time // when its binding became usable
+	boundAt    time.Time // when its binding became usable, and later when it finished its first task
+	hasRun     bool      // it has finished a task under its binding
 	lastUsed   time.Time // when a Python task or request last left it
 	switching  *environmentSwitch
 	askedFor   string // binding of a requested switch that the worker may still make, even if it has timed out
@@ -140,6 +141,14 @@ func (p *placement) bind(w *worker, e *environment) {
 	p.workers.version++
 	p.workers.propertiesChanged(w)
 	p.environments.changed = p.environments.changed || p.environments.anySent()
+}
+
+// noteFirstPythonTask starts a binding's time on a worker anew, since that task has paid for the imports.
+func (m *Machine) noteFirstPythonTask(t *task, w *worker) {
+	if !w.python.hasRun && t.restrictions != nil && t.restrictions.environment != nil {
+		w.python.hasRun = true
+		w.python.boundAt = m.event.now
+	}
 }
 
 // learnPython records the version of a Python process that has started.

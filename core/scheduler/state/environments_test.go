@@ -312,6 +312,22 @@ func TestEnvironments_LateSwitchSparesActors(t *testing.T) {
 	s.contains(s.reason, "actors")
 }
 
+func TestEnvironments_TimeStartsWithFirstFinishedTask(t *testing.T) {
+	s := newScript(t)
+	s.do(boundTo("a", unbound("w")))
+	s.senders("a", "b")
+	s.submitAs("a", "x1 x2", "x1", "x2")
+
+	s.now = s.now.Add(minTurn) // the first task imports a large package
+	s.finish("w", "x1")
+	s.submitAs("b", "y", "y")
+	s.wait(time.Second)
+	s.bindings("a>")
+
+	s.wait(minTurn)
+	s.bindings("a>b")
+}
+
 func TestEnvironments_ShuffleBindsItsWorkers(t *testing.T) {
 	s := newScript(t)
 	s.do(boundTo("b", unbound("u")))

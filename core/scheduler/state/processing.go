@@ -220,6 +220,7 @@ func (e TaskFinished) apply(m *Machine) {
 
 	m.placement.noteProgress(w)
 	m.countOutcome(t, w, false)
+	m.noteFirstPythonTask(t, w)
 	m.recordRun(t, e.TaskFinished)
 	m.placement.charge(t, e.StartStops)
 	m.addRun(t, w, &history.Run{Phases: e.StartStops, Bytes: clampBytes(e.Nbytes), Result: e.TaskFinished}, nil)

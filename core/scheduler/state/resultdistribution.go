@@ -343,7 +343,9 @@ func (ix *distributionIndex) removeHolder(w *worker, t *task) {
 
 	h := d.hostOf(w)
 	h.holders = slices.DeleteFunc(h.holders, func(x *worker) bool { return x == w })
-	if t.whoHas.len() == 0 {
+
+	// Hosts remember how often they have sent, so a result that is needed again must start a new tree.
+	if t.whoHas.len() == 0 || (t.whoHas.len() == 1 && len(d.turns) == 0) {
 		ix.forget(t)
 	}
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -114,6 +115,25 @@ func TestDistribution_FewCopiesFromEachHost(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestDistribution_ValueThatIsNeededAgain(t *testing.T) {
+	s := newSpread(t, 31, 1, 1e7)
+	for use := range 4 {
+		s.useEverywhere()
+		s.finishAll()
+		if most := slices.Max(slices.Collect(maps.Values(s.sent))); len(s.sent) != 10 || most != fanOut {
+			t.Fatalf("in use %d, the copies came from %v", use, s.sent)
+		}
+
+		clear(s.sent)
+		for _, w := range s.workers[1:] {
+			s.finish(w, "y"+w)
+			s.release("y" + w)
+			s.do(ReleaseWorkerData{Worker: w, ReleaseWorkerData: &wire.ReleaseWorkerData{Key: wire.StrKey("x")}})
+		}
+		s.skip()
 	}
 }
 

@@ -31,6 +31,9 @@ type Retire struct {
 	Leaves  bool
 	Timeout time.Duration
 
+	// AbandonsWork indicates that the worker's running tasks and actors are given up, as in a restart.
+	AbandonsWork bool
+
 	// WhileCopying extends the deadline by another Timeout whenever it expires, provided
 	// that at least one result was copied during the previous period.
 	WhileCopying bool
@@ -175,7 +178,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		return
 	}
 
-	if r.worker.actors > 0 && !r.Leaves && !r.Replaced {
+	if r.worker.actors > 0 && !r.Leaves && !r.Replaced && !r.AbandonsWork {
 		r.keepWorker(q, op, OperationResult{Status: OperationNoRecipients, Reason: fmt.Sprintf(
 			"it hosts %d actors, which cannot be moved; release their futures first", r.worker.actors)})
 		return
@@ -205,7 +208,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	paused := len(stuck) > 0 && q.workers.anyWithStatus(statusPaused)
 	mayRunSoon := len(stuck) > 0 && r.worker.retirement.replaced == "" &&
 		(paused || slices.ContainsFunc(q.workers.list, func(w *worker) bool { return w.absent || w.status == statusInit }))
-	runsTasks := len(r.worker.processing) > 0 && !(r.Replaced && r.worker.status == statusPaused)
+	runsTasks := len(r.worker.processing) > 0 && !r.AbandonsWork && !(r.Replaced && r.worker.status == statusPaused)
 	busy := copying > 0 || runsTasks
 
 	switch {
@@ -346,8 +349,8 @@ func (r *replicas) incomingReplicas(t *task) (n int) {
 }
 
 // timedOut finishes the retirement when its deadline expires. The worker is kept if it
-// holds the only replica of any result. Tasks that are still running on it restart
-// elsewhere.
+// holds the only replica of any result, or has tasks that a switch lets finish. Other tasks
+// that are still running on it restart elsewhere.
 func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 	if r.worker == nil || q.workers.byAddress[r.Address] != r.worker {
 		r.check(q, op)
@@ -370,6 +373,11 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 	if len(unsaved) > 0 {
 		r.keepWorker(q, op, keepsResults(OperationTimeout, unsaved,
 			fmt.Sprintf("they could not be copied within %v", op.timeout)))
+		return
+	}
+
+	if n := len(r.worker.processing); n > 0 && r.worker.retirement.replaced == switchCause {
+		r.keepWorker(q, op, OperationResult{Status: OperationTimeout, Reason: fmt.Sprintf("it is still running %d tasks", n)})
 		return
 	}
 	r.finish(q, op, OperationResult{Status: OperationOK, Copied: r.copied})

@@ -127,8 +127,8 @@ func (m *Machine) resumeSwitch(w *worker) (refusal string) {
 	if w.python.askedFor == "" || w.python.switching.requested() {
 		return ""
 	}
-	if w.actors > 0 || m.shuffles.includes(w) {
-		return "it has received actors or a shuffle since it was asked to switch"
+	if len(w.processing) > 0 || w.actors > 0 || m.shuffles.includes(w) {
+		return "it has received tasks, actors or a shuffle since it was asked to switch"
 	}
 
 	ix := &m.placement.environments

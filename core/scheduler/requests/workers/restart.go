@@ -111,6 +111,12 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 		r.outcomes[address] = restartTimedOut
 	}
 
+	if c.Bool("keep_results", false) {
+		if err := r.drain(ctx, names); err != nil {
+			return nil, err
+		}
+	}
+
 	if err := c.Loop.Do(ctx, func() { r.selectWorkers(names) }); err != nil {
 		return nil, err
 	}
@@ -167,6 +173,32 @@ func (r *workerRestart) selectWorkers(names []string) {
 		r.Log.Warn("closing workers that have no nanny to restart them", "workers", r.withoutNanny)
 	}
 	l.RecordFields("all", message.OrderedMap{{"action", "restart-workers"}, {"workers", strings.Join(restarted, " ")}})
+}
+
+// drain moves the workers' results to the others, or else fails and leaves the workers in service. Like saveResults,
+// it does not wait for running tasks.
+func (r *workerRestart) drain(ctx context.Context, names []string) error {
+	d := retirement{stimulus: "restart-workers"}
+	results, err := r.Loop.RunOperations(ctx, func() (events []func(int64) state.Event) {
+		d.workers = r.Loop.Session().FindWorkers(names)
+		for _, w := range d.workers {
+			events = append(events, func(id int64) state.Event {
+				return state.Retire{ID: id, Address: w.Address, Timeout: r.timeout / 2, AbandonsWork: true, StimulusID: d.stimulus}
+			})
+		}
+		return events
+	})
+
+	for i, result := range results {
+		if result.Status != state.OperationOK {
+			err = errors.Join(err, fmt.Errorf("worker %s was not restarted: %s; add a worker, or restart it without --rolling to lose them",
+				d.workers[i].Name, result.Reason))
+		}
+	}
+	if err != nil {
+		d.resumeRetired(r.Loop)
+	}
+	return err
 }
 
 // saveRound is how often saveResults checks whether it is worth waiting longer.

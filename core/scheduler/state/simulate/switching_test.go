@@ -131,7 +131,7 @@ func TestSwitching_DrainsFinishDespiteNestedAndLongTasks(t *testing.T) {
 }
 
 func TestSwitching_ConvergesUnderFaults(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			w := newSwitchWorld(t, 1+rng.IntN(4), 1+rng.IntN(3))

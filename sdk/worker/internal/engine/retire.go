@@ -76,10 +76,16 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 
 	w.setStatus("closing_gracefully")
 	m, err := retireRequest(ctx, w.address, w.isGDaskScheduler())
+	var reply wire.Opaque
 	if err == nil {
-		err = w.pool.Call(ctx, w.settings.Scheduler, m, nil)
+		reply, err = w.pool.CallRaw(ctx, w.settings.Scheduler, m)
 	}
+
+	kept, _ := reply.Field("kept")
+	reason, wasKept := kept.Field(w.address)
 	switch {
+	case err == nil && wasKept:
+		return fmt.Errorf("worker %s: failed to retire: %s", w.address, reason.Text())
 	case err == nil:
 		return nil
 	case w.session.lostWhileRetiring.Load():
@@ -122,6 +128,6 @@ func retireRequest(ctx context.Context, address string, gdask bool) (wire.Msg, e
 	if deadline, ok := ctx.Deadline(); ok {
 		seconds = 0.9 * time.Until(deadline).Seconds()
 	}
-	fields = append(fields, "timeout", fmt.Sprintf("%.3f s", seconds))
+	fields = append(fields, "timeout", fmt.Sprintf("%.3f s", seconds), "report", true)
 	return wire.NewRequest("retire_workers", fields...)
 }
