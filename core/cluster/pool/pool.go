@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/scaling"
@@ -127,8 +128,8 @@ func ceilDiv(a, b int64) int64 { return (a-1)/b + 1 }
 type Pool struct {
 	settings Settings
 	now      time.Time
-	wake     time.Time // time of the next Tick; zero if none is needed
-	pauseEnd time.Time // when the process last continued after a suspension
+	wake     time.Time   // time of the next Tick; zero if none is needed
+	clock    clock.Clock // stops while the process is suspended
 	actions  []Action
 
 	target      int
@@ -200,7 +201,9 @@ const maxTickDelay = 5 * time.Second
 // Apply processes an event and returns the actions to perform.
 func (p *Pool) Apply(now time.Time, e Event) []Action {
 	if !p.wake.IsZero() && now.Sub(p.wake) > maxTickDelay {
-		p.pauseEnd = now
+		p.clock.Skip(now)
+	} else {
+		p.clock.Advance(now)
 	}
 
 	p.now = now
@@ -238,9 +241,9 @@ func (p *Pool) isDue(t time.Time) bool {
 }
 
 // hasWaited reports whether a worker has had the given time to connect. No worker can connect
-// during a suspension, so the time starts again afterward.
+// during a suspension, so that does not count.
 func (p *Pool) hasWaited(since time.Time, timeout time.Duration) bool {
-	return p.isDue(since.Add(timeout)) && p.isDue(p.pauseEnd.Add(timeout))
+	return p.isDue(p.now.Add(timeout - p.clock.Since(since)))
 }
 
 func (p *Pool) do(a Action) { p.actions = append(p.actions, a) }

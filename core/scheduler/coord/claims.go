@@ -119,7 +119,6 @@ func (m *Machine) settle(e Tick) {
 		return
 	}
 
-	r.until = r.until.Add(e.Stopped)
 	soon := m.now.Add(claimTimeout / 3)
 	if len(e.UnresponsiveHosts) > 0 && soon.After(r.until) && m.now.Sub(r.at) < maxClaimTimeout {
 		r.until = soon
@@ -132,7 +131,7 @@ func (m *Machine) settle(e Tick) {
 		remove(m, record.MissingGrants, "")
 	}
 
-	r.until = time.Time{}
+	r.until = 0
 	r.awaitsClaims = false
 	m.releaseAll(recoveryClient)
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -14,7 +15,7 @@ import (
 // driver decodes fuzz input into events.
 type driver struct {
 	m        *Machine
-	now      time.Time
+	now      clock.Time
 	next     Ticket
 	open     map[Ticket]bool
 	tokens   []string
@@ -183,7 +184,7 @@ func checkRun(t *testing.T, raw []byte) {
 
 // runOnce drives the machine and returns its complete output.
 func runOnce(t *testing.T, raw []byte) string {
-	d := &driver{m: New(Config{}), now: time.Unix(1e9, 0), open: map[Ticket]bool{}, waitsFor: map[Ticket]string{}}
+	d := &driver{m: New(Config{}), now: 1e18, open: map[Ticket]bool{}, waitsFor: map[Ticket]string{}}
 	for ; len(raw) >= 3; raw = raw[3:] {
 		e := d.event(raw[0], raw[1], raw[2])
 		d.recordWait(e)

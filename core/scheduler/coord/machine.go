@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -30,7 +31,7 @@ type Config struct {
 // Machine holds the state of all primitives.
 type Machine struct {
 	c   Config
-	now time.Time // time of the current event
+	now clock.Time // time of the current event
 
 	queues     map[wire.Key]*queue
 	variables  map[wire.Key]*variable
@@ -41,14 +42,13 @@ type Machine struct {
 
 	waiting        map[Ticket]waitList
 	holdings       map[Owner]map[holding]int
-	disconnected   map[Owner]time.Time // connections that closed while they still owned something
-	lostHosts      map[string]time.Time
+	disconnected   map[Owner]clock.Time // connections that closed while they still owned something
+	lostHosts      map[string]clock.Time
 	retainedKeys   map[string]map[wire.Key]int // reference counts, by pseudo-client
 	pendingFutures map[pendingFuture][]Owner   // getters that each future was sent to
 	tokens         map[string]futureToken
 	lastToken      uint64
-	lastCheck      time.Time
-	lastTick       time.Time
+	lastCheck      clock.Time
 
 	receipts     map[string]*receipt // by lane
 	openRequests map[Ticket]openRequest
@@ -85,8 +85,8 @@ func New(c Config) *Machine {
 		multiLocks:     map[string]*multiLock{},
 		waiting:        map[Ticket]waitList{},
 		holdings:       map[Owner]map[holding]int{},
-		disconnected:   map[Owner]time.Time{},
-		lostHosts:      map[string]time.Time{},
+		disconnected:   map[Owner]clock.Time{},
+		lostHosts:      map[string]clock.Time{},
 		retainedKeys:   map[string]map[wire.Key]int{},
 		pendingFutures: map[pendingFuture][]Owner{},
 		tokens:         map[string]futureToken{},
@@ -162,7 +162,7 @@ type Output struct {
 
 // Apply handles an event that occurred at time now. Output accumulates until the next
 // call to Drain.
-func (m *Machine) Apply(now time.Time, e Event) {
+func (m *Machine) Apply(now clock.Time, e Event) {
 	m.now = now
 
 	if request, hasID := openRequestOf(e); hasID {
@@ -245,10 +245,6 @@ func (m *Machine) doneWaiting(t Ticket) { delete(m.waiting, t) }
 
 // Tick advances time, expiring leases and deleting unused primitives.
 type Tick struct {
-	// Stopped is how long the scheduler itself was just stalled. That time does not count
-	// against leases, because their refresh messages may still be unread.
-	Stopped time.Duration
-
 	// UnresponsiveHosts lists the hosts with a worker or client that is connected but currently
 	// unresponsive. A task there may be holding the GIL and blocking the rest of its
 	// process, so leases on these hosts do not expire.
@@ -268,22 +264,10 @@ const (
 	CutOff          // leases on its host do not expire, even if their connections have closed
 )
 
-// maxTickGap is the longest gap between ticks for which the scheduler is known not to
-// have stalled.
-const maxTickGap = 2 * time.Second
-
 func (e Tick) apply(m *Machine) {
-	if e.Stopped > 0 {
-		for _, s := range m.semaphores {
-			s.extendLeases(e.Stopped)
-		}
-	}
-
-	m.lastTick = m.now
-
 	// The session of an absent peer closes long after its connections.
 	for o, at := range m.disconnected {
-		if e.AbsentHosts[o.Host] != Present && m.now.Sub(at) <= disconnectWindow+e.Stopped {
+		if e.AbsentHosts[o.Host] != Present && m.now.Sub(at) <= disconnectWindow {
 			m.disconnected[o] = m.now
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -14,7 +15,7 @@ import (
 type fixture struct {
 	t          *testing.T
 	m          *Machine
-	now        time.Time
+	now        clock.Time
 	next       Ticket
 	replies    map[Ticket]Reply
 	references []KeyReference
@@ -22,7 +23,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T) *fixture {
-	return &fixture{t: t, m: New(Config{}), now: time.Unix(1e9, 0), replies: map[Ticket]Reply{}}
+	return &fixture{t: t, m: New(Config{}), now: 1e18, replies: map[Ticket]Reply{}}
 }
 
 var (

@@ -103,7 +103,7 @@ func (e ConnClosed) apply(m *Machine) {
 // handleSessionClosed releases the holdings of unnamed owners on host whose connections just
 // closed, on the assumption that they belonged to the same process.
 func (m *Machine) handleSessionClosed(host string) {
-	if host == "" || m.now.Equal(m.recovery.at) { // a session that a restart ended says nothing about its process
+	if host == "" || m.now == m.recovery.at { // a session that a restart ended says nothing about its process
 		return
 	}
 

@@ -2,8 +2,8 @@ package coord
 
 import (
 	"slices"
-	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -69,7 +69,7 @@ type queue struct {
 	users       map[Owner]int // number of QueueCreate calls per owner
 	getters     fifo[getter]
 	putters     fifo[putter]
-	unusedSince time.Time // when a user was last lost
+	unusedSince clock.Time // when a user was last lost
 }
 
 type getter struct {

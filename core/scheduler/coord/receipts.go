@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -44,7 +45,7 @@ type receipt struct {
 	queue   wire.Key
 	items   []Record
 	ticket  Ticket // the latest response
-	used    time.Time
+	used    clock.Time
 }
 
 // openRequest is a request with an ID that has no response yet.

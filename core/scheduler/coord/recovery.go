@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -21,9 +22,9 @@ type Recover struct {
 
 // recovery describes how the machine took over from its predecessor.
 type recovery struct {
-	at           time.Time
+	at           clock.Time
 	epoch        int64
-	until        time.Time // end of the time for claims; zero once it has passed
+	until        clock.Time // end of the time for claims; zero once it has passed
 	incomplete   string
 	awaitsClaims bool // the journal may lack grants, so nothing can be granted yet
 }

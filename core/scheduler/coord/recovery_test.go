@@ -203,7 +203,7 @@ func TestRecovery_StaleLockWithoutJournal(t *testing.T) {
 func TestRecovery_Invariants(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 2))
-		d := &driver{now: time.Unix(1e9, 0)}
+		d := &driver{now: 1e18}
 		for i := range 200 {
 			if i%70 == 0 {
 				d.m = New(Config{})

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -67,7 +68,7 @@ type semaphore struct {
 	leases      map[string]*lease
 	waiting     fifo[waiter]
 	waitingFor  map[string]Ticket // waiting requests, by lease ID
-	unusedSince time.Time
+	unusedSince clock.Time
 	vacated     []string // leases that timed out, for as long as nobody has taken their place
 
 	acquired, released int64
@@ -77,12 +78,12 @@ type semaphore struct {
 type lease struct {
 	id        string
 	owner     Owner
-	until     time.Time // expiry time; zero if the lease lasts as long as its owner
-	request   Request   // the request that acquired it
-	ticket    Ticket    // the latest response to that request
-	lost      bool      // its holder carried on while the scheduler did not know of it
-	lapsed    bool      // it was reinstated after someone else may have taken its place
-	unclaimed bool      // recovered, and its holder has not been heard from
+	until     clock.Time // expiry time; zero if the lease lasts as long as its owner
+	request   Request    // the request that acquired it
+	ticket    Ticket     // the latest response to that request
+	lost      bool       // its holder carried on while the scheduler did not know of it
+	lapsed    bool       // it was reinstated after someone else may have taken its place
+	unclaimed bool       // recovered, and its holder has not been heard from
 }
 
 // defaultLeaseTimeout is Dask's default, which applies until a semaphore's own is known.
@@ -91,7 +92,7 @@ const defaultLeaseTimeout = 30 * time.Second
 type waiter struct {
 	Caller
 	lease string
-	since time.Time
+	since clock.Time
 }
 
 func (e SemaphoreRegister) apply(m *Machine) {
@@ -227,7 +228,7 @@ func (s *semaphore) renew(m *Machine, l *lease, o Owner) {
 
 	changed := l.owner == (Owner{}) || l.owner.recorded() != o.recorded()
 	l.owner = o.identity()
-	l.until = time.Time{}
+	l.until = 0
 	l.unclaimed = false
 
 	if changed {
@@ -295,7 +296,7 @@ func (s *semaphore) releaseLease(m *Machine, id string, reason releaseReason) {
 func (e SemaphoreRefresh) apply(m *Machine) {
 	reply := Reply{Ticket: e.Ticket, OK: true}
 	s := m.semaphores[e.Name]
-	if s != nil && m.now.Sub(m.lastTick) < maxTickGap {
+	if s != nil {
 		s.expireLeases(m)
 	}
 
@@ -411,15 +412,6 @@ func (s *semaphore) ownerLost(m *Machine, o Owner) {
 
 // idle reports whether the semaphore has no leases, waiting callers or users.
 func (s *semaphore) idle() bool { return len(s.users)+len(s.leases)+s.waiting.len() == 0 }
-
-// extendLeases extends all leases that can expire.
-func (s *semaphore) extendLeases(d time.Duration) {
-	for _, l := range s.leases {
-		if !l.until.IsZero() {
-			l.until = l.until.Add(d)
-		}
-	}
-}
 
 // extendUnresponsiveLeases keeps the leases of owners on unresponsive hosts valid for two more
 // refresh intervals, so that an owner that recovers has time to refresh them.

@@ -91,10 +91,6 @@ func TestLease_UnnamedHolder(t *testing.T) {
 			w.advance(20 * time.Second)
 			w.apply(SemaphoreRefresh{w.newCaller(eve), x, []string{"a"}})
 		}, 29 * time.Second, "waits"},
-		"the scheduler stood still": {func(w *fixture) {
-			w.now = w.now.Add(time.Hour)
-			w.apply(Tick{Stopped: time.Hour})
-		}, 29 * time.Second, "waits"},
 		"its connection ended": {func(w *fixture) { w.apply(ConnClosed{eve}) }, 13 * time.Second, "ok"},
 		"it shows itself again": {func(w *fixture) {
 			w.apply(ConnClosed{eve})

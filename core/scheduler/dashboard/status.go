@@ -225,7 +225,7 @@ func (draft *statusDraft) readWorkers(l *loop.Loop, now time.Time) {
 			continue
 		}
 
-		silent := max(0, now.Sub(w.LastSeen()))
+		silent := l.Session().Silence(w)
 		restarts := l.Machine().RestartsOf(w.Address)
 
 		binding, next := w.Binding()

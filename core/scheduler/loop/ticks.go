@@ -39,7 +39,7 @@ func (l *Loop) tick() {
 
 	for k := range l.clientLinks() {
 		if !k.client.GDask {
-			k.awaitReader(now.Sub(k.client.LastSeen()))
+			k.awaitReader(l.session.Silence(k.client))
 		}
 	}
 

@@ -113,8 +113,8 @@ func (s *Session) expireAbsences() {
 
 	var expired []*Worker
 	for _, w := range s.absent {
-		// The worker may have been in reach, and renewed its lease, until the end of a pause.
-		silent := min(s.now.Sub(w.absence.lastSign), s.now.Sub(w.LastSeen()), s.now.Sub(s.pauseEnd))
+		// The worker's lease on its tasks runs in wall time, and this host's kernel may have renewed it until a pause ended.
+		silent := min(s.clock.Since(w.absence.lastSign), s.Silence(w), s.clock.SincePause())
 		if hasExited(w) || silent >= grace {
 			expired = append(expired, w)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -34,9 +35,9 @@ type batches struct {
 	messages    []wire.Msg           // from the task state machine, not handled yet
 	unconfirmed map[*Worker][]uint64 // outcomes that are not in the store yet
 	waiters     []func()
-	requested   []int64   // batches whose submit or retry took effect in this turn
-	heldUntil   time.Time // see HoldBatches
-	nextExpiry  time.Time
+	requested   []int64    // batches whose submit or retry took effect in this turn
+	heldUntil   clock.Time // see HoldBatches
+	nextExpiry  clock.Time
 }
 
 // OpenBatches starts running the batches of m. It is called when the first one is submitted or recovered.
@@ -92,9 +93,9 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 		b.machine.WarnOfLegacyWorker(o)
 	}
 
-	overlaps := o.Status == "" && b.machine.FlagOverlap(s.now, s.machine, w.Address, w.Name, o.Task)
+	overlaps := o.Status == "" && b.machine.FlagOverlap(s.wall, s.machine, w.Address, w.Name, o.Task)
 	if !overlaps && !b.machine.IsSuperseded(s.machine, w.Address, o.Task) {
-		b.machine.Report(s.now, w.Name, o)
+		b.machine.Report(s.wall, w.Name, o)
 	}
 
 	if b.unconfirmed == nil {
@@ -124,7 +125,7 @@ func (s *Session) adoptBatchTasks(w *Worker, running []wire.RunningTask) (strays
 
 	keys := w.Registration.Stopping
 	for _, run := range w.Registration.Running {
-		s.batches.machine.FlagOverlap(s.now, s.machine, w.Address, w.Name, s.batches.machine.TaskOf(run.Key))
+		s.batches.machine.FlagOverlap(s.wall, s.machine, w.Address, w.Name, s.batches.machine.TaskOf(run.Key))
 		if _, known := s.machine.State(run.Key); !known || len(running) == 0 {
 			keys = append(keys, run.Key)
 		}
@@ -149,12 +150,12 @@ func (s *Session) runBatches() {
 
 	for {
 		for _, m := range b.messages {
-			b.machine.Notify(s.now, m)
+			b.machine.Notify(s.wall, m)
 		}
 		b.messages = nil
 
 		for _, r := range s.machine.TakeNewRests() {
-			b.machine.WarnOfRest(s.now, r)
+			b.machine.WarnOfRest(s.wall, r)
 		}
 
 		s.saveBatches()
@@ -191,7 +192,7 @@ func (s *Session) saveBatches() {
 			return
 		}
 		for _, e := range ends {
-			s.batches.machine.Ended(s.now, e)
+			s.batches.machine.Ended(s.wall, e)
 		}
 	}
 }
@@ -227,7 +228,7 @@ func (s *Session) drainBatches() {
 	b.waiters = nil
 
 	b.store.Save(out, out.Urgent || len(waiters) > 0, func() {
-		b.machine.Stored(s.now, out.Writes)
+		b.machine.Stored(s.wall, out.Writes)
 		for _, w := range slices.SortedFunc(maps.Keys(outcomes), compareWorkers) {
 			s.SendToWorker(w, &wire.OutcomesSaved{Numbers: outcomes[w]})
 		}
@@ -244,11 +245,11 @@ func (s *Session) tickBatches() {
 		return
 	}
 
-	b.machine.RecordRuns(s.now, s.machine.BatchRuns())
-	b.machine.QueueRetries(s.now)
+	b.machine.RecordRuns(s.wall, s.machine.BatchRuns())
+	b.machine.QueueRetries(s.wall)
 
 	if s.now.After(b.nextExpiry) {
-		b.machine.Expire(s.now)
+		b.machine.Expire(s.wall)
 		b.nextExpiry = s.now.Add(expiryInterval)
 	}
 }

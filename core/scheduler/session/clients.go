@@ -6,10 +6,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -37,18 +37,18 @@ type Client struct {
 	weight     float64
 	warned     map[string]bool // subjects of the warnings it has received
 
-	link           Link      // nil while disconnected
-	host           string    // of the latest connection; see Origin
-	disconnectedAt time.Time // valid while link is nil
-	restored       bool      // restored from the previous scheduler and not yet reconnected
-	closeSent      bool      // notified of shutdown, so it will not reconnect
+	link           Link       // nil while disconnected
+	host           string     // of the latest connection; see Origin
+	disconnectedAt clock.Time // valid while link is nil
+	restored       bool       // restored from the previous scheduler and not yet reconnected
+	closeSent      bool       // notified of shutdown, so it will not reconnect
 	removed        bool
 	liveness
 
-	dialed           string    // address of the last scheduler that it reached
-	orphanOf         *Worker   // its task's worker, once that has been removed
-	revokedAt        time.Time // an orphan's last message that can have renewed its lease
-	newestConnection int       // see AdmitRequest
+	dialed           string     // address of the last scheduler that it reached
+	orphanOf         *Worker    // its task's worker, once that has been removed
+	revokedAt        clock.Time // an orphan's last message that can have renewed its lease
+	newestConnection int        // see AdmitRequest
 
 	resumes  bool  // it numbers its messages, and asked to be kept across disconnects
 	received int64 // numbered messages handled, across all connections
@@ -115,7 +115,7 @@ func (s *Session) AddClient(m *wire.RegisterClient, from Origin, link Link) *Cli
 	}
 
 	c := &Client{ID: m.Client, GDask: from.GDask, Versions: m.Versions, taskWorker: m.Worker, link: link, host: from.Host}
-	c.SetLastSeen(s.now)
+	c.SetLastSeen(s.wall)
 	c.received = s.expiredCounts[c.ID]
 	delete(s.expiredCounts, c.ID)
 

@@ -60,7 +60,7 @@ func (s *Session) expireClients() {
 		if c.link == nil {
 			return s.now.Sub(c.disconnectedAt) > s.clientGrace(c)
 		}
-		return c.GDask && ttl > 0 && s.now.Sub(c.LastSeen()) > ttl && !s.isPausedWithWorker(c, ttl)
+		return c.GDask && ttl > 0 && s.Silence(c) > ttl && !s.isPausedWithWorker(c, ttl)
 	}
 
 	for _, c := range s.selectClients(isOverdue) {
@@ -70,7 +70,7 @@ func (s *Session) expireClients() {
 		}
 
 		s.log(hclog.Warn, "closing connection to unresponsive client",
-			"client", c.ID, "silent for", s.now.Sub(c.LastSeen()))
+			"client", c.ID, "silent for", s.Silence(c))
 		c.link.Close() // the driver reports the disconnect
 	}
 }
@@ -79,7 +79,7 @@ func (s *Session) expireClients() {
 // The task will continue with the worker, and still needs its futures. Locks do not wait that long.
 func (s *Session) isPausedWithWorker(c *Client, ttl time.Duration) bool {
 	w := s.workers[c.taskWorker]
-	return w != nil && !w.Absent() && s.now.Sub(w.LastSeen()) > ttl/2 && !s.holdsLocks(c)
+	return w != nil && !w.Absent() && s.Silence(w) > ttl/2 && !s.holdsLocks(c)
 }
 
 // expireClient removes a client whose grace period has passed.

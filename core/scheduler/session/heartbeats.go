@@ -13,20 +13,22 @@ import (
 // may use: a message shows that its sender is alive even while it waits for its turn.
 type liveness struct{ unixNanos atomic.Int64 }
 
-// LastSeen returns the arrival time of the last message, plus any time for which the scheduler has
-// been suspended since.
+// LastSeen returns the arrival time of the last message.
 func (l *liveness) LastSeen() time.Time { return time.Unix(0, l.unixNanos.Load()) }
 
 // SetLastSeen records that the peer is alive. It may be called from any goroutine.
 func (l *liveness) SetLastSeen(t time.Time) { l.unixNanos.Store(t.UnixNano()) }
 
-func (l *liveness) advanceLastSeen(d time.Duration) { l.unixNanos.Add(int64(d)) }
+// Silence returns how long the scheduler has run since the last message of a worker or client arrived.
+func (s *Session) Silence(peer interface{ LastSeen() time.Time }) time.Duration {
+	return max(s.clock.Since(peer.LastSeen()), 0)
+}
 
 // Heartbeat records a worker's metrics and running tasks.
 func (s *Session) Heartbeat(w *Worker, metrics wire.Metrics, running []state.KeyDuration) {
 	// During a long turn, the connection's reader may have seen a later message.
-	if s.now.After(w.LastSeen()) {
-		w.SetLastSeen(s.now)
+	if s.wall.After(w.LastSeen()) {
+		w.SetLastSeen(s.wall)
 	}
 
 	w.setMetrics(metrics)
@@ -57,7 +59,7 @@ func (s *Session) unresponsiveHosts() []string {
 
 	late := seconds(4 * WorkerHeartbeat(len(s.workers)))
 	for _, w := range s.ordered {
-		missedHeartbeats := !w.GDask && s.now.Sub(w.LastSeen()) > late
+		missedHeartbeats := !w.GDask && s.Silence(w) > late
 		if missedHeartbeats || w.silentPython {
 			hosts = append(hosts, w.host)
 		}
@@ -68,7 +70,7 @@ func (s *Session) unresponsiveHosts() []string {
 	late = seconds(3 * ClientHeartbeat(len(s.clients)))
 	ttl := s.workerTTL(false)
 	for _, c := range s.clients {
-		silent := s.now.Sub(c.LastSeen())
+		silent := s.Silence(c)
 		if !c.GDask && c.link != nil && silent > late && (ttl == 0 || silent < ttl) {
 			hosts = append(hosts, c.host)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
 )
@@ -14,13 +15,13 @@ import (
 // waiting for a worker. Connected clients and results in memory do not count as activity.
 type idleTimer struct {
 	limit       time.Duration // 0 means no limit
-	since       time.Time     // time of the last activity
+	since       clock.Time    // time of the last activity
 	transitions uint64        // transition count at that time
 }
 
 // expired reports whether the idle limit has been reached. The busy argument is the
 // number of tasks that are running or waiting for a worker.
-func (i *idleTimer) expired(now time.Time, transitions uint64, busy int) bool {
+func (i *idleTimer) expired(now clock.Time, transitions uint64, busy int) bool {
 	if i.since.IsZero() || busy > 0 || transitions != i.transitions {
 		i.since = now
 		i.transitions = transitions
@@ -34,7 +35,7 @@ func (s *Session) IdleSince() any {
 	if s.CountBusy() > 0 || s.idleTimer.since.IsZero() {
 		return nil
 	}
-	return message.UnixSeconds(s.idleTimer.since)
+	return message.UnixSeconds(s.clock.Wall(s.idleTimer.since))
 }
 
 // CountBusy returns the number of tasks that are running or waiting for a worker.

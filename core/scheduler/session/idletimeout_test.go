@@ -3,10 +3,12 @@ package session
 import (
 	"testing"
 	"time"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
 )
 
 func TestIdleTimer_ResetsOnActivity(t *testing.T) {
-	start := time.Unix(1e9, 0)
+	start := clock.Time(1e18)
 	i := idleTimer{limit: 10 * time.Second}
 	for _, step := range []struct {
 		at          time.Duration

@@ -3,6 +3,7 @@ package session
 import (
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
@@ -20,7 +21,7 @@ type journalState struct {
 
 	records    []record.Record
 	waiters    []func()
-	historyDue time.Time
+	historyDue clock.Time
 }
 
 // Record adds records to the journal, if there is one.

@@ -39,7 +39,7 @@ func (s *Session) holderGrace(c *Client) time.Duration {
 	// The client may be dialing the old address, until its worker finds the new one.
 	unaware := movedGrace
 	if w := s.workers[c.taskWorker]; w != nil {
-		unaware = min(unaware, max(w.Joined.Sub(c.disconnectedAt), 0))
+		unaware = min(unaware, max(s.clock.At(w.Joined).Sub(c.disconnectedAt), 0))
 	}
 	return unaware + s.LockGrace(c)
 }
@@ -53,9 +53,9 @@ func (s *Session) removeTaskClients(w *Worker) {
 		}
 
 		c.orphanOf = w
-		c.revokedAt = c.LastSeen()
+		c.revokedAt = s.clock.At(c.LastSeen())
 		if c.restored {
-			c.revokedAt = w.Joined // see holderGrace
+			c.revokedAt = s.clock.At(w.Joined) // see holderGrace
 		}
 
 		if s.isFinishedOrphan(c) {
@@ -82,7 +82,7 @@ func (s *Session) isFinishedOrphan(c *Client) bool {
 
 	// Without a grace period, any broken connection counts as an exit. A program host can outlive its worker.
 	isDead := c.orphanOf.exited && s.config.WorkerGrace > 0 && c.link == nil && !c.CutOff
-	isExpired := s.lastTick.Sub(c.revokedAt) > s.LockGrace(c)
+	isExpired := s.now.Sub(c.revokedAt) > s.LockGrace(c)
 	return isDead || isExpired || !s.holdsLocks(c)
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 )
 
@@ -13,7 +14,7 @@ type startingNanny struct {
 	gdask  bool
 	hybrid bool   // see Worker.HybridNanny
 	name   string // worker name, if the nanny reported it
-	since  time.Time
+	since  clock.Time
 
 	withheld bool // see WithholdPythonPlugins
 }

@@ -35,13 +35,13 @@ func (s *Session) Recover(epoch wire.Epoch, saved Saved) []*uploads.Upload {
 	s.journal.epoch = epoch
 	s.journal.incomplete = saved.Incomplete
 	s.coordination.address = saved.Address
-	s.lastTick = s.now // a slow recovery must not use up the time that peers have to reconnect
+	s.lastTick = s.wall.Round(0) // a slow recovery must not use up the time that peers have to reconnect
 
 	needed := s.recoverUploads(saved)
 	s.Apply(state.Recover{
 		State:   saved.State,
 		Epoch:   epoch.Number,
-		Batches: s.batches.machine != nil && s.batches.machine.MayHaveRuns(s.now),
+		Batches: s.batches.machine != nil && s.batches.machine.MayHaveRuns(s.wall),
 		Hold:    s.uploads.admission.HoldPrograms,
 		Grace:   s.config.WorkerGrace,
 	})

@@ -27,7 +27,7 @@ func (s *Session) reconnectClient(c *Client, from Origin, link Link) {
 	c.link = link
 	c.host = from.Host
 	c.restored = false
-	c.SetLastSeen(s.now)
+	c.SetLastSeen(s.wall)
 
 	s.log(hclog.Info, "client reconnected", "client", c.ID)
 }

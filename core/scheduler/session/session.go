@@ -19,6 +19,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -47,7 +48,11 @@ type Session struct {
 	config  Config
 	driver  Driver
 	machine *state.Machine
-	now     time.Time // start of the current turn
+
+	clock    clock.Clock // stops while the scheduler is paused; the machines share it
+	now      clock.Time  // start of the current turn, for timeouts
+	wall     time.Time   // the same, for display and the journal
+	lastTick time.Time   // without a monotonic reading, which would hide that the system slept
 
 	workers         map[string]*Worker // by address
 	absent          map[string]*Worker // a subset of workers
@@ -72,8 +77,6 @@ type Session struct {
 	sharedResults sharedResults
 	journal       journalState
 	idleTimer     idleTimer
-	lastTick      time.Time
-	pauseEnd      time.Time // when the scheduler last continued after a suspension
 }
 
 // Totals holds cumulative counts since startup.
@@ -88,7 +91,6 @@ func New(now time.Time, c Config, d Driver) *Session {
 		config:          c,
 		driver:          d,
 		machine:         state.New(c.State),
-		now:             now,
 		workers:         map[string]*Worker{},
 		absent:          map[string]*Worker{},
 		clients:         map[string]*Client{},
@@ -96,12 +98,11 @@ func New(now time.Time, c Config, d Driver) *Session {
 		coordination:    coordination{machine: coord.New(c.Coord), waiting: map[coord.Ticket]func(coord.Reply){}},
 		idleTimer:       idleTimer{limit: c.IdleTimeout},
 	}
+	s.machine.UseClock(&s.clock)
+	s.BeginTurn(now)
 	s.Apply(state.AddClient{ID: fireAndForget})
 	return s
 }
-
-// BeginTurn sets the time of the following calls.
-func (s *Session) BeginTurn(now time.Time) { s.now = now }
 
 // FinishTurn passes the turn's changes between the state machines, and sends the resulting messages.
 func (s *Session) FinishTurn() {
@@ -118,13 +119,13 @@ func (s *Session) FinishTurn() {
 }
 
 // Apply passes an event to the task state machine.
-func (s *Session) Apply(e state.Event) { s.machine.Apply(s.now, e) }
+func (s *Session) Apply(e state.Event) { s.machine.Apply(s.wall, e) }
 
 // Machine returns the task state machine, for queries.
 func (s *Session) Machine() *state.Machine { return s.machine }
 
 // Now returns the time at which the current turn began.
-func (s *Session) Now() time.Time { return s.now }
+func (s *Session) Now() time.Time { return s.wall }
 
 // Totals returns the numbers of peers that have joined and left.
 func (s *Session) Totals() Totals { return s.totals }

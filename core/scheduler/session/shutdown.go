@@ -14,7 +14,7 @@ func (s *Session) ExpectDisconnects() {
 func (s *Session) CancelBatches() {
 	s.batches.refused = true
 	if s.batches.machine != nil {
-		s.batches.machine.CancelAll(s.now, "the cluster was shut down")
+		s.batches.machine.CancelAll(s.wall, "the cluster was shut down")
 		s.saveBatches()
 	}
 }

@@ -3,6 +3,7 @@ package session
 import (
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/state"
 )
@@ -18,19 +19,33 @@ const maxExpiredPerTick = 200
 
 // workerSurvey holds the result of the last tick that visited all workers.
 type workerSurvey struct {
-	at                time.Time
+	at                clock.Time
 	unfinished        bool
 	unresponsiveHosts []string
 }
 
+// BeginTurn sets the time of the following calls.
+//
+// An overdue tick shows that the scheduler was suspended, or is too far behind to read what its peers have sent.
+// The clock then stops until that tick has run.
+func (s *Session) BeginTurn(wall time.Time) {
+	if s.lastTick.IsZero() || wall.Sub(s.lastTick) <= maxTickGap {
+		s.clock.Advance(wall)
+	} else {
+		// One interval still counts, so that time passes for a scheduler whose every tick is late.
+		if due := s.lastTick.Add(TickInterval); due.After(s.wall) {
+			s.clock.Advance(due)
+		}
+		s.clock.Skip(wall)
+	}
+
+	s.wall = wall
+	s.now = s.clock.Now()
+}
+
 // Tick enforces all timeouts.
 func (s *Session) Tick() {
-	var suspended time.Duration
-	if gap := s.now.Sub(s.lastTick); !s.lastTick.IsZero() && gap > maxTickGap {
-		suspended = gap
-		s.extendDeadlines(suspended)
-	}
-	s.lastTick = s.now
+	s.lastTick = s.wall.Round(0)
 
 	s.expireAbsences()
 	s.surveyWorkers()
@@ -41,7 +56,6 @@ func (s *Session) Tick() {
 
 	s.coordination.absentHosts = s.absentHosts()
 	s.Coordinate(coord.Tick{
-		Stopped:           suspended,
 		UnresponsiveHosts: s.survey.unresponsiveHosts,
 		AbsentHosts:       s.coordination.absentHosts,
 	})
@@ -59,27 +73,4 @@ func (s *Session) surveyWorkers() {
 	s.survey.at = s.now
 	s.survey.unfinished = s.expireWorkers()
 	s.survey.unresponsiveHosts = s.unresponsiveHosts()
-}
-
-// extendDeadlines accounts for time during which the scheduler was suspended or too busy to read.
-// Peers could not reconnect then, and the messages that they sent are still unread.
-func (s *Session) extendDeadlines(d time.Duration) {
-	s.pauseEnd = s.now
-	s.Apply(state.Paused{Duration: d})
-
-	for _, w := range s.workers {
-		w.advanceLastSeen(min(d, max(s.now.Sub(w.LastSeen()), 0))) // a message may have been read since
-	}
-	for address, n := range s.startingNannies {
-		n.since = n.since.Add(d)
-		s.startingNannies[address] = n
-	}
-
-	for _, c := range s.clients {
-		c.advanceLastSeen(min(d, max(s.now.Sub(c.LastSeen()), 0)))
-		c.disconnectedAt = c.disconnectedAt.Add(d)
-		c.revokedAt = c.revokedAt.Add(d)
-	}
-	s.uploads.survivorDeadline = s.uploads.survivorDeadline.Add(d)
-	s.idleTimer.since = s.idleTimer.since.Add(d)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/uploads"
@@ -38,9 +39,9 @@ type uploadState struct {
 	// during installations.
 	admission AdmissionChanged
 
-	survivorDeadline time.Time
-	installDeadline  time.Time
-	lastForget       time.Time
+	survivorDeadline clock.Time
+	installDeadline  clock.Time
+	lastForget       clock.Time
 	installations    int // in progress
 }
 
@@ -198,7 +199,7 @@ func (s *Session) UploadReasons() []status.Reason {
 
 func (s *Session) disabledUploadsWarning() string {
 	var names []string
-	for _, u := range uploads.Describe(s.now, s.uploads.catalog.Disabled()) {
+	for _, u := range uploads.Describe(s.wall, s.uploads.catalog.Disabled()) {
 		names = append(names, fmt.Sprintf("%.80s (%s old)", cmp.Or(u.File, u.Name), units.FormatSeconds(u.AgeSeconds)))
 	}
 

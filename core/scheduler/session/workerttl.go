@@ -37,7 +37,7 @@ func (s *Session) expireWorkers() (more bool) {
 	var expired []*Worker
 	for _, w := range s.ordered {
 		ttl := s.ttlOf(w)
-		silent := s.now.Sub(w.LastSeen())
+		silent := s.Silence(w)
 		if ttl > 0 && silent > ttl && len(expired) < maxExpiredPerTick {
 			w.expiry = fmt.Sprintf("no messages were received for %v, exceeding worker-ttl (%v)",
 				silent.Round(time.Second), ttl)

@@ -89,9 +89,7 @@ func TestPaused_ExtendsNoWorkersTimeout(t *testing.T) {
 	s.submit("a", "a")
 	s.wait(time.Second)
 
-	later := s.m.event.now.Add(time.Hour)
-	s.m.Apply(later, Paused{Duration: time.Hour})
-	s.m.Apply(later, Tick{})
+	s.pauseScheduler(time.Hour)
 	if got, _ := s.m.State(wire.StrKey("a")); got == Erred {
 		t.Error("the pause counted against the task")
 	}

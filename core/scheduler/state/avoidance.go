@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
 )
 
 // A task avoids the workers on which it is likely to fail: the one where it has just failed, the others on that
@@ -32,10 +34,10 @@ func (w *worker) location() Location {
 
 // avoidance is the part of restrictions that says which workers its tasks avoid.
 type avoidance struct {
-	failedAt  Location  // zero unless the tasks are retries
-	tolerated int       // the highest risk of a worker that may run them; set by findPlaceable
-	progress  time.Time // when a task was last added or assigned
-	lapsed    bool      // they have run out of retryPatience
+	failedAt  Location   // zero unless the tasks are retries
+	tolerated int        // the highest risk of a worker that may run them; set by findPlaceable
+	progress  clock.Time // when a task was last added or assigned
+	lapsed    bool       // they have run out of retryPatience
 }
 
 func (a *avoidance) isRetry() bool { return a.failedAt.Worker != "" }
@@ -102,7 +104,7 @@ func (p *placement) updateTolerance(l *restrictions) {
 
 // poolRetries describes the latest failures of batches' tasks on a pool's workers that will be retried.
 type poolRetries struct {
-	last    time.Time
+	last    clock.Time
 	host    string // of the first of them, if all workers were on that host
 	workers int    // that the pool needs until they have run
 }

@@ -109,7 +109,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 		}
 	}
 
-	m.records.history.AddWork(m.event.now) // not a graph, or the diagnosis would blame a slow client
+	m.records.history.AddWork(m.event.wall) // not a graph, or the diagnosis would blame a slow client
 }
 
 // followInterruptions puts t at the front of its batch, where it is likely to get a new job's
@@ -177,9 +177,9 @@ func (e TaskStarted) apply(m *Machine) {
 	}
 
 	if t := m.assignedTask(w, e.Key, e.RunID); t != nil {
-		t.markStarted(m.event.now)
+		t.markStarted(m.event.wall)
 	} else if r := m.stops.runs[e.Key]; r != nil && r.worker == w {
-		r.Started = m.event.now
+		r.Started = m.event.wall
 	}
 }
 
@@ -216,7 +216,7 @@ func (m *Machine) batchRun(t *task) BatchRun {
 	r := BatchRun{Task: t.item().Task, Attempt: t.rare.nextAttempt().Attempt, Started: t.rare.started}
 	r.setWorker(t.processingOn)
 	if t.hasStarted() {
-		r.Seconds = m.event.now.Sub(r.Started).Seconds()
+		r.Seconds = m.event.wall.Sub(r.Started).Seconds()
 	}
 	return r
 }

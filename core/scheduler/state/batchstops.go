@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/wire"
@@ -39,7 +40,7 @@ type stoppingRun struct {
 	BatchEnd
 	worker      *worker
 	threads     int
-	since       time.Time
+	since       clock.Time
 	probe       string // ID of the unanswered request for its state
 	rescheduled bool   // by the worker
 }
@@ -144,7 +145,7 @@ func (e StopStrayRun) apply(m *Machine) {
 	}
 
 	r.setWorker(r.worker)
-	r.Started = m.event.now
+	r.Started = m.event.wall
 	m.stops.add(e.Key, r)
 	m.probe(r)
 }
@@ -180,7 +181,7 @@ func (m *Machine) dropBatchTask(t *task) {
 		Key:             t.key,
 		BatchRun:        m.batchRun(t),
 		Alone:           t.isAlone() || w.nthreads <= t.restrictions.threads,
-		WorkerSeconds:   m.event.now.Sub(w.registeredAt).Seconds(),
+		WorkerSeconds:   m.event.wall.Sub(w.registeredAt).Seconds(),
 		MemoryLimit:     w.registration.MemoryLimit,
 		HasLarger:       t.hasStarted() && m.placement.largestWorker(t, w) != w,
 		AllowedFailures: m.config.AllowedFailures,
@@ -192,7 +193,7 @@ func (m *Machine) dropBatchTask(t *task) {
 // rescheduleBatchTask handles a task that its worker has given back.
 func (m *Machine) rescheduleBatchTask(t *task, w *worker, death *wire.WorkerDeath) {
 	if !w.registration.ReportsStarts {
-		t.markStarted(m.event.now) // the command must be able to tell that it may have run before
+		t.markStarted(m.event.wall) // the command must be able to tell that it may have run before
 	}
 
 	m.dropBatchTask(t)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -41,12 +42,12 @@ type linkTable struct {
 // releases neither relay nor report, so their links are inferred to be blocked, and get detours.
 type peerLink struct {
 	from, to         *worker
-	relayed, blocked time.Time // time of the latest evidence; zero if there is none
+	relayed, blocked clock.Time // time of the latest evidence; zero if there is none
 	announced        bool
 
 	awaited   *task // a result on to whose holders from has asked for
-	since     time.Time
-	lastAsked time.Time
+	since     clock.Time
+	lastAsked clock.Time
 	failing   bool // neither a busy holder nor another holder explains the wait
 }
 
@@ -84,8 +85,8 @@ func (e LinkReport) apply(m *Machine) {
 	l := m.links.ensure(from, to)
 	l.relayed = m.event.now
 	if e.Healed {
-		l.relayed = time.Time{}
-		l.blocked = time.Time{}
+		l.relayed = 0
+		l.blocked = 0
 	}
 }
 
@@ -148,7 +149,7 @@ func (ix *linkTable) fetched(w *worker, t *task) {
 	for i := range t.whoHas.len() {
 		if l := ix.get(w, t.whoHas.at(i)); l != nil {
 			l.awaited = nil
-			l.blocked = time.Time{}
+			l.blocked = 0
 		}
 	}
 }
@@ -190,7 +191,7 @@ func (m *Machine) checkSuspicion(l *peerLink) {
 	// Heartbeats after the deadline show that neither worker was dead or frozen.
 	transfer := float64(max(m.sizeOf(t), l.from.metrics.Transfer.InBytes)) / m.workers.bandwidth
 	deadline := l.since.Add(fetchPatience + seconds(min(4*transfer, time.Hour.Seconds())))
-	overdue := l.from.lastHeartbeat.After(deadline) && l.to.lastHeartbeat.After(deadline)
+	overdue := m.heartbeatAt(l.from).After(deadline) && m.heartbeatAt(l.to).After(deadline)
 	stillAsking := l.lastAsked.After(deadline) // otherwise its retry may be a slow transfer
 
 	switch {
@@ -204,10 +205,10 @@ func (m *Machine) checkSuspicion(l *peerLink) {
 
 func (m *Machine) updateLink(l *peerLink) {
 	if m.event.now.Sub(l.relayed) > relayedLifetime {
-		l.relayed = time.Time{}
+		l.relayed = 0
 	}
 	if m.event.now.Sub(l.blocked) > blockedLifetime {
-		l.blocked = time.Time{}
+		l.blocked = 0
 	}
 
 	if l.isBlocked() {

@@ -39,7 +39,7 @@ type client struct {
 func (m *Machine) getOrAddClient(id string) *client {
 	c := m.clients.byID[id]
 	if c == nil {
-		c = &client{id: id, connectedAt: m.event.now, journal: m.journal}
+		c = &client{id: id, connectedAt: m.event.wall, journal: m.journal}
 		m.clients.byID[id] = c
 	}
 	return c

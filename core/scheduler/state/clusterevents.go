@@ -15,7 +15,7 @@ import (
 
 func (m *Machine) addWorkerEvent(w *worker, t status.EventType, text string) *history.Event {
 	return m.records.history.AddEvent(status.Event{
-		Time:    m.event.now,
+		Time:    m.event.wall,
 		Type:    t,
 		Worker:  w.registration.Name,
 		Address: w.address,
@@ -131,9 +131,9 @@ func (m *Machine) addCancellation(c *client, example *task, n int) {
 		return
 	}
 
-	if e := c.cancelled.event; e == nil || m.event.now.Sub(e.Time) > cancellationTime {
+	if e := c.cancelled.event; e == nil || m.event.wall.Sub(e.Time) > cancellationTime {
 		c.cancelled = cancellation{event: m.records.history.AddEvent(status.Event{
-			Time: m.event.now,
+			Time: m.event.wall,
 			Type: status.Cancelled,
 			By:   cmp.Or(c.program, c.id),
 		})}
@@ -151,7 +151,7 @@ type Changed struct {
 }
 
 func (e Changed) apply(m *Machine) {
-	m.records.history.AddEvent(status.Event{Time: m.event.now, Type: e.Type, By: cmp.Or(e.By, "unknown"), Text: e.Text})
+	m.records.history.AddEvent(status.Event{Time: m.event.wall, Type: e.Type, By: cmp.Or(e.By, "unknown"), Text: e.Text})
 }
 
 // ReadingGraph reports that the graph reader started on a graph or, with the same Start, is done with it.
@@ -160,12 +160,12 @@ type ReadingGraph struct {
 	Done  bool
 }
 
-func (e ReadingGraph) apply(m *Machine) { m.records.history.SetReading(m.event.now, e.Start, e.Done) }
+func (e ReadingGraph) apply(m *Machine) { m.records.history.SetReading(m.event.wall, e.Start, e.Done) }
 
 // RecordEvent records an event that nobody requested. The machine sets its time.
 type RecordEvent status.Event
 
 func (e RecordEvent) apply(m *Machine) {
-	e.Time = m.event.now
+	e.Time = m.event.wall
 	m.records.history.AddEvent(status.Event(e))
 }

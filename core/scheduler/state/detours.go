@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
 )
 
 // A task whose input is behind a blocked link moves to a worker that can reach all of its inputs. If there is none, a
@@ -152,7 +154,7 @@ func (m *Machine) WaitsForTransfers() bool {
 	}
 
 	for w, wait := range m.links.waits {
-		if w.lastHeartbeat.Sub(wait.since) > minTransferWait {
+		if m.heartbeatAt(w).Sub(wait.since) > minTransferWait {
 			return true
 		}
 	}
@@ -164,8 +166,8 @@ const minTransferWait = 3 * time.Second
 // transferWait is a period in which a worker with tasks runs none, and completes none of its fetches. A change
 // of workers ends it, since it may have been a wait for one that was lost.
 type transferWait struct {
-	since         time.Time
-	attempt       time.Time // when it last asked for holders, or else since
+	since         clock.Time
+	attempt       clock.Time // when it last asked for holders, or else since
 	replicasAdded uint64
 	workers       int
 }

@@ -2,7 +2,6 @@ package state
 
 import (
 	"slices"
-	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
@@ -116,7 +115,7 @@ func (p *placement) enqueue(t *task) {
 
 	if l.queue.length == 1 {
 		l.queuePosition = len(p.queues)
-		l.noWorkerSince = time.Time{}
+		l.noWorkerSince = 0
 		p.queues = append(p.queues, l)
 	}
 	if p.sleeping.inUse() && l.queue.peek() == t {
@@ -244,7 +243,7 @@ func (p *placement) checkQueuesWithoutWorker() {
 	for _, l := range p.queues {
 		now, later := p.placeable(l)
 		if now || l.mayGetWorker {
-			l.noWorkerSince = time.Time{}
+			l.noWorkerSince = 0
 			continue
 		}
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -28,20 +29,20 @@ type environment struct {
 	id       string            // an ID, or wire.OwnEnvironment
 	users    int               // number of restrictions and requests
 	refusals map[string]string // why workers cannot use it, by seat; kept while it has users
-	refused  time.Time         // since when it has had refusals and no worker
+	refused  clock.Time        // since when it has had refusals and no worker
 	evicted  bool              // it has lost a worker to a switch
-	waiting  time.Time         // since when some of its tasks have had no worker; zero if all have one
-	warned   time.Time         // when its clients were last told why
+	waiting  clock.Time        // since when some of its tasks have had no worker; zero if all have one
+	warned   clock.Time        // when its clients were last told why
 }
 
 func (e *environment) isSent() bool { return e != nil && e.id != wire.OwnEnvironment }
 
 // workerPython is what the scheduler knows about a worker's Python, besides AddWorker.Binding.
 type workerPython struct {
-	ownVersion string    // of the worker's own Python; empty if unknown
-	boundAt    time.Time // when its binding became usable, and later when it finished its first task
-	hasRun     bool      // it has finished a task under its binding
-	lastUsed   time.Time // when a Python task or request last left it
+	ownVersion string     // of the worker's own Python; empty if unknown
+	boundAt    clock.Time // when its binding became usable, and later when it finished its first task
+	hasRun     bool       // it has finished a task under its binding
+	lastUsed   clock.Time // when a Python task or request last left it
 	switching  *environmentSwitch
 	askedFor   string // binding of a requested switch that the worker may still make, even if it has timed out
 	switchHistory
@@ -152,7 +153,7 @@ func (m *Machine) noteFirstPythonTask(t *task, w *worker) {
 }
 
 // learnPython records the version of a Python process that has started.
-func (w *worker) learnPython(now time.Time) {
+func (w *worker) learnPython(now clock.Time) {
 	w.python.boundAt = now // a download must not use up its turn
 	if w.registration.Binding == wire.OwnEnvironment && w.startedPython {
 		w.python.ownVersion = PythonVersion(w.registration.Versions)

@@ -50,7 +50,7 @@ func (m *Machine) EnvironmentWaits() (waits []EnvironmentWait) {
 
 		e := l.environment
 		if byID[e.id] == nil {
-			wait := &EnvironmentWait{Environment: e.id, Clients: m.busyClients(e.id), Since: cmp.Or(e.waiting, m.event.now)}
+			wait := &EnvironmentWait{Environment: e.id, Clients: m.busyClients(e.id), Since: m.clock.Wall(cmp.Or(e.waiting, m.event.now))}
 			wait.Obstacle, wait.Reason = m.explainWait(l)
 			byID[e.id] = wait
 		}
@@ -156,7 +156,7 @@ func (m *Machine) checkEnvironments() {
 			limit = turnWarningTime
 		}
 
-		if e := ix.byID[wait.Environment]; now.Sub(wait.Since) >= limit && now.Sub(e.warned) >= blockedWarningTime {
+		if e := ix.byID[wait.Environment]; now.Sub(e.waiting) >= limit && now.Sub(e.warned) >= blockedWarningTime {
 			e.warned = now
 			m.output.EnvironmentWaits = append(m.output.EnvironmentWaits, wait)
 		}

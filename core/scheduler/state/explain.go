@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -62,8 +63,8 @@ func (x *explainer) addLine(format string, a ...any) {
 }
 
 // sinceText formats t along with the time elapsed since then.
-func (x *explainer) sinceText(t time.Time) string {
-	return fmt.Sprintf("(since %s, for %v)", t.UTC().Format(time.RFC3339), x.m.event.now.Sub(t).Round(time.Millisecond))
+func (x *explainer) sinceText(t clock.Time) string {
+	return fmt.Sprintf("(since %s, for %v)", x.m.clock.Wall(t).UTC().Format(time.RFC3339), x.m.event.now.Sub(t).Round(time.Millisecond))
 }
 
 // enteredText describes when t entered its current state. It returns "" if the transition
@@ -71,7 +72,7 @@ func (x *explainer) sinceText(t time.Time) string {
 func (x *explainer) enteredText(t *task) string {
 	story := x.m.Story(t.key)
 	if n := len(story); n > 0 && story[n-1].To == t.state {
-		return " " + x.sinceText(story[n-1].Time)
+		return " " + x.sinceText(x.m.clock.At(story[n-1].Time))
 	}
 	return ""
 }
@@ -86,7 +87,7 @@ func (x *explainer) unknown(k wire.Key) {
 		last := story[n-1]
 		x.addLine("%v is forgotten %s after %s: no client holds a future for it, "+
 			"or a dependency was lost and cannot be recomputed; submit it again",
-			k, x.sinceText(last.Time), last.Stimulus)
+			k, x.sinceText(x.m.clock.At(last.Time)), last.Stimulus)
 		return
 	}
 
@@ -162,7 +163,7 @@ func (x *explainer) recovering(t *task) {
 	x.addLine("%v was recovered after a scheduler restart and is waiting for %s to reconnect (%s), "+
 		"in case it already ran there; the wait ends in at most %v",
 		t.key, units.Count(len(absent), "worker"), listFirst(absent, maxExplainedWorkers),
-		max(x.m.workers.maxWait-x.m.workers.waited, time.Second).Round(time.Second))
+		max(x.m.workers.awaitedUntil.Sub(x.m.event.now), time.Second).Round(time.Second))
 }
 
 func (x *explainer) waiting(t *task) {
@@ -364,13 +365,13 @@ func (x *explainer) executing(t *task, w *worker) bool {
 	for _, r := range w.executing {
 		if r.Key == t.key {
 			x.addLine("worker %s reported %v ago that it had been executing %v for %v", w.address,
-				x.m.event.now.Sub(w.lastHeartbeat).Round(time.Millisecond), t.key,
+				x.m.event.wall.Sub(w.lastHeartbeat).Round(time.Millisecond), t.key,
 				seconds(min(r.Seconds, maxSeconds)).Round(time.Millisecond))
 			return true
 		}
 	}
 
-	if ago := x.m.event.now.Sub(w.lastHeartbeat); len(w.executing) > 0 && ago < minSilence {
+	if ago := x.m.event.wall.Sub(w.lastHeartbeat); len(w.executing) > 0 && ago < minSilence {
 		x.addLine("worker %s reported %v ago that it was executing %s, but not %v", w.address,
 			ago.Round(time.Millisecond), units.Count(len(w.executing), "other task"), t.key)
 	}

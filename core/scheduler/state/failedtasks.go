@@ -23,7 +23,7 @@ func (m *Machine) recordFailure(t *task, c *failure.Cause) {
 	switch {
 	case c == nil:
 	case c.Key == t.key:
-		c.Failed = failure.NewTask(c, m.event.now, submitterOf(t), t.rareFields().erredOn)
+		c.Failed = failure.NewTask(c, m.event.wall, submitterOf(t), t.rareFields().erredOn)
 		m.addFailure(t, c.Failed, false)
 		m.output.FailedTasks = append(m.output.FailedTasks, c.Failed)
 	case c.Failed != nil && t.whoWants.len() > 0:
@@ -116,7 +116,7 @@ func (x *explainer) failed(k wire.Key) bool {
 	}
 
 	x.addLine("%s failed at %s, %v ago%s, with: %s",
-		what, f.At.UTC().Format(time.RFC3339), x.m.event.now.Sub(f.At).Round(time.Second), where, f.Summary())
+		what, f.At.UTC().Format(time.RFC3339), x.m.event.wall.Sub(f.At).Round(time.Second), where, f.Summary())
 	x.addLine("%s, so the task is forgotten: submit it again", f.forgottenReason())
 	return true
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/wire"
@@ -193,7 +194,7 @@ const exitReportTimeout = time.Second
 type pendingError struct {
 	task  *task
 	cause *failure.Cause
-	since time.Time
+	since clock.Time
 }
 
 // reportError sends t's error to its clients, or holds it in pendingErrors if the cause
@@ -285,7 +286,7 @@ func (e TaskErred) apply(m *Machine) {
 func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) {
 	rare := t.rareFields()
 	if rare.retries > 0 {
-		m.addFailure(t, failure.NewTask(c, m.event.now, submitterOf(t), w.addressList), true)
+		m.addFailure(t, failure.NewTask(c, m.event.wall, submitterOf(t), w.addressList), true)
 		rare.retries--
 		rare.retried++
 		m.avoidLocation(t, w.location())

@@ -9,7 +9,7 @@ import "github.com/gdask/gdask/sdk/wire"
 // newGeneration returns a generation that no key has had. It is based on the time because the journal
 // cannot say which ones a predecessor has used: there may be none, or its end may be lost.
 func (s *shared) newGeneration() int64 {
-	s.tasks.lastGeneration = max(s.tasks.lastGeneration+1, s.event.now.UnixNano())
+	s.tasks.lastGeneration = max(s.tasks.lastGeneration+1, s.event.wall.UnixNano())
 	return s.tasks.lastGeneration
 }
 

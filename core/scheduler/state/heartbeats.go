@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
+)
 
 // HeartbeatInterval returns the seconds between a worker's heartbeats in a cluster of n workers. As in
 // Dask, the scheduler receives at most 200 per second.
@@ -38,3 +42,6 @@ func (m *Machine) isSurveyDue() bool {
 	ix.lastSurvey = m.event.now
 	return true
 }
+
+// heartbeatAt returns when w's latest heartbeat arrived. What a heartbeat says is no evidence of anything later.
+func (s *shared) heartbeatAt(w *worker) clock.Time { return s.clock.At(w.lastHeartbeat) }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/history"
@@ -24,9 +25,9 @@ func (m *Machine) TakeHistoryRecords() []record.Record { return m.records.histor
 // recoverHistory continues the history in the journal. tasks are the recovered tasks.
 func (m *Machine) recoverHistory(s *record.State, tasks []*task) {
 	h := m.records.history
-	found := h.Restore(s, m.event.now)
+	found := h.Restore(s, m.event.wall)
 	if len(tasks) > 0 {
-		h.Resume(m.event.now)
+		h.Resume(m.event.wall)
 	}
 
 	totals := h.Totals()
@@ -99,7 +100,7 @@ func (m *Machine) addRun(t *task, w *worker, r *history.Run, cause *failure.Caus
 		r.Fetched = t.fetchedPrefix(r.Phases, &m.workers)
 	}
 
-	m.records.history.AddRun(m.event.now, w.history, r)
+	m.records.history.AddRun(m.event.wall, w.history, r)
 	if t.rare != nil && t.rare.graph != nil {
 		m.traceRun(t, w, r, cause)
 	}
@@ -130,7 +131,7 @@ func (t *task) fetchedPrefix(phases []wire.StartStop, workers *workerIndex) stri
 func (m *Machine) runningFor(t *task, w *worker) float64 {
 	for _, r := range w.executing {
 		if r.Key == t.key && r.Seconds >= 0 && r.Seconds < maxSeconds {
-			return r.Seconds + m.event.now.Sub(w.lastHeartbeat).Seconds()
+			return r.Seconds + m.event.wall.Sub(w.lastHeartbeat).Seconds()
 		}
 	}
 	return 0
@@ -148,14 +149,14 @@ func (m *Machine) forgetExecuting(t *task, w *worker) {
 // addAbandonedRun accounts for the time spent on a run that will never be reported.
 func (m *Machine) addAbandonedRun(t *task, w *worker) {
 	if took := m.runningFor(t, w); took > 0 {
-		m.records.history.AddTime(m.event.now, t.prefix.name, took)
+		m.records.history.AddTime(m.event.wall, t.prefix.name, took)
 		m.forgetExecuting(t, w)
 	}
 }
 
 // addKilledRun records a run that was cut short because its process died.
 func (m *Machine) addKilledRun(t *task, w *worker, cause *failure.Cause) {
-	now := float64(m.event.now.UnixMicro()) / 1e6
+	now := float64(m.event.wall.UnixMicro()) / 1e6
 	phases := []wire.StartStop{{Action: "compute", Start: now - m.runningFor(t, w), Stop: now}}
 	m.addRun(t, w, &history.Run{Phases: phases}, cause)
 	m.forgetExecuting(t, w)
@@ -165,11 +166,11 @@ func (m *Machine) addKilledRun(t *task, w *worker, cause *failure.Cause) {
 // task that the process had started.
 type programDeath struct {
 	program string
-	at      time.Time
+	at      clock.Time
 	tasks   []wire.Key
 }
 
-func (d *programDeath) isDistinct(task wire.Key, program string, now time.Time) bool {
+func (d *programDeath) isDistinct(task wire.Key, program string, now clock.Time) bool {
 	const reportTime = 200 * time.Millisecond
 	another := program != d.program || now.Sub(d.at) > reportTime || slices.Contains(d.tasks, task)
 	if another {
@@ -196,7 +197,7 @@ func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool)
 	cause := &failure.Cause{Key: t.key, ExceptionText: "task process died: " + d.Summary(), Deaths: []*failure.Death{d}}
 	m.addKilledRun(t, w, cause)
 	if !failed {
-		m.addFailure(t, failure.NewTask(cause, m.event.now, submitterOf(t), nil), true)
+		m.addFailure(t, failure.NewTask(cause, m.event.wall, submitterOf(t), nil), true)
 	}
 }
 
@@ -220,18 +221,18 @@ func (m *Machine) sampleLoad() {
 	l.Ready += use.ready
 	l.Reserved = float64(use.reserved) / reservedScale
 
-	m.records.history.Sample(m.event.now, l)
+	m.records.history.Sample(m.event.wall, l)
 }
 
 // addHeartbeat adds the worker's activity since its previous heartbeat to the history.
 func (m *Machine) addHeartbeat(w *worker, e *Heartbeat) {
 	if len(w.processing) > 0 {
-		m.records.history.AddCPU(w.history, e.Metrics.CPU/100*m.event.now.Sub(w.lastHeartbeat).Seconds())
+		m.records.history.AddCPU(w.history, e.Metrics.CPU/100*m.event.wall.Sub(w.lastHeartbeat).Seconds())
 	}
 
 	for _, r := range e.Executing {
 		if t := m.tasks.Get(r.Key); t != nil {
-			m.records.history.Running(m.event.now, t.prefix.name)
+			m.records.history.Running(m.event.wall, t.prefix.name)
 			w.growth.Ran(t.prefix.name)
 		}
 	}

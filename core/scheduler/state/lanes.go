@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -71,7 +72,7 @@ func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []w
 // continuesJob reports whether a graph looks like the next piece of a large job, such as one call
 // in a loop or one batch of a map: it follows a graph in the main lane without a pause, and
 // brings no new kind of task. Such pieces stay in order.
-func (s *share) continuesJob(created []*task, now time.Time) bool {
+func (s *share) continuesJob(created []*task, now clock.Time) bool {
 	return now.Sub(s.lastLarge) < submitGap && !slices.ContainsFunc(created, func(t *task) bool {
 		n := &t.prefix.counts
 		return n[Waiting]+n[NoWorker]+n[Queued]+n[Processing] == 0

@@ -43,6 +43,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/keytable"
@@ -76,6 +77,7 @@ type Machine struct {
 // plus pointers to the other components it depends on.
 type shared struct {
 	config      Config
+	clock       *clock.Clock // see UseClock
 	event       currentEvent
 	output      outputBuffer
 	tasks       taskIndex
@@ -89,10 +91,11 @@ type shared struct {
 
 // currentEvent describes the event that Apply is handling.
 type currentEvent struct {
-	now      time.Time
-	stimulus string // stimulus ID of the event, propagated to outgoing messages
-	value    Event  // nil between events
-	count    uint64 // number of events so far
+	now      clock.Time // for timeouts and intervals
+	wall     time.Time  // for what users see, and for comparison with the times that peers report
+	stimulus string     // stimulus ID of the event, propagated to outgoing messages
+	value    Event      // nil between events
+	count    uint64     // number of events so far
 }
 
 // outputBuffer accumulates the messages and log entries for the caller.
@@ -109,6 +112,7 @@ func New(c Config) *Machine {
 
 	m := &Machine{shared: shared{
 		config: c,
+		clock:  new(clock.Clock),
 		output: outputBuffer{epoch: 1},
 		tasks: taskIndex{
 			Table:    keytable.New(func(t *task) wire.Key { return t.key }),
@@ -168,13 +172,17 @@ func New(c Config) *Machine {
 	return m
 }
 
+// UseClock makes timeouts follow a clock that the caller stops during pauses. Without one, all time counts.
+func (m *Machine) UseClock(c *clock.Clock) { m.clock = c }
+
 // An Event is an external stimulus. Its timestamp is passed to Apply separately.
 type Event interface{ apply(m *Machine) }
 
 // Apply handles an event that occurred at time now and appends the resulting instructions
 // to the output.
 func (m *Machine) Apply(now time.Time, e Event) {
-	m.event.now = now
+	m.event.now = m.clock.At(now)
+	m.event.wall = now
 	m.event.stimulus = ""
 	m.event.value = e
 	m.event.count++
@@ -222,8 +230,8 @@ func (e Tick) apply(m *Machine) {
 	m.decayShares()
 	m.tasks.work.Backlog = e.BatchBacklog
 
-	m.tasks.work.Sample(m.event.now, m.workers.threads)
-	m.workers.updateTimeLeft(m.event.now)
+	m.tasks.work.Sample(m.event.wall, m.workers.threads)
+	m.workers.updateTimeLeft(m.event.wall)
 	m.placement.checkAwaitedDedicated()
 
 	if m.recovery != nil || len(m.workers.awaited) > 0 {

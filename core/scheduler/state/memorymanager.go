@@ -3,6 +3,8 @@ package state
 import (
 	"slices"
 	"time"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
 )
 
 // MemoryManagerConfig configures the active memory manager. The field names match Dask's
@@ -55,7 +57,7 @@ type memoryManager struct {
 	replicas   *replicas
 	operations *operationQueue // replicate and rebalance take precedence
 	enabled    bool            // whether periodic runs are enabled
-	lastRun    time.Time
+	lastRun    clock.Time
 }
 
 // maxManagerWork limits the number of results examined per step, which bounds the time

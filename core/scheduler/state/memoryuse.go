@@ -3,6 +3,8 @@ package state
 import (
 	"slices"
 	"time"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
 )
 
 // MemoryUse is a worker's memory usage in bytes, broken down as in Dask. Process is the sum of
@@ -72,12 +74,12 @@ func isMemoryMeasure(name string) bool {
 type recentMinimum struct{ samples []memorySample }
 
 type memorySample struct {
-	at time.Time
+	at clock.Time
 	n  int64
 }
 
 // Add adds a sample and discards samples older than keep.
-func (s *recentMinimum) Add(at time.Time, n int64, keep time.Duration) {
+func (s *recentMinimum) Add(at clock.Time, n int64, keep time.Duration) {
 	s.samples = slices.DeleteFunc(s.samples, func(x memorySample) bool { return x.n >= n || at.Sub(x.at) > keep })
 	s.samples = append(s.samples, memorySample{at, n})
 }

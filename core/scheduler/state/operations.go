@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -26,7 +27,7 @@ type operationQueue struct {
 
 	dirty     bool // runOperations must be called at the end of the event
 	budget    int  // what remains of maxOperationWork in this event
-	lastCheck time.Time
+	lastCheck clock.Time
 }
 
 // An operation is a replicate, rebalance or retire request, which copies or moves results
@@ -35,7 +36,7 @@ type operationQueue struct {
 type operation struct {
 	id              int64
 	handler         operationHandler
-	deadline        time.Time // zero until the operation starts
+	deadline        clock.Time // zero until the operation starts
 	timeout         time.Duration
 	pendingReplicas int // number of outstanding replica requests
 	needsCheck      bool

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
@@ -26,8 +27,8 @@ const (
 
 // line describes the tasks that wait for a worker's threads.
 type line struct {
-	lastProgress time.Time // when one of its threads last started or finished a task, as far as is known
-	nextCheck    time.Time
+	lastProgress clock.Time // when one of its threads last started or finished a task, as far as is known
+	nextCheck    clock.Time
 	position     int // in placement.lines, from 1; 0 if it is not watched
 	overdue      bool
 }
@@ -93,7 +94,7 @@ func (s *stealing) requestLineCheck() {
 
 func (s *stealing) checkLines() {
 	p := s.placement
-	s.nextLineCheck = time.Time{}
+	s.nextLineCheck = 0
 	idleThreads := s.workers.threads - s.workers.totals.threads.used
 	check := lineCheck{stealing: s, tasksLeft: maxStealCandidates, transfersLeft: idleThreads}
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
@@ -29,7 +30,7 @@ type pendingReplica struct {
 	sender    *worker    // worker that drops its replica afterward, or nil
 	operation *operation // requesting operation; nil for the memory manager
 	bytes     int64
-	deadline  time.Time
+	deadline  clock.Time
 	succeeded bool
 	position  int // in the recipient's incoming list
 
@@ -189,7 +190,7 @@ func (r *replicas) isUnreliable(w *worker) bool {
 // once per event.
 type recipientQueue struct {
 	event  uint64 // event count at the last refill
-	filled time.Time
+	filled clock.Time
 	heap   heap.Heap[recipient]
 }
 

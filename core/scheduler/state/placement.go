@@ -1,8 +1,7 @@
 package state
 
 import (
-	"time"
-
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/helper/heap"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -32,7 +31,7 @@ type placement struct {
 
 	unrunnable             taskQueue              // tasks in the no-worker state
 	unrunnableRestrictions map[*restrictions]bool // restrictions of the unrunnable tasks
-	nextNoWorkerTimeout    time.Time              // when the earliest unrunnable task times out
+	nextNoWorkerTimeout    clock.Time             // when the earliest unrunnable task times out
 
 	decisionID uint64    // sequence number of the latest decideWorker call
 	holders    []*worker // distinct workers holding inputs of the most recently placed task

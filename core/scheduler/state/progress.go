@@ -24,21 +24,21 @@ func (m *Machine) countProgress(t *task, old State) {
 	was, is := old.active(), t.state.active()
 	switch {
 	case is && !was:
-		if w.Begin(m.event.now) {
+		if w.Begin(m.event.wall) {
 			m.tasks.listed.others.work = progress.Tally{}
 			for _, p := range m.tasks.listed.all {
 				p.work = progress.Tally{}
 			}
 		}
 
-		g.Update(w.Start(), m.event.now)
+		g.Update(w.Start(), m.event.wall)
 		g.Unfinished++
 		t.uncount(w.Number)
 
 	case was && !is:
-		g.Update(w.Start(), m.event.now)
+		g.Update(w.Start(), m.event.wall)
 		g.Unfinished--
-		w.End(m.event.now)
+		w.End(m.event.wall)
 	}
 
 	if t.state == Memory && old.active() {
@@ -46,7 +46,7 @@ func (m *Machine) countProgress(t *task, old State) {
 		t.prefix.work.Done++
 		g.Done++
 	} else if t.state == Erred && (t.rare == nil || !t.rare.batchRetries) {
-		g.Update(w.Start(), m.event.now)
+		g.Update(w.Start(), m.event.wall)
 		t.uncount(w.Number)
 		t.countedIn = w.Number
 		t.set(flagCountedErred)

@@ -348,7 +348,6 @@ type TaskFailure struct {
 type WorkerInfo struct {
 	AddWorker
 	Since      time.Time // registration time
-	LastSeen   time.Time // time of the last message
 	Metrics    wire.Metrics
 	Processing int     // number of assigned tasks
 	Seceded    int     // number of assigned tasks that are long-running
@@ -492,7 +491,6 @@ func (w *worker) info() WorkerInfo {
 	i := WorkerInfo{
 		AddWorker:  w.registration,
 		Since:      w.registeredAt,
-		LastSeen:   w.lastSeen,
 		Metrics:    w.metrics,
 		Processing: len(w.processing),
 		Seceded:    w.seceded,

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/helper/heap"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -52,7 +53,7 @@ type rebalanceOperation struct {
 	// yet. The operation waits for them because the caller may inspect worker memory as
 	// soon as it finishes.
 	dropping map[workerReplica]struct{}
-	lastDrop time.Time
+	lastDrop clock.Time
 }
 
 // workerReplica identifies a replica on a specific worker.

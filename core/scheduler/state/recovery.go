@@ -69,7 +69,7 @@ func (e Recover) apply(m *Machine) {
 	r := &recovery{actorHomes: map[*task]string{}}
 	m.recovery = r
 	m.workers.returning = true
-	m.workers.maxWait = max(e.Grace, recoveryTimeout)
+	m.workers.awaitedUntil = m.event.now.Add(max(e.Grace, recoveryTimeout))
 	m.workers.awaited = map[string]record.Worker{}
 
 	for _, w := range record.Workers.All(e.State) {
@@ -208,7 +208,7 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 	m.setState(t, Processing)
 	expected, _ := m.placement.estimateOn(t, w)
 	t.runID = run.RunID
-	t.markStarted(m.event.now)
+	t.markStarted(m.event.wall)
 	m.placement.addProcessing(t, w, expected)
 
 	if run.Seceded {
@@ -279,15 +279,9 @@ func (m *Machine) recordWorker(w *worker) {
 }
 
 // checkRecoveryTimeout gives up on the absent workers once they have had enough time.
-// Time during which the scheduler was too busy to accept them does not count.
 func (m *Machine) checkRecoveryTimeout() {
 	ix := &m.workers
-	if !ix.lastTick.IsZero() {
-		ix.waited += min(m.event.now.Sub(ix.lastTick), 2*time.Second)
-	}
-	ix.lastTick = m.event.now
-
-	if ix.waited <= ix.maxWait {
+	if !m.event.now.After(ix.awaitedUntil) {
 		return
 	}
 

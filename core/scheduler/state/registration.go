@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/sdk/wire"
@@ -28,7 +29,7 @@ type memberIndex struct {
 	heirs        multimap.Map[*worker] // by their former names
 	awaitedNamed multimap.Map[string]  // addresses that are or were in workerIndex.awaited, by name and nanny
 	maxCapacity  int64                 // of all workers that have ever joined
-	lastSurvey   time.Time             // see isSurveyDue
+	lastSurvey   clock.Time            // see isSurveyDue
 }
 
 // memberState holds what a worker's removal must undo, and what shows that it is alive.

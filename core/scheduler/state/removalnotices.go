@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -40,7 +41,7 @@ type fetch struct {
 // abortedShuffle holds the participants of a shuffle that a removal aborted.
 type abortedShuffle struct {
 	participants []*worker
-	at           time.Time
+	at           clock.Time
 	departures   int
 }
 

@@ -3,8 +3,8 @@ package state
 import (
 	"cmp"
 	"slices"
-	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -19,7 +19,7 @@ type replicas struct {
 
 	pending     map[*task][]*pendingReplica
 	byRecipient map[replica]*pendingReplica
-	nextTimeout time.Time         // earliest deadline of a pending replica
+	nextTimeout clock.Time        // earliest deadline of a pending replica
 	finished    []*pendingReplica // resolved replicas that their operation has not processed yet
 
 	workersWithRequests []*worker      // workers with replicaRequests

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -30,9 +31,9 @@ type health struct {
 	streak             int            // failures since the last success
 	lastFailure        wire.BatchTask // the latest of those
 	resting            bool
-	rests              int       // since the last success
-	restEnd            time.Time // of the latest rest
-	onTrial            bool      // a rest has ended, and no outcome has followed
+	rests              int        // since the last success
+	restEnd            clock.Time // of the latest rest
+	onTrial            bool       // a rest has ended, and no outcome has followed
 }
 
 // Rest describes a worker that gets no tasks of batches for a while.

@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -38,10 +38,10 @@ type restrictions struct {
 	unrunnable     int // number of these tasks in the no-worker state
 	backlog        int // tasks that batches will add later
 	queue          sharedQueue
-	queuePosition  int       // in placement.queues, while the queue has tasks
-	noWorkerSince  time.Time // when the last worker able to run the queued tasks left; zero if one exists
-	platforms      []string  // platforms the program was built for; nil if irrelevant or unknown
-	anyPlatform    bool      // no otherwise eligible running worker matches platforms
+	queuePosition  int        // in placement.queues, while the queue has tasks
+	noWorkerSince  clock.Time // when the last worker able to run the queued tasks left; zero if one exists
+	platforms      []string   // platforms the program was built for; nil if irrelevant or unknown
+	anyPlatform    bool       // no otherwise eligible running worker matches platforms
 	checkedVersion uint64
 	placeableNow   bool           // a running worker can run the tasks, as of checkedVersion
 	placeableLater bool           // a stopped, lost or not yet started worker could run the tasks
@@ -57,8 +57,8 @@ type restrictions struct {
 
 	environment   *environment // nil unless they are Python tasks
 	pythonVersion string       // of their client; empty if any will do
-	unservedSince time.Time    // see demand; zero unless that applies
-	shortSince    time.Time
+	unservedSince clock.Time   // see demand; zero unless that applies
+	shortSince    clock.Time
 }
 
 // restrictionsOf returns the shared restrictions for task d, whose function is defined in

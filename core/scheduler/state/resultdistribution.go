@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -59,7 +60,7 @@ type turn struct {
 	worker       *worker
 	addresses    []string
 	sender       *hostCopies // nil if no holder was usable
-	since        time.Time   // when it was granted
+	since        clock.Time  // when it was granted
 	announced    bool        // a request for holders may have crossed the message that granted it
 	tasksRemoved uint64      // worker.tasksRemoved when the worker was last known to need the result
 }
@@ -424,7 +425,7 @@ func (s *shared) hasLapsed(u *turn) bool {
 	d := u.distribution
 	size := d.task.nbytes
 
-	notFetching := w.lastHeartbeat.Sub(u.since) > startPatience && w.metrics.Transfer.InBytes < size
+	notFetching := s.heartbeatAt(w).Sub(u.since) > startPatience && w.metrics.Transfer.InBytes < size
 	overdue := s.event.now.Sub(u.since) > turnTimeout+seconds(min(float64(size)/minTurnRate, maxSeconds))
 	if notFetching || overdue || !s.isResponsive(w) {
 		return true

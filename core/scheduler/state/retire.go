@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -78,8 +79,8 @@ type retireOperation struct {
 	incomplete     bool // more replicas are needed than the operation could request
 	changed        bool // the results must be rechecked
 	workersVersion uint64
-	replicasAdded  uint64    // worker.replicasAdded at the last check
-	stuckSince     time.Time // when some results were first left without a possible recipient; zero otherwise
+	replicasAdded  uint64     // worker.replicasAdded at the last check
+	stuckSince     clock.Time // when some results were first left without a possible recipient; zero otherwise
 }
 
 func (r *retireOperation) isShared() bool { return true }
@@ -197,7 +198,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 
 	copying, stuck := r.moveReplicas(q, op)
 	if len(stuck) == 0 {
-		r.stuckSince = time.Time{}
+		r.stuckSince = 0
 	} else if r.stuckSince.IsZero() {
 		r.stuckSince = q.event.now
 	}

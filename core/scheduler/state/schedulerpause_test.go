@@ -7,8 +7,9 @@ import (
 
 func (s *script) pauseScheduler(d time.Duration) {
 	s.t.Helper()
+	s.m.clock.Advance(s.now)
 	s.now = s.now.Add(d)
-	s.do(Paused{Duration: d})
+	s.m.clock.Skip(s.now)
 	s.do(Tick{})
 }
 

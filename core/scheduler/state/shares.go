@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -27,7 +27,7 @@ type shareIndex struct {
 	queued      int
 	activeLanes int    // number of lanes with queued or assigned tasks
 	lastTurn    uint64 // see share.turn
-	lastDecay   time.Time
+	lastDecay   clock.Time
 }
 
 // share is a program's part of the cluster. It covers the tasks that a client submitted and
@@ -41,7 +41,7 @@ type share struct {
 	contested       []*laneQueue // its queues that take turns with other lanes' queues
 	turn            uint64       // increases with each assignment; breaks ties
 
-	lastLarge, lastSmall time.Time  // when the main lane, and any other, last received a graph
+	lastLarge, lastSmall clock.Time // when the main lane, and any other, last received a graph
 	recentSmall          []wire.Key // tasks that the other lanes have received since the last pause
 }
 

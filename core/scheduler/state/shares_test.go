@@ -358,7 +358,7 @@ func TestShares_LargeGraphNotStarved(t *testing.T) {
 
 		submit := func() {
 			submitted++
-			r.m.shareOf("c").lastLarge = time.Time{} // as if after a pause
+			r.m.shareOf("c").lastLarge = 0 // as if after a pause
 			r.do(r.flat(clientOf(submitted), "small", 1, 0.1))
 		}
 		r.finished = func(k wire.Key) {

@@ -2,8 +2,8 @@ package state
 
 import (
 	"slices"
-	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -15,9 +15,9 @@ import (
 
 // standbyState records the dedicated Python workers that are not connected.
 type standbyState struct {
-	active   bool      // workers that start Python on demand are on standby
-	departed []*worker // newest last
-	awaited  time.Time // see AwaitDedicatedPython; zero if none is awaited
+	active   bool       // workers that start Python on demand are on standby
+	departed []*worker  // newest last
+	awaited  clock.Time // see AwaitDedicatedPython; zero if none is awaited
 }
 
 // standbyProblem explains why Python tasks wait although workers could start Python.
@@ -106,7 +106,7 @@ func (AwaitDedicatedPython) apply(m *Machine) {
 func (p *placement) checkAwaitedDedicated() {
 	s := &p.workers.standby
 	if !s.awaited.IsZero() && p.event.now.After(s.awaited) {
-		s.awaited = time.Time{}
+		s.awaited = 0
 		p.workersChanged()
 	}
 }

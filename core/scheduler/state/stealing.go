@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -24,9 +25,9 @@ type stealing struct {
 	inFlight map[*task]*steal
 	lastID   int64
 	stats    StealingStats
-	lastRun  time.Time
+	lastRun  clock.Time
 
-	nextLineCheck time.Time // for which Output.CheckLinesIn last asked
+	nextLineCheck clock.Time // for which Output.CheckLinesIn last asked
 }
 
 // steal is an in-flight steal request.
@@ -102,7 +103,7 @@ func (s *stealing) canTake(w *worker, t *task) bool {
 // moveTask reassigns a task that its worker has given up.
 func (m *Machine) moveTask(t *task, to *worker) {
 	m.removeProcessing(t)
-	m.records.transitions.Add(Transition{t.key, Processing, Processing, m.stimulusName(), m.event.now})
+	m.records.transitions.Add(Transition{t.key, Processing, Processing, m.stimulusName(), m.event.wall})
 	expected, _ := m.placement.estimateOn(t, to)
 	m.placement.assignTo(t, to, expected)
 }

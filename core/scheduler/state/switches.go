@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -35,8 +36,8 @@ type environmentSwitch struct {
 	worker      *worker
 	from        string
 	to          *environment
-	since       time.Time
-	deadline    time.Time
+	since       clock.Time
+	deadline    clock.Time
 	wasSent     bool
 	refused     bool // the environment is at fault, not the worker
 	takesNested bool // no other worker would run the tasks that the worker's tasks submit
@@ -61,13 +62,13 @@ func (m *Machine) HasSwitched(address string) bool {
 type switchHistory struct {
 	formerNames map[string]bool // addresses of its predecessors, by which tasks may name it
 
-	slowDrains int       // drains that took too long
-	nextDrain  time.Time // until then, it switches only if it has no tasks
+	slowDrains int        // drains that took too long
+	nextDrain  clock.Time // until then, it switches only if it has no tasks
 
 	failures    int
-	failure     string    // why the last switch failed
-	nextAttempt time.Time // after that failure
-	heldResults bool      // it had results then, which are the usual cause
+	failure     string     // why the last switch failed
+	nextAttempt clock.Time // after that failure
+	heldResults bool       // it had results then, which are the usual cause
 }
 
 // drainsPast reports whether w must not get t because it is draining.
@@ -188,7 +189,7 @@ func (m *Machine) failSwitch(w *worker, reason string) {
 }
 
 // backsOff reports whether w has failed to switch too recently to try again.
-func (w *worker) backsOff(now time.Time) bool {
+func (w *worker) backsOff(now clock.Time) bool {
 	h := &w.python.switchHistory
 	return now.Before(h.nextAttempt) && (!h.heldResults || len(w.hasWhat) > 0)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -54,7 +55,7 @@ func (m *Machine) reviewEnvironments() bool {
 	}
 
 	_, isTick := m.event.value.(Tick)
-	surveys := isTick && m.workers.lastSurvey.Equal(m.event.now)
+	surveys := isTick && m.workers.lastSurvey == m.event.now
 	if m.workers.defersReviews() && !surveys {
 		return false
 	}
@@ -201,9 +202,9 @@ func (p *switchPlan) findDemands() (demands []*demand) {
 }
 
 // since returns when a condition began to hold, given the previous result. It is zero unless it holds.
-func since(holds bool, previous, now time.Time) time.Time {
+func since(holds bool, previous, now clock.Time) clock.Time {
 	if !holds {
-		return time.Time{}
+		return 0
 	}
 	return cmp.Or(previous, now)
 }
@@ -254,7 +255,7 @@ type switchCost struct {
 	inUse    bool // its binding is not idle
 	slow     bool // its drain may take longer than a turn
 	count    int  // of its binding; higher is better
-	boundAt  time.Time
+	boundAt  clock.Time
 }
 
 func (a *switchCost) compare(b *switchCost) int {

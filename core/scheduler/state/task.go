@@ -3,6 +3,7 @@ package state
 import (
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/progress"
@@ -47,9 +48,9 @@ type taskIndex struct {
 	needed        int // number of tasks with waiters
 	unreadable    int // number of tasks with flagUnreadable
 
-	graphPriority  float64   // of the latest graph
-	lastGraph      time.Time // when graphPriority last changed
-	lastGeneration int64     // see newGeneration
+	graphPriority  float64    // of the latest graph
+	lastGraph      clock.Time // when graphPriority last changed
+	lastGeneration int64      // see newGeneration
 }
 
 // task is the scheduler's state for one key. There may be a million of these, so rarely
@@ -104,7 +105,7 @@ type rareFields struct {
 	deaths          []*failure.Death
 	suspect         *record.Suspect    // set if the task must run alone
 	heldFor         *worker            // lost worker whose exit report decides whether the task fails
-	unrunnableSince time.Time          // when the task entered the no-worker state
+	unrunnableSince clock.Time         // when the task entered the no-worker state
 	unreadableOn    []string           // addresses of the workers that could not read the result
 	readError       string             // most recent read error
 	replicaTarget   int                // requested number of replicas; 0 means 1

@@ -64,7 +64,7 @@ func (m *Machine) traceGraph(c *client, created []*task, wanted []wire.Key) {
 		Client:  c.id,
 		Program: c.program,
 		Prefix:  kind,
-		Start:   m.event.now,
+		Start:   m.event.wall,
 		Tasks:   len(created),
 	}}
 	for _, t := range created {
@@ -93,7 +93,7 @@ func (m *Machine) traceTransition(g *tracedGraph, from, to State) {
 func (m *Machine) endGraphSpans() {
 	for _, g := range m.records.traces.finishing {
 		if g.active == 0 && !g.emitted {
-			g.End = m.event.now
+			g.End = m.event.wall
 			g.emitted = true
 			m.output.GraphSpans = append(m.output.GraphSpans, g.GraphSpan)
 		}
@@ -109,7 +109,7 @@ func (m *Machine) traceRun(t *task, w *worker, r *history.Run, cause *failure.Ca
 		Worker:  w.registration.Name,
 		Attempt: 1 + t.rare.retried + len(t.rare.deaths),
 		Phases:  slices.Clone(r.Phases),
-		At:      m.event.now,
+		At:      m.event.wall,
 		Bytes:   r.Bytes,
 	}
 

@@ -234,7 +234,7 @@ func (m *Machine) setState(t *task, s State) {
 	r.From = old
 	r.To = s
 	r.Stimulus = m.stimulusName()
-	r.Time = m.event.now
+	r.Time = m.event.wall
 
 	if len(m.records.collectors) > 0 && (s == Memory || s == Erred) {
 		m.collectFinished(t)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -46,7 +47,7 @@ type failedInputs struct {
 	byKey    map[wire.Key]*failedInput
 	waiting  []*failedInput // inputs not currently requested
 	group    []*failedInput // current batch
-	deadline time.Time      // deadline of the current batch
+	deadline clock.Time     // deadline of the current batch
 	next     int            // size of the next batch
 
 	latest *wire.TaskErred // most recent report

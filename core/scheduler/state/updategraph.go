@@ -61,9 +61,9 @@ func (e UpdateGraph) apply(m *Machine) {
 	m.chooseLane(s, parent, created, e.Keys)
 
 	if c.submitted && parent == nil {
-		m.records.history.AddGraph(m.event.now, len(created))
+		m.records.history.AddGraph(m.event.wall, len(created))
 	} else {
-		m.records.history.AddWork(m.event.now)
+		m.records.history.AddWork(m.event.wall)
 	}
 	c.submitted = true
 

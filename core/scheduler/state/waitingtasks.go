@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
+)
 
 // A review reconsiders all waiting tasks after the workers have changed. Its cost does not depend
 // on how many did, so a large cluster handles the changes of a whole tick in one review.
@@ -16,7 +20,7 @@ const (
 // reviewSchedule records the reviews that have happened and that are due.
 type reviewSchedule struct {
 	count uint64
-	last  time.Time
+	last  clock.Time
 	due   bool
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -51,7 +52,7 @@ type watchdog struct {
 		Story(keysOrStimuli ...wire.Key) []Transition
 	}
 
-	lastRun      time.Time
+	lastRun      clock.Time
 	suspects     map[*task]*suspect
 	runID        uint64 // sequence number of the current check
 	scanning     bool   // a scan of waiting tasks is in progress and resumes at scanPosition
@@ -60,7 +61,7 @@ type watchdog struct {
 
 type suspect struct {
 	taskRunID     int64
-	since         time.Time
+	since         clock.Time
 	watchdogRunID uint64
 	reported      bool
 }
@@ -77,12 +78,10 @@ func (d *watchdog) run() {
 		return
 	}
 
-	every := limit / checksPerTimeout
-	gap := d.event.now.Sub(d.lastRun)
-	if gap < every {
+	if d.event.now.Sub(d.lastRun) < limit/checksPerTimeout {
 		return
 	}
-	if d.suspects == nil || gap > 3*max(every, time.Second) { // first check, or the scheduler process was suspended
+	if d.suspects == nil {
 		d.suspects = map[*task]*suspect{}
 	}
 
@@ -130,7 +129,7 @@ func (d *watchdog) suspect(t *task, format string, a ...any) {
 
 // recordSuspect returns the suspect record for t, creating it if necessary. It returns nil
 // if there are too many suspects.
-func (d *watchdog) recordSuspect(t *task, since time.Time) *suspect {
+func (d *watchdog) recordSuspect(t *task, since clock.Time) *suspect {
 	s := d.suspects[t]
 	if s == nil || s.taskRunID != t.runID {
 		if s == nil && len(d.suspects) >= maxSuspects {
@@ -144,7 +143,7 @@ func (d *watchdog) recordSuspect(t *task, since time.Time) *suspect {
 	return s
 }
 
-func (d *watchdog) addAlarm(t *task, stuck bool, since time.Time, reason string) bool {
+func (d *watchdog) addAlarm(t *task, stuck bool, since clock.Time, reason string) bool {
 	if len(d.output.Alarms) >= maxAlarms {
 		return false
 	}
@@ -154,7 +153,7 @@ func (d *watchdog) addAlarm(t *task, stuck bool, since time.Time, reason string)
 		Stuck:   stuck,
 		Task:    info,
 		Reason:  reason,
-		Since:   since,
+		Since:   d.clock.Wall(since),
 		Explain: d.machine.Explain(t.key),
 		Story:   d.machine.Story(t.key),
 	})
@@ -209,7 +208,7 @@ func (d *watchdog) checkIdleTask(t *task, w *worker, executing int) {
 	switch {
 	case !w.running():
 		d.suspect(t, "worker %s is %s and has not started it", w.address, w.statusText())
-	case d.event.now.Sub(w.lastHeartbeat) > d.config.Watchdog/checksPerTimeout:
+	case d.event.wall.Sub(w.lastHeartbeat) > d.config.Watchdog/checksPerTimeout:
 		d.suspect(t, "worker %s has sent no heartbeat since %s", w.address, w.lastHeartbeat.UTC().Format(time.RFC3339))
 	case executing > 0 && executing+w.extraSlots >= w.nthreads:
 		// All threads are busy with long tasks.

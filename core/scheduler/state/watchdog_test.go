@@ -231,8 +231,8 @@ func TestWatchdog_IgnoresProgressingTasks(t *testing.T) {
 	}
 
 	s.pass(30*time.Second, idle)
-	s.now = s.now.Add(time.Hour) // the scheduler process was suspended
-	if a := s.pass(45*time.Second, idle); len(a) > 0 {
+	s.pauseScheduler(time.Hour)
+	if a := s.pass(15*time.Second, idle); len(a) > 0 {
 		t.Errorf("after a pause of the process: %+v", a)
 	}
 	if a := s.pass(45*time.Second, idle); len(a) != 1 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/wire"
@@ -34,10 +35,8 @@ type workerIndex struct {
 	runningCount   int // cached number of running workers, as of runningVersion
 	runningVersion uint64
 
-	awaited  map[string]record.Worker // absent workers of the previous scheduler, by address
-	waited   time.Duration            // for those, as of lastTick
-	maxWait  time.Duration
-	lastTick time.Time
+	awaited      map[string]record.Worker // absent workers of the previous scheduler, by address
+	awaitedUntil clock.Time               // when the recovery gives up on those
 
 	lost          []*worker          // unexpectedly lost workers that may reconnect, newest last
 	departed      map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
@@ -48,7 +47,7 @@ type workerIndex struct {
 	groupProblems map[string]string // see SetGroupProblem
 	managed       bool              // see ManagedWorkers
 	returning     bool              // workers of the previous scheduler are expected to reconnect
-	lastJoin      time.Time
+	lastJoin      clock.Time
 	bandwidth     float64 // mean bandwidth between workers, in bytes per second
 }
 
@@ -64,7 +63,7 @@ type worker struct {
 	slots        int // number of queued tasks the worker accepts
 	sharedSlots  int // the same while several lanes are waiting for threads
 	registeredAt time.Time
-	lastSeen     time.Time
+	lastSeen     clock.Time
 
 	poolName        string // valid if inPool is set
 	group           string // see GroupOf
@@ -111,9 +110,9 @@ type worker struct {
 
 	failedInputs failedInputs
 
-	incomingBytes      int64     // total size of the pending replicas
-	lastReplicaTimeout time.Time // when the worker last timed out fetching a replica
-	replicasAdded      uint64    // number of replicas added since registration
+	incomingBytes      int64      // total size of the pending replicas
+	lastReplicaTimeout clock.Time // when the worker last timed out fetching a replica
+	replicasAdded      uint64     // number of replicas added since registration
 
 	tasksRemoved            uint64 // number of tasks that left processing since registration
 	tasksRemovedAtLastCheck uint64 // value of tasksRemoved at the last watchdog check
@@ -260,9 +259,9 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		addressList:   []string{e.Address},
 		status:        e.Status,
 		nthreads:      e.NThreads,
-		registeredAt:  s.event.now,
+		registeredAt:  s.event.wall,
 		lastSeen:      s.event.now,
-		lastHeartbeat: s.event.now,
+		lastHeartbeat: s.event.wall,
 		availability:  availability{list: -1},
 	}
 	w.registration.Held = nil
@@ -380,7 +379,7 @@ func (e Heartbeat) apply(m *Machine) {
 	m.addHeartbeat(w, &e)
 	w.metrics = e.Metrics
 	w.lastSeen = m.event.now
-	w.lastHeartbeat = m.event.now
+	w.lastHeartbeat = m.event.wall
 	w.executing = e.Executing
 	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
 	w.silentPython = isPythonSilent(&w.metrics)
@@ -396,7 +395,7 @@ func (e Heartbeat) apply(m *Machine) {
 
 		if d.Seconds >= 0 && d.Seconds < maxSeconds {
 			t.set(flagStarted)
-			t.markStarted(m.event.now.Add(-time.Duration(d.Seconds * float64(time.Second))))
+			t.markStarted(m.event.wall.Add(-time.Duration(d.Seconds * float64(time.Second))))
 		}
 		if d.Seconds > 0 && d.Seconds < maxSeconds {
 			t.set(flagRunning)

@@ -72,7 +72,7 @@ func (m *Machine) recordWorkerExit(w *worker, expected bool, reason string) {
 			Text:    fmt.Sprintf("worker %s was %s", w.registration.Name, w.death.Summary()),
 		}.apply(m)
 
-		m.records.exits.count(w)
+		m.countExit(w)
 		return
 	}
 
@@ -108,7 +108,7 @@ func (m *Machine) workerJoined(w *worker) {
 			m.recordReconnect(old)
 		case slices.ContainsFunc(w.identities(), func(id string) bool { return slices.Contains(old.identities(), id) }):
 			x.resolve(old)
-			x.count(old)
+			m.countExit(old)
 			m.updateExitEvent(old, true)
 		}
 	}
@@ -138,15 +138,16 @@ func (m *Machine) confirmExit(w *worker) bool {
 	case w.death.Reported && w.death.expected && !w.death.IsHostFailure():
 		return true
 	case w.death.Reported, m.event.now.Sub(w.lastSeen) >= wait:
-		m.records.exits.count(w)
+		m.countExit(w)
 		m.updateExitEvent(w, true)
 		return true
 	}
 	return false
 }
 
-func (x *workerExits) count(w *worker) {
-	end := &ExitRecord{w.lastSeen, &w.death.Death}
+func (m *Machine) countExit(w *worker) {
+	x := &m.records.exits
+	end := &ExitRecord{m.clock.Wall(w.lastSeen), &w.death.Death}
 	x.latest = append(x.latest, end)
 	if len(x.latest) > maxExits {
 		x.latest = slices.Delete(x.latest, 0, 1)

@@ -147,7 +147,7 @@ func (m *Machine) sampleMemory() {
 		sum.MaxUtilization = t.maxUtilization()
 		sum.Worker = t.fullest.registration.Name
 	}
-	m.records.history.SampleMemory(m.event.now, &sum)
+	m.records.history.SampleMemory(m.event.wall, &sum)
 }
 
 // check verifies that no change of a worker was missed.

@@ -218,7 +218,7 @@ func (r *workerRestart) saveResults(ctx context.Context) {
 			heartbeatSeconds := session.WorkerHeartbeat(l.Session().NumWorkers())
 			maxSilence := time.Duration(2*heartbeatSeconds*float64(time.Second)) + 3*saveRound
 			for _, w := range r.workers {
-				if w.GDask && l.Session().NumWorkers() > len(r.workers) && time.Since(w.LastSeen()) < maxSilence {
+				if w.GDask && l.Session().NumWorkers() > len(r.workers) && l.Session().Silence(w) < maxSilence {
 					events = append(events, func(id int64) state.Event {
 						return state.Retire{
 							ID:           id,
