@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
-	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/actorcall"
 )
 
 func TestProxy_RepeatsActorCall(t *testing.T) {

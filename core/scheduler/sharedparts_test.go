@@ -14,9 +14,9 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/specparts"
 )
 
 // keepingWorker is a fake worker with one thread that keeps parts.

@@ -36,7 +36,7 @@ func (s *Scheduler) Workers(ctx context.Context) (workers []ConnectedWorker, cha
 				Name:         w.Name,
 				Address:      w.Address,
 				Pid:          w.Registration.Pid,
-				Ready:        w.Status != "init" && w.Status != "",
+				Ready:        w.Duty() != state.Starting,
 				MemoryLimit:  int64(w.Registration.MemoryLimit),
 				Disconnected: w.Disconnected(),
 			})

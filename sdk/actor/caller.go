@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
-	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/actorcall"
+	"github.com/gdask/gdask/sdk/wire/route"
 )
 
 // DefaultWatchInterval is the default value of Caller.WatchInterval.

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/actorcall"
-	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/actorcall"
+	"github.com/gdask/gdask/sdk/wire/route"
 )
 
 func identity(id string) func(wire.Opaque) any {

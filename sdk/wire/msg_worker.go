@@ -69,6 +69,12 @@ type RegisterWorker struct {
 	Refusal string `msg:"gdask_refusal,omitempty"`
 }
 
+// DownloadEnvironment (scheduler to worker, "gdask-download-environment") asks a worker to fetch an environment
+// while it keeps serving its current one, and to report when it has. It may be repeated. gdask only.
+type DownloadEnvironment struct {
+	ID string `msg:"id"`
+}
+
 // SwitchEnvironment (scheduler to worker, "gdask-switch-environment") asks a worker to have its
 // nanny replace it with one that is bound to another environment. gdask only.
 type SwitchEnvironment struct {

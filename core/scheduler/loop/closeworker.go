@@ -11,7 +11,7 @@ import (
 // CloseWorker marks a worker's departure as intentional. If tell is set, the worker is
 // asked to close. If remove is set, the scheduler forgets it immediately.
 func (l *Loop) CloseWorker(w *session.Worker, tell, remove bool) {
-	if w.Removed {
+	if w.Removed() {
 		return
 	}
 

@@ -175,7 +175,7 @@ func (h *hostWatch) isRunning(ctx context.Context, heard time.Time) bool {
 func (h *hostWatch) post(f func(*session.Session, *session.Worker)) {
 	k := h.link
 	k.l.Post(func() {
-		if k.conn == h.conn && !k.worker.Removed {
+		if k.conn == h.conn && !k.worker.Removed() {
 			f(k.l.session, k.worker)
 		}
 	})

@@ -7,8 +7,8 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/specparts"
 )
 
 const (

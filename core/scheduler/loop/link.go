@@ -59,7 +59,6 @@ type workerLink struct {
 	worker *session.Worker
 	byRef  bool // in-process worker; messages are passed by reference
 
-	keepsParts   bool // see specparts.Capability
 	sharesMemory bool
 
 	ctx    context.Context

@@ -255,7 +255,7 @@ func (l *Loop) processTurn(items []item) (n int) {
 		n++
 
 		switch {
-		case it.from != nil && it.from.Removed: // dropped; see item.from
+		case it.from != nil && it.from.Removed(): // dropped; see item.from
 		case it.ev != nil:
 			if finished, ok := it.ev.(state.TaskFinished); ok && it.from != nil {
 				l.reportImports(it.from, finished.Key)

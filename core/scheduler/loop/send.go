@@ -6,8 +6,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/specparts"
 )
 
 // Send implements session.Link.
@@ -65,7 +65,7 @@ func (k *workerLink) prepareTask(ct *wire.ComputeTask) error {
 		}
 	}
 
-	if k.keepsParts && mayShare(ct) {
+	if k.worker.KeepsParts && mayShare(ct) {
 		k.shareParts(ct, borrowed)
 		return nil
 	}

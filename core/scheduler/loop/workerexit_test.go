@@ -68,8 +68,8 @@ func TestWorkerExit_NeedsMoreThanRefusal(t *testing.T) {
 
 			<-time.After(time.Second)
 			onLoop(t, l, func() {
-				if w.Removed != tt.removed {
-					t.Errorf("%s: removed = %v, want %v", name, w.Removed, tt.removed)
+				if w.Removed() != tt.removed {
+					t.Errorf("%s: removed = %v, want %v", name, w.Removed(), tt.removed)
 				}
 			})
 		})

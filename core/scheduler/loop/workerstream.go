@@ -8,7 +8,6 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/session"
-	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -20,7 +19,6 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	}
 
 	k := &workerLink{link: link{l: l, conn: c}, byRef: c.ByReference(), closed: make(chan struct{})}
-	_, k.keepsParts = m.Extra.Field(specparts.Capability)
 	k.sharesMemory = c.SharesMemory()
 	k.resumptions = make(chan resumption)
 	defer close(k.closed)
@@ -39,7 +37,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 		reply = l.registrationReply(w)
 
 		// A plugin that is registered after this turn is sent separately, and must not be in the reply too.
-		l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply)
+		l.requests.AssignPlugins(&session.Worker{Capabilities: w.Capabilities, Registration: m}, reply)
 	})
 	if !admitted {
 		return
@@ -96,7 +94,7 @@ func (l *Loop) readTimeout() time.Duration {
 
 // workerJoined is called once messages can be sent to a worker.
 func (l *Loop) workerJoined(w *session.Worker, st *wire.Stream) {
-	if w.Removed {
+	if w.Removed() {
 		return
 	}
 

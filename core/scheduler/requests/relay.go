@@ -6,7 +6,6 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
-	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
@@ -78,7 +77,7 @@ func findRelayTarget(c *request.Call, address string) (registered context.Contex
 		switch {
 		case w == nil:
 			err = message.PythonError("OSError", "no worker %q", address)
-		case w.PythonBanned && !enforcesPythonBan(w): // the scheduler cannot check relayed requests
+		case w.PythonBanned && !w.EnforcesPythonBan: // the scheduler cannot check relayed requests
 			err = message.PythonError("OSError", "no relay to worker %s, which may not enforce programs.senders: nobody", address)
 		default:
 			registered = loop.WorkerContext(w)
@@ -88,12 +87,6 @@ func findRelayTarget(c *request.Call, address string) (registered context.Contex
 		return nil, loopErr
 	}
 	return registered, err
-}
-
-// enforcesPythonBan reports whether w is known to reject Python code itself. Earlier releases do not send this field.
-func enforcesPythonBan(w *session.Worker) bool {
-	start, _ := w.Registration.Extra.Field(wire.WorkerPythonStart)
-	return start.Text() == wire.PythonOnDemand
 }
 
 func connectOnBehalf(ctx context.Context, c *request.Call, address string) (*wire.Conn, error) {

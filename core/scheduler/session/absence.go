@@ -16,10 +16,11 @@ type absence struct {
 	lastSign     time.Time // of life, from its host
 	reason       string
 	disconnected bool // only a new connection ends the absence
+	exited       bool // its process is known to be gone; set just before its removal
 }
 
 // Absent reports whether the scheduler has lost contact with the worker and is waiting for it.
-func (w *Worker) Absent() bool { return w.absence != nil }
+func (w *Worker) Absent() bool { return w.contact == state.Absent }
 
 // Disconnected reports whether the worker is absent and has no connection.
 func (w *Worker) Disconnected() bool { return w.Absent() && w.absence.disconnected }
@@ -34,7 +35,7 @@ func (s *Session) IsAbsent(address string) bool {
 
 // HostSilent reports that a worker's host has not answered since lastSign. It may be repeated.
 func (s *Session) HostSilent(w *Worker, lastSign time.Time) {
-	if !w.Removed && s.config.WorkerGrace > 0 {
+	if !w.Removed() && s.config.WorkerGrace > 0 {
 		s.beginAbsence(w, lastSign, "its host stopped answering")
 	}
 }
@@ -59,8 +60,8 @@ func (s *Session) DisconnectWorker(w *Worker, lastSign time.Time, reason string)
 
 func (s *Session) mayReconnect(w *Worker) bool {
 	recognizable := w.GDask && w.Registration.ServerID != ""
-	exits := w.ExpectedExit || w.Status == "closing" || w.Status == "closed" || s.machine.HasExited(w.Address)
-	return s.config.WorkerGrace > 0 && recognizable && !exits && !w.Removed
+	exits := w.Duty() == state.Leaving || s.machine.HasExited(w.Address)
+	return s.config.WorkerGrace > 0 && recognizable && !exits
 }
 
 func (s *Session) beginAbsence(w *Worker, lastSign time.Time, reason string) {
@@ -68,7 +69,8 @@ func (s *Session) beginAbsence(w *Worker, lastSign time.Time, reason string) {
 		return
 	}
 
-	w.absence = &absence{lastSign: lastSign, reason: reason}
+	w.contact = state.Absent
+	w.absence = absence{lastSign: lastSign, reason: reason}
 	s.absent[w.Address] = w
 	s.absentNamed.Add(w, w.Address, w.Name, w.Nanny)
 	s.Apply(state.SetAbsent{Address: w.Address, Absent: true})
@@ -78,8 +80,9 @@ func (s *Session) beginAbsence(w *Worker, lastSign time.Time, reason string) {
 	s.driver.Notify(WorkerAbsent{w})
 }
 
-func (s *Session) endAbsence(w *Worker) {
-	w.absence = nil
+// endAbsence gives a worker its next contact, whether or not it was absent.
+func (s *Session) endAbsence(w *Worker, next state.Contact) {
+	w.contact = next
 	delete(s.absent, w.Address)
 	s.absentNamed.Remove(w, w.Address, w.Name, w.Nanny)
 }
@@ -90,7 +93,7 @@ func (s *Session) ResumeWorker(w *Worker) {
 		return
 	}
 
-	s.endAbsence(w)
+	s.endAbsence(w, state.Connected)
 	w.Returns++
 	s.Apply(state.SetAbsent{Address: w.Address})
 
@@ -101,7 +104,7 @@ func (s *Session) ResumeWorker(w *Worker) {
 // ConfirmExit removes an absent worker whose process is known to have exited.
 func (s *Session) ConfirmExit(w *Worker) {
 	if w.Absent() {
-		w.exited = true
+		w.absence.exited = true
 		s.RemoveWorker(w, w.absence.reason)
 	}
 }
@@ -146,7 +149,7 @@ func (s *Session) removeReplaced(by *Worker) {
 
 	slices.SortFunc(replaced, compareWorkers)
 	for _, w := range replaced {
-		w.exited = w.sharesAddressOrNanny(by)
+		w.absence.exited = w.sharesAddressOrNanny(by)
 		s.RemoveWorker(w, w.absence.reason)
 	}
 }

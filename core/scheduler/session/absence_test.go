@@ -33,7 +33,7 @@ func TestAbsence_Ends(t *testing.T) {
 			c.happen(h, w)
 
 			var lasted time.Duration
-			for !w.Removed && lasted < time.Minute {
+			for !w.Removed() && lasted < time.Minute {
 				h.run(time.Second)
 				lasted += time.Second
 			}
@@ -51,14 +51,14 @@ func TestAbsence_KeepsNameWhileConnected(t *testing.T) {
 
 	h.HostSilent(w, h.Now())
 	refusal := h.AddWorker(NewWorker(h.Now(), namesake, Origin{GDask: true}, link))
-	if refusal == "" || w.Removed {
-		t.Fatalf("refusal %q, removed = %v", refusal, w.Removed)
+	if refusal == "" || w.Removed() {
+		t.Fatalf("refusal %q, removed = %v", refusal, w.Removed())
 	}
 
 	h.DisconnectWorker(w, h.Now(), "connection closed")
 	h.join(namesake)
-	if !w.Removed || w.exited {
-		t.Errorf("removed = %v, exited = %v", w.Removed, w.exited)
+	if w.contact != state.Lost {
+		t.Errorf("the worker is %v", w.contact)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestAbsence_RequiresGraceAndGDaskWorker(t *testing.T) {
 		w.GDask = gdask
 
 		h.DisconnectWorker(w, h.Now(), "connection closed")
-		if !w.Removed {
+		if !w.Removed() {
 			t.Errorf("grace %v, gdask %t: the worker is kept", grace, gdask)
 		}
 	}

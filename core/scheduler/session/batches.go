@@ -89,7 +89,7 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 	if o.Shutdown {
 		s.Apply(state.BatchShutdown{Worker: w.Address})
 	}
-	if !w.reportsStarts {
+	if !w.ReportsStarts {
 		b.machine.WarnOfLegacyWorker(o)
 	}
 

@@ -118,7 +118,7 @@ func (h *batchHarness) summary() batch.Summary {
 
 func TestBatch_EmptyRetryRevivesPool(t *testing.T) {
 	h := newBatchHarness(t)
-	next := state.AddWorker{NThreads: 1, Runtimes: []string{"command"}, RunsBatches: true}
+	next := state.AddWorker{NThreads: 1, Runtimes: []string{"command"}, Capabilities: state.Capabilities{RunsBatches: true}}
 	h.Apply(state.SetWorkerPools{Pools: []state.WorkerPool{{Next: next, Paused: true, WaitReason: "bad prologue"}}})
 
 	s := must(h.Batches().Retry(h.Now(), batch.RetryRequest{Batch: "a"}))

@@ -33,7 +33,8 @@ type Client struct {
 	Python        wire.PythonProgram
 	pythonProgram string // Python as a string
 
-	taskWorker string // if the client was created inside a task, the worker running that task
+	kind       clientKind // set at registration
+	taskWorker string     // if the client was created inside a task, the worker running that task
 	weight     float64
 	warned     map[string]bool // subjects of the warnings it has received
 
@@ -63,19 +64,13 @@ func (c *Client) Reconnects() bool { return c.GDask || c.resumes }
 
 // IsProgram reports whether the client belongs to neither a command nor a task. It may be
 // called from any goroutine.
-func (c *Client) IsProgram() bool {
-	return !isCommand(c.ID) && c.taskWorker == "" && !strings.HasPrefix(c.ID, "Client-worker-")
-}
+func (c *Client) IsProgram() bool { return c.kind == programClient }
 
-func isCommand(client string) bool {
-	return strings.HasPrefix(client, "Client-"+status.CommandClient+"-")
-}
-
-// levelFor returns the log level for a client's connect and disconnect messages. Commands
+// logLevel returns the log level for a client's connect and disconnect messages. Commands
 // such as `gdask status` log at debug level, because monitoring tools run them
 // constantly.
-func levelFor(client string) hclog.Level {
-	if isCommand(client) {
+func (c *Client) logLevel() hclog.Level {
+	if c.kind == commandClient {
 		return hclog.Debug
 	}
 	return hclog.Info
@@ -115,6 +110,7 @@ func (s *Session) AddClient(m *wire.RegisterClient, from Origin, link Link) *Cli
 	}
 
 	c := &Client{ID: m.Client, GDask: from.GDask, Versions: m.Versions, taskWorker: m.Worker, link: link, host: from.Host}
+	c.kind = kindOf(c.ID, c.taskWorker)
 	c.SetLastSeen(s.wall)
 	c.received = s.expiredCounts[c.ID]
 	delete(s.expiredCounts, c.ID)
@@ -125,7 +121,7 @@ func (s *Session) AddClient(m *wire.RegisterClient, from Origin, link Link) *Cli
 	s.describeClient(c, m)
 
 	s.driver.Notify(ClientAdded{c})
-	s.log(levelFor(c.ID), "client connected", "client", c.ID)
+	s.log(c.logLevel(), "client connected", "client", c.ID)
 	return c
 }
 
@@ -140,8 +136,12 @@ func (s *Session) describeClient(client *Client, m *wire.RegisterClient) {
 	client.Python = wire.PythonProgram{Version: state.PythonVersion(m.Versions), Environment: m.Environment}
 	client.pythonProgram = client.Python.String()
 
-	s.Apply(state.AddClient{ID: m.Client, Program: client.Program, Weight: m.Weight, Python: client.Python})
+	s.Apply(client.addEvent())
 	s.recordClient(client)
+}
+
+func (c *Client) addEvent() state.AddClient {
+	return state.AddClient{ID: c.ID, Program: c.Program, Weight: c.weight, Python: c.Python, InTask: c.kind == taskClient}
 }
 
 // ClientDisconnected removes a client that closed its connection. If the connection
@@ -196,7 +196,7 @@ func (s *Session) released(client *Client) string {
 // exiting or has exited, in which case losing its connection is expected.
 func (s *Session) exitsWithWorker(client *Client) bool {
 	w := s.workers[client.taskWorker]
-	return client.taskWorker != "" && (w == nil || w.isLeaving())
+	return client.taskWorker != "" && (w == nil || w.isExitExpected())
 }
 
 func (s *Session) removeClient(c *Client, reason string) {
@@ -219,5 +219,5 @@ func (s *Session) removeClient(c *Client, reason string) {
 	s.Coordinate(gone)
 
 	s.driver.Notify(ClientRemoved{c})
-	s.log(levelFor(c.ID), "client removed", "client", c.ID, "reason", reason)
+	s.log(c.logLevel(), "client removed", "client", c.ID, "reason", reason)
 }

@@ -84,7 +84,7 @@ func (s *Session) isPausedWithWorker(c *Client, ttl time.Duration) bool {
 
 // expireClient removes a client whose grace period has passed.
 func (s *Session) expireClient(client *Client) {
-	if client.restored && levelFor(client.ID) != hclog.Debug {
+	if client.restored && client.kind != commandClient {
 		s.ReportLoss(fmt.Sprintf("client %s did not reconnect within %v after the scheduler restarted, "+
 			"so its %s and any locks were released",
 			cmp.Or(client.Program, client.ID), s.clientGrace(client),

@@ -111,7 +111,7 @@ func matchWorkers(all []*Worker, names []string) []*Worker {
 // not name, unless no others remain.
 func (s *Session) ScatterTargets(names []string, python bool) []*Worker {
 	running := slices.DeleteFunc(s.FindWorkers(names), func(w *Worker) bool {
-		return w.Status != "running" || s.machine.IsSwitching(w.Address)
+		return w.Duty() != state.Running
 	})
 	able := slices.DeleteFunc(slices.Clone(running), func(w *Worker) bool {
 		return w.Absent() || (python && (w.Withdrawn[runtimes.Python] != "" || (w.Standby && names == nil)))

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -80,8 +81,8 @@ func (s *Session) isFinishedOrphan(c *Client) bool {
 		return false
 	}
 
-	// Without a grace period, any broken connection counts as an exit. A program host can outlive its worker.
-	isDead := c.orphanOf.exited && s.config.WorkerGrace > 0 && c.link == nil && !c.CutOff
+	// A program host can outlive its worker, so the client's own connection must have closed too.
+	isDead := c.orphanOf.contact == state.Exited && c.link == nil && !c.CutOff
 	isExpired := s.now.Sub(c.revokedAt) > s.LockGrace(c)
 	return isDead || isExpired || !s.holdsLocks(c)
 }

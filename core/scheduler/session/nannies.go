@@ -7,6 +7,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state"
 )
 
 // startingNanny is a nanny that has registered but whose worker has not.
@@ -84,7 +85,7 @@ func (s *Session) expireStartingNannies() {
 func (s *Session) RestartingNannies() []string {
 	hasWorker := map[string]bool{}
 	for _, w := range s.workers {
-		hasWorker[w.Nanny] = hasWorker[w.Nanny] || w.Status != "init"
+		hasWorker[w.Nanny] = hasWorker[w.Nanny] || w.Duty() != state.Starting
 	}
 
 	nannies := slices.Concat(s.NanniesWithoutWorker(true), s.machine.RestartingNannies())

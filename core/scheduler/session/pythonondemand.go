@@ -18,26 +18,6 @@ type pythonAccess struct {
 	NeedsPlugins bool // Python plugins were withheld, so it needs them when it starts Python
 }
 
-// pythonStartOf returns why a new worker starts Python, or "" if it offers none.
-func pythonStartOf(w *Worker) string {
-	if !w.Runs(runtimes.Python) {
-		return ""
-	}
-	if reported, ok := w.Registration.Extra.Field(wire.WorkerPythonStart); ok {
-		return reported.Text()
-	}
-
-	class, _ := w.Class()
-	_, canStartOnDemand := w.Registration.Extra.Field(wire.WorkerRunsBatches) // both came with the same release
-	switch {
-	case canStartOnDemand && !w.StartedPython():
-		return wire.PythonOnDemand
-	case class == "python" || (!canStartOnDemand && w.StartedPython()):
-		return wire.PythonDedicated
-	}
-	return wire.PythonConfigured
-}
-
 // limitPython decides which Python work a new worker gets. It changes the registration in place,
 // because the plugins in the reply depend on it.
 func (s *Session) limitPython(w *Worker) {

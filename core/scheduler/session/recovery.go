@@ -66,6 +66,7 @@ func (s *Session) restoreClient(id string, saved record.Client) {
 		GDask:          saved.Go,
 		Python:         python,
 		pythonProgram:  saved.Python,
+		kind:           kindOf(id, saved.TaskWorker),
 		taskWorker:     saved.TaskWorker,
 		weight:         saved.Weight,
 		host:           saved.Host,
@@ -76,7 +77,7 @@ func (s *Session) restoreClient(id string, saved record.Client) {
 		received:       saved.Received,
 	}
 	s.taskClients.Add(s.clients[id], saved.TaskWorker)
-	s.Apply(state.AddClient{ID: id, Program: saved.Process, Weight: saved.Weight, Python: python})
+	s.Apply(s.clients[id].addEvent())
 }
 
 // Epoch identifies the scheduler, or is zero if it has no journal. It does not change after Recover,

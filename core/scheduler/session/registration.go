@@ -31,7 +31,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 
 		rejoins = old.isSameProcess(w) && s.mayReconnect(old)
 		if rejoins { // the state machine replaces it in one step, and its tasks' clients stay
-			s.unlistWorker(old, "registered again")
+			s.unlistWorker(old, state.Lost, "registered again")
 			old.link.Close()
 			s.driver.Notify(WorkerRemoved{Worker: old, Reason: "registered again"})
 		} else {
@@ -57,7 +57,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	s.Flush()
 
 	if len(s.rejected) > 0 {
-		w.Removed = true
+		w.contact = state.Lost
 		delete(s.workers, w.Address)
 		s.ordered = multimap.Without(s.ordered, w)
 		return s.rejected[0].Reason
@@ -90,10 +90,6 @@ func (s *Session) workerAdded(w *Worker) {
 func addWorkerEvent(w *Worker) state.AddWorker {
 	m := w.Registration
 	class, _ := w.Class()
-	_, runsAlone := m.Extra.Field("gdask_runs_alone")
-	_, wantsOrigins := m.Extra.Field(wire.WorkerWantsOrigins)
-	_, runsBatches := m.Extra.Field(wire.WorkerRunsBatches)
-	_, generations := m.Extra.Field(wire.WorkerTracksGenerations)
 	return state.AddWorker{
 		Address:          m.Address,
 		Name:             w.Name,
@@ -117,20 +113,14 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		StimulusID:       m.StimulusID,
 		Program:          m.Program,
 		Platform:         m.Platform,
-		GDask:            w.GDask,
+		Capabilities:     w.Capabilities,
 		Class:            class,
 		Schemas:          runtimeSchemas(m),
 		Withdrawn:        withdrawnRuntimes(m),
 		PythonStart:      w.pythonStart,
-		Environments:     m.Environments,
 		Binding:          m.Binding,
 		Refused:          m.Refused,
 		Refusal:          m.Refusal,
-		RunsAlone:        runsAlone,
-		WantsOrigins:     wantsOrigins,
-		Generations:      generations && w.GDask,
-		RunsBatches:      runsBatches,
-		ReportsStarts:    w.reportsStarts,
 		ReservableMemory: int64(extraNumber(m, "gdask_reservable_memory", 1)),
 		Lifetime:         time.Duration(extraNumber(m, "gdask_lifetime", 1e9)),
 		TimeLeft:         time.Duration(extraNumber(m, "gdask_seconds_left", 1e9)),
@@ -150,7 +140,7 @@ func extraNumber(m *wire.RegisterWorker, name string, scale float64) float64 {
 // RemoveWorker removes a worker and closes its connection. Its tasks are marked as
 // suspicious, unless ExpectedExit is set or the worker reported that it is closing.
 func (s *Session) RemoveWorker(w *Worker, reason string) {
-	if w.Removed {
+	if w.Removed() {
 		return
 	}
 
@@ -158,24 +148,37 @@ func (s *Session) RemoveWorker(w *Worker, reason string) {
 	w.link.Close()
 }
 
-func (s *Session) unlistWorker(w *Worker, reason string) {
+func (s *Session) unlistWorker(w *Worker, last state.Contact, reason string) {
 	w.link.Detach(reason)
-	w.Removed = true
-	s.endAbsence(w)
+	s.endAbsence(w, last)
 
 	delete(s.workers, w.Address)
 	s.ordered = multimap.Without(s.ordered, w)
 	s.totals.WorkersRemoved++
 }
 
+// lastContact returns whether a worker that is being removed has exited or is lost.
+func (s *Session) lastContact(w *Worker) state.Contact {
+	// A connection that merely broke would have begun an absence, unless there is no grace period.
+	hasClosed := w.contact == state.Connected && w.expiry == "" && s.config.WorkerGrace > 0
+	if hasClosed || w.absence.exited || s.machine.HasExited(w.Address) {
+		return state.Exited
+	}
+	return state.Lost
+}
+
 // DetachWorker is like RemoveWorker but leaves the connection open. The worker must be registered.
 func (s *Session) DetachWorker(w *Worker, reason string) {
-	inContact := !w.Absent() && w.expiry == ""
-	w.exited = w.exited || inContact || s.machine.HasExited(w.Address)
-	s.unlistWorker(w, reason)
+	s.unlistWorker(w, s.lastContact(w), reason)
 
-	removal := state.RemoveWorker{Address: w.Address, Expected: w.isLeaving(), Cause: w.expiry, Reason: reason}
-	removal.GivenUp = w.GivenUp
+	removal := state.RemoveWorker{
+		Address:  w.Address,
+		Expected: w.isExitExpected(),
+		Cause:    w.expiry,
+		Reason:   reason,
+		GivenUp:  w.GivenUp,
+		Exited:   w.contact == state.Exited,
+	}
 	if removal.Expected { // how its connection closed explains nothing
 		removal.Reason = cmp.Or(w.Departure, w.expiry)
 	}

@@ -79,7 +79,7 @@ func (w *Worker) rejectReplacement(by *Worker) string {
 		return ""
 	case involvesDask:
 		return "a worker with address " + w.Address + " is already connected"
-	case w.isLeaving():
+	case w.isExitExpected():
 		return ""
 	}
 

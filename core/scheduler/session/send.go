@@ -40,7 +40,7 @@ func (s *Session) Flush() {
 
 func (s *Session) sendToAddress(address string, m wire.Msg) {
 	w := s.lastWorker
-	if w == nil || w.Address != address || w.Removed {
+	if w == nil || w.Address != address || w.Removed() {
 		w = s.workers[address]
 		s.lastWorker = w
 	}
@@ -52,7 +52,7 @@ func (s *Session) sendToAddress(address string, m wire.Msg) {
 
 // SendToWorker queues a message for a worker, unless it has been removed.
 func (s *Session) SendToWorker(w *Worker, m wire.Msg) {
-	if !w.Removed {
+	if !w.Removed() {
 		w.link.Send(m)
 	}
 }

@@ -127,6 +127,9 @@ func (s *Session) Machine() *state.Machine { return s.machine }
 // Now returns the time at which the current turn began.
 func (s *Session) Now() time.Time { return s.wall }
 
+// Clock returns the clock for timeouts, which the caller must not change.
+func (s *Session) Clock() *clock.Clock { return &s.clock }
+
 // Totals returns the numbers of peers that have joined and left.
 func (s *Session) Totals() Totals { return s.totals }
 

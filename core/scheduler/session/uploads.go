@@ -67,7 +67,7 @@ func (s *Session) recoverUploads(saved Saved) []*uploads.Upload {
 		previous.Workers[e.Key] = e.Value
 	}
 	for _, e := range record.Clients.All(saved.State) {
-		if !isCommand(e.Key) {
+		if kindOf(e.Key, e.Value.TaskWorker) != commandClient {
 			previous.Clients = append(previous.Clients, e.Key)
 		}
 	}
@@ -88,8 +88,7 @@ func (s *Session) recoverUploads(saved Saved) []*uploads.Upload {
 
 // WorkerPeer describes a registering worker to the catalog of uploads.
 func WorkerPeer(m *wire.RegisterWorker) uploads.Peer {
-	p := uploads.Peer{Address: m.Address, ID: m.ServerID, Pid: m.Pid}
-	_, p.ReportsEpoch = m.Extra.Field(wire.WorkerRunsBatches) // the same release added both
+	p := uploads.Peer{Address: m.Address, ID: m.ServerID, Pid: m.Pid, ReportsEpoch: CapabilitiesOf(m, Origin{}).ReportsEpoch}
 
 	field, ok := m.Extra.Field(lastEpochField)
 	if ok {
@@ -159,19 +158,25 @@ func (s *Session) updateUploadHolds() {
 	s.setAdmission(s.uploads.admission.HoldWorkers)
 
 	if s.machine.Recovering() {
-		s.Apply(state.HoldRecovery{Hold: s.uploads.admission.HoldPrograms || s.awaitsProgramWithUploads()})
+		awaited := s.describeAwaitedProgram()
+		s.Apply(state.HoldRecovery{Hold: s.uploads.admission.HoldPrograms || awaited != "", Reason: awaited})
 	}
 }
 
-// awaitsProgramWithUploads reports whether a program may still return to tasks that need
-// disabled uploads. Its grace period bounds the wait.
-func (s *Session) awaitsProgramWithUploads() bool {
-	for id, c := range s.clients {
-		if c.restored && len(s.uploads.catalog.AwaitedBy(uploads.Peer{Client: id})) > 0 {
-			return true
-		}
+// describeAwaitedProgram names a program that may still return to tasks that need disabled uploads, or returns "".
+// Its grace period bounds the wait.
+func (s *Session) describeAwaitedProgram() string {
+	awaited := s.selectClients(func(c *Client) bool {
+		return c.restored && len(s.uploads.catalog.AwaitedBy(uploads.Peer{Client: c.ID})) > 0
+	})
+	if len(awaited) == 0 {
+		return ""
 	}
-	return false
+
+	c := awaited[0]
+	left := max(s.clientGrace(c)-s.now.Sub(c.disconnectedAt), time.Second).Round(time.Second)
+	return fmt.Sprintf("program %s to reconnect, for at most %v, because its uploads are disabled; "+
+		"run `gdask uploads enable` to continue without it", cmp.Or(c.Program, c.ID), left)
 }
 
 // WarnDisabledUploads is called when a client subscribes to a topic. A warning that arrived

@@ -19,37 +19,40 @@ type Origin struct {
 }
 
 // Worker is one registration of a worker. It lasts as long as the worker can resume its stream.
+// state/worker_lifecycle.go describes its contact, which the session decides, and its duty.
 type Worker struct {
-	Address      string
-	Name         string
-	Nanny        string // nanny address, if any
-	HybridNanny  bool   // the nanny runs both Go and Python code
+	// These are set at registration.
+	Address     string
+	Name        string
+	Nanny       string // nanny address, if any
+	HybridNanny bool   // the nanny runs both Go and Python code
+	Joined      time.Time
+	state.Capabilities
+
+	// Registration is replaced, not changed, when a runtime starts or is withdrawn, since requests may be reading it.
 	Registration *wire.RegisterWorker
-	GDask        bool // supports gdask's protocol extensions and reconnects after a disconnect
-	Joined       time.Time
-	Metrics      wire.Metrics      // from the last heartbeat
 	Withdrawn    map[string]string // runtimes that the worker could not start, with the reasons
 	pythonAccess
 
-	Status       string
-	Reported     string // last status reported by the worker itself since registering
-	ExpectedExit bool   // asked to close or restart, so a disconnect is expected
-	Departure    string // why it was asked to, for the history; may be empty
-	Removed      bool
-	closing      bool     // reported that it is closing, so a disconnect is expected
-	expiry       string   // how it exceeded its TTL, if it did
-	absence      *absence // nil unless it is absent
-	Returns      int      // how often it has returned from an absence
-	GivenUp      bool     // it was removed for being absent too long
-	exited       bool     // it was removed, and is known to have stopped its tasks
-
+	// Each heartbeat sets these.
+	Metrics      wire.Metrics
 	silentPython bool          // according to Metrics
-	heartbeat    time.Duration // the interval that it was last told
+	heartbeat    time.Duration // the interval that it was told in the reply
 
-	machine       *state.Machine // nil until it is added
-	link          WorkerLink
-	host          string // see Origin
-	reportsStarts bool   // see wire.WorkerReportsStarts
+	contact state.Contact // changed by beginAbsence, ResumeWorker and unlistWorker
+	absence absence       // valid while it is absent
+	Returns int           // how often it has returned from an absence
+	GivenUp bool          // it was lost because it was absent for too long
+	expiry  string        // how it exceeded its TTL, if it was lost for that
+
+	Status       string // in Dask's terms, as it last reported or was told; use Duty for decisions
+	Reported     string // the last status that it reported itself
+	ExpectedExit bool   // set by the request that asks it to close or restart
+	Departure    string // why it was asked to, for the history; may be empty
+
+	machine *state.Machine // nil until it is added
+	link    WorkerLink
+	host    string // see Origin
 	liveness
 }
 
@@ -60,14 +63,13 @@ func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, link WorkerLi
 		Name:         cmp.Or(message.Text(m.Name), m.Address),
 		Nanny:        message.Text(m.Nanny),
 		Registration: m,
-		GDask:        from.GDask,
+		Capabilities: CapabilitiesOf(m, from),
 		Joined:       now,
 		Status:       m.Status,
 		link:         link,
 		host:         from.Host,
 	}
 
-	_, w.reportsStarts = m.Extra.Field(wire.WorkerReportsStarts)
 	w.setMetrics(m.Metrics)
 	w.SetLastSeen(now)
 	return w
@@ -81,7 +83,23 @@ func (w *Worker) setMetrics(metrics wire.Metrics) {
 // Link returns the worker's connection, which never changes.
 func (w *Worker) Link() WorkerLink { return w.link }
 
-func (w *Worker) isLeaving() bool { return w.closing || w.ExpectedExit }
+// Removed reports whether this registration has ended.
+func (w *Worker) Removed() bool { return !w.contact.IsRegistered() }
+
+// Duty returns what the worker may be given.
+func (w *Worker) Duty() state.Duty {
+	if w.Removed() || w.ExpectedExit {
+		return state.Leaving
+	}
+	return w.machine.Duty(w.Address)
+}
+
+// isExitExpected reports whether a disconnect would be no fault. That of a worker that is being replaced for a leak
+// would be, although it is draining: it has probably run out of memory.
+func (w *Worker) isExitExpected() bool {
+	duty := state.DutyOf(w.Status)
+	return w.ExpectedExit || duty == state.Draining || duty == state.Leaving
+}
 
 // Class returns the name and version of the worker's class. Both are empty if the worker
 // did not report them, as is the case for Dask workers.
@@ -119,7 +137,7 @@ func (w *Worker) StartedPython() bool {
 // Binding returns the environment that the worker's Python process serves: an ID, wire.OwnEnvironment,
 // or "" if it is unbound. switchingTo is its next binding if it is draining or being replaced for one.
 func (w *Worker) Binding() (binding, switchingTo string) {
-	if w.machine == nil || w.Removed {
+	if w.machine == nil || w.Removed() {
 		return w.Registration.Binding, ""
 	}
 	return w.machine.Binding(w.Address)
@@ -183,7 +201,7 @@ func (w *Worker) extra(known message.OrderedMap) (more message.OrderedMap) {
 
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		internal := name == runtimeSchemasField || name == lastEpochField ||
-			name == withdrawnField || name == wire.WorkerPythonStart
+			name == withdrawnField || name == wire.WorkerCapabilities || name == wire.WorkerPythonStart
 		if known.Get(name) == nil && !internal {
 			v := fields[name]
 			more = append(more, message.Entry{name, &v})

@@ -77,6 +77,5 @@ func (s *Session) HandleWorkerMessage(w *Worker, m wire.Msg) (known bool) {
 // statusChanged records a worker's new status everywhere except in the state machine.
 func (s *Session) statusChanged(w *Worker, status string) {
 	w.Status = status
-	w.closing = status == "closing" || status == "closed" || status == "closing_gracefully"
 	s.driver.Notify(WorkerStatusChanged{w})
 }

@@ -35,12 +35,12 @@ func TestWorkerTTL_ExcludesSuspension(t *testing.T) {
 	w, _ := h.join(&wire.RegisterWorker{Address: "w"})
 
 	h.tickAfter(time.Hour)
-	if w.Removed {
+	if w.Removed() {
 		t.Error("the suspension counted against the worker")
 	}
 
 	h.run(2 * time.Minute)
-	if !w.Removed {
+	if !w.Removed() {
 		t.Error("a silent worker stays")
 	}
 }

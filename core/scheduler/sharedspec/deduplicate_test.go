@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/specparts"
 )
 
 func TestPieces_JoinToExpandedForm(t *testing.T) {

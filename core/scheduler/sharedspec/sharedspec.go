@@ -29,8 +29,8 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/specparts"
 )
 
 // field is the encoded name of the header field, and the start of its list.

@@ -7,29 +7,6 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// SetAbsent reports that contact with a worker was lost or restored. An absent worker keeps its results,
-// actors and runs, but receives no new work. The caller decides when to remove it.
-type SetAbsent struct {
-	Address string
-	Absent  bool
-}
-
-func (e SetAbsent) apply(m *Machine) {
-	w := m.workers.byAddress[e.Address]
-	if w == nil {
-		return
-	}
-
-	w.absent = e.Absent
-	m.placement.updateAvailability(w)
-	m.placement.workersChanged()
-
-	if w.absent {
-		m.replicas.cancelAll(slices.Clone(w.incoming))
-	}
-	m.operations.scheduleCheck()
-}
-
 // AbsentWorker identifies a worker that may still return.
 type AbsentWorker struct{ Address, Name, Nanny string }
 
@@ -39,7 +16,7 @@ func (m *Machine) Absences() (absent []AbsentWorker) {
 		absent = append(absent, AbsentWorker{Address: address, Name: cmp.Or(w.Name, address), Nanny: w.Nanny})
 	}
 	for _, w := range m.workers.list {
-		if w.absent {
+		if w.contact == Absent {
 			absent = append(absent, AbsentWorker{Address: w.address, Name: w.registration.Name, Nanny: w.registration.Nanny})
 		}
 	}
@@ -68,22 +45,6 @@ func (m *Machine) HasExited(address string) bool {
 	return w != nil && w.death != nil
 }
 
-// effectiveStatus counts an absent worker as paused: it cannot take work now, but may soon.
-func (w *worker) effectiveStatus() string {
-	if w.absent && w.status == statusRunning {
-		return statusPaused
-	}
-	return w.status
-}
-
-// statusText returns the status to show in explanations.
-func (w *worker) statusText() string {
-	if w.absent {
-		return "absent (the scheduler is waiting for it to reconnect)"
-	}
-	return w.status
-}
-
 // takeOver moves the results and actors of a worker to its new registration, and removes the old one.
 // Its runs start again, because a worker that cannot resume its stream cancels them.
 func (m *Machine) takeOver(old, w *worker, e *AddWorker) {
@@ -109,6 +70,5 @@ func (m *Machine) takeOver(old, w *worker, e *AddWorker) {
 		}
 	}
 
-	old.absent = true
 	RemoveWorker{Address: old.address, Reason: "registered again", StimulusID: m.event.stimulus, rejoins: true}.apply(m)
 }

@@ -92,7 +92,7 @@ func (p *placement) updateTolerance(l *restrictions) {
 
 	lowest := math.MaxInt
 	for w := range p.workers.search(workerQuery{restrictions: l, level: levelFull}) {
-		if w.running() && l.allows(w) {
+		if w.acceptsTasks() && l.allows(w) {
 			lowest = min(lowest, l.risk(w))
 		}
 		if lowest == 0 {

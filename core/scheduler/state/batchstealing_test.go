@@ -11,7 +11,7 @@ func TestStealing_NewWorkerTakesWaitingBatchTask(t *testing.T) {
 	m := New(DefaultConfig())
 	now := time.Unix(1e9, 0)
 	join := func(name string) {
-		w := AddWorker{Address: name, Name: name, NThreads: 1, Status: "running", RunsBatches: true}
+		w := AddWorker{Address: name, Name: name, NThreads: 1, Status: "running", Capabilities: Capabilities{RunsBatches: true}}
 		w.Runtimes = []string{"command"}
 		m.Apply(now, w)
 	}

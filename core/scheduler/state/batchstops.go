@@ -210,7 +210,7 @@ func (m *Machine) rescheduleBatchTask(t *task, w *worker, death *wire.WorkerDeat
 // probe cancels r and asks for its state. It uses a steal request, which workers of all versions
 // answer. If the run has an outcome, that precedes the response.
 func (m *Machine) probe(r *stoppingRun) {
-	if !m.isConnected(r.worker) {
+	if !r.worker.isRegistered() {
 		return
 	}
 
@@ -220,13 +220,11 @@ func (m *Machine) probe(r *stoppingRun) {
 	m.output.sendToWorker(r.worker, &wire.StealRequest{Key: r.Key, StimulusID: r.probe})
 }
 
-func (s *shared) isConnected(w *worker) bool { return s.workers.byAddress[w.address] == w }
-
 func (m *Machine) probeAnswered(r *stoppingRun, state string) {
 	r.probe = ""
 
 	// Only the worker's exit tells what interrupted the run.
-	leaving := r.worker.interruptedRun || !r.worker.isActive()
+	leaving := r.worker.interruptedRun || !r.worker.isStaying()
 	awaitsExit := leaving && r.rescheduled && r.Death == nil && !r.Started.IsZero()
 	if awaitsExit && m.event.now.Sub(r.since) < jobReportTimeout {
 		return
@@ -301,7 +299,7 @@ func (m *Machine) checkLostRun(r *stoppingRun) {
 // checkStoppingRuns is called on every tick.
 func (m *Machine) checkStoppingRuns() {
 	for _, r := range m.stops.sorted() {
-		if !m.isConnected(r.worker) {
+		if !r.worker.isRegistered() {
 			m.checkLostRun(r)
 		} else if r.probe == "" {
 			m.probe(r)
@@ -312,7 +310,7 @@ func (m *Machine) checkStoppingRuns() {
 // explainLostRuns applies an exit report to the runs of a worker, which may have left cleanly.
 func (m *Machine) explainLostRuns(e WorkerExit) {
 	for _, r := range m.stops.on(e.Address) {
-		if m.isConnected(r.worker) || !e.matches(r.worker) {
+		if r.worker.isRegistered() || !e.matches(r.worker) {
 			continue
 		}
 

@@ -19,7 +19,7 @@ type batchRig struct {
 func newBatchRig() *batchRig {
 	r := &batchRig{Machine: New(Config{}), now: time.Unix(1e9, 0)}
 	r.keys = []wire.Key{wire.StrKey("a-1"), wire.StrKey("a-2")}
-	r.worker = AddWorker{Address: "w", NThreads: 2, Status: "running", Runtimes: []string{"command"}, RunsBatches: true}
+	r.worker = AddWorker{Address: "w", NThreads: 2, Status: "running", Runtimes: []string{"command"}, Capabilities: Capabilities{RunsBatches: true}}
 	r.Apply(r.now, r.worker)
 
 	for _, k := range r.keys {

@@ -161,7 +161,7 @@ func (m *Machine) checkLinks() {
 	ix.blocked = 0
 
 	ix.list = slices.DeleteFunc(ix.list, func(l *peerLink) bool {
-		if m.isPresent(l.from) && m.isPresent(l.to) {
+		if l.from.contact == Connected && l.to.contact == Connected {
 			m.checkSuspicion(l)
 			m.updateLink(l)
 			if l.isBroken() || l.awaited != nil {
@@ -174,15 +174,13 @@ func (m *Machine) checkLinks() {
 	})
 }
 
-func (m *Machine) isPresent(w *worker) bool { return m.workers.byAddress[w.address] == w && !w.absent }
-
 func (m *Machine) checkSuspicion(l *peerLink) {
 	t := l.awaited
 	if t == nil {
 		return
 	}
 
-	holderIsBusy := l.to.absent || !m.replicas.isResponsive(l.to) || l.to.silentPython || l.to.status == statusPaused
+	holderIsBusy := !m.replicas.isResponsive(l.to) || l.to.silentPython || l.to.isShortOfMemory()
 	if holderIsBusy || t.whoHas.find(l.to) == nil || t.whoHas.find(l.from) != nil {
 		l.awaited = nil
 		return

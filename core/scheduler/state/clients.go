@@ -24,6 +24,7 @@ type client struct {
 	connectedAt time.Time
 	program     string // see AddClient
 	weight      float64
+	inTask      bool // set by AddClient, like program and weight
 	cancelled   cancellation
 	journal     *recorder
 	backlog     int // see AddBatchTasks
@@ -100,6 +101,7 @@ type AddClient struct {
 	ID      string
 	Program string  // human-readable description of the client process, if provided
 	Weight  float64 // share of the threads relative to other clients; 1 unless positive
+	InTask  bool    // a task or a worker created it, so it says nothing about whether a user is still there
 
 	// Python is the program of the client's Python tasks. It is zero for a Go client.
 	Python wire.PythonProgram
@@ -109,6 +111,7 @@ func (e AddClient) apply(m *Machine) {
 	c := m.getOrAddClient(e.ID)
 	c.program = e.Program
 	c.weight = e.Weight
+	c.inTask = e.InTask
 	c.python = e.Python
 	c.pythonProgram = e.Python.String()
 	m.describeShare(c)

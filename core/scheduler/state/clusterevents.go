@@ -41,7 +41,7 @@ func (m *Machine) addStatusEvent(w *worker, next string) {
 			reason = "a task is holding the GIL"
 		}
 		m.addWorkerEvent(w, status.WorkerPaused, fmt.Sprintf("worker %s paused: %s", w.registration.Name, reason))
-	case w.status == statusPaused && next == statusRunning:
+	case w.isShortOfMemory() && next == statusRunning:
 		m.addWorkerEvent(w, status.WorkerResumed, fmt.Sprintf("worker %s resumed", w.registration.Name))
 	}
 }

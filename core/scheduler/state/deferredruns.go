@@ -54,7 +54,7 @@ func (m *Machine) settleDeferredRuns(r *recovery) {
 
 	for _, run := range runs {
 		switch {
-		case m.workers.byAddress[run.worker.address] != run.worker:
+		case !run.worker.isRegistered():
 		case m.tasks.Get(run.Key) != run.task:
 			m.freeKey(run.worker, run.Key)
 		default:

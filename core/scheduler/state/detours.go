@@ -44,7 +44,7 @@ func (s *shared) reachableHolders(w *worker, t *task) []string {
 	var direct []string
 	for i := 0; i < t.whoHas.len() && len(direct) < maxAddresses; i++ {
 		holder := t.whoHas.at((i + int(t.waiters)) % t.whoHas.len())
-		if !holder.absent && !s.links.get(w, holder).isBroken() && !s.links.isAvoided(w, holder) {
+		if holder.contact == Connected && !s.links.get(w, holder).isBroken() && !s.links.isAvoided(w, holder) {
 			direct = append(direct, holder.address)
 		}
 	}
@@ -67,7 +67,7 @@ func (s *shared) intermediary(w *worker, t *task) *worker {
 	}
 
 	for _, via := range s.workers.list {
-		if via.running() && via.canRead(t) && !isCutOff(via, t, s.links.isAvoided) && !s.links.isAvoided(w, via) {
+		if via.acceptsTasks() && via.canRead(t) && !isCutOff(via, t, s.links.isAvoided) && !s.links.isAvoided(w, via) {
 			return via
 		}
 	}
@@ -184,7 +184,7 @@ func (m *Machine) updateTransferWaits() {
 	})
 
 	for _, w := range m.workers.list {
-		if w.absent {
+		if w.contact == Absent {
 			clear(m.links.waits)
 			return
 		}

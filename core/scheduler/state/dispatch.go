@@ -340,7 +340,7 @@ func (p *placement) withRoomFor(t *task) *worker {
 	exhaustive := p.workers.isSmall() && !p.sleeping.inUse()
 	for w := range p.workers.search(workerQuery{restrictions: t.restrictions, level: levelFreeSlot, free: enoughToWait}) {
 		hasSlot := w.availability.list == withIdleThread || w.availability.list == withFreeSlot
-		if !hasSlot || !w.running() || !t.restrictions.prefers(w) || !w.accepts(t) {
+		if !hasSlot || !w.acceptsTasks() || !t.restrictions.prefers(w) || !w.accepts(t) {
 			continue
 		}
 

@@ -28,7 +28,7 @@ type environmentIndex struct {
 type environment struct {
 	id       string            // an ID, or wire.OwnEnvironment
 	users    int               // number of restrictions and requests
-	refusals map[string]string // why workers cannot use it, by seat; kept while it has users
+	refusals map[string]string // why workers cannot use it, by lineageID; kept while it has users
 	refused  clock.Time        // since when it has had refusals and no worker
 	evicted  bool              // it has lost a worker to a switch
 	waiting  clock.Time        // since when some of its tasks have had no worker; zero if all have one
@@ -43,8 +43,9 @@ type workerPython struct {
 	boundAt    clock.Time // when its binding became usable, and later when it finished its first task
 	hasRun     bool       // it has finished a task under its binding
 	lastUsed   clock.Time // when a Python task or request last left it
-	switching  *environmentSwitch
-	askedFor   string // binding of a requested switch that the worker may still make, even if it has timed out
+	download   environmentDownload
+	switching  *environmentSwitch // from its cordon until its successor has taken over; nil otherwise
+	askedFor   string             // binding of a requested switch that the worker may still make, even if it has timed out
 	switchHistory
 }
 
@@ -91,8 +92,8 @@ func (l *restrictions) sentID() string {
 	return ""
 }
 
-// seat identifies a worker together with its successors.
-func (w *worker) seat() string { return cmp.Or(w.registration.Nanny, w.address) }
+// lineageID identifies a worker together with its successors.
+func (w *worker) lineageID() string { return cmp.Or(w.registration.Nanny, w.address) }
 
 // fitsPython reports whether w's Python process can run the tasks without a switch.
 func (l *restrictions) fitsPython(w *worker) bool {
@@ -107,7 +108,7 @@ func (l *restrictions) fitsPython(w *worker) bool {
 // rulesOut reports whether w cannot run the Python tasks whatever it is bound to.
 func (l *restrictions) rulesOut(w *worker) bool {
 	e := l.environment
-	if len(e.refusals) > 0 && e.refusals[w.seat()] != "" {
+	if len(e.refusals) > 0 && e.refusals[w.lineageID()] != "" {
 		return true
 	}
 	if e.isSent() { // it may bring an interpreter, so only the worker can judge the version
@@ -154,7 +155,7 @@ func (m *Machine) noteFirstPythonTask(t *task, w *worker) {
 
 // learnPython records the version of a Python process that has started.
 func (w *worker) learnPython(now clock.Time) {
-	w.python.boundAt = now // a download must not use up its turn
+	w.python.boundAt = now // a download must not use up minBindingTime
 	if w.registration.Binding == wire.OwnEnvironment && w.startedPython {
 		w.python.ownVersion = PythonVersion(w.registration.Versions)
 	}
@@ -179,7 +180,7 @@ func (ix *environmentIndex) refuse(w *worker, id, reason string) {
 	if e.refusals == nil {
 		e.refusals = map[string]string{}
 	}
-	e.refusals[w.seat()] = cmp.Or(reason, "no reason given")
+	e.refusals[w.lineageID()] = cmp.Or(reason, "no reason given")
 }
 
 // refusalTime is how long an environment that no worker serves is not offered again. The cause of a
@@ -203,6 +204,7 @@ func (m *Machine) expireRefusals() {
 type ReportBinding struct {
 	Worker, Binding  string
 	Refused, Refusal string // an environment that the worker cannot use, and why
+	Downloaded       string // an environment that the worker was asked to download, and now has
 	SwitchFailure    string // why the worker has not been replaced as it was asked to
 }
 
@@ -219,6 +221,14 @@ func (e ReportBinding) apply(m *Machine) {
 		if e.Binding != "" {
 			m.placement.bind(w, m.placement.environments.get(e.Binding))
 		}
+	}
+
+	switch d := &w.python.download; {
+	case d.id == "":
+	case d.id == e.Downloaded:
+		d.done = true
+	case d.id == e.Refused: // it is offered again when the refusal has expired
+		*d = environmentDownload{}
 	}
 
 	if s := w.python.switching; s != nil && s.to.id == e.Refused {
@@ -307,7 +317,7 @@ func (p *placement) findRejection(l *restrictions) string {
 // describeRejection explains the result of rulesOut, and names the fix.
 func (l *restrictions) describeRejection(w *worker) string {
 	name := w.registration.Name
-	switch refusal := l.environment.refusals[w.seat()]; {
+	switch refusal := l.environment.refusals[w.lineageID()]; {
 	case refusal != "":
 		return fmt.Sprintf("worker %s cannot use %s: %s", name, DescribeEnvironment(l.environment.id), refusal)
 	case !l.environment.isSent():
@@ -388,7 +398,7 @@ func (m *Machine) EnvironmentRequest(id int64) (workers []string, reason string,
 	}
 
 	for _, w := range p.workers.list {
-		if l.allows(w) && w.retirement.replaced == "" && w.retirement.predecessor == nil {
+		if l.allows(w) && w.drain.replacement == noReplacement && w.drain.predecessor == nil {
 			workers = append(workers, w.address)
 		}
 	}
@@ -447,7 +457,7 @@ func (m *Machine) forgetEnvironments() {
 // do not count, since they last as long as their worker.
 func (m *Machine) hasClients(id string) bool {
 	for _, c := range m.clients.byID {
-		if c.pythonProgram != "" && c.python.Binding() == id && !strings.HasPrefix(c.id, "Client-worker-") {
+		if c.pythonProgram != "" && c.python.Binding() == id && !c.inTask {
 			return true
 		}
 	}

@@ -15,7 +15,7 @@ func pythonVersions(version string) wire.Opaque {
 
 // unbound returns a worker with a nanny that has not started Python.
 func unbound(name string) AddWorker {
-	return AddWorker{Address: name, NThreads: 1, Status: "running", GDask: true, Environments: true, Nanny: "nanny-" + name}
+	return AddWorker{Address: name, NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true, Environments: true}, Nanny: "nanny-" + name}
 }
 
 func boundTo(environment string, w AddWorker) AddWorker {
@@ -91,7 +91,7 @@ func TestEnvironments_OtherPythonVersion(t *testing.T) {
 	s := newScript(t)
 	s.do(AddClient{ID: "c", Python: wire.PythonProgram{Version: "3.11"}})
 	s.do(AddWorker{Address: "dask", NThreads: 1, Status: "running", Versions: pythonVersions("3.12")})
-	s.do(AddWorker{Address: "old", NThreads: 1, Status: "running", GDask: true})
+	s.do(AddWorker{Address: "old", NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true}})
 	s.do(SetWorkerPools{Pools: []WorkerPool{{Workers: []string{"old"}, Maximum: 5}}})
 
 	s.submit("x", "x")
@@ -167,7 +167,7 @@ func TestEnvironments_Obstacles(t *testing.T) {
 	actor.Actor = true
 
 	for obstacle, prepare := range map[string]func(*script){
-		WaitTurn:    func(s *script) { s.submitAs("a", "x", "x") },
+		WaitBusy:    func(s *script) { s.submitAs("a", "x", "x") },
 		WaitNoNanny: func(s *script) { s.m.workers.list[0].registration.Nanny = "" },
 		WaitActors: func(s *script) {
 			s.submitAs("a", "actor", actor)
@@ -189,7 +189,7 @@ func TestEnvironments_Obstacles(t *testing.T) {
 		s.submitAs("b", "y", "y")
 		s.wait(time.Second)
 		s.m.Apply(s.now.Add(6*time.Second), Tick{})
-		if warned := len(s.m.Drain().EnvironmentWaits) > 0; warned == (obstacle == WaitTurn) {
+		if warned := len(s.m.Drain().EnvironmentWaits) > 0; warned == (obstacle == WaitBusy) {
 			t.Errorf("%s: warned is %t", obstacle, warned)
 		}
 
@@ -318,13 +318,13 @@ func TestEnvironments_TimeStartsWithFirstFinishedTask(t *testing.T) {
 	s.senders("a", "b")
 	s.submitAs("a", "x1 x2", "x1", "x2")
 
-	s.now = s.now.Add(minTurn) // the first task imports a large package
+	s.now = s.now.Add(minBindingTime) // the first task imports a large package
 	s.finish("w", "x1")
 	s.submitAs("b", "y", "y")
 	s.wait(time.Second)
 	s.bindings("a>")
 
-	s.wait(minTurn)
+	s.wait(minBindingTime)
 	s.bindings("a>b")
 }
 

@@ -12,17 +12,17 @@ import (
 // Values of EnvironmentWait.Obstacle, from the mildest to the most lasting.
 const (
 	WaitSwitching    = "switching"
-	WaitTurn         = "turn"
+	WaitBusy         = "turn"
 	WaitShuffle      = "shuffle"
 	WaitFailedSwitch = "failed-switch"
 	WaitActors       = "actors"
 	WaitNoNanny      = "no-nanny"
 )
 
-var obstacles = []string{WaitSwitching, WaitTurn, WaitShuffle, WaitFailedSwitch, WaitActors, WaitNoNanny}
+var obstacles = []string{WaitSwitching, WaitBusy, WaitShuffle, WaitFailedSwitch, WaitActors, WaitNoNanny}
 
-// Clients are warned when an obstacle has lasted for blockedWarningTime, or a turn for turnWarningTime.
-const blockedWarningTime, turnWarningTime = 5 * time.Second, 4 * minTurn
+// Clients are warned when an obstacle has lasted for blockedWarningTime, or a wait for busy workers for busyWarningTime.
+const blockedWarningTime, busyWarningTime = 5 * time.Second, 4 * minBindingTime
 
 // EnvironmentWait describes the ready tasks of an environment that wait for a worker to switch to it.
 type EnvironmentWait struct {
@@ -104,7 +104,11 @@ func (m *Machine) explainWait(l *restrictions) (obstacle, reason string) {
 			continue
 		}
 
-		found := cmp.Or(m.obstacleTo(w), WaitTurn)
+		if w.isDownloading(l.environment) {
+			return WaitSwitching, fmt.Sprintf("worker %s is downloading %s", w.registration.Name, wanted)
+		}
+
+		found := cmp.Or(m.obstacleTo(w), WaitBusy)
 		if example == nil || slices.Index(obstacles, found) < slices.Index(obstacles, obstacle) {
 			example = w
 			obstacle = found
@@ -112,7 +116,7 @@ func (m *Machine) explainWait(l *restrictions) (obstacle, reason string) {
 	}
 
 	if example == nil { // the only candidate is being switched to a third environment
-		return WaitTurn, "the workers serve other environments, and " + wanted + " is waiting for its turn; add workers to run both at once"
+		return WaitBusy, "the workers serve other environments, and " + wanted + " is waiting for its turn; add workers to run both at once"
 	}
 	return obstacle, fmt.Sprintf("no worker serves %s, and worker %s %s", wanted, example.registration.Name, example.describeObstacle(obstacle))
 }
@@ -128,7 +132,7 @@ func (w *worker) describeObstacle(obstacle string) string {
 	case WaitNoNanny:
 		return "cannot switch to it because it has no nanny; restart it, add workers, or use a worker class that runs in its own process"
 	}
-	return fmt.Sprintf("keeps another one for at least %v while it is in use; add workers to run both at once", minTurn)
+	return fmt.Sprintf("keeps another one for at least %v while it is in use; add workers to run both at once", minBindingTime)
 }
 
 // checkEnvironments runs on each tick.
@@ -152,8 +156,8 @@ func (m *Machine) checkEnvironments() {
 
 	for _, wait := range waits {
 		limit := blockedWarningTime
-		if wait.Obstacle == WaitTurn || wait.Obstacle == WaitSwitching {
-			limit = turnWarningTime
+		if wait.Obstacle == WaitBusy || wait.Obstacle == WaitSwitching {
+			limit = busyWarningTime
 		}
 
 		if e := ix.byID[wait.Environment]; now.Sub(e.waiting) >= limit && now.Sub(e.warned) >= blockedWarningTime {

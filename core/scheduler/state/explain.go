@@ -160,6 +160,11 @@ func listFirst(names []string, limit int) string {
 
 func (x *explainer) recovering(t *task) {
 	absent := x.m.AbsentWorkers()
+	if r := x.m.recovery; r != nil && r.held && len(absent) == 0 {
+		x.addLine("%v was recovered after a scheduler restart, and is waiting for %s", t.key, cmp.Or(r.heldFor, "its uploads to be installed"))
+		return
+	}
+
 	x.addLine("%v was recovered after a scheduler restart and is waiting for %s to reconnect (%s), "+
 		"in case it already ran there; the wait ends in at most %v",
 		t.key, units.Count(len(absent), "worker"), listFirst(absent, maxExplainedWorkers),
@@ -210,8 +215,8 @@ func (x *explainer) noWorker(t *task) {
 // stoppedWorkers lists the workers that could run t if they were in the running state.
 func (x *explainer) stoppedWorkers(t *task) {
 	for _, w := range x.m.workers.list {
-		if !w.running() && t.restrictions.allows(w) && len(x.lines) < maxExplanationLines {
-			x.addLine("worker %s could run %v, but is %s", w.address, t.key, w.statusText())
+		if !w.acceptsTasks() && t.restrictions.allows(w) && len(x.lines) < maxExplanationLines {
+			x.addLine("worker %s could run %v, but is %s", w.address, t.key, w.describeLifecycle())
 		}
 	}
 }
@@ -233,7 +238,7 @@ func (x *explainer) queued(t *task) {
 	var reservedFor *task
 	withoutResources := 0
 	for _, w := range x.m.workers.list {
-		if w.running() && t.restrictions.prefers(w) {
+		if w.acceptsTasks() && t.restrictions.prefers(w) {
 			allowed = append(allowed, w)
 			if w.usedSlots() < w.slots && !t.restrictions.hasResourcesLeft(w) {
 				withoutResources++
@@ -345,8 +350,8 @@ func (x *explainer) processing(t *task) {
 		x.addLine("worker %s was asked to give up %v%s, but has not responded yet", w.address, t.key, to)
 	}
 
-	if !w.running() {
-		x.addLine("worker %s is %s, so %v will not run unless it has already started", w.address, w.statusText(), t.key)
+	if !w.acceptsTasks() {
+		x.addLine("worker %s is %s, so %v will not run unless it has already started", w.address, w.describeLifecycle(), t.key)
 	}
 	if silent := x.m.event.now.Sub(w.lastSeen); silent > minSilence {
 		x.addLine("worker %s has been unresponsive %s", w.address, x.sinceText(w.lastSeen))

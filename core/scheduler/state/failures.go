@@ -73,7 +73,7 @@ func (m *Machine) processingErred(t *task) {
 	}
 
 	w := m.removeProcessing(t)
-	if c.Key != t.key && m.workers.byAddress[w.address] == w {
+	if c.Key != t.key && w.isRegistered() {
 		m.freeKey(w, t.key) // a dependency failed, not the task itself
 	}
 	m.toErred(t)

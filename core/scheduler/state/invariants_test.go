@@ -63,7 +63,7 @@ var corruptions = map[string]struct {
 	"wrong resources": {func(m *Machine, _ func(string) *task) {
 		m.workers.byAddress["w"].usedResources = map[string]float64{"GPU": 1}
 	}, "resource usage"},
-	"a paused worker that is available": {func(m *Machine, _ func(string) *task) { m.workers.byAddress["v"].status = "paused" }, "availability list"},
+	"a paused worker that is available": {func(m *Machine, _ func(string) *task) { m.workers.byAddress["v"].duty = Paused }, "availability list"},
 	"a wrong index of an available worker": {func(m *Machine, _ func(string) *task) {
 		m.workers.available[withIdleThread][0].availability.index++
 	}, "availability index"},

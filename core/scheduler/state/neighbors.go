@@ -89,7 +89,7 @@ func (p *placement) holderWithRoom(t *task) *worker {
 	c.sumInputs()
 
 	for _, w := range p.holders {
-		if w.running() && !w.line.overdue && w.hasRoomAtInputs() && l.prefers(w) && p.canQueueOn(t, w) {
+		if w.acceptsTasks() && !w.line.overdue && w.hasRoomAtInputs() && l.prefers(w) && p.canQueueOn(t, w) {
 			c.compare(w)
 		}
 	}
@@ -215,7 +215,7 @@ func (w *worker) releaseRange() {
 // dropStoppedRanges does the same as releaseRange for the parked ranges.
 func (q *laneQueue) dropStoppedRanges() {
 	for w := range q.parked {
-		if !w.running() {
+		if !w.acceptsTasks() {
 			q.unclaimed = 0
 			delete(q.parked, w)
 		}

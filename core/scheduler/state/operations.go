@@ -68,7 +68,7 @@ const (
 	OperationOK           = "OK"
 	OperationPartial      = "partial-fail"  // Keys were not copied
 	OperationNoRecipients = "no-recipients" // not retired: no other worker can take Keys
-	OperationWorkerGone   = "gone"          // the worker left
+	OperationWorkerGone   = "gone"          // the worker left; Keys were lost with it
 	OperationTimeout      = "timeout"       // not retired: Keys were not copied in time
 )
 
@@ -312,7 +312,7 @@ func (q *operationQueue) check(m *Machine, report reportFunc) {
 	}
 
 	for _, w := range m.workers.list {
-		if w.retirement.operations != retirements[w] {
+		if w.drain.operations != retirements[w] {
 			report("incorrect retirement count for "+w.address, "")
 		}
 	}

@@ -163,7 +163,7 @@ func (p *placement) largestWorker(t *task, w *worker) *worker {
 
 	best := w
 	for _, c := range p.workers.list {
-		if c.capacity() <= w.capacity() || !c.isActive() || !t.restrictions.allows(c) ||
+		if c.capacity() <= w.capacity() || !c.isStaying() || !t.restrictions.allows(c) ||
 			(p.tasks.unreadable > 0 && t.unsafeInputs(c) > 0) {
 			continue
 		}

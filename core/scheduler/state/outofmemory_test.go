@@ -14,13 +14,12 @@ func (s *script) joinLimited(worker string, limit int64) {
 	s.t.Helper()
 
 	s.do(AddWorker{
-		Address:     worker,
-		NThreads:    4,
-		Status:      "running",
-		MemoryLimit: limit,
-		GDask:       true,
-		RunsAlone:   true,
-		Nanny:       "nanny-" + worker,
+		Address:      worker,
+		NThreads:     4,
+		Status:       "running",
+		MemoryLimit:  limit,
+		Capabilities: Capabilities{GDask: true, RunsAlone: true},
+		Nanny:        "nanny-" + worker,
 	})
 }
 

@@ -54,7 +54,7 @@ func (p *placement) noteProgress(w *worker) {
 
 // watchLine schedules a check of w, which has a line, unless one is pending.
 func (p *placement) watchLine(w *worker) {
-	if w.line.position > 0 || !p.config.WorkStealing || p.unlimitedSlots() || !w.running() {
+	if w.line.position > 0 || !p.config.WorkStealing || p.unlimitedSlots() || !w.acceptsTasks() {
 		return
 	}
 

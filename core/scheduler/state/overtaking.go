@@ -72,7 +72,7 @@ func (w *worker) lastInOrder() *task {
 
 // mayOvertake reports whether t can be sent to the front of the line of a busy worker.
 func (p *placement) mayOvertake(t *task, w *worker) bool {
-	if !p.isContended(t) || !w.running() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
+	if !p.isContended(t) || !w.acceptsTasks() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
 		return false
 	}
 

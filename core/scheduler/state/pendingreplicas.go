@@ -121,7 +121,7 @@ func (r *replicas) cancel(t *task) {
 	for replicas := r.pending[t]; len(replicas) > 0; replicas = r.pending[t] {
 		p := replicas[len(replicas)-1]
 		r.finish(p, false)
-		if !t.needed() && r.workers.byAddress[p.recipient.address] == p.recipient {
+		if !t.needed() && p.recipient.isRegistered() {
 			r.freeKey(p.recipient, t.key)
 		}
 	}
@@ -223,7 +223,7 @@ func (q *recipientQueue) refill(r *replicas, among []*worker) {
 
 	recipients := q.heap.Items()[:0]
 	for i, w := range among {
-		if w.running() {
+		if w.acceptsTasks() {
 			recipients = append(recipients, recipient{w, r.isUnreliable(w), r.memoryWithIncoming(w), i})
 		}
 	}
@@ -253,7 +253,7 @@ func (r *replicas) requestUpTo(q *recipientQueue, t *task, n int, by *operation)
 	var tried []recipient
 	for requested < n && q.heap.Len() > 0 {
 		next := q.heap.Pop()
-		if !next.worker.running() { // stopped after the queue was filled
+		if !next.worker.acceptsTasks() { // stopped after the queue was filled
 			continue
 		}
 

@@ -157,7 +157,7 @@ func (c *workerChoice) considerOverdue() {
 
 	l := c.task.restrictions
 	for _, w := range c.workers.list {
-		hasFreeSlot := w.line.overdue && w.running() && w.usedSlots() < w.slots
+		hasFreeSlot := w.line.overdue && w.acceptsTasks() && w.usedSlots() < w.slots
 		if hasFreeSlot && l.prefers(w) && (!c.namedOnly || l.names(w)) && w.accepts(c.task) {
 			c.compare(w)
 		}
@@ -299,7 +299,7 @@ func (c *workerChoice) considerBusyHolders() {
 	}
 
 	for _, w := range c.holders {
-		if !w.running() || w.reservedFor != nil || w.python.switching != nil || w.line.overdue {
+		if !w.acceptsTasks() || w.reservedFor != nil || w.python.switching != nil || w.line.overdue {
 			continue
 		}
 

@@ -112,7 +112,7 @@ func (m *Machine) addInterruptedRuns(p *workerPool, load *PoolLoad) {
 		}
 	}
 	for _, w := range m.workers.list {
-		if w.isActive() {
+		if w.isStaying() {
 			continue
 		}
 
@@ -137,7 +137,7 @@ func (s *scaling) discountExpiring(p *workerPool, kinds []waitingGroup, load *Po
 			l := k.restrictions
 			return (l.seconds > w.secondsLeft || (!l.hasResources(w) && adopted[name])) && p.mayRun(l)
 		}
-		if w == nil || !w.isActive() || !slices.ContainsFunc(kinds, needsNew) {
+		if w == nil || !w.isStaying() || !slices.ContainsFunc(kinds, needsNew) {
 			continue
 		}
 
@@ -156,7 +156,7 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 	var all, idle []*worker
 	for _, name := range p.Workers {
 		w := s.workers.byName[name]
-		if w == nil || (!w.isActive() && w.status != statusInit) {
+		if w == nil || (!w.isStaying() && w.duty != Starting) {
 			continue
 		}
 
@@ -169,7 +169,7 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 			load.MemoryLimit += limit
 			load.Nbytes += w.nbytes
 		}
-		if w.isActive() && !w.absent && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 &&
+		if w.isStaying() && w.contact == Connected && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 &&
 			!s.shuffles.includes(w) && (mayClose == nil || allowed[w.address]) {
 			idle = append(idle, w)
 		}
@@ -262,7 +262,7 @@ func (s *scaling) remaining() []*worker {
 	}
 
 	return slices.DeleteFunc(slices.Clone(s.workers.list), func(w *worker) bool {
-		return !w.isActive() || ending[w.registration.Name]
+		return !w.isStaying() || ending[w.registration.Name]
 	})
 }
 

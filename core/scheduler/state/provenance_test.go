@@ -9,7 +9,7 @@ import (
 
 func (s *script) joinWithClass(worker string) {
 	s.t.Helper()
-	s.do(AddWorker{Address: worker, NThreads: 1, Status: "running", GDask: true, WantsOrigins: true})
+	s.do(AddWorker{Address: worker, NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true, WantsOrigins: true}})
 }
 
 func (s *script) hasOrigin(worker, key, client string, earlierAttempts int) {

@@ -174,7 +174,7 @@ func (m *Machine) workersWhere(condition func(w *worker, average float64) bool) 
 
 	average := m.TotalOccupancy() / float64(m.workers.threads)
 	for _, w := range m.workers.list {
-		if w.running() && condition(w, average) {
+		if w.acceptsTasks() && condition(w, average) {
 			r = append(r, w.address)
 		}
 	}

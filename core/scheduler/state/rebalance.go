@@ -134,7 +134,7 @@ func (q *operationQueue) confirmDrop(w *worker, k wire.Key) {
 
 func (r *rebalanceOperation) check(q *operationQueue, op *operation) {
 	for d := range r.dropping {
-		if q.workers.byAddress[d.worker.address] != d.worker || q.event.now.Sub(r.lastDrop) > dropTimeout {
+		if !d.worker.isRegistered() || q.event.now.Sub(r.lastDrop) > dropTimeout {
 			delete(r.dropping, d)
 		}
 	}
@@ -274,7 +274,7 @@ func (p *balancePlan) recipientFor(t *task) (found *balanceCandidate) {
 	for p.recipients.Len() > 0 && found == nil && p.replicas.sizeOf(t) <= p.recipients.First().toMean {
 		r := p.recipients.Pop()
 		switch {
-		case !r.running(): // stopped or left after the plan was created
+		case !r.acceptsTasks(): // stopped or left after the plan was created
 		case r.holderMark == p.replicas.lastHolderMark:
 			holders = append(holders, r)
 		default:

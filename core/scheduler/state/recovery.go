@@ -20,12 +20,16 @@ type recovery struct {
 	actorHomes map[*task]string // addresses, until the actor is found there
 	handles    []heldResult     // actor handles that were reported before their actor
 	runs       []deferredRun
-	held       bool // see HoldRecovery
+	held       bool   // set by Recover and HoldRecovery
+	heldFor    string // see HoldRecovery.Reason
 }
 
 // HoldRecovery keeps the recovered tasks from starting even if no worker is absent, or lifts
 // that hold. It has no effect once the recovery is over.
-type HoldRecovery struct{ Hold bool }
+type HoldRecovery struct {
+	Hold   bool
+	Reason string // what the tasks are waiting for, for explanations
+}
 
 func (e HoldRecovery) apply(m *Machine) {
 	if m.recovery == nil {
@@ -33,6 +37,7 @@ func (e HoldRecovery) apply(m *Machine) {
 	}
 
 	m.recovery.held = e.Hold
+	m.recovery.heldFor = e.Reason
 	if len(m.workers.awaited) == 0 {
 		m.finishRecovery()
 	}
@@ -333,7 +338,7 @@ func (m *Machine) finishRecovery() {
 
 	for _, h := range r.handles {
 		t := m.tasks.Get(h.Key)
-		if m.workers.byAddress[h.worker.address] != h.worker {
+		if !h.worker.isRegistered() {
 			continue
 		}
 

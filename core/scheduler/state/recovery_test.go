@@ -46,7 +46,7 @@ func (s *journaled) rejoin(worker, held string, running ...string) {
 func (s *journaled) registration(worker, held string, running ...string) AddWorker {
 	s.t.Helper()
 
-	e := AddWorker{Address: worker, NThreads: 1, Status: "running", GDask: true}
+	e := AddWorker{Address: worker, NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true}}
 	if held != "" {
 		e.Held = wire.KeySizes{{Key: wire.StrKey(held), Nbytes: 8}}
 	}

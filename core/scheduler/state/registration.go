@@ -26,7 +26,7 @@ type memberIndex struct {
 	lostAt       map[string]*worker    // workerIndex.lost, by address
 	lostNamed    multimap.Map[*worker] // the same, by each name and by host
 	replaced     multimap.Map[*worker] // workers that are being replaced, by nannyKey
-	heirs        multimap.Map[*worker] // by their former names
+	byFormerName multimap.Map[*worker] // by their former names
 	awaitedNamed multimap.Map[string]  // addresses that are or were in workerIndex.awaited, by name and nanny
 	maxCapacity  int64                 // of all workers that have ever joined
 	lastSurvey   clock.Time            // see isSurveyDue
@@ -61,7 +61,9 @@ type AddWorker struct {
 	Hostname, Job       string        // for display; empty if unknown
 	StimulusID          string
 
-	GDask     bool               // supports gdask's protocol extensions; implied by any runtime other than Python
+	// GDask is implied by any runtime other than Python.
+	Capabilities
+
 	Class     string             // worker class; empty if unknown
 	Schemas   map[string]string  // JSON schemas of the runtimes that have one
 	Running   []wire.RunningTask // tasks that a reconnecting worker is still running
@@ -70,8 +72,7 @@ type AddWorker struct {
 	// PythonStart is a value of wire.WorkerPythonStart, or empty if the worker offers no Python.
 	PythonStart string
 
-	// These are as in wire.RegisterWorker. A worker without Environments is bound to wire.OwnEnvironment.
-	Environments              bool
+	// These are as in wire.RegisterWorker.
 	Binding, Refused, Refusal string
 
 	// ReservableMemory is the number of bytes that tasks can reserve. It is zero if the worker
@@ -82,13 +83,8 @@ type AddWorker struct {
 	// are zero if it does not know when it will stop.
 	Lifetime, TimeLeft time.Duration
 
-	RunsAlone     bool // it honors wire.ComputeTask.Memory and reports StartedAlone
-	Generations   bool // see wire.WorkerTracksGenerations
-	RunsBatches   bool // see wire.WorkerRunsBatches
-	ReportsStarts bool // see wire.WorkerReportsStarts
-	WantsOrigins  bool // see wire.WorkerWantsOrigins
-	KeptShuffles  bool // it still has its shards of the previous scheduler's shuffles
-	Rejoins       bool // it is the same process as the worker at its address, which it replaces
+	KeptShuffles bool // it still has its shards of the previous scheduler's shuffles
+	Rejoins      bool // it is the same process as the worker at its address, which it replaces
 }
 
 func (e AddWorker) apply(m *Machine) {
@@ -191,6 +187,7 @@ type RemoveWorker struct {
 	Reason     string // why the worker left or its connection closed, for operators
 	StimulusID string
 	GivenUp    bool // it was absent for too long, but may be alive
+	Exited     bool // it is known to have stopped its tasks
 
 	rejoins bool // see takeOver
 }
@@ -207,13 +204,11 @@ func (e RemoveWorker) apply(m *Machine) {
 	delete(m.workers.byName, w.registration.Name)
 	m.workers.list = multimap.Without(m.workers.list, w)
 	m.workers.replaced.Remove(w, w.nannyKey())
-	m.workers.heirs.Remove(w, slices.Collect(maps.Keys(w.python.formerNames))...)
+	m.workers.byFormerName.Remove(w, slices.Collect(maps.Keys(w.python.formerNames))...)
 	m.workers.threads -= w.nthreads
 	m.workers.totals.remove(w)
-	w.status = "closed"
 	w.lastSeen = m.event.now
 	w.failedInputs = failedInputs{}
-	m.placement.updateAvailability(w)
 
 	if w.death == nil {
 		w.death = w.newDeath() // completed later by the supervisor's report
@@ -228,8 +223,15 @@ func (e RemoveWorker) apply(m *Machine) {
 	// A worker that is stopped for exceeding its memory limit may still unregister cleanly.
 	expected := (e.Expected || w.death.expected) && !w.death.OutOfMemory
 	w.death.givenUp = e.GivenUp || e.Cause != ""
-	if !expected || w.absent {
+
+	mayReturn := !expected || w.contact == Absent || e.rejoins
+	if mayReturn {
 		m.workers.rememberLost(w)
+	}
+	if mayReturn && !e.Exited && !w.death.Reported {
+		m.placement.setContact(w, Lost)
+	} else {
+		m.placement.setContact(w, Exited)
 	}
 	if !expected {
 		m.workers.revivePoolOf(w)
@@ -258,6 +260,7 @@ func (e RemoveWorker) apply(m *Machine) {
 		t := w.hasWhat[len(w.hasWhat)-1]
 		m.replicas.remove(t, w)
 		if t.hasNoHolder() {
+			w.drain.noteLoss(t)
 			m.transitions.recommend(t, Released)
 		}
 	}
@@ -290,65 +293,4 @@ func (ix *workerIndex) rememberLost(w *worker) {
 func (ix *workerIndex) unindexLost(w *worker) {
 	delete(ix.lostAt, w.address)
 	ix.lostNamed.Remove(w, append(w.names(), w.registration.Host)...)
-}
-
-// WorkerStatus reports a worker's new status, such as running, paused, closing_gracefully
-// or closing.
-type WorkerStatus struct {
-	Address, Status, StimulusID string
-}
-
-func (e WorkerStatus) apply(m *Machine) {
-	m.event.stimulus = e.StimulusID
-	w := m.workers.byAddress[e.Address]
-	if w == nil || w.isStaleStatusAck(e.Status) || w.status == e.Status {
-		return
-	}
-
-	m.addStatusEvent(w, e.Status)
-	w.status = e.Status
-	w.lastSeen = m.event.now
-	m.placement.updateAvailability(w)
-	m.placement.workersChanged()
-	m.operations.scheduleCheck()
-}
-
-// isStaleStatusAck reports whether status merely acknowledges a status change that has
-// since been superseded. For example, if a retirement is cancelled immediately, the
-// worker is still instructed to retire and then to run again.
-func (w *worker) isStaleStatusAck(status string) bool {
-	i := slices.Index(w.requestedStatuses, status)
-	if i < 0 {
-		return false
-	}
-	w.requestedStatuses = w.requestedStatuses[i+1:] // workers do not report a status they already have
-	return len(w.requestedStatuses) > 0
-}
-
-// maxRequestedStatuses is the maximum number of unacknowledged status changes tracked per worker.
-const maxRequestedStatuses = 10
-
-// setStatus instructs a worker to change its status and reports the change to the caller.
-func (p *placement) setStatus(w *worker, status, stimulus string) {
-	if w.status == status {
-		return
-	}
-
-	p.event.stimulus = stimulus
-	w.status = status
-	p.updateAvailability(w)
-
-	if len(w.requestedStatuses) == maxRequestedStatuses {
-		w.requestedStatuses = w.requestedStatuses[1:]
-	}
-
-	w.requestedStatuses = append(w.requestedStatuses, status)
-	p.output.sendToWorker(w, &wire.WorkerStatusChange{Status: status, StimulusID: stimulus})
-
-	p.output.StatusChanges = append(p.output.StatusChanges, WorkerStatus{
-		Address:    w.address,
-		Status:     status,
-		StimulusID: stimulus,
-	})
-	p.workersChanged()
 }

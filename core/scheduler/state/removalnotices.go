@@ -84,7 +84,7 @@ func (m *Machine) recordFetch(source *worker, f fetch) {
 
 func (m *Machine) isFetchOver(f fetch) bool {
 	t := m.tasks.Get(f.key)
-	return t == nil || f.by.status == "closed" || t.whoHas.find(f.by) != nil
+	return t == nil || !f.by.isRegistered() || t.whoHas.find(f.by) != nil
 }
 
 // workersToTell returns the workers that must hear of w's removal. It must be called while w still has its
@@ -114,7 +114,7 @@ func (m *Machine) workersToTell(w *worker) []*worker {
 	return slices.DeleteFunc(users, func(o *worker) bool {
 		isRepeated := seen[o]
 		seen[o] = true
-		isLeaving := o.status == "closed" || (o.status == statusRetiring && len(o.processing) == 0)
+		isLeaving := !o.isRegistered() || (o.isRetiring() && len(o.processing) == 0)
 		return isRepeated || isLeaving
 	})
 }

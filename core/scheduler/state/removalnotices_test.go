@@ -118,7 +118,7 @@ func TestRetire_ManyWorkersInBoundedSteps(t *testing.T) {
 	}
 
 	for address, k := range fetches {
-		if !s.m.workers.byAddress[address].running() {
+		if !s.m.workers.byAddress[address].acceptsTasks() {
 			t.Fatalf("%v was copied to %s, which is retiring", k, address)
 		}
 		s.replica(address, k.String())

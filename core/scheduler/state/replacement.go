@@ -11,7 +11,7 @@ type CancelReplacement struct{ Address string }
 
 func (e CancelReplacement) apply(m *Machine) {
 	if w := m.workers.byAddress[e.Address]; w != nil {
-		w.retirement.replaced = ""
+		w.drain.replacement = noReplacement
 		m.workers.replaced.Remove(w, w.nannyKey())
 		m.finishReplacement(w)
 		m.placement.workersChanged()
@@ -20,28 +20,27 @@ func (e CancelReplacement) apply(m *Machine) {
 
 // beginReplacement stops giving w tasks and results, and frees its name for a successor.
 func (q *operationQueue) beginReplacement(w *worker) {
-	if w.retirement.replaced != "" {
+	if w.drain.replacement != noReplacement {
 		return
 	}
 
-	w.retirement.replaced = w.replacementCause()
-	w.retirement.sharesName = true
+	w.drain.replacement = replacedForSwitch
+	if w.python.askedFor == "" {
+		w.drain.replacement = replacedForLeak
+		w.drain.leak = w.describeLeak()
+	}
+
+	w.drain.sharesName = true
 	q.workers.replaced.Add(w, w.nannyKey())
 	if q.workers.byName[w.registration.Name] == w {
 		delete(q.workers.byName, w.registration.Name)
 	}
 
-	q.placement.updateAvailability(w)
+	q.placement.updateDuty(w)
 	q.placement.workersChanged()
 }
 
-const switchCause = "it was replaced to serve another Python environment"
-
-func (w *worker) replacementCause() string {
-	if w.python.askedFor != "" {
-		return switchCause
-	}
-
+func (w *worker) describeLeak() string {
 	cause := digits.Bytes(w.memory().Unmanaged()) + " of its memory were not results"
 	if suspects := w.growth.Suspects(); suspects != nil {
 		cause += "; that memory grew mostly while it ran " + strings.Join(suspects, ", ")
@@ -53,11 +52,12 @@ func (w *worker) replacementCause() string {
 func (w *worker) nannyKey() string { return "nanny " + w.registration.Nanny }
 
 // findPredecessor links a new worker to the one that it replaces, if that is still connected.
-func (ix *workerIndex) findPredecessor(w *worker) {
-	for _, old := range ix.replaced[w.nannyKey()] {
-		if r := &old.retirement; r.successor == nil {
+func (m *Machine) findPredecessor(w *worker) {
+	for _, old := range m.workers.replaced[w.nannyKey()] {
+		if r := &old.drain; r.successor == nil {
 			r.successor = w
-			w.retirement.predecessor = old
+			w.drain.predecessor = old
+			m.placement.updateDuty(w)
 			return
 		}
 	}
@@ -66,18 +66,18 @@ func (ix *workerIndex) findPredecessor(w *worker) {
 // finishReplacement unlinks w from its successor or predecessor, and gives their name to the
 // one that stays.
 func (m *Machine) finishReplacement(w *worker) {
-	for _, o := range []*worker{w, w.retirement.successor, w.retirement.predecessor} {
+	for _, o := range []*worker{w, w.drain.successor, w.drain.predecessor} {
 		if o == nil {
 			continue
 		}
-		o.retirement.successor = nil
-		o.retirement.predecessor = nil
-		m.placement.updateAvailability(o)
+		o.drain.successor = nil
+		o.drain.predecessor = nil
+		m.placement.updateDuty(o)
 	}
 
 	name := w.registration.Name
 	for _, o := range m.workers.list {
-		if o.registration.Name == name && o.retirement.replaced == "" && m.workers.byName[name] == nil {
+		if o.registration.Name == name && o.drain.replacement == noReplacement && m.workers.byName[name] == nil {
 			m.workers.byName[name] = o
 		}
 	}

@@ -191,7 +191,7 @@ func (t *task) isUsedOn(w *worker) bool {
 
 // isResponsive reports whether w sent a message recently. An unresponsive worker may be dead.
 func (s *shared) isResponsive(w *worker) bool {
-	return !w.absent && s.event.now.Sub(w.lastSeen) <= max(unresponsiveAfter, 2*w.heartbeatInterval)
+	return w.contact == Connected && s.event.now.Sub(w.lastSeen) <= max(unresponsiveAfter, 2*w.heartbeatInterval)
 }
 
 // canDrop reports whether w can drop its replica of t. This requires that another
@@ -245,7 +245,7 @@ func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 		switch needed := t.isUsedOn(w); {
 		case !needed && condition(w):
 			candidates = append(candidates, w)
-		case needed && w.running():
+		case needed && w.acceptsTasks():
 			staying++
 		case needed:
 			leaving++
@@ -259,7 +259,7 @@ func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 	for i, w := range candidates {
 		// If the only remaining replicas were on departing workers, the result would soon
 		// have to be copied again.
-		keep := i == len(candidates)-1 && w.running() && leaving > 0 && staying == 0
+		keep := i == len(candidates)-1 && w.acceptsTasks() && leaving > 0 && staying == 0
 		if n == 0 || keep || holders == 1 {
 			break
 		}
@@ -289,7 +289,7 @@ func (r *replicas) compareForDrop(a, b *worker) int {
 		return 0
 	}
 	return cmp.Or(
-		cmp.Compare(rank(a.running()), rank(b.running())),
+		cmp.Compare(rank(a.acceptsTasks()), rank(b.acceptsTasks())),
 		cmp.Compare(rank(r.isResponsive(a)), rank(r.isResponsive(b))),
 		cmp.Compare(r.memoryWithIncoming(b), r.memoryWithIncoming(a)),
 	)
@@ -318,7 +318,7 @@ func (r *replicas) sendRequests() {
 		w.replicaRequests.acquire = nil
 		w.replicaRequests.remove = nil
 
-		if r.workers.byAddress[w.address] != w {
+		if !w.isRegistered() {
 			continue
 		}
 
@@ -466,7 +466,7 @@ func (r *replicas) check(m *Machine, report reportFunc) {
 		}
 
 		for i, p := range pending {
-			if p.task != t || m.workers.byAddress[p.recipient.address] != p.recipient ||
+			if p.task != t || !p.recipient.isRegistered() ||
 				t.whoHas.find(p.recipient) != nil || t.is(flagActor) {
 				report("pending replica on "+p.recipient.address+", which already holds one or has left", t.key)
 			}

@@ -49,7 +49,7 @@ func (r *replicateOperation) isShared() bool { return false }
 func (r *replicateOperation) cancel(q *operationQueue, op *operation) { r.timedOut(q, op) }
 
 func (r *replicateOperation) start(q *operationQueue, op *operation) {
-	r.recipients = q.workers.matchingAmong(r.Workers, (*worker).runningIfPresent)
+	r.recipients = q.workers.matchingAmong(r.Workers, isRunning)
 	r.isRecipient = make(map[*worker]bool, len(r.recipients))
 	for _, w := range r.recipients {
 		r.isRecipient[w] = true
@@ -80,7 +80,7 @@ func (r *replicateOperation) start(q *operationQueue, op *operation) {
 		}
 
 		if surplus := r.replicasOf(t) - r.N; surplus > 0 { // absent holders first, since they may not return
-			q.replicas.dropUpTo(t, surplus, func(w *worker) bool { return r.isRecipient[w] && w.absent })
+			q.replicas.dropUpTo(t, surplus, func(w *worker) bool { return r.isRecipient[w] && w.contact == Absent })
 		}
 		if surplus := r.replicasOf(t) - r.N; surplus > 0 {
 			q.replicas.dropUpTo(t, surplus, func(w *worker) bool { return r.isRecipient[w] })
@@ -159,7 +159,7 @@ func (r *replicateOperation) check(q *operationQueue, op *operation) {
 // followRegistrations replaces the absent recipients that have returned by registering again.
 func (r *replicateOperation) followRegistrations(q *operationQueue) {
 	for i, old := range r.recipients {
-		if w := q.workers.byAddress[old.address]; old.absent && w != nil {
+		if w := q.workers.byAddress[old.address]; old.contact == Lost && w != nil {
 			r.recipients[i] = w
 			r.isRecipient[w] = true
 		}
@@ -174,7 +174,7 @@ func (r *replicateOperation) finishIfDone(q *operationQueue, op *operation) {
 	}
 
 	missing := r.missingReplicas(q)
-	mayReturn := func(w *worker) bool { return w.absent && w.runningIfPresent() }
+	mayReturn := func(w *worker) bool { return w.contact == Absent && w.duty == Running }
 	if len(missing) == 0 || !slices.ContainsFunc(r.recipients, mayReturn) {
 		r.finish(q, op, missing, "no other running worker can take a replica")
 	}
@@ -188,7 +188,7 @@ func (r *replicateOperation) isReplicating() bool {
 
 // missingReplicas returns the keys that have too few replicas, excluding forgotten keys.
 func (r *replicateOperation) missingReplicas(q *operationQueue) (keys []wire.Key) {
-	n := min(r.N, len(q.workers.matchingAmong(r.Workers, (*worker).runningIfPresent)))
+	n := min(r.N, len(q.workers.matchingAmong(r.Workers, isRunning)))
 	for _, t := range r.tasks {
 		if t.state != Forgotten && r.replicasOf(t) < n {
 			keys = append(keys, t.key)
@@ -210,3 +210,6 @@ func (r *replicateOperation) finish(q *operationQueue, op *operation, keys []wir
 	}
 	q.finish(op, result)
 }
+
+// isRunning includes absent workers, for which a replication waits.
+func isRunning(w *worker) bool { return w.duty == Running }

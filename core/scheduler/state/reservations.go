@@ -118,7 +118,7 @@ func (l *restrictions) hasResourcesLeft(w *worker) bool {
 // accepts reports whether w's resources, its reservation and a switch permit assigning t.
 func (w *worker) accepts(t *task) bool {
 	return (len(t.restrictions.requested) == 0 || t.restrictions.hasResourcesLeft(w)) &&
-		(w.reservedFor == nil || w.canBackfill(t)) && !w.drainsPast(t)
+		(w.reservedFor == nil || w.canBackfill(t)) && !w.isCordonedFor(t)
 }
 
 // canBackfill reports whether t may go to w ahead of the task that has reserved it. That is harmless
@@ -224,7 +224,7 @@ func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best
 }
 
 func (w *worker) mayBeReservedFor(l *restrictions) bool {
-	return w.running() && l.prefers(w) && w.canDrainFor(l)
+	return w.acceptsTasks() && l.prefers(w) && w.canDrainFor(l)
 }
 
 // setReservation replaces w's reservation. t may be nil.
@@ -282,7 +282,7 @@ func (p *placement) checkReservations(report reportFunc) {
 	}
 
 	for _, l := range p.restrictions {
-		if w := l.reserved; w != nil && (!w.running() || w.reservedFor == nil || w.reservedFor.restrictions != l) {
+		if w := l.reserved; w != nil && (!w.acceptsTasks() || w.reservedFor == nil || w.reservedFor.restrictions != l) {
 			report("stale reservation for restrictions "+l.id, "")
 		}
 	}

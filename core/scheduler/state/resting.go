@@ -122,7 +122,7 @@ func (ix *workerIndex) healthByGroup() map[string]groupHealth {
 		switch {
 		case h.streak > 0:
 			g.failing++
-		case w.running() && (h.outcomes > 0 || (len(w.processing) > 0 && w.processing[0].item() != nil)):
+		case w.acceptsTasks() && (h.outcomes > 0 || (len(w.processing) > 0 && w.processing[0].item() != nil)):
 			g.succeeding++
 		}
 
@@ -148,7 +148,7 @@ func (m *Machine) reviewRests() {
 		h := &w.health
 		wasResting := h.resting
 
-		switch blamed := m.isConnected(w) && groups[w.group].blames(h.streak); {
+		switch blamed := w.isRegistered() && groups[w.group].blames(h.streak); {
 		case !blamed:
 			h.resting = false
 			h.onTrial = false
@@ -166,7 +166,7 @@ func (m *Machine) reviewRests() {
 		changed = changed || h.resting != wasResting
 	}
 
-	ix.failing = slices.DeleteFunc(ix.failing, func(w *worker) bool { return !m.isConnected(w) || w.health.streak < minFailureStreak })
+	ix.failing = slices.DeleteFunc(ix.failing, func(w *worker) bool { return !w.isRegistered() || w.health.streak < minFailureStreak })
 	if changed {
 		m.placement.workersChanged()
 	}

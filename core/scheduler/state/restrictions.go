@@ -270,7 +270,7 @@ func (p *placement) findPlaceable(l *restrictions) (now, later bool) {
 
 func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 	ix := &p.workers
-	runsNow := func(w *worker) bool { return w.running() && l.prefers(w) }
+	runsNow := func(w *worker) bool { return w.acceptsTasks() && l.prefers(w) }
 	if anyOf(ix.search(workerQuery{restrictions: l, level: levelFull}), runsNow) {
 		return true, true
 	}
@@ -305,9 +305,9 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	workers := slices.DeleteFunc(slices.Clone(ix.list), func(w *worker) bool { return !l.fitsGroup(w) })
 	none := func(meets func(*worker) bool) bool { return !slices.ContainsFunc(workers, meets) }
 	switch shortage := l.describeShortage(workers); {
-	case !none(func(w *worker) bool { return w.absent && l.allows(w) }):
+	case !none(func(w *worker) bool { return w.contact == Absent && l.allows(w) }):
 		return "an eligible worker is absent, and the scheduler is waiting for it to reconnect"
-	case !none(func(w *worker) bool { return w.running() && l.allows(w) && !l.prefers(w) }):
+	case !none(func(w *worker) bool { return w.acceptsTasks() && l.allows(w) && !l.prefers(w) }):
 		return "they have failed on the connected workers, and wait for one that is starting"
 	case !none(l.allows):
 		return "all eligible workers are paused or shutting down"

@@ -284,7 +284,7 @@ func (s *shared) advance(d *distribution) {
 func (s *shared) isUseful(u *turn) bool {
 	w := u.worker
 	t := u.distribution.task
-	if s.workers.byAddress[w.address] != w || !s.isResponsive(w) {
+	if !s.isResponsive(w) {
 		return false
 	}
 	if u.tasksRemoved == w.tasksRemoved || t.is(flagReplicating) {
@@ -298,7 +298,7 @@ func (s *shared) isUseful(u *turn) bool {
 // isSilentWaiter reports whether u's worker loses its turn only for being unresponsive. It must still learn of
 // holders, since a Dask worker may not ask again.
 func (s *shared) isSilentWaiter(u *turn) bool {
-	return s.isConnected(u.worker) && !s.isResponsive(u.worker)
+	return u.worker.isRegistered() && !s.isResponsive(u.worker)
 }
 
 func (s *shared) announce(u *turn, addresses []string, stimulus string) {
@@ -432,7 +432,7 @@ func (s *shared) hasLapsed(u *turn) bool {
 	}
 
 	othersWait := len(d.turns) > d.granted
-	return (othersWait || s.workers.byAddress[w.address] != w) && !s.isUseful(u)
+	return (othersWait || !w.isRegistered()) && !s.isUseful(u)
 }
 
 // redirect points a worker to other holders if its sender has fallen silent. A host that vanishes or freezes closes

@@ -9,9 +9,43 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// statusRetiring is the Dask status of a retiring worker, which receives no new tasks or
-// replicas.
-const statusRetiring = "closing_gracefully"
+// There is one way to take a worker out of service, Retire. It serves retire_workers, scaling down, lifetimes, a
+// worker's own Drain, rolling restarts, and a nanny's replacement of a worker that leaks memory or switches its
+// Python environment. worker_lifecycle.go says what happens if the worker loses its connection meanwhile.
+
+// drainState holds a worker's part in drains and replacements.
+type drainState struct {
+	operations   int        // number of running Retire operations for this worker
+	statusBefore string     // when the first of them began; restored if the last one fails
+	lostKeys     []wire.Key // only copies that the worker took with it, set by its removal during a drain
+
+	replacement replacementKind // set by beginReplacement, and cleared by CancelReplacement
+	leak        string          // what the worker leaked, for the history; set with replacedForLeak
+	sharesName  bool            // since beginReplacement, its name may be indexed under another worker, or not at all
+
+	// A nanny starts the new process early if no other worker can take the results. These link the two, from the
+	// successor's registration until either has left or the replacement is cancelled.
+	successor, predecessor *worker
+}
+
+// replacementKind says why a worker's nanny is replacing it.
+type replacementKind uint8
+
+const (
+	noReplacement replacementKind = iota
+	replacedForLeak
+	replacedForSwitch
+)
+
+// isRetiring reports whether w is draining in order to leave without a successor.
+func (w *worker) isRetiring() bool { return w.duty == Draining && w.drain.replacement == noReplacement }
+
+// noteLoss records that the worker's removal has dropped the last copy of t.
+func (d *drainState) noteLoss(t *task) {
+	if d.operations > 0 && !t.is(flagActor) {
+		d.lostKeys = append(d.lostKeys, t.key)
+	}
+}
 
 // maxPauseWait is how long a retirement waits for paused or newly joined workers when no
 // other worker can take its results. Most pauses last only a few seconds, until the
@@ -64,8 +98,8 @@ type ResumeRetired struct {
 }
 
 func (e ResumeRetired) apply(m *Machine) {
-	if w := m.workers.byAddress[e.Address]; w != nil && w.retirement.operations == 0 && w.status == statusRetiring {
-		m.placement.setStatus(w, w.retirement.statusBefore, e.StimulusID)
+	if w := m.workers.byAddress[e.Address]; w != nil && w.drain.operations == 0 && w.isRetiring() {
+		m.placement.setStatus(w, w.drain.statusBefore, e.StimulusID)
 	}
 }
 
@@ -86,8 +120,8 @@ type retireOperation struct {
 func (r *retireOperation) isShared() bool { return true }
 
 func (r *retireOperation) cancel(q *operationQueue, op *operation) {
-	if r.worker == nil || q.workers.byAddress[r.Address] != r.worker {
-		r.check(q, op)
+	if !r.followRegistration(q, op) {
+		r.finishWithoutWorker(q, op)
 		return
 	}
 	r.keepWorker(q, op, OperationResult{Status: OperationTimeout, Reason: "retirement was cancelled for " + r.Address})
@@ -106,9 +140,14 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 	}
 
 	q.retirements.Add(op, r.Address)
-	r.worker.retirement.operations++
-	if r.worker.retirement.operations == 1 {
-		r.worker.retirement.statusBefore = r.worker.status
+	r.begin(q, op)
+}
+
+// begin puts the worker on draining duty.
+func (r *retireOperation) begin(q *operationQueue, op *operation) {
+	r.worker.drain.operations++
+	if r.worker.drain.operations == 1 {
+		r.worker.drain.statusBefore = r.worker.status
 	}
 
 	if r.Replaced {
@@ -127,7 +166,7 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *pendingReplica) {
 	if p.succeeded {
 		r.copied++
-		if q.workers.byAddress[r.Address] == r.worker && r.dropsCopied() &&
+		if r.worker.isRegistered() && r.dropsCopied() &&
 			q.replicas.hasEnough(p.task) && q.replicas.canDrop(p.task, r.worker) {
 			q.replicas.drop(p.task, r.worker) // makes room to unspill the remaining results for copying
 		}
@@ -142,11 +181,11 @@ func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *p
 
 // dropsCopied reports whether the worker gives up the results that others have taken. In a switch it
 // keeps them, because a failed switch stops the successor.
-func (r *retireOperation) dropsCopied() bool { return r.worker.retirement.replaced != switchCause }
+func (r *retireOperation) dropsCopied() bool { return r.worker.drain.replacement != replacedForSwitch }
 
 // scheduleRetirementCheck schedules a recheck of w's retirement at the end of the event.
 func (q *operationQueue) scheduleRetirementCheck(w *worker) {
-	if w.retirement.operations == 0 {
+	if w.drain.operations == 0 {
 		return
 	}
 
@@ -169,13 +208,41 @@ func (r *retireOperation) unchanged(q *operationQueue, op *operation) bool {
 	return same
 }
 
+// followRegistration reports whether the worker is still in the cluster. If the same process has registered again, it
+// has brought its results along, so the drain must go on instead of counting the old registration as gone.
+func (r *retireOperation) followRegistration(q *operationQueue, op *operation) bool {
+	old := r.worker
+	if old.isRegistered() {
+		return true
+	}
+
+	again := q.workers.byAddress[r.Address]
+	if again == nil || !again.isSameProcess(old) || r.Replaced { // a nanny asks again by itself
+		return false
+	}
+
+	old.drain.operations--
+	r.worker = again
+	r.changed = true
+	r.begin(q, op)
+	if again.drain.statusBefore == statusRetiring { // it registered with the status that this drain gave it
+		again.drain.statusBefore = old.drain.statusBefore
+	}
+	return true
+}
+
+func (r *retireOperation) finishWithoutWorker(q *operationQueue, op *operation) {
+	result := OperationResult{Status: OperationWorkerGone, Reason: "the worker left the cluster", Copied: r.copied}
+	if lost := r.worker.drain.lostKeys; len(lost) > 0 {
+		result.Keys = lost
+		result.Reason += fmt.Sprintf(" with results that had no other replica (%d in total, such as %v)", len(lost), lost[0])
+	}
+	r.finish(q, op, result)
+}
+
 func (r *retireOperation) check(q *operationQueue, op *operation) {
-	if q.workers.byAddress[r.Address] != r.worker {
-		r.finish(q, op, OperationResult{
-			Status: OperationWorkerGone,
-			Reason: "the worker left the cluster",
-			Copied: r.copied,
-		})
+	if !r.followRegistration(q, op) {
+		r.finishWithoutWorker(q, op)
 		return
 	}
 
@@ -185,14 +252,14 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		return
 	}
 
-	successor := r.worker.retirement.successor
-	if r.unchanged(q, op) || (successor != nil && successor.status == statusInit) {
+	successor := r.worker.drain.successor
+	if r.unchanged(q, op) || (successor != nil && successor.duty == Starting) {
 		return
 	}
 
 	if r.Replaced && !r.Leaves { // a recipient that has paused would keep the worker waiting
 		q.replicas.cancelWhere(func(p *pendingReplica) bool {
-			return p.operation == op && p.recipient.status == statusPaused && p.recipient != successor
+			return p.operation == op && p.recipient.isShortOfMemory() && p.recipient != successor
 		})
 	}
 
@@ -206,10 +273,10 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		q.budget -= len(q.workers.list) / 10
 	}
 
-	paused := len(stuck) > 0 && q.workers.anyWithStatus(statusPaused)
-	mayRunSoon := len(stuck) > 0 && r.worker.retirement.replaced == "" &&
-		(paused || slices.ContainsFunc(q.workers.list, func(w *worker) bool { return w.absent || w.status == statusInit }))
-	runsTasks := len(r.worker.processing) > 0 && !r.AbandonsWork && !(r.Replaced && r.worker.status == statusPaused)
+	paused := len(stuck) > 0 && slices.ContainsFunc(q.workers.list, (*worker).isShortOfMemory)
+	mayRunSoon := len(stuck) > 0 && r.worker.drain.replacement == noReplacement &&
+		(paused || slices.ContainsFunc(q.workers.list, func(w *worker) bool { return w.contact == Absent || w.duty == Starting }))
+	runsTasks := len(r.worker.processing) > 0 && !r.AbandonsWork && !(r.Replaced && r.worker.isShortOfMemory())
 	busy := copying > 0 || runsTasks
 
 	switch {
@@ -247,7 +314,7 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 		case room == 0:
 			copying++
 			r.incomplete = true
-		case q.replicas.requestFrom(r.worker.retirement.successor, t, op),
+		case q.replicas.requestFrom(r.worker.drain.successor, t, op),
 			q.replicas.requestUpTo(q.replicas.allRecipients(), t, 1, op) > 0,
 			r.Leaves && q.replicas.requestPaused(t, op):
 			copying++
@@ -274,7 +341,7 @@ func (r *replicas) wanted(t *task) int {
 func (r *replicas) hasEnough(t *task) bool {
 	missing := r.wanted(t)
 	for i := 0; i < t.whoHas.len() && missing > 0; i++ {
-		if w := t.whoHas.at(i); w.isActive() && r.isResponsive(w) {
+		if w := t.whoHas.at(i); w.isStaying() && r.isResponsive(w) {
 			missing--
 		}
 	}
@@ -285,7 +352,7 @@ func (r *replicas) hasEnough(t *task) bool {
 // or not they are responsive.
 func (t *task) activeReplicas() (n int) {
 	for i := range t.whoHas.len() {
-		if w := t.whoHas.at(i); w.isActive() && !w.absent {
+		if w := t.whoHas.at(i); w.isStaying() && w.contact == Connected {
 			n++
 		}
 	}
@@ -294,7 +361,7 @@ func (t *task) activeReplicas() (n int) {
 
 // requestFrom asks w, which may be nil, to fetch a replica of t unless it has one or cannot read it.
 func (r *replicas) requestFrom(w *worker, t *task, op *operation) bool {
-	if w == nil || !w.isActive() || !t.canBeCopied() {
+	if w == nil || !w.isStaying() || !t.canBeCopied() {
 		return false
 	}
 
@@ -324,7 +391,7 @@ func (r *replicas) requestPaused(t *task, op *operation) bool {
 	for _, w := range r.workers.list {
 		limit := w.registration.MemoryLimit
 		hasRoom := limit <= 0 || w.memory().Process+w.incomingBytes+r.sizeOf(t) <= limit/10*9
-		mayFetch := w.status == statusPaused && w.isActive() && hasRoom && !w.isDaskWorker() &&
+		mayFetch := w.isShortOfMemory() && w.isStaying() && hasRoom && !w.isDaskWorker() &&
 			w.holderMark != r.lastHolderMark && !r.isUnreliable(w)
 		if mayFetch && (best == nil || w.incomingBytes < best.incomingBytes) {
 			best = w
@@ -341,7 +408,7 @@ func (r *replicas) requestPaused(t *task, op *operation) bool {
 func (r *replicas) incomingReplicas(t *task) (n int) {
 	if t.is(flagReplicating) {
 		for _, p := range r.pending[t] {
-			if p.recipient.isActive() {
+			if p.recipient.isStaying() {
 				n++
 			}
 		}
@@ -353,8 +420,8 @@ func (r *replicas) incomingReplicas(t *task) (n int) {
 // holds the only replica of any result, or has tasks that a switch lets finish. Other tasks
 // that are still running on it restart elsewhere.
 func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
-	if r.worker == nil || q.workers.byAddress[r.Address] != r.worker {
-		r.check(q, op)
+	if !r.followRegistration(q, op) {
+		r.finishWithoutWorker(q, op)
 		return
 	}
 
@@ -377,7 +444,7 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 		return
 	}
 
-	if n := len(r.worker.processing); n > 0 && r.worker.retirement.replaced == switchCause {
+	if n := len(r.worker.processing); n > 0 && r.worker.drain.replacement == replacedForSwitch {
 		r.keepWorker(q, op, OperationResult{Status: OperationTimeout, Reason: fmt.Sprintf("it is still running %d tasks", n)})
 		return
 	}
@@ -395,13 +462,13 @@ func keepsResults(status string, keys []wire.Key, reason string) OperationResult
 func (r *retireOperation) keepWorker(q *operationQueue, op *operation, result OperationResult) {
 	result.Copied = r.copied
 	r.finish(q, op, result)
-	if r.worker.retirement.operations == 0 && !r.Replaced {
-		q.placement.setStatus(r.worker, r.worker.retirement.statusBefore, r.StimulusID)
+	if r.worker.drain.operations == 0 && !r.Replaced {
+		q.placement.setStatus(r.worker, r.worker.drain.statusBefore, r.StimulusID)
 	}
 }
 
 func (r *retireOperation) finish(q *operationQueue, op *operation, result OperationResult) {
 	q.retirements.Remove(op, r.Address)
-	r.worker.retirement.operations--
+	r.worker.drain.operations--
 	q.finish(op, result)
 }

@@ -199,7 +199,7 @@ func TestRetire_AllWorkersRefused(t *testing.T) {
 	}
 
 	for _, w := range s.m.workers.list {
-		if !w.running() {
+		if !w.acceptsTasks() {
 			t.Errorf("%s has the status %s", w.address, w.status)
 		}
 	}

@@ -78,7 +78,7 @@ func defOf(runtime, text string) wire.TaskDef {
 
 // ofClass returns a gdask worker with one thread.
 func ofClass(name, class string, runtimes ...string) AddWorker {
-	return AddWorker{Address: name, Name: name, NThreads: 1, Status: "running", GDask: true, Class: class, Runtimes: runtimes}
+	return AddWorker{Address: name, Name: name, NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true}, Class: class, Runtimes: runtimes}
 }
 
 // poolOf returns a pool with the given workers. runtimes is a space-separated list, and

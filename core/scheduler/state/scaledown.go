@@ -98,9 +98,9 @@ func (s *scaling) closeGroups(options ScaleDown) []*closeGroup {
 		// When a fixed number must close, workers that just joined are eligible too.
 		// Otherwise a worker that holds results would have to transfer them to the new
 		// one.
-		canEnd := w.isActive() || (w.status == statusInit && options.N > 0)
+		canEnd := w.isStaying() || (w.duty == Starting && options.N > 0)
 		if (options.Valid == nil || valid[w.address] > 0) && w.seceded == 0 && w.actors == 0 &&
-			!s.shuffles.includes(w) && canEnd && !w.absent {
+			!s.shuffles.includes(w) && canEnd && w.contact == Connected {
 			g.add(w)
 		}
 	}

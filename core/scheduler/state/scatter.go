@@ -277,7 +277,7 @@ func (m *Machine) finishScatters() {
 	for _, s := range m.completeScatters {
 		for _, r := range s.replaced {
 			t, w := r.task, r.worker
-			if t.state == Memory && w.running() && t.whoHas.find(w) == nil && m.replicas.pendingOn(t, w) == nil {
+			if t.state == Memory && w.acceptsTasks() && t.whoHas.find(w) == nil && m.replicas.pendingOn(t, w) == nil {
 				m.replicas.request(t, w, nil)
 			}
 		}

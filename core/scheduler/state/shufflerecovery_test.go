@@ -18,7 +18,7 @@ func crashInShuffle(t *testing.T) (*script, *record.State) {
 	s.do(Recover{State: saved, Epoch: 1})
 
 	for _, name := range []string{"v", "w"} {
-		s.do(AddWorker{Address: name, ServerID: name, GDask: true, NThreads: 1, Status: "running"})
+		s.do(AddWorker{Address: name, ServerID: name, Capabilities: Capabilities{GDask: true}, NThreads: 1, Status: "running"})
 	}
 
 	s.submit("out1 out2", shuffleTasks...)
@@ -30,7 +30,7 @@ func crashInShuffle(t *testing.T) (*script, *record.State) {
 }
 
 func withShards(name string, results wire.KeySizes, running ...string) AddWorker {
-	e := AddWorker{Address: name, ServerID: name, GDask: true, NThreads: 1, Status: "running", Held: results, KeptShuffles: true}
+	e := AddWorker{Address: name, ServerID: name, Capabilities: Capabilities{GDask: true}, NThreads: 1, Status: "running", Held: results, KeptShuffles: true}
 	for _, k := range running {
 		e.Running = append(e.Running, wire.RunningTask{Key: wire.StrKey(k), RunID: 7})
 	}

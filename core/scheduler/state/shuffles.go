@@ -119,9 +119,9 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 	p.RunID = m.shuffles.lastRunID + 1
 	p.BarrierRunSpec = barrier.runSpec
 
-	p.Workers = m.shuffles.workersFor(barrier.restrictions, statusRunning)
+	p.Workers = m.shuffles.workersFor(barrier.restrictions, (*worker).acceptsTasks)
 	if len(p.Workers) == 0 {
-		p.Workers = m.shuffles.workersFor(barrier.restrictions, statusPaused) // the requesting worker may have paused by now
+		p.Workers = m.shuffles.workersFor(barrier.restrictions, (*worker).mayJoinShuffle) // the requesting worker may have paused by now
 	}
 	if len(p.Workers) == 0 {
 		return p, fmt.Errorf("no running worker can participate in shuffle %s", id)
@@ -154,15 +154,20 @@ func (m *Machine) UnstartedWorkers(shuffle string, addresses []string) (unstarte
 	return unstarted, barrier.restrictions.program
 }
 
-// workersFor returns the workers with the given status that can run a shuffle's tasks.
+// mayJoinShuffle reports whether w will do if no worker accepts tasks. One that leaks memory is usually paused, and may be the only one.
+func (w *worker) mayJoinShuffle() bool {
+	return w.isStaying() || w.drain.replacement == replacedForLeak
+}
+
+// workersFor returns the eligible workers that can run a shuffle's tasks.
 // The list is rotated for each run so that small shuffles do not all land on the same
 // worker.
-func (ix *shuffleIndex) workersFor(l *restrictions, status string) []string {
+func (ix *shuffleIndex) workersFor(l *restrictions, isEligible func(*worker) bool) []string {
 	var named, others, draining []string
 	for _, w := range ix.workers.list {
 		switch {
-		case w.effectiveStatus() != status || !l.allows(w) || w.retirement.replaced == switchCause:
-		case w.python.switching != nil || w.retirement.predecessor != nil: // a shuffle would prevent its switch
+		case !isEligible(w) || !l.allows(w):
+		case w.python.switching != nil || w.drain.predecessor != nil: // a shuffle would prevent its switch
 			draining = append(draining, w.address)
 		case l.names(w):
 			named = append(named, w.address)
@@ -214,7 +219,7 @@ func (e StartShuffle) apply(m *Machine) {
 
 	for _, a := range e.OutputWorkers {
 		w := m.workers.byAddress[a]
-		if w == nil || w.hasWithdrawn(pythonRuntime) || !barrier.fitsPython(w) || w.retirement.replaced == switchCause {
+		if w == nil || w.hasWithdrawn(pythonRuntime) || !barrier.fitsPython(w) || w.drain.replacement == replacedForSwitch {
 			return
 		}
 		s.workers[w] = true
@@ -312,7 +317,7 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 
 	for _, e := range t.dependencies {
 		if best == nil && e.task.is(flagShuffleBarrier) {
-			if w := p.workers.byAddress[e.task.rareFields().outputWorkers.Of(t.key)]; w != nil && w.running() &&
+			if w := p.workers.byAddress[e.task.rareFields().outputWorkers.Of(t.key)]; w != nil && w.acceptsTasks() &&
 				l.allows(w) {
 				best = w
 			}
@@ -321,13 +326,13 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 
 	if best == nil {
 		for w := range p.workers.search(workerQuery{restrictions: l, level: levelFull, limit: maxComparedWorkers, rotates: true}) {
-			if w.running() && l.allows(w) && !w.drainsPast(t) && (best == nil || w.usedSlots()*best.nthreads < best.usedSlots()*w.nthreads) {
+			if w.acceptsTasks() && l.allows(w) && !w.isCordonedFor(t) && (best == nil || w.usedSlots()*best.nthreads < best.usedSlots()*w.nthreads) {
 				best = w
 			}
 		}
 	}
 
-	if best == nil || !best.running() || !l.allows(best) {
+	if best == nil || !best.acceptsTasks() || !l.allows(best) {
 		return false
 	}
 

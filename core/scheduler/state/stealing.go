@@ -89,7 +89,7 @@ func (e StealResponse) apply(m *Machine) {
 
 // canTake reports whether w is still able to take t.
 func (s *stealing) canTake(w *worker, t *task) bool {
-	if !w.running() || !t.restrictions.prefers(w) || !w.accepts(t) || (s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0) {
+	if !w.acceptsTasks() || !t.restrictions.prefers(w) || !w.accepts(t) || (s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0) {
 		return false
 	}
 	if s.links.blocks(w, t) {
@@ -245,7 +245,7 @@ type victim struct {
 
 func (r *stealRun) findThieves() {
 	for _, w := range r.workers.list {
-		if w.running() && r.isIdle(w) {
+		if w.acceptsTasks() && r.isIdle(w) {
 			r.thieves = append(r.thieves, w)
 		}
 	}
@@ -262,8 +262,8 @@ func (r *stealRun) findVictims() {
 	var saturated, busy, always []*worker
 	for _, w := range r.workers.list {
 		switch {
-		case w.absent: // it cannot answer
-		case w.status == statusPaused:
+		case w.contact == Absent: // it cannot answer
+		case w.isShortOfMemory():
 			if w.expectedSlots() > 0 {
 				always = append(always, w)
 			}
@@ -301,7 +301,7 @@ func (r *stealRun) collectCandidates(v *victim, depth int) {
 	for _, t := range tasks {
 		// A task with several threads was assigned because it could start. Asking for it would
 		// use up the victim's surplus, and leave the tasks that wait behind it.
-		if l := r.levelOf(t); l >= 0 && (t.restrictions.threads == 1 || v.status == statusPaused) {
+		if l := r.levelOf(t); l >= 0 && (t.restrictions.threads == 1 || v.isShortOfMemory()) {
 			v.candidates[l] = append(v.candidates[l], t)
 		}
 	}
@@ -314,7 +314,7 @@ func (r *stealRun) collectCandidates(v *victim, depth int) {
 // stealFrom requests the victim's tasks at the given level for as long as moving them
 // saves time.
 func (r *stealRun) stealFrom(v *victim, level int) {
-	paused := v.status == statusPaused
+	paused := v.isShortOfMemory()
 	for _, t := range v.candidates[level] {
 		if len(r.thieves) == 0 || r.comparisonsLeft <= 0 || (!paused && v.expectedSlots() <= v.nthreads) {
 			return
@@ -515,7 +515,7 @@ func (s *stealing) check(m *Machine, report reportFunc) {
 	}
 
 	for t, x := range s.inFlight {
-		if m.tasks.Get(t.key) != t || t.processingOn != x.victim || m.workers.byAddress[x.victim.address] != x.victim {
+		if m.tasks.Get(t.key) != t || t.processingOn != x.victim || !x.victim.isRegistered() {
 			report("task is not assigned to the victim", t.key)
 		}
 		if !t.is(flagStealing) || t.is(flagSeceded) || t.is(flagActor) || x.thief == x.victim {

@@ -11,18 +11,24 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A switch gives a worker's place to a successor with another binding. The worker first drains: it
-// finishes its started tasks and gets no others. Then it is asked to have its nanny replace it,
-// which moves its results as for a memory leak. switchplan.go decides which workers switch.
+// A switch gives a worker's place to a successor with another binding. python_switchplan.go decides which workers
+// switch. It has three steps, and can be abandoned at no cost until the last:
+//
+//  1. The worker downloads the environment, while it keeps working.
+//  2. It is cordoned: it gets no new tasks, except those that its running tasks wait for.
+//  3. Once it is idle, it is asked to have its nanny replace it. That drains it; see worker_drain.go.
 
 const (
-	// minDrainTime is how long a worker's first drain may take. Its tasks may be waiting for others
-	// that it no longer accepts, so it then works for as long again. Each further drain may take
+	// minCordonTime is how long a worker's first cordon may last. Its tasks may be waiting for others
+	// that it no longer accepts, so it then works for as long again. Each further cordon may last
 	// twice as long.
-	minDrainTime = 10 * time.Second
+	minCordonTime = 10 * time.Second
 
 	// switchTimeout is how long a requested switch may take, apart from moving results.
 	switchTimeout = 2 * time.Minute
+
+	// downloadReminder is how often a download is requested again, since its report can be lost with a connection.
+	downloadReminder = 10 * time.Second
 
 	// maxFormerNames limits the addresses of its predecessors that a worker answers to.
 	maxFormerNames = 4096
@@ -34,13 +40,43 @@ var switchBackoff = retry.Policy{Initial: 5 * time.Second, Max: 5 * time.Minute}
 // environmentSwitch is a switch in progress. Once requested, it outlasts its worker until the successor joins.
 type environmentSwitch struct {
 	worker      *worker
-	from        string
-	to          *environment
-	since       clock.Time
-	deadline    clock.Time
-	wasSent     bool
-	refused     bool // the environment is at fault, not the worker
-	takesNested bool // no other worker would run the tasks that the worker's tasks submit
+	from        string       // the worker's binding when it was cordoned
+	to          *environment // each review may change it, until the switch is requested
+	since       clock.Time   // when the worker was cordoned
+	deadline    clock.Time   // of the cordon, and then of the replacement
+	wasSent     bool         // the worker has been asked to switch
+	refused     bool         // the worker has refused the environment, so a failure is not the worker's fault
+	takesNested bool         // set by each review: no other worker would run the tasks that the worker's tasks submit
+}
+
+// environmentDownload is the latest download that a worker was asked for.
+type environmentDownload struct {
+	id             string
+	started, asked clock.Time // of the first and the latest request
+	done           bool       // set by the worker's report
+}
+
+// download reports whether w can switch to an environment without waiting for its files, and otherwise asks for them.
+// Workers of earlier releases download during the switch.
+func (m *Machine) download(w *worker, to *environment) (done bool) {
+	if !to.isSent() || !w.registration.DownloadsAhead {
+		return true
+	}
+
+	d := &w.python.download
+	if d.id != to.id {
+		*d = environmentDownload{id: to.id, started: m.event.now}
+	}
+	if !d.done && m.event.now.Sub(d.asked) >= downloadReminder {
+		d.asked = m.event.now
+		m.output.sendToWorker(w, &wire.DownloadEnvironment{ID: to.id})
+	}
+	return d.done
+}
+
+// isDownloading reports whether w has yet to report the download of an environment.
+func (w *worker) isDownloading(e *environment) bool {
+	return w.python.download.id == e.id && !w.python.download.done
 }
 
 func (s *environmentSwitch) requested() bool { return s != nil && s.wasSent }
@@ -50,6 +86,11 @@ func (m *Machine) IsSwitching(address string) bool {
 	return slices.ContainsFunc(m.placement.environments.switches, func(s *environmentSwitch) bool {
 		return s.requested() && s.worker.address == address
 	})
+}
+
+// IsReplacingWorker reports whether some worker is out of service only until its successor has taken over.
+func (m *Machine) IsReplacingWorker() bool {
+	return len(m.workers.replaced) > 0 || slices.ContainsFunc(m.placement.environments.switches, (*environmentSwitch).requested)
 }
 
 // HasSwitched is like IsSwitching, but is also true once the worker has been replaced.
@@ -62,8 +103,8 @@ func (m *Machine) HasSwitched(address string) bool {
 type switchHistory struct {
 	formerNames map[string]bool // addresses of its predecessors, by which tasks may name it
 
-	slowDrains int        // drains that took too long
-	nextDrain  clock.Time // until then, it switches only if it has no tasks
+	slowCordons int        // cordons that lasted too long
+	nextCordon  clock.Time // until then, it switches only if it has no tasks
 
 	failures    int
 	failure     string     // why the last switch failed
@@ -71,8 +112,8 @@ type switchHistory struct {
 	heldResults bool       // it had results then, which are the usual cause
 }
 
-// drainsPast reports whether w must not get t because it is draining.
-func (w *worker) drainsPast(t *task) bool {
+// isCordonedFor reports whether w must not get t because it is cordoned.
+func (w *worker) isCordonedFor(t *task) bool {
 	s := w.python.switching
 	if s == nil {
 		return false
@@ -82,9 +123,9 @@ func (w *worker) drainsPast(t *task) bool {
 	return !isNested || len(w.processing) == 0 || (!s.takesNested && t.restrictions.isFree())
 }
 
-// beginDrain starts to switch w to an environment.
-func (m *Machine) beginDrain(w *worker, to *environment) {
-	limit := max(minDrainTime<<min(w.python.slowDrains, 20), 2*m.placement.longestTask(w))
+// cordon stops giving w tasks, so that it can switch to an environment.
+func (m *Machine) cordon(w *worker, to *environment) {
+	limit := max(minCordonTime<<min(w.python.slowCordons, 20), 2*m.placement.longestTask(w))
 	s := &environmentSwitch{worker: w, from: w.registration.Binding, to: to, since: m.event.now, deadline: m.event.now.Add(limit)}
 
 	w.python.switching = s
@@ -103,8 +144,8 @@ func (p *placement) longestTask(w *worker) time.Duration {
 	return seconds(min(longest, maxSeconds))
 }
 
-// continueDrain requests the switch once its worker has nothing left to do.
-func (m *Machine) continueDrain(s *environmentSwitch) {
+// requestSwitchIfIdle requests the switch once its worker has nothing left to do.
+func (m *Machine) requestSwitchIfIdle(s *environmentSwitch) {
 	w := s.worker
 	if len(w.processing) > 0 || m.placement.servesRequest(w) {
 		return
@@ -171,7 +212,7 @@ func (m *Machine) failSwitch(w *worker, reason string) {
 	if s != nil {
 		m.placement.environments.endSwitch(s)
 	}
-	if s.requested() && m.workers.byAddress[w.address] == w {
+	if s.requested() && w.isRegistered() {
 		CancelReplacement{Address: w.address}.apply(m)
 	}
 	if s != nil && s.refused {
@@ -194,20 +235,20 @@ func (w *worker) backsOff(now clock.Time) bool {
 	return now.Before(h.nextAttempt) && (!h.heldResults || len(w.hasWhat) > 0)
 }
 
-// expireSwitches gives up on the drains and switches that have taken too long.
+// expireSwitches gives up on the cordons and switches that have taken too long.
 func (m *Machine) expireSwitches() {
 	now := m.event.now
 	for _, s := range slices.Clone(m.placement.environments.switches) {
 		w := s.worker
 		switch {
-		case s.requested() && w.retirement.operations > 0: // moving results has its own timeout
+		case s.requested() && w.drain.operations > 0: // moving results has its own timeout
 			s.deadline = now.Add(switchTimeout)
 		case now.Before(s.deadline):
 		case s.requested():
 			m.failSwitch(w, fmt.Sprintf("it was not replaced within %v; it may be frozen, or still downloading", switchTimeout))
 		default:
-			w.python.slowDrains++
-			w.python.nextDrain = now.Add(now.Sub(s.since))
+			w.python.slowCordons++
+			w.python.nextCordon = now.Add(now.Sub(s.since))
 			m.placement.environments.endSwitch(s)
 		}
 	}
@@ -215,7 +256,7 @@ func (m *Machine) expireSwitches() {
 
 // switchingWorkerLeft ends the switch of a worker that has left, unless its successor is still to come.
 func (ix *environmentIndex) switchingWorkerLeft(w *worker) {
-	if s := w.python.switching; s != nil && (!s.requested() || w.retirement.successor != nil) {
+	if s := w.python.switching; s != nil && (!s.requested() || w.drain.successor != nil) {
 		ix.endSwitch(s)
 	}
 }
@@ -229,10 +270,10 @@ func (m *Machine) pythonWorkerJoined(w *worker) {
 		ix.get(r.Binding)
 	}
 
-	for _, o := range m.workers.heirs.Get(w.address, w.hostPort) { // ports are reused
+	for _, o := range m.workers.byFormerName.Get(w.address, w.hostPort) { // ports are reused
 		delete(o.python.formerNames, w.address)
 		delete(o.python.formerNames, w.hostPort)
-		m.workers.heirs.Remove(o, w.address, w.hostPort)
+		m.workers.byFormerName.Remove(o, w.address, w.hostPort)
 	}
 
 	for _, address := range m.workers.awaitedLike(w) {
@@ -246,20 +287,20 @@ func (m *Machine) pythonWorkerJoined(w *worker) {
 		}
 	}
 
-	i := slices.IndexFunc(ix.switches, func(s *environmentSwitch) bool { return s.worker.seat() == w.seat() && s.requested() })
+	i := slices.IndexFunc(ix.switches, func(s *environmentSwitch) bool { return s.worker.lineageID() == w.lineageID() && s.requested() })
 	if i >= 0 {
-		m.succeed(ix.switches[i], w)
+		m.successorJoined(ix.switches[i], w)
 	}
 
-	m.workers.heirs.Add(w, slices.Collect(maps.Keys(w.python.formerNames))...)
+	m.workers.byFormerName.Add(w, slices.Collect(maps.Keys(w.python.formerNames))...)
 	ix.changed = ix.changed || ix.anySent()
 }
 
-// succeed handles the worker that the nanny of a requested switch has started.
-func (m *Machine) succeed(s *environmentSwitch, w *worker) {
+// successorJoined handles the worker that the nanny of a requested switch has started.
+func (m *Machine) successorJoined(s *environmentSwitch, w *worker) {
 	ix := &m.placement.environments
 	old := s.worker
-	if id := w.registration.ServerID; id != "" && id == old.registration.ServerID { // it has only reconnected
+	if w.isSameProcess(old) { // it has only reconnected
 		ix.endSwitch(s)
 		w.python.switchHistory = old.python.switchHistory
 		w.python.askedFor = s.to.id
@@ -276,7 +317,7 @@ func (m *Machine) succeed(s *environmentSwitch, w *worker) {
 	w.inheritNames(slices.Collect(maps.Keys(old.python.formerNames))...)
 	w.inheritNames(old.address, old.hostPort)
 
-	if m.workers.byAddress[old.address] != old { // otherwise its results are still to be moved
+	if !old.isRegistered() { // otherwise its results are still to be moved
 		ix.endSwitch(s)
 	}
 

@@ -12,12 +12,12 @@ import (
 )
 
 // Workers switch only for tasks that are waiting. Idle bindings go first. A busy binding lasts at
-// least minTurn, and then yields to tasks that have no worker, or to an environment with at least
-// two workers fewer. The plan is made from scratch each time, so a drain ends with its reason.
+// least minBindingTime, and then yields to tasks that have no worker, or to an environment with at least
+// two workers fewer. The plan is made from scratch each time, so a cordon ends with its reason.
 
 const (
-	// minTurn is how long a busy binding is kept. A switch and its imports take seconds.
-	minTurn = 30 * time.Second
+	// minBindingTime is how long a busy binding is kept. A switch and its imports take seconds.
+	minBindingTime = 30 * time.Second
 
 	// idleGrace is how long a binding must be unused to be idle while its clients are connected. It
 	// spans the pauses of a submit-and-wait loop. evictedGrace applies to an environment that has
@@ -40,7 +40,7 @@ type demand struct {
 // switchPlan holds the state of one review.
 type switchPlan struct {
 	*Machine
-	targets map[*worker]*environment // of the workers that are to drain
+	targets map[*worker]*environment // of the workers that are to switch
 	counts  map[string]int           // workers by binding, once all switches are complete
 	clients map[string]bool          // caches hasClients
 }
@@ -64,10 +64,15 @@ func (m *Machine) reviewEnvironments() bool {
 	plan.make()
 
 	for _, w := range m.workers.list {
-		switch s, to := w.python.switching, plan.targets[w]; {
+		s, to := w.python.switching, plan.targets[w]
+		if to != nil && !m.download(w, to) {
+			to = nil
+		}
+
+		switch {
 		case s.requested():
 		case s == nil && to != nil:
-			m.beginDrain(w, to)
+			m.cordon(w, to)
 		case s != nil && to == nil:
 			ix.endSwitch(s)
 		case s != nil:
@@ -77,7 +82,7 @@ func (m *Machine) reviewEnvironments() bool {
 
 	staying := map[string]bool{} // bindings that keep a running worker
 	for _, w := range m.workers.list {
-		if w.running() && w.python.switching == nil {
+		if w.acceptsTasks() && w.python.switching == nil {
 			staying[w.registration.Binding] = true
 		}
 	}
@@ -85,7 +90,7 @@ func (m *Machine) reviewEnvironments() bool {
 	for _, s := range ix.switches {
 		if !s.requested() {
 			s.takesNested = !staying[s.from]
-			m.continueDrain(s)
+			m.requestSwitchIfIdle(s)
 		}
 	}
 
@@ -135,13 +140,13 @@ func (p *switchPlan) plan(w *worker, to *environment, demands []*demand) {
 // switched stands for its successor. Paused and absent workers may never continue, so they do not count.
 func (p *placement) currentAndSwitching(among iter.Seq[*worker]) (workers []*worker) {
 	for w := range among {
-		if w.running() || (w.status == statusInit && !w.absent && w.retirement.predecessor == nil) {
+		if w.acceptsTasks() || (w.duty == Starting && w.contact == Connected && w.drain.predecessor == nil) {
 			workers = append(workers, w)
 		}
 	}
 
 	for _, s := range p.environments.switches {
-		if s.requested() && !s.worker.absent && !s.worker.running() {
+		if w := s.worker; s.requested() && (w.contact == Connected || w.contact == Exited) && !w.acceptsTasks() {
 			workers = append(workers, s.worker)
 		}
 	}
@@ -194,7 +199,7 @@ func (p *switchPlan) findDemands() (demands []*demand) {
 		}
 	}
 	for _, l := range p.placement.environments.requests {
-		if !slices.ContainsFunc(p.workers.list, func(w *worker) bool { return w.isActive() && l.allows(w) }) {
+		if !slices.ContainsFunc(p.workers.list, func(w *worker) bool { return w.isStaying() && l.allows(w) }) {
 			add(l, 1)
 		}
 	}
@@ -215,7 +220,7 @@ func (l *restrictions) demandOn(workers []*worker, waiting, assigned int) demand
 	for _, w := range workers {
 		switch binding := w.nextBinding(); {
 		case (binding != l.environment.id && binding != "") || !l.allowsAfterSwitch(w):
-		case !w.running():
+		case !w.acceptsTasks():
 			coming += w.nthreads
 		case l.allows(w):
 			present += w.nthreads
@@ -250,17 +255,18 @@ func compareFlags(a, b bool) int {
 
 // switchCost is the harm of switching a worker. Fields are compared in order.
 type switchCost struct {
+	stuck    bool // its download has taken so long that another worker should try
 	hasTasks bool
-	notBegun bool // it is not draining yet
+	notBegun bool // it is neither cordoned nor has it been asked for the environment
 	inUse    bool // its binding is not idle
-	slow     bool // its drain may take longer than a turn
+	slow     bool // its tasks may take longer than minBindingTime
 	count    int  // of its binding; higher is better
 	boundAt  clock.Time
 }
 
 func (a *switchCost) compare(b *switchCost) int {
-	return cmp.Or(compareFlags(a.hasTasks, b.hasTasks), compareFlags(a.notBegun, b.notBegun), compareFlags(a.inUse, b.inUse),
-		compareFlags(a.slow, b.slow), cmp.Compare(b.count, a.count), a.boundAt.Compare(b.boundAt))
+	return cmp.Or(compareFlags(a.stuck, b.stuck), compareFlags(a.hasTasks, b.hasTasks), compareFlags(a.notBegun, b.notBegun),
+		compareFlags(a.inUse, b.inUse), compareFlags(a.slow, b.slow), cmp.Compare(b.count, a.count), a.boundAt.Compare(b.boundAt))
 }
 
 // chooseWorker returns the best worker to switch for d, or nil if d is not entitled to any.
@@ -276,7 +282,7 @@ func (p *switchPlan) chooseWorker(d *demand) (best *worker) {
 			break
 		}
 
-		cost := p.costOf(w)
+		cost := p.costOf(w, d.environment)
 		if p.targets[w] != nil || !p.isEntitled(d, w, &cost) {
 			if compared == 0 && !p.workers.isSmall() {
 				d.candidates = d.candidates[1:]
@@ -299,9 +305,9 @@ func (p *switchPlan) findCandidates(d *demand) []*worker {
 	candidates := []*worker{}
 	costs := map[*worker]*switchCost{}
 	for w := range p.workers.selected(d.restrictions) {
-		if w.running() && !d.allows(w) && d.allowsAfterSwitch(w) && p.obstacleTo(w) == "" {
+		if w.acceptsTasks() && !d.allows(w) && d.allowsAfterSwitch(w) && p.obstacleTo(w) == "" {
 			candidates = append(candidates, w)
-			costs[w] = new(p.costOf(w))
+			costs[w] = new(p.costOf(w, d.environment))
 		}
 	}
 
@@ -311,22 +317,23 @@ func (p *switchPlan) findCandidates(d *demand) []*worker {
 	return candidates
 }
 
-func (p *switchPlan) costOf(w *worker) switchCost {
+func (p *switchPlan) costOf(w *worker, to *environment) switchCost {
 	usesPython := func(t *task) bool { return t.restrictions.environment != nil }
 	isOpenEnded := func(t *task) bool { return t.is(flagSeceded) || t.item() != nil }
 
 	return switchCost{
+		stuck:    w.isDownloading(to) && p.event.now.Sub(w.python.download.started) > switchTimeout,
 		hasTasks: len(w.processing) > 0,
-		notBegun: w.python.switching == nil,
+		notBegun: w.python.switching == nil && w.python.download.id != to.id,
 		inUse: p.event.now.Sub(w.python.lastUsed) < p.graceOf(w.registration.Binding) ||
 			slices.ContainsFunc(w.processing, usesPython) || p.placement.servesRequest(w) || p.hasTasksFor(w),
-		slow:    slices.ContainsFunc(w.processing, isOpenEnded) || p.placement.longestTask(w) > minTurn,
+		slow:    slices.ContainsFunc(w.processing, isOpenEnded) || p.placement.longestTask(w) > minBindingTime,
 		count:   p.counts[w.registration.Binding],
 		boundAt: w.python.boundAt,
 	}
 }
 
-// hasTasksFor reports whether queued Python tasks are waiting for w, as they do while it drains.
+// hasTasksFor reports whether queued Python tasks are waiting for w, as they do while it is cordoned.
 func (p *switchPlan) hasTasksFor(w *worker) bool {
 	return slices.ContainsFunc(p.placement.queues, func(l *restrictions) bool {
 		return l.environment != nil && l.queue.length > 0 && l.allows(w)
@@ -353,7 +360,7 @@ func (p *switchPlan) graceOf(binding string) time.Duration {
 // isEntitled reports whether d may take w from its binding.
 func (p *switchPlan) isEntitled(d *demand, w *worker, cost *switchCost) bool {
 	now := p.event.now
-	if (cost.inUse && now.Sub(w.python.boundAt) < minTurn) || (cost.hasTasks && now.Before(w.python.nextDrain)) {
+	if (cost.inUse && now.Sub(w.python.boundAt) < minBindingTime) || (cost.hasTasks && now.Before(w.python.nextCordon)) {
 		return false
 	}
 

@@ -224,7 +224,7 @@ func (t *task) addresses() []string {
 	r := make([]string, 0, min(n, maxAddresses))
 	for _, absent := range [...]bool{false, true} { // absent holders are the last resort
 		for i := 0; i < n && len(r) < maxAddresses; i++ {
-			if w := t.whoHas.at((i + int(t.waiters)) % n); w.absent == absent {
+			if w := t.whoHas.at((i + int(t.waiters)) % n); (w.contact == Absent) == absent {
 				r = append(r, w.address)
 			}
 		}

@@ -260,7 +260,7 @@ func (p *placement) workerOnInputHost(t *task) *worker {
 		for _, w := range workers {
 			own := &w.index.host.inputs
 			holdsNearlyAsMuch := own.decisionID == p.decisionID && own.nbytes >= host.inputs.nbytes/4*3
-			if holdsNearlyAsMuch && w.running() && !w.line.overdue && t.restrictions.prefers(w) && p.canQueueOn(t, w) {
+			if holdsNearlyAsMuch && w.acceptsTasks() && !w.line.overdue && t.restrictions.prefers(w) && p.canQueueOn(t, w) {
 				c.compare(w)
 			}
 		}

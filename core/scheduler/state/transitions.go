@@ -372,7 +372,7 @@ func (m *Machine) processingReleased(t *task) {
 
 	w := m.removeProcessing(t)
 	m.addAbandonedRun(t, w)
-	if m.workers.byAddress[w.address] == w {
+	if w.isRegistered() {
 		m.freeKey(w, t.key)
 		m.probeCancelledRun(w, t)
 	}

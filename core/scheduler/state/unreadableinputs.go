@@ -267,7 +267,7 @@ func (t *task) holderRejectionReason(input *task) string {
 	}
 
 	holder := input.whoHas.at(0)
-	reason := "that worker is " + holder.status
+	reason := "that worker is " + holder.describeLifecycle()
 	if i := slices.IndexFunc(t.dependencies, func(e edge) bool { return !holder.canRead(e.task) }); i >= 0 {
 		reason = fmt.Sprintf("it also needs %v, which cannot be sent there; create both inputs on the same worker",
 			t.dependencies[i].task.key)
@@ -327,13 +327,13 @@ func (p *placement) placeAtReader(t *task) bool {
 // readerFor returns the best worker for a task with unreadable inputs, preferring workers
 // that already hold them. It returns nil if no worker can read all of the inputs.
 func (p *placement) readerFor(t *task) *worker {
-	if w := p.bestReader(t, (*worker).isActive); w != nil {
+	if w := p.bestReader(t, (*worker).isStaying); w != nil {
 		return w
 	}
 
 	// A retiring holder cannot hand over the inputs. It either stays, or leaves and has
 	// them recomputed elsewhere.
-	return p.bestReader(t, func(w *worker) bool { return w.status == statusRetiring && t.unsafeInputs(w) == 0 })
+	return p.bestReader(t, func(w *worker) bool { return w.isRetiring() && t.unsafeInputs(w) == 0 })
 }
 
 func (p *placement) bestReader(t *task, eligible func(*worker) bool) (best *worker) {

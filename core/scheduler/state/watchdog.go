@@ -206,8 +206,8 @@ func (d *watchdog) checkExecutingTask(t *task, duration time.Duration) {
 // finished nothing since the last check.
 func (d *watchdog) checkIdleTask(t *task, w *worker, executing int) {
 	switch {
-	case !w.running():
-		d.suspect(t, "worker %s is %s and has not started it", w.address, w.statusText())
+	case !w.acceptsTasks():
+		d.suspect(t, "worker %s is %s and has not started it", w.address, w.describeLifecycle())
 	case d.event.wall.Sub(w.lastHeartbeat) > d.config.Watchdog/checksPerTimeout:
 		d.suspect(t, "worker %s has sent no heartbeat since %s", w.address, w.lastHeartbeat.UTC().Format(time.RFC3339))
 	case executing > 0 && executing+w.extraSlots >= w.nthreads:

@@ -57,8 +57,7 @@ type worker struct {
 	address      string
 	addressList  []string // address as a one-element slice, shared by messages
 	hostPort     string   // address without the protocol
-	status       string
-	absent       bool // see SetAbsent
+	lifecycle
 	nthreads     int
 	slots        int // number of queued tasks the worker accepts
 	sharedSlots  int // the same while several lanes are waiting for threads
@@ -100,7 +99,7 @@ type worker struct {
 	steals          stealSums
 	replicaRequests replicaRequests
 	freeKeys        freeKeysMessage
-	retirement      retirementStatus
+	drain           drainState
 
 	metrics         wire.Metrics
 	lastHeartbeat   time.Time     // initially the registration time
@@ -116,8 +115,6 @@ type worker struct {
 
 	tasksRemoved            uint64 // number of tasks that left processing since registration
 	tasksRemovedAtLastCheck uint64 // value of tasksRemoved at the last watchdog check
-
-	requestedStatuses []string // unacknowledged status changes, oldest first
 
 	claims        claimQueue
 	cancelledRuns map[wire.Key]bool // keys whose cancelled run may be in progress; only for earlier releases
@@ -157,43 +154,10 @@ type freeKeysMessage struct {
 	epoch   uint64         // epoch of the output that contains the message
 }
 
-// retirementStatus tracks a worker's retirement.
-type retirementStatus struct {
-	operations   int    // number of running retire operations for this worker
-	statusBefore string // restored if the retirement does not succeed
-
-	// A worker that leaks memory or switches environments is replaced by a new process; see Retire.Replaced.
-	replaced    string  // why the worker is being replaced; empty if it is not
-	sharesName  bool    // its name may be indexed under another worker, or not at all
-	successor   *worker // new process that takes over its results
-	predecessor *worker // worker that must leave before this one receives tasks
-}
-
-// Worker statuses. Only running workers receive tasks. Paused workers do not start tasks
-// until they resume.
-const (
-	statusInit    = "init" // registered but not running yet
-	statusRunning = "running"
-	statusPaused  = "paused"
-)
-
-// running reports whether w can receive tasks. It is false for workers that have left.
-func (w *worker) running() bool { return !w.absent && w.runningIfPresent() }
-
-// runningIfPresent is like running, but disregards an absence.
-func (w *worker) runningIfPresent() bool {
-	return w.status == statusRunning && w.retirement.replaced == "" && w.retirement.predecessor == nil
-}
-
-// isActive reports whether w is running or paused, as opposed to retiring or closing.
-func (w *worker) isActive() bool {
-	return (w.status == statusRunning || w.status == statusPaused) && w.retirement.replaced == ""
-}
-
 // runningAmong returns the running workers with the given addresses, or all running
 // workers if addresses is nil.
 func (ix *workerIndex) runningAmong(addresses []string) []*worker {
-	return ix.matchingAmong(addresses, (*worker).running)
+	return ix.matchingAmong(addresses, (*worker).acceptsTasks)
 }
 
 func (ix *workerIndex) matchingAmong(addresses []string, matches func(*worker) bool) (workers []*worker) {
@@ -212,10 +176,6 @@ func (ix *workerIndex) matchingAmong(addresses []string, matches func(*worker) b
 		}
 	}
 	return workers
-}
-
-func (ix *workerIndex) anyWithStatus(status string) bool {
-	return slices.ContainsFunc(ix.list, func(w *worker) bool { return w.status == status })
 }
 
 // countRunning returns the number of running workers.
@@ -257,7 +217,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		registration:  e,
 		address:       e.Address,
 		addressList:   []string{e.Address},
-		status:        e.Status,
+		lifecycle:     lifecycle{status: e.Status, duty: DutyOf(e.Status)},
 		nthreads:      e.NThreads,
 		registeredAt:  s.event.wall,
 		lastSeen:      s.event.now,
@@ -308,7 +268,7 @@ func (p *placement) unlimitedSlots() bool { return math.IsInf(p.config.WorkerSat
 // availabilityOf returns the index of the availability list that w belongs in, or -1.
 func (p *placement) availabilityOf(w *worker) int8 {
 	switch n := w.usedSlots(); {
-	case !w.running():
+	case !w.acceptsTasks():
 	case n < min(w.slots, w.nthreads):
 		return withIdleThread
 	case w.line.overdue:
@@ -324,7 +284,7 @@ func (p *placement) availabilityOf(w *worker) int8 {
 func (p *placement) updateAvailability(w *worker) {
 	p.workers.totals.updateThreads(w)
 	p.workers.markChanged(w)
-	if !w.running() {
+	if !w.acceptsTasks() {
 		p.unwatchLine(w)
 		p.setReservation(w, nil)
 	}
@@ -344,7 +304,7 @@ func (p *placement) updateAvailability(w *worker) {
 	}
 
 	w.availability.list = want
-	if !w.running() {
+	if !w.acceptsTasks() {
 		w.releaseRange()
 	}
 
@@ -433,8 +393,12 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 		if hasName {
 			named++
 		}
-		if ix.byAddress[w.address] != w || (!hasName && !w.retirement.sharesName) {
+		if ix.byAddress[w.address] != w || (!hasName && !w.drain.sharesName) {
 			report("worker not indexed by address or name: "+w.address, "")
+		}
+
+		if !w.isRegistered() || w.duty != w.nextDuty() {
+			report(fmt.Sprintf("worker %s is %v and %v, with status %s", w.address, w.contact, w.duty, w.status), "")
 		}
 
 		w.checkProcessing(m, report)
@@ -548,12 +512,12 @@ func (ix *workerIndex) checkLost(report reportFunc) {
 
 	for _, w := range ix.lost {
 		orders := len(w.replicaRequests.acquire) + len(w.replicaRequests.remove)
-		if len(w.processing)+len(w.hasWhat)+orders+w.actors+w.steals.outgoing+w.retirement.operations > 0 ||
+		if len(w.processing)+len(w.hasWhat)+orders+w.actors+w.steals.outgoing+w.drain.operations > 0 ||
 			w.incomingBytes != 0 {
 			report(fmt.Sprintf("lost worker %s still has %d tasks, %d results, %d orders, %d actors, "+
 				"%d steals, %d retirements and %d incoming bytes",
 				w.address, len(w.processing), len(w.hasWhat), orders, w.actors,
-				w.steals.outgoing, w.retirement.operations, w.incomingBytes), "")
+				w.steals.outgoing, w.drain.operations, w.incomingBytes), "")
 		}
 	}
 }

@@ -205,6 +205,7 @@ func (e WorkerExit) apply(m *Machine) {
 		// A second report about the same process is more complete than the first.
 		if e.matches(w) && (!w.death.Reported || w.death.pid == e.Pid) {
 			w.setReport(e)
+			m.placement.setContact(w, Exited)
 			m.updateExitEvent(w, false)
 			m.reviseBlame(w)
 			m.failHeldTasks()

@@ -53,16 +53,16 @@ type ExitSummary struct {
 // if known.
 func (m *Machine) recordWorkerExit(w *worker, expected bool, reason string) {
 	w.death.Disconnected = reason
-	if w.retirement.sharesName || w.retirement.predecessor != nil {
+	if w.drain.sharesName || w.drain.predecessor != nil {
 		m.finishReplacement(w)
 	}
 
-	if w.retirement.replaced == switchCause && expected {
-		w.death.Disconnected = switchCause
-	} else if cause := w.retirement.replaced; cause != "" && expected && !w.death.IsHostFailure() {
+	if w.drain.replacement == replacedForSwitch && expected {
+		w.death.Disconnected = "it was replaced to serve another Python environment"
+	} else if w.drain.replacement == replacedForLeak && expected && !w.death.IsHostFailure() {
 		w.death.Reported = true
 		w.death.Reason = failure.Replaced
-		w.death.Cause = cause
+		w.death.Cause = w.drain.leak
 
 		RecordEvent{
 			Type:    status.WorkerLeft,
@@ -95,15 +95,12 @@ func (x *workerExits) resolve(w *worker) {
 // workerJoined determines whether w is a lost worker that reconnected or a restarted
 // replacement, and resolves the unconfirmed exit accordingly.
 func (m *Machine) workerJoined(w *worker) {
-	m.workers.findPredecessor(w)
+	m.findPredecessor(w)
 
 	x := &m.records.exits
 	for _, old := range x.byIdentity.Get(w.addressAndIdentities()...) {
-		same := old.address == w.address && old.registration.ServerID != "" &&
-			old.registration.ServerID == w.registration.ServerID
-
 		switch {
-		case same:
+		case w.isSameProcess(old):
 			x.resolve(old)
 			m.recordReconnect(old)
 		case slices.ContainsFunc(w.identities(), func(id string) bool { return slices.Contains(old.identities(), id) }):
@@ -197,6 +194,12 @@ func (x *workerExits) of(w *worker) *crashes {
 	return nil
 }
 
+// isSameProcess reports whether two registrations are known to be those of one process.
+func (w *worker) isSameProcess(other *worker) bool {
+	id := w.registration.ServerID
+	return id != "" && id == other.registration.ServerID && w.address == other.address
+}
+
 // identities returns the identifiers that w shares with its replacement after a restart.
 // An unnamed worker uses its address as its name, which changes on restart and is
 // therefore excluded.
@@ -219,8 +222,8 @@ const restartTime = 5 * time.Minute
 // recently or is still starting. It may include nannies whose new worker has joined.
 func (m *Machine) RestartingNannies() (addresses []string) {
 	for _, w := range slices.Concat(m.workers.lost, m.workers.list) {
-		lost := w.status == "closed" && m.event.now.Sub(w.lastSeen) < restartTime
-		if w.isExitReported() && (lost || w.status == statusInit) {
+		lost := !w.isRegistered() && m.event.now.Sub(w.lastSeen) < restartTime
+		if w.isExitReported() && (lost || w.duty == Starting) {
 			addresses = append(addresses, w.registration.Nanny)
 		}
 	}

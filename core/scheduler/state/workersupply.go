@@ -43,7 +43,7 @@ func listLevel(list int8) loadLevel { return levelIdleThread - loadLevel(list) }
 
 func (w *worker) loadLevel() loadLevel {
 	switch {
-	case !w.running():
+	case !w.acceptsTasks():
 		return levelStopped
 	case w.availability.list < 0:
 		return levelFull

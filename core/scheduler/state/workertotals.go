@@ -36,7 +36,7 @@ const reservedScale = 1 << 20
 func (w *worker) threadUse() threadUse {
 	slots := w.usedSlots()
 	used := min(slots, w.nthreads)
-	if !w.running() {
+	if !w.acceptsTasks() {
 		used = min(used, len(w.executing))
 	}
 

@@ -20,11 +20,11 @@ import (
 
 	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/comm"
-	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/internal/lease"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/route"
 )
 
 // Settings configures a Client. Only Transports is required.

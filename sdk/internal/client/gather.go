@@ -11,9 +11,9 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/retry"
-	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/route"
 )
 
 // Limits on the number of keys and total result size in one request to a worker.

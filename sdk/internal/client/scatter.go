@@ -12,9 +12,9 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
-	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/route"
 )
 
 // An Item is a value to scatter.

@@ -1,6 +1,6 @@
 """Actor calls of a client that always complete, and that outlast its reconnects without running twice.
 
-Lanes are described in sdk/helper/actorcall.
+Lanes are described in sdk/wire/actorcall.
 """
 
 from __future__ import annotations

@@ -33,7 +33,7 @@ class Links:
         self.watchers: dict[str, asyncio.Task[None]] = {}
         self.relayed: set[str] = set()
         self.removed: set[str] = set()  # by the scheduler; a new worker may reuse the address
-        self.lanes: list[tuple[str, int]] = []  # idle; see sdk/helper/actorcall
+        self.lanes: list[tuple[str, int]] = []  # idle; see sdk/wire/actorcall
         self.has_lanes: dict[str, bool] = {}
         self.first_calls: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.tunnels: weakref.WeakSet[Comm] = weakref.WeakSet()

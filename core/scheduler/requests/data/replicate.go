@@ -89,7 +89,7 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 			if names != nil {
 				e.Workers = append(e.Workers, w.Address)
 			}
-			if w.Status == "running" {
+			if w.Duty() == state.Running {
 				running++
 			}
 		}

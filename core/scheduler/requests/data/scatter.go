@@ -12,6 +12,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
@@ -223,12 +224,19 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 	}
 
 	timeout := c.Duration("timeout", scatterTimeout)
-	ctx, cancel := context.WithTimeout(c.Ctx, timeout)
-	defer cancel()
+	var deadline clock.Time
 
 	for {
 		var found []request.Target
-		err := c.Loop.Do(ctx, func() {
+		var expired bool
+		err := c.Loop.Do(c.Ctx, func() {
+			// A replacement has its own timeouts, and its successor will take the values.
+			now := c.Loop.Session().Clock().Now()
+			if deadline.IsZero() || c.Loop.Machine().IsReplacingWorker() {
+				deadline = now.Add(timeout)
+			}
+			expired = now.After(deadline)
+
 			for _, w := range c.Loop.Session().ScatterTargets(names, c.FromDask()) {
 				found = append(found, request.ToWorker(w))
 			}
@@ -237,7 +245,7 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 			return found, nil
 		}
 
-		if wait.Sleep(ctx, retryDelay) != nil {
+		if err != nil || expired || wait.Sleep(c.Ctx, retryDelay) != nil {
 			return nil, message.PythonError("TimeoutError", "No valid workers found within %v: scatter needs a running worker", timeout)
 		}
 	}

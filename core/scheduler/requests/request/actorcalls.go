@@ -1,9 +1,9 @@
 package request
 
 import (
-	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/actorcall"
 )
 
 // CallActor forwards an actor request, and repeats it after a broken connection if that cannot run a method twice.

@@ -11,9 +11,9 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/options"
-	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/actorcall"
 )
 
 // Scheduler is the view of the scheduler that request handlers use.

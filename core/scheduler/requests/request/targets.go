@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/comm"
-	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/actorcall"
 )
 
 // Target is the recipient of a request to a worker or nanny.

@@ -11,10 +11,10 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
-	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/actorcall"
 )
 
 var broadcastHandlers = request.Handlers{

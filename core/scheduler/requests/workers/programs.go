@@ -43,7 +43,7 @@ func (p programCluster) WorkerPlatforms(
 func (p programCluster) UsePlatforms(ctx context.Context, program string, platforms []string) (possible bool, err error) {
 	err = p.s.NewCall(ctx).Change(func(l *loop.Loop) {
 		for w := range l.Session().Workers() {
-			possible = possible || (w.Status == "running" && slices.Contains(platforms, w.Registration.Platform))
+			possible = possible || (w.Duty() == state.Running && slices.Contains(platforms, w.Registration.Platform))
 		}
 		if possible {
 			l.Apply(state.ProgramPlatforms{Program: program, Platforms: platforms})

@@ -330,7 +330,7 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 // gets them in the response to its registration, and reports its next status when it is done.
 // It must be called on the loop.
 func (r *workerRestart) isSettingUp(w *session.Worker) bool {
-	lacksPlugins := w.Status == "init" || r.Loop.IsHeld(w.Address)
+	lacksPlugins := w.Duty() == state.Starting || r.Loop.IsHeld(w.Address)
 	return lacksPlugins && !slices.Contains(r.existing, w)
 }
 

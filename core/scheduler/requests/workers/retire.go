@@ -248,7 +248,8 @@ func (r *retirement) awaitRetiring(c *request.Call) {
 		err := c.Loop.Read(ctx, func() {
 			changed = c.Loop.PeersChanged()
 			unaware = slices.ContainsFunc(r.workers, func(w *session.Worker) bool {
-				return !w.GDask && !w.Removed && !strings.HasPrefix(w.Reported, "clos")
+				reported := state.DutyOf(w.Reported)
+				return !w.GDask && !w.Removed() && reported != state.Draining && reported != state.Leaving
 			})
 		})
 		if err != nil || !unaware {
@@ -311,7 +312,8 @@ func (r *retirement) announceExits(results []state.OperationResult) {
 
 // finishWorker handles the result for one worker.
 func (r *retirement) finishWorker(l *loop.Loop, w *session.Worker, result state.OperationResult) {
-	if result.Status != state.OperationOK && result.Status != state.OperationWorkerGone {
+	leftCleanly := result.Status == state.OperationWorkerGone && len(result.Keys) == 0
+	if result.Status != state.OperationOK && !leftCleanly {
 		level := hclog.Warn
 		if r.byPool {
 			level = hclog.Debug
@@ -323,7 +325,7 @@ func (r *retirement) finishWorker(l *loop.Loop, w *session.Worker, result state.
 	}
 
 	current := l.Session().Worker(w.Address)
-	if w.Removed && current != nil && result.Status == state.OperationOK {
+	if w.Removed() && current != nil && result.Status == state.OperationOK {
 		w = current // the worker reconnected in the meantime; retire it anyway
 	}
 

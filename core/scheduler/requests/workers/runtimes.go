@@ -60,6 +60,7 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 				Binding:       c.Text("binding"),
 				Refused:       c.Text("refused"),
 				Refusal:       c.Text("reason"),
+				Downloaded:    c.Text("downloaded"),
 				SwitchFailure: c.Text("switch_failed"),
 			})
 		}
@@ -72,7 +73,7 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 			before := worker.StartedPython()
 			invalid = l.StartedRuntime(worker, runtime, versions, extra)
 			if !before && worker.StartedPython() {
-				recallsTasks = !worker.Registration.Environments && l.Machine().RejectsTasks(address)
+				recallsTasks = !worker.Environments && l.Machine().RejectsTasks(address)
 				started = request.ToWorker(worker)
 				withheld = w.plugins.withheldFrom(l.Session().Uploads(), worker)
 			}

@@ -175,7 +175,7 @@ func (w *Workers) SyncPlugins(worker *session.Worker, registered bool) {
 		err = errors.Join(err, w.plugins.runSteps(s, worker, syncTimeout))
 
 		s.Loop.Post(func() {
-			if err != nil && !worker.Removed {
+			if err != nil && !worker.Removed() {
 				s.Loop.Session().ReportLoss(fmt.Sprintf("failed to update the plugins of worker %s: %v; "+
 					"register them again, or run `gdask restart`", worker.Name, err))
 			}
@@ -217,7 +217,7 @@ type syncStep func(*request.Call) error
 
 // nextStep returns nil if a worker, or its nanny, is up to date. It must be called on the loop.
 func (p *plugins) nextStep(s *request.Scheduler, worker *session.Worker) syncStep {
-	if worker.Removed {
+	if worker.Removed() {
 		return nil
 	}
 

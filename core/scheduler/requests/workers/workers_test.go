@@ -62,6 +62,12 @@ func TestPlugins_StoredByName(t *testing.T) {
 	}
 }
 
+type noLink struct{}
+
+func (noLink) Send(wire.Msg) {}
+func (noLink) Close()        {}
+func (noLink) Detach(string) {}
+
 type noPlugins struct{ loop.RequestServer }
 
 func (noPlugins) SyncPlugins(*session.Worker, bool) {}
@@ -72,7 +78,9 @@ func TestRetire_ReconnectedWorker(t *testing.T) {
 	l := loop.New(t.Context(), new(sync.WaitGroup), options.DefaultOptions(),
 		logs.New(hclog.NewNullLogger(), "test", 100, nil), func() {})
 	l.Attach(noPlugins{}, nil)
-	lost := &session.Worker{Address: "tcp://127.0.0.1:1", Removed: true}
+	lost := session.NewWorker(time.Now(), &wire.RegisterWorker{Address: "tcp://127.0.0.1:1"}, session.Origin{}, noLink{})
+	l.Session().AddWorker(lost)
+	l.Session().RemoveWorker(lost, "connection closed")
 	back := session.NewWorker(time.Now(), &wire.RegisterWorker{Address: lost.Address}, session.Origin{}, nil)
 	if refusal := l.Session().AddWorker(back); refusal != "" {
 		t.Fatal(refusal)

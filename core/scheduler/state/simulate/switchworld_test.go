@@ -225,7 +225,7 @@ func (w *switchWorld) startWorker(nanny, binding string, threads int) *switchWor
 func (w *switchWorld) register(x *switchWorker) {
 	e := state.AddWorker{
 		Address: x.address, ServerID: x.address, Nanny: x.nanny, NThreads: x.threads, Status: "running",
-		GDask: true, Environments: true, Binding: x.binding,
+		Capabilities: state.Capabilities{GDask: true, Environments: true}, Binding: x.binding,
 	}
 	for _, k := range slices.Sorted(maps.Keys(x.results)) {
 		e.Held = append(e.Held, wire.KeySize{Key: k, Nbytes: 8})

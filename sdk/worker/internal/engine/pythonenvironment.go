@@ -97,6 +97,44 @@ func (p *pythonProcess) environ(env []string) []string {
 	})
 }
 
+// beginDownload handles [wire.DownloadEnvironment]. The scheduler repeats that until a report arrives.
+func (p *pythonProcess) beginDownload(id string) {
+	if _, isRunning := p.downloads.LoadOrStore(id, true); isRunning {
+		return
+	}
+
+	w := p.w
+	w.wg.Go(func() {
+		defer p.downloads.Delete(id)
+
+		sent, err := p.openForSuccessor(w.ctx, id)
+		switch {
+		case err == nil:
+			p.release(sent) // it stays in the host's cache
+			_ = p.report(w.ctx, "downloaded", id)
+		case !w.leaving.Load():
+			w.logs.Warn("failed to download Python environment", "environment", id, "error", err)
+			_ = p.report(w.ctx, p.explain(err)...)
+		}
+	})
+}
+
+// openForSuccessor is like openEnvironment, but returns a refusalError if a successor could not use the environment.
+func (p *pythonProcess) openForSuccessor(ctx context.Context, id string) (*SentEnvironment, error) {
+	sent, err := p.openEnvironment(ctx, id)
+	if err != nil {
+		return nil, &refusalError{environment: id, err: err}
+	}
+
+	if started := p.started.Load(); started != nil && !started.isolated && !sent.Isolated {
+		if err := p.checkVersion(started, sent.Version); err != nil {
+			p.release(sent)
+			return nil, &refusalError{environment: id, err: err}
+		}
+	}
+	return sent, nil
+}
+
 // beginSwitch handles [wire.SwitchEnvironment].
 func (p *pythonProcess) beginSwitch(binding string) {
 	if p.switching.Swap(true) {
@@ -126,20 +164,13 @@ func (p *pythonProcess) switchTo(ctx context.Context, binding string) error {
 		return errNoNanny
 	}
 
-	// Fetching first keeps this process if the environment cannot work here, and keeps a long
-	// download out of the successor's time limits.
+	// It has usually been downloaded. Opening it keeps the cache from evicting it before the successor starts.
 	if binding != wire.OwnEnvironment {
-		sent, err := p.openEnvironment(ctx, binding)
+		sent, err := p.openForSuccessor(ctx, binding)
 		if err != nil {
-			return &refusalError{environment: binding, err: err}
+			return err
 		}
 		defer p.release(sent)
-
-		if started := p.started.Load(); started != nil && !started.isolated && !sent.Isolated {
-			if err := p.checkVersion(started, sent.Version); err != nil {
-				return &refusalError{environment: binding, err: err}
-			}
-		}
 	}
 
 	request, err := wire.NewRequest("switch_environment", "binding", binding)

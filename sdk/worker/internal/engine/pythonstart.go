@@ -80,6 +80,7 @@ type pythonProcess struct {
 	exit      atomic.Pointer[parent.ExitError] // nil until the process dies
 	follows   atomic.Bool                      // a Python plugin observes task transitions
 	switching atomic.Bool
+	downloads sync.Map // IDs of the environments that beginDownload is fetching
 
 	allowedOnDemand atomic.Bool // by the most recent scheduler
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/retry"
-	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/specparts"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
@@ -204,6 +204,15 @@ func (w *Worker) registration() *wire.RegisterWorker {
 	}
 }
 
+// capabilities returns the value of [wire.WorkerCapabilities].
+func (w *Worker) capabilities() []any {
+	names := []any{wire.ReportsEpoch, wire.DownloadsAhead}
+	if w.python.isEnabled() && w.python.startReason() == wire.PythonOnDemand { // see checkAllowed
+		names = append(names, wire.EnforcesPythonBan)
+	}
+	return names
+}
+
 // startupInformation returns the extra fields that schedulers display for this worker:
 // its class and the results of the user's startup functions.
 func (w *Worker) startupInformation() map[string]any {
@@ -215,6 +224,7 @@ func (w *Worker) startupInformation() map[string]any {
 		wire.WorkerReportsStarts:     true,
 		wire.WorkerRunsBatches:       true,
 		wire.WorkerTracksGenerations: true,
+		wire.WorkerCapabilities:      w.capabilities(),
 		specparts.Capability:         true,
 		"gdask_reservable_memory":    w.reservableMemory(),
 	}

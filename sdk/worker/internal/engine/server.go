@@ -6,10 +6,10 @@ import (
 	"net"
 	"os"
 
-	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/actorcall"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 )
 

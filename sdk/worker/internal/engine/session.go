@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/specparts"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/specparts"
 )
 
 // session is the scheduler connection on which the worker receives tasks and reports results.
@@ -151,6 +151,8 @@ func (w *Worker) handleControlMessage(msg wire.Msg) {
 		if msg.Status == "closing_gracefully" || msg.Status == "running" || msg.Status == "paused" {
 			w.requestStatus(msg.Status)
 		}
+	case *wire.DownloadEnvironment:
+		w.python.beginDownload(msg.ID)
 	case *wire.SwitchEnvironment:
 		w.python.beginSwitch(msg.Binding)
 	case *wire.CloseStream: // the connection is about to close

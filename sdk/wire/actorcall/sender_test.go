@@ -7,8 +7,8 @@ import (
 
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
-	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/route"
 )
 
 func TestCanRepeat_Refusals(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/retry"
-	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/wire/route"
 )
 
 // IdentityField is in the identity of a worker that recognizes repeated calls.
