@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -40,7 +41,10 @@ func TestLockHolder_OutlivesWorker(t *testing.T) {
 			t.Fatalf("revoked: %v, held: %v", revoked, h.holdsLocks(c))
 		}
 
-		w.exited = ending == "exit" || ending == "reset"
+		w.contact = state.Lost
+		if ending == "exit" || ending == "reset" {
+			w.contact = state.Exited
+		}
 		c.CutOff = ending == "reset"
 		if ending == "release" {
 			h.Coordinate(coord.MultiRelease{ID: "id"})

@@ -17,8 +17,8 @@ func TestWorkerTTL_ClosesSilentWorkersOnce(t *testing.T) {
 	h.run(50 * time.Second)
 	h.Heartbeat(alive, wire.Metrics{}, nil)
 	h.run(15 * time.Second)
-	if !silent.Removed || alive.Removed {
-		t.Fatalf("removed the silent worker: %t, the other: %t", silent.Removed, alive.Removed)
+	if !silent.Removed() || alive.Removed() {
+		t.Fatalf("removed the silent worker: %t, the other: %t", silent.Removed(), alive.Removed())
 	}
 	if !slices.Contains(h.notices, Notice(WorkerExpired{silent})) {
 		t.Error("the worker is not replaced")
@@ -87,7 +87,7 @@ func TestWorkerTTL_LargeCluster(t *testing.T) {
 			t.Fatalf("one tick removed %d workers", n)
 		}
 	}
-	if last.Removed {
+	if last.Removed() {
 		t.Fatal("a worker was removed before it had missed three heartbeats")
 	}
 

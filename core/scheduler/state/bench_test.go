@@ -267,7 +267,7 @@ func halfBusy(workers, keys int) *large {
 
 	l := largeWith(c, workers, keys)
 	for i := range workers / 2 {
-		l.do(WorkerStatus{Address: l.worker(i), Status: "init"})
+		l.do(WorkerStatus{Address: l.worker(i), Status: "paused"})
 	}
 	l.submit(keys, "")
 

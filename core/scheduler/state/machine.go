@@ -2,41 +2,23 @@
 // produces instructions. It performs no I/O, never reads the clock and starts no
 // goroutines. A Machine must be owned by a single goroutine.
 //
-// # Lost workers
+// Files are grouped by prefix. Begin with task_transitions.go and worker_lifecycle.go.
 //
-// A worker that loses its connection may return with its results. It counts as having
-// exited only once its supervisor reports the exit, a process with the same name or nanny
-// replaces it, or it fails to reconnect (workerexits.go). It is forgotten when it can no
-// longer return and no report from its supervisor is expected.
+//   - task_: a task's states, from its submission to its result, failure or cancellation
+//   - worker_: a worker's registration, contact and duty, drain, and exit
+//   - placement_: which worker runs a task, and in which order; queues, fair shares and work stealing
+//   - replica_: copies of results; scatter, broadcast, rebalance, and links that do not work
+//   - python_: the environment that each worker serves, and P2P shuffles
+//   - batch_: the tasks of batches, which package batch creates and journals
+//   - pool_: how many workers each pool needs, and which may leave
+//   - journal: what is saved, and how a new scheduler continues from it
+//   - report_: queries, explanations and history, which never affect scheduling
 //
 // # Prefetching
 //
 // Workers receive short tasks before their inputs have arrived. A thread does not wait
 // for a transfer while it has other tasks, so transfer time counts for little in the work
 // that a worker is assigned in advance.
-//
-// # Further reading
-//
-//   - batches.go: the tasks of batches, which package batch creates and journals
-//   - batchstops.go: runs of those tasks that were cancelled or interrupted
-//   - operations.go: replicate, rebalance and retire, which span many events
-//   - neighbors.go: placing tasks that feed the same dependent on one worker
-//   - transfercost.go: keeping tasks on the host of their inputs
-//   - workersets.go, workersearch.go, sleepingqueues.go, waitingtasks.go: placement without scanning a large cluster
-//   - stealing.go, overduelines.go: moving tasks that wait on busy workers
-//   - stalledtasks.go: tasks waiting for results from a process that holds the GIL
-//   - journal.go: what the journal records
-//   - recovery.go: continuing from the journal
-//   - runtimes.go: runtimes that workers withdraw or that the cluster does not support
-//   - environments.go, switches.go, switchplan.go: which Python environment each worker serves
-//   - shares.go, lanes.go: how programs, and small and large graphs, share the threads
-//   - unreadableinputs.go: inputs that cannot be transferred to a worker
-//   - resultdistribution.go: large results that many hosts need
-//   - brokenlinks.go, detours.go: workers that cannot reach each other
-//   - shuffles.go: P2P shuffles
-//   - removalnotices.go: which workers hear of a removal
-//   - workerdeath.go: blame for deaths
-//   - outofmemory.go: running tasks alone after memory ran out
 package state
 
 import (

@@ -74,7 +74,7 @@ type worker struct {
 	seceded          int     // number of tasks in processing that have seceded
 	extraSlots       int     // slots that the other tasks in processing occupy beyond one each
 	secondsLeft      float64 // until the worker stops, as of the last tick; +Inf if unknown
-	reservedFor      *task   // see reservations.go
+	reservedFor      *task   // see placement_reservations.go
 	actors           int     // number of actors hosted or being created
 	occupancy        float64 // expected seconds of work of the tasks in processing
 	pipelinedSeconds float64 // amount of pipelined work; see pipelineCost
@@ -316,72 +316,6 @@ func (p *placement) updateAvailability(w *worker) {
 
 // isDaskWorker reports whether w is a Dask worker.
 func (w *worker) isDaskWorker() bool { return !w.registration.GDask }
-
-// Heartbeat carries a worker's metrics and the tasks it is executing.
-type Heartbeat struct {
-	Address   string
-	Metrics   wire.Metrics
-	Executing []KeyDuration
-}
-
-// KeyDuration holds the time that a task has been running, in seconds.
-type KeyDuration struct {
-	Key     wire.Key
-	Seconds float64
-}
-
-func (e Heartbeat) apply(m *Machine) {
-	w := m.workers.byAddress[e.Address]
-	if w == nil {
-		return
-	}
-
-	m.addHeartbeat(w, &e)
-	w.metrics = e.Metrics
-	w.lastSeen = m.event.now
-	w.lastHeartbeat = m.event.wall
-	w.executing = e.Executing
-	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
-	w.silentPython = isPythonSilent(&w.metrics)
-	m.recordUnmanagedMemory(w)
-	m.workers.totals.update(w)
-	m.workers.updateBandwidth(e.Metrics.Bandwidth)
-
-	for _, d := range e.Executing {
-		t := m.tasks.Get(d.Key)
-		if t == nil || t.processingOn != w {
-			continue
-		}
-
-		if d.Seconds >= 0 && d.Seconds < maxSeconds {
-			t.set(flagStarted)
-			t.markStarted(m.event.wall.Add(-time.Duration(d.Seconds * float64(time.Second))))
-		}
-		if d.Seconds > 0 && d.Seconds < maxSeconds {
-			t.set(flagRunning)
-		}
-
-		t.prefix.recordRunning(d.Seconds)
-		m.placement.updateExpectedTime(t)
-
-		// Raise the estimate for a task that is running longer than expected.
-		if !t.is(flagSeceded) && t.work(d.Seconds) > t.expected.seconds() && d.Seconds < maxSeconds {
-			m.placement.setExpected(t, expectedTime{compute: float32(2 * t.work(d.Seconds))})
-			m.placement.updateAvailability(w)
-		}
-	}
-}
-
-// maxBandwidth is the largest bandwidth accepted as plausible, in bytes per second.
-const maxBandwidth = 1e15
-
-// updateBandwidth folds a worker's measurement into the mean bandwidth, weighting all
-// workers equally. Workers with no measurement report 0, which is ignored.
-func (ix *workerIndex) updateBandwidth(measured float64) {
-	if measured >= 1 && measured <= maxBandwidth {
-		ix.bandwidth += (measured - ix.bandwidth) / float64(len(ix.list))
-	}
-}
 
 // check verifies that all indexes contain the same workers and that each worker's task
 // and result totals are accurate.

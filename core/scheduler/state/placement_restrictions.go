@@ -30,10 +30,10 @@ type restrictions struct {
 	resources      wire.Resources // those that a task holds while it runs
 	threads        int            // at least 1
 	seconds        float64        // see SecondsResource
-	weighted       bool           // see reservations.go
+	weighted       bool           // see placement_reservations.go
 	reserved       *worker        // the worker that one of the queued tasks has reserved
 	loose          bool           // workers is only a preference
-	needsDedicated bool           // see standby.go
+	needsDedicated bool           // see python_standby.go
 	tasks          int
 	unrunnable     int // number of these tasks in the no-worker state
 	backlog        int // tasks that batches will add later

@@ -12,7 +12,7 @@ import (
 
 // A node that has lost a mount fails commands at once, so it would take most of a batch. A worker therefore rests
 // if its failures are too many to be chance, going by the other workers of its pool group. A resting worker gets no
-// tasks of batches that another could run; see avoidance.go. After a rest, its next outcome decides.
+// tasks of batches that another could run; see placement_avoidance.go. After a rest, its next outcome decides.
 
 const (
 	minFailureStreak = 5    // failures in a row below which no worker rests

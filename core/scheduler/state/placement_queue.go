@@ -11,7 +11,7 @@ type taskQueue struct {
 	outOfOrder heap.Heap[queueEntry]
 	length     int // number of tasks, excluding stale entries
 
-	unclaimed   uint32 // stamp of the first unclaimed entry in inOrder; see neighbors.go
+	unclaimed   uint32 // stamp of the first unclaimed entry in inOrder; see placement_neighbors.go
 	threadsLeft int    // single-thread ranges left to claim in the current dispatch
 }
 

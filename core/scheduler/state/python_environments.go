@@ -14,7 +14,7 @@ import (
 // A worker's Python process serves one environment, its binding: the worker's own, or one that a
 // client sent. An unbound worker suits any environment, and its first Python task binds it. The
 // worker has the last word, and returns the tasks that do not suit it; see ReportBinding. To serve
-// another environment, it must be replaced; see switches.go.
+// another environment, it must be replaced; see python_switches.go.
 
 // environmentIndex holds the environments that are in use, and the switches between them.
 type environmentIndex struct {
