@@ -66,8 +66,8 @@ func (s *batchStops) remove(k wire.Key) {
 	}
 }
 
-// on is like sorted, for the workers that had an address. An empty address selects all runs.
-func (s *batchStops) on(address string) (runs []*stoppingRun) {
+// onWorker is like sorted, for the workers that had an address. An empty address selects all runs.
+func (s *batchStops) onWorker(address string) (runs []*stoppingRun) {
 	if address == "" {
 		return s.sorted()
 	}
@@ -147,7 +147,7 @@ func (e StopStrayRun) apply(m *Machine) {
 	r.setWorker(r.worker)
 	r.Started = m.event.wall
 	m.stops.add(e.Key, r)
-	m.probe(r)
+	m.probeStoppingRun(r)
 }
 
 // BatchShutdown reports that a worker's shutdown has interrupted a run.
@@ -187,7 +187,7 @@ func (m *Machine) dropBatchTask(t *task) {
 		AllowedFailures: m.config.AllowedFailures,
 	}
 	m.stops.add(t.key, r)
-	m.probe(r)
+	m.probeStoppingRun(r)
 }
 
 // rescheduleBatchTask handles a task that its worker has given back.
@@ -207,9 +207,9 @@ func (m *Machine) rescheduleBatchTask(t *task, w *worker, death *wire.WorkerDeat
 	}
 }
 
-// probe cancels r and asks for its state. It uses a steal request, which workers of all versions
+// probeStoppingRun cancels r and asks for its state. It uses a steal request, which workers of all versions
 // answer. If the run has an outcome, that precedes the response.
-func (m *Machine) probe(r *stoppingRun) {
+func (m *Machine) probeStoppingRun(r *stoppingRun) {
 	if !r.worker.isRegistered() {
 		return
 	}
@@ -251,7 +251,7 @@ func (m *Machine) stopRunsOf(w *worker, expected bool) {
 	}
 	w.death.wasFull = busyThreads >= w.nthreads || w.death.alone != ""
 
-	runs := slices.DeleteFunc(m.stops.on(w.address), func(r *stoppingRun) bool { return r.worker != w })
+	runs := slices.DeleteFunc(m.stops.onWorker(w.address), func(r *stoppingRun) bool { return r.worker != w })
 	for _, r := range runs {
 		if !r.Started.IsZero() {
 			running++
@@ -302,14 +302,14 @@ func (m *Machine) checkStoppingRuns() {
 		if !r.worker.isRegistered() {
 			m.checkLostRun(r)
 		} else if r.probe == "" {
-			m.probe(r)
+			m.probeStoppingRun(r)
 		}
 	}
 }
 
 // explainLostRuns applies an exit report to the runs of a worker, which may have left cleanly.
 func (m *Machine) explainLostRuns(e WorkerExit) {
-	for _, r := range m.stops.on(e.Address) {
+	for _, r := range m.stops.onWorker(e.Address) {
 		if r.worker.isRegistered() || !e.matches(r.worker) {
 			continue
 		}
@@ -323,12 +323,12 @@ func (m *Machine) explainLostRuns(e WorkerExit) {
 
 // resumeStoppingRuns continues to track the runs of a worker that had only lost its connection.
 func (m *Machine) resumeStoppingRuns(w *worker) {
-	for _, r := range m.stops.on(w.address) {
+	for _, r := range m.stops.onWorker(w.address) {
 		if r.worker.registration.ServerID == w.registration.ServerID {
 			r.Death = &r.worker.death.Death
 			r.Suspected = false
 			r.worker = w
-			m.probe(r)
+			m.probeStoppingRun(r)
 		}
 	}
 }

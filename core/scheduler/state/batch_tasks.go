@@ -18,7 +18,7 @@ const batchProgram = "(batch)"
 // BatchProgramPrefix precedes the name or number of a batch wherever it is listed as a program.
 const BatchProgramPrefix = "batch "
 
-func (l *restrictions) isBatch() bool { return strings.HasPrefix(l.program, batchProgram) }
+func (rs *restrictions) isBatch() bool { return strings.HasPrefix(rs.program, batchProgram) }
 
 // item returns nil unless t belongs to a batch.
 func (t *task) item() *wire.BatchItem {
@@ -38,9 +38,9 @@ func (t *task) pipelineScale() float64 {
 }
 
 // nextAttempt returns the item for the task's current or next run, counting the runs lost with workers.
-func (x *rareFields) nextAttempt() *wire.BatchItem {
-	item := *x.item
-	item.Attempt = x.earlierAttempts() + 1
+func (r *rareFields) nextAttempt() *wire.BatchItem {
+	item := *r.item
+	item.Attempt = r.earlierAttempts() + 1
 	return &item
 }
 
@@ -70,7 +70,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 	c := m.getOrAddClient(e.Client)
 	c.program = e.Program
 	c.journal = nil
-	c.backlog = e.Backlog
+	c.batchBacklog = e.Backlog
 
 	program := batchProgram + e.Group
 	s := m.shareOf(e.Client)
@@ -124,15 +124,15 @@ func (t *task) followInterruptions(n record.BatchInterruptions) {
 	}
 }
 
-// countBacklogs adds the backlog of each batch to the restrictions of its tasks.
-func (m *Machine) countBacklogs() {
-	for _, l := range m.placement.restrictions {
-		l.backlog = 0
+// countBatchBacklogs adds the backlog of each batch to the restrictions of its tasks.
+func (m *Machine) countBatchBacklogs() {
+	for _, rs := range m.placement.restrictions {
+		rs.batchBacklog = 0
 	}
 
 	for _, c := range m.clients.byID {
-		if n := len(c.wantsWhat); c.backlog > 0 && n > 0 {
-			c.wantsWhat[n-1].restrictions.backlog += c.backlog
+		if n := len(c.wantsWhat); c.batchBacklog > 0 && n > 0 {
+			c.wantsWhat[n-1].restrictions.batchBacklog += c.batchBacklog
 		}
 	}
 }
@@ -140,7 +140,7 @@ func (m *Machine) countBacklogs() {
 // Backlog returns the number of tasks that batches have yet to add.
 func (m *Machine) Backlog() (n int) {
 	for _, c := range m.clients.byID {
-		n += c.backlog
+		n += c.batchBacklog
 	}
 	return n
 }
@@ -269,5 +269,5 @@ func (m *Machine) UnrunnableReason(k wire.Key) string {
 	if now || later {
 		return ""
 	}
-	return "its tasks need " + t.restrictions.needs() + ", but " + m.workers.explainUnrunnable(t.restrictions)
+	return "its tasks need " + t.restrictions.describeRequirements() + ", but " + m.workers.explainUnrunnable(t.restrictions)
 }

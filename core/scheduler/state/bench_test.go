@@ -83,10 +83,10 @@ func (r *noopRun) run() {
 		r.todo = nil
 
 		for _, w := range batch {
-			if c, ok := w.Msg.(*wire.ComputeTask); ok {
+			if msg, ok := w.Msg.(*wire.ComputeTask); ok {
 				r.apply(TaskFinished{Worker: w.Address, TaskFinished: &wire.TaskFinished{
-					Key:        c.Key,
-					RunID:      c.RunID,
+					Key:        msg.Key,
+					RunID:      msg.RunID,
 					Status:     "OK",
 					Nbytes:     8,
 					StartStops: tiny,

@@ -19,15 +19,15 @@ type clientIndex struct {
 type client struct {
 	submitted bool // it has sent a graph
 
-	id          string
-	wantsWhat   []*task
-	connectedAt time.Time
-	program     string // see AddClient
-	weight      float64
-	inTask      bool // set by AddClient, like program and weight
-	cancelled   cancellation
-	journal     *recorder
-	backlog     int // see AddBatchTasks
+	id           string
+	wantsWhat    []*task
+	connectedAt  time.Time
+	program      string // see AddClient
+	weight       float64
+	inTask       bool // set by AddClient, like program and weight
+	cancelled    cancellation
+	journal      *recorder
+	batchBacklog int // see AddBatchTasks
 
 	// unreportedGeneration is set by a graph, and precedes the next message to the client. See wire.ClientGeneration.
 	unreportedGeneration int64
@@ -59,14 +59,14 @@ func (c *client) addWant(t *task) {
 // removeWant records that the client no longer wants t. It reports whether the client
 // wanted t before.
 func (c *client) removeWant(t *task) bool {
-	l := t.whoWants.find(c)
-	if l == nil {
+	ref := t.whoWants.find(c)
+	if ref == nil {
 		return false
 	}
 
-	pos := int(l.index)
+	pos := int(ref.index)
 	end := len(c.wantsWhat) - 1
-	t.whoWants.remove(l)
+	t.whoWants.remove(ref)
 
 	if pos != end {
 		moved := c.wantsWhat[end]
@@ -240,7 +240,7 @@ func (e ReportKey) apply(m *Machine) {
 func (ix *clientIndex) check(m *Machine, report reportFunc) {
 	for _, c := range ix.byID {
 		for i, t := range c.wantsWhat {
-			if l := t.whoWants.find(c); l == nil || int(l.index) != i || m.tasks.Get(t.key) != t {
+			if ref := t.whoWants.find(c); ref == nil || int(ref.index) != i || m.tasks.Get(t.key) != t {
 				report("incorrect index in "+c.id+".wantsWhat", t.key)
 			}
 		}
@@ -248,9 +248,9 @@ func (ix *clientIndex) check(m *Machine, report reportFunc) {
 
 	for t := range m.tasks.All() {
 		for i := range t.whoWants.len() {
-			if l := t.whoWants.ref(i); int(l.index) >= len(l.node.wantsWhat) || l.node.wantsWhat[l.index] != t ||
-				ix.byID[l.node.id] != l.node {
-				report("incorrect index in "+l.node.id+".wantsWhat", t.key)
+			if ref := t.whoWants.ref(i); int(ref.index) >= len(ref.node.wantsWhat) || ref.node.wantsWhat[ref.index] != t ||
+				ix.byID[ref.node.id] != ref.node {
+				report("incorrect index in "+ref.node.id+".wantsWhat", t.key)
 			}
 		}
 	}

@@ -385,8 +385,8 @@ func TestClients_ReceiveInlineResults(t *testing.T) {
 
 	got := map[string]string{}
 	for _, m := range s.m.Drain().ClientMessages {
-		if k, ok := m.Msg.(*wire.KeyInMemory); ok && k.Value != nil {
-			got[m.Client] = k.Value.Text()
+		if msg, ok := m.Msg.(*wire.KeyInMemory); ok && msg.Value != nil {
+			got[m.Client] = msg.Value.Text()
 		}
 	}
 	if len(got) != 2 || got["d"] != "v" {
@@ -400,8 +400,8 @@ func TestClients_KeepNoCopyOfModifiableInput(t *testing.T) {
 	reports := func(s *script, e Event) (inlined []bool) {
 		s.m.Apply(s.now, e)
 		for _, m := range s.m.Drain().ClientMessages {
-			if k, ok := m.Msg.(*wire.KeyInMemory); ok && k.Key == wire.StrKey("x") {
-				inlined = append(inlined, k.Value != nil)
+			if msg, ok := m.Msg.(*wire.KeyInMemory); ok && msg.Key == wire.StrKey("x") {
+				inlined = append(inlined, msg.Value != nil)
 			}
 		}
 		return inlined

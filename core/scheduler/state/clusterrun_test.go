@@ -35,9 +35,9 @@ type clusterRun struct {
 	secondsOf func(wire.Key) float64 // overrides workload.seconds, if set
 	finished  func(wire.Key)         // called after each task, if set
 
-	nbytesOf  func(wire.Key) int64 // overrides workload.nbytes, if set
-	restrict  func(i int, d *wire.TaskDef)
-	lineCheck int // serial of the pending CheckLines event
+	nbytesOf     func(wire.Key) int64 // overrides workload.nbytes, if set
+	restrict     func(i int, d *wire.TaskDef)
+	backlogCheck int // serial of the pending CheckLines event
 
 	fetchedBytes int64
 	transfers    int // number of values transferred between workers
@@ -176,10 +176,10 @@ func (r *clusterRun) do(e Event) {
 	}
 
 	if out.CheckLinesIn > 0 {
-		r.lineCheck++
-		serial := r.lineCheck
+		r.backlogCheck++
+		serial := r.backlogCheck
 		r.after(out.CheckLinesIn.Seconds(), func() {
-			if serial == r.lineCheck {
+			if serial == r.backlogCheck {
 				r.do(CheckLines{})
 			}
 		})
@@ -203,12 +203,12 @@ func (r *clusterRun) do(e Event) {
 }
 
 // compute fetches any missing inputs and starts the task once a thread is free.
-func (r *clusterRun) compute(w *runWorker, c *wire.ComputeTask) {
-	x := &sentTask{c, "waiting"}
-	w.tasks[c.Key] = x
+func (r *clusterRun) compute(w *runWorker, msg *wire.ComputeTask) {
+	x := &sentTask{msg, "waiting"}
+	w.tasks[msg.Key] = x
 
 	var missing []wire.Key
-	for _, k := range c.WhoHas {
+	for _, k := range msg.WhoHas {
 		if !w.has[k.Key] {
 			missing = append(missing, k.Key)
 			w.has[k.Key] = true
@@ -222,7 +222,7 @@ func (r *clusterRun) compute(w *runWorker, c *wire.ComputeTask) {
 			r.do(AddKeys{Worker: w.name, AddKeys: &wire.AddKeys{Keys: missing}})
 		}
 
-		if w.tasks[c.Key] == x {
+		if w.tasks[msg.Key] == x {
 			x.state = "ready"
 			w.ready.Push(x)
 			r.start(w)

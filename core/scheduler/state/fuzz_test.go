@@ -372,8 +372,8 @@ func (h *eventSequence) apply(t *testing.T, e Event) Output {
 		if _, known := h.m.Worker(w.Address); !known {
 			t.Fatalf("%#v: a message for %s, which is gone", e, w.Address)
 		}
-		if c, ok := w.Msg.(*wire.ComputeTask); ok {
-			h.runs = append(h.runs, c)
+		if msg, ok := w.Msg.(*wire.ComputeTask); ok {
+			h.runs = append(h.runs, msg)
 		}
 		if _, ok := w.Msg.(*wire.StealRequest); ok {
 			h.steals = append(h.steals, w)

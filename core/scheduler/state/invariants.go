@@ -220,7 +220,7 @@ func isClose(a, b float64) bool { return math.Abs(a-b) <= 1e-6*max(1, math.Abs(a
 func (ix *shareIndex) check(m *Machine, report reportFunc) {
 	lanes := map[*lane]lane{}
 	tasks := map[*share]int{}
-	lines := map[*worker]runOrder{}
+	orders := map[*worker]runOrder{}
 	for t := range m.tasks.All() {
 		counted := t.state == Processing && !t.is(flagSeceded)
 		if (t.lane != nil) != t.hasRunSpec() || (t.lane != nil && ix.byClient[t.lane.share.client] != t.lane.share) {
@@ -236,7 +236,7 @@ func (ix *shareIndex) check(m *Machine, report reportFunc) {
 		}
 
 		sum := lanes[t.lane]
-		on := lines[t.processingOn]
+		on := orders[t.processingOn]
 		tasks[t.lane.share]++
 
 		if t.state.active() {
@@ -254,11 +254,11 @@ func (ix *shareIndex) check(m *Machine, report reportFunc) {
 		}
 
 		lanes[t.lane] = sum
-		lines[t.processingOn] = on
+		orders[t.processingOn] = on
 	}
 
 	for _, w := range m.workers.list {
-		if lines[w].long != w.runOrder.long || lines[w].short != w.runOrder.short {
+		if orders[w].long != w.runOrder.long || orders[w].short != w.runOrder.short {
 			report("incorrect count of overtaking tasks on "+w.address, "")
 		}
 	}
@@ -271,8 +271,8 @@ func (ix *shareIndex) checkTotals(lanes map[*lane]lane, tasks map[*share]int, re
 	queued, active := 0, 0
 	for _, s := range ix.list {
 		own := usageAccount{Recent: s.Recent}
-		for i, q := range s.contested {
-			if q.shareIndex != i || q.lane == nil || q.lane.share != s || q.owner.turns.Len() < 2 {
+		for i, q := range s.competing {
+			if q.shareIndex != i || q.lane == nil || q.lane.share != s || q.owner.byRank.Len() < 2 {
 				report("incorrect queue index for "+s.client, "")
 			}
 		}

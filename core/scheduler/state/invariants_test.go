@@ -18,7 +18,7 @@ var corruptions = map[string]struct {
 	"a task under another key":               {func(_ *Machine, t func(string) *task) { t("mem").key = "z" }, "a different key"},
 	"a wrong number of waiters":              {func(_ *Machine, t func(string) *task) { t("run").waiters-- }, "incorrect waiter count"},
 	"a wrong assignment":                     {func(_ *Machine, t func(string) *task) { t("run").processingOn = nil }, "inconsistent with the worker assignment"},
-	"a lost holder":                          {func(_ *Machine, t func(string) *task) { t("mem").whoHas = links[*worker]{} }, "inconsistent with the replicas"},
+	"a lost holder":                          {func(_ *Machine, t func(string) *task) { t("mem").whoHas = referenceSet[*worker]{} }, "inconsistent with the replicas"},
 	"waiting for too many":                   {func(_ *Machine, t func(string) *task) { t("wait").waitingOn++ }, "incorrect count of missing dependencies"},
 	"an erred task without cause":            {func(_ *Machine, t func(string) *task) { t("err").rare.cause = nil }, "without a cause"},
 	"a recommendation that was not followed": {func(_ *Machine, t func(string) *task) { t("mem").recommended = Released }, "recommendation"},

@@ -72,26 +72,26 @@ func (r *recorder) amend(t *task) {
 		return
 	}
 
-	x := t.rareFields()
-	a := record.Amendment{Retries: x.retries, Deaths: int(t.suspicious), Replicas: x.replicaTarget, Lost: x.lostReason}
-	a.Attempts = x.earlierAttempts()
+	rare := t.rareFields()
+	a := record.Amendment{Retries: rare.retries, Deaths: int(t.suspicious), Replicas: rare.replicaTarget, Lost: rare.lostReason}
+	a.Attempts = rare.earlierAttempts()
 
-	if u := x.unbound; u != nil {
-		a.Workers = u.workers
-		a.AllowOther = u.loose
-	} else if l := t.restrictions; l != nil {
-		a.Workers = l.workers
-		a.AllowOther = l.loose
+	if unbound := rare.unbound; unbound != nil {
+		a.Workers = unbound.workers
+		a.AllowOther = unbound.loose
+	} else if rs := t.restrictions; rs != nil {
+		a.Workers = rs.workers
+		a.AllowOther = rs.loose
 	}
 
-	if x.renewed {
+	if rare.renewed {
 		a.KeyGeneration = t.generation
 	}
-	if x.actorHome != nil {
-		a.ActorHome = x.actorHome.address
+	if rare.actorHome != nil {
+		a.ActorHome = rare.actorHome.address
 	}
 	if t.isRootFailure() {
-		a.Failure = x.cause.Record()
+		a.Failure = rare.cause.Record()
 	}
 	r.add(&record.Amend{Key: t.key, Amendment: a})
 }

@@ -21,7 +21,7 @@ type recovery struct {
 	handles    []heldResult     // actor handles that were reported before their actor
 	runs       []deferredRun
 	held       bool   // set by Recover and HoldRecovery
-	heldFor    string // see HoldRecovery.Reason
+	holdReason string // see HoldRecovery.Reason
 }
 
 // HoldRecovery keeps the recovered tasks from starting even if no worker is absent, or lifts
@@ -37,7 +37,7 @@ func (e HoldRecovery) apply(m *Machine) {
 	}
 
 	m.recovery.held = e.Hold
-	m.recovery.heldFor = e.Reason
+	m.recovery.holdReason = e.Reason
 	if len(m.workers.awaited) == 0 {
 		m.finishRecovery()
 	}
@@ -96,7 +96,7 @@ func (e Recover) apply(m *Machine) {
 	}
 
 	for i, t := range r.tasks {
-		m.linkDependencies(t, saved[i].Dependencies())
+		m.addDependencies(t, saved[i].Dependencies())
 	}
 
 	for i, t := range r.tasks {
@@ -230,7 +230,7 @@ func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 	// A batch's limits may have changed since the run started.
 	compatible := t.hasRunSpec() && (t.item() != nil || t.restrictions.isCompatible(w))
 	if !unassigned || !compatible || t.is(flagLostDependencies) ||
-		!m.shuffles.continueOn(w, t.barriers()) {
+		!m.shuffles.continuesOn(w, t.barriers()) {
 		return false
 	}
 

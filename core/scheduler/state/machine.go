@@ -124,7 +124,7 @@ func New(c Config) *Machine {
 		machine:                m,
 		shares:                 shareIndex{byClient: map[string]*share{}},
 		restrictions:           map[string]*restrictions{},
-		lines:                  newLineHeap(),
+		backlogs:               newBacklogHeap(),
 		unrunnable:             newTaskQueue(),
 		unrunnableRestrictions: map[*restrictions]bool{},
 		environments:           environmentIndex{byID: map[string]*environment{}, requests: map[int64]*restrictions{}},
@@ -172,7 +172,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	e.apply(m)
 	m.runTransitions()
 
-	if m.placement.environments.changed && m.reviewEnvironments() {
+	if m.placement.environments.changed && m.reconcileEnvironments() {
 		m.runTransitions()
 	}
 	if m.operations.mustRun() {
@@ -188,7 +188,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 		m.endGraphSpans()
 	}
 
-	m.stealing.requestLineCheck()
+	m.stealing.requestBacklogCheck()
 	m.recordFetches(m.output.WorkerMessages[earlierMessages:])
 	m.event.value = nil
 	if m.config.Validate {
@@ -203,8 +203,8 @@ type Tick struct {
 }
 
 func (e Tick) apply(m *Machine) {
-	surveys := m.isSurveyDue()
-	if surveys {
+	isSweep := m.isSweepDue()
+	if isSweep {
 		m.sampleLoad()
 		m.sampleMemory()
 	}
@@ -221,7 +221,7 @@ func (e Tick) apply(m *Machine) {
 	}
 	m.reviewRests()
 	m.placement.checkRetries()
-	m.placement.reviewIfDue()
+	m.placement.evaluateIfDue()
 
 	m.checkEnvironments()
 	m.placement.checkNoWorkerTimeouts()
@@ -230,15 +230,15 @@ func (e Tick) apply(m *Machine) {
 	m.sendPendingErrors()
 	m.countConfirmedExits()
 	m.checkLinks()
-	m.checkTurns()
-	if surveys {
+	m.checkGrants()
+	if isSweep {
 		m.placement.findStalledTasks()
 		m.updateTransferWaits()
 	}
 
 	m.stealing.moveBlockedTasks()
 	m.stealing.run()
-	m.stealing.checkLines()
+	m.stealing.checkBacklogs()
 	m.watchdog.run()
 	m.replicas.timeOut()
 	m.operations.timeOut()
@@ -251,10 +251,10 @@ func (e Tick) apply(m *Machine) {
 		}
 	}
 
-	if surveys {
+	if isSweep {
 		for _, w := range m.workers.list {
 			m.fetchFailedInputs(w)
-			w.uses.fetches = slices.DeleteFunc(w.uses.fetches, m.isFetchOver) // a key keeps its whole graph message alive
+			w.peers.fetches = slices.DeleteFunc(w.peers.fetches, m.isFetchOver) // a key keeps its whole graph message alive
 		}
 	}
 	m.records.running = runningCache{} // likewise

@@ -22,8 +22,8 @@ type placement struct {
 	hasRetries   bool // some restrictions may avoid where their tasks have failed
 	reservations int  // number of reserved workers
 	sleeping     sleepingQueues
-	reviews      reviewSchedule
-	lines        heap.Heap[*worker] // workers that may have a line, by the time of their next check
+	evaluations  evaluationSchedule
+	backlogs     heap.Heap[*worker] // workers that may have a line, by the time of their next check
 
 	shares     shareIndex
 	dispatches uint64  // sequence number of the latest dispatch
@@ -33,11 +33,11 @@ type placement struct {
 	unrunnableRestrictions map[*restrictions]bool // restrictions of the unrunnable tasks
 	nextNoWorkerTimeout    clock.Time             // when the earliest unrunnable task times out
 
-	decisionID uint64    // sequence number of the latest decideWorker call
-	holders    []*worker // distinct workers holding inputs of the most recently placed task
-	widespread []*task   // its inputs with too many replicas to visit them all
-	lastRunID  int64     // run ID of the latest assignment
-	lastStamp  uint32    // stamp of the latest queue entry
+	decisionID       uint64    // sequence number of the latest decideWorker call
+	holders          []*worker // distinct workers holding inputs of the most recently placed task
+	widelyReplicated []*task   // its inputs with too many replicas to visit them all
+	lastRunID        int64     // run ID of the latest assignment
+	lastStamp        uint32    // stamp of the latest queue entry
 }
 
 const (
@@ -155,10 +155,10 @@ func (c *workerChoice) considerOverdue() {
 		return
 	}
 
-	l := c.task.restrictions
+	rs := c.task.restrictions
 	for _, w := range c.workers.list {
-		hasFreeSlot := w.line.overdue && w.acceptsTasks() && w.usedSlots() < w.slots
-		if hasFreeSlot && l.prefers(w) && (!c.namedOnly || l.names(w)) && w.accepts(c.task) {
+		hasFreeSlot := w.backlog.overdue && w.acceptsTasks() && w.usedSlots() < w.slots
+		if hasFreeSlot && rs.prefers(w) && (!c.namedOnly || rs.names(w)) && w.accepts(c.task) {
 			c.compare(w)
 		}
 	}
@@ -191,8 +191,8 @@ func (c *workerChoice) considerOvertaking() {
 		c.consider(c.lastFreed)
 	}
 
-	l := c.task.restrictions
-	c.considerUpTo(maxComparedIdle, workerQuery{restrictions: l, level: levelFull, free: enoughToWait, limit: maxComparedIdle})
+	rs := c.task.restrictions
+	c.considerUpTo(maxComparedIdle, workerQuery{restrictions: rs, level: levelFull, free: enoughToWait, limit: maxComparedIdle})
 }
 
 // considerList compares the workers in an availability list, or some of them if there are many.
@@ -214,13 +214,13 @@ func (c *workerChoice) considerList(list int8) {
 		return
 	}
 
-	isFree := c.task.restrictions.isFree()
+	isUnrestricted := c.task.restrictions.isUnrestricted()
 	n := maxComparedWorkers
-	if list == withIdleThread || !isFree {
+	if list == withIdleThread || !isUnrestricted {
 		n = maxComparedIdle
 	}
 
-	if isFree { // nearly any worker will do, which saves updating the sets
+	if isUnrestricted { // nearly any worker will do, which saves updating the sets
 		c.workers.nextAvailable++
 		for i := range n {
 			c.consider(ws[(c.workers.nextAvailable*n+i)%len(ws)])
@@ -253,33 +253,33 @@ func (c *workerChoice) consider(w *worker) (eligible bool) {
 
 func (c *workerChoice) compare(w *worker) {
 	n := float64(w.nthreads)
-	x := cost{startSeconds: w.occupancy / n, tasksPerThread: float64(w.usedSlots()) / n, nbytes: w.nbytes}
+	candidate := cost{startSeconds: w.occupancy / n, tasksPerThread: float64(w.usedSlots()) / n, nbytes: w.nbytes}
 	if c.overtaking { // the backlog does not delay the task
-		x.startSeconds = float64(w.runOrder.long) * c.estimateSeconds(c.task) / n
+		candidate.startSeconds = float64(w.runOrder.long) * c.estimateSeconds(c.task) / n
 	}
 	if w.registration.Binding == "" && c.task.restrictions.environment != nil {
-		x.binds = c.environments.anySent()
+		candidate.binds = c.environments.anySent()
 	}
 	if c.task.is(flagActor) {
-		x.actors = w.actors
+		candidate.actors = w.actors
 	}
 	if len(c.task.restrictions.resources) > 0 {
-		x.waitsForResources = !c.task.restrictions.hasResourcesFree(w)
+		candidate.waitsForResources = !c.task.restrictions.hasResourcesFree(w)
 	}
 
 	heldBytes, heldCount, hostBytes := c.heldBy(w)
 	if missing := len(c.task.dependencies) - heldCount; missing > 0 {
-		x.startSeconds += c.workers.fetchSeconds(c.inputBytes-hostBytes, hostBytes-heldBytes)
-		x.startSeconds += fetchLatency * float64(min(missing, 10))
+		candidate.startSeconds += c.workers.fetchSeconds(c.inputBytes-hostBytes, hostBytes-heldBytes)
+		candidate.startSeconds += fetchLatency * float64(min(missing, 10))
 	}
 
 	partition := c.task.isSourcePartition()
 	if partition {
-		x.nbytes /= significantBytes
+		candidate.nbytes /= significantBytes
 	}
-	if c.best == nil || x.less(c.cost) || (partition && x == c.cost && w.address < c.best.address) {
+	if c.best == nil || candidate.less(c.cost) || (partition && candidate == c.cost && w.address < c.best.address) {
 		c.best = w
-		c.cost = x
+		c.cost = candidate
 	}
 }
 
@@ -299,7 +299,7 @@ func (c *workerChoice) considerBusyHolders() {
 	}
 
 	for _, w := range c.holders {
-		if !w.acceptsTasks() || w.reservedFor != nil || w.python.switching != nil || w.line.overdue {
+		if !w.acceptsTasks() || w.reservedFor != nil || w.python.switching != nil || w.backlog.overdue {
 			continue
 		}
 
@@ -319,7 +319,7 @@ func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 	}
 
 	n := w.usedSlots()
-	if w.line.overdue {
+	if w.backlog.overdue {
 		return n < min(w.slots, w.nthreads)
 	}
 
@@ -346,8 +346,8 @@ func (p *placement) assign(t *task, w *worker) {
 	}
 
 	expected, inputBytes := p.estimateOn(t, w)
-	if limit := w.capacity(); inputBytes > limit || t.tooSmall() >= limit {
-		w = p.findRoom(t, w, inputBytes)
+	if limit := w.memoryCapacity(); inputBytes > limit || t.tooSmall() >= limit {
+		w = p.findLargerWorker(t, w, inputBytes)
 		if w == nil {
 			p.machine.setState(t, Released)
 			p.transitions.recommend(t, Erred)
@@ -372,7 +372,7 @@ func (e expectedTime) seconds() float64 { return float64(e.compute) + float64(e.
 // estimateOn returns the expected run time of t on w and the total size of its dependencies.
 func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, inputBytes int64) {
 	transfer, inputBytes := p.transferTo(w, t)
-	expected = expectedTime{compute: float32(t.work(p.estimateSeconds(t))), transfer: float32(transfer)}
+	expected = expectedTime{compute: float32(t.threadSeconds(p.estimateSeconds(t))), transfer: float32(transfer)}
 	return expected, inputBytes
 }
 
@@ -384,12 +384,12 @@ func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 		p.probeCancelledRun(w, t)
 	}
 
-	if l := t.restrictions; l.avoid.isRetry() {
-		l.avoid.progress = p.event.now
+	if rs := t.restrictions; rs.avoid.isRetry() {
+		rs.avoid.progress = p.event.now
 	}
 
 	position := p.assignPosition(t, w)
-	p.shares.takeTurn(t.lane.share)
+	p.shares.markServed(t.lane.share)
 	p.addProcessing(t, w, expected)
 	p.output.sendToWorker(w, p.computeMessage(t, w, position))
 }
@@ -402,80 +402,80 @@ type computeTaskWithPriority struct {
 
 func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.ComputeTask {
 	b := &computeTaskWithPriority{priority: [3]float64{t.priority[0], position, t.priority[2]}}
-	c := &b.ComputeTask
-	c.Key = t.key
-	c.RunID = t.runID
-	c.Priority = b.priority[:]
-	c.StimulusID = p.stimulusName()
-	c.RunSpec = t.runSpec
-	c.Actor = t.is(flagActor)
+	msg := &b.ComputeTask
+	msg.Key = t.key
+	msg.RunID = t.runID
+	msg.Priority = b.priority[:]
+	msg.StimulusID = p.stimulusName()
+	msg.RunSpec = t.runSpec
+	msg.Actor = t.is(flagActor)
 
 	if t.restrictions.runtime != pythonRuntime {
-		c.Runtime = t.restrictions.runtime
+		msg.Runtime = t.restrictions.runtime
 	}
 
 	if t.restrictions.environment == nil || w.registration.Environments { // others would look for an executable
-		c.Program = t.restrictions.program
+		msg.Program = t.restrictions.program
 	}
-	c.ResourceRestrictions = t.restrictions.resources
-	c.Memory = t.memoryOn(w)
+	msg.ResourceRestrictions = t.restrictions.resources
+	msg.Memory = t.memoryOn(w)
 	if w.registration.Generations {
-		c.Generation = t.generation
+		msg.Generation = t.generation
 	}
 
-	if x := t.rare; x != nil {
-		c.Annotations = x.annotations
-		c.Timeout = x.timeout
-		if x.item != nil {
-			c.Program = ""
-			c.Item = x.nextAttempt()
+	if rare := t.rare; rare != nil {
+		msg.Annotations = rare.annotations
+		msg.Timeout = rare.timeout
+		if rare.item != nil {
+			msg.Program = ""
+			msg.Item = rare.nextAttempt()
 		}
 	}
 
 	if w.registration.WantsOrigins {
-		t.addOrigin(c)
-	} else if c.Item != nil {
-		c.Item.BatchName = ""
+		t.addOrigin(msg)
+	} else if msg.Item != nil {
+		msg.Item.BatchName = ""
 	}
 
 	if n := len(t.dependencies); n > 0 {
-		c.WhoHas = make(wire.KeyAddresses, n)
+		msg.WhoHas = make(wire.KeyAddresses, n)
 		if w.isDaskWorker() {
-			p.listInputsForDask(t, w, c)
+			p.listInputsForDask(t, w, msg)
 		} else {
-			p.listInputsForGDask(t, w, c)
+			p.listInputsForGDask(t, w, msg)
 		}
 	}
 
-	return c
+	return msg
 }
 
 // listInputsForDask lists t's inputs in the format that Dask workers expect.
-func (p *placement) listInputsForDask(t *task, w *worker, c *wire.ComputeTask) {
-	c.Nbytes = make(wire.KeySizes, len(c.WhoHas))
+func (p *placement) listInputsForDask(t *task, w *worker, msg *wire.ComputeTask) {
+	msg.Nbytes = make(wire.KeySizes, len(msg.WhoHas))
 	for i := range t.dependencies {
 		d := t.dependencies[i].task
-		c.WhoHas[i] = wire.KeyAddress{Key: d.key, Addresses: p.holdersFor(w, d)}
-		c.Nbytes[i] = wire.KeySize{Key: d.key, Nbytes: p.sizeOf(d)}
+		msg.WhoHas[i] = wire.KeyAddress{Key: d.key, Addresses: p.holdersFor(w, d)}
+		msg.Nbytes[i] = wire.KeySize{Key: d.key, Nbytes: p.sizeOf(d)}
 	}
 }
 
 // listInputsForGDask lists t's inputs in the compact format for gdask workers. It omits
 // the addresses of inputs that the worker already holds, and avoids making the worker
 // decode each key twice.
-func (p *placement) listInputsForGDask(t *task, w *worker, c *wire.ComputeTask) {
-	n := len(c.WhoHas)
+func (p *placement) listInputsForGDask(t *task, w *worker, msg *wire.ComputeTask) {
+	n := len(msg.WhoHas)
 	numbers := make([]int64, 2*n) // one allocation for both lists
-	c.InputSizes = numbers[:n:n]
-	c.InputGenerations = numbers[n:n]
+	msg.InputSizes = numbers[:n:n]
+	msg.InputGenerations = numbers[n:n]
 
 	for i := range t.dependencies {
 		d := t.dependencies[i].task
-		c.WhoHas[i].Key = d.key
+		msg.WhoHas[i].Key = d.key
 		if d.whoHas.find(w) == nil {
-			c.WhoHas[i].Addresses = p.holdersFor(w, d)
+			msg.WhoHas[i].Addresses = p.holdersFor(w, d)
 		}
-		c.InputSizes[i] = p.sizeOf(d)
-		c.InputGenerations = w.appendGeneration(c.InputGenerations, d)
+		msg.InputSizes[i] = p.sizeOf(d)
+		msg.InputGenerations = w.appendGeneration(msg.InputGenerations, d)
 	}
 }

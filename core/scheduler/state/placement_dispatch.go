@@ -13,14 +13,14 @@ import (
 // place assigns a ready task to a worker, queues it, or marks it as no-worker. All of the
 // task's dependencies must be in memory.
 func (p *placement) place(t *task) {
-	l := t.restrictions
-	namesPythonHost := l.program == pythonRuntime // workers of an earlier release would start Python for it
-	if p.config.RefusesCommands && (l.runtime == runtimes.Command || namesPythonHost) {
-		t.setCause(failure.Unsupported(t.key, "the runtime "+l.runtime, runtimes.CommandsRefused))
+	rs := t.restrictions
+	namesPythonHost := rs.program == pythonRuntime // workers of an earlier release would start Python for it
+	if p.config.RefusesCommands && (rs.runtime == runtimes.Command || namesPythonHost) {
+		t.setCause(failure.Unsupported(t.key, "the runtime "+rs.runtime, runtimes.CommandsRefused))
 		p.transitions.recommend(t, Erred)
 		return
 	}
-	p.updateFallbacks(l) // the restrictions may be new
+	p.updateFallbacks(rs) // the restrictions may be new
 
 	if t.is(flagShuffleOutput) && !p.otherLanesWaiting(t) && p.placeShuffleOutput(t) {
 		return
@@ -35,13 +35,13 @@ func (p *placement) place(t *task) {
 		}
 
 		if p.otherLanesQueued(t) || (p.transitions.placing > p.workers.threads && p.hasNeighbors(t)) {
-			if now, _ := p.placeable(l); now {
+			if now, _ := p.placeable(rs); now {
 				p.enqueue(t) // dispatchQueued lets lanes take turns, and sends neighbors to the same worker
 				return
 			}
 		}
 
-		if first := l.queue.peek(); first != nil && !p.runsBefore(t, first) {
+		if first := rs.queue.peek(); first != nil && !p.runsBefore(t, first) {
 			p.warnIfUnsupported(t)
 			p.enqueue(t)
 			return
@@ -53,17 +53,17 @@ func (p *placement) place(t *task) {
 		return
 	}
 
-	switch now, later := p.placeable(l); {
+	switch now, later := p.placeable(rs); {
 	case t.state == Queued:
 	case now:
 		if t.state == NoWorker {
 			p.removeFromQueue(t)
 		}
 		p.enqueue(t)
-		if p.shares.queued == l.queue.length { // before less urgent tasks of the same graph are placed
+		if p.shares.queued == rs.queue.length { // before less urgent tasks of the same graph are placed
 			p.reserve(t, nil)
 		}
-	case p.failsFast(l, later):
+	case p.failsFast(rs, later):
 		p.failUnrunnable(t)
 	case t.state != NoWorker:
 		p.machine.setState(t, NoWorker)
@@ -76,26 +76,26 @@ func (p *placement) place(t *task) {
 // failsFast reports whether a task that no running worker can run should fail now. later
 // indicates that a stopped, lost or not yet started worker could run it. Python tasks wait
 // by default, because Dask programs often submit them before starting workers.
-func (p *placement) failsFast(l *restrictions, later bool) bool {
-	if l.isBatch() {
+func (p *placement) failsFast(rs *restrictions, later bool) bool {
+	if rs.isBatch() {
 		return false
 	}
-	if l.support.rejected {
+	if rs.support.rejected {
 		return p.config.UnsupportedTasks != AwaitUnsupported && p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
 	}
-	if l.support.problem != "" && !l.support.expected && p.failsUnsupported(l.runtime) {
+	if rs.support.problem != "" && !rs.support.expected && p.failsUnsupported(rs.runtime) {
 		return true
 	}
 
-	return p.failsUnsatisfiable(l, later) && len(p.workers.list) > 0 &&
+	return p.failsUnsatisfiable(rs, later) && len(p.workers.list) > 0 &&
 		p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
 }
 
 // failsUnsatisfiable reports whether Config.FailFast applies to tasks that no running
 // worker can run.
-func (p *placement) failsUnsatisfiable(l *restrictions, later bool) bool {
-	awaitsRuntime := l.support.problem != "" && p.config.UnsupportedTasks == AwaitUnsupported
-	return p.config.FailFast && !later && l.runtime != pythonRuntime && !awaitsRuntime
+func (p *placement) failsUnsatisfiable(rs *restrictions, later bool) bool {
+	awaitsRuntime := rs.support.problem != "" && p.config.UnsupportedTasks == AwaitUnsupported
+	return p.config.FailFast && !later && rs.runtime != pythonRuntime && !awaitsRuntime
 }
 
 // addUnrunnable adds t to the set of tasks that no running worker can run.
@@ -111,17 +111,17 @@ func (p *placement) addUnrunnable(t *task) {
 }
 
 func (p *placement) enqueue(t *task) {
-	l := t.restrictions
+	rs := t.restrictions
 	p.machine.setState(t, Queued)
 	p.pushQueued(t)
 
-	if l.queue.length == 1 {
-		l.queuePosition = len(p.queues)
-		l.noWorkerSince = 0
-		p.queues = append(p.queues, l)
+	if rs.queue.length == 1 {
+		rs.queuePosition = len(p.queues)
+		rs.noWorkerSince = 0
+		p.queues = append(p.queues, rs)
 	}
-	if p.sleeping.inUse() && l.queue.peek() == t {
-		p.sleeping.wake(l)
+	if p.sleeping.inUse() && rs.queue.peek() == t {
+		p.sleeping.wake(rs)
 	}
 }
 
@@ -136,18 +136,18 @@ func (p *placement) removeFromQueue(t *task) {
 		return
 	}
 
-	l := t.restrictions
-	if w := l.reserved; w != nil && w.reservedFor == t {
+	rs := t.restrictions
+	if w := rs.reserved; w != nil && w.reservedFor == t {
 		p.setReservation(w, nil)
 	}
 
 	p.removeQueued(t)
-	p.sleeping.wake(l)
+	p.sleeping.wake(rs)
 
-	if l.queue.length == 0 {
+	if rs.queue.length == 0 {
 		end := len(p.queues) - 1
-		p.queues[end].queuePosition = l.queuePosition
-		p.queues[l.queuePosition] = p.queues[end]
+		p.queues[end].queuePosition = rs.queuePosition
+		p.queues[rs.queuePosition] = p.queues[end]
 		p.queues[end] = nil
 		p.queues = p.queues[:end]
 	}
@@ -186,53 +186,53 @@ const maxFailedOvertakes = 8
 // queueHead is the first task of a queue that a dispatch has yet to try.
 type queueHead struct {
 	task    *task
-	wokenBy *vacancy // nil if the queue was awake
+	wokenBy *workerOffer // nil if the queue was awake
 }
 
 // dispatchByPriority assigns tasks from multiple queues. A queue is skipped once no worker
 // is available for the task at its head. It returns false if it must start over because a
 // reservation has ended, which the skipped queues may have been waiting for.
 func (p *placement) dispatchByPriority() (done bool) {
-	vacancies := p.findVacancies()
+	offers := p.findOffers()
 	heads := heap.New(func(a, b queueHead) bool { return p.runsBefore(a.task, b.task) })
-	push := func(t *task, wokenBy *vacancy) {
+	push := func(t *task, wokenBy *workerOffer) {
 		if t != nil {
 			heads.Push(queueHead{t, wokenBy})
 		}
 	}
 
-	for _, l := range p.awakeQueues() {
-		push(l.queue.peek(), nil)
+	for _, rs := range p.awakeQueues() {
+		push(rs.queue.peek(), nil)
 	}
-	for i := range vacancies {
-		push(p.wakeNext(&vacancies[i]), &vacancies[i])
+	for i := range offers {
+		push(p.wakeNext(&offers[i]), &offers[i])
 	}
 
 	var ahead []*task // skipped tasks that cannot reserve a worker
 	failed := 0
 	for heads.Len() > 0 && (failed < maxFailedOvertakes || p.workers.anyAvailable()) {
 		head := heads.Pop()
-		l := head.task.restrictions
-		t := l.queue.peek() // an assignment from another queue may have changed whose turn it is
+		rs := head.task.restrictions
+		t := rs.queue.peek() // an assignment from another queue may have changed whose turn it is
 
 		if w := p.decideWorker(t); w != nil {
-			reserved := l.reserved
+			reserved := rs.reserved
 			p.assignNeighbors(t, w)
-			if l.reserved != reserved {
+			if rs.reserved != reserved {
 				return false
 			}
-			push(l.queue.peek(), nil)
+			push(rs.queue.peek(), nil)
 		} else {
 			failed++
 			p.reserve(t, ahead)
-			if !l.weighted && len(ahead) < maxAwakeQueues {
+			if !rs.weighted && len(ahead) < maxAwakeQueues {
 				ahead = append(ahead, t)
 			}
 		}
 
-		if v := head.wokenBy; v != nil {
-			v.offers++
-			push(p.wakeNext(v), v)
+		if offer := head.wokenBy; offer != nil {
+			offer.queuesTried++
+			push(p.wakeNext(offer), offer)
 		}
 	}
 
@@ -242,23 +242,23 @@ func (p *placement) dispatchByPriority() (done bool) {
 // checkQueuesWithoutWorker fails queued tasks once every worker that could run them is
 // gone. The same timeouts apply as for no-worker tasks.
 func (p *placement) checkQueuesWithoutWorker() {
-	for _, l := range p.queues {
-		now, later := p.placeable(l)
-		if now || l.mayGetWorker {
-			l.noWorkerSince = 0
+	for _, rs := range p.queues {
+		now, later := p.placeable(rs)
+		if now || rs.mayGetWorker {
+			rs.noWorkerSince = 0
 			continue
 		}
 
-		if l.noWorkerSince.IsZero() {
-			l.noWorkerSince = p.event.now
+		if rs.noWorkerSince.IsZero() {
+			rs.noWorkerSince = p.event.now
 		}
 
 		limit := p.config.NoWorkersTimeout
-		if p.failsFast(l, later) {
-			l.queue.each(p.failUnrunnable)
-		} else if limit > 0 && p.event.now.Sub(l.noWorkerSince) > limit {
-			l.queue.each(p.failNoWorkerTimeout)
-		} else if t := l.queue.peek(); t != nil {
+		if p.failsFast(rs, later) {
+			rs.queue.each(p.failUnrunnable)
+		} else if limit > 0 && p.event.now.Sub(rs.noWorkerSince) > limit {
+			rs.queue.each(p.failNoWorkerTimeout)
+		} else if t := rs.queue.peek(); t != nil {
 			p.warnIfUnsupported(t)
 		}
 	}
@@ -266,9 +266,9 @@ func (p *placement) checkQueuesWithoutWorker() {
 
 // failNoWorkerTimeout fails a task that has had no eligible worker for NoWorkersTimeout.
 func (p *placement) failNoWorkerTimeout(t *task) {
-	l := t.restrictions
-	t.setCause(failure.NoWorkerTimeout(p.unrunnableReason(t), p.config.NoWorkersTimeout, l.workers,
-		userResources(l.resources)))
+	rs := t.restrictions
+	t.setCause(failure.NoWorkerTimeout(p.unrunnableReason(t), p.config.NoWorkersTimeout, rs.workers,
+		userResources(rs.resources)))
 	p.transitions.recommend(t, Erred)
 }
 
@@ -279,10 +279,10 @@ func (p *placement) failUnrunnable(t *task) {
 }
 
 func (p *placement) unrunnableReason(t *task) *failure.Cause {
-	if l := t.restrictions; l.support.problem != "" {
-		return failure.Unsupported(t.key, "the runtime "+l.runtime, l.support.problem)
+	if rs := t.restrictions; rs.support.problem != "" {
+		return failure.Unsupported(t.key, "the runtime "+rs.runtime, rs.support.problem)
 	}
-	return failure.Unrunnable(t.key, t.restrictions.needs(), p.workers.explainUnrunnable(t.restrictions))
+	return failure.Unrunnable(t.key, t.restrictions.describeRequirements(), p.workers.explainUnrunnable(t.restrictions))
 }
 
 // retryUnrunnable recommends placing the no-worker tasks that can now run or should now
@@ -290,8 +290,8 @@ func (p *placement) unrunnableReason(t *task) *failure.Cause {
 // same restrictions.
 func (p *placement) retryUnrunnable() {
 	changed := false
-	for l := range p.unrunnableRestrictions {
-		if now, later := p.placeable(l); now || p.failsFast(l, later) {
+	for rs := range p.unrunnableRestrictions {
+		if now, later := p.placeable(rs); now || p.failsFast(rs, later) {
 			changed = true
 			break
 		}
@@ -335,7 +335,7 @@ func (p *placement) checkNoWorkerTimeouts() {
 // withRoomFor returns a worker that a dispatch should have given the task to, or nil. With many workers
 // or queues, a dispatch does not promise to fill reserved workers or more than the shared slots.
 func (p *placement) withRoomFor(t *task) *worker {
-	if p.awaitsReview() {
+	if p.awaitsEvaluation() {
 		return nil
 	}
 
@@ -359,15 +359,15 @@ func (p *placement) withRoomFor(t *task) *worker {
 func (p *placement) check(m *Machine, report reportFunc) {
 	queued := map[*task]int{}
 	listed := map[*restrictions]bool{}
-	for i, l := range p.queues {
-		if listed[l] || l.queuePosition != i || l.queue.length == 0 {
+	for i, rs := range p.queues {
+		if listed[rs] || rs.queuePosition != i || rs.queue.length == 0 {
 			report("queue is listed twice, incorrectly indexed or empty", "")
 		}
 
-		listed[l] = true
-		l.queue.check(queued, report)
+		listed[rs] = true
+		rs.queue.check(queued, report)
 
-		if t := l.queue.peek(); t != nil {
+		if t := rs.queue.peek(); t != nil {
 			if w := p.withRoomFor(t); w != nil {
 				report("queued, but "+w.address+" could start it", t.key)
 			}
@@ -382,7 +382,7 @@ func (p *placement) check(m *Machine, report reportFunc) {
 			report(t.state.String()+" is inconsistent with the queues", t.key)
 		}
 
-		if t.state == NoWorker && !t.isHeld() && !p.awaitsReview() {
+		if t.state == NoWorker && !t.isHeld() && !p.awaitsEvaluation() {
 			if now, _ := m.placement.placeable(t.restrictions); now {
 				report("no-worker, but a worker can run it", t.key)
 			}
@@ -404,9 +404,9 @@ func (p *placement) checkRestrictions(m *Machine, report reportFunc) {
 		}
 	}
 
-	for l, n := range tasks {
-		if l.tasks != n || p.restrictions[l.id] != l {
-			report("incorrect task count for restrictions "+l.id, "")
+	for rs, n := range tasks {
+		if rs.tasks != n || p.restrictions[rs.id] != rs {
+			report("incorrect task count for restrictions "+rs.id, "")
 		}
 	}
 
@@ -414,9 +414,9 @@ func (p *placement) checkRestrictions(m *Machine, report reportFunc) {
 		report("unused restrictions were not removed", "")
 	}
 
-	for l := range p.unrunnableRestrictions {
-		if l.unrunnable == 0 || p.restrictions[l.id] != l {
-			report("no unrunnable task has restrictions "+l.id, "")
+	for rs := range p.unrunnableRestrictions {
+		if rs.unrunnable == 0 || p.restrictions[rs.id] != rs {
+			report("no unrunnable task has restrictions "+rs.id, "")
 		}
 	}
 }
@@ -425,21 +425,21 @@ func (p *placement) checkRestrictions(m *Machine, report reportFunc) {
 // on how many did, so a large cluster handles the changes of a whole tick in one review.
 
 const (
-	// maxWorkersReviewedAtOnce is the cluster size above which reviews wait for the next tick.
-	maxWorkersReviewedAtOnce = 100
+	// maxEagerlyEvaluatedWorkers is the cluster size above which reviews wait for the next tick.
+	maxEagerlyEvaluatedWorkers = 100
 
-	// reviewInterval is the time between the reviews of such a cluster while its workers do not change.
-	reviewInterval = 2 * time.Second
+	// evaluationInterval is the time between the reviews of such a cluster while its workers do not change.
+	evaluationInterval = 2 * time.Second
 )
 
-// reviewSchedule records the reviews that have happened and that are due.
-type reviewSchedule struct {
+// evaluationSchedule records the reviews that have happened and that are due.
+type evaluationSchedule struct {
 	count uint64
 	last  clock.Time
 	due   bool
 }
 
-func (ix *workerIndex) defersReviews() bool { return len(ix.list) > maxWorkersReviewedAtOnce }
+func (ix *workerIndex) defersEvaluations() bool { return len(ix.list) > maxEagerlyEvaluatedWorkers }
 
 // workersChanged reevaluates the tasks that no worker could run. It must be called
 // whenever the set of runnable tasks may have changed.
@@ -447,44 +447,44 @@ func (p *placement) workersChanged() {
 	p.workers.version++
 	standbyChanged := p.updateStandby()
 
-	if standbyChanged || !p.workers.defersReviews() {
-		p.review()
+	if standbyChanged || !p.workers.defersEvaluations() {
+		p.evaluate()
 	} else {
-		p.reviews.due = true
+		p.evaluations.due = true
 	}
 }
 
-// reviewIfDue is called on every tick, since lost workers may no longer be expected to reconnect.
-func (p *placement) reviewIfDue() {
+// evaluateIfDue is called on every tick, since lost workers may no longer be expected to reconnect.
+func (p *placement) evaluateIfDue() {
 	anyWaiting := p.unrunnable.length > 0 || len(p.queues) > 0
-	recent := p.workers.defersReviews() && p.event.now.Sub(p.reviews.last) < reviewInterval
-	if p.reviews.due || (anyWaiting && !recent) {
+	recent := p.workers.defersEvaluations() && p.event.now.Sub(p.evaluations.last) < evaluationInterval
+	if p.evaluations.due || (anyWaiting && !recent) {
 		p.workers.version++
 		p.updateStandby()
-		p.review()
+		p.evaluate()
 	}
 }
 
-func (p *placement) review() {
-	p.reviews = reviewSchedule{count: p.reviews.count + 1, last: p.event.now}
+func (p *placement) evaluate() {
+	p.evaluations = evaluationSchedule{count: p.evaluations.count + 1, last: p.event.now}
 
 	if p.workers.standby.active {
-		for _, l := range p.restrictions {
-			l.needsDedicated = p.workers.needsDedicated(l)
+		for _, rs := range p.restrictions {
+			rs.needsDedicated = p.workers.needsDedicated(rs)
 		}
 	}
 
 	if len(p.platforms) > 0 || p.hasRetries || len(p.workers.failing) > 0 {
-		for _, l := range p.restrictions {
-			p.updateFallbacks(l)
+		for _, rs := range p.restrictions {
+			p.updateFallbacks(rs)
 		}
 	}
 
 	p.wakeAllQueues()
-	p.reviewReservations()
+	p.moveReservations()
 	p.retryUnrunnable()
 	p.checkQueuesWithoutWorker()
 }
 
-// awaitsReview reports whether a task may be waiting only because a review has been deferred.
-func (p *placement) awaitsReview() bool { return p.reviews.due || p.environments.changed }
+// awaitsEvaluation reports whether a task may be waiting only because a review has been deferred.
+func (p *placement) awaitsEvaluation() bool { return p.evaluations.due || p.environments.changed }

@@ -194,8 +194,8 @@ func (m *Machine) changeLane(t *task, to *lane) {
 		p.countAssigned(t, 1)
 
 		w := t.processingOn
-		backlog := w.usedSlots() > w.sharedSlots && w.occupancy > stealLatency*float64(w.nthreads)
-		if backlog && m.config.WorkStealing && !t.is(flagActor|flagStealing|flagOvertaking) {
+		hasBacklog := w.usedSlots() > w.sharedSlots && w.occupancy > stealLatency*float64(w.nthreads)
+		if hasBacklog && m.config.WorkStealing && !t.is(flagActor|flagStealing|flagOvertaking) {
 			p.updateExpectedTime(t)
 			m.stealing.request(t, nil, t.expected.seconds(), 0)
 		}

@@ -32,7 +32,7 @@ const (
 // hasNeighbors reports whether a ready task should be placed for the benefit of its
 // dependents instead of near its inputs.
 func (p *placement) hasNeighbors(t *task) bool {
-	return len(t.dependents) > 0 && !t.is(flagActor) && t.restrictions.isFree() && !p.shouldRunAtInputs(t)
+	return len(t.dependents) > 0 && !t.is(flagActor) && t.restrictions.isUnrestricted() && !p.shouldRunAtInputs(t)
 }
 
 // shouldRunAtInputs reports whether a task should run on a worker that holds its inputs.
@@ -57,7 +57,7 @@ func (p *placement) shouldRunAtInputs(t *task) bool {
 // placeAtInputs assigns t to a worker near its input data, even if that worker has no free slot.
 // It reports whether t was assigned.
 func (p *placement) placeAtInputs(t *task) bool {
-	if len(t.dependencies) == 0 || t.is(flagActor) || !t.restrictions.isFree() {
+	if len(t.dependencies) == 0 || t.is(flagActor) || !t.restrictions.isUnrestricted() {
 		return false
 	}
 
@@ -80,8 +80,8 @@ func (p *placement) placeAtInputs(t *task) bool {
 // holderWithRoom returns the best of the workers that hold t's inputs, provided that all threads
 // have work. It returns nil if there is none.
 func (p *placement) holderWithRoom(t *task) *worker {
-	l := t.restrictions
-	if (len(p.workers.available[withIdleThread]) > 0 && l.queue.length == 0) || !p.shouldRunAtInputs(t) {
+	rs := t.restrictions
+	if (len(p.workers.available[withIdleThread]) > 0 && rs.queue.length == 0) || !p.shouldRunAtInputs(t) {
 		return nil
 	}
 
@@ -89,7 +89,7 @@ func (p *placement) holderWithRoom(t *task) *worker {
 	c.sumInputs()
 
 	for _, w := range p.holders {
-		if w.acceptsTasks() && !w.line.overdue && w.hasRoomAtInputs() && l.prefers(w) && p.canQueueOn(t, w) {
+		if w.acceptsTasks() && !w.backlog.overdue && w.hasRoomAtInputs() && rs.prefers(w) && p.canQueueOn(t, w) {
 			c.compare(w)
 		}
 	}
@@ -103,13 +103,13 @@ func (p *placement) holderWithRoom(t *task) *worker {
 // because results from other ranges would take up memory whereas running t frees its
 // inputs.
 func (p *placement) queuedBefore(t *task, w *worker) *task {
-	l := t.restrictions
-	next := l.queue.peek()
+	rs := t.restrictions
+	next := rs.queue.peek()
 	if next == nil || p.unlimitedSlots() {
 		return nil
 	}
 	if next.lane == t.lane && p.hasNeighbors(next) && slices.Compare(next.priority[:2], t.priority[:2]) >= 0 {
-		q := l.queue.of(t.lane)
+		q := rs.queue.forLane(t.lane)
 		next = q.firstOf(w.rangeIn(q))
 	}
 	if next == nil || !p.runsBefore(next, t) {
@@ -145,7 +145,7 @@ func (w *worker) hasRoomAtInputs() bool {
 // it has room for, or failing that the head of the queue. It assigns only one if other
 // lanes are waiting for their turn.
 func (p *placement) assignNeighbors(first *task, w *worker) {
-	q := first.restrictions.queue.of(first.lane)
+	q := first.restrictions.queue.forLane(first.lane)
 	if q.dispatch != p.dispatches {
 		q.dispatch = p.dispatches
 		p.divideAmongThreads(&q.taskQueue)
@@ -199,7 +199,7 @@ func (w *worker) rangeIn(q *laneQueue) *queueRange {
 
 // mayPrecede reports whether w may receive task t from its range ahead of the head of the queue.
 func (p *placement) mayPrecede(t *task, w *worker) bool {
-	q := t.restrictions.queue.of(t.lane)
+	q := t.restrictions.queue.forLane(t.lane)
 	outOfOrder := q.outOfOrder.Len() > 0 && comparePriority(q.outOfOrder.First().t, t) < 0
 	return len(t.dependents) > 0 && !outOfOrder && (p.hasRoom(w, t, p.canPipeline(t)) || p.mayOvertake(t, w))
 }

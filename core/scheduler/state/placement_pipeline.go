@@ -21,7 +21,7 @@ const maxTransferRatio = 32
 // is capped at PipelineDuration for each of its threads.
 func (p *placement) pipelineCost(t *task, e expectedTime) float64 {
 	return math.Min(float64(e.compute)/t.pipelineScale()+float64(e.transfer)/maxTransferRatio,
-		t.work(p.config.PipelineDuration.Seconds()))
+		t.threadSeconds(p.config.PipelineDuration.Seconds()))
 }
 
 // canPipeline reports whether t can be sent ahead of time because tasks with its prefix

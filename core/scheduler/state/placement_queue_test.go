@@ -77,8 +77,8 @@ func TestQueue_SharesByThreads(t *testing.T) {
 	s.do(AddWorker{Address: "big", NThreads: 6, Status: "running"})
 	s.do(AddWorker{Address: "small", NThreads: 2, Status: "running"})
 	s.many("x", 4)
-	if b, l := s.load("big"), s.load("small"); b != 3 || l != 1 {
-		t.Errorf("the big worker has %d tasks and the small one %d", b, l)
+	if b, level := s.load("big"), s.load("small"); b != 3 || level != 1 {
+		t.Errorf("the big worker has %d tasks and the small one %d", b, level)
 	}
 }
 

@@ -21,17 +21,17 @@ import (
 // sent to a worker.
 const SecondsResource = "gdask-seconds"
 
-// setNeeds sets l's requirements from a task's positive resources.
-func (l *restrictions) setNeeds(needs wire.Resources) {
-	l.requested = maps.Clone(needs)
-	l.seconds = needs[SecondsResource]
-	l.threads = 1
-	l.resources = without(needs, SecondsResource)
+// setNeeds sets rs's requirements from a task's positive resources.
+func (rs *restrictions) setNeeds(needs wire.Resources) {
+	rs.requested = maps.Clone(needs)
+	rs.timeLimit = needs[SecondsResource]
+	rs.threads = 1
+	rs.resources = without(needs, SecondsResource)
 	if n := needs[wire.ThreadsResource]; n > 1 {
-		l.threads = int(min(math.Ceil(n), math.MaxInt32))
+		rs.threads = int(min(math.Ceil(n), math.MaxInt32))
 	}
-	l.resourceSelectors = resourceSelectors(l.resources)
-	l.weighted = l.threads > 1 || needs[wire.MemoryResource] > 0
+	rs.resourceSelectors = resourceSelectors(rs.resources)
+	rs.weighted = rs.threads > 1 || needs[wire.MemoryResource] > 0
 }
 
 // without returns a copy of r without the named entries, or nil if none are left.
@@ -53,11 +53,11 @@ func userResources(r wire.Resources) wire.Resources {
 }
 
 // amount returns how much of a resource one task needs.
-func (l *restrictions) amount(name string) float64 {
+func (rs *restrictions) amount(name string) float64 {
 	if name == wire.ThreadsResource {
-		return float64(l.threads)
+		return float64(rs.threads)
 	}
-	return l.resources[name]
+	return rs.resources[name]
 }
 
 // offers returns how much of a resource w has in total.
@@ -77,8 +77,8 @@ func (w *worker) offers(name string) float64 {
 }
 
 // hasResources reports whether w has the required resources, whether or not they are in use.
-func (l *restrictions) hasResources(w *worker) bool {
-	for r, n := range l.resources {
+func (rs *restrictions) hasResources(w *worker) bool {
+	for r, n := range rs.resources {
 		if !(w.offers(r) >= n) || math.IsInf(n, 0) { // negated so that NaN is rejected
 			return false
 		}
@@ -87,27 +87,27 @@ func (l *restrictions) hasResources(w *worker) bool {
 }
 
 // hasResourcesFree reports whether the required resources are currently free on w.
-func (l *restrictions) hasResourcesFree(w *worker) bool {
-	for r, n := range l.resources {
+func (rs *restrictions) hasResourcesFree(w *worker) bool {
+	for r, n := range rs.resources {
 		if r != wire.ThreadsResource && w.usedResources[r]+n > w.offers(r)+1e-9 {
 			return false
 		}
 	}
-	return l.threads == 1 || w.usedSlots()+l.threads <= w.nthreads
+	return rs.threads == 1 || w.usedSlots()+rs.threads <= w.nthreads
 }
 
 // hasResourcesLeft reports whether w can be assigned another task that needs these
 // resources. One task that is not weighted may wait on the worker for resources; any more
 // would be prevented from running on another worker.
-func (l *restrictions) hasResourcesLeft(w *worker) bool {
-	if 2*l.seconds > w.secondsLeft && w.usedSlots() >= w.nthreads { // it might start too late
+func (rs *restrictions) hasResourcesLeft(w *worker) bool {
+	if 2*rs.timeLimit > w.secondsLeft && w.usedSlots() >= w.nthreads { // it might start too late
 		return false
 	}
-	if l.weighted {
-		return l.hasResourcesFree(w)
+	if rs.weighted {
+		return rs.hasResourcesFree(w)
 	}
 
-	for r := range l.resources {
+	for r := range rs.resources {
 		if w.usedResources[r] > w.offers(r)-1e-9 {
 			return false
 		}
@@ -125,13 +125,13 @@ func (w *worker) accepts(t *task) bool {
 // if t can start now, and the other task still fits as soon as the tasks that are at least as
 // large as itself have finished.
 func (w *worker) canBackfill(t *task) bool {
-	l := w.reservedFor.restrictions
-	if t.restrictions == l || t.priority[0] < w.reservedFor.priority[0] || !w.canDrainFor(l) {
+	rs := w.reservedFor.restrictions
+	if t.restrictions == rs || t.priority[0] < w.reservedFor.priority[0] || !w.canDrainFor(rs) {
 		return true
 	}
 
-	return w.usedSlots() < w.nthreads && w.fitsWith(l, t, func(other *task) bool {
-		for name, n := range l.resources {
+	return w.usedSlots() < w.nthreads && w.fitsWith(rs, t, func(other *task) bool {
+		for name, n := range rs.resources {
 			if other.restrictions.amount(name) < n {
 				return true
 			}
@@ -140,17 +140,17 @@ func (w *worker) canBackfill(t *task) bool {
 	})
 }
 
-// canDrainFor reports whether w can make room for l without waiting for seceded tasks, which
+// canDrainFor reports whether w can make room for rs without waiting for seceded tasks, which
 // may themselves be waiting for tasks that a reservation holds back.
-func (w *worker) canDrainFor(l *restrictions) bool {
-	return w.seceded == 0 || w.fitsWith(l, nil, func(t *task) bool { return t.is(flagSeceded) })
+func (w *worker) canDrainFor(rs *restrictions) bool {
+	return w.seceded == 0 || w.fitsWith(rs, nil, func(t *task) bool { return t.is(flagSeceded) })
 }
 
-// fitsWith reports whether w has room for a task of l, for added unless it is nil, and for
+// fitsWith reports whether w has room for a task of rs, for added unless it is nil, and for
 // the assigned tasks that stay.
-func (w *worker) fitsWith(l *restrictions, added *task, stays func(*task) bool) bool {
+func (w *worker) fitsWith(rs *restrictions, added *task, stays func(*task) bool) bool {
 	fits := func(name string) bool {
-		sum := l.amount(name)
+		sum := rs.amount(name)
 		if added != nil {
 			sum += added.restrictions.amount(name)
 		}
@@ -163,7 +163,7 @@ func (w *worker) fitsWith(l *restrictions, added *task, stays func(*task) bool) 
 		return sum <= w.offers(name)+1e-9
 	}
 
-	for name := range l.resources {
+	for name := range rs.resources {
 		if !fits(name) {
 			return false
 		}
@@ -171,7 +171,7 @@ func (w *worker) fitsWith(l *restrictions, added *task, stays func(*task) bool) 
 	return fits(wire.ThreadsResource)
 }
 
-func (l *restrictions) needsReservation() bool { return l.weighted && l.reserved == nil }
+func (rs *restrictions) needsReservation() bool { return rs.weighted && rs.reserved == nil }
 
 // reserve reserves the least busy worker for the queued task t, unless its queue already has one.
 // The more urgent tasks in ahead are waiting too, and keep the workers that they can use.
@@ -223,8 +223,8 @@ func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best
 	return best
 }
 
-func (w *worker) mayBeReservedFor(l *restrictions) bool {
-	return w.acceptsTasks() && l.prefers(w) && w.canDrainFor(l)
+func (w *worker) mayBeReservedFor(rs *restrictions) bool {
+	return w.acceptsTasks() && rs.prefers(w) && w.canDrainFor(rs)
 }
 
 // setReservation replaces w's reservation. t may be nil.
@@ -247,18 +247,18 @@ func (p *placement) setReservation(w *worker, t *task) {
 	p.workers.markChanged(w)
 }
 
-// reviewReservations moves each reservation whose worker has become unsuitable or is stuck with
+// moveReservations moves each reservation whose worker has become unsuitable or is stuck with
 // a long task. A move discards the progress made so far, so the other worker must be much better.
-func (p *placement) reviewReservations() {
-	for _, l := range p.queues {
-		w := l.reserved
+func (p *placement) moveReservations() {
+	for _, rs := range p.queues {
+		w := rs.reserved
 		if w == nil {
 			continue
 		}
 
 		t := w.reservedFor
 		limit := math.Inf(1)
-		suitable := w.mayBeReservedFor(l)
+		suitable := w.mayBeReservedFor(rs)
 		if suitable {
 			limit = w.occupancy / float64(w.nthreads) / 2
 		}
@@ -281,9 +281,9 @@ func (p *placement) checkReservations(report reportFunc) {
 		}
 	}
 
-	for _, l := range p.restrictions {
-		if w := l.reserved; w != nil && (!w.acceptsTasks() || w.reservedFor == nil || w.reservedFor.restrictions != l) {
-			report("stale reservation for restrictions "+l.id, "")
+	for _, rs := range p.restrictions {
+		if w := rs.reserved; w != nil && (!w.acceptsTasks() || w.reservedFor == nil || w.reservedFor.restrictions != rs) {
+			report("stale reservation for restrictions "+rs.id, "")
 		}
 	}
 }
@@ -300,12 +300,12 @@ func (ix *workerIndex) updateTimeLeft(now time.Time) {
 }
 
 // describeNeeds describes each requirement.
-func (l *restrictions) describeNeeds() (parts []string) {
-	for _, r := range slices.Sorted(maps.Keys(l.requested)) {
-		if text := describeReserved(r, l.requested[r]); text != "" {
+func (rs *restrictions) describeNeeds() (parts []string) {
+	for _, r := range slices.Sorted(maps.Keys(rs.requested)) {
+		if text := describeReserved(r, rs.requested[r]); text != "" {
 			parts = append(parts, text)
 		} else {
-			parts = append(parts, fmt.Sprintf("the resource %s >= %g", r, l.requested[r]))
+			parts = append(parts, fmt.Sprintf("the resource %s >= %g", r, rs.requested[r]))
 		}
 	}
 	return parts
@@ -327,7 +327,7 @@ func describeReserved(name string, n float64) string {
 
 // describeShortage names the most that any of the workers has, for the first reserved resource of which
 // that is too little. It returns "" if there is none.
-func (l *restrictions) describeShortage(workers []*worker) string {
+func (rs *restrictions) describeShortage(workers []*worker) string {
 	for _, r := range []string{wire.ThreadsResource, wire.MemoryResource, SecondsResource} {
 		most := 0.0
 		for _, w := range workers {
@@ -335,7 +335,7 @@ func (l *restrictions) describeShortage(workers []*worker) string {
 		}
 
 		switch {
-		case len(workers) == 0 || most >= l.requested[r]:
+		case len(workers) == 0 || most >= rs.requested[r]:
 		case r != SecondsResource && !slices.ContainsFunc(workers, func(w *worker) bool {
 			return w.registration.ReservableMemory > 0
 		}):

@@ -29,14 +29,14 @@ type restrictions struct {
 	requested      wire.Resources // as submitted
 	resources      wire.Resources // those that a task holds while it runs
 	threads        int            // at least 1
-	seconds        float64        // see SecondsResource
+	timeLimit      float64        // see SecondsResource
 	weighted       bool           // see placement_reservations.go
 	reserved       *worker        // the worker that one of the queued tasks has reserved
 	loose          bool           // workers is only a preference
 	needsDedicated bool           // see python_standby.go
 	tasks          int
 	unrunnable     int // number of these tasks in the no-worker state
-	backlog        int // tasks that batches will add later
+	batchBacklog   int // tasks that batches will add later
 	queue          sharedQueue
 	queuePosition  int        // in placement.queues, while the queue has tasks
 	noWorkerSince  clock.Time // when the last worker able to run the queued tasks left; zero if one exists
@@ -49,7 +49,7 @@ type restrictions struct {
 	mayGetWorker   bool           // a worker could run them after a switch, as of checkedVersion
 
 	avoid             avoidance
-	workerSet         map[string]bool // workers, if there are many
+	workerNames       map[string]bool // workers, if there are many
 	resourceSelectors []selector
 	failedSearch      failedSearch
 	sleep             sleepState
@@ -76,9 +76,9 @@ func (p *placement) restrictionsAvoiding(d *wire.TaskDef, program string, failed
 
 	needs := positiveResources(d.Resources)
 	loose := d.AllowOther && len(d.Workers) > 0
-	if l := p.lastRestrictions; l != nil && l.runtime == runtime && l.program == program && l.loose == loose &&
-		slices.Equal(l.workers, d.Workers) && maps.Equal(l.requested, needs) && l.avoid.failedAt == failedAt {
-		return l
+	if rs := p.lastRestrictions; rs != nil && rs.runtime == runtime && rs.program == program && rs.loose == loose &&
+		slices.Equal(rs.workers, d.Workers) && maps.Equal(rs.requested, needs) && rs.avoid.failedAt == failedAt {
+		return rs
 	}
 
 	id := runtime + "\x00" + program
@@ -89,9 +89,9 @@ func (p *placement) restrictionsAvoiding(d *wire.TaskDef, program string, failed
 		id += fmt.Sprintf("\x00%q", failedAt)
 	}
 
-	l := p.restrictions[id]
-	if l == nil {
-		l = &restrictions{
+	rs := p.restrictions[id]
+	if rs == nil {
+		rs = &restrictions{
 			id:        id,
 			queue:     newSharedQueue(),
 			runtime:   strings.Clone(runtime),
@@ -102,28 +102,28 @@ func (p *placement) restrictionsAvoiding(d *wire.TaskDef, program string, failed
 			avoid:     avoidance{failedAt: failedAt},
 		}
 
-		l.group = GroupOf(strings.TrimPrefix(l.program, batchProgram))
-		l.setNeeds(needs)
-		l.indexWorkers()
+		rs.group = GroupOf(strings.TrimPrefix(rs.program, batchProgram))
+		rs.setNeeds(needs)
+		rs.indexWorkers()
 		if runtime == pythonRuntime {
-			p.environments.use(l)
+			p.environments.use(rs)
 		}
-		l.needsDedicated = p.workers.needsDedicated(l)
-		p.restrictions[id] = l
+		rs.needsDedicated = p.workers.needsDedicated(rs)
+		p.restrictions[id] = rs
 	}
 
-	p.lastRestrictions = l
-	return l
+	p.lastRestrictions = rs
+	return rs
 }
 
-// definition returns the part of a task's definition from which l was made.
-func (l *restrictions) definition() *wire.TaskDef {
-	return &wire.TaskDef{Runtime: l.runtime, Resources: l.requested, Workers: l.workers, AllowOther: l.loose}
+// definition returns the part of a task's definition from which rs was made.
+func (rs *restrictions) definition() *wire.TaskDef {
+	return &wire.TaskDef{Runtime: rs.runtime, Resources: rs.requested, Workers: rs.workers, AllowOther: rs.loose}
 }
 
-// isFree reports whether there are no worker or resource restrictions.
-func (l *restrictions) isFree() bool {
-	return len(l.workers) == 0 && len(l.requested) == 0 && l.group == "" && !l.avoid.isRetry()
+// isUnrestricted reports whether there are no worker or resource restrictions.
+func (rs *restrictions) isUnrestricted() bool {
+	return len(rs.workers) == 0 && len(rs.requested) == 0 && rs.group == "" && !rs.avoid.isRetry()
 }
 
 // positiveResources returns r without any zero or negative amounts.
@@ -151,57 +151,57 @@ func restrictionsID(d *wire.TaskDef, needs wire.Resources, prefix string) string
 }
 
 func (p *placement) releaseRestrictions(t *task) {
-	l := t.restrictions
+	rs := t.restrictions
 	t.restrictions = nil
-	if l == nil {
+	if rs == nil {
 		return
 	}
 
-	l.tasks--
-	if l.tasks == 0 && l.queue.length == 0 {
-		delete(p.restrictions, l.id)
-		l.environment.release()
-		if p.lastRestrictions == l {
+	rs.tasks--
+	if rs.tasks == 0 && rs.queue.length == 0 {
+		delete(p.restrictions, rs.id)
+		rs.environment.release()
+		if p.lastRestrictions == rs {
 			p.lastRestrictions = nil
 		}
 	}
 }
 
 // allows reports whether w satisfies the restrictions, regardless of its current load.
-func (l *restrictions) allows(w *worker) bool {
-	return l.seconds <= w.secondsLeft && l.isCompatible(w) && !l.skipsStandby(w)
+func (rs *restrictions) allows(w *worker) bool {
+	return rs.timeLimit <= w.secondsLeft && rs.isCompatible(w) && !rs.skipsStandby(w)
 }
 
 // isCompatible is like allows, but ignores how much time w has left and whether it is on standby.
-func (l *restrictions) isCompatible(w *worker) bool {
-	return w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) && l.selects(w) &&
-		l.fitsPlatform(w) && l.fitsPython(w)
+func (rs *restrictions) isCompatible(w *worker) bool {
+	return w.supportsRuntime(rs.runtime) && (w.registration.RunsBatches || !rs.isBatch()) && rs.selects(w) &&
+		rs.fitsPlatform(w) && rs.fitsPython(w)
 }
 
 // selects reports whether w satisfies the worker and resource restrictions.
-func (l *restrictions) selects(w *worker) bool {
-	return l.fitsGroup(w) && l.hasResources(w) && (l.loose || l.names(w))
+func (rs *restrictions) selects(w *worker) bool {
+	return rs.fitsGroup(w) && rs.hasResources(w) && (rs.loose || rs.names(w))
 }
 
 // fitsPlatform reports whether the program was built for w's platform. If it was not
 // built for any worker's platform, every worker matches, so that the worker that receives
 // the task can fail it with an actionable error.
-func (l *restrictions) fitsPlatform(w *worker) bool {
-	return l.platforms == nil || l.anyPlatform || w.registration.Program == l.program ||
-		slices.Contains(l.platforms, w.registration.Platform)
+func (rs *restrictions) fitsPlatform(w *worker) bool {
+	return rs.platforms == nil || rs.anyPlatform || w.registration.Program == rs.program ||
+		slices.Contains(rs.platforms, w.registration.Platform)
 }
 
 // names reports whether w matches the worker restriction.
-func (l *restrictions) names(w *worker) bool {
-	if len(l.workers) == 0 {
+func (rs *restrictions) names(w *worker) bool {
+	if len(rs.workers) == 0 {
 		return true
 	}
 
-	if set := l.workerSet; set != nil && len(w.python.formerNames) == 0 {
+	if set := rs.workerNames; set != nil && len(w.python.formerNames) == 0 {
 		return set[w.address] || set[w.registration.Name] || set[w.registration.Host] || set[w.hostPort]
 	}
 
-	for _, n := range l.workers {
+	for _, n := range rs.workers {
 		if n == w.address || n == w.registration.Name || n == w.registration.Host || n == w.hostPort || w.python.formerNames[n] {
 			return true
 		}
@@ -209,127 +209,127 @@ func (l *restrictions) names(w *worker) bool {
 	return false
 }
 
-func (l *restrictions) indexWorkers() {
-	if len(l.workers) <= maxComparedWorkers {
+func (rs *restrictions) indexWorkers() {
+	if len(rs.workers) <= maxComparedWorkers {
 		return
 	}
 
-	l.workerSet = make(map[string]bool, len(l.workers))
-	for _, name := range l.workers {
-		l.workerSet[name] = true
+	rs.workerNames = make(map[string]bool, len(rs.workers))
+	for _, name := range rs.workers {
+		rs.workerNames[name] = true
 	}
 }
 
 // placeable reports whether a running worker can run the tasks now, and whether a
 // stopped, recently lost or not yet started worker could run them later.
-func (p *placement) placeable(l *restrictions) (now, later bool) {
-	if l.checkedVersion != p.workers.version {
-		l.checkedVersion = p.workers.version
-		l.placeableNow, l.placeableLater = p.findPlaceable(l)
-		l.mayGetWorker = !l.placeableNow && p.mayGetWorker(l)
-		l.placeableLater = l.placeableLater || l.mayGetWorker
-		l.support = runtimeSupport{}
+func (p *placement) placeable(rs *restrictions) (now, later bool) {
+	if rs.checkedVersion != p.workers.version {
+		rs.checkedVersion = p.workers.version
+		rs.placeableNow, rs.placeableLater = p.findPlaceable(rs)
+		rs.mayGetWorker = !rs.placeableNow && p.mayGetWorker(rs)
+		rs.placeableLater = rs.placeableLater || rs.mayGetWorker
+		rs.support = runtimeSupport{}
 
-		if !l.placeableLater {
-			l.support = p.workers.findSupport(l)
+		if !rs.placeableLater {
+			rs.support = p.workers.findSupport(rs)
 		}
-		if l.support.problem != "" && l.runtime == pythonRuntime && p.config.RefusesCommands {
-			l.support.problem = "programs.senders: nobody turns Python off on default workers " +
-				"without --runtimes=go,python; " + l.support.problem
+		if rs.support.problem != "" && rs.runtime == pythonRuntime && p.config.RefusesCommands {
+			rs.support.problem = "programs.senders: nobody turns Python off on default workers " +
+				"without --runtimes=go,python; " + rs.support.problem
 		}
 
-		if !l.placeableLater && !l.support.expected {
-			if rejection := p.findRejection(l); rejection != "" {
-				l.support = runtimeSupport{problem: rejection, rejected: true}
+		if !rs.placeableLater && !rs.support.expected {
+			if rejection := p.findRejection(rs); rejection != "" {
+				rs.support = runtimeSupport{problem: rejection, rejected: true}
 			}
 		}
 	}
-	return l.placeableNow, l.placeableLater
+	return rs.placeableNow, rs.placeableLater
 }
 
-// updateFallbacks refreshes l.anyPlatform and l.avoid.tolerated. It must be called for new restrictions and
+// updateFallbacks refreshes rs.anyPlatform and rs.avoid.tolerated. It must be called for new restrictions and
 // whenever the workers change.
-func (p *placement) updateFallbacks(l *restrictions) {
-	if l.platforms != nil || p.mayAvoid(l) {
-		p.placeable(l)
+func (p *placement) updateFallbacks(rs *restrictions) {
+	if rs.platforms != nil || p.mayAvoid(rs) {
+		p.placeable(rs)
 	}
 }
 
 // findPlaceable computes the result of placeable, and sets the fallbacks as a side effect.
-func (p *placement) findPlaceable(l *restrictions) (now, later bool) {
-	l.anyPlatform = false
-	p.updateTolerance(l)
-	now, later = p.findAllowed(l)
-	if now || l.platforms == nil {
+func (p *placement) findPlaceable(rs *restrictions) (now, later bool) {
+	rs.anyPlatform = false
+	p.updateTolerance(rs)
+	now, later = p.findAllowed(rs)
+	if now || rs.platforms == nil {
 		return now, later
 	}
-	l.anyPlatform = true
-	p.updateTolerance(l)
-	return p.findAllowed(l)
+	rs.anyPlatform = true
+	p.updateTolerance(rs)
+	return p.findAllowed(rs)
 }
 
-func (p *placement) findAllowed(l *restrictions) (now, later bool) {
+func (p *placement) findAllowed(rs *restrictions) (now, later bool) {
 	ix := &p.workers
-	runsNow := func(w *worker) bool { return w.acceptsTasks() && l.prefers(w) }
-	if anyOf(ix.search(workerQuery{restrictions: l, level: levelFull}), runsNow) {
+	runsNow := func(w *worker) bool { return w.acceptsTasks() && rs.prefers(w) }
+	if anyOf(ix.search(workerQuery{restrictions: rs, level: levelFull}), runsNow) {
 		return true, true
 	}
 
-	return false, anyOf(ix.search(workerQuery{restrictions: l}), l.allows) || p.awaitsLostWorker(l) || ix.returning ||
-		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.mayRun(l) })
+	return false, anyOf(ix.search(workerQuery{restrictions: rs}), rs.allows) || p.awaitsLostWorker(rs) || ix.returning ||
+		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.mayRun(rs) })
 }
 
 // awaitsLostWorker reports whether a worker that may still reconnect could run the tasks.
-func (p *placement) awaitsLostWorker(l *restrictions) bool {
-	isAwaited := func(w *worker) bool { return p.event.now.Sub(w.lastSeen) < rejoinTimeout && l.allowsAfterSwitch(w) }
-	if len(l.workers) == 0 || l.loose {
+func (p *placement) awaitsLostWorker(rs *restrictions) bool {
+	isAwaited := func(w *worker) bool { return p.event.now.Sub(w.lastSeen) < rejoinTimeout && rs.allowsAfterSwitch(w) }
+	if len(rs.workers) == 0 || rs.loose {
 		return slices.ContainsFunc(p.workers.lost, isAwaited)
 	}
 
-	return slices.ContainsFunc(l.workers, func(name string) bool {
+	return slices.ContainsFunc(rs.workers, func(name string) bool {
 		return slices.ContainsFunc(p.workers.lostNamed[name], isAwaited)
 	})
 }
 
 // explainUnrunnable names the requirement that no worker meets, or what delays a switch.
-func (m *Machine) explainUnrunnable(l *restrictions) string {
-	if m.placement.awaitsSwitch(l) {
-		_, reason := m.explainWait(l)
+func (m *Machine) explainUnrunnable(rs *restrictions) string {
+	if m.placement.awaitsSwitch(rs) {
+		_, reason := m.explainWait(rs)
 		return reason
 	}
-	return m.workers.explainUnrunnable(l)
+	return m.workers.explainUnrunnable(rs)
 }
 
 // explainUnrunnable is like the Machine's method, for tasks that no switch can help.
-func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
-	workers := slices.DeleteFunc(slices.Clone(ix.list), func(w *worker) bool { return !l.fitsGroup(w) })
+func (ix *workerIndex) explainUnrunnable(rs *restrictions) string {
+	workers := slices.DeleteFunc(slices.Clone(ix.list), func(w *worker) bool { return !rs.fitsGroup(w) })
 	none := func(meets func(*worker) bool) bool { return !slices.ContainsFunc(workers, meets) }
-	switch shortage := l.describeShortage(workers); {
-	case !none(func(w *worker) bool { return w.contact == Absent && l.allows(w) }):
+	switch shortage := rs.describeShortage(workers); {
+	case !none(func(w *worker) bool { return w.contact == Absent && rs.allows(w) }):
 		return "an eligible worker is absent, and the scheduler is waiting for it to reconnect"
-	case !none(func(w *worker) bool { return w.acceptsTasks() && l.allows(w) && !l.prefers(w) }):
+	case !none(func(w *worker) bool { return w.acceptsTasks() && rs.allows(w) && !rs.prefers(w) }):
 		return "they have failed on the connected workers, and wait for one that is starting"
-	case !none(l.allows):
+	case !none(rs.allows):
 		return "all eligible workers are paused or shutting down"
-	case l.support.problem != "":
-		return l.support.problem
+	case rs.support.problem != "":
+		return rs.support.problem
 	case len(workers) == 0:
 		return "no worker is connected"
 	case shortage != "":
 		return shortage
-	case none(l.hasResources):
+	case none(rs.hasResources):
 		return "no worker has the required resources"
-	case !l.loose && none(l.names):
+	case !rs.loose && none(rs.names):
 		return "no such worker is connected"
-	case l.environment != nil && !none(l.allowsApartFromPython):
-		return l.describeRejection(workers[slices.IndexFunc(workers, l.allowsApartFromPython)])
-	case none(func(w *worker) bool { return w.supportsRuntime(l.runtime) }):
-		return "no connected worker supports the runtime " + l.runtime
-	case l.isBatch() && none(func(w *worker) bool { return w.registration.RunsBatches }):
+	case rs.environment != nil && !none(rs.allowsApartFromPython):
+		return rs.describeRejection(workers[slices.IndexFunc(workers, rs.allowsApartFromPython)])
+	case none(func(w *worker) bool { return w.supportsRuntime(rs.runtime) }):
+		return "no connected worker supports the runtime " + rs.runtime
+	case rs.isBatch() && none(func(w *worker) bool { return w.registration.RunsBatches }):
 		return "no connected worker runs batches"
 	}
 
-	return "no worker that supports the runtime " + l.runtime + " meets all requirements"
+	return "no worker that supports the runtime " + rs.runtime + " meets all requirements"
 }
 
 // SetResources updates the amounts of the named resources on a worker.
@@ -369,9 +369,9 @@ func (e ProgramPlatforms) apply(m *Machine) {
 	m.journal.add(record.Platforms.Put(e.Program, e.Platforms))
 	p.platforms[e.Program] = e.Platforms
 
-	for _, l := range p.restrictions {
-		if l.program == e.Program {
-			l.platforms = e.Platforms
+	for _, rs := range p.restrictions {
+		if rs.program == e.Program {
+			rs.platforms = e.Platforms
 		}
 	}
 	m.placement.workersChanged()
@@ -441,7 +441,7 @@ type BlockedTasks struct {
 // BlockedTasks returns the tasks that no worker can run and the tasks that are queued for
 // specific workers or resources, largest group first.
 func (m *Machine) BlockedTasks() (all []BlockedTasks) {
-	m.countBacklogs()
+	m.countBatchBacklogs()
 
 	examples := map[*restrictions]*task{}
 	seen := 0
@@ -453,32 +453,32 @@ func (m *Machine) BlockedTasks() (all []BlockedTasks) {
 		}
 	}
 
-	for l, t := range examples {
+	for rs, t := range examples {
 		all = append(all, BlockedTasks{
-			Tasks:   l.unrunnable + l.backlog,
+			Tasks:   rs.unrunnable + rs.batchBacklog,
 			Example: t.key,
 			Prefix:  t.prefix.name,
-			Needs:   l.needs(),
-			Missing: m.explainUnrunnable(l),
+			Needs:   rs.describeRequirements(),
+			Missing: m.explainUnrunnable(rs),
 
-			AwaitsSwitch: m.placement.awaitsSwitch(l),
+			AwaitsSwitch: m.placement.awaitsSwitch(rs),
 		})
 	}
 
-	for _, l := range m.placement.queues {
+	for _, rs := range m.placement.queues {
 		missing := ""
-		if m.placement.awaitsSwitch(l) {
-			missing = m.explainUnrunnable(l)
-		} else if len(l.resources) == 0 && (len(l.workers) == 0 || l.loose) {
+		if m.placement.awaitsSwitch(rs) {
+			missing = m.explainUnrunnable(rs)
+		} else if len(rs.resources) == 0 && (len(rs.workers) == 0 || rs.loose) {
 			continue
 		}
 
-		for t := range l.queue.eachWhile {
+		for t := range rs.queue.eachWhile {
 			all = append(all, BlockedTasks{
-				Tasks:   l.queue.length + l.backlog,
+				Tasks:   rs.queue.length + rs.batchBacklog,
 				Example: t.key,
 				Prefix:  t.prefix.name,
-				Needs:   l.needs(),
+				Needs:   rs.describeRequirements(),
 				Missing: missing,
 
 				AwaitsSwitch: missing != "",
@@ -497,11 +497,11 @@ func (m *Machine) BlockedTasks() (all []BlockedTasks) {
 // maxExamples is the maximum number of no-worker tasks that BlockedTasks examines.
 const maxExamples = 10_000
 
-// needs describes the user-specified restrictions, or the runtime if there are none.
-func (l *restrictions) needs() string {
-	parts := l.describeNeeds()
-	if len(l.workers) > 0 && !l.loose {
-		parts = append(parts, "the worker or host "+strings.Join(l.workers, " or "))
+// describeRequirements describes the user-specified restrictions, or the runtime if there are none.
+func (rs *restrictions) describeRequirements() string {
+	parts := rs.describeNeeds()
+	if len(rs.workers) > 0 && !rs.loose {
+		parts = append(parts, "the worker or host "+strings.Join(rs.workers, " or "))
 	}
-	return cmp.Or(strings.Join(parts, " and "), "the runtime "+l.runtime)
+	return cmp.Or(strings.Join(parts, " and "), "the runtime "+rs.runtime)
 }

@@ -212,8 +212,8 @@ func TestUnsatisfiable_WaitsWithoutFailFast(t *testing.T) {
 	s.do(AddWorker{Address: "g", Status: "running", Runtimes: []string{"go"}})
 
 	s.states("x processing")
-	if c := s.run("g", "x"); c.Runtime != "go" {
-		t.Errorf("the worker is told the runtime %q", c.Runtime)
+	if msg := s.run("g", "x"); msg.Runtime != "go" {
+		t.Errorf("the worker is told the runtime %q", msg.Runtime)
 	}
 }
 
@@ -287,10 +287,10 @@ func TestRestrictions_Combinations(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := s.m.placement.restrictionsOf(&c.def, "")
+			rs := s.m.placement.restrictionsOf(&c.def, "")
 			var allowed []string
 			for _, w := range s.m.workers.list {
-				if l.allows(w) {
+				if rs.allows(w) {
 					allowed = append(allowed, w.registration.Name)
 				}
 			}

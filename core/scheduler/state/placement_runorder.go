@@ -21,11 +21,11 @@ type runOrder struct {
 // frontPosition plus a run ID's low bits is an exact position before every graph.
 const frontPosition = -(1 << 52)
 
-func (l *runOrder) overtakers(short bool) *int {
+func (o *runOrder) overtakers(short bool) *int {
 	if short {
-		return &l.short
+		return &o.short
 	}
-	return &l.long
+	return &o.long
 }
 
 // assignPosition returns the position of a task that is about to be assigned to w. It is the task's
@@ -43,19 +43,19 @@ func (p *placement) assignPosition(t *task, w *worker) float64 {
 		return float64(frontPosition + t.runID&(1<<50-1))
 	}
 
-	l := &w.runOrder
-	if w.usedSlots() < w.nthreads && l.long+l.short == 0 { // nothing is waiting for a thread
-		l.offset = 0
-		l.last = 0
-		l.lowestPriority = t.priority[0]
-	} else if l.lane != t.lane {
-		l.offset = l.last + 2 // the priorities of nested graphs are slightly negative
+	order := &w.runOrder
+	if w.usedSlots() < w.nthreads && order.long+order.short == 0 { // nothing is waiting for a thread
+		order.offset = 0
+		order.last = 0
+		order.lowestPriority = t.priority[0]
+	} else if order.lane != t.lane {
+		order.offset = order.last + 2 // the priorities of nested graphs are slightly negative
 	}
 
-	position := l.offset + t.priority[1]
-	l.lane = t.lane
-	l.last = max(l.last, position)
-	l.lowestPriority = max(l.lowestPriority, t.priority[0])
+	position := order.offset + t.priority[1]
+	order.lane = t.lane
+	order.last = max(order.last, position)
+	order.lowestPriority = max(order.lowestPriority, t.priority[0])
 	return position
 }
 

@@ -80,9 +80,9 @@ func (ix *workerIndex) search(q workerQuery) iter.Seq[*worker] {
 	}
 }
 
-// selected yields every worker that l selects, and possibly others.
-func (ix *workerIndex) selected(l *restrictions) iter.Seq[*worker] {
-	return ix.search(workerQuery{restrictions: l, onlySelects: true})
+// selected yields every worker that rs selects, and possibly others.
+func (ix *workerIndex) selected(rs *restrictions) iter.Seq[*worker] {
+	return ix.search(workerQuery{restrictions: rs, onlySelects: true})
 }
 
 func anyOf(workers iter.Seq[*worker], matches func(*worker) bool) bool {
@@ -110,10 +110,10 @@ func (ix *workerIndex) narrowest(q *workerQuery, maxNames int) (best []selector)
 		}
 	}
 
-	l := q.restrictions
-	if n := len(l.workers); n > 0 && n <= maxNames && (q.namedOnly || !l.loose) {
+	rs := q.restrictions
+	if n := len(rs.workers); n > 0 && n <= maxNames && (q.namedOnly || !rs.loose) {
 		names := make([]selector, 0, 2*n)
-		for _, name := range l.workers {
+		for _, name := range rs.workers {
 			names = append(names, selector{hasName, name}, selector{onHost, name})
 		}
 
@@ -123,11 +123,11 @@ func (ix *workerIndex) narrowest(q *workerQuery, maxNames int) (best []selector)
 		}
 	}
 
-	for _, s := range l.resourceSelectors {
+	for _, s := range rs.resourceSelectors {
 		consider(s)
 	}
-	if l.isBatch() {
-		consider(selector{inGroup, l.group}, selector{kind: inEveryGroup})
+	if rs.isBatch() {
+		consider(selector{inGroup, rs.group}, selector{kind: inEveryGroup})
 	}
 
 	if q.dedicated {
@@ -139,11 +139,11 @@ func (ix *workerIndex) narrowest(q *workerQuery, maxNames int) (best []selector)
 		return best
 	}
 
-	consider(selector{hasRuntime, l.runtime})
-	if l.environment != nil {
-		consider(selector{hasBinding, l.environment.id}, selector{kind: hasBinding})
+	consider(selector{hasRuntime, rs.runtime})
+	if rs.environment != nil {
+		consider(selector{hasBinding, rs.environment.id}, selector{kind: hasBinding})
 	}
-	if l.needsDedicated {
+	if rs.needsDedicated {
 		consider(selector{kind: pythonNotOnDemand})
 	}
 	return best
@@ -203,7 +203,7 @@ type failedSearch struct {
 
 // searchConditions holds everything but the restrictions and the worker that hasRoom depends on.
 type searchConditions struct {
-	review            uint64
+	evaluation        uint64
 	prefix            *prefix // nil unless the task can be pipelined
 	priority          float64
 	nested            bool
@@ -213,7 +213,7 @@ type searchConditions struct {
 func (c *workerChoice) conditions() searchConditions {
 	t := c.task
 	conditions := searchConditions{
-		review:            c.reviews.count + 1, // never equal to the zero value
+		evaluation:        c.evaluations.count + 1, // never equal to the zero value
 		priority:          t.priority[0],
 		nested:            t.priority[1] < 0,
 		otherLanesWaiting: c.otherLanesWaiting(t),
@@ -245,8 +245,8 @@ func (c *workerChoice) considerChanged(list int8) bool {
 
 // considerMatching compares up to n of the workers in an availability list that have room for the task.
 func (c *workerChoice) considerMatching(list int8, n int) {
-	l := c.task.restrictions
-	q := workerQuery{restrictions: l, level: listLevel(list), free: allFree, namedOnly: c.namedOnly}
+	rs := c.task.restrictions
+	q := workerQuery{restrictions: rs, level: listLevel(list), free: allFree, namedOnly: c.namedOnly}
 	if list == withPipelineRoom { // the sets do not know what fits in a pipeline, and these workers have work
 		q.limit = maxComparedWorkers
 		c.considerLastFreed()
@@ -254,7 +254,7 @@ func (c *workerChoice) considerMatching(list int8, n int) {
 
 	c.considerUpTo(n, q)
 
-	if !c.found && !l.weighted && len(l.resourceSelectors) > 0 {
+	if !c.found && !rs.weighted && len(rs.resourceSelectors) > 0 {
 		q.free = enoughToWait
 		c.considerUpTo(n, q)
 	}
@@ -262,14 +262,14 @@ func (c *workerChoice) considerMatching(list int8, n int) {
 
 // considerReserved compares some of the reserved workers, which the sets do not count as available.
 func (c *workerChoice) considerReserved() {
-	l := c.task.restrictions
-	if l.reserved != nil && l.reserved.availability.list >= 0 {
-		c.consider(l.reserved)
+	rs := c.task.restrictions
+	if rs.reserved != nil && rs.reserved.availability.list >= 0 {
+		c.consider(rs.reserved)
 	}
 	c.considerLastFreed()
 
 	c.considerUpTo(1, workerQuery{
-		restrictions: l,
+		restrictions: rs,
 		level:        levelReserved,
 		free:         enoughToWait,
 		namedOnly:    c.namedOnly,
@@ -286,19 +286,19 @@ func (c *workerChoice) considerLastFreed() {
 // considerForActor compares workers until it finds one with as few actors as any had last time. A sample
 // would put two actors on one worker while others have none.
 func (c *workerChoice) considerForActor(list int8) {
-	l := c.task.restrictions
-	q := workerQuery{restrictions: l, level: listLevel(list), free: enoughToWait, namedOnly: c.namedOnly, rotates: true}
+	rs := c.task.restrictions
+	q := workerQuery{restrictions: rs, level: listLevel(list), free: enoughToWait, namedOnly: c.namedOnly, rotates: true}
 
 	copied := *c // see considerUpTo
 	for w := range c.workers.search(q) {
-		if copied.consider(w) && !copied.cost.waitsForResources && w.actors <= l.fewestActors {
+		if copied.consider(w) && !copied.cost.waitsForResources && w.actors <= rs.fewestActors {
 			break
 		}
 	}
 
 	*c = copied
 	if c.found {
-		l.fewestActors = c.best.actors
+		rs.fewestActors = c.best.actors
 	}
 }
 

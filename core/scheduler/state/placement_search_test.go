@@ -120,14 +120,14 @@ func runRandomRestrictions(t *testing.T, random *rand.Rand, workers int) {
 
 func (s *script) checkNoIdleWorkerFits() {
 	p := &s.m.placement
-	if p.awaitsReview() {
+	if p.awaitsEvaluation() {
 		return
 	}
 
-	for _, l := range p.queues {
-		t := l.queue.peek()
+	for _, rs := range p.queues {
+		t := rs.queue.peek()
 		for _, w := range p.workers.available[withIdleThread] {
-			if w.reservedFor == nil && l.allows(w) && w.accepts(t) {
+			if w.reservedFor == nil && rs.allows(w) && w.accepts(t) {
 				s.t.Fatalf("%v is queued, but %s could start it", t.key, w.address)
 			}
 		}
@@ -157,9 +157,9 @@ func TestSleepingQueues_KeepOrder(t *testing.T) {
 	}
 }
 
-func TestReview_LargeClusterWaitsForTick(t *testing.T) {
+func TestEvaluation_LargeClusterWaitsForTick(t *testing.T) {
 	s := newScript(t, noFailFast)
-	for i := range maxWorkersReviewedAtOnce {
+	for i := range maxEagerlyEvaluatedWorkers {
 		s.join(fmt.Sprint("w", i))
 	}
 

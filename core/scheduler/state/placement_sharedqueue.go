@@ -8,7 +8,7 @@ import (
 
 // sharedQueue holds the queued tasks that have the same restrictions, in one queue per lane.
 type sharedQueue struct {
-	turns  heap.Heap[*laneQueue] // the queues that have tasks, by rank
+	byRank heap.Heap[*laneQueue] // the queues that have tasks, by rank
 	byLane map[*lane]*laneQueue
 	length int
 	spare  *laneQueue // an empty queue, kept because a queue often alternates between no task and one
@@ -27,13 +27,13 @@ type laneQueue struct {
 }
 
 func newSharedQueue() sharedQueue {
-	return sharedQueue{turns: heap.NewIndexed(func(a, b *laneQueue) bool { return a.rank.less(&b.rank) }, func(q *laneQueue, i int) { q.index = i })}
+	return sharedQueue{byRank: heap.NewIndexed(func(a, b *laneQueue) bool { return a.rank.less(&b.rank) }, func(q *laneQueue, i int) { q.index = i })}
 }
 
-// of returns the queue of a lane, or nil if the lane has no tasks here.
-func (s *sharedQueue) of(l *lane) *laneQueue {
-	if s.length > 0 && s.turns.First().lane == l {
-		return s.turns.First()
+// forLane returns the queue of a lane, or nil if the lane has no tasks here.
+func (s *sharedQueue) forLane(l *lane) *laneQueue {
+	if s.length > 0 && s.byRank.First().lane == l {
+		return s.byRank.First()
 	}
 	return s.byLane[l]
 }
@@ -43,19 +43,19 @@ func (s *sharedQueue) peek() *task {
 	if s.length == 0 {
 		return nil
 	}
-	return s.turns.First().peek()
+	return s.byRank.First().peek()
 }
 
 // each calls f for every task. f must not modify the queue.
 func (s *sharedQueue) each(f func(*task)) {
-	for _, q := range s.turns.Items() {
+	for _, q := range s.byRank.Items() {
 		q.each(f)
 	}
 }
 
 // eachWhile calls f for each task until f returns false.
 func (s *sharedQueue) eachWhile(f func(*task) bool) {
-	for _, q := range s.turns.Items() {
+	for _, q := range s.byRank.Items() {
 		for t := range q.eachWhile {
 			if !f(t) {
 				return
@@ -67,7 +67,7 @@ func (s *sharedQueue) eachWhile(f func(*task) bool) {
 // pushQueued adds t to the queue for its restrictions and its lane.
 func (p *placement) pushQueued(t *task) {
 	s := &t.restrictions.queue
-	q := s.of(t.lane)
+	q := s.forLane(t.lane)
 	if q == nil {
 		q = s.newQueue(t.lane)
 	}
@@ -78,23 +78,23 @@ func (p *placement) pushQueued(t *task) {
 	p.shares.countQueued(t.lane, 1)
 
 	if q.length > 1 {
-		if s.turns.Len() > 1 && q.peek() == t {
+		if s.byRank.Len() > 1 && q.peek() == t {
 			p.rerankQueue(q)
 		}
 		return
 	}
 
-	if s.turns.Len() == 1 {
-		other := s.turns.First()
+	if s.byRank.Len() == 1 {
+		other := s.byRank.First()
 		other.rank = p.rankOf(other.peek())
-		other.beginContest()
+		other.startCompeting()
 	}
-	if s.turns.Len() > 0 {
-		q.beginContest()
+	if s.byRank.Len() > 0 {
+		q.startCompeting()
 	}
 
 	q.rank = p.rankOf(t)
-	s.turns.Push(q)
+	s.byRank.Push(q)
 }
 
 func (s *sharedQueue) newQueue(l *lane) *laneQueue {
@@ -114,26 +114,26 @@ func (s *sharedQueue) newQueue(l *lane) *laneQueue {
 	return q
 }
 
-// beginContest lists a queue whose rank must follow the usage of its share.
-func (q *laneQueue) beginContest() {
+// startCompeting lists a queue whose rank must follow the usage of its share.
+func (q *laneQueue) startCompeting() {
 	s := q.lane.share
-	q.shareIndex = len(s.contested)
-	s.contested = append(s.contested, q)
+	q.shareIndex = len(s.competing)
+	s.competing = append(s.competing, q)
 }
 
-func (q *laneQueue) endContest() {
+func (q *laneQueue) stopCompeting() {
 	s := q.lane.share
-	end := len(s.contested) - 1
-	s.contested[q.shareIndex] = s.contested[end]
-	s.contested[end].shareIndex = q.shareIndex
-	s.contested[end] = nil
-	s.contested = s.contested[:end]
+	end := len(s.competing) - 1
+	s.competing[q.shareIndex] = s.competing[end]
+	s.competing[end].shareIndex = q.shareIndex
+	s.competing[end] = nil
+	s.competing = s.competing[:end]
 }
 
 // removeQueued is the reverse of pushQueued.
 func (p *placement) removeQueued(t *task) {
 	s := &t.restrictions.queue
-	q := s.of(t.lane)
+	q := s.forLane(t.lane)
 	q.remove(t)
 	s.length--
 	p.shares.countQueued(t.lane, -1)
@@ -143,13 +143,13 @@ func (p *placement) removeQueued(t *task) {
 		return
 	}
 
-	s.turns.Remove(q.index)
+	s.byRank.Remove(q.index)
 	delete(s.byLane, q.lane)
-	if s.turns.Len() > 0 {
-		q.endContest()
+	if s.byRank.Len() > 0 {
+		q.stopCompeting()
 	}
-	if s.turns.Len() == 1 {
-		s.turns.First().endContest()
+	if s.byRank.Len() == 1 {
+		s.byRank.First().stopCompeting()
 	}
 
 	q.lane = nil
@@ -159,7 +159,7 @@ func (p *placement) removeQueued(t *task) {
 
 // rerankQueue moves a queue that has tasks to its place among the other lanes' queues.
 func (p *placement) rerankQueue(q *laneQueue) {
-	turns := &q.owner.turns
+	turns := &q.owner.byRank
 	if turns.Len() == 1 {
 		return
 	}
@@ -174,14 +174,14 @@ func (p *placement) rerankQueue(q *laneQueue) {
 func (s *sharedQueue) check(queued map[*task]int, report reportFunc) {
 	length := 0
 	first := s.peek()
-	for i, q := range s.turns.Items() {
+	for i, q := range s.byRank.Items() {
 		q.check(queued, report)
 		length += q.length
 		if q.index != i || q.length == 0 || s.byLane[q.lane] != q {
 			report("a lane's queue is empty or incorrectly indexed", "")
 		}
 
-		if s.turns.Len() > 1 && !slices.Contains(q.lane.share.contested, q) {
+		if s.byRank.Len() > 1 && !slices.Contains(q.lane.share.competing, q) {
 			report("a lane's queue is not listed as contested", "")
 		}
 
@@ -195,7 +195,7 @@ func (s *sharedQueue) check(queued map[*task]int, report reportFunc) {
 		})
 	}
 
-	if length != s.length || len(s.byLane) != s.turns.Len() {
+	if length != s.length || len(s.byLane) != s.byRank.Len() {
 		report("incorrect queue length", "")
 	}
 }

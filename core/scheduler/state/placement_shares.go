@@ -27,7 +27,7 @@ type shareIndex struct {
 	all         usageAccount // of all programs; Recent is not used
 	queued      int
 	activeLanes int    // number of lanes with queued or assigned tasks
-	lastTurn    uint64 // see share.turn
+	serveCount  uint64 // see share.turn
 	lastDecay   clock.Time
 }
 
@@ -39,8 +39,8 @@ type share struct {
 	weight          float64
 	lanes           [mainLane + 1]lane
 	tasks           int          // number of known tasks, in any state
-	contested       []*laneQueue // its queues that take turns with other lanes' queues
-	turn            uint64       // increases with each assignment; breaks ties
+	competing       []*laneQueue // its queues that take turns with other lanes' queues
+	lastServed      uint64       // increases with each assignment; breaks ties
 
 	lastLarge, lastSmall clock.Time // when the main lane, and any other, last received a graph
 	recentSmall          []wire.Key // tasks that the other lanes have received since the last pause
@@ -79,7 +79,7 @@ func (m *Machine) shareOf(id string) *share {
 			s.lanes[i] = lane{share: s, index: i}
 		}
 
-		ix.takeTurn(s)
+		ix.markServed(s)
 		ix.byClient[s.client] = s
 		ix.list = append(ix.list, s)
 
@@ -129,22 +129,22 @@ func (m *Machine) decayShares() {
 		return true
 	})
 
-	for _, l := range m.placement.queues {
-		for _, q := range l.queue.turns.Items() {
+	for _, rs := range m.placement.queues {
+		for _, q := range rs.queue.byRank.Items() {
 			q.rank = m.placement.rankOf(q.peek())
 			q.dropStoppedRanges()
 		}
-		l.queue.turns.Fill(l.queue.turns.Items())
+		rs.queue.byRank.Fill(rs.queue.byRank.Items())
 	}
 }
 
 // rank orders the tasks of different lanes. Fields are compared in order, lowest first.
 type rank struct {
-	priority  float64 // negated user priority
-	shareLoad float64
-	turn      uint64
-	laneLoad  float64
-	lane      int
+	priority   float64 // negated user priority
+	shareLoad  float64
+	lastServed uint64
+	laneLoad   float64
+	lane       int
 }
 
 func (a *rank) less(b *rank) bool {
@@ -153,8 +153,8 @@ func (a *rank) less(b *rank) bool {
 		return a.priority < b.priority
 	case a.shareLoad != b.shareLoad:
 		return a.shareLoad < b.shareLoad
-	case a.turn != b.turn:
-		return a.turn < b.turn
+	case a.lastServed != b.lastServed:
+		return a.lastServed < b.lastServed
 	case a.laneLoad != b.laneLoad:
 		return a.laneLoad < b.laneLoad
 	}
@@ -166,11 +166,11 @@ func (p *placement) rankOf(t *task) rank {
 	all := &p.shares.all
 	threads := p.workers.threads
 	return rank{
-		priority:  t.priority[0],
-		shareLoad: s.Load(all, threads) / s.weight,
-		turn:      s.turn,
-		laneLoad:  t.lane.Load(all, threads),
-		lane:      t.lane.index,
+		priority:   t.priority[0],
+		shareLoad:  s.Load(all, threads) / s.weight,
+		lastServed: s.lastServed,
+		laneLoad:   t.lane.Load(all, threads),
+		lane:       t.lane.index,
 	}
 }
 
@@ -186,7 +186,7 @@ func (p *placement) runsBefore(a, b *task) bool {
 // rerank moves the queues of s to their places after its usage has changed.
 func (p *placement) rerank(s *share) {
 	if p.shares.activeLanes > 1 {
-		for _, q := range s.contested {
+		for _, q := range s.competing {
 			p.rerankQueue(q)
 		}
 	}
@@ -246,7 +246,7 @@ func (p *placement) charge(t *task, times []wire.StartStop) {
 		}
 	}
 
-	amount := t.work(chargeFor(ran))
+	amount := t.threadSeconds(chargeFor(ran))
 	t.lane.Recent += amount
 	t.lane.share.Recent += amount
 }
@@ -287,8 +287,8 @@ func (p *placement) alignUsage(s *share) {
 			level = min(level, (other.Recent+min(p.claimOf(t).Seconds()/2, maxInitialLag))/other.weight)
 		}
 	}
-	for _, l := range p.queues[:min(len(p.queues), maxAlignedQueues)] {
-		consider(l.queue.peek())
+	for _, rs := range p.queues[:min(len(p.queues), maxAlignedQueues)] {
+		consider(rs.queue.peek())
 	}
 
 	if p.shares.queued == 0 {
@@ -304,10 +304,10 @@ func (p *placement) alignUsage(s *share) {
 	}
 }
 
-// takeTurn puts s behind the programs with the same load.
-func (ix *shareIndex) takeTurn(s *share) {
-	ix.lastTurn++
-	s.turn = ix.lastTurn
+// markServed puts s behind the programs with the same load.
+func (ix *shareIndex) markServed(s *share) {
+	ix.serveCount++
+	s.lastServed = ix.serveCount
 }
 
 // name identifies the program to a user.

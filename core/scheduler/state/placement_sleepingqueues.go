@@ -22,7 +22,7 @@ type sleepingQueues struct {
 
 // sleepState is a queue's part of the sleepingQueues.
 type sleepState struct {
-	entries []*sleeper
+	entries []*waitEntry
 	awake   bool // it is listed in sleepingQueues.awake
 }
 
@@ -32,7 +32,7 @@ type waitList struct {
 	selector
 	lane      *lane
 	reserving bool // the queues have yet to reserve a worker
-	root      *sleeper
+	root      *waitEntry
 }
 
 func (s *sleepingQueues) inUse() bool { return s.lists != nil }
@@ -45,13 +45,13 @@ func (p *placement) awakeQueues() []*restrictions {
 	return p.queues
 }
 
-// wake makes the next dispatch try the queue of l.
-func (s *sleepingQueues) wake(l *restrictions) {
-	if !s.inUse() || l.sleep.awake {
+// wake makes the next dispatch try the queue of rs.
+func (s *sleepingQueues) wake(rs *restrictions) {
+	if !s.inUse() || rs.sleep.awake {
 		return
 	}
 
-	for _, e := range l.sleep.entries {
+	for _, e := range rs.sleep.entries {
 		list := e.list
 		list.root = list.root.remove(e)
 		if list.root != nil {
@@ -64,8 +64,8 @@ func (s *sleepingQueues) wake(l *restrictions) {
 		}
 	}
 
-	l.sleep = sleepState{awake: true}
-	s.awake = append(s.awake, l)
+	rs.sleep = sleepState{awake: true}
+	s.awake = append(s.awake, rs)
 }
 
 func (p *placement) wakeAllQueues() {
@@ -73,8 +73,8 @@ func (p *placement) wakeAllQueues() {
 		return
 	}
 
-	for _, l := range slices.Concat(p.queues, p.sleeping.awake) {
-		l.sleep = sleepState{}
+	for _, rs := range slices.Concat(p.queues, p.sleeping.awake) {
+		rs.sleep = sleepState{}
 	}
 	p.sleeping.lists = nil
 	p.sleeping.awake = nil
@@ -93,9 +93,9 @@ func (p *placement) putQueuesToSleep() {
 		s.lists = map[selector][]*waitList{}
 	}
 
-	for _, l := range awake {
-		l.sleep.awake = false
-		if t := l.queue.peek(); t != nil {
+	for _, rs := range awake {
+		rs.sleep.awake = false
+		if t := rs.queue.peek(); t != nil {
 			p.putToSleep(t)
 		}
 	}
@@ -107,10 +107,10 @@ func (p *placement) putQueuesToSleep() {
 // putToSleep adds the queue that t is first in to the wait lists.
 func (p *placement) putToSleep(t *task) {
 	s := &p.sleeping
-	l := t.restrictions
+	rs := t.restrictions
 
-	q := workerQuery{restrictions: l, free: enoughToWait}
-	reserving := l.needsReservation()
+	q := workerQuery{restrictions: rs, free: enoughToWait}
+	reserving := rs.needsReservation()
 
 	for _, selector := range p.workers.narrowest(&q, maxComparedWorkers) {
 		lists := s.lists[selector]
@@ -122,27 +122,27 @@ func (p *placement) putToSleep(t *task) {
 		}
 
 		s.serial++
-		e := &sleeper{
-			restrictions: l,
+		e := &waitEntry{
+			restrictions: rs,
 			list:         lists[i],
 			priority:     t.priority,
 			serial:       s.serial,
 			need:         p.workers.needOf(&q, selector),
 		}
 		e.list.root = e.list.root.insert(e)
-		l.sleep.entries = append(l.sleep.entries, e)
+		rs.sleep.entries = append(rs.sleep.entries, e)
 	}
 }
 
-// vacancy offers a worker that has changed to the queues in a wait list, one after another.
-type vacancy struct {
-	worker *worker
-	list   *waitList
-	offers int // number of queues that have been tried
+// workerOffer offers a worker that has changed to the queues in a wait list, one after another.
+type workerOffer struct {
+	worker      *worker
+	list        *waitList
+	queuesTried int // number of queues that have been tried
 }
 
-// findVacancies returns the vacancies of this dispatch, and wakes the queues that have reserved their workers.
-func (p *placement) findVacancies() (all []vacancy) {
+// findOffers returns the vacancies of this dispatch, and wakes the queues that have reserved their workers.
+func (p *placement) findOffers() (all []workerOffer) {
 	if !p.sleeping.inUse() {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (p *placement) findVacancies() (all []vacancy) {
 
 		for i := range w.index.memberships {
 			for _, list := range p.sleeping.lists[w.index.memberships[i].set.selector] {
-				all = append(all, vacancy{worker: w, list: list})
+				all = append(all, workerOffer{worker: w, list: list})
 			}
 		}
 	}
@@ -163,23 +163,23 @@ func (p *placement) findVacancies() (all []vacancy) {
 }
 
 // wakeNext wakes the first queue that may be able to use a vacancy, and returns its first task or nil.
-func (p *placement) wakeNext(v *vacancy) *task {
-	level := v.worker.loadLevel()
+func (p *placement) wakeNext(offer *workerOffer) *task {
+	level := offer.worker.loadLevel()
 	switch {
-	case level == levelStopped || (level == levelFull && p.shares.activeLanes < 2 && !v.list.reserving):
+	case level == levelStopped || (level == levelFull && p.shares.activeLanes < 2 && !offer.list.reserving):
 		return nil
-	case level < levelFreeSlot && v.offers >= maxOffersOfBusyWorker:
+	case level < levelFreeSlot && offer.queuesTried >= maxOffersOfBusyWorker:
 		return nil
 	}
 
-	has := p.workers.supplyOf(v.worker, v.list.selector)
-	if v.list.reserving && v.worker.reservedFor == nil { // a task that does not fit yet gets its turn to reserve it
-		has[supplyFreeMemory] = has[supplyMemory]
-		has[supplyFreeThreads] = has[supplyThreads]
-		has[supplyFreeResource] = has[supplyResource]
+	has := p.workers.offeredBy(offer.worker, offer.list.selector)
+	if offer.list.reserving && offer.worker.reservedFor == nil { // a task that does not fit yet gets its turn to reserve it
+		has[dimFreeMemory] = has[dimMemory]
+		has[dimFreeThreads] = has[dimThreads]
+		has[dimFreeResource] = has[dimResource]
 	}
 
-	e := v.list.root.firstCoveredBy(&has)
+	e := offer.list.root.firstCoveredBy(&has)
 	if e == nil {
 		return nil
 	}
@@ -191,10 +191,10 @@ func (p *placement) wakeNext(v *vacancy) *task {
 // check verifies that every queue is asleep between events, if any is.
 func (s *sleepingQueues) check(queues []*restrictions, report reportFunc) {
 	entries := 0
-	for _, l := range queues {
-		entries += len(l.sleep.entries)
-		if s.inUse() == (len(l.sleep.entries) == 0) {
-			report("queue is neither asleep nor awake: "+l.id, "")
+	for _, rs := range queues {
+		entries += len(rs.sleep.entries)
+		if s.inUse() == (len(rs.sleep.entries) == 0) {
+			report("queue is neither asleep nor awake: "+rs.id, "")
 		}
 	}
 

@@ -27,7 +27,7 @@ type stealing struct {
 	stats    StealingStats
 	lastRun  clock.Time
 
-	nextLineCheck clock.Time // for which Output.CheckLinesIn last asked
+	nextBacklogCheck clock.Time // for which Output.CheckLinesIn last asked
 }
 
 // steal is an in-flight steal request.
@@ -97,7 +97,7 @@ func (s *stealing) canTake(w *worker, t *task) bool {
 	}
 
 	_, inputBytes := s.placement.estimateOn(t, w)
-	return inputBytes <= w.capacity() && (t.tooSmall() < w.capacity() || t.processingOn.capacity() <= w.capacity())
+	return inputBytes <= w.memoryCapacity() && (t.tooSmall() < w.memoryCapacity() || t.processingOn.memoryCapacity() <= w.memoryCapacity())
 }
 
 // moveTask reassigns a task that its worker has given up.
@@ -206,7 +206,7 @@ func (s *stealing) run() {
 		return
 	}
 
-	run := stealRun{
+	run := stealRound{
 		stealing:         s,
 		averageOccupancy: s.workers.occupancy() / float64(s.workers.threads),
 		comparisonsLeft:  maxThiefComparisons,
@@ -225,8 +225,8 @@ func (s *stealing) run() {
 	}
 }
 
-// stealRun holds the state of one round of work stealing.
-type stealRun struct {
+// stealRound holds the state of one round of work stealing.
+type stealRound struct {
 	*stealing
 	averageOccupancy float64   // seconds per thread
 	thieves          []*worker // includes those that are no longer idle, up to half of them
@@ -243,7 +243,7 @@ type victim struct {
 	candidates [stealLevels][]*task
 }
 
-func (r *stealRun) findThieves() {
+func (r *stealRound) findThieves() {
 	for _, w := range r.workers.list {
 		if w.acceptsTasks() && r.isIdle(w) {
 			r.thieves = append(r.thieves, w)
@@ -251,14 +251,14 @@ func (r *stealRun) findThieves() {
 	}
 }
 
-func (r *stealRun) isIdle(w *worker) bool {
+func (r *stealRound) isIdle(w *worker) bool {
 	return isUnderloaded(w, w.expectedOccupancy(), w.expectedSlots(), r.averageOccupancy)
 }
 
 // findVictims selects the saturated workers, and the busiest of the others.
 // It also selects paused workers, which do not start any of their tasks, and those with a batch's
 // task waiting, since the busiest workers may belong to another pool group.
-func (r *stealRun) findVictims() {
+func (r *stealRound) findVictims() {
 	var saturated, busy, always []*worker
 	for _, w := range r.workers.list {
 		switch {
@@ -296,13 +296,13 @@ func (r *stealRun) findVictims() {
 }
 
 // collectCandidates collects the stealable tasks among the last depth tasks of a victim.
-func (r *stealRun) collectCandidates(v *victim, depth int) {
+func (r *stealRound) collectCandidates(v *victim, depth int) {
 	tasks := v.processing[max(0, len(v.processing)-depth):]
 	for _, t := range tasks {
 		// A task with several threads was assigned because it could start. Asking for it would
 		// use up the victim's surplus, and leave the tasks that wait behind it.
-		if l := r.levelOf(t); l >= 0 && (t.restrictions.threads == 1 || v.isShortOfMemory()) {
-			v.candidates[l] = append(v.candidates[l], t)
+		if level := r.levelOf(t); level >= 0 && (t.restrictions.threads == 1 || v.isShortOfMemory()) {
+			v.candidates[level] = append(v.candidates[level], t)
 		}
 	}
 
@@ -313,7 +313,7 @@ func (r *stealRun) collectCandidates(v *victim, depth int) {
 
 // stealFrom requests the victim's tasks at the given level for as long as moving them
 // saves time.
-func (r *stealRun) stealFrom(v *victim, level int) {
+func (r *stealRound) stealFrom(v *victim, level int) {
 	paused := v.isShortOfMemory()
 	for _, t := range v.candidates[level] {
 		if len(r.thieves) == 0 || r.comparisonsLeft <= 0 || (!paused && v.expectedSlots() <= v.nthreads) {
@@ -325,7 +325,7 @@ func (r *stealRun) stealFrom(v *victim, level int) {
 			continue
 		}
 
-		runSeconds := t.work(r.placement.estimateSeconds(t))
+		runSeconds := t.threadSeconds(r.placement.estimateSeconds(t))
 		victimSeconds := runSeconds + r.transferSeconds(t, v.worker)
 		thiefSeconds := runSeconds + r.transferSeconds(t, thief)
 		savesTime := thief.expectedOccupancy()+thiefSeconds <= v.expectedOccupancy()-victimSeconds/2
@@ -336,7 +336,7 @@ func (r *stealRun) stealFrom(v *victim, level int) {
 			continue
 		}
 
-		r.count(t, victimSeconds)
+		r.countRequest(t, victimSeconds)
 		r.request(t, thief, victimSeconds, thiefSeconds)
 
 		if !r.isIdle(thief) {
@@ -357,11 +357,11 @@ func (s *stealing) shouldStayOnHost(t *task, thief *worker) bool {
 	}
 
 	remaining := float64(w.expectedSlots()) / float64(w.usedSlots())
-	return remaining*s.placement.backlogSeconds(w) < s.placement.patience(t)
+	return remaining*s.placement.backlogSeconds(w) < s.placement.localityWait(t)
 }
 
-// count adds a request for t to the statistics.
-func (s *stealing) count(t *task, seconds float64) {
+// countRequest adds a request for t to the statistics.
+func (s *stealing) countRequest(t *task, seconds float64) {
 	level := s.levelOf(t)
 	if level < 0 {
 		level = stealLevels - 1
@@ -373,7 +373,7 @@ func (s *stealing) count(t *task, seconds float64) {
 
 // chooseThief returns the idle worker that could start t soonest, preferring workers
 // named in its restrictions.
-func (r *stealRun) chooseThief(t *task) *worker {
+func (r *stealRound) chooseThief(t *task) *worker {
 	if t.restrictions.loose {
 		if w := r.fastestThief(t, true); w != nil {
 			return w
@@ -384,7 +384,7 @@ func (r *stealRun) chooseThief(t *task) *worker {
 
 // fastestThief returns the thief that could start t soonest. If there are many, it compares a
 // sample, the holders of t's dependencies, and some that the restrictions of t select.
-func (r *stealRun) fastestThief(t *task, namedOnly bool) *worker {
+func (r *stealRound) fastestThief(t *task, namedOnly bool) *worker {
 	c := thiefComparison{run: r, task: t, namedOnly: namedOnly}
 	if len(r.thieves) <= maxComparedWorkers {
 		for _, w := range r.thieves {
@@ -393,7 +393,7 @@ func (r *stealRun) fastestThief(t *task, namedOnly bool) *worker {
 		return c.best
 	}
 
-	if t.restrictions.isFree() {
+	if t.restrictions.isUnrestricted() {
 		r.nextThief++
 		for i := range maxComparedIdle {
 			c.consider(r.thieves[(r.nextThief*maxComparedIdle+i)%len(r.thieves)])
@@ -425,7 +425,7 @@ func (r *stealRun) fastestThief(t *task, namedOnly bool) *worker {
 
 // thiefComparison tracks the best thief found so far for a task.
 type thiefComparison struct {
-	run       *stealRun
+	run       *stealRound
 	task      *task
 	namedOnly bool
 	best      *worker
@@ -514,17 +514,17 @@ func (s *stealing) check(m *Machine, report reportFunc) {
 		sums[w] = stealSums{x.outgoing + outgoing, x.incoming + incoming, x.seconds + seconds}
 	}
 
-	for t, x := range s.inFlight {
-		if m.tasks.Get(t.key) != t || t.processingOn != x.victim || !x.victim.isRegistered() {
+	for t, req := range s.inFlight {
+		if m.tasks.Get(t.key) != t || t.processingOn != req.victim || !req.victim.isRegistered() {
 			report("task is not assigned to the victim", t.key)
 		}
-		if !t.is(flagStealing) || t.is(flagSeceded) || t.is(flagActor) || x.thief == x.victim {
+		if !t.is(flagStealing) || t.is(flagSeceded) || t.is(flagActor) || req.thief == req.victim {
 			report("task is being stolen but is not stealable", t.key)
 		}
 
-		add(x.victim, t.restrictions.threads, 0, -x.victimSeconds)
-		if x.thief != nil {
-			add(x.thief, 0, t.restrictions.threads, x.thiefSeconds)
+		add(req.victim, t.restrictions.threads, 0, -req.victimSeconds)
+		if req.thief != nil {
+			add(req.thief, 0, t.restrictions.threads, req.thiefSeconds)
 		}
 	}
 

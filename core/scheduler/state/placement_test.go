@@ -195,9 +195,9 @@ func TestPlacement_SkipsPausedHolder(t *testing.T) {
 		t.Errorf("x runs on %s", got)
 	}
 
-	c := s.run("v", "x")
-	if len(c.WhoHas) != 1 || c.WhoHas[0].Addresses[0] != "w" || c.Nbytes[0].Nbytes != 200*mega {
-		t.Errorf("v is told %v of %v bytes", c.WhoHas, c.Nbytes)
+	msg := s.run("v", "x")
+	if len(msg.WhoHas) != 1 || msg.WhoHas[0].Addresses[0] != "w" || msg.Nbytes[0].Nbytes != 200*mega {
+		t.Errorf("v is told %v of %v bytes", msg.WhoHas, msg.Nbytes)
 	}
 }
 

@@ -58,7 +58,7 @@ func (c *workerChoice) sumInputs() {
 	p := c.placement
 	p.decisionID++
 	p.holders = p.holders[:0]
-	p.widespread = p.widespread[:0]
+	p.widelyReplicated = p.widelyReplicated[:0]
 	spansHosts := p.workers.spansHosts()
 
 	for i := range c.task.dependencies {
@@ -68,7 +68,7 @@ func (c *workerChoice) sumInputs() {
 
 		replicas := d.whoHas.len()
 		if replicas > maxComparedWorkers {
-			p.widespread = append(p.widespread, d)
+			p.widelyReplicated = append(p.widelyReplicated, d)
 			continue
 		}
 
@@ -83,7 +83,7 @@ func (c *workerChoice) sumInputs() {
 		}
 	}
 
-	for _, d := range p.widespread[:min(len(p.widespread), maxComparedIdle)] {
+	for _, d := range p.widelyReplicated[:min(len(p.widelyReplicated), maxComparedIdle)] {
 		for j := range uint64(maxComparedWorkers) {
 			w := d.whoHas.at(int((p.decisionID*maxComparedWorkers + j) % uint64(d.whoHas.len())))
 			if w.inputs.decisionID != p.decisionID {
@@ -106,7 +106,7 @@ func (c *workerChoice) heldBy(w *worker) (nbytes int64, count int, hostBytes int
 		hostBytes = host.inputs.nbytes
 	}
 
-	for _, d := range c.widespread {
+	for _, d := range c.widelyReplicated {
 		if d.whoHas.find(w) != nil {
 			nbytes += c.sizeOf(d)
 			hostBytes += c.sizeOf(d)
@@ -175,7 +175,7 @@ func (ix *workerIndex) availableOn(host *workerSet) (found []*worker) {
 
 	ix.refreshSets()
 	for level := levelIdleThread; level >= levelFreeSlot && found == nil; level-- {
-		ix.searchSet(host, &supply{supplyLevel: float32(level)}, func(w *worker) bool {
+		ix.searchSet(host, &resourceVector{dimLevel: float32(level)}, func(w *worker) bool {
 			found = append(found, w)
 			return len(found) < maxComparedIdle
 		})
@@ -183,9 +183,9 @@ func (ix *workerIndex) availableOn(host *workerSet) (found []*worker) {
 	return found
 }
 
-// patience returns how many seconds t should wait near its inputs rather than move them. It is 0 if
+// localityWait returns how many seconds t should wait near its inputs rather than move them. It is 0 if
 // they are too small to matter. Inputs with many dependents do not count, since one copy serves them all.
-func (p *placement) patience(t *task) float64 {
+func (p *placement) localityWait(t *task) float64 {
 	var total, largest int64
 	users := 1
 	for i := range t.dependencies {
@@ -230,12 +230,12 @@ func (p *placement) backlogSeconds(w *worker) float64 {
 	sum := 0.0
 	for _, t := range sample {
 		if !t.is(flagSeceded) {
-			sum += t.work(t.prefix.typicalSeconds())
+			sum += t.threadSeconds(t.prefix.typicalSeconds())
 		}
 	}
 
 	sum *= float64(len(w.processing)) / float64(len(sample))
-	return sum/float64(w.nthreads) + p.event.now.Sub(w.line.lastProgress).Seconds()
+	return sum/float64(w.nthreads) + p.event.now.Sub(w.backlog.lastProgress).Seconds()
 }
 
 // workerOnInputHost returns the worker on which t should wait so that its inputs stay on their host, or nil.
@@ -244,8 +244,8 @@ func (p *placement) workerOnInputHost(t *task) *worker {
 		return nil
 	}
 
-	patience := p.patience(t)
-	if patience == 0 {
+	localityWait := p.localityWait(t)
+	if localityWait == 0 {
 		return nil
 	}
 
@@ -260,7 +260,7 @@ func (p *placement) workerOnInputHost(t *task) *worker {
 		for _, w := range workers {
 			own := &w.index.host.inputs
 			holdsNearlyAsMuch := own.decisionID == p.decisionID && own.nbytes >= host.inputs.nbytes/4*3
-			if holdsNearlyAsMuch && w.acceptsTasks() && !w.line.overdue && t.restrictions.prefers(w) && p.canQueueOn(t, w) {
+			if holdsNearlyAsMuch && w.acceptsTasks() && !w.backlog.overdue && t.restrictions.prefers(w) && p.canQueueOn(t, w) {
 				c.compare(w)
 			}
 		}
@@ -273,7 +273,7 @@ func (p *placement) workerOnInputHost(t *task) *worker {
 	// A move gains nothing while the other workers can start tasks that need no transfer.
 	next := t.restrictions.queue.peek()
 	othersHaveWork := next != nil && p.hasNeighbors(next) && p.config.WorkStealing
-	if othersHaveWork || p.backlogSeconds(c.best) <= patience {
+	if othersHaveWork || p.backlogSeconds(c.best) <= localityWait {
 		return c.best
 	}
 	return nil

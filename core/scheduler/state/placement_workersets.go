@@ -16,7 +16,7 @@ type workerSets struct {
 	bySelector map[selector]*workerSet
 	hosts      int       // number of sets of the kind onHost
 	stale      []*worker // see markChanged
-	start      time.Time // origin of supplyDeadline
+	start      time.Time // origin of dimDeadline
 }
 
 // selector names a property of workers.
@@ -41,7 +41,7 @@ const (
 	pythonDedicated
 )
 
-// workerSet holds the workers that have a property, in no particular order.
+// workerNames holds the workers that have a property, in no particular order.
 type workerSet struct {
 	selector
 	members []*membership
@@ -50,7 +50,7 @@ type workerSet struct {
 
 	// trees holds the members' supplies by load level and position. In a single tree, an idle worker and
 	// a busy one with free memory would look like a match. It is nil until the set is large and is searched.
-	trees []supplyTree
+	trees []resourceTree
 }
 
 // membership links a worker to one of its sets.
@@ -144,14 +144,14 @@ func (ix *workerIndex) updateLeaf(m *membership) {
 
 	tree := &m.set.trees[m.level]
 	if *tree == nil {
-		*tree = make(supplyTree, 2<<bits.Len(uint(len(m.set.members))))
+		*tree = make(resourceTree, 2<<bits.Len(uint(len(m.set.members))))
 	}
-	tree.set(m.position, ix.supplyOf(m.worker, m.set.selector))
+	tree.set(m.position, ix.offeredBy(m.worker, m.set.selector))
 }
 
 func (m *membership) clearLeaf() {
 	if m.set.trees != nil && m.set.trees[m.level] != nil {
-		m.set.trees[m.level].set(m.position, supply{})
+		m.set.trees[m.level].set(m.position, resourceVector{})
 	}
 }
 
@@ -169,7 +169,7 @@ func (ix *workerIndex) joinSets(w *worker) {
 
 		w.index.memberships[i] = membership{worker: w, set: set, position: len(set.members)}
 		set.members = append(set.members, &w.index.memberships[i])
-		if slices.ContainsFunc(set.trees, func(t supplyTree) bool { return t != nil && t.leaves() < len(set.members) }) {
+		if slices.ContainsFunc(set.trees, func(t resourceTree) bool { return t != nil && t.leaves() < len(set.members) }) {
 			set.trees = nil
 		}
 
@@ -223,12 +223,12 @@ func (ix *workerIndex) count(s selector) int {
 
 // searchSet yields the members whose supply covers need, in a large set by descending load level. It
 // reports whether the caller wants more.
-func (ix *workerIndex) searchSet(set *workerSet, need *supply, yield func(*worker) bool) bool {
+func (ix *workerIndex) searchSet(set *workerSet, need *resourceVector, yield func(*worker) bool) bool {
 	if len(set.members) <= maxComparedWorkers {
 		set.cursor++
 		for i := range set.members {
 			w := set.members[(set.cursor+i)%len(set.members)].worker
-			has := ix.supplyOf(w, set.selector)
+			has := ix.offeredBy(w, set.selector)
 			if has.covers(need) && !yield(w) {
 				return false
 			}
@@ -237,7 +237,7 @@ func (ix *workerIndex) searchSet(set *workerSet, need *supply, yield func(*worke
 	}
 
 	if set.trees == nil {
-		set.trees = make([]supplyTree, levelIdleThread+1)
+		set.trees = make([]resourceTree, levelIdleThread+1)
 		for _, m := range set.members {
 			ix.updateLeaf(m)
 		}
@@ -251,7 +251,7 @@ func (ix *workerIndex) searchSet(set *workerSet, need *supply, yield func(*worke
 	return true
 }
 
-func (set *workerSet) searchTree(tree supplyTree, need *supply, yield func(*worker) bool) bool {
+func (set *workerSet) searchTree(tree resourceTree, need *resourceVector, yield func(*worker) bool) bool {
 	start := set.cursor
 	for _, span := range [...][2]int{{start, len(set.members)}, {0, start}} {
 		for i := tree.next(span[0], need); i >= 0 && i < span[1]; i = tree.next(i+1, need) {
@@ -289,7 +289,7 @@ func (ix *workerIndex) checkSets(report reportFunc) {
 			}
 
 			tree := m.set.trees[w.loadLevel()]
-			if tree == nil || tree[tree.leaves()+m.position] != ix.supplyOf(w, m.set.selector) {
+			if tree == nil || tree[tree.leaves()+m.position] != ix.offeredBy(w, m.set.selector) {
 				report("outdated supply of "+w.address, "")
 			}
 		}

@@ -287,28 +287,28 @@ func (p *workerPool) runsSameTasks(o *workerPool) bool {
 		a.PythonStart == b.PythonStart && slices.Equal(a.Runtimes, b.Runtimes) && maps.Equal(a.Resources, b.Resources)
 }
 
-// mayRun reports whether a new worker from the pool could run tasks with restrictions l.
-func (p *workerPool) mayRun(l *restrictions) bool { return p.Maximum > 0 && p.suits(l) }
+// mayRun reports whether a new worker from the pool could run tasks with restrictions rs.
+func (p *workerPool) mayRun(rs *restrictions) bool { return p.Maximum > 0 && p.suits(rs) }
 
 // suits is like mayRun, but also applies to a pool that starts no workers at present.
-func (p *workerPool) suits(l *restrictions) bool {
-	if l.skipsStandby(p.next) {
+func (p *workerPool) suits(rs *restrictions) bool {
+	if rs.skipsStandby(p.next) {
 		return false
 	}
-	return l.seconds <= p.next.secondsLeft && l.selects(p.next) && p.maySupportPythonOf(l) &&
-		(p.newest == nil || l.fitsPlatform(p.next))
+	return rs.timeLimit <= p.next.secondsLeft && rs.selects(p.next) && p.maySupportPythonOf(rs) &&
+		(p.newest == nil || rs.fitsPlatform(p.next))
 }
 
-// maySupportPythonOf is like maySupport for the runtime of l. A new worker is unbound, but is
+// maySupportPythonOf is like maySupport for the runtime of rs. A new worker is unbound, but is
 // assumed to reject a Python version or environment that all of the pool's workers reject.
-func (p *workerPool) maySupportPythonOf(l *restrictions) bool {
-	if l.environment == nil {
-		return p.maySupport(l.runtime)
+func (p *workerPool) maySupportPythonOf(rs *restrictions) bool {
+	if rs.environment == nil {
+		return p.maySupport(rs.runtime)
 	}
 
 	_, lacksOwnPython := p.withdrawn[pythonRuntime]
-	accepted := len(p.members) == 0 || slices.ContainsFunc(p.members, func(w *worker) bool { return !l.rulesOut(w) })
-	return accepted && (p.maySupport(l.runtime) || (lacksOwnPython && l.environment.isSent()))
+	accepted := len(p.members) == 0 || slices.ContainsFunc(p.members, func(w *worker) bool { return !rs.rulesOut(w) })
+	return accepted && (p.maySupport(rs.runtime) || (lacksOwnPython && rs.environment.isSent()))
 }
 
 func (p *workerPool) describe() string {
@@ -318,11 +318,11 @@ func (p *workerPool) describe() string {
 	return " in pool " + p.Name
 }
 
-// taskConcurrency returns the number of tasks with restrictions l that one worker can run
+// taskConcurrency returns the number of tasks with restrictions rs that one worker can run
 // concurrently.
-func (p *workerPool) taskConcurrency(l *restrictions) float64 {
+func (p *workerPool) taskConcurrency(rs *restrictions) float64 {
 	n := float64(p.next.nthreads)
-	for r, need := range l.resources {
+	for r, need := range rs.resources {
 		n = min(n, math.Floor(p.next.offers(r)/need+1e-9))
 	}
 	return max(n, 1)

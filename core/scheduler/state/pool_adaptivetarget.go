@@ -37,7 +37,7 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 		duration = DefaultTargetDuration
 	}
 
-	m.countBacklogs()
+	m.countBatchBacklogs()
 	n := len(m.workers.list)
 	target := max(m.scaling.targetByWork(duration.Seconds()), m.scaling.targetByMemory())
 	target = max(target, m.scaling.countEnvironments(m.workers.list, func(*restrictions) bool { return true }))
@@ -54,8 +54,8 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 // at the threads that the tasks can use.
 func (s *scaling) targetByWork(duration float64) int {
 	ready := s.tasks.counts[Queued] + s.tasks.counts[NoWorker]
-	for _, l := range s.placement.restrictions {
-		ready += l.backlog
+	for _, rs := range s.placement.restrictions {
+		ready += rs.batchBacklog
 	}
 
 	work := s.workers.occupancy() + s.waitingWork(ready)
@@ -65,8 +65,8 @@ func (s *scaling) targetByWork(duration float64) int {
 	}
 
 	most := ready + s.tasks.counts[Processing]
-	for _, l := range s.placement.restrictions {
-		most += (l.queue.length + l.unrunnable + l.backlog) * (l.threads - 1)
+	for _, rs := range s.placement.restrictions {
+		most += (rs.queue.length + rs.unrunnable + rs.batchBacklog) * (rs.threads - 1)
 	}
 
 	for _, w := range s.workers.list {
@@ -90,13 +90,13 @@ func (s *scaling) waitingWork(ready int) float64 {
 	sampled := 0
 	sum := 0.0
 	sample := func(t *task) bool {
-		sum += t.work(s.placement.estimateSeconds(t))
+		sum += t.threadSeconds(s.placement.estimateSeconds(t))
 		sampled++
 		return sampled < maxSampledTasks
 	}
-	for _, l := range s.placement.queues {
+	for _, rs := range s.placement.queues {
 		if sampled < maxSampledTasks {
-			l.queue.eachWhile(sample)
+			rs.queue.eachWhile(sample)
 		}
 	}
 

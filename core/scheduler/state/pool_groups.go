@@ -23,8 +23,8 @@ func GroupName(digest [32]byte) string { return fmt.Sprintf("batches-%x", digest
 func GroupOf(name string) string { return groupPrefix().FindString(name) }
 
 // fitsGroup keeps a batch's tasks in its own pools.
-func (l *restrictions) fitsGroup(w *worker) bool {
-	return l.group == w.group || w.servesAllGroups || !l.isBatch()
+func (rs *restrictions) fitsGroup(w *worker) bool {
+	return rs.group == w.group || w.servesAllGroups || !rs.isBatch()
 }
 
 // assignGroup sets the group of a connected worker. One that the user has added by hand runs every
@@ -69,18 +69,18 @@ func (e SetGroupProblem) apply(m *Machine) {
 // GroupCapacity returns how many tasks with the given needs the group's workers can run at a time,
 // once its pools have grown to their maximum. It returns +Inf if that is not known yet.
 func (m *Machine) GroupCapacity(group string, needs wire.Resources) (tasks float64) {
-	l := &restrictions{program: batchProgram, group: group}
-	l.setNeeds(needs)
+	rs := &restrictions{program: batchProgram, group: group}
+	rs.setNeeds(needs)
 
 	known := false
 	add := func(w *worker, count int) {
-		if count == 0 || !l.fitsGroup(w) {
+		if count == 0 || !rs.fitsGroup(w) {
 			return
 		}
 		known = true
 
 		n := float64(w.registration.NThreads)
-		for name, need := range l.resources {
+		for name, need := range rs.resources {
 			n = min(n, math.Floor(w.offers(name)/need+1e-9))
 		}
 		tasks += n * float64(count)
@@ -104,9 +104,9 @@ func (m *Machine) GroupCapacity(group string, needs wire.Resources) (tasks float
 // LegacyWorkerWith returns the name of a worker in the group that has more than the given amount of
 // a resource, and whose release predates the assignment of GPUs. It returns "" if there is none.
 func (m *Machine) LegacyWorkerWith(group, resource string, amount float64) string {
-	l := &restrictions{program: batchProgram, group: group}
+	rs := &restrictions{program: batchProgram, group: group}
 	for _, w := range m.workers.list {
-		if r := &w.registration; l.fitsGroup(w) && r.RunsBatches && !r.ReportsStarts && w.offers(resource) > amount {
+		if r := &w.registration; rs.fitsGroup(w) && r.RunsBatches && !r.ReportsStarts && w.offers(resource) > amount {
 			return r.Name
 		}
 	}

@@ -66,21 +66,21 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 		m.addInterruptedRuns(p, &loads[i])
 	}
 
-	m.countBacklogs()
-	kinds := m.scaling.waitingGroups()
+	m.countBatchBacklogs()
+	groups := m.scaling.waitingGroups()
 	for i, p := range m.workers.pools {
-		m.scaling.discountExpiring(p, kinds, &loads[i])
+		m.scaling.discountExpiring(p, groups, &loads[i])
 	}
 
-	for i := range kinds {
-		if k := &kinds[i]; len(k.pools) > 0 {
-			m.scaling.divideWaiting(k, loads)
+	for i := range groups {
+		if g := &groups[i]; len(g.pools) > 0 {
+			m.scaling.divideWaiting(g, loads)
 		}
 	}
 
 	for i, p := range m.workers.pools {
-		isFirstChoice := func(l *restrictions) bool {
-			return slices.IndexFunc(m.workers.pools, func(o *workerPool) bool { return o.mayRun(l) }) == i
+		isFirstChoice := func(rs *restrictions) bool {
+			return slices.IndexFunc(m.workers.pools, func(o *workerPool) bool { return o.mayRun(rs) }) == i
 		}
 		if n := m.scaling.countEnvironments(p.members, isFirstChoice); n > 1 {
 			loads[i].Workers = max(loads[i].Workers, float64(n))
@@ -88,7 +88,7 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 		m.addRetries(p, &loads[i])
 	}
 
-	if text := m.scaling.describeUnsuited(kinds); text != "" {
+	if text := m.scaling.describeUnsuited(groups); text != "" {
 		for i := range loads {
 			loads[i].Unsuited = text
 		}
@@ -127,17 +127,17 @@ func (m *Machine) addInterruptedRuns(p *workerPool, load *PoolLoad) {
 // discountExpiring finds the pool's workers that lack only the time for waiting tasks, or were
 // adopted and are too small for them. Such a worker is replaced if it is idle, and otherwise
 // counts as fully used.
-func (s *scaling) discountExpiring(p *workerPool, kinds []waitingGroup, load *PoolLoad) {
+func (s *scaling) discountExpiring(p *workerPool, groups []waitingGroup, load *PoolLoad) {
 	closable := setOf(load.Closable)
 	adopted := setOf(p.Adopted)
 
 	for _, name := range p.Workers {
 		w := s.workers.byName[name]
-		needsNew := func(k waitingGroup) bool {
-			l := k.restrictions
-			return (l.seconds > w.secondsLeft || (!l.hasResources(w) && adopted[name])) && p.mayRun(l)
+		needsNew := func(g waitingGroup) bool {
+			rs := g.restrictions
+			return (rs.timeLimit > w.secondsLeft || (!rs.hasResources(w) && adopted[name])) && p.mayRun(rs)
 		}
-		if w == nil || !w.isStaying() || !slices.ContainsFunc(kinds, needsNew) {
+		if w == nil || !w.isStaying() || !slices.ContainsFunc(groups, needsNew) {
 			continue
 		}
 
@@ -277,7 +277,7 @@ type waitingGroup struct {
 // waitingGroups groups the tasks that are waiting for a worker by their restrictions.
 // Groups with the fewest eligible pools come first, because the rest have more
 // alternatives.
-func (s *scaling) waitingGroups() (kinds []waitingGroup) {
+func (s *scaling) waitingGroups() (groups []waitingGroup) {
 	byRestrictions := map[*restrictions]*meanSeconds{}
 	sample := func(t *task) bool {
 		mean := byRestrictions[t.restrictions]
@@ -291,8 +291,8 @@ func (s *scaling) waitingGroups() (kinds []waitingGroup) {
 		return mean.count < maxSampledTasks
 	}
 
-	for _, l := range s.placement.queues {
-		l.queue.eachWhile(sample)
+	for _, rs := range s.placement.queues {
+		rs.queue.eachWhile(sample)
 	}
 
 	looked := 0
@@ -302,25 +302,25 @@ func (s *scaling) waitingGroups() (kinds []waitingGroup) {
 		return looked < 100*maxSampledTasks
 	})
 
-	for l, mean := range byRestrictions {
-		k := waitingGroup{
-			restrictions: l,
-			tasks:        l.queue.length + l.unrunnable + l.backlog,
+	for rs, mean := range byRestrictions {
+		g := waitingGroup{
+			restrictions: rs,
+			tasks:        rs.queue.length + rs.unrunnable + rs.batchBacklog,
 			seconds:      mean.sum / float64(mean.count),
 		}
 		for i, p := range s.workers.pools {
-			if p.mayRun(l) {
-				k.pools = append(k.pools, i)
+			if p.mayRun(rs) {
+				g.pools = append(g.pools, i)
 			}
 		}
-		kinds = append(kinds, k)
+		groups = append(groups, g)
 	}
 
-	slices.SortFunc(kinds, func(a, b waitingGroup) int {
+	slices.SortFunc(groups, func(a, b waitingGroup) int {
 		return cmp.Or(cmp.Compare(len(a.pools), len(b.pools)), strings.Compare(a.id, b.id))
 	})
 
-	return kinds
+	return groups
 }
 
 type meanSeconds struct {
@@ -330,49 +330,49 @@ type meanSeconds struct {
 
 // divideWaiting distributes waiting tasks among their eligible pools. Any overflow is
 // attributed to the first pool.
-func (s *scaling) divideWaiting(k *waitingGroup, loads []PoolLoad) {
+func (s *scaling) divideWaiting(g *waitingGroup, loads []PoolLoad) {
 	for _, mayGrow := range []bool{false, true} {
-		for _, i := range k.pools {
+		for _, i := range g.pools {
 			p := s.workers.pools[i]
 			room := len(p.Workers)
 			if mayGrow {
 				room = p.Maximum
 			}
 			if free := float64(room) - loads[i].Workers; free > 0 {
-				k.countFor(p, &loads[i], int(min(free/k.workerFraction(p)+1e-9, float64(k.tasks))))
+				g.countFor(p, &loads[i], int(min(free/g.workerFraction(p)+1e-9, float64(g.tasks))))
 			}
 		}
 	}
-	k.countFor(s.workers.pools[k.pools[0]], &loads[k.pools[0]], k.tasks)
+	g.countFor(s.workers.pools[g.pools[0]], &loads[g.pools[0]], g.tasks)
 }
 
 // workerFraction returns the fraction of a worker needed to finish one task within the
 // target duration.
-func (k *waitingGroup) workerFraction(p *workerPool) float64 {
-	return max(min(k.seconds/p.targetSeconds(), 1), 1e-9) / p.taskConcurrency(k.restrictions)
+func (g *waitingGroup) workerFraction(p *workerPool) float64 {
+	return max(min(g.seconds/p.targetSeconds(), 1), 1e-9) / p.taskConcurrency(g.restrictions)
 }
 
-// countFor moves n tasks from k to the load of pool p.
-func (k *waitingGroup) countFor(p *workerPool, load *PoolLoad, n int) {
-	k.tasks -= n
+// countFor moves n tasks from g to the load of pool p.
+func (g *waitingGroup) countFor(p *workerPool, load *PoolLoad, n int) {
+	g.tasks -= n
 	load.Waiting += n
-	load.Workers += float64(n) * k.workerFraction(p)
-	load.Seconds += float64(n) * k.seconds / p.taskConcurrency(k.restrictions)
+	load.Workers += float64(n) * g.workerFraction(p)
+	load.Seconds += float64(n) * g.seconds / p.taskConcurrency(g.restrictions)
 }
 
 // describeUnsuited describes the first group of tasks that no pool can run.
-func (s *scaling) describeUnsuited(kinds []waitingGroup) string {
-	for _, k := range kinds {
-		if len(k.pools) == 0 && k.tasks > 0 {
+func (s *scaling) describeUnsuited(groups []waitingGroup) string {
+	for _, g := range groups {
+		if len(g.pools) == 0 && g.tasks > 0 {
 			var next []*worker
 			for _, p := range s.workers.pools {
 				next = append(next, p.next)
 			}
 
-			if shortage := k.describeShortage(next); shortage != "" {
-				return k.needs() + ", but " + shortage
+			if shortage := g.describeShortage(next); shortage != "" {
+				return g.describeRequirements() + ", but " + shortage
 			}
-			return k.needs()
+			return g.describeRequirements()
 		}
 	}
 	return ""

@@ -21,18 +21,18 @@ type environmentIndex struct {
 	byID     map[string]*environment
 	requests map[int64]*restrictions // see RequestEnvironment
 	switches []*environmentSwitch
-	changed  bool // reviewEnvironments must run at the end of the event
+	changed  bool // reconcileEnvironments must run at the end of the event
 }
 
 // environment is a set of code and packages in which Python tasks run.
 type environment struct {
-	id       string            // an ID, or wire.OwnEnvironment
-	users    int               // number of restrictions and requests
-	refusals map[string]string // why workers cannot use it, by lineageID; kept while it has users
-	refused  clock.Time        // since when it has had refusals and no worker
-	evicted  bool              // it has lost a worker to a switch
-	waiting  clock.Time        // since when some of its tasks have had no worker; zero if all have one
-	warned   clock.Time        // when its clients were last told why
+	id           string            // an ID, or wire.OwnEnvironment
+	users        int               // number of restrictions and requests
+	refusals     map[string]string // why workers cannot use it, by lineageID; kept while it has users
+	refusedSince clock.Time        // since when it has had refusals and no worker
+	evicted      bool              // it has lost a worker to a switch
+	waitingSince clock.Time        // since when some of its tasks have had no worker; zero if all have one
+	lastWarning  clock.Time        // when its clients were last told why
 }
 
 func (e *environment) isSent() bool { return e != nil && e.id != wire.OwnEnvironment }
@@ -64,12 +64,12 @@ func (ix *environmentIndex) anySent() bool {
 	return len(ix.byID) > 1 || (len(ix.byID) == 1 && ix.byID[wire.OwnEnvironment] == nil)
 }
 
-// use makes l, the restrictions of Python tasks, a user of its program's environment.
-func (ix *environmentIndex) use(l *restrictions) {
-	python, _ := wire.ParsePythonProgram(l.program)
-	l.pythonVersion = python.Version
-	l.environment = ix.get(python.Binding())
-	l.environment.users++
+// use makes rs, the restrictions of Python tasks, a user of its program's environment.
+func (ix *environmentIndex) use(rs *restrictions) {
+	python, _ := wire.ParsePythonProgram(rs.program)
+	rs.pythonVersion = python.Version
+	rs.environment = ix.get(python.Binding())
+	rs.environment.users++
 }
 
 // release undoes environmentIndex.use. e may be nil.
@@ -85,9 +85,9 @@ func (e *environment) release() {
 }
 
 // sentID returns the ID of the environment that the tasks' client sent, or "".
-func (l *restrictions) sentID() string {
-	if l.environment.isSent() {
-		return l.environment.id
+func (rs *restrictions) sentID() string {
+	if rs.environment.isSent() {
+		return rs.environment.id
 	}
 	return ""
 }
@@ -96,39 +96,39 @@ func (l *restrictions) sentID() string {
 func (w *worker) lineageID() string { return cmp.Or(w.registration.Nanny, w.address) }
 
 // fitsPython reports whether w's Python process can run the tasks without a switch.
-func (l *restrictions) fitsPython(w *worker) bool {
-	if l.environment == nil {
+func (rs *restrictions) fitsPython(w *worker) bool {
+	if rs.environment == nil {
 		return true
 	}
 
 	binding := w.registration.Binding
-	return (binding == l.environment.id || binding == "") && !l.rulesOut(w)
+	return (binding == rs.environment.id || binding == "") && !rs.rulesOut(w)
 }
 
 // rulesOut reports whether w cannot run the Python tasks whatever it is bound to.
-func (l *restrictions) rulesOut(w *worker) bool {
-	e := l.environment
+func (rs *restrictions) rulesOut(w *worker) bool {
+	e := rs.environment
 	if len(e.refusals) > 0 && e.refusals[w.lineageID()] != "" {
 		return true
 	}
 	if e.isSent() { // it may bring an interpreter, so only the worker can judge the version
 		return !w.registration.Environments
 	}
-	return w.python.ownVersion != l.pythonVersion && w.python.ownVersion != "" && l.pythonVersion != ""
+	return w.python.ownVersion != rs.pythonVersion && w.python.ownVersion != "" && rs.pythonVersion != ""
 }
 
 // allowsApartFromPython is like allows for Python tasks, but ignores everything that fitsPython checks.
-func (l *restrictions) allowsApartFromPython(w *worker) bool {
-	offersPython := w.supportsRuntime(pythonRuntime) || (l.environment.isSent() && w.hasWithdrawn(pythonRuntime))
-	return offersPython && l.seconds <= w.secondsLeft && l.selects(w) && !l.skipsStandby(w)
+func (rs *restrictions) allowsApartFromPython(w *worker) bool {
+	offersPython := w.supportsRuntime(pythonRuntime) || (rs.environment.isSent() && w.hasWithdrawn(pythonRuntime))
+	return offersPython && rs.timeLimit <= w.secondsLeft && rs.selects(w) && !rs.skipsStandby(w)
 }
 
 // allowsAfterSwitch reports whether w's successor could run the tasks.
-func (l *restrictions) allowsAfterSwitch(w *worker) bool {
-	if l.environment == nil {
-		return l.allows(w)
+func (rs *restrictions) allowsAfterSwitch(w *worker) bool {
+	if rs.environment == nil {
+		return rs.allows(w)
 	}
-	return l.allowsApartFromPython(w) && !l.rulesOut(w)
+	return rs.allowsApartFromPython(w) && !rs.rulesOut(w)
 }
 
 // bind binds an unbound worker. Other environments lose it, which is handled at the end of the event.
@@ -145,8 +145,8 @@ func (p *placement) bind(w *worker, e *environment) {
 	p.environments.changed = p.environments.changed || p.environments.anySent()
 }
 
-// noteFirstPythonTask starts a binding's time on a worker anew, since that task has paid for the imports.
-func (m *Machine) noteFirstPythonTask(t *task, w *worker) {
+// recordFirstPythonTask starts a binding's time on a worker anew, since that task has paid for the imports.
+func (m *Machine) recordFirstPythonTask(t *task, w *worker) {
 	if !w.python.hasRun && t.restrictions != nil && t.restrictions.environment != nil {
 		w.python.hasRun = true
 		w.python.boundAt = m.event.now
@@ -191,8 +191,8 @@ func (m *Machine) expireRefusals() {
 	for id, e := range m.placement.environments.byID {
 		isStuck := len(e.refusals) > 0 && m.workers.count(selector{hasBinding, id}) == 0
 
-		e.refused = since(isStuck, e.refused, m.event.now)
-		if isStuck && m.event.now.Sub(e.refused) >= refusalTime {
+		e.refusedSince = trueSince(isStuck, e.refusedSince, m.event.now)
+		if isStuck && m.event.now.Sub(e.refusedSince) >= refusalTime {
 			e.refusals = nil
 			m.placement.workersChanged()
 		}
@@ -269,29 +269,29 @@ func (t *task) fitsPython(w *worker) bool {
 }
 
 // mayGetWorker reports whether some worker could run the tasks after a switch.
-func (p *placement) mayGetWorker(l *restrictions) bool {
+func (p *placement) mayGetWorker(rs *restrictions) bool {
 	if !p.environments.anySent() {
 		return false
 	}
 
 	return slices.ContainsFunc(p.environments.switches, func(s *environmentSwitch) bool {
-		return s.requested() && l.allowsAfterSwitch(s.worker)
-	}) || anyOf(p.workers.selected(l), func(w *worker) bool {
-		return !l.allows(w) && l.allowsAfterSwitch(w)
+		return s.requested() && rs.allowsAfterSwitch(s.worker)
+	}) || anyOf(p.workers.selected(rs), func(w *worker) bool {
+		return !rs.allows(w) && rs.allowsAfterSwitch(w)
 	})
 }
 
 // findRejection explains why the workers that meet the other restrictions of some Python tasks
 // cannot run them. It returns "" if there are no such workers, or if a pool's may be about to join.
-func (p *placement) findRejection(l *restrictions) string {
-	if l.environment == nil {
+func (p *placement) findRejection(rs *restrictions) string {
+	if rs.environment == nil {
 		return ""
 	}
 
 	var example *worker
 	count := 0
-	for w := range p.workers.selected(l) {
-		if !l.allowsApartFromPython(w) || !l.rulesOut(w) {
+	for w := range p.workers.selected(rs) {
+		if !rs.allowsApartFromPython(w) || !rs.rulesOut(w) {
 			continue
 		}
 
@@ -302,28 +302,28 @@ func (p *placement) findRejection(l *restrictions) string {
 	}
 
 	starting := slices.ContainsFunc(p.workers.pools, func(pool *workerPool) bool {
-		return l.selects(pool.next) && len(pool.members) < len(pool.Workers)
+		return rs.selects(pool.next) && len(pool.members) < len(pool.Workers)
 	})
 	if count == 0 || (starting && p.event.now.Sub(p.workers.lastJoin) < rejoinTimeout) {
 		return ""
 	}
 
 	if count > 1 {
-		return fmt.Sprintf("none of the %d eligible workers can; for example, %s", count, l.describeRejection(example))
+		return fmt.Sprintf("none of the %d eligible workers can; for example, %s", count, rs.describeRejection(example))
 	}
-	return l.describeRejection(example)
+	return rs.describeRejection(example)
 }
 
 // describeRejection explains the result of rulesOut, and names the fix.
-func (l *restrictions) describeRejection(w *worker) string {
+func (rs *restrictions) describeRejection(w *worker) string {
 	name := w.registration.Name
-	switch refusal := l.environment.refusals[w.lineageID()]; {
+	switch refusal := rs.environment.refusals[w.lineageID()]; {
 	case refusal != "":
-		return fmt.Sprintf("worker %s cannot use %s: %s", name, DescribeEnvironment(l.environment.id), refusal)
-	case !l.environment.isSent():
+		return fmt.Sprintf("worker %s cannot use %s: %s", name, DescribeEnvironment(rs.environment.id), refusal)
+	case !rs.environment.isSent():
 		return fmt.Sprintf(`this program runs Python %s, but worker %s runs Python %s and cannot run its functions; `+
 			`use the same version on both, or send this program's Python with gdask.Client(..., send="environment")`,
-			l.pythonVersion, name, w.python.ownVersion)
+			rs.pythonVersion, name, w.python.ownVersion)
 	case w.isDaskWorker():
 		return fmt.Sprintf("worker %s is a Dask worker, which cannot receive a client's code or packages; "+
 			"start workers with `gdask worker`, or connect without send", name)
@@ -353,15 +353,15 @@ func (e RequestEnvironment) apply(m *Machine) {
 	p := &m.placement
 	FinishEnvironmentRequest{ID: e.ID}.apply(m)
 
-	l := &restrictions{id: fmt.Sprint("request ", e.ID), runtime: pythonRuntime, program: e.Program.String(), workers: e.Workers}
-	l.setNeeds(nil)
-	p.environments.use(l)
-	l.needsDedicated = len(e.Workers) == 0 && p.workers.needsDedicated(l)
-	p.environments.requests[e.ID] = l
+	rs := &restrictions{id: fmt.Sprint("request ", e.ID), runtime: pythonRuntime, program: e.Program.String(), workers: e.Workers}
+	rs.setNeeds(nil)
+	p.environments.use(rs)
+	rs.needsDedicated = len(e.Workers) == 0 && p.workers.needsDedicated(rs)
+	p.environments.requests[e.ID] = rs
 
 	for _, w := range p.workers.list {
-		if l.allows(w) {
-			p.bind(w, l.environment)
+		if rs.allows(w) {
+			p.bind(w, rs.environment)
 		}
 	}
 	p.environments.changed = true
@@ -372,19 +372,19 @@ type FinishEnvironmentRequest struct{ ID int64 }
 
 func (e FinishEnvironmentRequest) apply(m *Machine) {
 	ix := &m.placement.environments
-	l := ix.requests[e.ID]
-	if l == nil {
+	rs := ix.requests[e.ID]
+	if rs == nil {
 		return
 	}
 
 	for _, w := range m.workers.list {
-		if l.allows(w) {
+		if rs.allows(w) {
 			w.python.lastUsed = m.event.now
 		}
 	}
 
 	delete(ix.requests, e.ID)
-	l.environment.release()
+	rs.environment.release()
 	ix.changed = true
 }
 
@@ -392,13 +392,13 @@ func (e FinishEnvironmentRequest) apply(m *Machine) {
 // If there are none, reason says why, and final whether waiting is pointless.
 func (m *Machine) EnvironmentRequest(id int64) (workers []string, reason string, final bool) {
 	p := &m.placement
-	l := p.environments.requests[id]
-	if l == nil {
+	rs := p.environments.requests[id]
+	if rs == nil {
 		return nil, "the request has finished", true
 	}
 
 	for _, w := range p.workers.list {
-		if l.allows(w) && w.drain.replacement == noReplacement && w.drain.predecessor == nil {
+		if rs.allows(w) && w.drain.replacement == noReplacement && w.drain.predecessor == nil {
 			workers = append(workers, w.address)
 		}
 	}
@@ -406,11 +406,11 @@ func (m *Machine) EnvironmentRequest(id int64) (workers []string, reason string,
 	switch {
 	case len(workers) > 0:
 		return workers, "", false
-	case p.mayGetWorker(l):
-		obstacle, reason := m.explainWait(l)
+	case p.mayGetWorker(rs):
+		obstacle, reason := m.explainWait(rs)
 		return nil, reason, obstacle == WaitNoNanny
 	}
-	return nil, cmp.Or(p.findRejection(l), "no eligible worker is connected"), true
+	return nil, cmp.Or(p.findRejection(rs), "no eligible worker is connected"), true
 }
 
 // Binding returns a worker's AddWorker.Binding and WorkerInfo.SwitchingTo.
@@ -432,8 +432,8 @@ func (w *worker) switchingTo() string {
 // RejectsTasks reports whether a worker's own Python has another version than some of the known tasks need.
 func (m *Machine) RejectsTasks(address string) bool {
 	w := m.workers.byAddress[address]
-	for _, l := range m.placement.restrictions {
-		if w != nil && l.environment != nil && !l.environment.isSent() && l.rulesOut(w) {
+	for _, rs := range m.placement.restrictions {
+		if w != nil && rs.environment != nil && !rs.environment.isSent() && rs.rulesOut(w) {
 			return true
 		}
 	}
@@ -468,7 +468,7 @@ func (m *Machine) hasClients(id string) bool {
 func (ix *environmentIndex) check(m *Machine, report reportFunc) {
 	for _, w := range m.workers.list {
 		for _, t := range w.processing {
-			if l := t.restrictions; l.environment != nil && (!l.fitsPython(w) || w.registration.Binding == "") {
+			if rs := t.restrictions; rs.environment != nil && (!rs.fitsPython(w) || w.registration.Binding == "") {
 				report("assigned to "+w.address+", which is not bound to its environment", t.key)
 			}
 		}
@@ -477,9 +477,9 @@ func (ix *environmentIndex) check(m *Machine, report reportFunc) {
 		}
 	}
 
-	for _, l := range m.placement.restrictions {
-		if e := l.environment; e != nil && (e.users <= 0 || ix.byID[e.id] != e) {
-			report("the environment of restrictions "+l.id+" was forgotten", "")
+	for _, rs := range m.placement.restrictions {
+		if e := rs.environment; e != nil && (e.users <= 0 || ix.byID[e.id] != e) {
+			report("the environment of restrictions "+rs.id+" was forgotten", "")
 		}
 	}
 }

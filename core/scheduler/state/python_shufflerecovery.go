@@ -85,9 +85,9 @@ func (ix *shuffleIndex) workerReturned(w *worker) {
 	}
 }
 
-// continueOn reports whether each of the barriers has a recovered run in which w
+// continuesOn reports whether each of the barriers has a recovered run in which w
 // participates. Otherwise, what w holds or runs for them belongs to a run that is over.
-func (ix *shuffleIndex) continueOn(w *worker, barriers []*task) bool {
+func (ix *shuffleIndex) continuesOn(w *worker, barriers []*task) bool {
 	return !slices.ContainsFunc(barriers, func(b *task) bool {
 		s := ix.shuffleOf(b)
 		return s == nil || s.disconnected == nil || !s.workers[w]

@@ -162,14 +162,14 @@ func (w *worker) mayJoinShuffle() bool {
 // workersFor returns the eligible workers that can run a shuffle's tasks.
 // The list is rotated for each run so that small shuffles do not all land on the same
 // worker.
-func (ix *shuffleIndex) workersFor(l *restrictions, isEligible func(*worker) bool) []string {
+func (ix *shuffleIndex) workersFor(rs *restrictions, isEligible func(*worker) bool) []string {
 	var named, others, draining []string
 	for _, w := range ix.workers.list {
 		switch {
-		case !isEligible(w) || !l.allows(w):
+		case !isEligible(w) || !rs.allows(w):
 		case w.python.switching != nil || w.drain.predecessor != nil: // a shuffle would prevent its switch
 			draining = append(draining, w.address)
-		case l.names(w):
+		case rs.names(w):
 			named = append(named, w.address)
 		default:
 			others = append(others, w.address)
@@ -276,8 +276,8 @@ func (e BindShuffleOutput) apply(m *Machine) {
 	if t == nil || t.restrictions == nil || t.rareFields().unbound != nil {
 		return
 	}
-	l := t.restrictions
-	t.rare.unbound = &workerRestriction{l.workers, l.loose}
+	rs := t.restrictions
+	t.rare.unbound = &workerRestriction{rs.workers, rs.loose}
 	m.restrictWorkers(t, []string{e.Worker}, false)
 }
 
@@ -305,34 +305,34 @@ func (ix *shuffleIndex) unbindClosed() {
 // whether it succeeded. Queuing would not help: the task can run on only one worker, and
 // leaves any other at once. Starting there keeps the outputs in priority order.
 func (p *placement) placeShuffleOutput(t *task) bool {
-	l := t.restrictions
-	if l.loose || len(l.resources) > 0 {
+	rs := t.restrictions
+	if rs.loose || len(rs.resources) > 0 {
 		return false
 	}
 
 	var best *worker
-	if len(l.workers) == 1 {
-		best = p.workers.byAddress[l.workers[0]]
+	if len(rs.workers) == 1 {
+		best = p.workers.byAddress[rs.workers[0]]
 	}
 
 	for _, e := range t.dependencies {
 		if best == nil && e.task.is(flagShuffleBarrier) {
 			if w := p.workers.byAddress[e.task.rareFields().outputWorkers.Of(t.key)]; w != nil && w.acceptsTasks() &&
-				l.allows(w) {
+				rs.allows(w) {
 				best = w
 			}
 		}
 	}
 
 	if best == nil {
-		for w := range p.workers.search(workerQuery{restrictions: l, level: levelFull, limit: maxComparedWorkers, rotates: true}) {
-			if w.acceptsTasks() && l.allows(w) && !w.isCordonedFor(t) && (best == nil || w.usedSlots()*best.nthreads < best.usedSlots()*w.nthreads) {
+		for w := range p.workers.search(workerQuery{restrictions: rs, level: levelFull, limit: maxComparedWorkers, rotates: true}) {
+			if w.acceptsTasks() && rs.allows(w) && !w.isCordonedFor(t) && (best == nil || w.usedSlots()*best.nthreads < best.usedSlots()*w.nthreads) {
 				best = w
 			}
 		}
 	}
 
-	if best == nil || !best.acceptsTasks() || !l.allows(best) {
+	if best == nil || !best.acceptsTasks() || !rs.allows(best) {
 		return false
 	}
 
@@ -461,16 +461,16 @@ func (ix *shuffleIndex) recordFailure(t *task) {
 // isBarrier reports whether t is the barrier task of a P2P shuffle.
 func (t *task) isBarrier() bool { return strings.Contains(string(t.key), barrierPrefix) }
 
-// fedBarriers appends the barriers of the shuffles whose run ID t returns. Only barrier and
+// downstreamBarriers appends the barriers of the shuffles whose run ID t returns. Only barrier and
 // transfer tasks have any.
-func (t *task) fedBarriers(barriers []*task) []*task {
+func (t *task) downstreamBarriers(barriers []*task) []*task {
 	if t.isBarrier() {
 		return append(barriers, t)
 	}
 
 	for _, e := range t.dependents {
 		if e.task.isBarrier() || e.task.fusedTask() == t {
-			barriers = e.task.fedBarriers(barriers)
+			barriers = e.task.downstreamBarriers(barriers)
 		}
 	}
 	return barriers
@@ -478,7 +478,7 @@ func (t *task) fedBarriers(barriers []*task) []*task {
 
 // barriers returns the barriers of the shuffles in which t is a transfer, barrier or output task.
 func (t *task) barriers() []*task {
-	barriers := t.fedBarriers(nil)
+	barriers := t.downstreamBarriers(nil)
 	for _, e := range t.dependencies {
 		if e.task.isBarrier() {
 			barriers = append(barriers, e.task)

@@ -15,9 +15,9 @@ import (
 
 // standbyState records the dedicated Python workers that are not connected.
 type standbyState struct {
-	active   bool       // workers that start Python on demand are on standby
-	departed []*worker  // newest last
-	awaited  clock.Time // see AwaitDedicatedPython; zero if none is awaited
+	active       bool       // workers that start Python on demand are on standby
+	departed     []*worker  // newest last
+	awaitedUntil clock.Time // see AwaitDedicatedPython; zero if none is awaited
 }
 
 // standbyProblem explains why Python tasks wait although workers could start Python.
@@ -32,8 +32,8 @@ func (w *worker) isDedicatedToPython() bool {
 }
 
 // skipsStandby reports whether the tasks must not run on w because it is on standby.
-func (l *restrictions) skipsStandby(w *worker) bool {
-	return l.needsDedicated && w.registration.PythonStart == wire.PythonOnDemand
+func (rs *restrictions) skipsStandby(w *worker) bool {
+	return rs.needsDedicated && w.registration.PythonStart == wire.PythonOnDemand
 }
 
 // remember records a worker that left.
@@ -48,23 +48,23 @@ func (s *standbyState) remember(w *worker) {
 	s.departed = append(s.departed, w)
 }
 
-// anyDedicated reports whether a connected, departed or upcoming dedicated worker that l selects matches.
-func (ix *workerIndex) anyDedicated(l *restrictions, matches func(*worker) bool) bool {
-	counts := func(w *worker) bool { return w.isDedicatedToPython() && matches(w) && l.selects(w) }
-	return anyOf(ix.search(workerQuery{restrictions: l, onlySelects: true, dedicated: true}), counts) ||
+// anyDedicated reports whether a connected, departed or upcoming dedicated worker that rs selects matches.
+func (ix *workerIndex) anyDedicated(rs *restrictions, matches func(*worker) bool) bool {
+	counts := func(w *worker) bool { return w.isDedicatedToPython() && matches(w) && rs.selects(w) }
+	return anyOf(ix.search(workerQuery{restrictions: rs, onlySelects: true, dedicated: true}), counts) ||
 		slices.ContainsFunc(ix.standby.departed, counts) ||
 		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return counts(p.next) })
 }
 
 // needsDedicated computes restrictions.needsDedicated.
-func (ix *workerIndex) needsDedicated(l *restrictions) bool {
-	if !ix.standby.active || l.runtime != pythonRuntime {
+func (ix *workerIndex) needsDedicated(rs *restrictions) bool {
+	if !ix.standby.active || rs.runtime != pythonRuntime {
 		return false
 	}
-	if l.environment.isSent() { // their interpreter and modules are of no use if they cannot receive it
-		return ix.anyDedicated(l, func(w *worker) bool { return w.registration.Environments })
+	if rs.environment.isSent() { // their interpreter and modules are of no use if they cannot receive it
+		return ix.anyDedicated(rs, func(w *worker) bool { return w.registration.Environments })
 	}
-	return l.isFree() || ix.anyDedicated(l, func(*worker) bool { return true })
+	return rs.isUnrestricted() || ix.anyDedicated(rs, func(*worker) bool { return true })
 }
 
 // updateStandby must be called whenever the workers change. It reports whether standby began or ended.
@@ -81,14 +81,14 @@ func (p *placement) updateStandby() (changed bool) {
 
 	ix.standby.active = active
 	p.output.StandbyChanged = true
-	for _, l := range p.restrictions {
-		l.needsDedicated = false // until the review that follows
+	for _, rs := range p.restrictions {
+		rs.needsDedicated = false // until the review that follows
 	}
 	return true
 }
 
 func (ix *workerIndex) expectsDedicated() bool {
-	return !ix.standby.awaited.IsZero() || len(ix.standby.departed) > 0 || ix.count(selector{kind: pythonDedicated}) > 0 ||
+	return !ix.standby.awaitedUntil.IsZero() || len(ix.standby.departed) > 0 || ix.count(selector{kind: pythonDedicated}) > 0 ||
 		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.next.isDedicatedToPython() })
 }
 
@@ -97,7 +97,7 @@ func (ix *workerIndex) expectsDedicated() bool {
 type AwaitDedicatedPython struct{}
 
 func (AwaitDedicatedPython) apply(m *Machine) {
-	m.workers.standby.awaited = m.event.now.Add(rejoinTimeout)
+	m.workers.standby.awaitedUntil = m.event.now.Add(rejoinTimeout)
 	m.placement.workersChanged()
 }
 
@@ -105,8 +105,8 @@ func (AwaitDedicatedPython) apply(m *Machine) {
 // earlier deployment.
 func (p *placement) checkAwaitedDedicated() {
 	s := &p.workers.standby
-	if !s.awaited.IsZero() && p.event.now.After(s.awaited) {
-		s.awaited = 0
+	if !s.awaitedUntil.IsZero() && p.event.now.After(s.awaitedUntil) {
+		s.awaitedUntil = 0
 		p.workersChanged()
 	}
 }

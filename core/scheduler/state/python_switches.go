@@ -56,9 +56,9 @@ type environmentDownload struct {
 	done           bool       // set by the worker's report
 }
 
-// download reports whether w can switch to an environment without waiting for its files, and otherwise asks for them.
+// ensureDownloaded reports whether w can switch to an environment without waiting for its files, and otherwise asks for them.
 // Workers of earlier releases download during the switch.
-func (m *Machine) download(w *worker, to *environment) (done bool) {
+func (m *Machine) ensureDownloaded(w *worker, to *environment) (done bool) {
 	if !to.isSent() || !w.registration.DownloadsAhead {
 		return true
 	}
@@ -120,7 +120,7 @@ func (w *worker) isCordonedFor(t *task) bool {
 	}
 
 	isNested := t.priority[1] < 0 // see nextGraphPriority
-	return !isNested || len(w.processing) == 0 || (!s.takesNested && t.restrictions.isFree())
+	return !isNested || len(w.processing) == 0 || (!s.takesNested && t.restrictions.isUnrestricted())
 }
 
 // cordon stops giving w tasks, so that it can switch to an environment.
@@ -191,8 +191,8 @@ func (m *Machine) resumeSwitch(w *worker) (refusal string) {
 
 // servesRequest reports whether a RequestEnvironment may be using w's Python process.
 func (p *placement) servesRequest(w *worker) bool {
-	for _, l := range p.environments.requests {
-		if l.allows(w) {
+	for _, rs := range p.environments.requests {
+		if rs.allows(w) {
 			return true
 		}
 	}
@@ -270,10 +270,10 @@ func (m *Machine) pythonWorkerJoined(w *worker) {
 		ix.get(r.Binding)
 	}
 
-	for _, o := range m.workers.byFormerName.Get(w.address, w.hostPort) { // ports are reused
-		delete(o.python.formerNames, w.address)
-		delete(o.python.formerNames, w.hostPort)
-		m.workers.byFormerName.Remove(o, w.address, w.hostPort)
+	for _, other := range m.workers.byFormerName.Get(w.address, w.hostPort) { // ports are reused
+		delete(other.python.formerNames, w.address)
+		delete(other.python.formerNames, w.hostPort)
+		m.workers.byFormerName.Remove(other, w.address, w.hostPort)
 	}
 
 	for _, address := range m.workers.awaitedLike(w) {

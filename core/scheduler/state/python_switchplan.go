@@ -45,9 +45,9 @@ type switchPlan struct {
 	clients map[string]bool          // caches hasClients
 }
 
-// reviewEnvironments starts, continues and abandons switches. It reports whether tasks may have
+// reconcileEnvironments starts, continues and abandons switches. It reports whether tasks may have
 // to be placed as a result.
-func (m *Machine) reviewEnvironments() bool {
+func (m *Machine) reconcileEnvironments() bool {
 	ix := &m.placement.environments
 	if !ix.anySent() || m.recovery != nil { // recovered tasks, actors and shuffles are not known yet
 		ix.changed = false
@@ -55,17 +55,17 @@ func (m *Machine) reviewEnvironments() bool {
 	}
 
 	_, isTick := m.event.value.(Tick)
-	surveys := isTick && m.workers.lastSurvey == m.event.now
-	if m.workers.defersReviews() && !surveys {
+	isSweep := isTick && m.workers.lastSweep == m.event.now
+	if m.workers.defersEvaluations() && !isSweep {
 		return false
 	}
 
 	plan := switchPlan{Machine: m, targets: map[*worker]*environment{}, counts: map[string]int{}, clients: map[string]bool{}}
-	plan.make()
+	plan.build()
 
 	for _, w := range m.workers.list {
 		s, to := w.python.switching, plan.targets[w]
-		if to != nil && !m.download(w, to) {
+		if to != nil && !m.ensureDownloaded(w, to) {
 			to = nil
 		}
 
@@ -95,16 +95,16 @@ func (m *Machine) reviewEnvironments() bool {
 	}
 
 	m.placement.workersChanged()
-	if m.placement.reviews.due {
-		m.placement.review()
+	if m.placement.evaluations.due {
+		m.placement.evaluate()
 	}
 
 	ix.changed = false
 	return true
 }
 
-// make chooses one worker at a time for the neediest demand that can get one.
-func (p *switchPlan) make() {
+// build chooses one worker at a time for the neediest demand that can get one.
+func (p *switchPlan) build() {
 	for _, w := range p.placement.currentAndSwitching(slices.Values(p.workers.list)) {
 		p.counts[w.nextBinding()]++
 	}
@@ -116,14 +116,14 @@ func (p *switchPlan) make() {
 		if w == nil {
 			d.threads = 0
 		} else {
-			p.plan(w, d.environment, demands)
+			p.addSwitch(w, d.environment, demands)
 		}
 		demands = slices.DeleteFunc(demands, func(d *demand) bool { return d.threads <= 0 })
 	}
 }
 
-// plan adds a switch to the plan, and credits it to the demands that it will serve.
-func (p *switchPlan) plan(w *worker, to *environment, demands []*demand) {
+// addSwitch adds a switch to the plan, and credits it to the demands that it will serve.
+func (p *switchPlan) addSwitch(w *worker, to *environment, demands []*demand) {
 	p.targets[w] = to
 	p.counts[w.nextBinding()]--
 	p.counts[to.id]++
@@ -176,38 +176,38 @@ func (p *switchPlan) findDemands() (demands []*demand) {
 	}
 
 	all := p.placement.currentAndSwitching(slices.Values(p.workers.list))
-	add := func(l *restrictions, waiting int) {
-		d := demand{restrictions: l}
-		if waiting+assigned[l] > 0 && p.counts[l.environment.id] < len(all) { // otherwise there is nothing to gain
+	add := func(rs *restrictions, waiting int) {
+		d := demand{restrictions: rs}
+		if waiting+assigned[rs] > 0 && p.counts[rs.environment.id] < len(all) { // otherwise there is nothing to gain
 			workers := all
-			if len(l.workers) > 0 && !l.loose {
-				workers = p.placement.currentAndSwitching(p.workers.selected(l))
+			if len(rs.workers) > 0 && !rs.loose {
+				workers = p.placement.currentAndSwitching(p.workers.selected(rs))
 			}
-			d = l.demandOn(workers, waiting, assigned[l])
+			d = rs.demandOn(workers, waiting, assigned[rs])
 		}
 
-		l.unservedSince = since(d.unserved, l.unservedSince, p.event.now)
-		l.shortSince = since(d.threads > 0, l.shortSince, p.event.now)
+		rs.unservedSince = trueSince(d.unserved, rs.unservedSince, p.event.now)
+		rs.shortSince = trueSince(d.threads > 0, rs.shortSince, p.event.now)
 		if d.threads > 0 {
 			demands = append(demands, &d)
 		}
 	}
 
-	for _, l := range p.placement.restrictions {
-		if l.environment != nil {
-			add(l, l.queue.length+l.unrunnable)
+	for _, rs := range p.placement.restrictions {
+		if rs.environment != nil {
+			add(rs, rs.queue.length+rs.unrunnable)
 		}
 	}
-	for _, l := range p.placement.environments.requests {
-		if !slices.ContainsFunc(p.workers.list, func(w *worker) bool { return w.isStaying() && l.allows(w) }) {
-			add(l, 1)
+	for _, rs := range p.placement.environments.requests {
+		if !slices.ContainsFunc(p.workers.list, func(w *worker) bool { return w.isStaying() && rs.allows(w) }) {
+			add(rs, 1)
 		}
 	}
 	return demands
 }
 
-// since returns when a condition began to hold, given the previous result. It is zero unless it holds.
-func since(holds bool, previous, now clock.Time) clock.Time {
+// trueSince returns when a condition began to hold, given the previous result. It is zero unless it holds.
+func trueSince(holds bool, previous, now clock.Time) clock.Time {
 	if !holds {
 		return 0
 	}
@@ -215,20 +215,20 @@ func since(holds bool, previous, now clock.Time) clock.Time {
 }
 
 // demandOn compares numbers of waiting and assigned tasks with the workers that serve them.
-func (l *restrictions) demandOn(workers []*worker, waiting, assigned int) demand {
+func (rs *restrictions) demandOn(workers []*worker, waiting, assigned int) demand {
 	present, coming := 0, 0
 	for _, w := range workers {
 		switch binding := w.nextBinding(); {
-		case (binding != l.environment.id && binding != "") || !l.allowsAfterSwitch(w):
+		case (binding != rs.environment.id && binding != "") || !rs.allowsAfterSwitch(w):
 		case !w.acceptsTasks():
 			coming += w.nthreads
-		case l.allows(w):
+		case rs.allows(w):
 			present += w.nthreads
 		}
 	}
 
-	lacking := waiting*l.threads + max(assigned*l.threads-present, 0) - coming
-	return demand{restrictions: l, threads: lacking, unserved: waiting > 0 && present+coming == 0}
+	lacking := waiting*rs.threads + max(assigned*rs.threads-present, 0) - coming
+	return demand{restrictions: rs, threads: lacking, unserved: waiting > 0 && present+coming == 0}
 }
 
 // compareNeed puts the demands without a worker first, oldest first, and then the smallest environments.
@@ -283,7 +283,7 @@ func (p *switchPlan) chooseWorker(d *demand) (best *worker) {
 		}
 
 		cost := p.costOf(w, d.environment)
-		if p.targets[w] != nil || !p.isEntitled(d, w, &cost) {
+		if p.targets[w] != nil || !p.mayPreempt(d, w, &cost) {
 			if compared == 0 && !p.workers.isSmall() {
 				d.candidates = d.candidates[1:]
 			}
@@ -335,8 +335,8 @@ func (p *switchPlan) costOf(w *worker, to *environment) switchCost {
 
 // hasTasksFor reports whether queued Python tasks are waiting for w, as they do while it is cordoned.
 func (p *switchPlan) hasTasksFor(w *worker) bool {
-	return slices.ContainsFunc(p.placement.queues, func(l *restrictions) bool {
-		return l.environment != nil && l.queue.length > 0 && l.allows(w)
+	return slices.ContainsFunc(p.placement.queues, func(rs *restrictions) bool {
+		return rs.environment != nil && rs.queue.length > 0 && rs.allows(w)
 	})
 }
 
@@ -357,8 +357,8 @@ func (p *switchPlan) graceOf(binding string) time.Duration {
 	return idleGrace
 }
 
-// isEntitled reports whether d may take w from its binding.
-func (p *switchPlan) isEntitled(d *demand, w *worker, cost *switchCost) bool {
+// mayPreempt reports whether d may take w from its binding.
+func (p *switchPlan) mayPreempt(d *demand, w *worker, cost *switchCost) bool {
 	now := p.event.now
 	if (cost.inUse && now.Sub(w.python.boundAt) < minBindingTime) || (cost.hasTasks && now.Before(w.python.nextCordon)) {
 		return false

@@ -43,18 +43,18 @@ func (m *Machine) EnvironmentWaits() (waits []EnvironmentWait) {
 
 	byID := map[string]*EnvironmentWait{}
 	for _, id := range slices.Sorted(maps.Keys(p.restrictions)) {
-		l := p.restrictions[id]
-		if l.queue.length+l.unrunnable == 0 || !p.awaitsSwitch(l) {
+		rs := p.restrictions[id]
+		if rs.queue.length+rs.unrunnable == 0 || !p.awaitsSwitch(rs) {
 			continue
 		}
 
-		e := l.environment
+		e := rs.environment
 		if byID[e.id] == nil {
-			wait := &EnvironmentWait{Environment: e.id, Clients: m.busyClients(e.id), Since: m.clock.Wall(cmp.Or(e.waiting, m.event.now))}
-			wait.Obstacle, wait.Reason = m.explainWait(l)
+			wait := &EnvironmentWait{Environment: e.id, Clients: m.busyClients(e.id), Since: m.clock.Wall(cmp.Or(e.waitingSince, m.event.now))}
+			wait.Obstacle, wait.Reason = m.explainWait(rs)
 			byID[e.id] = wait
 		}
-		byID[e.id].Tasks += l.queue.length + l.unrunnable
+		byID[e.id].Tasks += rs.queue.length + rs.unrunnable
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(byID)) {
@@ -64,12 +64,12 @@ func (m *Machine) EnvironmentWaits() (waits []EnvironmentWait) {
 }
 
 // awaitsSwitch reports whether Python tasks have no worker, but could get one through a switch.
-func (p *placement) awaitsSwitch(l *restrictions) bool {
-	if l.environment == nil || !p.environments.anySent() {
+func (p *placement) awaitsSwitch(rs *restrictions) bool {
+	if rs.environment == nil || !p.environments.anySent() {
 		return false
 	}
-	now, _ := p.placeable(l)
-	return !now && l.mayGetWorker
+	now, _ := p.placeable(rs)
+	return !now && rs.mayGetWorker
 }
 
 func (m *Machine) busyClients(environment string) (ids []string) {
@@ -84,11 +84,11 @@ func (m *Machine) busyClients(environment string) (ids []string) {
 	return ids
 }
 
-// explainWait returns the mildest obstacle among the workers that could switch for l, and describes it.
-func (m *Machine) explainWait(l *restrictions) (obstacle, reason string) {
-	wanted := DescribeEnvironment(l.environment.id)
+// explainWait returns the mildest obstacle among the workers that could switch for rs, and describes it.
+func (m *Machine) explainWait(rs *restrictions) (obstacle, reason string) {
+	wanted := DescribeEnvironment(rs.environment.id)
 	for _, s := range m.placement.environments.switches {
-		if s.to != l.environment || !l.allowsAfterSwitch(s.worker) {
+		if s.to != rs.environment || !rs.allowsAfterSwitch(s.worker) {
 			continue
 		}
 		if s.requested() {
@@ -100,11 +100,11 @@ func (m *Machine) explainWait(l *restrictions) (obstacle, reason string) {
 
 	var example *worker
 	for _, w := range m.workers.list {
-		if l.allows(w) || !l.allowsAfterSwitch(w) {
+		if rs.allows(w) || !rs.allowsAfterSwitch(w) {
 			continue
 		}
 
-		if w.isDownloading(l.environment) {
+		if w.isDownloading(rs.environment) {
 			return WaitSwitching, fmt.Sprintf("worker %s is downloading %s", w.registration.Name, wanted)
 		}
 
@@ -151,7 +151,7 @@ func (m *Machine) checkEnvironments() {
 	waits := m.EnvironmentWaits()
 	for id, e := range ix.byID {
 		isWaiting := slices.ContainsFunc(waits, func(w EnvironmentWait) bool { return w.Environment == id })
-		e.waiting = since(isWaiting, e.waiting, now)
+		e.waitingSince = trueSince(isWaiting, e.waitingSince, now)
 	}
 
 	for _, wait := range waits {
@@ -160,8 +160,8 @@ func (m *Machine) checkEnvironments() {
 			limit = busyWarningTime
 		}
 
-		if e := ix.byID[wait.Environment]; now.Sub(e.waiting) >= limit && now.Sub(e.warned) >= blockedWarningTime {
-			e.warned = now
+		if e := ix.byID[wait.Environment]; now.Sub(e.waitingSince) >= limit && now.Sub(e.lastWarning) >= blockedWarningTime {
+			e.lastWarning = now
 			m.output.EnvironmentWaits = append(m.output.EnvironmentWaits, wait)
 		}
 	}
@@ -175,9 +175,9 @@ func (s *scaling) countEnvironments(workers []*worker, waiting func(*restriction
 	}
 
 	busy := map[string]bool{}
-	for _, l := range s.placement.restrictions {
-		if l.environment != nil && l.queue.length+l.unrunnable > 0 && !l.support.rejected && waiting(l) {
-			busy[l.environment.id] = true
+	for _, rs := range s.placement.restrictions {
+		if rs.environment != nil && rs.queue.length+rs.unrunnable > 0 && !rs.support.rejected && waiting(rs) {
+			busy[rs.environment.id] = true
 		}
 	}
 

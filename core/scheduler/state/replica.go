@@ -50,14 +50,14 @@ func (r *replicas) add(t *task, w *worker) {
 
 // remove records that w no longer holds t's result. It reports whether w held it before.
 func (r *replicas) remove(t *task, w *worker) bool {
-	l := t.whoHas.find(w)
-	if l == nil {
+	ref := t.whoHas.find(w)
+	if ref == nil {
 		return false
 	}
 
-	pos := int(l.index)
+	pos := int(ref.index)
 	end := len(w.hasWhat) - 1
-	t.whoHas.remove(l)
+	t.whoHas.remove(ref)
 	r.distributions.removeHolder(w, t)
 
 	if pos != end {
@@ -174,11 +174,11 @@ func (t *task) allAddresses() []string {
 		return t.addresses()
 	}
 
-	r := make([]string, n)
-	for i := range r {
-		r[i] = t.whoHas.at(i).address
+	addresses := make([]string, n)
+	for i := range addresses {
+		addresses[i] = t.whoHas.at(i).address
 	}
-	return r
+	return addresses
 }
 
 // isUsedOn reports whether any task assigned to w depends on t.
@@ -203,7 +203,7 @@ func (r *replicas) canDrop(t *task, w *worker) bool {
 	}
 
 	for i := range t.whoHas.len() {
-		if o := t.whoHas.at(i); o != w && r.isResponsive(o) {
+		if other := t.whoHas.at(i); other != w && r.isResponsive(other) {
 			return true
 		}
 	}
@@ -392,7 +392,7 @@ type ReleaseWorkerData struct {
 func (e ReleaseWorkerData) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
 	if w := m.reportingWorker(e.Worker); w != nil {
-		m.replicas.lost(w, e.Key)
+		m.replicas.recordLoss(w, e.Key)
 		m.operations.confirmDrop(w, e.Key)
 	}
 }
@@ -408,15 +408,15 @@ func (e MissingData) apply(m *Machine) {
 		for _, k := range e.Keys {
 			if t := m.tasks.Get(k); t != nil && t.whoHas.find(w) != nil && !w.isClaiming(k) {
 				m.freeKey(w, k) // the worker may have acquired the result again in the meantime
-				m.replicas.lost(w, k)
+				m.replicas.recordLoss(w, k)
 			}
 		}
 	}
 }
 
-// lost records that w no longer holds k. If it held the last replica, the task is
+// recordLoss records that w no longer holds k. If it held the last replica, the task is
 // released and is recomputed if still needed.
-func (r *replicas) lost(w *worker, k wire.Key) {
+func (r *replicas) recordLoss(w *worker, k wire.Key) {
 	t := r.tasks.Get(k)
 	if t != nil && !w.isClaiming(k) && r.remove(t, w) && t.state == Memory && t.hasNoHolder() {
 		r.transitions.recommend(t, Released)
@@ -445,9 +445,9 @@ func (e RequestRefreshWhoHas) apply(m *Machine) {
 		}
 
 		if w.registration.Generations {
-			m.replicas.lost(w, k) // if w was taken for a holder, it would otherwise wait for itself
+			m.replicas.recordLoss(w, k) // if w was taken for a holder, it would otherwise wait for itself
 		}
-		reply.WhoHas = append(reply.WhoHas, wire.KeyAddress{Key: k, Addresses: m.locate(w, t)})
+		reply.WhoHas = append(reply.WhoHas, wire.KeyAddress{Key: k, Addresses: m.answerWhoHas(w, t)})
 		reply.Generations = w.appendGeneration(reply.Generations, t)
 	}
 

@@ -16,46 +16,46 @@ import (
 // of the other holders, so that nothing depends on the tree.
 
 const (
-	// minDistributed is the size below which waiting for a turn would take longer than sending all copies from one place.
-	minDistributed = 256 << 10
+	// minDistributedBytes is the size below which waiting for a turn would take longer than sending all copies from one place.
+	minDistributedBytes = 256 << 10
 
 	fanOut = 3
 
-	// startPatience is how long a worker may take to start the transfer once it has its turn.
-	startPatience = 2 * time.Second
+	// fetchStartTimeout is how long a worker may take to start the transfer once it has its turn.
+	fetchStartTimeout = 2 * time.Second
 
-	// A turn ends after turnTimeout plus the transfer time at minTurnRate, in bytes per second.
-	turnTimeout = 30 * time.Second
-	minTurnRate = 1e6
+	// A turn ends after grantTimeout plus the transfer time at minGrantRate, in bytes per second.
+	grantTimeout = 30 * time.Second
+	minGrantRate = 1e6
 )
 
 // distributionIndex holds the distributions of the large results that are needed on more than one host.
 type distributionIndex struct {
 	byTask map[*task]*distribution
-	turns  []*turn // granted turns, oldest first; the next tick drops the finished ones
+	issued []*fetchGrant // granted turns, oldest first; the next tick drops the finished ones
 }
 
 // distribution tracks where one result is, and who is waiting for it.
 type distribution struct {
-	task    *task
-	hosts   map[string]*hostCopies
-	turns   map[*worker]*turn
-	senders []*hostCopies // hosts that may send further copies, in rotation
-	waiting []*hostCopies // hosts that wait for a sender, oldest first
-	granted int           // transfers between hosts in progress
+	task      *task
+	hosts     map[string]*hostCopies
+	grants    map[*worker]*fetchGrant
+	senders   []*hostCopies // hosts that may send further copies, in rotation
+	waiting   []*hostCopies // hosts that wait for a sender, oldest first
+	transfers int           // transfers between hosts in progress
 }
 
 // hostCopies is one host's part of a distribution.
 type hostCopies struct {
 	holders   []*worker
-	line      []*turn // workers that wait for their turn, and stale entries
-	receiving bool    // one of its workers has been granted a turn
-	isWaiting bool    // it is in distribution.waiting
+	waiters   []*fetchGrant // workers that wait for their turn, and stale entries
+	receiving bool          // one of its workers has been granted a turn
+	isWaiting bool          // it is in distribution.waiting
 	sent      int
 }
 
-// turn is a worker's claim to a copy. It is waiting until it has addresses.
-type turn struct {
+// fetchGrant is a worker's claim to a copy. It is waiting until it has addresses.
+type fetchGrant struct {
 	distribution *distribution
 	worker       *worker
 	addresses    []string
@@ -65,20 +65,20 @@ type turn struct {
 	tasksRemoved uint64      // worker.tasksRemoved when the worker was last known to need the result
 }
 
-func (u *turn) isCurrent() bool { return u.distribution.turns[u.worker] == u }
-func (u *turn) isWaiting() bool { return u != nil && u.addresses == nil }
+func (g *fetchGrant) isCurrent() bool { return g.distribution.grants[g.worker] == g }
+func (g *fetchGrant) isWaiting() bool { return g != nil && g.addresses == nil }
 
-// turnOf returns w's turn to fetch t, or nil.
-func (ix *distributionIndex) turnOf(w *worker, t *task) *turn {
+// grantOf returns w's turn to fetch t, or nil.
+func (ix *distributionIndex) grantOf(w *worker, t *task) *fetchGrant {
 	if d := ix.byTask[t]; d != nil {
-		return d.turns[w]
+		return d.grants[w]
 	}
 	return nil
 }
 
-// waitsForTurn reports whether w has not been allowed yet to fetch an input of t.
-func (ix *distributionIndex) waitsForTurn(w *worker, t *task) bool {
-	return slices.ContainsFunc(t.dependencies, func(e edge) bool { return ix.turnOf(w, e.task).isWaiting() })
+// waitsForGrant reports whether w has not been allowed yet to fetch an input of t.
+func (ix *distributionIndex) waitsForGrant(w *worker, t *task) bool {
+	return slices.ContainsFunc(t.dependencies, func(e edge) bool { return ix.grantOf(w, e.task).isWaiting() })
 }
 
 func (d *distribution) hostOf(w *worker) *hostCopies {
@@ -108,32 +108,32 @@ func (s *shared) holdersFor(w *worker, t *task) []string {
 		return s.otherHolders(w, t)
 	}
 
-	u := d.turns[w]
-	if u == nil {
+	grant := d.grants[w]
+	if grant == nil {
 		h := d.hostOf(w)
 		if local := s.usableHolders(w, h); len(local) > 0 {
 			return local
 		}
 
-		u = &turn{distribution: d, worker: w, tasksRemoved: w.tasksRemoved}
-		d.turns[w] = u
-		if h.receiving || !s.hasSender(d) {
-			h.line = append(h.line, u)
+		grant = &fetchGrant{distribution: d, worker: w, tasksRemoved: w.tasksRemoved}
+		d.grants[w] = grant
+		if h.receiving || !s.canStartTransfer(d) {
+			h.waiters = append(h.waiters, grant)
 			d.enqueue(h)
 		} else {
-			s.grant(u)
+			s.issueGrant(grant)
 		}
 	}
 
-	if u.isWaiting() {
+	if grant.isWaiting() {
 		return w.addressList
 	}
-	return u.addresses
+	return grant.addresses
 }
 
 // distributionFor returns the distribution through which w gets t, or nil if none is needed.
 func (s *shared) distributionFor(w *worker, t *task) *distribution {
-	if t.nbytes < minDistributed || t.is(flagActor) || t.whoHas.find(w) != nil {
+	if t.nbytes < minDistributedBytes || t.is(flagActor) || t.whoHas.find(w) != nil {
 		return nil
 	}
 	if d := s.distributions.byTask[t]; d != nil {
@@ -148,7 +148,7 @@ func (s *shared) distributionFor(w *worker, t *task) *distribution {
 		return nil
 	}
 
-	d := &distribution{task: t, hosts: map[string]*hostCopies{}, turns: map[*worker]*turn{}}
+	d := &distribution{task: t, hosts: map[string]*hostCopies{}, grants: map[*worker]*fetchGrant{}}
 	for i := range t.whoHas.len() {
 		d.addHolder(t.whoHas.at(i))
 	}
@@ -158,19 +158,19 @@ func (s *shared) distributionFor(w *worker, t *task) *distribution {
 
 // enqueue makes h wait for a sender, if it needs one.
 func (d *distribution) enqueue(h *hostCopies) {
-	if len(h.line) > 0 && !h.receiving && !h.isWaiting {
+	if len(h.waiters) > 0 && !h.receiving && !h.isWaiting {
 		h.isWaiting = true
 		d.waiting = append(d.waiting, h)
 	}
 }
 
-// hasSender reports whether another transfer may start. If transfers have failed or holders were lost, hosts
+// canStartTransfer reports whether another transfer may start. If transfers have failed or holders were lost, hosts
 // send more than their share.
-func (s *shared) hasSender(d *distribution) bool {
+func (s *shared) canStartTransfer(d *distribution) bool {
 	for len(d.senders) > 0 && !slices.ContainsFunc(d.senders[0].holders, s.canSend) {
 		d.senders = d.senders[1:]
 	}
-	return len(d.senders) > 0 || d.granted < d.task.fanOut()
+	return len(d.senders) > 0 || d.transfers < d.task.fanOut()
 }
 
 // fanOut returns the number of other hosts to which each host sends t.
@@ -197,23 +197,23 @@ func (s *shared) usableHolders(w *worker, h *hostCopies) (addresses []string) {
 	return addresses
 }
 
-// grant lets a worker fetch the result from another host. The caller must have checked hasSender.
-func (s *shared) grant(u *turn) {
-	d := u.distribution
-	u.since = s.event.now
-	u.sender = s.nextSender(d, u.worker)
+// issueGrant lets a worker fetch the result from another host. The caller must have checked canStartTransfer.
+func (s *shared) issueGrant(grant *fetchGrant) {
+	d := grant.distribution
+	grant.since = s.event.now
+	grant.sender = s.nextSender(d, grant.worker)
 
-	if u.sender != nil {
-		u.addresses = s.usableHolders(u.worker, u.sender)
+	if grant.sender != nil {
+		grant.addresses = s.usableHolders(grant.worker, grant.sender)
 	}
-	if len(u.addresses) == 0 {
-		u.sender = nil
-		u.addresses = s.reachableHolders(u.worker, d.task)
+	if len(grant.addresses) == 0 {
+		grant.sender = nil
+		grant.addresses = s.reachableHolders(grant.worker, d.task)
 	}
 
-	d.hostOf(u.worker).receiving = true
-	d.granted++
-	s.distributions.turns = append(s.distributions.turns, u)
+	d.hostOf(grant.worker).receiving = true
+	d.transfers++
+	s.distributions.issued = append(s.distributions.issued, grant)
 }
 
 // nextSender returns the host that sends the next copy, or nil if none can.
@@ -240,71 +240,71 @@ func (s *shared) nextSender(d *distribution, to *worker) (h *hostCopies) {
 	return h
 }
 
-// endTurn forgets a turn. The caller must then call advance.
-func (d *distribution) endTurn(u *turn) {
-	delete(d.turns, u.worker)
-	if u.isWaiting() {
+// endGrant forgets a turn. The caller must then call advance.
+func (d *distribution) endGrant(grant *fetchGrant) {
+	delete(d.grants, grant.worker)
+	if grant.isWaiting() {
 		return
 	}
 
-	h := d.hostOf(u.worker)
+	h := d.hostOf(grant.worker)
 	h.receiving = false
-	d.granted--
+	d.transfers--
 	d.enqueue(h)
 }
 
-// advance grants turns to the waiting hosts for which there are senders.
-func (s *shared) advance(d *distribution) {
-	for len(d.waiting) > 0 && s.hasSender(d) {
+// serveWaitingHosts grants turns to the waiting hosts for which there are senders.
+func (s *shared) serveWaitingHosts(d *distribution) {
+	for len(d.waiting) > 0 && s.canStartTransfer(d) {
 		h := d.waiting[0]
 		d.waiting = d.waiting[1:]
 		h.isWaiting = false
 
-		for len(h.line) > 0 && !h.receiving {
-			u := h.line[0]
-			h.line = h.line[1:]
+		for len(h.waiters) > 0 && !h.receiving {
+			grant := h.waiters[0]
+			h.waiters = h.waiters[1:]
 
 			switch {
-			case !u.isCurrent():
-			case !s.isUseful(u):
-				d.endTurn(u)
-				if s.isSilentWaiter(u) {
-					s.announce(u, s.otherHolders(u.worker, d.task), s.stimulusName())
+			case !grant.isCurrent():
+			case !s.isGrantNeeded(grant):
+				d.endGrant(grant)
+				if s.isUnresponsiveWaiter(grant) {
+					s.sendHolders(grant, s.otherHolders(grant.worker, d.task), s.stimulusName())
 				}
 			default:
-				s.grant(u)
-				u.announced = true
-				s.announce(u, u.addresses, s.stimulusName())
+				s.issueGrant(grant)
+				grant.announced = true
+				s.sendHolders(grant, grant.addresses, s.stimulusName())
 			}
 		}
 	}
 }
 
-// isUseful reports whether u's worker is there and still needs the result.
-func (s *shared) isUseful(u *turn) bool {
-	w := u.worker
-	t := u.distribution.task
+// isGrantNeeded reports whether grant's worker is there and still needs the result.
+func (s *shared) isGrantNeeded(grant *fetchGrant) bool {
+	w := grant.worker
+	t := grant.distribution.task
 	if !s.isResponsive(w) {
 		return false
 	}
-	if u.tasksRemoved == w.tasksRemoved || t.is(flagReplicating) {
+	if grant.tasksRemoved == w.tasksRemoved || t.is(flagReplicating) {
 		return true
 	}
 
-	u.tasksRemoved = w.tasksRemoved
+	grant.tasksRemoved = w.tasksRemoved
 	return t.isUsedOn(w)
 }
 
-// isSilentWaiter reports whether u's worker loses its turn only for being unresponsive. It must still learn of
+// isUnresponsiveWaiter reports whether grant's worker loses its turn only for being unresponsive. It must still learn of
 // holders, since a Dask worker may not ask again.
-func (s *shared) isSilentWaiter(u *turn) bool {
-	return u.worker.isRegistered() && !s.isResponsive(u.worker)
+func (s *shared) isUnresponsiveWaiter(grant *fetchGrant) bool {
+	return grant.worker.isRegistered() && !s.isResponsive(grant.worker)
 }
 
-func (s *shared) announce(u *turn, addresses []string, stimulus string) {
-	whoHas := wire.KeyAddresses{{Key: u.distribution.task.key, Addresses: addresses}}
-	s.output.sendToWorker(u.worker, &wire.RefreshWhoHas{WhoHas: whoHas, StimulusID: stimulus})
-	s.noteAttempt(u.worker)
+func (s *shared) sendHolders(grant *fetchGrant, addresses []string, stimulus string) {
+	whoHas := wire.KeyAddresses{{Key: grant.distribution.task.key, Addresses: addresses}}
+	s.output.sendToWorker(grant.worker, &wire.RefreshWhoHas{WhoHas: whoHas, StimulusID: stimulus})
+	s.recordFetchAttempt(grant.worker)
 }
 
 // distributeFrom lets a new holder of t serve its own host and others.
@@ -315,24 +315,24 @@ func (s *shared) distributeFrom(w *worker, t *task) {
 	}
 
 	d.addHolder(w)
-	if u := d.turns[w]; u != nil {
-		d.endTurn(u)
+	if grant := d.grants[w]; grant != nil {
+		d.endGrant(grant)
 	}
 
 	h := d.hostOf(w)
-	for _, u := range h.line {
-		if !u.isCurrent() {
+	for _, grant := range h.waiters {
+		if !grant.isCurrent() {
 			continue
 		}
 
-		d.endTurn(u)
-		if s.isUseful(u) || s.isSilentWaiter(u) {
-			s.announce(u, w.addressList, s.stimulusName())
+		d.endGrant(grant)
+		if s.isGrantNeeded(grant) || s.isUnresponsiveWaiter(grant) {
+			s.sendHolders(grant, w.addressList, s.stimulusName())
 		}
 	}
 
-	h.line = nil
-	s.advance(d)
+	h.waiters = nil
+	s.serveWaitingHosts(d)
 }
 
 // removeHolder records that w no longer holds t.
@@ -346,14 +346,14 @@ func (ix *distributionIndex) removeHolder(w *worker, t *task) {
 	h.holders = slices.DeleteFunc(h.holders, func(x *worker) bool { return x == w })
 
 	// Hosts remember how often they have sent, so a result that is needed again must start a new tree.
-	if t.whoHas.len() == 0 || (t.whoHas.len() == 1 && len(d.turns) == 0) {
+	if t.whoHas.len() == 0 || (t.whoHas.len() == 1 && len(d.grants) == 0) {
 		ix.forget(t)
 	}
 }
 
 func (ix *distributionIndex) forget(t *task) {
 	if d := ix.byTask[t]; d != nil {
-		clear(d.turns)
+		clear(d.grants)
 		delete(ix.byTask, t)
 	}
 }
@@ -374,8 +374,8 @@ func (s *shared) alternatives(w *worker, t *task) []string {
 	}
 
 	var tried *hostCopies
-	if u := d.turns[w]; u != nil {
-		tried = u.sender
+	if grant := d.grants[w]; grant != nil {
+		tried = grant.sender
 	}
 
 	own := d.hostOf(w)
@@ -389,70 +389,70 @@ func (s *shared) alternatives(w *worker, t *task) []string {
 	return addresses
 }
 
-// repeatTurn returns the response to a request for holders that does not indicate a failed fetch, or else nil.
-func (s *shared) repeatTurn(w *worker, t *task) []string {
-	u := s.distributions.turnOf(w, t)
+// repeatGrant returns the response to a request for holders that does not indicate a failed fetch, or else nil.
+func (s *shared) repeatGrant(w *worker, t *task) []string {
+	grant := s.distributions.grantOf(w, t)
 	switch {
-	case u.isWaiting():
+	case grant.isWaiting():
 		return w.addressList
-	case u != nil && u.announced && s.event.now.Sub(u.since) < startPatience:
-		u.announced = false
-		return u.addresses
+	case grant != nil && grant.announced && s.event.now.Sub(grant.since) < fetchStartTimeout:
+		grant.announced = false
+		return grant.addresses
 	}
 	return nil
 }
 
-// checkTurns ends the turns that would hold up other workers. Their transfers continue, unless the sender is silent.
-func (s *shared) checkTurns() {
+// checkGrants ends the turns that would hold up other workers. Their transfers continue, unless the sender is silent.
+func (s *shared) checkGrants() {
 	ix := &s.distributions
-	for _, u := range ix.turns { // turns that are granted meanwhile are checked next time
-		if !u.isCurrent() {
+	for _, grant := range ix.issued { // turns that are granted meanwhile are checked next time
+		if !grant.isCurrent() {
 			continue
 		}
 
-		d := u.distribution
-		if s.hasLapsed(u) || s.redirect(u) {
-			d.endTurn(u)
-			s.advance(d)
+		d := grant.distribution
+		if s.hasGrantExpired(grant) || s.redirectFetch(grant) {
+			d.endGrant(grant)
+			s.serveWaitingHosts(d)
 		}
 	}
 
-	ix.turns = slices.DeleteFunc(ix.turns, func(u *turn) bool { return !u.isCurrent() })
+	ix.issued = slices.DeleteFunc(ix.issued, func(grant *fetchGrant) bool { return !grant.isCurrent() })
 }
 
-func (s *shared) hasLapsed(u *turn) bool {
-	w := u.worker
-	d := u.distribution
+func (s *shared) hasGrantExpired(grant *fetchGrant) bool {
+	w := grant.worker
+	d := grant.distribution
 	size := d.task.nbytes
 
-	notFetching := s.heartbeatAt(w).Sub(u.since) > startPatience && w.metrics.Transfer.InBytes < size
-	overdue := s.event.now.Sub(u.since) > turnTimeout+seconds(min(float64(size)/minTurnRate, maxSeconds))
+	notFetching := s.heartbeatAt(w).Sub(grant.since) > fetchStartTimeout && w.metrics.Transfer.InBytes < size
+	overdue := s.event.now.Sub(grant.since) > grantTimeout+seconds(min(float64(size)/minGrantRate, maxSeconds))
 	if notFetching || overdue || !s.isResponsive(w) {
 		return true
 	}
 
-	othersWait := len(d.turns) > d.granted
-	return (othersWait || !w.isRegistered()) && !s.isUseful(u)
+	othersWait := len(d.grants) > d.transfers
+	return (othersWait || !w.isRegistered()) && !s.isGrantNeeded(grant)
 }
 
-// redirect points a worker to other holders if its sender has fallen silent. A host that vanishes or freezes closes
+// redirectFetch points a worker to other holders if its sender has fallen silent. A host that vanishes or freezes closes
 // no connections, so the worker would otherwise wait for a timeout.
-func (s *shared) redirect(u *turn) bool {
+func (s *shared) redirectFetch(grant *fetchGrant) bool {
 	// The sender may no longer count as a holder, since the memory manager drops surplus replicas.
 	responds := func(address string) bool {
 		sender := s.workers.byAddress[address]
 		return sender != nil && s.isResponsive(sender)
 	}
-	if u.sender == nil || slices.ContainsFunc(u.addresses, responds) {
+	if grant.sender == nil || slices.ContainsFunc(grant.addresses, responds) {
 		return false
 	}
 
-	addresses := s.alternatives(u.worker, u.distribution.task)
+	addresses := s.alternatives(grant.worker, grant.distribution.task)
 	if len(addresses) == 0 {
 		return false
 	}
 
-	s.announce(u, addresses, wire.SilentHolderStimulus)
+	s.sendHolders(grant, addresses, wire.SilentHolderStimulus)
 	return true
 }
 
@@ -467,14 +467,14 @@ func (ix *distributionIndex) check(report reportFunc) {
 				receiving++
 			}
 		}
-		if holders == 0 || holders != t.whoHas.len() || receiving != d.granted {
+		if holders == 0 || holders != t.whoHas.len() || receiving != d.transfers {
 			report("incorrect number of holders or transfers in its distribution", t.key)
 		}
 
-		for w, u := range d.turns {
+		for w, grant := range d.grants {
 			h := d.hostOf(w)
-			willBeServed := slices.Contains(h.line, u) && (h.receiving || (h.isWaiting && d.granted > 0))
-			if u.isWaiting() && !willBeServed {
+			willBeServed := slices.Contains(h.waiters, grant) && (h.receiving || (h.isWaiting && d.transfers > 0))
+			if grant.isWaiting() && !willBeServed {
 				report(w.address+" waits for a turn that will not come", t.key)
 			}
 		}

@@ -138,7 +138,7 @@ func TestDistribution_ValueThatIsNeededAgain(t *testing.T) {
 }
 
 func TestDistribution_SmallValuesDoNotWait(t *testing.T) {
-	s := newSpread(t, 10, 1, minDistributed-1)
+	s := newSpread(t, 10, 1, minDistributedBytes-1)
 	s.useEverywhere()
 	if len(s.fetching) != 9 {
 		t.Errorf("transfers: %v", s.fetching)
@@ -170,7 +170,7 @@ func TestDistribution_RecipientFails(t *testing.T) {
 			s.wait(0)
 		},
 		"does not start": func(s *spread) {
-			s.beat(startPatience)
+			s.beat(fetchStartTimeout)
 			s.do(Heartbeat{Address: "h1.0"})
 			s.wait(0)
 		},
@@ -202,9 +202,9 @@ func TestDistribution_SenderFails(t *testing.T) {
 	s.expect("h5.0: who has x=[h4.0 h0.0]", "h6.0: who has x=[h4.0 h0.0]")
 }
 
-func TestLinks_IndexFollowsRemovals(t *testing.T) {
-	workers := make([]worker, 4*maxScannedLinks)
-	var l links[*worker]
+func TestReferenceSet_IndexFollowsRemovals(t *testing.T) {
+	workers := make([]worker, 4*maxScannedReferences)
+	var l referenceSet[*worker]
 	for i := range workers {
 		l.add(&workers[i], i)
 	}

@@ -18,9 +18,9 @@ const (
 	// blockedLifetime is how long a blocked link is avoided. Only using it can show that it has healed.
 	blockedLifetime = 5 * time.Minute
 
-	// fetchPatience is how long a result may take after a worker had to ask for its holders, on top of four times the
+	// linkTimeout is how long a result may take after a worker had to ask for its holders, on top of four times the
 	// expected transfer time.
-	fetchPatience = 5 * time.Second
+	linkTimeout = 5 * time.Second
 
 	// busyInterval separates the retries after a "busy" response from those after a connect timeout.
 	busyInterval = 750 * time.Millisecond
@@ -58,16 +58,16 @@ func (ix *linkTable) get(from, to *worker) *peerLink { return ix.byPair[[2]*work
 
 // ensure returns the entry for a link. If the table is full, a new entry is not kept.
 func (ix *linkTable) ensure(from, to *worker) *peerLink {
-	if l := ix.get(from, to); l != nil {
-		return l
+	if link := ix.get(from, to); link != nil {
+		return link
 	}
 
-	l := &peerLink{from: from, to: to}
+	link := &peerLink{from: from, to: to}
 	if len(ix.list) < maxPeerLinks {
-		ix.byPair[[2]*worker{from, to}] = l
-		ix.list = append(ix.list, l)
+		ix.byPair[[2]*worker{from, to}] = link
+		ix.list = append(ix.list, link)
 	}
-	return l
+	return link
 }
 
 // LinkReport reports that the worker at From needs the relay to reach the one at To, or no longer does.
@@ -82,11 +82,11 @@ func (e LinkReport) apply(m *Machine) {
 		return
 	}
 
-	l := m.links.ensure(from, to)
-	l.relayed = m.event.now
+	link := m.links.ensure(from, to)
+	link.relayed = m.event.now
 	if e.Healed {
-		l.relayed = 0
-		l.blocked = 0
+		link.relayed = 0
+		link.blocked = 0
 	}
 }
 
@@ -98,45 +98,45 @@ func (m *Machine) suspectLinks(w *worker, t *task, holders []string) {
 			continue
 		}
 
-		l := m.links.ensure(w, m.workers.byAddress[address])
+		link := m.links.ensure(w, m.workers.byAddress[address])
 		switch {
-		case l.awaited == nil:
-			l.awaited = t
-			l.since = now
-			l.failing = len(holders) == 1
-			l.lastAsked = now
-			m.countEarlierWait(l)
-		case l.awaited != t:
+		case link.awaited == nil:
+			link.awaited = t
+			link.since = now
+			link.failing = len(holders) == 1
+			link.lastAsked = now
+			m.countEarlierWait(link)
+		case link.awaited != t:
 			continue
-		case now.Sub(l.lastAsked) < busyInterval:
-			l.since = now
-			l.failing = false
-			l.lastAsked = now
+		case now.Sub(link.lastAsked) < busyInterval:
+			link.since = now
+			link.failing = false
+			link.lastAsked = now
 		default:
-			l.failing = true
-			l.lastAsked = now
-			m.confirm(l)
+			link.failing = true
+			link.lastAsked = now
+			m.confirmSuspicion(link)
 		}
 	}
 }
 
 // countEarlierWait blocks a link whose worker has evidently just timed out, to spare it a second timeout.
-func (m *Machine) countEarlierWait(l *peerLink) {
-	wait := m.links.waits[l.from]
-	if l.isBlocked() || wait.workers != len(m.workers.list) || m.event.now.Sub(wait.attempt) < 3*fetchPatience {
+func (m *Machine) countEarlierWait(link *peerLink) {
+	wait := m.links.waits[link.from]
+	if link.isBlocked() || wait.workers != len(m.workers.list) || m.event.now.Sub(wait.attempt) < 3*linkTimeout {
 		return
 	}
 
-	l.since = wait.attempt
-	m.confirm(l)
+	link.since = wait.attempt
+	m.confirmSuspicion(link)
 }
 
-// confirm checks a suspicion before the next tick, so that the response to the worker can avoid the link.
-func (m *Machine) confirm(l *peerLink) {
-	wasBlocked := l.isBlocked()
-	m.checkSuspicion(l)
-	if l.isBlocked() && !wasBlocked {
-		m.updateLink(l)
+// confirmSuspicion checks a suspicion before the next tick, so that the response to the worker can avoid the link.
+func (m *Machine) confirmSuspicion(link *peerLink) {
+	wasBlocked := link.isBlocked()
+	m.checkSuspicion(link)
+	if link.isBlocked() && !wasBlocked {
+		m.updateLink(link)
 	}
 }
 
@@ -147,9 +147,9 @@ func (ix *linkTable) fetched(w *worker, t *task) {
 	}
 
 	for i := range t.whoHas.len() {
-		if l := ix.get(w, t.whoHas.at(i)); l != nil {
-			l.awaited = nil
-			l.blocked = 0
+		if link := ix.get(w, t.whoHas.at(i)); link != nil {
+			link.awaited = nil
+			link.blocked = 0
 		}
 	}
 }
@@ -160,72 +160,72 @@ func (m *Machine) checkLinks() {
 	ix.broken = 0
 	ix.blocked = 0
 
-	ix.list = slices.DeleteFunc(ix.list, func(l *peerLink) bool {
-		if l.from.contact == Connected && l.to.contact == Connected {
-			m.checkSuspicion(l)
-			m.updateLink(l)
-			if l.isBroken() || l.awaited != nil {
+	ix.list = slices.DeleteFunc(ix.list, func(link *peerLink) bool {
+		if link.from.contact == Connected && link.to.contact == Connected {
+			m.checkSuspicion(link)
+			m.updateLink(link)
+			if link.isBroken() || link.awaited != nil {
 				return false
 			}
 		}
 
-		delete(ix.byPair, [2]*worker{l.from, l.to})
+		delete(ix.byPair, [2]*worker{link.from, link.to})
 		return true
 	})
 }
 
-func (m *Machine) checkSuspicion(l *peerLink) {
-	t := l.awaited
+func (m *Machine) checkSuspicion(link *peerLink) {
+	t := link.awaited
 	if t == nil {
 		return
 	}
 
-	holderIsBusy := !m.replicas.isResponsive(l.to) || l.to.silentPython || l.to.isShortOfMemory()
-	if holderIsBusy || t.whoHas.find(l.to) == nil || t.whoHas.find(l.from) != nil {
-		l.awaited = nil
+	holderIsBusy := !m.replicas.isResponsive(link.to) || link.to.silentPython || link.to.isShortOfMemory()
+	if holderIsBusy || t.whoHas.find(link.to) == nil || t.whoHas.find(link.from) != nil {
+		link.awaited = nil
 		return
 	}
 
 	// Heartbeats after the deadline show that neither worker was dead or frozen.
-	transfer := float64(max(m.sizeOf(t), l.from.metrics.Transfer.InBytes)) / m.workers.bandwidth
-	deadline := l.since.Add(fetchPatience + seconds(min(4*transfer, time.Hour.Seconds())))
-	overdue := m.heartbeatAt(l.from).After(deadline) && m.heartbeatAt(l.to).After(deadline)
-	stillAsking := l.lastAsked.After(deadline) // otherwise its retry may be a slow transfer
+	transfer := float64(max(m.sizeOf(t), link.from.metrics.Transfer.InBytes)) / m.workers.bandwidth
+	deadline := link.since.Add(linkTimeout + seconds(min(4*transfer, time.Hour.Seconds())))
+	overdue := m.heartbeatAt(link.from).After(deadline) && m.heartbeatAt(link.to).After(deadline)
+	stillAsking := link.lastAsked.After(deadline) // otherwise its retry may be a slow transfer
 
 	switch {
-	case overdue && stillAsking && l.failing && l.from.isFetching():
-		l.blocked = m.event.now
-		l.awaited = nil
+	case overdue && stillAsking && link.failing && link.from.isFetching():
+		link.blocked = m.event.now
+		link.awaited = nil
 	case m.event.now.Sub(deadline) > relayedLifetime:
-		l.awaited = nil
+		link.awaited = nil
 	}
 }
 
-func (m *Machine) updateLink(l *peerLink) {
-	if m.event.now.Sub(l.relayed) > relayedLifetime {
-		l.relayed = 0
+func (m *Machine) updateLink(link *peerLink) {
+	if m.event.now.Sub(link.relayed) > relayedLifetime {
+		link.relayed = 0
 	}
-	if m.event.now.Sub(l.blocked) > blockedLifetime {
-		l.blocked = 0
+	if m.event.now.Sub(link.blocked) > blockedLifetime {
+		link.blocked = 0
 	}
 
-	if l.isBlocked() {
+	if link.isBlocked() {
 		m.links.blocked++
 	}
-	if l.isBroken() {
+	if link.isBroken() {
 		m.links.broken++
 	}
 
 	switch {
-	case l.isBroken() && !l.announced && m.links.broken <= maxLinkEvents:
-		l.announced = true
-		text := l.reason().Text
-		m.addWorkerEvent(l.from, status.LinkBroken, text)
+	case link.isBroken() && !link.announced && m.links.broken <= maxLinkEvents:
+		link.announced = true
+		text := link.reason().Text
+		m.addWorkerEvent(link.from, status.LinkBroken, text)
 		m.output.BrokenLinks = append(m.output.BrokenLinks, text)
-	case !l.isBroken() && l.announced:
-		l.announced = false
-		m.addWorkerEvent(l.from, status.LinkCleared, fmt.Sprintf("the link from worker %s to worker %s is no longer "+
-			"considered broken", l.from.registration.Name, l.to.registration.Name))
+	case !link.isBroken() && link.announced:
+		link.announced = false
+		m.addWorkerEvent(link.from, status.LinkCleared, fmt.Sprintf("the link from worker %s to worker %s is no longer "+
+			"considered broken", link.from.registration.Name, link.to.registration.Name))
 	}
 }
 
@@ -247,10 +247,10 @@ func (l *peerLink) reason() status.Reason {
 
 // BrokenLinks describes the oldest broken links, up to limit, and counts the others.
 func (m *Machine) BrokenLinks(limit int) (reasons []status.Reason, others int) {
-	for _, l := range m.links.list {
-		if l.isBroken() && len(reasons) < limit {
-			reasons = append(reasons, l.reason())
-		} else if l.isBroken() {
+	for _, link := range m.links.list {
+		if link.isBroken() && len(reasons) < limit {
+			reasons = append(reasons, link.reason())
+		} else if link.isBroken() {
 			others++
 		}
 	}
@@ -261,9 +261,9 @@ func (m *Machine) BrokenLinks(limit int) (reasons []status.Reason, others int) {
 // without being dependencies, so these are all links from w.
 func (x *explainer) brokenLinks(w *worker) {
 	named := 0
-	for _, l := range x.m.links.list {
-		if l.from == w && l.isBroken() && named < maxExplainedWorkers {
-			x.addLine("%s", l.reason().Text)
+	for _, link := range x.m.links.list {
+		if link.from == w && link.isBroken() && named < maxExplainedWorkers {
+			x.addLine("%s", link.reason().Text)
 			named++
 		}
 	}

@@ -73,7 +73,7 @@ func TestBrokenLinks_BusyOrSilentHolder(t *testing.T) {
 	s.expectBrokenLinks(0)
 }
 
-func TestDetours_MoveTask(t *testing.T) {
+func TestRerouting_MoveTask(t *testing.T) {
 	s := failedFetch(t, "v", "w")
 	s.join("w")
 	s.keepFetching(6*time.Second, "u", "v")
@@ -83,7 +83,7 @@ func TestDetours_MoveTask(t *testing.T) {
 	s.said("w: compute y")
 }
 
-func TestDetours_ThirdWorker(t *testing.T) {
+func TestRerouting_ThirdWorker(t *testing.T) {
 	s := failedFetch(t, "v")
 	s.join("w")
 	s.keepFetching(6*time.Second, "u", "v", "w")
@@ -96,7 +96,7 @@ func TestDetours_ThirdWorker(t *testing.T) {
 	s.expect("v: who has x=[w]")
 }
 
-func TestDetours_AfterFirstTimeout(t *testing.T) {
+func TestRerouting_AfterFirstTimeout(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.data("x", "u", 10)
@@ -119,7 +119,7 @@ func TestDetours_AfterFirstTimeout(t *testing.T) {
 	s.expect("u: who has z=[u]", "w: fetch z=[v]")
 }
 
-func TestDetours_NoneUntilHealed(t *testing.T) {
+func TestRerouting_NoneUntilHealed(t *testing.T) {
 	s := failedFetch(t, "v")
 	s.keepFetching(0, "u", "v")
 	s.keepFetching(4*time.Second, "u", "v")

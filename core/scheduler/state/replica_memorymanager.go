@@ -127,7 +127,7 @@ func (m *memoryManager) restore(t *task) int {
 		return 0
 	}
 	return m.replicas.requestUpTo(m.replicas.allRecipients(), t,
-		m.replicas.wanted(t)-t.activeReplicas()-m.replicas.incomingReplicas(t), nil)
+		m.replicas.wantedReplicas(t)-t.activeReplicas()-m.replicas.incomingReplicas(t), nil)
 }
 
 // manyWaiters is the waiter count at or above which one replica is kept per waiter,

@@ -161,7 +161,7 @@ func (r *replicas) timeOut() {
 	next := r.event.now.Add(time.Hour)
 	r.cancelWhere(func(p *pendingReplica) bool {
 		extended := r.event.now.Add(acquireTimeout)
-		if r.distributions.turnOf(p.recipient, p.task).isWaiting() && extended.After(p.deadline) {
+		if r.distributions.grantOf(p.recipient, p.task).isWaiting() && extended.After(p.deadline) {
 			p.deadline = extended
 		}
 

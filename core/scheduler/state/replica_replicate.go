@@ -49,7 +49,7 @@ func (r *replicateOperation) isShared() bool { return false }
 func (r *replicateOperation) cancel(q *operationQueue, op *operation) { r.timedOut(q, op) }
 
 func (r *replicateOperation) start(q *operationQueue, op *operation) {
-	r.recipients = q.workers.matchingAmong(r.Workers, isRunning)
+	r.recipients = q.workers.matchingAmong(r.Workers, hasRunningDuty)
 	r.isRecipient = make(map[*worker]bool, len(r.recipients))
 	for _, w := range r.recipients {
 		r.isRecipient[w] = true
@@ -133,15 +133,15 @@ func (r *replicateOperation) replicaFinished(q *operationQueue, op *operation, p
 	if p.succeeded {
 		r.copied++
 	}
-	if !p.succeeded || !p.task.is(flagReplicating) || isMilestone(p.task.whoHas.len()) {
+	if !p.succeeded || !p.task.is(flagReplicating) || shouldRequestMoreAt(p.task.whoHas.len()) {
 		r.requestNext(q, op, p.task)
 	}
 	r.requestMore(q, op)
 }
 
-// isMilestone is true for eight numbers between each power of two and the next. Choosing recipients examines all workers,
+// shouldRequestMoreAt is true for eight numbers between each power of two and the next. Choosing recipients examines all workers,
 // so it must not happen for each of thousands of replicas.
-func isMilestone(holders int) bool {
+func shouldRequestMoreAt(holders int) bool {
 	return bits.Len(uint(holders))-bits.TrailingZeros(uint(holders)) <= 4
 }
 
@@ -188,7 +188,7 @@ func (r *replicateOperation) isReplicating() bool {
 
 // missingReplicas returns the keys that have too few replicas, excluding forgotten keys.
 func (r *replicateOperation) missingReplicas(q *operationQueue) (keys []wire.Key) {
-	n := min(r.N, len(q.workers.matchingAmong(r.Workers, isRunning)))
+	n := min(r.N, len(q.workers.matchingAmong(r.Workers, hasRunningDuty)))
 	for _, t := range r.tasks {
 		if t.state != Forgotten && r.replicasOf(t) < n {
 			keys = append(keys, t.key)
@@ -211,5 +211,5 @@ func (r *replicateOperation) finish(q *operationQueue, op *operation, keys []wir
 	q.finish(op, result)
 }
 
-// isRunning includes absent workers, for which a replication waits.
-func isRunning(w *worker) bool { return w.duty == Running }
+// hasRunningDuty includes absent workers, for which a replication waits.
+func hasRunningDuty(w *worker) bool { return w.duty == Running }

@@ -12,8 +12,8 @@ import (
 // A task whose input is behind a blocked link moves to a worker that can reach all of its inputs. If there is none, a
 // third worker fetches the input and passes it on. Failing that, its worker keeps trying the link.
 
-// maxDetourComparisons limits the pairs of a task and a worker that are examined per tick.
-const maxDetourComparisons = 20_000
+// maxRerouteComparisons limits the pairs of a task and a worker that are examined per tick.
+const maxRerouteComparisons = 20_000
 
 func (ix *linkTable) isBlocked(from, to *worker) bool { return ix.get(from, to).isBlocked() }
 
@@ -74,10 +74,10 @@ func (s *shared) intermediary(w *worker, t *task) *worker {
 	return nil
 }
 
-// locate responds to w's request for the holders of t.
-func (m *Machine) locate(w *worker, t *task) []string {
-	defer m.noteAttempt(w)
-	if addresses := m.repeatTurn(w, t); addresses != nil {
+// answerWhoHas responds to w's request for the holders of t.
+func (m *Machine) answerWhoHas(w *worker, t *task) []string {
+	defer m.recordFetchAttempt(w)
+	if addresses := m.repeatGrant(w, t); addresses != nil {
 		return addresses
 	}
 
@@ -89,8 +89,8 @@ func (m *Machine) locate(w *worker, t *task) []string {
 	return m.otherHolders(w, t)
 }
 
-// noteAttempt records that w has just been told where to fetch something.
-func (s *shared) noteAttempt(w *worker) {
+// recordFetchAttempt records that w has just been told where to fetch something.
+func (s *shared) recordFetchAttempt(w *worker) {
 	if wait, ok := s.links.waits[w]; ok {
 		wait.attempt = s.event.now
 		s.links.waits[w] = wait
@@ -100,14 +100,14 @@ func (s *shared) noteAttempt(w *worker) {
 // blockedTasks iterates over the assigned tasks that are cut off from an input.
 func (ix *linkTable) blockedTasks(yield func(*task) bool) {
 	seen := map[*worker]bool{}
-	for _, l := range ix.list {
-		if !l.isBlocked() || seen[l.from] {
+	for _, link := range ix.list {
+		if !link.isBlocked() || seen[link.from] {
 			continue
 		}
-		seen[l.from] = true
+		seen[link.from] = true
 
-		for _, t := range l.from.processing {
-			if ix.blocks(l.from, t) && !yield(t) {
+		for _, t := range link.from.processing {
+			if ix.blocks(link.from, t) && !yield(t) {
 				return
 			}
 		}
@@ -140,7 +140,7 @@ func (s *stealing) moveBlockedTasks() {
 		}
 
 		comparisons += len(s.workers.list)
-		if comparisons > maxDetourComparisons {
+		if comparisons > maxRerouteComparisons {
 			return
 		}
 	}

@@ -117,7 +117,7 @@ func (m *Machine) dropReplaced(t *task, recipients []string, s *scatter) {
 	}
 	m.replicas.cancel(t)
 	m.replicas.free(t)
-	m.renew(t)
+	m.renewGeneration(t)
 }
 
 // addScattered records the holders of a scattered value, and the client that wants it.
@@ -249,7 +249,7 @@ func (m *Machine) answerClaim(w *worker, k wire.Key, isHeld bool) {
 
 	s := waiting[0]
 	if !isHeld {
-		m.replicas.lost(w, k)
+		m.replicas.recordLoss(w, k)
 		s.lost = append(s.lost, k)
 	}
 

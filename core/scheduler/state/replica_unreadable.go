@@ -44,11 +44,11 @@ const (
 // batches that shrink after a failure and grow after a success, which quickly isolates a
 // few bad inputs among many.
 type failedInputs struct {
-	byKey    map[wire.Key]*failedInput
-	waiting  []*failedInput // inputs not currently requested
-	group    []*failedInput // current batch
-	deadline clock.Time     // deadline of the current batch
-	next     int            // size of the next batch
+	byKey     map[wire.Key]*failedInput
+	waiting   []*failedInput // inputs not currently requested
+	requested []*failedInput // current batch
+	deadline  clock.Time     // deadline of the current batch
+	nextSize  int            // size of the next batch
 
 	latest *wire.TaskErred // most recent report
 	count  int             // number of reports for the same request as latest
@@ -62,33 +62,33 @@ type failedInput struct {
 	fetches    int             // number of single-input refetches requested
 }
 
-// note records a failure report. A request is only known to have been for a single input
+// addReport records a failure report. A request is only known to have been for a single input
 // once a report for a different request arrives.
-func (f *failedInputs) note(e *wire.TaskErred) {
+func (f *failedInputs) addReport(e *wire.TaskErred) {
 	if f.latest != nil && f.latest.StimulusID == e.StimulusID {
 		f.count++
 	} else {
-		if x := f.byKey[f.latestKey()]; x != nil && f.count == 1 && !isDesyncError(f.latest) {
-			x.alone = f.latest
+		if input := f.byKey[f.latestKey()]; input != nil && f.count == 1 && !isDesyncError(f.latest) {
+			input.alone = f.latest
 		}
 		f.count = 1
 	}
 
 	f.latest = e
-	f.next = 1
+	f.nextSize = 1
 
-	x := f.byKey[e.Key]
-	if x == nil {
-		x = &failedInput{key: e.Key}
+	input := f.byKey[e.Key]
+	if input == nil {
+		input = &failedInput{key: e.Key}
 		if f.byKey == nil {
 			f.byKey = map[wire.Key]*failedInput{}
 		}
-		f.byKey[e.Key] = x
-		f.waiting = append(f.waiting, x)
+		f.byKey[e.Key] = input
+		f.waiting = append(f.waiting, input)
 	}
 
-	x.failure = e
-	x.refetching = false
+	input.failure = e
+	input.refetching = false
 }
 
 func (f *failedInputs) latestKey() wire.Key {
@@ -132,7 +132,7 @@ func (m *Machine) inputFailed(w *worker, e *wire.TaskErred) {
 	if t == nil || t.state != Memory || t.whoHas.find(w) != nil {
 		return
 	}
-	w.failedInputs.note(e)
+	w.failedInputs.addReport(e)
 	m.fetchFailedInputs(w)
 }
 
@@ -144,31 +144,31 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 		return
 	}
 
-	f.group = slices.DeleteFunc(f.group, func(x *failedInput) bool {
-		if !x.refetching {
-			f.waiting = append(f.waiting, x)
+	f.requested = slices.DeleteFunc(f.requested, func(input *failedInput) bool {
+		if !input.refetching {
+			f.waiting = append(f.waiting, input)
 			return true
 		}
-		return m.isSettled(w, x)
+		return m.isSettled(w, input)
 	})
-	if len(f.group) > 0 && m.event.now.Before(f.deadline) {
+	if len(f.requested) > 0 && m.event.now.Before(f.deadline) {
 		return
 	}
 
-	f.waiting = append(f.waiting, f.group...)
-	f.group = f.group[:0]
+	f.waiting = append(f.waiting, f.requested...)
+	f.requested = f.requested[:0]
 
-	for len(f.waiting) > 0 && len(f.group) < max(f.next, 1) {
-		x := f.waiting[0]
+	for len(f.waiting) > 0 && len(f.requested) < max(f.nextSize, 1) {
+		input := f.waiting[0]
 		f.waiting = f.waiting[1:]
 
 		switch {
-		case m.isSettled(w, x):
-		case x.isUnreadable():
-			delete(f.byKey, x.key)
-			m.markUnreadable(m.tasks.Get(x.key), w, cmp.Or(x.alone, x.failure))
+		case m.isSettled(w, input):
+		case input.isUnreadable():
+			delete(f.byKey, input.key)
+			m.markUnreadable(m.tasks.Get(input.key), w, cmp.Or(input.alone, input.failure))
 		default:
-			f.group = append(f.group, x)
+			f.requested = append(f.requested, input)
 		}
 	}
 
@@ -177,49 +177,49 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 
 // isSettled reports whether a failed input has arrived or is no longer needed, and stops
 // tracking it if so.
-func (m *Machine) isSettled(w *worker, x *failedInput) bool {
-	t := m.tasks.Get(x.key)
+func (m *Machine) isSettled(w *worker, input *failedInput) bool {
+	t := m.tasks.Get(input.key)
 	here := t != nil && (t.whoHas.find(w) != nil || t.processingOn == w)
 	if !here && t != nil && t.state == Memory && (t.isUsedOn(w) || m.replicas.pendingOn(t, w) != nil) {
 		return false
 	}
 	if !here {
-		m.freeKey(w, x.key)
+		m.freeKey(w, input.key)
 	}
 
-	delete(w.failedInputs.byKey, x.key)
+	delete(w.failedInputs.byKey, input.key)
 	return true
 }
 
 // requestFetch asks w to fetch the current batch.
 func (m *Machine) requestFetch(w *worker) {
 	f := &w.failedInputs
-	if len(f.group) == 0 {
+	if len(f.requested) == 0 {
 		return
 	}
 
 	msg := &wire.AcquireReplicas{StimulusID: "fetch-failed-inputs"}
 	nbytes := int64(0)
-	for _, x := range f.group {
-		t := m.tasks.Get(x.key)
-		x.refetching = true
-		if len(f.group) == 1 {
-			x.fetches++
+	for _, input := range f.requested {
+		t := m.tasks.Get(input.key)
+		input.refetching = true
+		if len(f.requested) == 1 {
+			input.fetches++
 		}
 
 		nbytes += m.sizeOf(t)
-		msg.WhoHas = append(msg.WhoHas, wire.KeyAddress{Key: x.key, Addresses: t.addresses()})
-		msg.Nbytes = append(msg.Nbytes, wire.KeySize{Key: x.key, Nbytes: m.sizeOf(t)})
+		msg.WhoHas = append(msg.WhoHas, wire.KeyAddress{Key: input.key, Addresses: t.addresses()})
+		msg.Nbytes = append(msg.Nbytes, wire.KeySize{Key: input.key, Nbytes: m.sizeOf(t)})
 
 		// Otherwise the worker forgets the holders when it retries, and only asks for
 		// them again a second later.
-		m.freeKey(w, x.key)
+		m.freeKey(w, input.key)
 	}
 
 	m.output.sendToWorker(w, msg)
 	transfer := time.Duration(float64(min(nbytes, maxNbytes)) / m.workers.bandwidth * float64(time.Second))
 	f.deadline = m.event.now.Add(fetchTimeout + 4*min(transfer, time.Hour))
-	f.next = min(2*len(f.group), maxKeysPerFetch)
+	f.nextSize = min(2*len(f.requested), maxKeysPerFetch)
 }
 
 // markUnreadable records that w cannot read t's result. Dependents assigned to w are
@@ -230,11 +230,11 @@ func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 		m.tasks.unreadable++
 	}
 
-	x := t.rareFields()
-	if !slices.Contains(x.unreadableOn, w.address) {
-		x.unreadableOn = append(x.unreadableOn, w.address)
+	rare := t.rareFields()
+	if !slices.Contains(rare.unreadableOn, w.address) {
+		rare.unreadableOn = append(rare.unreadableOn, w.address)
 	}
-	x.readError = e.ExceptionText
+	rare.readError = e.ExceptionText
 
 	if p := m.replicas.pendingOn(t, w); p != nil {
 		m.replicas.finish(p, false)
@@ -352,7 +352,7 @@ func (p *placement) bestReader(t *task, eligible func(*worker) bool) (best *work
 // check verifies that each failed input is listed exactly once and that a refetch is in
 // progress.
 func (f *failedInputs) check(w *worker, report reportFunc) {
-	if len(f.byKey) != len(f.waiting)+len(f.group) || (len(f.waiting) > 0 && len(f.group) == 0) {
+	if len(f.byKey) != len(f.waiting)+len(f.requested) || (len(f.waiting) > 0 && len(f.requested) == 0) {
 		report("failed inputs are not being refetched by "+w.address, "")
 	}
 }

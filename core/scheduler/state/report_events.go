@@ -55,7 +55,7 @@ func (m *Machine) addExitEvent(w *worker, expected bool) {
 		return
 	}
 
-	w.death.tasks = w.taskPrefixes()
+	w.death.prefixes = w.taskPrefixes()
 	w.death.event = m.addWorkerEvent(w, status.WorkerLost, "")
 	m.updateExitEvent(w, false)
 }
@@ -97,8 +97,8 @@ func (m *Machine) updateExitEvent(w *worker, sure bool) {
 		}
 	}
 
-	if d.tasks != "" {
-		what += " while processing " + d.tasks
+	if d.prefixes != "" {
+		what += " while processing " + d.prefixes
 	}
 
 	m.records.history.Correct(d.event, t, fmt.Sprintf("worker %s %s: %s", w.registration.Name, what, d.Summary()))

@@ -161,7 +161,7 @@ func listFirst(names []string, limit int) string {
 func (x *explainer) recovering(t *task) {
 	absent := x.m.AbsentWorkers()
 	if r := x.m.recovery; r != nil && r.held && len(absent) == 0 {
-		x.addLine("%v was recovered after a scheduler restart, and is waiting for %s", t.key, cmp.Or(r.heldFor, "its uploads to be installed"))
+		x.addLine("%v was recovered after a scheduler restart, and is waiting for %s", t.key, cmp.Or(r.holdReason, "its uploads to be installed"))
 		return
 	}
 
@@ -197,7 +197,7 @@ func (x *explainer) waiting(t *task) {
 
 func (x *explainer) noWorker(t *task) {
 	x.addLine("no worker can run %v %s: it requires %s, but %s",
-		t.key, x.sinceText(t.rare.unrunnableSince), t.restrictions.needs(), x.m.explainUnrunnable(t.restrictions))
+		t.key, x.sinceText(t.rare.unrunnableSince), t.restrictions.describeRequirements(), x.m.explainUnrunnable(t.restrictions))
 	x.stoppedWorkers(t)
 
 	for _, p := range x.m.workers.pools {
@@ -259,11 +259,11 @@ func (x *explainer) queued(t *task) {
 
 	if withoutResources > 0 {
 		x.addLine("%d of these workers could take %v, but the resources it requires are in use by other tasks: %s",
-			withoutResources, t.key, t.restrictions.needs())
+			withoutResources, t.key, t.restrictions.describeRequirements())
 	}
 	if r := reservedFor; r != nil {
 		x.addLine("worker %s is making room for %v, which needs %s",
-			r.restrictions.reserved.address, r.key, r.restrictions.needs())
+			r.restrictions.reserved.address, r.key, r.restrictions.describeRequirements())
 	}
 	x.stoppedWorkers(t)
 }
@@ -304,7 +304,7 @@ func (x *explainer) programs(t *task, workers []*worker) {
 
 		queued := s.queued()
 		if c := x.m.clients.byID[s.client]; c != nil {
-			queued += c.backlog
+			queued += c.batchBacklog
 		}
 		return fmt.Sprintf("%s and %d queued", text, queued)
 	}

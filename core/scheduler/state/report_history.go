@@ -33,15 +33,15 @@ func (m *Machine) recoverHistory(s *record.State, tasks []*task) {
 	totals := h.Totals()
 	for _, name := range slices.Sorted(maps.Keys(totals)) {
 		succeeded := totals[name].Count - totals[name].Failed
-		l := &m.tasks.listed
+		listed := &m.tasks.listed
 		if name == history.Others {
-			l.others.finished = l.others.finished + succeeded
-			l.merged = true
+			listed.others.finished = listed.others.finished + succeeded
+			listed.merged = true
 			continue
 		}
 
 		p := m.getOrAddPrefix(name)
-		m.tasks.list(p)
+		m.tasks.listPrefix(p)
 		p.finished += succeeded
 	}
 
@@ -204,24 +204,24 @@ func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool)
 // sampleLoad adds a sample of the current thread usage to the history.
 func (m *Machine) sampleLoad() {
 	counts := &m.tasks.counts
-	l := history.Load{
+	load := history.Load{
 		Threads: m.workers.threads,
 		Running: counts[Processing],
 		Ready:   counts[Queued],
 		Waiting: counts[Waiting],
 	}
-	l.Recovering = m.CountRecovering() > 0
+	load.Recovering = m.CountRecovering() > 0
 
-	if l.Running == 0 { // otherwise an unrunnable task would mask why the others are slow
-		l.Ready += counts[NoWorker]
+	if load.Running == 0 { // otherwise an unrunnable task would mask why the others are slow
+		load.Ready += counts[NoWorker]
 	}
 
 	use := m.workers.totals.threads
-	l.Free = l.Threads - use.used
-	l.Ready += use.ready
-	l.Reserved = float64(use.reserved) / reservedScale
+	load.Free = load.Threads - use.used
+	load.Ready += use.ready
+	load.Reserved = float64(use.reserved) / reservedScale
 
-	m.records.history.Sample(m.event.wall, l)
+	m.records.history.Sample(m.event.wall, load)
 }
 
 // addHeartbeat adds the worker's activity since its previous heartbeat to the history.

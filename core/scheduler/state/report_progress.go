@@ -19,36 +19,36 @@ func (p *prefix) addInput(input *prefix) {
 
 // countProgress updates the current work after t has left the state old.
 func (m *Machine) countProgress(t *task, old State) {
-	w := &m.tasks.work
+	work := &m.tasks.work
 	g := &t.group.node.groupProgress
 	was, is := old.active(), t.state.active()
 	switch {
 	case is && !was:
-		if w.Begin(m.event.wall) {
+		if work.Begin(m.event.wall) {
 			m.tasks.listed.others.work = progress.Tally{}
 			for _, p := range m.tasks.listed.all {
 				p.work = progress.Tally{}
 			}
 		}
 
-		g.Update(w.Start(), m.event.wall)
+		g.Update(work.Start(), m.event.wall)
 		g.Unfinished++
-		t.uncount(w.Number)
+		t.uncount(work.Number)
 
 	case was && !is:
-		g.Update(w.Start(), m.event.wall)
+		g.Update(work.Start(), m.event.wall)
 		g.Unfinished--
-		w.End(m.event.wall)
+		work.End(m.event.wall)
 	}
 
 	if t.state == Memory && old.active() {
-		t.countedIn = w.Number
+		t.countedIn = work.Number
 		t.prefix.work.Done++
 		g.Done++
 	} else if t.state == Erred && (t.rare == nil || !t.rare.batchRetries) {
-		g.Update(w.Start(), m.event.wall)
-		t.uncount(w.Number)
-		t.countedIn = w.Number
+		g.Update(work.Start(), m.event.wall)
+		t.uncount(work.Number)
+		t.countedIn = work.Number
 		t.set(flagCountedErred)
 		t.prefix.work.Erred++
 		g.Erred++
@@ -86,7 +86,7 @@ func (m *Machine) ProgramLoads() []status.Program {
 
 		n := s.lanes[tinyLane].unfinished + s.lanes[smallLane].unfinished + s.lanes[mainLane].unfinished
 		if c := m.clients.byID[s.client]; c != nil {
-			n += c.backlog
+			n += c.batchBacklog
 		}
 
 		if n > 0 {

@@ -167,7 +167,7 @@ func (m *Machine) Idle() []string { return m.workersWhere((*worker).isIdle) }
 // Saturated returns the running workers whose occupancy is well above average.
 func (m *Machine) Saturated() []string { return m.workersWhere((*worker).isSaturated) }
 
-func (m *Machine) workersWhere(condition func(w *worker, average float64) bool) (r []string) {
+func (m *Machine) workersWhere(condition func(w *worker, average float64) bool) (addresses []string) {
 	if m.workers.threads == 0 {
 		return nil
 	}
@@ -175,10 +175,10 @@ func (m *Machine) workersWhere(condition func(w *worker, average float64) bool) 
 	average := m.TotalOccupancy() / float64(m.workers.threads)
 	for _, w := range m.workers.list {
 		if w.acceptsTasks() && condition(w, average) {
-			r = append(r, w.address)
+			addresses = append(addresses, w.address)
 		}
 	}
-	return r
+	return addresses
 }
 
 func (w *worker) isIdle(average float64) bool {
@@ -386,9 +386,9 @@ func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 		Actor:       t.is(flagActor),
 	}
 
-	if l := t.restrictions; l != nil {
-		program := strings.TrimPrefix(l.storedProgram(), batchProgram+l.group)
-		i.TaskRestrictions = TaskRestrictions{l.runtime, program, slices.Clone(l.workers), l.loose, userResources(l.resources)}
+	if rs := t.restrictions; rs != nil {
+		program := strings.TrimPrefix(rs.storedProgram(), batchProgram+rs.group)
+		i.TaskRestrictions = TaskRestrictions{rs.runtime, program, slices.Clone(rs.workers), rs.loose, userResources(rs.resources)}
 	}
 
 	for _, d := range t.dependencies {
@@ -421,16 +421,16 @@ func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 	return i, true
 }
 
-func (x *rareFields) describe(i *TaskInfo) {
-	if x == nil {
+func (r *rareFields) describe(i *TaskInfo) {
+	if r == nil {
 		return
 	}
 
-	i.Annotations = x.annotations
-	i.Retries = x.retries
-	i.ErredOn = slices.Clone(x.erredOn)
+	i.Annotations = r.annotations
+	i.Retries = r.retries
+	i.ErredOn = slices.Clone(r.erredOn)
 
-	if c := x.cause; c != nil {
+	if c := r.cause; c != nil {
 		i.Blame = c.Key
 		i.Exception = c.Exception
 		i.Traceback = c.Traceback

@@ -48,9 +48,9 @@ func TestQuery_TaskInfo(t *testing.T) {
 	}
 
 	s.finish("w", "x", 77)
-	if c := s.run("w", "y-12"); c.Timeout != 1.5 || c.Annotations.Text() != "note" ||
-		c.WhoHas[0].Addresses[0] != "w" || c.Nbytes[0].Nbytes != 77 {
-		t.Errorf("the worker is told %+v", c)
+	if msg := s.run("w", "y-12"); msg.Timeout != 1.5 || msg.Annotations.Text() != "note" ||
+		msg.WhoHas[0].Addresses[0] != "w" || msg.Nbytes[0].Nbytes != 77 {
+		t.Errorf("the worker is told %+v", msg)
 	}
 
 	s.do(TaskFinished{

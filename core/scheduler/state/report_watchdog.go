@@ -53,13 +53,13 @@ type watchdog struct {
 	}
 
 	lastRun      clock.Time
-	suspects     map[*task]*suspect
+	watched      map[*task]*watchedTask
 	runID        uint64 // sequence number of the current check
 	scanning     bool   // a scan of waiting tasks is in progress and resumes at scanPosition
 	scanPosition int
 }
 
-type suspect struct {
+type watchedTask struct {
 	taskRunID     int64
 	since         clock.Time
 	watchdogRunID uint64
@@ -81,8 +81,8 @@ func (d *watchdog) run() {
 	if d.event.now.Sub(d.lastRun) < limit/checksPerTimeout {
 		return
 	}
-	if d.suspects == nil {
-		d.suspects = map[*task]*suspect{}
+	if d.watched == nil {
+		d.watched = map[*task]*watchedTask{}
 	}
 
 	d.lastRun = d.event.now
@@ -112,9 +112,9 @@ func (d *watchdog) scan() {
 	}
 
 	d.scanning = false
-	for t, s := range d.suspects {
+	for t, s := range d.watched {
 		if s.watchdogRunID != d.runID {
-			delete(d.suspects, t)
+			delete(d.watched, t)
 		}
 	}
 }
@@ -129,14 +129,14 @@ func (d *watchdog) suspect(t *task, format string, a ...any) {
 
 // recordSuspect returns the suspect record for t, creating it if necessary. It returns nil
 // if there are too many suspects.
-func (d *watchdog) recordSuspect(t *task, since clock.Time) *suspect {
-	s := d.suspects[t]
+func (d *watchdog) recordSuspect(t *task, since clock.Time) *watchedTask {
+	s := d.watched[t]
 	if s == nil || s.taskRunID != t.runID {
-		if s == nil && len(d.suspects) >= maxSuspects {
+		if s == nil && len(d.watched) >= maxSuspects {
 			return nil
 		}
-		s = &suspect{taskRunID: t.runID, since: since}
-		d.suspects[t] = s
+		s = &watchedTask{taskRunID: t.runID, since: since}
+		d.watched[t] = s
 	}
 
 	s.watchdogRunID = d.runID
@@ -214,7 +214,7 @@ func (d *watchdog) checkIdleTask(t *task, w *worker, executing int) {
 		// All threads are busy with long tasks.
 	case t.restrictions != nil && len(t.restrictions.resources) > 0 && executing > 0:
 		// The executing tasks may be holding the resources that this task needs.
-	case d.distributions.waitsForTurn(w, t):
+	case d.distributions.waitsForGrant(w, t):
 		// Turns have deadlines.
 	default:
 		d.suspect(t, "worker %s has not started it, although only %d of its %d threads are busy%s",
@@ -231,8 +231,8 @@ func fetchingText(t *task) string {
 
 // checkUnassignedTasks checks ready tasks that have no worker.
 func (d *watchdog) checkUnassignedTasks() {
-	for _, l := range d.placement.queues {
-		if t := l.queue.peek(); t != nil {
+	for _, rs := range d.placement.queues {
+		if t := rs.queue.peek(); t != nil {
 			if w := d.placement.withRoomFor(t); w != nil {
 				d.suspect(t, "it is still queued, although worker %s has a free slot", w.address)
 			}
@@ -270,7 +270,7 @@ func (d *watchdog) checkWaitingTask(t *task) {
 
 // check verifies that the number of suspects is within its limit.
 func (d *watchdog) check(_ *Machine, report reportFunc) {
-	if len(d.suspects) > maxSuspects {
+	if len(d.watched) > maxSuspects {
 		report("too many suspects", "")
 	}
 }

@@ -241,7 +241,7 @@ func TestWatchdog_IgnoresProgressingTasks(t *testing.T) {
 
 	s.finish("w", "x")
 	s.pass(time.Minute, idle)
-	if len(s.m.watchdog.suspects) > 0 {
+	if len(s.m.watchdog.watched) > 0 {
 		t.Error("the watchdog keeps tasks that are done")
 	}
 }

@@ -82,8 +82,8 @@ func (s *script) note(out Output) {
 	}
 
 	for _, m := range out.WorkerMessages {
-		if c, ok := m.Msg.(*wire.ComputeTask); ok {
-			s.runs[m.Address+" "+c.Key.String()] = c
+		if msg, ok := m.Msg.(*wire.ComputeTask); ok {
+			s.runs[m.Address+" "+msg.Key.String()] = msg
 		}
 		if r, ok := m.Msg.(*wire.StealRequest); ok {
 			s.requested[r.Key.String()] = r
@@ -147,11 +147,11 @@ func messageText(m wire.Msg) string {
 }
 
 func names(ks []wire.Key) string {
-	r := make([]string, len(ks))
+	addresses := make([]string, len(ks))
 	for i, k := range ks {
-		r[i] = k.String()
+		addresses[i] = k.String()
 	}
-	return strings.Join(r, " ")
+	return strings.Join(addresses, " ")
 }
 
 // expect checks that the lines recorded since the last call match want, in any order.
@@ -173,16 +173,16 @@ func (s *script) skip() { s.lines = nil }
 func (s *script) said(prefix string) string {
 	s.t.Helper()
 
-	var r []string
+	var addresses []string
 	for _, l := range s.lines {
 		if strings.HasPrefix(l, prefix) {
-			r = append(r, l)
+			addresses = append(addresses, l)
 		}
 	}
-	if len(r) != 1 {
-		s.t.Fatalf("%d lines begin with %q:\n  %s", len(r), prefix, strings.Join(s.lines, "\n  "))
+	if len(addresses) != 1 {
+		s.t.Fatalf("%d lines begin with %q:\n  %s", len(addresses), prefix, strings.Join(s.lines, "\n  "))
 	}
-	return r[0]
+	return addresses[0]
 }
 
 // contains checks that the line contains each of the parts.
@@ -288,11 +288,11 @@ func (s *script) fail(worker, key string) {
 // run returns the latest assignment of a key to a worker.
 func (s *script) run(worker, key string) *wire.ComputeTask {
 	s.t.Helper()
-	c := s.runs[worker+" "+wire.StrKey(key).String()]
-	if c == nil {
+	msg := s.runs[worker+" "+wire.StrKey(key).String()]
+	if msg == nil {
 		s.t.Fatalf("%s was never told to compute %s; runs: %q", worker, key, slices.Sorted(maps.Keys(s.runs)))
 	}
-	return c
+	return msg
 }
 
 func (s *script) secede(worker, key string) {

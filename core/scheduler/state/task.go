@@ -64,8 +64,8 @@ type task struct {
 	lane               *lane // nil for pure data
 	dependencies       []edge
 	dependents         []edge
-	whoHas             links[*worker]
-	whoWants           links[*client]
+	whoHas             referenceSet[*worker]
+	whoWants           referenceSet[*client]
 	rare               *rareFields
 	resultType         *resultType
 	processingOn       *worker
@@ -221,18 +221,18 @@ func (t *task) addresses() []string {
 		return t.whoHas.first.node.addressList
 	}
 
-	r := make([]string, 0, min(n, maxAddresses))
+	addresses := make([]string, 0, min(n, maxAddresses))
 	for _, absent := range [...]bool{false, true} { // absent holders are the last resort
-		for i := 0; i < n && len(r) < maxAddresses; i++ {
+		for i := 0; i < n && len(addresses) < maxAddresses; i++ {
 			if w := t.whoHas.at((i + int(t.waiters)) % n); (w.contact == Absent) == absent {
-				r = append(r, w.address)
+				addresses = append(addresses, w.address)
 			}
 		}
-		if len(r) > 0 {
+		if len(addresses) > 0 {
 			break
 		}
 	}
-	return r
+	return addresses
 }
 
 func (s *shared) newTask(k wire.Key) *task {

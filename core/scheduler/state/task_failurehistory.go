@@ -133,8 +133,8 @@ func (f *FailedTask) forgottenReason() string {
 
 // addFailure records a failed attempt and its cause.
 func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
-	x := t.rareFields()
-	a := status.Attempt{Number: x.retried + len(x.deaths), Retried: retried}
+	rare := t.rareFields()
+	a := status.Attempt{Number: rare.retried + len(rare.deaths), Retried: retried}
 	switch {
 	case len(f.Deaths) > 0:
 		last := f.Deaths[len(f.Deaths)-1]
@@ -154,9 +154,9 @@ func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
 	if c := m.clients.byID[f.Client]; c != nil {
 		a.Program = c.program
 	}
-	if x.batch != "" {
-		a.Program = BatchProgramPrefix + x.batch
-		a.Retried = retried || x.batchRetries
+	if rare.batch != "" {
+		a.Program = BatchProgramPrefix + rare.batch
+		a.Retried = retried || rare.batchRetries
 	}
 	m.records.history.AddFailure(t.prefix.name, f, a, !retried)
 }

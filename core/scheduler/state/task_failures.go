@@ -259,7 +259,7 @@ func (e TaskErred) apply(m *Machine) {
 		return
 	}
 
-	m.placement.noteProgress(w)
+	m.placement.recordProgress(w)
 
 	cause := &failure.Cause{
 		Key:           t.key,
@@ -335,7 +335,7 @@ func (e RetryKeys) apply(m *Machine) {
 			continue
 		}
 
-		m.renew(t)
+		m.renewGeneration(t)
 		if t.state == Erred || t.state == Memory || t.state == Processing { // any other has yet to start
 			m.transitions.recommend(t, Released)
 		}

@@ -13,8 +13,8 @@ func (s *shared) newGeneration() int64 {
 	return s.tasks.lastGeneration
 }
 
-// renew begins a new generation of a task that keeps its definition, but whose earlier results must not return.
-func (m *Machine) renew(t *task) {
+// renewGeneration begins a new generation of a task that keeps its definition, but whose earlier results must not return.
+func (m *Machine) renewGeneration(t *task) {
 	t.generation = m.newGeneration()
 	t.clear(flagInherited)
 	t.rareFields().renewed = true

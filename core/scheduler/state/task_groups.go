@@ -43,7 +43,7 @@ func (s *shared) groupOf(k wire.Key) *group {
 		}
 	}
 
-	s.tasks.list(g.prefix)
+	s.tasks.listPrefix(g.prefix)
 	s.tasks.lastGroup = g
 	return g
 }
@@ -156,8 +156,8 @@ func (m *Machine) GroupNodes() []GroupNode {
 // ones. The graph leads directly from each shuffle's transfers to its outputs instead.
 const barrierGroup = "shuffle-barrier"
 
-// linkGroups records that t depends on d. A barrier may be linked before or after its outputs.
-func linkGroups(t, d *task) {
+// addGroupEdge records that t depends on d. A barrier may be linked before or after its outputs.
+func addGroupEdge(t, d *task) {
 	switch {
 	case t.group.name == barrierGroup:
 		if len(t.dependencies) == 1 {

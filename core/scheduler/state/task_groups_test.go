@@ -53,7 +53,7 @@ func TestGroups_SeparateStages(t *testing.T) {
 	s.expectGroups("chunk-2 0/1 [getitem-1]", "getitem-1 0/1 []", "getitem-3 0/1 [chunk-2]")
 }
 
-func TestGroups_BarriersDoNotLinkShuffles(t *testing.T) {
+func TestGroups_BarriersDoNotConnectShuffles(t *testing.T) {
 	s := newScript(t)
 	s.submit("last-1", "first-1", "shuffle-barrier-1<-first-1", "middle-1<-shuffle-barrier-1", "last-1<-shuffle-barrier-2", "shuffle-barrier-2<-middle-1")
 	s.expectGroups("first 0/1 []", "last 0/1 [middle]", "middle 0/1 [first]")

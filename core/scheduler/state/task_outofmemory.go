@@ -28,8 +28,8 @@ const (
 // runsAlone reports whether w can be asked to run a task alone.
 func (w *worker) runsAlone() bool { return w.registration.RunsAlone && w.registration.MemoryLimit > 0 }
 
-// capacity returns the worker's memory limit, or the maximum if it has none.
-func (w *worker) capacity() int64 {
+// memoryCapacity returns the worker's memory limit, or the maximum if it has none.
+func (w *worker) memoryCapacity() int64 {
 	if w.registration.MemoryLimit <= 0 {
 		return math.MaxInt64
 	}
@@ -66,11 +66,11 @@ func (d *workerDeath) recordRuns(w *worker) {
 
 // makeSuspect makes t run alone, and returns its record.
 func (t *task) makeSuspect() *record.Suspect {
-	x := t.rareFields()
-	if x.suspect == nil {
-		x.suspect = &record.Suspect{}
+	rare := t.rareFields()
+	if rare.suspect == nil {
+		rare.suspect = &record.Suspect{}
 	}
-	return x.suspect
+	return rare.suspect
 }
 
 // clearSuspect undoes makeSuspect.
@@ -96,7 +96,7 @@ func (m *Machine) recoverSuspects(saved *record.State) {
 // another attempt that does not count: it was not alone, or a larger worker can try it.
 func (m *Machine) grantOOMRetry(t *task, w *worker, run int64, alone bool) bool {
 	s := t.makeSuspect()
-	limit := w.capacity()
+	limit := w.memoryCapacity()
 	most := maxExcused
 	t.prefix.need.Raise(oomDeath{Limit: limit, Alone: alone, Run: run, LastRun: m.placement.lastRunID})
 
@@ -157,33 +157,33 @@ func (t *task) memoryOn(w *worker) int64 {
 // largestWorker returns the least busy of the workers with the highest memory limit that
 // can run t, or w if none has a higher limit than w.
 func (p *placement) largestWorker(t *task, w *worker) *worker {
-	if w.capacity() >= p.workers.maxCapacity {
+	if w.memoryCapacity() >= p.workers.maxMemoryCapacity {
 		return w
 	}
 
 	best := w
-	for _, c := range p.workers.list {
-		if c.capacity() <= w.capacity() || !c.isStaying() || !t.restrictions.allows(c) ||
-			(p.tasks.unreadable > 0 && t.unsafeInputs(c) > 0) {
+	for _, candidate := range p.workers.list {
+		if candidate.memoryCapacity() <= w.memoryCapacity() || !candidate.isStaying() || !t.restrictions.allows(candidate) ||
+			(p.tasks.unreadable > 0 && t.unsafeInputs(candidate) > 0) {
 			continue
 		}
-		if cmp.Or(cmp.Compare(best.capacity(), c.capacity()), cmp.Compare(c.usedSlots()*best.nthreads, best.usedSlots()*c.nthreads)) < 0 {
-			best = c
+		if cmp.Or(cmp.Compare(best.memoryCapacity(), candidate.memoryCapacity()), cmp.Compare(candidate.usedSlots()*best.nthreads, best.usedSlots()*candidate.nthreads)) < 0 {
+			best = candidate
 		}
 	}
 	return best
 }
 
-// findRoom returns the worker for a task that may not fit in w. It returns nil and sets
+// findLargerWorker returns the worker for a task that may not fit in w. It returns nil and sets
 // the task's cause if the inputs are too large to try.
-func (p *placement) findRoom(t *task, w *worker, inputBytes int64) *worker {
+func (p *placement) findLargerWorker(t *task, w *worker, inputBytes int64) *worker {
 	w = p.largestWorker(t, w)
-	if inputBytes <= w.capacity() || p.config.Terminate <= 0 {
+	if inputBytes <= w.memoryCapacity() || p.config.Terminate <= 0 {
 		return w
 	}
 
 	copiesInputs := strings.HasPrefix(t.prefix.name, "finalize") // Dask's task that concatenates a collection for compute
-	if !w.runsAlone() || copiesInputs || inputBytes/maxOversize > w.capacity() {
+	if !w.runsAlone() || copiesInputs || inputBytes/maxOversize > w.memoryCapacity() {
 		t.setCause(failure.InputsTooLarge(t.key, w.address, p.shortageOf(t, w), len(t.dependents) == 0))
 		return nil
 	}
@@ -198,7 +198,7 @@ func checkSuspects(m *Machine, report reportFunc) {
 		if t.rare != nil && t.rare.suspect != nil && t.rare.suspect.Excused > maxExcused {
 			report("too many deaths were excused", t.key)
 		}
-		if t.isHeld() && (!slices.Contains(m.records.exits.awaited, t.rare.heldFor) || t.state == Queued) {
+		if t.isHeld() && (!slices.Contains(m.records.exits.awaitingReport, t.rare.heldFor) || t.state == Queued) {
 			report("held, but queued or not waiting for a report", t.key)
 		}
 	}

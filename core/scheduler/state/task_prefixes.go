@@ -77,41 +77,41 @@ func (p *prefix) matchesName(name string) bool {
 	return p.name == name || (!p.listed && name == history.Others)
 }
 
-// list marks p as recently used, and lists it if necessary.
-func (ix *taskIndex) list(p *prefix) {
-	l := &ix.listed
-	l.uses++
-	p.lastUse = l.uses
+// listPrefix marks p as recently used, and lists it if necessary.
+func (ix *taskIndex) listPrefix(p *prefix) {
+	listed := &ix.listed
+	listed.uses++
+	p.lastUse = listed.uses
 
 	if p.listed {
 		return
 	}
 
-	if len(l.all) >= history.MaxPrefixes-1 { // Others takes the last place
+	if len(listed.all) >= history.MaxPrefixes-1 { // Others takes the last place
 		ix.evictPrefixes()
 	}
 
 	p.prefixTotals = new(prefixTotals)
 	p.listed = true
-	l.all = append(l.all, p)
+	listed.all = append(listed.all, p)
 }
 
 // evictPrefixes keeps the prefixes with the most tasks and, among equals, the most recently used.
 func (ix *taskIndex) evictPrefixes() {
-	l := &ix.listed
-	slices.SortFunc(l.all, func(a, b *prefix) int {
+	listed := &ix.listed
+	slices.SortFunc(listed.all, func(a, b *prefix) int {
 		return cmp.Or(cmp.Compare(b.counts.Total(), a.counts.Total()), cmp.Compare(b.lastUse, a.lastUse))
 	})
 
-	for _, p := range l.all[history.MaxPrefixes/2:] {
-		l.others.add(p.prefixTotals)
-		p.prefixTotals = &l.others
+	for _, p := range listed.all[history.MaxPrefixes/2:] {
+		listed.others.add(p.prefixTotals)
+		p.prefixTotals = &listed.others
 		p.listed = false
 		ix.forgetIfUnused(p)
 	}
 
-	l.all = slices.Delete(l.all, history.MaxPrefixes/2, len(l.all))
-	l.merged = true
+	listed.all = slices.Delete(listed.all, history.MaxPrefixes/2, len(listed.all))
+	listed.merged = true
 }
 
 func (ix *taskIndex) forgetIfUnused(p *prefix) {
@@ -136,15 +136,15 @@ func (s *shared) getOrAddPrefix(name string) *prefix {
 }
 
 func (p *prefix) resultTypeOf(r *wire.TaskFinished) *resultType {
-	if k := p.resultType; k != nil && k.name == r.Typename && bytes.Equal(k.class.Raw, r.Type.Raw) &&
-		len(k.class.Frames) == 0 && len(r.Type.Frames) == 0 {
-		return k
+	if typ := p.resultType; typ != nil && typ.name == r.Typename && bytes.Equal(typ.class.Raw, r.Type.Raw) &&
+		len(typ.class.Frames) == 0 && len(r.Type.Frames) == 0 {
+		return typ
 	}
 
-	k := &resultType{class: r.Type, name: r.Typename}
-	k.class.Raw = bytes.Clone(r.Type.Raw) // do not keep the message's buffer alive
-	p.resultType = k
-	return k
+	typ := &resultType{class: r.Type, name: r.Typename}
+	typ.class.Raw = bytes.Clone(r.Type.Raw) // do not keep the message's buffer alive
+	p.resultType = typ
+	return typ
 }
 
 // PrefixInfo holds the statistics of a task prefix.
@@ -181,7 +181,7 @@ type PrefixInfo struct {
 // If there have been more, the rest are combined under the name history.Others. Statistics
 // are retained after the tasks are forgotten.
 func (m *Machine) Prefixes() []PrefixInfo {
-	l := &m.tasks.listed
+	listed := &m.tasks.listed
 	nbytes := map[*prefixTotals]int64{}
 	for _, g := range m.tasks.groups {
 		if g.nbytes != 0 {
@@ -189,17 +189,17 @@ func (m *Machine) Prefixes() []PrefixInfo {
 		}
 	}
 
-	others := prefix{prefixTotals: &l.others, name: history.Others, counts: m.tasks.counts}
-	r := make([]PrefixInfo, 0, len(l.all)+1)
-	for _, p := range l.all {
+	others := prefix{prefixTotals: &listed.others, name: history.Others, counts: m.tasks.counts}
+	r := make([]PrefixInfo, 0, len(listed.all)+1)
+	for _, p := range listed.all {
 		r = append(r, p.info(nbytes[p.prefixTotals]))
 		for s, n := range p.counts {
 			others.counts[s] -= n
 		}
 	}
 
-	if l.merged {
-		r = append(r, others.info(nbytes[&l.others]))
+	if listed.merged {
+		r = append(r, others.info(nbytes[&listed.others]))
 	}
 
 	slices.SortFunc(r, func(a, b PrefixInfo) int { return strings.Compare(a.Name, b.Name) })

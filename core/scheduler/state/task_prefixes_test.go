@@ -110,7 +110,7 @@ func TestRecovery_NeitherStuckNorIdle(t *testing.T) {
 		len(closing) > 0 || s.m.CountRecovering() != 1 {
 		t.Errorf("target %d, closing %v, %d recovering", target, closing, s.m.CountRecovering())
 	}
-	if n := len(s.m.watchdog.suspects); n > 0 {
+	if n := len(s.m.watchdog.watched); n > 0 {
 		t.Errorf("the watchdog has %d suspects", n)
 	}
 }

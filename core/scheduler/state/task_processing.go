@@ -31,9 +31,9 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	}
 
 	if w.usedSlots()-t.restrictions.threads < w.nthreads {
-		p.noteProgress(w)
+		p.recordProgress(w)
 	} else {
-		p.watchLine(w)
+		p.watchBacklog(w)
 	}
 	p.updateAvailability(w)
 }
@@ -66,7 +66,7 @@ func (m *Machine) removeProcessing(t *task) *worker {
 
 	if t.is(flagStarted) || w.usedSlots() < w.nthreads {
 		t.clear(flagStarted | flagRunning)
-		m.placement.noteProgress(w)
+		m.placement.recordProgress(w)
 	}
 
 	t.processingOn = nil
@@ -108,7 +108,7 @@ func (p *placement) setExpected(t *task, e expectedTime) {
 	w.pipelinedSeconds += p.pipelineCost(t, e) - p.pipelineCost(t, t.expected)
 	t.expected = e
 
-	if c := claimFor(float64(e.compute) / t.work(1)); c > t.claim {
+	if c := claimFor(float64(e.compute) / t.threadSeconds(1)); c > t.claim {
 		p.countAssigned(t, -1)
 		t.claim = c
 		p.countAssigned(t, 1)
@@ -136,8 +136,10 @@ func (p *placement) updateExpectedTime(t *task) {
 	p.updateAvailability(w)
 }
 
-// work converts a run time of t to thread-seconds.
-func (t *task) work(seconds float64) float64 { return seconds * float64(t.restrictions.threads) }
+// threadSeconds converts a run time of t to thread-seconds.
+func (t *task) threadSeconds(seconds float64) float64 {
+	return seconds * float64(t.restrictions.threads)
+}
 
 func (w *worker) useResources(t *task, sign float64) {
 	if t.restrictions == nil || len(t.restrictions.resources) == 0 {
@@ -218,9 +220,9 @@ func (e TaskFinished) apply(m *Machine) {
 		return
 	}
 
-	m.placement.noteProgress(w)
+	m.placement.recordProgress(w)
 	m.countOutcome(t, w, false)
-	m.noteFirstPythonTask(t, w)
+	m.recordFirstPythonTask(t, w)
 	m.recordRun(t, e.TaskFinished)
 	m.placement.charge(t, e.StartStops)
 	m.addRun(t, w, &history.Run{Phases: e.StartStops, Bytes: clampBytes(e.Nbytes), Result: e.TaskFinished}, nil)
@@ -264,7 +266,7 @@ func (e LongRunning) apply(m *Machine) {
 	t.set(flagSeceded)
 	w.seceded++
 	delete(w.stalled, t)
-	m.placement.noteProgress(w)
+	m.placement.recordProgress(w)
 	m.placement.updateAvailability(w)
 }
 

@@ -36,16 +36,16 @@ func inheritOrigin(created []*task, parent *task) {
 }
 
 // earlierAttempts counts the runs of a task that failed or were blamed for a worker's death.
-func (x *rareFields) earlierAttempts() int { return x.retried + len(x.deaths) }
+func (r *rareFields) earlierAttempts() int { return r.retried + len(r.deaths) }
 
 // addOrigin completes the message for a worker with wire.WorkerWantsOrigins.
-func (t *task) addOrigin(c *wire.ComputeTask) {
-	if c.Item != nil { // it has the batch's name and the attempt
+func (t *task) addOrigin(msg *wire.ComputeTask) {
+	if msg.Item != nil { // it has the batch's name and the attempt
 		return
 	}
 
-	c.Client = t.origin()
+	msg.Client = t.origin()
 	if t.rare != nil {
-		c.EarlierAttempts = t.rare.earlierAttempts()
+		msg.EarlierAttempts = t.rare.earlierAttempts()
 	}
 }

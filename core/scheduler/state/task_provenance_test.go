@@ -14,9 +14,9 @@ func (s *script) joinWithClass(worker string) {
 
 func (s *script) hasOrigin(worker, key, client string, earlierAttempts int) {
 	s.t.Helper()
-	if c := s.run(worker, key); c.Client != client || c.EarlierAttempts != earlierAttempts {
+	if msg := s.run(worker, key); msg.Client != client || msg.EarlierAttempts != earlierAttempts {
 		s.t.Fatalf("%s has client %q and %d earlier attempts, want %q and %d",
-			key, c.Client, c.EarlierAttempts, client, earlierAttempts)
+			key, msg.Client, msg.EarlierAttempts, client, earlierAttempts)
 	}
 }
 

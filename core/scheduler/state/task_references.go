@@ -4,81 +4,81 @@ package state
 // keeps a list of its tasks.
 type node interface{ *worker | *client }
 
-// link connects a task to a node. index is the task's position in the node's list.
-type link[T node] struct {
+// reference connects a task to a node. index is the task's position in the node's list.
+type reference[T node] struct {
 	node  T
 	index int32
 }
 
-// links is the set of nodes linked to a task. The common case of a single node requires
+// referenceSet is the set of nodes linked to a task. The common case of a single node requires
 // no allocation.
-type links[T node] struct {
-	first link[T]
-	rest  *otherLinks[T]
+type referenceSet[T node] struct {
+	first reference[T]
+	rest  *otherReferences[T]
 }
 
-type otherLinks[T node] struct {
-	list     []link[T]
-	position map[T]int32 // index in list; nil until that is longer than maxScannedLinks
+type otherReferences[T node] struct {
+	list     []reference[T]
+	position map[T]int32 // index in list; nil until that is longer than maxScannedReferences
 }
 
-const maxScannedLinks = 16
+const maxScannedReferences = 16
 
-func (l *links[T]) len() int {
-	if l.first.node == nil {
+func (s *referenceSet[T]) len() int {
+	if s.first.node == nil {
 		return 0
 	}
-	if l.rest == nil {
+	if s.rest == nil {
 		return 1
 	}
-	return 1 + len(l.rest.list)
+	return 1 + len(s.rest.list)
 }
 
-func (l *links[T]) at(i int) T { return l.ref(i).node }
+func (s *referenceSet[T]) at(i int) T { return s.ref(i).node }
 
-func (l *links[T]) ref(i int) *link[T] {
+func (s *referenceSet[T]) ref(i int) *reference[T] {
 	if i == 0 {
-		return &l.first
+		return &s.first
 	}
-	return &l.rest.list[i-1]
+	return &s.rest.list[i-1]
 }
 
 // find returns the link to x, or nil.
-func (l *links[T]) find(x T) *link[T] {
-	if l.rest != nil && l.rest.position != nil && l.first.node != x {
-		if i, ok := l.rest.position[x]; ok {
-			return &l.rest.list[i]
+func (s *referenceSet[T]) find(x T) *reference[T] {
+	if s.rest != nil && s.rest.position != nil && s.first.node != x {
+		if i, ok := s.rest.position[x]; ok {
+			return &s.rest.list[i]
 		}
 		return nil
 	}
 
-	for i := range l.len() {
-		if r := l.ref(i); r.node == x {
-			return r
+	for i := range s.len() {
+		if ref := s.ref(i); ref.node == x {
+			return ref
 		}
 	}
 	return nil
 }
 
-func (l *links[T]) add(x T, pos int) {
-	n := link[T]{x, int32(pos)}
+func (s *referenceSet[T]) add(x T, pos int) {
+	ref := reference[T]{x, int32(pos)}
 	switch {
-	case l.first.node == nil:
-		l.first = n
-	case l.rest == nil:
-		l.rest = &otherLinks[T]{list: []link[T]{n}}
+	case s.first.node == nil:
+		s.first = ref
+	case s.rest == nil:
+		s.rest = &otherReferences[T]{list: []reference[T]{ref}}
 	default:
-		l.rest.add(n)
+		s.rest.add(ref)
 	}
 }
 
-func (o *otherLinks[T]) add(n link[T]) {
-	o.list = append(o.list, n)
+func (o *otherReferences[T]) add(ref reference[T]) {
+	o.list = append(o.list, ref)
 
 	switch {
 	case o.position != nil:
-		o.position[n.node] = int32(len(o.list) - 1)
-	case len(o.list) > maxScannedLinks:
+		o.position[ref.node] = int32(len(o.list) - 1)
+	case len(o.list) > maxScannedReferences:
 		o.position = make(map[T]int32, len(o.list))
 		for i := range o.list {
 			o.position[o.list[i].node] = int32(i)
@@ -87,30 +87,30 @@ func (o *otherLinks[T]) add(n link[T]) {
 }
 
 // remove removes a link returned by find or ref.
-func (l *links[T]) remove(r *link[T]) {
-	if l.rest == nil {
-		l.first = link[T]{}
+func (s *referenceSet[T]) remove(ref *reference[T]) {
+	if s.rest == nil {
+		s.first = reference[T]{}
 		return
 	}
 
-	end := len(l.rest.list) - 1
-	last := l.rest.list[end]
+	end := len(s.rest.list) - 1
+	last := s.rest.list[end]
 
-	if position := l.rest.position; position != nil {
-		if r == &l.first {
+	if position := s.rest.position; position != nil {
+		if ref == &s.first {
 			delete(position, last.node)
 		} else {
-			position[last.node] = position[r.node]
-			delete(position, r.node)
+			position[last.node] = position[ref.node]
+			delete(position, ref.node)
 		}
 	}
 
-	*r = last
-	l.rest.list[end] = link[T]{}
+	*ref = last
+	s.rest.list[end] = reference[T]{}
 
 	if end == 0 {
-		l.rest = nil
+		s.rest = nil
 		return
 	}
-	l.rest.list = l.rest.list[:end]
+	s.rest.list = s.rest.list[:end]
 }

@@ -84,9 +84,9 @@ func (e WithdrawRuntime) apply(m *Machine) {
 	m.placement.workersChanged()
 }
 
-// recallWithdrawals restores the reasons why a reconnecting worker lacks some runtimes,
+// restoreWithdrawals restores the reasons why a reconnecting worker lacks some runtimes,
 // since its new registration merely omits them.
-func (ix *workerIndex) recallWithdrawals(w *worker) {
+func (ix *workerIndex) restoreWithdrawals(w *worker) {
 	old := ix.byAddress[w.address] // away since a scheduler restart
 	if lost := ix.lostAt[w.address]; lost != nil {
 		old = lost
@@ -116,14 +116,14 @@ type runtimeSupport struct {
 
 // findSupport checks the runtime of tasks that no present or upcoming worker can run. If
 // their other restrictions select some workers or pools, only those count.
-func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
-	if l.needsDedicated {
+func (ix *workerIndex) findSupport(rs *restrictions) (s runtimeSupport) {
+	if rs.needsDedicated {
 		return runtimeSupport{problem: standbyProblem, expected: true}
 	}
 
 	pools := ix.ownPools()
-	counts := l.selects
-	workers := ix.selected(l)
+	counts := rs.selects
+	workers := ix.selected(rs)
 	narrowed := anyOf(workers, counts) || slices.ContainsFunc(pools, func(p *workerPool) bool {
 		return counts(p.next)
 	})
@@ -137,14 +137,14 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 		if !counts(w) {
 			continue
 		}
-		if w.supportsRuntime(l.runtime) {
+		if w.supportsRuntime(rs.runtime) {
 			return runtimeSupport{}
 		}
 		provider := runtimes.Provider{Class: w.registration.Class, Runtimes: w.registration.Runtimes}
-		if w.hasWithdrawn(l.runtime) {
+		if w.hasWithdrawn(rs.runtime) {
 			provider.Withdrawal = runtimes.Withdrawal{
 				Worker: w.registration.Name,
-				Reason: w.registration.Withdrawn[l.runtime],
+				Reason: w.registration.Withdrawn[rs.runtime],
 			}
 		}
 		providers = append(providers, provider)
@@ -153,12 +153,12 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 	for _, p := range pools {
 		switch next := &p.next.registration; {
 		case !counts(p.next):
-		case !p.maySupport(l.runtime):
+		case !p.maySupport(rs.runtime):
 			providers = append(providers, runtimes.Provider{
 				Pool:       p.title(),
 				Class:      next.Class,
 				Runtimes:   next.Runtimes,
-				Withdrawal: p.withdrawn[l.runtime],
+				Withdrawal: p.withdrawn[rs.runtime],
 			})
 		case p.Maximum > 0:
 			return runtimeSupport{}
@@ -171,12 +171,12 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 		return runtimeSupport{}
 	}
 
-	if d := ix.departed[l.runtime]; d != nil && counts(d) {
+	if d := ix.departed[rs.runtime]; d != nil && counts(d) {
 		s.expected = true
 	}
 
-	s.problem = runtimes.Explain(l.runtime, providers)
-	if narrowed && !l.isFree() {
+	s.problem = runtimes.Explain(rs.runtime, providers)
+	if narrowed && !rs.isUnrestricted() {
 		s.problem = "among the eligible workers, " + s.problem
 	}
 	return s
@@ -222,8 +222,8 @@ func (p *placement) failsUnsupported(runtime string) bool {
 
 // hasWaitingTasks reports whether any ready task of the runtime has no worker yet.
 func (p *placement) hasWaitingTasks(runtime string) bool {
-	for _, l := range p.restrictions {
-		if l.runtime == runtime && l.unrunnable+l.queue.length > 0 {
+	for _, rs := range p.restrictions {
+		if rs.runtime == runtime && rs.unrunnable+rs.queue.length > 0 {
 			return true
 		}
 	}
@@ -239,16 +239,16 @@ type UnsupportedTasks struct {
 // warnIfUnsupported reports the client of a waiting task if the task's runtime is the
 // obstacle and the task is not about to fail.
 func (p *placement) warnIfUnsupported(t *task) {
-	l := t.restrictions
-	if l.support.problem == "" || l.checkedVersion != p.workers.version || p.failsUnsatisfiable(l, false) {
+	rs := t.restrictions
+	if rs.support.problem == "" || rs.checkedVersion != p.workers.version || p.failsUnsatisfiable(rs, false) {
 		return
 	}
-	if l.support.rejected && p.config.UnsupportedTasks != AwaitUnsupported {
+	if rs.support.rejected && p.config.UnsupportedTasks != AwaitUnsupported {
 		return
 	}
 
-	u := UnsupportedTasks{submitterOf(t), l.runtime, l.support.problem}
-	if !l.support.expected && !l.isBatch() {
+	u := UnsupportedTasks{submitterOf(t), rs.runtime, rs.support.problem}
+	if !rs.support.expected && !rs.isBatch() {
 		u.Problem += "; to fail such tasks instead, set scheduler.unsupported-tasks to fail"
 	}
 	if !slices.Contains(p.output.UnsupportedTasks, u) {
@@ -300,18 +300,18 @@ func (m *Machine) Runtimes() (all map[string]RuntimeInfo, complete bool) {
 // TaskPrograms returns the programs of all known tasks, in any order and possibly repeated.
 // For Python tasks, that is the ID of their environment.
 func (m *Machine) TaskPrograms() (programs []string) {
-	for _, l := range m.placement.restrictions {
-		if l.tasks > 0 {
-			programs = append(programs, l.storedProgram())
+	for _, rs := range m.placement.restrictions {
+		if rs.tasks > 0 {
+			programs = append(programs, rs.storedProgram())
 		}
 	}
 	return programs
 }
 
 // storedProgram returns the ID under which the program store holds the tasks' program.
-func (l *restrictions) storedProgram() string {
-	if l.environment != nil {
-		return l.sentID()
+func (rs *restrictions) storedProgram() string {
+	if rs.environment != nil {
+		return rs.sentID()
 	}
-	return l.program
+	return rs.program
 }

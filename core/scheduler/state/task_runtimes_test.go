@@ -21,10 +21,10 @@ func TestRuntimes_MixedWorkerTaskFormat(t *testing.T) {
 	s.finish("b", "x", 7)
 
 	for key, runtime := range map[string]string{"y": "", "z": "go"} { // Python tasks do not specify a runtime
-		c := s.run("b", key)
-		if c.Runtime != runtime || len(c.InputSizes) != 1 || c.InputSizes[0] != 7 ||
-			len(c.Nbytes)+len(c.WhoHas[0].Addresses) > 0 {
-			t.Errorf("the worker got %s as %+v", key, c)
+		msg := s.run("b", key)
+		if msg.Runtime != runtime || len(msg.InputSizes) != 1 || msg.InputSizes[0] != 7 ||
+			len(msg.Nbytes)+len(msg.WhoHas[0].Addresses) > 0 {
+			t.Errorf("the worker got %s as %+v", key, msg)
 		}
 	}
 }
@@ -34,8 +34,8 @@ func TestRuntimes_DaskWorkerGetsFullInputs(t *testing.T) {
 	s.join("w")
 	s.submit("y", "x", "y<-x")
 	s.finish("w", "x", 7)
-	if c := s.run("w", "y"); len(c.InputSizes) > 0 || len(c.Nbytes) != 1 || len(c.WhoHas[0].Addresses) != 1 {
-		t.Errorf("the worker got %+v", c)
+	if msg := s.run("w", "y"); len(msg.InputSizes) > 0 || len(msg.Nbytes) != 1 || len(msg.WhoHas[0].Addresses) != 1 {
+		t.Errorf("the worker got %+v", msg)
 	}
 }
 
@@ -46,13 +46,13 @@ func TestRuntimes_CrossLanguageResults(t *testing.T) {
 	s.submit("z", "x", goDef("y<-x"), "z<-y")
 
 	s.finish("dask", "x")
-	if c := s.run("go", "y"); len(c.WhoHas[0].Addresses) != 1 || c.WhoHas[0].Addresses[0] != "dask" {
-		t.Errorf("the task of Go got %+v", c)
+	if msg := s.run("go", "y"); len(msg.WhoHas[0].Addresses) != 1 || msg.WhoHas[0].Addresses[0] != "dask" {
+		t.Errorf("the task of Go got %+v", msg)
 	}
 
 	s.finish("go", "y")
-	if c := s.run("dask", "z"); c.WhoHas[0].Addresses[0] != "go" {
-		t.Errorf("the task of Python got %+v", c)
+	if msg := s.run("dask", "z"); msg.WhoHas[0].Addresses[0] != "go" {
+		t.Errorf("the task of Python got %+v", msg)
 	}
 }
 
@@ -105,8 +105,8 @@ func TestRuntimes_PythonOnlyIsNotDaskWorker(t *testing.T) {
 	s.do(ofClass("w", "threadpool", "python"))
 	s.submit("y", "x", "y<-x")
 	s.finish("w", "x", 7)
-	if c := s.run("w", "y"); len(c.InputSizes) != 1 {
-		t.Errorf("the worker got %+v", c)
+	if msg := s.run("w", "y"); len(msg.InputSizes) != 1 {
+		t.Errorf("the worker got %+v", msg)
 	}
 }
 

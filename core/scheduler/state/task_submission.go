@@ -55,7 +55,7 @@ func (e UpdateGraph) apply(m *Machine) {
 		Tasks:         e.Tasks,
 	}, created)
 
-	m.linkAllDependencies(created, e.Tasks)
+	m.addAllDependencies(created, e.Tasks)
 	m.markCycles(created)
 	m.placement.alignUsage(s)
 	m.chooseLane(s, parent, created, e.Keys)
@@ -95,15 +95,15 @@ func (m *Machine) submitter(e *UpdateGraph) (*task, *share) {
 	return nil, m.shareOf(e.Client)
 }
 
-// linkAllDependencies links the new tasks to their dependencies. created must be in the
+// addAllDependencies links the new tasks to their dependencies. created must be in the
 // same order as defs.
-func (m *Machine) linkAllDependencies(created []*task, defs []wire.TaskDef) {
+func (m *Machine) addAllDependencies(created []*task, defs []wire.TaskDef) {
 	next := 0
 	for i := range defs {
 		if next < len(created) && created[next].key == defs[i].Key && created[next].is(flagNewInGraph) {
 			t := created[next]
 			t.clear(flagNewInGraph)
-			m.linkDependencies(t, defs[i].Dependencies)
+			m.addDependencies(t, defs[i].Dependencies)
 			next++
 		}
 	}
@@ -216,9 +216,9 @@ func (c *client) pythonProgramUnder(parent *task) string {
 	return c.pythonProgram
 }
 
-// linkDependencies links a new task to its dependencies. A task with an unknown dependency
+// addDependencies links a new task to its dependencies. A task with an unknown dependency
 // can never run.
-func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
+func (m *Machine) addDependencies(t *task, dependencies []wire.Key) {
 	if len(dependencies) > 0 {
 		t.dependencies = make([]edge, 0, len(dependencies))
 	}
@@ -236,7 +236,7 @@ func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
 			m.withdrawInlinedResult(d)
 			addDependency(t, d)
 			t.prefix.addInput(d.prefix)
-			linkGroups(t, d)
+			addGroupEdge(t, d)
 		}
 	}
 }
@@ -258,8 +258,8 @@ func (m *Machine) warnIfRedefined(t *task, d *wire.TaskDef, program string) {
 		return
 	}
 
-	l := t.restrictions
-	if l != nil && l.program != program && (l.environment == nil || !isPythonTask(d)) { // Python versions share results
+	rs := t.restrictions
+	if rs != nil && rs.program != program && (rs.environment == nil || !isPythonTask(d)) { // Python versions share results
 		m.output.Warnings = append(m.output.Warnings, fmt.Sprintf(
 			"key %s was resubmitted by a different program or build; keeping the first definition: release its futures first, "+
 				"or let gdask generate the key", t.key))

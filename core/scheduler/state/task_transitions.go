@@ -289,7 +289,7 @@ func (m *Machine) setState(t *task, s State) {
 // place finds a worker or a queue for a ready task.
 func (m *Machine) place(t *task) {
 	if t.isHeld() {
-		m.hold(t)
+		m.holdForExitReport(t)
 		return
 	}
 	m.placement.place(t)
@@ -417,12 +417,12 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 	}
 
 	for i := range t.whoWants.len() {
-		k := m.keyInMemoryMessage(t)
+		msg := m.keyInMemoryMessage(t)
 		if value != nil {
 			valueCopy := *value // streams encode concurrently and mutate the value
-			k.Value = &valueCopy
+			msg.Value = &valueCopy
 		}
-		m.output.sendToClient(t.whoWants.at(i), k)
+		m.output.sendToClient(t.whoWants.at(i), msg)
 	}
 
 	m.releaseFireAndForget(t)
@@ -437,12 +437,12 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 }
 
 func (m *Machine) keyInMemoryMessage(t *task) *wire.KeyInMemory {
-	k := &wire.KeyInMemory{Key: t.key, Workers: t.addresses(), Nbytes: m.sizeOf(t)}
+	msg := &wire.KeyInMemory{Key: t.key, Workers: t.addresses(), Nbytes: m.sizeOf(t)}
 	if t.resultType != nil {
-		k.Type = t.resultType.class
-		k.Typename = t.resultType.name
+		msg.Type = t.resultType.class
+		msg.Typename = t.resultType.name
 	}
-	return k
+	return msg
 }
 
 // hasSmallMutableResult reports whether Python clients may have received t's result along

@@ -90,7 +90,7 @@ type worker struct {
 
 	availability availability
 	index        indexEntry
-	line         line
+	backlog      backlog
 	neighbors    queueRange // claimed range of related queued tasks
 	runOrder     runOrder
 	inputs       heldInputs
@@ -271,7 +271,7 @@ func (p *placement) availabilityOf(w *worker) int8 {
 	case !w.acceptsTasks():
 	case n < min(w.slots, w.nthreads):
 		return withIdleThread
-	case w.line.overdue:
+	case w.backlog.overdue:
 	case n < w.slots:
 		return withFreeSlot
 	case p.hasPipelineRoom(w):
@@ -285,7 +285,7 @@ func (p *placement) updateAvailability(w *worker) {
 	p.workers.totals.updateThreads(w)
 	p.workers.markChanged(w)
 	if !w.acceptsTasks() {
-		p.unwatchLine(w)
+		p.unwatchBacklog(w)
 		p.setReservation(w, nil)
 	}
 
@@ -355,9 +355,9 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 
 	for t := range m.tasks.All() {
 		for i := range t.whoHas.len() {
-			if l := t.whoHas.ref(i); int(l.index) >= len(l.node.hasWhat) || l.node.hasWhat[l.index] != t ||
-				ix.byAddress[l.node.address] != l.node {
-				report("incorrect hasWhat index on "+l.node.address, t.key)
+			if ref := t.whoHas.ref(i); int(ref.index) >= len(ref.node.hasWhat) || ref.node.hasWhat[ref.index] != t ||
+				ix.byAddress[ref.node.address] != ref.node {
+				report("incorrect hasWhat index on "+ref.node.address, t.key)
 			}
 		}
 	}
@@ -416,7 +416,7 @@ func (w *worker) checkResults(m *Machine, report reportFunc) {
 		if t.actorHome() == w {
 			actors++
 		}
-		if l := t.whoHas.find(w); l == nil || int(l.index) != i || m.tasks.Get(t.key) != t {
+		if ref := t.whoHas.find(w); ref == nil || int(ref.index) != i || m.tasks.Get(t.key) != t {
 			report("incorrect hasWhat index on "+w.address, t.key)
 		}
 	}

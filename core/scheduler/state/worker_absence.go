@@ -56,7 +56,7 @@ func (m *Machine) takeOver(old, w *worker, e *AddWorker) {
 		}
 
 		// The report was lost with the stream. A shuffle's task may have run for an earlier attempt.
-		if t.processingOn == old && t.item() == nil && t.mayAdopt(label) && len(t.fedBarriers(nil)) == 0 {
+		if t.processingOn == old && t.item() == nil && t.mayAdopt(label) && len(t.downstreamBarriers(nil)) == 0 {
 			m.setNbytes(t, h.Nbytes)
 			m.toMemory(t, old, nil)
 		}

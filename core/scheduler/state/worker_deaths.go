@@ -22,7 +22,7 @@ type workerDeath struct {
 	alone       wire.Key       // the task that was running by itself, if any
 	seceded     []wire.Key     // tasks that were running outside the thread pool
 	event       *history.Event // nil if the exit was expected
-	tasks       string         // prefixes of the tasks it was processing
+	prefixes    string         // prefixes of the tasks it was processing
 }
 
 type blamedRun struct {
@@ -114,8 +114,8 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 		m.removeProcessing(t)
 		m.addAbandonedRun(t, w)
 	case w.runsAlone() && !cause.IsComplete(): // the report may excuse the task
-		if exits := &m.records.exits; !slices.Contains(exits.awaited, w) {
-			exits.awaited = append(exits.awaited, w)
+		if exits := &m.records.exits; !slices.Contains(exits.awaitingReport, w) {
+			exits.awaitingReport = append(exits.awaitingReport, w)
 		}
 		m.addKilledRun(t, w, cause)
 		m.removeProcessing(t)
@@ -197,8 +197,8 @@ func (e WorkerExit) apply(m *Machine) {
 	lost := m.workers.lost
 	connected := m.workers.list
 	if e.Address != "" {
-		lost = listOf(m.workers.lostAt[e.Address])
-		connected = listOf(m.workers.byAddress[e.Address])
+		lost = listOfOne(m.workers.lostAt[e.Address])
+		connected = listOfOne(m.workers.byAddress[e.Address])
 	}
 
 	for _, w := range slices.Backward(lost) {
@@ -209,8 +209,8 @@ func (e WorkerExit) apply(m *Machine) {
 			m.updateExitEvent(w, false)
 			m.reviseBlame(w)
 			m.failHeldTasks()
-			if x := &m.records.exits; slices.Contains(x.byIdentity[w.address], w) && m.confirmExit(w) {
-				x.resolve(w)
+			if exits := &m.records.exits; slices.Contains(exits.byIdentity[w.address], w) && m.confirmExit(w) {
+				exits.resolve(w)
 			}
 			m.sendPendingErrors()
 			return
@@ -229,7 +229,7 @@ func (e WorkerExit) apply(m *Machine) {
 	}
 }
 
-func listOf(w *worker) []*worker {
+func listOfOne(w *worker) []*worker {
 	if w == nil {
 		return nil
 	}
@@ -293,8 +293,8 @@ func (m *Machine) reviseBlame(w *worker) {
 
 func (t *task) isHeld() bool { return t.rare != nil && t.rare.heldFor != nil }
 
-// hold keeps a ready task from running.
-func (m *Machine) hold(t *task) {
+// holdForExitReport keeps a ready task from running.
+func (m *Machine) holdForExitReport(t *task) {
 	if t.state == Waiting {
 		m.setState(t, NoWorker)
 		m.placement.lastStamp++
@@ -317,11 +317,11 @@ func (m *Machine) releaseHold(t *task, cause *failure.Cause) {
 // failHeldTasks fails the held tasks that a report did not excuse, or whose report is overdue.
 func (m *Machine) failHeldTasks() {
 	exits := &m.records.exits
-	if len(exits.awaited) == 0 {
+	if len(exits.awaitingReport) == 0 {
 		return
 	}
 
-	exits.awaited = slices.DeleteFunc(exits.awaited, func(w *worker) bool {
+	exits.awaitingReport = slices.DeleteFunc(exits.awaitingReport, func(w *worker) bool {
 		if !w.death.Reported && m.event.now.Sub(w.lastSeen) < exitReportTimeout {
 			return false
 		}

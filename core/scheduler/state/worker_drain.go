@@ -40,8 +40,8 @@ const (
 // isRetiring reports whether w is draining in order to leave without a successor.
 func (w *worker) isRetiring() bool { return w.duty == Draining && w.drain.replacement == noReplacement }
 
-// noteLoss records that the worker's removal has dropped the last copy of t.
-func (d *drainState) noteLoss(t *task) {
+// recordLoss records that the worker's removal has dropped the last copy of t.
+func (d *drainState) recordLoss(t *task) {
 	if d.operations > 0 && !t.is(flagActor) {
 		d.lostKeys = append(d.lostKeys, t.key)
 	}
@@ -327,9 +327,9 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 	return copying, stuck
 }
 
-// wanted returns the number of replicas required on the remaining workers: the replica
+// wantedReplicas returns the number of replicas required on the remaining workers: the replica
 // target, capped at the number of running workers.
-func (r *replicas) wanted(t *task) int {
+func (r *replicas) wantedReplicas(t *task) int {
 	n := t.replicaTarget()
 	if n > 1 {
 		n = max(1, min(n, r.workers.countRunning()))
@@ -339,7 +339,7 @@ func (r *replicas) wanted(t *task) int {
 
 // hasEnough reports whether the wanted replicas are on responsive workers that are not leaving.
 func (r *replicas) hasEnough(t *task) bool {
-	missing := r.wanted(t)
+	missing := r.wantedReplicas(t)
 	for i := 0; i < t.whoHas.len() && missing > 0; i++ {
 		if w := t.whoHas.at(i); w.isStaying() && r.isResponsive(w) {
 			missing--

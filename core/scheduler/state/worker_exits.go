@@ -23,12 +23,12 @@ const (
 // workerExits records unexpected worker exits. A worker that merely lost its connection
 // may reconnect, so an exit is counted only once it is confirmed.
 type workerExits struct {
-	unconfirmed []*worker             // lost workers that may still reconnect or get an exit report
-	byIdentity  multimap.Map[*worker] // the same workers, by address and identities
-	awaited     []*worker             // lost workers whose exit report decides whether a task fails
-	latest      []*ExitRecord
-	reasons     map[string]int64
-	crashed     map[string]*crashes // keyed by nanny and by name, which survive a restart
+	unconfirmed    []*worker             // lost workers that may still reconnect or get an exit report
+	byIdentity     multimap.Map[*worker] // the same workers, by address and identities
+	awaitingReport []*worker             // lost workers whose exit report decides whether a task fails
+	latest         []*ExitRecord
+	reasons        map[string]int64
+	crashed        map[string]*crashes // keyed by nanny and by name, which survive a restart
 }
 
 // crashes records the unexpected exits of a worker across restarts.
@@ -81,9 +81,9 @@ func (m *Machine) recordWorkerExit(w *worker, expected bool, reason string) {
 		return
 	}
 
-	if x := &m.records.exits; !m.confirmExit(w) {
-		x.unconfirmed = append(x.unconfirmed, w)
-		x.byIdentity.Add(w, w.addressAndIdentities()...)
+	if exits := &m.records.exits; !m.confirmExit(w) {
+		exits.unconfirmed = append(exits.unconfirmed, w)
+		exits.byIdentity.Add(w, w.addressAndIdentities()...)
 	}
 }
 
@@ -97,14 +97,14 @@ func (x *workerExits) resolve(w *worker) {
 func (m *Machine) workerJoined(w *worker) {
 	m.findPredecessor(w)
 
-	x := &m.records.exits
-	for _, old := range x.byIdentity.Get(w.addressAndIdentities()...) {
+	exits := &m.records.exits
+	for _, old := range exits.byIdentity.Get(w.addressAndIdentities()...) {
 		switch {
 		case w.isSameProcess(old):
-			x.resolve(old)
+			exits.resolve(old)
 			m.recordReconnect(old)
 		case slices.ContainsFunc(w.identities(), func(id string) bool { return slices.Contains(old.identities(), id) }):
-			x.resolve(old)
+			exits.resolve(old)
 			m.countExit(old)
 			m.updateExitEvent(old, true)
 		}
@@ -113,11 +113,11 @@ func (m *Machine) workerJoined(w *worker) {
 
 // countConfirmedExits counts the exits of lost workers that will not reconnect.
 func (m *Machine) countConfirmedExits() {
-	x := &m.records.exits
-	x.unconfirmed = slices.DeleteFunc(x.unconfirmed, func(w *worker) bool {
+	exits := &m.records.exits
+	exits.unconfirmed = slices.DeleteFunc(exits.unconfirmed, func(w *worker) bool {
 		confirmed := m.confirmExit(w)
 		if confirmed {
-			x.byIdentity.Remove(w, w.addressAndIdentities()...)
+			exits.byIdentity.Remove(w, w.addressAndIdentities()...)
 		}
 		return confirmed
 	})
@@ -143,32 +143,32 @@ func (m *Machine) confirmExit(w *worker) bool {
 }
 
 func (m *Machine) countExit(w *worker) {
-	x := &m.records.exits
-	end := &ExitRecord{m.clock.Wall(w.lastSeen), &w.death.Death}
-	x.latest = append(x.latest, end)
-	if len(x.latest) > maxExits {
-		x.latest = slices.Delete(x.latest, 0, 1)
+	exits := &m.records.exits
+	exit := &ExitRecord{m.clock.Wall(w.lastSeen), &w.death.Death}
+	exits.latest = append(exits.latest, exit)
+	if len(exits.latest) > maxExits {
+		exits.latest = slices.Delete(exits.latest, 0, 1)
 	}
 
-	if x.reasons == nil {
-		x.reasons = map[string]int64{}
-		x.crashed = map[string]*crashes{}
+	if exits.reasons == nil {
+		exits.reasons = map[string]int64{}
+		exits.crashed = map[string]*crashes{}
 	}
 
-	x.reasons[end.Kind()]++
-	c := x.of(w)
+	exits.reasons[exit.Kind()]++
+	c := exits.crashesOf(w)
 	if c == nil {
 		c = &crashes{}
 	}
 
 	c.count++
-	c.last = end
+	c.last = exit
 	for _, id := range w.identities() {
-		x.crashed[id] = c
+		exits.crashed[id] = c
 	}
 
-	if len(x.crashed) > 2*maxCrashed {
-		x.evictOldest()
+	if len(exits.crashed) > 2*maxCrashed {
+		exits.evictOldest()
 	}
 }
 
@@ -185,7 +185,7 @@ func (x *workerExits) evictOldest() {
 	}
 }
 
-func (x *workerExits) of(w *worker) *crashes {
+func (x *workerExits) crashesOf(w *worker) *crashes {
 	for _, id := range w.identities() {
 		if c := x.crashed[id]; c != nil {
 			return c
@@ -236,7 +236,7 @@ func (m *Machine) RestartsOf(address string) ExitSummary {
 	if w == nil {
 		return ExitSummary{}
 	}
-	if c := m.records.exits.of(w); c != nil {
+	if c := m.records.exits.crashesOf(w); c != nil {
 		return ExitSummary{c.count, c.last.clone()}
 	}
 	return ExitSummary{}

@@ -102,10 +102,10 @@ func TestWorkerExits_Bounded(t *testing.T) {
 		s.do(WorkerExit{Address: a, ExitCode: 1})
 	}
 
-	x := &s.m.records.exits
+	exits := &s.m.records.exits
 	reasons, latest := s.m.UnexpectedExits()
-	if len(x.crashed) > 2*maxCrashed+2 || len(latest) != maxExits || len(x.unconfirmed) != 0 ||
+	if len(exits.crashed) > 2*maxCrashed+2 || len(latest) != maxExits || len(exits.unconfirmed) != 0 ||
 		reasons["exited"] != 5000 || latest[0].Address != "w4999" {
-		t.Errorf("%d workers, %d ends, %d unsure, %v", len(x.crashed), len(latest), len(x.unconfirmed), reasons)
+		t.Errorf("%d workers, %d ends, %d unsure, %v", len(exits.crashed), len(latest), len(exits.unconfirmed), reasons)
 	}
 }

@@ -21,26 +21,26 @@ func HeartbeatInterval(n int) float64 {
 	return float64(n)/200 + 1
 }
 
-// maxSurveyedPerTick is the size of the largest cluster whose workers are all visited on every tick.
-const maxSurveyedPerTick = 250
+// maxSweptPerTick is the size of the largest cluster whose workers are all visited on every tick.
+const maxSweptPerTick = 250
 
 // SurveyInterval returns the shortest time between two ticks that visit all n workers. Visiting them more
 // often would show little, since their heartbeats are many seconds apart.
 func SurveyInterval(n int) time.Duration {
-	if n <= maxSurveyedPerTick {
+	if n <= maxSweptPerTick {
 		return 0
 	}
 	return 900 * time.Millisecond // every fourth tick, even if that is slightly early
 }
 
-// isSurveyDue reports whether the current tick visits all workers.
-func (m *Machine) isSurveyDue() bool {
+// isSweepDue reports whether the current tick visits all workers.
+func (m *Machine) isSweepDue() bool {
 	ix := &m.workers
-	if m.event.now.Sub(ix.lastSurvey).Abs() < SurveyInterval(len(ix.list)) {
+	if m.event.now.Sub(ix.lastSweep).Abs() < SurveyInterval(len(ix.list)) {
 		return false
 	}
 
-	ix.lastSurvey = m.event.now
+	ix.lastSweep = m.event.now
 	return true
 }
 
@@ -95,8 +95,8 @@ func (e Heartbeat) apply(m *Machine) {
 		m.placement.updateExpectedTime(t)
 
 		// Raise the estimate for a task that is running longer than expected.
-		if !t.is(flagSeceded) && t.work(d.Seconds) > t.expected.seconds() && d.Seconds < maxSeconds {
-			m.placement.setExpected(t, expectedTime{compute: float32(2 * t.work(d.Seconds))})
+		if !t.is(flagSeceded) && t.threadSeconds(d.Seconds) > t.expected.seconds() && d.Seconds < maxSeconds {
+			m.placement.setExpected(t, expectedTime{compute: float32(2 * t.threadSeconds(d.Seconds))})
 			m.placement.updateAvailability(w)
 		}
 	}

@@ -98,27 +98,27 @@ func (s *recentMinimum) Value() int64 {
 // is treated as stale if it is smaller than the managed memory.
 func (w *worker) memory() MemoryUse {
 	managed := max(w.nbytes-clampBytes(w.metrics.SpilledMem), 0)
-	r := MemoryUse{
+	use := MemoryUse{
 		Managed: managed,
 		Process: max(clampBytes(w.metrics.Memory), managed),
 		Spilled: clampBytes(w.metrics.SpilledDisk),
 	}
 
-	unmanaged := r.Process - managed
-	r.UnmanagedOld = min(w.unmanagedMemory.Value(), unmanaged)
-	r.UnmanagedRecent = unmanaged - r.UnmanagedOld
-	return r
+	unmanaged := use.Process - managed
+	use.UnmanagedOld = min(w.unmanagedMemory.Value(), unmanaged)
+	use.UnmanagedRecent = unmanaged - use.UnmanagedOld
+	return use
 }
 
 // Memory returns the total memory usage of all workers.
 func (m *Machine) Memory() (sum MemoryUse) {
 	for _, w := range m.workers.list {
-		r := w.memory()
-		sum.Process += r.Process
-		sum.Managed += r.Managed
-		sum.UnmanagedOld += r.UnmanagedOld
-		sum.UnmanagedRecent += r.UnmanagedRecent
-		sum.Spilled += r.Spilled
+		use := w.memory()
+		sum.Process += use.Process
+		sum.Managed += use.Managed
+		sum.UnmanagedOld += use.UnmanagedOld
+		sum.UnmanagedRecent += use.UnmanagedRecent
+		sum.Spilled += use.Spilled
 	}
 	return sum
 }

@@ -23,18 +23,18 @@ const (
 
 // memberIndex finds the workers that a join or removal concerns, without visiting the others.
 type memberIndex struct {
-	lostAt       map[string]*worker    // workerIndex.lost, by address
-	lostNamed    multimap.Map[*worker] // the same, by each name and by host
-	replaced     multimap.Map[*worker] // workers that are being replaced, by nannyKey
-	byFormerName multimap.Map[*worker] // by their former names
-	awaitedNamed multimap.Map[string]  // addresses that are or were in workerIndex.awaited, by name and nanny
-	maxCapacity  int64                 // of all workers that have ever joined
-	lastSurvey   clock.Time            // see isSurveyDue
+	lostAt            map[string]*worker    // workerIndex.lost, by address
+	lostNamed         multimap.Map[*worker] // the same, by each name and by host
+	replaced          multimap.Map[*worker] // workers that are being replaced, by nannyKey
+	byFormerName      multimap.Map[*worker] // by their former names
+	awaitedNamed      multimap.Map[string]  // addresses that are or were in workerIndex.awaited, by name and nanny
+	maxMemoryCapacity int64                 // of all workers that have ever joined
+	lastSweep         clock.Time            // see isSweepDue
 }
 
 // memberState holds what a worker's removal must undo, and what shows that it is alive.
 type memberState struct {
-	uses              peerUses
+	peers             dependentPeers
 	incoming          []*pendingReplica // in no particular order
 	heartbeatInterval time.Duration     // as it was last told
 }
@@ -108,14 +108,14 @@ func (e AddWorker) apply(m *Machine) {
 		m.takeOver(old, w, &e)
 	}
 
-	m.workers.recallWithdrawals(w)
+	m.workers.restoreWithdrawals(w)
 	m.workers.byAddress[e.Address] = w
 	m.workers.byName[w.registration.Name] = w
 	m.workers.list = append(m.workers.list, w)
 	m.workers.threads += w.nthreads
 	m.workers.totals.update(w)
 	m.workers.lastJoin = m.event.now
-	m.workers.maxCapacity = max(m.workers.maxCapacity, w.capacity())
+	m.workers.maxMemoryCapacity = max(m.workers.maxMemoryCapacity, w.memoryCapacity())
 	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
 
 	m.workers.addToPool(w)
@@ -167,7 +167,7 @@ func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	t := m.tasks.Get(h.Key)
 	switch {
 	case t == nil || t.state == Erred || (t.state == Released && !t.needed() && !t.is(flagRecovering)) ||
-		!m.shuffles.continueOn(w, t.fedBarriers(nil)):
+		!m.shuffles.continuesOn(w, t.downstreamBarriers(nil)):
 		m.freeKey(w, h.Key)
 	case t.is(flagRecovering) && m.recovery.shouldDefer(t, heldResult{w, h}):
 	case t.state == Memory:
@@ -246,7 +246,7 @@ func (e RemoveWorker) apply(m *Machine) {
 	m.placement.environments.switchingWorkerLeft(w)
 	m.recordWorkerExit(w, expected, e.Reason)
 	m.replicas.cancelAll(slices.Clone(w.incoming))
-	told := m.workersToTell(w)
+	notified := m.workersToNotify(w)
 	m.shuffles.restartAllOf(w, "left")
 
 	m.stopRunsOf(w, expected)
@@ -260,13 +260,13 @@ func (e RemoveWorker) apply(m *Machine) {
 		t := w.hasWhat[len(w.hasWhat)-1]
 		m.replicas.remove(t, w)
 		if t.hasNoHolder() {
-			w.drain.noteLoss(t)
+			w.drain.recordLoss(t)
 			m.transitions.recommend(t, Released)
 		}
 	}
 
-	for _, o := range told {
-		m.output.sendToWorker(o, &wire.RemoveWorker{Worker: e.Address, StimulusID: m.stimulusName()})
+	for _, other := range notified {
+		m.output.sendToWorker(other, &wire.RemoveWorker{Worker: e.Address, StimulusID: m.stimulusName()})
 	}
 
 	m.placement.workersChanged()

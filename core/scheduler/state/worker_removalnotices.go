@@ -13,20 +13,20 @@ import (
 // the address again, and TCP keepalives close their idle connections to it.
 
 const (
-	// maxToldWorkers is the size of the largest cluster in which every worker hears of every removal.
-	maxToldWorkers = 100
+	// maxNotifiedWorkers is the size of the largest cluster in which every worker hears of every removal.
+	maxNotifiedWorkers = 100
 
 	// The participants of a shuffle that lost a worker may still be sending shards to others, such as
-	// those on the same host. They hear of up to maxShuffleDepartures removals within shuffleAftermath.
+	// those on the same host. They hear of up to maxShuffleDepartures removals within shuffleNoticeWindow.
 	maxShuffleDepartures = 16
-	shuffleAftermath     = time.Minute
+	shuffleNoticeWindow  = time.Minute
 
 	// minFetchesToPrune is the length below which a worker's list of fetches is not pruned.
 	minFetchesToPrune = 16
 )
 
-// peerUses records which workers may be waiting for a worker.
-type peerUses struct {
+// dependentPeers records which workers may be waiting for a worker.
+type dependentPeers struct {
 	fetches []fetch
 	pruneAt int // length of fetches at which the finished ones are dropped
 	shuffle *abortedShuffle
@@ -74,12 +74,12 @@ func (m *Machine) recordFetches(messages []WorkerMessage) {
 }
 
 func (m *Machine) recordFetch(source *worker, f fetch) {
-	uses := &source.uses
-	if len(uses.fetches) >= uses.pruneAt {
-		uses.fetches = slices.DeleteFunc(uses.fetches, m.isFetchOver)
-		uses.pruneAt = max(2*len(uses.fetches), minFetchesToPrune)
+	peers := &source.peers
+	if len(peers.fetches) >= peers.pruneAt {
+		peers.fetches = slices.DeleteFunc(peers.fetches, m.isFetchOver)
+		peers.pruneAt = max(2*len(peers.fetches), minFetchesToPrune)
 	}
-	uses.fetches = append(uses.fetches, f)
+	peers.fetches = append(peers.fetches, f)
 }
 
 func (m *Machine) isFetchOver(f fetch) bool {
@@ -87,16 +87,16 @@ func (m *Machine) isFetchOver(f fetch) bool {
 	return t == nil || !f.by.isRegistered() || t.whoHas.find(f.by) != nil
 }
 
-// workersToTell returns the workers that must hear of w's removal. It must be called while w still has its
+// workersToNotify returns the workers that must hear of w's removal. It must be called while w still has its
 // results and shuffles.
-func (m *Machine) workersToTell(w *worker) []*worker {
-	defer func() { w.uses = peerUses{} }()
-	if len(m.workers.list) <= maxToldWorkers {
+func (m *Machine) workersToNotify(w *worker) []*worker {
+	defer func() { w.peers = dependentPeers{} }()
+	if len(m.workers.list) <= maxNotifiedWorkers {
 		return m.workers.list
 	}
 
 	users := m.shuffles.peersOf(w)
-	for _, f := range w.uses.fetches {
+	for _, f := range w.peers.fetches {
 		if !m.isFetchOver(f) {
 			users = append(users, f.by)
 		}
@@ -111,10 +111,10 @@ func (m *Machine) workersToTell(w *worker) []*worker {
 	}
 
 	seen := map[*worker]bool{}
-	return slices.DeleteFunc(users, func(o *worker) bool {
-		isRepeated := seen[o]
-		seen[o] = true
-		isLeaving := !o.isRegistered() || (o.isRetiring() && len(o.processing) == 0)
+	return slices.DeleteFunc(users, func(other *worker) bool {
+		isRepeated := seen[other]
+		seen[other] = true
+		isLeaving := !other.isRegistered() || (other.isRetiring() && len(other.processing) == 0)
 		return isRepeated || isLeaving
 	})
 }
@@ -123,18 +123,18 @@ func (m *Machine) workersToTell(w *worker) []*worker {
 func (ix *shuffleIndex) peersOf(w *worker) []*worker {
 	if ix.includes(w) {
 		aborted := &abortedShuffle{at: ix.event.now}
-		w.uses.shuffle = aborted
+		w.peers.shuffle = aborted
 
-		for _, o := range ix.workers.list { // restarting the shuffle involves each participant anyway
-			if ix.connects(w, o) {
-				aborted.participants = append(aborted.participants, o)
-				o.uses.shuffle = aborted
+		for _, other := range ix.workers.list { // restarting the shuffle involves each participant anyway
+			if ix.connects(w, other) {
+				aborted.participants = append(aborted.participants, other)
+				other.peers.shuffle = aborted
 			}
 		}
 	}
 
-	aborted := w.uses.shuffle
-	if aborted == nil || aborted.departures == maxShuffleDepartures || ix.event.now.Sub(aborted.at) > shuffleAftermath {
+	aborted := w.peers.shuffle
+	if aborted == nil || aborted.departures == maxShuffleDepartures || ix.event.now.Sub(aborted.at) > shuffleNoticeWindow {
 		return nil
 	}
 

@@ -31,7 +31,7 @@ func (s *script) countSaid(text string) (n int) {
 
 func TestRemoveWorker_LargeClusterTellsOnlyFetchers(t *testing.T) {
 	s := newScript(t)
-	s.joinMany(2 * maxToldWorkers)
+	s.joinMany(2 * maxNotifiedWorkers)
 	s.scatter("c", "w0", "x")
 
 	for _, w := range []string{"w1", "w2"} {
@@ -52,7 +52,7 @@ func TestRemoveWorker_LargeClusterTellsShuffleParticipants(t *testing.T) {
 	const participants = 3 * maxShuffleDepartures
 
 	s := newScript(t)
-	s.joinMany(2 * maxToldWorkers)
+	s.joinMany(2 * maxNotifiedWorkers)
 	s.submit("shuffle-barrier-s", "shuffle-barrier-s")
 
 	start := StartShuffle{ID: "s", RunID: 1}

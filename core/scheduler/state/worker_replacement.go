@@ -66,19 +66,19 @@ func (m *Machine) findPredecessor(w *worker) {
 // finishReplacement unlinks w from its successor or predecessor, and gives their name to the
 // one that stays.
 func (m *Machine) finishReplacement(w *worker) {
-	for _, o := range []*worker{w, w.drain.successor, w.drain.predecessor} {
-		if o == nil {
+	for _, other := range []*worker{w, w.drain.successor, w.drain.predecessor} {
+		if other == nil {
 			continue
 		}
-		o.drain.successor = nil
-		o.drain.predecessor = nil
-		m.placement.updateDuty(o)
+		other.drain.successor = nil
+		other.drain.predecessor = nil
+		m.placement.updateDuty(other)
 	}
 
 	name := w.registration.Name
-	for _, o := range m.workers.list {
-		if o.registration.Name == name && o.drain.replacement == noReplacement && m.workers.byName[name] == nil {
-			m.workers.byName[name] = o
+	for _, other := range m.workers.list {
+		if other.registration.Name == name && other.drain.replacement == noReplacement && m.workers.byName[name] == nil {
+			m.workers.byName[name] = other
 		}
 	}
 }

@@ -72,7 +72,7 @@ func TestSteal_MakespanOfCentralQueue(t *testing.T) {
 	}
 }
 
-func TestSteal_LeavesLineThatAdvances(t *testing.T) {
+func TestSteal_LeavesBacklogThatAdvances(t *testing.T) {
 	w := workload{dependencies: make([][]int, 5000), seconds: 5e-4}
 	for i := range w.dependencies {
 		w.wanted = append(w.wanted, i)
@@ -90,7 +90,7 @@ func TestSteal_LeavesLineThatAdvances(t *testing.T) {
 	}
 }
 
-func TestSteal_OverdueLineFillsAllIdleThreads(t *testing.T) {
+func TestSteal_OverdueBacklogFillsAllIdleThreads(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkStealingInterval = time.Hour })
 	s.wait(time.Millisecond)
 	s.do(AddWorker{Address: "w", NThreads: 1, Status: statusRunning})

@@ -2,21 +2,21 @@ package state
 
 import "slices"
 
-// sleeper is a queue's entry in a waitList, and the root of a treap of such entries in the order
+// waitEntry is a queue's entry in a waitList, and the root of a treap of such entries in the order
 // of their first tasks. Each node knows the least that any queue below it needs, so a search skips
 // the queues that a worker is too small for. A nil *sleeper is an empty tree.
-type sleeper struct {
+type waitEntry struct {
 	restrictions *restrictions
 	list         *waitList
 	priority     [3]float64
 	serial       uint64 // unique
-	need         supply
+	need         resourceVector
 
-	left, right *sleeper
-	least       supply
+	left, right *waitEntry
+	least       resourceVector
 }
 
-func (e *sleeper) before(other *sleeper) bool {
+func (e *waitEntry) before(other *waitEntry) bool {
 	if order := slices.Compare(e.priority[:], other.priority[:]); order != 0 {
 		return order < 0
 	}
@@ -24,15 +24,15 @@ func (e *sleeper) before(other *sleeper) bool {
 }
 
 // weight balances the tree. It is a hash, since runs must be reproducible.
-func (e *sleeper) weight() uint64 {
+func (e *waitEntry) weight() uint64 {
 	h := e.serial * 0x9e3779b97f4a7c15
 	return (h ^ h>>32) * 0xd6e8feb86659fd93
 }
 
 // updated recomputes e.least, and returns e.
-func (e *sleeper) updated() *sleeper {
+func (e *waitEntry) updated() *waitEntry {
 	e.least = e.need
-	for _, child := range [...]*sleeper{e.left, e.right} {
+	for _, child := range [...]*waitEntry{e.left, e.right} {
 		if child == nil {
 			continue
 		}
@@ -44,7 +44,7 @@ func (e *sleeper) updated() *sleeper {
 }
 
 // insert returns the tree with a new entry added.
-func (e *sleeper) insert(added *sleeper) *sleeper {
+func (e *waitEntry) insert(added *waitEntry) *waitEntry {
 	switch {
 	case e == nil || added.weight() > e.weight():
 		added.left, added.right = e.split(added)
@@ -58,7 +58,7 @@ func (e *sleeper) insert(added *sleeper) *sleeper {
 }
 
 // remove returns the tree without one of its entries.
-func (e *sleeper) remove(removed *sleeper) *sleeper {
+func (e *waitEntry) remove(removed *waitEntry) *waitEntry {
 	switch {
 	case e == removed:
 		return e.left.join(e.right)
@@ -71,7 +71,7 @@ func (e *sleeper) remove(removed *sleeper) *sleeper {
 }
 
 // split divides the tree into the entries before and after pivot.
-func (e *sleeper) split(pivot *sleeper) (before, after *sleeper) {
+func (e *waitEntry) split(pivot *waitEntry) (before, after *waitEntry) {
 	if e == nil {
 		return nil, nil
 	}
@@ -86,7 +86,7 @@ func (e *sleeper) split(pivot *sleeper) (before, after *sleeper) {
 }
 
 // join combines the tree with one whose entries all come later.
-func (e *sleeper) join(later *sleeper) *sleeper {
+func (e *waitEntry) join(later *waitEntry) *waitEntry {
 	switch {
 	case e == nil:
 		return later
@@ -102,7 +102,7 @@ func (e *sleeper) join(later *sleeper) *sleeper {
 }
 
 // firstCoveredBy returns the first entry whose need is covered, or nil.
-func (e *sleeper) firstCoveredBy(has *supply) *sleeper {
+func (e *waitEntry) firstCoveredBy(has *resourceVector) *waitEntry {
 	if e == nil || !has.covers(&e.least) {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (e *sleeper) firstCoveredBy(has *supply) *sleeper {
 	return e.right.firstCoveredBy(has)
 }
 
-func (e *sleeper) size() int {
+func (e *waitEntry) size() int {
 	if e == nil {
 		return 0
 	}

@@ -18,108 +18,108 @@ const (
 	// minOverdueTime exceeds the delays of a healthy worker's reports.
 	minOverdueTime = 20 * time.Millisecond
 
-	// minLineCheckDelay and maxLineCheckDelay bound Output.CheckLinesIn. Ticks cover longer delays.
-	minLineCheckDelay, maxLineCheckDelay = 10 * time.Millisecond, 250 * time.Millisecond
+	// minBacklogCheckDelay and maxBacklogCheckDelay bound Output.CheckLinesIn. Ticks cover longer delays.
+	minBacklogCheckDelay, maxBacklogCheckDelay = 10 * time.Millisecond, 250 * time.Millisecond
 
-	// maxLineCheckInterval is the longest time between the checks of a line whose tasks could not move.
-	maxLineCheckInterval = time.Second
+	// maxBacklogCheckInterval is the longest time between the checks of a line whose tasks could not move.
+	maxBacklogCheckInterval = time.Second
 )
 
-// line describes the tasks that wait for a worker's threads.
-type line struct {
+// backlog describes the tasks that wait for a worker's threads.
+type backlog struct {
 	lastProgress clock.Time // when one of its threads last started or finished a task, as far as is known
 	nextCheck    clock.Time
 	position     int // in placement.lines, from 1; 0 if it is not watched
 	overdue      bool
 }
 
-func newLineHeap() heap.Heap[*worker] {
+func newBacklogHeap() heap.Heap[*worker] {
 	return heap.NewIndexed(
-		func(a, b *worker) bool { return a.line.nextCheck.Before(b.line.nextCheck) },
-		func(w *worker, i int) { w.line.position = i + 1 },
+		func(a, b *worker) bool { return a.backlog.nextCheck.Before(b.backlog.nextCheck) },
+		func(w *worker, i int) { w.backlog.position = i + 1 },
 	)
 }
 
 // CheckLines is the event that Output.CheckLinesIn asks for.
 type CheckLines struct{}
 
-func (CheckLines) apply(m *Machine) { m.stealing.checkLines() }
+func (CheckLines) apply(m *Machine) { m.stealing.checkBacklogs() }
 
-// noteProgress records that one of w's threads has started or finished a task. The caller must
+// recordProgress records that one of w's threads has started or finished a task. The caller must
 // update w's availability.
-func (p *placement) noteProgress(w *worker) {
-	w.line.lastProgress = p.event.now
-	w.line.overdue = false
+func (p *placement) recordProgress(w *worker) {
+	w.backlog.lastProgress = p.event.now
+	w.backlog.overdue = false
 }
 
-// watchLine schedules a check of w, which has a line, unless one is pending.
-func (p *placement) watchLine(w *worker) {
-	if w.line.position > 0 || !p.config.WorkStealing || p.unlimitedSlots() || !w.acceptsTasks() {
+// watchBacklog schedules a check of w, which has a line, unless one is pending.
+func (p *placement) watchBacklog(w *worker) {
+	if w.backlog.position > 0 || !p.config.WorkStealing || p.unlimitedSlots() || !w.acceptsTasks() {
 		return
 	}
 
 	newest := w.processing[len(w.processing)-1]
 	expected := minOverdueTime + 2*seconds(newest.prefix.typicalSeconds())
-	waited := p.event.now.Sub(w.line.lastProgress)
+	waited := p.event.now.Sub(w.backlog.lastProgress)
 
-	w.line.nextCheck = p.event.now.Add(min(max(expected-waited, waited/2, minLineCheckDelay), maxLineCheckInterval))
-	p.lines.Push(w)
+	w.backlog.nextCheck = p.event.now.Add(min(max(expected-waited, waited/2, minBacklogCheckDelay), maxBacklogCheckInterval))
+	p.backlogs.Push(w)
 }
 
-func (p *placement) unwatchLine(w *worker) {
-	if w.line.position > 0 {
-		p.lines.Remove(w.line.position - 1)
-		w.line.position = 0
+func (p *placement) unwatchBacklog(w *worker) {
+	if w.backlog.position > 0 {
+		p.backlogs.Remove(w.backlog.position - 1)
+		w.backlog.position = 0
 	}
 }
 
-// hasLinesToCheck reports whether some threads are idle while others may have a line.
-func (s *stealing) hasLinesToCheck() bool {
-	return s.placement.lines.Len() > 0 && len(s.workers.available[withIdleThread]) > 0
+// hasBacklogsToCheck reports whether some threads are idle while others may have a line.
+func (s *stealing) hasBacklogsToCheck() bool {
+	return s.placement.backlogs.Len() > 0 && len(s.workers.available[withIdleThread]) > 0
 }
 
-// requestLineCheck asks for a CheckLines event if one is due before the next tick.
-func (s *stealing) requestLineCheck() {
-	if !s.hasLinesToCheck() {
+// requestBacklogCheck asks for a CheckLines event if one is due before the next tick.
+func (s *stealing) requestBacklogCheck() {
+	if !s.hasBacklogsToCheck() {
 		return
 	}
 
-	delay := max(s.placement.lines.First().line.nextCheck.Sub(s.event.now), minLineCheckDelay)
-	pending := s.nextLineCheck.Sub(s.event.now)
-	if delay < maxLineCheckDelay && (pending <= 0 || pending > delay+minLineCheckDelay) {
-		s.nextLineCheck = s.event.now.Add(delay)
+	delay := max(s.placement.backlogs.First().backlog.nextCheck.Sub(s.event.now), minBacklogCheckDelay)
+	pending := s.nextBacklogCheck.Sub(s.event.now)
+	if delay < maxBacklogCheckDelay && (pending <= 0 || pending > delay+minBacklogCheckDelay) {
+		s.nextBacklogCheck = s.event.now.Add(delay)
 		s.output.CheckLinesIn = delay
 	}
 }
 
-func (s *stealing) checkLines() {
+func (s *stealing) checkBacklogs() {
 	p := s.placement
-	s.nextLineCheck = 0
+	s.nextBacklogCheck = 0
 	idleThreads := s.workers.threads - s.workers.totals.threads.used
-	check := lineCheck{stealing: s, tasksLeft: maxStealCandidates, transfersLeft: idleThreads}
+	check := backlogCheck{stealing: s, tasksLeft: maxStealCandidates, transfersLeft: idleThreads}
 
-	for check.tasksLeft > 0 && s.hasLinesToCheck() && !p.lines.First().line.nextCheck.After(s.event.now) {
-		w := p.lines.First()
-		p.unwatchLine(w)
+	for check.tasksLeft > 0 && s.hasBacklogsToCheck() && !p.backlogs.First().backlog.nextCheck.After(s.event.now) {
+		w := p.backlogs.First()
+		p.unwatchBacklog(w)
 
 		if w.usedSlots() > w.nthreads {
 			check.recallOverdue(w)
-			p.watchLine(w)
+			p.watchBacklog(w)
 		}
 	}
 }
 
-// lineCheck holds the limits of one check.
-type lineCheck struct {
+// backlogCheck holds the limits of one check.
+type backlogCheck struct {
 	*stealing
 	tasksLeft     int
 	transfersLeft int // tasks with large inputs move only for threads that are idle now
 }
 
 // recallOverdue asks w for the tasks that have waited too long and that an idle worker could run.
-func (c *lineCheck) recallOverdue(w *worker) {
+func (c *backlogCheck) recallOverdue(w *worker) {
 	p := c.placement
-	waited := c.event.now.Sub(w.line.lastProgress)
+	waited := c.event.now.Sub(w.backlog.lastProgress)
 	if waited < minOverdueTime {
 		return
 	}
@@ -128,13 +128,13 @@ func (c *lineCheck) recallOverdue(w *worker) {
 	var thief *worker
 	for _, t := range w.waitingTasks() {
 		c.tasksLeft--
-		patience := p.patience(t)
-		if t.prefix.samples == 0 && (patience == 0 || !c.workers.spansHosts()) {
+		localityWait := p.localityWait(t)
+		if t.prefix.samples == 0 && (localityWait == 0 || !c.workers.spansHosts()) {
 			continue // it was not taken for short, so rounds of stealing will move it
 		}
 
-		surplus := (waited - minOverdueTime).Seconds() - max(2*t.prefix.typicalSeconds(), patience)
-		if surplus < 0 || (patience > 0 && c.transfersLeft == 0) {
+		surplus := (waited - minOverdueTime).Seconds() - max(2*t.prefix.typicalSeconds(), localityWait)
+		if surplus < 0 || (localityWait > 0 && c.transfersLeft == 0) {
 			continue
 		}
 
@@ -146,22 +146,22 @@ func (c *lineCheck) recallOverdue(w *worker) {
 			continue
 		}
 
-		if patience > 0 {
+		if localityWait > 0 {
 			c.transfersLeft--
 		}
 
 		c.recallTask(t, thief)
-		w.line.overdue = true
+		w.backlog.overdue = true
 		p.updateAvailability(w)
 	}
 }
 
 // recallTask asks for t, which is then placed again. A batch's task goes to the thief instead, since
 // its batch would replace it and count its attempts from 1.
-func (c *lineCheck) recallTask(t *task, thief *worker) {
+func (c *backlogCheck) recallTask(t *task, thief *worker) {
 	c.placement.updateExpectedTime(t)
 	seconds := t.expected.seconds()
-	c.count(t, seconds)
+	c.countRequest(t, seconds)
 
 	if t.item() != nil {
 		c.request(t, thief, seconds, seconds)
@@ -190,13 +190,13 @@ func (w *worker) waitingTasks() (tasks []*task) {
 // idleWorkerFor returns a worker that could start t now and that t does not avoid, or nil. Of a few such
 // workers, it prefers the one that has been promised the fewest tasks.
 func (s *stealing) idleWorkerFor(t *task) (best *worker) {
-	l := t.restrictions
-	q := workerQuery{restrictions: l, level: levelIdleThread, free: allFree, namedOnly: l.loose, limit: maxComparedIdle, rotates: true}
+	rs := t.restrictions
+	q := workerQuery{restrictions: rs, level: levelIdleThread, free: allFree, namedOnly: rs.loose, limit: maxComparedIdle, rotates: true}
 	for w := range s.workers.search(q) {
 		if best != nil && w.steals.incoming >= best.steals.incoming {
 			continue
 		}
-		if w.availability.list == withIdleThread && l.names(w) && l.hasResourcesFree(w) && s.canTake(w, t) {
+		if w.availability.list == withIdleThread && rs.names(w) && rs.hasResourcesFree(w) && s.canTake(w, t) {
 			best = w
 		}
 	}
