@@ -37,18 +37,18 @@ type BatchEnd struct {
 
 // stoppingRun is a forgotten task whose run may not be over.
 type stoppingRun struct {
-	BatchEnd
-	worker      *worker
-	threads     int
-	since       clock.Time
-	probe       string // ID of the unanswered request for its state
-	rescheduled bool   // by the worker
+	BatchEnd               // reported once the run is over
+	worker      *worker    // the worker that may still be running it
+	threads     int        // threads that the task needs, for the pool's load
+	since       clock.Time // when the task was dropped
+	probe       string     // ID of the unanswered request for its state
+	rescheduled bool       // by the worker
 }
 
 // batchStops tracks the stopping runs.
 type batchStops struct {
-	runs map[wire.Key]*stoppingRun
-	ends []BatchEnd
+	runs map[wire.Key]*stoppingRun // by the key of the forgotten task
+	ends []BatchEnd                // finished stops, until the caller calls TakeBatchEnds
 
 	keysOn multimap.Map[wire.Key] // keys of runs, by the address of their worker
 }
@@ -86,6 +86,7 @@ func (s *batchStops) sorted() (runs []*stoppingRun) {
 	return runs
 }
 
+// finish reports that r is over.
 func (s *batchStops) finish(r *stoppingRun) {
 	s.remove(r.Key)
 	s.ends = append(s.ends, r.BatchEnd)
@@ -161,6 +162,7 @@ func (e BatchShutdown) apply(m *Machine) {
 
 // dropBatchTask forgets t. If a worker has it, it becomes a stopping run.
 func (m *Machine) dropBatchTask(t *task) {
+	// It has been dropped already.
 	if t.is(flagLostDependencies) {
 		return
 	}
@@ -220,6 +222,7 @@ func (m *Machine) probeStoppingRun(r *stoppingRun) {
 	m.output.sendToWorker(r.worker, &wire.StealRequest{Key: r.Key, StimulusID: r.probe})
 }
 
+// probeAnswered ends r if its worker no longer has the task. Otherwise the next tick asks again.
 func (m *Machine) probeAnswered(r *stoppingRun, state string) {
 	r.probe = ""
 
@@ -271,6 +274,8 @@ func (m *Machine) checkLostRun(r *stoppingRun) {
 	w := r.worker
 	d := w.death
 
+	// Wait for the report that could still explain the exit: a pool's about its job, or a supervisor's about the
+	// process.
 	var timeout time.Duration
 	switch {
 	case d.explained || d.Cause != "":
@@ -324,6 +329,7 @@ func (m *Machine) explainLostRuns(e WorkerExit) {
 // resumeStoppingRuns continues to track the runs of a worker that had only lost its connection.
 func (m *Machine) resumeStoppingRuns(w *worker) {
 	for _, r := range m.stops.onWorker(w.address) {
+		// Another process at the same address does not have the run.
 		if r.worker.registration.ServerID == w.registration.ServerID {
 			r.Death = &r.worker.death.Death
 			r.Suspected = false

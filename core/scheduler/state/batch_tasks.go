@@ -10,6 +10,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file adds the tasks of batches and reports their runs. Package batch decides which tasks to add, and when to
+// retry them.
+
 // batchProgram stands in for the program of a batch's tasks. It keeps their restrictions apart
 // from those of other tasks, since they need workers that report outcomes, and never fail for
 // lack of one. The name of the batch's pool group follows it.
@@ -54,7 +57,7 @@ type AddBatchTasks struct {
 	FailedAt        []Location        // for each task, where it has just failed, if it is a retry
 	Batch           string            // its name or number
 	Limit           int               // its --limit
-	Group           string            // see GroupOf
+	Group           string            // pool group whose workers run them
 	Backlog         int               // further tasks that could run now, for adaptive scaling
 
 	// Interruptions describes the tasks whose earlier attempts were interrupted, by their index in the batch.
@@ -77,6 +80,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 	priority := m.nextGraphPriority(nil, 0)
 	m.placement.alignUsage(s)
 
+	// Recommendations are handled last in, first out.
 	for i := range slices.Backward(e.Tasks) {
 		d := &e.Tasks[i]
 		if m.tasks.Get(d.Key) != nil {
@@ -179,6 +183,7 @@ func (e TaskStarted) apply(m *Machine) {
 	if t := m.assignedTask(w, e.Key, e.RunID); t != nil {
 		t.markStarted(m.event.wall)
 	} else if r := m.stops.runs[e.Key]; r != nil && r.worker == w {
+		// The task was stopped while this report was in transit, and its batch must learn that it did start.
 		r.Started = m.event.wall
 	}
 }

@@ -9,34 +9,39 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file tracks clients and the results that they want. A client's references are what keep tasks alive.
+
 // clientIndex holds the clients and the errors that have not been sent to them yet.
 type clientIndex struct {
-	byID          map[string]*client
-	pendingErrors []pendingError
+	byID          map[string]*client // added by getOrAddClient, also for a client that has not connected
+	pendingErrors []pendingError     // errors that wait for a worker's exit report
 }
 
 // client is the scheduler's record of a client and the results it wants.
 type client struct {
-	submitted bool // it has sent a graph
+	id          string
+	connectedAt time.Time // when the machine first heard of it
+	wantsWhat   []*task   // tasks that it holds futures for, in no particular order
+	journal     *recorder // records changes of wantsWhat; nil without a journal, and for a batch's client
 
-	id           string
-	wantsWhat    []*task
-	connectedAt  time.Time
-	program      string // see AddClient
-	weight       float64
-	inTask       bool // set by AddClient, like program and weight
-	cancelled    cancellation
-	journal      *recorder
-	batchBacklog int // see AddBatchTasks
+	// AddClient sets these.
+	program       string             // description of its process, for users
+	weight        float64            // its share of the threads; 1 applies unless it is positive
+	inTask        bool               // a task or a worker created it, not a user
+	python        wire.PythonProgram // version and environment of its Python tasks; zero for a Go client
+	pythonProgram string             // python as a string
 
-	// unreportedGeneration is set by a graph, and precedes the next message to the client. See wire.ClientGeneration.
+	submitted    bool                  // it has sent a graph
+	cancelled    cancellation          // its latest cancellations, which share one event in the history
+	batchBacklog int                   // tasks that its batch could run but has not added; set by AddBatchTasks
+	conflicts    map[wire.Key]wire.Key // its rejected keys, with the key that another environment held
+
+	// unreportedGeneration is the number of its latest graph, until that has been acknowledged ahead of the next message
+	// to it. It lets the client tell reports about that graph from earlier ones.
 	unreportedGeneration int64
-
-	python        wire.PythonProgram
-	pythonProgram string                // python as a string
-	conflicts     map[wire.Key]wire.Key // its rejected keys, with the key that another environment held
 }
 
+// getOrAddClient returns the client with an ID, creating it if necessary.
 func (m *Machine) getOrAddClient(id string) *client {
 	c := m.clients.byID[id]
 	if c == nil {
@@ -46,6 +51,7 @@ func (m *Machine) getOrAddClient(id string) *client {
 	return c
 }
 
+// addWant records that c wants t, unless it already does.
 func (c *client) addWant(t *task) {
 	if t.whoWants.find(c) == nil {
 		t.whoWants.add(c, len(c.wantsWhat))
@@ -130,6 +136,7 @@ func (e RemoveClient) apply(m *Machine) {
 	m.placement.environments.changed = true
 }
 
+// removeAllWants releases all of c's keys, including the rejected ones.
 func (m *Machine) removeAllWants(c *client) {
 	for _, k := range slices.Sorted(maps.Keys(c.conflicts)) {
 		c.removeConflict(k)
@@ -164,6 +171,7 @@ func (m *Machine) reportToClient(c *client, t *task) {
 	}
 }
 
+// sendCancelled tells c that its future for k will never finish.
 func (m *Machine) sendCancelled(c *client, k wire.Key, reason, msg string) {
 	m.output.sendToClient(c, &wire.CancelledKeys{Keys: []wire.Key{k}, Reason: reason, Msg: msg})
 }
@@ -190,9 +198,13 @@ func (e ClientDesiresKeys) apply(m *Machine) {
 
 		c.addWant(t)
 		m.reportToClient(c, t)
+
+		// The task is known only as another task's dependency, so its result must be computed again.
 		if t.state == Released {
 			m.transitions.recommend(t, Waiting)
 		}
+
+		// The task may have finished before it was handed to fire-and-forget, and no later transition would release it.
 		m.releaseFireAndForget(t)
 	}
 }
@@ -266,7 +278,7 @@ func (ix *clientIndex) check(m *Machine, report reportFunc) {
 // ClientInfo describes a client.
 type ClientInfo struct {
 	ID      string
-	Program string // see AddClient
+	Program string // human-readable description of the client process
 	Wants   int
 	Since   time.Time
 	Python  wire.PythonProgram

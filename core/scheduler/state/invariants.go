@@ -6,6 +6,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file checks the machine's invariants, for tests and for Config.Validate. Most components have their check method
+// in their own file.
+
 // Check returns a description of each violated invariant, prefixed with the name of the
 // affected component. It visits every task and worker, so it is intended for tests and
 // simulations.
@@ -216,7 +219,7 @@ func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 // infinities and NaN.
 func isClose(a, b float64) bool { return math.Abs(a-b) <= 1e-6*max(1, math.Abs(a)) }
 
-// check verifies the counts of all shares, lanes and workers' lines against the tasks.
+// check verifies the counts of all shares, lanes and workers' backlogs against the tasks.
 func (ix *shareIndex) check(m *Machine, report reportFunc) {
 	lanes := map[*lane]lane{}
 	tasks := map[*share]int{}

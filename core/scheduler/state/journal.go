@@ -5,6 +5,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file produces the records from which a new scheduler can continue. They hold what clients submitted and want,
+// but not which tasks have finished, since the workers can report that. The caller takes the records and writes them.
+
 // recorder collects the journal records of the changes that the machine makes. A nil
 // recorder, in a scheduler without a journal, records nothing.
 type recorder struct{ records []record.Record }
@@ -33,6 +36,7 @@ func (r *recorder) last() record.Record {
 	return r.records[len(r.records)-1]
 }
 
+// want records that c wants t. Consecutive keys of one client share a record.
 func (r *recorder) want(c *client, t *task) {
 	if w, ok := r.last().(*record.Want); ok && w.Client == c.id {
 		w.Keys = append(w.Keys, t.key)
@@ -41,6 +45,7 @@ func (r *recorder) want(c *client, t *task) {
 	r.add(&record.Want{Client: c.id, Keys: []wire.Key{t.key}})
 }
 
+// release records that c no longer wants t.
 func (r *recorder) release(c *client, t *task) {
 	if w, ok := r.last().(*record.Release); ok && w.Client == c.id {
 		w.Keys = append(w.Keys, t.key)
@@ -55,6 +60,7 @@ func (r *recorder) graph(g record.Graph, created []*task) {
 		return
 	}
 
+	// created is a subsequence of the graph's tasks, so one pass finds their definitions.
 	if all := g.Tasks; len(all) > len(created) {
 		g.Tasks = make([]wire.TaskDef, 0, len(created))
 		for i := range all {
@@ -68,6 +74,7 @@ func (r *recorder) graph(g record.Graph, created []*task) {
 
 // amend records everything about t that can change after its definition.
 func (r *recorder) amend(t *task) {
+	// A batch keeps its own journal.
 	if r == nil || t.item() != nil {
 		return
 	}
@@ -76,6 +83,7 @@ func (r *recorder) amend(t *task) {
 	a := record.Amendment{Retries: rare.retries, Deaths: int(t.suspicious), Replicas: rare.replicaTarget, Lost: rare.lostReason}
 	a.Attempts = rare.earlierAttempts()
 
+	// A shuffle's binding of an output task lasts only for one run, so the task's own restriction is saved.
 	if unbound := rare.unbound; unbound != nil {
 		a.Workers = unbound.workers
 		a.AllowOther = unbound.loose

@@ -12,16 +12,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file rebuilds the machine from the journal after a scheduler restart, and adopts the results and runs that the
+// workers bring back.
+
 // recovery is the phase in which a restarted scheduler waits for its workers. The journal
 // does not say which tasks had finished, so recovered tasks are neither started nor
 // released until the workers have reported what they hold. Other tasks are not delayed.
 type recovery struct {
-	tasks      []*task
+	tasks      []*task          // recovered tasks, and the running tasks that batches add meanwhile
 	actorHomes map[*task]string // addresses, until the actor is found there
 	handles    []heldResult     // actor handles that were reported before their actor
-	runs       []deferredRun
-	held       bool   // set by Recover and HoldRecovery
-	holdReason string // see HoldRecovery.Reason
+	runs       []deferredRun    // runs that wait for an actor's home to reconnect
+	held       bool             // the recovery must not finish yet; set by Recover and HoldRecovery
+	holdReason string           // what it is held for, for explanations
 }
 
 // HoldRecovery keeps the recovered tasks from starting even if no worker is absent, or lifts
@@ -43,6 +46,7 @@ func (e HoldRecovery) apply(m *Machine) {
 	}
 }
 
+// heldResult is a result that a reconnecting worker has reported.
 type heldResult struct {
 	worker *worker
 	wire.KeySize
@@ -60,11 +64,12 @@ type Recover struct {
 	State   *record.State
 	Epoch   int64
 	Batches bool          // some batch is unfinished, so workers may be running its tasks
-	Hold    bool          // see HoldRecovery
+	Hold    bool          // recovered tasks must not start until HoldRecovery allows it
 	Grace   time.Duration // for absent workers; at least recoveryTimeout applies
 }
 
 func (e Recover) apply(m *Machine) {
+	// Workers may still report runs that the previous scheduler assigned, so this one must not reuse their IDs.
 	m.placement.lastRunID = max(e.Epoch-1, 0) * idsPerEpoch
 	m.shuffles.lastRunID = m.placement.lastRunID
 	for _, p := range record.Platforms.All(e.State) {
@@ -89,6 +94,7 @@ func (e Recover) apply(m *Machine) {
 		m.shareOf(w.Key).weight = w.Value
 	}
 
+	// A task can refer to any other, so all are created before their dependencies and amendments are applied.
 	saved := e.State.Tasks()
 	r.tasks = make([]*task, len(saved))
 	for i, s := range saved {
@@ -110,6 +116,8 @@ func (e Recover) apply(m *Machine) {
 	}
 
 	m.recoverHistory(e.State, r.tasks)
+
+	// Recording starts only now, or the steps above would write the journal's contents again.
 	m.journal = &recorder{}
 
 	for _, c := range m.clients.byID {
@@ -144,6 +152,7 @@ func (m *Machine) recoverTask(s *record.Task) *task {
 	return t
 }
 
+// recoverAmendment applies what had changed about t since its definition; see recorder.amend.
 func (m *Machine) recoverAmendment(t *task, a *record.Amendment) {
 	t.rareFields().retries = a.Retries
 	t.rare.retried = a.Attempts
@@ -212,6 +221,8 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 
 	m.setState(t, Processing)
 	expected, _ := m.placement.estimateOn(t, w)
+
+	// The worker will report the outcome under the ID that the run already has.
 	t.runID = run.RunID
 	t.markStarted(m.event.wall)
 	m.placement.addProcessing(t, w, expected)
@@ -224,6 +235,7 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 	}
 }
 
+// canAdoptRun reports whether t can be treated as assigned to w, which is already running it.
 func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 	unassigned := t.state == Queued || t.state == NoWorker || (t.state == Released && t.is(flagRecovering))
 
@@ -234,9 +246,12 @@ func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 		return false
 	}
 
+	// The actor has been created before, and a new instance would lack its state.
 	if m.recovery != nil && m.recovery.actorHomes[t] != "" {
 		return false
 	}
+
+	// A processing task must have all of its inputs in memory.
 	return !slices.ContainsFunc(t.dependencies, func(e edge) bool { return e.task.state != Memory })
 }
 
@@ -336,6 +351,7 @@ func (m *Machine) finishRecovery() {
 		}
 	}
 
+	// A handle is valid only if its actor's home came back.
 	for _, h := range r.handles {
 		t := m.tasks.Get(h.Key)
 		if !h.worker.isRegistered() {
@@ -379,6 +395,7 @@ func (m *Machine) settleRecovered(t *task, lostActor bool, summary *Recovery) {
 	}
 }
 
+// awaitedNames returns the sorted names of the previous scheduler's workers that have not reconnected.
 func (ix *workerIndex) awaitedNames() (names []string) {
 	for address, w := range ix.awaited {
 		names = append(names, cmp.Or(w.Name, address))
@@ -438,6 +455,8 @@ func (m *Machine) takeDeferredRun(w *worker, key wire.Key) (run deferredRun, ok 
 
 	run = runs[i]
 	m.recovery.runs = slices.Delete(runs, i, i+1)
+
+	// The key may have been forgotten and defined again since the run was deferred.
 	return run, m.tasks.Get(key) == run.task
 }
 

@@ -14,6 +14,24 @@
 //   - journal: what is saved, and how a new scheduler continues from it
 //   - report_: queries, explanations and history, which never affect scheduling
 //
+// # Terms
+//
+// Besides Dask's terms, the package uses these:
+//
+//   - program: a client, together with the tasks that it submits and the tasks that those submit. Programs share
+//     threads by weight. In restrictions, it is the executable or Python environment that defines a task's function.
+//   - lane: one of a program's three scheduling classes, for tiny graphs, small graphs and the rest
+//   - slot: room for one task on a worker, which has worker-saturation slots per thread
+//   - backlog: the tasks that a worker has been sent and that wait for its threads. A batch backlog is the tasks that
+//     a batch has yet to add.
+//   - dispatch: one pass that assigns queued tasks to the workers with room
+//   - evaluation: one pass that reconsiders all waiting tasks because the workers have changed
+//   - sweep: a tick that visits every worker
+//   - generation: one life of a key, from its definition until it is forgotten or retried
+//   - link: the network path from one worker to another
+//   - grant: a worker's permission to fetch a large result from another host
+//   - binding: the Python environment that a worker serves. A switch replaces the worker to change it.
+//
 // # Prefetching
 //
 // Workers receive short tasks before their inputs have arrived. A thread does not wait
@@ -37,19 +55,19 @@ import (
 // Apply, and the caller supplies the time of each event, so every run is reproducible.
 type Machine struct {
 	shared
-	clients clientIndex
+	clients clientIndex // clients, and the results that they want
 
-	placement     placement
-	stealing      stealing
-	replicas      replicas
-	operations    operationQueue
-	memoryManager memoryManager
-	shuffles      shuffleIndex
-	scaling       scaling
-	stops         batchStops
+	placement     placement      // assigns ready tasks to workers, or queues them
+	stealing      stealing       // moves assigned tasks to idle workers
+	replicas      replicas       // tracks and changes which workers hold which results
+	operations    operationQueue // runs retire, replicate and rebalance requests
+	memoryManager memoryManager  // drops surplus replicas and restores missing ones
+	shuffles      shuffleIndex   // active P2P shuffles
+	scaling       scaling        // computes how many workers are needed
+	stops         batchStops     // cancelled or lost runs of batch tasks that may not be over
 
-	records  records
-	watchdog watchdog
+	records  records   // history, transition log and traces
+	watchdog watchdog  // reports tasks that make no progress
 	recovery *recovery // nil unless recovered tasks are waiting for their workers
 
 	completeScatters []*scatter // to report at the end of the event; empty between events
@@ -58,17 +76,17 @@ type Machine struct {
 // shared holds the state common to all components. Each component has a pointer to it,
 // plus pointers to the other components it depends on.
 type shared struct {
-	config      Config
-	clock       *clock.Clock // see UseClock
-	event       currentEvent
-	output      outputBuffer
-	tasks       taskIndex
-	workers     workerIndex
-	links       linkTable
-	transitions transitionEngine
-	journal     *recorder
+	config      Config           // never changes after New
+	clock       *clock.Clock     // converts wall time to a time that excludes pauses; set by UseClock
+	event       currentEvent     // set by Apply
+	output      outputBuffer     // collects instructions until the caller calls Drain
+	tasks       taskIndex        // all known tasks
+	workers     workerIndex      // all workers, including those that may return or be started
+	links       linkTable        // network paths between workers that do not work
+	transitions transitionEngine // pending recommendations
+	journal     *recorder        // nil until Recover, and without a journal
 
-	distributions distributionIndex
+	distributions distributionIndex // large results that are spreading over the hosts
 }
 
 // currentEvent describes the event that Apply is handling.
@@ -172,8 +190,13 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	e.apply(m)
 	m.runTransitions()
 
-	if m.placement.environments.changed && m.reconcileEnvironments() {
-		m.runTransitions()
+	// Components defer work to the end of the event, so that it is done once for all changes. Operations and scatters
+	// request replicas, so those requests are sent after them.
+	if m.placement.environments.changed {
+		mayPlaceTasks := m.reconcileEnvironments()
+		if mayPlaceTasks {
+			m.runTransitions()
+		}
 	}
 	if m.operations.mustRun() {
 		m.runOperations()
@@ -203,6 +226,7 @@ type Tick struct {
 }
 
 func (e Tick) apply(m *Machine) {
+	// Steps that visit every worker run only in sweeps, which a large cluster has less often than ticks.
 	isSweep := m.isSweepDue()
 	if isSweep {
 		m.sampleLoad()
@@ -244,6 +268,7 @@ func (e Tick) apply(m *Machine) {
 	m.operations.timeOut()
 	m.memoryManager.runIfDue()
 
+	// Changes trigger checks only while few operations are running, so all of them also get one each second.
 	if m.event.now.Sub(m.operations.lastCheck) >= time.Second {
 		m.operations.lastCheck = m.event.now
 		if len(m.operations.running) > 0 {
@@ -347,6 +372,8 @@ func (m *Machine) Drain() Output { return m.output.drain() }
 
 func (b *outputBuffer) drain() Output {
 	out := b.Output
+
+	// The caller is done with the previous output, so its buffers are reused for the next.
 	clear(b.spareWorkerMessages)
 	clear(b.spareClientMessages)
 	b.Output = Output{WorkerMessages: b.spareWorkerMessages[:0], ClientMessages: b.spareClientMessages[:0]}
@@ -357,6 +384,7 @@ func (b *outputBuffer) drain() Output {
 }
 
 func (b *outputBuffer) sendToWorker(w *worker, msg wire.Msg) {
+	// A later key must not be appended to an earlier free-keys message, or it would overtake this one.
 	w.freeKeys.message = nil
 	b.WorkerMessages = append(b.WorkerMessages, WorkerMessage{w.address, msg})
 }

@@ -6,34 +6,37 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file chooses the worker for one ready task and sends the task to it. placement_dispatch.go decides which task is
+// next, and queues those that must wait.
+
 // placement assigns each ready task to a worker, or queues it if all workers are busy. It
 // tracks which tasks a worker can run and how long they are expected to take, and from
 // that, which workers have spare capacity.
 type placement struct {
 	*shared
-	machine interface{ setState(t *task, s State) }
+	machine interface{ setState(t *task, s State) } // the Machine, which owns the tasks' states
 
-	restrictions     map[string]*restrictions // keyed by ID
+	restrictions     map[string]*restrictions // restrictions in use, by ID; removed with their last task
 	lastRestrictions *restrictions            // restrictions of the newest task, cached because the next task usually shares them
 	queues           []*restrictions          // restrictions that have queued tasks
 	platforms        map[string][]string      // build platforms of the programs that were not built for every worker
 
-	environments environmentIndex
-	hasRetries   bool // some restrictions may avoid where their tasks have failed
-	reservations int  // number of reserved workers
-	sleeping     sleepingQueues
-	evaluations  evaluationSchedule
-	backlogs     heap.Heap[*worker] // workers that may have a line, by the time of their next check
+	environments environmentIndex   // Python environments in use, and the switches between them
+	hasRetries   bool               // some restrictions may avoid where their tasks have failed
+	reservations int                // number of reserved workers
+	sleeping     sleepingQueues     // queues that a dispatch can skip
+	evaluations  evaluationSchedule // when the waiting tasks were last evaluated, and whether that is due again
+	backlogs     heap.Heap[*worker] // workers that may have a backlog, by the time of their next check
 
-	shares     shareIndex
-	dispatches uint64  // sequence number of the latest dispatch
-	lastFreed  *worker // the worker that a task most recently left
+	shares     shareIndex // usage of each program and lane, for fair sharing
+	dispatches uint64     // sequence number of the latest dispatch
+	lastFreed  *worker    // the worker that a task most recently left
 
 	unrunnable             taskQueue              // tasks in the no-worker state
 	unrunnableRestrictions map[*restrictions]bool // restrictions of the unrunnable tasks
 	nextNoWorkerTimeout    clock.Time             // when the earliest unrunnable task times out
 
-	decisionID       uint64    // sequence number of the latest decideWorker call
+	decisionID       uint64    // incremented by sumInputs; invalidates every worker's heldInputs
 	holders          []*worker // distinct workers holding inputs of the most recently placed task
 	widelyReplicated []*task   // its inputs with too many replicas to visit them all
 	lastRunID        int64     // run ID of the latest assignment
@@ -60,12 +63,12 @@ const (
 
 // cost is the cost of running a task on a worker. Fields are compared in order.
 type cost struct {
-	waitsForResources bool
-	actors            int
-	startSeconds      float64
-	tasksPerThread    float64
-	binds             bool // the worker would be lost to other environments
-	nbytes            int64
+	waitsForResources bool    // other tasks are using the resources that it needs
+	actors            int     // on the worker; 0 unless the task is an actor, since only actors are spread this way
+	startSeconds      float64 // until the task could start, including the transfer of its inputs
+	tasksPerThread    float64 // used slots per thread
+	binds             bool    // the worker would be lost to other environments
+	nbytes            int64   // size of the results that the worker holds
 }
 
 func (a cost) less(b cost) bool {
@@ -90,14 +93,14 @@ func (a cost) less(b cost) bool {
 // workerChoice finds the best worker for one task.
 type workerChoice struct {
 	*placement
-	task       *task
-	inputBytes int64 // total size of the dependencies
-	best       *worker
-	cost       cost
-	found      bool // whether any available worker can run the task
-	pipelined  bool
-	namedOnly  bool
-	overtaking bool // no worker has room, so those where the task may overtake are compared
+	task       *task   // the task to place
+	inputBytes int64   // total size of the dependencies
+	best       *worker // cheapest worker so far; nil if none has been compared
+	cost       cost    // cost of running the task on best
+	found      bool    // whether any available worker can run the task
+	pipelined  bool    // the task is short enough to be sent to a worker without a free slot
+	namedOnly  bool    // only the workers that its loose restrictions name are considered
+	overtaking bool    // no worker has room, so those where the task may overtake are compared
 }
 
 // decideWorker returns the worker that can start t soonest, or nil if no worker is
@@ -106,6 +109,7 @@ type workerChoice struct {
 func (p *placement) decideWorker(t *task) *worker {
 	c := workerChoice{placement: p, task: t, pipelined: p.canPipeline(t), namedOnly: t.restrictions.loose}
 
+	// A busy cluster often has no room at all, so check that before examining the inputs.
 	free := len(p.workers.available[withIdleThread]) + len(p.workers.available[withFreeSlot])
 	canPipeline := c.pipelined && len(p.workers.available[withPipelineRoom]) > 0
 	if free == 0 && !canPipeline && !p.isContended(t) {
@@ -113,6 +117,8 @@ func (p *placement) decideWorker(t *task) *worker {
 	}
 
 	c.sumInputs()
+
+	// Widen the search step by step, and stop at the first kind of worker that has room.
 	c.considerFree()
 
 	if !c.found && c.pipelined {
@@ -122,6 +128,8 @@ func (p *placement) decideWorker(t *task) *worker {
 		c.namedOnly = false // no named worker is available, so fall back to any worker
 		c.considerFree()
 	}
+
+	// Remember the failure, so that the next search examines only the workers that have changed.
 	if !c.found && !p.workers.isSmall() {
 		t.restrictions.failedSearch = failedSearch{conditions: c.conditions(), changes: p.workers.changes.count}
 	}
@@ -133,6 +141,7 @@ func (p *placement) decideWorker(t *task) *worker {
 		return nil
 	}
 
+	// Some worker has room. One that is nearer to the inputs may still be better.
 	for _, w := range p.holders { // the sampling above may have skipped some
 		if w.availability.list >= 0 || c.overtaking {
 			c.consider(w)
@@ -251,6 +260,7 @@ func (c *workerChoice) consider(w *worker) (eligible bool) {
 	return eligible
 }
 
+// compare makes w the best worker if the task would cost less there. It does not check that w is eligible.
 func (c *workerChoice) compare(w *worker) {
 	n := float64(w.nthreads)
 	candidate := cost{startSeconds: w.occupancy / n, tasksPerThread: float64(w.usedSlots()) / n, nbytes: w.nbytes}
@@ -303,6 +313,7 @@ func (c *workerChoice) considerBusyHolders() {
 			continue
 		}
 
+		// Waiting for a busy holder pays off only if its backlog is short and it saves a significant transfer.
 		hasShortBacklog := w.usedSlots() >= w.slots && w.usedSlots() < 2*w.slots+2
 		heldBytes, _, _ := c.heldBy(w)
 		savedSeconds := float64(heldBytes) / c.workers.bandwidth
@@ -319,11 +330,16 @@ func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 	}
 
 	n := w.usedSlots()
+
+	// The threads are stuck on long tasks, so t is accepted only if it can start now.
 	if w.backlog.overdue {
 		return n < min(w.slots, w.nthreads)
 	}
 
 	slots := w.slots
+
+	// While other lanes wait, a long backlog would delay their tasks. A task that is more urgent than one on the worker
+	// is exempt.
 	if slots > w.sharedSlots && p.otherLanesWaiting(t) && t.priority[0] >= w.runOrder.lowestPriority {
 		slots = w.sharedSlots
 	}
@@ -380,6 +396,8 @@ func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, input
 func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 	p.lastRunID++
 	t.runID = p.lastRunID
+
+	// The worker may still be running a cancelled run of this key, and would report its result as this run's.
 	if len(w.cancelledRuns) > 0 && w.cancelledRuns[t.key] {
 		p.probeCancelledRun(w, t)
 	}
@@ -400,6 +418,7 @@ type computeTaskWithPriority struct {
 	priority [3]float64
 }
 
+// computeMessage returns the compute-task message for t. position replaces its graph priority; see assignPosition.
 func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.ComputeTask {
 	b := &computeTaskWithPriority{priority: [3]float64{t.priority[0], position, t.priority[2]}}
 	msg := &b.ComputeTask

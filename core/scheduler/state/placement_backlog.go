@@ -9,10 +9,11 @@ import (
 	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
-// Tasks are sent ahead because others of their prefix were short, or to keep them near their inputs.
-// If a worker with such a line reports nothing for much longer than they take, all of its threads
-// have been running one task for that long. Its line is then taken back for the idle threads, without
-// waiting for a heartbeat or a round of stealing, and it gets no new line until a task finishes.
+// A worker's backlog is the tasks that it has been sent and that wait for its threads. They are sent ahead because
+// others of their prefix were short, or to keep them near their inputs. If a worker with a backlog reports nothing for
+// much longer than they take, all of its threads have been running one task for that long. The backlog is then overdue:
+// it is taken back for the idle threads, without waiting for a heartbeat or a round of stealing, and the worker gets no
+// new one until a task finishes.
 
 const (
 	// minOverdueTime exceeds the delays of a healthy worker's reports.
@@ -21,16 +22,16 @@ const (
 	// minBacklogCheckDelay and maxBacklogCheckDelay bound Output.CheckLinesIn. Ticks cover longer delays.
 	minBacklogCheckDelay, maxBacklogCheckDelay = 10 * time.Millisecond, 250 * time.Millisecond
 
-	// maxBacklogCheckInterval is the longest time between the checks of a line whose tasks could not move.
+	// maxBacklogCheckInterval is the longest time between the checks of a backlog whose tasks could not move.
 	maxBacklogCheckInterval = time.Second
 )
 
 // backlog describes the tasks that wait for a worker's threads.
 type backlog struct {
 	lastProgress clock.Time // when one of its threads last started or finished a task, as far as is known
-	nextCheck    clock.Time
-	position     int // in placement.lines, from 1; 0 if it is not watched
-	overdue      bool
+	nextCheck    clock.Time // set by watchBacklog
+	position     int        // in placement.backlogs, from 1; 0 if it is not watched
+	overdue      bool       // set when tasks are taken back, and cleared by the next progress
 }
 
 func newBacklogHeap() heap.Heap[*worker] {
@@ -52,7 +53,7 @@ func (p *placement) recordProgress(w *worker) {
 	w.backlog.overdue = false
 }
 
-// watchBacklog schedules a check of w, which has a line, unless one is pending.
+// watchBacklog schedules a check of w, which has a backlog, unless one is pending.
 func (p *placement) watchBacklog(w *worker) {
 	if w.backlog.position > 0 || !p.config.WorkStealing || p.unlimitedSlots() || !w.acceptsTasks() {
 		return
@@ -62,6 +63,7 @@ func (p *placement) watchBacklog(w *worker) {
 	expected := minOverdueTime + 2*seconds(newest.prefix.typicalSeconds())
 	waited := p.event.now.Sub(w.backlog.lastProgress)
 
+	// Check when the newest task should have finished. Once that has passed, back off in proportion to the wait.
 	w.backlog.nextCheck = p.event.now.Add(min(max(expected-waited, waited/2, minBacklogCheckDelay), maxBacklogCheckInterval))
 	p.backlogs.Push(w)
 }
@@ -73,7 +75,7 @@ func (p *placement) unwatchBacklog(w *worker) {
 	}
 }
 
-// hasBacklogsToCheck reports whether some threads are idle while others may have a line.
+// hasBacklogsToCheck reports whether some threads are idle while others may have a backlog.
 func (s *stealing) hasBacklogsToCheck() bool {
 	return s.placement.backlogs.Len() > 0 && len(s.workers.available[withIdleThread]) > 0
 }
@@ -85,6 +87,8 @@ func (s *stealing) requestBacklogCheck() {
 	}
 
 	delay := max(s.placement.backlogs.First().backlog.nextCheck.Sub(s.event.now), minBacklogCheckDelay)
+
+	// Each request replaces the caller's timer, so ask only if none is pending or this one is clearly earlier.
 	pending := s.nextBacklogCheck.Sub(s.event.now)
 	if delay < maxBacklogCheckDelay && (pending <= 0 || pending > delay+minBacklogCheckDelay) {
 		s.nextBacklogCheck = s.event.now.Add(delay)
@@ -92,6 +96,7 @@ func (s *stealing) requestBacklogCheck() {
 	}
 }
 
+// checkBacklogs takes back the overdue backlogs whose check is due, as long as some thread is idle.
 func (s *stealing) checkBacklogs() {
 	p := s.placement
 	s.nextBacklogCheck = 0
@@ -112,7 +117,7 @@ func (s *stealing) checkBacklogs() {
 // backlogCheck holds the limits of one check.
 type backlogCheck struct {
 	*stealing
-	tasksLeft     int
+	tasksLeft     int // how many more tasks it may examine
 	transfersLeft int // tasks with large inputs move only for threads that are idle now
 }
 
@@ -133,11 +138,14 @@ func (c *backlogCheck) recallOverdue(w *worker) {
 			continue // it was not taken for short, so rounds of stealing will move it
 		}
 
+		// surplus is how much longer the backlog has stood still than a healthy worker or t's inputs would explain.
 		surplus := (waited - minOverdueTime).Seconds() - max(2*t.prefix.typicalSeconds(), localityWait)
 		if surplus < 0 || (localityWait > 0 && c.transfersLeft == 0) {
 			continue
 		}
 
+		// Consecutive tasks with the same restrictions can reuse the search. A batch's task is promised to its thief,
+		// so each needs its own.
 		if t.restrictions != last || t.item() != nil {
 			last = t.restrictions
 			thief = c.idleWorkerFor(t)
@@ -183,6 +191,7 @@ func (w *worker) waitingTasks() (tasks []*task) {
 		}
 	}
 
+	// The threads have probably started the tasks that were assigned first.
 	slices.SortFunc(tasks, func(a, b *task) int { return cmp.Compare(a.runID, b.runID) })
 	return tasks[min(max(unknown, 0), len(tasks)):]
 }

@@ -10,6 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
+// This file moves ready tasks between the queues and the workers. A task that no worker has room for waits in the queue
+// of its restrictions, and a dispatch at the end of each event assigns as many queued tasks as fit. A task that no
+// running worker could run at all is in the no-worker state, until an evaluation finds one or fails it.
+
 // place assigns a ready task to a worker, queues it, or marks it as no-worker. All of the
 // task's dependencies must be in memory.
 func (p *placement) place(t *task) {
@@ -22,6 +26,7 @@ func (p *placement) place(t *task) {
 	}
 	p.updateFallbacks(rs) // the restrictions may be new
 
+	// These two kinds of task can run only on particular workers, so they bypass the queue.
 	if t.is(flagShuffleOutput) && !p.otherLanesWaiting(t) && p.placeShuffleOutput(t) {
 		return
 	}
@@ -34,13 +39,15 @@ func (p *placement) place(t *task) {
 			return
 		}
 
+		// Queue the task even if a worker has room, when the dispatch can make a better choice.
 		if p.otherLanesQueued(t) || (p.transitions.placing > p.workers.threads && p.hasNeighbors(t)) {
 			if now, _ := p.placeable(rs); now {
-				p.enqueue(t) // dispatchQueued lets lanes take turns, and sends neighbors to the same worker
+				p.enqueue(t) // a dispatch shares slots among lanes, and sends neighbors to the same worker
 				return
 			}
 		}
 
+		// The task must not pass a more urgent one that is already queued.
 		if first := rs.queue.peek(); first != nil && !p.runsBefore(t, first) {
 			p.warnIfUnsupported(t)
 			p.enqueue(t)
@@ -53,6 +60,8 @@ func (p *placement) place(t *task) {
 		return
 	}
 
+	// No worker has room. The task waits in its queue if a running worker could run it, and otherwise in the no-worker
+	// state.
 	switch now, later := p.placeable(rs); {
 	case t.state == Queued:
 	case now:
@@ -80,6 +89,8 @@ func (p *placement) failsFast(rs *restrictions, later bool) bool {
 	if rs.isBatch() {
 		return false
 	}
+
+	// A worker with the right Python may be about to join, so the grace period applies.
 	if rs.support.rejected {
 		return p.config.UnsupportedTasks != AwaitUnsupported && p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
 	}
@@ -107,9 +118,12 @@ func (p *placement) addUnrunnable(t *task) {
 	t.restrictions.unrunnable++
 	p.unrunnableRestrictions[t.restrictions] = true
 	t.rareFields().unrunnableSince = p.event.now
+
+	// The first such task may be a reason to switch a worker to its environment.
 	p.environments.changed = p.environments.changed || (t.restrictions.mayGetWorker && t.restrictions.unrunnable == 1)
 }
 
+// enqueue moves t to the queued state.
 func (p *placement) enqueue(t *task) {
 	rs := t.restrictions
 	p.machine.setState(t, Queued)
@@ -120,6 +134,8 @@ func (p *placement) enqueue(t *task) {
 		rs.noWorkerSince = 0
 		p.queues = append(p.queues, rs)
 	}
+
+	// The queue went to sleep because of its old first task, and this one may fit.
 	if p.sleeping.inUse() && rs.queue.peek() == t {
 		p.sleeping.wake(rs)
 	}
@@ -153,8 +169,9 @@ func (p *placement) removeFromQueue(t *task) {
 	}
 }
 
-// dispatchQueued assigns queued tasks to workers, by priority and then in turns.
+// dispatchQueued assigns queued tasks to workers, by priority and then by fair share.
 func (p *placement) dispatchQueued() {
+	// Even if all workers are full, a task may overtake another lane's, or reserve a worker.
 	if len(p.queues) > 0 && (p.workers.anyAvailable() || p.shares.activeLanes > 1 ||
 		slices.ContainsFunc(p.awakeQueues(), (*restrictions).needsReservation)) {
 		p.dispatches++
@@ -165,6 +182,7 @@ func (p *placement) dispatchQueued() {
 	p.workers.changes.endDispatch()
 }
 
+// dispatch assigns queued tasks until no worker has room for the first task of any queue.
 func (p *placement) dispatch() {
 	for len(p.queues) == 1 { // common case
 		t := p.queues[0].queue.peek()
@@ -213,7 +231,7 @@ func (p *placement) dispatchByPriority() (done bool) {
 	for heads.Len() > 0 && (failed < maxFailedOvertakes || p.workers.anyAvailable()) {
 		head := heads.Pop()
 		rs := head.task.restrictions
-		t := rs.queue.peek() // an assignment from another queue may have changed whose turn it is
+		t := rs.queue.peek() // an assignment from another queue may have changed which lane is first
 
 		if w := p.decideWorker(t); w != nil {
 			reserved := rs.reserved
@@ -230,6 +248,7 @@ func (p *placement) dispatchByPriority() (done bool) {
 			}
 		}
 
+		// The worker may have room left, so offer it to the next sleeping queue.
 		if offer := head.wokenBy; offer != nil {
 			offer.queuesTried++
 			push(p.wakeNext(offer), offer)
@@ -278,6 +297,7 @@ func (p *placement) failUnrunnable(t *task) {
 	p.transitions.recommend(t, Erred)
 }
 
+// unrunnableReason returns the error for a task that no worker can run.
 func (p *placement) unrunnableReason(t *task) *failure.Cause {
 	if rs := t.restrictions; rs.support.problem != "" {
 		return failure.Unsupported(t.key, "the runtime "+rs.runtime, rs.support.problem)
@@ -421,22 +441,22 @@ func (p *placement) checkRestrictions(m *Machine, report reportFunc) {
 	}
 }
 
-// A review reconsiders all waiting tasks after the workers have changed. Its cost does not depend
-// on how many did, so a large cluster handles the changes of a whole tick in one review.
+// An evaluation, as in Nomad, reconsiders all waiting tasks after the workers have changed. Its cost does not depend on
+// how many did, so a large cluster handles the changes of a whole tick in one evaluation.
 
 const (
-	// maxEagerlyEvaluatedWorkers is the cluster size above which reviews wait for the next tick.
+	// maxEagerlyEvaluatedWorkers is the cluster size above which evaluations wait for the next tick.
 	maxEagerlyEvaluatedWorkers = 100
 
-	// evaluationInterval is the time between the reviews of such a cluster while its workers do not change.
+	// evaluationInterval is the time between the evaluations of such a cluster while its workers do not change.
 	evaluationInterval = 2 * time.Second
 )
 
-// evaluationSchedule records the reviews that have happened and that are due.
+// evaluationSchedule records the evaluations that have happened and that are due.
 type evaluationSchedule struct {
-	count uint64
-	last  clock.Time
-	due   bool
+	count uint64     // evaluations so far; a new one invalidates each failedSearch
+	last  clock.Time // time of the latest
+	due   bool       // the workers have changed, and the evaluation was left to a tick
 }
 
 func (ix *workerIndex) defersEvaluations() bool { return len(ix.list) > maxEagerlyEvaluatedWorkers }
@@ -445,6 +465,8 @@ func (ix *workerIndex) defersEvaluations() bool { return len(ix.list) > maxEager
 // whenever the set of runnable tasks may have changed.
 func (p *placement) workersChanged() {
 	p.workers.version++
+
+	// A change of standby clears restrictions.needsDedicated, which must be recomputed before any task is placed.
 	standbyChanged := p.updateStandby()
 
 	if standbyChanged || !p.workers.defersEvaluations() {
@@ -465,6 +487,7 @@ func (p *placement) evaluateIfDue() {
 	}
 }
 
+// evaluate recomputes what depends on the set of workers, and then retries or fails the waiting tasks.
 func (p *placement) evaluate() {
 	p.evaluations = evaluationSchedule{count: p.evaluations.count + 1, last: p.event.now}
 
@@ -486,5 +509,5 @@ func (p *placement) evaluate() {
 	p.checkQueuesWithoutWorker()
 }
 
-// awaitsEvaluation reports whether a task may be waiting only because a review has been deferred.
+// awaitsEvaluation reports whether a task may be waiting only because an evaluation has been deferred.
 func (p *placement) awaitsEvaluation() bool { return p.evaluations.due || p.environments.changed }

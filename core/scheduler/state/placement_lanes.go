@@ -8,6 +8,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// A lane is a scheduling class within one program. Each program has three: for tiny graphs, for small graphs, and the
+// main lane for everything else. Lanes share their program's threads equally, so a quick query does not wait behind the
+// same program's large job. This file chooses a graph's lane, and placement_shares.go divides the threads.
+
 const (
 	// maxTinyTasks and maxSmallTasks limit the unfinished tasks in the lanes of these names. They
 	// bound the memory that running tasks out of order can cost.
@@ -31,11 +35,14 @@ func isLarge(tasks, comparedWith int) bool {
 func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []wire.Key) {
 	main := &s.lanes[mainLane]
 	continues := parent == nil && s.continuesJob(created, m.event.now)
+
+	// Leaving the main lane is worthwhile only if there is much work to pass.
 	canBackfill := !continues && s.lanes[smallLane].unfinished+main.unfinished >= minLargeTasks
 	if parent != nil {
 		canBackfill = parent.lane != main // other nested graphs are already first in the main lane
 	}
 
+	// Only a small graph is traversed, and only if some of its tasks could change lanes.
 	var needed []*task
 	if (canBackfill || (len(m.placement.shares.list) > 1 && main.unfinished <= maxSmallTasks)) &&
 		max(len(created), len(wanted)) <= maxSmallTasks {
@@ -46,7 +53,7 @@ func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []w
 	if canBackfill && len(needed) > 0 {
 		to = s.laneFor(len(needed), parent != nil)
 	}
-	if to.queued == 0 { // as in alignUsage
+	if to.queued == 0 { // as in alignUsage: an idle lane must not get every thread until it has caught up
 		to.Recent = max(to.Recent, main.Recent)
 	}
 	if parent == nil {
@@ -62,6 +69,7 @@ func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []w
 			continue
 		}
 
+		// New tasks always move. An existing one moves only if it would otherwise hold up the small graph.
 		inLaterLane := from.share == s && from.index > to.index
 		if t.state == Released || inLaterLane || (from.share != s && isLarge(from.unfinished, len(needed))) {
 			m.changeLane(t, to)
@@ -183,6 +191,8 @@ func (m *Machine) changeLane(t *task, to *lane) {
 	}
 
 	p := &m.placement
+
+	// Both the queue and the usage are kept by lane, so t leaves them before the change and rejoins afterward.
 	switch {
 	case t.state == Queued:
 		p.removeFromQueue(t)

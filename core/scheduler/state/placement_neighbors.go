@@ -69,6 +69,7 @@ func (p *placement) placeAtInputs(t *task) bool {
 		return false
 	}
 
+	// Queued tasks that are more urgent get the worker's free slots first.
 	for next := p.queuedBefore(t, w); next != nil && p.hasRoom(w, next, false); next = p.queuedBefore(t, w) {
 		p.assign(next, w)
 	}
@@ -81,6 +82,8 @@ func (p *placement) placeAtInputs(t *task) bool {
 // have work. It returns nil if there is none.
 func (p *placement) holderWithRoom(t *task) *worker {
 	rs := t.restrictions
+
+	// While a thread is idle and nothing is queued, decideWorker weighs the transfer against the wait.
 	if (len(p.workers.available[withIdleThread]) > 0 && rs.queue.length == 0) || !p.shouldRunAtInputs(t) {
 		return nil
 	}
@@ -141,9 +144,8 @@ func (w *worker) hasRoomAtInputs() bool {
 	return true
 }
 
-// assignNeighbors assigns queued tasks to an available worker: as many from its range as
-// it has room for, or failing that the head of the queue. It assigns only one if other
-// lanes are waiting for their turn.
+// assignNeighbors assigns queued tasks to an available worker: as many from its range as it has room for, or failing
+// that the head of the queue. It assigns only one if other lanes have queued tasks.
 func (p *placement) assignNeighbors(first *task, w *worker) {
 	q := first.restrictions.queue.forLane(first.lane)
 	if q.dispatch != p.dispatches {
@@ -157,6 +159,8 @@ func (p *placement) assignNeighbors(first *task, w *worker) {
 	}
 
 	r := w.rangeIn(q)
+
+	// The worker has used up its range, so it claims the next one.
 	if q.firstOf(r) == nil {
 		limit := maxNeighbors * w.nthreads
 		if p.unlimitedSlots() {
@@ -178,8 +182,8 @@ func (p *placement) assignNeighbors(first *task, w *worker) {
 	}
 }
 
-// rangeIn returns the range that w has claimed in q, which may be empty. A worker that serves
-// several queues keeps its place in each, or it would skip ahead at every turn.
+// rangeIn returns the range that w has claimed in q, which may be empty. A worker that serves several queues keeps its
+// place in each, or it would skip ahead whenever it changes queues.
 func (w *worker) rangeIn(q *laneQueue) *queueRange {
 	r := &w.neighbors
 	if old := r.queue; old != q {

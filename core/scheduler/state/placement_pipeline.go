@@ -7,6 +7,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// Pipelining sends short tasks to a worker beyond its slots, so that its threads do not wait for a round trip to the
+// scheduler between tasks. This file sets the limits, and finds the assigned tasks that should not count against them.
+
 // maxPipelinedSeconds returns the longest mean duration for which tasks are pipelined.
 func (p *placement) maxPipelinedSeconds(t *task) float64 {
 	return p.config.PipelineDuration.Seconds() / 2 * t.pipelineScale()
@@ -47,12 +50,22 @@ func (p *placement) hasPipelineRoom(w *worker) bool {
 // same applies to Python tasks on other workers when worker-saturation is 1 or less.
 func (p *placement) fitsPipeline(w *worker, t *task, n, slots int) bool {
 	stats := t.prefix
-	isStrict := func() bool {
-		return w.isDaskWorker() || (p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime)
+	if len(t.dependents) > 0 {
+		isStrictPython := p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime
+		if w.isDaskWorker() || isStrictPython {
+			return false
+		}
 	}
-	return (len(t.dependents) == 0 || !isStrict()) && p.hasPipelineRoom(w) && n < slots+stats.samples &&
-		float64(n+1)*stats.meanBytes <= float64(p.config.PipelineBytes) &&
-		w.pipelinedSeconds+stats.meanDuration/t.pipelineScale() <= float64(w.nthreads)*p.config.PipelineDuration.Seconds()
+
+	// Each short run that has finished allows one more task beyond the slots.
+	if !p.hasPipelineRoom(w) || n >= slots+stats.samples {
+		return false
+	}
+
+	resultBytes := float64(n+1) * stats.meanBytes
+	work := w.pipelinedSeconds + stats.meanDuration/t.pipelineScale()
+	maxWork := float64(w.nthreads) * p.config.PipelineDuration.Seconds()
+	return resultBytes <= float64(p.config.PipelineBytes) && work <= maxWork
 }
 
 // A Python process cannot serve results while one of its tasks holds the GIL. Tasks on
@@ -63,6 +76,7 @@ func (p *placement) fitsPipeline(w *worker, t *task, n, slots int) bool {
 // assign extra tasks too eagerly, which costs memory.
 const minPythonSilence = 3 * time.Second
 
+// isPythonSilent reports whether a heartbeat says that a task has held the GIL for at least minPythonSilence.
 func isPythonSilent(metrics *wire.Metrics) bool {
 	text := metrics.ExtraText(wire.SilentPython)
 	if text == "" {

@@ -6,15 +6,16 @@ import "github.com/gdask/gdask/sdk/helper/heap"
 // appended to a slice; the rest go into a heap. Removal is lazy: it changes the task's
 // stamp, and an entry whose stamp no longer matches its task's is stale.
 type taskQueue struct {
-	inOrder    []queueEntry
-	head       int // index of the first entry in inOrder
-	outOfOrder heap.Heap[queueEntry]
-	length     int // number of tasks, excluding stale entries
+	inOrder    []queueEntry          // entries that arrived in priority order, and therefore by ascending stamp
+	head       int                   // index of the first entry in inOrder
+	outOfOrder heap.Heap[queueEntry] // the other entries
+	length     int                   // number of tasks, excluding stale entries
 
-	unclaimed   uint32 // stamp of the first unclaimed entry in inOrder; see placement_neighbors.go
+	unclaimed   uint32 // stamp of the first entry in inOrder that is in no worker's queueRange
 	threadsLeft int    // single-thread ranges left to claim in the current dispatch
 }
 
+// queueEntry is a task's place in a queue. It is stale once the task has another stamp.
 type queueEntry struct {
 	t     *task
 	stamp uint32
@@ -114,6 +115,7 @@ func (q *taskQueue) reset() {
 	q.outOfOrder.Fill(q.outOfOrder.Items()[:0])
 }
 
+// dropStale rebuilds the queue without its stale entries.
 func (q *taskQueue) dropStale() {
 	old := *q
 	*q = newTaskQueue()
@@ -197,6 +199,8 @@ func (q *taskQueue) claim(threads, limit int) (next, end uint32) {
 
 	all := max(q.threadsLeft, threads)
 	q.threadsLeft -= threads
+
+	// Divide the entries by threads, rounding up so that every claim gets at least one.
 	n = min((n*threads+all-1)/all, limit)
 	next = q.inOrder[first].stamp
 	end = q.inOrder[first+n-1].stamp + 1

@@ -11,10 +11,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A task is weighted if it needs several threads or reserves memory. It stays in its queue until
-// a worker has room for it, so it never waits behind a long task on one worker while another is
-// free. Smaller tasks would take that room as soon as it appears, so once a weighted task's turn
-// has come it reserves one worker, which then accepts only tasks that cannot delay it.
+// A task is weighted if it needs several threads or reserves memory. It stays in its queue until a worker has room for
+// it, so it never waits behind a long task on one worker while another is free. Smaller tasks would take that room as
+// soon as it appears, so a weighted task that is first in its queue reserves one worker, which then accepts only tasks
+// that cannot delay it.
 
 // SecondsResource is the entry in a task's resources that holds its time limit in seconds.
 // It keeps the task from workers that will stop sooner. It is never consumed, and never
@@ -66,6 +66,7 @@ func (w *worker) offers(name string) float64 {
 	case wire.MemoryResource:
 		return float64(w.registration.ReservableMemory)
 	case wire.ThreadsResource:
+		// A worker that cannot reserve memory cannot set aside threads either.
 		if w.registration.ReservableMemory == 0 {
 			return 1
 		}
@@ -126,10 +127,13 @@ func (w *worker) accepts(t *task) bool {
 // large as itself have finished.
 func (w *worker) canBackfill(t *task) bool {
 	rs := w.reservedFor.restrictions
+
+	// The reservation does not hold back its own queue or more urgent tasks, and is void while seceded tasks block it.
 	if t.restrictions == rs || t.priority[0] < w.reservedFor.priority[0] || !w.canDrainFor(rs) {
 		return true
 	}
 
+	// The tasks that may stay are the smaller ones, whose end alone would not make room, and those that have seceded.
 	return w.usedSlots() < w.nthreads && w.fitsWith(rs, t, func(other *task) bool {
 		for name, n := range rs.resources {
 			if other.restrictions.amount(name) < n {
@@ -171,6 +175,7 @@ func (w *worker) fitsWith(rs *restrictions, added *task, stays func(*task) bool)
 	return fits(wire.ThreadsResource)
 }
 
+// needsReservation reports whether the tasks are weighted and have not reserved a worker yet.
 func (rs *restrictions) needsReservation() bool { return rs.weighted && rs.reserved == nil }
 
 // reserve reserves the least busy worker for the queued task t, unless its queue already has one.
@@ -223,6 +228,7 @@ func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best
 	return best
 }
 
+// mayBeReservedFor reports whether w could run the tasks once enough of its own have finished.
 func (w *worker) mayBeReservedFor(rs *restrictions) bool {
 	return w.acceptsTasks() && rs.prefers(w) && w.canDrainFor(rs)
 }

@@ -6,12 +6,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// resourceVector summarizes what a worker offers, or the most that any of several workers offers. The same
-// type expresses the least that a task needs. It only rules workers out: one whose supply covers a
-// need may still reject the task.
+// This file summarizes workers and tasks as vectors of numbers, so that a search can rule out many workers with one
+// comparison.
+
+// resourceVector summarizes what a worker offers, or the most that any of several workers offers. The same type
+// expresses the least that a task needs. It only rules workers out: one whose vector covers a need may still reject the
+// task.
 type resourceVector [dimCount]float32
 
-// Indexes into supply.
+// Dimensions of a resourceVector.
 const (
 	dimLevel      = iota // a loadLevel
 	dimUnreserved        // 1 or 0
@@ -30,9 +33,9 @@ type loadLevel int
 
 const (
 	levelNoWorker loadLevel = iota // an unused leaf of a resourceTree
-	levelStopped
-	levelFull
-	levelReserved // it has room, but only for tasks that cannot delay another
+	levelStopped                   // it accepts no tasks
+	levelFull                      // it is running, but has no room
+	levelReserved                  // it has room, but only for tasks that cannot delay another
 	levelPipelineRoom
 	levelFreeSlot
 	levelIdleThread
@@ -41,6 +44,7 @@ const (
 // listLevel returns the level of the unreserved workers in one of the lists of workerIndex.available.
 func listLevel(list int8) loadLevel { return levelIdleThread - loadLevel(list) }
 
+// loadLevel returns w's current level.
 func (w *worker) loadLevel() loadLevel {
 	switch {
 	case !w.acceptsTasks():
@@ -87,7 +91,7 @@ func (ix *workerIndex) offeredBy(w *worker, s selector) (has resourceVector) {
 	return has
 }
 
-// needOf returns the least supply with which a member of the set that s selects can match a query.
+// needOf returns the least that a member of the set that s selects must offer to match a query.
 func (ix *workerIndex) needOf(q *workerQuery, s selector) (need resourceVector) {
 	// The margin covers the tolerance and rounding of the exact checks.
 	set := func(field int, amount float64) { need[field] = float32(amount*(1-1e-6) - 2e-9) }
@@ -120,11 +124,12 @@ func (ix *workerIndex) needOf(q *workerQuery, s selector) (need resourceVector) 
 	case rs.weighted || q.free == allFree:
 		set(dimFreeResource, rs.resources[s.value])
 	default:
-		need[dimFreeResource] = 5e-10 // see hasResourcesLeft
+		need[dimFreeResource] = 5e-10 // any free amount will do, as in hasResourcesLeft
 	}
 	return need
 }
 
+// covers reports whether v is at least need in every dimension.
 func (v *resourceVector) covers(need *resourceVector) bool {
 	for i := range v {
 		if v[i] < need[i] {
@@ -134,13 +139,13 @@ func (v *resourceVector) covers(need *resourceVector) bool {
 	return true
 }
 
-// resourceTree finds the workers whose supply covers a need without visiting the others. It is a
-// complete binary tree with its root at index 1. The second half holds the leaves, and every other
-// node holds the maximum of its children.
+// resourceTree finds the workers whose vector covers a need without visiting the others. It is a complete binary tree
+// with its root at index 1. The second half holds the leaves, and every other node holds the maximum of its children.
 type resourceTree []resourceVector
 
 func (t resourceTree) leaves() int { return len(t) / 2 }
 
+// set replaces a leaf, and updates its ancestors until one is unchanged.
 func (t resourceTree) set(leaf int, value resourceVector) {
 	for i := t.leaves() + leaf; t[i] != value; i /= 2 {
 		t[i] = value
@@ -164,6 +169,7 @@ func (t resourceTree) next(leaf int, need *resourceVector) int {
 	for i := t.leaves() + leaf; ; {
 		switch {
 		case !t[i].covers(need):
+			// Skip this subtree: climb while it is a right child, and then move to the right sibling.
 			for i%2 == 1 {
 				i /= 2
 			}
@@ -173,7 +179,7 @@ func (t resourceTree) next(leaf int, need *resourceVector) int {
 			i++
 		case i >= t.leaves():
 			return i - t.leaves()
-		default:
+		default: // descend to the left child
 			i *= 2
 		}
 	}

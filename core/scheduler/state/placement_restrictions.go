@@ -12,6 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file decides which workers can run a task at all, regardless of their load, and explains why if none can.
+
 // restrictions determines which workers can run a task. Tasks with identical restrictions
 // share one instance and wait in the same queue.
 //
@@ -21,44 +23,54 @@ import (
 // names a host and requires a GPU runs only on a worker on that host that has a GPU.
 // Loose restrictions treat the names as a preference.
 type restrictions struct {
-	id             string
-	runtime        string
-	program        string         // program that defines the tasks' functions; empty for the worker's own process
-	group          string         // pool group of a batch's tasks
-	workers        []string       // addresses, names or hosts; empty allows any worker
-	requested      wire.Resources // as submitted
-	resources      wire.Resources // those that a task holds while it runs
-	threads        int            // at least 1
-	timeLimit      float64        // see SecondsResource
-	weighted       bool           // see placement_reservations.go
-	reserved       *worker        // the worker that one of the queued tasks has reserved
-	loose          bool           // workers is only a preference
-	needsDedicated bool           // see python_standby.go
-	tasks          int
-	unrunnable     int // number of these tasks in the no-worker state
-	batchBacklog   int // tasks that batches will add later
-	queue          sharedQueue
-	queuePosition  int        // in placement.queues, while the queue has tasks
-	noWorkerSince  clock.Time // when the last worker able to run the queued tasks left; zero if one exists
-	platforms      []string   // platforms the program was built for; nil if irrelevant or unknown
-	anyPlatform    bool       // no otherwise eligible running worker matches platforms
-	checkedVersion uint64
-	placeableNow   bool           // a running worker can run the tasks, as of checkedVersion
-	placeableLater bool           // a stopped, lost or not yet started worker could run the tasks
-	support        runtimeSupport // as of checkedVersion
-	mayGetWorker   bool           // a worker could run them after a switch, as of checkedVersion
+	// restrictionsAvoiding sets these from the first task's definition.
+	id          string          // key in placement.restrictions
+	runtime     string          // such as "python" or "go"
+	program     string          // program that defines the tasks' functions; empty for the worker's own process
+	group       string          // pool group of a batch's tasks
+	workers     []string        // addresses, names or hosts; empty allows any worker
+	workerNames map[string]bool // the same as a set; nil unless there are many
+	loose       bool            // workers is only a preference
 
-	avoid             avoidance
-	workerNames       map[string]bool // workers, if there are many
-	resourceSelectors []selector
-	failedSearch      failedSearch
-	sleep             sleepState
-	fewestActors      int // see considerForActor
+	// setNeeds derives these from the requested resources.
+	requested         wire.Resources // as submitted
+	resources         wire.Resources // those that a task holds while it runs
+	resourceSelectors []selector     // those that only some workers have, for searches
+	threads           int            // number of threads; at least 1
+	timeLimit         float64        // seconds of lifetime that a worker must have left; 0 if there is no limit
+	weighted          bool           // a task needs several threads or reserves memory, so it may reserve a worker
 
-	environment   *environment // nil unless they are Python tasks
-	pythonVersion string       // of their client; empty if any will do
-	unservedSince clock.Time   // see demand; zero unless that applies
-	shortSince    clock.Time
+	// These follow the tasks as they are defined, queued and forgotten.
+	tasks         int         // number of known tasks; the restrictions are removed at 0
+	unrunnable    int         // number of those in the no-worker state
+	batchBacklog  int         // tasks that batches will add later; valid after countBatchBacklogs
+	queue         sharedQueue // those in the queued state
+	queuePosition int         // in placement.queues, while the queue has tasks
+	sleep         sleepState  // whether dispatches skip the queue
+	reserved      *worker     // the worker that one of the queued tasks has reserved
+
+	// placeable caches these until the workers change.
+	checkedVersion uint64         // workerIndex.version for which they hold
+	placeableNow   bool           // a running worker can run the tasks
+	placeableLater bool           // a stopped, lost or not yet started worker could run them
+	mayGetWorker   bool           // a worker could run them after a switch of its Python environment
+	support        runtimeSupport // whether their runtime is what keeps them from running
+	anyPlatform    bool           // no otherwise eligible running worker matches platforms
+
+	platforms     []string   // platforms that the program was built for; nil until ProgramPlatforms reports them
+	avoid         avoidance  // workers on which the tasks are likely to fail
+	noWorkerSince clock.Time // when an evaluation first found no worker for the queued tasks; zero if one exists
+
+	// Searches in a large cluster leave these hints for the next one.
+	failedSearch failedSearch // the last search that found no worker with room
+	fewestActors int          // actors on the worker that was last chosen for an actor
+
+	// These apply only to Python tasks.
+	environment    *environment // in which they run; nil for other tasks
+	pythonVersion  string       // their client's Python version; empty if any will do
+	needsDedicated bool         // they must wait for a dedicated Python worker; updated by each evaluation
+	unservedSince  clock.Time   // since when no worker has served them; set by findDemands, and zero if one does
+	shortSince     clock.Time   // likewise, since when they could have used more threads
 }
 
 // restrictionsOf returns the shared restrictions for task d, whose function is defined in
@@ -76,6 +88,8 @@ func (p *placement) restrictionsAvoiding(d *wire.TaskDef, program string, failed
 
 	needs := positiveResources(d.Resources)
 	loose := d.AllowOther && len(d.Workers) > 0
+
+	// Consecutive tasks usually have the same restrictions, which saves building the ID.
 	if rs := p.lastRestrictions; rs != nil && rs.runtime == runtime && rs.program == program && rs.loose == loose &&
 		slices.Equal(rs.workers, d.Workers) && maps.Equal(rs.requested, needs) && rs.avoid.failedAt == failedAt {
 		return rs
@@ -150,6 +164,7 @@ func restrictionsID(d *wire.TaskDef, needs wire.Resources, prefix string) string
 	return b.String()
 }
 
+// releaseRestrictions detaches t from its restrictions, and removes them if it was their last task.
 func (p *placement) releaseRestrictions(t *task) {
 	rs := t.restrictions
 	t.restrictions = nil
@@ -209,6 +224,7 @@ func (rs *restrictions) names(w *worker) bool {
 	return false
 }
 
+// indexWorkers builds workerNames if the list of workers is too long to scan for each check.
 func (rs *restrictions) indexWorkers() {
 	if len(rs.workers) <= maxComparedWorkers {
 		return
@@ -230,6 +246,7 @@ func (p *placement) placeable(rs *restrictions) (now, later bool) {
 		rs.placeableLater = rs.placeableLater || rs.mayGetWorker
 		rs.support = runtimeSupport{}
 
+		// Look for an explanation only if waiting will not help.
 		if !rs.placeableLater {
 			rs.support = p.workers.findSupport(rs)
 		}
@@ -263,11 +280,14 @@ func (p *placement) findPlaceable(rs *restrictions) (now, later bool) {
 	if now || rs.platforms == nil {
 		return now, later
 	}
+
+	// No running worker has a platform of the program, so try again with any; see fitsPlatform.
 	rs.anyPlatform = true
 	p.updateTolerance(rs)
 	return p.findAllowed(rs)
 }
 
+// findAllowed is findPlaceable with the current fallbacks.
 func (p *placement) findAllowed(rs *restrictions) (now, later bool) {
 	ix := &p.workers
 	runsNow := func(w *worker) bool { return w.acceptsTasks() && rs.prefers(w) }
@@ -275,8 +295,11 @@ func (p *placement) findAllowed(rs *restrictions) (now, later bool) {
 		return true, true
 	}
 
-	return false, anyOf(ix.search(workerQuery{restrictions: rs}), rs.allows) || p.awaitsLostWorker(rs) || ix.returning ||
+	// A registered worker that is not running may resume, a lost one may reconnect, and a pool may start one.
+	later = anyOf(ix.search(workerQuery{restrictions: rs}), rs.allows) ||
+		p.awaitsLostWorker(rs) || ix.returning ||
 		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.mayRun(rs) })
+	return false, later
 }
 
 // awaitsLostWorker reports whether a worker that may still reconnect could run the tasks.
@@ -304,6 +327,8 @@ func (m *Machine) explainUnrunnable(rs *restrictions) string {
 func (ix *workerIndex) explainUnrunnable(rs *restrictions) string {
 	workers := slices.DeleteFunc(slices.Clone(ix.list), func(w *worker) bool { return !rs.fitsGroup(w) })
 	none := func(meets func(*worker) bool) bool { return !slices.ContainsFunc(workers, meets) }
+
+	// Temporary obstacles come first, and then the requirements one at a time.
 	switch shortage := rs.describeShortage(workers); {
 	case !none(func(w *worker) bool { return w.contact == Absent && rs.allows(w) }):
 		return "an eligible worker is absent, and the scheduler is waiting for it to reconnect"

@@ -2,25 +2,27 @@ package state
 
 import "slices"
 
-// A worker starts its tasks in the order of the priorities that it was sent. The scheduler
-// replaces the graph priority in them with a position in the worker's line, so that lanes are served
-// in the order in which they were given slots. A line can be long: short tasks are pipelined,
-// tasks wait at their inputs, shuffle outputs are never queued, and worker-saturation may be
-// infinite. A lane that uses less than the one in line therefore overtakes: it sends a few tasks
-// to the front, whether or not the worker has a free slot. The line advances whenever it does not.
+// A worker starts its tasks in the order of the priorities that it was sent. The scheduler replaces the graph priority
+// in them with a position in the worker's backlog, so that lanes are served in the order in which they were given
+// slots.
+//
+// A backlog can be long: short tasks are pipelined, tasks wait at their inputs, shuffle outputs are never queued, and
+// worker-saturation may be infinite. A lane that uses less than the one in the backlog therefore overtakes: it sends a
+// few tasks to the front, whether or not the worker has a free slot. The backlog advances whenever it does not.
 
 // runOrder describes the order of the tasks on a worker.
 type runOrder struct {
-	lane           *lane   // of the task that last joined the line
+	lane           *lane   // of the task that last joined the backlog
 	offset         float64 // added to the graph priorities of that lane's tasks
-	last           float64 // highest position in the line
-	lowestPriority float64 // lowest user priority since the line was last empty, negated
+	last           float64 // highest position in the backlog
+	lowestPriority float64 // lowest user priority since the backlog was last empty, negated
 	long, short    int     // number of overtaking tasks; short ones can be pipelined
 }
 
 // frontPosition plus a run ID's low bits is an exact position before every graph.
 const frontPosition = -(1 << 52)
 
+// overtakers returns the counter of short or of long overtaking tasks.
 func (o *runOrder) overtakers(short bool) *int {
 	if short {
 		return &o.short
@@ -48,7 +50,7 @@ func (p *placement) assignPosition(t *task, w *worker) float64 {
 		order.offset = 0
 		order.last = 0
 		order.lowestPriority = t.priority[0]
-	} else if order.lane != t.lane {
+	} else if order.lane != t.lane { // t goes behind everything that the other lane has sent
 		order.offset = order.last + 2 // the priorities of nested graphs are slightly negative
 	}
 
@@ -70,12 +72,13 @@ func (w *worker) lastInOrder() *task {
 	return nil
 }
 
-// mayOvertake reports whether t can be sent to the front of the line of a busy worker.
+// mayOvertake reports whether t can be sent to the front of the backlog of a busy worker.
 func (p *placement) mayOvertake(t *task, w *worker) bool {
 	if !p.isContended(t) || !w.acceptsTasks() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
 		return false
 	}
 
+	// Only a few tasks may overtake at a time, since each one delays the whole backlog.
 	short := p.overtakesInBulk(t)
 	limit := w.sharedSlots
 	if w.usedSlots()-w.runOrder.long-w.runOrder.short > w.sharedSlots {
@@ -89,6 +92,7 @@ func (p *placement) mayOvertake(t *task, w *worker) bool {
 		return false
 	}
 
+	// t must be more urgent than the backlog, or belong to a lane that is further below its share.
 	last := w.lastInOrder()
 	return last != nil && (t.priority[0] < last.priority[0] || (t.lane != last.lane && p.runsBefore(t, last)))
 }
@@ -96,8 +100,8 @@ func (p *placement) mayOvertake(t *task, w *worker) bool {
 // overtakesInBulk reports whether t is so short that a thread needs many such tasks to stay busy.
 func (p *placement) overtakesInBulk(t *task) bool { return len(t.dependents) == 0 && p.canPipeline(t) }
 
-// maxSharedBacklog is the length, as a multiple of a worker's slots, up to which a line does not count
-// as a backlog. It leaves room for the tasks that wait at their inputs while programs take turns.
+// maxSharedBacklog is the number of tasks, as a multiple of a worker's slots, up to which a task may wait behind
+// another lane's. It leaves room for the tasks that wait at their inputs while programs share the worker.
 const maxSharedBacklog = 3
 
 // canQueueOn reports whether t can wait on w instead of in its queue without ending up behind

@@ -9,26 +9,29 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file finds suitable workers in a large cluster without visiting them all. A search picks the smallest set in
+// placement_workersets.go that contains every match, and skips the members that lack room.
+
 // workerQuery describes the workers that a search looks for.
 type workerQuery struct {
-	restrictions *restrictions
-	level        loadLevel // the lowest that is of use
-	free         freeRequirement
-	onlySelects  bool // only restrictions.selects must hold, not restrictions.allows
-	namedOnly    bool // names count even if they are only a preference
-	unreserved   bool
-	dedicated    bool // to Python
-	rotates      bool // the next search begins elsewhere; only for choosing a worker, so that runs are reproducible
-	limit        int  // of the workers to yield; 0 means all
+	restrictions *restrictions   // restrictions of the tasks that need a worker
+	level        loadLevel       // the lowest that is of use
+	free         freeRequirement // how much of their resources must be unused
+	onlySelects  bool            // only restrictions.selects must hold, not restrictions.allows
+	namedOnly    bool            // names count even if they are only a preference
+	unreserved   bool            // only workers that no task has reserved
+	dedicated    bool            // only dedicated Python workers
+	rotates      bool            // the next search begins elsewhere; only for choosing a worker, so that runs are reproducible
+	limit        int             // of the workers to yield; 0 means all
 }
 
 // freeRequirement says how much of the resources that a task needs must be unused.
 type freeRequirement uint8
 
 const (
-	inUseOrFree  freeRequirement = iota
-	enoughToWait                 // see hasResourcesLeft
-	allFree                      // see hasResourcesFree
+	inUseOrFree  freeRequirement = iota // the worker only needs to have them
+	enoughToWait                        // the task may wait on the worker for them, as in hasResourcesLeft
+	allFree                             // the task could start now, as in hasResourcesFree
 )
 
 // maxSearchedNames is the length above which a list of names costs more to look up than to check.
@@ -70,6 +73,8 @@ func (ix *workerIndex) search(q workerQuery) iter.Seq[*worker] {
 
 			cursor := set.cursor
 			more := ix.searchSet(set, &need, limited)
+
+			// A query that only inspects the cluster must not affect which worker is chosen next.
 			if !q.rotates {
 				set.cursor = cursor
 			}
@@ -118,7 +123,7 @@ func (ix *workerIndex) narrowest(q *workerQuery, maxNames int) (best []selector)
 		}
 
 		consider(names...)
-		if fewest <= maxComparedWorkers {
+		if fewest <= maxComparedWorkers { // few enough to compare them all
 			return best
 		}
 	}
@@ -163,8 +168,8 @@ func resourceSelectors(resources wire.Resources) (all []selector) {
 
 // workerChanges records the workers that may have gained room for a task.
 type workerChanges struct {
-	sinceDispatch []*worker
-	recent        [32]*worker // a ring
+	sinceDispatch []*worker   // each once; cleared by endDispatch
+	recent        [32]*worker // a ring of the latest changes, with repetitions
 	count         uint64      // of the entries ever added to recent
 }
 
@@ -185,6 +190,7 @@ func (ix *workerIndex) markChanged(w *worker) {
 	c.count++
 }
 
+// endDispatch forgets the changes that a dispatch has seen.
 func (c *workerChanges) endDispatch() {
 	for i, w := range c.sinceDispatch {
 		w.index.changed = false
@@ -197,16 +203,16 @@ func (c *workerChanges) endDispatch() {
 // load changes, only the workers that have changed since can have room for a similar one. This
 // covers what the sets cannot express, such as two resources that are free on different workers.
 type failedSearch struct {
-	conditions searchConditions
-	changes    uint64 // workerChanges.count at the time
+	conditions searchConditions // conditions under which the search failed
+	changes    uint64           // workerChanges.count at the time
 }
 
 // searchConditions holds everything but the restrictions and the worker that hasRoom depends on.
 type searchConditions struct {
-	evaluation        uint64
+	evaluation        uint64  // evaluationSchedule.count plus 1
 	prefix            *prefix // nil unless the task can be pipelined
-	priority          float64
-	nested            bool
+	priority          float64 // negated user priority
+	nested            bool    // a task submitted it, so a cordoned worker may accept it
 	otherLanesWaiting bool
 }
 
@@ -254,6 +260,7 @@ func (c *workerChoice) considerMatching(list int8, n int) {
 
 	c.considerUpTo(n, q)
 
+	// No worker has the resources free, so settle for one on which the task may wait for them.
 	if !c.found && !rs.weighted && len(rs.resourceSelectors) > 0 {
 		q.free = enoughToWait
 		c.considerUpTo(n, q)
@@ -289,7 +296,7 @@ func (c *workerChoice) considerForActor(list int8) {
 	rs := c.task.restrictions
 	q := workerQuery{restrictions: rs, level: listLevel(list), free: enoughToWait, namedOnly: c.namedOnly, rotates: true}
 
-	copied := *c // see considerUpTo
+	copied := *c // the iterator would move a captured c to the heap
 	for w := range c.workers.search(q) {
 		if copied.consider(w) && !copied.cost.waitsForResources && w.actors <= rs.fewestActors {
 			break

@@ -6,28 +6,33 @@ import (
 	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
+// This file keeps the queues of different lanes in fair-share order. A queue's rank is maintained only while it
+// competes with another lane's, so a single program pays nothing for it.
+
 // sharedQueue holds the queued tasks that have the same restrictions, in one queue per lane.
 type sharedQueue struct {
 	byRank heap.Heap[*laneQueue] // the queues that have tasks, by rank
-	byLane map[*lane]*laneQueue
-	length int
-	spare  *laneQueue // an empty queue, kept because a queue often alternates between no task and one
+	byLane map[*lane]*laneQueue  // the same queues
+	length int                   // total number of tasks
+	spare  *laneQueue            // an empty queue, kept because a queue often alternates between no task and one
 }
 
 // laneQueue is the part of a sharedQueue that belongs to one lane.
 type laneQueue struct {
 	taskQueue
-	lane              *lane
-	owner             *sharedQueue
-	rank              rank // of the first task; only kept up to date while the owner has other queues
-	index, shareIndex int  // positions in sharedQueue.turns and share.contested
+	lane              *lane        // the lane of its tasks; nil while it is the spare
+	owner             *sharedQueue // the sharedQueue that it is part of
+	rank              rank         // of the first task; only kept up to date while the owner has other queues
+	index, shareIndex int          // positions in sharedQueue.byRank and share.competing
 
 	dispatch uint64                 // the dispatch that threadsLeft belongs to
 	parked   map[*worker]queueRange // ranges of workers that have since taken tasks from another queue
 }
 
 func newSharedQueue() sharedQueue {
-	return sharedQueue{byRank: heap.NewIndexed(func(a, b *laneQueue) bool { return a.rank.less(&b.rank) }, func(q *laneQueue, i int) { q.index = i })}
+	less := func(a, b *laneQueue) bool { return a.rank.less(&b.rank) }
+	setIndex := func(q *laneQueue, i int) { q.index = i }
+	return sharedQueue{byRank: heap.NewIndexed(less, setIndex)}
 }
 
 // forLane returns the queue of a lane, or nil if the lane has no tasks here.
@@ -38,7 +43,7 @@ func (s *sharedQueue) forLane(l *lane) *laneQueue {
 	return s.byLane[l]
 }
 
-// peek returns the task whose turn it is, or nil.
+// peek returns the first task of the lane that is served next, or nil.
 func (s *sharedQueue) peek() *task {
 	if s.length == 0 {
 		return nil
@@ -84,6 +89,7 @@ func (p *placement) pushQueued(t *task) {
 		return
 	}
 
+	// The lane is new here. A queue that was alone until now has an outdated rank.
 	if s.byRank.Len() == 1 {
 		other := s.byRank.First()
 		other.rank = p.rankOf(other.peek())
@@ -97,6 +103,7 @@ func (p *placement) pushQueued(t *task) {
 	s.byRank.Push(q)
 }
 
+// newQueue returns an empty queue for a lane. The caller must add it to byRank.
 func (s *sharedQueue) newQueue(l *lane) *laneQueue {
 	q := s.spare
 	s.spare = nil
@@ -121,6 +128,7 @@ func (q *laneQueue) startCompeting() {
 	s.competing = append(s.competing, q)
 }
 
+// stopCompeting undoes startCompeting.
 func (q *laneQueue) stopCompeting() {
 	s := q.lane.share
 	end := len(s.competing) - 1
@@ -148,6 +156,8 @@ func (p *placement) removeQueued(t *task) {
 	if s.byRank.Len() > 0 {
 		q.stopCompeting()
 	}
+
+	// A queue that is left alone needs no rank.
 	if s.byRank.Len() == 1 {
 		s.byRank.First().stopCompeting()
 	}

@@ -22,37 +22,37 @@ import (
 
 // shareIndex holds the programs that have tasks or had some recently.
 type shareIndex struct {
-	byClient    map[string]*share
-	list        []*share
-	all         usageAccount // of all programs; Recent is not used
-	queued      int
-	activeLanes int    // number of lanes with queued or assigned tasks
-	serveCount  uint64 // see share.turn
-	lastDecay   clock.Time
+	byClient    map[string]*share // by the ID of the submitting client; added by shareOf
+	list        []*share          // the same shares, oldest first
+	all         usageAccount      // of all programs; Recent is not used
+	queued      int               // number of queued tasks in all lanes
+	activeLanes int               // number of lanes with queued or assigned tasks
+	serveCount  uint64            // incremented by markServed
+	lastDecay   clock.Time        // when a tick last let the usage fade
 }
 
 // share is a program's part of the cluster. It covers the tasks that a client submitted and
 // the tasks that those submitted, and lasts as long as they do, even if the client leaves.
 type share struct {
-	usageAccount
-	client, program string // see AddClient
-	weight          float64
-	lanes           [mainLane + 1]lane
-	tasks           int          // number of known tasks, in any state
-	competing       []*laneQueue // its queues that take turns with other lanes' queues
-	lastServed      uint64       // increases with each assignment; breaks ties
+	usageAccount                       // sum over its lanes
+	client, program string             // ID of the client, and its description for users
+	weight          float64            // relative to other programs; 1 unless the client sets it
+	lanes           [mainLane + 1]lane // indexed by tinyLane, smallLane and mainLane
+	tasks           int                // number of known tasks, in any state
+	competing       []*laneQueue       // its queues that compete with other lanes' queues, whose ranks follow its usage
+	lastServed      uint64             // shareIndex.serveCount at its last assignment; of equal programs, the lowest is next
 
 	lastLarge, lastSmall clock.Time // when the main lane, and any other, last received a graph
 	recentSmall          []wire.Key // tasks that the other lanes have received since the last pause
 }
 
-// lane is a sequence of a program's tasks.
+// lane is a scheduling class within a program; placement_lanes.go says which tasks go to which.
 type lane struct {
-	usageAccount
-	share      *share
-	index      int // in share.lanes
-	queued     int
-	unfinished int // number of tasks in an active state
+	usageAccount        // usage of its tasks
+	share        *share // the program that it belongs to
+	index        int    // in share.lanes
+	queued       int    // number of tasks in the queued state
+	unfinished   int    // number of tasks in an active state
 }
 
 // Indexes into share.lanes.
@@ -118,6 +118,7 @@ func (m *Machine) decayShares() {
 			s.lanes[i].Recent *= factor
 		}
 
+		// A share stays while it has tasks, or while its client is connected and its usage still counts.
 		if s.tasks > 0 || (!s.Unused() && m.clients.byID[s.client] != nil) {
 			return false
 		}
@@ -129,6 +130,7 @@ func (m *Machine) decayShares() {
 		return true
 	})
 
+	// Usage has faded, so every queue's rank is out of date.
 	for _, rs := range m.placement.queues {
 		for _, q := range rs.queue.byRank.Items() {
 			q.rank = m.placement.rankOf(q.peek())
@@ -141,10 +143,10 @@ func (m *Machine) decayShares() {
 // rank orders the tasks of different lanes. Fields are compared in order, lowest first.
 type rank struct {
 	priority   float64 // negated user priority
-	shareLoad  float64
-	lastServed uint64
-	laneLoad   float64
-	lane       int
+	shareLoad  float64 // the program's usage divided by its weight
+	lastServed uint64  // makes programs with equal loads alternate
+	laneLoad   float64 // the lane's usage
+	lane       int     // the lane's index, so that smaller graphs win ties
 }
 
 func (a *rank) less(b *rank) bool {
@@ -161,6 +163,7 @@ func (a *rank) less(b *rank) bool {
 	return a.lane < b.lane
 }
 
+// rankOf returns t's current rank, which changes with every assignment.
 func (p *placement) rankOf(t *task) rank {
 	s := t.lane.share
 	all := &p.shares.all
@@ -192,6 +195,7 @@ func (p *placement) rerank(s *share) {
 	}
 }
 
+// active returns 1 if the lane has queued or assigned tasks, and otherwise 0.
 func (l *lane) active() int { return min(l.queued+l.Assigned, 1) }
 
 // countQueued adds n to the number of queued tasks in l.
@@ -264,17 +268,17 @@ func (p *placement) otherLanesWaiting(t *task) bool {
 	return p.otherLanesQueued(t) || p.shares.all.Assigned-t.lane.Assigned > slots
 }
 
-// maxInitialLag is the most, in thread-seconds, that a newcomer starts behind the program
-// whose turn it is.
+// maxInitialLag is the most, in thread-seconds, that a newcomer starts behind the program that is served next.
 const maxInitialLag = 0.05
 
 // maxAlignedQueues is the number of queues in which alignUsage looks for that program.
 const maxAlignedQueues = 64
 
-// alignUsage raises the usage of a program that had nothing waiting to that of the program
-// whose turn it is, so that it does not get every thread until it has caught up. It starts a
-// fraction of a task behind, so that a succession of new programs cannot starve an old one.
+// alignUsage raises the usage of a program that had nothing waiting to that of the program that is served next, so that
+// it does not get every thread until it has caught up. It starts a fraction of a task behind, so that a succession of
+// new programs cannot starve an old one.
 func (p *placement) alignUsage(s *share) {
+	// Nothing needs aligning if s is already waiting, or if no other program has work.
 	if s.queued() > 0 || s.Assigned > p.workers.threads ||
 		(p.shares.queued == 0 && p.shares.all.Assigned == s.Assigned) {
 		return
@@ -291,6 +295,7 @@ func (p *placement) alignUsage(s *share) {
 		consider(rs.queue.peek())
 	}
 
+	// With nothing queued, the other programs can only be waiting in the workers' backlogs.
 	if p.shares.queued == 0 {
 		for _, w := range p.workers.list[:min(len(p.workers.list), maxComparedWorkers)] {
 			if w.usedSlots() > w.sharedSlots {
@@ -365,9 +370,9 @@ func (a *usageAccount) MeanClaim() usageClaim {
 	return usageClaim(a.Claimed / int64(max(a.Assigned, 1)))
 }
 
-// chargeFor returns the amount by which a run of the given duration increases Recent. The
-// longer a task ran, the more of it was already counted by its claim. The charge never
-// reaches zero, so that groups of long tasks take turns on a single thread.
+// chargeFor returns the amount by which a run of the given duration increases Recent. The longer a task ran, the more
+// of it was already counted by its claim. The charge never reaches zero, so that groups of long tasks alternate on a
+// single thread.
 func chargeFor(seconds float64) float64 {
 	return max(seconds*(1-seconds/usageWindow), min(seconds, usageWindow/5), minUsageSeconds)
 }

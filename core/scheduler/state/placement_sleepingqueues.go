@@ -2,9 +2,9 @@ package state
 
 import "slices"
 
-// With few queues, every dispatch tries them all. With many, such as one for each named worker or
-// amount of memory, a queue sleeps once no worker has room for its first task. It is woken when that
-// task changes, or when a worker changes that it could use and its turn on that worker has come.
+// With few queues, every dispatch tries them all. With many, such as one for each named worker or amount of memory, a
+// queue sleeps in a wait list once no worker has room for its first task. It is woken when that task changes, or when a
+// worker that it could use has changed and the queues ahead of it have been tried.
 
 // maxAwakeQueues is the number of queues above which they sleep.
 const maxAwakeQueues = 16
@@ -17,22 +17,22 @@ const maxOffersOfBusyWorker = 2
 type sleepingQueues struct {
 	lists  map[selector][]*waitList // nil while queues do not sleep
 	awake  []*restrictions          // the other queues, some of which may be empty
-	serial uint64
+	serial uint64                   // serial number of the latest waitEntry
 }
 
 // sleepState is a queue's part of the sleepingQueues.
 type sleepState struct {
-	entries []*waitEntry
-	awake   bool // it is listed in sleepingQueues.awake
+	entries []*waitEntry // one for each wait list that the queue is in; empty while it is awake
+	awake   bool         // it is listed in sleepingQueues.awake
 }
 
 // waitList holds the queues that wait for workers with one property, and whose first tasks are in
 // one lane. The order of lanes changes with every assignment, but the order within a lane does not.
 type waitList struct {
-	selector
-	lane      *lane
-	reserving bool // the queues have yet to reserve a worker
-	root      *waitEntry
+	selector             // the property that its workers have
+	lane      *lane      // the lane of the queues' first tasks
+	reserving bool       // the queues have yet to reserve a worker
+	root      *waitEntry // root of the tree of entries; an empty list is removed
 }
 
 func (s *sleepingQueues) inUse() bool { return s.lists != nil }
@@ -68,6 +68,7 @@ func (s *sleepingQueues) wake(rs *restrictions) {
 	s.awake = append(s.awake, rs)
 }
 
+// wakeAllQueues discards the wait lists, so that the next dispatch tries every queue.
 func (p *placement) wakeAllQueues() {
 	if !p.sleeping.inUse() {
 		return
@@ -112,6 +113,7 @@ func (p *placement) putToSleep(t *task) {
 	q := workerQuery{restrictions: rs, free: enoughToWait}
 	reserving := rs.needsReservation()
 
+	// Every worker that could run t has one of these properties, so no other worker needs to wake the queue.
 	for _, selector := range p.workers.narrowest(&q, maxComparedWorkers) {
 		lists := s.lists[selector]
 		i := slices.IndexFunc(lists, func(list *waitList) bool { return list.lane == t.lane && list.reserving == reserving })
@@ -141,7 +143,8 @@ type workerOffer struct {
 	queuesTried int // number of queues that have been tried
 }
 
-// findOffers returns the vacancies of this dispatch, and wakes the queues that have reserved their workers.
+// findOffers returns an offer for each changed worker and each wait list that it matches. It also wakes the queues that
+// have reserved those workers.
 func (p *placement) findOffers() (all []workerOffer) {
 	if !p.sleeping.inUse() {
 		return nil
@@ -162,9 +165,11 @@ func (p *placement) findOffers() (all []workerOffer) {
 	return all
 }
 
-// wakeNext wakes the first queue that may be able to use a vacancy, and returns its first task or nil.
+// wakeNext wakes the first queue that may be able to use an offer, and returns its first task or nil.
 func (p *placement) wakeNext(offer *workerOffer) *task {
 	level := offer.worker.loadLevel()
+
+	// A full worker is of use only to a task that can overtake another lane's, or reserve it.
 	switch {
 	case level == levelStopped || (level == levelFull && p.shares.activeLanes < 2 && !offer.list.reserving):
 		return nil
@@ -173,7 +178,7 @@ func (p *placement) wakeNext(offer *workerOffer) *task {
 	}
 
 	has := p.workers.offeredBy(offer.worker, offer.list.selector)
-	if offer.list.reserving && offer.worker.reservedFor == nil { // a task that does not fit yet gets its turn to reserve it
+	if offer.list.reserving && offer.worker.reservedFor == nil { // a task that does not fit yet gets its chance to reserve it
 		has[dimFreeMemory] = has[dimMemory]
 		has[dimFreeThreads] = has[dimThreads]
 		has[dimFreeResource] = has[dimResource]

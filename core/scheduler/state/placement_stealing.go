@@ -20,19 +20,19 @@ import (
 // placement to determine which workers can run a task and how long it will take.
 type stealing struct {
 	*shared
-	placement *placement
+	placement *placement // judges workers and durations
 
-	inFlight map[*task]*steal
-	lastID   int64
-	stats    StealingStats
-	lastRun  clock.Time
+	inFlight map[*task]*steal // unanswered requests; added by request and removed by finish
+	lastID   int64            // source of the requests' stimulus IDs
+	stats    StealingStats    // cumulative, for metrics
+	lastRun  clock.Time       // start of the latest round
 
 	nextBacklogCheck clock.Time // for which Output.CheckLinesIn last asked
 }
 
 // steal is an in-flight steal request.
 type steal struct {
-	id                          string
+	id                          string  // stimulus ID, which the response repeats
 	victim, thief               *worker // a nil thief means the task goes back through placement
 	victimSeconds, thiefSeconds float64 // occupancy that the victim loses and the thief gains
 }
@@ -52,6 +52,8 @@ type StealResponse struct {
 func (e StealResponse) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
 	w := m.reportingWorker(e.Worker)
+
+	// A request for a batch's stopping run uses the same message, but its task has been forgotten.
 	if r := m.stops.runs[e.Key]; r != nil && r.worker == w && r.probe == e.StimulusID {
 		m.probeAnswered(r, e.State)
 		return
@@ -66,6 +68,8 @@ func (e StealResponse) apply(m *Machine) {
 		return
 	}
 
+	// The task may have been released and assigned again before this response arrived. Acting on the response would
+	// then take it from a worker that was never asked, so the victim and the ID must match.
 	s := m.stealing.inFlight[t]
 	if s == nil || s.victim != w || s.id != e.StimulusID {
 		return // duplicate response, or the task was since released or reassigned
@@ -78,26 +82,33 @@ func (e StealResponse) apply(m *Machine) {
 
 	withdrawn := t.item() != nil && t.rare.withdrawn
 	switch {
+	// The thief may have paused or left while the request was in flight, so it is checked again.
 	case notStartedStates[e.State] && !withdrawn && s.thief != nil && m.stealing.canTake(s.thief, t):
 		m.moveTask(t, s.thief)
 	case notStartedStates[e.State], unknownStates[e.State]:
 		m.transitions.recommend(t, Released) // no worker has the task, so place it again
-	case e.State == "executing":
+	case e.State == "executing": // too late; it stays where it is
 		t.set(flagStarted)
 	}
 }
 
 // canTake reports whether w is still able to take t.
 func (s *stealing) canTake(w *worker, t *task) bool {
-	if !w.acceptsTasks() || !t.restrictions.prefers(w) || !w.accepts(t) || (s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0) {
-		return false
-	}
-	if s.links.blocks(w, t) {
+	if !w.acceptsTasks() || !t.restrictions.prefers(w) || !w.accepts(t) {
 		return false
 	}
 
+	// w must be able to get the inputs.
+	hasUnreadableInput := s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0
+	if hasUnreadableInput || s.links.blocks(w, t) {
+		return false
+	}
+
+	// A worker that is known to be too small will do only if the current one is no larger.
 	_, inputBytes := s.placement.estimateOn(t, w)
-	return inputBytes <= w.memoryCapacity() && (t.tooSmall() < w.memoryCapacity() || t.processingOn.memoryCapacity() <= w.memoryCapacity())
+	capacity := w.memoryCapacity()
+	isLargeEnough := t.tooSmall() < capacity || t.processingOn.memoryCapacity() <= capacity
+	return inputBytes <= capacity && isLargeEnough
 }
 
 // moveTask reassigns a task that its worker has given up.
@@ -121,6 +132,8 @@ func (s *stealing) request(t *task, thief *worker, victimSeconds, thiefSeconds f
 	}
 	s.inFlight[t] = req
 	t.set(flagStealing)
+
+	// Count the move in advance, or later requests would overload the same thief before the first response arrives.
 	req.victim.steals.outgoing += t.restrictions.threads
 	req.victim.steals.seconds -= victimSeconds
 
@@ -231,9 +244,9 @@ type stealRound struct {
 	averageOccupancy float64   // seconds per thread
 	thieves          []*worker // includes those that are no longer idle, up to half of them
 	satisfied        int       // number of those
-	victims          []victim
-	comparisonsLeft  int
-	nextThief        int // rotates the sample when there are too many thieves to compare
+	victims          []victim  // busiest first
+	comparisonsLeft  int       // what remains of maxThiefComparisons
+	nextThief        int       // rotates the sample when there are too many thieves to compare
 }
 
 // victim is a busy worker and its stealable tasks, grouped by steal level. Within a
@@ -243,6 +256,7 @@ type victim struct {
 	candidates [stealLevels][]*task
 }
 
+// findThieves selects the running workers that are idle.
 func (r *stealRound) findThieves() {
 	for _, w := range r.workers.list {
 		if w.acceptsTasks() && r.isIdle(w) {
@@ -251,6 +265,7 @@ func (r *stealRound) findThieves() {
 	}
 }
 
+// isIdle reports whether w would be underloaded even after the steals in flight.
 func (r *stealRound) isIdle(w *worker) bool {
 	return isUnderloaded(w, w.expectedOccupancy(), w.expectedSlots(), r.averageOccupancy)
 }
@@ -267,7 +282,7 @@ func (r *stealRound) findVictims() {
 			if w.expectedSlots() > 0 {
 				always = append(always, w)
 			}
-		case w.expectedSlots() <= w.nthreads:
+		case w.expectedSlots() <= w.nthreads: // all of its tasks can be running
 		case w.group != "" && slices.ContainsFunc(w.processing, (*task).isUnstartedItem):
 			always = append(always, w)
 		case r.isIdle(w):
@@ -328,6 +343,8 @@ func (r *stealRound) stealFrom(v *victim, level int) {
 		runSeconds := t.threadSeconds(r.placement.estimateSeconds(t))
 		victimSeconds := runSeconds + r.transferSeconds(t, v.worker)
 		thiefSeconds := runSeconds + r.transferSeconds(t, thief)
+
+		// As in Dask, the thief must finish the task before the victim would be halfway through it.
 		savesTime := thief.expectedOccupancy()+thiefSeconds <= v.expectedOccupancy()-victimSeconds/2
 
 		// A batch's task costs nothing to move, and its duration may be unknown for hours.
@@ -342,6 +359,8 @@ func (r *stealRound) stealFrom(v *victim, level int) {
 		if !r.isIdle(thief) {
 			r.satisfied++
 		}
+
+		// Remove the thieves that have enough in bulk, since doing so after each steal would be quadratic.
 		if 2*r.satisfied > len(r.thieves) {
 			r.thieves = slices.DeleteFunc(r.thieves, func(w *worker) bool { return !r.isIdle(w) })
 			r.satisfied = 0
@@ -411,6 +430,7 @@ func (r *stealRound) fastestThief(t *task, namedOnly bool) *worker {
 		}
 	}
 
+	// The sample had no eligible thief, so search among the workers that the restrictions allow.
 	if c.best == nil {
 		q := workerQuery{restrictions: t.restrictions, level: levelFreeSlot, free: enoughToWait, namedOnly: namedOnly, rotates: true}
 		for w := range r.workers.search(q) {
@@ -432,6 +452,7 @@ type thiefComparison struct {
 	cost      cost
 }
 
+// consider makes w the best thief if it is eligible and could start the task sooner.
 func (c *thiefComparison) consider(w *worker) {
 	c.run.comparisonsLeft--
 	if !c.run.isIdle(w) || (c.namedOnly && !c.task.restrictions.names(w)) || !c.run.canTake(w, c.task) {

@@ -27,10 +27,10 @@ const (
 // heldInputs is a worker's or host's share of the inputs of the task being placed. It is valid for
 // a single placement decision.
 type heldInputs struct {
-	decisionID uint64
-	nbytes     int64
-	count      int32
-	last       int32 // position of the last input that was counted, from 1
+	decisionID uint64 // the other fields are stale unless this equals placement.decisionID
+	nbytes     int64  // total size of the inputs that it holds
+	count      int32  // their number
+	last       int32  // position of the last input that was counted, from 1
 }
 
 // add counts the input at a position once, and reports whether it is the first of this decision.
@@ -83,6 +83,7 @@ func (c *workerChoice) sumInputs() {
 		}
 	}
 
+	// Each decision samples other holders, which spreads the dependents over them.
 	for _, d := range p.widelyReplicated[:min(len(p.widelyReplicated), maxComparedIdle)] {
 		for j := range uint64(maxComparedWorkers) {
 			w := d.whoHas.at(int((p.decisionID*maxComparedWorkers + j) % uint64(d.whoHas.len())))
@@ -131,7 +132,7 @@ func (s *shared) transferTo(w *worker, t *task) (seconds float64, inputBytes int
 		inputBytes += n
 
 		switch {
-		case d.whoHas.find(w) != nil:
+		case d.whoHas.find(w) != nil: // no transfer
 		case s.workers.spansHosts() && d.isOnHostOf(w):
 			local += n
 		default:
@@ -209,7 +210,7 @@ func (p *placement) localityWait(t *task) float64 {
 	transfer := float64(total) / p.workers.bandwidth
 	work := t.prefix.typicalSeconds() * float64(users)
 	switch {
-	case work > maxWaitRatio*transfer:
+	case work > maxWaitRatio*transfer: // the transfer is negligible
 		return 0
 	case t.prefix.samples > 0:
 		return stealLatency + transfer*min(max(transfer/work, minWaitRatio), maxWaitRatio)

@@ -4,16 +4,16 @@ import "slices"
 
 // waitEntry is a queue's entry in a waitList, and the root of a treap of such entries in the order
 // of their first tasks. Each node knows the least that any queue below it needs, so a search skips
-// the queues that a worker is too small for. A nil *sleeper is an empty tree.
+// the queues that a worker is too small for. A nil *waitEntry is an empty tree.
 type waitEntry struct {
-	restrictions *restrictions
-	list         *waitList
-	priority     [3]float64
-	serial       uint64 // unique
-	need         resourceVector
+	restrictions *restrictions  // identifies the sleeping queue
+	list         *waitList      // the list that contains the entry
+	priority     [3]float64     // priority of the queue's first task
+	serial       uint64         // unique; breaks ties
+	need         resourceVector // the least that a worker must offer for that task
 
 	left, right *waitEntry
-	least       resourceVector
+	least       resourceVector // minimum of need over this subtree
 }
 
 func (e *waitEntry) before(other *waitEntry) bool {

@@ -13,10 +13,10 @@ import (
 // workerSets groups the workers by each property that restrictions can ask for. A change to a worker
 // only marks it, and the sets catch up before the next search, so a small cluster pays nothing for them.
 type workerSets struct {
-	bySelector map[selector]*workerSet
-	hosts      int       // number of sets of the kind onHost
-	stale      []*worker // see markChanged
-	start      time.Time // origin of dimDeadline
+	bySelector map[selector]*workerSet // a set exists while it has members
+	hosts      int                     // number of sets of the kind onHost
+	stale      []*worker               // workers that markChanged has marked since the last refreshSets
+	start      time.Time               // origin of dimDeadline
 }
 
 // selector names a property of workers.
@@ -43,31 +43,31 @@ const (
 
 // workerNames holds the workers that have a property, in no particular order.
 type workerSet struct {
-	selector
-	members []*membership
-	cursor  int        // where the next search begins, which spreads tasks over the members
-	inputs  heldInputs // of a host
+	selector               // the property that its workers have
+	members  []*membership // a member's position is also its leaf in the trees
+	cursor   int           // where the next search begins, which spreads tasks over the members
+	inputs   heldInputs    // of a host
 
-	// trees holds the members' supplies by load level and position. In a single tree, an idle worker and
-	// a busy one with free memory would look like a match. It is nil until the set is large and is searched.
+	// trees holds the members' vectors by load level and position. In a single tree, an idle worker and a busy one with
+	// free memory would look like a match. It is nil until the set is large and is searched.
 	trees []resourceTree
 }
 
-// membership links a worker to one of its sets.
+// membership is a worker's entry in one of its sets.
 type membership struct {
 	worker   *worker
 	set      *workerSet
-	position int
+	position int       // in set.members
 	level    loadLevel // of the tree that it is in
 }
 
 // indexEntry is a worker's part of the workerSets.
 type indexEntry struct {
-	memberships   []membership
-	host          *workerSet // nil unless the worker is connected
-	stale         bool       // it is listed in workerSets.stale
-	newProperties bool       // its memberships are out of date
-	changed       bool       // it is listed in workerChanges.sinceDispatch
+	memberships   []membership // one for each of its selectors; nil until refreshSets adds it
+	host          *workerSet   // nil unless the worker is connected
+	stale         bool         // it is listed in workerSets.stale
+	newProperties bool         // its memberships are out of date
+	changed       bool         // it is listed in workerChanges.sinceDispatch
 }
 
 // names returns what tasks may call w, apart from its host.
@@ -132,6 +132,7 @@ func (ix *workerIndex) refreshSets() {
 	ix.sets.stale = ix.sets.stale[:0]
 }
 
+// updateLeaf stores a member's current vector in the tree of its load level, if the set has trees.
 func (ix *workerIndex) updateLeaf(m *membership) {
 	if m.set.trees == nil {
 		return
@@ -155,6 +156,7 @@ func (m *membership) clearLeaf() {
 	}
 }
 
+// joinSets adds w to the set of each of its properties.
 func (ix *workerIndex) joinSets(w *worker) {
 	ix.sets.start = cmp.Or(ix.sets.start, w.registeredAt)
 	selectors := w.selectors()
@@ -169,6 +171,8 @@ func (ix *workerIndex) joinSets(w *worker) {
 
 		w.index.memberships[i] = membership{worker: w, set: set, position: len(set.members)}
 		set.members = append(set.members, &w.index.memberships[i])
+
+		// The set has outgrown its trees. The next search builds larger ones.
 		if slices.ContainsFunc(set.trees, func(t resourceTree) bool { return t != nil && t.leaves() < len(set.members) }) {
 			set.trees = nil
 		}
@@ -182,6 +186,7 @@ func (ix *workerIndex) joinSets(w *worker) {
 	}
 }
 
+// leaveSets removes w from all of its sets. In each, the last member takes its position.
 func (ix *workerIndex) leaveSets(w *worker) {
 	for i := range w.index.memberships {
 		m := &w.index.memberships[i]
@@ -221,8 +226,8 @@ func (ix *workerIndex) count(s selector) int {
 	return 0
 }
 
-// searchSet yields the members whose supply covers need, in a large set by descending load level. It
-// reports whether the caller wants more.
+// searchSet yields the members whose vector covers need, in a large set by descending load level. It reports whether
+// the caller wants more.
 func (ix *workerIndex) searchSet(set *workerSet, need *resourceVector, yield func(*worker) bool) bool {
 	if len(set.members) <= maxComparedWorkers {
 		set.cursor++
@@ -251,6 +256,7 @@ func (ix *workerIndex) searchSet(set *workerSet, need *resourceVector, yield fun
 	return true
 }
 
+// searchTree is searchSet for one load level. It starts at the cursor and wraps around.
 func (set *workerSet) searchTree(tree resourceTree, need *resourceVector, yield func(*worker) bool) bool {
 	start := set.cursor
 	for _, span := range [...][2]int{{start, len(set.members)}, {0, start}} {

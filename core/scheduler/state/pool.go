@@ -15,10 +15,13 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file tracks the cluster's worker pools, and predicts what a pool's next worker could run. That decides whether a
+// task without a worker waits or fails.
+
 // WorkerPool describes a set of identical workers that a cluster starts and stops on demand.
 type WorkerPool struct {
 	Name  string
-	Group string // see GroupName
+	Group string // name of its pool group; empty if it is not started for batches
 
 	// Workers holds the names of the pool's workers, including any that have not joined yet.
 	Workers []string
@@ -70,18 +73,18 @@ type SetWorkerPools struct{ Pools []WorkerPool }
 
 // workerPool is a WorkerPool plus what the machine has learned about its workers.
 type workerPool struct {
-	WorkerPool
-	next      *worker                        // stands for the workers that have not started
-	members   []*worker                      // those that have joined
-	newest    *AddWorker                     // registration of the most recent worker; nil if none has joined
-	withdrawn map[string]runtimes.Withdrawal // runtimes that new workers would announce but fail to start
+	WorkerPool                                // as last declared by SetWorkerPools
+	next       *worker                        // stands for the workers that have not started
+	members    []*worker                      // its workers that have joined
+	newest     *AddWorker                     // registration of the most recent worker; nil if none has joined
+	withdrawn  map[string]runtimes.Withdrawal // runtimes that new workers would announce but fail to start
 
 	named map[string]*worker // has an entry for each name in Workers, which is nil until that worker joins
 
-	newestAdopted bool // see WorkerPool.Adopted
-	revivals      int  // see PoolLoad.Revivals
+	newestAdopted bool // that worker's job was submitted before a restart, so it may be smaller than the next
+	revivals      int  // incremented whenever the pool should forget its failed starts
 
-	retries poolRetries
+	retries poolRetries // keeps the pool's size while a batch's failed tasks are retried
 }
 
 func (e SetWorkerPools) apply(m *Machine) {
@@ -93,6 +96,8 @@ func (e SetWorkerPools) apply(m *Machine) {
 		p.Next.Environments = true // until a member shows otherwise
 		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
 		n.next.group = p.Group
+
+		// The event replaces the pools, so carry over what the machine has learned about this one.
 		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
 		if j >= 0 {
 			n.revivals = old[j].revivals
@@ -169,11 +174,13 @@ func (ix *workerIndex) addToPool(w *worker) {
 	}
 }
 
+// includes reports whether w has one of the pool's worker names.
 func (p *workerPool) includes(w *worker) bool {
 	_, ok := p.named[w.registration.Name]
 	return ok
 }
 
+// addMember records that w has joined the pool, instead of any earlier worker with its name.
 func (p *workerPool) addMember(w *worker) {
 	if old := p.named[w.registration.Name]; old != nil {
 		p.members = multimap.Without(p.members, old)
@@ -237,6 +244,7 @@ func (p *workerPool) learnFrom(newest *worker) {
 	next.Schemas = p.Runtimes
 	next.ReservableMemory = cmp.Or(max(next.MemoryLimit, 0), math.MaxInt64)
 
+	// Until a worker has shown how many cores there are, assume that any task fits.
 	if p.AllCores && p.newest != nil {
 		next.NThreads = p.newest.NThreads
 		p.next.nthreads = p.newest.NThreads
@@ -244,6 +252,7 @@ func (p *workerPool) learnFrom(newest *worker) {
 		next.NThreads = math.MaxInt32
 	}
 
+	// What a real worker announced is more reliable than the configuration.
 	if r := p.newest; r != nil {
 		next.Runtimes = slices.Concat(r.Runtimes, slices.Sorted(maps.Keys(r.Withdrawn)))
 		next.Schemas = r.Schemas

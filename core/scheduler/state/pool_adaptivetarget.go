@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+// This file computes Dask's adaptive target for the whole cluster. pool_load.go does the same for each pool.
+
 const (
 	// DefaultTargetDuration is how quickly adaptive scaling aims to finish the current
 	// workload. It matches Dask's default.
@@ -44,6 +46,8 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 	if m.recovery != nil { // the workload is unknown until the workers have reported
 		return max(target, n+len(m.workers.awaited))
 	}
+
+	// Shrink only by as many workers as can be closed without losing work.
 	if target < n {
 		return n - len(m.WorkersToClose(ScaleDown{N: -1}))
 	}
@@ -64,6 +68,7 @@ func (s *scaling) targetByWork(duration float64) int {
 		threads = math.MaxInt32
 	}
 
+	// More threads than the tasks can occupy would not finish them sooner.
 	most := ready + s.tasks.counts[Processing]
 	for _, rs := range s.placement.restrictions {
 		most += (rs.queue.length + rs.unrunnable + rs.batchBacklog) * (rs.threads - 1)

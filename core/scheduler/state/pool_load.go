@@ -8,6 +8,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file divides the running and waiting tasks among the pools, so that each pool can decide how many workers it
+// needs.
+
 // PoolLoad is the workload attributed to a pool. A task that several pools could run is
 // attributed to only one: preferably a pool whose existing workers have capacity for it,
 // otherwise the first pool that can still grow.
@@ -240,12 +243,13 @@ func (s *scaling) closable(all, idle []*worker) (names []string) {
 		pool.subtract(one)
 		cluster.subtract(one)
 
-		switch {
-		case results == 0:
-		case pool.workers > 0 && len(w.hasWhat) > 0 &&
-			!pool.isSufficient(), pool.workers == 0 && (cluster.workers == 0 || !cluster.isSufficient()):
+		// Results stay within the pool while it has workers. Those of its last worker go to the other pools.
+		overfillsPool := pool.workers > 0 && len(w.hasWhat) > 0 && !pool.isSufficient()
+		overfillsCluster := pool.workers == 0 && (cluster.workers == 0 || !cluster.isSufficient())
+		if results > 0 && (overfillsPool || overfillsCluster) {
 			return names
 		}
+
 		names = append(names, w.registration.Name)
 	}
 
@@ -269,7 +273,7 @@ func (s *scaling) remaining() []*worker {
 // waitingGroup is a set of waiting tasks with the same restrictions.
 type waitingGroup struct {
 	*restrictions
-	tasks   int
+	tasks   int     // number of tasks not yet attributed to a pool
 	seconds float64 // expected duration per task
 	pools   []int   // indexes of the pools that could run the tasks
 }
@@ -331,6 +335,7 @@ type meanSeconds struct {
 // divideWaiting distributes waiting tasks among their eligible pools. Any overflow is
 // attributed to the first pool.
 func (s *scaling) divideWaiting(g *waitingGroup, loads []PoolLoad) {
+	// Fill the workers that the pools already have before letting any pool grow.
 	for _, mayGrow := range []bool{false, true} {
 		for _, i := range g.pools {
 			p := s.workers.pools[i]

@@ -5,6 +5,8 @@ import (
 	"slices"
 )
 
+// This file chooses the workers to close when a cluster shrinks, like Dask's workers_to_close.
+
 // ScaleDown holds the options for [Machine.WorkersToClose].
 type ScaleDown struct {
 	// N is the number of workers to close. A negative value closes every idle worker

@@ -18,10 +18,10 @@ import (
 
 // environmentIndex holds the environments that are in use, and the switches between them.
 type environmentIndex struct {
-	byID     map[string]*environment
-	requests map[int64]*restrictions // see RequestEnvironment
-	switches []*environmentSwitch
-	changed  bool // reconcileEnvironments must run at the end of the event
+	byID     map[string]*environment // added by get, and removed by a tick once nothing uses them
+	requests map[int64]*restrictions // needs of the unfinished RequestEnvironment events, by ID
+	switches []*environmentSwitch    // in progress, oldest first
+	changed  bool                    // reconcileEnvironments must run at the end of the event
 }
 
 // environment is a set of code and packages in which Python tasks run.
@@ -35,18 +35,19 @@ type environment struct {
 	lastWarning  clock.Time        // when its clients were last told why
 }
 
+// isSent reports whether e, which may be nil, came from a client.
 func (e *environment) isSent() bool { return e != nil && e.id != wire.OwnEnvironment }
 
 // workerPython is what the scheduler knows about a worker's Python, besides AddWorker.Binding.
 type workerPython struct {
-	ownVersion string     // of the worker's own Python; empty if unknown
-	boundAt    clock.Time // when its binding became usable, and later when it finished its first task
-	hasRun     bool       // it has finished a task under its binding
-	lastUsed   clock.Time // when a Python task or request last left it
-	download   environmentDownload
-	switching  *environmentSwitch // from its cordon until its successor has taken over; nil otherwise
-	askedFor   string             // binding of a requested switch that the worker may still make, even if it has timed out
-	switchHistory
+	ownVersion    string              // of the worker's own Python; empty if unknown
+	boundAt       clock.Time          // when its binding became usable, and later when it finished its first task
+	hasRun        bool                // it has finished a task under its binding
+	lastUsed      clock.Time          // when a Python task or request last left it
+	download      environmentDownload // the latest environment that it was asked to download
+	switching     *environmentSwitch  // from its cordon until its successor has taken over; nil otherwise
+	askedFor      string              // binding of a requested switch that the worker may still make, even if it has timed out
+	switchHistory                     // passed on if the same process registers again
 }
 
 // get returns the environment with an ID, creating it if necessary.
@@ -101,6 +102,7 @@ func (rs *restrictions) fitsPython(w *worker) bool {
 		return true
 	}
 
+	// An unbound worker suits any environment.
 	binding := w.registration.Binding
 	return (binding == rs.environment.id || binding == "") && !rs.rulesOut(w)
 }
@@ -145,7 +147,7 @@ func (p *placement) bind(w *worker, e *environment) {
 	p.environments.changed = p.environments.changed || p.environments.anySent()
 }
 
-// recordFirstPythonTask starts a binding's time on a worker anew, since that task has paid for the imports.
+// recordFirstPythonTask restarts the clock of w's binding, since that task has paid for the imports.
 func (m *Machine) recordFirstPythonTask(t *task, w *worker) {
 	if !w.python.hasRun && t.restrictions != nil && t.restrictions.environment != nil {
 		w.python.hasRun = true
@@ -187,6 +189,7 @@ func (ix *environmentIndex) refuse(w *worker, id, reason string) {
 // refusal, such as a full disk, may pass while its client holds on to the failed tasks.
 const refusalTime = time.Minute
 
+// expireRefusals lets workers try an environment again once all have refused it for refusalTime.
 func (m *Machine) expireRefusals() {
 	for id, e := range m.placement.environments.byID {
 		isStuck := len(e.refusals) > 0 && m.workers.count(selector{hasBinding, id}) == 0
@@ -215,6 +218,9 @@ func (e ReportBinding) apply(m *Machine) {
 	}
 
 	m.placement.environments.refuse(w, e.Refused, e.Refusal)
+
+	// The scheduler binds a worker when it assigns a task, before the worker has acted on that. The worker's report
+	// takes precedence.
 	if e.Binding != w.registration.Binding {
 		w.registration.Binding = ""
 		m.workers.propertiesChanged(w)
@@ -244,9 +250,11 @@ func (e ReportBinding) apply(m *Machine) {
 
 // pythonChanged takes from w the tasks and shuffles that its Python process cannot run.
 func (m *Machine) pythonChanged(w *worker) {
+	// The worker may have reported that it is unbound before it received a task that binds it. Binding it again keeps
+	// the scheduler from sending it another environment's tasks.
 	for _, t := range w.processing {
 		if t.restrictions.fitsPython(w) {
-			m.placement.bind(w, t.restrictions.environment) // a report can be older than an assignment
+			m.placement.bind(w, t.restrictions.environment)
 		} else {
 			m.transitions.recommend(t, Released)
 		}
@@ -274,11 +282,10 @@ func (p *placement) mayGetWorker(rs *restrictions) bool {
 		return false
 	}
 
-	return slices.ContainsFunc(p.environments.switches, func(s *environmentSwitch) bool {
-		return s.requested() && rs.allowsAfterSwitch(s.worker)
-	}) || anyOf(p.workers.selected(rs), func(w *worker) bool {
-		return !rs.allows(w) && rs.allowsAfterSwitch(w)
-	})
+	// A worker that has been asked to switch may already have left, but its successor will come.
+	isComing := func(s *environmentSwitch) bool { return s.requested() && rs.allowsAfterSwitch(s.worker) }
+	couldSwitch := func(w *worker) bool { return !rs.allows(w) && rs.allowsAfterSwitch(w) }
+	return slices.ContainsFunc(p.environments.switches, isComing) || anyOf(p.workers.selected(rs), couldSwitch)
 }
 
 // findRejection explains why the workers that meet the other restrictions of some Python tasks
@@ -353,6 +360,7 @@ func (e RequestEnvironment) apply(m *Machine) {
 	p := &m.placement
 	FinishEnvironmentRequest{ID: e.ID}.apply(m)
 
+	// The request is expressed as restrictions without tasks, so that the switch plan can treat both alike.
 	rs := &restrictions{id: fmt.Sprint("request ", e.ID), runtime: pythonRuntime, program: e.Program.String(), workers: e.Workers}
 	rs.setNeeds(nil)
 	p.environments.use(rs)

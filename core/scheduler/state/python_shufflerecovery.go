@@ -11,6 +11,7 @@ import (
 // shards. The journal can lag behind what the workers saw, so a recovered run may turn out
 // to be unusable. Its tasks then fail, and the first failure restarts the shuffle.
 
+// recordWorker journals that w participates in a run.
 func (ix *shuffleIndex) recordWorker(s *shuffle, w *worker) {
 	ix.journal.add(record.ShuffleWorkers.Put(s.id+" "+w.address, record.ShuffleWorker{
 		Shuffle:  s.id,
@@ -19,6 +20,7 @@ func (ix *shuffleIndex) recordWorker(s *shuffle, w *worker) {
 	}))
 }
 
+// recordClosed removes a run and its participants from the journal.
 func (ix *shuffleIndex) recordClosed(s *shuffle) {
 	ix.journal.add(record.Shuffles.Delete(s.id))
 	for _, address := range slices.Concat(s.workerAddresses(), slices.Sorted(maps.Keys(s.disconnected))) {
@@ -49,6 +51,7 @@ func (ix *shuffleIndex) recover(saved *record.State) {
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(runs)) {
+		// A run whose barrier or participants the journal lacks cannot continue.
 		if s := runs[id]; s.barrier != nil && len(s.disconnected) > 0 {
 			ix.activate(s)
 		} else {
@@ -78,6 +81,7 @@ func (m *Machine) ContinuingShuffles(address, serverID string) (runs []int64, la
 // workerReturned adds a reconnecting worker to the recovered runs whose shards it has kept.
 func (ix *shuffleIndex) workerReturned(w *worker) {
 	for _, s := range ix.active {
+		// The address may now belong to another process, which does not have the shards.
 		if id, away := s.disconnected[w.address]; away && id == w.registration.ServerID && w.registration.KeptShuffles {
 			delete(s.disconnected, w.address)
 			s.workers[w] = true
@@ -105,7 +109,7 @@ func (ix *shuffleIndex) finishRecovery() {
 			ix.closeRun(s, "none of its results survived the scheduler's restart")
 		case len(s.disconnected) > 0:
 			ix.restart(s, "a worker did not reconnect with its shards after the scheduler restarted")
-		default:
+		default: // all participants are back
 			s.disconnected = nil
 		}
 	}

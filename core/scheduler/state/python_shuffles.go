@@ -10,6 +10,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file does the work of Dask's shuffle scheduler plugin: it tracks each run's participants, pins output tasks to
+// their workers, and restarts a shuffle that has lost one.
+
 // shuffleIndex holds the active P2P shuffles. In a P2P shuffle, workers send shards of
 // dataframes or arrays directly to each other. A shuffle consists of transfer tasks,
 // which each send the shards of one input partition; a single barrier task, which depends
@@ -17,23 +20,23 @@ import (
 // output partitions.
 type shuffleIndex struct {
 	*shared
-	machine interface {
+	machine interface { // the Machine, which owns the tasks
 		restrictWorkers(t *task, workers []string, loose bool)
 	}
 
 	active    map[string]*shuffle // keyed by ID
-	lastRunID int64
-	closed    []*shuffle // shuffles whose output tasks may still be bound to workers; empty between events
+	lastRunID int64               // ID of the latest run; Recover starts it above the previous scheduler's
+	closed    []*shuffle          // shuffles whose output tasks may still be bound to workers; empty between events
 }
 
 // shuffle is one run of a P2P shuffle. Losing a participating worker loses the shards it
 // received, in which case the run is aborted and all of the shuffle's tasks restart.
 type shuffle struct {
-	id               string
-	runID            int64
-	barrier          *task
-	runSpec          wire.Opaque
-	partitionWorkers []byte
+	id               string           // Dask's ID of the shuffle, which all of its runs share
+	runID            int64            // distinguishes this run from earlier ones
+	barrier          *task            // the task between the transfers and the outputs
+	runSpec          wire.Opaque      // spec from which workers set up their side of the run
+	partitionWorkers []byte           // which worker gets each output partition, as the planner encoded it
 	workers          map[*worker]bool // past and future participants
 	failed           bool             // one of the shuffle's tasks failed
 
@@ -127,6 +130,7 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 		return p, fmt.Errorf("no running worker can participate in shuffle %s", id)
 	}
 
+	// Collect the other shuffles that feed the same output tasks.
 	seen := map[*shuffle]bool{}
 	for _, output := range barrier.dependents {
 		for _, e := range output.task.dependencies {
@@ -176,6 +180,7 @@ func (ix *shuffleIndex) workersFor(rs *restrictions, isEligible func(*worker) bo
 		}
 	}
 
+	// Use the best kind of worker that exists.
 	if len(named) == 0 {
 		named = others
 	}
@@ -203,6 +208,8 @@ type StartShuffle struct {
 }
 
 func (e StartShuffle) apply(m *Machine) {
+	// Other events can come between PlanShuffle and this one. If they released the barrier or started another run, the
+	// plan is stale.
 	barrier := m.tasks.Get(barrierKey(e.ID))
 	if barrier == nil || m.shuffles.active[e.ID] != nil || e.RunID <= m.shuffles.lastRunID {
 		return
@@ -219,6 +226,8 @@ func (e StartShuffle) apply(m *Machine) {
 
 	for _, a := range e.OutputWorkers {
 		w := m.workers.byAddress[a]
+
+		// Likewise, a planned worker may have left or changed its Python since, and would never receive its shards.
 		if w == nil || w.hasWithdrawn(pythonRuntime) || !barrier.fitsPython(w) || w.drain.replacement == replacedForSwitch {
 			return
 		}
@@ -237,12 +246,15 @@ func (e StartShuffle) apply(m *Machine) {
 	for _, a := range s.workerAddresses() {
 		w := m.workers.byAddress[a]
 		m.shuffles.recordWorker(s, w)
+
+		// Binding the participants now keeps another environment's task from taking one before its shards arrive.
 		if barrier.restrictions != nil {
 			m.placement.bind(w, barrier.restrictions.environment)
 		}
 	}
 }
 
+// activate makes s the current run of its shuffle, and marks its tasks.
 func (ix *shuffleIndex) activate(s *shuffle) {
 	ix.active[s.id] = s
 	s.barrier.set(flagShuffleBarrier)
@@ -292,7 +304,7 @@ func (ix *shuffleIndex) unbindOutputs(s *shuffle) {
 	}
 }
 
-// unbindClosed calls unbindOutputs for every shuffle in ix.ended.
+// unbindClosed calls unbindOutputs for every shuffle in ix.closed.
 func (ix *shuffleIndex) unbindClosed() {
 	for _, s := range ix.closed {
 		ix.unbindOutputs(s)
@@ -310,6 +322,7 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 		return false
 	}
 
+	// Prefer the worker that the task is bound to, then the one that probably has its partition, then the least busy.
 	var best *worker
 	if len(rs.workers) == 1 {
 		best = p.workers.byAddress[rs.workers[0]]
@@ -326,7 +339,8 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 
 	if best == nil {
 		for w := range p.workers.search(workerQuery{restrictions: rs, level: levelFull, limit: maxComparedWorkers, rotates: true}) {
-			if w.acceptsTasks() && rs.allows(w) && !w.isCordonedFor(t) && (best == nil || w.usedSlots()*best.nthreads < best.usedSlots()*w.nthreads) {
+			isEligible := w.acceptsTasks() && rs.allows(w) && !w.isCordonedFor(t)
+			if isEligible && (best == nil || compareSlotsPerThread(w, best) < 0) {
 				best = w
 			}
 		}
@@ -350,6 +364,8 @@ type RestartShuffle struct {
 
 func (e RestartShuffle) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
+
+	// The run may have been replaced before this request arrived, and the new run must not be aborted for it.
 	if s := m.shuffles.active[e.ID]; s != nil && s.runID == e.RunID {
 		m.shuffles.restart(s, "some inputs belong to an earlier run")
 	}

@@ -16,8 +16,8 @@ import (
 // standbyState records the dedicated Python workers that are not connected.
 type standbyState struct {
 	active       bool       // workers that start Python on demand are on standby
-	departed     []*worker  // newest last
-	awaitedUntil clock.Time // see AwaitDedicatedPython; zero if none is awaited
+	departed     []*worker  // dedicated workers that have left, newest last
+	awaitedUntil clock.Time // set by AwaitDedicatedPython to when the wait ends; zero if no worker is awaited
 }
 
 // standbyProblem explains why Python tasks wait although workers could start Python.
@@ -27,6 +27,7 @@ const standbyProblem = "the cluster's workers of class python or dask are not co
 // PythonStandby reports whether workers that start Python on demand are on standby, or would be.
 func (m *Machine) PythonStandby() bool { return m.workers.expectsDedicated() }
 
+// isDedicatedToPython reports whether w was started specifically to run Python tasks.
 func (w *worker) isDedicatedToPython() bool {
 	return w.registration.PythonStart == wire.PythonDedicated
 }
@@ -82,11 +83,12 @@ func (p *placement) updateStandby() (changed bool) {
 	ix.standby.active = active
 	p.output.StandbyChanged = true
 	for _, rs := range p.restrictions {
-		rs.needsDedicated = false // until the review that follows
+		rs.needsDedicated = false // until the evaluation that follows
 	}
 	return true
 }
 
+// expectsDedicated reports whether the cluster has, had or can start a dedicated Python worker.
 func (ix *workerIndex) expectsDedicated() bool {
 	return !ix.standby.awaitedUntil.IsZero() || len(ix.standby.departed) > 0 || ix.count(selector{kind: pythonDedicated}) > 0 ||
 		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.next.isDedicatedToPython() })

@@ -39,19 +39,19 @@ var switchBackoff = retry.Policy{Initial: 5 * time.Second, Max: 5 * time.Minute}
 
 // environmentSwitch is a switch in progress. Once requested, it outlasts its worker until the successor joins.
 type environmentSwitch struct {
-	worker      *worker
+	worker      *worker      // the worker that is to be replaced
 	from        string       // the worker's binding when it was cordoned
-	to          *environment // each review may change it, until the switch is requested
+	to          *environment // each plan may change it, until the switch is requested
 	since       clock.Time   // when the worker was cordoned
 	deadline    clock.Time   // of the cordon, and then of the replacement
 	wasSent     bool         // the worker has been asked to switch
 	refused     bool         // the worker has refused the environment, so a failure is not the worker's fault
-	takesNested bool         // set by each review: no other worker would run the tasks that the worker's tasks submit
+	takesNested bool         // set by each plan: no other worker would run the tasks that the worker's tasks submit
 }
 
 // environmentDownload is the latest download that a worker was asked for.
 type environmentDownload struct {
-	id             string
+	id             string     // ID of the environment; empty if none was asked for
 	started, asked clock.Time // of the first and the latest request
 	done           bool       // set by the worker's report
 }
@@ -79,6 +79,7 @@ func (w *worker) isDownloading(e *environment) bool {
 	return w.python.download.id == e.id && !w.python.download.done
 }
 
+// requested reports whether s, which may be nil, has reached its last step.
 func (s *environmentSwitch) requested() bool { return s != nil && s.wasSent }
 
 // IsSwitching reports whether a worker has been asked to switch. Values that it receives now may be lost.
@@ -106,7 +107,7 @@ type switchHistory struct {
 	slowCordons int        // cordons that lasted too long
 	nextCordon  clock.Time // until then, it switches only if it has no tasks
 
-	failures    int
+	failures    int        // switches that have failed; each lengthens the backoff
 	failure     string     // why the last switch failed
 	nextAttempt clock.Time // after that failure
 	heldResults bool       // it had results then, which are the usual cause
@@ -119,8 +120,14 @@ func (w *worker) isCordonedFor(t *task) bool {
 		return false
 	}
 
-	isNested := t.priority[1] < 0 // see nextGraphPriority
-	return !isNested || len(w.processing) == 0 || (!s.takesNested && t.restrictions.isUnrestricted())
+	// Only a nested task can be one that w's running tasks are waiting for. nextGraphPriority makes its priority negative.
+	isNested := t.priority[1] < 0
+	if !isNested || len(w.processing) == 0 {
+		return true
+	}
+
+	// Even then, another worker should run it if one can.
+	return !s.takesNested && t.restrictions.isUnrestricted()
 }
 
 // cordon stops giving w tasks, so that it can switch to an environment.
@@ -157,6 +164,7 @@ func (m *Machine) requestSwitchIfIdle(s *environmentSwitch) {
 		from.evicted = true
 	}
 
+	// Journal the request, since the nanny may carry it out after a scheduler restart.
 	w.python.askedFor = s.to.id
 	m.recordWorker(w)
 	m.operations.beginReplacement(w)
@@ -169,6 +177,9 @@ func (m *Machine) resumeSwitch(w *worker) (refusal string) {
 	if w.python.askedFor == "" || w.python.switching.requested() {
 		return ""
 	}
+
+	// The switch timed out, the worker returned to service, and only then did it ask to retire. What it has received in
+	// between would be lost.
 	if len(w.processing) > 0 || w.actors > 0 || m.shuffles.includes(w) {
 		return "it has received tasks, actors or a shuffle since it was asked to switch"
 	}
@@ -215,6 +226,8 @@ func (m *Machine) failSwitch(w *worker, reason string) {
 	if s.requested() && w.isRegistered() {
 		CancelReplacement{Address: w.address}.apply(m)
 	}
+
+	// The environment was at fault, so the worker may switch to another immediately.
 	if s != nil && s.refused {
 		return
 	}
@@ -246,7 +259,7 @@ func (m *Machine) expireSwitches() {
 		case now.Before(s.deadline):
 		case s.requested():
 			m.failSwitch(w, fmt.Sprintf("it was not replaced within %v; it may be frozen, or still downloading", switchTimeout))
-		default:
+		default: // the cordon lasted too long
 			w.python.slowCordons++
 			w.python.nextCordon = now.Add(now.Sub(s.since))
 			m.placement.environments.endSwitch(s)
@@ -276,6 +289,7 @@ func (m *Machine) pythonWorkerJoined(w *worker) {
 		m.workers.byFormerName.Remove(other, w.address, w.hostPort)
 	}
 
+	// The switch may have been requested by the previous scheduler, which left only its journal.
 	for _, address := range m.workers.awaitedLike(w) {
 		if old := m.workers.awaited[address]; r.Nanny != "" && old.Nanny == r.Nanny {
 			w.inheritNames(old.FormerNames...)
@@ -314,6 +328,7 @@ func (m *Machine) successorJoined(s *environmentSwitch, w *worker) {
 		ix.refuse(w, wire.OwnEnvironment, old.registration.Withdrawn[pythonRuntime])
 	}
 
+	// Tasks that are restricted to the old address must be able to run on the successor.
 	w.inheritNames(slices.Collect(maps.Keys(old.python.formerNames))...)
 	w.inheritNames(old.address, old.hostPort)
 
@@ -327,6 +342,7 @@ func (m *Machine) successorJoined(s *environmentSwitch, w *worker) {
 	}
 }
 
+// inheritNames lets tasks name w by its predecessors' addresses. The set starts over when it is full.
 func (w *worker) inheritNames(names ...string) {
 	if w.python.formerNames == nil || len(w.python.formerNames) >= maxFormerNames {
 		w.python.formerNames = map[string]bool{}

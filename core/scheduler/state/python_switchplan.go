@@ -30,14 +30,14 @@ const (
 
 // demand describes Python tasks with the same restrictions that could use more threads, or a request.
 type demand struct {
-	*restrictions
-	threads  int  // that it lacks, apart from those of the workers that are about to serve it
-	unserved bool // no worker serves it, or is about to
+	*restrictions      // what the tasks or the request need
+	threads       int  // that it lacks, apart from those of the workers that are about to serve it
+	unserved      bool // no worker serves it, or is about to
 
-	candidates []*worker // see findCandidates; nil until the first choice
+	candidates []*worker // workers that could switch for it, cached by chooseWorker; nil until the first choice
 }
 
-// switchPlan holds the state of one review.
+// switchPlan holds the state of one call of reconcileEnvironments.
 type switchPlan struct {
 	*Machine
 	targets map[*worker]*environment // of the workers that are to switch
@@ -54,6 +54,7 @@ func (m *Machine) reconcileEnvironments() bool {
 		return false
 	}
 
+	// Planning visits every worker, so a large cluster does it only in sweeps.
 	_, isTick := m.event.value.(Tick)
 	isSweep := isTick && m.workers.lastSweep == m.event.now
 	if m.workers.defersEvaluations() && !isSweep {
@@ -65,15 +66,20 @@ func (m *Machine) reconcileEnvironments() bool {
 
 	for _, w := range m.workers.list {
 		s, to := w.python.switching, plan.targets[w]
-		if to != nil && !m.ensureDownloaded(w, to) {
-			to = nil
+
+		// A worker keeps running tasks until its download is complete.
+		if to != nil {
+			downloaded := m.ensureDownloaded(w, to)
+			if !downloaded {
+				to = nil
+			}
 		}
 
 		switch {
-		case s.requested():
+		case s.requested(): // too late to change
 		case s == nil && to != nil:
 			m.cordon(w, to)
-		case s != nil && to == nil:
+		case s != nil && to == nil: // the demand has gone
 			ix.endSwitch(s)
 		case s != nil:
 			s.to = to
@@ -94,6 +100,7 @@ func (m *Machine) reconcileEnvironments() bool {
 		}
 	}
 
+	// A cordon that has ended frees a worker, so the waiting tasks are evaluated now, even in a large cluster.
 	m.placement.workersChanged()
 	if m.placement.evaluations.due {
 		m.placement.evaluate()
@@ -114,7 +121,7 @@ func (p *switchPlan) build() {
 		d := slices.MinFunc(demands, p.compareNeed)
 		w := p.chooseWorker(d)
 		if w == nil {
-			d.threads = 0
+			d.threads = 0 // no worker can be had, so give up on this demand
 		} else {
 			p.addSwitch(w, d.environment, demands)
 		}
@@ -198,6 +205,8 @@ func (p *switchPlan) findDemands() (demands []*demand) {
 			add(rs, rs.queue.length+rs.unrunnable)
 		}
 	}
+
+	// A request needs only one worker.
 	for _, rs := range p.placement.environments.requests {
 		if !slices.ContainsFunc(p.workers.list, func(w *worker) bool { return w.isStaying() && rs.allows(w) }) {
 			add(rs, 1)
@@ -227,6 +236,7 @@ func (rs *restrictions) demandOn(workers []*worker, waiting, assigned int) deman
 		}
 	}
 
+	// Tasks that are assigned beyond the threads of their workers are waiting too.
 	lacking := waiting*rs.threads + max(assigned*rs.threads-present, 0) - coming
 	return demand{restrictions: rs, threads: lacking, unserved: waiting > 0 && present+coming == 0}
 }
@@ -255,13 +265,13 @@ func compareFlags(a, b bool) int {
 
 // switchCost is the harm of switching a worker. Fields are compared in order.
 type switchCost struct {
-	stuck    bool // its download has taken so long that another worker should try
-	hasTasks bool
-	notBegun bool // it is neither cordoned nor has it been asked for the environment
-	inUse    bool // its binding is not idle
-	slow     bool // its tasks may take longer than minBindingTime
-	count    int  // of its binding; higher is better
-	boundAt  clock.Time
+	stuck    bool       // its download has taken so long that another worker should try
+	hasTasks bool       // the switch would have to wait for them
+	notBegun bool       // it is neither cordoned nor has it been asked for the environment
+	inUse    bool       // its binding is not idle
+	slow     bool       // its tasks may take longer than minBindingTime
+	count    int        // of its binding; higher is better
+	boundAt  clock.Time // the oldest binding goes first
 }
 
 func (a *switchCost) compare(b *switchCost) int {
@@ -269,7 +279,7 @@ func (a *switchCost) compare(b *switchCost) int {
 		compareFlags(a.inUse, b.inUse), compareFlags(a.slow, b.slow), cmp.Compare(b.count, a.count), a.boundAt.Compare(b.boundAt))
 }
 
-// chooseWorker returns the best worker to switch for d, or nil if d is not entitled to any.
+// chooseWorker returns the best worker to switch for d, or nil if d may not preempt any.
 func (p *switchPlan) chooseWorker(d *demand) (best *worker) {
 	if d.candidates == nil {
 		d.candidates = p.findCandidates(d)
@@ -284,6 +294,7 @@ func (p *switchPlan) chooseWorker(d *demand) (best *worker) {
 
 		cost := p.costOf(w, d.environment)
 		if p.targets[w] != nil || !p.mayPreempt(d, w, &cost) {
+			// Drop rejected candidates from the front, so that later choices do not examine them again.
 			if compared == 0 && !p.workers.isSmall() {
 				d.candidates = d.candidates[1:]
 			}
@@ -317,6 +328,7 @@ func (p *switchPlan) findCandidates(d *demand) []*worker {
 	return candidates
 }
 
+// costOf returns the harm of switching w to an environment.
 func (p *switchPlan) costOf(w *worker, to *environment) switchCost {
 	usesPython := func(t *task) bool { return t.restrictions.environment != nil }
 	isOpenEnded := func(t *task) bool { return t.is(flagSeceded) || t.item() != nil }
@@ -360,18 +372,38 @@ func (p *switchPlan) graceOf(binding string) time.Duration {
 // mayPreempt reports whether d may take w from its binding.
 func (p *switchPlan) mayPreempt(d *demand, w *worker, cost *switchCost) bool {
 	now := p.event.now
-	if (cost.inUse && now.Sub(w.python.boundAt) < minBindingTime) || (cost.hasTasks && now.Before(w.python.nextCordon)) {
+
+	// A binding that is in use gets a minimum time, or two environments would spend most of theirs on switching.
+	if cost.inUse && now.Sub(w.python.boundAt) < minBindingTime {
 		return false
 	}
 
-	abandoned := !cost.inUse && !cost.hasTasks && p.graceOf(w.registration.Binding) == 0
-	if d.unserved || abandoned {
+	// After a cordon has timed out, the worker's tasks get time to finish before the next one.
+	if cost.hasTasks && now.Before(w.python.nextCordon) {
+		return false
+	}
+
+	// Tasks that have no worker at all may take any other.
+	if d.unserved {
 		return true
 	}
 
+	// An unused binding whose clients have left costs nothing to replace.
+	abandoned := !cost.inUse && !cost.hasTasks && p.graceOf(w.registration.Binding) == 0
+	if abandoned {
+		return true
+	}
+
+	// From here on, d only wants more workers. That does not justify a switch for a brief shortage, or a wait for a
+	// batch's task, which may run for hours.
 	runsBatch := slices.ContainsFunc(w.processing, func(t *task) bool { return t.item() != nil })
+	if now.Sub(d.shortSince) < minShortage || runsBatch {
+		return false
+	}
+
+	// With a difference of only one worker, the switch would reverse the imbalance, and the next would reverse it again.
 	aboveShare := cost.count >= p.counts[d.environment.id]+2
-	return now.Sub(d.shortSince) >= minShortage && !runsBatch && (!cost.inUse || aboveShare)
+	return !cost.inUse || aboveShare
 }
 
 // obstacleTo returns what keeps a worker from switching whatever the demand is, or "".

@@ -9,6 +9,8 @@ import (
 	"time"
 )
 
+// This file explains to users why their Python tasks are waiting for a worker to switch environments.
+
 // Values of EnvironmentWait.Obstacle, from the mildest to the most lasting.
 const (
 	WaitSwitching    = "switching"
@@ -72,6 +74,7 @@ func (p *placement) awaitsSwitch(rs *restrictions) bool {
 	return !now && rs.mayGetWorker
 }
 
+// busyClients returns the sorted IDs of an environment's clients that have unfinished tasks.
 func (m *Machine) busyClients(environment string) (ids []string) {
 	for id, c := range m.clients.byID {
 		s := m.placement.shares.byClient[id]
@@ -121,6 +124,7 @@ func (m *Machine) explainWait(rs *restrictions) (obstacle, reason string) {
 	return obstacle, fmt.Sprintf("no worker serves %s, and worker %s %s", wanted, example.registration.Name, example.describeObstacle(obstacle))
 }
 
+// describeObstacle completes a sentence that begins with w's name.
 func (w *worker) describeObstacle(obstacle string) string {
 	switch obstacle {
 	case WaitShuffle:
@@ -135,7 +139,7 @@ func (w *worker) describeObstacle(obstacle string) string {
 	return fmt.Sprintf("keeps another one for at least %v while it is in use; add workers to run both at once", minBindingTime)
 }
 
-// checkEnvironments runs on each tick.
+// checkEnvironments runs on each tick. It applies the timeouts of switches and refusals, and warns of long waits.
 func (m *Machine) checkEnvironments() {
 	ix := &m.placement.environments
 	if !ix.anySent() {
@@ -155,6 +159,7 @@ func (m *Machine) checkEnvironments() {
 	}
 
 	for _, wait := range waits {
+		// Waiting for a busy worker is normal, so it is reported much later than an obstacle that needs the user.
 		limit := blockedWarningTime
 		if wait.Obstacle == WaitBusy || wait.Obstacle == WaitSwitching {
 			limit = busyWarningTime
@@ -167,8 +172,8 @@ func (m *Machine) checkEnvironments() {
 	}
 }
 
-// countEnvironments returns the number of workers needed so that no environment has to take turns:
-// one for each that has ready tasks among groups, or that keeps one of the workers from switching.
+// countEnvironments returns the number of workers needed so that no environments have to share one: one for each that
+// has ready tasks for which waiting is true, or that keeps one of the workers from switching.
 func (s *scaling) countEnvironments(workers []*worker, waiting func(*restrictions) bool) int {
 	if !s.placement.environments.anySent() {
 		return 0
@@ -193,6 +198,7 @@ func (s *scaling) countEnvironments(workers []*worker, waiting func(*restriction
 		}
 	}
 
+	// An idle worker that cannot switch matters only while some other environment needs a worker.
 	if len(busy) > 0 {
 		maps.Copy(busy, stuck)
 	}

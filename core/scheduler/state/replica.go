@@ -17,10 +17,10 @@ type replicas struct {
 	duplicated taskSet // results with more than one replica
 	targeted   taskSet // tasks with a replica target above 1
 
-	pending     map[*task][]*pendingReplica
-	byRecipient map[replica]*pendingReplica
-	nextTimeout clock.Time        // earliest deadline of a pending replica
-	finished    []*pendingReplica // resolved replicas that their operation has not processed yet
+	pending     map[*task][]*pendingReplica // requested replicas that have not arrived, by result
+	byRecipient map[replica]*pendingReplica // the same, by result and recipient
+	nextTimeout clock.Time                  // earliest deadline of a pending replica
+	finished    []*pendingReplica           // resolved replicas that their operation has not processed yet
 
 	workersWithRequests []*worker      // workers with replicaRequests
 	recipients          recipientQueue // running workers
@@ -92,9 +92,9 @@ func (r *replicas) free(t *task) {
 
 // taskSet is a set of tasks that can be iterated incrementally with next.
 type taskSet struct {
-	list   []*task
-	index  map[*task]int
-	cursor int // number of tasks that next has not returned yet
+	list   []*task       // in no particular order
+	index  map[*task]int // position of each task in list
+	cursor int           // number of tasks that next has not returned yet
 }
 
 func (s *taskSet) add(t *task) {
@@ -183,6 +183,7 @@ func (t *task) allAddresses() []string {
 
 // isUsedOn reports whether any task assigned to w depends on t.
 func (t *task) isUsedOn(w *worker) bool {
+	// Scan whichever list is likely to be cheaper.
 	if len(t.dependents) <= 4*len(w.processing) {
 		return slices.ContainsFunc(t.dependents, func(e edge) bool { return e.task.processingOn == w })
 	}
@@ -300,8 +301,8 @@ func (r *replicas) memoryWithIncoming(w *worker) int64 {
 	return w.measure(r.config.MemoryManager.Measure) + w.incomingBytes
 }
 
-// markRequestPending schedules w to receive its replica requests at the end of the event. It must be
-// called before adding an order.
+// markRequestPending schedules w to receive its replica requests at the end of the event. It must be called before
+// adding a request.
 func (r *replicas) markRequestPending(w *worker) {
 	if len(w.replicaRequests.remove)+len(w.replicaRequests.acquire) == 0 {
 		r.workersWithRequests = append(r.workersWithRequests, w)
@@ -365,6 +366,7 @@ func (e AddKeys) apply(m *Machine) {
 	}
 
 	for i, k := range e.Keys {
+		// A worker that was asked to drop a replica, but still needs it, answers by reporting it again.
 		m.operations.confirmDrop(w, k)
 		t := m.tasks.Get(k)
 		label := wire.GenerationAt(e.Generations, i)
@@ -375,7 +377,7 @@ func (e AddKeys) apply(m *Machine) {
 		case t != nil && t.state == Memory:
 			m.links.fetched(w, t)
 			m.replicas.add(t, w)
-		case t == nil || t.processingOn != w:
+		case t == nil || t.processingOn != w: // it was released while w was fetching it
 			m.freeKey(w, k)
 		}
 	}
@@ -418,7 +420,13 @@ func (e MissingData) apply(m *Machine) {
 // released and is recomputed if still needed.
 func (r *replicas) recordLoss(w *worker, k wire.Key) {
 	t := r.tasks.Get(k)
-	if t != nil && !w.isClaiming(k) && r.remove(t, w) && t.state == Memory && t.hasNoHolder() {
+	// A scattered value counts before it has taken its place, so its absence shows nothing until w answers the claim.
+	if t == nil || w.isClaiming(k) {
+		return
+	}
+
+	removed := r.remove(t, w)
+	if removed && t.state == Memory && t.hasNoHolder() {
 		r.transitions.recommend(t, Released)
 	}
 }

@@ -8,67 +8,73 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A large result spreads over the hosts as a tree. Each host sends it to at most fanOut others, and one worker fetches it
-// for its whole host. The other workers wait for their turn: they are given their own address, which every kind of
-// worker ignores, and later get the holders in an unrequested refresh-who-has.
+// A large result spreads over the hosts as a tree. Each host sends it to at most fanOut others, and one worker fetches
+// it for its whole host. That worker needs a grant. Those that wait for one are given their own address, which every
+// kind of worker ignores, and later get the holders in an unrequested refresh-who-has.
 //
-// Turns only limit who is told of which holders. A worker that fails, or whose turn has lapsed, asks again and learns
-// of the other holders, so that nothing depends on the tree.
+// Grants only limit who is told of which holders. A worker that fails, or whose grant has expired, asks again and
+// learns of the other holders, so that nothing depends on the tree.
 
 const (
-	// minDistributedBytes is the size below which waiting for a turn would take longer than sending all copies from one place.
+	// minDistributedBytes is the size below which waiting for a grant would take longer than sending all copies from
+	// one place.
 	minDistributedBytes = 256 << 10
 
+	// fanOut is the default number of other hosts to which each host sends a result.
 	fanOut = 3
 
-	// fetchStartTimeout is how long a worker may take to start the transfer once it has its turn.
+	// fetchStartTimeout is how long a worker may take to start the transfer once it has its grant.
 	fetchStartTimeout = 2 * time.Second
 
-	// A turn ends after grantTimeout plus the transfer time at minGrantRate, in bytes per second.
+	// A grant expires after grantTimeout plus the transfer time at minGrantRate, in bytes per second.
 	grantTimeout = 30 * time.Second
 	minGrantRate = 1e6
 )
 
 // distributionIndex holds the distributions of the large results that are needed on more than one host.
 type distributionIndex struct {
-	byTask map[*task]*distribution
-	issued []*fetchGrant // granted turns, oldest first; the next tick drops the finished ones
+	byTask map[*task]*distribution // added by distributionFor when a worker on another host first needs the result
+	issued []*fetchGrant           // oldest first; the next tick drops the finished ones
 }
 
 // distribution tracks where one result is, and who is waiting for it.
 type distribution struct {
-	task      *task
-	hosts     map[string]*hostCopies
-	grants    map[*worker]*fetchGrant
-	senders   []*hostCopies // hosts that may send further copies, in rotation
-	waiting   []*hostCopies // hosts that wait for a sender, oldest first
-	transfers int           // transfers between hosts in progress
+	task      *task                   // the task whose result is spreading
+	hosts     map[string]*hostCopies  // by host name; added by hostOf
+	grants    map[*worker]*fetchGrant // current grants, both waiting and issued
+	senders   []*hostCopies           // hosts that may send further copies, in rotation
+	waiting   []*hostCopies           // hosts that wait for a sender, oldest first
+	transfers int                     // transfers between hosts in progress
 }
 
 // hostCopies is one host's part of a distribution.
 type hostCopies struct {
-	holders   []*worker
-	waiters   []*fetchGrant // workers that wait for their turn, and stale entries
-	receiving bool          // one of its workers has been granted a turn
+	holders   []*worker     // its workers that have the result
+	waiters   []*fetchGrant // grants that have not been issued, oldest first, and stale entries
+	receiving bool          // one of its workers has been issued a grant
 	isWaiting bool          // it is in distribution.waiting
-	sent      int
+	sent      int           // transfers that it has been chosen to send
 }
 
-// fetchGrant is a worker's claim to a copy. It is waiting until it has addresses.
+// fetchGrant is a worker's permission to fetch a result from another host. It is waiting until issueGrant gives it
+// addresses.
 type fetchGrant struct {
-	distribution *distribution
-	worker       *worker
-	addresses    []string
-	sender       *hostCopies // nil if no holder was usable
-	since        clock.Time  // when it was granted
-	announced    bool        // a request for holders may have crossed the message that granted it
-	tasksRemoved uint64      // worker.tasksRemoved when the worker was last known to need the result
+	distribution *distribution // the distribution that it is part of
+	worker       *worker       // the worker that needs the result
+	addresses    []string      // holders to fetch from; nil while it is waiting
+	sender       *hostCopies   // host of those holders; nil if none was usable
+	since        clock.Time    // when it was issued
+	announced    bool          // it was issued in an unrequested message, which a request for holders may have crossed
+	tasksRemoved uint64        // worker.tasksRemoved when the worker was last known to need the result
 }
 
+// isCurrent reports whether g has not ended. Lists drop ended grants lazily.
 func (g *fetchGrant) isCurrent() bool { return g.distribution.grants[g.worker] == g }
+
+// isWaiting reports whether g, which may be nil, has yet to be issued.
 func (g *fetchGrant) isWaiting() bool { return g != nil && g.addresses == nil }
 
-// grantOf returns w's turn to fetch t, or nil.
+// grantOf returns w's grant to fetch t, or nil.
 func (ix *distributionIndex) grantOf(w *worker, t *task) *fetchGrant {
 	if d := ix.byTask[t]; d != nil {
 		return d.grants[w]
@@ -81,6 +87,7 @@ func (ix *distributionIndex) waitsForGrant(w *worker, t *task) bool {
 	return slices.ContainsFunc(t.dependencies, func(e edge) bool { return ix.grantOf(w, e.task).isWaiting() })
 }
 
+// hostOf returns the entry of w's host, which it adds if necessary.
 func (d *distribution) hostOf(w *worker) *hostCopies {
 	h := d.hosts[w.registration.Host]
 	if h == nil {
@@ -90,6 +97,7 @@ func (d *distribution) hostOf(w *worker) *hostCopies {
 	return h
 }
 
+// addHolder records that w has the result. Its first holder makes a host a sender.
 func (d *distribution) addHolder(w *worker) {
 	h := d.hostOf(w)
 	h.holders = append(h.holders, w)
@@ -110,6 +118,7 @@ func (s *shared) holdersFor(w *worker, t *task) []string {
 
 	grant := d.grants[w]
 	if grant == nil {
+		// A copy within the host needs no grant.
 		h := d.hostOf(w)
 		if local := s.usableHolders(w, h); len(local) > 0 {
 			return local
@@ -126,7 +135,7 @@ func (s *shared) holdersFor(w *worker, t *task) []string {
 	}
 
 	if grant.isWaiting() {
-		return w.addressList
+		return w.addressList // its own address makes it wait
 	}
 	return grant.addresses
 }
@@ -140,6 +149,7 @@ func (s *shared) distributionFor(w *worker, t *task) *distribution {
 		return d
 	}
 
+	// If all holders share w's host, no copy crosses the network.
 	allLocal := true
 	for i := range min(t.whoHas.len(), maxAddresses) {
 		allLocal = allLocal && t.whoHas.at(i).registration.Host == w.registration.Host
@@ -164,13 +174,24 @@ func (d *distribution) enqueue(h *hostCopies) {
 	}
 }
 
-// canStartTransfer reports whether another transfer may start. If transfers have failed or holders were lost, hosts
-// send more than their share.
+// canStartTransfer reports whether another transfer between hosts may start.
 func (s *shared) canStartTransfer(d *distribution) bool {
+	// A host that has not sent its share yet is the usual source.
+	s.dropUnusableSenders(d)
+	if len(d.senders) > 0 {
+		return true
+	}
+
+	// If transfers have failed or holders were lost, no such host may ever appear. A few transfers are therefore
+	// always allowed, from hosts that then send more than their share.
+	return d.transfers < d.task.fanOut()
+}
+
+// dropUnusableSenders removes hosts from the front of d.senders until the first has a holder that can send.
+func (s *shared) dropUnusableSenders(d *distribution) {
 	for len(d.senders) > 0 && !slices.ContainsFunc(d.senders[0].holders, s.canSend) {
 		d.senders = d.senders[1:]
 	}
-	return len(d.senders) > 0 || d.transfers < d.task.fanOut()
 }
 
 // fanOut returns the number of other hosts to which each host sends t.
@@ -181,8 +202,10 @@ func (t *task) fanOut() int {
 	return max(fanOut, t.rare.branchingFactor)
 }
 
+// canSend reports whether a holder would answer a request now.
 func (s *shared) canSend(holder *worker) bool { return s.isResponsive(holder) && !holder.silentPython }
 
+// canSendTo is like canSend, and also requires a working link between the two.
 func (s *shared) canSendTo(holder, w *worker) bool {
 	return s.canSend(holder) && !s.links.get(w, holder).isBroken() && !s.links.isAvoided(w, holder)
 }
@@ -206,6 +229,8 @@ func (s *shared) issueGrant(grant *fetchGrant) {
 	if grant.sender != nil {
 		grant.addresses = s.usableHolders(grant.worker, grant.sender)
 	}
+
+	// The chosen host cannot reach this worker, so let it try any holder.
 	if len(grant.addresses) == 0 {
 		grant.sender = nil
 		grant.addresses = s.reachableHolders(grant.worker, d.task)
@@ -228,6 +253,7 @@ func (s *shared) nextSender(d *distribution, to *worker) (h *hostCopies) {
 		return h
 	}
 
+	// Every host has sent its share, so choose the one that has sent the least.
 	for i := range d.task.whoHas.len() {
 		holder := d.task.whoHas.at(i)
 		if other := d.hostOf(holder); s.canSendTo(holder, to) && (h == nil || other.sent < h.sent) {
@@ -240,7 +266,7 @@ func (s *shared) nextSender(d *distribution, to *worker) (h *hostCopies) {
 	return h
 }
 
-// endGrant forgets a turn. The caller must then call advance.
+// endGrant forgets a grant. The caller must then call serveWaitingHosts.
 func (d *distribution) endGrant(grant *fetchGrant) {
 	delete(d.grants, grant.worker)
 	if grant.isWaiting() {
@@ -253,7 +279,7 @@ func (d *distribution) endGrant(grant *fetchGrant) {
 	d.enqueue(h)
 }
 
-// serveWaitingHosts grants turns to the waiting hosts for which there are senders.
+// serveWaitingHosts issues grants to the waiting hosts for which there are senders.
 func (s *shared) serveWaitingHosts(d *distribution) {
 	for len(d.waiting) > 0 && s.canStartTransfer(d) {
 		h := d.waiting[0]
@@ -265,7 +291,7 @@ func (s *shared) serveWaitingHosts(d *distribution) {
 			h.waiters = h.waiters[1:]
 
 			switch {
-			case !grant.isCurrent():
+			case !grant.isCurrent(): // a stale entry
 			case !s.isGrantNeeded(grant):
 				d.endGrant(grant)
 				if s.isUnresponsiveWaiter(grant) {
@@ -295,12 +321,13 @@ func (s *shared) isGrantNeeded(grant *fetchGrant) bool {
 	return t.isUsedOn(w)
 }
 
-// isUnresponsiveWaiter reports whether grant's worker loses its turn only for being unresponsive. It must still learn of
+// isUnresponsiveWaiter reports whether a worker loses its grant only for being unresponsive. It must still learn of
 // holders, since a Dask worker may not ask again.
 func (s *shared) isUnresponsiveWaiter(grant *fetchGrant) bool {
 	return grant.worker.isRegistered() && !s.isResponsive(grant.worker)
 }
 
+// sendHolders tells a grant's worker where to fetch the result, without being asked.
 func (s *shared) sendHolders(grant *fetchGrant, addresses []string, stimulus string) {
 	whoHas := wire.KeyAddresses{{Key: grant.distribution.task.key, Addresses: addresses}}
 	s.output.sendToWorker(grant.worker, &wire.RefreshWhoHas{WhoHas: whoHas, StimulusID: stimulus})
@@ -319,6 +346,7 @@ func (s *shared) distributeFrom(w *worker, t *task) {
 		d.endGrant(grant)
 	}
 
+	// The other workers on this host no longer need a grant, since they can copy from w.
 	h := d.hostOf(w)
 	for _, grant := range h.waiters {
 		if !grant.isCurrent() {
@@ -351,6 +379,7 @@ func (ix *distributionIndex) removeHolder(w *worker, t *task) {
 	}
 }
 
+// forget ends t's distribution and all of its grants.
 func (ix *distributionIndex) forget(t *task) {
 	if d := ix.byTask[t]; d != nil {
 		clear(d.grants)
@@ -358,7 +387,7 @@ func (ix *distributionIndex) forget(t *task) {
 	}
 }
 
-// otherHolders returns the holders for a worker that has no turn, or has failed to use it.
+// otherHolders returns the holders for a worker that has no grant, or has failed to use it.
 func (s *shared) otherHolders(w *worker, t *task) []string {
 	if addresses := s.alternatives(w, t); len(addresses) > 0 {
 		return addresses
@@ -395,6 +424,8 @@ func (s *shared) repeatGrant(w *worker, t *task) []string {
 	switch {
 	case grant.isWaiting():
 		return w.addressList
+	// The worker may have sent this request before the grant reached it. Taking it for a failed fetch would send the
+	// worker to other holders and cast suspicion on a working link, so the grant is repeated once.
 	case grant != nil && grant.announced && s.event.now.Sub(grant.since) < fetchStartTimeout:
 		grant.announced = false
 		return grant.addresses
@@ -402,10 +433,10 @@ func (s *shared) repeatGrant(w *worker, t *task) []string {
 	return nil
 }
 
-// checkGrants ends the turns that would hold up other workers. Their transfers continue, unless the sender is silent.
+// checkGrants ends the grants that would hold up other workers. Their transfers continue, unless the sender is silent.
 func (s *shared) checkGrants() {
 	ix := &s.distributions
-	for _, grant := range ix.issued { // turns that are granted meanwhile are checked next time
+	for _, grant := range ix.issued { // grants that are issued meanwhile are checked next time
 		if !grant.isCurrent() {
 			continue
 		}
@@ -420,17 +451,20 @@ func (s *shared) checkGrants() {
 	ix.issued = slices.DeleteFunc(ix.issued, func(grant *fetchGrant) bool { return !grant.isCurrent() })
 }
 
+// hasGrantExpired reports whether an issued grant should make way for another.
 func (s *shared) hasGrantExpired(grant *fetchGrant) bool {
 	w := grant.worker
 	d := grant.distribution
 	size := d.task.nbytes
 
+	// Only a heartbeat from well after the grant can show that the worker is not fetching.
 	notFetching := s.heartbeatAt(w).Sub(grant.since) > fetchStartTimeout && w.metrics.Transfer.InBytes < size
 	overdue := s.event.now.Sub(grant.since) > grantTimeout+seconds(min(float64(size)/minGrantRate, maxSeconds))
 	if notFetching || overdue || !s.isResponsive(w) {
 		return true
 	}
 
+	// Finding out whether the worker still needs the result can be expensive, so do it only when that matters.
 	othersWait := len(d.grants) > d.transfers
 	return (othersWait || !w.isRegistered()) && !s.isGrantNeeded(grant)
 }
@@ -456,7 +490,7 @@ func (s *shared) redirectFetch(grant *fetchGrant) bool {
 	return true
 }
 
-// check verifies that the distributions agree with the replicas, and that every waiting worker will get a turn.
+// check verifies that the distributions agree with the replicas, and that every waiting worker will get a grant.
 func (ix *distributionIndex) check(report reportFunc) {
 	for t, d := range ix.byTask {
 		holders := 0

@@ -9,7 +9,11 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
+// A link is the network path from one worker to another. This file finds the links that do not work, such as those
+// behind a firewall. replica_rerouting.go moves tasks and results around them.
+
 const (
+	// maxPeerLinks bounds the table, which could otherwise grow with the square of the cluster.
 	maxPeerLinks = 4096
 
 	// relayedLifetime is how long a report stays valid. Workers repeat it while the link is broken.
@@ -31,24 +35,25 @@ const (
 
 // linkTable holds the links between workers that are broken, or suspected to be.
 type linkTable struct {
-	byPair  map[[2]*worker]*peerLink
-	list    []*peerLink // oldest first
-	broken  int         // relayed or blocked, as of the last tick
-	blocked int
-	waits   map[*worker]transferWait
+	byPair  map[[2]*worker]*peerLink // by fetching and serving worker
+	list    []*peerLink              // oldest first
+	broken  int                      // relayed or blocked, as of the last tick
+	blocked int                      // those of them that are blocked
+	waits   map[*worker]transferWait // workers that have done nothing but fetch; updated by each sweep
 }
 
 // peerLink is one direction of a link. It is relayed if its worker says so. Dask workers and workers from earlier
-// releases neither relay nor report, so their links are inferred to be blocked, and get detours.
+// releases neither relay nor report, so their links are inferred to be blocked, and their transfers are rerouted.
 type peerLink struct {
-	from, to         *worker
+	from, to         *worker    // from fetches, and to serves
 	relayed, blocked clock.Time // time of the latest evidence; zero if there is none
-	announced        bool
+	announced        bool       // the history has an event saying that it is broken
 
-	awaited   *task // a result on to whose holders from has asked for
-	since     clock.Time
-	lastAsked clock.Time
-	failing   bool // neither a busy holder nor another holder explains the wait
+	// suspectLinks sets these while the link is under suspicion.
+	awaited   *task      // the result that from is trying to fetch; nil if there is no suspicion
+	since     clock.Time // start of the wait for it
+	lastAsked clock.Time // when from last asked for its holders
+	failing   bool       // neither a busy holder nor another holder explains the wait
 }
 
 func (l *peerLink) isBlocked() bool { return l != nil && !l.blocked.IsZero() }
@@ -100,19 +105,19 @@ func (m *Machine) suspectLinks(w *worker, t *task, holders []string) {
 
 		link := m.links.ensure(w, m.workers.byAddress[address])
 		switch {
-		case link.awaited == nil:
+		case link.awaited == nil: // the first sign of trouble
 			link.awaited = t
 			link.since = now
 			link.failing = len(holders) == 1
 			link.lastAsked = now
 			m.countEarlierWait(link)
-		case link.awaited != t:
+		case link.awaited != t: // one result at a time is enough to judge a link
 			continue
-		case now.Sub(link.lastAsked) < busyInterval:
+		case now.Sub(link.lastAsked) < busyInterval: // a quick retry means that the holder answered "busy"
 			link.since = now
 			link.failing = false
 			link.lastAsked = now
-		default:
+		default: // a slow retry suggests a connect timeout
 			link.failing = true
 			link.lastAsked = now
 			m.confirmSuspicion(link)
@@ -174,6 +179,7 @@ func (m *Machine) checkLinks() {
 	})
 }
 
+// checkSuspicion marks a link as blocked if nothing else explains why the awaited result has not arrived.
 func (m *Machine) checkSuspicion(link *peerLink) {
 	t := link.awaited
 	if t == nil {
@@ -196,11 +202,12 @@ func (m *Machine) checkSuspicion(link *peerLink) {
 	case overdue && stillAsking && link.failing && link.from.isFetching():
 		link.blocked = m.event.now
 		link.awaited = nil
-	case m.event.now.Sub(deadline) > relayedLifetime:
+	case m.event.now.Sub(deadline) > relayedLifetime: // no evidence either way
 		link.awaited = nil
 	}
 }
 
+// updateLink expires old evidence, counts the link, and announces a change.
 func (m *Machine) updateLink(link *peerLink) {
 	if m.event.now.Sub(link.relayed) > relayedLifetime {
 		link.relayed = 0
@@ -229,6 +236,7 @@ func (m *Machine) updateLink(link *peerLink) {
 	}
 }
 
+// reason describes a broken link for users.
 func (l *peerLink) reason() status.Reason {
 	name := func(w *worker) status.Part {
 		if w.registration.Name == w.address {

@@ -54,10 +54,10 @@ func (m *Machine) ManagesMemory() bool { return m.memoryManager.enabled }
 // needed.
 type memoryManager struct {
 	*shared
-	replicas   *replicas
+	replicas   *replicas       // carries out its decisions
 	operations *operationQueue // replicate and rebalance take precedence
 	enabled    bool            // whether periodic runs are enabled
-	lastRun    clock.Time
+	lastRun    clock.Time      // start of the latest run
 }
 
 // maxManagerWork limits the number of results examined per step, which bounds the time
@@ -93,6 +93,7 @@ func (m *memoryManager) run() {
 	m.operations.scheduleCheck()
 }
 
+// applyPolicies continues a run: it restores missing replicas, and then drops surplus ones.
 func (m *memoryManager) applyPolicies() {
 	work := maxManagerWork
 	for ; work > 0; work-- {
@@ -110,7 +111,7 @@ func (m *memoryManager) applyPolicies() {
 		}
 
 		if m.links.blocked > 0 && (t.waiters > 0 || t.is(flagReplicating)) {
-			continue // a replica may be part of a detour
+			continue // a replica may be on its way around a blocked link
 		}
 
 		if n := t.whoHas.len() - t.usefulReplicas(); n > 0 {

@@ -9,6 +9,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file runs operations, the requests that take many events to complete. The handlers are in replica_replicate.go,
+// replica_rebalance.go and worker_drain.go.
+
 // operationQueue runs operations, either sequentially or concurrently. Operations copy
 // and drop results through replicas. A retirement also drains the worker's tasks: it
 // hands them to stealing, and placement stops assigning new ones.
@@ -19,28 +22,28 @@ type operationQueue struct {
 	stealing  *stealing
 
 	running []*operation // in start order
-	waiting []*operation
+	waiting []*operation // not started yet, oldest first
 
 	byID        map[int64]*operation     // running operations
 	retirements multimap.Map[*operation] // running retirements, by address
 	scheduled   []*operation             // those that need a check, oldest request first
 
-	dirty     bool // runOperations must be called at the end of the event
-	budget    int  // what remains of maxOperationWork in this event
-	lastCheck clock.Time
+	dirty     bool       // runOperations must be called at the end of the event
+	budget    int        // what remains of maxOperationWork in this event
+	lastCheck clock.Time // when a tick last scheduled a check of all running operations
 }
 
 // An operation is a replicate, rebalance or retire request, which copies or moves results
 // and reports when it is done. Retirements can run concurrently, while replicate and
 // rebalance run exclusively. Operations that cannot start yet wait in FIFO order.
 type operation struct {
-	id              int64
-	handler         operationHandler
-	deadline        clock.Time // zero until the operation starts
-	timeout         time.Duration
-	pendingReplicas int // number of outstanding replica requests
-	needsCheck      bool
-	finished        bool
+	id              int64            // chosen by the caller, and repeated in the result
+	handler         operationHandler // the part that depends on its type
+	deadline        clock.Time       // zero until the operation starts
+	timeout         time.Duration    // counts from its start, not from when it was queued
+	pendingReplicas int              // number of outstanding replica requests
+	needsCheck      bool             // it is listed in operationQueue.scheduled
+	finished        bool             // its result has been reported, so late replicas are ignored
 }
 
 // operationHandler implements one type of operation.
@@ -233,6 +236,7 @@ func (q *operationQueue) notifyFinishedReplicas() {
 		op := p.operation
 		op.pendingReplicas--
 
+		// A replica can arrive after its operation has timed out or been cancelled.
 		if !op.finished {
 			op.handler.replicaFinished(q, op, p)
 		}
@@ -270,6 +274,7 @@ func (q *operationQueue) runScheduledChecks() {
 
 // timeOut finishes the operations whose deadline has expired.
 func (q *operationQueue) timeOut() {
+	// An operation that finishes removes itself from the list, so iterate over a copy.
 	for _, op := range slices.Clone(q.running) {
 		if q.event.now.After(op.deadline) {
 			op.handler.timedOut(q, op)

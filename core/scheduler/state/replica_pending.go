@@ -10,6 +10,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/heap"
 )
 
+// This file tracks the replicas that workers have been asked to fetch, and chooses their recipients.
+
 const (
 	// acquireTimeout is how long a worker has to fetch a replica, on top of four times
 	// the expected transfer time, before another worker is asked.
@@ -25,14 +27,14 @@ const (
 // the worker reports the replica, when the worker or the result is lost, or when the
 // deadline expires, so it never depends on a response.
 type pendingReplica struct {
-	task      *task
-	recipient *worker
+	task      *task      // the task whose result is copied
+	recipient *worker    // the worker that fetches it
 	sender    *worker    // worker that drops its replica afterward, or nil
 	operation *operation // requesting operation; nil for the memory manager
-	bytes     int64
-	deadline  clock.Time
-	succeeded bool
-	position  int // in the recipient's incoming list
+	bytes     int64      // what was added to recipient.incomingBytes; the task's size may change meanwhile
+	deadline  clock.Time // when another worker is asked instead
+	succeeded bool       // set by finish, for the operation
+	position  int        // in the recipient's incoming list
 
 	taskPosition int // in the task's list in replicas.pending
 }
@@ -58,6 +60,7 @@ func (r *replicas) request(t *task, recipient *worker, op *operation) *pendingRe
 	recipient.incoming = append(recipient.incoming, p)
 	recipient.incomingBytes += p.bytes
 
+	// The deadline allows for everything else that the recipient has been asked to fetch.
 	transfer := time.Duration(float64(min(recipient.incomingBytes, maxNbytes)) / r.workers.bandwidth * float64(time.Second))
 	p.deadline = r.event.now.Add(acquireTimeout + 4*min(transfer, time.Hour))
 	if len(r.pending) == 0 || p.deadline.Before(r.nextTimeout) {
@@ -160,6 +163,7 @@ func (r *replicas) timeOut() {
 
 	next := r.event.now.Add(time.Hour)
 	r.cancelWhere(func(p *pendingReplica) bool {
+		// A worker that is waiting for a grant has not been allowed to start, so that time does not count.
 		extended := r.event.now.Add(acquireTimeout)
 		if r.distributions.grantOf(p.recipient, p.task).isWaiting() && extended.After(p.deadline) {
 			p.deadline = extended
@@ -189,17 +193,17 @@ func (r *replicas) isUnreliable(w *worker) bool {
 // recipientQueue orders running workers by ascending memory usage. It is filled at most
 // once per event.
 type recipientQueue struct {
-	event  uint64 // event count at the last refill
-	filled clock.Time
-	heap   heap.Heap[recipient]
+	event  uint64               // event count at the last refill
+	filled clock.Time           // time of that refill
+	heap   heap.Heap[recipient] // best recipient first
 }
 
 // recipient is a worker that can receive replicas.
 type recipient struct {
 	worker     *worker
-	unreliable bool // used only as a last resort
-	memory     int64
-	position   int // index in the worker list, used to break ties
+	unreliable bool  // used only as a last resort
+	memory     int64 // in bytes, including its pending replicas
+	position   int   // index in the worker list, used to break ties
 }
 
 func (a recipient) less(b recipient) bool {
@@ -269,6 +273,7 @@ func (r *replicas) requestUpTo(q *recipientQueue, t *task, n int, by *operation)
 		q.heap.Push(x)
 	}
 
+	// The queue dates from an earlier event, so newer workers may be missing from it.
 	if requested < n && q == &r.recipients && q.event != r.event.count {
 		q.refill(r, r.workers.list)
 		requested += r.requestUpTo(q, t, n-requested, by)

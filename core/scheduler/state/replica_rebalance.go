@@ -11,6 +11,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file implements Client.rebalance with Dask's algorithm. Each move is a copy, followed by a drop once the copy
+// has arrived.
+
 // RebalanceConfig configures Rebalance. The field names match Dask's settings under
 // distributed.worker.memory.rebalance. Fractions are relative to the worker's memory
 // limit.
@@ -45,15 +48,15 @@ func (e Rebalance) apply(m *Machine) {
 // rebalanceOperation handles Rebalance.
 type rebalanceOperation struct {
 	Rebalance
-	plan   *balancePlan
-	failed []wire.Key
-	copied int
+	plan   *balancePlan // the remaining moves; nil once all have been requested
+	failed []wire.Key   // keys that were not in memory or could not be copied
+	copied int          // number of replicas that have arrived
 
 	// dropping holds the replicas that senders were asked to drop but have not confirmed
 	// yet. The operation waits for them because the caller may inspect worker memory as
 	// soon as it finishes.
 	dropping map[workerReplica]struct{}
-	lastDrop clock.Time
+	lastDrop clock.Time // when the latest of those was requested
 }
 
 // workerReplica identifies a replica on a specific worker.
@@ -99,6 +102,7 @@ func (r *rebalanceOperation) requestMore(q *operationQueue, op *operation) {
 func (r *rebalanceOperation) replicaFinished(q *operationQueue, op *operation, p *pendingReplica) {
 	switch {
 	case !p.succeeded:
+		// A result that was released meanwhile no longer needs to move.
 		if p.task.state == Memory {
 			r.failed = append(r.failed, p.task.key)
 		}
@@ -106,6 +110,7 @@ func (r *rebalanceOperation) replicaFinished(q *operationQueue, op *operation, p
 	default:
 		r.copied++
 
+		// A task on the sender may have come to need the result since the move was planned.
 		if p.task.whoHas.len() > p.task.replicaTarget() && q.replicas.canDrop(p.task, p.sender) {
 			q.replicas.drop(p.task, p.sender)
 			if r.dropping == nil {
@@ -132,6 +137,7 @@ func (q *operationQueue) confirmDrop(w *worker, k wire.Key) {
 	}
 }
 
+// check stops waiting for confirmations that will not come, and continues the plan.
 func (r *rebalanceOperation) check(q *operationQueue, op *operation) {
 	for d := range r.dropping {
 		if !d.worker.isRegistered() || q.event.now.Sub(r.lastDrop) > dropTimeout {
@@ -194,11 +200,12 @@ func (s *balanceCandidate) moreUnbalanced(o *balanceCandidate) bool {
 // plan was created. No result is moved twice.
 type balancePlan struct {
 	replicas            *replicas
-	senders, recipients heap.Heap[*balanceCandidate]
-	allowed             map[*task]bool // tasks that may be moved; nil means all
-	planned             map[*task]bool
+	senders, recipients heap.Heap[*balanceCandidate] // farthest from the mean first
+	allowed             map[*task]bool               // tasks that may be moved; nil means all
+	planned             map[*task]bool               // tasks that have been moved
 }
 
+// planBalance returns a plan for the given keys and workers. nil selects all.
 func (r *replicas) planBalance(keys []wire.Key, addresses []string) *balancePlan {
 	p := &balancePlan{
 		replicas:   r,

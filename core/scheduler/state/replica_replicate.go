@@ -9,6 +9,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file implements Client.replicate. The memory manager maintains the number of replicas afterward.
+
 // Replicate sets the number of replicas of each key to N among the given workers,
 // creating missing replicas and dropping surplus ones. The memory manager maintains that
 // number until the key is forgotten or another Replicate resets it to 1. If it needs an absent
@@ -35,13 +37,13 @@ func (e Replicate) apply(m *Machine) {
 // replicateOperation handles Replicate.
 type replicateOperation struct {
 	Replicate
-	tasks          []*task
-	next           int // index of the first task with no requests yet
-	recipients     []*worker
-	isRecipient    map[*worker]bool
-	recipientQueue recipientQueue
-	workersVersion uint64 // workers.version when all tasks were last checked
-	copied         int
+	tasks          []*task          // the tasks named by Keys; set by start
+	next           int              // index of the first task with no requests yet
+	recipients     []*worker        // the workers that should have replicas; set by start
+	isRecipient    map[*worker]bool // the same as a set
+	recipientQueue recipientQueue   // the same by memory use
+	workersVersion uint64           // workers.version when all tasks were last checked
+	copied         int              // number of replicas that have arrived
 }
 
 func (r *replicateOperation) isShared() bool { return false }
@@ -133,6 +135,8 @@ func (r *replicateOperation) replicaFinished(q *operationQueue, op *operation, p
 	if p.succeeded {
 		r.copied++
 	}
+
+	// Each new holder allows more concurrent transfers.
 	if !p.succeeded || !p.task.is(flagReplicating) || shouldRequestMoreAt(p.task.whoHas.len()) {
 		r.requestNext(q, op, p.task)
 	}

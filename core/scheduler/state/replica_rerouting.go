@@ -35,7 +35,7 @@ func (ix *linkTable) blocks(w *worker, t *task) bool {
 	return ix.blocked > 0 && slices.ContainsFunc(t.dependencies, func(e edge) bool { return isCutOff(w, e.task, ix.isBlocked) })
 }
 
-// reachableHolders returns the holders of t that w can reach, or else what makes w wait for a detour.
+// reachableHolders returns the holders of t that w can reach, or else what makes w wait for an intermediary.
 func (s *shared) reachableHolders(w *worker, t *task) []string {
 	if s.links.broken == 0 {
 		return t.addresses()
@@ -81,6 +81,8 @@ func (m *Machine) answerWhoHas(w *worker, t *task) []string {
 		return addresses
 	}
 
+	// Workers ask when a fetch has failed. The suspicion may block a link immediately, so the holders are looked up
+	// again afterward.
 	m.suspectLinks(w, t, m.otherHolders(w, t))
 
 	if via := m.intermediary(w, t); via != nil && m.replicas.pendingOn(t, via) == nil {
@@ -122,6 +124,7 @@ func (s *stealing) moveBlockedTasks() {
 			continue
 		}
 
+		// A worker that cannot reach the current one is a last resort.
 		cost := func(w *worker) int {
 			if s.links.isAvoided(w, t.processingOn) {
 				return math.MaxInt
@@ -161,19 +164,22 @@ func (m *Machine) WaitsForTransfers() bool {
 	return false
 }
 
+// minTransferWait is how long a worker must have done nothing but fetch before WaitsForTransfers reports it.
 const minTransferWait = 3 * time.Second
 
 // transferWait is a period in which a worker with tasks runs none, and completes none of its fetches. A change
 // of workers ends it, since it may have been a wait for one that was lost.
 type transferWait struct {
-	since         clock.Time
+	since         clock.Time // when a sweep first saw the wait
 	attempt       clock.Time // when it last asked for holders, or else since
-	replicasAdded uint64
-	workers       int
+	replicasAdded uint64     // worker.replicasAdded at that time
+	workers       int        // size of the cluster at that time
 }
 
+// isFetching reports whether w's last heartbeat showed a transfer in progress or a missing input.
 func (w *worker) isFetching() bool { return w.metrics.Transfer.InCount > 0 || w.metrics.Missing > 0 }
 
+// updateTransferWaits starts and ends the workers' transferWaits.
 func (m *Machine) updateTransferWaits() {
 	isWaiting := func(w *worker) bool {
 		return w.isFetching() && len(w.processing) > 0 && len(w.executing) == 0
@@ -184,6 +190,7 @@ func (m *Machine) updateTransferWaits() {
 	})
 
 	for _, w := range m.workers.list {
+		// Any wait may be for the absent worker, which says nothing about links.
 		if w.contact == Absent {
 			clear(m.links.waits)
 			return

@@ -27,8 +27,8 @@ type UpdateData struct {
 
 // scatter is an UpdateData that is waiting for its workers.
 type scatter struct {
-	id         int64
-	keys       []wire.Key
+	id         int64      // UpdateData.ID; 0 if no result is wanted
+	keys       []wire.Key // keys of all its values
 	lost       []wire.Key // keys that did not reach one of their workers
 	unanswered int        // number of values; the result is sent when it reaches 0
 	replaced   []replica  // copies that were dropped for their outdated value, to be fetched again
@@ -36,8 +36,8 @@ type scatter struct {
 
 // claimQueue holds a worker's unanswered claims. It answers them in order.
 type claimQueue struct {
-	byKey map[wire.Key][]*scatter
-	sent  [][]wire.Key // keys of each ClaimValues message, oldest first
+	byKey map[wire.Key][]*scatter // the scatters that wait for each key, oldest first
+	sent  [][]wire.Key            // keys of each ClaimValues message, oldest first
 }
 
 func (e UpdateData) apply(m *Machine) {
@@ -102,6 +102,8 @@ func (m *Machine) defineScattered(e *UpdateData, s *scatter) []*task {
 // dropReplaced disowns t's earlier value, error or run, so that all tasks see the new value.
 func (m *Machine) dropReplaced(t *task, recipients []string, s *scatter) {
 	isRegistered := func(address string) bool { return m.workers.byAddress[address] != nil }
+
+	// If all recipients left before this event, dropping the old value would leave none.
 	if !slices.ContainsFunc(recipients, isRegistered) {
 		s.lost = append(s.lost, t.key)
 		return
@@ -138,10 +140,10 @@ func (m *Machine) addScattered(t *task, clientID string, holders []string) {
 	switch {
 	case wasInMemory && c != nil:
 		m.reportToClient(c, t)
-	case t.state != Released:
+	case t.state != Released: // it is in memory or being computed
 	case t.hasRunSpec(): // the workers that received the data have left
 		m.transitions.recommend(t, Waiting)
-	default:
+	default: // no copy arrived, and it cannot be computed
 		m.transitions.recommend(t, Forgotten)
 	}
 }
@@ -163,6 +165,7 @@ func (m *Machine) addScatteredReplica(t *task, w *worker) {
 	}
 }
 
+// sendClaim asks w to confirm that it has the values of tasks, and makes s wait for the answers.
 func (m *Machine) sendClaim(w *worker, s *scatter, placement int64, tasks []*task) {
 	claim := &wire.ClaimValues{Placement: placement}
 	for _, t := range tasks {
@@ -275,6 +278,7 @@ func (m *Machine) failClaims(w *worker) {
 // finishScatters reports the scatters that the event has completed.
 func (m *Machine) finishScatters() {
 	for _, s := range m.completeScatters {
+		// Workers that held an outdated value fetch the new one, now that it is confirmed.
 		for _, r := range s.replaced {
 			t, w := r.task, r.worker
 			if t.state == Memory && w.acceptsTasks() && t.whoHas.find(w) == nil && m.replicas.pendingOn(t, w) == nil {
@@ -287,6 +291,8 @@ func (m *Machine) finishScatters() {
 		}
 
 		result := OperationResult{ID: s.id, Status: OperationOK, Keys: s.lost}
+
+		// A key can also be forgotten while its claim is unanswered.
 		for _, k := range s.keys {
 			if m.tasks.Get(k) == nil {
 				result.Keys = append(result.Keys, k)

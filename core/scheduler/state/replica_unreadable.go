@@ -44,16 +44,17 @@ const (
 // batches that shrink after a failure and grow after a success, which quickly isolates a
 // few bad inputs among many.
 type failedInputs struct {
-	byKey     map[wire.Key]*failedInput
-	waiting   []*failedInput // inputs not currently requested
-	requested []*failedInput // current batch
-	deadline  clock.Time     // deadline of the current batch
-	nextSize  int            // size of the next batch
+	byKey     map[wire.Key]*failedInput // all inputs that are tracked
+	waiting   []*failedInput            // inputs not currently requested
+	requested []*failedInput            // current batch
+	deadline  clock.Time                // deadline of the current batch
+	nextSize  int                       // size of the next batch
 
 	latest *wire.TaskErred // most recent report
 	count  int             // number of reports for the same request as latest
 }
 
+// failedInput is one input that a worker could not fetch.
 type failedInput struct {
 	key        wire.Key
 	refetching bool            // a refetch is in progress
@@ -117,6 +118,8 @@ func (m *Machine) blameInput(t *task, w *worker, e *wire.TaskErred) bool {
 	if input == nil || input.state != Memory || !t.dependsOn(input) {
 		return false
 	}
+
+	// The only copy is on w itself, so no transfer failed and no other worker would do better.
 	if input.whoHas.len() == 1 && input.whoHas.at(0) == w {
 		return false
 	}
@@ -144,6 +147,8 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 		return
 	}
 
+	// Remove from the batch the inputs that have failed again or are no longer needed. The next batch waits for the
+	// rest.
 	f.requested = slices.DeleteFunc(f.requested, func(input *failedInput) bool {
 		if !input.refetching {
 			f.waiting = append(f.waiting, input)
@@ -158,6 +163,7 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 	f.waiting = append(f.waiting, f.requested...)
 	f.requested = f.requested[:0]
 
+	// Form the next batch. This is also where an input is finally judged unreadable.
 	for len(f.waiting) > 0 && len(f.requested) < max(f.nextSize, 1) {
 		input := f.waiting[0]
 		f.waiting = f.waiting[1:]
@@ -219,6 +225,8 @@ func (m *Machine) requestFetch(w *worker) {
 	m.output.sendToWorker(w, msg)
 	transfer := time.Duration(float64(min(nbytes, maxNbytes)) / m.workers.bandwidth * float64(time.Second))
 	f.deadline = m.event.now.Add(fetchTimeout + 4*min(transfer, time.Hour))
+
+	// addReport resets the size to 1 if this batch fails.
 	f.nextSize = min(2*len(f.requested), maxKeysPerFetch)
 }
 
@@ -250,6 +258,8 @@ func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 		if d.processingOn != w {
 			continue
 		}
+
+		// Releasing the dependent places it again, and placeAtReader then chooses that worker.
 		if m.placement.readerFor(d) != nil {
 			m.transitions.recommend(d, Released)
 			continue
@@ -336,13 +346,20 @@ func (p *placement) readerFor(t *task) *worker {
 	return p.bestReader(t, func(w *worker) bool { return w.isRetiring() && t.unsafeInputs(w) == 0 })
 }
 
+// bestReader returns the eligible worker with the fewest unsafe inputs to fetch and, among equals, the least busy.
 func (p *placement) bestReader(t *task, eligible func(*worker) bool) (best *worker) {
 	for _, w := range p.workers.list {
 		if !eligible(w) || !t.restrictions.allows(w) ||
 			slices.ContainsFunc(t.dependencies, func(e edge) bool { return !w.canRead(e.task) }) {
 			continue
 		}
-		if best == nil || cmp.Or(cmp.Compare(t.unsafeInputs(w), t.unsafeInputs(best)), cmp.Compare(w.usedSlots()*best.nthreads, best.usedSlots()*w.nthreads)) < 0 {
+		if best == nil {
+			best = w
+			continue
+		}
+
+		byInputs := cmp.Compare(t.unsafeInputs(w), t.unsafeInputs(best))
+		if cmp.Or(byInputs, compareSlotsPerThread(w, best)) < 0 {
 			best = w
 		}
 	}

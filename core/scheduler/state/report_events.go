@@ -13,6 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
+// This file writes the cluster's events, such as a worker's joining or death, to the history.
+
 func (m *Machine) addWorkerEvent(w *worker, t status.EventType, text string) *history.Event {
 	return m.records.history.AddEvent(status.Event{
 		Time:    m.event.wall,

@@ -15,6 +15,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file explains in words why a task is in its state, and what it is waiting for.
+
 const (
 	// An explanation is limited to maxExplanationLines lines, and to maxExplainedInputs
 	// missing dependencies and maxExplainedPrograms competing programs per task.
@@ -52,9 +54,10 @@ func (m *Machine) ExplainPrefix(name string) []string {
 	return x.lines
 }
 
+// explainer builds one explanation. Its methods are named after the case that they describe.
 type explainer struct {
 	m     *Machine
-	seen  map[*task]bool
+	seen  map[*task]bool // tasks that have been explained
 	lines []string
 }
 

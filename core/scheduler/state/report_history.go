@@ -15,6 +15,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file feeds runs, heartbeats and load samples to package history, and restores the history after a restart.
+
 // History returns the recorded history. It is owned by the machine and must not be modified.
 func (m *Machine) History() *history.History { return m.records.history }
 
@@ -165,11 +167,12 @@ func (m *Machine) addKilledRun(t *task, w *worker, cause *failure.Cause) {
 // programDeath deduplicates program host deaths, which a worker reports once for each
 // task that the process had started.
 type programDeath struct {
-	program string
-	at      clock.Time
-	tasks   []wire.Key
+	program string     // name of the program that died
+	at      clock.Time // time of the first report
+	tasks   []wire.Key // those reported so far; a repeated key means another death
 }
 
+// isDistinct records a report, and reports whether it is about another death than the previous one.
 func (d *programDeath) isDistinct(task wire.Key, program string, now clock.Time) bool {
 	const reportTime = 200 * time.Millisecond
 	another := program != d.program || now.Sub(d.at) > reportTime || slices.Contains(d.tasks, task)
@@ -255,6 +258,7 @@ func (m *Machine) Running(now time.Time) []RunningTask {
 	return c.tasks
 }
 
+// runningCache holds the result of Machine.Running for one event and time.
 type runningCache struct {
 	tasks []RunningTask
 	event uint64
@@ -266,7 +270,8 @@ func (m *Machine) findRunning(now time.Time) []RunningTask {
 	for _, w := range m.workers.list {
 		for _, r := range w.executing {
 			if t := m.tasks.Get(r.Key); t != nil && t.processingOn == w && r.Seconds >= 0 && r.Seconds < maxSeconds {
-				running = append(running, RunningTask{t.key, t.prefix.name, w.registration.Name, w.address, r.Seconds + max(now.Sub(w.lastHeartbeat).Seconds(), 0)})
+				elapsed := r.Seconds + max(now.Sub(w.lastHeartbeat).Seconds(), 0)
+				running = append(running, RunningTask{t.key, t.prefix.name, w.registration.Name, w.address, elapsed})
 			}
 		}
 	}

@@ -7,6 +7,9 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
+// This file counts finished and failed tasks for progress bars. The counts cover the current work, which package
+// progress defines.
+
 // maxInputPrefixes is the maximum number of input prefixes recorded per task prefix.
 const maxInputPrefixes = 32
 
@@ -24,6 +27,7 @@ func (m *Machine) countProgress(t *task, old State) {
 	was, is := old.active(), t.state.active()
 	switch {
 	case is && !was:
+		// New work has begun, so the counts of the previous work are reset.
 		if work.Begin(m.event.wall) {
 			m.tasks.listed.others.work = progress.Tally{}
 			for _, p := range m.tasks.listed.all {
@@ -33,6 +37,8 @@ func (m *Machine) countProgress(t *task, old State) {
 
 		g.Update(work.Start(), m.event.wall)
 		g.Unfinished++
+
+		// A task that runs again must not be counted twice.
 		t.uncount(work.Number)
 
 	case was && !is:

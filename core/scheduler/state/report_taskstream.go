@@ -8,6 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file collects the outcomes of the tasks that clients request while a named collector is active.
+
 // FinishedTask describes the outcome of a task.
 type FinishedTask struct {
 	Key      wire.Key
@@ -17,9 +19,9 @@ type FinishedTask struct {
 
 // taskCollector records the outcomes of the tasks that clients request while it is active.
 type taskCollector struct {
-	name       string
-	unfinished map[wire.Key]struct{}
-	finished   []FinishedTask
+	name       string                // chosen by the caller of CollectTasks
+	unfinished map[wire.Key]struct{} // requested keys that have no outcome yet
+	finished   []FinishedTask        // outcomes, oldest first
 }
 
 const (

@@ -42,7 +42,7 @@ type tracedGraph struct {
 }
 
 type traces struct {
-	graphs    uint64
+	graphs    uint64         // number of graphs traced so far
 	finishing []*tracedGraph // graphs whose active count dropped to zero during this event
 }
 

@@ -8,14 +8,16 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file keeps the most recent transitions, from which Story answers as in Dask.
+
 // records holds the machine's historical data. Every part of it is bounded in size.
 type records struct {
-	transitions ring.Ring[Transition]
-	exits       workerExits
-	history     *history.History
-	running     runningCache
-	traces      traces
-	collectors  []*taskCollector
+	transitions ring.Ring[Transition] // the latest transitions; added by setState
+	exits       workerExits           // unexpected worker exits
+	history     *history.History      // runs, events and load over time
+	running     runningCache          // cached by Machine.Running, and dropped by each tick
+	traces      traces                // graph spans, if Config.Trace is set
+	collectors  []*taskCollector      // started by CollectTasks, oldest first
 	reported    map[wire.Key]struct{} // keys to report in Output.ForgottenKeys
 }
 

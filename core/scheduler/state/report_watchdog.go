@@ -8,6 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// The watchdog reports tasks that have made no progress for Config.Watchdog. It never changes them.
+
 // Alarm reports a task that is not making progress.
 type Alarm struct {
 	// Stuck is true if the task appears to have stalled completely, and false if it is
@@ -32,9 +34,9 @@ const (
 	maxTasksPerTick = 50_000
 
 	// At most maxTasksPerList tasks are checked per worker and per queue, and at most
-	// maxSuspects are tracked. Any further stuck tasks are likely to have the same cause.
+	// maxWatchedTasks are tracked. Any further stuck tasks are likely to have the same cause.
 	maxTasksPerList = 100
-	maxSuspects     = 10_000
+	maxWatchedTasks = 10_000
 
 	// maxAlarms limits the number of alarms per Output.
 	maxAlarms = 20
@@ -52,18 +54,19 @@ type watchdog struct {
 		Story(keysOrStimuli ...wire.Key) []Transition
 	}
 
-	lastRun      clock.Time
-	watched      map[*task]*watchedTask
-	runID        uint64 // sequence number of the current check
-	scanning     bool   // a scan of waiting tasks is in progress and resumes at scanPosition
+	lastRun      clock.Time             // start of the latest check
+	watched      map[*task]*watchedTask // tasks that may be stuck
+	runID        uint64                 // sequence number of the current check
+	scanning     bool                   // a scan of waiting tasks is in progress and resumes at scanPosition
 	scanPosition int
 }
 
+// watchedTask is a task that successive checks have found without progress.
 type watchedTask struct {
-	taskRunID     int64
-	since         clock.Time
-	watchdogRunID uint64
-	reported      bool
+	taskRunID     int64      // task.runID when it was first seen
+	since         clock.Time // from when its lack of progress counts
+	watchdogRunID uint64     // the latest check that saw it
+	reported      bool       // an alarm has been raised
 }
 
 // run continues the current check, or starts a new one if it is due.
@@ -95,7 +98,7 @@ func (d *watchdog) run() {
 }
 
 // scan checks the next batch of waiting tasks. When the scan completes, it drops the
-// suspects that this check did not confirm.
+// watched tasks that this check did not confirm.
 func (d *watchdog) scan() {
 	if d.tasks.counts[Waiting] > 0 {
 		part, next := d.tasks.Part(d.scanPosition, maxTasksPerTick)
@@ -119,20 +122,20 @@ func (d *watchdog) scan() {
 	}
 }
 
-// suspect marks t as a suspect, and reports it once it has been one for Config.Watchdog.
-func (d *watchdog) suspect(t *task, format string, a ...any) {
-	s := d.recordSuspect(t, d.event.now)
+// watchTask records that t has made no progress, and reports it once that has lasted for Config.Watchdog.
+func (d *watchdog) watchTask(t *task, format string, a ...any) {
+	s := d.getOrAddWatched(t, d.event.now)
 	if s != nil && !s.reported && d.event.now.Sub(s.since) >= d.config.Watchdog {
 		s.reported = d.addAlarm(t, true, s.since, fmt.Sprintf(format, a...))
 	}
 }
 
-// recordSuspect returns the suspect record for t, creating it if necessary. It returns nil
-// if there are too many suspects.
-func (d *watchdog) recordSuspect(t *task, since clock.Time) *watchedTask {
+// getOrAddWatched returns the entry for t, creating it if necessary. It returns nil
+// if there are too many already.
+func (d *watchdog) getOrAddWatched(t *task, since clock.Time) *watchedTask {
 	s := d.watched[t]
 	if s == nil || s.taskRunID != t.runID {
-		if s == nil && len(d.watched) >= maxSuspects {
+		if s == nil && len(d.watched) >= maxWatchedTasks {
 			return nil
 		}
 		s = &watchedTask{taskRunID: t.runID, since: since}
@@ -143,6 +146,7 @@ func (d *watchdog) recordSuspect(t *task, since clock.Time) *watchedTask {
 	return s
 }
 
+// addAlarm reports whether it added the alarm, which it does not if the output is full.
 func (d *watchdog) addAlarm(t *task, stuck bool, since clock.Time, reason string) bool {
 	if len(d.output.Alarms) >= maxAlarms {
 		return false
@@ -196,7 +200,7 @@ func (d *watchdog) checkExecutingTask(t *task, duration time.Duration) {
 		return
 	}
 
-	if s := d.recordSuspect(t, d.event.now.Add(-duration)); s != nil && !s.reported {
+	if s := d.getOrAddWatched(t, d.event.now.Add(-duration)); s != nil && !s.reported {
 		s.reported = d.addAlarm(t, false, s.since, fmt.Sprintf("worker %s has been executing it for %v; the longest previous %q task took %v",
 			t.processingOn.address, duration.Round(time.Millisecond), t.prefix.name, longest.Round(time.Millisecond)))
 	}
@@ -207,17 +211,17 @@ func (d *watchdog) checkExecutingTask(t *task, duration time.Duration) {
 func (d *watchdog) checkIdleTask(t *task, w *worker, executing int) {
 	switch {
 	case !w.acceptsTasks():
-		d.suspect(t, "worker %s is %s and has not started it", w.address, w.describeLifecycle())
+		d.watchTask(t, "worker %s is %s and has not started it", w.address, w.describeLifecycle())
 	case d.event.wall.Sub(w.lastHeartbeat) > d.config.Watchdog/checksPerTimeout:
-		d.suspect(t, "worker %s has sent no heartbeat since %s", w.address, w.lastHeartbeat.UTC().Format(time.RFC3339))
+		d.watchTask(t, "worker %s has sent no heartbeat since %s", w.address, w.lastHeartbeat.UTC().Format(time.RFC3339))
 	case executing > 0 && executing+w.extraSlots >= w.nthreads:
 		// All threads are busy with long tasks.
 	case t.restrictions != nil && len(t.restrictions.resources) > 0 && executing > 0:
 		// The executing tasks may be holding the resources that this task needs.
 	case d.distributions.waitsForGrant(w, t):
-		// Turns have deadlines.
+		// A wait for a fetch grant ends by itself, since grants expire.
 	default:
-		d.suspect(t, "worker %s has not started it, although only %d of its %d threads are busy%s",
+		d.watchTask(t, "worker %s has not started it, although only %d of its %d threads are busy%s",
 			w.address, executing, w.nthreads, fetchingText(t))
 	}
 }
@@ -234,7 +238,7 @@ func (d *watchdog) checkUnassignedTasks() {
 	for _, rs := range d.placement.queues {
 		if t := rs.queue.peek(); t != nil {
 			if w := d.placement.withRoomFor(t); w != nil {
-				d.suspect(t, "it is still queued, although worker %s has a free slot", w.address)
+				d.watchTask(t, "it is still queued, although worker %s has a free slot", w.address)
 			}
 		}
 	}
@@ -242,7 +246,7 @@ func (d *watchdog) checkUnassignedTasks() {
 	looked := 0
 	d.placement.unrunnable.eachWhile(func(t *task) bool {
 		if w := d.placement.withRoomFor(t); w != nil {
-			d.suspect(t, "it is still in the no-worker state, although worker %s can run it", w.address)
+			d.watchTask(t, "it is still in the no-worker state, although worker %s can run it", w.address)
 		}
 		looked++
 		return looked < maxTasksPerList
@@ -258,19 +262,19 @@ func (d *watchdog) checkWaitingTask(t *task) {
 		case input.state.active(), input.is(flagRecovering):
 			missing++
 		default:
-			d.suspect(t, "it is waiting for %v, which is %v and will not be computed", input.key, input.state)
+			d.watchTask(t, "it is waiting for %v, which is %v and will not be computed", input.key, input.state)
 			return
 		}
 	}
 
 	if missing == 0 {
-		d.suspect(t, "it is still waiting, although all of its dependencies are in memory")
+		d.watchTask(t, "it is still waiting, although all of its dependencies are in memory")
 	}
 }
 
 // check verifies that the number of suspects is within its limit.
 func (d *watchdog) check(_ *Machine, report reportFunc) {
-	if len(d.watched) > maxSuspects {
+	if len(d.watched) > maxWatchedTasks {
 		report("too many suspects", "")
 	}
 }

@@ -11,6 +11,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file holds the scheduler's record of each task, the index of all tasks, and the edges between them.
+
+// taskFlags is a set of facts about a task that are independent of its State.
 type taskFlags uint32
 
 const (
@@ -22,14 +25,14 @@ const (
 	flagStealing                   // a steal request is in flight
 	flagReplicating                // a replica is pending
 	flagShuffleBarrier             // barrier task of an active shuffle
-	flagShuffleOutput              // output task of a shuffle; see placeShuffleOutput
-	flagUnreadable                 // a worker failed to read the result; see canRead
-	flagAssumedDuration            // assigned before any task with its prefix had finished; see assumedDurations
-	flagOvertaking                 // sent to the front of its worker's line; see mayOvertake
-	flagOvertakingShort            // counted in line.short
+	flagShuffleOutput              // output task of a shuffle, which is assigned without queuing
+	flagUnreadable                 // some worker failed to read the result, and is listed in unreadableOn
+	flagAssumedDuration            // assigned before any task with its prefix had finished, so its duration is a guess
+	flagOvertaking                 // sent to the front of its worker's backlog, ahead of another lane's tasks
+	flagOvertakingShort            // also short, so it counts in runOrder.short instead of runOrder.long
 	flagVisited                    // temporary mark of neededFor
 	flagRecovering                 // read from the journal, and a worker that has not reconnected yet may hold the result
-	flagCountedErred               // counted as erred rather than done; see countedIn
+	flagCountedErred               // the progress counts include it as erred rather than done
 	flagStarted                    // its worker has said that it is running, which for a task in a group may be premature
 	flagRunning                    // a heartbeat has shown for how long it has been running
 	flagInherited                  // its current generation began under an earlier scheduler
@@ -37,83 +40,101 @@ const (
 
 // taskIndex holds all known tasks and their counters.
 type taskIndex struct {
-	*keytable.Table[task]
-	prefixes      map[string]*prefix
-	listed        listedPrefixes
-	groups        map[string]*group
-	lastGroup     *group // group of the newest task, cached because the next task usually shares it
-	groupsCreated uint64
-	counts        Counts
-	work          progress.Tracker
-	needed        int // number of tasks with waiters
-	unreadable    int // number of tasks with flagUnreadable
+	*keytable.Table[task] // tasks by key; added by newTask and removed by toForgotten
 
-	graphPriority  float64    // of the latest graph
+	prefixes      map[string]*prefix // by name; a prefix outlives its tasks while it is listed
+	listed        listedPrefixes     // the prefixes that are reported by name
+	groups        map[string]*group  // by name; a group is removed with its last task
+	lastGroup     *group             // group of the newest task, cached because the next task usually shares it
+	groupsCreated uint64             // source of the groups' IDs
+
+	counts     Counts           // number of tasks in each state; updated by setState
+	work       progress.Tracker // progress since the cluster was last idle, for status
+	needed     int              // number of tasks with waiters
+	unreadable int              // number of tasks with flagUnreadable
+
+	graphPriority  float64    // priority of the latest graph; incremented by nextGraphPriority
 	lastGraph      clock.Time // when graphPriority last changed
-	lastGeneration int64      // see newGeneration
+	lastGeneration int64      // the highest generation that was issued or recovered
 }
 
 // task is the scheduler's state for one key. There may be a million of these, so rarely
 // used fields are kept in rareFields.
 type task struct {
-	key                wire.Key
-	runSpec            wire.Opaque
-	prefix             *prefix
-	group              *group
-	restrictions       *restrictions
-	lane               *lane // nil for pure data
-	dependencies       []edge
-	dependents         []edge
-	whoHas             referenceSet[*worker]
-	whoWants           referenceSet[*client]
-	rare               *rareFields
-	resultType         *resultType
-	processingOn       *worker
-	priority           [3]float64
-	expected           expectedTime // expected run time on processingOn
-	nbytes             int64        // result size; -1 if unknown
-	runID              int64
-	generation         int64 // life of the key; 0 for a batch's task, and for one from an older journal
-	processingIndex    int32
-	waiters            int32 // number of dependents that are waiting, ready or running
-	waitingOn          int32 // number of dependencies not in memory; valid in the waiting state
-	stamp              uint32
-	state, recommended State
-	flags              taskFlags
-	claim              usageClaim // valid in the processing state
-	suspicious         uint8
-	countedIn          uint8 // number of the work that counts its outcome; 0 if none
+	// newTask and defineTask set these.
+	key          wire.Key
+	runSpec      wire.Opaque   // what the worker runs; empty for pure data
+	prefix       *prefix       // statistics of the tasks with its name
+	group        *group        // statistics of the tasks with its name and token
+	restrictions *restrictions // which workers may run it, and the queue that it waits in; nil for pure data
+	lane         *lane         // its scheduling class, which changeLane may replace; nil for pure data
+
+	dependencies []edge                // tasks whose results it needs
+	dependents   []edge                // tasks that need its result
+	whoHas       referenceSet[*worker] // workers that hold its result; not empty exactly in the memory state
+	whoWants     referenceSet[*client] // clients that hold a future for it
+
+	rare         *rareFields // nil until one of them is set
+	resultType   *resultType // set when it finishes
+	processingOn *worker     // set by addProcessing; nil in any state but processing
+
+	priority   [3]float64   // negated user priority, graph priority and order in the graph; lowest runs first
+	expected   expectedTime // expected run time on processingOn
+	nbytes     int64        // result size as last reported; -1 if unknown
+	runID      int64        // new for each assignment, so that a report of an earlier run is recognized
+	generation int64        // life of the key; 0 for a batch's task, and for one from an older journal
+
+	processingIndex int32  // position in processingOn.processing; -1 if it is not assigned
+	waiters         int32  // number of dependents that are waiting, ready or running; updated by setState
+	waitingOn       int32  // number of dependencies not in memory; valid in the waiting state
+	stamp           uint32 // identifies its current queue entry; markCycles also uses it to mark new tasks
+
+	state       State      // changed only by setState
+	recommended State      // target of its pending transition; noRecommendation between events
+	flags       taskFlags  // accessed through is, set and clear
+	claim       usageClaim // what it adds to its lane's usage; valid in the processing state
+	suspicious  uint8      // worker deaths that count toward allowed-failures; reset by a retry
+	countedIn   uint8      // number of the work that counts its outcome; 0 if none
 }
 
 // rareFields holds the fields that most tasks do not need.
 type rareFields struct {
-	annotations     wire.Opaque
-	item            *wire.BatchItem // nil unless the task belongs to a batch
-	batch           string          // name or number of that batch
-	batchRetries    bool            // the batch replaces the task by another if it fails
-	batchClient     *client
-	origin          string    // see task.origin; empty while that is the client of the lane
-	renewed         bool      // its generation has changed since it was defined; see renew
-	withdrawn       bool      // the batch wants the task back unless it has started
-	started         time.Time // of its run on processingOn; zero until the worker reports it
-	timeout         float64
-	retries         int            // remaining retries
-	retried         int            // failed attempts, excluding deaths
-	graph           *tracedGraph   // graph that submitted the task; nil unless Config.Trace is set
-	cause           *failure.Cause // why the task erred
-	erredOn         []string
-	deaths          []*failure.Death
-	suspect         *record.Suspect    // set if the task must run alone
-	heldFor         *worker            // lost worker whose exit report decides whether the task fails
-	unrunnableSince clock.Time         // when the task entered the no-worker state
-	unreadableOn    []string           // addresses of the workers that could not read the result
-	readError       string             // most recent read error
-	replicaTarget   int                // requested number of replicas; 0 means 1
-	branchingFactor int                // of the latest Replicate; see task.fanOut
-	lostReason      string             // why the task can never run, reported to its clients
-	actorHome       *worker            // worker that hosts the actor
-	unbound         *workerRestriction // original restriction of an output task that a shuffle bound to a worker
-	outputWorkers   partitionWorkers   // of a barrier task's latest run
+	// These are set when the task is submitted.
+	annotations wire.Opaque  // passed on to the worker
+	timeout     float64      // seconds after which the worker fails a run; 0 if there is no limit
+	origin      string       // ID of the client that it is attributed to; empty while that is the client of its lane
+	graph       *tracedGraph // graph that submitted the task; nil unless Config.Trace is set
+
+	// AddBatchTasks sets the first four of these. They are zero for any other task.
+	item         *wire.BatchItem // identifies the task in its batch
+	batch        string          // name or number of that batch
+	batchRetries bool            // the batch replaces the task by another if it fails
+	batchClient  *client         // the client through which the batch wants it
+	withdrawn    bool            // the batch wants it back unless it has started; set by WithdrawBatchTasks
+	started      time.Time       // start of its run on processingOn; zero until the worker reports it
+
+	// Failures, worker deaths and retries update these.
+	retries         int              // remaining retries
+	retried         int              // failed attempts, excluding deaths
+	renewed         bool             // renewGeneration has run, so the journal must record the generation
+	cause           *failure.Cause   // why the task erred
+	erredOn         []string         // addresses of the workers that keep its error until they are told to free it
+	deaths          []*failure.Death // deaths that it was blamed for, including excused ones
+	suspect         *record.Suspect  // set if it may have exhausted a worker's memory, and must run alone
+	heldFor         *worker          // lost worker whose exit report decides whether the task fails
+	lostReason      string           // why the task can never run, reported to its clients
+	unrunnableSince clock.Time       // when the task entered the no-worker state
+
+	// These describe its result.
+	unreadableOn    []string // addresses of the workers that could not read it; set by markUnreadable
+	readError       string   // the most recent of their errors
+	replicaTarget   int      // number of replicas that the latest Replicate asked for; 0 means 1
+	branchingFactor int      // branching factor of that Replicate, which can raise fanOut
+	actorHome       *worker  // worker that hosts the actor; set when the task finishes
+
+	// These belong to P2P shuffles.
+	unbound       *workerRestriction // an output task's own restriction, saved by BindShuffleOutput
+	outputWorkers partitionWorkers   // a barrier task's assignment of partitions; set when a run starts
 }
 
 // workerRestriction is the subset of restrictions that names workers.
@@ -125,8 +146,8 @@ type workerRestriction struct {
 // resultType describes the type of a result. Tasks with the same prefix usually share one
 // instance.
 type resultType struct {
-	class wire.Opaque
-	name  string
+	class wire.Opaque // the pickled class, for Python clients
+	name  string      // such as "numpy.ndarray"
 }
 
 func (t *task) is(f taskFlags) bool { return t.flags&f != 0 }
@@ -152,6 +173,7 @@ func (ix *taskIndex) addWaiters(t *task, n int32) {
 // forgotten.
 func (t *task) unreferenced() bool { return t.whoWants.first.node == nil && len(t.dependents) == 0 }
 
+// rareFields returns t.rare, which it allocates if necessary.
 func (t *task) rareFields() *rareFields {
 	if t.rare == nil {
 		t.rare = &rareFields{}
@@ -178,6 +200,7 @@ func (t *task) lostDependenciesReason() string {
 	return "the last copy of " + t.key.Short() + " was lost and cannot be recomputed; scatter it again"
 }
 
+// sizeOf returns the size of t's result, or the configured default if that is unknown.
 func (s *shared) sizeOf(t *task) int64 {
 	if t.nbytes < 0 {
 		return s.config.DefaultDataSize
@@ -224,6 +247,7 @@ func (t *task) addresses() []string {
 	addresses := make([]string, 0, min(n, maxAddresses))
 	for _, absent := range [...]bool{false, true} { // absent holders are the last resort
 		for i := 0; i < n && len(addresses) < maxAddresses; i++ {
+			// The offset varies, so that dependents do not all try the same holder first.
 			if w := t.whoHas.at((i + int(t.waiters)) % n); (w.contact == Absent) == absent {
 				addresses = append(addresses, w.address)
 			}
@@ -235,6 +259,7 @@ func (t *task) addresses() []string {
 	return addresses
 }
 
+// newTask adds a task in the released state. It is pure data until defineTask is called.
 func (s *shared) newTask(k wire.Key) *task {
 	t := s.tasks.Add(k)
 	t.key = k
@@ -269,6 +294,8 @@ func (t *task) removeDependency(i int) {
 	e := t.dependencies[i]
 	d := e.task
 	at := int(e.index)
+
+	// Each list fills its gap with its last edge, whose reverse edge must learn the new position.
 	if end := len(d.dependents) - 1; at != end {
 		moved := d.dependents[end]
 		d.dependents[at] = moved

@@ -7,6 +7,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file cancels tasks at a client's request. A cancellation only drops clients' references. The ordinary
+// transitions then stop the tasks that are no longer needed.
+
 // CancelKeys cancels tasks and their dependents for one client, or for all clients if
 // Force is set.
 type CancelKeys struct {
@@ -44,6 +47,7 @@ func (e CancelKeys) apply(m *Machine) {
 			unfinished++
 		}
 
+		// If another client still wants t, it keeps running, and its dependents are left alone.
 		wantedByOthers := t.whoWants.len() > 0 && (c == nil || t.whoWants.len() > 1 || t.whoWants.find(c) == nil)
 		if e.Force || !wantedByOthers {
 			for i := range t.dependents {
@@ -59,6 +63,7 @@ func (e CancelKeys) apply(m *Machine) {
 // cancelWants drops c's reference to t, or every client's if e.Force is set, and notifies
 // the affected clients.
 func (m *Machine) cancelWants(t *task, c *client, e *CancelKeys) {
+	// Iterate backward, because a removal moves the last reference into the gap.
 	for i := t.whoWants.len() - 1; i >= 0; i-- {
 		owner := t.whoWants.at(i)
 		if owner != c && !e.Force {

@@ -6,6 +6,8 @@ import (
 	"strings"
 )
 
+// This file finds dependency cycles in a submitted graph, so that their tasks fail instead of waiting forever.
+
 // markCycles marks new tasks that transitively depend on themselves. The search is
 // skipped if every dependency was submitted before its dependents, since that rules out
 // cycles.
@@ -35,6 +37,7 @@ func (m *Machine) markCyclicTasks(created []*task) {
 		remaining[t] = 0
 	}
 
+	// This is Kahn's algorithm. It counts only the edges between new tasks.
 	var removable []*task
 	for _, t := range created {
 		for i := range t.dependencies {
@@ -88,6 +91,7 @@ func (m *Machine) explainCycles(created []*task, cyclic map[*task]int) {
 			continue
 		}
 
+		// Follow dependencies until the path meets itself, or reaches a task that has its reason already.
 		var path []*task
 		t := first
 		for !t.is(flagLostDependencies) {

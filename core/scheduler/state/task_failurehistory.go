@@ -10,6 +10,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file records failed tasks, so that users can look up an error after its task has been retried or forgotten.
+
 // FailedTask describes a task that failed directly, as opposed to failing because of a
 // dependency.
 type FailedTask struct {
@@ -22,11 +24,11 @@ type FailedTask struct {
 func (m *Machine) recordFailure(t *task, c *failure.Cause) {
 	switch {
 	case c == nil:
-	case c.Key == t.key:
+	case c.Key == t.key: // t itself failed
 		c.Failed = failure.NewTask(c, m.event.wall, submitterOf(t), t.rareFields().erredOn)
 		m.addFailure(t, c.Failed, false)
 		m.output.FailedTasks = append(m.output.FailedTasks, c.Failed)
-	case c.Failed != nil && t.whoWants.len() > 0:
+	case c.Failed != nil && t.whoWants.len() > 0: // a dependency failed, and a client is waiting for t
 		c.Failed.AddDependent(t.key)
 	}
 }
@@ -44,6 +46,7 @@ func submitterOf(t *task) string {
 		stack = stack[:len(stack)-1]
 
 		for i := range t.whoWants.len() {
+			// Prefer a real client to the fire-and-forget pseudo-client.
 			if found = t.whoWants.at(i).id; found != fireAndForget {
 				return found
 			}
@@ -147,7 +150,7 @@ func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
 			a.Worker = w.registration.Name
 		}
 		fallthrough
-	default:
+	default: // unlike a death, this failure is not in the count yet
 		a.Number++
 	}
 

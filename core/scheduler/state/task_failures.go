@@ -10,6 +10,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file holds the transitions to and from the erred state, the delivery of errors to clients, and retries.
+
+// cause returns why t erred or is about to, or nil.
 func (t *task) cause() *failure.Cause {
 	if t.rare == nil {
 		return nil
@@ -29,6 +32,8 @@ func (m *Machine) toErred(t *task) {
 
 	m.setState(t, Erred)
 	m.recordFailure(t, c)
+
+	// The errors of dependents follow from this one, so the journal does not need them.
 	if c != nil && t.isRootFailure() {
 		m.journal.amend(t)
 	}
@@ -50,6 +55,7 @@ func (m *Machine) toErred(t *task) {
 	}
 }
 
+// releasedErred fails a task that had not been scheduled.
 func (m *Machine) releasedErred(t *task) {
 	if t.cause() == nil { // cleared by a retry
 		m.transitions.recommend(t, Waiting)
@@ -58,6 +64,8 @@ func (m *Machine) releasedErred(t *task) {
 	m.toErred(t)
 }
 
+// queuedErred fails a task in the queued or no-worker state. It does nothing if the cause was cleared after the
+// recommendation.
 func (m *Machine) queuedErred(t *task) {
 	if t.cause() == nil {
 		return
@@ -66,6 +74,7 @@ func (m *Machine) queuedErred(t *task) {
 	m.toErred(t)
 }
 
+// processingErred fails a task that is assigned to a worker.
 func (m *Machine) processingErred(t *task) {
 	c := t.cause()
 	if c == nil {
@@ -105,6 +114,7 @@ func (m *Machine) erredReleased(t *task) {
 		t.rare.retried += max(len(t.rare.deaths), 1)
 	}
 
+	// A retry starts with the full number of allowed failures.
 	t.suspicious = 0
 	t.rare.deaths = nil
 	t.rare.heldFor = nil
@@ -115,6 +125,7 @@ func (m *Machine) erredReleased(t *task) {
 		m.journal.amend(t)
 	}
 
+	// A dependent that has another erred input stays erred, and reassignBlame gives it that input's error.
 	for i := range t.dependents {
 		if d := t.dependents[i].task; d.state == Erred && d.inputErred() == nil {
 			m.transitions.recommend(d, Waiting)
@@ -249,6 +260,9 @@ func (e TaskErred) apply(m *Machine) {
 	m.takeDeferredRun(w, e.Key) // the task runs again after the recovery
 
 	t := m.assignedTask(w, e.Key, e.RunID)
+
+	// The report is not about a current run. It is either late, or a Dask worker's report that it could not fetch this
+	// key.
 	if t == nil {
 		m.rescheduleStale(w, e.Key)
 		m.inputFailed(w, e.TaskErred)
@@ -331,10 +345,12 @@ func (e RetryKeys) apply(m *Machine) {
 			}
 		}
 
-		if !root {
+		if !root { // retrying its failed inputs retries it too
 			continue
 		}
 
+		// A worker that is out of contact may return with the old result after the retry. The new generation keeps that
+		// from being adopted.
 		m.renewGeneration(t)
 		if t.state == Erred || t.state == Memory || t.state == Processing { // any other has yet to start
 			m.transitions.recommend(t, Released)

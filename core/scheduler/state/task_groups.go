@@ -9,17 +9,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file tracks task groups, as in Dask, and the graph of them that the dashboard draws.
+
 // group is a task group: the tasks with the same name and token, typically from one
 // collection.
 type group struct {
-	name           string
-	prefix         *prefix
-	tasks          int
-	counts         Counts
-	nbytes         int64
-	computeSeconds float64
-	start, stop    float64
-	node           groupNode
+	name           string    // the part of the key that its tasks share
+	prefix         *prefix   // the prefix that all of them have
+	tasks          int       // number of known tasks; the group is removed at 0
+	counts         Counts    // number of tasks in each state; updated by setState
+	nbytes         int64     // total size of the results in memory
+	computeSeconds float64   // total compute time of the finished runs; added by recordRun
+	start, stop    float64   // time span of those runs, in Unix seconds on the workers' clocks
+	node           groupNode // its place in the dashboard's graph
 }
 
 // groupOf returns the group for k, creating it if necessary.
@@ -38,6 +40,8 @@ func (s *shared) groupOf(k wire.Key) *group {
 		s.tasks.groups[name] = g
 
 		g.prefix.groups++
+
+		// The prefix had no tasks, so its recorded inputs describe an earlier computation.
 		if g.prefix.groups == 1 {
 			g.prefix.inputs = nil
 		}
@@ -48,6 +52,7 @@ func (s *shared) groupOf(k wire.Key) *group {
 	return g
 }
 
+// removeFromGroup removes a forgotten task from its group, and the group with its last task.
 func (ix *taskIndex) removeFromGroup(t *task) {
 	g := t.group
 	g.tasks--
@@ -156,10 +161,10 @@ func (m *Machine) GroupNodes() []GroupNode {
 // ones. The graph leads directly from each shuffle's transfers to its outputs instead.
 const barrierGroup = "shuffle-barrier"
 
-// addGroupEdge records that t depends on d. A barrier may be linked before or after its outputs.
+// addGroupEdge records that t depends on d. A barrier may get its own dependencies before or after its outputs do.
 func addGroupEdge(t, d *task) {
 	switch {
-	case t.group.name == barrierGroup:
+	case t.group.name == barrierGroup: // connect the outputs that are already known, once
 		if len(t.dependencies) == 1 {
 			for _, e := range t.dependents {
 				e.task.group.node.AddInput(&d.group.node)
@@ -167,7 +172,7 @@ func addGroupEdge(t, d *task) {
 		}
 	case d.group.name != barrierGroup:
 		t.group.node.AddInput(&d.group.node)
-	case len(d.dependencies) > 0:
+	case len(d.dependencies) > 0: // t is an output, so skip the barrier
 		t.group.node.AddInput(&d.dependencies[0].task.group.node)
 	}
 }

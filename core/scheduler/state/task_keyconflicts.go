@@ -107,6 +107,7 @@ func (m *Machine) reportConflict(c *client, k wire.Key) bool {
 	return true
 }
 
+// addConflict records that c's key k was rejected because another environment holds the key origin.
 func (c *client) addConflict(k, origin wire.Key) {
 	if c.conflicts == nil {
 		c.conflicts = map[wire.Key]wire.Key{}
@@ -115,6 +116,7 @@ func (c *client) addConflict(k, origin wire.Key) {
 	c.journal.add(record.KeyConflicts.Put(c.id+" "+string(k), record.KeyConflict{Client: c.id, Key: k, Origin: origin}))
 }
 
+// removeConflict lets c use k again.
 func (c *client) removeConflict(k wire.Key) {
 	if len(c.conflicts) == 0 || c.conflicts[k] == "" {
 		return

@@ -98,6 +98,8 @@ func (m *Machine) grantOOMRetry(t *task, w *worker, run int64, alone bool) bool 
 	s := t.makeSuspect()
 	limit := w.memoryCapacity()
 	most := maxExcused
+
+	// The other tasks with this prefix probably need as much memory.
 	t.prefix.need.Raise(oomDeath{Limit: limit, Alone: alone, Run: run, LastRun: m.placement.lastRunID})
 
 	if alone {
@@ -118,6 +120,7 @@ func (m *Machine) grantOOMRetry(t *task, w *worker, run int64, alone bool) bool 
 	return excused
 }
 
+// shortageOf compares t's inputs with w's memory, for an error message.
 func (s *shared) shortageOf(t *task, w *worker) failure.Shortage {
 	limit := w.registration.MemoryLimit
 	r := failure.Shortage{
@@ -143,7 +146,7 @@ func (t *task) tooSmall() int64 {
 	return t.prefix.need.TooSmall
 }
 
-// memoryOn returns the memory that w must reserve for t; see wire.ComputeTask.Memory.
+// memoryOn returns the memory that w must reserve for t. Reserving all of it makes t run alone.
 func (t *task) memoryOn(w *worker) int64 {
 	switch {
 	case !w.runsAlone():
@@ -163,11 +166,16 @@ func (p *placement) largestWorker(t *task, w *worker) *worker {
 
 	best := w
 	for _, candidate := range p.workers.list {
-		if candidate.memoryCapacity() <= w.memoryCapacity() || !candidate.isStaying() || !t.restrictions.allows(candidate) ||
-			(p.tasks.unreadable > 0 && t.unsafeInputs(candidate) > 0) {
+		isLarger := candidate.memoryCapacity() > w.memoryCapacity()
+		if !isLarger || !candidate.isStaying() || !t.restrictions.allows(candidate) {
 			continue
 		}
-		if cmp.Or(cmp.Compare(best.memoryCapacity(), candidate.memoryCapacity()), cmp.Compare(candidate.usedSlots()*best.nthreads, best.usedSlots()*candidate.nthreads)) < 0 {
+		if p.tasks.unreadable > 0 && t.unsafeInputs(candidate) > 0 {
+			continue
+		}
+
+		byCapacity := cmp.Compare(best.memoryCapacity(), candidate.memoryCapacity())
+		if cmp.Or(byCapacity, compareSlotsPerThread(candidate, best)) < 0 {
 			best = candidate
 		}
 	}
@@ -188,6 +196,7 @@ func (p *placement) findLargerWorker(t *task, w *worker, inputBytes int64) *work
 		return nil
 	}
 
+	// The inputs may still fit once they are spilled, so try, but without endangering other tasks.
 	t.makeSuspect()
 	return w
 }
@@ -228,9 +237,9 @@ type memoryNeed struct {
 	TooSmall int64 // largest memory limit under which a task died alone; 0 if none did
 
 	raisedAfter int64 // ID of the last run that was assigned before Bytes was raised
-	decayAfter  int
-	finished    int // tasks since Bytes last changed
-	halvings    int
+	decayAfter  int   // tasks per worker that must finish before the next halving
+	finished    int   // tasks since Bytes last changed
+	halvings    int   // since the last death
 }
 
 // oomDeath describes an out-of-memory death during a run.
@@ -243,12 +252,16 @@ type oomDeath struct {
 
 // Raise updates the estimate after a death.
 func (e *memoryNeed) Raise(d oomDeath) {
+	// A death after a halving shows that the estimate fell too soon.
 	if e.halvings > 0 {
 		e.decayAfter *= 4
 	}
 
 	e.decayAfter = min(max(e.decayAfter, initialDecayAfter), maxDecayAfter)
 	need := d.Limit - d.Limit/3 // one task at a time, but results can stay in memory
+
+	// A run that was assigned before the last raise did not have that reservation, so its death does not show that the
+	// estimate is too low.
 	if d.Alone || (e.Bytes >= need && d.Run > e.raisedAfter) {
 		need = d.Limit
 	}

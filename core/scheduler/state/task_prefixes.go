@@ -12,40 +12,46 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file keeps statistics by task prefix. Placement uses them to predict durations and result sizes, and status
+// reports them.
+
 // prefix holds the statistics of all tasks with the same name. It corresponds to Dask's
 // TaskPrefix. It exists as long as it has tasks or is listed; see listedPrefixes.
 type prefix struct {
-	*prefixTotals      // its own if it is listed, and otherwise shared with all unlisted prefixes
-	name               string
-	counts             Counts
-	groups             int
-	batchLimit         int // see AddBatchTasks.Limit
-	lastUse            uint64
-	listed             bool
-	meanDuration       float64 // moving average of recent runs, in seconds
-	typicalDuration    float64 // like meanDuration, but rises slowly
-	samples            int     // runs since the last one that was too long to pipeline; 0 if none has finished
-	maxDuration        float64
-	configuredDuration float64 // configured duration in seconds; 0 if not set
-	longestRunning     float64 // longest run in progress, in seconds; tracked only until a run finishes
-	meanBytes          float64
+	*prefixTotals        // its own if it is listed, and otherwise shared with all unlisted prefixes
+	name          string // such as "read_csv"
+	counts        Counts // number of tasks in each state; updated by setState
+	groups        int    // number of task groups that have this prefix
+	batchLimit    int    // the --limit of the batch with this prefix; set by AddBatchTasks
+	lastUse       uint64 // value of listedPrefixes.uses when it last got a new group or task
+	listed        bool   // it is reported by name
+
+	// Finished runs and heartbeats update the estimates.
+	meanDuration       float64     // moving average of recent runs, in seconds
+	typicalDuration    float64     // like meanDuration, but rises slowly
+	samples            int         // runs since the last one that was too long to pipeline; 0 if none has finished
+	maxDuration        float64     // longest finished run, in seconds
+	configuredDuration float64     // configured duration in seconds; 0 if not set
+	longestRunning     float64     // longest run in progress, in seconds; tracked only until a run finishes
+	meanBytes          float64     // moving average of the result sizes
 	results            int64       // number of results measured for meanBytes
 	resultType         *resultType // type of the most recent result
-	assumed            assumedDurations
-	need               memoryNeed
-	inputs             []string // prefixes of the tasks' dependencies, collected since the prefix was last empty
+
+	assumed assumedDurations // assigned tasks whose duration is a guess
+	need    memoryNeed       // memory to reserve for each task, after out-of-memory deaths
+	inputs  []string         // prefixes of the tasks' dependencies, collected since the prefix was last empty
 }
 
 // prefixTotals holds the cumulative counters of a prefix.
 type prefixTotals struct {
 	work             progress.Tally // reset when new work starts
 	stateEntries     Counts         // number of transitions into each state
-	computeSeconds   float64
-	transferSeconds  float64 // time spent fetching dependencies
-	finished         int64   // includes the runs before a restart
-	runs, failedRuns int64
-	suspicious       int64 // worker deaths blamed on the tasks
-	cleared          int64 // those that turned out to have another cause
+	computeSeconds   float64        // time spent in finished runs
+	transferSeconds  float64        // time spent fetching dependencies
+	finished         int64          // includes the runs before a restart
+	runs, failedRuns int64          // reported to this scheduler; runs includes failedRuns
+	suspicious       int64          // worker deaths blamed on the tasks
+	cleared          int64          // those that turned out to have another cause
 }
 
 func (t *prefixTotals) add(o *prefixTotals) {
@@ -66,10 +72,10 @@ func (t *prefixTotals) add(o *prefixTotals) {
 // listedPrefixes holds the prefixes that are reported by name. The rest are reported
 // together as history.Others. Totals only ever move into others, so no counter decreases.
 type listedPrefixes struct {
-	all    []*prefix
-	others prefixTotals
-	merged bool // some prefix has been merged into others
-	uses   uint64
+	all    []*prefix    // at most history.MaxPrefixes-1
+	others prefixTotals // totals of all unlisted prefixes
+	merged bool         // some prefix has been merged into others
+	uses   uint64       // logical clock for prefix.lastUse
 }
 
 // matchesName reports whether p has the given name, or is reported under it.
@@ -114,6 +120,7 @@ func (ix *taskIndex) evictPrefixes() {
 	listed.merged = true
 }
 
+// forgetIfUnused removes a prefix that has no tasks and is not reported by name.
 func (ix *taskIndex) forgetIfUnused(p *prefix) {
 	if p.groups == 0 && !p.listed {
 		delete(ix.prefixes, p.name)
@@ -135,6 +142,8 @@ func (s *shared) getOrAddPrefix(name string) *prefix {
 	return p
 }
 
+// resultTypeOf returns the type in a report. It reuses the previous instance if it is equal, which saves an allocation
+// per task.
 func (p *prefix) resultTypeOf(r *wire.TaskFinished) *resultType {
 	if typ := p.resultType; typ != nil && typ.name == r.Typename && bytes.Equal(typ.class.Raw, r.Type.Raw) &&
 		len(typ.class.Frames) == 0 && len(r.Type.Frames) == 0 {
@@ -266,6 +275,8 @@ func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
 	p.work.Runs++
 	p.results++
 	p.need.Finished(len(m.workers.list))
+
+	// This is the exact mean of the first 16 results, and a moving average from then on.
 	p.meanBytes += (float64(max(r.Nbytes, 0)) - p.meanBytes) / float64(min(p.results, 16))
 	t.resultType = p.resultTypeOf(r)
 
@@ -305,6 +316,7 @@ func (p *prefix) assumeDuration(t *task) {
 	t.set(flagAssumedDuration)
 }
 
+// addDuration updates the estimates with the compute time of one run. Both arguments are in seconds.
 func (p *prefix) addDuration(duration, pipelineLimit float64) {
 	p.computeSeconds += duration
 	p.maxDuration = max(p.maxDuration, duration)

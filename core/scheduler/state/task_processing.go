@@ -18,6 +18,7 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	p.countAssigned(t, 1)
 	p.bind(w, t.restrictions.environment)
 
+	// Nothing is known about the duration yet, so the occupancy must be corrected once a run finishes.
 	if t.prefix.samples == 0 && t.prefix.longestRunning == 0 && t.restrictions.threads == 1 {
 		t.prefix.assumeDuration(t)
 	}
@@ -30,6 +31,7 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 		w.actors++
 	}
 
+	// If a thread was free, t starts now. Otherwise it joins the worker's backlog.
 	if w.usedSlots()-t.restrictions.threads < w.nthreads {
 		p.recordProgress(w)
 	} else {
@@ -57,6 +59,7 @@ func (m *Machine) removeProcessing(t *task) *worker {
 		m.stealing.finish(t)
 	}
 
+	// A task that seceded stopped counting toward the occupancy at that time.
 	if t.is(flagSeceded) {
 		t.clear(flagSeceded)
 		w.seceded--
@@ -85,6 +88,8 @@ func (m *Machine) removeProcessing(t *task) *worker {
 		// Discard floating-point error.
 		w.occupancy = 0
 		w.pipelinedSeconds = 0
+
+		// A drain or a switch may have been waiting for the last task.
 		m.operations.scheduleRetirementCheck(w)
 		m.placement.environments.changed = m.placement.environments.changed || w.python.switching != nil
 	}
@@ -108,6 +113,7 @@ func (p *placement) setExpected(t *task, e expectedTime) {
 	w.pipelinedSeconds += p.pipelineCost(t, e) - p.pipelineCost(t, t.expected)
 	t.expected = e
 
+	// The claim only grows, so that a task that overruns its estimate counts against its program.
 	if c := claimFor(float64(e.compute) / t.threadSeconds(1)); c > t.claim {
 		p.countAssigned(t, -1)
 		t.claim = c
@@ -141,6 +147,7 @@ func (t *task) threadSeconds(seconds float64) float64 {
 	return seconds * float64(t.restrictions.threads)
 }
 
+// useResources adds t's resources to those in use if sign is 1, and releases them if it is -1.
 func (w *worker) useResources(t *task, sign float64) {
 	if t.restrictions == nil || len(t.restrictions.resources) == 0 {
 		return
@@ -158,6 +165,8 @@ func (w *worker) useResources(t *task, sign float64) {
 	}
 }
 
+// reportingWorker returns the sender of a report, and records that it is alive. It returns nil if the worker was
+// removed before its report was handled.
 func (s *shared) reportingWorker(address string) *worker {
 	w := s.workers.byAddress[address]
 	if w != nil {
@@ -166,8 +175,9 @@ func (s *shared) reportingWorker(address string) *worker {
 	return w
 }
 
-// assignedTask returns the task that a worker's report refers to, or nil if the report is
-// for a stale run.
+// assignedTask returns the task that a worker's report refers to, or nil if the report is for a stale run. A task can
+// be released and assigned to the same worker again while the report of its first run is in transit, so only the run ID
+// tells the two apart. A run of 0 matches any.
 func (s *shared) assignedTask(w *worker, k wire.Key, run int64) *task {
 	t := s.tasks.Get(k)
 	if t == nil || t.processingOn != w || (run != 0 && t.runID != run) {
@@ -199,6 +209,7 @@ func (e TaskFinished) apply(m *Machine) {
 		return
 	}
 
+	// The run finished before the recovery could adopt it, so its result is adopted instead.
 	if run, ok := m.takeDeferredRun(w, e.Key); ok && run.RunID == e.RunID {
 		m.adoptReplica(w, wire.KeySize{Key: e.Key, Nbytes: e.Nbytes})
 		return
@@ -214,6 +225,8 @@ func (e TaskFinished) apply(m *Machine) {
 		if t != nil && !t.hasRunSpec() && w.registration.Generations {
 			return
 		}
+
+		// The task was released or moved while the report was in transit. Nothing else would free this result.
 		if t == nil || (t.processingOn != w && t.whoHas.find(w) == nil) {
 			m.freeKey(w, e.Key)
 		}
@@ -261,6 +274,7 @@ func (e LongRunning) apply(m *Machine) {
 		m.stealing.finish(t) // the task has already started
 	}
 
+	// The task keeps its worker and its resources, but no longer uses a slot.
 	m.placement.updateExpectedTime(t)
 	m.placement.removeOccupancy(t, w)
 	t.set(flagSeceded)
@@ -296,6 +310,8 @@ func (e Reschedule) apply(m *Machine) {
 	}
 
 	next := Released
+
+	// The task's process died but the worker survived. That counts against the task like a worker's death.
 	if e.Death != nil {
 		death := w.programDeath(e.Death)
 		if cause := m.blame(t, w, death, t.isAlone()); cause != nil {

@@ -2,6 +2,8 @@ package state
 
 import "github.com/gdask/gdask/sdk/wire"
 
+// This file tracks which client a task came from, also through tasks that submit other tasks.
+
 // Provenance returns the client that submitted a task, and the address of a worker that holds
 // its result, if any. Both are empty if the key is unknown or refers to pure data.
 func (m *Machine) Provenance(k wire.Key) (client, holder string) {

@@ -1,27 +1,31 @@
 package state
 
+// This file implements task.whoHas and task.whoWants. Each reference records the task's position in the worker's or
+// client's own list, so that both sides can remove it in constant time.
+
 // A node is a worker that holds a task's result or a client that wants it. Each node
 // keeps a list of its tasks.
 type node interface{ *worker | *client }
 
-// reference connects a task to a node. index is the task's position in the node's list.
+// reference points from a task to a node. index is the task's position in the node's list.
 type reference[T node] struct {
 	node  T
 	index int32
 }
 
-// referenceSet is the set of nodes linked to a task. The common case of a single node requires
-// no allocation.
+// referenceSet is the set of nodes that hold or want a task. The common case of a single node requires no allocation.
 type referenceSet[T node] struct {
-	first reference[T]
-	rest  *otherReferences[T]
+	first reference[T]        // its node is nil if the set is empty
+	rest  *otherReferences[T] // nil unless there are several
 }
 
+// otherReferences holds the references after the first.
 type otherReferences[T node] struct {
 	list     []reference[T]
 	position map[T]int32 // index in list; nil until that is longer than maxScannedReferences
 }
 
+// maxScannedReferences is the length up to which a linear search is used instead of a map.
 const maxScannedReferences = 16
 
 func (s *referenceSet[T]) len() int {
@@ -34,8 +38,10 @@ func (s *referenceSet[T]) len() int {
 	return 1 + len(s.rest.list)
 }
 
+// at returns the node at position i. Removals change the order.
 func (s *referenceSet[T]) at(i int) T { return s.ref(i).node }
 
+// ref returns the reference at position i. It is valid until the set changes.
 func (s *referenceSet[T]) ref(i int) *reference[T] {
 	if i == 0 {
 		return &s.first
@@ -43,7 +49,7 @@ func (s *referenceSet[T]) ref(i int) *reference[T] {
 	return &s.rest.list[i-1]
 }
 
-// find returns the link to x, or nil.
+// find returns the reference to x, or nil.
 func (s *referenceSet[T]) find(x T) *reference[T] {
 	if s.rest != nil && s.rest.position != nil && s.first.node != x {
 		if i, ok := s.rest.position[x]; ok {
@@ -60,6 +66,7 @@ func (s *referenceSet[T]) find(x T) *reference[T] {
 	return nil
 }
 
+// add adds x, which must not be in the set. pos is the task's position in x's list.
 func (s *referenceSet[T]) add(x T, pos int) {
 	ref := reference[T]{x, int32(pos)}
 	switch {
@@ -86,7 +93,7 @@ func (o *otherReferences[T]) add(ref reference[T]) {
 	}
 }
 
-// remove removes a link returned by find or ref.
+// remove removes a reference returned by find or ref, and moves the last one into its place.
 func (s *referenceSet[T]) remove(ref *reference[T]) {
 	if s.rest == nil {
 		s.first = reference[T]{}

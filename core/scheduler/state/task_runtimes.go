@@ -121,6 +121,7 @@ func (ix *workerIndex) findSupport(rs *restrictions) (s runtimeSupport) {
 		return runtimeSupport{problem: standbyProblem, expected: true}
 	}
 
+	// The task may be waiting for a pool that has no worker yet, so pools count as providers too.
 	pools := ix.ownPools()
 	counts := rs.selects
 	workers := ix.selected(rs)
@@ -160,13 +161,14 @@ func (ix *workerIndex) findSupport(rs *restrictions) (s runtimeSupport) {
 				Runtimes:   next.Runtimes,
 				Withdrawal: p.withdrawn[rs.runtime],
 			})
-		case p.Maximum > 0:
+		case p.Maximum > 0: // the pool can start a worker for it
 			return runtimeSupport{}
-		default:
+		default: // only a user can scale this pool up
 			s.expected = true
 		}
 	}
 
+	// With no workers or pools at all, the runtime is not what is missing.
 	if len(providers) == 0 {
 		return runtimeSupport{}
 	}
@@ -191,6 +193,7 @@ func (ix *workerIndex) ownPools() []*workerPool {
 	return nil
 }
 
+// title names the pool in a message.
 func (p *workerPool) title() string {
 	if p.Name == "" {
 		return "the cluster's pool"

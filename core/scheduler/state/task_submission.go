@@ -13,6 +13,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file turns a submitted graph into tasks: it defines them, adds their dependencies, and starts those that a
+// client wants.
+
 // UpdateGraph submits tasks. Keys lists the results that the client wants.
 type UpdateGraph struct {
 	Client         string
@@ -22,7 +25,7 @@ type UpdateGraph struct {
 	SubmittingTask wire.Key
 	FifoTimeout    time.Duration
 	StimulusID     string
-	Generation     int64 // see wire.ClientGeneration
+	Generation     int64 // the client's number for this point in its stream, to be acknowledged; 0 if none
 }
 
 func (e UpdateGraph) apply(m *Machine) {
@@ -55,6 +58,7 @@ func (e UpdateGraph) apply(m *Machine) {
 		Tasks:         e.Tasks,
 	}, created)
 
+	// Dependencies are added only now, because a graph may list a task before its inputs.
 	m.addAllDependencies(created, e.Tasks)
 	m.markCycles(created)
 	m.placement.alignUsage(s)
@@ -70,6 +74,8 @@ func (e UpdateGraph) apply(m *Machine) {
 	m.traceGraph(c, created, e.Keys)
 	unfinished := m.wantKeys(c, e.Keys, created)
 
+	// Recommendations are handled last in, first out, so the first task of the graph is recommended last. Tasks that no
+	// client wants start when a dependent needs them.
 	for _, t := range slices.Backward(created) {
 		switch {
 		case t.is(flagLostDependencies) || t.unreferenced():
@@ -95,8 +101,7 @@ func (m *Machine) submitter(e *UpdateGraph) (*task, *share) {
 	return nil, m.shareOf(e.Client)
 }
 
-// addAllDependencies links the new tasks to their dependencies. created must be in the
-// same order as defs.
+// addAllDependencies adds the dependencies of the new tasks. created must be in the same order as defs.
 func (m *Machine) addAllDependencies(created []*task, defs []wire.TaskDef) {
 	next := 0
 	for i := range defs {
@@ -146,6 +151,8 @@ func (m *Machine) createTasks(defs []wire.TaskDef, programs graphPrograms, prior
 		if t == nil {
 			t = m.newTask(d.Key)
 		}
+
+		// Keys identify results, so a key that is already defined or scattered is shared, not replaced.
 		if t.hasRunSpec() || t.state != Released {
 			m.warnIfRedefined(t, d, programs.of(d))
 			continue
@@ -216,8 +223,7 @@ func (c *client) pythonProgramUnder(parent *task) string {
 	return c.pythonProgram
 }
 
-// addDependencies links a new task to its dependencies. A task with an unknown dependency
-// can never run.
+// addDependencies adds the dependencies of a new task. A task with an unknown dependency can never run.
 func (m *Machine) addDependencies(t *task, dependencies []wire.Key) {
 	if len(dependencies) > 0 {
 		t.dependencies = make([]edge, 0, len(dependencies))

@@ -7,6 +7,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file is the task state machine, which follows Dask's. An event does not change other tasks directly. It
+// recommends states for them, and runTransitions applies the recommendations until none are left. Functions such as
+// releasedWaiting are named after the states that they move a task from and to.
+
 // State is the state of a task. The names match Dask's.
 type State uint8
 
@@ -53,6 +57,7 @@ type transition func(m *Machine, t *task)
 // other transition is made in two steps, via released.
 type transitionTable [stateCount][stateCount]transition
 
+// newTransitionTable returns the table. Transitions to memory are not in it, since they need a worker; see toMemory.
 func newTransitionTable() *transitionTable {
 	s := &transitionTable{}
 	s[Released][Waiting] = (*Machine).releasedWaiting
@@ -78,15 +83,16 @@ func newTransitionTable() *transitionTable {
 
 // transitionEngine holds the pending recommendations. It is empty between events.
 type transitionEngine struct {
-	table           *transitionTable
-	recommendations []*task // stack of tasks; the target state is in task.recommended
-	ready           []*task // tasks recommended for processing
-	placing         int     // size of the batch of ready tasks being placed
+	table           *transitionTable // never changes
+	recommendations []*task          // stack of tasks; the target state is in task.recommended
+	ready           []*task          // tasks recommended for processing
+	placing         int              // size of the batch of ready tasks being placed
 }
 
 // recommend recommends that t transition to s. A new recommendation replaces any earlier
 // one, unless the new one is releasedIfUnneeded.
 func (e *transitionEngine) recommend(t *task, s State) {
+	// Ready tasks are collected separately, so that they can be placed in priority order.
 	if s == Processing {
 		e.ready = append(e.ready, t)
 		return
@@ -117,11 +123,14 @@ func (m *Machine) runTransitions() {
 			}
 		}
 
+		// A shuffle that closed during a transition could not modify its tasks then.
 		if len(m.shuffles.closed) > 0 {
 			m.shuffles.unbindClosed()
 			continue
 		}
 
+		// Queued tasks get the slots that remain after the newly ready ones. A dispatch can fail a task, which
+		// recommends more transitions.
 		if len(m.transitions.ready) == 0 {
 			m.placement.dispatchQueued()
 			if len(m.transitions.recommendations)+len(m.transitions.ready) == 0 {
@@ -144,6 +153,8 @@ func (m *Machine) placeReady() {
 	for i, t := range r {
 		r[i] = nil
 
+		// A transition after the recommendation may have released the task or lost one of its inputs. A queued task is
+		// placed again only if it may have an unreadable input.
 		placeable := t.state == Waiting || t.state == NoWorker || (t.state == Queued && m.tasks.unreadable > 0)
 		if t.waitingOn != 0 || !placeable {
 			continue
@@ -171,6 +182,7 @@ func (t *task) reviseRecommendation(s State) State {
 	case t.is(flagLostDependencies) && t.state == Released:
 		return Forgotten // the only remaining option
 	case s == releasedIfUnneeded:
+		// A client or dependent may have come to need the task after the recommendation.
 		if t.needed() || !(t.state.active() || t.state == Memory) {
 			return noRecommendation
 		}
@@ -183,6 +195,7 @@ func (t *task) reviseRecommendation(s State) State {
 			return noRecommendation
 		}
 	case s == Forgotten:
+		// Likewise, a task that has been referenced again stays, unless it cannot be computed.
 		lost := !t.hasRunSpec() && t.whoHas.len() == 0
 		if !t.is(flagLostDependencies) && !lost && !t.unreferenced() {
 			return noRecommendation
@@ -273,6 +286,7 @@ func (m *Machine) setState(t *task, s State) {
 
 	m.countProgress(t, old)
 
+	// A task waits for its dependencies exactly while it is active, which is what keeps their results in memory.
 	if old.active() != s.active() {
 		delta := int32(1)
 		if old.active() {
@@ -321,6 +335,7 @@ func (m *Machine) releasedWaiting(t *task) {
 		t.rare.cause = nil // left over from an earlier failure
 	}
 
+	// Backward, so that the first dependency is handled first.
 	for _, v := range slices.Backward(t.dependencies) {
 		if d := v.task; d.state == Released {
 			m.transitions.recommend(d, Waiting)
@@ -352,13 +367,14 @@ func (m *Machine) toReleased(t *task) {
 	switch {
 	case t.is(flagLostDependencies):
 		m.transitions.recommend(t, Forgotten)
-	case t.cause() == nil && t.needed():
+	case t.cause() == nil && t.needed(): // a task with a cause is about to fail instead
 		m.transitions.recommend(t, Waiting)
 	case t.unreferenced():
 		m.transitions.recommend(t, Forgotten)
 	}
 }
 
+// queuedReleased releases a task in the queued or no-worker state.
 func (m *Machine) queuedReleased(t *task) {
 	m.placement.removeFromQueue(t)
 	m.toReleased(t)
@@ -412,6 +428,7 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 
 	m.releaseDependencies(t)
 
+	// A dependent could modify the value on the worker, and the client's copy would then differ from it.
 	if len(t.dependents) > 0 && t.hasSmallMutableResult() {
 		value = nil
 	}
@@ -436,6 +453,7 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 	}
 }
 
+// keyInMemoryMessage tells a client that t has finished, and where its result is.
 func (m *Machine) keyInMemoryMessage(t *task) *wire.KeyInMemory {
 	msg := &wire.KeyInMemory{Key: t.key, Workers: t.addresses(), Nbytes: m.sizeOf(t)}
 	if t.resultType != nil {
@@ -489,6 +507,7 @@ func (m *Machine) memoryReleased(t *task) {
 		m.output.sendToClient(t.whoWants.at(i), &wire.LostData{Key: t.key})
 	}
 
+	// Dependents that were ready or running have lost an input, so they must wait for it again.
 	for i := range t.dependents {
 		switch d := t.dependents[i].task; d.state {
 		case NoWorker, Queued, Processing:
@@ -527,6 +546,8 @@ func (m *Machine) toForgotten(t *task) {
 		}
 
 		d.removeDependency(int(e.index))
+
+		// A finished dependent keeps its outcome, but the journal must record that it cannot be computed again.
 		if d.state != Memory && d.state != Erred {
 			m.transitions.recommend(d, Forgotten)
 		} else {

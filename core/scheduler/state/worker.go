@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -10,128 +11,159 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file holds the scheduler's record of each worker, the index of all workers, and the lists of those that can take
+// another task.
+
 // workerIndex holds the registered workers.
 type workerIndex struct {
-	byAddress map[string]*worker
-	byName    map[string]*worker
-	list      []*worker // all workers, in registration order
-	threads   int       // total across all workers
-	totals    workerTotals
-	version   uint64 // incremented whenever the set of workers, a status or a resource changes
+	// AddWorker and RemoveWorker maintain the registered workers.
+	byAddress         map[string]*worker
+	byName            map[string]*worker // omits a worker that is being replaced, whose successor needs the name
+	list              []*worker          // in registration order
+	threads           int                // sum of their threads
+	lastJoin          clock.Time         // when the newest one registered
+	maxMemoryCapacity int64              // highest memoryCapacity of any worker that has ever registered
 
-	available     [3][]*worker // running workers that can accept tasks; see withIdleThread
-	nextAvailable int          // rotates the sample when there are too many workers to compare
+	// version is incremented whenever the set of workers, a status or a resource changes. A cached result records the
+	// version for which it was computed.
+	version        uint64
+	runningCount   int    // number of running workers, cached by countRunning
+	runningVersion uint64 // version of runningCount
 
-	sets       workerSets
-	changes    workerChanges
-	timeLeftAt time.Time // when worker.secondsLeft was last updated
+	// Placement finds workers through these. updateAvailability keeps them current.
+	available     [3][]*worker  // workers that can take a task, indexed by withIdleThread and its sibling constants
+	nextAvailable int           // advanced by each search that samples workers, so that the next sample differs
+	sets          workerSets    // workers by each property that restrictions can ask for
+	changes       workerChanges // workers whose load or status has changed recently
 
-	memberIndex
+	// Heartbeats and ticks update the measurements.
+	totals     workerTotals // thread and memory use of the whole cluster, for the history
+	bandwidth  float64      // mean bandwidth between workers, in bytes per second
+	timeLeftAt time.Time    // when a tick last updated worker.secondsLeft
+	lastSweep  clock.Time   // time of the last tick that visited all workers
 
-	runningCount   int // cached number of running workers, as of runningVersion
-	runningVersion uint64
+	// RemoveWorker records the workers that may come back.
+	lost      []*worker             // removed workers that may reconnect or get an exit report, newest last
+	lostAt    map[string]*worker    // the same, by address
+	lostNamed multimap.Map[*worker] // the same, by each name and by host
+	departed  map[string]*worker    // for each runtime, the last worker outside the pools that supported it and left
 
-	awaited      map[string]record.Worker // absent workers of the previous scheduler, by address
-	awaitedUntil clock.Time               // when the recovery gives up on those
+	// These let a new worker find its predecessors without visiting all workers.
+	replaced     multimap.Map[*worker] // workers that are being replaced, by nannyKey; added by beginReplacement
+	byFormerName multimap.Map[*worker] // workers by their predecessors' addresses; added when they register
 
-	lost          []*worker          // unexpectedly lost workers that may reconnect, newest last
-	departed      map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
-	failing       []*worker          // those with a long streak of failures, as of the last reviewRests
-	newRests      []Rest             // see TakeNewRests
-	standby       standbyState
-	pools         []*workerPool
-	groupProblems map[string]string // see SetGroupProblem
-	managed       bool              // see ManagedWorkers
-	returning     bool              // workers of the previous scheduler are expected to reconnect
-	lastJoin      clock.Time
-	bandwidth     float64 // mean bandwidth between workers, in bytes per second
+	// Recover sets these from the journal.
+	awaited      map[string]record.Worker // the previous scheduler's workers that have not reconnected, by address
+	awaitedNamed multimap.Map[string]     // addresses that are or were in awaited, by address, name and nanny
+	awaitedUntil clock.Time               // when the scheduler stops waiting for them
+	returning    bool                     // true until the recovery ends, so that tasks wait for them instead of failing
+
+	// These describe the workers that the cluster can start.
+	pools         []*workerPool     // replaced by each SetWorkerPools
+	groupProblems map[string]string // why a pool group cannot start, by group; set by SetGroupProblem
+	managed       bool              // the cluster starts workers without pools; set by ManagedWorkers
+	standby       standbyState      // whether Python tasks are left to dedicated Python workers
+
+	failing  []*worker // those with a long streak of failures, as of the last reviewRests
+	newRests []Rest    // first rests that have begun since the caller last called TakeNewRests
 }
 
-// worker is the scheduler's state for a registered worker.
+// worker is the scheduler's state for one registration of a worker. A process that registers again gets a new one.
 type worker struct {
+	// registration is the event that added the worker. Later events update its resources, runtimes, versions and binding.
 	registration AddWorker
+
+	// newWorker sets these, and they never change.
 	address      string
-	addressList  []string // address as a one-element slice, shared by messages
-	hostPort     string   // address without the protocol
-	lifecycle
-	nthreads     int
-	slots        int // number of queued tasks the worker accepts
-	sharedSlots  int // the same while several lanes are waiting for threads
-	registeredAt time.Time
-	lastSeen     clock.Time
+	addressList  []string  // address as a one-element slice, shared by messages
+	hostPort     string    // address without the protocol
+	nthreads     int       // number of threads; at least 1
+	slots        int       // tasks that it is assigned before others are queued: nthreads times worker-saturation
+	sharedSlots  int       // a lower limit that replaces slots while several lanes are waiting for threads
+	registeredAt time.Time // wall time of the registration
 
-	poolName        string // valid if inPool is set
-	group           string // see GroupOf
-	servesAllGroups bool   // see assignGroup
+	lifecycle              // its contact and duty
+	drain     drainState   // its part in drains and replacements
+	death     *workerDeath // how it exited; set by its exit report or its removal, whichever comes first
+	lastSeen  clock.Time   // when its last message arrived or, once it has been removed, when that happened
 
-	processing       []*task
-	hasWhat          []*task
-	nbytes           int64   // total size of the results in hasWhat
-	seceded          int     // number of tasks in processing that have seceded
-	extraSlots       int     // slots that the other tasks in processing occupy beyond one each
-	secondsLeft      float64 // until the worker stops, as of the last tick; +Inf if unknown
-	reservedFor      *task   // see placement_reservations.go
-	actors           int     // number of actors hosted or being created
-	occupancy        float64 // expected seconds of work of the tasks in processing
-	pipelinedSeconds float64 // amount of pipelined work; see pipelineCost
-	usedResources    map[string]float64
-	stalled          map[*task]bool // tasks waiting on an unresponsive Python process, which do not use a slot
-	silentPython     bool
-	startedPython    bool // its Python process is known to work
-	inPool           bool // it is or was a member of a pool
-	interruptedRun   bool // see BatchShutdown
+	// These are set when it registers and when the pools change.
+	inPool          bool   // it is or was a member of a pool
+	poolName        string // name of that pool, which may be empty
+	group           string // pool group whose batches it runs
+	servesAllGroups bool   // a user added it by hand to a cluster with pools, so it runs every batch
 
-	python workerPython
-	health health
+	// addProcessing and removeProcessing keep these in step with the assigned tasks.
+	processing       []*task            // assigned tasks, in no particular order
+	seceded          int                // number of those that have left the thread pool
+	extraSlots       int                // slots that the others occupy beyond one each
+	occupancy        float64            // their expected work, in thread-seconds
+	pipelinedSeconds float64            // sum of their pipelineCost, which limits how many more are sent ahead
+	usedResources    map[string]float64 // sum of their resources, by name
+	actors           int                // number of actors hosted or being created
+	tasksRemoved     uint64             // number of tasks that have left processing; a change shows progress
 
-	availability availability
-	index        indexEntry
-	backlog      backlog
-	neighbors    queueRange // claimed range of related queued tasks
-	runOrder     runOrder
-	inputs       heldInputs
-	holderMark   uint64 // see markHolders
+	// Placement maintains these as it assigns tasks.
+	availability availability // its position in the lists of workers that can take a task
+	index        indexEntry   // its position in the sets that searches use
+	backlog      backlog      // whether the tasks that wait for its threads are advancing
+	runOrder     runOrder     // the order in which it has been told to start them
+	neighbors    queueRange   // range of related queued tasks that it has claimed
+	reservedFor  *task        // queued task that needs several threads or memory, and that it is making room for
+	inputs       heldInputs   // its part of the inputs of the task that is being placed
+	steals       stealSums    // totals of the unanswered steal requests that involve it
 
-	steals          stealSums
-	replicaRequests replicaRequests
-	freeKeys        freeKeysMessage
-	drain           drainState
+	// Type replicas maintains the results that it holds or has been asked to fetch.
+	hasWhat            []*task           // results that it holds, in no particular order
+	nbytes             int64             // their total size
+	replicasAdded      uint64            // number of results ever added to hasWhat; a change shows progress
+	incoming           []*pendingReplica // replicas that it has been asked to fetch, in no particular order
+	incomingBytes      int64             // their total size
+	lastReplicaTimeout clock.Time        // when one of them last timed out
+	holderMark         uint64            // equals replicas.lastHolderMark if markHolders has just ruled it out as a recipient
 
-	metrics         wire.Metrics
-	lastHeartbeat   time.Time     // initially the registration time
-	executing       []KeyDuration // tasks that were running at the last heartbeat
-	unmanagedMemory recentMinimum // memory not accounted for by results, in bytes
-	growth          memoryGrowth
+	// These track messages that are about to be sent, or whose outcome is not known yet.
+	replicaRequests replicaRequests   // replicas to fetch and drop; sent at the end of the event
+	freeKeys        freeKeysMessage   // its last message, if more keys can be appended to that
+	claims          claimQueue        // scattered values that it has yet to confirm
+	failedInputs    failedInputs      // inputs that it reported as failed, and is fetching again
+	cancelledRuns   map[wire.Key]bool // keys whose cancelled run may be in progress; only for earlier releases
+	peers           dependentPeers    // workers that were given its address, and must hear of its removal
 
-	failedInputs failedInputs
+	// Each heartbeat updates these.
+	lastHeartbeat     time.Time     // initially the registration time
+	heartbeatInterval time.Duration // the interval that it was last told to use
+	metrics           wire.Metrics  // the latest report
+	executing         []KeyDuration // tasks that were running
+	silentPython      bool          // a task has held the GIL for at least minPythonSilence
+	unmanagedMemory   recentMinimum // memory not accounted for by results, in bytes
+	growth            memoryGrowth  // which task prefixes ran while that memory grew
+	counted           countedUse    // its part of workerIndex.totals
 
-	incomingBytes      int64      // total size of the pending replicas
-	lastReplicaTimeout clock.Time // when the worker last timed out fetching a replica
-	replicasAdded      uint64     // number of replicas added since registration
+	// Ticks update these.
+	secondsLeft             float64        // until the worker stops; +Inf if unknown
+	stalled                 map[*task]bool // tasks whose input is on a worker with silentPython; they use no slot
+	tasksRemovedAtLastCheck uint64         // value of tasksRemoved at the last watchdog check
 
-	tasksRemoved            uint64 // number of tasks that left processing since registration
-	tasksRemovedAtLastCheck uint64 // value of tasksRemoved at the last watchdog check
-
-	claims        claimQueue
-	cancelledRuns map[wire.Key]bool // keys whose cancelled run may be in progress; only for earlier releases
-
-	aloneRun         int64 // ID of the latest run that it started by itself
-	death            *workerDeath
-	lastProgramDeath programDeath
-	history          *history.Worker
-	counted          countedUse
-
-	memberState
+	// The worker's reports update these.
+	python           workerPython    // version, downloads and switches of its Python process
+	startedPython    bool            // that process is known to work; set at registration or by StartedRuntime
+	health           health          // outcomes of the batch tasks that it has run
+	aloneRun         int64           // ID of the latest run with no other task beside it; set by StartedAlone
+	interruptedRun   bool            // its shutdown has interrupted a batch's task; set by BatchShutdown
+	lastProgramDeath programDeath    // latest death of one of its program hosts, to recognize repeated reports
+	history          *history.Worker // its entry in the history, to which each run is added
 }
 
 // availability is a worker's position in workerIndex.available.
 type availability struct {
 	list  int8 // index into available; -1 if unavailable
-	index int
+	index int  // position in that list
 }
 
 // stealSums holds the totals of the in-flight steal requests that involve a worker.
@@ -143,8 +175,8 @@ type stealSums struct {
 // replicaRequests accumulates replica requests during an event. They are sent at the end of
 // the event.
 type replicaRequests struct {
-	acquire []*task
-	remove  []wire.Key
+	acquire []*task    // results to fetch
+	remove  []wire.Key // replicas to drop
 }
 
 // freeKeysMessage tracks the last message queued for a worker, if it was a FreeKeys
@@ -160,6 +192,7 @@ func (ix *workerIndex) runningAmong(addresses []string) []*worker {
 	return ix.matchingAmong(addresses, (*worker).acceptsTasks)
 }
 
+// matchingAmong is like runningAmong, with any condition.
 func (ix *workerIndex) matchingAmong(addresses []string, matches func(*worker) bool) (workers []*worker) {
 	var named map[string]bool
 	if addresses != nil {
@@ -195,6 +228,7 @@ func (ix *workerIndex) occupancy() (sum float64) {
 	return sum
 }
 
+// newWorker fills in the defaults of a registration and returns its worker, which is not in any index yet.
 func (s *shared) newWorker(e AddWorker) *worker {
 	if e.Name == "" {
 		e.Name = e.Address
@@ -209,6 +243,8 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	}
 
 	e.NThreads = max(e.NThreads, 1)
+
+	// A worker that cannot receive environments always serves its own.
 	if !e.Environments {
 		e.Binding = wire.OwnEnvironment
 	}
@@ -224,6 +260,8 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		lastHeartbeat: s.event.wall,
 		availability:  availability{list: -1},
 	}
+
+	// Only the registration itself needs these lists, which can be long.
 	w.registration.Held = nil
 	w.registration.HeldGenerations = nil
 	w.registration.Running = nil
@@ -238,6 +276,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		w.secondsLeft = e.TimeLeft.Seconds()
 	}
 
+	// An infinite worker-saturation means that no task is queued for lack of a slot.
 	w.slots = math.MaxInt
 	if slots := math.Ceil(s.config.WorkerSaturation * float64(e.NThreads)); slots < math.MaxInt32 {
 		w.slots = max(int(slots), 1)
@@ -250,6 +289,11 @@ func (s *shared) newWorker(e AddWorker) *worker {
 // usedSlots returns the number of slots that tasks occupy.
 func (w *worker) usedSlots() int {
 	return len(w.processing) + w.extraSlots - w.seceded - len(w.stalled)
+}
+
+// compareSlotsPerThread orders workers by their used slots per thread, least busy first.
+func compareSlotsPerThread(a, b *worker) int {
+	return cmp.Compare(a.usedSlots()*b.nthreads, b.usedSlots()*a.nthreads)
 }
 
 // Indexes into workerIndex.available.
@@ -271,16 +315,16 @@ func (p *placement) availabilityOf(w *worker) int8 {
 	case !w.acceptsTasks():
 	case n < min(w.slots, w.nthreads):
 		return withIdleThread
-	case w.backlog.overdue:
+	case w.backlog.overdue: // its threads are stuck, so another task would only wait
 	case n < w.slots:
 		return withFreeSlot
-	case p.hasPipelineRoom(w):
+	case p.hasPipelineRoom(w): // short tasks may exceed its slots
 		return withPipelineRoom
 	}
 	return -1
 }
 
-// updateAvailability moves w to the appropriate availability list.
+// updateAvailability moves w to the appropriate availability list. It must follow each change of w's tasks or status.
 func (p *placement) updateAvailability(w *worker) {
 	p.workers.totals.updateThreads(w)
 	p.workers.markChanged(w)
@@ -294,6 +338,7 @@ func (p *placement) updateAvailability(w *worker) {
 		return
 	}
 
+	// Leave the old list by moving its last worker into the gap.
 	if w.availability.list >= 0 {
 		list := p.workers.available[w.availability.list]
 		end := len(list) - 1

@@ -7,6 +7,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file handles workers that are out of contact but may return: the absent ones, and those of the previous
+// scheduler. worker_lifecycle.go defines the states.
+
 // AbsentWorker identifies a worker that may still return.
 type AbsentWorker struct{ Address, Name, Nanny string }
 
@@ -55,12 +58,14 @@ func (m *Machine) takeOver(old, w *worker, e *AddWorker) {
 			continue
 		}
 
-		// The report was lost with the stream. A shuffle's task may have run for an earlier attempt.
+		// The task finished while the stream was broken, so its report was lost. A shuffle's task is not accepted,
+		// since it may have run for an earlier run of the shuffle.
 		if t.processingOn == old && t.item() == nil && t.mayAdopt(label) && len(t.downstreamBarriers(nil)) == 0 {
 			m.setNbytes(t, h.Nbytes)
 			m.toMemory(t, old, nil)
 		}
 
+		// Adding the replica before the old registration is removed keeps the result from counting as lost.
 		if t.whoHas.find(old) != nil && !old.isClaiming(t.key) {
 			m.replicas.add(t, w)
 		}

@@ -8,23 +8,28 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file decides which tasks are blamed for a worker's death. Two events describe a death, and they arrive in either
+// order: RemoveWorker when the connection closes, and WorkerExit when the supervisor has seen the process exit. If the
+// removal comes first, tasks are blamed provisionally, and reviseBlame corrects that.
+
 // workerDeath describes how a worker exited. The tasks it was processing may have killed
 // it, so a task that is involved in too many deaths fails with Dask's KilledWorker error.
 type workerDeath struct {
-	failure.Death
-	pid         int
-	expected    bool           // stopped deliberately, or finished its work
-	explained   bool           // no report about its job is needed
-	givenUp     bool           // it was unresponsive, and may still be running
-	wasFull     bool           // the tasks that it had reported as started left no room for others
-	blamedTasks []blamedRun    // tasks whose blame a later report may change
-	running     []wire.Key     // tasks that had started, if the worker could tell; no others are blamed
-	alone       wire.Key       // the task that was running by itself, if any
-	seceded     []wire.Key     // tasks that were running outside the thread pool
-	event       *history.Event // nil if the exit was expected
-	prefixes    string         // prefixes of the tasks it was processing
+	failure.Death                // what users are told; completed by setReport
+	pid           int            // PID in the exit report
+	expected      bool           // stopped deliberately, or finished its work
+	explained     bool           // no report about its job is needed
+	givenUp       bool           // it was unresponsive, and may still be running
+	wasFull       bool           // the tasks that it had reported as started left no room for others
+	blamedTasks   []blamedRun    // tasks whose blame a later report may change
+	running       []wire.Key     // tasks that had started, if the worker could tell; no others are blamed
+	alone         wire.Key       // the task that was running by itself, if any
+	seceded       []wire.Key     // tasks that were running outside the thread pool
+	event         *history.Event // nil if the exit was expected
+	prefixes      string         // prefixes of the tasks it was processing
 }
 
+// blamedRun is a run that a death was counted against. It holds the key, since the task may be forgotten meanwhile.
 type blamedRun struct {
 	key wire.Key
 	run int64
@@ -33,14 +38,15 @@ type blamedRun struct {
 // mayBeCausedBy reports whether a task that the worker was processing may have killed it.
 func (d *workerDeath) mayBeCausedBy(k wire.Key) bool {
 	switch {
-	case len(d.running) > 0:
+	case len(d.running) > 0: // the worker said which tasks had started
 		return slices.Contains(d.running, k)
-	case d.OutOfMemory && d.alone != "":
+	case d.OutOfMemory && d.alone != "": // only these tasks were using its memory
 		return k == d.alone || slices.Contains(d.seceded, k)
 	}
 	return true
 }
 
+// newDeath returns a death about which nothing is known yet.
 func (w *worker) newDeath() *workerDeath {
 	return &workerDeath{Death: failure.Death{
 		WorkerDeath:    wire.WorkerDeath{Name: w.registration.Name, Address: w.address, Host: w.registration.Host},
@@ -95,7 +101,8 @@ func (w *worker) isExitReported() bool {
 // taskLostWorker unassigns t from a lost worker so that it can run elsewhere. The task
 // fails instead if too many workers have died while processing it.
 func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
-	// Batches judge their started tasks. Another may have killed the worker before its start was reported.
+	// A batch judges its own started tasks, and a task cannot have started if others filled the worker. Any other task
+	// may have killed the worker before its start was reported.
 	excused := t.item() != nil && (t.hasStarted() || t.rare.withdrawn || w.death.wasFull)
 	knowsStarts := expected && w.registration.ReportsStarts
 
@@ -110,7 +117,7 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 	}
 
 	switch {
-	case cause == nil:
+	case cause == nil: // it runs again
 		m.removeProcessing(t)
 		m.addAbandonedRun(t, w)
 	case w.runsAlone() && !cause.IsComplete(): // the report may excuse the task
@@ -146,6 +153,7 @@ func (m *Machine) applyDeathPolicy(t *task, w *worker, run int64, alone bool) *f
 	allowed := m.config.AllowedFailures
 	defer m.journal.amend(t)
 
+	// An excused death does not count toward allowed-failures.
 	outOfMemory := w.runsAlone() && rare.deaths[len(rare.deaths)-1].OutOfMemory
 	if outOfMemory && m.grantOOMRetry(t, w, run, alone) {
 		return nil
@@ -201,6 +209,7 @@ func (e WorkerExit) apply(m *Machine) {
 		connected = listOfOne(m.workers.byAddress[e.Address])
 	}
 
+	// If the connection closed first, the worker has been removed and its tasks blamed already.
 	for _, w := range slices.Backward(lost) {
 		// A second report about the same process is more complete than the first.
 		if e.matches(w) && (!w.death.Reported || w.death.pid == e.Pid) {
@@ -217,6 +226,7 @@ func (e WorkerExit) apply(m *Machine) {
 		}
 	}
 
+	// If the report comes first, keep it for RemoveWorker, which then blames the right tasks from the start.
 	for _, w := range connected {
 		if e.matches(w) {
 			if w.death != nil && len(w.death.running) > 0 {
@@ -250,6 +260,9 @@ func (e WorkerExit) matches(w *worker) bool {
 // removed. Tasks that have already failed remain erred.
 func (m *Machine) reviseBlame(w *worker) {
 	d := w.death
+
+	// A report changes the blame in two cases: the worker ran out of memory, which has its own policy, or it was
+	// stopped deliberately, which is no task's fault.
 	reevaluate := d.OutOfMemory && w.runsAlone()
 	if !reevaluate && (!d.expected || d.OutOfMemory) {
 		return
@@ -264,7 +277,8 @@ func (m *Machine) reviseBlame(w *worker) {
 			continue
 		}
 
-		// Clone the slice, because the history shares it.
+		// Take the death back, and then count it again if it still applies. The history shares the slice, so it is
+		// cloned.
 		rare := t.rare
 		rare.deaths = slices.DeleteFunc(slices.Clone(rare.deaths), func(other *failure.Death) bool {
 			return other == &d.Death
@@ -288,8 +302,8 @@ func (m *Machine) reviseBlame(w *worker) {
 	d.blamedTasks = nil
 }
 
-// A task that would fail because of a death is held in the no-worker state until the
-// exit report arrives, since that may show that the worker ran out of memory.
+// isHeld reports whether t is waiting for a worker's exit report. A task that would fail because of a death is held in
+// the no-worker state until then, since the report may show that the worker ran out of memory.
 
 func (t *task) isHeld() bool { return t.rare != nil && t.rare.heldFor != nil }
 

@@ -23,8 +23,8 @@ type drainState struct {
 	leak        string          // what the worker leaked, for the history; set with replacedForLeak
 	sharesName  bool            // since beginReplacement, its name may be indexed under another worker, or not at all
 
-	// A nanny starts the new process early if no other worker can take the results. These link the two, from the
-	// successor's registration until either has left or the replacement is cancelled.
+	// A nanny starts the new process early if no other worker can take the results. These point from each to the other,
+	// from the successor's registration until either has left or the replacement is cancelled.
 	successor, predecessor *worker
 }
 
@@ -106,13 +106,13 @@ func (e ResumeRetired) apply(m *Machine) {
 // retireOperation handles Retire.
 type retireOperation struct {
 	Retire
-	worker         *worker
-	refusal        string // why it must not start
-	copied         int
-	copiedBefore   int  // value of copied when the deadline was last extended
-	incomplete     bool // more replicas are needed than the operation could request
-	changed        bool // the results must be rechecked
-	workersVersion uint64
+	worker         *worker    // set by start, and replaced if the same process registers again
+	refusal        string     // why it must not start
+	copied         int        // number of replicas that have arrived
+	copiedBefore   int        // value of copied when the deadline was last extended
+	incomplete     bool       // more replicas are needed than the operation could request
+	changed        bool       // the results must be rechecked
+	workersVersion uint64     // workerIndex.version at the last check
 	replicasAdded  uint64     // worker.replicasAdded at the last check
 	stuckSince     clock.Time // when some results were first left without a possible recipient; zero otherwise
 }
@@ -146,6 +146,8 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 // begin puts the worker on draining duty.
 func (r *retireOperation) begin(q *operationQueue, op *operation) {
 	r.worker.drain.operations++
+
+	// A second drain would find the status that the first one set, and must not restore that.
 	if r.worker.drain.operations == 1 {
 		r.worker.drain.statusBefore = r.worker.status
 	}
@@ -171,7 +173,7 @@ func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *p
 			q.replicas.drop(p.task, r.worker) // makes room to unspill the remaining results for copying
 		}
 	} else {
-		r.changed = true
+		r.changed = true // another recipient must be found
 	}
 
 	if op.pendingReplicas == 0 || ((r.changed || r.incomplete) && op.replicaBudget() > 0) {
@@ -200,8 +202,11 @@ func (q *operationQueue) scheduleRetirementCheck(w *worker) {
 // unchanged reports whether a recheck can be skipped because replicas are pending and
 // neither the workers nor this worker's results have changed.
 func (r *retireOperation) unchanged(q *operationQueue, op *operation) bool {
-	same := op.pendingReplicas > 0 && !r.changed && !(r.incomplete && op.replicaBudget() > 0) &&
-		r.workersVersion == q.workers.version && r.replicasAdded == r.worker.replicasAdded
+	canRequestMore := r.incomplete && op.replicaBudget() > 0
+	sameWorkers := r.workersVersion == q.workers.version
+	sameResults := !r.changed && r.replicasAdded == r.worker.replicasAdded
+	same := op.pendingReplicas > 0 && !canRequestMore && sameWorkers && sameResults
+
 	r.workersVersion = q.workers.version
 	r.replicasAdded = r.worker.replicasAdded
 	r.changed = false
@@ -231,6 +236,7 @@ func (r *retireOperation) followRegistration(q *operationQueue, op *operation) b
 	return true
 }
 
+// finishWithoutWorker ends a drain whose worker was removed first, and names the results that were lost with it.
 func (r *retireOperation) finishWithoutWorker(q *operationQueue, op *operation) {
 	result := OperationResult{Status: OperationWorkerGone, Reason: "the worker left the cluster", Copied: r.copied}
 	if lost := r.worker.drain.lostKeys; len(lost) > 0 {
@@ -240,6 +246,7 @@ func (r *retireOperation) finishWithoutWorker(q *operationQueue, op *operation) 
 	r.finish(q, op, result)
 }
 
+// check advances the drain. It requests the missing replicas, and then succeeds, fails or keeps waiting.
 func (r *retireOperation) check(q *operationQueue, op *operation) {
 	if !r.followRegistration(q, op) {
 		r.finishWithoutWorker(q, op)
@@ -252,6 +259,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		return
 	}
 
+	// A successor that is still starting cannot take results yet, so they would wrongly count as stuck.
 	successor := r.worker.drain.successor
 	if r.unchanged(q, op) || (successor != nil && successor.duty == Starting) {
 		return
@@ -269,20 +277,28 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	} else if r.stuckSince.IsZero() {
 		r.stuckSince = q.event.now
 	}
+
+	// Charge the event's budget for the searches of all workers below.
 	if len(stuck) > 0 {
 		q.budget -= len(q.workers.list) / 10
 	}
 
 	paused := len(stuck) > 0 && slices.ContainsFunc(q.workers.list, (*worker).isShortOfMemory)
+	isComing := func(w *worker) bool { return w.contact == Absent || w.duty == Starting }
+
+	// A replacement does not wait for other workers, since its nanny can start a successor to take the results.
 	mayRunSoon := len(stuck) > 0 && r.worker.drain.replacement == noReplacement &&
-		(paused || slices.ContainsFunc(q.workers.list, func(w *worker) bool { return w.contact == Absent || w.duty == Starting }))
-	runsTasks := len(r.worker.processing) > 0 && !r.AbandonsWork && !(r.Replaced && r.worker.isShortOfMemory())
+		(paused || slices.ContainsFunc(q.workers.list, isComing))
+
+	// A worker that is replaced for a leak stays paused, so its waiting tasks would never finish.
+	staysPaused := r.Replaced && r.worker.isShortOfMemory()
+	runsTasks := len(r.worker.processing) > 0 && !r.AbandonsWork && !staysPaused
 	busy := copying > 0 || runsTasks
 
 	switch {
 	case len(stuck) > 0 && mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait:
 		// Wait for a paused or new worker that can take the results.
-	case len(stuck) > 0 && !(r.Leaves && busy):
+	case len(stuck) > 0 && !(r.Leaves && busy): // a worker that leaves anyway first saves what it can
 		reason := "no other running worker can take them"
 		if t := q.tasks.Get(stuck[0]); t.is(flagUnreadable) {
 			reason = "no other worker could read them: " + t.rare.readError
@@ -311,9 +327,10 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 			}
 		case q.replicas.incomingReplicas(t) > 0:
 			copying++
-		case room == 0:
+		case room == 0: // a later check requests it
 			copying++
 			r.incomplete = true
+		// Try the successor, then any running worker, and as a last resort a paused one.
 		case q.replicas.requestFrom(r.worker.drain.successor, t, op),
 			q.replicas.requestUpTo(q.replicas.allRecipients(), t, 1, op) > 0,
 			r.Leaves && q.replicas.requestPaused(t, op):
@@ -462,6 +479,8 @@ func keepsResults(status string, keys []wire.Key, reason string) OperationResult
 func (r *retireOperation) keepWorker(q *operationQueue, op *operation, result OperationResult) {
 	result.Copied = r.copied
 	r.finish(q, op, result)
+
+	// Another drain may still be running, and a replacement ends only with CancelReplacement.
 	if r.worker.drain.operations == 0 && !r.Replaced {
 		q.placement.setStatus(r.worker, r.worker.drain.statusBefore, r.StimulusID)
 	}

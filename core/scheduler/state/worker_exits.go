@@ -12,6 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
+// This file counts unexpected worker exits for status and metrics. Blame for tasks is in worker_deaths.go.
+
 const (
 	// maxExits is the number of unexpected worker exits retained individually.
 	maxExits = 100
@@ -26,9 +28,9 @@ type workerExits struct {
 	unconfirmed    []*worker             // lost workers that may still reconnect or get an exit report
 	byIdentity     multimap.Map[*worker] // the same workers, by address and identities
 	awaitingReport []*worker             // lost workers whose exit report decides whether a task fails
-	latest         []*ExitRecord
-	reasons        map[string]int64
-	crashed        map[string]*crashes // keyed by nanny and by name, which survive a restart
+	latest         []*ExitRecord         // the last maxExits confirmed exits, oldest first; added by countExit
+	reasons        map[string]int64      // number of confirmed exits, by kind
+	crashed        map[string]*crashes   // keyed by nanny and by name, which survive a restart
 }
 
 // crashes records the unexpected exits of a worker across restarts.
@@ -60,6 +62,7 @@ func (m *Machine) recordWorkerExit(w *worker, expected bool, reason string) {
 	if w.drain.replacement == replacedForSwitch && expected {
 		w.death.Disconnected = "it was replaced to serve another Python environment"
 	} else if w.drain.replacement == replacedForLeak && expected && !w.death.IsHostFailure() {
+		// The replacement of a leaking worker is orderly, but is counted so that operators learn of the leak.
 		w.death.Reported = true
 		w.death.Reason = failure.Replaced
 		w.death.Cause = w.drain.leak
@@ -87,6 +90,7 @@ func (m *Machine) recordWorkerExit(w *worker, expected bool, reason string) {
 	}
 }
 
+// resolve removes w from the unconfirmed exits.
 func (x *workerExits) resolve(w *worker) {
 	x.unconfirmed = multimap.Without(x.unconfirmed, w)
 	x.byIdentity.Remove(w, w.addressAndIdentities()...)
@@ -100,9 +104,10 @@ func (m *Machine) workerJoined(w *worker) {
 	exits := &m.records.exits
 	for _, old := range exits.byIdentity.Get(w.addressAndIdentities()...) {
 		switch {
-		case w.isSameProcess(old):
+		case w.isSameProcess(old): // only its connection had failed
 			exits.resolve(old)
 			m.recordReconnect(old)
+		// Another process has its name or nanny, so the old one has exited.
 		case slices.ContainsFunc(w.identities(), func(id string) bool { return slices.Contains(old.identities(), id) }):
 			exits.resolve(old)
 			m.countExit(old)
@@ -142,6 +147,7 @@ func (m *Machine) confirmExit(w *worker) bool {
 	return false
 }
 
+// countExit adds a confirmed exit to the totals, and to the crash count that w shares with its restarts.
 func (m *Machine) countExit(w *worker) {
 	exits := &m.records.exits
 	exit := &ExitRecord{m.clock.Wall(w.lastSeen), &w.death.Death}
@@ -185,6 +191,7 @@ func (x *workerExits) evictOldest() {
 	}
 }
 
+// crashesOf returns the exits of w and of the earlier workers with its name or nanny, or nil.
 func (x *workerExits) crashesOf(w *worker) *crashes {
 	for _, id := range w.identities() {
 		if c := x.crashed[id]; c != nil {

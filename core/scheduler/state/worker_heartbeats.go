@@ -7,6 +7,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file handles heartbeats, and decides which ticks are sweeps. A sweep is a tick that visits every worker.
+
 // HeartbeatInterval returns the seconds between a worker's heartbeats in a cluster of n workers. As in
 // Dask, the scheduler receives at most 200 per second.
 func HeartbeatInterval(n int) float64 {
@@ -24,8 +26,8 @@ func HeartbeatInterval(n int) float64 {
 // maxSweptPerTick is the size of the largest cluster whose workers are all visited on every tick.
 const maxSweptPerTick = 250
 
-// SurveyInterval returns the shortest time between two ticks that visit all n workers. Visiting them more
-// often would show little, since their heartbeats are many seconds apart.
+// SurveyInterval returns the shortest time between two sweeps of n workers. Visiting them more often would show little,
+// since their heartbeats are many seconds apart.
 func SurveyInterval(n int) time.Duration {
 	if n <= maxSweptPerTick {
 		return 0
@@ -33,7 +35,7 @@ func SurveyInterval(n int) time.Duration {
 	return 900 * time.Millisecond // every fourth tick, even if that is slightly early
 }
 
-// isSweepDue reports whether the current tick visits all workers.
+// isSweepDue reports whether the current tick visits all workers, and records the time if so.
 func (m *Machine) isSweepDue() bool {
 	ix := &m.workers
 	if m.event.now.Sub(ix.lastSweep).Abs() < SurveyInterval(len(ix.list)) {
@@ -79,6 +81,8 @@ func (e Heartbeat) apply(m *Machine) {
 
 	for _, d := range e.Executing {
 		t := m.tasks.Get(d.Key)
+
+		// The task may have been released or reassigned after the worker listed it.
 		if t == nil || t.processingOn != w {
 			continue
 		}

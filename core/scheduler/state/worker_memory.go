@@ -9,6 +9,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/clock"
 )
 
+// This file breaks down a worker's memory as Dask does, and finds the task prefixes that may be leaking.
+
 // MemoryUse is a worker's memory usage in bytes, broken down as in Dask. Process is the sum of
 // Managed, UnmanagedOld and UnmanagedRecent.
 type MemoryUse struct {
@@ -151,11 +153,11 @@ const (
 // memoryGrowth attributes the changes of a worker's unmanaged memory to the task prefixes that
 // ran at the time. The zero value is ready to use.
 type memoryGrowth struct {
-	recent   []string // prefixes that ran since the last sample, or the last ones that ran
-	idle     int      // samples since a task ran
-	sampled  bool
-	last     int64
-	byPrefix map[string]int64
+	recent   []string         // prefixes that ran since the last sample, or the last ones that ran
+	idle     int              // samples since a task ran
+	sampled  bool             // Sample has been called, so last is valid
+	last     int64            // unmanaged bytes at the previous sample
+	byPrefix map[string]int64 // net growth attributed to each prefix, in bytes
 }
 
 // Ran records that a task with the given prefix is running or has just finished.
@@ -178,6 +180,7 @@ func (g *memoryGrowth) Sample(unmanaged int64) {
 		g.sampled = true
 	}
 
+	// Growth long after the last task is no task's fault.
 	if g.idle > maxSampleLag && unmanaged > g.last {
 		g.recent = g.recent[:0]
 	}
@@ -211,6 +214,7 @@ func (g *memoryGrowth) Suspects() []string {
 	return nil
 }
 
+// ranked returns the prefixes by descending growth.
 func (g *memoryGrowth) ranked() []string {
 	return slices.SortedFunc(maps.Keys(g.byPrefix), func(a, b string) int {
 		return cmp.Or(cmp.Compare(g.byPrefix[b], g.byPrefix[a]), cmp.Compare(a, b))

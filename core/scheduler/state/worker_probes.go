@@ -47,6 +47,7 @@ func (m *Machine) handleProbe(w *worker, e *wire.StealResponse) bool {
 		return false
 	}
 
+	// The cancelled run is over, so any later report of the key belongs to a new run.
 	if !isCancelled {
 		delete(w.cancelledRuns, e.Key)
 		return true

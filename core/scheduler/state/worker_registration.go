@@ -6,11 +6,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/multimap"
 	"github.com/gdask/gdask/sdk/wire"
 )
+
+// This file adds workers to the cluster and removes them, together with the results and runs that they bring or take
+// away.
 
 const (
 	// rejoinTimeout is how long tasks wait for an unexpectedly lost worker to reconnect
@@ -20,24 +22,6 @@ const (
 	// maxLostWorkers is the maximum number of lost workers retained after rejoinTimeout.
 	maxLostWorkers = 64
 )
-
-// memberIndex finds the workers that a join or removal concerns, without visiting the others.
-type memberIndex struct {
-	lostAt            map[string]*worker    // workerIndex.lost, by address
-	lostNamed         multimap.Map[*worker] // the same, by each name and by host
-	replaced          multimap.Map[*worker] // workers that are being replaced, by nannyKey
-	byFormerName      multimap.Map[*worker] // by their former names
-	awaitedNamed      multimap.Map[string]  // addresses that are or were in workerIndex.awaited, by name and nanny
-	maxMemoryCapacity int64                 // of all workers that have ever joined
-	lastSweep         clock.Time            // see isSweepDue
-}
-
-// memberState holds what a worker's removal must undo, and what shows that it is alive.
-type memberState struct {
-	peers             dependentPeers
-	incoming          []*pendingReplica // in no particular order
-	heartbeatInterval time.Duration     // as it was last told
-}
 
 // AddWorker registers a worker. Failed registrations are reported in Output.RejectedWorkers.
 type AddWorker struct {
@@ -98,6 +82,7 @@ func (e AddWorker) apply(m *Machine) {
 	w := m.newWorker(e)
 	name := w.registration.Name
 	if other := m.workers.byName[name]; other != nil && other != old {
+		// If this worker is rejoining, its earlier registration is over even though the new one is rejected.
 		RemoveWorker{Address: e.Address, Reason: "registered again", StimulusID: e.StimulusID}.apply(m)
 		m.rejectWorker(e, fmt.Sprintf("name taken, %s: the worker at %s has it; choose another name",
 			name, other.address))
@@ -123,6 +108,7 @@ func (e AddWorker) apply(m *Machine) {
 	m.pythonWorkerJoined(w)
 	m.addJoinEvent(w)
 
+	// The address now belongs to w, so later exit reports must not be matched to the lost worker.
 	if lost := m.workers.lostAt[e.Address]; lost != nil {
 		m.workers.unindexLost(lost)
 		m.workers.lost = multimap.Without(m.workers.lost, lost)
@@ -131,6 +117,8 @@ func (e AddWorker) apply(m *Machine) {
 	m.placement.updateAvailability(w)
 	m.shuffles.workerReturned(w)
 
+	// A returning worker missed the messages sent while it was away, so each result and run is either adopted or freed.
+	// Results come first, because a run is adopted only if its inputs are in memory.
 	for i, h := range e.Held {
 		switch t := m.tasks.Get(h.Key); {
 		case t != nil && t.whoHas.find(w) != nil: // taken over
@@ -154,6 +142,8 @@ func (e AddWorker) apply(m *Machine) {
 	}
 
 	m.resumeStoppingRuns(w)
+
+	// This may end the recovery, so it must follow the adoption of everything that w holds.
 	m.workerReturned(w)
 	m.placement.workersChanged()
 }
@@ -169,7 +159,7 @@ func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	case t == nil || t.state == Erred || (t.state == Released && !t.needed() && !t.is(flagRecovering)) ||
 		!m.shuffles.continuesOn(w, t.downstreamBarriers(nil)):
 		m.freeKey(w, h.Key)
-	case t.is(flagRecovering) && m.recovery.shouldDefer(t, heldResult{w, h}):
+	case t.is(flagRecovering) && m.recovery.shouldDefer(t, heldResult{w, h}): // adopted when the recovery ends
 	case t.state == Memory:
 		m.replicas.add(t, w)
 	default:
@@ -189,7 +179,7 @@ type RemoveWorker struct {
 	GivenUp    bool // it was absent for too long, but may be alive
 	Exited     bool // it is known to have stopped its tasks
 
-	rejoins bool // see takeOver
+	rejoins bool // takeOver is replacing it with a new registration of the same process
 }
 
 func (e RemoveWorker) apply(m *Machine) {
@@ -246,10 +236,15 @@ func (e RemoveWorker) apply(m *Machine) {
 	m.placement.environments.switchingWorkerLeft(w)
 	m.recordWorkerExit(w, expected, e.Reason)
 	m.replicas.cancelAll(slices.Clone(w.incoming))
+
+	// Find the peers first: the steps below discard the shuffles and results that identify them.
 	notified := m.workersToNotify(w)
 	m.shuffles.restartAllOf(w, "left")
 
 	m.stopRunsOf(w, expected)
+
+	// Reassigned tasks are only recommended here. They are placed after the worker's results have been dropped below,
+	// so none is sent to fetch an input from it.
 	for len(w.processing) > 0 {
 		t := w.processing[len(w.processing)-1]
 		m.taskLostWorker(t, w, expected || (e.rejoins && t.item() == nil))
@@ -282,6 +277,7 @@ func (ix *workerIndex) rememberLost(w *worker) {
 	ix.lostAt[w.address] = w
 	ix.lostNamed.Add(w, append(w.names(), w.registration.Host)...)
 
+	// Forget the oldest only if there are too many and they have had time to return.
 	old := 0
 	for len(ix.lost)-old > maxLostWorkers && w.lastSeen.Sub(ix.lost[old].lastSeen) >= rejoinTimeout {
 		ix.unindexLost(ix.lost[old])

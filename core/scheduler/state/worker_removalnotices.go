@@ -27,9 +27,9 @@ const (
 
 // dependentPeers records which workers may be waiting for a worker.
 type dependentPeers struct {
-	fetches []fetch
-	pruneAt int // length of fetches at which the finished ones are dropped
-	shuffle *abortedShuffle
+	fetches []fetch         // added by recordFetches at the end of each event
+	pruneAt int             // length of fetches at which the finished ones are dropped
+	shuffle *abortedShuffle // the latest shuffle with this worker that a removal aborted; nil if none
 }
 
 // fetch records that a worker was given an address from which to fetch a result.
@@ -41,8 +41,8 @@ type fetch struct {
 // abortedShuffle holds the participants of a shuffle that a removal aborted.
 type abortedShuffle struct {
 	participants []*worker
-	at           clock.Time
-	departures   int
+	at           clock.Time // when the first participant was removed
+	departures   int        // removals that the participants have been told of since
 }
 
 // recordFetches notes the addresses that messages hand out. The current holders of a task's inputs would
@@ -73,6 +73,8 @@ func (m *Machine) recordFetches(messages []WorkerMessage) {
 	}
 }
 
+// recordFetch notes that a worker may fetch from source. Pruning when the list has doubled takes amortized constant
+// time.
 func (m *Machine) recordFetch(source *worker, f fetch) {
 	peers := &source.peers
 	if len(peers.fetches) >= peers.pruneAt {
@@ -82,6 +84,7 @@ func (m *Machine) recordFetch(source *worker, f fetch) {
 	peers.fetches = append(peers.fetches, f)
 }
 
+// isFetchOver reports whether the fetching worker has the result, has left, or cannot need it anymore.
 func (m *Machine) isFetchOver(f fetch) bool {
 	t := m.tasks.Get(f.key)
 	return t == nil || !f.by.isRegistered() || t.whoHas.find(f.by) != nil

@@ -6,6 +6,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 )
 
+// A nanny replaces its worker's process if that leaks memory or must serve another Python environment. The old worker
+// is drained as in worker_drain.go. This file pairs it with its successor, which takes over its name.
+
 // CancelReplacement returns a worker to service after a Retire with Replaced set.
 type CancelReplacement struct{ Address string }
 
@@ -40,6 +43,7 @@ func (q *operationQueue) beginReplacement(w *worker) {
 	q.placement.workersChanged()
 }
 
+// describeLeak says how much memory w has leaked, and which tasks probably did it.
 func (w *worker) describeLeak() string {
 	cause := digits.Bytes(w.memory().Unmanaged()) + " of its memory were not results"
 	if suspects := w.growth.Suspects(); suspects != nil {
@@ -51,7 +55,7 @@ func (w *worker) describeLeak() string {
 // nannyKey returns what w shares with its successor. It is never empty.
 func (w *worker) nannyKey() string { return "nanny " + w.registration.Nanny }
 
-// findPredecessor links a new worker to the one that it replaces, if that is still connected.
+// findPredecessor pairs a new worker with the one that it replaces, if that is still connected.
 func (m *Machine) findPredecessor(w *worker) {
 	for _, old := range m.workers.replaced[w.nannyKey()] {
 		if r := &old.drain; r.successor == nil {
@@ -63,8 +67,7 @@ func (m *Machine) findPredecessor(w *worker) {
 	}
 }
 
-// finishReplacement unlinks w from its successor or predecessor, and gives their name to the
-// one that stays.
+// finishReplacement separates w from its successor or predecessor, and gives their name to the one that stays.
 func (m *Machine) finishReplacement(w *worker) {
 	for _, other := range []*worker{w, w.drain.successor, w.drain.predecessor} {
 		if other == nil {

@@ -9,7 +9,7 @@ import (
 // workerTotals holds the sums over all workers that the history samples on every tick. They
 // are updated when a worker changes, so that a sample does not visit the workers.
 type workerTotals struct {
-	threads   threadUse
+	threads   threadUse      // sum of each worker's threadUse
 	memory    history.Memory // only the sizes
 	unlimited int            // workers without a memory limit
 
@@ -19,7 +19,7 @@ type workerTotals struct {
 
 // countedUse is a worker's current part of the workerTotals.
 type countedUse struct {
-	listed    bool
+	listed    bool // the worker is registered, so its changes count
 	threads   threadUse
 	memory    history.Memory
 	unlimited int
@@ -33,9 +33,12 @@ type threadUse struct {
 
 const reservedScale = 1 << 20
 
+// threadUse returns how w's assigned tasks divide into running and waiting ones.
 func (w *worker) threadUse() threadUse {
 	slots := w.usedSlots()
 	used := min(slots, w.nthreads)
+
+	// A worker that is paused or absent may not be starting its tasks, so only its last heartbeat counts.
 	if !w.acceptsTasks() {
 		used = min(used, len(w.executing))
 	}
@@ -115,6 +118,7 @@ func (t *workerTotals) setMemory(w *worker, use *history.Memory, unlimited int) 
 	t.offerFullest(w)
 }
 
+// offerFullest makes w the fullest worker if it is closer to its limit than the current one.
 func (t *workerTotals) offerFullest(w *worker) {
 	if w.counted.memory.MaxUtilization > t.maxUtilization() {
 		t.fullest = w
