@@ -87,10 +87,7 @@ func (e WithdrawRuntime) apply(m *Machine) {
 // restoreWithdrawals restores the reasons why a reconnecting worker lacks some runtimes,
 // since its new registration merely omits them.
 func (ix *workerIndex) restoreWithdrawals(w *worker) {
-	old := ix.byAddress[w.address] // away since a scheduler restart
-	if lost := ix.lostAt[w.address]; lost != nil {
-		old = lost
-	}
+	old := ix.lostAt[w.address]
 	if old != nil && old.registration.ServerID == w.registration.ServerID && len(old.registration.Withdrawn) > 0 {
 		w.registration.Withdrawn = maps.Clone(old.registration.Withdrawn)
 		maps.DeleteFunc(w.registration.Withdrawn, func(name, _ string) bool { return w.supportsRuntime(name) })
