@@ -43,19 +43,19 @@ type avoidance struct {
 func (a *avoidance) isRetry() bool { return a.failedAt.Worker != "" }
 
 // risk ranks w by how likely the tasks are to fail on it. 0 means that nothing speaks against it.
-func (l *restrictions) risk(w *worker) (risk int) {
-	if w.health.resting && l.isBatch() {
+func (rs *restrictions) risk(w *worker) (risk int) {
+	if w.health.resting && rs.isBatch() {
 		risk += 4
 	}
-	if !l.avoid.isRetry() {
+	if !rs.avoid.isRetry() {
 		return risk
 	}
 
 	at := w.location()
-	if at.Host == l.avoid.failedAt.Host {
+	if at.Host == rs.avoid.failedAt.Host {
 		risk += 2
 	}
-	if at == l.avoid.failedAt {
+	if at == rs.avoid.failedAt {
 		risk++
 	}
 	return risk
@@ -63,8 +63,8 @@ func (l *restrictions) risk(w *worker) (risk int) {
 
 // prefers reports whether w is allowed and not avoided. It is for choosing among workers. Whether a task
 // can run at all, as with inputs that only one worker can read, depends on allows alone.
-func (l *restrictions) prefers(w *worker) bool {
-	return l.allows(w) && ((!w.health.resting && !l.avoid.isRetry()) || l.risk(w) <= l.avoid.tolerated)
+func (rs *restrictions) prefers(w *worker) bool {
+	return rs.allows(w) && ((!w.health.resting && !rs.avoid.isRetry()) || rs.risk(w) <= rs.avoid.tolerated)
 }
 
 // mayAvoid reports whether l.avoid.tolerated matters.
