@@ -13,12 +13,15 @@ var corruptions = map[string]struct {
 	corrupt func(m *Machine, t func(key string) *task)
 	want    string
 }{
-	"a wrong state count":                    {func(m *Machine, _ func(string) *task) { m.tasks.counts[Memory]++ }, "incorrect task count for state memory"},
-	"a wrong count of tasks with waiters":    {func(m *Machine, _ func(string) *task) { m.tasks.needed++ }, "tasks with waiters"},
-	"a task under another key":               {func(_ *Machine, t func(string) *task) { t("mem").key = "z" }, "a different key"},
-	"a wrong number of waiters":              {func(_ *Machine, t func(string) *task) { t("run").waiters-- }, "incorrect waiter count"},
-	"a wrong assignment":                     {func(_ *Machine, t func(string) *task) { t("run").processingOn = nil }, "inconsistent with the worker assignment"},
-	"a lost holder":                          {func(_ *Machine, t func(string) *task) { t("mem").whoHas = referenceSet[*worker]{} }, "inconsistent with the replicas"},
+	"a wrong state count":                 {func(m *Machine, _ func(string) *task) { m.tasks.counts[Memory]++ }, "incorrect task count for state memory"},
+	"a wrong count of tasks with waiters": {func(m *Machine, _ func(string) *task) { m.tasks.needed++ }, "tasks with waiters"},
+	"a task under another key":            {func(_ *Machine, t func(string) *task) { t("mem").key = "z" }, "a different key"},
+	"a wrong number of waiters":           {func(_ *Machine, t func(string) *task) { t("run").waiters-- }, "incorrect waiter count"},
+	"a wrong assignment":                  {func(_ *Machine, t func(string) *task) { t("run").processingOn = nil }, "inconsistent with the worker assignment"},
+	"a lost holder": {
+		func(_ *Machine, t func(string) *task) { t("mem").whoHas = referenceSet[*worker]{} },
+		"inconsistent with the replicas",
+	},
 	"waiting for too many":                   {func(_ *Machine, t func(string) *task) { t("wait").waitingOn++ }, "incorrect count of missing dependencies"},
 	"an erred task without cause":            {func(_ *Machine, t func(string) *task) { t("err").rare.cause = nil }, "without a cause"},
 	"a recommendation that was not followed": {func(_ *Machine, t func(string) *task) { t("mem").recommended = Released }, "recommendation"},
