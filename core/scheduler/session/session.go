@@ -12,6 +12,14 @@
 //  2. Any number of calls report what happened.
 //  3. [Session.FinishTurn] lets the machines react to each other, and sends the messages.
 //  4. [Session.Commit] returns the records, which the journal must append as one group.
+//
+// Files are grouped by prefix:
+//
+//   - session: the Session type, its driver, outgoing messages and the periodic tick.
+//   - worker: registration, liveness, runtimes and nannies.
+//   - client: registration, liveness, reconnection, and locks and other coordination primitives.
+//   - batch: the exchange between the batch machine, the task state machine and the batch store.
+//   - journal: what is recorded, and how a restarted scheduler recovers it.
 package session
 
 import (
@@ -135,4 +143,33 @@ func (s *Session) Totals() Totals { return s.totals }
 
 func (s *Session) log(level hclog.Level, text string, fields ...any) {
 	s.driver.Notify(LogLine{Level: level, Text: text, Fields: fields})
+}
+
+// ExpectDisconnects records that all peers are being told of a shutdown, so that none counts as lost.
+func (s *Session) ExpectDisconnects() {
+	for _, w := range s.workers {
+		w.ExpectedExit = true
+	}
+	for _, c := range s.clients {
+		c.closeSent = true
+	}
+}
+
+// CancelBatches cancels the batches of a scheduler that is shutting down permanently.
+func (s *Session) CancelBatches() {
+	s.batches.refused = true
+	if s.batches.machine != nil {
+		s.batches.machine.CancelAll(s.wall, "the cluster was shut down")
+		s.saveBatches()
+	}
+}
+
+// Suspend replaces FinishTurn in the last turn before a restart. The following Commit leaves
+// the journal complete.
+func (s *Session) Suspend() {
+	s.batches.refused = true
+	s.journal.historyDue = s.now
+
+	s.runBatches()
+	s.Flush()
 }

@@ -2,7 +2,7 @@
 
 Page faults dominate the cost of fresh memory, and a huge page costs a small fraction of the ordinary
 pages that it replaces. So NumPy and Arrow share malloc's heap, which the worker backs with huge pages
-(see engine/pythonmalloc.go). Settings that the user has made in the environment take precedence.
+(see engine/python_memory.go). Settings that the user has made in the environment take precedence.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-// The test binary doubles as the program host used in programs_test.go.
+// The test binary doubles as the program host used in program_hosts_test.go.
 func TestMain(m *testing.M) {
 	if os.Getenv(programhost.SocketEnv) != "" {
 		if len(os.Args) > 1 && os.Args[1] == pythonArgument {

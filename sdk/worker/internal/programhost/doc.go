@@ -61,7 +61,7 @@
 // (parent/programhost.go) determines how the process exited. Connection.Run returns that
 // error to sentGroup.fail (calls/sentgroup.go). A task that was sent alone is blamed for
 // the crash. Tasks that were sent as a group are retried one per message to identify the
-// culprit. Any hosted results are lost, and Worker.reportLostValues (engine/programs.go)
+// culprit. Any hosted results are lost, and Worker.reportLostValues (engine/program_hosts.go)
 // reports them. The next task restarts the program after the delay set by backoff.exited
 // (parent/backoff.go).
 package programhost

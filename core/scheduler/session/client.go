@@ -1,0 +1,243 @@
+package session
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
+	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Client is a registered client. Clients that can reconnect are kept for a grace period
+// after losing their connection.
+type Client struct {
+	ID           string
+	Program      string // description of the client's process, if provided
+	GDask        bool
+	Versions     wire.Opaque
+	SmallResults bool // Python client that accepts results inlined in Python workers' reports
+	CutOff       bool // its last connection was reset or timed out, which does not show that its process exited
+
+	// Python is the version and environment of its Python tasks. It is zero for a Go client.
+	Python        wire.PythonProgram
+	pythonProgram string // Python as a string
+
+	kind       clientKind // set at registration
+	taskWorker string     // if the client was created inside a task, the worker running that task
+	weight     float64
+	warned     map[string]bool // subjects of the warnings it has received
+
+	link           Link       // nil while disconnected
+	host           string     // of the latest connection; see Origin
+	disconnectedAt clock.Time // valid while link is nil
+	restored       bool       // restored from the previous scheduler and not yet reconnected
+	closeSent      bool       // notified of shutdown, so it will not reconnect
+	removed        bool
+	liveness
+
+	dialed           string     // address of the last scheduler that it reached
+	orphanOf         *Worker    // its task's worker, once that has been removed
+	revokedAt        clock.Time // an orphan's last message that can have renewed its lease
+	newestConnection int        // see AdmitRequest
+
+	resumes  bool  // it numbers its messages, and asked to be kept across disconnects
+	received int64 // numbered messages handled, across all connections
+}
+
+// clientKind says on whose behalf a client connects.
+type clientKind uint8
+
+const (
+	programClient clientKind = iota // a user's program
+	taskClient                      // a task, or a worker's Python process
+	commandClient                   // a command such as `gdask status`
+)
+
+// kindOf classifies a client, once. Dask's clients and the released commands show their kind only in their ID.
+func kindOf(id, taskWorker string) clientKind {
+	switch {
+	case taskWorker != "", strings.HasPrefix(id, "Client-worker-"):
+		return taskClient
+	case strings.HasPrefix(id, "Client-"+status.CommandClient+"-"):
+		return commandClient
+	}
+	return programClient
+}
+
+// Link returns the client's current connection, or nil if it is disconnected.
+func (c *Client) Link() Link { return c.link }
+
+// Reconnects reports whether the client reconnects after a connection failure and expects
+// its tasks to have kept running. Dask clients abandon their futures instead.
+func (c *Client) Reconnects() bool { return c.GDask || c.resumes }
+
+// IsProgram reports whether the client belongs to neither a command nor a task. It may be
+// called from any goroutine.
+func (c *Client) IsProgram() bool { return c.kind == programClient }
+
+// logLevel returns the log level for a client's connect and disconnect messages. Commands
+// such as `gdask status` log at debug level, because monitoring tools run them
+// constantly.
+func (c *Client) logLevel() hclog.Level {
+	if c.kind == commandClient {
+		return hclog.Debug
+	}
+	return hclog.Info
+}
+
+// Client returns the client with an ID, or nil if there is none.
+func (s *Session) Client(id string) *Client { return s.clients[id] }
+
+// NumClients returns the number of clients, including those that may still reconnect.
+func (s *Session) NumClients() int { return len(s.clients) }
+
+// Clients iterates over the clients in no particular order.
+func (s *Session) Clients() iter.Seq[*Client] { return maps.Values(s.clients) }
+
+// selectClients returns the matching clients, sorted so that changes to them are reproducible.
+func (s *Session) selectClients(matches func(*Client) bool) []*Client {
+	var selected []*Client
+	for _, c := range s.clients {
+		if matches(c) {
+			selected = append(selected, c)
+		}
+	}
+
+	slices.SortFunc(selected, func(a, b *Client) int { return strings.Compare(a.ID, b.ID) })
+	return selected
+}
+
+// AddClient registers a new client, or attaches a new connection to a known one.
+func (s *Session) AddClient(m *wire.RegisterClient, from Origin, link Link) *Client {
+	if old := s.clients[m.Client]; old != nil {
+		if (old.GDask && from.GDask) || old.resumes {
+			s.reconnectClient(old, from, link)
+			s.describeClient(old, m) // a restarted scheduler knows only the ID
+			return old
+		}
+		s.removeClient(old, "registered again")
+	}
+
+	c := &Client{ID: m.Client, GDask: from.GDask, Versions: m.Versions, taskWorker: m.Worker, link: link, host: from.Host}
+	c.kind = kindOf(c.ID, c.taskWorker)
+	c.SetLastSeen(s.wall)
+	c.received = s.expiredCounts[c.ID]
+	delete(s.expiredCounts, c.ID)
+
+	s.clients[c.ID] = c
+	s.taskClients.Add(c, c.taskWorker)
+	s.totals.ClientsAdded++
+	s.describeClient(c, m)
+
+	s.driver.Notify(ClientAdded{c})
+	s.log(c.logLevel(), "client connected", "client", c.ID)
+	return c
+}
+
+// maxProcessText is the length, in bytes, to which a client's process description is
+// truncated.
+const maxProcessText = 200
+
+func (s *Session) describeClient(client *Client, m *wire.RegisterClient) {
+	client.Program = textutil.ShortenName(m.Process, maxProcessText)
+	client.dialed = s.coordination.address
+	client.weight = m.Weight
+	client.Python = wire.PythonProgram{Version: state.PythonVersion(m.Versions), Environment: m.Environment}
+	client.pythonProgram = client.Python.String()
+
+	s.Apply(client.addEvent())
+	s.recordClient(client)
+}
+
+func (c *Client) addEvent() state.AddClient {
+	return state.AddClient{ID: c.ID, Program: c.Program, Weight: c.weight, Python: c.Python, InTask: c.kind == taskClient}
+}
+
+// ClientDisconnected removes a client that closed its connection. If the connection
+// failed instead, the client is kept until the grace period expires.
+func (s *Session) ClientDisconnected(c *Client, link Link, closed bool) {
+	if c.link != link { // it has reconnected or was removed
+		return
+	}
+	c.link = nil
+
+	if closed || c.closeSent || s.isFinishedOrphan(c) {
+		s.removeClient(c, "closed")
+		return
+	}
+	if !c.Reconnects() || (s.config.ClientGrace < 0 && !s.holdsLocks(c)) {
+		s.addClientEvent(c, status.ClientLost, lostConnection+s.released(c))
+		s.rememberCount(c)
+		s.removeClient(c, "closed")
+		return
+	}
+
+	c.disconnectedAt = s.now
+	s.addClientEvent(c, status.ClientLost, lostConnection)
+
+	level := hclog.Warn
+	if s.exitsWithWorker(c) {
+		level = hclog.Debug
+	}
+	s.log(level, "client connection lost", "client", c.ID, "kept for", s.clientGrace(c))
+}
+
+// lostConnection names both causes, since the scheduler cannot tell them apart.
+const lostConnection = "lost its connection, or exited without closing it"
+
+// addClientEvent adds to the history what happened to a client's connection. It skips commands,
+// and the clients of tasks, which disconnect whenever their worker exits.
+func (s *Session) addClientEvent(client *Client, t status.EventType, what string) {
+	if client.IsProgram() {
+		s.Apply(state.RecordEvent{Type: t, Text: "client " + cmp.Or(client.Program, client.ID) + " " + what})
+	}
+}
+
+// released describes the futures that removing the client will release, or returns "" if it has none.
+func (s *Session) released(client *Client) string {
+	if n := len(s.machine.Wants(client.ID)); n > 0 {
+		return "; released " + units.Count(n, "future")
+	}
+	return ""
+}
+
+// exitsWithWorker reports whether the client was created inside a task whose worker is
+// exiting or has exited, in which case losing its connection is expected.
+func (s *Session) exitsWithWorker(client *Client) bool {
+	w := s.workers[client.taskWorker]
+	return client.taskWorker != "" && (w == nil || w.isExitExpected())
+}
+
+func (s *Session) removeClient(c *Client, reason string) {
+	if c.link != nil {
+		c.link.Close()
+		c.link = nil
+	}
+	c.removed = true
+	delete(s.clients, c.ID)
+	s.taskClients.Remove(c, c.taskWorker)
+	s.totals.ClientsRemoved++
+
+	s.Record(record.Clients.Delete(c.ID))
+	s.Apply(state.RemoveClient{ID: c.ID})
+
+	gone := coord.ClientGone{Client: c.ID, Host: c.host}
+	if s.coordination.absentHosts[c.host] != coord.Present && (c.GDask || !c.resumes) {
+		gone.Host = "" // the host's closed connections may belong to the absent peer
+	}
+	s.Coordinate(gone)
+
+	s.driver.Notify(ClientRemoved{c})
+	s.log(c.logLevel(), "client removed", "client", c.ID, "reason", reason)
+}

@@ -1,0 +1,101 @@
+package session
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// restoredGrace is the minimum time a client has to reconnect after a scheduler restart,
+// regardless of the configured grace period.
+const restoredGrace = 30 * time.Second
+
+// relocatedGrace replaces restoredGrace if the scheduler has a new address. The old host may have vanished
+// without closing its connections, which takes a Python client over 30 seconds to notice.
+const relocatedGrace = 90 * time.Second
+
+// clientGrace returns how long a disconnected client is kept.
+func (s *Session) clientGrace(c *Client) time.Duration {
+	grace := s.config.ClientGrace
+	if c.restored {
+		grace = max(grace, restoredGrace)
+	}
+	if c.restored && c.taskWorker == "" && c.dialed != s.coordination.address {
+		grace = max(grace, relocatedGrace)
+	}
+	if w := s.workers[c.taskWorker]; w != nil && w.Absent() {
+		grace = max(grace, s.config.WorkerGrace)
+	}
+	if s.holdsLocks(c) {
+		grace = max(grace, s.holderGrace(c))
+	}
+	return grace
+}
+
+// ClientHeartbeat returns the heartbeat interval in seconds for n clients.
+func ClientHeartbeat(n int) float64 { return 10 * WorkerHeartbeat(n) }
+
+// clientTTL returns how long a gdask client's connection may be silent. Zero means no limit.
+func (s *Session) clientTTL() time.Duration {
+	switch {
+	case s.config.ClientTTL < 0:
+		return 0
+	case s.config.ClientTTL > 0:
+		return s.config.ClientTTL
+	}
+	return time.Duration(6 * ClientHeartbeat(len(s.clients)) * float64(time.Second))
+}
+
+// expireClients disconnects gdask clients whose heartbeats have timed out, and removes clients
+// whose grace period has passed.
+func (s *Session) expireClients() {
+	for _, c := range s.selectClients(s.isFinishedOrphan) {
+		s.removeClient(c, "worker removed")
+	}
+
+	ttl := s.clientTTL()
+	isOverdue := func(c *Client) bool {
+		if c.link == nil {
+			return s.now.Sub(c.disconnectedAt) > s.clientGrace(c)
+		}
+		return c.GDask && ttl > 0 && s.Silence(c) > ttl && !s.isPausedWithWorker(c, ttl)
+	}
+
+	for _, c := range s.selectClients(isOverdue) {
+		if c.link == nil {
+			s.expireClient(c)
+			continue
+		}
+
+		s.log(hclog.Warn, "closing connection to unresponsive client",
+			"client", c.ID, "silent for", s.Silence(c))
+		c.link.Close() // the driver reports the disconnect
+	}
+}
+
+// isPausedWithWorker reports whether a silent client belongs to a task whose worker is silent too, but not absent.
+// The task will continue with the worker, and still needs its futures. Locks do not wait that long.
+func (s *Session) isPausedWithWorker(c *Client, ttl time.Duration) bool {
+	w := s.workers[c.taskWorker]
+	return w != nil && !w.Absent() && s.Silence(w) > ttl/2 && !s.holdsLocks(c)
+}
+
+// expireClient removes a client whose grace period has passed.
+func (s *Session) expireClient(client *Client) {
+	if client.restored && client.kind != commandClient {
+		s.ReportLoss(fmt.Sprintf("client %s did not reconnect within %v after the scheduler restarted, "+
+			"so its %s and any locks were released",
+			cmp.Or(client.Program, client.ID), s.clientGrace(client),
+			units.Count(len(s.machine.Wants(client.ID)), "future")))
+	} else if released := s.released(client); released != "" {
+		s.addClientEvent(client, status.ClientLost,
+			fmt.Sprintf("did not reconnect within %v%s", s.clientGrace(client), released))
+	}
+	s.rememberCount(client)
+	s.removeClient(client, "did not reconnect in time")
+}

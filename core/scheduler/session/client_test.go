@@ -1,0 +1,85 @@
+package session
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func TestClientGrace_ExcludesSuspension(t *testing.T) {
+	h := newHarness(t, Config{ClientGrace: time.Minute})
+	c, link := h.connect("c")
+	h.ClientDisconnected(c, link, false)
+
+	h.tickAfter(time.Hour)
+	if h.Client("c") == nil {
+		t.Error("the suspension counted against the client")
+	}
+
+	h.run(2 * time.Minute)
+	if h.Client("c") != nil {
+		t.Error("the client outlasts its grace period")
+	}
+}
+
+func TestConfirmMessages_OnlyAfterSyncOnSameLink(t *testing.T) {
+	h := newHarness(t, Config{Journaled: true})
+	h.Recover(wire.Epoch{Cluster: "a", Number: 1}, Saved{State: new(record.State)})
+
+	c, old := h.connect("c")
+	h.ConfirmMessages(c, old, nil)
+	_, current := h.connect("c")
+	h.ClientDisconnected(c, old, false)
+	h.ConfirmMessages(c, current, nil)
+
+	_, afterSync := h.Commit()
+	if len(current.sent) > 0 {
+		t.Fatalf("sent %v before the sync", current.sent)
+	}
+
+	for _, fn := range afterSync {
+		fn()
+	}
+	if len(old.sent) != 0 || len(current.sent) != 1 {
+		t.Errorf("sent %d replies on the old link and %d on the current one, want 0 and 1", len(old.sent), len(current.sent))
+	}
+}
+
+func TestClientTTL_WaitsForPausedWorker(t *testing.T) {
+	for name, isPaused := range map[string]bool{"paused": true, "running": false} {
+		t.Run(name, func(t *testing.T) {
+			h := newHarness(t, Config{ClientTTL: 30 * time.Second})
+			w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
+			link := new(fakeLink)
+			h.AddClient(&wire.RegisterClient{Client: "c", Worker: w.Address}, Origin{GDask: true}, link)
+
+			for range 40 {
+				if !isPaused {
+					w.SetLastSeen(h.Now())
+				}
+				h.run(time.Second)
+			}
+
+			if isKept := link.closes == 0; isKept != isPaused {
+				t.Errorf("the silent client keeps its connection: %v, want %v", isKept, isPaused)
+			}
+		})
+	}
+}
+
+func TestClientGrace_LongerAtNewAddress(t *testing.T) {
+	for address, want := range map[string]time.Duration{"": restoredGrace, "tcp://elsewhere:1": relocatedGrace} {
+		h := newHarness(t, Config{ClientGrace: time.Second})
+		link := new(fakeLink)
+		c := h.AddClient(&wire.RegisterClient{Client: "c"}, Origin{GDask: true}, link)
+		h.ClientDisconnected(c, link, false)
+		c.restored = true
+		h.coordination.address = address
+
+		if got := h.keptFor(c); got != want+time.Second {
+			t.Errorf("at %q: kept for %v, want %v", address, got, want)
+		}
+	}
+}

@@ -1,0 +1,312 @@
+package session
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// liveness records when a peer's last message arrived. It is the only state that other goroutines
+// may use: a message shows that its sender is alive even while it waits for its turn.
+type liveness struct{ unixNanos atomic.Int64 }
+
+// LastSeen returns the arrival time of the last message.
+func (l *liveness) LastSeen() time.Time { return time.Unix(0, l.unixNanos.Load()) }
+
+// SetLastSeen records that the peer is alive. It may be called from any goroutine.
+func (l *liveness) SetLastSeen(t time.Time) { l.unixNanos.Store(t.UnixNano()) }
+
+// Silence returns how long the scheduler has run since the last message of a worker or client arrived.
+func (s *Session) Silence(peer interface{ LastSeen() time.Time }) time.Duration {
+	return max(s.clock.Since(peer.LastSeen()), 0)
+}
+
+// maxExpiredPerTick limits the workers that one tick removes for one reason, which keeps its turn short.
+const maxExpiredPerTick = 200
+
+// workerSurvey holds the result of the last tick that visited all workers.
+type workerSurvey struct {
+	at                clock.Time
+	unfinished        bool
+	unresponsiveHosts []string
+}
+
+// absence describes a worker whose stream has broken or whose host is silent. The worker stays
+// registered until it returns, its death is confirmed, or Config.WorkerGrace has passed.
+type absence struct {
+	lastSign     time.Time // of life, from its host
+	reason       string
+	disconnected bool // only a new connection ends the absence
+	exited       bool // its process is known to be gone; set just before its removal
+}
+
+// Absent reports whether the scheduler has lost contact with the worker and is waiting for it.
+func (w *Worker) Absent() bool { return w.contact == state.Absent }
+
+// Disconnected reports whether the worker is absent and has no connection.
+func (w *Worker) Disconnected() bool { return w.Absent() && w.absence.disconnected }
+
+// AbsentWorkers returns the workers that may still return, including the previous scheduler's.
+func (s *Session) AbsentWorkers() []state.AbsentWorker { return s.machine.Absences() }
+
+// IsAbsent reports whether AbsentWorkers lists an address.
+func (s *Session) IsAbsent(address string) bool {
+	return s.absent[address] != nil || s.machine.Awaits(address)
+}
+
+// HostSilent reports that a worker's host has not answered since lastSign. It may be repeated.
+func (s *Session) HostSilent(w *Worker, lastSign time.Time) {
+	if !w.Removed() && s.config.WorkerGrace > 0 {
+		s.beginAbsence(w, lastSign, "its host stopped answering")
+	}
+}
+
+// HostAnswers undoes HostSilent.
+func (s *Session) HostAnswers(w *Worker) {
+	if !w.Disconnected() {
+		s.ResumeWorker(w)
+	}
+}
+
+// DisconnectWorker reports that a worker's stream has broken. The worker is removed unless it may return.
+func (s *Session) DisconnectWorker(w *Worker, lastSign time.Time, reason string) {
+	if !s.mayReconnect(w) {
+		s.RemoveWorker(w, reason)
+		return
+	}
+
+	s.beginAbsence(w, lastSign, reason)
+	w.absence.disconnected = true
+}
+
+func (s *Session) mayReconnect(w *Worker) bool {
+	recognizable := w.GDask && w.Registration.ServerID != ""
+	exits := w.Duty() == state.Leaving || s.machine.HasExited(w.Address)
+	return s.config.WorkerGrace > 0 && recognizable && !exits
+}
+
+func (s *Session) beginAbsence(w *Worker, lastSign time.Time, reason string) {
+	if w.Absent() {
+		return
+	}
+
+	w.contact = state.Absent
+	w.absence = absence{lastSign: lastSign, reason: reason}
+	s.absent[w.Address] = w
+	s.absentNamed.Add(w, w.Address, w.Name, w.Nanny)
+	s.Apply(state.SetAbsent{Address: w.Address, Absent: true})
+
+	s.log(hclog.Info, "worker absent", "address", w.Address, "name", w.Name, "reason", reason,
+		"kept for", s.config.WorkerGrace)
+	s.driver.Notify(WorkerAbsent{w})
+}
+
+// endAbsence gives a worker its next contact, whether or not it was absent.
+func (s *Session) endAbsence(w *Worker, next state.Contact) {
+	w.contact = next
+	delete(s.absent, w.Address)
+	s.absentNamed.Remove(w, w.Address, w.Name, w.Nanny)
+}
+
+// ResumeWorker reports that a worker's stream continues, and that no message was lost in either direction.
+func (s *Session) ResumeWorker(w *Worker) {
+	if !w.Absent() {
+		return
+	}
+
+	s.endAbsence(w, state.Connected)
+	w.Returns++
+	s.Apply(state.SetAbsent{Address: w.Address})
+
+	s.log(hclog.Info, "worker returned", "address", w.Address, "name", w.Name)
+	s.driver.Notify(WorkerReturned{w})
+}
+
+// ConfirmExit removes an absent worker whose process is known to have exited.
+func (s *Session) ConfirmExit(w *Worker) {
+	if w.Absent() {
+		w.absence.exited = true
+		s.RemoveWorker(w, w.absence.reason)
+	}
+}
+
+// expireAbsences removes the absent workers that have exited or whose grace period has passed.
+func (s *Session) expireAbsences() {
+	grace := s.config.WorkerGrace
+	hasExited := func(w *Worker) bool { return s.machine.HasExited(w.Address) || (w.Disconnected() && w.ExpectedExit) }
+
+	var expired []*Worker
+	for _, w := range s.absent {
+		// The worker's lease on its tasks runs in wall time, and this host's kernel may have renewed it until a pause ended.
+		silent := min(s.clock.Since(w.absence.lastSign), s.Silence(w), s.clock.SincePause())
+		if hasExited(w) || silent >= grace {
+			expired = append(expired, w)
+		}
+	}
+
+	slices.SortFunc(expired, compareWorkers)
+	for _, w := range expired[:min(len(expired), maxExpiredPerTick)] {
+		if hasExited(w) {
+			s.RemoveWorker(w, w.absence.reason)
+			continue
+		}
+
+		w.GivenUp = true
+		s.RemoveWorker(w, fmt.Sprintf("%s, and it did not return within scheduler.worker-grace (%v)",
+			w.absence.reason, grace))
+	}
+}
+
+// removeReplaced removes the absent workers whose address, name or nanny a new process has taken.
+func (s *Session) removeReplaced(by *Worker) {
+	var replaced []*Worker
+	for _, w := range s.absentNamed.Get(by.Address, by.Name, by.Nanny) {
+		// A name proves nothing, but a container that is restarted at another address needs it back.
+		nameIsFree := w.Name == by.Name && (w.Disconnected() || s.machine.HasExited(w.Address))
+		if (w.sharesAddressOrNanny(by) || nameIsFree) && !w.isSameProcess(by) {
+			replaced = append(replaced, w)
+		}
+	}
+
+	slices.SortFunc(replaced, compareWorkers)
+	for _, w := range replaced {
+		w.absence.exited = w.sharesAddressOrNanny(by)
+		s.RemoveWorker(w, w.absence.reason)
+	}
+}
+
+func (w *Worker) sharesAddressOrNanny(other *Worker) bool {
+	return w.Address == other.Address || (w.Nanny != "" && w.Nanny == other.Nanny)
+}
+
+func (w *Worker) isSameProcess(other *Worker) bool {
+	return w.Address == other.Address && w.Registration.ServerID == other.Registration.ServerID
+}
+
+// lastContact returns whether a worker that is being removed has exited or is lost.
+func (s *Session) lastContact(w *Worker) state.Contact {
+	// A connection that merely broke would have begun an absence, unless there is no grace period.
+	hasClosed := w.contact == state.Connected && w.expiry == "" && s.config.WorkerGrace > 0
+	if hasClosed || w.absence.exited || s.machine.HasExited(w.Address) {
+		return state.Exited
+	}
+	return state.Lost
+}
+
+// maxShortHeartbeat is the longest heartbeat interval in clusters of up to 200 workers.
+const maxShortHeartbeat = 2 * time.Second
+
+// workerTTL returns how long a worker may be unresponsive. Zero means no limit.
+func (s *Session) workerTTL(gdask bool) time.Duration {
+	if gdask && s.config.GDaskWorkerTTL != 0 {
+		return max(0, s.config.GDaskWorkerTTL)
+	}
+	if s.config.State.WorkerTTL <= 0 {
+		return 0
+	}
+
+	tenHeartbeats := 10 * seconds(WorkerHeartbeat(len(s.workers)))
+	return max(s.config.State.WorkerTTL, tenHeartbeats)
+}
+
+// ttlOf is like workerTTL, but lets a worker in a large cluster miss two of the heartbeats that it was asked for,
+// even if the cluster has shrunk since.
+func (s *Session) ttlOf(w *Worker) time.Duration {
+	ttl := s.workerTTL(w.GDask)
+	if ttl > 0 && w.heartbeat > maxShortHeartbeat {
+		return max(ttl, 3*w.heartbeat)
+	}
+	return ttl
+}
+
+func (s *Session) surveyWorkers() {
+	if !s.survey.unfinished && s.now.Sub(s.survey.at).Abs() < state.SurveyInterval(len(s.workers)) {
+		return
+	}
+
+	s.survey.at = s.now
+	s.survey.unfinished = s.expireWorkers()
+	s.survey.unresponsiveHosts = s.unresponsiveHosts()
+}
+
+// expireWorkers removes the workers that have sent no message of any type within their TTL. It reports
+// whether it has left some for the next tick.
+func (s *Session) expireWorkers() (more bool) {
+	var expired []*Worker
+	for _, w := range s.ordered {
+		ttl := s.ttlOf(w)
+		silent := s.Silence(w)
+		if ttl > 0 && silent > ttl && len(expired) < maxExpiredPerTick {
+			w.expiry = fmt.Sprintf("no messages were received for %v, exceeding worker-ttl (%v)",
+				silent.Round(time.Second), ttl)
+			expired = append(expired, w)
+		}
+	}
+
+	for _, w := range expired {
+		s.RemoveWorker(w, w.expiry)
+		s.driver.Notify(WorkerExpired{w})
+	}
+	return len(expired) == maxExpiredPerTick
+}
+
+// Heartbeat records a worker's metrics and running tasks.
+func (s *Session) Heartbeat(w *Worker, metrics wire.Metrics, running []state.KeyDuration) {
+	// During a long turn, the connection's reader may have seen a later message.
+	if s.wall.After(w.LastSeen()) {
+		w.SetLastSeen(s.wall)
+	}
+
+	w.setMetrics(metrics)
+	w.heartbeat = seconds(WorkerHeartbeat(len(s.workers)))
+	s.Apply(state.Heartbeat{Address: w.Address, Metrics: metrics, Executing: running})
+}
+
+// WorkerHeartbeat returns the worker heartbeat interval in seconds. It grows with the
+// number of workers, n.
+func WorkerHeartbeat(n int) float64 { return state.HeartbeatInterval(n) }
+
+// UnresponsiveThreshold returns how long a worker in a cluster of n may be silent before it is
+// shown as unresponsive. It is four heartbeats, but at least 3 seconds because heartbeats
+// are delayed on a busy machine.
+func UnresponsiveThreshold(n int) time.Duration {
+	return max(time.Duration(4*WorkerHeartbeat(n)*float64(time.Second)), 3*time.Second)
+}
+
+func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
+
+// unresponsiveHosts returns the hosts on which a Dask worker or client has missed several
+// heartbeats, or a worker's Python process is unresponsive.
+func (s *Session) unresponsiveHosts() []string {
+	var hosts []string
+
+	late := seconds(4 * WorkerHeartbeat(len(s.workers)))
+	for _, w := range s.ordered {
+		missedHeartbeats := !w.GDask && s.Silence(w) > late
+		if missedHeartbeats || w.silentPython {
+			hosts = append(hosts, w.host)
+		}
+	}
+
+	// Unresponsive Dask clients are never removed, so count them only for as long as a
+	// worker would last.
+	late = seconds(3 * ClientHeartbeat(len(s.clients)))
+	ttl := s.workerTTL(false)
+	for _, c := range s.clients {
+		silent := s.Silence(c)
+		if !c.GDask && c.link != nil && silent > late && (ttl == 0 || silent < ttl) {
+			hosts = append(hosts, c.host)
+		}
+	}
+
+	hosts = slices.DeleteFunc(hosts, func(host string) bool { return host == "" })
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}

@@ -1,0 +1,251 @@
+package engine
+
+import (
+	"context"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/internal/actors"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
+	"github.com/gdask/gdask/sdk/worker/internal/values"
+	"github.com/gdask/gdask/sdk/worker/state"
+)
+
+// taskState holds the state of the worker's tasks. It may be accessed only from functions
+// called by the inbox, which serializes them.
+type taskState struct {
+	machine  *state.Machine
+	runs     []*exec.Run                   // pending submission; empty between batches
+	gathers  map[string]context.CancelFunc // cancels in-flight fetches, by peer
+	prefetch exec.PrefetchTuner
+	held     heldReports
+	imports  *wire.LogEvent // the latest report of the Python process; see reportImports
+
+	registering bool       // a registration is in progress
+	unsent      []wire.Msg // messages since that registration's snapshot
+
+	// State for plugins that observe task transitions.
+	sendTransitions bool   // at least one such plugin is installed
+	transitionsSent uint64 // number of transitions delivered so far
+	transitionsLost bool   // the last batch was dropped because the queue was full
+}
+
+func newTaskState(c state.Config) taskState {
+	return taskState{machine: state.New(c), gathers: make(map[string]context.CancelFunc)}
+}
+
+// beforeBatch is called before each batch of events.
+func (w *Worker) beforeBatch(s *taskState) { s.machine.SetNow(time.Now().UnixNano()) }
+
+// handle processes a single event from a batch.
+func (w *Worker) handle(s *taskState, event any) {
+	switch e := event.(type) {
+	case []wire.Msg: // batch from the scheduler stream
+		for _, msg := range e {
+			w.handleMessage(s, msg)
+		}
+	case []state.Event: // events from several runs
+		for _, inner := range e {
+			w.handle(s, inner)
+		}
+	case func():
+		e()
+	case *state.Revoked:
+		s.prefetch.AddReturned()
+		w.apply(s, e)
+	case *state.Done:
+		s.prefetch.Add(e.Stop - e.Start)
+		if e.Failure != nil && w.failedByOutage(e) {
+			e.Failure = nil
+			e.Reschedule = true
+		}
+
+		w.apply(s, e)
+		if a, ok := e.Data.(*actors.Actor); ok {
+			t := s.machine.Task(a.Key())
+			w.actors.Add(a, t != nil && t.Data == a)
+		}
+	default:
+		w.apply(s, e)
+	}
+}
+
+func (w *Worker) apply(s *taskState, event state.Event) {
+	if err := s.machine.Handle(event); err != nil {
+		w.logs.Error("ignoring event", "error", err)
+	}
+}
+
+func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
+	switch msg := msg.(type) {
+	case *wire.FreeKeys:
+		w.revoke(s, msg.Keys...)
+	case *wire.StealRequest:
+		w.revoke(s, msg.Key)
+	case *wire.RemoveWorker:
+		if cancel := s.gathers[msg.Worker]; cancel != nil {
+			cancel()
+		}
+		w.pool.Forget(msg.Worker)
+		w.python.notify(msg)
+	case *wire.ComputeTask:
+		w.python.route(msg)
+	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas, *wire.OutcomesSaved, *wire.ClaimValues:
+	default:
+		w.handleControlMessage(msg)
+		return
+	}
+
+	w.apply(s, msg)
+}
+
+// revoke withdraws runs that have not started yet, so that the state machine can drop
+// their tasks like any other waiting task.
+func (w *Worker) revoke(s *taskState, keys ...wire.Key) {
+	for _, k := range keys {
+		t := s.machine.Task(k)
+		if t == nil || t.State != state.Executing {
+			continue
+		}
+
+		if r, ok := t.Run.(*exec.Run); ok && r.Revoke() {
+			t.Run = nil
+			w.apply(s, &state.Revoked{Key: k})
+		}
+	}
+}
+
+// afterBatch schedules runnable tasks after a batch of events and carries out the state
+// machine's instructions.
+func (w *Worker) afterBatch(s *taskState) {
+	if tasks, changed := s.prefetch.Update(w.settings.NThreads); changed {
+		w.apply(s, state.SetPrefetch{Tasks: tasks})
+	}
+
+	s.machine.Schedule()
+	out := s.machine.Drain()
+	if s.sendTransitions {
+		w.queueTransitions(s)
+	}
+
+	w.updateRuns(s, out)
+	out.Send = w.reportAlone(out.Send, out.Execute)
+
+	if stream := w.outgoingStream(); stream == nil {
+		s.held.drop() // the next registration lists their outcomes
+		if s.registering {
+			s.unsent = append(s.unsent, out.Send...)
+		}
+	} else if len(out.Send)+len(s.held.messages) > 0 {
+		if !w.isGDaskScheduler() {
+			adaptForDask(out.Send)
+		}
+		w.send(s, stream, out.Send)
+	}
+
+	for _, peer := range out.Abandon {
+		if cancel := s.gathers[peer]; cancel != nil {
+			cancel()
+		}
+	}
+
+	for _, g := range out.Gather {
+		w.startGather(s, g)
+	}
+
+	for _, t := range out.Timers {
+		w.startTimer(t)
+	}
+
+	if len(out.Spill) > 0 || len(out.DropFiles) > 0 {
+		w.spiller.Add(out.Spill, out.DropFiles)
+	}
+
+	for _, v := range out.EndedActors {
+		if a, ok := v.(*actors.Actor); ok {
+			w.actors.Remove(a)
+		}
+	}
+
+	// Hosted values are released late, because the steps above may retain them.
+	for _, v := range out.FreedValues {
+		if hosted, ok := v.(values.Hosted); ok {
+			hosted.Release()
+		}
+	}
+
+	// This follows the releases, so that a collection finds their memory.
+	w.applyMemoryOrders(&out.Memory)
+
+	if stats := s.machine.Stats(); *w.stats.Load() != stats {
+		changed := stats // copy so that the allocation happens only on a change
+		w.stats.Store(&changed)
+		w.idleSleep.wakeAll()
+	}
+}
+
+// updateRuns cancels runs, grants slots to rejoining runs, and submits new ones.
+func (w *Worker) updateRuns(s *taskState, out *state.Output) {
+	for _, k := range out.Cancel {
+		if r := runOf(s, k); r != nil {
+			r.Cancel(context.Canceled)
+		}
+	}
+
+	for _, k := range out.Rejoined {
+		if r := runOf(s, k); r != nil {
+			r.GrantSlot()
+		}
+	}
+
+	if len(out.Execute) == 0 {
+		return
+	}
+
+	for _, t := range out.Execute {
+		r := w.executor.NewRun(t)
+		t.Run = r
+		s.runs = append(s.runs, r)
+	}
+
+	w.executor.Submit(s.runs)
+	clear(s.runs)
+	s.runs = s.runs[:0]
+}
+
+func runOf(s *taskState, key wire.Key) *exec.Run {
+	t := s.machine.Task(key)
+	if t == nil {
+		return nil
+	}
+	r, _ := t.Run.(*exec.Run)
+	return r
+}
+
+// startTimer posts the timer's event after its delay.
+func (w *Worker) startTimer(t state.Timer) {
+	w.wg.Go(func() {
+		if wait.Sleep(w.ctx, t.After) == nil {
+			w.post(t.Event)
+		}
+	})
+}
+
+// reportAlone appends a message for each started task that the scheduler asked to run
+// alone. If the worker then runs out of memory, it may not be able to say what it was
+// running, and the scheduler must not blame a task that was still waiting for its turn.
+func (w *Worker) reportAlone(send []wire.Msg, started []*state.Task) []wire.Msg {
+	limit := w.settings.MemoryLimit
+	for _, t := range started {
+		if limit <= 0 || t.Msg.Memory < limit {
+			continue
+		}
+
+		m, err := wire.NewRequest("gdask-started-alone", "run_id", t.Msg.RunID)
+		if err == nil { // a number can always be encoded
+			send = append(send, m)
+		}
+	}
+	return send
+}
