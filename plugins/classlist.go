@@ -34,9 +34,9 @@ func (c *WorkerClasses) resolveList(names string) (list classList, err error) {
 	return list, nil
 }
 
-// asOne returns the only class, or an entry that stands for the whole list. Like an external
+// combinedEntry returns the only class, or an entry that stands for the whole list. Like an external
 // plugin, such an entry is known by its description.
-func (l classList) asOne() catalog.Entry {
+func (l classList) combinedEntry() catalog.Entry {
 	if len(l) == 1 {
 		return l[0]
 	}

@@ -21,7 +21,7 @@ func (c *WorkerClasses) RuntimesWithoutClientCode(
 		return nil, err
 	}
 
-	plugin := list.asOne()
+	plugin := list.combinedEntry()
 	hasPythonPreloads := plugin.Builtin && o.Preload.Check(c.settings.Functions) != nil
 	if len(o.Runtimes) > 0 || hasPythonPreloads || c.isForPython(ctx, plugin) {
 		return o.Runtimes, nil

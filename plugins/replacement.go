@@ -49,7 +49,7 @@ func (c nannyControl) SwitchEnvironment(ctx context.Context, binding string) err
 	c.successors.binding.Store(&binding)
 	defer c.successors.binding.Store(nil)
 
-	c.replacementLock = newReplacementLock() // switches need not take turns
+	c.replacementLock = newReplacementLock() // switches need not wait for each other
 	return c.replaceProcess(ctx, c.moveAllResults)
 }
 
@@ -71,7 +71,7 @@ func (c nannyControl) replaceProcess(
 		}
 	}()
 
-	unlock, err := c.replacementLock.await(ctx, oomTurnTimeout)
+	unlock, err := c.replacementLock.await(ctx, oomLockTimeout)
 	if err != nil {
 		return err
 	}

@@ -10,13 +10,13 @@ import (
 // lifetimes expire together, or whose tasks leak memory at the same rate, could not take
 // over each other's results, or would all need a second process at the same time.
 const (
-	// maxTurnDuration limits how long others wait for one worker, from its stop request until its
+	// maxLockHold limits how long others wait for one worker, from its stop request until its
 	// replacement has joined.
-	maxTurnDuration = 30 * time.Second
+	maxLockHold = 30 * time.Second
 
-	// oomTurnTimeout limits how long a worker that is out of memory waits for its turn.
+	// oomLockTimeout limits how long a worker that is out of memory waits for the lock.
 	// It runs no tasks in the meantime.
-	oomTurnTimeout = 20 * time.Second
+	oomLockTimeout = 20 * time.Second
 )
 
 // replacementLock serializes worker replacement. Create it with newReplacementLock.
@@ -24,10 +24,10 @@ type replacementLock struct{ taken chan struct{} } // semaphore with capacity 1
 
 func newReplacementLock() replacementLock { return replacementLock{make(chan struct{}, 1)} }
 
-// await blocks until it is the caller's turn or timeout has elapsed; zero means no
-// limit. The turn lasts until end is called, or at most maxTurnDuration. await returns an error
+// await blocks until the caller has the lock or timeout has elapsed; zero means no
+// limit. The lock is held until unlock is called, or for at most maxLockHold. await returns an error
 // only if ctx is done.
-func (t replacementLock) await(ctx context.Context, timeout time.Duration) (end func(), err error) {
+func (l replacementLock) await(ctx context.Context, timeout time.Duration) (unlock func(), err error) {
 	var expired <-chan time.Time
 	if timeout > 0 {
 		timer := time.NewTimer(timeout)
@@ -36,15 +36,15 @@ func (t replacementLock) await(ctx context.Context, timeout time.Duration) (end 
 	}
 
 	select {
-	case t.taken <- struct{}{}:
+	case l.taken <- struct{}{}:
 	case <-expired:
 		return func() {}, nil
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
 
-	release := sync.OnceFunc(func() { <-t.taken })
-	timer := time.AfterFunc(maxTurnDuration, release)
+	release := sync.OnceFunc(func() { <-l.taken })
+	timer := time.AfterFunc(maxLockHold, release)
 	return func() {
 		timer.Stop()
 		release()

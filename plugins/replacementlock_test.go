@@ -12,8 +12,8 @@ import (
 // replacedWorker takes a while to restart, and records when each restart starts and finishes.
 type replacedWorker struct {
 	retiringWorker
-	takes        time.Duration
-	started, end time.Time
+	takes           time.Duration
+	started, unlock time.Time
 }
 
 func (w *replacedWorker) Restart(ctx context.Context, _ string) error {
@@ -23,7 +23,7 @@ func (w *replacedWorker) Restart(ctx context.Context, _ string) error {
 	case <-ctx.Done():
 	}
 
-	w.end = time.Now()
+	w.unlock = time.Now()
 	close(w.done)
 	return nil
 }
@@ -53,17 +53,17 @@ func TestReplacement_Sequential(t *testing.T) {
 		for i, w := range workers {
 			last = max(last, w.started.Sub(start)-time.Hour)
 			for _, other := range workers[:i] {
-				if w.started.Before(other.end) && other.started.Before(w.end) {
+				if w.started.Before(other.unlock) && other.started.Before(w.unlock) {
 					together++
 				}
 			}
 		}
 
-		// No worker waits longer than maxTurnDuration for the stuck one.
-		if limit := maxTurnDuration + 3*time.Second; together > 3 || last > limit {
+		// No worker waits longer than maxLockHold for the stuck one.
+		if limit := maxLockHold + 3*time.Second; together > 3 || last > limit {
 			t.Errorf("%d pairs were replaced at the same time, and the last one began after %v", together, last)
 		}
-		if a, b := workers[0], workers[1]; a.started.Before(b.end) && b.started.Before(a.end) {
+		if a, b := workers[0], workers[1]; a.started.Before(b.unlock) && b.started.Before(a.unlock) {
 			t.Error("two workers that need a second each were replaced at the same time")
 		}
 		if err := c.Close(t.Context()); err != nil {
@@ -72,33 +72,33 @@ func TestReplacement_Sequential(t *testing.T) {
 	})
 }
 
-func TestReplacement_OOMTurnTimeout(t *testing.T) {
+func TestReplacement_OOMLockTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turns := newReplacementLock()
-		end, err := turns.await(t.Context(), 0)
+		lock := newReplacementLock()
+		unlock, err := lock.await(t.Context(), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		start := time.Now()
-		endOther, err := turns.await(t.Context(), oomTurnTimeout)
-		if took := time.Since(start); err != nil || took != oomTurnTimeout {
+		unlockOther, err := lock.await(t.Context(), oomLockTimeout)
+		if took := time.Since(start); err != nil || took != oomLockTimeout {
 			t.Errorf("waited %v, %v", took, err)
 		}
-		endOther() // a no-op, since it never got a turn
+		unlockOther() // a no-op, since it never got the lock
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 
-		if _, err := turns.await(ctx, 0); err == nil {
-			t.Error("two workers have their turn")
+		if _, err := lock.await(ctx, 0); err == nil {
+			t.Error("two workers hold the lock")
 		}
 
-		end()
-		end, err = turns.await(t.Context(), 0)
+		unlock()
+		unlock, err = lock.await(t.Context(), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		end()
+		unlock()
 	})
 }

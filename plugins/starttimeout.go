@@ -19,7 +19,7 @@ func (s *Settings) WorkerStartTimeout(list string) (total time.Duration) {
 
 // joinTimeoutOf returns [joinTimeout], or the start timeout of the classes if that is longer.
 func (c *WorkerClasses) joinTimeoutOf(list classList) time.Duration {
-	return max(joinTimeout, c.settings.WorkerStartTimeout(list.asOne().Name))
+	return max(joinTimeout, c.settings.WorkerStartTimeout(list.combinedEntry().Name))
 }
 
 // StartTimeoutOwner returns the name under which a class's start timeout is configured. The

@@ -38,7 +38,7 @@ func (c *WorkerClasses) StartWorker(
 		return nil, err
 	}
 
-	plugin := list.asOne()
+	plugin := list.combinedEntry()
 	if inProcess && (c.builtins[plugin.Name] == nil || plugin.Name == worker.Subprocess || c.hasPythonProcess(plugin)) {
 		return nil, fmt.Errorf("worker class %q requires a separate process; enable processes, or use %s",
 			plugin.Name, worker.Threadpool)
@@ -142,7 +142,7 @@ func (c *WorkerClasses) beginStart() error {
 func (c *WorkerClasses) startInProcess(
 	ctx context.Context, list classList, o worker.StartOptions, end *workerDeadline,
 ) (worker.Handle, error) {
-	plugin := list.asOne()
+	plugin := list.combinedEntry()
 	class := c.builtins[plugin.Name]
 	class.SetDefaultLogger(c.settings.Logger.Named(plugin.Name))
 
@@ -160,7 +160,7 @@ func (c *WorkerClasses) startInProcess(
 func (c *WorkerClasses) startProcess(
 	ctx context.Context, list classList, o worker.StartOptions, end *workerDeadline,
 ) (worker.Handle, error) {
-	plugin := list.asOne()
+	plugin := list.combinedEntry()
 	output := c.workerOutput(plugin.Name, o.Name)
 	processes, err := c.newWorkerLauncher(list, output.print())
 	if err != nil {

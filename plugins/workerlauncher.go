@@ -45,7 +45,7 @@ type startedProcess struct {
 }
 
 func (c *WorkerClasses) newWorkerLauncher(list classList, printLines func(lines []string)) (*workerLauncher, error) {
-	shared := c.listEnv(list.asOne().Name)
+	shared := c.listEnv(list.combinedEntry().Name)
 	maps.Copy(shared, c.settings.Nanny.Env)
 
 	// A layer's errors and output pass through the other processes.
@@ -78,7 +78,7 @@ func (c *WorkerClasses) newWorkerLauncher(list classList, printLines func(lines 
 	}
 
 	var err error
-	if list.asOne().Builtin {
+	if list.combinedEntry().Builtin {
 		l.builtin, err = prepare(list[0])
 		return l, err
 	}
@@ -121,7 +121,7 @@ func (c *WorkerClasses) newClassProcess(plugin catalog.Entry, shared map[string]
 
 // asInstalledEngine makes the spec of this program serve as the engine of the list.
 func (l *workerLauncher) asInstalledEngine(spec launch.Spec) launch.Spec {
-	spec.Name = l.list.asOne().Name
+	spec.Name = l.list.combinedEntry().Name
 	spec.Logger = l.settings.Logger.Named(spec.Name)
 	spec.Env = process.WithOverrides(spec.Env, map[string]string{pluginhandshake.NameEnv: worker.Threadpool})
 
@@ -233,7 +233,7 @@ func closeAll(started []startedProcess) {
 func (l *workerLauncher) start(ctx context.Context, p classProcess) (started startedProcess, err error) {
 	spec := p.spec
 	spec.Env = l.nanny.environ(ctx, spec.Env)
-	if plugin := l.list.asOne(); plugin.Name == worker.Python { // never for a list, whose classes Dask's worker would bypass
+	if plugin := l.list.combinedEntry(); plugin.Name == worker.Python { // never for a list, whose classes Dask's worker would bypass
 		spec = l.daskIfNeeded(plugin, spec, l.nanny)
 	}
 
@@ -295,7 +295,7 @@ func (l *workerLauncher) startEngine(
 
 	o.Environment = withEntries(o.Environment, engine.taskEnv)
 	if engine.isSelf { // same executable, so the child need not read it again
-		if l.needsProgramID(l.list.asOne()) {
+		if l.needsProgramID(l.list.combinedEntry()) {
 			_, _ = program.Self()
 		}
 		o.Program = program.KnownSelf()

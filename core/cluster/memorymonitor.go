@@ -20,9 +20,9 @@ const (
 	// slower than measuring the worker alone.
 	descendantsInterval = time.Second
 
-	// descendantsPatience is how long a worker and its descendants may exceed the limit
+	// descendantsGrace is how long a worker and its descendants may exceed the limit
 	// together. A healthy worker kills its children before then.
-	descendantsPatience = 3 * time.Second
+	descendantsGrace = 3 * time.Second
 )
 
 // memoryMonitor terminates worker processes that exceed their memory limit, before the
@@ -118,7 +118,7 @@ func (d *descendantsWatch) exceeded(m *memoryMonitor, p plugins.WatchedProcess, 
 		d.since = time.Time{}
 	case d.since.IsZero():
 		d.since = now
-	case now.Sub(d.since) >= descendantsPatience:
+	case now.Sub(d.since) >= descendantsGrace:
 		return total
 	}
 

@@ -76,7 +76,7 @@ func (countedPlugin) Close(context.Context) error {
 	return nil
 }
 
-func TestStateDirectory_SchedulerPluginNeedsSurvivorOrUser(t *testing.T) {
+func TestStateDirectory_SchedulerPluginNeedsReturningPeerOrUser(t *testing.T) {
 	ctx := t.Context()
 	o := withStateDirectory(t)
 	c := startJournaled(ctx, t, o)

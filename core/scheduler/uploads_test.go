@@ -100,7 +100,7 @@ func TestUploads_ApplyWithoutPeersOnlyForUnfinishedWork(t *testing.T) {
 	}
 }
 
-func TestUploads_CommandIsNoSurvivor(t *testing.T) {
+func TestUploads_CommandIsNoReturningPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := restartWithPlugin(t, func(t *testing.T, s *Scheduler) { newClient(t, s, "Client-command-top") })
 		newClient(t, s, "Client-command-top")
@@ -108,7 +108,7 @@ func TestUploads_CommandIsNoSurvivor(t *testing.T) {
 	})
 }
 
-func TestUploads_NewWorkerWaitsForSurvivor(t *testing.T) {
+func TestUploads_NewWorkerWaitsForReturningPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := restartWithPlugin(t, joinOldWorker)
 		restarted := time.Now()

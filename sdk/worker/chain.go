@@ -170,9 +170,9 @@ func (c *Class) sampleParts() (parts []part, known bool) {
 // runtimesOf returns the runtimes that a worker with these parts would have. Their
 // functions must not be called.
 func runtimesOf(parts []part) (exec.Runtimes, error) {
-	members := make([]*member, len(parts))
+	middlewares := make([]*middleware, len(parts))
 	for i, p := range parts {
-		members[i] = p.describe(nil)
+		middlewares[i] = p.describe(nil)
 	}
-	return combineRuntimes(members)
+	return combineRuntimes(middlewares)
 }

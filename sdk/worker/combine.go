@@ -40,7 +40,7 @@ func (c *Class) PluginCapabilities() []string {
 // an error that names their conflicts. Its name and version are lists separated by commas.
 func Combine(classes []Description) (Description, error) {
 	var names, versions []string
-	var members []*member
+	var middlewares []*middleware
 	allowsPythonNanny := true
 	requiresPython := false
 	suggestsWorkers := false
@@ -48,14 +48,14 @@ func Combine(classes []Description) (Description, error) {
 	for _, d := range classes {
 		names = append(names, d.Name)
 		versions = append(versions, d.Version)
-		members = append(members, d.member())
+		middlewares = append(middlewares, d.middleware())
 
 		allowsPythonNanny = allowsPythonNanny && slices.Contains(d.Capabilities, CapabilityPythonNanny)
 		requiresPython = requiresPython || slices.Contains(d.Capabilities, CapabilityPythonTasks)
 		suggestsWorkers = suggestsWorkers || slices.Contains(d.Capabilities, CapabilitySuggestsWorkers)
 	}
 
-	runtimes, err := combineRuntimes(members)
+	runtimes, err := combineRuntimes(middlewares)
 	combined := Description{
 		Kind:           Kind,
 		Name:           strings.Join(names, ","),
@@ -76,26 +76,26 @@ func Combine(classes []Description) (Description, error) {
 	return combined, err
 }
 
-func (d Description) member() *member {
-	m := &member{name: d.Name}
+func (d Description) middleware() *middleware {
+	m := &middleware{name: d.Name}
 	for _, name := range d.Runtimes {
 		m.runtimes = append(m.runtimes, exec.Runtime{Name: name, Schema: d.RuntimeSchemas[name]})
 	}
 	return m
 }
 
-// combineRuntimes returns the built-in runtimes that all members allow, so that none opens
+// combineRuntimes returns the built-in runtimes that all middlewares allow, so that none opens
 // another's sandbox, and the runtimes that each adds.
-func combineRuntimes(members []*member) (exec.Runtimes, error) {
+func combineRuntimes(middlewares []*middleware) (exec.Runtimes, error) {
 	var table exec.Runtimes
 	var errs []error
-	owners := map[string]*member{}
+	owners := map[string]*middleware{}
 
-	for _, m := range members {
+	for _, m := range middlewares {
 		for _, runtime := range m.runtimes {
 			isBuiltin := slices.Contains(defaultRuntimes(false), runtime.Name)
-			forbids := func(other *member) bool { return other.runtimes.Find(runtime.Name) == nil }
-			if isBuiltin && slices.ContainsFunc(members, forbids) {
+			forbids := func(other *middleware) bool { return other.runtimes.Find(runtime.Name) == nil }
+			if isBuiltin && slices.ContainsFunc(middlewares, forbids) {
 				continue
 			}
 
@@ -107,26 +107,26 @@ func combineRuntimes(members []*member) (exec.Runtimes, error) {
 				continue
 			}
 
-			errs = append(errs, checkDefinition(runtime.Name, m, owners[runtime.Name], members))
+			errs = append(errs, checkDefinition(runtime.Name, m, owners[runtime.Name], middlewares))
 			owners[runtime.Name] = m
 			table = withRuntime(table, runtime)
 		}
 	}
 
-	if len(table) == 0 && len(members) > 1 {
-		errs = append(errs, noCommonRuntime(members))
+	if len(table) == 0 && len(middlewares) > 1 {
+		errs = append(errs, noCommonRuntime(middlewares))
 	}
 	return table, errors.Join(errs...)
 }
 
 // checkDefinition returns an error unless m may define a runtime. owner already does, if not nil.
-func checkDefinition(runtime string, m, owner *member, members []*member) error {
+func checkDefinition(runtime string, m, owner *middleware, middlewares []*middleware) error {
 	if owner != nil {
 		return fmt.Errorf("classes %s and %s both define the runtime %q; remove one of them, or give each its own pool",
 			owner.name, m.name, runtime)
 	}
 
-	for _, other := range members {
+	for _, other := range middlewares {
 		if runtime == command.Runtime && other != m && other.programCommand != nil {
 			return fmt.Errorf("class %s replaces the runtime %q, so class %s could not wrap commands; remove one of them",
 				m.name, runtime, other.name)
@@ -135,9 +135,9 @@ func checkDefinition(runtime string, m, owner *member, members []*member) error 
 	return nil
 }
 
-func noCommonRuntime(members []*member) error {
+func noCommonRuntime(middlewares []*middleware) error {
 	var allowed []string
-	for _, m := range members {
+	for _, m := range middlewares {
 		allowed = append(allowed, fmt.Sprintf("%s allows %s", m.name, strings.Join(m.runtimes.Names(), ", ")))
 	}
 	return fmt.Errorf("the classes have no runtime in common: %s; give them separate pools", strings.Join(allowed, "; "))

@@ -15,7 +15,7 @@ func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 		return nil, errors.Join(err, s.teardown())
 	}
 
-	table, err := combineRuntimes(s.members)
+	table, err := combineRuntimes(s.middlewares)
 	if err != nil {
 		return nil, errors.Join(err, s.teardown())
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// layerTurns is the engine's side of one task in a layer. The two take turns: the layer
+// layerCall is the engine's side of one task in a layer. The two alternate: the layer
 // responds to "execute" and to each "ran" with either "run" or "return".
-type layerTurns struct {
+type layerCall struct {
 	client   *layerClient
 	id       uint64
 	ctx      context.Context
@@ -46,31 +46,31 @@ type finishedRun struct {
 	err    error
 }
 
-// takeTurns passes a task to the layer, with the operation "execute" or "call", and runs it
+// callLayer passes a task to the layer, with the operation "execute" or "call", and runs it
 // whenever the layer asks. Like Execute in this process, the layer decides when a cancelled task returns.
-func (c *layerClient) takeTurns(ctx context.Context, op string, t Task) (Result, error) {
+func (c *layerClient) callLayer(ctx context.Context, op string, t Task) (Result, error) {
 	c.welcome.Do(func() { c.sendWelcome(t.run) })
 
-	turns := &layerTurns{client: c, ctx: ctx, task: t, mayRun: op == layer.OpExecute, steps: make(chan layerStep, 2)}
-	c.begin(turns)
+	call := &layerCall{client: c, ctx: ctx, task: t, mayRun: op == layer.OpExecute, steps: make(chan layerStep, 2)}
+	c.begin(call)
 
 	returned := false
-	defer func() { c.end(turns, returned) }()
+	defer func() { c.end(call, returned) }()
 
-	c.conn.Send(turns.firstMessage(op))
+	c.conn.Send(call.firstMessage(op))
 	stop := context.AfterFunc(ctx, func() {
-		c.conn.Send(&layer.Message{Op: layer.OpCancel, ID: turns.id, Cancelled: cancellationOf(ctx)})
+		c.conn.Send(&layer.Message{Op: layer.OpCancel, ID: call.id, Cancelled: cancellationOf(ctx)})
 	})
 	defer stop()
 
 	for {
 		select {
-		case step := <-turns.steps:
+		case step := <-call.steps:
 			if step.Op == layer.OpReturn {
 				returned = true
-				return turns.resultOf(step.Message)
+				return call.resultOf(step.Message)
 			}
-			turns.run(step)
+			call.run(step)
 		case <-c.conn.Done():
 			return Result{}, c.conn.Err()
 		}
@@ -85,25 +85,25 @@ func (c *layerClient) sendWelcome(run *exec.Run) {
 	c.conn.Send(&layer.Message{Op: layer.OpWelcome, Value: layer.NewValue(body)})
 }
 
-func (c *layerClient) begin(turns *layerTurns) {
+func (c *layerClient) begin(call *layerCall) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	c.lastID++
-	turns.id = c.lastID
-	c.turns[turns.id] = turns
+	call.id = c.lastID
+	c.calls[call.id] = call
 }
 
 // end waits for the layer's requests about the task, which is valid only until it returns.
-func (c *layerClient) end(turns *layerTurns, returned bool) {
+func (c *layerClient) end(call *layerCall, returned bool) {
 	c.mu.Lock()
-	delete(c.turns, turns.id)
+	delete(c.calls, call.id)
 	c.mu.Unlock()
 
 	if !returned { // the layer is still waiting for the run, unless it has died
-		c.conn.Send(&layer.Message{Op: layer.OpRan, ID: turns.id, Cancelled: layer.Cancelled, Error: layer.NewError(exec.ErrGoexit)})
+		c.conn.Send(&layer.Message{Op: layer.OpRan, ID: call.id, Cancelled: layer.Cancelled, Error: layer.NewError(exec.ErrGoexit)})
 	}
-	turns.requests.Wait()
+	call.requests.Wait()
 }
 
 // handle handles a message from the layer without blocking.
@@ -120,21 +120,21 @@ func (c *layerClient) handle(m *layer.Message) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	turns := c.turns[m.ID]
+	call := c.calls[m.ID]
 	switch {
-	case m.Request != 0 && turns == nil:
+	case m.Request != 0 && call == nil:
 		c.conn.Reply(m, nil, errors.New("worker: the task is valid only until Execute returns"))
 	case m.Request != 0:
-		turns.requests.Go(func() {
-			reply, err := turns.serve(m)
+		call.requests.Go(func() {
+			reply, err := call.serve(m)
 			c.conn.Reply(m, reply, err)
 		})
 	case m.Op != layer.OpRun && m.Op != layer.OpReturn && m.Op != layer.OpInterrupt:
 		return fmt.Errorf(`it sent %q without "request"; expected run, interrupt or return`, m.Op)
 	case m.ID == 0 || m.ID > c.lastID:
 		return fmt.Errorf(`it sent %q with "id" %d, which belongs to no task`, m.Op, m.ID)
-	case turns != nil:
-		return turns.receive(m)
+	case call != nil:
+		return call.receive(m)
 	}
 	return nil
 }
@@ -151,76 +151,76 @@ func (c *layerClient) serveWorkerRequest(m *layer.Message) {
 	}
 }
 
-func (s *layerTurns) firstMessage(op string) *layer.Message {
-	m := &layer.Message{Op: op, ID: s.id, Task: describeTask(s.task.outcome(0, nil)), Timeout: timeoutOf(s.ctx)}
-	m.Task.Priority = s.task.run.Priority()
-	m.Cancelled = cancellationOf(s.ctx)
-	if s.task.assigned != nil {
-		m.Assigned = *s.task.assigned
+func (c *layerCall) firstMessage(op string) *layer.Message {
+	m := &layer.Message{Op: op, ID: c.id, Task: describeTask(c.task.outcome(0, nil)), Timeout: timeoutOf(c.ctx)}
+	m.Task.Priority = c.task.run.Priority()
+	m.Cancelled = cancellationOf(c.ctx)
+	if c.task.assigned != nil {
+		m.Assigned = *c.task.assigned
 	}
 	return m
 }
 
 // receive passes a step to the task's goroutine. It creates a run's context itself, since an
 // interrupt may follow immediately.
-func (s *layerTurns) receive(m *layer.Message) error {
+func (c *layerCall) receive(m *layer.Message) error {
 	if m.Op == layer.OpInterrupt {
-		if s.interrupt != nil {
-			s.interrupt()
+		if c.interrupt != nil {
+			c.interrupt()
 		}
 		return nil
 	}
 
-	if m.Op == layer.OpRun && !s.mayRun {
-		return fmt.Errorf(`it responded to "call" with "run" for task %s`, s.task)
+	if m.Op == layer.OpRun && !c.mayRun {
+		return fmt.Errorf(`it responded to "call" with "run" for task %s`, c.task)
 	}
 
-	step := layerStep{Message: m, ctx: s.ctx}
+	step := layerStep{Message: m, ctx: c.ctx}
 	switch {
 	case m.Op == layer.OpReturn:
 	case m.Timeout > 0:
-		step.ctx, step.cancel = context.WithTimeout(s.ctx, durationOf(m.Timeout))
+		step.ctx, step.cancel = context.WithTimeout(c.ctx, durationOf(m.Timeout))
 	case m.Interruptible:
-		step.ctx, step.cancel = context.WithCancel(s.ctx)
+		step.ctx, step.cancel = context.WithCancel(c.ctx)
 	}
-	s.interrupt = step.cancel
+	c.interrupt = step.cancel
 
 	select {
-	case s.steps <- step:
+	case c.steps <- step:
 		return nil
 	default:
-		return fmt.Errorf(`it sent %q for task %s without waiting for "ran"`, m.Op, s.task)
+		return fmt.Errorf(`it sent %q for task %s without waiting for "ran"`, m.Op, c.task)
 	}
 }
 
 // run runs the task through the inner classes, and reports the outcome to the layer.
-func (s *layerTurns) run(step layerStep) {
+func (c *layerCall) run(step layerStep) {
 	if step.cancel != nil {
 		defer step.cancel()
 	}
 
 	var run finishedRun
-	ran := &layer.Message{Op: layer.OpRan, ID: s.id}
-	run.result, run.err = s.invoke(step, ran)
+	ran := &layer.Message{Op: layer.OpRan, ID: c.id}
+	run.result, run.err = c.invoke(step, ran)
 
-	s.mu.Lock()
-	s.runs = append(s.runs, run)
-	ran.Run = len(s.runs)
-	s.mu.Unlock()
+	c.mu.Lock()
+	c.runs = append(c.runs, run)
+	ran.Run = len(c.runs)
+	c.mu.Unlock()
 
 	// A cancelled function may return a partial result, and the "cancel" message may be late.
-	ran.Cancelled = cancellationOf(s.ctx)
+	ran.Cancelled = cancellationOf(c.ctx)
 	ran.Error = layer.NewError(run.err)
-	s.client.conn.Send(ran)
+	c.client.conn.Send(ran)
 }
 
 // invoke calls Task.Run, and describes its result in ran.
-func (s *layerTurns) invoke(step layerStep, ran *layer.Message) (r Result, err error) {
+func (c *layerCall) invoke(step layerStep, ran *layer.Message) (r Result, err error) {
 	defer recoverInto(&err) // the layer is waiting
 
-	t := s.task.with(step.Assigned)
+	t := c.task.with(step.Assigned)
 	if step.WatchSecede {
-		t = t.OnSecede(s.seceded, s.rejoined)
+		t = t.OnSecede(c.seceded, c.rejoined)
 	}
 
 	if r, err = t.Run(step.ctx); err == nil {
@@ -229,32 +229,32 @@ func (s *layerTurns) invoke(step layerStep, ran *layer.Message) (r Result, err e
 	return r, err
 }
 
-func (s *layerTurns) seceded() { s.client.conn.Send(&layer.Message{Op: layer.OpSeceded, ID: s.id}) }
+func (c *layerCall) seceded() { c.client.conn.Send(&layer.Message{Op: layer.OpSeceded, ID: c.id}) }
 
 // rejoined waits for the layer even if the task is cancelled, so that both agree on what it holds.
-func (s *layerTurns) rejoined() error {
-	_, err := s.client.conn.Call(context.Background(), &layer.Message{Op: layer.OpRejoined, ID: s.id})
+func (c *layerCall) rejoined() error {
+	_, err := c.client.conn.Call(context.Background(), &layer.Message{Op: layer.OpRejoined, ID: c.id})
 	return err
 }
 
 // finished returns the run with the given number.
-func (s *layerTurns) finished(number int) (finishedRun, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (c *layerCall) finished(number int) (finishedRun, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-	if number < 1 || number > len(s.runs) {
+	if number < 1 || number > len(c.runs) {
 		return finishedRun{}, fmt.Errorf("worker class %s referred to run %d of task %s, which has had %d",
-			s.client.name, number, s.task, len(s.runs))
+			c.client.name, number, c.task, len(c.runs))
 	}
-	return s.runs[number-1], nil
+	return c.runs[number-1], nil
 }
 
 // resultOf returns the outcome that a "return" message describes.
-func (s *layerTurns) resultOf(m *layer.Message) (Result, error) {
+func (c *layerCall) resultOf(m *layer.Message) (Result, error) {
 	var run finishedRun
 	var err error
 	if m.Run != 0 {
-		if run, err = s.finished(m.Run); err != nil {
+		if run, err = c.finished(m.Run); err != nil {
 			return Result{}, err
 		}
 	}
@@ -267,14 +267,14 @@ func (s *layerTurns) resultOf(m *layer.Message) (Result, error) {
 		return run.result, err
 	case m.Value != nil && len(m.Value.Data) == 0:
 		return Result{}, fmt.Errorf(`worker class %s returned a "value" without "data" for task %s; send {"value": {"data": RESULT}}`,
-			s.client.name, s.task)
+			c.client.name, c.task)
 	case m.Value != nil:
 		value, err := task.DecodeValue(m.Value.Opaque(), nil)
 		if err != nil {
-			return Result{}, fmt.Errorf("worker class %s returned an invalid value for task %s: %w", s.client.name, s.task, err)
+			return Result{}, fmt.Errorf("worker class %s returned an invalid value for task %s: %w", c.client.name, c.task, err)
 		}
 
-		encoded, err := encodedResult(s.task.Runtime(), s.task.run, value)
+		encoded, err := encodedResult(c.task.Runtime(), c.task.run, value)
 		if restored, ok := encoded.(*exec.Result); ok {
 			restored.Run = nil // like any value that the task's function did not compute
 		}
@@ -284,10 +284,10 @@ func (s *layerTurns) resultOf(m *layer.Message) (Result, error) {
 }
 
 // serve handles a request about the task.
-func (s *layerTurns) serve(m *layer.Message) (reply *layer.Message, err error) {
+func (c *layerCall) serve(m *layer.Message) (reply *layer.Message, err error) {
 	defer recoverInto(&err)
 
-	run := s.task.run
+	run := c.task.run
 	reply = &layer.Message{}
 
 	switch m.Op {
@@ -302,35 +302,35 @@ func (s *layerTurns) serve(m *layer.Message) (reply *layer.Message, err error) {
 	case layer.OpSpec:
 		reply.Value, err = valueFor(run.Spec(), nil)
 	case layer.OpArgs:
-		reply.Value, err = s.args()
+		reply.Value, err = c.args()
 	case layer.OpInputs:
-		reply.Inputs = s.inputs()
+		reply.Inputs = c.inputs()
 	case layer.OpMarshal:
-		reply.Data, err = s.marshal(m.Run)
+		reply.Data, err = c.marshal(m.Run)
 	case layer.OpStdout:
-		_, err = s.task.Stdout().Write(m.Data)
+		_, err = c.task.Stdout().Write(m.Data)
 	case layer.OpStderr:
-		_, err = s.task.Stderr().Write(m.Data)
+		_, err = c.task.Stderr().Write(m.Data)
 	case layer.OpSecede:
 		run.Secede()
 	case layer.OpRejoin:
-		err = run.Rejoin(s.ctx)
+		err = run.Rejoin(c.ctx)
 	default:
-		err = fmt.Errorf("worker: unknown request %q from class %s; update gdask", m.Op, s.client.name)
+		err = fmt.Errorf("worker: unknown request %q from class %s; update gdask", m.Op, c.client.name)
 	}
 	return reply, err
 }
 
-func (s *layerTurns) args() (*layer.Value, error) {
-	args, err := s.task.Args()
+func (c *layerCall) args() (*layer.Value, error) {
+	args, err := c.task.Args()
 	if err != nil {
 		return nil, err
 	}
 	return valueFor(task.EncodeValue(args))
 }
 
-func (s *layerTurns) inputs() []layer.Input {
-	run := s.task.run
+func (c *layerCall) inputs() []layer.Input {
+	run := c.task.run
 	inputs := make([]layer.Input, run.NumInputs())
 	var size int64
 
@@ -358,8 +358,8 @@ func (s *layerTurns) inputs() []layer.Input {
 	return inputs
 }
 
-func (s *layerTurns) marshal(number int) ([]byte, error) {
-	run, err := s.finished(number)
+func (c *layerCall) marshal(number int) ([]byte, error) {
+	run, err := c.finished(number)
 	if err != nil {
 		return nil, err
 	}

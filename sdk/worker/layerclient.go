@@ -99,7 +99,7 @@ type layerClient struct {
 	worker  atomic.Pointer[engine.Worker] // set by the first task
 
 	mu     sync.Mutex
-	turns  map[uint64]*layerTurns
+	calls  map[uint64]*layerCall
 	lastID uint64
 }
 
@@ -112,13 +112,13 @@ func (s *stack) addLayer(ctx context.Context, l Layer, original variables) error
 		return fmt.Errorf("worker class %s: connect to its process: %w", l.Name, err)
 	}
 
-	c := &layerClient{name: l.Name, described: l.Runtimes, conn: layer.NewConn(conn), turns: map[uint64]*layerTurns{}}
+	c := &layerClient{name: l.Name, described: l.Runtimes, conn: layer.NewConn(conn), calls: map[uint64]*layerCall{}}
 	c.serving.Go(func() { c.serve(&s.failure) }) //nolint:contextcheck // it outlives the start
 
 	m, err := c.setUp(ctx, s.commands, original)
 	if err != nil {
 		c.close()
-		return inClass(l.Name, "setup", err)
+		return legacyWrapClassError(l.Name, "setup", err)
 	}
 
 	s.add(m)
@@ -148,7 +148,7 @@ func (c *layerClient) close() {
 	c.serving.Wait()
 }
 
-func (c *layerClient) setUp(ctx context.Context, commands *commands, original variables) (*member, error) {
+func (c *layerClient) setUp(ctx context.Context, commands *commands, original variables) (*middleware, error) {
 	info := InfoFrom(ctx)
 	setup := &layer.Setup{Name: info.Name, Pool: info.Pool, Index: info.Index, Threads: info.Threads}
 	setup.Environment = parseVariables(process.FullEnvironment(process.WithDefaults(os.Environ(), info.Environment), nil))
@@ -169,12 +169,12 @@ func (c *layerClient) setUp(ctx context.Context, commands *commands, original va
 	for _, name := range ready.Unset { // the engine would add the user's value back
 		delete(info.Environment, name)
 	}
-	return c.member(ready, commands)
+	return c.middleware(ready, commands)
 }
 
-// member returns the member that forwards to the layer what it asked for.
-func (c *layerClient) member(ready *layer.Ready, commands *commands) (*member, error) {
-	m := &member{
+// middleware returns the middleware that forwards to the layer what it asked for.
+func (c *layerClient) middleware(ready *layer.Ready, commands *commands) (*middleware, error) {
+	m := &middleware{
 		name:      c.name,
 		isLayer:   true,
 		defines:   ready.Calls,
@@ -189,7 +189,7 @@ func (c *layerClient) member(ready *layer.Ready, commands *commands) (*member, e
 	case layer.InterestObserve:
 		m.observe = c.observe
 	case layer.InterestWrap:
-		m.execute = func(ctx context.Context, t Task) (Result, error) { return c.takeTurns(ctx, layer.OpExecute, t) }
+		m.execute = func(ctx context.Context, t Task) (Result, error) { return c.callLayer(ctx, layer.OpExecute, t) }
 	default:
 		return nil, fmt.Errorf("unknown interest %q; expected setup, observe or wrap", ready.Interest)
 	}
@@ -245,7 +245,7 @@ func (c *layerClient) runtimes(ready *layer.Ready, commands *commands, isolates 
 // call runs the function of a runtime that the layer defines.
 func (c *layerClient) call(ctx context.Context, run *exec.Run) (any, error) {
 	t := Task{run: run}.with(exec.AssignedFrom(ctx))
-	r, err := c.takeTurns(ctx, layer.OpCall, t)
+	r, err := c.callLayer(ctx, layer.OpCall, t)
 
 	value := r.forEngine()
 	if restored, ok := value.(*exec.Result); ok {

@@ -171,9 +171,9 @@ func (s *layerServer) setUp(m *layer.Message) (*layer.Message, error) {
 func (s *layerServer) ready() (*layer.Ready, error) {
 	ready := &layer.Ready{Interest: layer.InterestSetup, OneCallPerThread: s.stack.oneCallPerThread()}
 
-	active := s.stack.those((*member).seesTasks)
+	active := s.stack.those((*middleware).seesTasks)
 	switch {
-	case s.stack.any(func(m *member) bool { return m.execute != nil }):
+	case s.stack.any(func(m *middleware) bool { return m.execute != nil }):
 		ready.Interest = layer.InterestWrap
 	case len(active) > 0:
 		ready.Interest = layer.InterestObserve
@@ -187,7 +187,7 @@ func (s *layerServer) ready() (*layer.Ready, error) {
 		layer.OpProgramCommand: s.stack.commands.wrapper != nil,
 		layer.OpMetrics:        s.stack.metricsFunc() != nil,
 		layer.OpPage:           s.stack.pageFunc() != nil,
-		layer.OpPause:          s.stack.any(func(m *member) bool { return m.pause != nil }),
+		layer.OpPause:          s.stack.any(func(m *middleware) bool { return m.pause != nil }),
 	} {
 		if isHandled {
 			ready.Requests = append(ready.Requests, op)
@@ -198,7 +198,7 @@ func (s *layerServer) ready() (*layer.Ready, error) {
 	if ready.Resources, err = s.stack.resources(nil); err != nil {
 		return nil, err
 	}
-	if s.runtimes, err = combineRuntimes(s.stack.members); err != nil {
+	if s.runtimes, err = combineRuntimes(s.stack.middlewares); err != nil {
 		return nil, err
 	}
 
@@ -213,7 +213,7 @@ func (s *layerServer) describeRuntimes(ready *layer.Ready) {
 		ready.Schemas[name] = string(schema)
 	}
 
-	for _, m := range s.stack.members {
+	for _, m := range s.stack.middlewares {
 		ready.Calls = append(ready.Calls, m.defines...)
 	}
 
@@ -280,7 +280,7 @@ func (s *layerServer) observe(request *layer.Message) error {
 	}
 
 	var errs []error
-	for _, m := range slices.Backward(s.stack.members) {
+	for _, m := range slices.Backward(s.stack.middlewares) {
 		if m.observe == nil || !m.filter.matches(t.Runtime, func() string { return t.Prefix }) {
 			continue
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// A layerTask is the layer's side of one task; see [layerTurns]. To its run, the engine is
+// A layerTask is the layer's side of one task; see [layerCall]. To its run, the engine is
 // the other process that calls the function.
 type layerTask struct {
 	server   *layerServer
@@ -54,7 +54,7 @@ func (s *layerServer) start(m *layer.Message) {
 	t := &layerTask{server: s, first: m, run: s.executor.NewRunFromMessage(msg, 0), events: make(chan *layer.Message, 3)}
 	t.run.SetRemote(t)
 	t.run.SetAssigned(m.Assigned)
-	t.cancelAsIn(m)
+	t.applyCancellation(m)
 	if m.Timeout > 0 {
 		t.deadline = time.Now().Add(durationOf(m.Timeout))
 	}
@@ -99,7 +99,7 @@ func (s *layerServer) execute(ctx context.Context, run *exec.Run) (any, error) {
 		return s.runtimes.Find(run.Runtime()).Call(ctx, run)
 	}
 
-	r, err := Task{run: run, next: s.stack.members[0]}.Run(ctx)
+	r, err := Task{run: run, next: s.stack.middlewares[0]}.Run(ctx)
 	return r.forEngine(), err
 }
 
@@ -133,13 +133,13 @@ func (s *layerServer) deliver(m *layer.Message) {
 		return
 	}
 
-	t.cancelAsIn(m)
+	t.applyCancellation(m)
 	if m.Op != layer.OpCancel {
 		t.events <- m
 	}
 }
 
-func (t *layerTask) cancelAsIn(m *layer.Message) {
+func (t *layerTask) applyCancellation(m *layer.Message) {
 	switch m.Cancelled {
 	case "":
 	case layer.TimedOut:
@@ -286,11 +286,11 @@ func (t *layerTask) Cancel(error) {}
 // Kill implements exec.RemoteCall.
 func (t *layerTask) Kill() bool { return false }
 
-// ask sends a request about the task. Like the same call in the engine's process, it is not
+// request sends a request about the task. Like the same call in the engine's process, it is not
 // interrupted by a cancellation.
-func (t *layerTask) ask(request *layer.Message) (*layer.Message, error) {
-	request.ID = t.first.ID
-	reply, err := t.server.conn.Call(t.server.ctx, request)
+func (t *layerTask) request(m *layer.Message) (*layer.Message, error) {
+	m.ID = t.first.ID
+	reply, err := t.server.conn.Call(t.server.ctx, m)
 	if err != nil {
 		return &layer.Message{}, err
 	}
@@ -298,7 +298,7 @@ func (t *layerTask) ask(request *layer.Message) (*layer.Message, error) {
 }
 
 // Secede implements exec.SlotHolder.
-func (t *layerTask) Secede() { _, _ = t.ask(&layer.Message{Op: layer.OpSecede}) }
+func (t *layerTask) Secede() { _, _ = t.request(&layer.Message{Op: layer.OpSecede}) }
 
 // Rejoin implements exec.SlotHolder. If ctx is done first, the task rejoins in the background.
 func (t *layerTask) Rejoin(ctx context.Context) error {
@@ -309,32 +309,32 @@ func (t *layerTask) Rejoin(ctx context.Context) error {
 // The methods of taskSource that cannot report an error fail only if the worker is gone.
 
 func (t *layerTask) Function() string {
-	reply, _ := t.ask(&layer.Message{Op: layer.OpFunction})
+	reply, _ := t.request(&layer.Message{Op: layer.OpFunction})
 	return reply.Text
 }
 
 func (t *layerTask) Program() string {
-	reply, _ := t.ask(&layer.Message{Op: layer.OpProgram})
+	reply, _ := t.request(&layer.Message{Op: layer.OpProgram})
 	return reply.Text
 }
 
 func (t *layerTask) CheckPure() error {
-	_, err := t.ask(&layer.Message{Op: layer.OpPure})
+	_, err := t.request(&layer.Message{Op: layer.OpPure})
 	return err
 }
 
 func (t *layerTask) Fingerprint() (string, error) {
-	reply, err := t.ask(&layer.Message{Op: layer.OpFingerprint})
+	reply, err := t.request(&layer.Message{Op: layer.OpFingerprint})
 	return reply.Text, err
 }
 
 func (t *layerTask) Spec() wire.Opaque {
-	reply, _ := t.ask(&layer.Message{Op: layer.OpSpec})
+	reply, _ := t.request(&layer.Message{Op: layer.OpSpec})
 	return reply.Value.Opaque()
 }
 
 func (t *layerTask) Args() ([]any, error) {
-	reply, err := t.ask(&layer.Message{Op: layer.OpArgs})
+	reply, err := t.request(&layer.Message{Op: layer.OpArgs})
 	if err != nil {
 		return nil, err
 	}
@@ -345,7 +345,7 @@ func (t *layerTask) Args() ([]any, error) {
 }
 
 func (t *layerTask) Inputs(f func(key wire.Key, decode func(reflect.Type) (any, error))) {
-	reply, _ := t.ask(&layer.Message{Op: layer.OpInputs})
+	reply, _ := t.request(&layer.Message{Op: layer.OpInputs})
 	for _, input := range reply.Inputs {
 		f(input.Key, func(typ reflect.Type) (any, error) {
 			if input.Error != nil {
@@ -372,7 +372,7 @@ type layerOutput struct {
 // Write implements io.Writer.
 func (o layerOutput) Write(p []byte) (written int, err error) {
 	for chunk := range slices.Chunk(p, wire.KeptOutput) {
-		if _, err := o.task.ask(&layer.Message{Op: o.op, Data: chunk}); err != nil {
+		if _, err := o.task.request(&layer.Message{Op: o.op, Data: chunk}); err != nil {
 			return written, err
 		}
 		written += len(chunk)
@@ -398,7 +398,7 @@ func engineValueOf(value any) *engineValue {
 }
 
 func (v *engineValue) marshal() ([]byte, error) {
-	reply, err := v.task.ask(&layer.Message{Op: layer.OpMarshal, Run: v.run})
+	reply, err := v.task.request(&layer.Message{Op: layer.OpMarshal, Run: v.run})
 	return reply.Data, err
 }
 

@@ -16,11 +16,11 @@ import (
 // teardownTimeout limits how long an executor's Teardown may take.
 const teardownTimeout = 10 * time.Second
 
-// A member is one class's share of a worker, whether the class is in this process or is a
+// A middleware is one class's share of a worker, whether the class is in this process or is a
 // layer. A function is nil if the class does not implement it.
-type member struct {
+type middleware struct {
 	name    string
-	next    *member
+	next    *middleware
 	isLayer bool
 
 	runtimes  exec.Runtimes
@@ -38,9 +38,9 @@ type member struct {
 	teardown       func(ctx context.Context) error
 }
 
-// describe returns a member with only what is known without calling the executor.
-func (p part) describe(commands *commands) *member {
-	m := &member{name: p.class.Name(), runtimes: p.class.runtimes(p.ex, commands), oneCall: p.class.opts.oneCall}
+// describe returns a middleware with only what is known without calling the executor.
+func (p part) describe(commands *commands) *middleware {
+	m := &middleware{name: p.class.Name(), runtimes: p.class.runtimes(p.ex, commands), oneCall: p.class.opts.oneCall}
 	for _, f := range p.class.opts.functions {
 		m.defines = append(m.defines, f.name)
 	}
@@ -51,11 +51,11 @@ func (p part) describe(commands *commands) *member {
 	return m
 }
 
-// setUp calls the executor's Setup method and returns its member.
-func (p part) setUp(ctx context.Context, commands *commands) (*member, error) {
+// setUp calls the executor's Setup method and returns its middleware.
+func (p part) setUp(ctx context.Context, commands *commands) (*middleware, error) {
 	if s, ok := p.ex.(Setup); ok {
 		if err := s.Setup(ctx); err != nil {
-			return nil, inClass(p.class.Name(), "setup", err)
+			return nil, legacyWrapClassError(p.class.Name(), "setup", err)
 		}
 	}
 
@@ -97,11 +97,13 @@ func (p part) execute(ctx context.Context, t Task) (Result, error) {
 	return r, err
 }
 
-// seesTasks reports whether any task passes through the member.
-func (m *member) seesTasks() bool { return m.execute != nil || m.observe != nil }
+// seesTasks reports whether any task passes through the middleware.
+func (m *middleware) seesTasks() bool { return m.execute != nil || m.observe != nil }
 
-// sees reports whether t passes through the member.
-func (m *member) sees(t Task) bool { return m.seesTasks() && m.filter.matches(t.Runtime(), t.Prefix) }
+// sees reports whether t passes through the middleware.
+func (m *middleware) sees(t Task) bool {
+	return m.seesTasks() && m.filter.matches(t.Runtime(), t.Prefix)
+}
 
 func (f *TaskFilter) matches(runtime string, prefix func() string) bool {
 	if len(f.Runtimes) > 0 && !slices.Contains(f.Runtimes, runtime) {
@@ -110,8 +112,8 @@ func (f *TaskFilter) matches(runtime string, prefix func() string) bool {
 	return len(f.Prefixes) == 0 || slices.Contains(f.Prefixes, prefix())
 }
 
-// run passes a task through the member, and through the inner ones if it calls Task.Run.
-func (m *member) run(ctx context.Context, t Task) (Result, error) {
+// run passes a task through the middleware, and through the inner ones if it calls Task.Run.
+func (m *middleware) run(ctx context.Context, t Task) (Result, error) {
 	if m.observe == nil {
 		return m.callExecute(ctx, t)
 	}
@@ -127,7 +129,7 @@ func (m *member) run(ctx context.Context, t Task) (Result, error) {
 
 // callExecute turns a panic into an error, so that outer classes see it. It also rejects a result
 // that Execute forgot to set, which the client would mistake for the zero value of its type.
-func (m *member) callExecute(ctx context.Context, t Task) (r Result, err error) {
+func (m *middleware) callExecute(ctx context.Context, t Task) (r Result, err error) {
 	defer recoverInto(&err)
 
 	if m.execute == nil {
@@ -147,31 +149,34 @@ func (m *member) callExecute(ctx context.Context, t Task) (r Result, err error) 
 		"Task.Run or Result.UnmarshalBinary, or set Result.Value", m.name, t, kind)
 }
 
-func (m *member) callObserve(o Outcome) (err error) {
+func (m *middleware) callObserve(o Outcome) (err error) {
 	defer recoverInto(&err)
 	return m.observe(o)
 }
 
-func (m *member) callPause(paused bool) (err error) {
+func (m *middleware) callPause(paused bool) (err error) {
 	defer recoverInto(&err)
 	m.pause(paused)
 	return nil
 }
 
-func (m *member) callTeardown() (err error) {
+func (m *middleware) callTeardown() (err error) {
 	defer recoverInto(&err)
 
 	ctx, cancel := context.WithTimeout(context.Background(), teardownTimeout)
 	defer cancel()
 
 	if err := m.teardown(ctx); err != nil {
-		return inClass(m.name, "teardown", err)
+		return legacyWrapClassError(m.name, "teardown", err)
 	}
 	return nil
 }
 
-// inClass says in which class and step err occurred, unless a layer already has.
-func inClass(class, step string, err error) error {
+// legacyWrapClassError says in which class and step err occurred, unless its text already does.
+//
+// It has to look at the text. A Go layer adds this prefix to its class's errors, a layer in another language need not,
+// and layer.Error has no field that tells them apart.
+func legacyWrapClassError(class, step string, err error) error {
 	prefix := fmt.Sprintf("worker class %s: %s", class, step)
 	if strings.HasPrefix(err.Error(), prefix) {
 		return err

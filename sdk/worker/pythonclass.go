@@ -23,7 +23,7 @@ func PythonClass(name string, config []byte) ClassOption {
 // resourceProviders returns the name of the class that provides each resource that is not configured.
 func (s *stack) resourceProviders(configured map[string]float64) map[string]string {
 	providers := map[string]string{}
-	for _, m := range s.members {
+	for _, m := range s.middlewares {
 		for name := range m.resources {
 			if _, ok := configured[name]; !ok {
 				providers[name] = m.name

@@ -95,7 +95,7 @@ func (c *Class) startEngine(ctx context.Context, classes *stack, s engine.Settin
 	// The executable of a built-in engine may be the user's program, whose functions must not
 	// escape the layers' variables and sandboxes.
 	s.HostsAllFunctions = len(s.Layers) > 0 && !slices.ContainsFunc(s.Layers, func(l Layer) bool { return l.HasEngine })
-	if classes.any(func(m *member) bool { return m.isLayer && m.programCommand != nil }) { // nor must a plugin's functions
+	if classes.any(func(m *middleware) bool { return m.isLayer && m.programCommand != nil }) { // nor must a plugin's functions
 		s.HostsAllFunctions = true
 	}
 	if !s.HostsAllFunctions {
@@ -103,7 +103,7 @@ func (c *Class) startEngine(ctx context.Context, classes *stack, s engine.Settin
 	}
 
 	s.Execute = classes.executeFunc()
-	s.DefinesRuntimes = classes.any(func(m *member) bool { return len(m.defines) > 0 })
+	s.DefinesRuntimes = classes.any(func(m *middleware) bool { return len(m.defines) > 0 })
 	s.ExecuteLatency = classes.latency()
 	s.OneCallPerThread = classes.oneCallPerThread()
 	s.ProgramCommand = classes.commands.wrapper
@@ -118,7 +118,7 @@ func (c *Class) startEngine(ctx context.Context, classes *stack, s engine.Settin
 	}
 	classes.commands.declaredGPUs = s.Resources[gpus.Resource]
 
-	runtimes, err := combineRuntimes(classes.members)
+	runtimes, err := combineRuntimes(classes.middlewares)
 	if err != nil {
 		return nil, err
 	}

@@ -21,8 +21,8 @@ import (
 
 // A stack holds the classes of one worker, and presents them to the engine as one.
 type stack struct {
-	name, version string    // of all classes, separated by commas
-	members       []*member // those that are set up, outermost first
+	name, version string        // of all classes, separated by commas
+	middlewares   []*middleware // those that are set up, outermost first
 	commands      *commands
 	failure       layerFailure
 }
@@ -58,7 +58,7 @@ func (s *stack) setUp(ctx context.Context, c *Class, layers []Layer) error {
 		}
 	}
 
-	if s.any(func(m *member) bool { return m.programCommand != nil }) {
+	if s.any(func(m *middleware) bool { return m.programCommand != nil }) {
 		s.commands.wrapper = s.programCommand
 	}
 	return nil
@@ -96,26 +96,26 @@ func (s *stack) addClass(ctx context.Context, c *Class) error {
 	return nil
 }
 
-func (s *stack) add(m *member) {
-	if n := len(s.members); n > 0 {
-		s.members[n-1].next = m
+func (s *stack) add(m *middleware) {
+	if n := len(s.middlewares); n > 0 {
+		s.middlewares[n-1].next = m
 	}
-	s.members = append(s.members, m)
+	s.middlewares = append(s.middlewares, m)
 }
 
-func (s *stack) any(f func(*member) bool) bool { return slices.ContainsFunc(s.members, f) }
+func (s *stack) any(f func(*middleware) bool) bool { return slices.ContainsFunc(s.middlewares, f) }
 
-// those returns the members for which f is true.
-func (s *stack) those(f func(*member) bool) []*member {
-	return slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return !f(m) })
+// those returns the middlewares for which f is true.
+func (s *stack) those(f func(*middleware) bool) []*middleware {
+	return slices.DeleteFunc(slices.Clone(s.middlewares), func(m *middleware) bool { return !f(m) })
 }
 
-// teardown tears the members down, innermost first.
+// teardown tears the middlewares down, innermost first.
 func (s *stack) teardown() error {
 	s.commands.runner.Close()
 
 	var errs []error
-	for _, m := range slices.Backward(s.members) {
+	for _, m := range slices.Backward(s.middlewares) {
 		if m.teardown != nil {
 			errs = append(errs, m.callTeardown())
 		}
@@ -123,9 +123,9 @@ func (s *stack) teardown() error {
 	return errors.Join(errs...)
 }
 
-// executeFunc returns the function that passes a task through the members, or nil if none needs it.
+// executeFunc returns the function that passes a task through the middlewares, or nil if none needs it.
 func (s *stack) executeFunc() func(ctx context.Context, run *exec.Run) (any, error) {
-	if !s.any((*member).seesTasks) {
+	if !s.any((*middleware).seesTasks) {
 		return nil
 	}
 
@@ -134,7 +134,7 @@ func (s *stack) executeFunc() func(ctx context.Context, run *exec.Run) (any, err
 			return nil, lost
 		}
 
-		r, err := Task{run: run, next: s.members[0]}.Run(ctx)
+		r, err := Task{run: run, next: s.middlewares[0]}.Run(ctx)
 
 		// An outer class may have replaced the error of a dead layer with a result.
 		if lost := s.failure.wait(); lost != nil {
@@ -149,21 +149,21 @@ const layerLatency = 2 * time.Millisecond
 
 // latency returns how long a short task may spend in layers before it reaches its function.
 func (s *stack) latency() time.Duration {
-	layers := s.those(func(m *member) bool { return m.isLayer && m.seesTasks() })
+	layers := s.those(func(m *middleware) bool { return m.isLayer && m.seesTasks() })
 	return time.Duration(len(layers)) * layerLatency
 }
 
-func (s *stack) oneCallPerThread() bool { return s.any(func(m *member) bool { return m.oneCall }) }
+func (s *stack) oneCallPerThread() bool { return s.any(func(m *middleware) bool { return m.oneCall }) }
 
-// resources returns the members' resources, overridden by the configured ones.
+// resources returns the middlewares' resources, overridden by the configured ones.
 func (s *stack) resources(configured map[string]float64) (map[string]float64, error) {
-	if !s.any(func(m *member) bool { return len(m.resources) > 0 }) {
+	if !s.any(func(m *middleware) bool { return len(m.resources) > 0 }) {
 		return configured, nil
 	}
 
 	all := map[string]float64{}
 	providers := map[string]string{}
-	for _, m := range s.members {
+	for _, m := range s.middlewares {
 		for name, amount := range m.resources {
 			_, isConfigured := configured[name]
 			if earlier, ok := all[name]; ok && earlier != amount && !isConfigured {
@@ -180,10 +180,10 @@ func (s *stack) resources(configured map[string]float64) (map[string]float64, er
 	return all, nil
 }
 
-// programCommand nests the members' wrappers, so that the outermost class's runs first.
+// programCommand nests the middlewares' wrappers, so that the outermost class's runs first.
 func (s *stack) programCommand(cmd *osexec.Cmd) error {
-	var wrapper *member // the latest to change the command line
-	for _, m := range slices.Backward(s.members) {
+	var wrapper *middleware // the latest to change the command line
+	for _, m := range slices.Backward(s.middlewares) {
 		if m.programCommand == nil {
 			continue
 		}
@@ -244,16 +244,16 @@ func mentionsInOrder(line, words []string) bool {
 	return true
 }
 
-// metricsFunc returns the function that collects the members' metrics, or nil if they have none.
+// metricsFunc returns the function that collects the middlewares' metrics, or nil if they have none.
 func (s *stack) metricsFunc() func(ctx context.Context) []usermetrics.Metric {
-	members := s.those(func(m *member) bool { return m.metrics != nil })
-	if len(members) == 0 {
+	middlewares := s.those(func(m *middleware) bool { return m.metrics != nil })
+	if len(middlewares) == 0 {
 		return nil
 	}
 
 	return func(ctx context.Context) []usermetrics.Metric {
 		var all []usermetrics.Metric
-		for _, m := range members {
+		for _, m := range middlewares {
 			for _, metric := range m.metrics(ctx) {
 				all = append(all, usermetrics.Metric(metric))
 			}
@@ -262,19 +262,19 @@ func (s *stack) metricsFunc() func(ctx context.Context) []usermetrics.Metric {
 	}
 }
 
-// pageFunc returns the function that renders the members' pages as one, or nil if they have none.
+// pageFunc returns the function that renders the middlewares' pages as one, or nil if they have none.
 func (s *stack) pageFunc() func(ctx context.Context) (string, error) {
-	members := s.those(func(m *member) bool { return m.page != nil })
-	switch len(members) {
+	middlewares := s.those(func(m *middleware) bool { return m.page != nil })
+	switch len(middlewares) {
 	case 0:
 		return nil
 	case 1:
-		return members[0].page
+		return middlewares[0].page
 	}
 
 	return func(ctx context.Context) (string, error) {
 		var page strings.Builder
-		for _, m := range members {
+		for _, m := range middlewares {
 			fragment, err := m.page(ctx)
 			if err != nil {
 				fragment = "<p>" + html.EscapeString(err.Error()) + "</p>"
@@ -286,7 +286,7 @@ func (s *stack) pageFunc() func(ctx context.Context) (string, error) {
 }
 
 func (s *stack) pause(paused bool, logger hclog.Logger) {
-	for _, m := range s.members {
+	for _, m := range s.middlewares {
 		if m.pause == nil {
 			continue
 		}

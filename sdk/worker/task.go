@@ -15,7 +15,7 @@ import (
 // A Task represents a single run of a task. It is valid only until Execute returns.
 type Task struct {
 	run  *workerexec.Run
-	next *member // first of the classes that Run passes through; nil if there are none
+	next *middleware // first of the classes that Run passes through; nil if there are none
 
 	// Pointers keep Task comparable.
 	assigned *map[string]string

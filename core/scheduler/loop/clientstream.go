@@ -34,7 +34,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 		return
 	}
 
-	r := &clientReader{l: l, conn: c, id: m.Client, link: &clientLink{link: link{l: l, conn: c}}}
+	r := &clientReader{l: l, conn: c, id: m.Client, peer: &clientConn{peerConn: peerConn{l: l, conn: c}}}
 	done := make(chan struct{})
 	defer func() {
 		r.awaitPrevious()
@@ -48,7 +48,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	admitted := l.admit(func() {
 		r.register(m, done)
 		onWorkers = l.workerVersions()
-		r.link.noteWarned(onWorkers)
+		r.peer.recordVersionMismatches(onWorkers)
 		uploadsGate = l.programGate
 		lockGrace = l.session.LockGrace(r.client)
 	})
@@ -89,7 +89,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	defer r.stream.Abort()
 	l.Post(func() {
 		if r.isCurrent() {
-			r.link.out.attach(r.stream)
+			r.peer.out.attach(r.stream)
 			l.peersChanged.Notify()
 		}
 	})
@@ -111,7 +111,7 @@ type clientReader struct {
 	stream *wire.Stream
 	id     string
 	client *session.Client // owned by the loop
-	link   *clientLink     // owned by the loop
+	peer   *clientConn     // owned by the loop
 	items  []item
 	closed bool // the client closed its stream
 	cutOff bool // see session.Client
@@ -125,8 +125,8 @@ type clientReader struct {
 func (r *clientReader) register(m *wire.RegisterClient, done <-chan struct{}) {
 	l := r.l
 	r.returns = l.session.Client(r.id) != nil
-	r.client = l.session.AddClient(m, originOf(r.conn), r.link)
-	r.link.client = r.client
+	r.client = l.session.AddClient(m, originOf(r.conn), r.peer)
+	r.peer.client = r.client
 
 	r.previous = l.clientReaders[r.id]
 	l.clientReaders[r.id] = done
@@ -138,8 +138,8 @@ func (r *clientReader) disconnected(closed bool) {
 		r.client.CutOff = r.cutOff
 	}
 
-	r.link.out.drop()
-	r.l.session.ClientDisconnected(r.client, r.link, closed)
+	r.peer.out.drop()
+	r.l.session.ClientDisconnected(r.client, r.peer, closed)
 	r.l.peersChanged.Notify()
 }
 
@@ -183,7 +183,7 @@ func (r *clientReader) do(fn func())        { r.items = append(r.items, item{fn:
 
 // isCurrent reports whether the client still uses this connection. A reply to a heartbeat
 // or a resume request would be misread on a later one. It must be called on the loop.
-func (r *clientReader) isCurrent() bool { return r.client.Link() == r.link }
+func (r *clientReader) isCurrent() bool { return r.client.Link() == r.peer }
 
 // clientIDOrSender returns the client ID named in a message, defaulting to the sender's.
 func (r *clientReader) clientIDOrSender(id string) string {
@@ -219,7 +219,7 @@ func (r *clientReader) handle(m wire.Msg) {
 	case *wire.SubscribeTopic:
 		r.do(func() {
 			if m.Topic == importsTopic {
-				r.link.imports = &importSubscription{r.link}
+				r.peer.imports = &importSubscription{r.peer}
 			} else if l.session.Client(r.id) != nil { // a removed client's subscription would never be cleaned up
 				l.topics.subscribe(m.Topic, r.id)
 				l.session.WarnDisabledUploads(l.session.Client(r.id), m.Topic)

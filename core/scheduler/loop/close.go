@@ -106,7 +106,7 @@ func (l *Loop) closeStreams() (streams []closingStream, registering bool) {
 	l.session.ExpectDisconnects()
 
 	for w := range l.session.Workers() {
-		k := workerLinkOf(w)
+		k := workerConnOf(w)
 		if k.out.stream != nil {
 			st := closingStream{Stream: k.out.stream, notify: true}
 			if !w.GDask {
@@ -120,7 +120,7 @@ func (l *Loop) closeStreams() (streams []closingStream, registering bool) {
 		registering = registering || !k.out.closed
 	}
 
-	for k := range l.clientLinks() {
+	for k := range l.clientConns() {
 		if k.out.stream != nil {
 			streams = append(streams, closingStream{Stream: k.out.stream, notify: k.client.Reconnects()})
 			k.out.drop()

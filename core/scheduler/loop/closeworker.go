@@ -15,8 +15,8 @@ func (l *Loop) CloseWorker(w *session.Worker, tell, remove bool) {
 		return
 	}
 
-	if tell && workerLinkOf(w).out.stream == nil { // still registering; without the message it would just reconnect
-		workerLinkOf(w).joined = func() { l.CloseWorker(w, tell, remove) }
+	if tell && workerConnOf(w).out.stream == nil { // still registering; without the message it would just reconnect
+		workerConnOf(w).joined = func() { l.CloseWorker(w, tell, remove) }
 		return
 	}
 
@@ -30,7 +30,7 @@ func (l *Loop) CloseWorker(w *session.Worker, tell, remove bool) {
 		return
 	}
 
-	st := workerLinkOf(w).out.stream
+	st := workerConnOf(w).out.stream
 	switch {
 	case !w.GDask && st != nil: // Dask workers do not exit cleanly if the scheduler closes the connection
 		l.session.DetachWorker(w, "retired")

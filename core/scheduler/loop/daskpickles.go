@@ -34,13 +34,13 @@ var defineLoader = sync.OnceValue(func() string {
 
 // guardPickles changes the pickles of a task so that a Dask worker always loads them. If it
 // cannot load the original, it gets a task that raises the error.
-func (k *workerLink) guardPickles(ct *wire.ComputeTask) {
+func (k *workerConn) guardPickles(ct *wire.ComputeTask) {
 	ct.RunSpec.Frames = k.guardedFrames(ct.RunSpec.Frames)
 	ct.Annotations.Frames = k.guardedFrames(ct.Annotations.Frames) // they follow the run spec in the message
 }
 
 // guardedFrames returns a copy of a value's frames with guarded pickles.
-func (k *workerLink) guardedFrames(original [][]byte) [][]byte {
+func (k *workerConn) guardedFrames(original [][]byte) [][]byte {
 	frames := slices.Clone(original)
 	for i := 0; i < len(frames); i++ {
 		header := wire.Opaque{Raw: frames[i]}
@@ -60,7 +60,7 @@ func (k *workerLink) guardedFrames(original [][]byte) [][]byte {
 }
 
 // guardedHeader returns the header of a pickle that calls load(data, buffers, address).
-func (k *workerLink) guardedHeader(header wire.Opaque, data []byte, buffers int) []byte {
+func (k *workerConn) guardedHeader(header wire.Opaque, data []byte, buffers int) []byte {
 	before := []byte(opProtocol5)
 	if !k.hasLoader { // the worker unpickles its stream in order
 		k.hasLoader = true

@@ -37,7 +37,7 @@ func (l *Loop) RecordEvent(topic string, msg wire.Opaque) {
 // sendEvent sends an event to the topic's subscribers.
 func (l *Loop) sendEvent(topic string, e Event) {
 	for _, id := range l.topics.subscribers[topic] {
-		if c := l.session.Client(id); c != nil && c.Link() != nil && clientLinkOf(c).canReceiveEvents() {
+		if c := l.session.Client(id); c != nil && c.Link() != nil && clientConnOf(c).canReceiveEvents() {
 			l.session.SendToClient(id, &wire.Event{Topic: topic, Event: e.Encode()})
 		}
 	}
@@ -48,7 +48,7 @@ func (l *Loop) sendEvent(topic string, e Event) {
 const maxQueuedEvents = 10_000
 
 // canReceiveEvents reports whether a client is reading fast enough to receive events.
-func (k *clientLink) canReceiveEvents() bool {
+func (k *clientConn) canReceiveEvents() bool {
 	behind := k.out.waiting() >= maxQueuedEvents
 	if behind && !k.droppingEvents { // log once per episode
 		k.l.log.Warn("client is reading too slowly, dropping events", "client", k.client.ID, "waiting", maxQueuedEvents)

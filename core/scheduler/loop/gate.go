@@ -26,9 +26,9 @@ func (l *Loop) pass(g gate) {
 	}
 }
 
-// AwaitSurvivors delays a new worker or nanny just after a restart, so that it starts with
-// the uploads that a survivor is about to enable. It must not be called on the loop.
-func (l *Loop) AwaitSurvivors() {
+// AwaitReturningPeers delays a new worker or nanny just after a restart, so that it starts with
+// the uploads that a returning peer is about to enable. It must not be called on the loop.
+func (l *Loop) AwaitReturningPeers() {
 	var g gate
 	_ = l.Read(l.ctx, func() { g = l.workerGate }) // if the loop has stopped, the registration fails too
 	l.pass(g)

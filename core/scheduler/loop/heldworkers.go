@@ -4,7 +4,7 @@ import "github.com/gdask/gdask/core/scheduler/session"
 
 // Hold keeps back the messages for a worker, and with them its new tasks, until release is called on the loop.
 func (l *Loop) Hold(w *session.Worker) (release func()) {
-	out := &workerLinkOf(w).out
+	out := &workerConnOf(w).out
 	out.held = true
 
 	return func() {
@@ -17,5 +17,5 @@ func (l *Loop) Hold(w *session.Worker) (release func()) {
 // IsHeld reports whether [Loop.Hold] is in effect. It must be called on the loop.
 func (l *Loop) IsHeld(address string) bool {
 	w := l.session.Worker(address)
-	return w != nil && workerLinkOf(w).out.held
+	return w != nil && workerConnOf(w).out.held
 }

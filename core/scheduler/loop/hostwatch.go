@@ -20,7 +20,7 @@ const maxStreamTimeout = 24 * time.Hour
 // hostWatch tells the session when a worker's host goes silent and when it answers again. It runs
 // outside the loop, for as long as one connection carries the worker's stream.
 type hostWatch struct {
-	link    *workerLink
+	peer    *workerConn
 	conn    *wire.Conn
 	host    hostwatch.Host
 	resumes bool // the worker never stops its heartbeats, and replaces a stalled connection itself
@@ -34,13 +34,13 @@ type hostWatch struct {
 }
 
 // watchHost watches the host at the other end of c until stop is called.
-func (k *workerLink) watchHost(c *wire.Conn, m *wire.RegisterWorker) (stop func()) {
+func (k *workerConn) watchHost(c *wire.Conn, m *wire.RegisterWorker) (stop func()) {
 	if !hostwatch.UsesNetwork(c.NetConn()) {
 		return func() {}
 	}
 
 	l := k.l
-	h := &hostWatch{link: k, conn: c, resumes: l.isResumable(m)}
+	h := &hostWatch{peer: k, conn: c, resumes: l.isResumable(m)}
 	h.host = hostwatch.Host{Stream: c.NetConn(), Address: m.Address, Transports: l.options.Transports}
 	tcpsocket.Monitor(c.NetConn(), min(l.readTimeout(), maxStreamTimeout)+h.streamTimeout())
 
@@ -68,12 +68,12 @@ func (k *workerLink) watchHost(c *wire.Conn, m *wire.RegisterWorker) (stop func(
 // untilNextCheck skips the checks of a healthy worker until its heartbeat is overdue. It also aligns the
 // checks of all workers, since waking the process costs more than a check.
 func (h *hostWatch) untilNextCheck() time.Duration {
-	l := h.link.l
+	l := h.peer.l
 	now := time.Now()
 	delay := hostwatch.Interval
 
 	if !h.silent && h.retrying == 0 {
-		due := h.link.worker.LastSeen().Add(time.Duration(l.heartbeatInterval.Load()))
+		due := h.peer.worker.LastSeen().Add(time.Duration(l.heartbeatInterval.Load()))
 		delay += max(min(due.Sub(now), l.options.WorkerGrace/3), 0)
 	}
 	return now.Add(delay).Round(hostwatch.Interval).Sub(now)
@@ -100,7 +100,7 @@ func (h *hostWatch) findRoute(ctx context.Context) {
 }
 
 func (h *hostWatch) streamTimeout() time.Duration {
-	return max(h.link.l.options.WorkerGrace, comm.DefaultTCPTimeout)
+	return max(h.peer.l.options.WorkerGrace, comm.DefaultTCPTimeout)
 }
 
 // checkStream removes a worker whose stream is dead although its heartbeats still arrive, as when a NAT
@@ -120,13 +120,13 @@ func (h *hostWatch) checkStream() {
 }
 
 func (h *hostWatch) checkHost(ctx context.Context) {
-	l := h.link.l
+	l := h.peer.l
 	threshold := hostwatch.Threshold(l.options.WorkerGrace)
 	heartbeat := time.Duration(l.heartbeatInterval.Load())
-	sign := h.host.LastSign(ctx, h.link.worker.LastSeen(), heartbeat)
+	sign := h.host.LastSign(ctx, h.peer.worker.LastSeen(), heartbeat)
 
 	// A live host excuses only a stopped process. A running one that is not heard has lost its route.
-	heard := h.link.worker.LastSeen()
+	heard := h.peer.worker.LastSeen()
 	due := heard.Add(heartbeat)
 	silent := min(time.Since(sign), time.Since(heard)) > threshold
 	excused := !silent && time.Since(due) > threshold
@@ -173,7 +173,7 @@ func (h *hostWatch) isRunning(ctx context.Context, heard time.Time) bool {
 
 // post calls f on the loop, unless the worker has been removed or has a new connection by then.
 func (h *hostWatch) post(f func(*session.Session, *session.Worker)) {
-	k := h.link
+	k := h.peer
 	k.l.Post(func() {
 		if k.conn == h.conn && !k.worker.Removed() {
 			f(k.l.session, k.worker)

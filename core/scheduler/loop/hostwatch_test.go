@@ -49,8 +49,8 @@ func TestHostWatch_ExcusesOnlyStoppedProcess(t *testing.T) {
 		w.SetLastSeen(time.Now().Add(-10 * time.Second))
 
 		// A host without an address is presumed alive.
-		k := workerLinkOf(w)
-		h := &hostWatch{link: k, conn: k.conn, resumes: true, running: running, checkedAt: w.LastSeen()}
+		k := workerConnOf(w)
+		h := &hostWatch{peer: k, conn: k.conn, resumes: true, running: running, checkedAt: w.LastSeen()}
 		h.host = hostwatch.Host{Stream: k.conn.NetConn()}
 		expectAbsent := func(want bool) {
 			h.checkHost(t.Context())

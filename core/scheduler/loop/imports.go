@@ -23,29 +23,29 @@ type importReport struct {
 }
 
 // importSubscription identifies one subscription of a client to importsTopic.
-type importSubscription struct{ client *clientLink }
+type importSubscription struct{ client *clientConn }
 
 // storeImports replaces a worker's report.
 func storeImports(w *session.Worker, report wire.Opaque) {
-	workerLinkOf(w).imports = &importReport{message: report, sentTo: map[*importSubscription]bool{}}
+	workerConnOf(w).imports = &importReport{message: report, sentTo: map[*importSubscription]bool{}}
 }
 
 // reportImports sends a worker's report to the client that submitted a task. It must be called
 // before the task's outcome is applied.
 func (l *Loop) reportImports(w *session.Worker, key wire.Key) {
-	if workerLinkOf(w).imports == nil {
+	if workerConnOf(w).imports == nil {
 		return
 	}
 
 	client, _ := l.Machine().Provenance(key)
 	if c := l.session.Client(client); c != nil && c.Link() != nil {
-		clientLinkOf(c).sendImports(w)
+		clientConnOf(c).sendImports(w)
 	}
 }
 
 // reportHolderImports sends the report of a worker that holds a result, which may have been
 // computed for another client that uses the same key.
-func (k *clientLink) reportHolderImports(key wire.Key) {
+func (k *clientConn) reportHolderImports(key wire.Key) {
 	_, holder := k.l.Machine().Provenance(key)
 	if w := k.l.session.Worker(holder); w != nil {
 		k.sendImports(w)
@@ -53,8 +53,8 @@ func (k *clientLink) reportHolderImports(key wire.Key) {
 }
 
 // sendImports sends a worker's report, unless the client has it or has not subscribed.
-func (k *clientLink) sendImports(w *session.Worker) {
-	report := workerLinkOf(w).imports
+func (k *clientConn) sendImports(w *session.Worker) {
+	report := workerConnOf(w).imports
 	if k.imports == nil || report == nil || report.sentTo[k.imports] {
 		return
 	}

@@ -29,7 +29,7 @@ const (
 type sharedParts struct {
 	sightings sharedspec.Sightings
 	borrowed  sharedspec.Interner // for the calls of in-process clients
-	kept      map[*workerLink]*keptParts
+	kept      map[*workerConn]*keptParts
 	checked   time.Time
 	last      int64 // the latest part's number
 }
@@ -55,7 +55,7 @@ func mayShare(ct *wire.ComputeTask) bool {
 
 // shareParts replaces the shared pieces of a task with references to the parts that the worker keeps.
 // borrowed says that the frames are the memory of an in-process client.
-func (k *workerLink) shareParts(ct *wire.ComputeTask, borrowed bool) {
+func (k *workerConn) shareParts(ct *wire.ComputeTask, borrowed bool) {
 	if k.byRef { // the worker reads the scheduler's own memory, which any task may share
 		pieces := slices.Clone(sharedspec.Pieces(ct.RunSpec))
 		for i := range pieces {
@@ -95,7 +95,7 @@ func (k *workerLink) shareParts(ct *wire.ComputeTask, borrowed bool) {
 
 // keep returns the number under which the worker keeps a piece, and sends the piece if it is new. It returns 0 if
 // the piece is not known to be shared, or if the worker has no room for it.
-func (k *workerLink) keep(p specparts.Piece, task wire.Key) int64 {
+func (k *workerConn) keep(p specparts.Piece, task wire.Key) int64 {
 	shared := &k.l.sharedParts
 	memory := sharedspec.MemoryOf(p.Data)
 
@@ -121,16 +121,16 @@ func (k *workerLink) keep(p specparts.Piece, task wire.Key) int64 {
 	return part.number
 }
 
-func (s *sharedParts) add(k *workerLink) *keptParts {
+func (s *sharedParts) add(k *workerConn) *keptParts {
 	if s.kept == nil {
-		s.kept = map[*workerLink]*keptParts{}
+		s.kept = map[*workerConn]*keptParts{}
 	}
 
 	s.kept[k] = &keptParts{parts: map[sharedspec.Memory]*keptPart{}}
 	return s.kept[k]
 }
 
-func (k *workerLink) roomForParts() int {
+func (k *workerConn) roomForParts() int {
 	limit := float64(k.worker.Registration.MemoryLimit)
 	if limit <= 0 {
 		return maxKeptBytes

@@ -80,7 +80,7 @@ type Loop struct {
 	panicked  error // panic that stopped the loop; valid once done is closed
 }
 
-// connections holds what the loop knows about connections, apart from the links in the session.
+// connections holds what the loop knows about connections, apart from those in the session.
 type connections struct {
 	unsent        []*batchedSend
 	dismissed     []string                   // stream IDs; see dismiss

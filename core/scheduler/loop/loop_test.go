@@ -161,14 +161,14 @@ func TestSubscribe_SlowClientMissesEvents(t *testing.T) {
 			for range maxQueuedEvents / 4 {
 				l.RecordEvent("x", wire.StringOpaque("y"))
 			}
-			if n := clientLinkOf(l.session.Client("frozen")).out.waiting(); n > maxQueuedEvents {
+			if n := clientConnOf(l.session.Client("frozen")).out.waiting(); n > maxQueuedEvents {
 				t.Errorf("%d messages wait", n)
 			}
 		})
 	}
 
 	onLoop(t, l, func() {
-		if !clientLinkOf(l.session.Client("frozen")).droppingEvents {
+		if !clientConnOf(l.session.Client("frozen")).droppingEvents {
 			t.Error("the client is not known to miss events")
 		}
 	})

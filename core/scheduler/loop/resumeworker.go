@@ -22,7 +22,7 @@ type resumption struct {
 // ResumeWorker continues a worker's stream on c. It reports whether the connection is finished; if not,
 // the worker must register again. It must not be called on the loop.
 func (l *Loop) ResumeWorker(c *wire.Conn, m *wire.ResumeWorker) (finished bool) {
-	var k *workerLink
+	var k *workerConn
 	r := resumption{conn: c, received: m.Received, done: make(chan struct{})}
 	refusal := &wire.RegisterWorkerReply{Status: "missing"}
 
@@ -34,11 +34,11 @@ func (l *Loop) ResumeWorker(c *wire.Conn, m *wire.ResumeWorker) (finished bool) 
 			}
 			return
 		}
-		if m.Attempt <= workerLinkOf(w).attempt {
+		if m.Attempt <= workerConnOf(w).attempt {
 			return
 		}
 
-		k = workerLinkOf(w)
+		k = workerConnOf(w)
 		_ = k.conn.Close() // the worker may have noticed the break first
 		k.conn = c
 		k.attempt = m.Attempt
@@ -67,7 +67,7 @@ func (l *Loop) isResumable(m *wire.RegisterWorker) bool {
 }
 
 // serveResumed reads a worker's stream from a new connection. It returns the reason that the connection ended.
-func (k *workerLink) serveResumed(st *wire.Stream, r resumption) error {
+func (k *workerConn) serveResumed(st *wire.Stream, r resumption) error {
 	defer close(r.done)
 	l := k.l
 
@@ -92,7 +92,7 @@ func (k *workerLink) serveResumed(st *wire.Stream, r resumption) error {
 }
 
 // awaitReturn reports that c has failed, and waits until the worker resumes its stream or is removed.
-func (k *workerLink) awaitReturn(st *wire.Stream, c *wire.Conn, cause error) (r resumption, returned bool) {
+func (k *workerConn) awaitReturn(st *wire.Stream, c *wire.Conn, cause error) (r resumption, returned bool) {
 	l := k.l
 	w := k.worker
 	reason := disconnectReason(cause)

@@ -11,7 +11,7 @@ import (
 )
 
 // Send implements session.Link.
-func (k *workerLink) Send(m wire.Msg) {
+func (k *workerConn) Send(m wire.Msg) {
 	if ct, ok := m.(*wire.ComputeTask); ok {
 		err := k.prepareTask(ct)
 		if err != nil {
@@ -30,7 +30,7 @@ func (k *workerLink) Send(m wire.Msg) {
 }
 
 // Send implements session.Link.
-func (k *clientLink) Send(m wire.Msg) {
+func (k *clientConn) Send(m wire.Msg) {
 	if result, ok := m.(*wire.KeyInMemory); ok && k.imports != nil {
 		k.reportHolderImports(result.Key)
 	}
@@ -39,7 +39,7 @@ func (k *clientLink) Send(m wire.Msg) {
 	k.queue(m)
 }
 
-// sendQueued passes the queued messages of all links to their streams.
+// sendQueued passes the queued messages of all peers to their streams.
 func (l *Loop) sendQueued() {
 	for _, b := range l.unsent {
 		b.send()
@@ -49,7 +49,7 @@ func (l *Loop) sendQueued() {
 }
 
 // prepareTask converts a task into the form that the worker can read.
-func (k *workerLink) prepareTask(ct *wire.ComputeTask) error {
+func (k *workerConn) prepareTask(ct *wire.ComputeTask) error {
 	_, inPieces := ct.RunSpec.Ref.(specparts.Spec)
 	borrowed := !inPieces && ct.RunSpec.Ref != nil && len(ct.RunSpec.Raw) == 0
 

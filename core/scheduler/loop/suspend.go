@@ -23,11 +23,11 @@ func (l *Loop) Suspend(ctx context.Context) error {
 		l.session.Suspend()
 
 		for w := range l.session.Workers() {
-			k := workerLinkOf(w)
+			k := workerConnOf(w)
 			streams = append(streams, k.out.stream)
 			k.out.drop()
 		}
-		for k := range l.clientLinks() {
+		for k := range l.clientConns() {
 			if k.client.Reconnects() {
 				k.out.add(restarts)
 			}
@@ -67,7 +67,7 @@ func (l *Loop) awaitRegistrations(ctx context.Context) {
 		registering := false
 		err := l.Do(ctx, func() {
 			changed = l.peersChanged.Next()
-			for k := range l.clientLinks() {
+			for k := range l.clientConns() {
 				registering = registering || k.out.stream == nil
 			}
 		})

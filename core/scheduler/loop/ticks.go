@@ -37,7 +37,7 @@ func (l *Loop) tick() {
 	floor := l.heartbeatInterval.Load() - int64(session.TickInterval/10)
 	l.heartbeatInterval.Store(max(int64(heartbeat*float64(time.Second)), floor))
 
-	for k := range l.clientLinks() {
+	for k := range l.clientConns() {
 		if !k.client.GDask {
 			k.awaitReader(l.session.Silence(k.client))
 		}

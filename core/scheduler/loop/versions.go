@@ -192,15 +192,15 @@ func (l *Loop) StartedRuntime(w *session.Worker, runtime string, versions, extra
 		return err
 	}
 
-	for k := range l.clientLinks() {
+	for k := range l.clientConns() {
 		k.warnWorkerVersions(w)
 	}
 	return nil
 }
 
-// noteWarned records the packages whose versions on workers differ from the client's, and
-// reports whether any of them is new.
-func (k *clientLink) noteWarned(workers []wire.Opaque) (isNew bool) {
+// recordVersionMismatches records the packages whose versions on workers differ from the client's,
+// and reports whether any of them is new.
+func (k *clientConn) recordVersionMismatches(workers []wire.Opaque) (isNew bool) {
 	if k.client.GDask || k.client.Python.Environment != "" {
 		return false
 	}
@@ -219,9 +219,9 @@ func (k *clientLink) noteWarned(workers []wire.Opaque) (isNew bool) {
 
 // warnWorkerVersions warns a connected Python client if a worker differs from it in a
 // package that no earlier warning has named.
-func (k *clientLink) warnWorkerVersions(w *session.Worker) {
+func (k *clientConn) warnWorkerVersions(w *session.Worker) {
 	l := k.l
-	if !hasOwnPython(w) || !k.noteWarned([]wire.Opaque{w.Registration.Versions}) {
+	if !hasOwnPython(w) || !k.recordVersionMismatches([]wire.Opaque{w.Registration.Versions}) {
 		return
 	}
 
@@ -236,7 +236,7 @@ func (k *clientLink) warnWorkerVersions(w *session.Worker) {
 	}
 
 	workers := l.workerVersions()
-	k.noteWarned(workers)
+	k.recordVersionMismatches(workers)
 	mismatch := describeMismatch(peer, wire.PackageVersions(k.client.Versions), scheduler, workers)
 	l.session.WarnOnce(k.client, mismatch, mismatch)
 }

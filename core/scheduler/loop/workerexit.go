@@ -41,7 +41,7 @@ func isProtocolError(err error) bool {
 
 // checkDialable finds out whether the worker's address refuses connections although it is running, as
 // behind a tunnel or a firewall. ctx must end with the stream's connection.
-func (k *workerLink) checkDialable(ctx context.Context) {
+func (k *workerConn) checkDialable(ctx context.Context) {
 	refused := k.l.isRefused(ctx, k.worker.Address)
 
 	if err := wait.Sleep(ctx, exitWindow); err == nil {
@@ -58,13 +58,13 @@ func (l *Loop) HeartbeatsClosed(address string, cause error) {
 
 	l.Post(func() {
 		if w := l.session.Worker(address); w != nil {
-			workerLinkOf(w).heartbeatsClosed = time.Now()
+			workerConnOf(w).heartbeatsClosed = time.Now()
 		}
 	})
 }
 
 // removeOnExit removes the worker that lost c as soon as it is clear that its process has exited.
-func (k *workerLink) removeOnExit(ctx context.Context, st *wire.Stream, c *wire.Conn, cause error) {
+func (k *workerConn) removeOnExit(ctx context.Context, st *wire.Stream, c *wire.Conn, cause error) {
 	if k.undialable.Load() {
 		return
 	}

@@ -59,7 +59,7 @@ func TestWorkerExit_NeedsMoreThanRefusal(t *testing.T) {
 			var w *session.Worker
 			onLoop(t, l, func() { w = l.session.Worker(address) })
 			if tt.tunnel {
-				workerLinkOf(w).checkDialable(t.Context())
+				workerConnOf(w).checkDialable(t.Context())
 			}
 
 			_ = near.Close()

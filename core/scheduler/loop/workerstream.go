@@ -18,7 +18,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 		c.ReadNotes()
 	}
 
-	k := &workerLink{link: link{l: l, conn: c}, byRef: c.ByReference(), closed: make(chan struct{})}
+	k := &workerConn{peerConn: peerConn{l: l, conn: c}, byRef: c.ByReference(), closed: make(chan struct{})}
 	k.sharesMemory = c.SharesMemory()
 	k.resumptions = make(chan resumption)
 	defer close(k.closed)
@@ -98,7 +98,7 @@ func (l *Loop) workerJoined(w *session.Worker, st *wire.Stream) {
 		return
 	}
 
-	k := workerLinkOf(w)
+	k := workerConnOf(w)
 	k.out.attach(st)
 	l.peersChanged.Notify()
 	if k.joined != nil {

@@ -42,7 +42,7 @@ func (p *Programs) List() []delivery.Info {
 			}
 			info.Platforms = append(info.Platforms, platform)
 			info.Size += x.Size
-			info.Stored = info.Stored || p.durable.has(x.ID) || (err == nil && store.Has(x.ID))
+			info.Stored = info.Stored || p.saved.has(x.ID) || (err == nil && store.Has(x.ID))
 		}
 
 		if e.environment { // its layers are parts, not alternatives

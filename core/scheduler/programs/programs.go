@@ -47,7 +47,7 @@ type Programs struct {
 	log     hclog.Logger
 	pieces  pieceCache
 	trees   trees
-	durable durable
+	saved   savedExecutables
 	changed wait.Notifier // signaled when waiting workers should check again
 
 	mu      sync.Mutex // guards the fields below and all entries
@@ -110,7 +110,7 @@ func New(o options.Programs, cluster Cluster, log hclog.Logger) *Programs {
 		uploads: make(map[string]*upload),
 		plugins: make(map[string]Reader),
 		held:    make(map[string]*os.File),
-		durable: durable{lock: make(chan struct{}, 1), failed: map[string]bool{}},
+		saved:   savedExecutables{lock: make(chan struct{}, 1), failed: map[string]bool{}},
 	}
 }
 

@@ -14,17 +14,17 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// durable holds copies of executables for the next scheduler. The store is only a cache: other
+// savedExecutables holds copies of executables for the next scheduler. The store is only a cache: other
 // processes evict from it, and it does not move with the state directory.
-type durable struct {
+type savedExecutables struct {
 	directory string          // empty without a journal
 	lock      chan struct{}   // held during changes
 	failed    map[string]bool // executables whose failure has been logged
 }
 
-func (d *durable) path(id string) string { return filepath.Join(d.directory, id) }
+func (d *savedExecutables) path(id string) string { return filepath.Join(d.directory, id) }
 
-func (d *durable) has(id string) bool {
+func (d *savedExecutables) has(id string) bool {
 	if d.directory == "" {
 		return false
 	}
@@ -32,7 +32,7 @@ func (d *durable) has(id string) bool {
 	return err == nil
 }
 
-func (d *durable) change(ctx context.Context, fn func()) {
+func (d *savedExecutables) change(ctx context.Context, fn func()) {
 	select {
 	case d.lock <- struct{}{}:
 		fn()
@@ -42,7 +42,7 @@ func (d *durable) change(ctx context.Context, fn func()) {
 }
 
 // write saves a file of the store. layer is the open file if it belongs to an environment.
-func (d *durable) write(ctx context.Context, store *program.Store, id string, layer *os.File) (err error) {
+func (d *savedExecutables) write(ctx context.Context, store *program.Store, id string, layer *os.File) (err error) {
 	_ = os.Mkdir(d.directory, 0o700) // it exists, or the write fails
 
 	// Layers are large, and are saved again for each run of a client, so they share the store's file if possible.
@@ -52,7 +52,7 @@ func (d *durable) write(ctx context.Context, store *program.Store, id string, la
 	return errors.Join(err, fsutil.SyncDir(d.directory), fsutil.SyncDir(filepath.Dir(d.directory)))
 }
 
-func (d *durable) copyFrom(ctx context.Context, store *program.Store, id string) error {
+func (d *savedExecutables) copyFrom(ctx context.Context, store *program.Store, id string) error {
 	x, err := store.ForData().Open(ctx, id)
 	if err != nil {
 		return err
@@ -67,12 +67,12 @@ func (d *durable) copyFrom(ctx context.Context, store *program.Store, id string)
 
 // SaveIn makes executables durable in a directory. It must be called before any request is served.
 func (p *Programs) SaveIn(directory string) {
-	p.durable.directory = directory
+	p.saved.directory = directory
 }
 
 // save makes an executable durable if it is in the store. As with the journal, a failure does not stop the work.
 func (p *Programs) save(ctx context.Context, id string) {
-	d := &p.durable
+	d := &p.saved
 	if d.directory == "" {
 		return
 	}
@@ -96,13 +96,13 @@ func (p *Programs) save(ctx context.Context, id string) {
 	})
 }
 
-// restore copies a durable executable to the store, unless it is there.
+// restore copies a saved executable to the store, unless it is there.
 func (p *Programs) restore(ctx context.Context, store *program.Store, x delivery.Executable) error {
-	if x.ID == "" || store.Has(x.ID) || !p.durable.has(x.ID) {
+	if x.ID == "" || store.Has(x.ID) || !p.saved.has(x.ID) {
 		return nil
 	}
 
-	f, err := os.Open(p.durable.path(x.ID))
+	f, err := os.Open(p.saved.path(x.ID))
 	if err != nil {
 		return err
 	}
@@ -122,12 +122,12 @@ func copyToStore(ctx context.Context, store *program.Store, x delivery.Executabl
 	return w.Commit(ctx)
 }
 
-// Sweep saves the programs that are needed, and deletes the durable copies of the others. It also
+// Sweep saves the programs that are needed, and deletes the saved copies of the others. It also
 // keeps needed environments in the store. inUse returns the IDs of the programs that the journal
 // on disk refers to, and of the clients.
 func (p *Programs) Sweep(ctx context.Context, inUse func() (ids map[string]bool, ok bool)) {
 	p.mu.Lock()
-	idle := p.durable.directory == "" && len(p.entries) == 0 && len(p.held) == 0
+	idle := p.saved.directory == "" && len(p.entries) == 0 && len(p.held) == 0
 	p.mu.Unlock()
 	if idle {
 		return
@@ -135,7 +135,7 @@ func (p *Programs) Sweep(ctx context.Context, inUse func() (ids map[string]bool,
 
 	var needed []string
 	var layers []delivery.Executable
-	p.durable.change(ctx, func() { // a program that is saved after inUse must not be deleted
+	p.saved.change(ctx, func() { // a program that is saved after inUse must not be deleted
 		ids, ok := inUse()
 		if !ok {
 			return
@@ -143,10 +143,10 @@ func (p *Programs) Sweep(ctx context.Context, inUse func() (ids map[string]bool,
 		needed, layers = p.markNeeded(ids)
 		p.releaseUnneeded()
 
-		files, _ := os.ReadDir(p.durable.directory) // the next sweep tries again
+		files, _ := os.ReadDir(p.saved.directory) // the next sweep tries again
 		for _, f := range files {
 			if !slices.Contains(needed, f.Name()) {
-				_ = os.Remove(p.durable.path(f.Name()))
+				_ = os.Remove(p.saved.path(f.Name()))
 			}
 		}
 	})
@@ -184,5 +184,5 @@ func (p *Programs) markNeeded(inUse map[string]bool) (executables []string, laye
 
 // canSaveAll reports whether there is a journal, and all executables of an offer are acceptable.
 func (p *Programs) canSaveAll(m *delivery.Offer) bool {
-	return p.durable.directory != "" && p.checkExecutables(m) == nil
+	return p.saved.directory != "" && p.checkExecutables(m) == nil
 }

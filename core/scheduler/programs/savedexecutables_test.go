@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-func TestDurable_OutlivesStoreUntilUnused(t *testing.T) {
+func TestSavedExecutables_OutliveStoreUntilUnused(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	c.programs.SaveIn(c.path("state"))
 	c.connected = 1 // has the program built in, unlike a later worker
@@ -26,7 +26,7 @@ func TestDurable_OutlivesStoreUntilUnused(t *testing.T) {
 	}
 
 	c.programs.Sweep(t.Context(), func() (map[string]bool, bool) { return nil, true })
-	if c.programs.durable.has(id) {
+	if c.programs.saved.has(id) {
 		t.Error("an unused program was kept")
 	}
 }

@@ -266,12 +266,12 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		if p := c.Peer(); p.GDask == 0 && !p.SendsTasks {
 			s.prepareGraphReader()
 		}
-		s.recognizeSurvivor(uploads.Peer{Client: m.Client})
+		s.recognizeReturningPeer(uploads.Peer{Client: m.Client})
 		s.scheduler.Loop.ServeClient(c, m)
 		return true
 	case *wire.RegisterWorker:
-		s.recognizeSurvivor(session.WorkerPeer(m))
-		s.scheduler.Loop.AwaitSurvivors()
+		s.recognizeReturningPeer(session.WorkerPeer(m))
+		s.scheduler.Loop.AwaitReturningPeers()
 		s.scheduler.Loop.ServeWorker(c, m)
 		return true
 	case *wire.ResumeWorker:

@@ -188,8 +188,8 @@ func (s *Server) tearDown(ctx context.Context, u *uploads.Upload) {
 	}
 }
 
-// recognizeSurvivor applies the uploads of the sessions that a registering peer has survived.
-func (s *Server) recognizeSurvivor(p uploads.Peer) {
+// recognizeReturningPeer applies the uploads of the sessions that a registering peer belonged to.
+func (s *Server) recognizeReturningPeer(p uploads.Peer) {
 	s.continueSession(s.scheduler.Lifetime, func() []*uploads.Upload {
 		s.scheduler.Loop.Session().Uploads().Recognize(p)
 		return s.scheduler.Loop.Session().Uploads().AwaitedBy(p)

@@ -29,16 +29,16 @@ type BatchStore interface {
 
 // batches connects the batch machine to the task state machine and to its store.
 type batches struct {
-	machine *batch.Machine // nil until OpenBatches
-	store   BatchStore
-	refused bool // the scheduler is shutting down
+	machine      *batch.Machine // nil until OpenBatches
+	store        BatchStore
+	shuttingDown bool // the scheduler is shutting down
 
-	messages    []wire.Msg           // from the task state machine, not handled yet
-	unconfirmed map[*Worker][]uint64 // outcomes that are not in the store yet
-	waiters     []func()
-	requested   []int64    // batches whose submit or retry took effect in this turn
-	heldUntil   clock.Time // see HoldBatches
-	nextExpiry  clock.Time
+	messages     []wire.Msg           // from the task state machine, not handled yet
+	unconfirmed  map[*Worker][]uint64 // outcomes that are not in the store yet
+	waiters      []func()
+	newlyStarted []int64    // batches whose submit or retry took effect in this turn
+	heldUntil    clock.Time // see HoldBatches
+	nextExpiry   clock.Time
 }
 
 // OpenBatches starts running the batches of m. It is called when the first one is submitted or recovered.
@@ -54,7 +54,7 @@ func (s *Session) HoldBatches(d time.Duration) { s.batches.heldUntil = s.now.Add
 func (s *Session) Batches() *batch.Machine { return s.batches.machine }
 
 // RefusesBatches reports whether the scheduler is shutting down, and starts no more tasks of batches.
-func (s *Session) RefusesBatches() bool { return s.batches.refused }
+func (s *Session) RefusesBatches() bool { return s.batches.shuttingDown }
 
 // AfterBatchesSync runs fn once all changes to batches so far are on disk.
 func (s *Session) AfterBatchesSync(fn func()) { s.batches.waiters = append(s.batches.waiters, fn) }
@@ -63,16 +63,16 @@ func (s *Session) AfterBatchesSync(fn func()) { s.batches.waiters = append(s.bat
 func (s *Session) StartBatch(number int64) {
 	s.AfterBatchesSync(func() {
 		s.batches.machine.Synced(number)
-		s.batches.requested = append(s.batches.requested, number)
+		s.batches.newlyStarted = append(s.batches.newlyStarted, number)
 	})
 }
 
 // revivePools gives the pools of newly submitted or retried batches another chance to start workers.
 func (s *Session) revivePools() {
-	for _, number := range s.batches.requested {
+	for _, number := range s.batches.newlyStarted {
 		s.Apply(state.RevivePools{Task: s.batches.machine.NewestKey(number)})
 	}
-	s.batches.requested = nil
+	s.batches.newlyStarted = nil
 }
 
 // reportOutcome passes the outcome of a batch's task, if any, to the batch machine.
@@ -171,7 +171,7 @@ func (s *Session) runBatches() {
 }
 
 func (s *Session) startBatchTasks() {
-	if s.batches.refused || s.batches.store.IsBacklogged() {
+	if s.batches.shuttingDown || s.batches.store.IsBacklogged() {
 		return
 	}
 
@@ -186,7 +186,7 @@ func (s *Session) startBatchTasks() {
 // that never started passes its key on to the next.
 func (s *Session) saveBatches() {
 	for {
-		s.drainBatches()
+		s.applyBatchOutput()
 
 		ends := s.machine.TakeBatchEnds()
 		if len(ends) == 0 {
@@ -198,7 +198,7 @@ func (s *Session) saveBatches() {
 	}
 }
 
-func (s *Session) drainBatches() {
+func (s *Session) applyBatchOutput() {
 	b := &s.batches
 	out := b.machine.Drain()
 

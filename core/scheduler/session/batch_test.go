@@ -92,7 +92,7 @@ func (h *batchHarness) start(s batch.Submitted) {
 // assign adds a worker, and returns it with the task that it receives.
 func (h *batchHarness) assign(extra map[string]any) (*Worker, *wire.ComputeTask) {
 	extra[wire.WorkerRunsBatches] = true
-	w, link := h.join(&wire.RegisterWorker{
+	w, conn := h.join(&wire.RegisterWorker{
 		Address:  "tcp://w:1",
 		Status:   "running",
 		NThreads: 1,
@@ -101,12 +101,12 @@ func (h *batchHarness) assign(extra map[string]any) (*Worker, *wire.ComputeTask)
 	})
 	h.FinishTurn()
 
-	for _, m := range link.sent {
+	for _, m := range conn.sent {
 		if task, ok := m.(*wire.ComputeTask); ok {
 			return w, task
 		}
 	}
-	h.t.Fatalf("no task among %v", link.sent)
+	h.t.Fatalf("no task among %v", conn.sent)
 	return nil, nil
 }
 
@@ -174,8 +174,8 @@ func TestBatch_IgnoresLateSuccessWhileSameWorkerRunsNextAttempt(t *testing.T) {
 	h := newBatchHarness(t)
 	w, first := h.assign(map[string]any{wire.WorkerReportsStarts: true})
 	h.Apply(WorkerEvent(w.Address, &wire.TaskStarted{Key: first.Key, RunID: first.RunID}))
-	w.expiry = "it was unreachable"
-	h.RemoveWorker(w, w.expiry)
+	w.ttlViolation = "it was unreachable"
+	h.RemoveWorker(w, w.ttlViolation)
 	h.FinishTurn()
 
 	w, second := h.assign(map[string]any{wire.WorkerReportsStarts: true})

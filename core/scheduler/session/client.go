@@ -38,15 +38,15 @@ type Client struct {
 	weight     float64
 	warned     map[string]bool // subjects of the warnings it has received
 
-	link           Link       // nil while disconnected
-	host           string     // of the latest connection; see Origin
-	disconnectedAt clock.Time // valid while link is nil
-	restored       bool       // restored from the previous scheduler and not yet reconnected
-	closeSent      bool       // notified of shutdown, so it will not reconnect
-	removed        bool
+	conn             Link       // nil while disconnected
+	host             string     // of the latest connection; see Origin
+	disconnectedAt   clock.Time // valid while conn is nil
+	restored         bool       // restored from the previous scheduler and not yet reconnected
+	shutdownNotified bool       // notified of shutdown, so it will not reconnect
+	removed          bool
 	liveness
 
-	dialed           string     // address of the last scheduler that it reached
+	schedulerAddress string     // address of the last scheduler that it reached
 	orphanOf         *Worker    // its task's worker, once that has been removed
 	revokedAt        clock.Time // an orphan's last message that can have renewed its lease
 	newestConnection int        // see AdmitRequest
@@ -76,7 +76,7 @@ func kindOf(id, taskWorker string) clientKind {
 }
 
 // Link returns the client's current connection, or nil if it is disconnected.
-func (c *Client) Link() Link { return c.link }
+func (c *Client) Link() Link { return c.conn }
 
 // Reconnects reports whether the client reconnects after a connection failure and expects
 // its tasks to have kept running. Dask clients abandon their futures instead.
@@ -119,39 +119,39 @@ func (s *Session) selectClients(matches func(*Client) bool) []*Client {
 }
 
 // AddClient registers a new client, or attaches a new connection to a known one.
-func (s *Session) AddClient(m *wire.RegisterClient, from Origin, link Link) *Client {
+func (s *Session) AddClient(m *wire.RegisterClient, from Origin, conn Link) *Client {
 	if old := s.clients[m.Client]; old != nil {
 		if (old.GDask && from.GDask) || old.resumes {
-			s.reconnectClient(old, from, link)
-			s.describeClient(old, m) // a restarted scheduler knows only the ID
+			s.reconnectClient(old, from, conn)
+			s.updateClientInfo(old, m) // a restarted scheduler knows only the ID
 			return old
 		}
 		s.removeClient(old, "registered again")
 	}
 
-	c := &Client{ID: m.Client, GDask: from.GDask, Versions: m.Versions, taskWorker: m.Worker, link: link, host: from.Host}
+	c := &Client{ID: m.Client, GDask: from.GDask, Versions: m.Versions, taskWorker: m.Worker, conn: conn, host: from.Host}
 	c.kind = kindOf(c.ID, c.taskWorker)
 	c.SetLastSeen(s.wall)
-	c.received = s.expiredCounts[c.ID]
-	delete(s.expiredCounts, c.ID)
+	c.received = s.savedMessageCounts[c.ID]
+	delete(s.savedMessageCounts, c.ID)
 
 	s.clients[c.ID] = c
 	s.taskClients.Add(c, c.taskWorker)
 	s.totals.ClientsAdded++
-	s.describeClient(c, m)
+	s.updateClientInfo(c, m)
 
 	s.driver.Notify(ClientAdded{c})
 	s.log(c.logLevel(), "client connected", "client", c.ID)
 	return c
 }
 
-// maxProcessText is the length, in bytes, to which a client's process description is
+// maxProgramLength is the length, in bytes, to which a client's process description is
 // truncated.
-const maxProcessText = 200
+const maxProgramLength = 200
 
-func (s *Session) describeClient(client *Client, m *wire.RegisterClient) {
-	client.Program = textutil.ShortenName(m.Process, maxProcessText)
-	client.dialed = s.coordination.address
+func (s *Session) updateClientInfo(client *Client, m *wire.RegisterClient) {
+	client.Program = textutil.ShortenName(m.Process, maxProgramLength)
+	client.schedulerAddress = s.coordination.address
 	client.weight = m.Weight
 	client.Python = wire.PythonProgram{Version: state.PythonVersion(m.Versions), Environment: m.Environment}
 	client.pythonProgram = client.Python.String()
@@ -166,19 +166,19 @@ func (c *Client) addEvent() state.AddClient {
 
 // ClientDisconnected removes a client that closed its connection. If the connection
 // failed instead, the client is kept until the grace period expires.
-func (s *Session) ClientDisconnected(c *Client, link Link, closed bool) {
-	if c.link != link { // it has reconnected or was removed
+func (s *Session) ClientDisconnected(c *Client, conn Link, closed bool) {
+	if c.conn != conn { // it has reconnected or was removed
 		return
 	}
-	c.link = nil
+	c.conn = nil
 
-	if closed || c.closeSent || s.isFinishedOrphan(c) {
+	if closed || c.shutdownNotified || s.isFinishedOrphan(c) {
 		s.removeClient(c, "closed")
 		return
 	}
 	if !c.Reconnects() || (s.config.ClientGrace < 0 && !s.holdsLocks(c)) {
-		s.addClientEvent(c, status.ClientLost, lostConnection+s.released(c))
-		s.rememberCount(c)
+		s.addClientEvent(c, status.ClientLost, lostConnection+s.describeReleasedFutures(c))
+		s.saveMessageCount(c)
 		s.removeClient(c, "closed")
 		return
 	}
@@ -204,8 +204,8 @@ func (s *Session) addClientEvent(client *Client, t status.EventType, what string
 	}
 }
 
-// released describes the futures that removing the client will release, or returns "" if it has none.
-func (s *Session) released(client *Client) string {
+// describeReleasedFutures describes the futures that removing the client will release, or returns "" if it has none.
+func (s *Session) describeReleasedFutures(client *Client) string {
 	if n := len(s.machine.Wants(client.ID)); n > 0 {
 		return "; released " + units.Count(n, "future")
 	}
@@ -220,9 +220,9 @@ func (s *Session) exitsWithWorker(client *Client) bool {
 }
 
 func (s *Session) removeClient(c *Client, reason string) {
-	if c.link != nil {
-		c.link.Close()
-		c.link = nil
+	if c.conn != nil {
+		c.conn.Close()
+		c.conn = nil
 	}
 	c.removed = true
 	delete(s.clients, c.ID)

@@ -25,14 +25,14 @@ func (s *Session) clientGrace(c *Client) time.Duration {
 	if c.restored {
 		grace = max(grace, restoredGrace)
 	}
-	if c.restored && c.taskWorker == "" && c.dialed != s.coordination.address {
+	if c.restored && c.taskWorker == "" && c.schedulerAddress != s.coordination.address {
 		grace = max(grace, relocatedGrace)
 	}
 	if w := s.workers[c.taskWorker]; w != nil && w.Absent() {
 		grace = max(grace, s.config.WorkerGrace)
 	}
 	if s.holdsLocks(c) {
-		grace = max(grace, s.holderGrace(c))
+		grace = max(grace, s.lockHolderGrace(c))
 	}
 	return grace
 }
@@ -60,21 +60,21 @@ func (s *Session) expireClients() {
 
 	ttl := s.clientTTL()
 	isOverdue := func(c *Client) bool {
-		if c.link == nil {
+		if c.conn == nil {
 			return s.now.Sub(c.disconnectedAt) > s.clientGrace(c)
 		}
 		return c.GDask && ttl > 0 && s.Silence(c) > ttl && !s.isPausedWithWorker(c, ttl)
 	}
 
 	for _, c := range s.selectClients(isOverdue) {
-		if c.link == nil {
+		if c.conn == nil {
 			s.expireClient(c)
 			continue
 		}
 
 		s.log(hclog.Warn, "closing connection to unresponsive client",
 			"client", c.ID, "silent for", s.Silence(c))
-		c.link.Close() // the driver reports the disconnect
+		c.conn.Close() // the driver reports the disconnect
 	}
 }
 
@@ -92,10 +92,10 @@ func (s *Session) expireClient(client *Client) {
 			"so its %s and any locks were released",
 			cmp.Or(client.Program, client.ID), s.clientGrace(client),
 			units.Count(len(s.machine.Wants(client.ID)), "future")))
-	} else if released := s.released(client); released != "" {
+	} else if released := s.describeReleasedFutures(client); released != "" {
 		s.addClientEvent(client, status.ClientLost,
 			fmt.Sprintf("did not reconnect within %v%s", s.clientGrace(client), released))
 	}
-	s.rememberCount(client)
+	s.saveMessageCount(client)
 	s.removeClient(client, "did not reconnect in time")
 }

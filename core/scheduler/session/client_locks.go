@@ -31,18 +31,18 @@ func (s *Session) holdsLocks(c *Client) bool {
 	return c.GDask && s.coordination.machine.HoldsLocks(c.ID)
 }
 
-// holderGrace returns how long a disconnected client that holds locks is kept.
-func (s *Session) holderGrace(c *Client) time.Duration {
-	if !c.restored || c.dialed == s.coordination.address {
+// lockHolderGrace returns how long a disconnected client that holds locks is kept.
+func (s *Session) lockHolderGrace(c *Client) time.Duration {
+	if !c.restored || c.schedulerAddress == s.coordination.address {
 		return s.LockGrace(c)
 	}
 
 	// The client may be dialing the old address, until its worker finds the new one.
-	unaware := movedGrace
+	discoveryDelay := movedGrace
 	if w := s.workers[c.taskWorker]; w != nil {
-		unaware = min(unaware, max(s.clock.At(w.Joined).Sub(c.disconnectedAt), 0))
+		discoveryDelay = min(discoveryDelay, max(s.clock.At(w.Joined).Sub(c.disconnectedAt), 0))
 	}
-	return unaware + s.LockGrace(c)
+	return discoveryDelay + s.LockGrace(c)
 }
 
 // removeTaskClients removes the clients created by tasks on a lost worker, since the tasks are rerun
@@ -56,7 +56,7 @@ func (s *Session) removeTaskClients(w *Worker) {
 		c.orphanOf = w
 		c.revokedAt = s.clock.At(c.LastSeen())
 		if c.restored {
-			c.revokedAt = s.clock.At(w.Joined) // see holderGrace
+			c.revokedAt = s.clock.At(w.Joined) // see lockHolderGrace
 		}
 
 		if s.isFinishedOrphan(c) {
@@ -82,7 +82,7 @@ func (s *Session) isFinishedOrphan(c *Client) bool {
 	}
 
 	// A program host can outlive its worker, so the client's own connection must have closed too.
-	isDead := c.orphanOf.contact == state.Exited && c.link == nil && !c.CutOff
+	isDead := c.orphanOf.contact == state.Exited && c.conn == nil && !c.CutOff
 	isExpired := s.now.Sub(c.revokedAt) > s.LockGrace(c)
 	return isDead || isExpired || !s.holdsLocks(c)
 }
@@ -96,7 +96,7 @@ func (s *Session) absentHosts() map[string]coord.Absence {
 
 	for _, c := range s.clients {
 		switch {
-		case c.GDask || c.link != nil || c.restored:
+		case c.GDask || c.conn != nil || c.restored:
 		case c.CutOff:
 			hosts[c.host] = coord.CutOff
 		default:

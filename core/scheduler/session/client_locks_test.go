@@ -12,12 +12,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func (h *harness) connectHolder(worker string) (*Client, *fakeLink) {
-	link := new(fakeLink)
-	c := h.AddClient(&wire.RegisterClient{Client: "c", Worker: worker}, Origin{GDask: true}, link)
+func (h *harness) connectHolder(worker string) (*Client, *fakeConn) {
+	conn := new(fakeConn)
+	c := h.AddClient(&wire.RegisterClient{Client: "c", Worker: worker}, Origin{GDask: true}, conn)
 	caller := coord.Caller{Owner: coord.Owner{Client: c.ID}}
 	h.Coordinate(coord.MultiAcquire{Caller: caller, ID: "id", Locks: []wire.Key{wire.StrKey("a")}, Need: 1})
-	return c, link
+	return c, conn
 }
 
 // keptFor returns how long it takes until c is removed.
@@ -33,10 +33,10 @@ func TestLockHolder_OutlivesWorker(t *testing.T) {
 	for ending, want := range endings {
 		h := newHarness(t, Config{WorkerGrace: 28 * time.Second, ClientGrace: time.Minute})
 		w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
-		c, link := h.connectHolder(w.Address)
+		c, conn := h.connectHolder(w.Address)
 
 		h.RemoveWorker(w, "test")
-		revoked := slices.ContainsFunc(link.sent, func(m wire.Msg) bool { return m.Op() == wire.RevokeLocksOp })
+		revoked := slices.ContainsFunc(conn.sent, func(m wire.Msg) bool { return m.Op() == wire.RevokeLocksOp })
 		if !revoked || !h.holdsLocks(c) {
 			t.Fatalf("revoked: %v, held: %v", revoked, h.holdsLocks(c))
 		}
@@ -49,7 +49,7 @@ func TestLockHolder_OutlivesWorker(t *testing.T) {
 		if ending == "release" {
 			h.Coordinate(coord.MultiRelease{ID: "id"})
 		} else {
-			h.ClientDisconnected(c, link, false)
+			h.ClientDisconnected(c, conn, false)
 		}
 		if got := h.keptFor(c); got != want {
 			t.Errorf("%s: kept for %v, want %v", ending, got, want)
@@ -60,8 +60,8 @@ func TestLockHolder_OutlivesWorker(t *testing.T) {
 func TestLockHolder_MinimumGrace(t *testing.T) {
 	for moved, want := range map[bool]time.Duration{false: minLockGrace, true: minLockGrace + movedGrace} {
 		h := newHarness(t, Config{ClientGrace: -1})
-		c, link := h.connectHolder("")
-		h.ClientDisconnected(c, link, false)
+		c, conn := h.connectHolder("")
+		h.ClientDisconnected(c, conn, false)
 		c.restored = moved
 		h.coordination.address = "tcp://elsewhere:1"
 
@@ -73,8 +73,8 @@ func TestLockHolder_MinimumGrace(t *testing.T) {
 
 func TestLockHolder_GraceStartsWhenWorkerFindsMovedScheduler(t *testing.T) {
 	h := newHarness(t, Config{WorkerGrace: 28 * time.Second})
-	c, link := h.connectHolder("tcp://w:1")
-	h.ClientDisconnected(c, link, false)
+	c, conn := h.connectHolder("tcp://w:1")
+	h.ClientDisconnected(c, conn, false)
 	c.restored = true
 	h.coordination.address = "tcp://elsewhere:1"
 
@@ -109,8 +109,8 @@ func TestBatch_WarnsOfAbandonedAttempt(t *testing.T) {
 	h := newBatchHarness(t)
 	w, task := h.assign(map[string]any{wire.WorkerReportsStarts: true})
 	h.Apply(WorkerEvent(w.Address, &wire.TaskStarted{Key: task.Key, RunID: task.RunID}))
-	w.expiry = "it was unreachable"
-	h.RemoveWorker(w, w.expiry)
+	w.ttlViolation = "it was unreachable"
+	h.RemoveWorker(w, w.ttlViolation)
 	h.FinishTurn()
 
 	w, task = h.assign(map[string]any{wire.WorkerReportsStarts: true})

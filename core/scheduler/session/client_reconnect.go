@@ -15,16 +15,16 @@ import (
 // reported only once it is synced. Older Go clients do not number their messages: they take
 // the reply to a heartbeat as a confirmation, so that reply waits for the sync too.
 
-func (s *Session) reconnectClient(c *Client, from Origin, link Link) {
-	if c.link != nil {
-		c.link.Close() // the client noticed the lost connection before we did
+func (s *Session) reconnectClient(c *Client, from Origin, conn Link) {
+	if c.conn != nil {
+		c.conn.Close() // the client noticed the lost connection before we did
 		s.addClientEvent(c, status.ClientBack, "lost its connection and reconnected")
 	} else if !c.restored {
 		absence := s.now.Sub(c.disconnectedAt)
 		s.addClientEvent(c, status.ClientBack, "reconnected after "+digits.Seconds(absence.Seconds()))
 	}
 
-	c.link = link
+	c.conn = conn
 	c.host = from.Host
 	c.restored = false
 	c.SetLastSeen(s.wall)
@@ -32,19 +32,19 @@ func (s *Session) reconnectClient(c *Client, from Origin, link Link) {
 	s.log(hclog.Info, "client reconnected", "client", c.ID)
 }
 
-const maxExpiredCounts = 1 << 16
+const maxSavedMessageCounts = 1 << 16
 
-// rememberCount lets a removed client that returns continue its numbering. Otherwise it would resend
+// saveMessageCount lets a removed client that returns continue its numbering. Otherwise it would resend
 // messages that were handled but not confirmed, and its fire-and-forget tasks would run again.
-func (s *Session) rememberCount(c *Client) {
+func (s *Session) saveMessageCount(c *Client) {
 	if !c.resumes {
 		return
 	}
 
-	if s.expiredCounts == nil || len(s.expiredCounts) >= maxExpiredCounts {
-		s.expiredCounts = map[string]int64{}
+	if s.savedMessageCounts == nil || len(s.savedMessageCounts) >= maxSavedMessageCounts {
+		s.savedMessageCounts = map[string]int64{}
 	}
-	s.expiredCounts[c.ID] = c.received
+	s.savedMessageCounts[c.ID] = c.received
 }
 
 // IsNumbered reports whether a client counts a message. Those that concern only one connection
@@ -94,9 +94,9 @@ func (s *Session) ResumeClient(c *Client, keys []wire.Key) {
 }
 
 // ConfirmMessages tells a client, after the next sync, how many messages were handled and which of its
-// released tasks are still needed. The reply is only for link, since a later connection would misread it.
-func (s *Session) ConfirmMessages(c *Client, link Link, released []wire.Key) {
-	if c.link != link {
+// released tasks are still needed. The reply is only for conn, since a later connection would misread it.
+func (s *Session) ConfirmMessages(c *Client, conn Link, released []wire.Key) {
+	if c.conn != conn {
 		return
 	}
 
@@ -108,8 +108,8 @@ func (s *Session) ConfirmMessages(c *Client, link Link, released []wire.Key) {
 	}
 
 	s.AfterSync(func() {
-		if c.link == link {
-			link.Send(reply)
+		if c.conn == conn {
+			conn.Send(reply)
 		}
 	})
 }

@@ -10,8 +10,8 @@ import (
 
 func TestClientGrace_ExcludesSuspension(t *testing.T) {
 	h := newHarness(t, Config{ClientGrace: time.Minute})
-	c, link := h.connect("c")
-	h.ClientDisconnected(c, link, false)
+	c, conn := h.connect("c")
+	h.ClientDisconnected(c, conn, false)
 
 	h.tickAfter(time.Hour)
 	if h.Client("c") == nil {
@@ -24,7 +24,7 @@ func TestClientGrace_ExcludesSuspension(t *testing.T) {
 	}
 }
 
-func TestConfirmMessages_OnlyAfterSyncOnSameLink(t *testing.T) {
+func TestConfirmMessages_OnlyAfterSyncOnSameConnection(t *testing.T) {
 	h := newHarness(t, Config{Journaled: true})
 	h.Recover(wire.Epoch{Cluster: "a", Number: 1}, Saved{State: new(record.State)})
 
@@ -43,7 +43,7 @@ func TestConfirmMessages_OnlyAfterSyncOnSameLink(t *testing.T) {
 		fn()
 	}
 	if len(old.sent) != 0 || len(current.sent) != 1 {
-		t.Errorf("sent %d replies on the old link and %d on the current one, want 0 and 1", len(old.sent), len(current.sent))
+		t.Errorf("sent %d replies on the old connection and %d on the current one, want 0 and 1", len(old.sent), len(current.sent))
 	}
 }
 
@@ -52,8 +52,8 @@ func TestClientTTL_WaitsForPausedWorker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newHarness(t, Config{ClientTTL: 30 * time.Second})
 			w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
-			link := new(fakeLink)
-			h.AddClient(&wire.RegisterClient{Client: "c", Worker: w.Address}, Origin{GDask: true}, link)
+			conn := new(fakeConn)
+			h.AddClient(&wire.RegisterClient{Client: "c", Worker: w.Address}, Origin{GDask: true}, conn)
 
 			for range 40 {
 				if !isPaused {
@@ -62,7 +62,7 @@ func TestClientTTL_WaitsForPausedWorker(t *testing.T) {
 				h.run(time.Second)
 			}
 
-			if isKept := link.closes == 0; isKept != isPaused {
+			if isKept := conn.closes == 0; isKept != isPaused {
 				t.Errorf("the silent client keeps its connection: %v, want %v", isKept, isPaused)
 			}
 		})
@@ -72,9 +72,9 @@ func TestClientTTL_WaitsForPausedWorker(t *testing.T) {
 func TestClientGrace_LongerAtNewAddress(t *testing.T) {
 	for address, want := range map[string]time.Duration{"": restoredGrace, "tcp://elsewhere:1": relocatedGrace} {
 		h := newHarness(t, Config{ClientGrace: time.Second})
-		link := new(fakeLink)
-		c := h.AddClient(&wire.RegisterClient{Client: "c"}, Origin{GDask: true}, link)
-		h.ClientDisconnected(c, link, false)
+		conn := new(fakeConn)
+		c := h.AddClient(&wire.RegisterClient{Client: "c"}, Origin{GDask: true}, conn)
+		h.ClientDisconnected(c, conn, false)
 		c.restored = true
 		h.coordination.address = address
 

@@ -21,15 +21,15 @@ type recorder struct{ h *harness }
 func (recorder) Flush(state.Output) {}
 func (r recorder) Notify(n Notice)  { r.h.notices = append(r.h.notices, n) }
 
-// fakeLink implements WorkerLink.
-type fakeLink struct {
+// fakeConn implements WorkerLink.
+type fakeConn struct {
 	sent   []wire.Msg
 	closes int
 }
 
-func (l *fakeLink) Send(m wire.Msg) { l.sent = append(l.sent, m) }
-func (l *fakeLink) Close()          { l.closes++ }
-func (l *fakeLink) Detach(string)   {}
+func (l *fakeConn) Send(m wire.Msg) { l.sent = append(l.sent, m) }
+func (l *fakeConn) Close()          { l.closes++ }
+func (l *fakeConn) Detach(string)   {}
 
 func newHarness(t *testing.T, c Config) *harness {
 	t.Helper()
@@ -55,19 +55,19 @@ func (h *harness) run(d time.Duration) {
 	}
 }
 
-func (h *harness) join(m *wire.RegisterWorker) (*Worker, *fakeLink) {
+func (h *harness) join(m *wire.RegisterWorker) (*Worker, *fakeConn) {
 	h.t.Helper()
-	link := new(fakeLink)
-	w := NewWorker(h.Now(), m, Origin{GDask: true}, link)
+	conn := new(fakeConn)
+	w := NewWorker(h.Now(), m, Origin{GDask: true}, conn)
 
 	refusal := h.AddWorker(w)
 	if refusal != "" {
 		h.t.Fatal(refusal)
 	}
-	return w, link
+	return w, conn
 }
 
-func (h *harness) connect(id string) (*Client, *fakeLink) {
-	link := new(fakeLink)
-	return h.AddClient(&wire.RegisterClient{Client: id}, Origin{GDask: true}, link), link
+func (h *harness) connect(id string) (*Client, *fakeConn) {
+	conn := new(fakeConn)
+	return h.AddClient(&wire.RegisterClient{Client: id}, Origin{GDask: true}, conn), conn
 }

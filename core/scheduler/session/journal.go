@@ -81,7 +81,7 @@ func (s *Session) recordClient(c *Client) {
 		Weight:     c.weight,
 		Go:         c.GDask,
 		Resumes:    c.resumes,
-		Scheduler:  c.dialed,
+		Scheduler:  c.schedulerAddress,
 		Received:   c.received,
 		Python:     c.pythonProgram,
 	}))

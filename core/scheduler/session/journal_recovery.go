@@ -61,20 +61,20 @@ func (s *Session) Recover(epoch wire.Epoch, saved Saved) []*uploads.Upload {
 func (s *Session) restoreClient(id string, saved record.Client) {
 	python, _ := wire.ParsePythonProgram(saved.Python)
 	s.clients[id] = &Client{
-		ID:             id,
-		Program:        saved.Process,
-		GDask:          saved.Go,
-		Python:         python,
-		pythonProgram:  saved.Python,
-		kind:           kindOf(id, saved.TaskWorker),
-		taskWorker:     saved.TaskWorker,
-		weight:         saved.Weight,
-		host:           saved.Host,
-		disconnectedAt: s.now,
-		dialed:         cmp.Or(saved.Scheduler, s.coordination.address),
-		restored:       true,
-		resumes:        saved.Resumes,
-		received:       saved.Received,
+		ID:               id,
+		Program:          saved.Process,
+		GDask:            saved.Go,
+		Python:           python,
+		pythonProgram:    saved.Python,
+		kind:             kindOf(id, saved.TaskWorker),
+		taskWorker:       saved.TaskWorker,
+		weight:           saved.Weight,
+		host:             saved.Host,
+		disconnectedAt:   s.now,
+		schedulerAddress: cmp.Or(saved.Scheduler, s.coordination.address),
+		restored:         true,
+		resumes:          saved.Resumes,
+		received:         saved.Received,
 	}
 	s.taskClients.Add(s.clients[id], saved.TaskWorker)
 	s.Apply(s.clients[id].addEvent())
@@ -100,8 +100,8 @@ func (s *Session) AwaitsResults(keys []wire.Key) bool {
 	})
 }
 
-// maxNamed is the number of workers or keys that a report of losses names.
-const maxNamed = 10
+// maxListedNames is the number of workers or keys that a report of losses names.
+const maxListedNames = 10
 
 // reportRecovery logs the end of a recovery, and adds its losses to the history.
 func (s *Session) reportRecovery(r *state.Recovery) {
@@ -133,12 +133,12 @@ func (s *Session) ReportLoss(text string) {
 }
 
 func abbreviateList[T any](all []T) string {
-	names := make([]string, 0, maxNamed+1)
-	for _, x := range all[:min(len(all), maxNamed)] {
+	names := make([]string, 0, maxListedNames+1)
+	for _, x := range all[:min(len(all), maxListedNames)] {
 		names = append(names, fmt.Sprintf("%.100s", fmt.Sprint(x)))
 	}
 
-	if len(all) > maxNamed {
+	if len(all) > maxListedNames {
 		names = append(names, "...")
 	}
 	return strings.Join(names, ", ")

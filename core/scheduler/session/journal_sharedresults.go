@@ -12,10 +12,10 @@ import (
 // variables. One that has never been computed keeps its session's uploads in use. One that
 // was merely lost with its worker does not, and the journal's tasks do not show the difference.
 type sharedResults struct {
-	recovered []wire.Key
-	pending   []wire.Key // the last one is unfinished; the others may have finished since
-	swept     int        // length of pending when all of it was last checked
-	recorded  bool       // the journal has record.UnfinishedResults
+	recovered      []wire.Key
+	pending        []wire.Key // the last one is unfinished; the others may have finished since
+	lenAtLastSweep int        // length of pending when all of it was last checked
+	recorded       bool       // the journal has record.UnfinishedResults
 }
 
 // recoverSharedResults reports whether the journal has unfinished tasks that need no program.
@@ -54,11 +54,11 @@ func (s *Session) recordSharedResults(records []record.Record) {
 		}
 	}
 
-	if len(shared.pending) > 2*shared.swept {
-		shared.pending = slices.DeleteFunc(shared.pending, s.isFinished)
-		shared.swept = len(shared.pending)
+	if len(shared.pending) > 2*shared.lenAtLastSweep {
+		shared.pending = slices.DeleteFunc(shared.pending, s.isResultSettled)
+		shared.lenAtLastSweep = len(shared.pending)
 	}
-	for len(shared.pending) > 0 && s.isFinished(shared.pending[len(shared.pending)-1]) {
+	for len(shared.pending) > 0 && s.isResultSettled(shared.pending[len(shared.pending)-1]) {
 		shared.pending = shared.pending[:len(shared.pending)-1]
 	}
 
@@ -69,7 +69,7 @@ func (s *Session) recordSharedResults(records []record.Record) {
 	}
 }
 
-func (s *Session) isFinished(k wire.Key) bool {
+func (s *Session) isResultSettled(k wire.Key) bool {
 	current, known := s.machine.State(k)
 	return !known || current == state.Memory || current == state.Erred ||
 		(current == state.Released && !s.machine.Recovering())

@@ -18,31 +18,31 @@ import (
 )
 
 const (
-	// survivorTimeout is how long new workers and programs wait for a survivor after a restart.
+	// returningPeerTimeout is how long new workers and programs wait for a returning peer after a restart.
 	// It covers several of a worker's attempts to reconnect.
-	survivorTimeout = 3 * time.Second
+	returningPeerTimeout = 3 * time.Second
 
 	// installTimeout is how long programs and recovered tasks wait for uploads to be installed.
 	// It is shorter than the silence after which a client gives up on its connection.
 	installTimeout = 20 * time.Second
 
-	// forgetInterval is how long the plugins of a departed worker are remembered at least.
-	forgetInterval = 30 * time.Minute
+	// pruneInterval is how long the plugins of a departed worker are remembered at least.
+	pruneInterval = 30 * time.Minute
 )
 
 // uploadState keeps tasks from running without the uploads that they may need, while it is
-// unknown whether the previous session has survivors.
+// unknown whether any worker or client of the previous scheduler will return.
 type uploadState struct {
 	catalog uploads.Catalog
 
-	// Workers are held until a survivor has returned, or survivorDeadline. Programs are also held
+	// Workers are held until such a peer has returned, or returningPeerDeadline. Programs are also held
 	// during installations.
 	admission AdmissionChanged
 
-	survivorDeadline clock.Time
-	installDeadline  clock.Time
-	lastForget       clock.Time
-	installations    int // in progress
+	returningPeerDeadline clock.Time
+	installDeadline       clock.Time
+	lastPrune             clock.Time
+	installations         int // in progress
 }
 
 // Uploads returns the catalog of uploaded files and plugins.
@@ -77,7 +77,7 @@ func (s *Session) recoverUploads(saved Saved) []*uploads.Upload {
 	if len(s.uploads.catalog.All()) == 0 {
 		return nil
 	}
-	s.uploads.survivorDeadline = s.now.Add(survivorTimeout)
+	s.uploads.returningPeerDeadline = s.now.Add(returningPeerTimeout)
 	s.setAdmission(true)
 
 	if unfinished || s.hasUnfinishedBatches() {
@@ -97,9 +97,9 @@ func WorkerPeer(m *wire.RegisterWorker) uploads.Peer {
 	return p
 }
 
-// AdmitNewWorkers ends the wait for survivors, unless some are still expected.
+// AdmitNewWorkers ends the wait for returning peers, unless some are still expected.
 func (s *Session) AdmitNewWorkers() {
-	if !s.uploads.admission.HoldWorkers || s.uploads.catalog.ExpectsSurvivors() {
+	if !s.uploads.admission.HoldWorkers || s.uploads.catalog.ExpectsReturningPeers() {
 		return
 	}
 	s.setAdmission(false)
@@ -142,12 +142,12 @@ func (s *Session) EndInstallation() {
 
 // tickUploads enforces the deadlines.
 func (s *Session) tickUploads() {
-	if s.now.Sub(s.uploads.lastForget) > forgetInterval {
-		s.uploads.lastForget = s.now
+	if s.now.Sub(s.uploads.lastPrune) > pruneInterval {
+		s.uploads.lastPrune = s.now
 		s.uploads.catalog.ForgetDeparted(s.registeredAddresses())
 	}
 
-	if s.uploads.admission.HoldWorkers && s.now.After(s.uploads.survivorDeadline) {
+	if s.uploads.admission.HoldWorkers && s.now.After(s.uploads.returningPeerDeadline) {
 		s.uploads.catalog.StopExpecting()
 		s.AdmitNewWorkers()
 	}

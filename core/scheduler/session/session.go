@@ -3,7 +3,7 @@
 // machines of packages state, coord, batch and uploads, and collects their journal records.
 //
 // A [Session] performs no I/O, never reads the clock and starts no goroutines, and the same calls
-// always have the same effects. It leaves those effects to a [Driver] and to each peer's link.
+// always have the same effects. It leaves those effects to a [Driver] and to each peer's connection.
 // Package loop implements them with sockets and files, and package simulate in memory.
 //
 // The driver works in turns:
@@ -62,18 +62,18 @@ type Session struct {
 	wall     time.Time   // the same, for display and the journal
 	lastTick time.Time   // without a monotonic reading, which would hide that the system slept
 
-	workers         map[string]*Worker // by address
-	absent          map[string]*Worker // a subset of workers
-	clients         map[string]*Client // by ID
-	expiredCounts   map[string]int64   // see rememberCount
-	startingNannies map[string]startingNanny
-	rejected        []state.RejectedWorker // by the state machine, during a registration
-	totals          Totals
+	workers            map[string]*Worker // by address
+	absent             map[string]*Worker // a subset of workers
+	clients            map[string]*Client // by ID
+	savedMessageCounts map[string]int64   // see saveMessageCount
+	startingNannies    map[string]startingNanny
+	rejected           []state.RejectedWorker // by the state machine, during a registration
+	totals             Totals
 
-	ordered     []*Worker             // workers, sorted by compareWorkers
-	absentNamed multimap.Map[*Worker] // absent, by address, name and nanny
-	taskClients multimap.Map[*Client] // clients, by the worker whose task created them
-	survey      workerSurvey
+	sortedWorkers []*Worker             // workers, sorted by compareWorkers
+	absentByAlias multimap.Map[*Worker] // absent, by address, name and nanny
+	taskClients   multimap.Map[*Client] // clients, by the worker whose task created them
+	lastScan      workerScan
 
 	// The recipients of the last messages, which usually receive the next ones too.
 	lastWorker *Worker
@@ -151,13 +151,13 @@ func (s *Session) ExpectDisconnects() {
 		w.ExpectedExit = true
 	}
 	for _, c := range s.clients {
-		c.closeSent = true
+		c.shutdownNotified = true
 	}
 }
 
 // CancelBatches cancels the batches of a scheduler that is shutting down permanently.
 func (s *Session) CancelBatches() {
-	s.batches.refused = true
+	s.batches.shuttingDown = true
 	if s.batches.machine != nil {
 		s.batches.machine.CancelAll(s.wall, "the cluster was shut down")
 		s.saveBatches()
@@ -167,7 +167,7 @@ func (s *Session) CancelBatches() {
 // Suspend replaces FinishTurn in the last turn before a restart. The following Commit leaves
 // the journal complete.
 func (s *Session) Suspend() {
-	s.batches.refused = true
+	s.batches.shuttingDown = true
 	s.journal.historyDue = s.now
 
 	s.runBatches()

@@ -7,11 +7,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Driver carries out what a session decides. Its methods, and those of links, are called in the
+// Driver carries out what a session decides. Its methods, and those of each Link, are called in the
 // middle of a change. They may query the session and send messages, but must not change it or block.
 type Driver interface {
-	// Flush writes the messages that the links have queued, and handles the reports in the task state
-	// machine's output. The session has already passed the messages in out to the links.
+	// Flush writes the messages that the connections have queued, and handles the reports in the task state
+	// machine's output. The session has already passed the messages in out to the connections.
 	Flush(out state.Output)
 
 	// Notify reports a change.

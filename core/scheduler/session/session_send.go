@@ -46,14 +46,14 @@ func (s *Session) sendToAddress(address string, m wire.Msg) {
 	}
 
 	if w != nil {
-		w.link.Send(m)
+		w.conn.Send(m)
 	}
 }
 
 // SendToWorker queues a message for a worker, unless it has been removed.
 func (s *Session) SendToWorker(w *Worker, m wire.Msg) {
 	if !w.Removed() {
-		w.link.Send(m)
+		w.conn.Send(m)
 	}
 }
 
@@ -67,8 +67,8 @@ func (s *Session) SendToClient(id string, m wire.Msg) {
 	}
 
 	switch {
-	case c != nil && c.link != nil:
-		c.link.Send(m)
+	case c != nil && c.conn != nil:
+		c.conn.Send(m)
 	case c == nil && s.batches.machine != nil && batch.IsClient(id):
 		s.batches.messages = append(s.batches.messages, m)
 	}

@@ -41,7 +41,7 @@ func (s *Session) Tick() {
 	s.lastTick = s.wall.Round(0)
 
 	s.expireAbsences()
-	s.surveyWorkers()
+	s.scanWorkers()
 	s.expireClients()
 	s.tickUploads()
 
@@ -49,7 +49,7 @@ func (s *Session) Tick() {
 
 	s.coordination.absentHosts = s.absentHosts()
 	s.Coordinate(coord.Tick{
-		UnresponsiveHosts: s.survey.unresponsiveHosts,
+		UnresponsiveHosts: s.lastScan.unresponsiveHosts,
 		AbsentHosts:       s.coordination.absentHosts,
 	})
 
@@ -106,6 +106,6 @@ func (s *Session) checkIdle() {
 
 	s.log(hclog.Info, "idle timeout reached, shutting down scheduler", "idle-timeout", s.idleTimer.limit)
 	s.idleTimer.limit = 0
-	s.batches.refused = true
+	s.batches.shuttingDown = true
 	s.driver.Notify(IdleTimeout{})
 }

@@ -35,15 +35,15 @@ type Worker struct {
 	pythonAccess
 
 	// Each heartbeat sets these.
-	Metrics      wire.Metrics
-	silentPython bool          // according to Metrics
-	heartbeat    time.Duration // the interval that it was told in the reply
+	Metrics           wire.Metrics
+	silentPython      bool          // according to Metrics
+	heartbeatInterval time.Duration // the interval that it was told in the reply
 
-	contact state.Contact // changed by beginAbsence, ResumeWorker and unlistWorker
-	absence absence       // valid while it is absent
-	Returns int           // how often it has returned from an absence
-	GivenUp bool          // it was lost because it was absent for too long
-	expiry  string        // how it exceeded its TTL, if it was lost for that
+	contact      state.Contact // changed by beginAbsence, ResumeWorker and unlistWorker
+	absence      absence       // valid while it is absent
+	Returns      int           // how often it has returned from an absence
+	GivenUp      bool          // it was lost because it was absent for too long
+	ttlViolation string        // how it exceeded its TTL, if it was lost for that
 
 	Status       string // in Dask's terms, as it last reported or was told; use Duty for decisions
 	Reported     string // the last status that it reported itself
@@ -51,13 +51,13 @@ type Worker struct {
 	Departure    string // why it was asked to, for the history; may be empty
 
 	machine *state.Machine // nil until it is added
-	link    WorkerLink
+	conn    WorkerLink
 	host    string // see Origin
 	liveness
 }
 
 // NewWorker returns a worker to pass to [Session.AddWorker].
-func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, link WorkerLink) *Worker {
+func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, conn WorkerLink) *Worker {
 	w := &Worker{
 		Address:      m.Address,
 		Name:         cmp.Or(message.Text(m.Name), m.Address),
@@ -66,7 +66,7 @@ func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, link WorkerLi
 		Capabilities: CapabilitiesOf(m, from),
 		Joined:       now,
 		Status:       m.Status,
-		link:         link,
+		conn:         conn,
 		host:         from.Host,
 	}
 
@@ -81,7 +81,7 @@ func (w *Worker) setMetrics(metrics wire.Metrics) {
 }
 
 // Link returns the worker's connection, which never changes.
-func (w *Worker) Link() WorkerLink { return w.link }
+func (w *Worker) Link() WorkerLink { return w.conn }
 
 // Removed reports whether this registration has ended.
 func (w *Worker) Removed() bool { return !w.contact.IsRegistered() }
@@ -189,11 +189,11 @@ func (w *Worker) Identity() message.OrderedMap {
 		{"services", served}, {"metrics", &wire.Opaque{Raw: measured}}, {"status", w.Status}, {"nanny", nanny},
 		{"gdask_pid", w.Registration.Pid},
 	}
-	return append(out, w.extra(out)...)
+	return append(out, w.extraFields(out)...)
 }
 
-// extra returns the fields of the worker's registration that are not in known.
-func (w *Worker) extra(known message.OrderedMap) (more message.OrderedMap) {
+// extraFields returns the fields of the worker's registration that are not in known.
+func (w *Worker) extraFields(known message.OrderedMap) (more message.OrderedMap) {
 	fields, err := message.SplitMap(message.Encode(w.Registration.Extra))
 	if err != nil {
 		return nil

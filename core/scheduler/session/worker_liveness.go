@@ -31,8 +31,8 @@ func (s *Session) Silence(peer interface{ LastSeen() time.Time }) time.Duration 
 // maxExpiredPerTick limits the workers that one tick removes for one reason, which keeps its turn short.
 const maxExpiredPerTick = 200
 
-// workerSurvey holds the result of the last tick that visited all workers.
-type workerSurvey struct {
+// workerScan holds the result of the last tick that visited all workers.
+type workerScan struct {
 	at                clock.Time
 	unfinished        bool
 	unresponsiveHosts []string
@@ -41,7 +41,7 @@ type workerSurvey struct {
 // absence describes a worker whose stream has broken or whose host is silent. The worker stays
 // registered until it returns, its death is confirmed, or Config.WorkerGrace has passed.
 type absence struct {
-	lastSign     time.Time // of life, from its host
+	hostLastSeen time.Time // of life, from its host
 	reason       string
 	disconnected bool // only a new connection ends the absence
 	exited       bool // its process is known to be gone; set just before its removal
@@ -61,10 +61,10 @@ func (s *Session) IsAbsent(address string) bool {
 	return s.absent[address] != nil || s.machine.Awaits(address)
 }
 
-// HostSilent reports that a worker's host has not answered since lastSign. It may be repeated.
-func (s *Session) HostSilent(w *Worker, lastSign time.Time) {
+// HostSilent reports that a worker's host has not answered since hostLastSeen. It may be repeated.
+func (s *Session) HostSilent(w *Worker, hostLastSeen time.Time) {
 	if !w.Removed() && s.config.WorkerGrace > 0 {
-		s.beginAbsence(w, lastSign, "its host stopped answering")
+		s.beginAbsence(w, hostLastSeen, "its host stopped answering")
 	}
 }
 
@@ -76,31 +76,31 @@ func (s *Session) HostAnswers(w *Worker) {
 }
 
 // DisconnectWorker reports that a worker's stream has broken. The worker is removed unless it may return.
-func (s *Session) DisconnectWorker(w *Worker, lastSign time.Time, reason string) {
+func (s *Session) DisconnectWorker(w *Worker, hostLastSeen time.Time, reason string) {
 	if !s.mayReconnect(w) {
 		s.RemoveWorker(w, reason)
 		return
 	}
 
-	s.beginAbsence(w, lastSign, reason)
+	s.beginAbsence(w, hostLastSeen, reason)
 	w.absence.disconnected = true
 }
 
 func (s *Session) mayReconnect(w *Worker) bool {
-	recognizable := w.GDask && w.Registration.ServerID != ""
-	exits := w.Duty() == state.Leaving || s.machine.HasExited(w.Address)
-	return s.config.WorkerGrace > 0 && recognizable && !exits
+	canIdentify := w.GDask && w.Registration.ServerID != ""
+	isExiting := w.Duty() == state.Leaving || s.machine.HasExited(w.Address)
+	return s.config.WorkerGrace > 0 && canIdentify && !isExiting
 }
 
-func (s *Session) beginAbsence(w *Worker, lastSign time.Time, reason string) {
+func (s *Session) beginAbsence(w *Worker, hostLastSeen time.Time, reason string) {
 	if w.Absent() {
 		return
 	}
 
 	w.contact = state.Absent
-	w.absence = absence{lastSign: lastSign, reason: reason}
+	w.absence = absence{hostLastSeen: hostLastSeen, reason: reason}
 	s.absent[w.Address] = w
-	s.absentNamed.Add(w, w.Address, w.Name, w.Nanny)
+	s.absentByAlias.Add(w, w.Address, w.Name, w.Nanny)
 	s.Apply(state.SetAbsent{Address: w.Address, Absent: true})
 
 	s.log(hclog.Info, "worker absent", "address", w.Address, "name", w.Name, "reason", reason,
@@ -112,7 +112,7 @@ func (s *Session) beginAbsence(w *Worker, lastSign time.Time, reason string) {
 func (s *Session) endAbsence(w *Worker, next state.Contact) {
 	w.contact = next
 	delete(s.absent, w.Address)
-	s.absentNamed.Remove(w, w.Address, w.Name, w.Nanny)
+	s.absentByAlias.Remove(w, w.Address, w.Name, w.Nanny)
 }
 
 // ResumeWorker reports that a worker's stream continues, and that no message was lost in either direction.
@@ -145,7 +145,7 @@ func (s *Session) expireAbsences() {
 	var expired []*Worker
 	for _, w := range s.absent {
 		// The worker's lease on its tasks runs in wall time, and this host's kernel may have renewed it until a pause ended.
-		silent := min(s.clock.Since(w.absence.lastSign), s.Silence(w), s.clock.SincePause())
+		silent := min(s.clock.Since(w.absence.hostLastSeen), s.Silence(w), s.clock.SincePause())
 		if hasExited(w) || silent >= grace {
 			expired = append(expired, w)
 		}
@@ -167,7 +167,7 @@ func (s *Session) expireAbsences() {
 // removeReplaced removes the absent workers whose address, name or nanny a new process has taken.
 func (s *Session) removeReplaced(by *Worker) {
 	var replaced []*Worker
-	for _, w := range s.absentNamed.Get(by.Address, by.Name, by.Nanny) {
+	for _, w := range s.absentByAlias.Get(by.Address, by.Name, by.Nanny) {
 		// A name proves nothing, but a container that is restarted at another address needs it back.
 		nameIsFree := w.Name == by.Name && (w.Disconnected() || s.machine.HasExited(w.Address))
 		if (w.sharesAddressOrNanny(by) || nameIsFree) && !w.isSameProcess(by) {
@@ -193,7 +193,7 @@ func (w *Worker) isSameProcess(other *Worker) bool {
 // lastContact returns whether a worker that is being removed has exited or is lost.
 func (s *Session) lastContact(w *Worker) state.Contact {
 	// A connection that merely broke would have begun an absence, unless there is no grace period.
-	hasClosed := w.contact == state.Connected && w.expiry == "" && s.config.WorkerGrace > 0
+	hasClosed := w.contact == state.Connected && w.ttlViolation == "" && s.config.WorkerGrace > 0
 	if hasClosed || w.absence.exited || s.machine.HasExited(w.Address) {
 		return state.Exited
 	}
@@ -220,38 +220,38 @@ func (s *Session) workerTTL(gdask bool) time.Duration {
 // even if the cluster has shrunk since.
 func (s *Session) ttlOf(w *Worker) time.Duration {
 	ttl := s.workerTTL(w.GDask)
-	if ttl > 0 && w.heartbeat > maxShortHeartbeat {
-		return max(ttl, 3*w.heartbeat)
+	if ttl > 0 && w.heartbeatInterval > maxShortHeartbeat {
+		return max(ttl, 3*w.heartbeatInterval)
 	}
 	return ttl
 }
 
-func (s *Session) surveyWorkers() {
-	if !s.survey.unfinished && s.now.Sub(s.survey.at).Abs() < state.SurveyInterval(len(s.workers)) {
+func (s *Session) scanWorkers() {
+	if !s.lastScan.unfinished && s.now.Sub(s.lastScan.at).Abs() < state.SurveyInterval(len(s.workers)) {
 		return
 	}
 
-	s.survey.at = s.now
-	s.survey.unfinished = s.expireWorkers()
-	s.survey.unresponsiveHosts = s.unresponsiveHosts()
+	s.lastScan.at = s.now
+	s.lastScan.unfinished = s.expireWorkers()
+	s.lastScan.unresponsiveHosts = s.unresponsiveHosts()
 }
 
 // expireWorkers removes the workers that have sent no message of any type within their TTL. It reports
 // whether it has left some for the next tick.
 func (s *Session) expireWorkers() (more bool) {
 	var expired []*Worker
-	for _, w := range s.ordered {
+	for _, w := range s.sortedWorkers {
 		ttl := s.ttlOf(w)
 		silent := s.Silence(w)
 		if ttl > 0 && silent > ttl && len(expired) < maxExpiredPerTick {
-			w.expiry = fmt.Sprintf("no messages were received for %v, exceeding worker-ttl (%v)",
+			w.ttlViolation = fmt.Sprintf("no messages were received for %v, exceeding worker-ttl (%v)",
 				silent.Round(time.Second), ttl)
 			expired = append(expired, w)
 		}
 	}
 
 	for _, w := range expired {
-		s.RemoveWorker(w, w.expiry)
+		s.RemoveWorker(w, w.ttlViolation)
 		s.driver.Notify(WorkerExpired{w})
 	}
 	return len(expired) == maxExpiredPerTick
@@ -265,7 +265,7 @@ func (s *Session) Heartbeat(w *Worker, metrics wire.Metrics, running []state.Key
 	}
 
 	w.setMetrics(metrics)
-	w.heartbeat = seconds(WorkerHeartbeat(len(s.workers)))
+	w.heartbeatInterval = seconds(WorkerHeartbeat(len(s.workers)))
 	s.Apply(state.Heartbeat{Address: w.Address, Metrics: metrics, Executing: running})
 }
 
@@ -288,7 +288,7 @@ func (s *Session) unresponsiveHosts() []string {
 	var hosts []string
 
 	late := seconds(4 * WorkerHeartbeat(len(s.workers)))
-	for _, w := range s.ordered {
+	for _, w := range s.sortedWorkers {
 		missedHeartbeats := !w.GDask && s.Silence(w) > late
 		if missedHeartbeats || w.silentPython {
 			hosts = append(hosts, w.host)
@@ -301,7 +301,7 @@ func (s *Session) unresponsiveHosts() []string {
 	ttl := s.workerTTL(false)
 	for _, c := range s.clients {
 		silent := s.Silence(c)
-		if !c.GDask && c.link != nil && silent > late && (ttl == 0 || silent < ttl) {
+		if !c.GDask && c.conn != nil && silent > late && (ttl == 0 || silent < ttl) {
 			hosts = append(hosts, c.host)
 		}
 	}

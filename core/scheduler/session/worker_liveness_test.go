@@ -13,8 +13,8 @@ import (
 
 func TestWorkerTTL_ClosesSilentWorkersOnce(t *testing.T) {
 	h := newHarness(t, Config{GDaskWorkerTTL: time.Minute})
-	silent, silentLink := h.join(&wire.RegisterWorker{Address: "v"})
-	alive, aliveLink := h.join(&wire.RegisterWorker{Address: "w"})
+	silent, silentConn := h.join(&wire.RegisterWorker{Address: "v"})
+	alive, aliveConn := h.join(&wire.RegisterWorker{Address: "w"})
 
 	h.run(50 * time.Second)
 	h.Heartbeat(alive, wire.Metrics{}, nil)
@@ -27,8 +27,8 @@ func TestWorkerTTL_ClosesSilentWorkersOnce(t *testing.T) {
 	}
 
 	h.run(time.Minute)
-	if silentLink.closes != 1 || aliveLink.closes != 1 {
-		t.Errorf("the connections were closed %d and %d times, want once each", silentLink.closes, aliveLink.closes)
+	if silentConn.closes != 1 || aliveConn.closes != 1 {
+		t.Errorf("the connections were closed %d and %d times, want once each", silentConn.closes, aliveConn.closes)
 	}
 }
 
@@ -136,11 +136,11 @@ func TestAbsence_Ends(t *testing.T) {
 
 func TestAbsence_KeepsNameWhileConnected(t *testing.T) {
 	h := newHarness(t, Config{WorkerGrace: time.Minute})
-	w, link := h.join(&wire.RegisterWorker{Address: "w", ServerID: "1"})
+	w, conn := h.join(&wire.RegisterWorker{Address: "w", ServerID: "1"})
 	namesake := &wire.RegisterWorker{Address: "v", Name: wire.StringOpaque("w")}
 
 	h.HostSilent(w, h.Now())
-	refusal := h.AddWorker(NewWorker(h.Now(), namesake, Origin{GDask: true}, link))
+	refusal := h.AddWorker(NewWorker(h.Now(), namesake, Origin{GDask: true}, conn))
 	if refusal == "" || w.Removed() {
 		t.Fatalf("refusal %q, removed = %v", refusal, w.Removed())
 	}

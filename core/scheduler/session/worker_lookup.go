@@ -23,7 +23,7 @@ func (s *Session) NumWorkers() int { return len(s.workers) }
 func (s *Session) Workers() iter.Seq[*Worker] { return maps.Values(s.workers) }
 
 // ListWorkers returns all workers in the order they joined.
-func (s *Session) ListWorkers() []*Worker { return append([]*Worker{}, s.ordered...) }
+func (s *Session) ListWorkers() []*Worker { return append([]*Worker{}, s.sortedWorkers...) }
 
 func compareWorkers(a, b *Worker) int {
 	return cmp.Or(a.Joined.Compare(b.Joined), strings.Compare(a.Address, b.Address))
@@ -57,8 +57,8 @@ func (s *Session) FindAwaited(names []string) (found []state.AbsentWorker) {
 	return found
 }
 
-// NotReplaced removes the workers whose address, name or nanny is registered.
-func (s *Session) NotReplaced(workers []state.AbsentWorker) []state.AbsentWorker {
+// ExcludeReplaced removes the workers whose address, name or nanny is registered.
+func (s *Session) ExcludeReplaced(workers []state.AbsentWorker) []state.AbsentWorker {
 	if len(workers) == 0 {
 		return nil
 	}
@@ -113,11 +113,11 @@ func (s *Session) ScatterTargets(names []string, python bool) []*Worker {
 	running := slices.DeleteFunc(s.FindWorkers(names), func(w *Worker) bool {
 		return w.Duty() != state.Running
 	})
-	able := slices.DeleteFunc(slices.Clone(running), func(w *Worker) bool {
+	eligible := slices.DeleteFunc(slices.Clone(running), func(w *Worker) bool {
 		return w.Absent() || (python && (w.Withdrawn[runtimes.Python] != "" || (w.Standby && names == nil)))
 	})
-	if len(able) == 0 {
+	if len(eligible) == 0 {
 		return running
 	}
-	return able
+	return eligible
 }

@@ -7,7 +7,7 @@ import (
 func TestFindWorkers_AddressForms(t *testing.T) {
 	a := &Worker{Address: "tls://10.0.0.1:1234", Name: "Alice"}
 	b := &Worker{Address: "tcp://[::1]:1", Name: "alice"}
-	s := Session{workers: map[string]*Worker{a.Address: a, b.Address: b}, ordered: []*Worker{a, b}}
+	s := Session{workers: map[string]*Worker{a.Address: a, b.Address: b}, sortedWorkers: []*Worker{a, b}}
 	for name, want := range map[string]*Worker{
 		"tls://10.0.0.1:1234":  a,
 		"10.0.0.1:1234":        a,

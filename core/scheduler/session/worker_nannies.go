@@ -24,10 +24,10 @@ type startingNanny struct {
 const startingNannyTimeout = time.Minute
 
 // AddNanny remembers a nanny until its worker joins.
-func (s *Session) AddNanny(address, worker string, gdask, both bool) {
+func (s *Session) AddNanny(address, worker string, gdask, hybrid bool) {
 	_, known := s.startingNannies[address]
-	s.startingNannies[address] = startingNanny{gdask: gdask, hybrid: both, name: worker, since: s.now}
-	s.uploads.catalog.SetNanny(address, record.Nanny{Hybrid: both})
+	s.startingNannies[address] = startingNanny{gdask: gdask, hybrid: hybrid, name: worker, since: s.now}
+	s.uploads.catalog.SetNanny(address, record.Nanny{Hybrid: hybrid})
 	if !known {
 		s.driver.Notify(NanniesChanged{})
 	}

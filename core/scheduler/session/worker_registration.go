@@ -33,7 +33,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 		rejoins = old.isSameProcess(w) && s.mayReconnect(old)
 		if rejoins { // the state machine replaces it in one step, and its tasks' clients stay
 			s.unlistWorker(old, state.Lost, "registered again")
-			old.link.Close()
+			old.conn.Close()
 			s.driver.Notify(WorkerRemoved{Worker: old, Reason: "registered again"})
 		} else {
 			s.RemoveWorker(old, "registered again")
@@ -60,7 +60,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	if len(s.rejected) > 0 {
 		w.contact = state.Lost
 		delete(s.workers, w.Address)
-		s.ordered = multimap.Without(s.ordered, w)
+		s.sortedWorkers = multimap.Without(s.sortedWorkers, w)
 		return s.rejected[0].Reason
 	}
 
@@ -69,10 +69,10 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 }
 
 func (s *Session) listWorker(w *Worker) {
-	position, _ := slices.BinarySearchFunc(s.ordered, w, compareWorkers)
-	s.ordered = slices.Insert(s.ordered, position, w)
+	position, _ := slices.BinarySearchFunc(s.sortedWorkers, w, compareWorkers)
+	s.sortedWorkers = slices.Insert(s.sortedWorkers, position, w)
 	s.workers[w.Address] = w
-	w.heartbeat = seconds(WorkerHeartbeat(len(s.workers)))
+	w.heartbeatInterval = seconds(WorkerHeartbeat(len(s.workers)))
 }
 
 func (s *Session) workerAdded(w *Worker) {
@@ -146,15 +146,15 @@ func (s *Session) RemoveWorker(w *Worker, reason string) {
 	}
 
 	s.DetachWorker(w, reason)
-	w.link.Close()
+	w.conn.Close()
 }
 
 func (s *Session) unlistWorker(w *Worker, last state.Contact, reason string) {
-	w.link.Detach(reason)
+	w.conn.Detach(reason)
 	s.endAbsence(w, last)
 
 	delete(s.workers, w.Address)
-	s.ordered = multimap.Without(s.ordered, w)
+	s.sortedWorkers = multimap.Without(s.sortedWorkers, w)
 	s.totals.WorkersRemoved++
 }
 
@@ -165,13 +165,13 @@ func (s *Session) DetachWorker(w *Worker, reason string) {
 	removal := state.RemoveWorker{
 		Address:  w.Address,
 		Expected: w.isExitExpected(),
-		Cause:    w.expiry,
+		Cause:    w.ttlViolation,
 		Reason:   reason,
 		GivenUp:  w.GivenUp,
 		Exited:   w.contact == state.Exited,
 	}
 	if removal.Expected { // how its connection closed explains nothing
-		removal.Reason = cmp.Or(w.Departure, w.expiry)
+		removal.Reason = cmp.Or(w.Departure, w.ttlViolation)
 	}
 	s.Apply(removal)
 	s.removeTaskClients(w)

@@ -140,8 +140,8 @@ func (s *Session) limitPython(w *Worker) {
 	// Python tasks and requests carry their code. Workers of an earlier release run it even if they
 	// did not offer to.
 	onlyPython := w.Runs(runtimes.Python) && len(w.Registration.Runtimes) < 2
-	chosen := onlyPython || (w.StartedPython() && !onDemand)
-	if s.config.RefusesCode && !chosen {
+	pythonRequested := onlyPython || (w.StartedPython() && !onDemand)
+	if s.config.RefusesCode && !pythonRequested {
 		w.PythonBanned = true
 		w.pythonStart = ""
 		w.Registration.Python = false

@@ -2,8 +2,8 @@
 // decides which of them apply after a restart. It performs no I/O and reads no clock.
 //
 // The journal cannot tell whether the workers and programs that it lists are still alive.
-// So each restart disables all uploads and records who could return, and the first survivor
-// enables them. Uploads of a session without survivors stay stored until a user decides.
+// So each restart disables all uploads and records who could return, and the first peer that does
+// enables them. Uploads of a session from which no peer returns stay stored until a user decides.
 package uploads
 
 import (
@@ -21,10 +21,10 @@ type Catalog struct {
 	epoch    wire.Epoch
 	records  []record.Record
 
-	previous    record.Session
-	hasSurvivor bool
-	lastVersion int64
-	recipients  map[string]*recipient // by address
+	previous         record.Session
+	hasReturningPeer bool
+	lastVersion      int64
+	recipients       map[string]*recipient // by address
 }
 
 // TakeRecords returns the journal records produced since the previous call.

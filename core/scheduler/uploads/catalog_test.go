@@ -58,7 +58,7 @@ func wantUploads(t *testing.T, list []*Upload, want ...string) {
 	}
 }
 
-func TestCatalog_RecognizesSurvivors(t *testing.T) {
+func TestCatalog_RecognizesReturningPeers(t *testing.T) {
 	var j journaled
 	j.addPlugin(Worker, "p")
 	j.restart(record.Session{
@@ -92,7 +92,7 @@ func TestCatalog_RecognizesSurvivors(t *testing.T) {
 	}
 }
 
-func TestCatalog_SurvivorEnablesOnlyItsSession(t *testing.T) {
+func TestCatalog_ReturningPeerEnablesOnlyItsSession(t *testing.T) {
 	var j journaled
 	j.addPlugin(Nanny, "old")
 	j.restart(record.Session{Clients: []string{"dead"}})
@@ -102,7 +102,7 @@ func TestCatalog_SurvivorEnablesOnlyItsSession(t *testing.T) {
 
 	j.Enable(j.AwaitedBy(Peer{Client: "alive"}))
 	wantUploads(t, j.All(), "disabled nanny-plugin old", "active scheduler-plugin new")
-	if j.ExpectsSurvivors() {
+	if j.ExpectsReturningPeers() {
 		t.Error("the dead client is awaited a second time")
 	}
 }

@@ -72,10 +72,12 @@ type Peer struct {
 }
 
 // Recognize records that p has connected.
-func (c *Catalog) Recognize(p Peer) { c.hasSurvivor = c.hasSurvivor || c.survived(p, c.previous) }
+func (c *Catalog) Recognize(p Peer) {
+	c.hasReturningPeer = c.hasReturningPeer || c.survived(p, c.previous)
+}
 
-// HasSurvivor reports whether a worker or program of the previous scheduler has connected.
-func (c *Catalog) HasSurvivor() bool { return c.hasSurvivor }
+// HasReturningPeer reports whether a worker or program of the previous scheduler has connected.
+func (c *Catalog) HasReturningPeer() bool { return c.hasReturningPeer }
 
 // AwaitedBy returns the disabled uploads of the sessions that p has survived.
 func (c *Catalog) AwaitedBy(p Peer) (list []*Upload) {
@@ -110,8 +112,8 @@ func (c *Catalog) survived(p Peer, s record.Session) bool {
 	return listed.Pid == p.Pid // the last resort, since containers reuse both addresses and PIDs
 }
 
-// ExpectsSurvivors reports whether a session has peers that no scheduler has waited for yet.
-func (c *Catalog) ExpectsSurvivors() bool {
+// ExpectsReturningPeers reports whether a session has peers that no scheduler has waited for yet.
+func (c *Catalog) ExpectsReturningPeers() bool {
 	return slices.ContainsFunc(c.sessions, func(s record.Session) bool {
 		return !s.Awaited && len(s.Workers)+len(s.Clients) > 0
 	})

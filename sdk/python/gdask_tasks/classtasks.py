@@ -1,7 +1,7 @@
 """The tasks that worker classes get, and their way from one class to the next.
 
-Python tasks call the execute methods directly. For other tasks, the Go worker and the classes take
-turns; see sdk/worker/internal/engine/python_class.go.
+Python tasks call the execute methods directly. For other tasks, the Go worker and the classes
+alternate; see sdk/worker/internal/engine/python_class.go.
 
 The gdask package may be of an earlier release, so this module relies on nothing that it has gained since.
 """

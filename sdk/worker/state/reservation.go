@@ -11,8 +11,8 @@ const (
 	// minLeadTime is how long a reservation is kept for a peak that has yet to come.
 	minLeadTime = 10 * time.Second
 
-	// patience multiplies the times that the runs of a prefix took to reach a peak.
-	patience = 3
+	// peakTimeFactor multiplies the times that the runs of a prefix took to reach a peak.
+	peakTimeFactor = 3
 )
 
 // peakTimes records when the runs of a prefix reach their peaks.
@@ -71,9 +71,9 @@ func (r *run) expectsPeak(now time.Duration) bool {
 	case !r.measured:
 		return true
 	case r.reached == 0:
-		return now-r.startedAt < max(minLeadTime, patience*r.estimate.lead)
+		return now-r.startedAt < max(minLeadTime, peakTimeFactor*r.estimate.lead)
 	}
-	return now-r.peakedAt < max(settleTime, patience*r.estimate.gap)
+	return now-r.peakedAt < max(settleTime, peakTimeFactor*r.estimate.gap)
 }
 
 // hasUnknownNeighbor reports whether growth could be due to a run that started after r's

@@ -68,7 +68,7 @@ func (c *Call) AwaitTargets(names []string, nanny bool) ([]Target, error) {
 			return !w.GivenUp || l.Session().Worker(w.Address) != nil
 		})
 		found := append(l.Session().FindWorkers(names), givenUp...)
-		return append(c.toTargets(found, nanny), c.toAbsent(l.Session().NotReplaced(awaited), nanny)...)
+		return append(c.toTargets(found, nanny), c.toAbsent(l.Session().ExcludeReplaced(awaited), nanny)...)
 	})
 }
 
@@ -84,7 +84,7 @@ func (c *Call) CurrentTargets(names []string, nanny bool) ([]Target, error) {
 		for i, t := range targets {
 			targets[i].Absent = t.worker.Absent()
 		}
-		return append(targets, c.toAbsent(l.Session().NotReplaced(awaited), nanny)...)
+		return append(targets, c.toAbsent(l.Session().ExcludeReplaced(awaited), nanny)...)
 	})
 }
 
@@ -112,7 +112,7 @@ func (c *Call) awaitedWorkers(names []string) (awaited []state.AbsentWorker, err
 	var continues bool
 	err = c.Read(func(l *loop.Loop) {
 		awaited = l.Session().FindAwaited(names)
-		continues = l.Session().Uploads().HasSurvivor()
+		continues = l.Session().Uploads().HasReturningPeer()
 	})
 	if err != nil {
 		return nil, err

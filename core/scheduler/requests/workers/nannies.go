@@ -14,7 +14,7 @@ import (
 // registerNanny responds to a nanny with the plugins to install. The nanny is remembered
 // until its worker joins, so that it also receives plugins registered in the meantime.
 func (p *plugins) registerNanny(c *request.Call) (any, error) {
-	c.Loop.AwaitSurvivors()
+	c.Loop.AwaitReturningPeers()
 
 	address := c.Text("address")
 	gdask := !c.FromDask()

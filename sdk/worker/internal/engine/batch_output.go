@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	spillCallTimeout = 30 * time.Second
-	lastSpillTimeout = 2 * time.Second // for a cancelled run, which must not wait for a restart
+	longOutputTimeout  = 30 * time.Second
+	finalOutputTimeout = 2 * time.Second // for a cancelled run, which must not wait for a restart
 )
 
-var spillBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: 2 * time.Second, Jitter: 0.2}
+var longOutputBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: 2 * time.Second, Jitter: 0.2}
 
-// spillOutput implements exec.Settings.SpillOutput. It waits for a scheduler that restarts.
+// sendLongOutput implements exec.Settings.SendLongOutput. It waits for a scheduler that restarts.
 // A worker that gives up on its scheduler cancels its runs, which ends the wait.
-func (w *Worker) spillOutput(ctx context.Context, chunk *wire.SpillChunk) error {
+func (w *Worker) sendLongOutput(ctx context.Context, chunk *wire.SpillChunk) error {
 	encoded, err := wire.BodyOpaque(chunk)
 	if err != nil {
 		return err
@@ -43,7 +43,7 @@ func (w *Worker) spillOutput(ctx context.Context, chunk *wire.SpillChunk) error 
 	}
 
 	for attempt := 0; ctx.Err() == nil; attempt++ {
-		err := send(ctx, spillCallTimeout)
+		err := send(ctx, longOutputTimeout)
 		_, refused := errors.AsType[*wire.RemoteError](err)
 		_, tooLarge := errors.AsType[*wire.TooLargeError](err)
 		if err == nil || tooLarge || (refused && !errors.Is(err, knownerrors.ErrNotHandled)) {
@@ -54,11 +54,11 @@ func (w *Worker) spillOutput(ctx context.Context, chunk *wire.SpillChunk) error 
 			w.logs.Warn("a task is paused until the scheduler takes its output",
 				"batch", chunk.Task.Batch, "index", chunk.Task.Index, "error", err)
 		}
-		_ = spillBackoff.Wait(ctx, attempt) // the loop checks ctx
+		_ = longOutputBackoff.Wait(ctx, attempt) // the loop checks ctx
 	}
 
 	// What a cancelled command prints while it exits is stored too.
-	return send(context.WithoutCancel(ctx), lastSpillTimeout)
+	return send(context.WithoutCancel(ctx), finalOutputTimeout)
 }
 
 // liveOutput handles wire.LiveOutputOp.

@@ -11,11 +11,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestSpillOutput_SchedulerReplies(t *testing.T) {
+func TestLongOutput_SchedulerReplies(t *testing.T) {
 	for name, c := range map[string]struct {
-		first   any // the reply to the first request
-		status  string
-		spilled bool
+		first  any // the reply to the first request
+		status string
+		stored bool
 	}{
 		"lost connection": {context.Canceled, "", true},
 		"closing":         {wire.FailureOf(knownerrors.ErrNotHandled), "", true},
@@ -31,8 +31,8 @@ func TestSpillOutput_SchedulerReplies(t *testing.T) {
 				synctest.Wait()
 				s.Configure(func() { s.Replies[wire.SpillOp] = "OK" })
 
-				if o := nextOutcome(ss); o.Status != c.status || (o.Spill != 0) != c.spilled || o.Interrupted {
-					t.Errorf("status %q, spill %d, interrupted %v", o.Status, o.Spill, o.Interrupted)
+				if o := nextOutcome(ss); o.Status != c.status || (o.Spill != 0) != c.stored || o.Interrupted {
+					t.Errorf("status %q, output ID %d, interrupted %v", o.Status, o.Spill, o.Interrupted)
 				}
 			})
 		})

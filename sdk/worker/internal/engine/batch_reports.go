@@ -28,8 +28,8 @@ type heldReports struct {
 	due      bool // the first message has waited for maxReportDelay
 }
 
-// send sends messages to the scheduler in order, unless they can wait.
-func (w *Worker) send(s *taskState, stream *wire.Stream, messages []wire.Msg) {
+// sendOrHold sends messages to the scheduler in order, unless they can wait.
+func (w *Worker) sendOrHold(s *taskState, stream *wire.Stream, messages []wire.Msg) {
 	held := &s.held
 	canWait := !held.due && !slices.ContainsFunc(messages, isUrgent) && !w.leaving.Load()
 	if !canWait && len(held.messages) == 0 {
@@ -90,7 +90,7 @@ func isUrgent(m wire.Msg) bool {
 // awaitSavedOutcomes keeps a stopping worker connected until its batch tasks have stopped and
 // the scheduler has saved their outcomes. Otherwise they would run again, possibly concurrently.
 func (w *Worker) awaitSavedOutcomes(tasksFinished <-chan struct{}) {
-	w.stayConnected(stopCommandsTimeout, func(s *taskState) (running bool) {
+	w.waitWhileConnected(stopCommandsTimeout, func(s *taskState) (running bool) {
 		select {
 		case <-tasksFinished:
 			return false
@@ -105,11 +105,11 @@ func (w *Worker) awaitSavedOutcomes(tasksFinished <-chan struct{}) {
 		return running
 	})
 
-	w.stayConnected(saveOutcomesTimeout, func(s *taskState) bool { return len(s.machine.UnsavedOutcomes()) > 0 })
+	w.waitWhileConnected(saveOutcomesTimeout, func(s *taskState) bool { return len(s.machine.UnsavedOutcomes()) > 0 })
 }
 
-// stayConnected waits while the worker is connected and isPending holds, for at most timeout.
-func (w *Worker) stayConnected(timeout time.Duration, isPending func(*taskState) bool) {
+// waitWhileConnected waits while the worker is connected and isPending holds, for at most timeout.
+func (w *Worker) waitWhileConnected(timeout time.Duration, isPending func(*taskState) bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 

@@ -70,9 +70,9 @@ func (w *Worker) heapLimit() int64 {
 	return int64(max(fraction, 0.1) * float64(w.settings.MemoryLimit))
 }
 
-// headroom returns how much memory the process may use for values that could also be stored
+// valueMemoryBudget returns how much memory the process may use for values that could also be stored
 // elsewhere. The remainder, up to the terminate threshold, is headroom for running tasks.
-func (w *Worker) headroom() int64 {
+func (w *Worker) valueMemoryBudget() int64 {
 	fraction := 0.85
 	if terminate := w.settings.Memory.Terminate; terminate > 0 {
 		fraction = min(fraction, terminate-0.1)
@@ -82,24 +82,24 @@ func (w *Worker) headroom() int64 {
 
 // memoryMonitor holds the measurements taken by watchMemory.
 type memoryMonitor struct {
-	used           atomic.Int64  // bytes at the last sample, including program hosts
-	heapRaised     atomic.Bool   // see heapLimit
-	restarting     atomic.Bool   // the nanny has been asked for a new process
-	lastHeapLimit  int64         // last limit set on the Go runtime; owned by watchPrograms
-	excessSince    time.Time     // when program hosts exceeded the threshold, or zero; owned by watchPrograms
-	peakValueBytes int64         // peak bytes of values in memory since hasLargeGarbage was true; owned by watchMemory
-	collect        chan struct{} // asks watchMemory to collect garbage
-	sample         chan struct{} // asks watchMemory for a sample within heldInterval
-	start          time.Time     // origin of the samples' times
-	ticks          ticks
+	used               atomic.Int64  // bytes at the last sample, including program hosts
+	heapRaised         atomic.Bool   // see heapLimit
+	restarting         atomic.Bool   // the nanny has been asked for a new process
+	lastHeapLimit      int64         // last limit set on the Go runtime; owned by watchPrograms
+	overThresholdSince time.Time     // when program hosts exceeded the threshold, or zero; owned by watchPrograms
+	peakValueBytes     int64         // peak bytes of values in memory since hasLargeGarbage was true; owned by watchMemory
+	collect            chan struct{} // asks watchMemory to collect garbage
+	sample             chan struct{} // asks watchMemory for a sample within requestedSampleDelay
+	start              time.Time     // origin of the samples' times
+	ticks              ticks
 }
 
 func newMemoryMonitor() memoryMonitor {
 	return memoryMonitor{collect: make(chan struct{}, 1), sample: make(chan struct{}, 1), start: time.Now()}
 }
 
-// heldInterval is the longest interval between samples while tasks are held back.
-const heldInterval = 50 * time.Millisecond
+// requestedSampleDelay is the longest interval between samples while tasks are held back.
+const requestedSampleDelay = 50 * time.Millisecond
 
 // Memory is measured after tasks that take this long or return this much. Others cannot
 // have touched much memory, and measuring would slow them down.
@@ -172,7 +172,7 @@ func (w *Worker) watchMemory() {
 			w.memory.ticks.add(now)
 		case <-w.memory.sample:
 			if requested == nil {
-				requested = time.After(heldInterval)
+				requested = time.After(requestedSampleDelay)
 			}
 			continue
 		case <-requested:
@@ -182,7 +182,7 @@ func (w *Worker) watchMemory() {
 			collected = max(time.Since(collectionStart), 1)
 		}
 
-		w.releaseSpareMemory(spareAge)
+		w.releaseSpareMemory(maxSpareMemoryAge)
 		if w.settings.MemoryLimit <= 0 {
 			continue
 		}
@@ -255,9 +255,9 @@ func (w *Worker) watchPrograms() {
 	}
 }
 
-// maxExcess is how long program hosts may stay above the terminate threshold. Much of the
+// maxTimeOverThreshold is how long program hosts may stay above the terminate threshold. Much of the
 // excess may be garbage, and this allows time to collect it.
-const maxExcess = time.Second
+const maxTimeOverThreshold = time.Second
 
 // killLargestProgramHost kills the largest program host if the program hosts and this
 // process, which uses ownBytes, together exceed the terminate threshold. It does so
@@ -269,15 +269,15 @@ func (w *Worker) killLargestProgramHost(ownBytes int64, now time.Time) {
 	allowed := int64(w.settings.Memory.Terminate * float64(limit))
 	hostBytes := w.programs.Usage().Memory
 	if allowed <= 0 || hostBytes == 0 || ownBytes+hostBytes <= allowed {
-		m.excessSince = time.Time{}
+		m.overThresholdSince = time.Time{}
 		return
 	}
 
-	if m.excessSince.IsZero() {
-		m.excessSince = now
+	if m.overThresholdSince.IsZero() {
+		m.overThresholdSince = now
 		w.requestGC()
 	}
-	if ownBytes+hostBytes > limit || now.Sub(m.excessSince) >= maxExcess {
+	if ownBytes+hostBytes > limit || now.Sub(m.overThresholdSince) >= maxTimeOverThreshold {
 		w.programs.KillLargest(ownBytes, allowed)
 	}
 }
@@ -399,7 +399,7 @@ func (w *Worker) restartProcess() {
 }
 
 // requestRestart blocks until the nanny refuses the restart or the worker stops. That
-// includes waiting for a turn, starting a successor and copying the results, each of
+// includes waiting for the replacement lock, starting a successor and copying the results, each of
 // which the nanny limits.
 func (w *Worker) requestRestart() error {
 	op := "kill"

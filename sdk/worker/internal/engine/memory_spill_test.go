@@ -421,7 +421,7 @@ func TestSpill_KeepsFileDuringSend(t *testing.T) {
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("a")}})
 
 		synctest.Wait()
-		if _, ok, err := w.encodeForPeer(found[0], &wire.Conn{}, new(loans)); !ok || err != nil {
+		if _, ok, err := w.encodeForPeer(found[0], &wire.Conn{}, new(replyBuffers)); !ok || err != nil {
 			t.Errorf("the value was read: %v, %v", ok, err)
 		}
 

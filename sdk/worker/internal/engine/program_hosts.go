@@ -36,7 +36,7 @@ func (w *Worker) newPrograms() *parent.Programs {
 		Slots:         w.settings.NThreads,
 		HandleRequest: w.handleProgramRequest,
 		OnExit:        w.reportLostValues,
-		Died:          w.python.died,
+		Died:          w.python.recordExit,
 		Blocked:       w.setBlocked,
 		Print:         w.printHosted,
 		Logger:        w.logs,
@@ -159,7 +159,7 @@ func (w *Worker) ownProgram() string {
 	}
 
 	id, err := program.Self()
-	if err != nil && !w.programUnknown.Swap(true) { // log only once
+	if err != nil && !w.programErrorLogged.Swap(true) { // log only once
 		w.logs.Warn("failed to identify the worker's own program; running all program functions in separate processes",
 			"error", err)
 	}

@@ -223,7 +223,7 @@ func TestProgramHost_GCBeforeMemoryKill(t *testing.T) {
 			w.killLargestProgramHost(0, now) // usage briefly dropped below the threshold
 
 			for i, done := range tt.ended {
-				w.killLargestProgramHost(allowed-1, now.Add(time.Duration(i)*maxExcess/2))
+				w.killLargestProgramHost(allowed-1, now.Add(time.Duration(i)*maxTimeOverThreshold/2))
 				if (w.programs.Usage().Memory == 0) != done {
 					t.Errorf("moment %d: ended is not %v", i, done)
 				}

@@ -16,12 +16,12 @@ import (
 // sent. The scheduler predicts the binding, but the worker decides, and returns any task that needs
 // another one without unpickling it.
 
-// ownProgram stands for a task that names no Python program.
-const ownProgram = "python:"
+// defaultPythonProgram stands for a task that names no Python program.
+const defaultPythonProgram = "python:"
 
-// refusalTime is how long an environment that failed is not tried again. It covers the tasks that
+// refusalCooldown is how long an environment that failed is not tried again. It covers the tasks that
 // were already on their way.
-const refusalTime = 5 * time.Second
+const refusalCooldown = 5 * time.Second
 
 // A refusalError means that the worker cannot use an environment.
 type refusalError struct {
@@ -34,11 +34,11 @@ func (e *refusalError) Error() string { return e.err.Error() }
 func (e *refusalError) Unwrap() error { return e.err }
 
 // A bindingError means that the process serves another environment.
-type bindingError struct{ worker, bound, wanted string }
+type bindingError struct{ worker, bound, required string }
 
 func (e *bindingError) Error() string {
 	return fmt.Sprintf("worker %s serves %s, but this program needs %s; submit a task to make workers switch",
-		e.worker, describeBinding(e.bound), describeBinding(e.wanted))
+		e.worker, describeBinding(e.bound), describeBinding(e.required))
 }
 
 func describeBinding(binding string) string {
@@ -49,11 +49,11 @@ func describeBinding(binding string) string {
 }
 
 // A versionError means that the process runs another version of Python than the client.
-type versionError struct{ worker, running, wanted string }
+type versionError struct{ worker, running, required string }
 
 func (e *versionError) Error() string {
 	return fmt.Sprintf("worker %s runs Python %s and cannot run the functions of Python %s; "+
-		`pass send="environment" to gdask.Client, or use the same version everywhere`, e.worker, e.running, e.wanted)
+		`pass send="environment" to gdask.Client, or use the same version everywhere`, e.worker, e.running, e.required)
 }
 
 // binding returns the environment that the process serves or will serve, or "" if that is open.
@@ -73,17 +73,17 @@ func (p *pythonProcess) route(m *wire.ComputeTask) {
 	}
 
 	if !isPythonProgram(program) {
-		program = ownProgram
+		program = defaultPythonProgram
 	}
 
 	ready := p.ready.Load()
-	suits := ready != nil && (program == ready.program || (program == ownProgram && ready.environment == ""))
-	if !suits {
+	isCompatible := ready != nil && (program == ready.program || (program == defaultPythonProgram && ready.environment == ""))
+	if !isCompatible {
 		m.Program = program
 	}
 }
 
-func isPythonProgram(program string) bool { return strings.HasPrefix(program, ownProgram) }
+func isPythonProgram(program string) bool { return strings.HasPrefix(program, defaultPythonProgram) }
 
 // admit waits until the process is ready for a task of the given program. Unlike a request, a task
 // also waits for the plugins that the scheduler installs in a new process.
@@ -102,15 +102,15 @@ func (p *pythonProcess) bind(ctx context.Context, program string) error {
 		return err
 	}
 
-	wanted, isSpecific := wire.ParsePythonProgram(program)
+	required, isSpecific := wire.ParsePythonProgram(program)
 	binding := ""
 	if isSpecific {
-		binding = wanted.Binding()
+		binding = required.Binding()
 	}
 
 	err := p.startIn(ctx, binding)
 	if err == nil {
-		err = p.checkVersion(p.started.Load(), wanted.Version)
+		err = p.checkVersion(p.started.Load(), required.Version)
 	}
 	if err == nil || ctx.Err() != nil || p.w.leaving.Load() || !p.w.schedulerTakesRuntimeUpdates() {
 		return err
@@ -118,15 +118,15 @@ func (p *pythonProcess) bind(ctx context.Context, program string) error {
 
 	// While the worker is disconnected, a failed report is harmless: the next registration
 	// has the same information.
-	reportErr := p.report(ctx, p.explain(err)...)
+	reportErr := p.report(ctx, p.errorReportFields(err)...)
 	if reportErr != nil && p.w.session.stream.Load() != nil && errors.Is(err, p.failure()) {
 		return err
 	}
 	return &withdrawnError{err}
 }
 
-// explain returns the fields that report an error from bind to the scheduler.
-func (p *pythonProcess) explain(err error) (fields []any) {
+// errorReportFields returns the fields that report an error from bind to the scheduler.
+func (p *pythonProcess) errorReportFields(err error) (fields []any) {
 	if refusal, ok := errors.AsType[*refusalError](err); ok {
 		return []any{"refused", refusal.environment, "reason", refusal.Error()}
 	}
@@ -139,12 +139,12 @@ func (p *pythonProcess) explain(err error) (fields []any) {
 	return []any{"error", err.Error()}
 }
 
-// checkVersion returns an error if functions of the wanted Python version would be unsafe in the process.
-func (p *pythonProcess) checkVersion(started *pythonStart, wanted string) error {
-	if wanted == "" || started.version == "" || started.version == wanted {
+// checkVersion returns an error if functions of the required Python version would be unsafe in the process.
+func (p *pythonProcess) checkVersion(started *pythonInfo, required string) error {
+	if required == "" || started.version == "" || started.version == required {
 		return nil
 	}
-	return &versionError{worker: cmp.Or(p.w.name, p.w.address), running: started.version, wanted: wanted}
+	return &versionError{worker: cmp.Or(p.w.name, p.w.address), running: started.version, required: required}
 }
 
 // minorVersion returns the Python version in a versions field, such as "3.13", or "".
@@ -179,7 +179,7 @@ func (a *pythonAttempt) wait(ctx context.Context) error {
 // startIn waits until the process is ready, starting it with the given binding if necessary. The
 // start continues if ctx is done, since other callers may need it.
 func (p *pythonProcess) startIn(ctx context.Context, binding string) error {
-	attempt, err := p.claim(binding) //nolint:contextcheck // see above
+	attempt, err := p.ensureAttempt(binding) //nolint:contextcheck // see above
 	if err != nil {
 		return err
 	}
@@ -189,20 +189,20 @@ func (p *pythonProcess) startIn(ctx context.Context, binding string) error {
 	return attempt.wait(ctx)
 }
 
-// claim returns the attempt that starts the process with the given binding, or with any if that is empty.
-func (p *pythonProcess) claim(binding string) (*pythonAttempt, error) {
+// ensureAttempt returns the attempt that starts the process with the given binding, or with any if that is empty.
+func (p *pythonProcess) ensureAttempt(binding string) (*pythonAttempt, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	binding = cmp.Or(binding, p.bound, wire.OwnEnvironment)
 	switch {
 	case p.bound != "" && p.bound != binding:
-		return nil, &bindingError{worker: cmp.Or(p.w.name, p.w.address), bound: p.bound, wanted: binding}
+		return nil, &bindingError{worker: cmp.Or(p.w.name, p.w.address), bound: p.bound, required: binding}
 	case p.attempt.Load() != nil:
 		return p.attempt.Load(), nil
-	case binding == wire.OwnEnvironment && p.ownErr != nil:
-		return nil, p.ownErr
-	case p.refusal != nil && p.refusal.environment == binding && time.Since(p.refusal.at) < refusalTime:
+	case binding == wire.OwnEnvironment && p.ownEnvironmentErr != nil:
+		return nil, p.ownEnvironmentErr
+	case p.refusal != nil && p.refusal.environment == binding && time.Since(p.refusal.at) < refusalCooldown:
 		return nil, p.refusal
 	}
 
@@ -237,7 +237,7 @@ func (p *pythonProcess) unbind(binding string, err error) error {
 	p.attempt.Store(nil)
 
 	if binding == wire.OwnEnvironment {
-		p.ownErr = err
+		p.ownEnvironmentErr = err
 		return err
 	}
 	p.refusal = &refusalError{environment: binding, at: time.Now(), err: err}

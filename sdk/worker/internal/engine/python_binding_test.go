@@ -20,8 +20,8 @@ const fakeVersionEnv = "FAKE_PYTHON_VERSION"
 // withEnvironments returns settings for a worker with Python 3.11, and the number of environments
 // that it holds. The environment "foreign" cannot be opened, "crashing" has an interpreter that
 // exits, and "newer" needs Python 3.12.
-func withEnvironments(ownErr error) (Settings, *atomic.Int32) {
-	s, _ := onDemand(ownErr)
+func withEnvironments(ownEnvironmentErr error) (Settings, *atomic.Int32) {
+	s, _ := onDemand(ownEnvironmentErr)
 	s.Environment = map[string]string{fakeVersionEnv: "3.11.7"}
 	held := new(atomic.Int32)
 

@@ -24,9 +24,9 @@ import (
 // see sdk/python/gdask_tasks/classtasks.py.
 //
 // That process passes its own tasks through the class's execute method. For other tasks,
-// the two sides take turns: the worker sends gdask-execute, and each reply says what
+// the two sides alternate: the worker sends gdask-execute, and each reply says what
 // execute did next. If it called task.run, the worker calls the function in the task's
-// slot and reports the outcome with gdask-resume. Several classes take their turns as one.
+// slot and reports the outcome with gdask-resume. Several classes share one such exchange.
 type PythonClass struct {
 	Name   string // dotted name or entry point
 	Config []byte // JSON object
@@ -54,7 +54,7 @@ func (p *pythonProcess) requestForClasses(ctx context.Context, op string, fields
 // them to ask may load libraries too early. The process then says so, and another takes its place.
 func (p *pythonProcess) setStartupVariables(ctx context.Context) error {
 	s := &p.w.settings.Python
-	if s.Classes == nil || p.hasVariables.Load() {
+	if s.Classes == nil || p.startupVariablesSet.Load() {
 		return nil
 	}
 
@@ -65,9 +65,9 @@ func (p *pythonProcess) setStartupVariables(ctx context.Context) error {
 	if err := adoptEnvironment(reply); err != nil {
 		return fmt.Errorf("startup_variables returned a variable that cannot be set: %w", err)
 	}
-	p.hasVariables.Store(true)
+	p.startupVariablesSet.Store(true)
 
-	if isTrue(reply, "restart") {
+	if boolField(reply, "restart") {
 		ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 		defer cancel()
 		p.w.programs.Forget(ctx, PythonHost)
@@ -75,7 +75,7 @@ func (p *pythonProcess) setStartupVariables(ctx context.Context) error {
 	return nil
 }
 
-func isTrue(body wire.Opaque, name string) bool {
+func boolField(body wire.Opaque, name string) bool {
 	field, _ := body.Field(name)
 	value, _, _ := msgp.ReadBoolBytes(field.Raw) // false if it is missing
 	return value
@@ -83,7 +83,7 @@ func isTrue(body wire.Opaque, name string) bool {
 
 // loadClasses sets up the worker's Python classes, applies their effects on the worker, and
 // routes all tasks through them.
-func (p *pythonProcess) loadClasses(ctx context.Context, started *pythonStart) error {
+func (p *pythonProcess) loadClasses(ctx context.Context, started *pythonInfo) error {
 	w := p.w
 	reply, err := p.requestForClasses(ctx, "gdask-load-classes", "providers", w.settings.ResourceProviders)
 	if err != nil {
@@ -98,7 +98,7 @@ func (p *pythonProcess) loadClasses(ctx context.Context, started *pythonStart) e
 		started.extra[wire.WorkerClassVersion] = version.Text()
 	}
 
-	if isTrue(reply, "executes") {
+	if boolField(reply, "executes") {
 		w.calls.ExecuteExcept(PythonHost, p.execute)
 	}
 
@@ -182,7 +182,7 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 			return outcomeOf(kind.Text(), step, outcomes)
 		}
 
-		call := p.callFor(ctx, id, r, step)
+		call := p.invokeFunction(ctx, id, r, step)
 		fields := append([]any{"id", id, "call", len(outcomes)}, failureFields(ctx, call.err)...)
 		outcomes = append(outcomes, call)
 
@@ -228,8 +228,8 @@ func (p *pythonProcess) secedeHooks(id int64) *exec.SecedeHooks {
 	}
 }
 
-// callFor calls a task's function with the values that step assigns to it.
-func (p *pythonProcess) callFor(ctx context.Context, id int64, r *exec.Run, step wire.Opaque) (call callOutcome) {
+// invokeFunction calls a task's function with the values that step assigns to it.
+func (p *pythonProcess) invokeFunction(ctx context.Context, id int64, r *exec.Run, step wire.Opaque) (call callOutcome) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // see task.NewPanicError
 	defer func() {
 		if value := recover(); value != nil {
@@ -254,7 +254,7 @@ func (p *pythonProcess) callFor(ctx context.Context, id int64, r *exec.Run, step
 		ctx = exec.WithAssigned(ctx, assigned)
 	}
 
-	if isTrue(step, "has_hooks") {
+	if boolField(step, "has_hooks") {
 		remove := r.AddSecedeHooks(p.secedeHooks(id))
 		defer remove()
 	}

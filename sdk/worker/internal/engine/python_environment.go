@@ -44,7 +44,7 @@ func (p *pythonProcess) openEnvironment(ctx context.Context, id string) (*SentEn
 
 // closeEnvironment lets the host's cache evict the environment of a process that has exited.
 func (p *pythonProcess) closeEnvironment() {
-	if sent := p.sent.Swap(nil); sent != nil {
+	if sent := p.clientEnvironment.Swap(nil); sent != nil {
 		p.release(sent)
 	}
 }
@@ -74,7 +74,7 @@ func (p *pythonProcess) environ(env []string) []string {
 		env = process.WithOverrides(env, map[string]string{firstClassEnv: classes[0].Name})
 	}
 
-	sent := p.sent.Load()
+	sent := p.clientEnvironment.Load()
 	if sent == nil {
 		return env
 	}
@@ -114,7 +114,7 @@ func (p *pythonProcess) beginDownload(id string) {
 			_ = p.report(w.ctx, "downloaded", id)
 		case !w.leaving.Load():
 			w.logs.Warn("failed to download Python environment", "environment", id, "error", err)
-			_ = p.report(w.ctx, p.explain(err)...)
+			_ = p.report(w.ctx, p.errorReportFields(err)...)
 		}
 	})
 }
@@ -151,7 +151,7 @@ func (p *pythonProcess) beginSwitch(binding string) {
 
 		w.logs.Warn("failed to switch Python environment", "environment", binding, "error", err)
 		if refusal, ok := errors.AsType[*refusalError](err); ok {
-			_ = p.report(w.ctx, p.explain(refusal)...) // it logs its failure
+			_ = p.report(w.ctx, p.errorReportFields(refusal)...) // it logs its failure
 		}
 		_ = p.report(w.ctx, "switch_failed", err.Error())
 	})

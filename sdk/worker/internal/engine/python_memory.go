@@ -17,8 +17,8 @@ import (
 // In a worker that runs Dask tasks, values only pass through this process, and Python cannot
 // reuse what it keeps. So it keeps as little as is cheap to get back.
 
-// spareAge is how long unused shared memory waits for another transfer while there is work.
-const spareAge = 400 * time.Millisecond
+// maxSpareMemoryAge is how long unused shared memory waits for another transfer while there is work.
+const maxSpareMemoryAge = 400 * time.Millisecond
 
 // opReceiveShards is the request with which Dask workers send each other shuffle data.
 const opReceiveShards = "shuffle_receive"

@@ -72,29 +72,29 @@ type PythonSettings struct {
 type pythonProcess struct {
 	w *Worker
 
-	attempt   atomic.Pointer[pythonAttempt] // the start that is in progress or has succeeded
-	sent      atomic.Pointer[SentEnvironment]
-	command   atomic.Pointer[pythonCommandLine]
-	started   atomic.Pointer[pythonStart]      // nil until the process is ready for requests
-	ready     atomic.Pointer[pythonStart]      // nil until it is ready for tasks too
-	exit      atomic.Pointer[parent.ExitError] // nil until the process dies
-	follows   atomic.Bool                      // a Python plugin observes task transitions
-	switching atomic.Bool
-	downloads sync.Map // IDs of the environments that beginDownload is fetching
+	attempt             atomic.Pointer[pythonAttempt] // the start that is in progress or has succeeded
+	clientEnvironment   atomic.Pointer[SentEnvironment]
+	command             atomic.Pointer[pythonCommandLine]
+	started             atomic.Pointer[pythonInfo]       // nil until the process is ready for requests
+	ready               atomic.Pointer[pythonInfo]       // nil until it is ready for tasks too
+	exit                atomic.Pointer[parent.ExitError] // nil until the process dies
+	observesTransitions atomic.Bool                      // a Python plugin observes task transitions
+	switching           atomic.Bool
+	downloads           sync.Map // IDs of the environments that beginDownload is fetching
 
 	allowedOnDemand atomic.Bool // by the most recent scheduler
 
-	lastExecution atomic.Int64 // identifies calls to the execute method of a PythonClass
-	hasVariables  atomic.Bool  // the startup variables of the classes are set
+	lastExecution       atomic.Int64 // identifies calls to the execute method of a PythonClass
+	startupVariablesSet atomic.Bool  // the startup variables of the classes are set
 
-	mu             sync.Mutex
-	bound          string            // see binding
-	ownErr         error             // why the process cannot start in the worker's own environment
-	refusal        *refusalError     // the last environment that failed
-	plugins        wire.Opaque       // Python plugins assigned at the last registration
-	pluginPrograms map[string]string // see pythonPluginPrefix
-	metrics        map[string]any    // latest metrics reported by Python code
-	pinged         time.Time         // when the outstanding ping was sent, or zero
+	mu                sync.Mutex
+	bound             string            // see binding
+	ownEnvironmentErr error             // why the process cannot start in the worker's own environment
+	refusal           *refusalError     // the last environment that failed
+	plugins           wire.Opaque       // Python plugins assigned at the last registration
+	pluginPrograms    map[string]string // see pythonPluginPrefix
+	metrics           map[string]any    // latest metrics reported by Python code
+	pingSentAt        time.Time         // when the outstanding ping was sent, or zero
 }
 
 // pythonCommandLine is the result of a PythonCommand.
@@ -103,9 +103,9 @@ type pythonCommandLine struct {
 	args []string
 }
 
-// pythonStart holds the registration data that the Python process reports after running
+// pythonInfo holds the registration data that the Python process reports after running
 // its preloads.
-type pythonStart struct {
+type pythonInfo struct {
 	versions wire.Opaque    // Python and package versions
 	name     wire.Opaque    // worker name; Dask allows a number
 	config   wire.Opaque    // Dask configuration, for state dumps
@@ -118,23 +118,23 @@ type pythonStart struct {
 }
 
 // reportFields returns the fields that tell the scheduler about the start.
-func (s *pythonStart) reportFields() []any {
+func (s *pythonInfo) reportFields() []any {
 	return []any{"versions", s.versions, "extra", mapOpaque(s.extra)}
 }
 
 // takePreloads removes the preloads that are meant for Python from p. Executables stay in
 // p unless Python is required, because the same name may denote a module.
 func (s *PythonSettings) takePreloads(p *hook.Preload, registry *task.Registry) {
-	var routeToGo []string
+	var goPreloads []string
 	for _, name := range p.Names {
 		single := hook.Preload{Names: []string{name}}
 		if registry.Lookup(name) != nil || (!s.Required && single.Check(registry) == nil) {
-			routeToGo = append(routeToGo, name)
+			goPreloads = append(goPreloads, name)
 		} else {
 			s.preloads = append(s.preloads, name)
 		}
 	}
-	p.Names = routeToGo
+	p.Names = goPreloads
 }
 
 // isEnabled reports whether the worker has the Python runtime, even if it is broken.
@@ -159,7 +159,7 @@ func (p *pythonProcess) failure() error {
 	if p.bound != "" {
 		return nil
 	}
-	return p.ownErr
+	return p.ownEnvironmentErr
 }
 
 // startReason returns the value of [wire.WorkerPythonStart].
@@ -234,7 +234,7 @@ func (p *pythonProcess) launch(ctx context.Context, binding string) error {
 		return fmt.Errorf("worker: failed to start Python process: %w", err)
 	}
 
-	if sent := p.sent.Load(); sent != nil {
+	if sent := p.clientEnvironment.Load(); sent != nil {
 		if err := p.checkVersion(started, sent.Version); err != nil {
 			return err
 		}
@@ -276,7 +276,7 @@ func (p *pythonProcess) install(ctx context.Context, binding string) error {
 		if err != nil {
 			return err
 		}
-		p.sent.Store(sent)
+		p.clientEnvironment.Store(sent)
 		command = sent.Command
 	}
 
@@ -291,7 +291,7 @@ func (p *pythonProcess) install(ctx context.Context, binding string) error {
 }
 
 // prepare sends the initial request to the process.
-func (p *pythonProcess) prepare(ctx context.Context) (*pythonStart, error) {
+func (p *pythonProcess) prepare(ctx context.Context) (*pythonInfo, error) {
 	s := &p.w.settings
 	reply, err := p.request(ctx, "gdask-start", "preload", s.Python.preloads, "preload_argv", s.Preload.Args)
 	if err != nil {
@@ -301,7 +301,7 @@ func (p *pythonProcess) prepare(ctx context.Context) (*pythonStart, error) {
 		return nil, err
 	}
 
-	started := &pythonStart{}
+	started := &pythonInfo{}
 	started.versions, _ = reply.Field("versions")
 	started.version = minorVersion(started.versions)
 	started.config, _ = reply.Field("config")

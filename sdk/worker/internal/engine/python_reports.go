@@ -84,8 +84,8 @@ func (p *pythonProcess) changeWorker(body wire.Opaque) error {
 	}
 
 	if field, ok := body.Field("transitions"); ok {
-		follows, _, _ := msgp.ReadBoolBytes(field.Raw)
-		p.follows.Store(follows)
+		observesTransitions, _, _ := msgp.ReadBoolBytes(field.Raw)
+		p.observesTransitions.Store(observesTransitions)
 		p.w.updateTransitionPlugins()
 	}
 
@@ -133,32 +133,32 @@ func (p *pythonProcess) addMetrics(m *wire.Metrics) {
 		maps.Copy(extra, m.Extra)
 		m.Extra = extra
 	}
-	addText(m, wire.SilentPython, p.silenceLocked(time.Now()))
+	addText(m, wire.SilentPython, p.unresponsiveForLocked(time.Now()))
 }
 
-// silentAfter is how long Python can be unresponsive before its lock leases are at risk.
-const silentAfter = time.Second
+// unresponsiveAfter is how long Python can be unresponsive before its lock leases are at risk.
+const unresponsiveAfter = time.Second
 
-// silenceLocked returns how long the process has been unresponsive, or "" if it responded
+// unresponsiveForLocked returns how long the process has been unresponsive, or "" if it responded
 // recently. It sends the next ping asynchronously.
-func (p *pythonProcess) silenceLocked(now time.Time) string {
+func (p *pythonProcess) unresponsiveForLocked(now time.Time) string {
 	switch {
-	case p.pinged.IsZero():
-		p.pinged = now
+	case p.pingSentAt.IsZero():
+		p.pingSentAt = now
 		p.w.wg.Go(func() {
 			_, _ = p.send(p.w.ctx, &wire.UnknownMsg{Name: "gdask-ping"}) // fails only during shutdown
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.pinged = time.Time{}
+			p.pingSentAt = time.Time{}
 		})
-	case now.Sub(p.pinged) >= silentAfter:
-		return now.Sub(p.pinged).Round(time.Second).String()
+	case now.Sub(p.pingSentAt) >= unresponsiveAfter:
+		return now.Sub(p.pingSentAt).Round(time.Second).String()
 	}
 	return ""
 }
 
-// died records that the process exited unexpectedly.
-func (p *pythonProcess) died(exit *parent.ExitError) {
+// recordExit records that the process exited unexpectedly.
+func (p *pythonProcess) recordExit(exit *parent.ExitError) {
 	p.exit.Store(exit)
 	p.stopWorkerIfExited()
 }

@@ -256,7 +256,7 @@ func (w *Worker) holdInPython(body wire.Opaque) error {
 		w.programs.MoveBeforeResponse(PythonHost, parent.Move{Key: key, Value: movable})
 	}
 
-	if hosted := hostedForm(value); hosted != nil {
+	if hosted := hostedValueOf(value); hosted != nil {
 		hosted.MarkUsed()
 	}
 	return nil

@@ -74,7 +74,7 @@ func adaptForDask(messages []wire.Msg) {
 			messages[i] = &wire.Reschedule{Key: m.Key, StimulusID: cmp.Or(m.StimulusID, "reschedule")}
 		case *wire.StealResponse:
 			if m.State == "" { // Dask expects None for an unknown task
-				messages[i] = replaceBy(m, "steal-response", "key", m.Key, "state", nil, "stimulus_id", m.StimulusID)
+				messages[i] = reencode(m, "steal-response", "key", m.Key, "state", nil, "stimulus_id", m.StimulusID)
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func taskErredForDask(m *wire.TaskErred) wire.Msg {
 		phases[i] = &m.StartStops[i]
 	}
 
-	return replaceBy(m, "task-erred",
+	return reencode(m, "task-erred",
 		"key", m.Key,
 		"run_id", m.RunID,
 		"exception", exception,
@@ -107,8 +107,8 @@ func taskErredForDask(m *wire.TaskErred) wire.Msg {
 	)
 }
 
-// replaceBy returns a message with the given op and fields, or m if they cannot be encoded.
-func replaceBy(m wire.Msg, op string, fields ...any) wire.Msg {
+// reencode returns a message with the given op and fields, or m if they cannot be encoded.
+func reencode(m wire.Msg, op string, fields ...any) wire.Msg {
 	replacement, err := wire.NewRequest(op, fields...)
 	if err != nil {
 		return m

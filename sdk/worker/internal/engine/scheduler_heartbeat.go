@@ -36,7 +36,7 @@ func (w *Worker) sendHeartbeats() {
 	timer := time.NewTimer(interval)
 	defer timer.Stop()
 
-	var files fileWatch
+	var files descriptorMonitor
 	var stats *state.Stats
 	var unanswered time.Duration
 	lastKeepAlive := time.Now()
@@ -230,13 +230,13 @@ func (l *latency) get() time.Duration {
 // results. Restarting releases any files leaked by tasks.
 const maxTimeWithoutFiles = 5 * time.Second
 
-// fileWatch detects file descriptor exhaustion.
-type fileWatch struct {
+// descriptorMonitor detects file descriptor exhaustion.
+type descriptorMonitor struct {
 	since time.Time // when descriptors ran out, or zero
 }
 
 // check returns an error if file descriptors have been exhausted for too long.
-func (f *fileWatch) check(now time.Time) error {
+func (f *descriptorMonitor) check(now time.Time) error {
 	file, err := os.Open(os.DevNull)
 	if err == nil {
 		_ = file.Close()

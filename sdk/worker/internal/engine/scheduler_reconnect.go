@@ -270,11 +270,11 @@ func (w *Worker) requestResumption(c *wire.Conn, stream *wire.Stream) (*wire.Reg
 		return reply, nil
 	}
 
-	w.session.attempts++
+	w.session.resumeAttempts++
 	err := c.Send(&wire.ResumeWorker{
 		Address:  w.address,
 		Stream:   w.session.streamID,
-		Attempt:  w.session.attempts,
+		Attempt:  w.session.resumeAttempts,
 		Received: stream.Interrupt(),
 	})
 	if err != nil {

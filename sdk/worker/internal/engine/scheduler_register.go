@@ -149,7 +149,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 		return nil, err
 	}
 
-	w.session.claims.Store(reply.Generations)
+	w.session.schedulerClaimsValues.Store(reply.Generations)
 	if reply.Warning != "" {
 		w.logs.Warn("received warning from scheduler", "warning", reply.Warning)
 	}

@@ -22,7 +22,7 @@ type session struct {
 	resumable atomic.Pointer[wire.Stream] // like stream, but kept while disconnected; nil if it cannot be resumed
 	grace     atomic.Int64                // see Worker.grace
 
-	claims atomic.Bool // the scheduler that accepted the latest registration claims scattered values
+	schedulerClaimsValues atomic.Bool // the scheduler that accepted the latest registration claims scattered values
 
 	parts atomic.Pointer[specparts.Store] // of the resumable stream; used only by the goroutine that reads it
 
@@ -33,8 +33,8 @@ type session struct {
 	lostWhileRetiring atomic.Bool // the connection broke after retire was called, so the worker left
 
 	// These are used only by the goroutine that is joining. See wire.ResumeWorker.
-	streamID string
-	attempts int64
+	streamID       string
+	resumeAttempts int64
 
 	// outageEnd is when the last outage that tasks ran through ended, in Unix
 	// nanoseconds. It is math.MaxInt64 while the outage lasts.

@@ -37,9 +37,9 @@ type schedulerWatch struct {
 	interval   atomic.Int64              // between heartbeats
 
 	// Owned by the heartbeat goroutine.
-	advanced func() bool // see wire.Conn.TrackReads; nil if the connection is local
-	quiet    time.Duration
-	pinged   bool
+	receivedData func() bool // see wire.Conn.TrackReads; nil if the connection is local
+	quietFor     time.Duration
+	pinged       bool
 }
 
 // pauseLimit returns how long the worker stays connected to a scheduler that is paused.
@@ -64,7 +64,7 @@ func (w *Worker) watchScheduler(c *wire.Conn) (stop func()) {
 	ctx, cancel := context.WithCancel(w.ctx)
 	var wg sync.WaitGroup
 	if hostwatch.UsesNetwork(s.conn) {
-		s.advanced = c.TrackReads()
+		s.receivedData = c.TrackReads()
 		tcpsocket.Monitor(s.conn, w.pauseLimit())
 		wg.Go(func() { s.watchHost(ctx) })
 	}
@@ -105,27 +105,27 @@ func (s *schedulerWatch) watchHost(ctx context.Context) {
 func (s *schedulerWatch) recordReply(interval time.Duration) {
 	s.lastReply.Store(new(time.Now()))
 	s.interval.Store(int64(interval))
-	if s.advanced == nil {
+	if s.receivedData == nil {
 		return
 	}
 
 	// The ping may be queued behind a large message on a slow link, so each stall doubles the timeout.
 	stalls := &s.worker.session.stalls
-	s.quiet += interval
+	s.quietFor += interval
 	socket, _ := tcpsocket.Inspect(s.conn)
 
 	switch {
-	case s.advanced():
+	case s.receivedData():
 		if s.pinged {
 			*stalls = 0
 		}
-		s.quiet = 0
+		s.quietFor = 0
 		s.pinged = false
-	case !s.pinged && (s.quiet >= pingAfter*interval || socket.Retrying):
+	case !s.pinged && (s.quietFor >= pingAfter*interval || socket.Retrying):
 		s.stream.Send(&wire.KeepAlive{})
-		s.quiet = 0
+		s.quietFor = 0
 		s.pinged = true
-	case s.pinged && s.quiet >= pingTimeout<<*stalls:
+	case s.pinged && s.quietFor >= pingTimeout<<*stalls:
 		*stalls++
 		s.reconnect(errStalledStream)
 	}

@@ -72,7 +72,7 @@ func TestSchedulerWatch_ReplacesStalledStream(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w, original := startWatching(t, nil)
 			watch := &schedulerWatch{worker: w, conn: original.conn, stream: original.stream}
-			watch.advanced = func() bool { return watch.pinged && !stalled }
+			watch.receivedData = func() bool { return watch.pinged && !stalled }
 			for range pingAfter + pingTimeout/time.Second {
 				watch.recordReply(time.Second)
 			}

@@ -130,7 +130,7 @@ func (w *Worker) afterBatch(s *taskState) {
 	}
 
 	w.updateRuns(s, out)
-	out.Send = w.reportAlone(out.Send, out.Execute)
+	out.Send = w.appendStartedAlone(out.Send, out.Execute)
 
 	if stream := w.outgoingStream(); stream == nil {
 		s.held.drop() // the next registration lists their outcomes
@@ -141,7 +141,7 @@ func (w *Worker) afterBatch(s *taskState) {
 		if !w.isGDaskScheduler() {
 			adaptForDask(out.Send)
 		}
-		w.send(s, stream, out.Send)
+		w.sendOrHold(s, stream, out.Send)
 	}
 
 	for _, peer := range out.Abandon {
@@ -232,10 +232,10 @@ func (w *Worker) startTimer(t state.Timer) {
 	})
 }
 
-// reportAlone appends a message for each started task that the scheduler asked to run
+// appendStartedAlone appends a message for each started task that the scheduler asked to run
 // alone. If the worker then runs out of memory, it may not be able to say what it was
-// running, and the scheduler must not blame a task that was still waiting for its turn.
-func (w *Worker) reportAlone(send []wire.Msg, started []*state.Task) []wire.Msg {
+// running, and the scheduler must not blame a task that was still waiting to start.
+func (w *Worker) appendStartedAlone(send []wire.Msg, started []*state.Task) []wire.Msg {
 	limit := w.settings.MemoryLimit
 	for _, t := range started {
 		if limit <= 0 || t.Msg.Memory < limit {

@@ -105,7 +105,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	_, noRoom := errors.AsType[*sharedmemory.NoRoomError](err)
 	switch {
 	case errors.Is(err, wire.ErrChecksum):
-		return w.damaged(peer, keys, err)
+		return w.checksumFailure(peer, keys, err)
 	case (refused || noRoom) && len(keys) > 1: // find out which key failed
 		return w.gatherIndividually(ctx, result)
 	case refused || noRoom:
@@ -147,8 +147,8 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	return result
 }
 
-// damaged returns the result of a fetch whose checksum was wrong. The values are fetched again, from other holders if possible.
-func (w *Worker) damaged(peer string, keys []wire.Key, err error) *state.Gathered {
+// checksumFailure returns the result of a fetch whose checksum was wrong. The values are fetched again, from other holders if possible.
+func (w *Worker) checksumFailure(peer string, keys []wire.Key, err error) *state.Gathered {
 	w.logs.Warn("received damaged values; fetching them again", "peer", peer, "key", keys[0].Short(), "error", err)
 
 	result := &state.Gathered{Peer: peer, Keys: keys}
@@ -238,7 +238,7 @@ func (w *Worker) gatherFromHolders(ctx context.Context, whoHas wire.KeyAddresses
 	for len(byPeer) > 0 {
 		next := make(map[string][]wire.Key)
 		for peer, keys := range byPeer {
-			for _, k := range w.gatherWhenFree(ctx, peer, keys) {
+			for _, k := range w.gatherWithRetry(ctx, peer, keys) {
 				holders := otherHolders[k]
 				if len(holders) == 0 {
 					missing = append(missing, k)
@@ -254,9 +254,9 @@ func (w *Worker) gatherFromHolders(ctx context.Context, whoHas wire.KeyAddresses
 	return missing
 }
 
-// gatherWhenFree fetches keys from one peer, retrying while the peer is busy. It returns
+// gatherWithRetry fetches keys from one peer, retrying while the peer is busy. It returns
 // the keys that were not received.
-func (w *Worker) gatherWhenFree(ctx context.Context, peer string, keys []wire.Key) (missing []wire.Key) {
+func (w *Worker) gatherWithRetry(ctx context.Context, peer string, keys []wire.Key) (missing []wire.Key) {
 	result := w.gather(ctx, peer, keys)
 	for result.Busy {
 		if err := wait.Sleep(ctx, 50*time.Millisecond); err != nil {
@@ -293,7 +293,7 @@ func (w *Worker) updateData(m *wire.UpdateData, inProcess bool) any {
 		reply.Nbytes[i] = wire.KeySize{Key: data[i].Key, Nbytes: items[i].Nbytes}
 	}
 
-	if w.session.claims.Load() {
+	if w.session.schedulerClaimsValues.Load() {
 		w.inbox.Do(func(s *taskState) { w.apply(s, &state.StageData{Placement: m.Placement, Items: items}) })
 		return reply
 	}

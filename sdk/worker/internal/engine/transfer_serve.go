@@ -23,28 +23,28 @@ type storedValue struct {
 	hosted *parent.Value // nil unless the value is in a program host
 }
 
-// loans holds the functions that free the memory of a reply after it has been sent.
-type loans []func()
+// replyBuffers holds the functions that free the memory of a reply after it has been sent.
+type replyBuffers []func()
 
-func (l *loans) release() {
-	for _, release := range *l {
+func (b *replyBuffers) release() {
+	for _, release := range *b {
 		release()
 	}
 }
 
 // getData handles get_data. It returns the requested values that the worker holds, and
-// their total size. The reply is valid until lent is given back.
-func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any, nbytes int64) {
+// their total size. The reply is valid until buffers is released.
+func (w *Worker) getData(c *wire.Conn, m *wire.GetData, buffers *replyBuffers) (reply any, nbytes int64) {
 	var found []storedValue
 	w.inbox.Do(func(s *taskState) {
 		found, nbytes = retainValues(s.machine, m.Keys)
-		if len(found) < len(m.Keys) && w.session.claims.Load() {
+		if len(found) < len(m.Keys) && w.session.schedulerClaimsValues.Load() {
 			w.apply(s, state.NotHeld(m.Keys))
 		}
 	})
 	defer releaseValues(found)
 
-	hosted := fetchHosted(found, c, m, lent)
+	hosted := fetchHosted(found, c, m, buffers)
 
 	out := &wire.GetDataReply{Status: "OK", Data: make(wire.DataMap, 0, len(found))}
 	for _, v := range found {
@@ -55,7 +55,7 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any,
 			o, ok, err = w.fetchedForPeer(v, &hosted[0])
 			hosted = hosted[1:]
 		} else {
-			o, ok, err = w.encodeForPeer(v, c, lent)
+			o, ok, err = w.encodeForPeer(v, c, buffers)
 		}
 		if err != nil {
 			return wire.FailureOf(fmt.Errorf("worker %s: result of %s: %w", w.address, v.key, err)), 0
@@ -94,7 +94,7 @@ func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbyte
 		if v, ok := data.(values.Retained); ok {
 			v.Retain()
 		}
-		found = append(found, storedValue{key: k, data: data, hosted: hostedForm(data)})
+		found = append(found, storedValue{key: k, data: data, hosted: hostedValueOf(data)})
 	}
 
 	return found, nbytes
@@ -108,9 +108,9 @@ func releaseValues(found []storedValue) {
 	}
 }
 
-// hostedForm returns the value in a program host that a stored value is or refers to, or
+// hostedValueOf returns the value in a program host that a stored value is or refers to, or
 // nil. It is valid while the caller has retained the stored value.
-func hostedForm(data any) *parent.Value {
+func hostedValueOf(data any) *parent.Value {
 	if indirect, ok := data.(interface{ Object() values.Object }); ok {
 		data = indirect.Object()
 	}
@@ -119,7 +119,7 @@ func hostedForm(data any) *parent.Value {
 }
 
 // fetchHosted fetches all values held by program hosts in one batch, for sending on c.
-func fetchHosted(found []storedValue, c *wire.Conn, request *wire.GetData, lent *loans) []parent.Fetched {
+func fetchHosted(found []storedValue, c *wire.Conn, request *wire.GetData, buffers *replyBuffers) []parent.Fetched {
 	var hosted []*parent.Value
 	for i := range found {
 		if found[i].hosted != nil {
@@ -135,7 +135,7 @@ func fetchHosted(found []storedValue, c *wire.Conn, request *wire.GetData, lent 
 	}
 
 	fetched, release := parent.Borrow(hosted, request)
-	*lent = append(*lent, release)
+	*buffers = append(*buffers, release)
 	return fetched
 }
 
@@ -151,10 +151,10 @@ func (w *Worker) fetchedForPeer(v storedValue, f *parent.Fetched) (o wire.Opaque
 
 // encodeForPeer encodes v for sending on c. If its spill file is unreadable, ok is false
 // and the peer tries other workers.
-func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, lent *loans) (o wire.Opaque, ok bool, err error) {
+func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, buffers *replyBuffers) (o wire.Opaque, ok bool, err error) {
 	if movable, ok := v.data.(*values.Movable); ok && c.SharesMemory() && !c.ByReference() {
 		if o, release, err := movable.Original(); err == nil { // otherwise it has just moved
-			*lent = append(*lent, release)
+			*buffers = append(*buffers, release)
 			return o, true, nil
 		}
 	}
@@ -166,7 +166,7 @@ func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, lent *loans) (o wire
 		var release func()
 		o, release, err = lender.Lend()
 		if err == nil {
-			*lent = append(*lent, release)
+			*buffers = append(*buffers, release)
 		}
 	case !onDisk && isPlainBytes(v.data):
 		return wire.Opaque{Ref: v.data}, true, nil

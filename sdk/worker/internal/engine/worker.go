@@ -57,8 +57,8 @@ type Worker struct {
 	python      pythonProcess
 	programsCPU cpuRate
 
-	// programUnknown is set once the failure to identify this process's program has been logged.
-	programUnknown atomic.Bool
+	// programErrorLogged is set once the failure to identify this process's program has been logged.
+	programErrorLogged atomic.Bool
 
 	programPeers *delivery.Peers
 
@@ -235,7 +235,7 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	}
 	if w.settings.OwnProcess && w.settings.MemoryLimit > 0 {
 		limitHeap(w.heapLimit())
-		sharedmemory.UseDisk(w.spiller.Disk(w.headroom()))
+		sharedmemory.UseDisk(w.spiller.Disk(w.valueMemoryBudget()))
 		context.AfterFunc(w.ctx, func() { sharedmemory.UseDisk(nil) }) //nolint:contextcheck // ctx covers only startup
 	}
 
@@ -265,19 +265,19 @@ func (w *Worker) openTasks(directory string) {
 
 	host, job := w.location()
 	w.executor = exec.New(exec.Settings{
-		Host:         host,
-		Job:          job,
-		Slots:        s.NThreads,
-		Registry:     s.Registry,
-		Runtimes:     s.Runtimes,
-		Execute:      s.Execute,
-		Post:         w.postFromExecutor,
-		Spiller:      w.spiller,
-		Worker:       w,
-		SpillOutput:  w.spillOutput,
-		SendsResults: w.sendsResults,
-		Environment:  w.python.environmentID,
-		PythonCode:   w.identifyPythonCode,
+		Host:           host,
+		Job:            job,
+		Slots:          s.NThreads,
+		Registry:       s.Registry,
+		Runtimes:       s.Runtimes,
+		Execute:        s.Execute,
+		Post:           w.postFromExecutor,
+		Spiller:        w.spiller,
+		Worker:         w,
+		SendLongOutput: w.sendLongOutput,
+		SendsResults:   w.sendsResults,
+		Environment:    w.python.environmentID,
+		PythonCode:     w.identifyPythonCode,
 
 		BaseEnvironment: cmp.Or(os.Getenv(interpreter.BaseEnv), s.Environment[interpreter.BaseEnv]),
 		NewActor:        func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },

@@ -137,10 +137,10 @@ func (w *Worker) closePlugins() {
 // updateTransitionPlugins rechecks whether any plugin observes task transitions after
 // plugins are added or removed. If none does, transitions add no overhead.
 func (w *Worker) updateTransitionPlugins() {
-	found := w.programs.FollowsTasks() || w.python.follows.Load()
+	found := w.programs.FollowsTasks() || w.python.observesTransitions.Load()
 	_ = w.plugins.installed.Each(w.ctx, func(_ string, p hook.Plugin[hook.Worker]) {
-		_, follows := p.(hook.WorkerTransition)
-		found = found || follows
+		_, observesTransitions := p.(hook.WorkerTransition)
+		found = found || observesTransitions
 	})
 
 	w.inbox.Do(func(s *taskState) {
@@ -177,8 +177,8 @@ func (w *Worker) notifyTransitions() {
 		case transitions := <-w.plugins.transitions:
 			ctx, cancel := context.WithTimeout(w.ctx, transitionsTimeout)
 			_ = w.plugins.installed.Each(ctx, func(name string, p hook.Plugin[hook.Worker]) {
-				if follower, ok := p.(hook.WorkerTransition); ok {
-					w.notifyPlugin(ctx, name, follower, transitions)
+				if observer, ok := p.(hook.WorkerTransition); ok {
+					w.notifyPlugin(ctx, name, observer, transitions)
 				}
 			})
 			cancel()
@@ -186,7 +186,7 @@ func (w *Worker) notifyTransitions() {
 			if w.programs.FollowsTasks() {
 				w.programs.SendTransitions(transitionsBody(transitions))
 			}
-			if w.python.follows.Load() {
+			if w.python.observesTransitions.Load() {
 				w.programs.Notify(PythonHost, programhost.OpTransitions, transitionsBody(transitions))
 			}
 

@@ -142,12 +142,12 @@ func TestPlugins_Lifecycle(t *testing.T) {
 }
 
 // follower is a plugin that observes task transitions.
-type follower struct {
+type observer struct {
 	journalPlugin
 	heard chan string
 }
 
-func (f *follower) Transition(key wire.Key, from, to string) {
+func (f *observer) Transition(key wire.Key, from, to string) {
 	f.heard <- key.String() + " " + from + " " + to
 }
 
@@ -155,7 +155,7 @@ func TestPlugins_Transitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
 		heard := make(chan string, 100)
-		f, err := reg.Add("follower", func() hook.WorkerPlugin { return &follower{journalPlugin{&journal{}, "f"}, heard} })
+		f, err := reg.Add("follower", func() hook.WorkerPlugin { return &observer{journalPlugin{&journal{}, "f"}, heard} })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -35,11 +35,11 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		defer w.transfers.sending.Add(-1) // after the values are sent
 		w.transfers.sent.Add(1)
 
-		var lent loans
-		defer lent.release()
+		var buffers replyBuffers
+		defer buffers.release()
 
 		var nbytes int64
-		reply, nbytes = w.getData(c, m, &lent)
+		reply, nbytes = w.getData(c, m, &buffers)
 		w.transfers.sentBytes.Add(nbytes)
 		w.transfers.sendingBytes.Add(nbytes)
 		defer w.transfers.sendingBytes.Add(-nbytes)

@@ -115,11 +115,11 @@ func TestServer_ManyRequestsPerConn(t *testing.T) {
 		}
 	}
 
-	quiet, err := wire.OpaqueOf(map[string]any{"op": "ping", "reply": false})
+	quietFor, err := wire.OpaqueOf(map[string]any{"op": "ping", "reply": false})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Send(&wire.UnknownMsg{Name: "ping", Map: quiet}); err != nil {
+	if err := c.Send(&wire.UnknownMsg{Name: "ping", Map: quietFor}); err != nil {
 		t.Fatal(err)
 	}
 

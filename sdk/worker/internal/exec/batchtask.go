@@ -30,15 +30,15 @@ type batchRun struct {
 	calls          atomic.Int64 // to Run.Invoke
 	stdout, stderr capture
 
-	spillBase    int64 // random, since a serial number can run more than once
-	spillStopped atomic.Bool
-	spillRefusal atomic.Pointer[string] // the scheduler's reason
-	report       atomic.Pointer[command.Report]
+	longOutputBase    int64 // random, since a serial number can run more than once
+	longOutputStopped atomic.Bool
+	longOutputRefusal atomic.Pointer[string] // the scheduler's reason
+	report            atomic.Pointer[command.Report]
 }
 
 // newBatchRun returns a run whose spec is the batch's template, filled in with the task's item.
 func (e *Executor) newBatchRun(msg *wire.ComputeTask) *Run {
-	b := &batchRun{msg: *msg, spillBase: 1 + int64(rand.Int32())}
+	b := &batchRun{msg: *msg, longOutputBase: 1 + int64(rand.Int32())}
 	b.msg.RunSpec.Raw, b.fillErr = placeholder.Fill(msg.RunSpec.Raw, msg.Item.Task.Index, msg.Item.Fields)
 	if b.fillErr != nil {
 		b.msg.Program = "" // fail in the slot, not in a program host
@@ -46,8 +46,8 @@ func (e *Executor) newBatchRun(msg *wire.ComputeTask) *Run {
 
 	r := e.newRun(&b.msg)
 	r.batch = b
-	b.stdout.spill = func(offset int64, chunk []byte) { r.spillOutput(0, offset, chunk) }
-	b.stderr.spill = func(offset int64, chunk []byte) { r.spillOutput(1, offset, chunk) }
+	b.stdout.flush = func(offset int64, chunk []byte) { r.sendLongOutput(0, offset, chunk) }
+	b.stderr.flush = func(offset int64, chunk []byte) { r.sendLongOutput(1, offset, chunk) }
 	return r
 }
 
@@ -99,7 +99,7 @@ func (r *Run) LiveOutput(stdout, stderr int64) wire.LiveOutput {
 	retries := max(b.calls.Load()-1, 0)
 	return wire.LiveOutput{
 		Run:    r.msg.RunID ^ (retries << 48),
-		Spill:  b.spillID(),
+		Spill:  b.longOutputID(),
 		Stdout: b.stdout.since(stdout),
 		Stderr: b.stderr.since(stderr),
 	}

@@ -57,8 +57,8 @@ type Settings struct {
 	// Host and Job tell the users of batches where their tasks ran.
 	Host, Job string
 
-	// SpillOutput stores a chunk of a batch task's long output at the scheduler. If nil, such output is cut.
-	SpillOutput func(ctx context.Context, chunk *wire.SpillChunk) error
+	// SendLongOutput stores a chunk of a batch task's long output at the scheduler. If nil, such output is cut.
+	SendLongOutput func(ctx context.Context, chunk *wire.SpillChunk) error
 
 	Spiller *spill.Spiller
 	Worker  hook.Worker // the worker as exposed to tasks

@@ -8,27 +8,27 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// spillID names the scheduler's files for the current call. Its upper half is the serial
+// longOutputID names the scheduler's files for the current call. Its upper half is the serial
 // number, by which the scheduler recognizes the files of earlier attempts.
-func (b *batchRun) spillID() int64 {
-	return (int64(b.msg.Item.Task.Serial) << 32) + b.spillBase + b.calls.Load()
+func (b *batchRun) longOutputID() int64 {
+	return (int64(b.msg.Item.Task.Serial) << 32) + b.longOutputBase + b.calls.Load()
 }
 
-// spillOutput sends a chunk of a long stream to the scheduler. If the scheduler refuses it,
+// sendLongOutput sends a chunk of a long stream to the scheduler. If the scheduler refuses it,
 // the run is stopped, since it can no longer succeed and may never end.
-func (r *Run) spillOutput(stream int, offset int64, data []byte) {
+func (r *Run) sendLongOutput(stream int, offset int64, data []byte) {
 	b := r.batch
-	send := r.executor.settings.SpillOutput
-	if send == nil || b.spillStopped.Load() {
+	send := r.executor.settings.SendLongOutput
+	if send == nil || b.longOutputStopped.Load() {
 		return
 	}
 
-	chunk := &wire.SpillChunk{Task: b.msg.Item.Task, Spill: b.spillID(), Stream: stream, Offset: offset, Data: data}
+	chunk := &wire.SpillChunk{Task: b.msg.Item.Task, Spill: b.longOutputID(), Stream: stream, Offset: offset, Data: data}
 	err := send(&r.ctx, chunk)
 	if err == nil {
 		return
 	}
-	b.spillStopped.Store(true)
+	b.longOutputStopped.Store(true)
 
 	// An older scheduler keeps only the start and the end, and reports that itself.
 	if r.ctx.Err() != nil || errors.Is(err, knownerrors.ErrUnknownOperation) {
@@ -39,7 +39,7 @@ func (r *Run) spillOutput(stream int, offset int64, data []byte) {
 	if remote, ok := errors.AsType[*wire.RemoteError](err); ok {
 		reason = remote.ExceptionText
 	}
-	b.spillRefusal.Store(&reason)
+	b.longOutputRefusal.Store(&reason)
 	r.Cancel(context.Canceled)
 }
 
@@ -48,11 +48,11 @@ func (b *batchRun) addOutput(o *wire.Outcome) {
 	o.Stdout = b.stdout.close()
 	o.Stderr = b.stderr.close()
 
-	if max(o.Stdout.Size, o.Stderr.Size) > 2*captureLimit && !b.spillStopped.Load() {
-		o.Spill = b.spillID()
+	if max(o.Stdout.Size, o.Stderr.Size) > 2*captureLimit && !b.longOutputStopped.Load() {
+		o.Spill = b.longOutputID()
 	}
 
-	if reason := b.spillRefusal.Load(); reason != nil && !o.Shutdown {
+	if reason := b.longOutputRefusal.Load(); reason != nil && !o.Shutdown {
 		o.Interrupted = false
 		o.ExitCode = 1
 		o.Status = "output not stored"

@@ -10,16 +10,16 @@ import (
 
 const captureLimit = wire.KeptOutput
 
-// A capture keeps the start and the end of an output stream, and spills the bytes between them.
-// It spills a chunk as soon as that begins to leave the end, so closing never has to wait.
+// A capture keeps the start and the end of an output stream, and flushes the bytes between them.
+// It flushes a chunk as soon as that begins to leave the end, so closing never has to wait.
 type capture struct {
-	spill   func(offset int64, chunk []byte) // may block; optional
+	flush   func(offset int64, chunk []byte) // may block; optional
 	writing sync.Mutex                       // keeps the chunks in order, without blocking readers
 
 	mu      sync.Mutex
 	data    []byte // the first kept bytes, followed by at least the last kept bytes
 	size    int64  // bytes written
-	spilled int64  // bytes passed to spill
+	flushed int64  // bytes passed to flush
 	closed  bool   // data belongs to an outcome, so further writes are dropped
 }
 
@@ -30,14 +30,14 @@ func (c *capture) Write(p []byte) (int, error) {
 
 	for part := range slices.Chunk(p, captureLimit) {
 		offset, chunk := c.add(part)
-		if chunk != nil && c.spill != nil {
-			c.spill(offset, chunk)
+		if chunk != nil && c.flush != nil {
+			c.flush(offset, chunk)
 		}
 	}
 	return len(p), nil
 }
 
-// add appends up to captureLimit bytes, and returns the chunk to spill, if any.
+// add appends up to captureLimit bytes, and returns the chunk to flush, if any.
 func (c *capture) add(part []byte) (offset int64, chunk []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,14 +52,14 @@ func (c *capture) add(part []byte) (offset int64, chunk []byte) {
 	c.data = append(c.data, part...)
 	c.size += int64(len(part))
 
-	offset = captureLimit + c.spilled
-	unspilled := int(c.size - offset)
-	if unspilled <= captureLimit {
+	offset = captureLimit + c.flushed
+	unflushed := int(c.size - offset)
+	if unflushed <= captureLimit {
 		return 0, nil
 	}
 
-	c.spilled += captureLimit
-	return offset, bytes.Clone(c.data[len(c.data)-unspilled:][:captureLimit])
+	c.flushed += captureLimit
+	return offset, bytes.Clone(c.data[len(c.data)-unflushed:][:captureLimit])
 }
 
 func (c *capture) trim() {
@@ -93,7 +93,7 @@ func (c *capture) reset() {
 	defer c.mu.Unlock()
 	c.data = nil
 	c.size = 0
-	c.spilled = 0
+	c.flushed = 0
 }
 
 // since returns the first contiguous bytes that are kept at or after offset.

@@ -12,12 +12,12 @@ func TestCapture_HeadTailAndFollowers(t *testing.T) {
 
 	for _, size := range []int{0, 1, captureLimit, 2 * captureLimit, 2*captureLimit + 1, 3 * captureLimit, 3*captureLimit + 1, len(stream)} {
 		for _, step := range []int{30_011, captureLimit, len(stream)} {
-			spilledTo := int64(captureLimit)
-			c := capture{spill: func(offset int64, chunk []byte) {
-				if offset != spilledTo || !bytes.Equal(chunk, stream[offset:offset+captureLimit]) {
-					t.Errorf("size %d, step %d: wrong chunk spilled at %d", size, step, offset)
+			flushedTo := int64(captureLimit)
+			c := capture{flush: func(offset int64, chunk []byte) {
+				if offset != flushedTo || !bytes.Equal(chunk, stream[offset:offset+captureLimit]) {
+					t.Errorf("size %d, step %d: wrong chunk flushed at %d", size, step, offset)
 				}
-				spilledTo += captureLimit
+				flushedTo += captureLimit
 			}}
 
 			var followed []byte
@@ -39,8 +39,8 @@ func TestCapture_HeadTailAndFollowers(t *testing.T) {
 				at = chunk.Offset + int64(len(chunk.Data))
 			}
 
-			if int(spilledTo) < size-captureLimit || (size <= 2*captureLimit && spilledTo > captureLimit) {
-				t.Errorf("size %d, step %d: spilled up to %d", size, step, spilledTo)
+			if int(flushedTo) < size-captureLimit || (size <= 2*captureLimit && flushedTo > captureLimit) {
+				t.Errorf("size %d, step %d: flushed up to %d", size, step, flushedTo)
 			}
 
 			want := all

@@ -12,8 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// link is the sending side of a connection to a worker or client. It is owned by the loop.
-type link struct {
+// peerConn is the sending side of a connection to a worker or client. It is owned by the loop.
+type peerConn struct {
 	l    *Loop
 	conn *wire.Conn
 	out  batchedSend
@@ -22,12 +22,12 @@ type link struct {
 }
 
 // Close implements session.Link.
-func (k *link) Close() {
+func (k *peerConn) Close() {
 	k.out.drop()
 	_ = k.conn.Close()
 }
 
-func (k *link) queue(m wire.Msg) {
+func (k *peerConn) queue(m wire.Msg) {
 	first := k.out.add(m)
 	if first {
 		k.l.unsent = append(k.l.unsent, &k.out)
@@ -43,7 +43,7 @@ const busyAfter = 5 * time.Second
 
 // awaitReader keeps the connection open while a client is too busy to read pending data,
 // such as small results. The wait is bounded by the length of the stream's queue.
-func (k *link) awaitReader(silent time.Duration) {
+func (k *peerConn) awaitReader(silent time.Duration) {
 	switch {
 	case silent > busyAfter && k.restoreTimeout == nil:
 		k.restoreTimeout = comm.AwaitReader(k.conn.NetConn())
@@ -53,9 +53,9 @@ func (k *link) awaitReader(silent time.Duration) {
 	}
 }
 
-// workerLink implements session.WorkerLink.
-type workerLink struct {
-	link
+// workerConn implements session.WorkerLink.
+type workerConn struct {
+	peerConn
 	worker *session.Worker
 	byRef  bool // in-process worker; messages are passed by reference
 
@@ -76,10 +76,10 @@ type workerLink struct {
 	heartbeatsClosed time.Time   // see Loop.HeartbeatsClosed
 }
 
-func workerLinkOf(w *session.Worker) *workerLink { return w.Link().(*workerLink) }
+func workerConnOf(w *session.Worker) *workerConn { return w.Link().(*workerConn) }
 
 // Detach implements session.WorkerLink.
-func (k *workerLink) Detach(reason string) {
+func (k *workerConn) Detach(reason string) {
 	k.out.drop()
 	delete(k.l.sharedParts.kept, k)
 	k.cancel(errors.New("worker " + k.worker.Address + " was removed: " + reason))
@@ -87,15 +87,15 @@ func (k *workerLink) Detach(reason string) {
 
 // WorkerContext returns a context for requests to a worker, which is cancelled when the worker is
 // removed. It may be called from any goroutine.
-func WorkerContext(w *session.Worker) context.Context { return workerLinkOf(w).ctx }
+func WorkerContext(w *session.Worker) context.Context { return workerConnOf(w).ctx }
 
 // WorkerDisconnected returns a channel that is closed with the worker's connection, which may be
 // after its removal. It may be called from any goroutine.
-func WorkerDisconnected(w *session.Worker) <-chan struct{} { return workerLinkOf(w).closed }
+func WorkerDisconnected(w *session.Worker) <-chan struct{} { return workerConnOf(w).closed }
 
-// clientLink implements session.Link.
-type clientLink struct {
-	link
+// clientConn implements session.Link.
+type clientConn struct {
+	peerConn
 	client         *session.Client
 	droppingEvents bool // reading too slowly, so events are dropped
 
@@ -103,17 +103,17 @@ type clientLink struct {
 	warnedPackages map[string]bool     // those that a table of versions has shown to differ on workers
 }
 
-// clientLinkOf returns nil if the client is disconnected.
-func clientLinkOf(c *session.Client) *clientLink {
-	k, _ := c.Link().(*clientLink)
+// clientConnOf returns nil if the client is disconnected.
+func clientConnOf(c *session.Client) *clientConn {
+	k, _ := c.Link().(*clientConn)
 	return k
 }
 
-// clientLinks iterates over the links of the connected clients.
-func (l *Loop) clientLinks() iter.Seq[*clientLink] {
-	return func(yield func(*clientLink) bool) {
+// clientConns iterates over the connections of the connected clients.
+func (l *Loop) clientConns() iter.Seq[*clientConn] {
+	return func(yield func(*clientConn) bool) {
 		for c := range l.session.Clients() {
-			k := clientLinkOf(c)
+			k := clientConnOf(c)
 			if k != nil && !yield(k) {
 				return
 			}
