@@ -20,18 +20,20 @@ import (
 // layerCall is the engine's side of one task in a layer. The two alternate: the layer
 // responds to "execute" and to each "ran" with either "run" or "return".
 type layerCall struct {
-	client   *layerClient
-	id       uint64
-	ctx      context.Context
-	task     Task
-	mayRun   bool
-	steps    chan layerStep
-	requests sync.WaitGroup
+	// These are set before the first message is sent.
+	client *layerClient
+	id     uint64          // names the call in all of its messages
+	ctx    context.Context // the task's
+	task   Task
+	mayRun bool           // the layer wraps the task; otherwise it provides the function, and may not send "run"
+	steps  chan layerStep // from the connection's reader to the task's goroutine
+
+	requests sync.WaitGroup // the layer's requests about the task that are being served
 
 	interrupt context.CancelFunc // of the latest run; used only by the connection's reader
 
-	mu   sync.Mutex
-	runs []finishedRun
+	mu   sync.Mutex    // guards runs
+	runs []finishedRun // the layer refers to them by position, starting at 1
 }
 
 // A layerStep is a "run" message with the context for that run, or a "return" message.
@@ -41,6 +43,7 @@ type layerStep struct {
 	cancel context.CancelFunc // nil if ctx is the task's
 }
 
+// finishedRun is the outcome of one call to Task.Run.
 type finishedRun struct {
 	result Result
 	err    error
@@ -77,6 +80,7 @@ func (c *layerClient) callLayer(ctx context.Context, op string, t Task) (Result,
 	}
 }
 
+// sendWelcome describes the worker to the layer, before its first task.
 func (c *layerClient) sendWelcome(run *exec.Run) {
 	w := run.Worker().(*engine.Worker)
 	c.worker.Store(w)
@@ -85,6 +89,7 @@ func (c *layerClient) sendWelcome(run *exec.Run) {
 	c.conn.Send(&layer.Message{Op: layer.OpWelcome, Value: layer.NewValue(body)})
 }
 
+// begin gives a call its ID, so that the layer's messages can reach it.
 func (c *layerClient) begin(call *layerCall) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,6 +130,8 @@ func (c *layerClient) handle(m *layer.Message) error {
 	case m.Request != 0 && call == nil:
 		c.conn.Reply(m, nil, errors.New("worker: the task is valid only until Execute returns"))
 	case m.Request != 0:
+		// This starts under c.mu. Otherwise end could remove the call and finish waiting first, and the request would
+		// use a task that has returned.
 		call.requests.Go(func() {
 			reply, err := call.serve(m)
 			c.conn.Reply(m, reply, err)
@@ -139,6 +146,7 @@ func (c *layerClient) handle(m *layer.Message) error {
 	return nil
 }
 
+// serveWorkerRequest handles a request that concerns the worker instead of a task.
 func (c *layerClient) serveWorkerRequest(m *layer.Message) {
 	var body wire.Opaque
 	err := errors.New("worker: no task has reached the layer yet")
@@ -151,6 +159,7 @@ func (c *layerClient) serveWorkerRequest(m *layer.Message) {
 	}
 }
 
+// firstMessage returns the "execute" or "call" message that describes the task.
 func (c *layerCall) firstMessage(op string) *layer.Message {
 	m := &layer.Message{Op: op, ID: c.id, Task: describeTask(c.task.outcome(0, nil)), Timeout: timeoutOf(c.ctx)}
 	m.Task.Priority = c.task.run.Priority()
@@ -329,6 +338,7 @@ func (c *layerCall) args() (*layer.Value, error) {
 	return valueFor(task.EncodeValue(args))
 }
 
+// inputs encodes the task's inputs. Each has its own error, such as for exceeding the size limit of a message.
 func (c *layerCall) inputs() []layer.Input {
 	run := c.task.run
 	inputs := make([]layer.Input, run.NumInputs())
@@ -358,6 +368,7 @@ func (c *layerCall) inputs() []layer.Input {
 	return inputs
 }
 
+// marshal encodes the result of the run with the given number.
 func (c *layerCall) marshal(number int) ([]byte, error) {
 	run, err := c.finished(number)
 	if err != nil {

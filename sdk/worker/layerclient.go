@@ -32,10 +32,11 @@ var errLayerClosed = errors.New("the worker has disconnected from the layer")
 
 // layerFailure stops a worker when one of its layers dies.
 type layerFailure struct {
-	cancelStart context.CancelCauseFunc
-	aborted     chan struct{} // closed once the scheduler can no longer receive outcomes
-	lost        atomic.Pointer[error]
+	cancelStart context.CancelCauseFunc // interrupts a start that is in progress
+	aborted     chan struct{}           // closed once the scheduler can no longer receive outcomes
+	lost        atomic.Pointer[error]   // why the first layer died; set by fail
 
+	// mu orders fail and started. Whichever runs second aborts the worker and closes aborted.
 	mu     sync.Mutex
 	worker *engine.Worker // nil until it has started
 }
@@ -89,18 +90,18 @@ func (f *layerFailure) wait() error {
 
 // A layerClient is the engine's end of the connection to a layer.
 type layerClient struct {
-	name      string
-	described []string // the runtimes in its description
-	conn      *layer.Conn
-	closing   atomic.Bool    // the layer may now exit
+	name      string         // of the layer's class
+	described []string       // the runtimes in its description
+	conn      *layer.Conn    // read by serve
+	closing   atomic.Bool    // set by teardown and close: the layer may now exit
 	serving   sync.WaitGroup // the reader, and requests that belong to no task
 
-	welcome sync.Once
+	welcome sync.Once                     // the first task sends the welcome message
 	worker  atomic.Pointer[engine.Worker] // set by the first task
 
-	mu     sync.Mutex
-	calls  map[uint64]*layerCall
-	lastID uint64
+	mu     sync.Mutex            // guards the fields below
+	calls  map[uint64]*layerCall // in progress, by ID
+	lastID uint64                // the latest that begin assigned
 }
 
 // addLayer connects to a layer and sets it up. original holds this process's variables from
@@ -125,6 +126,7 @@ func (s *stack) addLayer(ctx context.Context, l Layer, original variables) error
 	return nil
 }
 
+// serve reads the layer's messages until the connection closes. Unless that was expected, it stops the worker.
 func (c *layerClient) serve(failure *layerFailure) {
 	err := c.conn.Serve(c.handle)
 	if c.closing.Load() {
@@ -148,6 +150,7 @@ func (c *layerClient) close() {
 	c.serving.Wait()
 }
 
+// setUp runs the layer's setup, and copies its changes to the environment variables into this process.
 func (c *layerClient) setUp(ctx context.Context, commands *commands, original variables) (*middleware, error) {
 	info := InfoFrom(ctx)
 	setup := &layer.Setup{Name: info.Name, Pool: info.Pool, Index: info.Index, Threads: info.Threads}
@@ -213,6 +216,7 @@ func (c *layerClient) middleware(ready *layer.Ready, commands *commands) (*middl
 	return m, nil
 }
 
+// runtimes returns the runtimes that the layer allows or defines. isolates says whether it wraps program hosts.
 func (c *layerClient) runtimes(ready *layer.Ready, commands *commands, isolates bool) exec.Runtimes {
 	names := ready.Runtimes
 	if len(names) == 0 {

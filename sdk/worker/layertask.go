@@ -20,14 +20,15 @@ import (
 // A layerTask is the layer's side of one task; see [layerCall]. To its run, the engine is
 // the other process that calls the function.
 type layerTask struct {
+	// start sets these.
 	server   *layerServer
-	first    *layer.Message
-	run      *exec.Run
-	deadline time.Time
+	first    *layer.Message // the "execute" or "call" message
+	run      *exec.Run      // the task as the layer's class sees it
+	deadline time.Time      // enforced by the engine; zero if there is none
 
 	// events has room for "seceded" and "rejoined", which alternate, and for "ran".
 	events  chan *layer.Message
-	calling sync.Mutex // held during Invoke
+	calling sync.Mutex // held during Invoke, since the engine accepts one "run" at a time
 }
 
 var (
@@ -139,6 +140,7 @@ func (s *layerServer) deliver(m *layer.Message) {
 	}
 }
 
+// applyCancellation cancels the task if m says that the engine has.
 func (t *layerTask) applyCancellation(m *layer.Message) {
 	switch m.Cancelled {
 	case "":
@@ -229,6 +231,7 @@ func (t *layerTask) Finish(_, _ float64, value any, err error) {
 	s.conn.Send(m)
 }
 
+// describeResult puts the task's result in m: a run's number if the value is still in the engine, or else its bytes.
 func (t *layerTask) describeResult(m *layer.Message, value any) (err error) {
 	defer recoverInto(&err) // encoding calls the value's methods
 
@@ -268,6 +271,8 @@ func saveWithoutTypes(value any) ([]byte, error) {
 	return exec.SaveResult(&exec.Result{Data: values.NewEncoded(encoded), Type: values.TypeName(value), Nbytes: encoded.Nbytes()})
 }
 
+// describeError puts the task's error in m. It refers to the run that failed, if any, whose original error the engine
+// has.
 func (t *layerTask) describeError(m *layer.Message, err error) {
 	defer func() { _ = recover() }() // NewError reports a panic in the error's methods
 

@@ -16,18 +16,18 @@ import (
 // teardownTimeout limits how long an executor's Teardown may take.
 const teardownTimeout = 10 * time.Second
 
-// A middleware is one class's share of a worker, whether the class is in this process or is a
-// layer. A function is nil if the class does not implement it.
+// A middleware is one worker class as the engine sees it, whether the class is in this process or is a layer. As in an
+// HTTP server, each wraps the next. A function is nil if the class does not implement it.
 type middleware struct {
-	name    string
-	next    *middleware
-	isLayer bool
+	name    string      // of the class
+	next    *middleware // the one that it wraps; set by stack.add, and nil for the innermost
+	isLayer bool        // the class runs in another process
 
-	runtimes  exec.Runtimes
-	defines   []string // the runtimes whose functions it provides
-	resources map[string]float64
-	filter    TaskFilter
-	oneCall   bool
+	runtimes  exec.Runtimes      // the runtimes that it allows or defines
+	defines   []string           // the runtimes whose functions it provides
+	resources map[string]float64 // the resources that it provides
+	filter    TaskFilter         // selects the tasks that pass through it
+	oneCall   bool               // it allows only one Execute call per thread
 
 	execute        func(ctx context.Context, t Task) (Result, error)
 	observe        func(o Outcome) error

@@ -29,16 +29,22 @@ type BatchStore interface {
 
 // batches connects the batch machine to the task state machine and to its store.
 type batches struct {
-	machine      *batch.Machine // nil until OpenBatches
-	store        BatchStore
-	shuttingDown bool // the scheduler is shutting down
+	// OpenBatches sets these. Both are nil until then.
+	machine *batch.Machine
+	store   BatchStore
 
-	messages     []wire.Msg           // from the task state machine, not handled yet
-	unconfirmed  map[*Worker][]uint64 // outcomes that are not in the store yet
-	waiters      []func()
-	newlyStarted []int64    // batches whose submit or retry took effect in this turn
-	heldUntil    clock.Time // see HoldBatches
-	nextExpiry   clock.Time
+	shuttingDown bool // set by CancelBatches, Suspend and the idle timeout; no more tasks start
+
+	// messages holds what the task state machine sent to the batches as their client, until runBatches delivers it.
+	messages []wire.Msg
+
+	// These collect until applyBatchOutput passes them to the store, and are acted on once it has synced.
+	unconfirmed map[*Worker][]uint64 // numbers of the outcomes that each worker keeps until they are confirmed
+	waiters     []func()             // from AfterBatchesSync
+
+	newlyStarted []int64    // batches whose submit or retry took effect in this turn; emptied by revivePools
+	heldUntil    clock.Time // set by HoldBatches; restored batches start no tasks before it
+	nextExpiry   clock.Time // when tickBatches next deletes old batches
 }
 
 // OpenBatches starts running the batches of m. It is called when the first one is submitted or recovered.
@@ -83,6 +89,7 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 
 	b := &s.batches
 	if b.machine == nil {
+		// This scheduler has no batches. Confirm the outcome anyway, or the worker would keep it.
 		s.SendToWorker(w, &wire.OutcomesSaved{Numbers: []uint64{o.Number}})
 		return
 	}
@@ -94,6 +101,8 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 		b.machine.WarnOfLegacyWorker(o)
 	}
 
+	// If the worker was given up, its task was started elsewhere, and only then this outcome arrived, the other run may
+	// have overwritten its results. The outcome is then confirmed but not recorded.
 	overlaps := o.Status == "" && b.machine.FlagOverlap(s.wall, s.machine, w.Address, w.Name, o.Task)
 	if !overlaps && !b.machine.IsSuperseded(s.machine, w.Address, o.Task) {
 		b.machine.Report(s.wall, w.Name, o)
@@ -118,6 +127,7 @@ func (s *Session) adoptBatchTasks(w *Worker, running []wire.RunningTask) (strays
 	}
 	s.saveBatches()
 
+	// Attempts that the previous scheduler started can continue only during recovery.
 	if s.machine.Recovering() {
 		for _, e := range s.batches.machine.Adopt(running) {
 			s.Apply(e)
@@ -142,7 +152,8 @@ func (s *Session) adoptBatchTasks(w *Worker, running []wire.RunningTask) (strays
 	return strays
 }
 
-// runBatches exchanges the changes of the current turn between the two machines.
+// runBatches exchanges the changes of the current turn between the two machines. It repeats until neither has more,
+// because each flush can produce new messages for the batches.
 func (s *Session) runBatches() {
 	b := &s.batches
 	if b.machine == nil {
@@ -170,11 +181,14 @@ func (s *Session) runBatches() {
 	}
 }
 
+// startBatchTasks adds the next tasks of the batches to the task state machine.
 func (s *Session) startBatchTasks() {
 	if s.batches.shuttingDown || s.batches.store.IsBacklogged() {
 		return
 	}
 
+	// Until recovery ends, a returning worker may still be running a restored batch's task. Starting the task first
+	// would run it twice.
 	beforeRecover := s.config.Journaled && !s.journal.enabled
 	held := beforeRecover || s.machine.Recovering() || s.now.Before(s.batches.heldUntil)
 	for _, e := range s.batches.machine.Start(s.machine.Threads(), held) {
@@ -182,8 +196,8 @@ func (s *Session) startBatchTasks() {
 	}
 }
 
-// saveBatches carries out the batch machine's output. It leaves no end unhandled, since an attempt
-// that never started passes its key on to the next.
+// saveBatches carries out the batch machine's output, and tells it which attempts have ended, until neither is left. No
+// end may stay unhandled, since an attempt that never started passes its key on to the next.
 func (s *Session) saveBatches() {
 	for {
 		s.applyBatchOutput()
@@ -198,6 +212,7 @@ func (s *Session) saveBatches() {
 	}
 }
 
+// applyBatchOutput passes the batch machine's output to the task state machine and the store.
 func (s *Session) applyBatchOutput() {
 	b := &s.batches
 	out := b.machine.Drain()
@@ -228,6 +243,8 @@ func (s *Session) applyBatchOutput() {
 	b.unconfirmed = nil
 	b.waiters = nil
 
+	// Outcomes are confirmed only after the sync. If a worker dropped one first and the scheduler then crashed, the
+	// finished task would run again.
 	b.store.Save(out, out.Urgent || len(waiters) > 0, func() {
 		b.machine.Stored(s.wall, out.Writes)
 		for _, w := range slices.SortedFunc(maps.Keys(outcomes), compareWorkers) {

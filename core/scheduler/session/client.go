@@ -19,40 +19,49 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Client is a registered client. Clients that can reconnect are kept for a grace period
-// after losing their connection.
+// Client is a registered client. Clients that can reconnect are kept for a grace period after losing their connection.
+// It belongs to the session's goroutine.
 type Client struct {
-	ID           string
-	Program      string // description of the client's process, if provided
-	GDask        bool
-	Versions     wire.Opaque
-	SmallResults bool // Python client that accepts results inlined in Python workers' reports
+	// These are set at registration, or restored from the journal.
+	ID         string      // chosen by the client
+	Program    string      // description of the client's process, if provided
+	GDask      bool        // it supports gdask's protocol extensions
+	Versions   wire.Opaque // of its packages; not restored
+	kind       clientKind  // on whose behalf it connects
+	taskWorker string      // if the client was created inside a task, the worker running that task
+	weight     float64     // its share of the threads, relative to other clients
+
+	// Python is the version and environment of its Python tasks. It is zero for a Go client. Each registration sets it.
+	Python        wire.PythonProgram
+	pythonProgram string // Python as a string, for the journal
+
+	// The driver sets these.
+	SmallResults bool // Python client that has asked for results inlined in Python workers' reports
 	CutOff       bool // its last connection was reset or timed out, which does not show that its process exited
 
-	// Python is the version and environment of its Python tasks. It is zero for a Go client.
-	Python        wire.PythonProgram
-	pythonProgram string // Python as a string
+	warned map[string]bool // subjects of the warnings it has received from WarnOnce
 
-	kind       clientKind // set at registration
-	taskWorker string     // if the client was created inside a task, the worker running that task
-	weight     float64
-	warned     map[string]bool // subjects of the warnings it has received
-
-	conn             Link       // nil while disconnected
-	host             string     // of the latest connection; see Origin
-	disconnectedAt   clock.Time // valid while conn is nil
+	conn             Link       // set by each registration; nil while disconnected
+	host             string     // the host that its latest connection came from
+	disconnectedAt   clock.Time // start of its grace period; valid while conn is nil
 	restored         bool       // restored from the previous scheduler and not yet reconnected
-	shutdownNotified bool       // notified of shutdown, so it will not reconnect
-	removed          bool
+	shutdownNotified bool       // set by ExpectDisconnects: it was told of the shutdown, so it will not reconnect
+	removed          bool       // set by removeClient, for those who still hold the pointer
 	liveness
 
-	schedulerAddress string     // address of the last scheduler that it reached
-	orphanOf         *Worker    // its task's worker, once that has been removed
-	revokedAt        clock.Time // an orphan's last message that can have renewed its lease
-	newestConnection int        // see AdmitRequest
+	// schedulerAddress is the address of the last scheduler that it reached. If a restored client has another address
+	// than this scheduler's, it needs longer to find the scheduler.
+	schedulerAddress string
 
-	resumes  bool  // it numbers its messages, and asked to be kept across disconnects
-	received int64 // numbered messages handled, across all connections
+	// removeTaskClients sets these when the worker that runs the client's task is removed.
+	orphanOf  *Worker    // that worker
+	revokedAt clock.Time // the client's last message that can have renewed its lease
+
+	// newestConnection is the highest connection number that AdmitRequest has seen in the client's requests.
+	newestConnection int
+
+	resumes  bool  // set by ResumeClient: it numbers its messages, and asked to be kept across disconnects
+	received int64 // numbered messages handled, across all connections; advanced by CountMessages
 }
 
 // clientKind says on whose behalf a client connects.
@@ -126,6 +135,8 @@ func (s *Session) AddClient(m *wire.RegisterClient, from Origin, conn Link) *Cli
 			s.updateClientInfo(old, m) // a restarted scheduler knows only the ID
 			return old
 		}
+
+		// A Dask client abandons its futures when it reconnects, so it starts over.
 		s.removeClient(old, "registered again")
 	}
 
@@ -149,6 +160,7 @@ func (s *Session) AddClient(m *wire.RegisterClient, from Origin, conn Link) *Cli
 // truncated.
 const maxProgramLength = 200
 
+// updateClientInfo copies what a registration says about a client, and passes it to the state machine and the journal.
 func (s *Session) updateClientInfo(client *Client, m *wire.RegisterClient) {
 	client.Program = textutil.ShortenName(m.Process, maxProgramLength)
 	client.schedulerAddress = s.coordination.address
@@ -160,6 +172,7 @@ func (s *Session) updateClientInfo(client *Client, m *wire.RegisterClient) {
 	s.recordClient(client)
 }
 
+// addEvent returns the event that adds the client to the state machine, or updates it there.
 func (c *Client) addEvent() state.AddClient {
 	return state.AddClient{ID: c.ID, Program: c.Program, Weight: c.weight, Python: c.Python, InTask: c.kind == taskClient}
 }
@@ -167,7 +180,9 @@ func (c *Client) addEvent() state.AddClient {
 // ClientDisconnected removes a client that closed its connection. If the connection
 // failed instead, the client is kept until the grace period expires.
 func (s *Session) ClientDisconnected(c *Client, conn Link, closed bool) {
-	if c.conn != conn { // it has reconnected or was removed
+	// If the client reconnects first and its old connection is then reported closed, that report must not disconnect
+	// the new one. A removed client has no connection either.
+	if c.conn != conn {
 		return
 	}
 	c.conn = nil
@@ -176,6 +191,8 @@ func (s *Session) ClientDisconnected(c *Client, conn Link, closed bool) {
 		s.removeClient(c, "closed")
 		return
 	}
+
+	// Even without a grace period, a lock holder is kept, since it may still be relying on its locks.
 	if !c.Reconnects() || (s.config.ClientGrace < 0 && !s.holdsLocks(c)) {
 		s.addClientEvent(c, status.ClientLost, lostConnection+s.describeReleasedFutures(c))
 		s.saveMessageCount(c)
@@ -219,6 +236,7 @@ func (s *Session) exitsWithWorker(client *Client) bool {
 	return client.taskWorker != "" && (w == nil || w.isExitExpected())
 }
 
+// removeClient closes a client's connection, and releases its futures and locks.
 func (s *Session) removeClient(c *Client, reason string) {
 	if c.conn != nil {
 		c.conn.Close()

@@ -14,13 +14,16 @@ import (
 // coordination holds the state of locks, queues, variables and events, and the requests
 // waiting on them.
 type coordination struct {
-	machine       *coord.Machine
+	machine *coord.Machine // set by New
+
+	// waiting holds the reply function of each request, from SubmitRequest until it is answered or abandoned.
 	waiting       map[coord.Ticket]func(coord.Reply)
-	lastTicket    coord.Ticket
-	awaitingTasks []taskRequest
-	absentHosts   map[string]coord.Absence // at the last tick
-	address       string                   // see Saved.Address
-	unsynced      int                      // events whose records are not yet synced
+	lastTicket    coord.Ticket  // the latest that SubmitRequest issued
+	awaitingTasks []taskRequest // deferred by SubmitRequest; FinishTurn applies those whose task has arrived
+
+	absentHosts map[string]coord.Absence // hosts with a peer in its grace period, as of the last tick
+	address     string                   // this scheduler's own address; set by Recover
+	unsynced    int                      // events whose records are not yet synced; replies say whether there are any
 }
 
 // taskRequest is a request that refers to a task the scheduler does not know yet. The
@@ -43,6 +46,8 @@ func (s *Session) Coordinate(e coord.Event) {
 	s.coordination.machine.Apply(s.now, e)
 
 	o := s.coordination.machine.Drain()
+
+	// Queues and variables keep results alive by owning them as clients of the task state machine.
 	for _, w := range o.References {
 		switch {
 		case w.Key == "":

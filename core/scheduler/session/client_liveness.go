@@ -19,7 +19,7 @@ const restoredGrace = 30 * time.Second
 // without closing its connections, which takes a Python client over 30 seconds to notice.
 const relocatedGrace = 90 * time.Second
 
-// clientGrace returns how long a disconnected client is kept.
+// clientGrace returns how long a disconnected client is kept: the longest of the periods that apply to it.
 func (s *Session) clientGrace(c *Client) time.Duration {
 	grace := s.config.ClientGrace
 	if c.restored {
@@ -28,6 +28,8 @@ func (s *Session) clientGrace(c *Client) time.Duration {
 	if c.restored && c.taskWorker == "" && c.schedulerAddress != s.coordination.address {
 		grace = max(grace, relocatedGrace)
 	}
+
+	// Its task continues if the worker returns, and then still needs its futures.
 	if w := s.workers[c.taskWorker]; w != nil && w.Absent() {
 		grace = max(grace, s.config.WorkerGrace)
 	}

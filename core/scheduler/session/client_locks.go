@@ -27,6 +27,7 @@ func (s *Session) LockGrace(c *Client) time.Duration {
 	return max(s.config.ClientGrace, minLockGrace)
 }
 
+// holdsLocks reports whether c is a gdask client that holds a lock.
 func (s *Session) holdsLocks(c *Client) bool {
 	return c.GDask && s.coordination.machine.HoldsLocks(c.ID)
 }
@@ -49,6 +50,7 @@ func (s *Session) lockHolderGrace(c *Client) time.Duration {
 // elsewhere. Those that hold locks may still be running, so they remain as orphans.
 func (s *Session) removeTaskClients(w *Worker) {
 	for _, c := range s.taskClients.Get(w.Address) {
+		// It belongs to an earlier worker at the same address.
 		if c.orphanOf != nil {
 			continue
 		}
@@ -56,7 +58,8 @@ func (s *Session) removeTaskClients(w *Worker) {
 		c.orphanOf = w
 		c.revokedAt = s.clock.At(c.LastSeen())
 		if c.restored {
-			c.revokedAt = s.clock.At(w.Joined) // see lockHolderGrace
+			// It has not reached this scheduler, and may have been dialing the old address until its worker joined.
+			c.revokedAt = s.clock.At(w.Joined)
 		}
 
 		if s.isFinishedOrphan(c) {

@@ -15,6 +15,7 @@ import (
 // reported only once it is synced. Older Go clients do not number their messages: they take
 // the reply to a heartbeat as a confirmation, so that reply waits for the sync too.
 
+// reconnectClient gives a known client its new connection, and closes the old one if that is still open.
 func (s *Session) reconnectClient(c *Client, from Origin, conn Link) {
 	if c.conn != nil {
 		c.conn.Close() // the client noticed the lost connection before we did
@@ -32,6 +33,7 @@ func (s *Session) reconnectClient(c *Client, from Origin, conn Link) {
 	s.log(hclog.Info, "client reconnected", "client", c.ID)
 }
 
+// maxSavedMessageCounts bounds Session.savedMessageCounts, which is emptied when it is full.
 const maxSavedMessageCounts = 1 << 16
 
 // saveMessageCount lets a removed client that returns continue its numbering. Otherwise it would resend
@@ -108,6 +110,7 @@ func (s *Session) ConfirmMessages(c *Client, conn Link, released []wire.Key) {
 	}
 
 	s.AfterSync(func() {
+		// The client may reconnect between the request and the sync.
 		if c.conn == conn {
 			conn.Send(reply)
 		}

@@ -14,14 +14,18 @@ const historyInterval = 2 * time.Second
 
 // journalState holds what the session recovered from, and the records of the current turn.
 type journalState struct {
-	enabled          bool // set by Recover
-	epoch            wire.Epoch
-	incomplete       string
-	finishedRecovery *state.Recovery // not reported yet
+	// Recover sets these.
+	enabled    bool       // the session produces records
+	epoch      wire.Epoch // identifies this scheduler among those that have used the journal
+	incomplete string     // why acknowledged changes may be missing from the recovered state, if they may
 
-	records    []record.Record
-	waiters    []func()
-	historyDue clock.Time
+	finishedRecovery *state.Recovery // set by Flush when recovery ends, until FinishTurn has reported it
+
+	// These collect during a turn, until Commit returns them.
+	records []record.Record
+	waiters []func() // from AfterSync
+
+	historyDue clock.Time // when Commit next includes the history
 }
 
 // Record adds records to the journal, if there is one.
@@ -46,6 +50,8 @@ func (s *Session) AfterSync(fn func()) {
 // records are synced, it must call the functions in order, during a turn.
 func (s *Session) Commit() (records []record.Record, afterSync []func()) {
 	j := &s.journal
+
+	// These are taken even without a journal, so that they do not pile up in the catalog.
 	s.Record(s.uploads.catalog.TakeRecords()...)
 	if !j.enabled {
 		return nil, nil
@@ -70,6 +76,7 @@ func (s *Session) Commit() (records []record.Record, afterSync []func()) {
 
 // recordClient records a client's registration and message count.
 func (s *Session) recordClient(c *Client) {
+	// If a client is removed and its last messages are counted afterward, a new record would undo its deletion.
 	if !s.journal.enabled || c.removed {
 		return
 	}

@@ -58,6 +58,7 @@ func (s *Session) Recover(epoch wire.Epoch, saved Saved) []*uploads.Upload {
 	return needed
 }
 
+// restoreClient adds a client from the journal. It starts out disconnected, and its grace period begins now.
 func (s *Session) restoreClient(id string, saved record.Client) {
 	python, _ := wire.ParsePythonProgram(saved.Python)
 	s.clients[id] = &Client{
@@ -132,6 +133,7 @@ func (s *Session) ReportLoss(text string) {
 	s.Apply(state.Changed{Type: status.StateLost, By: "scheduler", Text: text})
 }
 
+// abbreviateList joins the first maxListedNames elements with commas, and shortens long ones.
 func abbreviateList[T any](all []T) string {
 	names := make([]string, 0, maxListedNames+1)
 	for _, x := range all[:min(len(all), maxListedNames)] {

@@ -12,15 +12,19 @@ import (
 // variables. One that has never been computed keeps its session's uploads in use. One that
 // was merely lost with its worker does not, and the journal's tasks do not show the difference.
 type sharedResults struct {
-	recovered      []wire.Key
+	recovered []wire.Key // the shared results in the journal at recovery, which EndInstallation retries if they failed
+
+	// recordSharedResults updates these at each Commit.
 	pending        []wire.Key // the last one is unfinished; the others may have finished since
 	lenAtLastSweep int        // length of pending when all of it was last checked
-	recorded       bool       // the journal has record.UnfinishedResults
+	recorded       bool       // the value of record.UnfinishedResults in the journal
 }
 
 // recoverSharedResults reports whether the journal has unfinished tasks that need no program.
 func (s *Session) recoverSharedResults(saved *record.State) (unfinished bool) {
 	shared := &s.sharedResults
+
+	// Datasets, queues and variables own results under names that belong to no registered client.
 	isShared := func(owner string) bool {
 		_, isClient := record.Clients.Get(saved, owner)
 		return !isClient
@@ -44,7 +48,7 @@ func (s *Session) recoverSharedResults(saved *record.State) (unfinished bool) {
 }
 
 // recordSharedResults updates record.UnfinishedResults, given the state machine's latest
-// records. It runs after every batch, so it takes amortized constant time per result.
+// records. It runs after every turn, so it takes amortized constant time per result.
 func (s *Session) recordSharedResults(records []record.Record) {
 	shared := &s.sharedResults
 	for _, r := range records {
@@ -54,6 +58,7 @@ func (s *Session) recordSharedResults(records []record.Record) {
 		}
 	}
 
+	// One unfinished result decides the answer, so the whole list is checked only when it has doubled.
 	if len(shared.pending) > 2*shared.lenAtLastSweep {
 		shared.pending = slices.DeleteFunc(shared.pending, s.isResultSettled)
 		shared.lenAtLastSweep = len(shared.pending)
@@ -69,6 +74,8 @@ func (s *Session) recordSharedResults(records []record.Record) {
 	}
 }
 
+// isResultSettled reports whether a result no longer waits to be computed. During recovery, a released task is
+// undecided.
 func (s *Session) isResultSettled(k wire.Key) bool {
 	current, known := s.machine.State(k)
 	return !known || current == state.Memory || current == state.Erred ||

@@ -33,16 +33,16 @@ const (
 // uploadState keeps tasks from running without the uploads that they may need, while it is
 // unknown whether any worker or client of the previous scheduler will return.
 type uploadState struct {
-	catalog uploads.Catalog
+	catalog uploads.Catalog // all uploads, and which peers have them
 
-	// Workers are held until such a peer has returned, or returningPeerDeadline. Programs are also held
-	// during installations.
+	// admission is what setAdmission last told the driver. New workers are held until a peer of the previous scheduler
+	// has returned, or until returningPeerDeadline. Programs are also held during installations.
 	admission AdmissionChanged
 
-	returningPeerDeadline clock.Time
-	installDeadline       clock.Time
-	lastPrune             clock.Time
-	installations         int // in progress
+	returningPeerDeadline clock.Time // set at recovery, if there are uploads
+	installDeadline       clock.Time // set by BeginInstallation; programs wait no longer than this
+	lastPrune             clock.Time // when tickUploads last made the catalog forget departed workers
+	installations         int        // calls to BeginInstallation that have no EndInstallation yet
 }
 
 // Uploads returns the catalog of uploaded files and plugins.
@@ -61,6 +61,7 @@ func (s *Session) setAdmission(holdWorkers bool) {
 
 // recoverUploads loads the uploads, and returns those that unfinished tasks need now.
 func (s *Session) recoverUploads(saved Saved) []*uploads.Upload {
+	// List the peers whose return would show that the previous session continues. A command shows no such thing.
 	previous := record.Session{Workers: map[string]record.Worker{}}
 	maps.Copy(previous.Workers, saved.OtherWorkers)
 	for _, e := range record.Workers.All(saved.State) {
@@ -120,6 +121,7 @@ func (s *Session) BeginInstallation() map[string]bool {
 	return s.registeredAddresses()
 }
 
+// registeredAddresses returns the set of addresses of all workers and nannies.
 func (s *Session) registeredAddresses() map[string]bool {
 	registered := map[string]bool{}
 	for _, w := range s.workers {
@@ -154,6 +156,7 @@ func (s *Session) tickUploads() {
 	s.updateUploadHolds()
 }
 
+// updateUploadHolds decides again whether connecting programs and recovered tasks must wait for uploads.
 func (s *Session) updateUploadHolds() {
 	s.setAdmission(s.uploads.admission.HoldWorkers)
 
@@ -202,6 +205,7 @@ func (s *Session) UploadReasons() []status.Reason {
 	return []status.Reason{status.NewReason(status.DisabledUploads, status.Note, "%v", warning)}
 }
 
+// disabledUploadsWarning lists the disabled uploads for users, or returns "" if there are none.
 func (s *Session) disabledUploadsWarning() string {
 	var names []string
 	for _, u := range uploads.Describe(s.wall, s.uploads.catalog.Disabled()) {

@@ -38,53 +38,71 @@ const fireAndForget = "fire-and-forget"
 
 // Config holds a session's settings. Package options documents those with the same names.
 type Config struct {
-	State state.Config
-	Coord coord.Config
+	State state.Config // for the task state machine
+	Coord coord.Config // for locks, queues, variables and events
 
-	GDaskWorkerTTL time.Duration
-	WorkerGrace    time.Duration // none unless positive
-	ClientTTL      time.Duration
-	ClientGrace    time.Duration
-	IdleTimeout    time.Duration
+	GDaskWorkerTTL time.Duration // longest silence of a gdask worker; zero means State.WorkerTTL, negative no limit
+	WorkerGrace    time.Duration // how long an absent worker is kept; none unless positive
+	ClientTTL      time.Duration // longest silence of a gdask client; zero means six heartbeats, negative no limit
+	ClientGrace    time.Duration // how long a disconnected client's futures are kept
+	IdleTimeout    time.Duration // how long the scheduler may be idle before it shuts down; zero means no limit
 
 	Journaled   bool // Recover will be called
 	RefusesCode bool // clients may not send code to workers
 }
 
-// Session is the state of one scheduler. It must be owned by a single goroutine.
+// Session is the state of one scheduler. One goroutine, the driver's loop, owns it and every Worker and Client in it.
+// Only the methods that say so may be called from other goroutines.
 type Session struct {
+	// New sets these, and they never change.
 	config  Config
-	driver  Driver
-	machine *state.Machine
+	driver  Driver         // performs all I/O
+	machine *state.Machine // the task state machine
 
-	clock    clock.Clock // stops while the scheduler is paused; the machines share it
-	now      clock.Time  // start of the current turn, for timeouts
-	wall     time.Time   // the same, for display and the journal
-	lastTick time.Time   // without a monotonic reading, which would hide that the system slept
+	// BeginTurn sets these.
+	clock clock.Clock // stops while the scheduler is paused; the machines share it
+	now   clock.Time  // start of the current turn, for timeouts
+	wall  time.Time   // the same, for display and the journal
 
-	workers            map[string]*Worker // by address
-	absent             map[string]*Worker // a subset of workers
-	clients            map[string]*Client // by ID
-	savedMessageCounts map[string]int64   // see saveMessageCount
-	startingNannies    map[string]startingNanny
-	rejected           []state.RejectedWorker // by the state machine, during a registration
-	totals             Totals
+	// lastTick is when Tick or Recover last ran. It has no monotonic reading, which would hide that the system slept.
+	lastTick time.Time
 
-	sortedWorkers []*Worker             // workers, sorted by compareWorkers
-	absentByAlias multimap.Map[*Worker] // absent, by address, name and nanny
-	taskClients   multimap.Map[*Client] // clients, by the worker whose task created them
-	lastScan      workerScan
+	// These hold the workers from listWorker to unlistWorker, including absent ones.
+	workers       map[string]*Worker // by address
+	sortedWorkers []*Worker          // in the order they joined
 
-	// The recipients of the last messages, which usually receive the next ones too.
+	// These hold the absent workers, from beginAbsence to endAbsence.
+	absent        map[string]*Worker    // by address
+	absentByAlias multimap.Map[*Worker] // by address, name and nanny, to find those that a new worker replaces
+
+	// These hold the clients from registration or recovery to removeClient, including disconnected ones.
+	clients     map[string]*Client    // by ID
+	taskClients multimap.Map[*Client] // by the address of the worker whose task created them
+
+	// savedMessageCounts holds Client.received for clients that were removed after losing their connection, by ID.
+	// AddClient takes the entry if the client returns.
+	savedMessageCounts map[string]int64
+
+	// startingNannies holds the nannies whose workers have not joined yet, by address. AddNanny adds an entry, and the
+	// worker's registration or a timeout removes it.
+	startingNannies map[string]startingNanny
+
+	// rejected holds the state machine's refusals. Flush collects them, and AddWorker resets and reads them.
+	rejected []state.RejectedWorker
+
+	totals   Totals     // updated as peers join and leave
+	lastScan workerScan // set by scanWorkers, and reused by the ticks between two scans
+
+	// The recipients of the last messages usually receive the next ones too, so sending caches them.
 	lastWorker *Worker
 	lastClient *Client
 
-	coordination  coordination
-	batches       batches
-	uploads       uploadState
-	sharedResults sharedResults
-	journal       journalState
-	idleTimer     idleTimer
+	coordination  coordination  // locks, queues, variables and events
+	batches       batches       // the batch machine and its store
+	uploads       uploadState   // uploaded files and plugins, and who waits for them after a restart
+	sharedResults sharedResults // results that datasets, queues and variables refer to
+	journal       journalState  // records that wait for Commit
+	idleTimer     idleTimer     // updated by each tick
 }
 
 // Totals holds cumulative counts since startup.
@@ -168,6 +186,8 @@ func (s *Session) CancelBatches() {
 // the journal complete.
 func (s *Session) Suspend() {
 	s.batches.shuttingDown = true
+
+	// There is no later Commit, so this one must include the history.
 	s.journal.historyDue = s.now
 
 	s.runBatches()

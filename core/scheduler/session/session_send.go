@@ -31,6 +31,7 @@ func (s *Session) Flush() {
 		}
 	}
 	if out.Recovery != nil {
+		// Reporting it applies another event, so that is left to FinishTurn.
 		s.journal.finishedRecovery = out.Recovery
 	}
 	s.rejected = append(s.rejected, out.RejectedWorkers...)
@@ -38,8 +39,11 @@ func (s *Session) Flush() {
 	s.driver.Flush(out)
 }
 
+// sendToAddress queues a message for the worker that is registered at an address, if there is one.
 func (s *Session) sendToAddress(address string, m wire.Msg) {
 	w := s.lastWorker
+
+	// If the cached worker was removed and another registered at its address, the message is for the new one.
 	if w == nil || w.Address != address || w.Removed() {
 		w = s.workers[address]
 		s.lastWorker = w
@@ -70,6 +74,7 @@ func (s *Session) SendToClient(id string, m wire.Msg) {
 	case c != nil && c.conn != nil:
 		c.conn.Send(m)
 	case c == nil && s.batches.machine != nil && batch.IsClient(id):
+		// A batch owns its tasks as a client without a connection. runBatches delivers its messages.
 		s.batches.messages = append(s.batches.messages, m)
 	}
 }

@@ -105,6 +105,8 @@ func (s *Session) checkIdle() {
 	}
 
 	s.log(hclog.Info, "idle timeout reached, shutting down scheduler", "idle-timeout", s.idleTimer.limit)
+
+	// Ticks continue during the shutdown, and must not request it again.
 	s.idleTimer.limit = 0
 	s.batches.shuttingDown = true
 	s.driver.Notify(IdleTimeout{})

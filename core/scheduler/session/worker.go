@@ -18,41 +18,45 @@ type Origin struct {
 	GDask bool   // it supports gdask's protocol extensions
 }
 
-// Worker is one registration of a worker. It lasts as long as the worker can resume its stream.
-// state/worker_lifecycle.go describes its contact, which the session decides, and its duty.
+// Worker is one registration of a worker. It lasts as long as the worker can resume its stream, and belongs to the
+// session's goroutine. state/worker_lifecycle.go describes its contact, which the session decides, and its duty.
 type Worker struct {
 	// These are set at registration.
-	Address     string
-	Name        string
-	Nanny       string // nanny address, if any
-	HybridNanny bool   // the nanny runs both Go and Python code
-	Joined      time.Time
+	Address     string    // where peers reach it; its key in the session
+	Name        string    // its address, unless it has a name
+	Nanny       string    // nanny address, if any
+	HybridNanny bool      // the nanny runs both Go and Python code
+	Joined      time.Time // when this registration arrived
 	state.Capabilities
 
-	// Registration is replaced, not changed, when a runtime starts or is withdrawn, since requests may be reading it.
+	// Registration is the message that it registered with. It is replaced, not changed, when a runtime starts or is
+	// withdrawn, since requests may be reading it.
 	Registration *wire.RegisterWorker
-	Withdrawn    map[string]string // runtimes that the worker could not start, with the reasons
+
+	// Withdrawn maps the runtimes that it could not start to the reasons. WithdrawRuntime replaces the map.
+	Withdrawn map[string]string
 	pythonAccess
 
 	// Each heartbeat sets these.
-	Metrics           wire.Metrics
-	silentPython      bool          // according to Metrics
+	Metrics           wire.Metrics  // as last reported
+	silentPython      bool          // Metrics say that its Python process is unresponsive
 	heartbeatInterval time.Duration // the interval that it was told in the reply
 
-	contact      state.Contact // changed by beginAbsence, ResumeWorker and unlistWorker
-	absence      absence       // valid while it is absent
-	Returns      int           // how often it has returned from an absence
-	GivenUp      bool          // it was lost because it was absent for too long
-	ttlViolation string        // how it exceeded its TTL, if it was lost for that
+	// These say whether it is alive. worker_liveness.go has the rules.
+	contact      state.Contact // set when an absence begins or ends, and when the worker is removed or rejected
+	absence      absence       // set by beginAbsence; valid while it is absent
+	Returns      int           // how often it has returned from an absence; counted by ResumeWorker
+	GivenUp      bool          // set by expireAbsences if it was removed because its grace period ended
+	ttlViolation string        // set by expireWorkers to the reason, if it was removed for exceeding its TTL
 
 	Status       string // in Dask's terms, as it last reported or was told; use Duty for decisions
 	Reported     string // the last status that it reported itself
-	ExpectedExit bool   // set by the request that asks it to close or restart
-	Departure    string // why it was asked to, for the history; may be empty
+	ExpectedExit bool   // set by the request that asks it to close or restart, and by ExpectDisconnects
+	Departure    string // why it was asked to leave, for the history; set by retire and restart requests
 
-	machine *state.Machine // nil until it is added
-	conn    WorkerLink
-	host    string // see Origin
+	machine *state.Machine // set by AddWorker, to look up its duty and binding
+	conn    WorkerLink     // set by NewWorker; it stays the same when the stream is resumed
+	host    string         // the host that its connection came from, or "" if the transport has none
 	liveness
 }
 
@@ -75,6 +79,7 @@ func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, conn WorkerLi
 	return w
 }
 
+// setMetrics stores metrics, and extracts what scans of all workers need from them.
 func (w *Worker) setMetrics(metrics wire.Metrics) {
 	w.Metrics = metrics
 	w.silentPython = metrics.ExtraText(wire.SilentPython) != ""
@@ -107,6 +112,7 @@ func (w *Worker) Class() (name, version string) {
 	return w.extraText(wire.WorkerClass), w.extraText(wire.WorkerClassVersion)
 }
 
+// extraText returns a string from the registration's extra field, or "" if it is missing.
 func (w *Worker) extraText(field string) string {
 	value, _ := w.Registration.Extra.Field(field)
 	return value.Text()
@@ -120,6 +126,8 @@ func (w *Worker) Runs(runtime string) bool {
 	if r := w.Registration.Runtimes; len(r) > 0 {
 		return slices.Contains(r, runtime)
 	}
+
+	// A Dask worker lists no runtimes.
 	return runtime == runtimes.Python
 }
 
@@ -159,6 +167,7 @@ func (w *Worker) CopyIdentity() *Worker {
 
 // Identity describes the worker using Dask's field names.
 func (w *Worker) Identity() message.OrderedMap {
+	// The name is passed on as it arrived, because Dask allows a number.
 	name := w.Registration.Name
 	services := w.Registration.Services
 	var named any = &name

@@ -31,6 +31,7 @@ func CapabilitiesOf(m *wire.RegisterWorker, from Origin) state.Capabilities {
 	}
 }
 
+// announcedCapabilities returns the capability names in a registration, or infers them for an earlier release.
 func announcedCapabilities(m *wire.RegisterWorker) []string {
 	field, ok := m.Extra.Field(wire.WorkerCapabilities)
 	if !ok {
@@ -59,6 +60,7 @@ func legacyCapabilities(m *wire.RegisterWorker) (names []string) {
 	return names
 }
 
+// hasField reports whether a registration's extra field has an entry, whatever its value.
 func hasField(m *wire.RegisterWorker, name string) bool {
 	_, ok := m.Extra.Field(name)
 	return ok

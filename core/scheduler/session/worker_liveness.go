@@ -13,8 +13,19 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// This file decides whether a worker is alive. It uses three kinds of evidence:
+//
+//   - Messages. Each one moves the worker's LastSeen. A worker that is silent for longer than its TTL is removed,
+//     even if its connection is open.
+//   - The connection. If a gdask worker's stream breaks or its host stops answering, the worker becomes absent. It
+//     keeps its tasks and results for Config.WorkerGrace, and is removed unless it returns by then.
+//   - Exits. An absent worker is removed early if its exit is reported, or if a new worker takes its place.
+//
+// A removed worker has Exited if its process is known to be gone. Otherwise it is Lost, and may still be running.
+// Timeouts use the session's clock, so a pause of the scheduler does not count as the worker's silence.
+
 // liveness records when a peer's last message arrived. It is the only state that other goroutines
-// may use: a message shows that its sender is alive even while it waits for its turn.
+// may use: a message shows that its sender is alive even while it waits for the loop.
 type liveness struct{ unixNanos atomic.Int64 }
 
 // LastSeen returns the arrival time of the last message.
@@ -33,18 +44,18 @@ const maxExpiredPerTick = 200
 
 // workerScan holds the result of the last tick that visited all workers.
 type workerScan struct {
-	at                clock.Time
-	unfinished        bool
-	unresponsiveHosts []string
+	at                clock.Time // when the scan ran
+	unfinished        bool       // it reached maxExpiredPerTick, so the next tick scans again
+	unresponsiveHosts []string   // passed to the coordination machine on every tick
 }
 
 // absence describes a worker whose stream has broken or whose host is silent. The worker stays
 // registered until it returns, its death is confirmed, or Config.WorkerGrace has passed.
 type absence struct {
-	hostLastSeen time.Time // of life, from its host
-	reason       string
-	disconnected bool // only a new connection ends the absence
-	exited       bool // its process is known to be gone; set just before its removal
+	hostLastSeen time.Time // its host's last sign of life before the absence; the grace period counts from here
+	reason       string    // why the absence began, for the log and the removal
+	disconnected bool      // set by DisconnectWorker; only a new connection ends the absence
+	exited       bool      // its process is known to be gone; set just before its removal
 }
 
 // Absent reports whether the scheduler has lost contact with the worker and is waiting for it.
@@ -63,6 +74,8 @@ func (s *Session) IsAbsent(address string) bool {
 
 // HostSilent reports that a worker's host has not answered since hostLastSeen. It may be repeated.
 func (s *Session) HostSilent(w *Worker, hostLastSeen time.Time) {
+	// The host is watched on another goroutine, so this report can arrive after the worker's removal. It must not list
+	// the worker as absent again.
 	if !w.Removed() && s.config.WorkerGrace > 0 {
 		s.beginAbsence(w, hostLastSeen, "its host stopped answering")
 	}
@@ -70,6 +83,7 @@ func (s *Session) HostSilent(w *Worker, hostLastSeen time.Time) {
 
 // HostAnswers undoes HostSilent.
 func (s *Session) HostAnswers(w *Worker) {
+	// If the stream broke after the host fell silent, an answer from the host does not bring the stream back.
 	if !w.Disconnected() {
 		s.ResumeWorker(w)
 	}
@@ -86,12 +100,15 @@ func (s *Session) DisconnectWorker(w *Worker, hostLastSeen time.Time, reason str
 	w.absence.disconnected = true
 }
 
+// mayReconnect reports whether a worker is kept when its stream breaks. Only gdask workers reconnect, and only the ID
+// tells one from a new process at the same address.
 func (s *Session) mayReconnect(w *Worker) bool {
 	canIdentify := w.GDask && w.Registration.ServerID != ""
 	isExiting := w.Duty() == state.Leaving || s.machine.HasExited(w.Address)
 	return s.config.WorkerGrace > 0 && canIdentify && !isExiting
 }
 
+// beginAbsence starts a worker's grace period. If the worker is absent already, the earlier start and reason stand.
 func (s *Session) beginAbsence(w *Worker, hostLastSeen time.Time, reason string) {
 	if w.Absent() {
 		return
@@ -151,6 +168,7 @@ func (s *Session) expireAbsences() {
 		}
 	}
 
+	// Map order is random, but the same calls must always have the same effects.
 	slices.SortFunc(expired, compareWorkers)
 	for _, w := range expired[:min(len(expired), maxExpiredPerTick)] {
 		if hasExited(w) {
@@ -177,15 +195,18 @@ func (s *Session) removeReplaced(by *Worker) {
 
 	slices.SortFunc(replaced, compareWorkers)
 	for _, w := range replaced {
+		// A worker that lost only its name may still be running somewhere.
 		w.absence.exited = w.sharesAddressOrNanny(by)
 		s.RemoveWorker(w, w.absence.reason)
 	}
 }
 
+// sharesAddressOrNanny reports whether two workers have the same address or the same nanny.
 func (w *Worker) sharesAddressOrNanny(other *Worker) bool {
 	return w.Address == other.Address || (w.Nanny != "" && w.Nanny == other.Nanny)
 }
 
+// isSameProcess reports whether two registrations came from the same worker process.
 func (w *Worker) isSameProcess(other *Worker) bool {
 	return w.Address == other.Address && w.Registration.ServerID == other.Registration.ServerID
 }
@@ -226,6 +247,7 @@ func (s *Session) ttlOf(w *Worker) time.Duration {
 	return ttl
 }
 
+// scanWorkers checks the TTL of every worker and looks for unresponsive hosts. Large clusters skip some ticks.
 func (s *Session) scanWorkers() {
 	if !s.lastScan.unfinished && s.now.Sub(s.lastScan.at).Abs() < state.SurveyInterval(len(s.workers)) {
 		return
@@ -250,6 +272,7 @@ func (s *Session) expireWorkers() (more bool) {
 		}
 	}
 
+	// Removing a worker changes sortedWorkers, so it needs a second pass.
 	for _, w := range expired {
 		s.RemoveWorker(w, w.ttlViolation)
 		s.driver.Notify(WorkerExpired{w})
@@ -259,7 +282,8 @@ func (s *Session) expireWorkers() (more bool) {
 
 // Heartbeat records a worker's metrics and running tasks.
 func (s *Session) Heartbeat(w *Worker, metrics wire.Metrics, running []state.KeyDuration) {
-	// During a long turn, the connection's reader may have seen a later message.
+	// If the turn began, and the connection's reader then saw a later message, the turn's time would move LastSeen
+	// backward.
 	if s.wall.After(w.LastSeen()) {
 		w.SetLastSeen(s.wall)
 	}
@@ -280,6 +304,7 @@ func UnresponsiveThreshold(n int) time.Duration {
 	return max(time.Duration(4*WorkerHeartbeat(n)*float64(time.Second)), 3*time.Second)
 }
 
+// seconds converts a number of seconds to a duration.
 func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
 
 // unresponsiveHosts returns the hosts on which a Dask worker or client has missed several

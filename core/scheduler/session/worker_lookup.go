@@ -25,6 +25,7 @@ func (s *Session) Workers() iter.Seq[*Worker] { return maps.Values(s.workers) }
 // ListWorkers returns all workers in the order they joined.
 func (s *Session) ListWorkers() []*Worker { return append([]*Worker{}, s.sortedWorkers...) }
 
+// compareWorkers orders workers by the time they joined, and then by address.
 func compareWorkers(a, b *Worker) int {
 	return cmp.Or(a.Joined.Compare(b.Joined), strings.Compare(a.Address, b.Address))
 }
@@ -32,6 +33,7 @@ func compareWorkers(a, b *Worker) int {
 // FindWorkers returns the workers that match names, without duplicates. If names is nil,
 // it returns all workers.
 func (s *Session) FindWorkers(names []string) []*Worker {
+	// A single address needs no pass over all workers.
 	if len(names) == 1 && s.workers[names[0]] != nil {
 		return []*Worker{s.workers[names[0]]}
 	}
@@ -44,6 +46,7 @@ func (s *Session) FindAwaited(names []string) (found []state.AbsentWorker) {
 		return nil
 	}
 
+	// These have not registered, so placeholders stand in for them in matchWorkers.
 	var awaited []*Worker
 	for _, a := range s.AbsentWorkers() {
 		if s.workers[a.Address] == nil {
@@ -57,7 +60,8 @@ func (s *Session) FindAwaited(names []string) (found []state.AbsentWorker) {
 	return found
 }
 
-// ExcludeReplaced removes the workers whose address, name or nanny is registered.
+// ExcludeReplaced returns the absent workers whose address, name and nanny no registered worker or nanny has taken. It
+// modifies its argument.
 func (s *Session) ExcludeReplaced(workers []state.AbsentWorker) []state.AbsentWorker {
 	if len(workers) == 0 {
 		return nil
@@ -79,6 +83,7 @@ func matchWorkers(all []*Worker, names []string) []*Worker {
 		return all
 	}
 
+	// Going backward leaves each repeated name with its first position.
 	positions := make(map[string]int, len(names))
 	for i, name := range slices.Backward(names) {
 		positions[name] = i

@@ -41,6 +41,7 @@ func WorkerEvent(address string, m wire.Msg) state.Event {
 	return nil
 }
 
+// startedAlone converts a worker's report that it has started a task in isolation. It returns nil if that is malformed.
 func startedAlone(address string, m *wire.UnknownMsg) state.Event {
 	field, _ := m.Map.Field("run_id")
 	run, _, err := msgp.ReadInt64Bytes(field.Raw)

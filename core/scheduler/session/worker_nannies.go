@@ -12,12 +12,12 @@ import (
 
 // startingNanny is a nanny that has registered but whose worker has not.
 type startingNanny struct {
-	gdask  bool
-	hybrid bool   // see Worker.HybridNanny
-	name   string // worker name, if the nanny reported it
-	since  clock.Time
+	gdask  bool       // it supports gdask's protocol extensions
+	hybrid bool       // it runs both Go and Python code
+	name   string     // worker name, if the nanny reported it
+	since  clock.Time // when it last registered; startingNannyTimeout counts from here
 
-	withheld bool // see WithholdPythonPlugins
+	withheld bool // set by WithholdPythonPlugins: it gets no Python plugins before its worker joins
 }
 
 // startingNannyTimeout is how long a startingNanny is remembered.
@@ -33,6 +33,7 @@ func (s *Session) AddNanny(address, worker string, gdask, hybrid bool) {
 	}
 }
 
+// hasHybridNanny reports whether a worker's nanny runs both Go and Python code.
 func (s *Session) hasHybridNanny(w *Worker) bool {
 	if n := s.uploads.catalog.Nanny(w.Nanny); n != nil {
 		return n.Hybrid

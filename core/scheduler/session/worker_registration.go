@@ -23,6 +23,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 
 	s.removeReplaced(w)
 
+	// A worker can register again before the scheduler notices that its previous connection is gone.
 	rejoins := false
 	if old := s.workers[w.Address]; old != nil {
 		refusal = old.rejectReplacement(w)
@@ -50,6 +51,8 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	event.Rejoins = rejoins
 	event.GDaskNanny = s.startingNannies[w.Nanny].gdask
 	s.checkLastEpoch(w, &event)
+
+	// Stray runs are batch tasks that the worker still runs, but that the state machine has no task for.
 	strays := s.adoptBatchTasks(w, event.Running)
 	s.Apply(event)
 	for _, e := range strays {
@@ -57,6 +60,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	}
 	s.Flush()
 
+	// The state machine refused the worker, so undo listWorker.
 	if len(s.rejected) > 0 {
 		w.contact = state.Lost
 		delete(s.workers, w.Address)
@@ -68,6 +72,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	return ""
 }
 
+// listWorker adds a worker to the session's indexes.
 func (s *Session) listWorker(w *Worker) {
 	position, _ := slices.BinarySearchFunc(s.sortedWorkers, w, compareWorkers)
 	s.sortedWorkers = slices.Insert(s.sortedWorkers, position, w)
@@ -75,6 +80,7 @@ func (s *Session) listWorker(w *Worker) {
 	w.heartbeatInterval = seconds(WorkerHeartbeat(len(s.workers)))
 }
 
+// workerAdded completes a registration that the state machine has accepted, and announces it.
 func (s *Session) workerAdded(w *Worker) {
 	info, _ := s.machine.Worker(w.Address)
 	w.Withdrawn = info.Withdrawn // from before it reconnected
@@ -88,6 +94,7 @@ func (s *Session) workerAdded(w *Worker) {
 	s.driver.Notify(WorkerAdded{w})
 }
 
+// addWorkerEvent converts a registration to the state machine's event.
 func addWorkerEvent(w *Worker) state.AddWorker {
 	m := w.Registration
 	class, _ := w.Class()
@@ -132,6 +139,8 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 func extraNumber(m *wire.RegisterWorker, name string, scale float64) float64 {
 	field, _ := m.Extra.Field(name)
 	var n wire.Number
+
+	// The negated comparison also rejects NaN, and the cap below keeps the result within an int64.
 	if _, err := n.UnmarshalMsg(field.Raw); err != nil || !(n > 0) {
 		return 0
 	}
@@ -149,6 +158,8 @@ func (s *Session) RemoveWorker(w *Worker, reason string) {
 	w.conn.Close()
 }
 
+// unlistWorker removes a worker from the session's indexes and gives it its final contact. It does not tell the state
+// machine.
 func (s *Session) unlistWorker(w *Worker, last state.Contact, reason string) {
 	w.conn.Detach(reason)
 	s.endAbsence(w, last)
@@ -207,6 +218,7 @@ func (s *Session) checkLastEpoch(w *Worker, e *state.AddWorker) {
 	case last == s.journal.epoch: // its tasks lost their clients and locks when it was removed
 		e.Running = nil
 		s.continueShuffles(w, false)
+	// It comes from an earlier scheduler of this cluster.
 	default:
 		e.KeptShuffles = w.GDask && s.journal.incomplete == "" // otherwise the journal may lack participants
 		s.continueShuffles(w, e.KeptShuffles)
@@ -233,6 +245,7 @@ func (s *Session) continueShuffles(w *Worker, kept bool) {
 	}
 }
 
+// withdrawnRuntimes returns the runtimes that a reconnecting worker could not start, with the reasons.
 func withdrawnRuntimes(m *wire.RegisterWorker) map[string]string {
 	field, ok := m.Extra.Field(withdrawnField)
 	if !ok {

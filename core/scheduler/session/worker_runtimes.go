@@ -124,11 +124,13 @@ func (s *Session) warnWaiting(wait state.EnvironmentWait) {
 
 // pythonAccess says which Python work a worker that starts Python on demand does not get.
 type pythonAccess struct {
-	pythonStart string // see wire.WorkerPythonStart
+	// pythonStart says why the worker starts Python, as a value of wire.WorkerPythonStart. limitPython sets it at
+	// registration, and leaves it empty if the worker offers no Python or is banned from it.
+	pythonStart string
 
-	PythonBanned bool // clients may not run Python code on the worker or its nanny
-	Standby      bool // it gets Python work only if a client selects it; see state.Machine.PythonStandby
-	NeedsPlugins bool // Python plugins were withheld, so it needs them when it starts Python
+	PythonBanned bool // set by limitPython: clients may not run Python code on the worker or its nanny
+	Standby      bool // set by setStandby: it gets Python work only if a client selects it
+	NeedsPlugins bool // set by setStandby: Python plugins were withheld, so it needs them when it starts Python
 }
 
 // limitPython decides which Python work a new worker gets. It changes the registration in place,
@@ -175,6 +177,8 @@ func (s *Session) updateStandby() {
 	}
 }
 
+// setStandby begins or ends a worker's standby. It changes Registration in place, so the caller must first copy one
+// that requests may be reading.
 func (w *Worker) setStandby(standby bool) {
 	w.Standby = standby
 	if !w.StartedPython() { // a plugin would start it

@@ -46,6 +46,8 @@ func (w *Worker) sendLongOutput(ctx context.Context, chunk *wire.SpillChunk) err
 		err := send(ctx, longOutputTimeout)
 		_, refused := errors.AsType[*wire.RemoteError](err)
 		_, tooLarge := errors.AsType[*wire.TooLargeError](err)
+
+		// Retry only if the scheduler could not be reached or did not handle the request.
 		if err == nil || tooLarge || (refused && !errors.Is(err, knownerrors.ErrNotHandled)) {
 			return err
 		}

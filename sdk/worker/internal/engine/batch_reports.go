@@ -12,9 +12,11 @@ import (
 )
 
 const (
-	saveOutcomesTimeout = 2 * time.Second      // for the scheduler to save a stopping worker's outcomes
-	stopCommandsTimeout = 15 * time.Second     // exceeds the grace period of a command
-	maxReportDelay      = 8 * time.Millisecond // see heldReports
+	saveOutcomesTimeout = 2 * time.Second  // for the scheduler to save a stopping worker's outcomes
+	stopCommandsTimeout = 15 * time.Second // exceeds the grace period of a command
+
+	// maxReportDelay is how long a held report may wait. Tasks that take longer are reported immediately.
+	maxReportDelay = 8 * time.Millisecond
 )
 
 // heldReports groups the reports of short batch tasks, because waking the scheduler costs a
@@ -22,10 +24,10 @@ const (
 // queued tasks to stay busy, and any other message takes them along. Starts always wait, because
 // a short task needs no such report.
 type heldReports struct {
-	messages []wire.Msg
-	finished int // successes among the messages
-	timer    *time.Timer
-	due      bool // the first message has waited for maxReportDelay
+	messages []wire.Msg  // in the order they will be sent
+	finished int         // successes among the messages
+	timer    *time.Timer // started for the first message; it sets due through the inbox
+	due      bool        // the first message has waited for maxReportDelay
 }
 
 // sendOrHold sends messages to the scheduler in order, unless they can wait.
@@ -51,6 +53,7 @@ func (w *Worker) sendOrHold(s *taskState, stream *wire.Stream, messages []wire.M
 		held.drop()
 	case held.timer == nil:
 		held.timer = time.AfterFunc(maxReportDelay, func() {
+			// The timer may fire just before the messages are sent and dropped, and then nothing is due.
 			w.inbox.Post(func(s *taskState) { s.held.due = len(s.held.messages) > 0 })
 		})
 	}
@@ -68,6 +71,7 @@ func (h *heldReports) add(m wire.Msg) {
 	h.messages = append(h.messages, m)
 }
 
+// drop forgets the held messages and stops their timer.
 func (h *heldReports) drop() {
 	if h.timer != nil {
 		h.timer.Stop()

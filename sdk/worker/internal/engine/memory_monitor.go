@@ -80,18 +80,23 @@ func (w *Worker) valueMemoryBudget() int64 {
 	return int64(max(fraction, 0.1) * float64(w.settings.MemoryLimit))
 }
 
-// memoryMonitor holds the measurements taken by watchMemory.
+// memoryMonitor holds the state of the two goroutines that watch memory, watchMemory and watchPrograms.
 type memoryMonitor struct {
-	used               atomic.Int64  // bytes at the last sample, including program hosts
-	heapRaised         atomic.Bool   // see heapLimit
-	restarting         atomic.Bool   // the nanny has been asked for a new process
-	lastHeapLimit      int64         // last limit set on the Go runtime; owned by watchPrograms
-	overThresholdSince time.Time     // when program hosts exceeded the threshold, or zero; owned by watchPrograms
-	peakValueBytes     int64         // peak bytes of values in memory since hasLargeGarbage was true; owned by watchMemory
-	collect            chan struct{} // asks watchMemory to collect garbage
-	sample             chan struct{} // asks watchMemory for a sample within requestedSampleDelay
-	start              time.Time     // origin of the samples' times
-	ticks              ticks
+	used       atomic.Int64 // bytes at watchMemory's last sample, including program hosts
+	heapRaised atomic.Bool  // the state machine has ordered a higher heap limit, because tasks need it
+	restarting atomic.Bool  // the nanny has been asked for a new process; cleared by restartProcess
+
+	// Owned by watchPrograms.
+	lastHeapLimit      int64     // last limit set on the Go runtime
+	overThresholdSince time.Time // when memory exceeded the terminate threshold, or zero
+
+	// Owned by watchMemory.
+	peakValueBytes int64 // peak bytes of values in memory since hasLargeGarbage was true
+
+	collect chan struct{} // asks watchMemory to collect garbage
+	sample  chan struct{} // asks watchMemory for a sample within requestedSampleDelay
+	start   time.Time     // origin of the samples' times; never changes
+	ticks   ticks         // how regularly watchMemory's ticker fires
 }
 
 func newMemoryMonitor() memoryMonitor {
@@ -135,6 +140,7 @@ func (w *Worker) postFromExecutor(event state.Event) {
 	w.post(event)
 }
 
+// addSamples attaches a memory sample to each finished run in event that was long or has a large result.
 func (w *Worker) addSamples(event state.Event) {
 	switch e := event.(type) {
 	case *state.Done:
@@ -171,6 +177,7 @@ func (w *Worker) watchMemory() {
 		case now := <-ticker.C:
 			w.memory.ticks.add(now)
 		case <-w.memory.sample:
+			// Later requests must not postpone a sample that is already scheduled.
 			if requested == nil {
 				requested = time.After(requestedSampleDelay)
 			}
@@ -179,6 +186,8 @@ func (w *Worker) watchMemory() {
 		case <-w.memory.collect:
 			collectionStart := time.Now()
 			w.collectGarbage()
+
+			// Zero would mean that there was no collection.
 			collected = max(time.Since(collectionStart), 1)
 		}
 
@@ -353,6 +362,7 @@ func (w *Worker) applyMemoryOrders(orders *state.MemoryOrders) {
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
 	}
 
+	// The request blocks, so it cannot run in the inbox. Orders that arrive meanwhile must not send a second one.
 	if orders.Restart && !w.memory.restarting.Swap(true) {
 		w.wg.Go(w.restartProcess)
 	}
@@ -404,6 +414,8 @@ func (w *Worker) restartProcess() {
 func (w *Worker) requestRestart() error {
 	op := "kill"
 	var dataLossErr error
+
+	// Scattered values cannot be recomputed, so they need another worker to go to.
 	if w.hasScatteredValues() {
 		if others, err := w.hasRunningPeers(); err != nil || !others {
 			op = "replace" // refused unless a successor can take the values
@@ -421,6 +433,7 @@ func (w *Worker) requestRestart() error {
 	return nil
 }
 
+// hasScatteredValues reports whether the worker holds a value that a client scattered.
 func (w *Worker) hasScatteredValues() (found bool) {
 	w.inbox.Do(func(s *taskState) {
 		s.machine.Each(func(t *state.Task) { found = found || t.Scattered })

@@ -16,13 +16,14 @@ import (
 // for its own values plus a share of the remaining process memory proportional to its
 // memory limit.
 type Process struct {
-	usage      *usage
-	freeMemory func() // returns unused memory to the OS
-	sampler    *taskprofile.Sampler
+	// NewProcess sets these.
+	usage      *usage               // cached measurements of the whole process
+	freeMemory func()               // returns unused memory to the OS
+	sampler    *taskprofile.Sampler // samples the tasks of all workers together
 
-	mu             sync.Mutex
-	workers        map[*Worker]struct{}
-	lastCollection time.Time
+	mu             sync.Mutex           // guards the fields below
+	workers        map[*Worker]struct{} // each from its first registration until it exits
+	lastCollection time.Time            // when collectGarbage last began one
 }
 
 // maxCollectionAge is the window within which workers share a single garbage collection.
@@ -128,6 +129,7 @@ func newUsage() *usage {
 	return u
 }
 
+// readMemory measures the process's memory, or repeats the last value if that fails. The caller must hold u.mu.
 func (u *usage) readMemory() int64 {
 	n, err := sysusage.Memory(os.Getpid())
 	if err != nil {
@@ -217,6 +219,7 @@ type ioCounters struct {
 	rates         wire.Rates
 }
 
+// rates returns the host's throughput in bytes per second, measuring it at most once per maxHostIOAge.
 func (h *hostIO) rates() (network, disks wire.Rates) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -254,6 +254,7 @@ func (w *Worker) hostedActor(request wire.Opaque) *parent.Value {
 	w.inbox.Do(func(s *taskState) {
 		if t := s.machine.Task(key); t != nil {
 			if v, ok := t.Data.(*parent.Value); ok {
+				// Retain it inside the inbox, before the scheduler can free the key.
 				v.Retain()
 				found = v
 			}

@@ -41,6 +41,7 @@ func (e *bindingError) Error() string {
 		e.worker, describeBinding(e.bound), describeBinding(e.required))
 }
 
+// describeBinding names an environment for error messages.
 func describeBinding(binding string) string {
 	if binding == wire.OwnEnvironment {
 		return "its own environment"
@@ -83,6 +84,7 @@ func (p *pythonProcess) route(m *wire.ComputeTask) {
 	}
 }
 
+// isPythonProgram reports whether program is a wire.PythonProgram, as opposed to a hash or PythonHost.
 func isPythonProgram(program string) bool { return strings.HasPrefix(program, defaultPythonProgram) }
 
 // admit waits until the process is ready for a task of the given program. Unlike a request, a task
@@ -167,6 +169,7 @@ type pythonAttempt struct {
 	err  error         // valid once done is closed
 }
 
+// wait returns the result of the start, or the cause if ctx is done first.
 func (a *pythonAttempt) wait(ctx context.Context) error {
 	select {
 	case <-a.done:
@@ -183,6 +186,9 @@ func (p *pythonProcess) startIn(ctx context.Context, binding string) error {
 	if err != nil {
 		return err
 	}
+
+	// The attempt is done only once the scheduler has installed its plugins. Those requests pass through here, so they
+	// must not wait for it.
 	if p.isRunning() && p.attempt.Load() == attempt {
 		return nil
 	}

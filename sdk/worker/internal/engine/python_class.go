@@ -75,6 +75,7 @@ func (p *pythonProcess) setStartupVariables(ctx context.Context) error {
 	return nil
 }
 
+// boolField returns the named field of body, or false if it is missing.
 func boolField(body wire.Opaque, name string) bool {
 	field, _ := body.Field(name)
 	value, _, _ := msgp.ReadBoolBytes(field.Raw) // false if it is missing
@@ -173,6 +174,7 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 		}
 	}()
 
+	// The class may call task.run several times, and names the call whose outcome it returns.
 	var outcomes []callOutcome
 	step, err := p.request(p.w.ctx, "gdask-execute", "id", id, "key", wire.Opaque{Raw: []byte(r.Key())},
 		"runtime", r.Runtime(), "annotations", r.Annotations(), "origin", calls.OriginOf(r))

@@ -49,6 +49,7 @@ func (p *pythonProcess) closeEnvironment() {
 	}
 }
 
+// release closes a client's environment, and logs any error.
 func (p *pythonProcess) release(sent *SentEnvironment) {
 	if err := sent.Close(); err != nil {
 		p.w.logs.Warn("failed to release Python environment", "error", err)

@@ -63,6 +63,7 @@ type PythonSettings struct {
 	// if the worker does not offer the "python" runtime.
 	Classes []PythonClass
 
+	// preloads names the preloads that Python runs. takePreloads moves them here.
 	preloads []string
 }
 
@@ -70,31 +71,42 @@ type PythonSettings struct {
 // process would be missing the preloads, plugins and values of the first. Its methods may be
 // called in any state, and on workers without the Python runtime.
 type pythonProcess struct {
-	w *Worker
+	w *Worker // set by newWorker
 
-	attempt             atomic.Pointer[pythonAttempt] // the start that is in progress or has succeeded
-	clientEnvironment   atomic.Pointer[SentEnvironment]
-	command             atomic.Pointer[pythonCommandLine]
-	started             atomic.Pointer[pythonInfo]       // nil until the process is ready for requests
-	ready               atomic.Pointer[pythonInfo]       // nil until it is ready for tasks too
-	exit                atomic.Pointer[parent.ExitError] // nil until the process dies
-	observesTransitions atomic.Bool                      // a Python plugin observes task transitions
-	switching           atomic.Bool
-	downloads           sync.Map // IDs of the environments that beginDownload is fetching
+	// A start sets these in this order. If it fails, unbind clears the first three.
+	attempt           atomic.Pointer[pythonAttempt]     // the start that is in progress or has succeeded
+	clientEnvironment atomic.Pointer[SentEnvironment]   // nil in the worker's own environment
+	command           atomic.Pointer[pythonCommandLine] // nil until the process's files are on disk
+	started           atomic.Pointer[pythonInfo]        // nil until the process is ready for requests
+	ready             atomic.Pointer[pythonInfo]        // nil until it is ready for tasks too
 
-	allowedOnDemand atomic.Bool // by the most recent scheduler
+	exit                atomic.Pointer[parent.ExitError] // set by recordExit when the process dies
+	observesTransitions atomic.Bool                      // the process has reported that a plugin observes task transitions
+	switching           atomic.Bool                      // beginSwitch is asking the nanny for a successor in another environment
+	downloads           sync.Map                         // IDs of the environments that beginDownload is fetching
+
+	// allowedOnDemand says whether the most recent scheduler lets clients start the process. Each registration sets it.
+	allowedOnDemand atomic.Bool
 
 	lastExecution       atomic.Int64 // identifies calls to the execute method of a PythonClass
-	startupVariablesSet atomic.Bool  // the startup variables of the classes are set
+	startupVariablesSet atomic.Bool  // setStartupVariables has succeeded, so later starts skip it
 
-	mu                sync.Mutex
-	bound             string            // see binding
-	ownEnvironmentErr error             // why the process cannot start in the worker's own environment
-	refusal           *refusalError     // the last environment that failed
-	plugins           wire.Opaque       // Python plugins assigned at the last registration
-	pluginPrograms    map[string]string // see pythonPluginPrefix
-	metrics           map[string]any    // latest metrics reported by Python code
-	pingSentAt        time.Time         // when the outstanding ping was sent, or zero
+	mu sync.Mutex // guards the fields below
+
+	// bound is the environment that the process serves or will serve, or "" if that is open. The nanny or the first
+	// start sets it, and a failed start clears it.
+	bound string
+
+	// unbind sets one of these after a failed start.
+	ownEnvironmentErr error         // why the process cannot start in the worker's own environment
+	refusal           *refusalError // the last client's environment that failed
+
+	// assignPlugins sets these at each registration.
+	plugins        wire.Opaque       // the Python plugins to install
+	pluginPrograms map[string]string // the program that each needs, by pythonPluginPrefix plus its name
+
+	metrics    map[string]any // latest metrics reported by Python code
+	pingSentAt time.Time      // when the outstanding ping was sent, or zero
 }
 
 // pythonCommandLine is the result of a PythonCommand.
@@ -113,8 +125,10 @@ type pythonInfo struct {
 
 	version     string // of Python, such as "3.13"
 	environment string // ID; empty for the worker's own
-	isolated    bool   // see SentEnvironment
-	program     string // version and environment as a wire.PythonProgram
+
+	// isolated is set if the client's environment hides the worker's packages.
+	isolated bool
+	program  string // version and environment as a wire.PythonProgram
 }
 
 // reportFields returns the fields that tell the scheduler about the start.
@@ -205,6 +219,7 @@ func (p *pythonProcess) startIfRequired(ctx context.Context) error {
 
 	err := p.start(ctx)
 	if _, refused := errors.AsType[*refusalError](err); refused {
+		// The failed start has cleared the binding, so the second one uses the worker's own environment.
 		p.w.logs.Warn("starting in the worker's own Python environment instead of a client's", "error", err)
 		err = p.start(ctx)
 	}
@@ -251,6 +266,9 @@ func (p *pythonProcess) launch(ctx context.Context, binding string) error {
 
 	w.inbox.Do(func(s *taskState) { s.prefetch.Seconds = pythonPrefetch })
 	w.leaveMemoryToPython()
+
+	// Requests are allowed from here on, because the scheduler installs plugins while it handles the report below.
+	// Tasks wait until that is done.
 	p.started.Store(started)
 	p.notifyStatus()
 
@@ -263,6 +281,7 @@ func (p *pythonProcess) launch(ctx context.Context, binding string) error {
 	}
 	p.ready.Store(started)
 
+	// If the process died before started was set, recordExit left the shutdown to this call.
 	p.stopWorkerIfExited() //nolint:contextcheck // shutdown uses its own timeouts
 	return nil
 }
@@ -318,6 +337,8 @@ func (p *pythonProcess) prepare(ctx context.Context) (*pythonInfo, error) {
 // open returns the executable of the process.
 func (p *pythonProcess) open() (*program.Executable, error) {
 	command := p.command.Load()
+
+	// A process that has died is not started again.
 	if command == nil || p.exit.Load() != nil {
 		return nil, parent.ErrClosed
 	}
@@ -337,6 +358,7 @@ func (p *pythonProcess) report(ctx context.Context, fields ...any) error {
 	return p.reportWithin(ctx, heartbeatTimeout, fields...)
 }
 
+// reportWithin is like report, with a custom timeout.
 func (p *pythonProcess) reportWithin(ctx context.Context, timeout time.Duration, fields ...any) error {
 	w := p.w
 	fields = append([]any{"address", w.address, "runtime", exec.RuntimePython, "binding", p.binding()}, fields...)

@@ -139,6 +139,8 @@ func (p *pythonProcess) send(ctx context.Context, m wire.Msg) (wire.Opaque, erro
 	if err != nil {
 		return reply, err
 	}
+
+	// The first frame is the header that framesOf describes.
 	if len(reply.Frames) < 2 {
 		return reply, fmt.Errorf("worker: invalid response to %s from Python process: missing frames", m.Op())
 	}
@@ -305,6 +307,7 @@ func (p *pythonProcess) installPlugins() {
 	}
 }
 
+// installPlugin installs one pickled plugin, and starts the process in the plugin's environment if necessary.
 func (p *pythonProcess) installPlugin(name string, pickled []byte, program string) error {
 	if err := p.bind(p.w.ctx, program); err != nil {
 		return err

@@ -217,9 +217,9 @@ func (p *metricsPage) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 // ticks measures how regularly the worker is scheduled. A late tick means that the
 // process was starved of CPU time.
 type ticks struct {
-	mu       sync.Mutex
-	count    int64
-	previous time.Time
+	mu       sync.Mutex    // guards the fields below
+	count    int64         // ticks since the worker started
+	previous time.Time     // of the last tick; zero after an intentional sleep
 	interval time.Duration // between the last two ticks
 	longest  time.Duration // longest interval since the last call to takeLongest
 }

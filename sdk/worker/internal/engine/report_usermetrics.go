@@ -164,7 +164,9 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 	callCtx, cancel := context.WithTimeout(hook.WithHost(ctx, m.worker), metricsTimeout)
 	defer cancel()
 
-	var abandoned, returned bool // guarded by m.mu
+	// Guard returns at the timeout, even if the function has not. Whichever of the two finishes last clears s.running,
+	// so that calls never overlap. Both variables are guarded by m.mu.
+	var abandoned, returned bool
 	var v any
 	err := hook.Guard(callCtx, description, func(ctx context.Context) (err error) {
 		defer func() {

@@ -15,7 +15,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// setHeartbeatInterval sets the interval between heartbeats.
+// setHeartbeatInterval sets the interval between heartbeats. It never blocks, because the heartbeat goroutine, which
+// receives the value, calls it too.
 func (w *Worker) setHeartbeatInterval(seconds float64) {
 	d := max(time.Duration(seconds*float64(time.Second)), 10*time.Millisecond)
 	select {
@@ -94,6 +95,9 @@ func (w *Worker) checkHeartbeat(interval, unanswered time.Duration) time.Duratio
 	if replied && watch != nil {
 		watch.recordReply(interval)
 	}
+
+	// If the worker disconnected or reconnected while the heartbeat was in flight, its failure says nothing about the
+	// current connection.
 	if replied || w.session.stream.Load() == nil || w.session.watch.Load() != watch {
 		return 0
 	}
@@ -140,6 +144,7 @@ func (w *Worker) sendHeartbeat(pool *wire.Pool, interval, timeout time.Duration)
 
 	switch {
 	case reply.Status == "missing":
+		// A worker that is leaving expects to be removed. Any other reconnects, in order to register again.
 		if !isLeaving(w.Status()) {
 			w.logs.Warn("worker is no longer registered with the scheduler")
 			w.closeSession()

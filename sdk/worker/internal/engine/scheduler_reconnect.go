@@ -35,6 +35,8 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	w.inbox.Do(func(*taskState) {})
 	w.session.stream.Store(nil)
 
+	// A worker that is stopping has no reason to reconnect. One that the scheduler is retiring does, but only the same
+	// stream can complete that retirement.
 	resumable := w.session.resumable.Load() != nil
 	w.session.lostWhileRetiring.Store(!w.leaving.Load() && w.askedToRetire())
 	if w.leaving.Load() || w.askedToRetire() || (isLeaving(w.Status()) && !resumable) {
@@ -43,6 +45,8 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	}
 
 	timeout := w.settings.Rejoin
+
+	// Only a gdask scheduler takes a worker back with its results.
 	if timeout < 0 || c.Peer().GDask == 0 {
 		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler %s: %w", w.Scheduler(), cause))
 		return
@@ -86,6 +90,7 @@ func (w *Worker) disconnect(resumable bool) (running []wire.Key) {
 	}
 
 	if resumable {
+		// Keep the tasks but start none, since the scheduler may give them to other workers.
 		w.post(state.Offline(true))
 	} else {
 		w.dropAssignments()
@@ -118,6 +123,7 @@ func (w *Worker) dropAssignments() {
 
 // endOutage is called whenever the worker has connected.
 func (w *Worker) endOutage() {
+	// Only an outage that disconnect recorded has an end to record.
 	outage := w.session.outageEnd.CompareAndSwap(math.MaxInt64, time.Now().UnixNano())
 	m, err := wire.NewRequest("gdask-connected", "scheduler", w.Scheduler(), "outage", outage)
 	if err == nil {
@@ -148,6 +154,8 @@ func (w *Worker) enterEpoch(s *taskState, epoch wire.Epoch) {
 	w.session.epoch.Store(&epoch)
 
 	w.endOutage()
+
+	// Either this is the first registration, or there was no journal and dropAssignments has reset the tasks.
 	if last.IsZero() {
 		return
 	}
@@ -175,6 +183,7 @@ func (w *Worker) dialScheduler(ctx context.Context) (net.Conn, error) {
 		}
 		f.Path = path
 
+		// Give up on this address as soon as another scheduler rewrites the file.
 		var stop func()
 		ctx, stop = f.UntilReplaced(ctx)
 		defer stop()

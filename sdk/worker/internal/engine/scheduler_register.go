@@ -90,6 +90,8 @@ func (w *Worker) register(ctx context.Context) (*wire.Conn, wire.Epoch, error) {
 	if interrupted && err == nil {
 		err = context.Cause(ctx)
 	}
+
+	// A scheduler that was replaced may still be running, with outdated state.
 	if last := w.lastEpoch(); err == nil && reply.Epoch.Precedes(last) {
 		err = fmt.Errorf("the scheduler has epoch %d and was replaced by one with epoch %d; stop the older scheduler",
 			reply.Epoch.Number, last.Number)
@@ -111,6 +113,8 @@ func (w *Worker) register(ctx context.Context) (*wire.Conn, wire.Epoch, error) {
 	return conn, reply.Epoch, nil
 }
 
+// sendRegistration sends register-worker and returns the reply. It tells a gdask scheduler which values and tasks the
+// worker already has.
 func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, error) {
 	m := w.registration()
 	if c.Peer().GDask > 0 {
@@ -158,6 +162,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 
 // parseRegistrationReply decodes the reply and returns a refusedError unless its status is OK.
 func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
+	// A scheduler in this process passes its failure by reference.
 	if f, ok := o.Ref.(*wire.Failure); ok {
 		return nil, &refusedError{f.ExceptionText}
 	}
@@ -183,6 +188,7 @@ func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 	return nil, &refusedError{reason}
 }
 
+// registration returns the part of register-worker that both Dask and gdask schedulers get.
 func (w *Worker) registration() *wire.RegisterWorker {
 	return &wire.RegisterWorker{
 		Address:        w.address,
@@ -281,6 +287,7 @@ func mapOpaque(m map[string]any) wire.Opaque {
 	return o
 }
 
+// textOrNil encodes s, or nil if it is empty.
 func textOrNil(s string) wire.Opaque {
 	if s == "" {
 		return wire.Opaque{}

@@ -10,34 +10,44 @@ import (
 	"github.com/gdask/gdask/sdk/wire/specparts"
 )
 
-// session is the scheduler connection on which the worker receives tasks and reports results.
+// session is the scheduler connection on which the worker receives tasks and reports results. One goroutine at a time
+// joins the scheduler: first the caller of Start, and then the reader of the connection that broke.
 type session struct {
-	stream            atomic.Pointer[wire.Stream] // outgoing stream; nil while disconnected
-	conn              atomic.Pointer[wire.Conn]   // most recent connection
-	heartbeatInterval chan time.Duration          // passes a new interval to the heartbeat loop
-	latency           latency
-	epoch             atomic.Pointer[wire.Epoch] // of the most recent scheduler; nil before the first
-	address           atomic.Pointer[string]     // from the scheduler file; nil until it has been read
+	// stream is the outgoing stream. It is set when the worker has joined, and is nil while it is disconnected.
+	stream atomic.Pointer[wire.Stream]
 
-	resumable atomic.Pointer[wire.Stream] // like stream, but kept while disconnected; nil if it cannot be resumed
-	grace     atomic.Int64                // see Worker.grace
+	// resumable is the same stream, but is kept while the worker is disconnected. It is nil if the scheduler grants no
+	// grace period, or once resuming has failed.
+	resumable atomic.Pointer[wire.Stream]
 
-	schedulerClaimsValues atomic.Bool // the scheduler that accepted the latest registration claims scattered values
+	// conn is the most recent connection. It stays after a disconnect, to tell what kind of scheduler that was.
+	conn atomic.Pointer[wire.Conn]
 
-	parts atomic.Pointer[specparts.Store] // of the resumable stream; used only by the goroutine that reads it
+	heartbeatInterval chan time.Duration     // passes a new interval to the heartbeat goroutine
+	latency           latency                // updated by each answered heartbeat
+	address           atomic.Pointer[string] // set by moveTo when the scheduler file names another address
 
-	watch  atomic.Pointer[schedulerWatch] // nil unless a resumable stream is connected
+	// These come from the reply to the latest registration.
+	epoch                 atomic.Pointer[wire.Epoch] // identifies the scheduler; nil before the first
+	grace                 atomic.Int64               // nanoseconds for which the scheduler keeps this worker after losing contact
+	schedulerClaimsValues atomic.Bool                // scattered values stay invisible until the scheduler claims them
+
+	// parts holds the pieces of run specs that the scheduler sends only once per stream. It is kept with the resumable
+	// stream, and only the goroutine that reads that stream uses its contents.
+	parts atomic.Pointer[specparts.Store]
+
+	watch  atomic.Pointer[schedulerWatch] // set by watchScheduler while a resumable stream is connected
 	stalls int                            // consecutive connections that stalled; owned by the heartbeat goroutine
 
-	pauseExpired      atomic.Bool // the connection was closed because pauseLimit had passed
+	pauseExpired      atomic.Bool // checkHeartbeat closed the connection because pauseLimit had passed
 	lostWhileRetiring atomic.Bool // the connection broke after retire was called, so the worker left
 
-	// These are used only by the goroutine that is joining. See wire.ResumeWorker.
-	streamID       string
-	resumeAttempts int64
+	// These are used only by the goroutine that is joining.
+	streamID       string // chosen at each registration, and named in requests to resume that stream
+	resumeAttempts int64  // numbers those requests, so that the scheduler can ignore one that arrives late
 
-	// outageEnd is when the last outage that tasks ran through ended, in Unix
-	// nanoseconds. It is math.MaxInt64 while the outage lasts.
+	// outageEnd is when the last outage that tasks ran through ended, in Unix nanoseconds. disconnect sets it to
+	// math.MaxInt64, and endOutage to the time.
 	outageEnd atomic.Int64
 }
 
@@ -61,6 +71,8 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 		stream = wire.NewStream(c)
 	}
 
+	// The stream is published inside the inbox, after the unsent messages. If it were published first, afterBatch could
+	// send newer messages ahead of them.
 	w.inbox.Do(func(s *taskState) {
 		s.machine.SetReportFreedKeys(c.Peer().GDask == 0)
 		w.enterEpoch(s, epoch)
@@ -79,6 +91,7 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 		w.session.stream.Store(stream)
 	})
 
+	// The status may have changed since the registration was built.
 	w.sendStatus()
 	w.wg.Go(func() { w.readStream(c, stream, parts) })
 }
@@ -114,10 +127,12 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream, parts specparts.S
 	}
 	stopWatching()
 
+	// If the stream failed first, its error explains why reading did.
 	if cause := stream.Err(); cause != nil {
 		err = cause
 	}
 
+	// An interrupted stream keeps its unconfirmed messages for the next connection.
 	if w.session.resumable.Load() == stream {
 		stream.Interrupt()
 	} else {
@@ -186,6 +201,7 @@ func (w *Worker) LogEvent(topic string, msg any) error {
 	return nil
 }
 
+// sendEvent sends an event to the scheduler. It fails while the worker is disconnected, instead of queuing the event.
 func (w *Worker) sendEvent(topic, msg wire.Opaque) error {
 	stream := w.session.stream.Load()
 	if stream == nil {

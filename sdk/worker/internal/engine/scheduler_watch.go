@@ -29,17 +29,20 @@ var (
 // schedulerWatch closes the connection of a resumable stream when the network fails, so that the worker
 // returns within its grace period. It keeps the connection while the scheduler is merely paused.
 type schedulerWatch struct {
+	// watchScheduler sets these for one connection.
 	worker     *Worker
-	conn       net.Conn
-	stream     *wire.Stream
-	heartbeats *wire.Pool                // closed with the connection, so that no heartbeat outlasts it
-	lastReply  atomic.Pointer[time.Time] // to a heartbeat
-	interval   atomic.Int64              // between heartbeats
+	conn       net.Conn     // the stream's connection
+	stream     *wire.Stream // carries the pings
+	heartbeats *wire.Pool   // closed with the connection, so that no heartbeat outlasts it
+
+	// The heartbeat goroutine sets these in recordReply, and watchHost reads them.
+	lastReply atomic.Pointer[time.Time] // when a heartbeat was last answered
+	interval  atomic.Int64              // nanoseconds between heartbeats
 
 	// Owned by the heartbeat goroutine.
-	receivedData func() bool // see wire.Conn.TrackReads; nil if the connection is local
-	quietFor     time.Duration
-	pinged       bool
+	receivedData func() bool   // reports whether bytes arrived since the last call; nil if the connection is local
+	quietFor     time.Duration // heartbeat intervals since the last data or ping
+	pinged       bool          // a ping was sent, and nothing has arrived since
 }
 
 // pauseLimit returns how long the worker stays connected to a scheduler that is paused.
@@ -78,6 +81,7 @@ func (w *Worker) watchScheduler(c *wire.Conn) (stop func()) {
 	}
 }
 
+// watchHost closes the connection if the scheduler's host stops answering. It runs until ctx is done.
 func (s *schedulerWatch) watchHost(ctx context.Context) {
 	w := s.worker
 
@@ -131,6 +135,7 @@ func (s *schedulerWatch) recordReply(interval time.Duration) {
 	}
 }
 
+// reconnect aborts all connections to the scheduler. The stream's reader notices that, and joins again.
 func (s *schedulerWatch) reconnect(cause error) {
 	w := s.worker
 	if w.leaving.Load() { // it would exit instead, before its results are handed over

@@ -15,20 +15,24 @@ import (
 // taskState holds the state of the worker's tasks. It may be accessed only from functions
 // called by the inbox, which serializes them.
 type taskState struct {
-	machine  *state.Machine
-	runs     []*exec.Run                   // pending submission; empty between batches
-	gathers  map[string]context.CancelFunc // cancels in-flight fetches, by peer
-	prefetch exec.PrefetchTuner
-	held     heldReports
-	imports  *wire.LogEvent // the latest report of the Python process; see reportImports
+	machine  *state.Machine                // makes all decisions about tasks
+	runs     []*exec.Run                   // buffer that updateRuns reuses; empty between batches
+	gathers  map[string]context.CancelFunc // cancels the fetch that is in flight, by peer; set by startGather
+	prefetch exec.PrefetchTuner            // decides from task durations how many runs to submit ahead
+	held     heldReports                   // messages that sendOrHold is delaying
 
-	registering bool       // a registration is in progress
-	unsent      []wire.Msg // messages since that registration's snapshot
+	// imports is the Python process's latest report of its imports. beginSession repeats it after each registration.
+	imports *wire.LogEvent
+
+	// A registration lists the worker's tasks as of a snapshot. A task that finishes after the snapshot but before the
+	// stream exists would go unreported, so its messages are kept for beginSession to send.
+	registering bool       // set at the snapshot, and cleared when the registration succeeds or fails
+	unsent      []wire.Msg // messages since the snapshot
 
 	// State for plugins that observe task transitions.
-	sendTransitions bool   // at least one such plugin is installed
-	transitionsSent uint64 // number of transitions delivered so far
-	transitionsLost bool   // the last batch was dropped because the queue was full
+	sendTransitions bool   // set by updateTransitionPlugins if at least one such plugin is installed
+	transitionsSent uint64 // number of transitions that queueTransitions has taken so far
+	transitionsLost bool   // the last batch was dropped because the queue was full; limits the warnings
 }
 
 func newTaskState(c state.Config) taskState {
@@ -56,12 +60,17 @@ func (w *Worker) handle(s *taskState, event any) {
 		w.apply(s, e)
 	case *state.Done:
 		s.prefetch.Add(e.Stop - e.Start)
+
+		// The task is not at fault, so it runs again instead of failing.
 		if e.Failure != nil && w.failedByOutage(e) {
 			e.Failure = nil
 			e.Reschedule = true
 		}
 
 		w.apply(s, e)
+
+		// The state machine discards the result of a task that was released while it ran, so check that it kept the
+		// actor.
 		if a, ok := e.Data.(*actors.Actor); ok {
 			t := s.machine.Task(a.Key())
 			w.actors.Add(a, t != nil && t.Data == a)
@@ -71,12 +80,15 @@ func (w *Worker) handle(s *taskState, event any) {
 	}
 }
 
+// apply passes an event to the state machine, and logs it if it is rejected.
 func (w *Worker) apply(s *taskState, event state.Event) {
 	if err := s.machine.Handle(event); err != nil {
 		w.logs.Error("ignoring event", "error", err)
 	}
 }
 
+// handleMessage handles one message from the scheduler. Those about tasks go to the state machine, after any step that
+// it cannot take itself.
 func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 	switch msg := msg.(type) {
 	case *wire.FreeKeys:
@@ -84,6 +96,7 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 	case *wire.StealRequest:
 		w.revoke(s, msg.Key)
 	case *wire.RemoveWorker:
+		// A fetch from the removed peer could otherwise hang until its timeout.
 		if cancel := s.gathers[msg.Worker]; cancel != nil {
 			cancel()
 		}
@@ -109,6 +122,7 @@ func (w *Worker) revoke(s *taskState, keys ...wire.Key) {
 			continue
 		}
 
+		// Revoke fails if a slot has started the run in the meantime.
 		if r, ok := t.Run.(*exec.Run); ok && r.Revoke() {
 			t.Run = nil
 			w.apply(s, &state.Revoked{Key: k})
@@ -214,6 +228,7 @@ func (w *Worker) updateRuns(s *taskState, out *state.Output) {
 	s.runs = s.runs[:0]
 }
 
+// runOf returns a task's current run, or nil if it has none.
 func runOf(s *taskState, key wire.Key) *exec.Run {
 	t := s.machine.Task(key)
 	if t == nil {

@@ -9,13 +9,13 @@ import "sync"
 //
 // To prevent unsynchronized access, the state must be used only through callbacks.
 type inbox[S any] struct {
-	state   S
-	handler inboxHandler[S]
+	state   S               // owned by the goroutine that set inUse
+	handler inboxHandler[S] // never changes
 
-	mu    sync.Mutex
-	queue []any
-	spare []any // previous batch's slice, kept for reuse
-	inUse bool
+	mu    sync.Mutex // guards the fields below; not held while events are handled
+	queue []any      // events for the next batch
+	spare []any      // previous batch's slice, kept for reuse
+	inUse bool       // a call to Post is handling events, and will handle those in queue too
 }
 
 // An inboxHandler holds the callbacks that process events. They are never called concurrently.
@@ -61,10 +61,13 @@ func (b *inbox[S]) Post(event any) {
 		b.spare = batch
 	}
 
+	// The lock has been held since the queue was found empty. Otherwise another goroutine could add an event, see inUse
+	// and return, and nothing would handle that event.
 	b.inUse = false
 	b.mu.Unlock()
 }
 
+// handleBatch handles events in order, between BeforeBatch and AfterBatch.
 func (b *inbox[S]) handleBatch(batch []any) {
 	b.handler.BeforeBatch(&b.state)
 
@@ -78,8 +81,8 @@ func (b *inbox[S]) handleBatch(batch []any) {
 	b.handler.AfterBatch(&b.state)
 }
 
-// Do calls f with the state and waits for it to return. The rest of its batch may still
-// be in progress afterward.
+// Do calls f with the state and waits for it to return. The rest of its batch may still be in progress afterward.
+// Calling Do from a callback deadlocks.
 func (b *inbox[S]) Do(f func(s *S)) {
 	done := make(chan struct{})
 	b.Post(func(s *S) {

@@ -20,12 +20,14 @@ import (
 
 // transfers holds statistics about data transfers to and from peers.
 type transfers struct {
-	bandwidth    bandwidth
-	sending      atomic.Int32 // outgoing transfers in progress
-	sendingBytes atomic.Int64
-	received     atomic.Int64 // total incoming transfers
+	bandwidth bandwidth    // of incoming transfers
+	received  atomic.Int64 // total incoming transfers; counted by recordTransfer
+
+	// serveRequest updates these for each get_data.
+	sending      atomic.Int32 // outgoing transfers in progress, which maxSending limits
+	sendingBytes atomic.Int64 // their size
 	sent         atomic.Int64 // total outgoing transfers
-	sentBytes    atomic.Int64
+	sentBytes    atomic.Int64 // their size
 }
 
 // startGather starts fetching values from a peer. The fetch is cancelled if the scheduler
@@ -147,7 +149,8 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	return result
 }
 
-// checksumFailure returns the result of a fetch whose checksum was wrong. The values are fetched again, from other holders if possible.
+// checksumFailure returns the result of a fetch whose checksum was wrong. The values are fetched again, from other
+// holders if possible.
 func (w *Worker) checksumFailure(peer string, keys []wire.Key, err error) *state.Gathered {
 	w.logs.Warn("received damaged values; fetching them again", "peer", peer, "key", keys[0].Short(), "error", err)
 
@@ -235,6 +238,7 @@ func (w *Worker) gatherFromHolders(ctx context.Context, whoHas wire.KeyAddresses
 		otherHolders[k.Key] = k.Addresses[1:]
 	}
 
+	// Each round asks every missing key's next holder.
 	for len(byPeer) > 0 {
 		next := make(map[string][]wire.Key)
 		for peer, keys := range byPeer {
@@ -293,6 +297,7 @@ func (w *Worker) updateData(m *wire.UpdateData, inProcess bool) any {
 		reply.Nbytes[i] = wire.KeySize{Key: data[i].Key, Nbytes: items[i].Nbytes}
 	}
 
+	// The values stay invisible until the scheduler claims them.
 	if w.session.schedulerClaimsValues.Load() {
 		w.inbox.Do(func(s *taskState) { w.apply(s, &state.StageData{Placement: m.Placement, Items: items}) })
 		return reply
@@ -333,11 +338,12 @@ const (
 // bandwidth tracks the moving average throughput of transfers from peers. Once a worker has used the
 // network, only those transfers count, since shared memory would make the network look fast.
 type bandwidth struct {
-	mu          sync.Mutex
-	mean        float64 // bytes per second; 0 until first measured
-	usesNetwork bool
+	mu          sync.Mutex // guards the fields below
+	mean        float64    // bytes per second; 0 until first measured
+	usesNetwork bool       // set by the first transfer from another host
 }
 
+// add includes a transfer in the average, with a weight of 5%.
 func (b *bandwidth) add(nbytes int64, took time.Duration, overNetwork bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

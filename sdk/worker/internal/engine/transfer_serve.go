@@ -44,6 +44,7 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData, buffers *replyBuffers) (
 	})
 	defer releaseValues(found)
 
+	// The result has one entry for each hosted value in found, in the same order.
 	hosted := fetchHosted(found, c, m, buffers)
 
 	out := &wire.GetDataReply{Status: "OK", Data: make(wire.DataMap, 0, len(found))}
@@ -91,6 +92,8 @@ func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbyte
 			continue
 		}
 
+		// The reply is encoded outside the inbox. If the scheduler freed the key in between, the file or hosted value
+		// would be gone.
 		if v, ok := data.(values.Retained); ok {
 			v.Retain()
 		}
@@ -100,6 +103,7 @@ func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbyte
 	return found, nbytes
 }
 
+// releaseValues undoes retainValues.
 func releaseValues(found []storedValue) {
 	for _, v := range found {
 		if v, ok := v.data.(values.Retained); ok {
@@ -187,6 +191,7 @@ func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, buffers *replyBuffer
 		}
 	}
 
+	// A lack of shared memory says nothing about the file, so the value is not reported as lost.
 	_, noRoom := errors.AsType[*sharedmemory.NoRoomError](err)
 	if err != nil && onDisk && !noRoom {
 		w.post([]state.Lost{spilled.Lost(v.key, err)})

@@ -38,52 +38,53 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// Worker is a running worker.
+// Worker is a running worker. Its methods may be called from any goroutine. Start sets the plain fields before it
+// serves requests or registers, and they do not change afterward. The components have their own locks.
 type Worker struct {
-	settings  Settings
-	id        string
-	name      string
-	address   string // contact address
-	directory *lockeddir.Dir
-	logs      *logs.Logger
+	settings  Settings       // with the defaults filled in
+	id        string         // random; tells this worker from an earlier one at the same address
+	name      string         // its address, unless a name is configured
+	address   string         // contact address
+	directory *lockeddir.Dir // holds spilled values and the Python process's files; removed at exit
+	logs      *logs.Logger   // also keeps recent lines for get_logs
 
-	inbox       *inbox[taskState]
-	stats       atomic.Pointer[state.Stats] // state machine statistics as of the last batch
-	executor    *exec.Executor
-	profile     *taskprofile.Recorder
-	spiller     *spill.Spiller
-	programs    *parent.Programs // program hosts
-	calls       *calls.Sender
-	python      pythonProcess
-	programsCPU cpuRate
+	inbox       *inbox[taskState]           // serializes all access to the state machine
+	stats       atomic.Pointer[state.Stats] // replaced by afterBatch when they change, so pointers can be compared
+	executor    *exec.Executor              // runs tasks in NThreads slots
+	profile     *taskprofile.Recorder       // stack samples of the tasks in this process
+	spiller     *spill.Spiller              // writes values to disk on its own goroutine
+	programs    *parent.Programs            // starts and stops program hosts, including the Python process
+	calls       *calls.Sender               // sends tasks to program hosts
+	python      pythonProcess               // usable even if the worker has no Python runtime
+	programsCPU cpuRate                     // CPU usage of the program hosts between two heartbeats
 
 	// programErrorLogged is set once the failure to identify this process's program has been logged.
 	programErrorLogged atomic.Bool
 
-	programPeers *delivery.Peers
+	programPeers *delivery.Peers // exchanges programs and environments with other hosts
 
-	output      *hostedOutput
-	actors      *actors.Actors
-	actorCaller *actor.Caller
-	pool        *wire.Pool // request connections to the scheduler, peers and the nanny
+	output      *hostedOutput  // forwards what program hosts print
+	actors      *actors.Actors // the actors that live in this process
+	actorCaller *actor.Caller  // calls actors on behalf of tasks and plugins
+	pool        *wire.Pool     // request connections to the scheduler, peers and the nanny
 
-	session   session
-	status    status
-	listener  *comm.Listener
-	server    *wire.Server
-	transfers transfers
-	memory    memoryMonitor
-	idleSleep idleSleep
-	plugins   plugins
-	hostIO    hostIO
-	dashboard *dashboard
+	session   session        // the connection to the scheduler
+	status    status         // running, paused and so on
+	listener  *comm.Listener // accepts the connections of peers and clients
+	server    *wire.Server   // passes their requests to serveRequest
+	transfers transfers      // counters for heartbeats and metrics
+	memory    memoryMonitor  // the latest measurements
+	idleSleep idleSleep      // lets the monitoring goroutines sleep while there is no work
+	plugins   plugins        // Go plugins and user-defined metrics
+	hostIO    hostIO         // the host's network and disk throughput, for heartbeats
+	dashboard *dashboard     // nil unless a dashboard address is configured
 
-	ctx     context.Context // cancelled when the worker leaves the cluster
-	cancel  context.CancelCauseFunc
-	wg      sync.WaitGroup
-	leaving atomic.Bool // set by startLeaving
-	done    chan struct{}
-	err     error // exit error; valid once done is closed
+	ctx     context.Context         // cancelled when the worker leaves the cluster
+	cancel  context.CancelCauseFunc // called by close, or by undoStart
+	wg      sync.WaitGroup          // the goroutines that shutdown waits for
+	leaving atomic.Bool             // set by startLeaving, before ctx is cancelled
+	done    chan struct{}           // closed as the last step of close
+	err     error                   // exit error; valid once done is closed
 }
 
 var _ hook.Worker = (*Worker)(nil) // the interface exposed to plugins and tasks
@@ -129,6 +130,7 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 	w.wg.Go(w.profileTasks)
 	w.wg.Go(w.notifyTransitions)
 
+	// The worker has registered with the status init, so it gets no tasks until its plugins are set up.
 	w.installPlugins()
 	w.setStatus("running")
 	w.python.stopWorkerIfExited() //nolint:contextcheck // a plugin may have crashed it; shutdown uses its own timeouts
@@ -164,6 +166,7 @@ func newWorker(s Settings) *Worker {
 	w.plugins = newPlugins(w)
 	w.python.w = w
 
+	// A nanny passes the binding among the environment variables, but tasks must not inherit it.
 	w.python.bound = s.Environment[BindingEnv]
 	if w.python.bound != "" {
 		w.settings.Environment = maps.Clone(s.Environment)
@@ -330,6 +333,8 @@ func (w *Worker) listen(ctx context.Context) error {
 	}
 
 	w.address = w.listener.ContactAddress()
+
+	// A configured contact address without a scheme takes the listener's.
 	if contact := w.settings.ContactAddress; contact != "" {
 		scheme, _ := comm.Split(w.address, "")
 		w.address = comm.Join(comm.Split(contact, scheme))
@@ -342,6 +347,7 @@ func (w *Worker) listen(ctx context.Context) error {
 	return nil
 }
 
+// listenAddress returns the configured listen address, or one that suits the scheduler's address.
 func (w *Worker) listenAddress() (string, error) {
 	if w.settings.ListenAddress != "" {
 		return w.settings.ListenAddress, nil

@@ -26,7 +26,7 @@ func (r *idleSleep) wakeAll() {
 	}
 }
 
-// wakeChan returns a channel that is closed by the next call to end.
+// wakeChan returns a channel that is closed by the next call to wakeAll.
 func (r *idleSleep) wakeChan() <-chan struct{} {
 	for {
 		if wake := r.wake.Load(); wake != nil {

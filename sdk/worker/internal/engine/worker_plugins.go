@@ -26,15 +26,19 @@ const (
 
 // plugins holds the user plugins installed on the worker.
 type plugins struct {
-	installed   *hook.Set[hook.Worker]
-	userMetrics *userMetrics
-	transitions chan []state.Transition // queue for plugins that observe task transitions
+	installed   *hook.Set[hook.Worker] // the plugins that run in this process
+	userMetrics *userMetrics           // user-defined metrics and startup information
 
-	logForwarders sync.Map // names of the log forwarding plugins
+	// transitions carries task transitions from the inbox to notifyTransitions, so that plugins cannot block tasks.
+	transitions chan []state.Transition
 
-	installing sync.Mutex // held by installPlugins, since a session can end before that returns
+	logForwarders sync.Map // names of the log forwarding plugins; changed by forwardLogs
 
-	mu       sync.Mutex
+	// installing is held by installPlugins. If the connection breaks during one call, the worker registers again and
+	// makes another, which would set up the plugins that the first has not finished.
+	installing sync.Mutex
+
+	mu       sync.Mutex        // guards the fields below, which assignPlugins sets
 	assigned wire.Opaque       // plugins assigned at the last registration
 	programs map[string]string // program of each assigned plugin that has one, by plugin name
 }
@@ -54,6 +58,7 @@ func (w *Worker) assignPlugins(scheduler wire.Peer, assigned wire.Opaque, progra
 		return
 	}
 
+	// A scheduler in this process passes the map by reference, but it is decoded from bytes.
 	if m, ok := assigned.Ref.(msgp.Marshaler); ok && len(assigned.Raw) == 0 {
 		assigned.Raw, _ = m.MarshalMsg(nil) // encoding a map of byte slices cannot fail
 	}

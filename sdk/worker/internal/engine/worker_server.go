@@ -26,6 +26,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	var reply any
 	switch m := in.Msgs[0].(type) {
 	case *wire.GetData:
+		// Count first and check afterward, so that concurrent requests cannot all pass the limit.
 		sending := w.transfers.sending.Add(1)
 		if sending > w.maxSending(isSameHost(c)) {
 			w.transfers.sending.Add(-1)
@@ -55,6 +56,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 
 	default:
 		if call, ok := m.(*wire.UnknownMsg); ok && call.Name == actors.OpExecute {
+			// A caller may send the same call again, and the method must run only once.
 			reply = w.actors.Replies.Once(call, func() any { return w.executeActorCall(call) })
 			if f, failed := reply.(*wire.Failure); failed && c.Peer().GDask == 0 {
 				reply = actorcall.PythonFailure("RuntimeError", f.ExceptionText)
@@ -74,6 +76,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 			break
 		}
 
+		// A plugin's setup may take long, so it is cancelled if the caller that waits for it disconnects.
 		ctx := w.ctx
 		stop := func() {}
 		if in.Reply {
@@ -97,6 +100,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	return false
 }
 
+// executeActorCall calls an actor's method in the process that holds the actor.
 func (w *Worker) executeActorCall(m wire.Msg) any {
 	if w.python.handles(m) {
 		return w.python.forward(w.ctx, m)
@@ -117,6 +121,7 @@ func (w *Worker) maxSending(sameHost bool) int32 {
 	return n
 }
 
+// isSameHost reports whether both ends of c are on this host.
 func isSameHost(c *wire.Conn) bool {
 	local, ok := c.NetConn().LocalAddr().(*net.TCPAddr)
 	if !ok {
@@ -175,6 +180,7 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 	return nil, fmt.Errorf("worker: unknown operation %q", op)
 }
 
+// identity describes the worker using Dask's field names.
 func (w *Worker) identity() map[string]any {
 	return map[string]any{
 		"type":            "Worker",
@@ -201,6 +207,7 @@ func (w *Worker) resources() (amounts map[string]float64) {
 	return amounts
 }
 
+// freeKeys handles the free_keys request like the scheduler's message of that name.
 func (w *Worker) freeKeys(request wire.Opaque) (any, error) {
 	keys, err := keysField(request, "keys")
 	if err != nil {

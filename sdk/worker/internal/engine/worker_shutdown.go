@@ -112,6 +112,7 @@ func (w *Worker) close(reason error) {
 		cancel()
 	}
 
+	// The scheduler has had its last messages, so everything that uses the network can stop.
 	w.cancel(actors.ErrStopping)
 	_ = w.listener.Close() // existing connections stay open
 	w.closeSession()
@@ -207,6 +208,7 @@ func waitFor(ctx context.Context, done <-chan struct{}) bool {
 	}
 }
 
+// requestRetirement sends retire_workers for this worker, and waits until its results have been copied.
 func (w *Worker) requestRetirement(ctx context.Context) error {
 	if w.hasLeft() {
 		return nil
@@ -222,6 +224,7 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 		reply, err = w.pool.CallRaw(ctx, w.settings.Scheduler, m)
 	}
 
+	// A gdask scheduler lists the workers that it did not retire, with the reasons.
 	kept, _ := reply.Field("kept")
 	reason, wasKept := kept.Field(w.address)
 	switch {
@@ -229,6 +232,7 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 		return fmt.Errorf("worker %s: failed to retire: %s", w.address, reason.Text())
 	case err == nil:
 		return nil
+	// Losing the connection makes the worker leave too. Checking hasLeft first would report that as a success.
 	case w.session.lostWhileRetiring.Load():
 		return w.disconnectedError()
 	case w.hasLeft(): // the scheduler has closed it

@@ -12,17 +12,22 @@ import (
 // status tracks the worker's status, using Dask's names: init, running, paused,
 // closing_gracefully, closing or closed.
 type status struct {
-	mu        sync.Mutex
-	current   string
-	blocked   bool // see setBlocked
-	changes   wait.Notifier
-	requested []string // pending changes requested by the scheduler, oldest first
+	mu      sync.Mutex    // guards the fields below, except retireErr
+	current string        // changed only by set
+	blocked bool          // set by setBlocked while a task holds the GIL; running is then reported as paused
+	changes wait.Notifier // wakes the callers of StatusChange
 
-	// cancelRetirement permits one transition from closing_gracefully back to an earlier
-	// status. Shutdown is otherwise irreversible.
+	// requested holds the changes that the scheduler has requested, oldest first. Each stays until it has been applied,
+	// so a goroutine is running applyRequestedStatuses exactly while the list is not empty.
+	requested []string
+
+	// cancelRetirement permits one transition from closing_gracefully back to an earlier status. Shutdown is otherwise
+	// irreversible. applyRequestedStatuses sets it for the duration of one change.
 	cancelRetirement bool
-	retiring         chan struct{} // nil until the worker initiates retirement; closed after the handoff
-	retireErr        error         // valid once retiring is closed
+
+	// The first call to retire sets these.
+	retiring  chan struct{} // nil until the worker initiates retirement; closed after the handoff
+	retireErr error         // valid once retiring is closed
 }
 
 func newStatus() status { return status{current: "init"} }
@@ -48,6 +53,7 @@ func shutdownStage(status string) int {
 	return slices.Index([]string{"closing_gracefully", "closing", "closed"}, status)
 }
 
+// isLeaving reports whether status is part of the shutdown sequence.
 func isLeaving(status string) bool { return shutdownStage(status) >= 0 }
 
 // setStatus updates the status and notifies the scheduler. It ignores changes that would
@@ -84,6 +90,7 @@ func (w *Worker) sendStatus() {
 	}
 }
 
+// set changes the status, unless it is the same or the change would reverse a shutdown.
 func (s *status) set(status string) (previous string, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,6 +123,7 @@ func (w *Worker) requestStatus(status string) {
 	}
 }
 
+// applyRequestedStatuses applies the queued status changes until none is left.
 func (w *Worker) applyRequestedStatuses() {
 	s := &w.status
 	for {
@@ -158,11 +166,13 @@ func (w *Worker) setBlocked(blocked bool) {
 		w.sendStatus()
 		w.apply(s, state.Blocked(blocked))
 		if blocked {
+			// Take back the runs that were submitted but have not started, so that other workers can have them.
 			w.revoke(s, executingKeys(s.machine)...)
 		}
 	})
 }
 
+// executingKeys returns the keys of the tasks that were given to the executor and have not seceded.
 func executingKeys(m *state.Machine) (keys []wire.Key) {
 	m.Each(func(t *state.Task) {
 		if t.State == state.Executing {
