@@ -128,7 +128,8 @@ func (s *Session) SubmitRequest(caller coord.Caller, r CoordinationRequest, repl
 
 // ExpireRequest completes a request that has timed out.
 func (s *Session) ExpireRequest(t coord.Ticket) {
-	if s.coordination.removeAwaitingTask(t) {
+	wasDeferred := s.coordination.removeAwaitingTask(t)
+	if wasDeferred {
 		s.coordination.reply(coord.Reply{Ticket: t, TimedOut: true})
 		return
 	}
@@ -138,7 +139,9 @@ func (s *Session) ExpireRequest(t coord.Ticket) {
 // AbandonRequest cancels a request whose caller has disconnected.
 func (s *Session) AbandonRequest(t coord.Ticket) {
 	delete(s.coordination.waiting, t)
-	if !s.coordination.removeAwaitingTask(t) {
+
+	wasDeferred := s.coordination.removeAwaitingTask(t)
+	if !wasDeferred {
 		s.Coordinate(coord.Leave{Ticket: t})
 	}
 }

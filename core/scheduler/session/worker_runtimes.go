@@ -116,7 +116,12 @@ func (s *Session) warnUnsupported(u state.UnsupportedTasks) {
 func (s *Session) warnWaiting(wait state.EnvironmentWait) {
 	for _, id := range wait.Clients {
 		c := s.clients[id]
-		if c != nil && s.WarnOnce(c, "environment "+wait.Obstacle, "This client's tasks are waiting for a worker: "+wait.Reason) {
+		if c == nil {
+			continue
+		}
+
+		sent := s.WarnOnce(c, "environment "+wait.Obstacle, "This client's tasks are waiting for a worker: "+wait.Reason)
+		if sent {
 			s.log(hclog.Warn, "tasks are waiting for a worker to switch environments", "client", id, "reason", wait.Reason)
 		}
 	}

@@ -44,7 +44,8 @@ func (p *pythonProcess) openEnvironment(ctx context.Context, id string) (*SentEn
 
 // closeEnvironment lets the host's cache evict the environment of a process that has exited.
 func (p *pythonProcess) closeEnvironment() {
-	if sent := p.clientEnvironment.Swap(nil); sent != nil {
+	sent := p.clientEnvironment.Swap(nil)
+	if sent != nil {
 		p.release(sent)
 	}
 }
@@ -100,7 +101,8 @@ func (p *pythonProcess) environ(env []string) []string {
 
 // beginDownload handles [wire.DownloadEnvironment]. The scheduler repeats that until a report arrives.
 func (p *pythonProcess) beginDownload(id string) {
-	if _, isRunning := p.downloads.LoadOrStore(id, true); isRunning {
+	_, isRunning := p.downloads.LoadOrStore(id, true)
+	if isRunning {
 		return
 	}
 
@@ -138,7 +140,8 @@ func (p *pythonProcess) openForSuccessor(ctx context.Context, id string) (*SentE
 
 // beginSwitch handles [wire.SwitchEnvironment].
 func (p *pythonProcess) beginSwitch(binding string) {
-	if p.switching.Swap(true) {
+	wasSwitching := p.switching.Swap(true)
+	if wasSwitching {
 		return
 	}
 

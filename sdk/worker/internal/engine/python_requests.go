@@ -218,7 +218,8 @@ func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 	}
 
 	items := []state.Item{{Key: key, Data: v, Nbytes: nbytes, Type: v.Type, Hosted: true}}
-	if stored := w.storeItems(items); !stored {
+	stored := w.storeItems(items)
+	if !stored {
 		v.Release()
 		return errNoScheduler
 	}

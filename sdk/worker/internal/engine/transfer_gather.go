@@ -270,7 +270,8 @@ func (w *Worker) gatherWithRetry(ctx context.Context, peer string, keys []wire.K
 	}
 
 	result.Items = slices.DeleteFunc(result.Items, func(i state.Item) bool { return i.Err != nil })
-	if !w.storeItems(result.Items) {
+	stored := w.storeItems(result.Items)
+	if !stored {
 		return keys
 	}
 
@@ -303,7 +304,8 @@ func (w *Worker) updateData(m *wire.UpdateData, inProcess bool) any {
 		return reply
 	}
 
-	if !w.storeItems(items) {
+	stored := w.storeItems(items)
+	if !stored {
 		// Clients of older releases match this wording.
 		err := fmt.Errorf("worker %s cannot accept values while disconnected from its scheduler; try again",
 			w.address)

@@ -124,10 +124,13 @@ func (s Settings) withDefaults() (Settings, error) {
 	}
 
 	var err error
-	if s.StartOptions, err = s.WithReadAddresses(); err != nil {
+	s.StartOptions, err = s.WithReadAddresses()
+	if err != nil {
 		return s, err
 	}
-	if s.Transports, err = s.Transports.WithSecurity(s.Security, security.Worker); err != nil {
+
+	s.Transports, err = s.Transports.WithSecurity(s.Security, security.Worker)
+	if err != nil {
 		return s, fmt.Errorf("worker: %w", err)
 	}
 

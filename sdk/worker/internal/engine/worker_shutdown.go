@@ -92,9 +92,11 @@ func (w *Worker) leave(ctx context.Context, reason error) error {
 // not wait for the first, because setStatus may process messages, including a shutdown
 // request.
 func (w *Worker) startLeaving(reason error) {
-	if w.leaving.Swap(true) {
+	wasLeaving := w.leaving.Swap(true)
+	if wasLeaving {
 		return
 	}
+
 	w.setStatus("closing") // first, or the disconnect would trigger a reconnect
 	w.logs.Info("leaving cluster", "reason", reason)
 	go w.close(reason)
