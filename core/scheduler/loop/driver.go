@@ -12,8 +12,8 @@ import (
 type driver struct{ l *Loop }
 
 func (d driver) Flush(out state.Output) {
-	if out.CheckLinesIn > 0 {
-		d.l.lineCheck.Reset(out.CheckLinesIn)
+	if out.CheckBacklogsIn > 0 {
+		d.l.backlogCheck.Reset(out.CheckBacklogsIn)
 	}
 	d.l.deliver(&out)
 }

@@ -88,7 +88,7 @@ type connections struct {
 	clientReaders map[string]<-chan struct{} // by client; closed when its latest connection has been fully read
 
 	heartbeatInterval atomic.Int64 // of workers, for use outside the loop
-	lineCheck         *time.Timer  // see state.Output.CheckLinesIn
+	backlogCheck      *time.Timer  // see state.Output.CheckBacklogsIn
 
 	workerGate, programGate gate // see session.AdmissionChanged
 }
@@ -162,7 +162,7 @@ func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log
 		done:         make(chan struct{}),
 	}
 
-	l.lineCheck = time.NewTimer(session.TickInterval)
+	l.backlogCheck = time.NewTimer(session.TickInterval)
 	l.session = session.New(time.Now(), sessionConfig(o), driver{l})
 	l.topics.isConnected = func(topic string) bool { return l.session.Worker(topic) != nil || l.session.Client(topic) != nil }
 

@@ -16,8 +16,8 @@ func (l *Loop) RunTicks() {
 		select {
 		case <-l.ctx.Done():
 			return
-		case <-l.lineCheck.C:
-			l.Push(state.CheckLines{})
+		case <-l.backlogCheck.C:
+			l.Push(state.CheckBacklogs{})
 		case <-t.C:
 			// Wait for the loop, so that ticks do not pile up while it is busy.
 			if l.Do(l.ctx, l.tick) != nil {

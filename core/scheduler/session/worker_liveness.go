@@ -249,7 +249,7 @@ func (s *Session) ttlOf(w *Worker) time.Duration {
 
 // scanWorkers checks the TTL of every worker and looks for unresponsive hosts. Large clusters skip some ticks.
 func (s *Session) scanWorkers() {
-	if !s.lastScan.unfinished && s.now.Sub(s.lastScan.at).Abs() < state.SurveyInterval(len(s.workers)) {
+	if !s.lastScan.unfinished && s.now.Sub(s.lastScan.at).Abs() < state.SweepInterval(len(s.workers)) {
 		return
 	}
 

@@ -98,7 +98,7 @@ func (m *Machine) countOutcome(t *task, w *worker, failed bool) {
 	}
 	if h.streak == minFailureStreak || h.onTrial { // by the next tick, hundreds of tasks could have failed
 		h.onTrial = false
-		m.reviewRests()
+		m.updateRests()
 	}
 }
 
@@ -135,8 +135,8 @@ func (ix *workerIndex) healthByGroup() map[string]groupHealth {
 	return groups
 }
 
-// reviewRests starts and ends rests. It is also called on every tick.
-func (m *Machine) reviewRests() {
+// updateRests starts and ends rests. It is also called on every tick.
+func (m *Machine) updateRests() {
 	ix := &m.workers
 	if len(ix.failing) == 0 {
 		return

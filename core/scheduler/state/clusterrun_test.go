@@ -37,7 +37,7 @@ type clusterRun struct {
 
 	nbytesOf     func(wire.Key) int64 // overrides workload.nbytes, if set
 	restrict     func(i int, d *wire.TaskDef)
-	backlogCheck int // serial of the pending CheckLines event
+	backlogCheck int // serial of the pending CheckBacklogs event
 
 	fetchedBytes int64
 	transfers    int // number of values transferred between workers
@@ -175,12 +175,12 @@ func (r *clusterRun) do(e Event) {
 		r.t.Fatalf("after %T: %v", e, defect)
 	}
 
-	if out.CheckLinesIn > 0 {
+	if out.CheckBacklogsIn > 0 {
 		r.backlogCheck++
 		serial := r.backlogCheck
-		r.after(out.CheckLinesIn.Seconds(), func() {
+		r.after(out.CheckBacklogsIn.Seconds(), func() {
 			if serial == r.backlogCheck {
-				r.do(CheckLines{})
+				r.do(CheckBacklogs{})
 			}
 		})
 	}

@@ -243,7 +243,7 @@ func (e Tick) apply(m *Machine) {
 	if m.recovery != nil || len(m.workers.awaited) > 0 {
 		m.checkRecoveryTimeout()
 	}
-	m.reviewRests()
+	m.updateRests()
 	m.placement.checkRetries()
 	m.placement.evaluateIfDue()
 
@@ -340,8 +340,8 @@ type Output struct {
 	// FailedTasks lists the directly failed tasks, for logging.
 	FailedTasks []*failure.Task
 
-	// CheckLinesIn, if positive, asks for a CheckLines event after that time, instead of any earlier request.
-	CheckLinesIn time.Duration
+	// CheckBacklogsIn, if positive, asks for a CheckBacklogs event after that time, instead of any earlier request.
+	CheckBacklogsIn time.Duration
 
 	// Recovery is set when a recovery has finished.
 	Recovery *Recovery

@@ -15,13 +15,13 @@ import (
 // does not exist.
 
 const (
-	// poolPatience is how long a pool keeps its size after a batch's task has failed and will be retried, and
+	// poolRetryWait is how long a pool keeps its size after a batch's task has failed and will be retried, and
 	// how long the retry waits for the pool's starting workers. It exceeds the longest delay of a retry.
-	poolPatience = 30 * time.Second
+	poolRetryWait = 30 * time.Second
 
-	// retryPatience is how long a program's retries wait while the other workers take none of them, for each task that
+	// retryWaitPerTask is how long a program's retries wait while the other workers take none of them, for each task that
 	// failed in the same place. One failure may be the task's fault, and the other workers may be waiting for its result.
-	retryPatience, maxRetryPatience = 500 * time.Millisecond, time.Minute
+	retryWaitPerTask, maxRetryWait = 500 * time.Millisecond, time.Minute
 )
 
 // Location says where a task has run.
@@ -37,7 +37,7 @@ type avoidance struct {
 	failedAt  Location   // zero unless the tasks are retries
 	tolerated int        // the highest risk of a worker that may run them; set by findPlaceable
 	progress  clock.Time // when a task was last added or assigned
-	lapsed    bool       // they have run out of retryPatience
+	lapsed    bool       // they have run out of retryWaitPerTask
 }
 
 func (a *avoidance) isRetry() bool { return a.failedAt.Worker != "" }
@@ -67,39 +67,39 @@ func (rs *restrictions) prefers(w *worker) bool {
 	return rs.allows(w) && ((!w.health.resting && !rs.avoid.isRetry()) || rs.risk(w) <= rs.avoid.tolerated)
 }
 
-// mayAvoid reports whether l.avoid.tolerated matters.
-func (p *placement) mayAvoid(l *restrictions) bool {
-	return l.avoid.isRetry() || (len(p.workers.failing) > 0 && l.isBatch())
+// mayAvoid reports whether rs.avoid.tolerated matters.
+func (p *placement) mayAvoid(rs *restrictions) bool {
+	return rs.avoid.isRetry() || (len(p.workers.failing) > 0 && rs.isBatch())
 }
 
 // updateTolerance makes the tasks tolerate only the running workers with the lowest risk.
-func (p *placement) updateTolerance(l *restrictions) {
-	l.avoid.tolerated = math.MaxInt
-	if !p.mayAvoid(l) || l.avoid.lapsed {
+func (p *placement) updateTolerance(rs *restrictions) {
+	rs.avoid.tolerated = math.MaxInt
+	if !p.mayAvoid(rs) || rs.avoid.lapsed {
 		return
 	}
 
 	// A broken node's worker may be the first to join.
 	isStarting := func(pool *workerPool) bool {
 		expected := max(len(pool.Workers), min(pool.retries.workers, pool.Maximum))
-		isSettingUp := slices.ContainsFunc(pool.members, func(w *worker) bool { return w.status == statusInit })
-		return (len(pool.members) < expected || isSettingUp) && p.awaitsRetry(pool) && pool.mayRun(l)
+		isSettingUp := slices.ContainsFunc(pool.members, func(w *worker) bool { return w.duty == Starting })
+		return (len(pool.members) < expected || isSettingUp) && p.awaitsRetry(pool) && pool.mayRun(rs)
 	}
-	if l.avoid.isRetry() && l.isBatch() && slices.ContainsFunc(p.workers.pools, isStarting) {
-		l.avoid.tolerated = 0
+	if rs.avoid.isRetry() && rs.isBatch() && slices.ContainsFunc(p.workers.pools, isStarting) {
+		rs.avoid.tolerated = 0
 		return
 	}
 
 	lowest := math.MaxInt
-	for w := range p.workers.search(workerQuery{restrictions: l, level: levelFull}) {
-		if w.acceptsTasks() && l.allows(w) {
-			lowest = min(lowest, l.risk(w))
+	for w := range p.workers.search(workerQuery{restrictions: rs, level: levelFull}) {
+		if w.acceptsTasks() && rs.allows(w) {
+			lowest = min(lowest, rs.risk(w))
 		}
 		if lowest == 0 {
 			break
 		}
 	}
-	l.avoid.tolerated = lowest
+	rs.avoid.tolerated = lowest
 }
 
 // poolRetries describes the latest failures of batches' tasks on a pool's workers that will be retried.
@@ -140,23 +140,23 @@ func (m *Machine) addRetries(pool *workerPool, load *PoolLoad) {
 
 // awaitsRetry reports whether a batch's task that failed in the pool may be about to run again.
 func (s *shared) awaitsRetry(pool *workerPool) bool {
-	return s.event.now.Sub(pool.retries.last) < poolPatience
+	return s.event.now.Sub(pool.retries.last) < poolRetryWait
 }
 
 // avoidLocation makes t a retry of a run that failed there.
 func (m *Machine) avoidLocation(t *task, failedAt Location) {
 	p := &m.placement
-	l := p.restrictionsAvoiding(t.restrictions.definition(), t.restrictions.program, failedAt)
-	l.tasks++
+	rs := p.restrictionsAvoiding(t.restrictions.definition(), t.restrictions.program, failedAt)
+	rs.tasks++
 	p.releaseRestrictions(t) // only now, or a Python environment without other tasks would be forgotten
 
-	l.avoid.progress = m.event.now
-	t.restrictions = l
+	rs.avoid.progress = m.event.now
+	t.restrictions = rs
 	p.hasRetries = true
 
-	if l.avoid.lapsed {
-		l.avoid.lapsed = false
-		l.checkedVersion = 0
+	if rs.avoid.lapsed {
+		rs.avoid.lapsed = false
+		rs.checkedVersion = 0
 	}
 }
 
@@ -168,15 +168,15 @@ func (p *placement) checkRetries() {
 
 	p.hasRetries = false
 	changed := false
-	for _, l := range p.restrictions {
-		if !l.avoid.isRetry() || l.avoid.lapsed {
+	for _, rs := range p.restrictions {
+		if !rs.avoid.isRetry() || rs.avoid.lapsed {
 			continue
 		}
 
 		p.hasRetries = true
-		if !l.isBatch() && p.event.now.Sub(l.avoid.progress) > min(time.Duration(l.tasks)*retryPatience, maxRetryPatience) {
-			l.avoid.lapsed = true
-			l.avoid.tolerated = math.MaxInt
+		if !rs.isBatch() && p.event.now.Sub(rs.avoid.progress) > min(time.Duration(rs.tasks)*retryWaitPerTask, maxRetryWait) {
+			rs.avoid.lapsed = true
+			rs.avoid.tolerated = math.MaxInt
 			changed = true
 		}
 	}

@@ -76,9 +76,9 @@ func TestRetry_OfCommandWaitsForStartingWorker(t *testing.T) {
 	}
 
 	s.addCommand("r", Location{Worker: "p-0", Host: "a"})
-	s.wait(poolPatience / 2)
+	s.wait(poolRetryWait / 2)
 	s.wantOn("r", "")
-	s.wait(poolPatience / 2)
+	s.wait(poolRetryWait / 2)
 	s.wantOn("r", "p-0")
 }
 
@@ -90,7 +90,7 @@ func TestRetry_OfCommandWaitsWhileWorkerSetsUp(t *testing.T) {
 	s.addCommand("r", Location{Worker: "p-0", Host: "a"})
 
 	s.do(SetWorkerPools{Pools: []WorkerPool{{Name: "p", Workers: []string{"p-0", "p-1"}, Maximum: 2, Remote: true, Next: AddWorker{NThreads: 1}}}})
-	s.do(AddWorker{Address: "p-1", Name: "p-1", Hostname: "b", NThreads: 1, Runtimes: []string{"command"}, RunsBatches: true})
+	s.do(AddWorker{Address: "p-1", Name: "p-1", Hostname: "b", NThreads: 1, Runtimes: []string{"command"}, Capabilities: Capabilities{RunsBatches: true}})
 	s.wantOn("r", "")
 	s.status("p-1", "running")
 	s.wantOn("r", "p-1")
@@ -112,7 +112,7 @@ func TestRetry_OfFunctionPrefersAnotherWorker(t *testing.T) {
 	s.submit("y", "y")
 	s.fail(other, "x")
 	s.wantOn("x", "")
-	s.wait(2 * retryPatience)
+	s.wait(2 * retryWaitPerTask)
 	s.wantOn("x", other)
 }
 

@@ -19,7 +19,7 @@ const (
 	// minOverdueTime exceeds the delays of a healthy worker's reports.
 	minOverdueTime = 20 * time.Millisecond
 
-	// minBacklogCheckDelay and maxBacklogCheckDelay bound Output.CheckLinesIn. Ticks cover longer delays.
+	// minBacklogCheckDelay and maxBacklogCheckDelay bound Output.CheckBacklogsIn. Ticks cover longer delays.
 	minBacklogCheckDelay, maxBacklogCheckDelay = 10 * time.Millisecond, 250 * time.Millisecond
 
 	// maxBacklogCheckInterval is the longest time between the checks of a backlog whose tasks could not move.
@@ -41,10 +41,10 @@ func newBacklogHeap() heap.Heap[*worker] {
 	)
 }
 
-// CheckLines is the event that Output.CheckLinesIn asks for.
-type CheckLines struct{}
+// CheckBacklogs is the event that Output.CheckBacklogsIn asks for.
+type CheckBacklogs struct{}
 
-func (CheckLines) apply(m *Machine) { m.stealing.checkBacklogs() }
+func (CheckBacklogs) apply(m *Machine) { m.stealing.checkBacklogs() }
 
 // recordProgress records that one of w's threads has started or finished a task. The caller must
 // update w's availability.
@@ -80,7 +80,7 @@ func (s *stealing) hasBacklogsToCheck() bool {
 	return s.placement.backlogs.Len() > 0 && len(s.workers.available[withIdleThread]) > 0
 }
 
-// requestBacklogCheck asks for a CheckLines event if one is due before the next tick.
+// requestBacklogCheck asks for a CheckBacklogs event if one is due before the next tick.
 func (s *stealing) requestBacklogCheck() {
 	if !s.hasBacklogsToCheck() {
 		return
@@ -92,7 +92,7 @@ func (s *stealing) requestBacklogCheck() {
 	pending := s.nextBacklogCheck.Sub(s.event.now)
 	if delay < maxBacklogCheckDelay && (pending <= 0 || pending > delay+minBacklogCheckDelay) {
 		s.nextBacklogCheck = s.event.now.Add(delay)
-		s.output.CheckLinesIn = delay
+		s.output.CheckBacklogsIn = delay
 	}
 }
 

@@ -440,13 +440,15 @@ func (m *Machine) restrictWorkers(t *task, workers []string, loose bool) {
 	}
 
 	old := t.restrictions
-	m.placement.releaseRestrictions(t)
-
 	d := old.definition()
 	d.Workers = workers
 	d.AllowOther = loose
-	t.restrictions = m.placement.restrictionsOf(d, old.program)
-	t.restrictions.tasks++
+
+	// The old ones are released last, or a Python environment without other tasks would forget which workers refused it.
+	rs := m.placement.restrictionsOf(d, old.program)
+	rs.tasks++
+	m.placement.releaseRestrictions(t)
+	t.restrictions = rs
 }
 
 // BlockedTasks describes a group of ready tasks that are blocked by their restrictions.

@@ -27,7 +27,7 @@ type stealing struct {
 	stats    StealingStats    // cumulative, for metrics
 	lastRun  clock.Time       // start of the latest round
 
-	nextBacklogCheck clock.Time // for which Output.CheckLinesIn last asked
+	nextBacklogCheck clock.Time // for which Output.CheckBacklogsIn last asked
 }
 
 // steal is an in-flight steal request.

@@ -292,6 +292,40 @@ func TestEnvironments_SwitchKeepsCopiedResults(t *testing.T) {
 	}
 }
 
+func TestEnvironments_DownloadPrecedesSwitch(t *testing.T) {
+	s := newScript(t)
+	w := boundTo("a", unbound("w"))
+	w.DownloadsAhead = true
+	s.do(w)
+	s.senders("a", "b")
+	s.submitAs("b", "y", "y")
+	s.wait(time.Second)
+	s.wait(2 * switchTimeout)
+
+	s.submitAs("a", "x", "x")
+	s.wantOn("x", "w")
+	s.finish("w", "x")
+	s.wait(minBindingTime)
+	s.wantLifecycle("w", Connected, Running)
+	s.contains(s.m.EnvironmentWaits()[0].Reason, "is downloading")
+
+	s.do(ReportBinding{Worker: "w", Binding: "a", Downloaded: "b"})
+	s.wantLifecycle("w", Connected, Draining)
+}
+
+func TestEnvironments_SwitchOutlastsSchedulerPause(t *testing.T) {
+	s := newScript(t)
+	s.do(boundTo("a", unbound("w")))
+	s.senders("a", "b")
+	s.submitAs("b", "y", "y")
+	s.wait(time.Second)
+
+	s.pauseScheduler(2 * switchTimeout)
+	if !s.m.IsSwitching("w") {
+		t.Error("the pause counted against the switch")
+	}
+}
+
 func TestEnvironments_LateSwitchSparesActors(t *testing.T) {
 	s := newScript(t)
 	s.do(boundTo("a", unbound("w")))

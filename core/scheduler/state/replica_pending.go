@@ -239,7 +239,7 @@ func (q *recipientQueue) refill(r *replicas, among []*worker) {
 // allRecipients returns the queue of all running workers. A large cluster reuses it for several events,
 // so it may lack the newest workers until requestUpTo runs out of others.
 func (r *replicas) allRecipients() *recipientQueue {
-	if r.event.now.Sub(r.recipients.filled).Abs() >= SurveyInterval(len(r.workers.list)) {
+	if r.event.now.Sub(r.recipients.filled).Abs() >= SweepInterval(len(r.workers.list)) {
 		r.recipients.refill(r, r.workers.list)
 	}
 	return &r.recipients

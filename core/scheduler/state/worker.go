@@ -69,7 +69,7 @@ type workerIndex struct {
 	managed       bool              // the cluster starts workers without pools; set by ManagedWorkers
 	standby       standbyState      // whether Python tasks are left to dedicated Python workers
 
-	failing  []*worker // those with a long streak of failures, as of the last reviewRests
+	failing  []*worker // those with a long streak of failures, as of the last updateRests
 	newRests []Rest    // first rests that have begun since the caller last called TakeNewRests
 }
 

@@ -26,9 +26,9 @@ func HeartbeatInterval(n int) float64 {
 // maxSweptPerTick is the size of the largest cluster whose workers are all visited on every tick.
 const maxSweptPerTick = 250
 
-// SurveyInterval returns the shortest time between two sweeps of n workers. Visiting them more often would show little,
+// SweepInterval returns the shortest time between two sweeps of n workers. Visiting them more often would show little,
 // since their heartbeats are many seconds apart.
-func SurveyInterval(n int) time.Duration {
+func SweepInterval(n int) time.Duration {
 	if n <= maxSweptPerTick {
 		return 0
 	}
@@ -38,7 +38,7 @@ func SurveyInterval(n int) time.Duration {
 // isSweepDue reports whether the current tick visits all workers, and records the time if so.
 func (m *Machine) isSweepDue() bool {
 	ix := &m.workers
-	if m.event.now.Sub(ix.lastSweep).Abs() < SurveyInterval(len(ix.list)) {
+	if m.event.now.Sub(ix.lastSweep).Abs() < SweepInterval(len(ix.list)) {
 		return false
 	}
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/wire"
@@ -198,5 +199,22 @@ func TestSwitch_AsksNannyOnlyForUsableEnvironment(t *testing.T) {
 	session.Send(&wire.SwitchEnvironment{Binding: wire.OwnEnvironment})
 	if got := <-asked; got != wire.OwnEnvironment {
 		t.Errorf("asked for %q", got)
+	}
+}
+
+func TestDownload_ReportsOutcome(t *testing.T) {
+	s := newScheduler(t, tcpTransport(t))
+	settings, held := withEnvironments(nil)
+	_, session := s.start(settings)
+
+	for id, field := range map[string]string{"b": "downloaded", "foreign": "refused"} {
+		session.Send(&wire.DownloadEnvironment{ID: id})
+		testprofile.Eventually(t, "the worker reports "+field, func() bool {
+			reported, _ := lastRuntimeUpdate(s, field)
+			return reported.Text() == id
+		})
+	}
+	if n := held.Load(); n != 0 {
+		t.Errorf("it holds %d environments", n)
 	}
 }

@@ -247,7 +247,7 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 // the worker has nothing to hand off.
 func (w *Worker) disconnectedError() error {
 	stats := w.stats.Load()
-	values := stats.InMemory + stats.OnDisk
+	values := stats.InMemory // includes the spilled ones
 	if values == 0 {
 		return nil
 	}

@@ -65,11 +65,14 @@ func (w *Worker) setStatus(status string) {
 	}
 	w.logs.Info("status changed", "from", previous, "to", status)
 
-	switch status {
-	case "running", "closing_gracefully": // a retiring worker still runs its assigned tasks
-		w.post(state.Unpause{})
-	default:
-		w.post(state.Pause{})
+	// Two concurrent changes can post in the opposite order, so whoever finds a newer status afterward posts that too.
+	for posted := ""; posted != status; status = w.Status() {
+		posted = status
+		if status == "running" || status == "closing_gracefully" { // a retiring worker still runs its assigned tasks
+			w.post(state.Unpause{})
+		} else {
+			w.post(state.Pause{})
+		}
 	}
 
 	w.python.notifyStatus()
