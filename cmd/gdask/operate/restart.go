@@ -84,13 +84,40 @@ func (p *Program) restartCommand() *cobra.Command {
 func rollingRestart(
 	ctx context.Context, a gdask.Admin, names []string, timeout time.Duration,
 ) (map[string]gdask.RestartOutcome, error) {
-	if len(names) == 0 {
-		var err error
-		if names, err = awaitAllWorkers(ctx, a, timeout); err != nil {
-			return nil, err
-		}
+	if len(names) > 0 {
+		return restartEach(ctx, a, names, timeout)
 	}
 
+	names, err := awaitAllWorkers(ctx, a, timeout)
+	if err != nil {
+		return nil, err
+	}
+
+	outcomes, err := restartEach(ctx, a, names, timeout)
+	if err != nil {
+		return outcomes, err
+	}
+	return outcomes, checkVersions(ctx, a, timeout)
+}
+
+// checkVersions fails if an old version remains, as on a host that has its own copy of a plugin.
+func checkVersions(ctx context.Context, a gdask.Admin, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	s, statusErr := a.Status(ctx)
+	pools, poolsErr := a.Pools(ctx)
+	if err := cmp.Or(statusErr, poolsErr); err != nil {
+		return err
+	}
+
+	if problems := versionsOf(s, pools).mismatches(); len(problems) > 0 {
+		return fmt.Errorf("not every worker was upgraded, so check what its host has installed: %s", strings.Join(problems, "; "))
+	}
+	return nil
+}
+
+func restartEach(ctx context.Context, a gdask.Admin, names []string, timeout time.Duration) (map[string]gdask.RestartOutcome, error) {
 	outcomes := map[string]gdask.RestartOutcome{}
 	for i, name := range names {
 		restartCtx, cancel := context.WithTimeout(ctx, timeout+closeReserve)
