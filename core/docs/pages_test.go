@@ -78,7 +78,8 @@ func TestPages_OneTitle(t *testing.T) {
 }
 
 func TestPages_LinksResolve(t *testing.T) {
-	pages := readPages(t, root+"/CHANGELOG.md", root+"/core/ARCHITECTURE.md", root+"/core/DESIGN.md", root+"/sdk/README.md",
+	pages := readPages(t, root+"/CHANGELOG.md", root+"/core/ARCHITECTURE.md", root+"/core/CONTRIBUTING.md",
+		root+"/core/DESIGN.md", root+"/sdk/README.md",
 		root+"/sdk/proto/CONTRACT.md")
 	complete := leadsToManual(t)
 	for file, page := range pages {
