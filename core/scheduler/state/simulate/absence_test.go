@@ -122,8 +122,9 @@ func (s *scheduler) tick() {
 
 	if gap := w.now - s.lastTick; gap > maxTickGap {
 		s.pauseEnd = w.now
+		skipped := gap - session.TickInterval // see Session.BeginTurn
 		for _, ses := range before {
-			ses.lastMessage = min(ses.lastMessage+gap, w.now)
+			ses.lastMessage = min(ses.lastMessage+skipped, w.now)
 		}
 	}
 	s.lastTick = w.now
@@ -147,6 +148,7 @@ func (s *scheduler) tick() {
 	}
 
 	s.do("Tick", s.session.Tick)
+	s.checkCordons()
 
 	for _, ses := range before {
 		if ses.gone != (ses.expired || ses.abandoned) {

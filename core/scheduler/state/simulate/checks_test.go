@@ -60,6 +60,16 @@ func (s *scheduler) checkOrder(m state.WorkerMessage) {
 	}
 }
 
+// checkNoOnlyCopy verifies that other workers hold all of a worker's results, apart from actors.
+func (s *scheduler) checkNoOnlyCopy(address, event string) {
+	for _, k := range s.machine.HasWhat(address) {
+		holders := s.machine.WhoHas([]wire.Key{k})[0].Addresses
+		if len(holders) == 1 && !s.world.oracle.model(k).task.Actor {
+			s.world.fail(k, "%s %s while it holds the only copy of %v", address, event, k)
+		}
+	}
+}
+
 // lostInput identifies a value that a worker has reported as lost.
 type lostInput struct {
 	address string
@@ -70,6 +80,7 @@ type lostInput struct {
 // their worker lost an input. Their compute messages may still be unsent and claim that
 // the worker holds it.
 func (s *scheduler) recordLostInputs(address string, lost ...wire.Key) {
+	s.losses++
 	for _, k := range s.machine.Processing(address) {
 		s.lastAssigned = max(s.lastAssigned, s.machine.CurrentRun(k).ID)
 	}
@@ -167,15 +178,20 @@ func (w *World) describeKey(k wire.Key) (r []string) {
 	return r
 }
 
-// settleTimeout is how long a world has to settle after the last fault. Unrunnable tasks
+// settleTimeout returns how long a world has to settle after the last fault. Unrunnable tasks
 // wait up to 30 seconds for a lost worker.
-const settleTimeout = 150 * time.Second
+func (w *World) settleTimeout() time.Duration {
+	if w.scenario.environments { // downloads, switches that time out, and their backoff
+		return 15 * time.Minute
+	}
+	return 150*time.Second + time.Duration(w.Tasks)*time.Second/2 // large graphs have long chains
+}
 
 // stopFaults stops injecting faults. All nodes resume, all connections are restored, and
 // a worker joins that can run any task not restricted to another worker.
 func (w *World) stopFaults() {
 	w.faultsStopped = true
-	w.deadline = w.now + settleTimeout
+	w.deadline = w.now + w.settleTimeout()
 
 	for _, n := range w.workers {
 		n.resume()
@@ -219,7 +235,7 @@ func (w *World) checkSettled() (over bool) {
 	case w.settledChecks >= 3 && !w.clientsLeaving:
 		w.clientsLeaving = true
 		w.settledChecks = 0
-		w.deadline = w.now + settleTimeout
+		w.deadline = w.now + w.settleTimeout()
 		w.checkOutcomes()
 		w.checkBatches()
 		w.checkHolders()
@@ -231,7 +247,7 @@ func (w *World) checkSettled() (over bool) {
 		w.checkEmpty()
 		return true
 	case w.now > w.deadline:
-		w.fail(w.pendingKey(), "not settled %v after the last fault: %s", settleTimeout, reason)
+		w.fail(w.pendingKey(), "not settled %v after the last fault: %s", w.settleTimeout(), reason)
 		return true
 	}
 
@@ -310,6 +326,7 @@ func (w *World) pendingKey() wire.Key {
 // checkOutcomes verifies that every future without a value has a legitimate reason.
 func (w *World) checkOutcomes() {
 	w.scheduler.check()
+	w.scheduler.checkExits()
 
 	for _, c := range w.clients {
 		if c.gone {

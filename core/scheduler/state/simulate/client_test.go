@@ -14,6 +14,7 @@ type client struct {
 	world       *World
 	id          string
 	worker      *worker // worker whose task acts as this client; nil for a standalone program
+	environment string  // ID of the Python environment that it sent; empty for the workers' own
 	route       *route
 	link        *link
 	connecting  *link
@@ -61,7 +62,11 @@ type future struct {
 	outOfOrder bool
 	fetched    bool // the client fetched and verified the value
 	fetching   bool
+
+	onFinished func() // set by a scripted client, which does not fetch values
 }
+
+func (f *future) isDone() bool { return f.status.done() }
 
 // startClient starts a client inside a task on worker n, or as a standalone program if n is nil.
 func (w *World) startClient(n *worker) *client {
@@ -317,6 +322,10 @@ func (c *client) checkAllDone() {
 // scheduleFetch fetches a result after a delay. While faults are active, most results are
 // never fetched.
 func (c *client) scheduleFetch(f *future) {
+	if f.onFinished != nil {
+		f.onFinished()
+		return
+	}
 	if f.fetched || f.fetching || c.insideTask() || (!c.world.faultsStopped && c.world.chance(60)) {
 		return
 	}

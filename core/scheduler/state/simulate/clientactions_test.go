@@ -1,6 +1,7 @@
 package simulate
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -45,6 +46,7 @@ func (c *client) submit(g, wishes []*taskModel, parent wire.Key) {
 	e := state.UpdateGraph{Client: c.id, Keys: keysOf(wishes), SubmittingTask: parent, FifoTimeout: 10 * time.Millisecond}
 	for _, model := range g {
 		e.Tasks = append(e.Tasks, model.task)
+		model.binding = cmp.Or(model.binding, c.binding())
 	}
 
 	if c.world.chance(20) { // task order must not matter
@@ -81,7 +83,7 @@ func (c *client) forget(k wire.Key) {
 
 // actPeriodically performs a random action at intervals.
 func (c *client) actPeriodically() {
-	if c.gone || c.world.faultsStopped {
+	if c.gone || c.world.faultsStopped || c.world.Scripted {
 		return
 	}
 
@@ -89,6 +91,9 @@ func (c *client) actPeriodically() {
 	pause := c.world.between(5*time.Millisecond, 400*time.Millisecond)
 	if c.world.scenario.frequentResubmits {
 		pause /= 20
+	}
+	if c.world.Environments || c.world.Broadcasts { // such worlds last longer
+		pause *= 4
 	}
 	c.world.afterInBackground(pause, c.actPeriodically)
 }
@@ -174,7 +179,9 @@ func (c *client) retry() {
 func (c *client) resubmitOld() {
 	if n := len(c.world.oracle.list); n > 0 {
 		model := c.world.oracle.list[c.world.rng.IntN(n)]
-		c.submit(withAncestors(model), []*taskModel{model}, "")
+		if c.mayUse(model) {
+			c.submit(withAncestors(model), []*taskModel{model}, "")
+		}
 	}
 }
 
@@ -186,7 +193,7 @@ func (c *client) wantForeignTask() {
 	}
 
 	f := o.futureList[c.world.rng.IntN(len(o.futureList))]
-	if f.status == cancelled || c.futures[f.model.key] != nil {
+	if f.status == cancelled || c.futures[f.model.key] != nil || !c.mayUse(f.model) {
 		return
 	}
 

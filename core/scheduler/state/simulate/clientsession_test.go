@@ -55,7 +55,10 @@ func (s *scheduler) currentSession(c *client, l *link) *clientSession {
 
 // connectClient starts a client's session, or resumes it on a new connection.
 func (s *scheduler) connectClient(c *client, l *link, keys []wire.Key) {
-	m := &wire.RegisterClient{Client: c.id}
+	m := &wire.RegisterClient{Client: c.id, Environment: c.environment}
+	if s.world.scenario.environments {
+		m.Versions = must(wire.OpaqueOf(map[string]any{"packages": map[string]any{"python": "3.13.1"}}))
+	}
 	if c.insideTask() {
 		m.Worker = c.worker.address
 	}

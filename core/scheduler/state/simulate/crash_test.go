@@ -8,8 +8,12 @@ import (
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
+
+// interrupted is the status of the operations that a crash has left without a result.
+const interrupted = "interrupted"
 
 // journal is a journal on a simulated disk. Only its synced part survives a crash.
 type journal struct {
@@ -81,6 +85,8 @@ func (s *scheduler) crash() {
 	w.record("scheduler", " crashes", "")
 	w.stats.Crashes++
 
+	s.checkExits()
+	s.losses++
 	s.crashAt = 0
 	s.journal.dropUnsynced()
 	s.batchStore.dropUnsynced()
@@ -92,6 +98,10 @@ func (s *scheduler) crash() {
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.clients)) {
 		s.clients[id].Close()
+	}
+
+	for _, op := range s.operations {
+		op.then(state.OperationResult{Status: interrupted})
 	}
 
 	s.recover()

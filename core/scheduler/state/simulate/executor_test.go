@@ -21,9 +21,10 @@ type executor struct {
 type taskRun struct {
 	executor  *executor
 	model     *taskModel
-	item      *wire.BatchItem // nil unless the task belongs to a batch
-	revision  int             // of the batch's options
-	givenUp   bool            // see worker.giveUp
+	item      *wire.BatchItem    // nil unless the task belongs to a batch
+	python    wire.PythonProgram // zero unless it is a Python task
+	revision  int                // of the batch's options
+	givenUp   bool               // see worker.giveUp
 	inputs    []uint64
 	lost      []workerstate.Lost // inputs that could not be read
 	since     time.Duration
@@ -47,6 +48,7 @@ func (x *executor) submit(t *workerstate.Task) {
 	}
 
 	r := &taskRun{executor: x, model: model, item: t.Msg.Item, revision: revisionOf(t.Msg), alone: x.worker.isAlone(t)}
+	r.python, _ = wire.ParsePythonProgram(t.Msg.Program)
 	for _, in := range t.Deps {
 		if in.State != workerstate.Memory {
 			w.fail(t.Key, "%s runs %v without its input %v, which is %v there", x.worker.name, t.Key, in.Key, in.State)
@@ -159,7 +161,6 @@ func (r *taskRun) finishCancelled() {
 // begin starts executing the task's program.
 func (r *taskRun) begin() {
 	w := r.executor.worker.world
-	p := r.model.program
 	r.since = w.now
 	w.stats.Runs++
 
@@ -172,11 +173,19 @@ func (r *taskRun) begin() {
 		return
 	}
 
-	if r.item != nil {
+	switch {
+	case r.item != nil:
 		r.beginCommand()
-		return
+	case r.model.task.Runtime == pythonRuntime:
+		r.beginInPython()
+	default:
+		r.beginFunction()
 	}
+}
 
+func (r *taskRun) beginFunction() {
+	p := r.model.program
+	r.since = r.executor.worker.world.now // imports do not count as the task's duration
 	r.model.attempts++
 	r.checkRepetition(r.model.attempts)
 
@@ -293,6 +302,7 @@ func (r *taskRun) submitChildren() {
 	}
 
 	c := n.world.startClient(n)
+	c.environment = r.python.Environment
 	r.client = c
 
 	c.onAllDone = func() {
@@ -302,7 +312,12 @@ func (r *taskRun) submitChildren() {
 			r.succeed()
 		})
 	}
-	c.submit(r.model.children, r.model.children, r.model.key)
+
+	parent := r.model.key
+	if r.model.hidesChildren {
+		parent = ""
+	}
+	c.submit(r.model.children, r.model.children, parent)
 }
 
 // childTasks returns the tasks that parent submits. They do not submit further tasks, and
@@ -317,6 +332,9 @@ func (w *World) childTasks(parent *taskModel) []*taskModel {
 
 		r[i] = w.defineTask(model, int64(i))
 		r[i].task.Resources = nil
+		if parent.task.Runtime != pythonRuntime && r[i].task.Runtime == pythonRuntime {
+			r[i].task.Runtime = goRuntime // such parents could keep every worker from switching for their children
+		}
 		if r[i].program.behavior == submits {
 			r[i].program.behavior = succeeds
 		}

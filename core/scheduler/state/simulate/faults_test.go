@@ -20,15 +20,14 @@ func (w *World) planFaults() {
 		w.afterInBackground(w.between(0, w.Span), func() {
 			if !w.faultsStopped {
 				w.stats.Faults++
-				w.injectFault()
+				w.injectFault(pickOne(w, w.workers...))
 			}
 		})
 	}
 }
 
-// injectFault injects one fault or operator action.
-func (w *World) injectFault() {
-	n := w.workers[w.rng.IntN(len(w.workers))]
+// injectFault injects one fault or operator action. If it concerns a worker, that is n.
+func (w *World) injectFault(n *worker) {
 	c := w.currentClient(w.clients[w.rng.IntN(len(w.clients))])
 	slow := w.chance(30) // the scheduler takes seconds to notice a lost connection
 	switch x := w.rng.IntN(110); {
@@ -110,6 +109,9 @@ func (w *World) replaceClient(c *client) {
 	}
 	c.leave(w.chance(60))
 	c.successor = w.startClient(nil)
+	if w.scenario.environments { // the user has edited their code
+		c.successor.environment = environmentName(len(w.clients))
+	}
 }
 
 // freeze freezes the client for d.

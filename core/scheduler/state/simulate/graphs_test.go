@@ -64,13 +64,15 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 		model.mayFail = model.program.times > t.Retries
 	}
 
-	if w.chance(2) || (w.scenario.unreliableValues && w.chance(10)) {
+	isActor := w.chance(2) || (w.scenario.unreliableValues && w.chance(10))
+	if isActor && !w.scenario.environments { // actors can prevent all switches
 		model.program.behavior = succeeds
 		t.Actor = true
 		model.mayFail = true
 	}
 
 	w.restrictTask(model, &t)
+	w.chooseRuntime(&t)
 	w.oracle.add(model)
 	t.Key = model.key
 
@@ -101,7 +103,7 @@ func (w *World) restrictTask(model *taskModel, t *wire.TaskDef) {
 	case n < 6:
 		t.Resources = wire.Resources{"GPU": 1, "MEM": 10}
 	case n < 9:
-		t.Workers = []string{w.workers[w.rng.IntN(len(w.workers))].name}
+		t.Workers = []string{w.workers[w.rng.IntN(len(w.workers))].clusterName}
 		t.AllowOther = w.chance(50)
 	case n < 10:
 		t.Runtime = "rare"

@@ -72,6 +72,10 @@ func (l *link) disconnect(slow bool) {
 
 // delay returns a random message latency, which is usually short but occasionally long.
 func (w *World) delay() time.Duration {
+	if w.Scripted {
+		return time.Millisecond
+	}
+
 	switch n := w.rng.IntN(100); {
 	case n < 70:
 		return w.between(50*time.Microsecond, time.Millisecond)

@@ -23,6 +23,10 @@ type taskModel struct {
 	value   uint64 // the correct result
 	nbytes  int64
 
+	binding       string        // of the client that submitted it first
+	transferTime  time.Duration // added to each transfer of its result
+	hidesChildren bool          // it does not tell the scheduler that it is their parent
+
 	mayFail         bool // the task or one of its inputs may fail
 	unsendable      bool // the value cannot be sent to other workers
 	cancelledForAll bool // cancelled for all clients, including by a restart

@@ -108,9 +108,13 @@ func (w *World) injectOutage(n *worker, c *client) {
 	case holder >= 0 && w.chance(50):
 		w.cutRoute(w.clients[holder].id, w.clients[holder].route, d)
 	case x < 10 && !n.dead: // its host vanishes
-		n.vanished = true
 		w.cutRoute(n.name, n.route, forever)
-		n.kill(false)
+		for _, neighbor := range w.workers {
+			if neighbor.host == n.host {
+				neighbor.vanished = true
+				neighbor.kill(false)
+			}
+		}
 		w.startWorker(w.between(0, 2*time.Second))
 	case x < 15 && !c.insideTask():
 		w.cutRoute(c.id, c.route, forever)

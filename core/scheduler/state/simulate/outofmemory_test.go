@@ -60,5 +60,6 @@ func (s *scheduler) reportOutOfMemory(ses *workerSession) {
 // mayDelayError reports whether the scheduler may hold back a task's error until a supervisor has
 // reported how its worker died. A retry can then overtake the error.
 func (w *World) mayDelayError(model *taskModel) bool {
-	return w.scenario.outOfMemory && model.anyAncestor(func(x *taskModel) bool { return x.deaths > 0 })
+	hasNannies := w.scenario.outOfMemory || w.scenario.environments
+	return hasNannies && model.anyAncestor(func(x *taskModel) bool { return x.deaths > 0 })
 }

@@ -21,6 +21,7 @@ type scenario struct {
 	harmlessOutages      bool // there are no other faults than outages that must lose nothing
 	brokenLink           bool // the link between the first two workers is always cut, and many workers need detours
 	noGrace              bool // workers have no grace period
+	environments         bool // workers have Python and a nanny; see Settings.Environments
 }
 
 // newScenario picks a random scenario for the world.
@@ -28,8 +29,11 @@ func (w *World) newScenario() scenario {
 	if w.Bug != nil && w.Bug.Scenario != (scenario{}) {
 		return w.Bug.Scenario
 	}
+	if w.Scripted {
+		return scenario{environments: true}
+	}
 	if w.Faults == 0 && w.chance(60) {
-		return scenario{harmlessOutages: true, unevenLoad: w.chance(50), batches: w.chance(50), locks: true}
+		return scenario{harmlessOutages: true, unevenLoad: w.chance(50), batches: w.chance(50), locks: true, environments: w.Environments}
 	}
 
 	return scenario{
@@ -40,10 +44,11 @@ func (w *World) newScenario() scenario {
 		frequentResubmits:    w.chance(15),
 		frequentRescheduling: w.chance(10),
 		memoryPressure:       w.chance(20),
-		unreliableValues:     w.chance(15),
+		unreliableValues:     w.chance(15) && !w.Environments, // they can prevent all switches
 		outOfMemory:          w.Seed%5 == 3,
 		batches:              w.chance(35),
 		locks:                w.chance(35),
+		environments:         w.Environments,
 	}
 }
 

@@ -33,6 +33,8 @@ type scheduler struct {
 	lostInputs   map[lostInput]int64 // lastAssigned at each loss since the last flush
 	lastAssigned int64               // latest run seen at any loss, which may have ended that run
 	lostWorkers  []string            // addresses of the workers removed since the last flush
+	losses       int                 // counts the crashes, removed workers and lost values, each of which can leave an only copy behind
+	drains       int                 // in progress
 
 	operations    []operation
 	lastOperation int64
@@ -78,7 +80,7 @@ func (s *scheduler) do(what any, change func()) {
 	s.step(what, change)
 
 	switch {
-	case s.world.chance(70):
+	case s.world.chance(70) || s.drains > 0: // a later event could hide the state in which a drain finished
 		s.flush()
 	case !s.flushPlanned:
 		s.flushPlanned = true
@@ -116,12 +118,12 @@ func (s *scheduler) Flush(out state.Output) {
 	for _, m := range out.WorkerMessages {
 		s.checkRecipient(m)
 	}
-	clear(s.lostInputs)
-	s.lostWorkers = nil
-
 	for _, d := range out.OperationResults {
 		s.operationDone(d)
 	}
+
+	clear(s.lostInputs)
+	s.lostWorkers = nil
 }
 
 // Notify implements session.Driver.
@@ -170,6 +172,21 @@ func (s *scheduler) operationDone(d state.OperationResult) {
 	then(d)
 }
 
+// drain starts a Retire, and verifies that it succeeds only if the worker can leave.
+func (s *scheduler) drain(e state.Retire, then func(state.OperationResult)) {
+	s.drains++
+	s.startOperation(func(id int64) state.Event {
+		e.ID = id
+		return e
+	}, func(d state.OperationResult) {
+		s.drains--
+		if d.Status == state.OperationOK && len(s.lostWorkers) == 0 { // a tick may have removed the other holder afterward
+			s.checkNoOnlyCopy(e.Address, "has drained")
+		}
+		then(d)
+	})
+}
+
 // retire moves a worker's data to other workers and removes it. If tell is true, the
 // worker is instructed to exit; otherwise it exits on its own.
 func (s *scheduler) retire(n *worker, tell bool) {
@@ -178,9 +195,7 @@ func (s *scheduler) retire(n *worker, tell bool) {
 	}
 
 	timeout := s.world.between(50*time.Millisecond, 20*time.Second)
-	s.startOperation(func(id int64) state.Event {
-		return state.Retire{ID: id, Address: n.address, Timeout: timeout, Leaves: s.world.chance(30)}
-	}, func(d state.OperationResult) {
+	s.drain(state.Retire{Address: n.address, Timeout: timeout, Leaves: s.world.chance(30)}, func(d state.OperationResult) {
 		if ses := s.sessions[n.address]; ses != nil && d.Status == state.OperationOK {
 			ses.registered.ExpectedExit = true
 			s.removeRetired(ses, tell)
@@ -224,7 +239,9 @@ func (s *scheduler) replicateOrRebalance() {
 
 // changeRestrictions changes the worker restrictions of one task.
 func (s *scheduler) changeRestrictions() {
-	keys := slices.DeleteFunc(s.machine.Keys(), isBatchKey)
+	keys := slices.DeleteFunc(s.machine.Keys(), func(k wire.Key) bool {
+		return isBatchKey(k) || s.world.oracle.model(k).task.Runtime == pythonRuntime // see chooseRuntime
+	})
 	if len(keys) == 0 {
 		return
 	}
@@ -232,7 +249,7 @@ func (s *scheduler) changeRestrictions() {
 	e := state.SetRestrictions{Workers: map[wire.Key][]string{}}
 	k := keys[s.world.rng.IntN(len(keys))]
 	s.world.oracle.model(k).mayFail = true
-	e.Workers[k] = []string{s.world.workers[s.world.rng.IntN(len(s.world.workers))].name}
+	e.Workers[k] = []string{s.world.workers[s.world.rng.IntN(len(s.world.workers))].clusterName}
 	s.apply(e)
 }
 

@@ -18,8 +18,19 @@ type Settings struct {
 	Span    time.Duration // simulated time after which faults stop
 	Faults  int           // number of faults
 
+	// Environments gives the clients different Python environments, between which the workers must switch.
+	Environments bool
+
+	// Broadcasts makes all workers need the same large result repeatedly.
+	Broadcasts bool
+
+	// Scripted leaves all actions to the test. The network is steady, the scheduler has its default configuration,
+	// and all workers are current gdask workers with Python and the given number of Threads.
+	Scripted bool
+	Threads  int
+
 	// CheckEvery is the number of scheduler events between full invariant checks. The
-	// default is 64.
+	// default is 64, or 512 in the longer worlds, where most events are heartbeats.
 	CheckEvery int
 
 	// MaxEvents is the number of events after which the simulation fails. The default
@@ -55,7 +66,23 @@ func SettingsForSeed(seed uint64) Settings {
 	case seed%8 == 7:
 		size = mediumSize()
 	}
-	return size.Settings(seed)
+
+	s := size.Settings(seed)
+	switch {
+	case seed%100 == 99: // too costly to simulate for longer
+	case seed%3 == 1:
+		s.Environments = true
+		s.Clients++
+		s.Span *= 5 // a busy binding lasts 30 seconds
+		if seed%4 == 0 {
+			s.Workers = 1 // so that only its successor can take its results
+		}
+	case seed%30 == 2:
+		s.Broadcasts = true
+		s.Workers += 12
+		s.Span *= 4
+	}
+	return s
 }
 
 // Settings returns random settings within the limits of z.
@@ -80,6 +107,9 @@ func (z Size) Settings(seed uint64) Settings {
 func (s Settings) withDefaults() Settings {
 	if s.CheckEvery <= 0 {
 		s.CheckEvery = 64
+		if s.Environments || s.Broadcasts {
+			s.CheckEvery = 512
+		}
 	}
 	if s.MaxEvents <= 0 {
 		s.MaxEvents = 200_000 + 100*int64(s.Graphs)*int64(s.Tasks) + 2000*int64(s.Workers)
@@ -98,6 +128,9 @@ func (w *World) schedulerConfig() state.Config {
 
 	if w.HistoryLines > 0 {
 		c.TransitionLogLength = 50_000
+	}
+	if w.Scripted {
+		return c
 	}
 
 	c.WorkStealingInterval = time.Duration(1+w.rng.IntN(1000)) * time.Millisecond

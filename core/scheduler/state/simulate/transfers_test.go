@@ -87,7 +87,7 @@ func (n *worker) requestFromPeer(peer *worker, keys []wire.Key, then func(respon
 func (n *worker) serveValues(keys []wire.Key, end func(response)) {
 	var a response
 	switch {
-	case n.world.chance(5):
+	case n.world.chance(5) && !n.world.Scripted:
 		a.busy = true
 	case !n.world.faultsStopped && n.world.Faults > 0 && n.world.chance(1):
 		a.err = errBroken
@@ -99,7 +99,11 @@ func (n *worker) serveValues(keys []wire.Key, end func(response)) {
 		}
 	}
 
-	n.world.after(n.world.delay(), func() { end(a) })
+	took := n.world.delay()
+	for _, item := range a.items {
+		took += n.world.oracle.tasks[item.Key].transferTime
+	}
+	n.world.after(took, func() { end(a) })
 }
 
 // serveValue adds a value to a response, or reports that it cannot be read.

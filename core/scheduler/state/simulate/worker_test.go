@@ -16,7 +16,10 @@ type worker struct {
 	world         *World
 	host          string
 	address       string
-	name          string
+	name          string // unique, for the history
+	clusterName   string // under which it registers; a successor has that of its predecessor
+	nanny         *nanny // nil outside the environments scenario
+	process       pythonProcess
 	machine       *workerstate.Machine
 	executor      executor
 	threads       int
@@ -47,11 +50,16 @@ type worker struct {
 	givenUp       bool // see giveUp
 	released      bool // it reports no starts, and neither resumes its stream nor uses the relay
 	memoryLimit   int64
-	outOfMemory   bool // why it is dead
+	outOfMemory   bool      // why it is dead
+	replaced      bool      // its nanny has stopped it
+	switchedAt    time.Time // when the scheduler removed it, if it knew by then that it was closing for its nanny
 }
 
 // startWorker adds a new worker that joins after d.
-func (w *World) startWorker(d time.Duration) *worker {
+func (w *World) startWorker(d time.Duration) *worker { return w.startWorkerWith(d, func(*worker) {}) }
+
+// startWorkerWith is like startWorker, but lets adjust override the random choices.
+func (w *World) startWorkerWith(d time.Duration, adjust func(*worker)) *worker {
 	i := len(w.workers)
 	host := fmt.Sprintf("10.0.%d.%d", i%5, i)
 	n := &worker{
@@ -59,6 +67,7 @@ func (w *World) startWorker(d time.Duration) *worker {
 		host:         host,
 		address:      "tcp://" + host + ":1",
 		name:         fmt.Sprintf("w%d", i),
+		clusterName:  fmt.Sprintf("w%d", i),
 		threads:      1 + w.rng.IntN(4),
 		runtimes:     []string{goRuntime},
 		python:       w.chance(20),
@@ -75,7 +84,7 @@ func (w *World) startWorker(d time.Duration) *worker {
 		memoryLimit:  1 << (30 + i%3/2),
 	}
 
-	if w.faultsStopped && w.scenario.batches { // it may replace the last worker that runs commands
+	if w.faultsStopped && (w.scenario.batches || w.scenario.environments) { // it may replace the last gdask worker
 		n.python = false
 	}
 	if w.chance(40) {
@@ -84,6 +93,16 @@ func (w *World) startWorker(d time.Duration) *worker {
 	if w.chance(20) {
 		n.runtimes = append(n.runtimes, "rare")
 	}
+
+	if w.Scripted {
+		n.threads = w.Threads
+		n.python = false
+		n.released = false
+	}
+	if w.scenario.environments {
+		n.nanny = &nanny{downloadEnds: map[string]time.Duration{}}
+	}
+	adjust(n)
 
 	limits := workerstate.MemoryLimits{}
 	if w.chance(30) {
@@ -255,7 +274,7 @@ func (n *worker) join() {
 func (n *worker) registration() *wire.RegisterWorker {
 	m := &wire.RegisterWorker{
 		Address:   n.address,
-		Name:      wire.StringOpaque(n.name),
+		Name:      wire.StringOpaque(n.clusterName),
 		ServerID:  n.name,
 		NThreads:  n.threads,
 		Resources: n.resources,
@@ -281,8 +300,12 @@ func (n *worker) registration() *wire.RegisterWorker {
 	if !n.epoch.IsZero() {
 		extra["gdask_last_epoch"] = map[string]any{"cluster": n.epoch.Cluster, "number": n.epoch.Number}
 	}
-	m.Extra = must(wire.OpaqueOf(extra))
+
 	m.Runtimes = append(slices.Clone(n.runtimes), commandRuntime)
+	if n.world.scenario.environments {
+		n.announcePython(m, extra)
+	}
+	m.Extra = must(wire.OpaqueOf(extra))
 	return m
 }
 
@@ -383,6 +406,12 @@ func (n *worker) read(m wire.Msg) {
 		return
 	case *wire.CloseWorker:
 		n.close()
+		return
+	case *wire.DownloadEnvironment:
+		n.download(m.ID, func() { n.reportBinding(state.ReportBinding{Downloaded: m.ID}) })
+		return
+	case *wire.SwitchEnvironment:
+		n.beginSwitch(m.Binding)
 		return
 	}
 

@@ -45,9 +45,13 @@ func (ses *workerSession) Detach(reason string) {
 
 	if reason == "registered again" {
 		n.world.rejoined = true
-	} else {
+	} else if !n.replaced {
 		n.world.reportLoss(n.name + " is removed")
 	}
+	if n.replaced && ses.closing && !n.outOfMemory {
+		n.switchedAt = n.world.clock()
+	}
+	s.losses++
 
 	n.giveUp()
 	ses.gone = true
@@ -98,9 +102,16 @@ func (s *scheduler) register(n *worker, l *link, m *wire.RegisterWorker) {
 	l.toNode(func() { n.registered(ses, l, epoch) })
 
 	s.do(state.AddWorker{Address: m.Address, Held: m.Held}, func() {
+		before := slices.Clone(s.list)
 		refusal := s.session.AddWorker(ses.registered)
 		if refusal != "" {
 			s.world.fail("", "%s is rejected: %s", n.name, refusal)
+		}
+
+		for _, other := range before {
+			if other.gone && other.worker != n && !other.worker.dead {
+				s.world.fail("", "the registration of %s removes %s, which is alive", n.name, other.worker.name)
+			}
 		}
 	})
 }

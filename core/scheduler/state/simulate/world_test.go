@@ -7,7 +7,8 @@
 // frozen, paused, retired and restarted. Clients submit graphs, release and cancel tasks,
 // compete for a lock, and lose their connections. Batches run next to their tasks. The scheduler
 // crashes after any event, and continues from the records that were synced. It also pauses, hosts
-// vanish, and routes are cut in one or both directions.
+// vanish, and routes are cut in one or both directions. In a third of the worlds, clients have different Python
+// environments, and nannies replace workers to switch between them. In some, a large result is broadcast repeatedly.
 //
 // An oracle knows the correct result of every task and which tasks may fail, and the
 // state machines are checked against it after each step. At the end, every future must
@@ -51,6 +52,7 @@ type World struct {
 	clientsLeaving   bool // the simulation is in its final phase
 	settledChecks    int  // consecutive checks that found the world settled
 	deadline         time.Duration
+	shortestBinding  time.Duration // of those that ended in a switch
 }
 
 // Stats holds the counters of a simulation.
@@ -62,6 +64,7 @@ type Stats struct {
 	Runs        int64 // runs started on workers
 	Commands    int   // finished runs of batch tasks
 	Locks       int   // times that the lock was acquired
+	Switches    int   // of a worker to another environment
 	Faults      int
 	Crashes     int // of the scheduler
 	Steals      int64
@@ -78,6 +81,7 @@ func (s *Stats) add(o Stats) {
 	s.Runs += o.Runs
 	s.Commands += o.Commands
 	s.Locks += o.Locks
+	s.Switches += o.Switches
 	s.Faults += o.Faults
 	s.Crashes += o.Crashes
 	s.Steals += o.Steals
@@ -89,9 +93,9 @@ func (s *Stats) add(o Stats) {
 // String formats the counters as a single line.
 func (s Stats) String() string {
 	return fmt.Sprintf("%d graphs with %d tasks, %d runs, %d messages, %d faults, %d crashes, %d workers lost, "+
-		"%d commands, %d locks, %d steals asked for, %d values fetched, %v of simulated time",
+		"%d commands, %d locks, %d switches, %d steals asked for, %d values fetched, %v of simulated time",
 		s.Graphs, s.Tasks, s.Runs, s.Messages, s.Faults, s.Crashes, s.Lost,
-		s.Commands, s.Locks, s.Steals, s.FinalValues, s.Time.Round(1e9))
+		s.Commands, s.Locks, s.Switches, s.Steals, s.FinalValues, s.Time.Round(1e9))
 }
 
 // Result is the outcome of a simulation.
@@ -112,6 +116,7 @@ func newWorld(s Settings) *World {
 		oracle:           newOracle(),
 		trace:            newTrace(s.HistoryLines),
 		queue:            newEventQueue(),
+		shortestBinding:  forever,
 	}
 	w.scenario = w.newScenario()
 	w.scheduler = newScheduler(w)
@@ -120,8 +125,16 @@ func newWorld(s Settings) *World {
 		w.startWorker(w.initialStart(i))
 	}
 
-	for range s.Clients {
-		w.startClient(nil)
+	w.afterInBackground(w.tickInterval(), w.tickScheduler)
+	if s.Scripted {
+		return w
+	}
+
+	for i := range s.Clients {
+		c := w.startClient(nil)
+		if w.scenario.environments {
+			c.environment = environmentName(i)
+		}
 	}
 
 	for range s.Graphs {
@@ -130,8 +143,10 @@ func newWorld(s Settings) *World {
 	}
 
 	w.planBatches()
+	if s.Broadcasts {
+		w.planBroadcasts()
+	}
 	w.planFaults()
-	w.afterInBackground(w.tickInterval(), w.tickScheduler)
 	w.after(s.Span, w.stopFaults)
 	return w
 }
@@ -148,15 +163,7 @@ func (w *World) currentClient(c *client) *client {
 func Run(s Settings) Result {
 	w := newWorld(s)
 	for w.failed == nil && !w.done {
-		d, more := w.queue.pop()
-		if !more {
-			break
-		}
-
-		w.now = d.at
-		d.run()
-		w.scheduler.crashIfDue()
-
+		w.step()
 		if w.stats.Events > w.MaxEvents {
 			w.fail("", "not settled after %d events", w.stats.Events)
 		}
@@ -171,6 +178,14 @@ func Run(s Settings) Result {
 		w.stats.Steals += n
 	}
 	return Result{Stats: w.stats, Hash: w.trace.hash, Failure: w.failed}
+}
+
+// step runs the next event. There always is one, since the scheduler ticks.
+func (w *World) step() {
+	next, _ := w.queue.pop()
+	w.now = next.at
+	next.run()
+	w.scheduler.crashIfDue()
 }
 
 func (w *World) tickScheduler() {
