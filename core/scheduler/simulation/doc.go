@@ -9,11 +9,13 @@
 //	world_test.go      starts and stops the cluster
 //	network_test.go    delays, holds back and breaks connections
 //	faults_test.go     injects faults, and records what each may cost
+//	nanny_test.go      imitates a nanny, for rolling restarts
 //	workloads_test.go  uses futures, and sharedstate_test.go everything else
 //	tasks_test.go      has the functions that they run
 //	checker_test.go    names the guarantees, and decides whether an error breaks one
 //	history_test.go    records what happened, for the report of a failure
 //
 // A seed fixes all random choices and delays, but not the order of goroutines or maps, so a failure may need
-// several runs to recur. The simulation has no Python, plugins, program hosts or nannies.
+// several runs to recur. The simulation has no Python, plugins or program hosts. Workers have a nanny only
+// in plans with rolling restarts, and it restarts them only when the scheduler asks.
 package simulation

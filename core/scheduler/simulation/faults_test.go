@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -19,17 +20,18 @@ type fault struct {
 }
 
 var faults = map[string]fault{
-	"reset":      {inject: (*world).reset, isHarmless: true},
-	"cut":        {inject: (*world).shortCut, isHarmless: true, isOutage: true},
-	"pause":      {inject: (*world).pause, isHarmless: true, isOutage: true},
-	"restart":    {inject: (*world).restart, isHarmless: true, isOutage: true},
-	"crash":      {inject: crashWith("crash", memoryfs.Killed), isHarmless: true, isOutage: true},
-	"power-loss": {inject: crashWith("power loss", memoryfs.LostAll), isHarmless: true, isOutage: true},
-	"long-pause": {inject: (*world).longPause},
-	"drain":      {inject: (*world).drain},
-	"kill":       {inject: (*world).kill, isLoss: true},
-	"vanish":     {inject: (*world).vanish, isLoss: true},
-	"long-cut":   {inject: (*world).longCut, isLoss: true},
+	"reset":           {inject: (*world).reset, isHarmless: true},
+	"cut":             {inject: (*world).shortCut, isHarmless: true, isOutage: true},
+	"pause":           {inject: (*world).pause, isHarmless: true, isOutage: true},
+	"restart":         {inject: (*world).restart, isHarmless: true, isOutage: true},
+	"crash":           {inject: crashWith("crash", memoryfs.Killed), isHarmless: true, isOutage: true},
+	"power-loss":      {inject: crashWith("power loss", memoryfs.LostAll), isHarmless: true, isOutage: true},
+	"long-pause":      {inject: (*world).longPause},
+	"drain":           {inject: (*world).drain},
+	"rolling-restart": {inject: (*world).rollingRestart},
+	"kill":            {inject: (*world).kill, isLoss: true},
+	"vanish":          {inject: (*world).vanish, isLoss: true},
+	"long-cut":        {inject: (*world).longCut, isLoss: true},
 }
 
 const (
@@ -241,6 +243,58 @@ func (w *world) drain(rng *rand.Rand, d time.Duration) {
 	})
 }
 
+// restartTimeout is the default of "gdask restart --timeout".
+const restartTimeout = 2 * time.Minute
+
+// rollingRestart does what "gdask restart --rolling" does. Even if it fails, it may lose no scattered value.
+func (w *world) rollingRestart(*rand.Rand, time.Duration) {
+	if w.isRolling.Swap(true) {
+		return
+	}
+
+	w.pending.Go(func() {
+		defer w.isRolling.Store(false)
+
+		w.logFault("rolling restart")
+		err := w.restartEachWorker()
+		w.logFault("over: the rolling restart has ended: %v", err)
+
+		switch {
+		case err == nil:
+			sleep(workloadTime / 4) // starting workers takes most of a run's CPU time
+		case len(w.faults) == 1:
+			w.fail(guaranteeCompletion, "", "the rolling restart failed without another fault: %v", err)
+		default:
+			sleep(restartTimeout) // the scheduler may still be restarting a worker
+		}
+	})
+}
+
+func (w *world) restartEachWorker() error {
+	operator, err := w.connect(fmt.Sprint("operator", w.newID()), "", nil)
+	if err != nil {
+		return err
+	}
+	defer operator.Close()
+
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	cluster, err := operator.Admin().Status(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, n := range cluster.Workers {
+		w.allow(patience, lostActors, repeatedRuns)
+		_, err := operator.Admin().RestartWorkersKeepingResults(ctx, []string{n.Name}, restartTimeout)
+		if err != nil {
+			return err
+		}
+		w.count(func(s *totals) { s.restarts++ })
+	}
+	return nil
+}
+
 // replaceWorker removes a random worker, unless it is the last one, and starts another after d.
 func (w *world) replaceWorker(rng *rand.Rand, name string, d time.Duration, remove func(context.Context, *runningWorker)) {
 	w.mu.Lock()
@@ -258,6 +312,7 @@ func (w *world) replaceWorker(rng *rand.Rand, name string, d time.Duration, remo
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
 		remove(ctx, victim)
+		victim.nanny.stop()
 	})
 	w.pending.Go(func() {
 		sleep(d)

@@ -96,6 +96,17 @@ func TestSimulation_Spills(t *testing.T) {
 	}
 }
 
+// TestSimulation_RestartsWorkers checks that rolling restarts reach the nannies.
+func TestSimulation_RestartsWorkers(t *testing.T) {
+	outcome := run(t, plan{seed: 1, workloads: []string{"scatter"}, faults: []string{"rolling-restart"}})
+	if outcome.violation != nil {
+		t.Fatal(outcome.report())
+	}
+	if outcome.restarts == 0 {
+		t.Errorf("no worker was restarted: %v", outcome.totals)
+	}
+}
+
 // TestGuarantees_MatchManual checks that the page and the checker name the same guarantees.
 func TestGuarantees_MatchManual(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guarantees.md")
@@ -118,6 +129,7 @@ func TestGuarantees_MatchManual(t *testing.T) {
 type totals struct {
 	seeds, operations, faults, excused int
 	spilled                            int // times that a task saw values on its worker's disk
+	restarts                           int // of workers, in rolling restarts
 	simulated                          time.Duration
 }
 
@@ -126,11 +138,12 @@ func (s *totals) add(other totals) {
 	s.operations += other.operations
 	s.faults += other.faults
 	s.excused += other.excused
+	s.restarts += other.restarts
 	s.spilled += other.spilled
 	s.simulated += other.simulated
 }
 
 func (s totals) String() string {
-	return fmt.Sprintf("%d seeds, %d operations, %d faults, %d errors that a fault allows, %v simulated",
-		s.seeds, s.operations, s.faults, s.excused, s.simulated.Round(time.Second))
+	return fmt.Sprintf("%d seeds, %d operations, %d faults, %d workers restarted, %d errors that a fault allows, %v simulated",
+		s.seeds, s.operations, s.faults, s.restarts, s.excused, s.simulated.Round(time.Second))
 }

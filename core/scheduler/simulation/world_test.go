@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/pprof"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -51,6 +52,7 @@ type world struct {
 	stopAt    time.Time
 	lastID    atomic.Int64
 	pending   sync.WaitGroup // workers that are starting or stopping
+	isRolling atomic.Bool    // a rolling restart is in progress
 
 	// Only the goroutine that injects faults changes these.
 	scheduler        *scheduler.Scheduler
@@ -69,6 +71,7 @@ type world struct {
 type runningWorker struct {
 	*worker.Running
 	process *process
+	nanny   *nanny // nil unless the plan has rolling restarts
 }
 
 type client struct {
@@ -159,6 +162,7 @@ func (w *world) stop() {
 	_ = w.scheduler.Close(context.Background())
 	for _, n := range w.workers {
 		_ = n.Stop(context.Background(), "worker-replaced")
+		n.nanny.stop()
 	}
 
 	w.count(func(s *totals) {
@@ -216,12 +220,30 @@ const (
 
 func (w *world) startWorker(threads int) {
 	p := w.network.newProcess(fmt.Sprint("worker", w.newID()), "")
-	address := "tcp://" + p.host + ":9000"
+
+	var supervisor *nanny
+	if slices.Contains(w.faults, "rolling-restart") {
+		supervisor = w.startNanny(p.host, p.name, threads)
+	}
+
+	err := w.launchWorker(p, 9000, p.name, threads, supervisor)
+	if err != nil {
+		w.fail(guaranteeCompletion, "", "%s cannot start: %v", p.name, err)
+		supervisor.stop()
+	}
+}
+
+// launchWorker runs a worker in p. supervisor may be nil.
+func (w *world) launchWorker(p *process, port int, name string, threads int, supervisor *nanny) error {
+	address := fmt.Sprintf("tcp://%s:%d", p.host, port)
 	w.mu.Lock()
 	w.processes[address] = p
 	w.mu.Unlock()
 
-	o := worker.StartOptions{Scheduler: schedulerAddress, Name: p.name, NThreads: threads, ListenAddress: address}
+	o := worker.StartOptions{Scheduler: schedulerAddress, Name: name, NThreads: threads, ListenAddress: address}
+	if supervisor != nil {
+		o.Nanny = supervisor.address
+	}
 	o.Runtimes = []string{"go", batchRuntime}
 	o.LocalDirectory = filepath.Join(w.directory, p.name)
 	o.Tuning.NoProfiles = true
@@ -234,13 +256,13 @@ func (w *world) startWorker(threads int) {
 		worker.Runtime(batchRuntime, runBatchTask), worker.Transports(p.transports()), worker.Logger(w.logger(p)))
 	running, err := class.Start(context.Background(), o)
 	if err != nil {
-		w.fail(guaranteeCompletion, "", "%s cannot start: %v", p.name, err)
-		return
+		return err
 	}
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.workers = append(w.workers, &runningWorker{running, p})
+	w.workers = append(w.workers, &runningWorker{running, p, supervisor})
+	return nil
 }
 
 func (w *world) connect(name, host string, direct *bool) (*client, error) {
