@@ -254,12 +254,23 @@ func (e WorkerStatus) apply(m *Machine) {
 		return
 	}
 
+	// The worker paused or resumed before it read the instruction to drain. If it stayed, its own results would count as saved.
+	if duty := DutyOf(e.Status); w.isRetiring() && duty != Draining && duty != Leaving && w.awaitsDrain() {
+		w.drain.statusBefore = e.Status
+		return
+	}
+
 	m.addStatusEvent(w, e.Status)
 	w.status = e.Status
 	w.lastSeen = m.event.now
 	m.placement.updateDuty(w)
 	m.placement.workersChanged()
 	m.operations.scheduleCheck()
+}
+
+// awaitsDrain reports whether w's drain is in progress, or w has yet to confirm it.
+func (w *worker) awaitsDrain() bool {
+	return w.drain.operations > 0 || slices.Contains(w.requestedStatuses, statusRetiring)
 }
 
 // isStaleStatusAck reports whether status merely confirms an instruction that has since been superseded. If a drain
