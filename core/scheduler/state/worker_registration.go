@@ -81,7 +81,13 @@ func (e AddWorker) apply(m *Machine) {
 
 	w := m.newWorker(e)
 	name := w.registration.Name
-	if other := m.workers.byName[name]; other != nil && other != old {
+	switch other := m.workers.byName[name]; {
+	case other == nil || other == old:
+	case e.GDask && e.Nanny != "" && other.registration.Nanny == e.Nanny:
+		// One replaces the other, but a restart of the scheduler or a new registration has lost the link between them.
+		w.drain.sharesName = true
+		other.drain.sharesName = true
+	default:
 		// If this worker is rejoining, its earlier registration is over even though the new one is rejected.
 		RemoveWorker{Address: e.Address, Reason: "registered again", StimulusID: e.StimulusID}.apply(m)
 		m.rejectWorker(e, fmt.Sprintf("name taken, %s: the worker at %s has it; choose another name",
