@@ -186,6 +186,10 @@ func (s *Session) expireAbsences() {
 func (s *Session) removeReplaced(by *Worker) {
 	var replaced []*Worker
 	for _, w := range s.absentByAlias.Get(by.Address, by.Name, by.Nanny) {
+		if s.mayRunBeside(w, by) {
+			continue
+		}
+
 		// A name proves nothing, but a container that is restarted at another address needs it back.
 		nameIsFree := w.Name == by.Name && (w.Disconnected() || s.machine.HasExited(w.Address))
 		if (w.sharesAddressOrNanny(by) || nameIsFree) && !w.isSameProcess(by) {
@@ -199,6 +203,14 @@ func (s *Session) removeReplaced(by *Worker) {
 		w.absence.exited = w.sharesAddressOrNanny(by)
 		s.RemoveWorker(w, w.absence.reason)
 	}
+}
+
+// mayRunBeside reports whether two processes of one nanny may both be alive. A nanny starts a successor early in order to
+// take a worker's results, so if that worker's connection breaks just then, the successor's arrival proves no exit.
+func (s *Session) mayRunBeside(absent, joining *Worker) bool {
+	isReplacing := s.machine.MayShareNanny(absent.Address) || s.machine.Awaits(joining.Address)
+	isOtherProcess := absent.Address != joining.Address && absent.sharesAddressOrNanny(joining)
+	return isReplacing && isOtherProcess && !s.machine.HasExited(absent.Address)
 }
 
 // sharesAddressOrNanny reports whether two workers have the same address or the same nanny.

@@ -21,6 +21,12 @@ func (e CancelReplacement) apply(m *Machine) {
 	}
 }
 
+// MayShareNanny reports whether a worker's nanny may be running a second process, as its successor or predecessor.
+func (m *Machine) MayShareNanny(address string) bool {
+	w := m.workers.byAddress[address]
+	return w != nil && (w.drain.replacement != noReplacement || w.drain.predecessor != nil || w.python.askedFor != "")
+}
+
 // beginReplacement stops giving w tasks and results, and frees its name for a successor.
 func (q *operationQueue) beginReplacement(w *worker) {
 	if w.drain.replacement != noReplacement {
