@@ -373,6 +373,12 @@ func (ix *distributionIndex) removeHolder(w *worker, t *task) {
 	h := d.hostOf(w)
 	h.holders = slices.DeleteFunc(h.holders, func(x *worker) bool { return x == w })
 
+	// A host that receives the result again must send it again, even if several copies stayed in between.
+	if len(h.holders) == 0 {
+		h.sent = 0
+		d.senders = slices.DeleteFunc(d.senders, func(x *hostCopies) bool { return x == h })
+	}
+
 	// Hosts remember how often they have sent, so a result that is needed again must start a new tree.
 	if t.whoHas.len() == 0 || (t.whoHas.len() == 1 && len(d.grants) == 0) {
 		ix.forget(t)
