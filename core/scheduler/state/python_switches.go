@@ -301,6 +301,10 @@ func (m *Machine) pythonWorkerJoined(w *worker) {
 		}
 	}
 
+	if old := m.workers.lostAt[w.address]; old != nil && w.isSameProcess(old) {
+		w.python.askedFor = old.python.askedFor // its nanny may continue, even if the switch has been forgotten
+	}
+
 	i := slices.IndexFunc(ix.switches, func(s *environmentSwitch) bool { return s.worker.lineageID() == w.lineageID() && s.requested() })
 	if i >= 0 {
 		m.successorJoined(ix.switches[i], w)
