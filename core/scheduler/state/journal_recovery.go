@@ -261,6 +261,9 @@ func (m *Machine) workerReturned(w *worker) {
 	joined := &w.registration
 	for _, address := range m.workers.awaitedLike(w) {
 		old := m.workers.awaited[address]
+		if address != w.address && old.Switching != "" { // w may be an early successor, which proves no exit
+			continue
+		}
 		if address == w.address || old.Name == joined.Name || (old.Nanny != "" && old.Nanny == joined.Nanny) {
 			delete(m.workers.awaited, address)
 			m.journal.add(record.Workers.Delete(address))
