@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -20,9 +21,12 @@ func (l *Loop) CloseWorker(w *session.Worker, tell, remove bool) {
 		return
 	}
 
+	if tell || (remove && w.Duty() == state.Draining) { // otherwise it would take its drain for interrupted, and return
+		l.dismiss(w)
+	}
+
 	w.ExpectedExit = true
 	if tell {
-		l.dismiss(w)
 		l.session.SendToWorker(w, &wire.CloseWorker{Reason: "scheduler-retire"})
 	}
 	l.session.Flush()

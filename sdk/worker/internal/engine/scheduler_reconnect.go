@@ -263,6 +263,9 @@ func (w *Worker) resumeOrRegister(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 			w.abandonStream(stream)
 		}
 		return reply, err
+	case reply.Status != "closed" && w.Status() == "closing_gracefully" && !w.askedToRetire():
+		// The scheduler that began the drain is gone or has given up, and exiting would lose the worker and its remaining results.
+		w.requestStatus("running")
 	case reply.Status == "closed", isLeaving(w.Status()): // no scheduler would complete its retirement
 		w.handleControlMessage(&wire.CloseWorker{Reason: "scheduler-retire"})
 		return nil, &refusedError{"the worker was retired"}

@@ -233,13 +233,17 @@ func TestResume_ExitsIfRetired(t *testing.T) {
 	})
 }
 
-func TestResume_RetiringWorkerDoesNotRegister(t *testing.T) {
+func TestResume_InterruptedDrainKeepsResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := interruptStream(t, "missing")
 		o.NextSession().Send(&wire.WorkerStatusChange{Status: "closing_gracefully"})
 		synctest.Wait()
 
 		o.CloseConns()
-		waitStopped(t, o.worker)
+		o.NextSession()
+		synctest.Wait()
+		if status := o.worker.Status(); status != "running" {
+			t.Errorf("the status is %s, want running", status)
+		}
 	})
 }
