@@ -129,6 +129,9 @@ func restartEach(ctx context.Context, a gdask.Admin, names []string, timeout tim
 			continue
 		}
 
+		if err == nil && outcome[name] != gdask.RestartRemoved { // the caller explains that outcome
+			err = fmt.Errorf("worker %s was not restarted, because it has left or lost contact; run the command again", name)
+		}
 		if remaining := names[i+1:]; len(remaining) > 0 {
 			err = errors.Join(err, fmt.Errorf("stopped before restarting the remaining workers: %s",
 				strings.Join(remaining, ", ")))

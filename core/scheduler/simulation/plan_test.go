@@ -33,6 +33,8 @@ var pastFailures = map[string]plan{
 	"a task's client is paused with its worker":    {60618, []string{"spill", "nested"}, []string{"cut", "drain", "kill", "long-pause", "power-loss"}},
 	"repeated retry overtakes the new stream":      {72356, []string{"retry"}, []string{"reset", "restart"}},
 	"actor's worker registers again during a call": {70287, []string{"lock", "actor"}, []string{"power-loss", "reset"}},
+	"scheduler restarts during a drain":            {1007, []string{"scatter"}, []string{"rolling-restart", "reset", "crash", "cut", "pause"}},
+	"all targets of a broadcast are drained":       {2037, []string{"scatter", "forget", "fresh"}, []string{"rolling-restart", "drain", "kill", "restart"}},
 	"scatter to a paused worker":                   {5193, []string{"actor", "scatter"}, []string{"kill", "long-pause"}},
 	"retry before the result's worker is back":     {10, []string{"retry", "variable", "redefine", "scatter"}, []string{"reset", "restart"}},
 	"value is retried while its report is lost":    {125, []string{"scatter", "retry"}, []string{"reset"}},

@@ -213,6 +213,14 @@ func (c *Client) passOn(ctx context.Context, keys []wire.Key, r Replication) err
 	if len(missing) > 0 {
 		return fmt.Errorf("%w: %w", errValuesLost, &CopiesError{Op: "replicate", Keys: missing})
 	}
+
+	// If all of the workers were drained meanwhile, the values are safe elsewhere, but the next attempt must name new ones.
+	if refused {
+		running, lookupErr := c.runningWorkers(ctx, r.Workers)
+		if lookupErr == nil && len(running) == 0 {
+			return fmt.Errorf("%w: %w", errValuesLost, err)
+		}
+	}
 	return err
 }
 
