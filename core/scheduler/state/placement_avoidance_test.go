@@ -13,7 +13,10 @@ import (
 func (s *script) joinOn(host string, names ...string) {
 	s.t.Helper()
 	for _, n := range names {
-		s.do(AddWorker{Address: n, Name: n, Hostname: host, NThreads: 1, Status: "running", Runtimes: []string{"command"}, Capabilities: Capabilities{RunsBatches: true}})
+		s.do(AddWorker{
+			Address: n, Name: n, Hostname: host, NThreads: 1, Status: "running",
+			Runtimes: []string{"command"}, Capabilities: Capabilities{RunsBatches: true},
+		})
 	}
 }
 

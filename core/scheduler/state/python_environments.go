@@ -229,11 +229,11 @@ func (e ReportBinding) apply(m *Machine) {
 		}
 	}
 
-	switch d := &w.python.download; {
-	case d.id == "":
-	case d.id == e.Downloaded:
+	switch d := &w.python.download; d.id {
+	case "":
+	case e.Downloaded:
 		d.done = true
-	case d.id == e.Refused: // it is offered again when the refusal has expired
+	case e.Refused: // it is offered again when the refusal has expired
 		*d = environmentDownload{}
 	}
 

@@ -20,6 +20,9 @@ import (
 //     only copy, the drain fails and names it.
 //   - Its nanny reports its exit. It has Exited, with the same consequences.
 //
+// A worker that began the drain itself, because it is being stopped, does not reconnect; it exits with an error if it
+// still has results.
+//
 // Package session watches the connections and the grace period, and reports changes with SetAbsent and RemoveWorker.
 
 // Contact says whether the scheduler can reach a worker.

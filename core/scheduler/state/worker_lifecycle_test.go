@@ -73,3 +73,15 @@ func TestLifecycle_FailedDrainDoesNotReviveClosingWorker(t *testing.T) {
 	s.do(CancelOperation{ID: 1})
 	s.wantLifecycle("u", Connected, Leaving)
 }
+
+func TestLifecycle_ReportThatCrossesDrainDoesNotEndIt(t *testing.T) {
+	s := newScript(t)
+	s.join("u", "v")
+	s.scatter("c", "u", "x")
+	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+	s.status("u", "paused")
+	s.wantLifecycle("u", Connected, Draining)
+
+	s.do(CancelOperation{ID: 1})
+	s.wantLifecycle("u", Connected, Paused)
+}

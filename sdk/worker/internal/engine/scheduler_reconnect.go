@@ -35,8 +35,8 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	w.inbox.Do(func(*taskState) {})
 	w.session.stream.Store(nil)
 
-	// A worker that is stopping has no reason to reconnect. One that the scheduler is retiring does, but only the same
-	// stream can complete that retirement.
+	// A worker that is stopping has no reason to reconnect. One that the scheduler is retiring does: the same stream can
+	// complete that retirement, and otherwise resumeOrRegister returns it to service.
 	resumable := w.session.resumable.Load() != nil
 	w.session.lostWhileRetiring.Store(!w.leaving.Load() && w.askedToRetire())
 	if w.leaving.Load() || w.askedToRetire() || (isLeaving(w.Status()) && !resumable) {
