@@ -169,8 +169,8 @@ func (q *Query) isSameCluster(e Entry) bool {
 // scheduler, which would run the first one's commands.
 func (q *Query) mayHaveMovedFrom(e Entry) bool {
 	host, _ := os.Hostname()
-	port := portOf(e.Address)
-	hasSamePort := port != "" && port == portOf(q.Addresses[0])
+	isSamePort := func(a, b string) bool { return portOf(a) != "" && portOf(a) == portOf(b) }
+	hasSamePort := isSamePort(e.Address, q.Addresses[0]) || isSamePort(e.Listen, q.Listen) // a cluster may choose its own
 	return hasSamePort || e.hadRandomPort() || (e.Host != "" && e.Host != host)
 }
 
