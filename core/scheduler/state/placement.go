@@ -433,12 +433,12 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 		msg.Runtime = t.restrictions.runtime
 	}
 
-	if t.restrictions.environment == nil || w.registration.Environments { // others would look for an executable
+	if t.restrictions.environment == nil || w.capabilities().Environments { // others would look for an executable
 		msg.Program = t.restrictions.program
 	}
 	msg.ResourceRestrictions = t.restrictions.resources
 	msg.Memory = t.memoryOn(w)
-	if w.registration.Generations {
+	if w.capabilities().Generations {
 		msg.Generation = t.generation
 	}
 
@@ -451,7 +451,7 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 		}
 	}
 
-	if w.registration.WantsOrigins {
+	if w.capabilities().WantsOrigins {
 		t.addOrigin(msg)
 	} else if msg.Item != nil {
 		msg.Item.BatchName = ""

@@ -189,7 +189,7 @@ func (rs *restrictions) allows(w *worker) bool {
 
 // isCompatible is like allows, but ignores how much time w has left and whether it is on standby.
 func (rs *restrictions) isCompatible(w *worker) bool {
-	return w.supportsRuntime(rs.runtime) && (w.registration.RunsBatches || !rs.isBatch()) && rs.selects(w) &&
+	return w.supportsRuntime(rs.runtime) && (w.capabilities().RunsBatches || !rs.isBatch()) && rs.selects(w) &&
 		rs.fitsPlatform(w) && rs.fitsPython(w)
 }
 
@@ -350,7 +350,7 @@ func (ix *workerIndex) explainUnrunnable(rs *restrictions) string {
 		return rs.describeRejection(workers[slices.IndexFunc(workers, rs.allowsApartFromPython)])
 	case none(func(w *worker) bool { return w.supportsRuntime(rs.runtime) }):
 		return "no connected worker supports the runtime " + rs.runtime
-	case rs.isBatch() && none(func(w *worker) bool { return w.registration.RunsBatches }):
+	case rs.isBatch() && none(func(w *worker) bool { return w.capabilities().RunsBatches }):
 		return "no connected worker runs batches"
 	}
 

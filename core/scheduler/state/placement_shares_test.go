@@ -29,7 +29,7 @@ func newSharedRun(tb testing.TB, workers, threads int, saturation float64) *shar
 	r.clusterRun = newClusterRun(tb, workload{nbytes: 8}, workers, threads, func(c *Config) { c.WorkerSaturation = saturation })
 
 	for _, w := range r.m.workers.list {
-		w.registration.GDask = true
+		w.capabilities().GDask = true
 		w.registration.Runtimes = []string{pythonRuntime, "go"}
 		r.m.workers.propertiesChanged(w)
 	}

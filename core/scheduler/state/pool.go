@@ -93,7 +93,7 @@ func (e SetWorkerPools) apply(m *Machine) {
 
 	changed := len(old) != len(e.Pools)
 	for i, p := range e.Pools {
-		p.Next.Environments = true // until a member shows otherwise
+		p.Next.Capabilities.Environments = true // until a member shows otherwise
 		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
 		n.next.group = p.Group
 
@@ -260,7 +260,7 @@ func (p *workerPool) learnFrom(newest *worker) {
 		next.Program = r.Program
 		next.Platform = r.Platform
 		next.PythonStart = r.PythonStart
-		next.Environments = r.Environments
+		next.Capabilities.Environments = r.Capabilities.Environments
 		next.Lifetime = cmp.Or(r.Lifetime, next.Lifetime)
 
 		if !p.newestAdopted || next.MemoryLimit <= 0 {

@@ -106,8 +106,8 @@ func (m *Machine) GroupCapacity(group string, needs wire.Resources) (tasks float
 func (m *Machine) LegacyWorkerWith(group, resource string, amount float64) string {
 	rs := &restrictions{program: batchProgram, group: group}
 	for _, w := range m.workers.list {
-		if r := &w.registration; rs.fitsGroup(w) && r.RunsBatches && !r.ReportsStarts && w.offers(resource) > amount {
-			return r.Name
+		if c := w.capabilities(); rs.fitsGroup(w) && c.RunsBatches && !c.ReportsStarts && w.offers(resource) > amount {
+			return w.registration.Name
 		}
 	}
 	return ""

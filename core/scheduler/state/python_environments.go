@@ -114,7 +114,7 @@ func (rs *restrictions) rulesOut(w *worker) bool {
 		return true
 	}
 	if e.isSent() { // it may bring an interpreter, so only the worker can judge the version
-		return !w.registration.Environments
+		return !w.capabilities().Environments
 	}
 	return w.python.ownVersion != rs.pythonVersion && w.python.ownVersion != "" && rs.pythonVersion != ""
 }
@@ -213,7 +213,7 @@ type ReportBinding struct {
 
 func (e ReportBinding) apply(m *Machine) {
 	w := m.workers.byAddress[e.Worker]
-	if w == nil || !w.registration.Environments {
+	if w == nil || !w.capabilities().Environments {
 		return
 	}
 
@@ -303,7 +303,7 @@ func (p *placement) findRejection(rs *restrictions) string {
 		}
 
 		count++
-		if example == nil || (w.registration.Environments && !example.registration.Environments) {
+		if example == nil || (w.capabilities().Environments && !example.capabilities().Environments) {
 			example = w // it has the more specific reason
 		}
 	}

@@ -234,6 +234,7 @@ func TestEnvironments_SwitchRespectsRestrictions(t *testing.T) {
 	successor := boundTo("b", unbound("w"))
 	successor.Address = "w2"
 	s.do(successor)
+	s.wait(2 * recoveryTimeout) // its predecessor may still be running
 
 	if got := s.run("w2", "x").Program; got != "python:3.11:b" {
 		t.Errorf("the recovered task has the program %q", got)
@@ -295,7 +296,7 @@ func TestEnvironments_SwitchKeepsCopiedResults(t *testing.T) {
 func TestEnvironments_DownloadPrecedesSwitch(t *testing.T) {
 	s := newScript(t)
 	w := boundTo("a", unbound("w"))
-	w.DownloadsAhead = true
+	w.Capabilities.DownloadsAhead = true
 	s.do(w)
 	s.senders("a", "b")
 	s.submitAs("b", "y", "y")

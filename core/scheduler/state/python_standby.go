@@ -63,7 +63,7 @@ func (ix *workerIndex) needsDedicated(rs *restrictions) bool {
 		return false
 	}
 	if rs.environment.isSent() { // their interpreter and modules are of no use if they cannot receive it
-		return ix.anyDedicated(rs, func(w *worker) bool { return w.registration.Environments })
+		return ix.anyDedicated(rs, func(w *worker) bool { return w.capabilities().Environments })
 	}
 	return rs.isUnrestricted() || ix.anyDedicated(rs, func(*worker) bool { return true })
 }

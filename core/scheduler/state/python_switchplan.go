@@ -409,7 +409,7 @@ func (p *switchPlan) mayPreempt(d *demand, w *worker, cost *switchCost) bool {
 // obstacleTo returns what keeps a worker from switching whatever the demand is, or "".
 func (m *Machine) obstacleTo(w *worker) string {
 	switch {
-	case w.registration.Nanny == "" || !w.registration.Environments:
+	case w.registration.Nanny == "" || !w.capabilities().Environments:
 		return WaitNoNanny
 	case w.actors > 0:
 		return WaitActors

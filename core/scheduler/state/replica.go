@@ -452,7 +452,7 @@ func (e RequestRefreshWhoHas) apply(m *Machine) {
 			continue
 		}
 
-		if w.registration.Generations {
+		if w.capabilities().Generations {
 			m.replicas.recordLoss(w, k) // if w was taken for a holder, it would otherwise wait for itself
 		}
 		reply.WhoHas = append(reply.WhoHas, wire.KeyAddress{Key: k, Addresses: m.answerWhoHas(w, t)})

@@ -174,7 +174,7 @@ func (m *Machine) sendClaim(w *worker, s *scatter, placement int64, tasks []*tas
 	}
 
 	switch {
-	case w.registration.Generations:
+	case w.capabilities().Generations:
 		w.claims.sent = append(w.claims.sent, claim.Keys)
 		m.output.sendToWorker(w, claim)
 	case s.id != 0:
@@ -203,7 +203,7 @@ func (e AbandonScatter) apply(m *Machine) {
 	w := m.workers.byAddress[e.Worker]
 	switch {
 	case w == nil:
-	case w.registration.Generations:
+	case w.capabilities().Generations:
 		m.sendClaim(w, nil, e.Placement, nil)
 	default: // it has stored them already
 		for _, k := range e.Keys {

@@ -9,7 +9,7 @@ import (
 
 func labeling(w AddWorker) AddWorker {
 	w.GDask = true
-	w.Generations = true
+	w.Capabilities.Generations = true
 	return w
 }
 

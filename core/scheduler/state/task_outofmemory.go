@@ -26,7 +26,9 @@ const (
 )
 
 // runsAlone reports whether w can be asked to run a task alone.
-func (w *worker) runsAlone() bool { return w.registration.RunsAlone && w.registration.MemoryLimit > 0 }
+func (w *worker) runsAlone() bool {
+	return w.capabilities().RunsAlone && w.registration.MemoryLimit > 0
+}
 
 // memoryCapacity returns the worker's memory limit, or the maximum if it has none.
 func (w *worker) memoryCapacity() int64 {

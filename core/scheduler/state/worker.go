@@ -237,7 +237,8 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		e.Runtimes = []string{pythonRuntime}
 	}
 
-	e.GDask = e.GDask || !slices.Equal(e.Runtimes, []string{pythonRuntime})
+	e.addLegacyCapabilities()
+	e.Capabilities.GDask = e.Capabilities.GDask || !slices.Equal(e.Runtimes, []string{pythonRuntime})
 	if e.Status == "" {
 		e.Status = statusInit
 	}
@@ -245,7 +246,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	e.NThreads = max(e.NThreads, 1)
 
 	// A worker that cannot receive environments always serves its own.
-	if !e.Environments {
+	if !e.Capabilities.Environments {
 		e.Binding = wire.OwnEnvironment
 	}
 
@@ -360,7 +361,7 @@ func (p *placement) updateAvailability(w *worker) {
 }
 
 // isDaskWorker reports whether w is a Dask worker.
-func (w *worker) isDaskWorker() bool { return !w.registration.GDask }
+func (w *worker) isDaskWorker() bool { return !w.capabilities().GDask }
 
 // check verifies that all indexes contain the same workers and that each worker's task
 // and result totals are accurate.

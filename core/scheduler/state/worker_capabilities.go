@@ -17,3 +17,16 @@ type Capabilities struct {
 	DownloadsAhead    bool // it can download an environment while it serves another; see wire.DownloadEnvironment
 	EnforcesPythonBan bool // it refuses Python code itself if the scheduler's reply says so
 }
+
+func (w *worker) capabilities() *Capabilities { return &w.registration.Capabilities }
+
+// addLegacyCapabilities folds the separate fields of a registration into its Capabilities.
+func (e *AddWorker) addLegacyCapabilities() {
+	c := &e.Capabilities
+	c.GDask = c.GDask || e.GDask
+	c.Environments = c.Environments || e.Environments
+	c.ReportsStarts = c.ReportsStarts || e.ReportsStarts
+	c.RunsAlone = c.RunsAlone || e.RunsAlone
+	c.RunsBatches = c.RunsBatches || e.RunsBatches
+	c.WantsOrigins = c.WantsOrigins || e.WantsOrigins
+}

@@ -104,7 +104,7 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 	// A batch judges its own started tasks, and a task cannot have started if others filled the worker. Any other task
 	// may have killed the worker before its start was reported.
 	excused := t.item() != nil && (t.hasStarted() || t.rare.withdrawn || w.death.wasFull)
-	knowsStarts := expected && w.registration.ReportsStarts
+	knowsStarts := expected && w.capabilities().ReportsStarts
 
 	var cause *failure.Cause
 	if d := w.death; !expected && !excused && d.mayBeCausedBy(t.key) {

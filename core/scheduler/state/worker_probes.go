@@ -15,7 +15,7 @@ const (
 // probeCancelledRun asks whether a cancelled run is still in progress. If its key is assigned again
 // meanwhile, an earlier release reports the old run's result under the new run's ID. Dask keeps the old ID.
 func (s *shared) probeCancelledRun(w *worker, t *task) {
-	if w.registration.Generations || w.isDaskWorker() || t.item() != nil {
+	if w.capabilities().Generations || w.isDaskWorker() || t.item() != nil {
 		return
 	}
 

@@ -45,8 +45,11 @@ type AddWorker struct {
 	Hostname, Job       string        // for display; empty if unknown
 	StimulusID          string
 
-	// GDask is implied by any runtime other than Python.
-	Capabilities
+	// Capabilities.GDask is implied by any runtime other than Python.
+	Capabilities Capabilities
+
+	// Released programs can set these through WorkerPool.Next. They are added to Capabilities, and not read otherwise.
+	GDask, Environments, ReportsStarts, RunsAlone, RunsBatches, WantsOrigins bool
 
 	Class     string             // worker class; empty if unknown
 	Schemas   map[string]string  // JSON schemas of the runtimes that have one
@@ -83,7 +86,7 @@ func (e AddWorker) apply(m *Machine) {
 	name := w.registration.Name
 	switch other := m.workers.byName[name]; {
 	case other == nil || other == old:
-	case e.GDask && e.Nanny != "" && other.registration.Nanny == e.Nanny:
+	case !w.isDaskWorker() && e.Nanny != "" && other.registration.Nanny == e.Nanny:
 		// One replaces the other, but a restart of the scheduler or a new registration has lost the link between them.
 		w.drain.sharesName = true
 		other.drain.sharesName = true
