@@ -50,7 +50,9 @@ func (c nannyControl) SwitchEnvironment(ctx context.Context, binding string) err
 	defer c.successors.binding.Store(nil)
 
 	c.replacementLock = newReplacementLock() // switches need not wait for each other
-	return c.replaceProcess(ctx, c.moveAllResults)
+	return c.replaceProcess(ctx, func(ctx context.Context, worker string, isCurrent func() bool) (string, error) {
+		return c.moveAllResults(ctx, worker, binding, isCurrent)
+	})
 }
 
 // replaceProcess restarts the worker after calling move, which returns the reason to stop it with.
@@ -135,12 +137,12 @@ func (c nannyControl) moveResults(
 }
 
 // moveAllResults is like moveResults, but returns the worker to service if any result cannot move.
-func (c nannyControl) moveAllResults(ctx context.Context, worker string, isCurrent func() bool) (string, error) {
-	err := c.nanny.HandOver(ctx, worker, nanny.Move)
+func (c nannyControl) moveAllResults(ctx context.Context, worker, binding string, isCurrent func() bool) (string, error) {
+	err := c.nanny.MoveForSwitch(ctx, worker, binding)
 	if errors.Is(err, nanny.ErrResultsRemain) {
 		err = c.successors.prepare(ctx, isCurrent)
 		if err == nil {
-			err = c.nanny.HandOver(ctx, worker, nanny.Move)
+			err = c.nanny.MoveForSwitch(ctx, worker, binding)
 		}
 	}
 	if err == nil {

@@ -34,8 +34,18 @@ var ErrResultsRemain = errors.New("results remain on the worker")
 // HandOver has the scheduler carry out a step of replacing the worker at the given
 // address. If the scheduler is unreachable, it retries until ctx is done.
 func (n *Nanny) HandOver(ctx context.Context, worker string, step HandOverStep) error {
+	return n.handOver(ctx, worker, step, "")
+}
+
+// MoveForSwitch is like HandOver with Move, for a worker whose successor serves another Python environment. A scheduler
+// that has crashed since it asked for the switch would otherwise take it for a memory leak, and not spare running tasks.
+func (n *Nanny) MoveForSwitch(ctx context.Context, worker, binding string) error {
+	return n.handOver(ctx, worker, Move, binding)
+}
+
+func (n *Nanny) handOver(ctx context.Context, worker string, step HandOverStep, binding string) error {
 	for {
-		resp, err := n.requestHandOver(ctx, worker, step)
+		resp, err := n.requestHandOver(ctx, worker, step, binding)
 		if err == nil {
 			if step == Cancel {
 				return nil
@@ -53,7 +63,7 @@ func (n *Nanny) HandOver(ctx context.Context, worker string, step HandOverStep) 
 	}
 }
 
-func (n *Nanny) requestHandOver(ctx context.Context, worker string, step HandOverStep) (wire.Opaque, error) {
+func (n *Nanny) requestHandOver(ctx context.Context, worker string, step HandOverStep, binding string) (wire.Opaque, error) {
 	c, err := n.connect(ctx)
 	if err != nil {
 		return wire.Opaque{}, err
@@ -66,7 +76,7 @@ func (n *Nanny) requestHandOver(ctx context.Context, worker string, step HandOve
 	}
 
 	// An older scheduler rejects the unknown fields, and the empty list keeps it from choosing workers itself.
-	m, err := wire.NewRequest("retire_workers", "workers", []string{}, "address", worker, "replacement", string(step))
+	m, err := wire.NewRequest("retire_workers", "workers", []string{}, "address", worker, "replacement", string(step), "binding", binding)
 	if err != nil {
 		return wire.Opaque{}, err
 	}

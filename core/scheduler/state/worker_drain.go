@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -78,13 +79,18 @@ type Retire struct {
 	// paused peers, which probably leak too. If its results have nowhere to go, the nanny
 	// starts a successor under the same name and retires the worker again. The successor
 	// receives no tasks until the worker has left, so that it has room for the results.
-	Replaced   bool
+	Replaced bool
+
+	// Binding is the successor's environment if the replacement is a switch. Nannies of earlier releases omit it.
+	Binding string
+
 	StimulusID string
 }
 
 func (e Retire) apply(m *Machine) {
 	r := &retireOperation{Retire: e}
 	if w := m.workers.byAddress[e.Address]; w != nil && e.Replaced && !e.Leaves {
+		w.python.askedFor = cmp.Or(e.Binding, w.python.askedFor) // a crash may have lost the record of the request
 		r.refusal = m.resumeSwitch(w)
 	}
 	m.operations.add(e.ID, e.Timeout, r)

@@ -13,15 +13,17 @@ import (
 // For example, a draining worker that loses its connection is Absent and still Draining. It keeps its tasks and
 // results, and its drain (worker_drain.go) keeps waiting. Then one of four things happens:
 //
-//   - It resumes its stream, or registers again with its results. It is Connected, and the drain continues.
-//   - The drain times out first. If the worker has an only copy, the drain fails and the worker gets its earlier
-//     duty back, although it is still Absent. Otherwise the drain succeeds, and the caller removes the worker.
+//   - It resumes its stream. It is Connected, and the drain continues. If it has to register again instead, the old
+//     registration is Lost, but its results and its drain pass to the new one.
+//   - Retire.Timeout passes first. If the worker has the only copy of any result, the drain fails and the worker gets
+//     its earlier duty back, although it is still Absent. Otherwise the drain succeeds, and the request that began
+//     it closes the worker.
 //   - Its grace period ends. It is Lost: its tasks run elsewhere and its results are dropped. If one of them was an
 //     only copy, the drain fails and names it.
 //   - Its nanny reports its exit. It has Exited, with the same consequences.
 //
-// A worker that began the drain itself, because it is being stopped, does not reconnect; it exits with an error if it
-// still has results.
+// A worker that began the drain itself, because it is being stopped, does not reconnect. It exits, and its Drain
+// returns an error, or its Stop logs a warning, if it still has results.
 //
 // Package session watches the connections and the grace period, and reports changes with SetAbsent and RemoveWorker.
 
@@ -36,7 +38,7 @@ const (
 	// actors, but gets nothing new.
 	Absent
 
-	// Lost means that it was removed, but may still be running. If it returns, it is a new worker.
+	// Lost means that it was removed, but may still be running. If it returns, it needs a new registration.
 	Lost
 
 	// Exited means that it was removed, and is known to have stopped its tasks.

@@ -190,9 +190,14 @@ func (r *workerRestart) drain(ctx context.Context, names []string) error {
 	})
 
 	for i, result := range results {
-		if result.Status != state.OperationOK {
-			err = errors.Join(err, fmt.Errorf("worker %s was not restarted: %s; add a worker, or restart it without --rolling to lose them",
-				d.workers[i].Name, result.Reason))
+		name := d.workers[i].Name
+		switch result.Status {
+		case state.OperationOK:
+		case state.OperationWorkerGone:
+			err = errors.Join(err, fmt.Errorf("worker %s was not restarted: %s; `gdask history` says why", name, result.Reason))
+		default:
+			err = errors.Join(err, fmt.Errorf("worker %s was not restarted: %s; add a worker or check the others with `gdask status`, "+
+				"or restart it without --rolling to lose them", name, result.Reason))
 		}
 	}
 	if err != nil {

@@ -78,6 +78,7 @@ const handOverTimeout = 30 * time.Second
 // regardless, so that paused workers are asked too; or "cancel" if it stays after all.
 func (w *Workers) handOver(c *request.Call) (any, error) {
 	address, step := c.Text("address"), c.Text("replacement")
+	binding := c.Text("binding")
 	if step == "cancel" {
 		return nil, c.Change(func(l *loop.Loop) { l.Apply(state.CancelReplacement{Address: address}) })
 	}
@@ -90,6 +91,7 @@ func (w *Workers) handOver(c *request.Call) (any, error) {
 				Timeout:      handOverTimeout,
 				WhileCopying: true,
 				Replaced:     true,
+				Binding:      binding,
 				Leaves:       step == "rescue",
 				StimulusID:   "worker-replace",
 			}

@@ -85,7 +85,7 @@ func (r *replacement) respond(do func()) {
 func (r *replacement) handOver() {
 	w := r.world
 	s := w.scheduler
-	retire := state.Retire{Address: r.old.address, Timeout: handOverTimeout, WhileCopying: true, Replaced: true}
+	retire := state.Retire{Address: r.old.address, Timeout: handOverTimeout, WhileCopying: true, Replaced: true, Binding: r.binding}
 
 	r.request(func() {
 		s.drain(retire, func(result state.OperationResult) {
@@ -146,7 +146,7 @@ func (r *replacement) awaitSuccessor(deadline time.Duration) {
 		w.after(10*time.Millisecond, func() { r.awaitSuccessor(deadline) })
 	case w.misbehaves(20): // it fails after some results have moved
 		r.request(func() {
-			retire := state.Retire{Address: r.old.address, Timeout: time.Millisecond, Replaced: true}
+			retire := state.Retire{Address: r.old.address, Timeout: time.Millisecond, Replaced: true, Binding: r.binding}
 			w.scheduler.drain(retire, func(state.OperationResult) { r.respond(r.cancel) })
 		})
 	default:

@@ -15,6 +15,7 @@ var (
 	events = flag.Int64("events", 1_000_000,
 		"events that TestSimulation_ConvergesUnderFaults simulates; less with -short or -race")
 	firstSeed    = flag.Uint64("first", 1, "seed of the first cluster of that test")
+	onlySmall    = flag.Bool("small", false, "skip the larger clusters of that test, which take most of its time")
 	seed         = flag.Uint64("seed", 0, "seed that TestReplay simulates; 0: a short one that works")
 	size         = flag.String("size", "", "workers,clients,graphs,tasks,faults of TestReplay; empty: those of the seed")
 	span         = flag.Duration("span", 0, "simulated time until faults stop in TestReplay; 0: that of the seed")
@@ -42,7 +43,12 @@ func TestSimulation_ConvergesUnderFaults(t *testing.T) {
 	}
 
 	for n := *firstSeed; sum.Events < want; n++ {
-		r := Run(SettingsForSeed(n))
+		s := SettingsForSeed(n)
+		if *onlySmall && s.Graphs > smallSize().Graphs+1 {
+			continue
+		}
+
+		r := Run(s)
 		sum.add(r.Stats)
 		worlds++
 		if r.Failure != nil {

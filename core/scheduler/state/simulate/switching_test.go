@@ -114,3 +114,16 @@ func TestSwitching_DrainsFinishDespiteNestedAndLongTasks(t *testing.T) {
 		}
 	}
 }
+
+// TestSwitching_ConvergesUnderFaults runs only small worlds with environments and faults, in which most switches are hit.
+func TestSwitching_ConvergesUnderFaults(t *testing.T) {
+	for n := range uint64(100) {
+		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			s := SettingsForSeed(600*n + 4 + 6*(n%2)) // every other one has a single worker
+			s.Faults = max(s.Faults, 1)
+			if r := Run(s); r.Failure != nil {
+				t.Fatal(Shrink(r.Failure).Report())
+			}
+		})
+	}
+}

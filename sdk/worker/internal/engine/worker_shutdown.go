@@ -27,7 +27,7 @@ func (w *Worker) Stop(ctx context.Context, reason string) error {
 
 	// A worker that was replaced does not retire. Its results have already been moved, and
 	// retiring would unpause it, so queued tasks would start although memory is low.
-	if reason != "worker-replaced" && w.stats.Load().Tasks > 0 && w.session.stream.Load() != nil {
+	if reason != "worker-replaced" && w.stats.Load().Tasks > 0 {
 		retireCtx, cancel := withHalfDeadline(ctx)
 		if err := w.retire(retireCtx); err != nil {
 			w.logs.Warn("failed to hand off some data to other workers", "error", err)
