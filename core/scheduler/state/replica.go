@@ -196,15 +196,14 @@ func (s *shared) isResponsive(w *worker) bool {
 }
 
 // canDrop reports whether w can drop its replica of t. This requires that another
-// responsive worker holds a replica, that no task on w needs it, and that t is not an
-// actor.
+// responsive worker, which stays if w does, holds a replica, that no task on w needs it, and that t is not an actor.
 func (r *replicas) canDrop(t *task, w *worker) bool {
 	if t.whoHas.len() < 2 || t.is(flagActor) || t.whoHas.find(w) == nil || t.isUsedOn(w) {
 		return false
 	}
 
 	for i := range t.whoHas.len() {
-		if other := t.whoHas.at(i); other != w && r.isResponsive(other) {
+		if other := t.whoHas.at(i); other != w && r.isResponsive(other) && (other.isStaying() || !w.isStaying()) {
 			return true
 		}
 	}
@@ -233,6 +232,7 @@ func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 	// The leaving and staying counts cover the workers that cannot drop their replica
 	// because their tasks need it.
 	responsive := 0
+	lasting := 0 // holders that are not draining
 	leaving := 0
 	staying := 0
 	holders := t.whoHas.len()
@@ -241,6 +241,9 @@ func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 		w := t.whoHas.at(i)
 		if r.isResponsive(w) {
 			responsive++
+		}
+		if w.isStaying() {
+			lasting++
 		}
 
 		switch needed := t.isUsedOn(w); {
@@ -263,6 +266,14 @@ func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 		keep := i == len(candidates)-1 && w.acceptsTasks() && leaving > 0 && staying == 0
 		if n == 0 || keep || holders == 1 {
 			break
+		}
+
+		// A drain may have succeeded because of this replica, and its worker may then leave at any moment.
+		if w.isStaying() {
+			if lasting == 1 {
+				break
+			}
+			lasting--
 		}
 
 		holders--
@@ -290,6 +301,7 @@ func (r *replicas) compareForDrop(a, b *worker) int {
 		return 0
 	}
 	return cmp.Or(
+		cmp.Compare(rank(a.isStaying()), rank(b.isStaying())),
 		cmp.Compare(rank(a.acceptsTasks()), rank(b.acceptsTasks())),
 		cmp.Compare(rank(r.isResponsive(a)), rank(r.isResponsive(b))),
 		cmp.Compare(r.memoryWithIncoming(b), r.memoryWithIncoming(a)),

@@ -85,3 +85,18 @@ func TestLifecycle_ReportThatCrossesDrainDoesNotEndIt(t *testing.T) {
 	s.do(CancelOperation{ID: 1})
 	s.wantLifecycle("u", Connected, Paused)
 }
+
+func TestLifecycle_DrainingWorkerDoesNotMakeReplicaSurplus(t *testing.T) {
+	s := newScript(t, func(c *Config) { c.MemoryManager.Start = true })
+	s.join("u", "v")
+	s.scatter("c", "u", "x")
+	s.submit("y", onWorker("y<-x", "u"))
+	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+	s.replica("v", "x")
+
+	s.do(SetAbsent{Address: "v", Absent: true})
+	s.wait(s.m.config.MemoryManager.Interval)
+	if got := s.holding("x"); got != "u v" {
+		t.Errorf("x is on %q", got)
+	}
+}

@@ -16,6 +16,7 @@ var (
 		"events that TestSimulation_ConvergesUnderFaults simulates; less with -short or -race")
 	firstSeed    = flag.Uint64("first", 1, "seed of the first cluster of that test")
 	onlySmall    = flag.Bool("small", false, "skip the larger clusters of that test, which take most of its time")
+	keepGoing    = flag.Bool("continue", false, "list every seed of that test that fails, instead of shrinking the first")
 	seed         = flag.Uint64("seed", 0, "seed that TestReplay simulates; 0: a short one that works")
 	size         = flag.String("size", "", "workers,clients,graphs,tasks,faults of TestReplay; empty: those of the seed")
 	span         = flag.Duration("span", 0, "simulated time until faults stop in TestReplay; 0: that of the seed")
@@ -51,7 +52,9 @@ func TestSimulation_ConvergesUnderFaults(t *testing.T) {
 		r := Run(s)
 		sum.add(r.Stats)
 		worlds++
-		if r.Failure != nil {
+		if r.Failure != nil && *keepGoing {
+			t.Errorf("seed %d: %s", n, r.Failure.Message)
+		} else if r.Failure != nil {
 			t.Fatal(Shrink(r.Failure).Report())
 		}
 	}
