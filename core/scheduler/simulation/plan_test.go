@@ -35,6 +35,7 @@ var pastFailures = map[string]plan{
 	"actor's worker registers again during a call": {70287, []string{"lock", "actor"}, []string{"power-loss", "reset"}},
 	"scheduler restarts during a drain":            {1007, []string{"scatter"}, []string{"rolling-restart", "reset", "crash", "cut", "pause"}},
 	"all targets of a broadcast are drained":       {2037, []string{"scatter", "forget", "fresh"}, []string{"rolling-restart", "drain", "kill", "restart"}},
+	"repeated set overtakes the resent stream":     {200310, []string{"variable", "nested", "redefine", "graph"}, []string{"crash"}},
 	"scatter to a paused worker":                   {5193, []string{"actor", "scatter"}, []string{"kill", "long-pause"}},
 	"retry before the result's worker is back":     {10, []string{"retry", "variable", "redefine", "scatter"}, []string{"reset", "restart"}},
 	"value is retried while its report is lost":    {125, []string{"scatter", "retry"}, []string{"reset"}},

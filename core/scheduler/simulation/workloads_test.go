@@ -171,11 +171,13 @@ func (u *user) cancel() {
 	u.maybeSleep()
 	input := u.submit(c, inputKey, id)
 	dependent := u.submit(c, dependentKey, id, input)
-	if u.either() { // neither may reach the new tasks
+	var costs []cost
+	if u.either() { // neither may reach the new tasks, unless the old dependent shares one because a report was lost
+		costs = append(costs, lostReports)
 		gdask.Cancel(oldInput, oldDependent)
 		gdask.Release(oldInput, oldDependent)
 	}
-	if !u.expect(guaranteeCancel, dependent, mix(id, id)) {
+	if !u.expect(guaranteeCancel, dependent, mix(id, id), costs...) {
 		return
 	}
 

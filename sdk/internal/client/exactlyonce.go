@@ -94,8 +94,7 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 		return wire.Opaque{}, context.Cause(ctx)
 	}
 
-	// Locks are left out, so that a backlog on the stream cannot delay their renewal.
-	if strings.HasPrefix(r.op, "queue_") || strings.HasPrefix(r.op, "variable_") {
+	if r.followsStream() {
 		if err := c.awaitEarlierCalls(ctx); err != nil {
 			return r.result(ctx, wire.Opaque{}, err)
 		}
@@ -128,6 +127,12 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 	}
 
 	return r.result(ctx, o, err)
+}
+
+// followsStream reports whether r must not overtake the client's earlier messages. Locks may, so that a backlog on the
+// stream cannot delay their renewal.
+func (r *request) followsStream() bool {
+	return strings.HasPrefix(r.op, "queue_") || strings.HasPrefix(r.op, "variable_")
 }
 
 // result converts the outcome of r to what callers expect.
@@ -176,6 +181,14 @@ func (c *Client) sendWithRetry(ctx context.Context, r *request) (wire.Opaque, er
 		session, err := c.awaitSession(ctx, 0)
 		if err != nil {
 			return wire.Opaque{}, err
+		}
+
+		// After a crash, the request would otherwise arrive before the messages that are being resent, and could refer to
+		// the earlier life of a key.
+		if r.followsStream() {
+			if err := c.awaitEarlierCalls(ctx); err != nil {
+				return wire.Opaque{}, err
+			}
 		}
 		if session != r.session {
 			r.session = session

@@ -24,6 +24,7 @@ type generations struct {
 	acknowledged int64 // repeated by the scheduler; it moves back when a connection is lost
 	lastCancel   int64 // sent after the latest cancellation
 	lastDeletion int64 // the first to follow the latest deletion of a variable or release of a queue
+	lastResent   int64 // the latest at the time of the last reconnect; a crashed scheduler may have lost what it had acknowledged
 }
 
 func (g *generations) next() int64 {
@@ -126,7 +127,7 @@ func (c *Client) sendDeletion(op, name string) error {
 // awaitEarlierCalls keeps a request from overtaking the calls that return as soon as their message is queued.
 func (c *Client) awaitEarlierCalls(ctx context.Context) error {
 	c.mu.Lock()
-	isPending := !c.isAcknowledged(max(c.generations.lastCancel, c.generations.lastDeletion))
+	isPending := !c.isAcknowledged(max(c.generations.lastCancel, c.generations.lastDeletion, c.generations.lastResent))
 	c.mu.Unlock()
 
 	if !isPending {

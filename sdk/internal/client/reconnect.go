@@ -196,6 +196,9 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	}
 
 	handled := c.generationBefore(missing)
+	if len(missing) > 0 {
+		c.generations.lastResent = c.generations.latest
+	}
 
 	link.current = n
 	link.latest = n
