@@ -65,7 +65,7 @@ func (w *Worker) setStatus(status string) {
 	}
 	w.logs.Info("status changed", "from", previous, "to", status)
 
-	// Two concurrent changes can post in the opposite order, so whoever finds a newer status afterward posts that too.
+	// Two concurrent changes can post in the opposite order, so a call that finds a newer status afterward posts that too.
 	for posted := ""; posted != status; status = w.Status() {
 		posted = status
 		if status == "running" || status == "closing_gracefully" { // a retiring worker still runs its assigned tasks
