@@ -195,6 +195,10 @@ type GetData struct {
 	// "msgpack". Empty means all. Python workers honor it.
 	Serializers []string `msg:"serializers,omitempty"`
 
+	// Generations, if set, has the generation of each key. The worker then leaves out values of other generations.
+	// [Pool.GetData] sends it only to gdask peers.
+	Generations []int64 `msg:"gdask_generations,omitempty"`
+
 	// Checksum asks for a checksum of a large response. [Pool.GetData] sends it only to gdask peers on other hosts.
 	Checksum bool `msg:"gdask_checksum,omitempty"`
 }

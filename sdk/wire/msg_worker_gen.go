@@ -125,16 +125,20 @@ func (z DownloadEnvironment) Msgsize() (s int) {
 func (z *GetData) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Serializers == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
-	if z.Checksum == false {
+	if z.Generations == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Checksum == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -160,6 +164,14 @@ func (z *GetData) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "gdask_generations"
+			o = append(o, 0xb1, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Generations)))
+			for za0002 := range z.Generations {
+				o = msgp.AppendInt64(o, z.Generations[za0002])
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
 			// string "gdask_checksum"
 			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x63, 0x68, 0x65, 0x63, 0x6b, 0x73, 0x75, 0x6d)
 			o = msgp.AppendBool(o, z.Checksum)
@@ -217,6 +229,25 @@ func (z *GetData) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "gdask_generations":
+			var zb0003 uint32
+			zb0003, bts, err = readListHeader(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Generations")
+				return
+			}
+			if cap(z.Generations) >= int(zb0003) {
+				z.Generations = (z.Generations)[:zb0003]
+			} else {
+				z.Generations = make([]int64, zb0003)
+			}
+			for za0002 := range z.Generations {
+				z.Generations[za0002], bts, err = readInt64(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Generations", za0002)
+					return
+				}
+			}
 		case "gdask_checksum":
 			z.Checksum, bts, err = readBool(bts)
 			if err != nil {
@@ -241,7 +272,7 @@ func (z *GetData) Msgsize() (s int) {
 	for za0001 := range z.Serializers {
 		s += msgp.StringPrefixSize + len(z.Serializers[za0001])
 	}
-	s += 15 + msgp.BoolSize
+	s += 18 + msgp.ArrayHeaderSize + (len(z.Generations) * (msgp.Int64Size)) + 15 + msgp.BoolSize
 	return
 }
 

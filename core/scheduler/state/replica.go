@@ -418,7 +418,9 @@ type MissingData struct {
 }
 
 func (e MissingData) apply(m *Machine) {
-	if w := m.workers.byAddress[e.Worker]; w != nil {
+	// A worker with generations reports what it lacks on its stream. This event is in no order with that stream,
+	// so it could be about an earlier life of a key, and cost the only copy of the current one.
+	if w := m.workers.byAddress[e.Worker]; w != nil && !w.capabilities().Generations {
 		for _, k := range e.Keys {
 			if t := m.tasks.Get(k); t != nil && t.whoHas.find(w) != nil && !w.isClaiming(k) {
 				m.freeKey(w, k) // the worker may have acquired the result again in the meantime

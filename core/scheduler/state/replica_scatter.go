@@ -266,6 +266,12 @@ func (m *Machine) answerClaim(w *worker, k wire.Key, isHeld bool) {
 // its place, so w's lack of it shows nothing.
 func (w *worker) isClaiming(k wire.Key) bool { return len(w.claims.byKey[k]) > 0 }
 
+// IsClaiming reports whether a worker has yet to confirm a scattered value, which it may not serve until then.
+func (m *Machine) IsClaiming(address string, k wire.Key) bool {
+	w := m.workers.byAddress[address]
+	return w != nil && w.isClaiming(k)
+}
+
 // failClaims answers the claims of a worker that has left.
 func (m *Machine) failClaims(w *worker) {
 	for _, k := range slices.Sorted(maps.Keys(w.claims.byKey)) {

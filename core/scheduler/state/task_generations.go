@@ -48,6 +48,14 @@ func (w *worker) appendGeneration(generations []int64, t *task) []int64 {
 	return append(generations, t.generation)
 }
 
+// Generation returns the current generation of a key, or zero if it is unknown.
+func (m *Machine) Generation(k wire.Key) int64 {
+	if t := m.tasks.Get(k); t != nil {
+		return t.generation
+	}
+	return 0
+}
+
 // ClientGeneration reports that a client's stream has reached a point that the client numbered. See
 // wire.ClientGeneration.
 type ClientGeneration struct {

@@ -13,12 +13,7 @@ func labeling(w AddWorker) AddWorker {
 	return w
 }
 
-func (s *script) generation(k wire.Key) int64 {
-	if t := s.m.tasks.Get(k); t != nil {
-		return t.generation
-	}
-	return 0
-}
+func (s *script) generation(k wire.Key) int64 { return s.m.Generation(k) }
 
 // withCurrentGenerations labels a registration's results and runs as current, unless a test has labeled them.
 func (s *script) withCurrentGenerations(w AddWorker) AddWorker {
@@ -148,6 +143,17 @@ func TestLegacyWorker_CancelledRunDoesNotAnswerNextTask(t *testing.T) {
 
 func scatterTo(worker, key string) UpdateData {
 	return UpdateData{ID: 1, Client: "c", WhoHas: wire.KeyAddresses{{Key: wire.StrKey(key), Addresses: []string{worker}}}}
+}
+
+// The gather asked before the claim reached the worker, and its report arrives after the worker's answer.
+func TestScatter_SurvivesLateReportOfGather(t *testing.T) {
+	s := newScript(t)
+	s.do(labeling(returning("w")))
+	s.do(scatterTo("w", "x"))
+	s.do(ValuesClaimed{Worker: "w", ValuesClaimed: &wire.ValuesClaimed{}})
+
+	s.do(MissingData{Worker: "w", Keys: ks("x")})
+	s.states("x memory")
 }
 
 func TestScatter_WaitsForClaim(t *testing.T) {

@@ -65,11 +65,12 @@ class Data(MutableMapping[Any, Any]):
             return thread.submit(asyncio.run, self.copy_from_worker(key)).result()
 
     async def copy_from_worker(self, key: Any) -> Any:
+        address = self.process.welcome["worker"]
         pool = await ConnectionPool(connection_args=self.connection_args)
         try:
             response: Any = {"status": "busy"}
             while response["status"] == "busy":
-                response = await get_data_from_worker(pool, [key], self.process.welcome["worker"])
+                response = await get_data_from_worker(pool, [key], address, who=address)
             return response["data"][key]
         finally:
             await pool.close()

@@ -197,6 +197,9 @@ type Gather struct {
 	Keys   []wire.Key
 	Nbytes int64
 
+	// Generations has the generation of each key, for wire.GetData.
+	Generations []int64
+
 	// Program is set if there is a single key and all tasks waiting for it belong to the
 	// same program.
 	Program string

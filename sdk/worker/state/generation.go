@@ -4,7 +4,7 @@ import "github.com/gdask/gdask/sdk/wire"
 
 // A key can be defined again while a worker still has something of its previous life: a cancelled run
 // that has not returned, a transfer, or a replica that the scheduler has not heard of yet. Each message that
-// asks for a key therefore names its generation, and taskFor is the only place that compares them.
+// asks for a key therefore names its generation: taskFor compares the scheduler's, and MayServe a reader's.
 
 // taskFor returns the task for a generation of a key, after discarding what belongs to another one.
 func (m *Machine) taskFor(k wire.Key, generation int64) *Task {
@@ -35,6 +35,18 @@ func (m *Machine) supersede(t *Task) {
 	default:
 		m.release(t)
 	}
+}
+
+// MayServe reports whether the worker's value of k, if it has one, is the one that a reader means.
+//
+// The scheduler names this worker as the holder of a scattered value while its claim, and the release of the key's
+// earlier life, may still be on their way here. A reader that names no generation therefore gets nothing while a claim
+// could come. Clients then ask the scheduler, which names it.
+func (m *Machine) MayServe(k wire.Key, generation int64) bool {
+	if t := m.tasks.Get(k); t != nil && t.generation != 0 && generation != 0 {
+		return t.generation == generation
+	}
+	return !m.staged.has(k)
 }
 
 // hasGeneration reports whether the worker's entry for k belongs to the given generation.

@@ -92,3 +92,17 @@ func TestNotHeld_CorrectsScheduler(t *testing.T) {
 		t.Errorf("sent %v", o.Send)
 	}
 }
+
+// A scatter that is never claimed must not hide the current value from readers that can name it.
+func TestMayServe_CurrentGenerationWhileStaged(t *testing.T) {
+	m := New(Config{})
+	apply(t, m, staging(10, "old"), claiming(10, 1), staging(11, "abandoned"))
+	if !m.MayServe(key(1), 1) || m.MayServe(key(1), 2) || m.MayServe(key(1), 0) {
+		t.Error("only generation 1 may be served")
+	}
+
+	apply(t, m, &wire.ClaimValues{Placement: 11})
+	if !m.MayServe(key(1), 0) {
+		t.Error("the value stays hidden after the scatter was undone")
+	}
+}

@@ -204,6 +204,7 @@ func (m *Machine) startGather(p *peer) {
 		t.source = p
 		m.setState(t, Flight)
 		gather.Keys = append(gather.Keys, t.Key)
+		gather.Generations = append(gather.Generations, t.generation)
 		gather.Nbytes += size
 	}
 

@@ -24,6 +24,15 @@ type stagedValue struct {
 // stagingArea holds the staged values by placement. Senders that name none share placement 0.
 type stagingArea map[int64]map[wire.Key]*stagedValue
 
+func (a stagingArea) has(k wire.Key) bool {
+	for _, values := range a {
+		if values[k] != nil {
+			return true
+		}
+	}
+	return false
+}
+
 func (m *Machine) stage(e *StageData) {
 	values := m.staged[e.Placement]
 	if values == nil {

@@ -28,7 +28,7 @@ type gatherRun struct {
 	*request.Call
 	data          wire.DataMap
 	failed        []wire.Key
-	postponed     []wire.Key                   // until their absent holders return or are removed
+	postponed     []wire.Key                   // until their holders are ready or removed
 	failedWorkers map[string]bool              // workers whose request failed
 	interrupted   map[string]bool              // workers whose response has broken off once
 	missingKeys   map[string]map[wire.Key]bool // by worker, keys it turned out not to have
@@ -94,12 +94,12 @@ func encodeValues(data wire.DataMap) error {
 // run retries until every key has been fetched or has no replicas left to try.
 func (g *gatherRun) run(keys []wire.Key) error {
 	for len(keys) > 0 {
-		plan, ctxs, err := g.plan(keys)
+		plan, err := g.plan(keys)
 		if err != nil {
 			return err
 		}
 
-		responses := g.fetch(plan, ctxs)
+		responses := g.fetch(plan)
 		keys = g.postponed
 		g.postponed = nil
 
@@ -124,16 +124,22 @@ func (g *gatherRun) run(keys []wire.Key) error {
 	return nil
 }
 
+// plannedFetch is the request to one worker.
+type plannedFetch struct {
+	request wire.GetData
+	ctx     context.Context // ends when the worker is removed
+}
+
 // plan picks a worker for each key. Keys with no usable worker are marked as failed.
-func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]context.Context, error) {
-	plan := map[string][]wire.Key{}
-	ctxs := map[string]context.Context{}
+func (g *gatherRun) plan(keys []wire.Key) (map[string]*plannedFetch, error) {
+	plan := map[string]*plannedFetch{}
 	err := g.Read(func(l *loop.Loop) {
 		maps.DeleteFunc(g.failedWorkers, func(address string, _ bool) bool { return g.isAbsent(address) })
 
 		for _, k := range l.Machine().WhoHas(keys) {
-			holders := g.usableHolders(&k)
-			if len(holders) == 0 && slices.ContainsFunc(k.Addresses, g.isAbsent) {
+			servesLater := func(address string) bool { return g.isAbsent(address) || l.Machine().IsClaiming(address, k.Key) }
+			holders := slices.DeleteFunc(g.usableHolders(&k), func(w *session.Worker) bool { return servesLater(w.Address) })
+			if len(holders) == 0 && slices.ContainsFunc(k.Addresses, servesLater) {
 				g.postponed = append(g.postponed, k.Key)
 				continue
 			}
@@ -143,11 +149,16 @@ func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]con
 			}
 
 			w := holders[rand.IntN(len(holders))]
-			plan[w.Address] = append(plan[w.Address], k.Key)
-			ctxs[w.Address] = loop.WorkerContext(w)
+			if plan[w.Address] == nil {
+				plan[w.Address] = &plannedFetch{request: wire.GetData{Serializers: g.serializers}, ctx: loop.WorkerContext(w)}
+			}
+
+			request := &plan[w.Address].request
+			request.Keys = append(request.Keys, k.Key)
+			request.Generations = append(request.Generations, l.Machine().Generation(k.Key))
 		}
 	})
-	return plan, ctxs, err
+	return plan, err
 }
 
 func (g *gatherRun) isAbsent(address string) bool {
@@ -155,11 +166,11 @@ func (g *gatherRun) isAbsent(address string) bool {
 	return w != nil && w.Absent()
 }
 
-// usableHolders returns the connected workers that hold the key, excluding those that
+// usableHolders returns the workers that hold the key, excluding those that
 // already failed to provide it.
 func (g *gatherRun) usableHolders(k *wire.KeyAddress) (holders []*session.Worker) {
 	for _, a := range k.Addresses {
-		if w := g.Loop.Session().Worker(a); w != nil && !w.Absent() && !g.failedWorkers[a] && !g.missingKeys[a][k.Key] {
+		if w := g.Loop.Session().Worker(a); w != nil && !g.failedWorkers[a] && !g.missingKeys[a][k.Key] {
 			holders = append(holders, w)
 		}
 	}
@@ -175,18 +186,18 @@ type gatherReply struct {
 }
 
 // fetch sends the planned requests to all workers concurrently.
-func (g *gatherRun) fetch(plan map[string][]wire.Key, ctxs map[string]context.Context) []gatherReply {
+func (g *gatherRun) fetch(plan map[string]*plannedFetch) []gatherReply {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	var responses []gatherReply
-	for address, keys := range plan {
+	for address, planned := range plan {
 		wg.Go(func() {
-			ctx, cancel := request.MergeCancel(g.Ctx, ctxs[address])
+			ctx, cancel := request.MergeCancel(g.Ctx, planned.ctx)
 			defer cancel()
-			reply, err := g.Peers.GetData(ctx, address, &wire.GetData{Keys: keys, Serializers: g.serializers})
+			reply, err := g.Peers.GetData(ctx, address, &planned.request)
 			mu.Lock()
 			defer mu.Unlock()
-			responses = append(responses, g.readReply(address, keys, reply, err))
+			responses = append(responses, g.readReply(address, planned.request.Keys, reply, err))
 		})
 	}
 

@@ -40,7 +40,7 @@ func (w *Worker) startGather(s *taskState, g state.Gather) {
 	w.wg.Go(func() {
 		result := w.gatherToProgramHost(ctx, &g)
 		if result == nil {
-			result = w.gather(ctx, g.Peer, g.Keys)
+			result = w.gather(ctx, g.Peer, g.Keys, g.Generations)
 		}
 
 		w.inbox.Post(func(s *taskState) {
@@ -97,19 +97,19 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	}
 }
 
-// gather fetches values from a peer.
-func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *state.Gathered {
+// gather fetches values from a peer. If their generations are unknown, the list is nil.
+func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key, generations []int64) *state.Gathered {
 	result := &state.Gathered{Peer: peer, Keys: keys}
 	start := time.Now()
 
-	reply, err := w.pool.GetData(ctx, peer, &wire.GetData{Keys: keys, Who: w.address, Checksum: true})
+	reply, err := w.pool.GetData(ctx, peer, &wire.GetData{Keys: keys, Generations: generations, Who: w.address, Checksum: true})
 	_, refused := errors.AsType[*wire.RemoteError](err)
 	_, noRoom := errors.AsType[*sharedmemory.NoRoomError](err)
 	switch {
 	case errors.Is(err, wire.ErrChecksum):
 		return w.checksumFailure(peer, keys, err)
 	case (refused || noRoom) && len(keys) > 1: // find out which key failed
-		return w.gatherIndividually(ctx, result)
+		return w.gatherIndividually(ctx, result, generations)
 	case refused || noRoom:
 		w.logs.Warn("failed to fetch value from peer", "peer", peer, "key", keys[0].Short(), "error", err)
 		result.Items = []state.Item{{Key: keys[0], Err: err}}
@@ -191,9 +191,9 @@ func (w *Worker) newItem(received *wire.DataItem, inProcess bool) state.Item {
 
 // gatherIndividually fetches values individually, so that a value the peer cannot send does
 // not block the others.
-func (w *Worker) gatherIndividually(ctx context.Context, result *state.Gathered) *state.Gathered {
+func (w *Worker) gatherIndividually(ctx context.Context, result *state.Gathered, generations []int64) *state.Gathered {
 	for i := range result.Keys {
-		one := w.gather(ctx, result.Peer, result.Keys[i:i+1])
+		one := w.gather(ctx, result.Peer, result.Keys[i:i+1], []int64{wire.GenerationAt(generations, i)})
 		result.Items = append(result.Items, one.Items...)
 		result.Busy = one.Busy
 		result.Err = one.Err
@@ -261,12 +261,12 @@ func (w *Worker) gatherFromHolders(ctx context.Context, whoHas wire.KeyAddresses
 // gatherWithRetry fetches keys from one peer, retrying while the peer is busy. It returns
 // the keys that were not received.
 func (w *Worker) gatherWithRetry(ctx context.Context, peer string, keys []wire.Key) (missing []wire.Key) {
-	result := w.gather(ctx, peer, keys)
+	result := w.gather(ctx, peer, keys, nil)
 	for result.Busy {
 		if err := wait.Sleep(ctx, 50*time.Millisecond); err != nil {
 			break
 		}
-		result = w.gather(ctx, peer, keys)
+		result = w.gather(ctx, peer, keys, nil)
 	}
 
 	result.Items = slices.DeleteFunc(result.Items, func(i state.Item) bool { return i.Err != nil })

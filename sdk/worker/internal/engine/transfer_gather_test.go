@@ -446,3 +446,38 @@ func TestTransfer_UnsendableInput(t *testing.T) {
 		}
 	})
 }
+
+// The scheduler names a holder before its release of the key's earlier life, and its claim, have reached that holder.
+func TestTransfer_HolderBehindScheduler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScheduler(t, memoryTransport(t))
+		s.OnRegister = func(*wire.RegisterWorker) any { return &wire.RegisterWorkerReply{Status: "OK", Generations: true} }
+		holder, toHolder := s.start(Settings{})
+		reader, toReader := s.start(Settings{Execute: returnInputs})
+
+		keys := []wire.Key{wire.StrKey("a")}
+		claim := func(generation int64) {
+			toHolder.Send(&wire.ClaimValues{Keys: keys, Generations: []int64{generation}})
+			fakescheduler.Receive[*wire.ValuesClaimed](toHolder)
+		}
+		scatter(t, holder, "a", "old")
+		claim(1)
+		scatter(t, holder, "a", "new")
+
+		if reply := getData(t, holder, "a"); len(reply.Data) > 0 {
+			t.Errorf("a reader without generations got %v", decodeAny(t, reply.Data[0].Value))
+		}
+
+		m := compute("sum", heldBy("a", holder.Address()))
+		m.InputGenerations = []int64{2}
+		toReader.Send(m)
+		synctest.Wait()
+
+		claim(2)
+		toReader.Send(&wire.RefreshWhoHas{WhoHas: m.WhoHas, Generations: m.InputGenerations})
+		waitFinished(t, toReader, "sum")
+		if got := getResult[string](t, reader, "sum"); got != "[a=new]" {
+			t.Errorf("got %s", got)
+		}
+	})
+}

@@ -37,7 +37,7 @@ func (b *replyBuffers) release() {
 func (w *Worker) getData(c *wire.Conn, m *wire.GetData, buffers *replyBuffers) (reply any, nbytes int64) {
 	var found []storedValue
 	w.inbox.Do(func(s *taskState) {
-		found, nbytes = retainValues(s.machine, m.Keys)
+		found, nbytes = retainValues(s.machine, w.servedKeys(s.machine, m))
 		if len(found) < len(m.Keys) && w.session.schedulerClaimsValues.Load() {
 			w.apply(s, state.NotHeld(m.Keys))
 		}
@@ -68,6 +68,21 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData, buffers *replyBuffers) (
 
 	out.Checksum = m.Checksum && nbytes >= minCheckedBytes
 	return out, nbytes
+}
+
+// servedKeys returns the requested keys, except those whose values here may belong to another generation.
+func (w *Worker) servedKeys(m *state.Machine, request *wire.GetData) []wire.Key {
+	if request.Who == w.address { // a task reads its own worker's data, without the scheduler's directions
+		return request.Keys
+	}
+
+	keys := make([]wire.Key, 0, len(request.Keys))
+	for i, k := range request.Keys {
+		if m.MayServe(k, wire.GenerationAt(request.Generations, i)) {
+			keys = append(keys, k)
+		}
+	}
+	return keys
 }
 
 // retainValues looks up the values for keys. Those on disk or in program hosts are
