@@ -251,8 +251,12 @@ func (m *Machine) answerClaim(w *worker, k wire.Key, isHeld bool) {
 	}
 
 	s := waiting[0]
-	if !isHeld {
+	switch t := m.tasks.Get(k); {
+	case !isHeld:
 		m.replicas.recordLoss(w, k)
+		s.lost = append(s.lost, k)
+	case t != nil && !w.isStaying() && w.drain.operations == 0 && t.activeReplicas() == 0:
+		// The sender chose w before its drain, and the value arrived after it. Nothing would save it.
 		s.lost = append(s.lost, k)
 	}
 

@@ -156,6 +156,19 @@ func TestScatter_SurvivesLateReportOfGather(t *testing.T) {
 	s.states("x memory")
 }
 
+func TestScatter_ToDrainedWorkerIsRepeated(t *testing.T) {
+	s := newScript(t)
+	s.do(labeling(returning("w")))
+	s.do(Retire{ID: 2, Address: "w"})
+	s.done()
+
+	s.do(scatterTo("w", "x"))
+	s.do(ValuesClaimed{Worker: "w", ValuesClaimed: &wire.ValuesClaimed{}})
+	if got := s.done(); got != "1 partial-fail x" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestScatter_WaitsForClaim(t *testing.T) {
 	releaseOfEarlierLife := ReleaseWorkerData{Worker: "w", ReleaseWorkerData: &wire.ReleaseWorkerData{Key: wire.StrKey("x")}}
 	for name, c := range map[string]struct {

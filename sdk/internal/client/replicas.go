@@ -17,6 +17,10 @@ type CopiesError struct {
 
 // Error returns a message that lists the first few keys.
 func (e *CopiesError) Error() string {
+	if len(e.Keys) == 0 {
+		return fmt.Sprintf("client: %s: none of the selected workers is running; check them with `gdask workers`", e.Op)
+	}
+
 	names := make([]string, 0, 5)
 	for _, k := range e.Keys[:min(len(e.Keys), 5)] {
 		names = append(names, k.Short())

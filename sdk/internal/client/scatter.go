@@ -190,7 +190,11 @@ func (c *Client) keepsTypes(ctx context.Context, items []Item) bool {
 // passOn has the workers make the missing copies, and the scheduler maintain their number.
 func (c *Client) passOn(ctx context.Context, keys []wire.Key, r Replication) error {
 	err := c.Replicate(ctx, keys, r)
-	_, partial := errors.AsType[*CopiesError](err)
+	copies, partial := errors.AsType[*CopiesError](err)
+	if partial && len(copies.Keys) == 0 { // all of the workers were draining, so the next attempt must choose again
+		return fmt.Errorf("%w: %w", errValuesLost, err)
+	}
+
 	_, refused := errors.AsType[*wire.RemoteError](err) // perhaps because all of the workers have left
 	if err != nil && !partial && !refused {
 		return err
