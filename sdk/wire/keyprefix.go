@@ -19,6 +19,9 @@ func (k Key) Group() string {
 	return PrefixOfGroup(s)
 }
 
+// Name returns the key itself if it is a str, and otherwise the first element of its tuple, or "".
+func (k Key) Name() string { return k.firstText() }
+
 // Prefix returns the task prefix, such as "inc" for "inc-5c3f".
 func (k Key) Prefix() string { return PrefixOfGroup(k.Group()) }
 

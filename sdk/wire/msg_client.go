@@ -82,6 +82,9 @@ type UpdateGraph struct {
 	// Program is the default for tasks that do not specify a program.
 	Program string `msg:"gdask_program,omitempty"`
 
+	// Binding is the environment of the Python tasks: an ID or OwnEnvironment. It defaults to the client's.
+	Binding string `msg:"gdask_binding,omitempty"`
+
 	// Generation numbers the submission within its client; see [ClientGeneration].
 	Generation int64 `msg:"gdask_generation,omitempty"`
 }

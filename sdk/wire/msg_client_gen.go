@@ -2372,8 +2372,8 @@ func (z UnsubscribeTopic) Msgsize() (s int) {
 func (z *UpdateGraph) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.Tasks.IsZero() {
 		zb0001Len--
@@ -2383,9 +2383,13 @@ func (z *UpdateGraph) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Generation == 0 {
+	if z.Binding == "" {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Generation == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2470,6 +2474,11 @@ func (z *UpdateGraph) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.Program)
 		}
 		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "gdask_binding"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x62, 0x69, 0x6e, 0x64, 0x69, 0x6e, 0x67)
+			o = msgp.AppendString(o, z.Binding)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "gdask_generation"
 			o = append(o, 0xb0, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e)
 			o = msgp.AppendInt64(o, z.Generation)
@@ -2562,6 +2571,12 @@ func (z *UpdateGraph) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Program")
 				return
 			}
+		case "gdask_binding":
+			z.Binding, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Binding")
+				return
+			}
 		case "gdask_generation":
 			z.Generation, bts, err = readInt64(bts)
 			if err != nil {
@@ -2582,6 +2597,6 @@ func (z *UpdateGraph) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *UpdateGraph) Msgsize() (s int) {
-	s = 1 + 9 + z.ExprSer.Msgsize() + 5 + z.Keys.Msgsize() + 18 + z.InternalPriority.Msgsize() + 16 + z.SubmittingTask.Msgsize() + 13 + z.FifoTimeout.Msgsize() + 7 + z.Actors.Msgsize() + 5 + z.Code.Msgsize() + 12 + z.Annotations.Msgsize() + 14 + z.SpanMetadata.Msgsize() + 12 + z.Tasks.Msgsize() + 14 + msgp.StringPrefixSize + len(z.Program) + 17 + msgp.Int64Size
+	s = 1 + 9 + z.ExprSer.Msgsize() + 5 + z.Keys.Msgsize() + 18 + z.InternalPriority.Msgsize() + 16 + z.SubmittingTask.Msgsize() + 13 + z.FifoTimeout.Msgsize() + 7 + z.Actors.Msgsize() + 5 + z.Code.Msgsize() + 12 + z.Annotations.Msgsize() + 14 + z.SpanMetadata.Msgsize() + 12 + z.Tasks.Msgsize() + 14 + msgp.StringPrefixSize + len(z.Program) + 14 + msgp.StringPrefixSize + len(z.Binding) + 17 + msgp.Int64Size
 	return
 }

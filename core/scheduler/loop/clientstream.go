@@ -331,6 +331,7 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		Client:         r.id,
 		Tasks:          tasks,
 		Program:        m.Program,
+		Binding:        m.Binding,
 		Keys:           m.Keys,
 		SubmittingTask: m.SubmittingTask,
 		FifoTimeout:    time.Duration(float64(m.FifoTimeout) * float64(time.Second)),

@@ -31,7 +31,7 @@ type Client struct {
 	taskWorker string      // if the client was created inside a task, the worker running that task
 	weight     float64     // its share of the threads, relative to other clients
 
-	// Python is the version and environment of its Python tasks. It is zero for a Go client. Each registration sets it.
+	// Python is the version and environment of its Python tasks. It is zero for a Go client. Each registration and MoveClient set it.
 	Python        wire.PythonProgram
 	pythonProgram string // Python as a string, for the journal
 
@@ -40,6 +40,8 @@ type Client struct {
 	CutOff       bool // its last connection was reset or timed out, which does not show that its process exited
 
 	warned map[string]bool // subjects of the warnings it has received from WarnOnce
+
+	prepared []string // sorted addresses of the workers on which it has used Client.run; see RecordRun
 
 	conn             Link       // set by each registration; nil while disconnected
 	host             string     // the host that its latest connection came from

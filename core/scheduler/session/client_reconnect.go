@@ -1,6 +1,8 @@
 package session
 
 import (
+	"slices"
+
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -86,6 +88,10 @@ func (s *Session) ResumeClient(c *Client, keys []wire.Key) {
 		if current != state.Memory && current != state.Erred {
 			reply.Unfinished = append(reply.Unfinished, k)
 		}
+	}
+
+	if i := slices.IndexFunc(c.prepared, s.machine.HasSwitched); i >= 0 {
+		s.warnRunStateLost(c.prepared[i])
 	}
 
 	// This sends the results and errors, which must precede the reply.

@@ -91,5 +91,6 @@ func (s *Session) recordClient(c *Client) {
 		Scheduler:  c.schedulerAddress,
 		Received:   c.received,
 		Python:     c.pythonProgram,
+		Prepared:   c.prepared,
 	}))
 }

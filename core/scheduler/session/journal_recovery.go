@@ -67,6 +67,7 @@ func (s *Session) restoreClient(id string, saved record.Client) {
 		GDask:            saved.Go,
 		Python:           python,
 		pythonProgram:    saved.Python,
+		prepared:         saved.Prepared,
 		kind:             kindOf(id, saved.TaskWorker),
 		taskWorker:       saved.TaskWorker,
 		weight:           saved.Weight,

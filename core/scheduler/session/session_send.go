@@ -25,6 +25,9 @@ func (s *Session) Flush() {
 	for _, wait := range out.EnvironmentWaits {
 		s.warnWaiting(wait)
 	}
+	for _, address := range out.SwitchingWorkers {
+		s.warnRunStateLost(address)
+	}
 	for _, change := range out.StatusChanges {
 		if w := s.workers[change.Address]; w != nil {
 			s.statusChanged(w, change.Status)

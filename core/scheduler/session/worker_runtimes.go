@@ -120,7 +120,7 @@ func (s *Session) warnWaiting(wait state.EnvironmentWait) {
 			continue
 		}
 
-		sent := s.WarnOnce(c, "environment "+wait.Obstacle, "This client's tasks are waiting for a worker: "+wait.Reason)
+		sent := s.WarnOnce(c, "environment "+wait.Environment+wait.Obstacle, "This client's tasks are waiting for a worker: "+wait.Reason)
 		if sent {
 			s.log(hclog.Warn, "tasks are waiting for a worker to switch environments", "client", id, "reason", wait.Reason)
 		}

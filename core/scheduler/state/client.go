@@ -115,6 +115,8 @@ type AddClient struct {
 
 func (e AddClient) apply(m *Machine) {
 	c := m.getOrAddClient(e.ID)
+	m.moveClient(c, e.Python)
+
 	c.program = e.Program
 	c.weight = e.Weight
 	c.inTask = e.InTask

@@ -334,6 +334,9 @@ type Output struct {
 	// been waiting. The same environment can be listed again later.
 	EnvironmentWaits []EnvironmentWait
 
+	// SwitchingWorkers lists the addresses of the workers that have just been asked to switch environments.
+	SwitchingWorkers []string
+
 	// StandbyChanged is set when workers have gone on or off standby; see Machine.PythonStandby.
 	StandbyChanged bool
 

@@ -30,6 +30,7 @@ type environment struct {
 	users        int               // number of restrictions and requests
 	refusals     map[string]string // why workers cannot use it, by lineageID; kept while it has users
 	refusedSince clock.Time        // since when it has had refusals and no worker
+	leftBy       string            // the latest client that moved from it to another environment; see python_edits.go
 	evicted      bool              // it has lost a worker to a switch
 	waitingSince clock.Time        // since when some of its tasks have had no worker; zero if all have one
 	lastWarning  clock.Time        // when its clients were last told why
@@ -403,6 +404,10 @@ func (m *Machine) EnvironmentRequest(id int64) (workers []string, reason string,
 	rs := p.environments.requests[id]
 	if rs == nil {
 		return nil, "the request has finished", true
+	}
+
+	if m.awaitsFollowers(rs.environment) {
+		return nil, "the workers are switching to " + DescribeEnvironment(rs.environment.id), false
 	}
 
 	for _, w := range p.workers.list {

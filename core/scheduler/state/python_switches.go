@@ -79,6 +79,11 @@ func (w *worker) isDownloading(e *environment) bool {
 	return w.python.download.id == e.id && !w.python.download.done
 }
 
+// isDownloadStuck reports whether w has taken so long to download an environment that no one should wait for it.
+func (m *Machine) isDownloadStuck(w *worker, e *environment) bool {
+	return w.isDownloading(e) && m.event.now.Sub(w.python.download.started) > switchTimeout
+}
+
 // requested reports whether s, which may be nil, has reached its last step.
 func (s *environmentSwitch) requested() bool { return s != nil && s.wasSent }
 
@@ -169,6 +174,7 @@ func (m *Machine) requestSwitchIfIdle(s *environmentSwitch) {
 	m.recordWorker(w)
 	m.operations.beginReplacement(w)
 	m.output.sendToWorker(w, &wire.SwitchEnvironment{Binding: s.to.id})
+	m.output.SwitchingWorkers = append(m.output.SwitchingWorkers, w.address)
 }
 
 // resumeSwitch handles a worker that goes ahead with a switch after the machine, or its predecessor,

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Workers switch only for tasks that are waiting. Idle bindings go first. A busy binding lasts at
+// Workers switch for tasks that are waiting, and after their client's edits (python_edits.go). Idle bindings go first. A busy binding lasts at
 // least minBindingTime, and then yields to tasks that have no worker, or to an environment with at least
 // two workers fewer. The plan is made from scratch each time, so a cordon ends with its reason.
 
@@ -117,6 +117,15 @@ func (p *switchPlan) build() {
 	}
 
 	demands := p.findDemands()
+	followers := p.followers()
+	for _, w := range p.workers.list {
+		if to := followers[w]; to != nil {
+			p.addSwitch(w, to, demands)
+		}
+	}
+
+	isMet := func(d *demand) bool { return d.threads <= 0 }
+	demands = slices.DeleteFunc(demands, isMet)
 	for len(demands) > 0 {
 		d := slices.MinFunc(demands, p.compareNeed)
 		w := p.chooseWorker(d)
@@ -125,7 +134,7 @@ func (p *switchPlan) build() {
 		} else {
 			p.addSwitch(w, d.environment, demands)
 		}
-		demands = slices.DeleteFunc(demands, func(d *demand) bool { return d.threads <= 0 })
+		demands = slices.DeleteFunc(demands, isMet)
 	}
 }
 
@@ -330,15 +339,14 @@ func (p *switchPlan) findCandidates(d *demand) []*worker {
 
 // costOf returns the harm of switching w to an environment.
 func (p *switchPlan) costOf(w *worker, to *environment) switchCost {
-	usesPython := func(t *task) bool { return t.restrictions.environment != nil }
 	isOpenEnded := func(t *task) bool { return t.is(flagSeceded) || t.item() != nil }
 
 	return switchCost{
-		stuck:    w.isDownloading(to) && p.event.now.Sub(w.python.download.started) > switchTimeout,
+		stuck:    p.isDownloadStuck(w, to),
 		hasTasks: len(w.processing) > 0,
 		notBegun: w.python.switching == nil && w.python.download.id != to.id,
 		inUse: p.event.now.Sub(w.python.lastUsed) < p.graceOf(w.registration.Binding) ||
-			slices.ContainsFunc(w.processing, usesPython) || p.placement.servesRequest(w) || p.hasTasksFor(w),
+			slices.ContainsFunc(w.processing, (*task).usesPython) || p.placement.servesRequest(w) || p.hasTasksFor(w),
 		slow:    slices.ContainsFunc(w.processing, isOpenEnded) || p.placement.longestTask(w) > minBindingTime,
 		count:   p.counts[w.registration.Binding],
 		boundAt: w.python.boundAt,

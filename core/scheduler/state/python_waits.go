@@ -78,7 +78,8 @@ func (p *placement) awaitsSwitch(rs *restrictions) bool {
 func (m *Machine) busyClients(environment string) (ids []string) {
 	for id, c := range m.clients.byID {
 		s := m.placement.shares.byClient[id]
-		if s != nil && c.pythonProgram != "" && c.python.Binding() == environment &&
+		uses := c.python.Binding() == environment || m.placement.environments.byID[environment].leftBy == id
+		if s != nil && c.pythonProgram != "" && uses &&
 			s.lanes[tinyLane].unfinished+s.lanes[smallLane].unfinished+s.lanes[mainLane].unfinished > 0 {
 			ids = append(ids, id)
 		}

@@ -21,6 +21,7 @@ type UpdateGraph struct {
 	Client         string
 	Tasks          []wire.TaskDef
 	Program        string // default for Go tasks that do not specify a program
+	Binding        string // environment of the Python tasks; empty for the client's
 	Keys           []wire.Key
 	SubmittingTask wire.Key
 	FifoTimeout    time.Duration
@@ -37,7 +38,7 @@ func (e UpdateGraph) apply(m *Machine) {
 	}
 
 	parent, s := m.submitter(&e)
-	programs := graphPrograms{executable: e.Program, python: c.pythonProgramUnder(parent)}
+	programs := graphPrograms{executable: e.Program, python: c.pythonProgramOf(e.Binding, parent)}
 	e = m.rejectConflicts(c, e, programs)
 
 	priority := m.nextGraphPriority(parent, e.FifoTimeout)
@@ -214,8 +215,17 @@ func (g graphPrograms) of(d *wire.TaskDef) string {
 
 func isPythonTask(d *wire.TaskDef) bool { return d.Runtime == "" || d.Runtime == pythonRuntime }
 
-// pythonProgramUnder returns the program of the Python tasks that c submits from parent, which may be nil.
-func (c *client) pythonProgramUnder(parent *task) string {
+// pythonProgramOf returns the program of the Python tasks that c submits from parent, which may be nil.
+func (c *client) pythonProgramOf(binding string, parent *task) string {
+	// The graph was sent before the client moved to another environment, or is being sent again.
+	if binding != "" && binding != c.python.Binding() {
+		program := wire.PythonProgram{Version: c.python.Version}
+		if binding != wire.OwnEnvironment {
+			program.Environment = binding
+		}
+		return program.String()
+	}
+
 	// Dask's client does not know that the task that created it runs in a sent environment.
 	if parent != nil && c.python.Environment == "" && parent.restrictions.environment.isSent() {
 		return parent.restrictions.program

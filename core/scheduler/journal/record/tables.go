@@ -21,7 +21,8 @@ type Client struct {
 	Received   int64   `msgpack:"received,omitempty"`
 	Scheduler  string  `msgpack:"scheduler,omitempty"` // address of the last scheduler that it reached
 
-	Python string `msgpack:"python,omitempty"` // the wire.PythonProgram of its Python tasks
+	Python   string   `msgpack:"python,omitempty"`   // the wire.PythonProgram of its Python tasks
+	Prepared []string `msgpack:"prepared,omitempty"` // addresses of the workers on which it has used Client.run
 }
 
 // KeyConflicts holds the keys that clients have futures for but could not submit, by client ID and key.

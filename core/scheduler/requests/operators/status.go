@@ -68,6 +68,7 @@ func readIdentity(s *request.Scheduler, limit int) func() message.OrderedMap {
 		{"gdask_python", s.Loop.WorkerPythons()},
 		{"gdask_shared_parts", true},
 		{"gdask_repeated_frames", true},
+		{"gdask_changes_environments", true},
 	}
 
 	return func() message.OrderedMap {

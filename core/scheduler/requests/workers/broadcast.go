@@ -79,6 +79,10 @@ func broadcast(c *request.Call) (any, error) {
 		}
 	}
 
+	if err := scope.recordRun(c, m, targets); err != nil {
+		return nil, err
+	}
+
 	onError := c.Text("on_error")
 	responses, errs := request.ForEach(targets, func(t request.Target) (wire.Opaque, error) {
 		if scope.applies {

@@ -3,8 +3,10 @@ package workers
 import (
 	"slices"
 
+	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -38,6 +40,21 @@ func newScope(c *request.Call, m *wire.UnknownMsg) (s scope, err error) {
 		return nil, err
 	})
 	return s, err
+}
+
+// recordRun lets the session warn the caller when a switch erases what its function has set up on the targets.
+func (s scope) recordRun(c *request.Call, m *wire.UnknownMsg, targets []request.Target) error {
+	if s.reservation == nil || m.Name != "run" || c.Conn == nil || c.Conn.FromPython {
+		return nil
+	}
+
+	addresses := make([]string, len(targets))
+	for i, t := range targets {
+		addresses[i] = t.Address
+	}
+	return c.Change(func(l *loop.Loop) {
+		l.Session().RecordRun(c.Text(request.ClientField), comm.PeerHost(c.Conn.NetConn()), addresses)
+	})
 }
 
 // withSuccessors adds the workers that have replaced the named ones for this request.

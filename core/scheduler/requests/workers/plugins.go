@@ -148,6 +148,7 @@ func (w *Workers) pluginHandlers() request.Handlers {
 		"unregister_worker_plugin": w.plugins.unregister,
 		"register_nanny_plugin":    w.nannyPlugins.register,
 		"unregister_nanny_plugin":  w.nannyPlugins.unregister,
+		"change_environment":       w.changeEnvironment,
 		"register_nanny":           w.nannyPlugins.registerNanny,
 	}
 }

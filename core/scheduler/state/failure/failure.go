@@ -181,5 +181,5 @@ func InputsTooLarge(k wire.Key, worker string, s Shortage, last bool) *Cause {
 // KeyConflict returns the cause for a task whose key belongs to a task of another environment.
 func KeyConflict(k wire.Key) *Cause {
 	return builtin("RuntimeError", k, fmt.Sprintf("key %s belongs to a task of another Python environment, whose result may differ; "+
-		"use another key, create collections after the client, or release the other program's futures", k))
+		"use another key, create collections after the client and after edits, or release that environment's futures", k))
 }

@@ -96,8 +96,13 @@ func (p *pythonProcess) handles(m wire.Msg) bool {
 
 // forward passes a request to the process, starting it if necessary, and returns its reply.
 func (p *pythonProcess) forward(ctx context.Context, m wire.Msg) any {
+	await := p.bind
+	if m.Op() == "run" { // like a task, it may need the plugins and files that a new process is about to get
+		await = p.admit
+	}
+
 	program := requestedProgram(m)
-	if err := p.bind(ctx, program); err != nil {
+	if err := await(ctx, program); err != nil {
 		failure := wire.FailureOf(errors.New(err.Error())) // only tasks can be rescheduled
 		if program != "" {
 			failure.Exception = wire.BytesOpaque(pickle.Error("RuntimeError", err.Error()))
