@@ -353,7 +353,7 @@ compare-environments: build $(SENT)/.ready ## check the bytes and time that send
 
 $(SENT)/.ready: sdk/python/requirements.txt
 	python3 -m venv $(SENT)
-	$(SENT)/bin/pip install --quiet --disable-pip-version-check -c $< dask distributed grpcio pandas pyarrow scikit-learn
+	$(SENT)/bin/pip install --quiet --disable-pip-version-check -c $< dask distributed grpcio pandas pyarrow scikit-learn ipython
 	touch $@
 
 compare-schedulers: build venv ## compare the two schedulers, with Dask workers on both sides

@@ -13,7 +13,19 @@ import dask.config
 import distributed
 
 import gdask_compat
-from gdask import commandtasks, configuredclass, dashboardlink, findscheduler, inprocess, programinfo, scopedrequests, sending, versions
+from gdask import (
+    commandtasks,
+    configuredclass,
+    dashboardlink,
+    findscheduler,
+    following,
+    inprocess,
+    notices,
+    programinfo,
+    scopedrequests,
+    sending,
+    versions,
+)
 from gdask import weight as weights
 
 
@@ -99,7 +111,7 @@ def _for_run(options: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in options.items() if name not in _SIZES}
 
 
-class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
+class Client(following.Following, _Base, metaclass=abc.ABCMeta):
     """A drop-in `distributed.Client` that uses the extensions of the gdask scheduler.
 
     If no address is given, the client starts a `gdask.LocalCluster`, passes it any extra keyword
@@ -114,8 +126,8 @@ class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
 
     `send="code"` sends the program's modules and editable packages to the cluster, and its tasks run
     with exactly that code. `send="environment"` adds the installed packages, and the interpreter if
-    needed. Files are read when the client connects; `python -m gdask.environment` lists them. It
-    defaults to `gdask.client.send` in Dask's configuration, or False, which sends nothing.
+    needed. `python -m gdask.environment` lists the files. A module is sent again once the program has
+    reloaded it. `send` defaults to `gdask.client.send` in Dask's configuration, or False, which sends nothing.
     """
 
     _weight = 1.0
@@ -124,6 +136,8 @@ class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
     def __init__(self, *args: Any, weight: float | None = None, send: str | bool | None = None, **options: Any) -> None:
         for part in _BASES:
             gdask_compat.usable(part)
+        if send is None:
+            send = getattr(args[0] if args else options.get("address"), "default_send", None)
         self._send_mode = sending.resolve(send)
         self._inherits = send is None
         self._weight = weights.resolve(weight)
@@ -136,8 +150,8 @@ class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
             raise error.with_traceback(None) from None  # only the script's own line is of interest
 
     async def _ensure_connected(self, timeout: float | None = None) -> None:
-        has_sent = self._spec is not None
-        if not has_sent:
+        has_sent = bool(self._sent_snapshots)
+        if not self._snapshot:
             await self._choose_environment(timeout)
 
         worker = (self._worker.contact_address or self._worker.address) if self._worker else ""
@@ -261,6 +275,6 @@ class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
         def unless_repeated(event: tuple[float, Any]) -> Any:
             message = event[1]  # each worker reports an unsupported Dask, usually the one that this process reported
             repeated = isinstance(message, str) and message.startswith(gdask_compat.PREFIX) and not gdask_compat.is_new(message)
-            return None if repeated else handler(event)
+            return None if repeated else notices.in_cell(handler, event)
 
         super().subscribe_topic(topic, unless_repeated if topic == "warn" else handler)

@@ -57,6 +57,7 @@ class ClusterOptions:
 
         self.manager = manager
         self.send: str | None = self._given.get("send")
+        self.workers_can_switch = self._given.get("worker_class") != "dask" and self._given.get("processes") is not False
         self.security: Security | bool | None = self._given.get("security")
 
         flags = {flag: self._given.get(name) for name, flag in _FLAGS.items()}

@@ -12,7 +12,7 @@ from typing import Any
 from distributed.security import Security
 
 import gdask_token
-from gdask import command, daskconfig, environment, programinfo
+from gdask import command, daskconfig, notices, programinfo, snapshot
 from gdask.childprocess import ChildProcess
 from gdask.clusteroptions import KEYS_FILE, ClusterOptions
 from gdask.commandoutput import MESSAGE, show
@@ -31,6 +31,7 @@ class ClusterProcess(Scheduler):
     def __init__(self, options: ClusterOptions) -> None:
         super().__init__()
         self.failure: Exception | None = None  # why it did not start
+        self.snapshot: snapshot.Snapshot | None = None  # what it has sent; its clients send later edits
         self._cluster_options = options
         self._held: list[str] = []  # standard error from a line that looks like the command's failure
 
@@ -48,8 +49,14 @@ class ClusterProcess(Scheduler):
         """Return the environment variable that tells the command which files to send."""
         if self._cluster_options.send not in ("code", "environment"):  # the command reports other values
             return {}
-        spec = environment.describe(self._cluster_options.send)
-        return {"GDASK_PYTHON_WORKER_SPEC": self._write("spec.json", json.dumps(spec))}
+
+        sent = snapshot.Snapshot(self._cluster_options.send)
+        for message in sent.warnings:
+            notices.warn(message)
+
+        if self._cluster_options.workers_can_switch:  # otherwise, edits cause a MismatchWarning
+            self.snapshot = sent
+        return {"GDASK_PYTHON_WORKER_SPEC": self._write("spec.json", json.dumps(sent.spec))}
 
     def _write(self, name: str, text: str) -> str:
         path = os.path.join(self._directory, name)

@@ -146,6 +146,7 @@ class Future(distributed.Future):  # type: ignore[type-arg]  # not generic in th
             if not state.wait_in_thread(seconds):
                 raise distributed.TimeoutError(f"timed out after {seconds} s.")
 
+            self.client._comparison.report()
             pickled = state.small_result  # read once, because another thread may withdraw it
             if pickled is not None and state.has_small_result():
                 return pickle.loads(pickled)

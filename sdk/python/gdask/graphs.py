@@ -36,18 +36,18 @@ def materialize(expr: Any, keys: Collection[Any], order: Mapping[Any, int] | Non
 
 def _materialize(expr: Any, keys: Collection[Any], order: Mapping[Any, int] | None) -> Graph:
     if isinstance(expr, Mapping):  # from recreate_task_locally
-        nodes = _cull(convert_legacy_graph(expr), keys)
+        nodes = cull(convert_legacy_graph(expr), keys)
         annotations = {}
     else:
         nodes = convert_legacy_graph(expr.__dask_graph__())
         annotations = expr.__dask_annotations__()
         if isinstance(expr, LLGExpr):  # other expressions cull themselves
-            nodes = _cull(nodes, keys)
+            nodes = cull(nodes, keys)
         nodes = mapkeywords.with_own_keys(expr, nodes)
     return Graph(nodes, order or dask.order.order(dsk=nodes), annotations)
 
 
-def _cull(nodes: Mapping[Any, GraphNode], keys: Collection[Any]) -> dict[Any, GraphNode]:
+def cull(nodes: Mapping[Any, GraphNode], keys: Collection[Any]) -> dict[Any, GraphNode]:
     """Return the tasks that `keys` depend on, directly or indirectly."""
     needed: dict[Any, GraphNode] = {}
     pending = list(keys)

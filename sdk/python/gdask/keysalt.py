@@ -33,7 +33,7 @@ def apply(token: str) -> str:
 
 
 def add(owner: str, salt: str) -> None:
-    """Salt this process's tokens until `remove` is called.
+    """Salt this process's tokens until `remove` is called. An owner that has a salt keeps its rank.
 
     A worker must do this before its first task and never again: a bag's groupby assigns elements to
     partitions by their tokens, so all tasks of an environment must compute the same ones.
@@ -42,7 +42,7 @@ def add(owner: str, salt: str) -> None:
     _wrap_tokenize()
     _wrap_bag_range()
     _salts[owner] = salt
-    _process_salt = salt
+    _process_salt = [*_salts.values()][-1]
 
 
 def remove(owner: str) -> None:

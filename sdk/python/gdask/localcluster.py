@@ -26,6 +26,7 @@ from gdask import (
     protocols,
     pythonoptions,
     security,
+    sending,
     workerchoice,
 )
 from gdask.pythonworker import PythonWorker
@@ -106,14 +107,19 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
     built-in class, an installed plugin or an entry point. Pass the class's configuration as
     `worker_config={...}`. A list combines classes, outermost first; `worker_config` is then keyed by
     class. Without `worker_class`, the class that gdask's configuration selects is used, if any.
+
+    `send` is the default of the cluster's clients; see `gdask.Client`.
     """
 
     @functools.wraps(distributed.LocalCluster.__init__)  # type: ignore[misc]  # for help(LocalCluster)
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         command.check_platform("gdask.localcluster.LocalCluster")
         given = inspect.signature(distributed.LocalCluster).bind(*arguments, **keywords).arguments
+        given |= given.pop("worker_kwargs", {})
+        self.default_send = given.pop("send", None)
+        sending.resolve(self.default_send)  # fails before anything has started
         try:
-            super().__init__(**_for_dask(given | given.pop("worker_kwargs", {})))
+            super().__init__(**_for_dask(given))
         except programinfo.MissingGuardError as error:
             raise error.with_traceback(None) from None  # only the script's own line is of interest
 

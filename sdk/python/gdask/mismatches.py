@@ -9,15 +9,17 @@ import asyncio
 import importlib.util
 import os
 import sys
-import time
 import traceback
-import warnings
+from collections import deque
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from importlib.machinery import ModuleSpec
 from typing import Any, NamedTuple
 
+from gdask import notices
+
 try:
+    from gdask import loadedcode
     from gdask_compat import importedcode
 
     _tracker = importedcode.tracker()
@@ -26,7 +28,6 @@ except ImportError:  # in a worker plugin of an earlier release, which brings it
     _AVAILABLE = False
 
 MAX_LISTED = 20  # modules or packages in one message
-CHECK_SHARE = 0.002  # of the time that submitting may spend on looking for edited files
 
 # An expression for Client.run that needs no gdask package, and no bytecode of a particular Python version.
 _REPORT = """next((finder.report() for finder in __import__("sys").meta_path if hasattr(finder, "gdask_tracker")), {}), {
@@ -44,6 +45,7 @@ class Mismatch(NamedTuple):
     is_module: bool
     here: str  # this program's hash or version; after another edit, the mismatch is a new one
     text: str
+    is_sent: bool = False  # the module was sent before its last edit
 
 
 class Comparison:
@@ -52,28 +54,33 @@ class Comparison:
     def __init__(self) -> None:
         self._known: dict[tuple[Any, ...], Mismatch] = {}  # by all fields but the text
         self._sends_code = False
-        self._sent: frozenset[str] = frozenset()  # files that sentmodules.py watches instead
+        self._sends_packages = False
+        self._sent: Collection[str] = ()  # the real paths of the sent code
+        self._environment = ""  # the client's, at the last subscription
+        self._unread: deque[Mapping[str, Any]] = deque()  # messages that the event loop has received for `report`
+        self._unreported: list[Mismatch] = []
+        self._read: dict[str, Mapping[str, Any]] = {}  # the last message about each worker
+        self._reused_at = -1  # changes of the tracker, at the last call of `reuse`
         self._is_subscribed = False
         self._last_report: Any = None  # since the last subscription
         self._changes = -1  # of the tracker, at the last subscription
         self._files: dict[str, Any] = {}  # stamps of compared files that this process has not imported
         self._path: list[str] = []
-        self._next_check = 0.0
+        self._checks = 0  # of loadedcode, when those files were last checked
 
     def subscribe(self, client: Any) -> bool:
         """Ask for reports, and ask again if this program's code has changed. Return whether it did. Call this before submitting."""
-        if not _AVAILABLE or (self._changes == _tracker.changes and (time.monotonic() < self._next_check or not self._files_changed())):
+        if not _AVAILABLE or (self._changes == _tracker.changes and self._environment == client._environment and not self._files_changed()):
             return False
 
         self._changes = _tracker.changes
         self._last_report = None
         self._files = {}
         self._path = list(sys.path)
-        if client._worker is not None or sends_packages(client) or client.status in ("closing", "closed"):
+        self._describe_client(client)
+        if client._worker is not None or client.status in ("closing", "closed"):
             return False
 
-        self._sends_code = bool(client._environment)
-        self._sent = getattr(client, "_sent_files", self._sent)
         if self._is_subscribed:  # subscribe_topic would log that it replaces the handler
             client._send_to_scheduler({"op": "subscribe-topic", "topic": importedcode.IMPORTS_TOPIC, "client": client.id})
         else:
@@ -81,30 +88,60 @@ class Comparison:
         self._is_subscribed = True
         return True
 
+    def _describe_client(self, client: Any) -> None:
+        snapshot = getattr(client, "_snapshot", None)
+        self._environment = client._environment
+        self._sends_code = bool(client._environment or snapshot)
+        self._sends_packages = sends_packages(client)
+        self._sent = snapshot.stamps if snapshot else ()
+
     def _files_changed(self) -> bool:
-        start = time.monotonic()
-        changed = self._path != sys.path or any(_stamp(path) != stamp for path, stamp in self._files.copy().items())
-        self._next_check = start + (time.monotonic() - start) / CHECK_SHARE
-        return changed
+        if self._checks == loadedcode.program.checks:
+            return False
+
+        self._checks = loadedcode.program.checks
+        return self._path != sys.path or any(loadedcode.stamp_of(path) != stamp for path, stamp in self._files.copy().items())
 
     def _receive(self, event: tuple[float, Mapping[str, Any]]) -> None:
         message = event[1]
         if "report" not in message:  # schedulers of earlier releases forward every worker's event as it is
             return
-        if message["report"] == self._last_report:  # most workers are alike
-            return
+        if message["report"] != self._last_report:  # most workers are alike
+            self._last_report = message["report"]
+            self._unread.append(message)
 
-        self._last_report = message["report"]
-        new = self._compare(message["worker"], message["report"])
-        _warn([mismatch for mismatch in new if mismatch.is_module or mismatch.name not in message["warned"]], self._sends_code)
+    def reuse(self) -> None:
+        """Note that a submission gets an existing result. It is available before any new report, so the earlier ones must do."""
+        if _AVAILABLE and self._reused_at != _tracker.changes:
+            self._reused_at = _tracker.changes
+            self._unread.extendleft(self._read.copy().values())
+
+    def report(self) -> None:
+        """Warn of new mismatches. Call this in the thread that gets a result, so that the warning appears next to it."""
+        self._compare_unread()
+        if self._unreported:
+            found, self._unreported = self._unreported, []
+            _warn(found, self._sends_code)
+
+    def _compare_unread(self) -> None:
+        while self._unread:
+            try:
+                message = self._unread.popleft()
+            except IndexError:  # another thread took the last one
+                return
+
+            # The tasks of a client's earlier environments are meant to run the earlier code.
+            if message["report"].get("environment", self._environment) == self._environment:
+                self._read[message["worker"]] = message
+                new = self._compare(message["worker"], message["report"])
+                self._unreported += [mismatch for mismatch in new if mismatch.is_module or mismatch.name not in message["warned"]]
 
     async def check(self, client: Any, versions: Mapping[str, Any]) -> None:
         """Warn of the mismatches on all of a client's workers, except those that Dask has found in `versions`."""
         if not _AVAILABLE:
             return
 
-        self._sends_code = bool(client._environment)
-        self._sent = getattr(client, "_sent_files", self._sent)
+        self._describe_client(client)
         expression = _REPORT % sorted(_tracker.report()["packages"])
 
         # The scheduler would refuse a single request if one of its workers may not run Python code.
@@ -127,14 +164,20 @@ class Comparison:
         installed = {name: other.version for path in reversed(sys.path) for name, other in importedcode.distributions_in(path).items()}
         found = []
 
-        for name, there in report["packages"].items():
+        for name, there in () if self._sends_packages else report["packages"].items():
             here = imported.get(name) or installed.get(name, there)  # a task may import what the program itself does not
             if here != there:
                 text = f"package {name.replace('_', '-')} is {here} here, but {there} on worker {worker}"
                 found.append(Mismatch(name, False, here, text))
 
         for name, here in self._digests(report):
-            if here and here != report["modules"][name] and not self._is_sent(name):
+            if not here or here == report["modules"][name]:
+                continue
+
+            if self._is_sent(name):
+                if name not in sys.modules:  # otherwise the client follows it
+                    found.append(Mismatch(name, True, here, f"module {name} has been edited since it was sent", is_sent=True))
+            elif not self._sends_packages:
                 text = f"module {name} differs on worker {worker}"
                 if name in sys.modules and here != _current_digest(name):
                     text += " (its file has changed since this program imported it)"
@@ -168,7 +211,7 @@ class Comparison:
             if module and module.digest:
                 yield name, module.digest
             elif (spec := _find(name)) and spec.origin:
-                self._files[spec.origin] = _stamp(spec.origin)
+                self._files[spec.origin] = loadedcode.stamp_of(spec.origin)
                 yield name, importedcode.digest_of(spec)
 
     @contextmanager
@@ -182,7 +225,11 @@ class Comparison:
 
     def explain(self, error: BaseException) -> None:
         """Add the known mismatches to an error that they may have caused."""
-        if not self._known or not (isinstance(error, ImportError) or _is_from_unpickling(error)):
+        if not (isinstance(error, ImportError) or _is_from_unpickling(error)):
+            return
+
+        self._compare_unread()
+        if not self._known:
             return
 
         note = "This may be the cause: " + _describe(list(self._known.values()), self._sends_code)
@@ -215,7 +262,7 @@ def sends_packages(client: Any) -> bool:
 def _warn(mismatches: Collection[Mismatch], sends_code: bool) -> None:
     if mismatches:
         message = f"Results may differ from this program's: {_describe(mismatches, sends_code)}"
-        warnings.warn(message, MismatchWarning, stacklevel=1)
+        notices.warn(message, MismatchWarning)
 
 
 def _describe(mismatches: Collection[Mismatch], sends_code: bool) -> str:
@@ -227,10 +274,15 @@ def _describe(mismatches: Collection[Mismatch], sends_code: bool) -> str:
 
 
 def _fixes(mismatches: Collection[Mismatch], sends_code: bool) -> Iterator[str]:
+    if any(mismatch.is_sent for mismatch in mismatches):
+        yield "To send a module that only tasks import, call client.resend()."
+
+    mismatches = [mismatch for mismatch in mismatches if not mismatch.is_sent]
     if sends_code and any(mismatch.is_module for mismatch in mismatches):
         yield 'send="code" leaves out installed modules and archives: connect with send="environment", and unpack archives on sys.path.'
     elif any(mismatch.is_module for mismatch in mismatches):
-        yield 'To run this program\'s modules, connect with send="code", or call client.restart() if the workers read the same files.'
+        yield 'To run this program\'s modules and its edits, connect with send="code".'
+        yield "If the workers read the same files, client.restart() also works."
     if not all(mismatch.is_module for mismatch in mismatches):
         yield 'To use this program\'s packages, connect with send="environment", or install the same versions and call client.restart().'
 
@@ -252,10 +304,3 @@ def _find(name: str) -> ModuleSpec | None:
 
 def _current_digest(name: str) -> str:
     return importedcode.digest_of(spec) if (spec := _find(name)) else ""
-
-
-def _stamp(path: str) -> tuple[int, int] | None:
-    with suppress(OSError):
-        status = os.stat(path)
-        return status.st_mtime_ns, status.st_size
-    return None

@@ -12,11 +12,12 @@ import dask.config
 import distributed
 
 import gdask_compat
-from gdask import inprocess, keysalt
+from gdask import inprocess, keysalt, notices
 
 logger = logging.getLogger("distributed.client")
 
 SETTING = "gdask.client.send"
+OWN = "own"  # the binding of the workers' own environment
 INHERITED = "GDASK_PYTHON_WORKER_ENVIRONMENT"  # set in a worker's Python process that serves a sent environment
 
 _PARTS = ("sent environments", "client startup", "client weights", "short calls", "reconnection")
@@ -55,12 +56,13 @@ class Sending(distributed.Client):
     _send_mode = ""
     _inherits = True  # in a task, it uses the task's environment
     _environment = ""  # the ID of the environment in which its tasks run; empty for the workers' own Python
-    _spec: Any = None  # what it has sent
-    _sent_files: frozenset[str] = frozenset()  # the real paths of its code
-    _watcher: Any = None
+    _salt = ""  # of its keys: the ID of its first environment, and a random string after an edit
+    _snapshot: Any = None  # what its tasks run, if it or its cluster has sent that
+    _sent_snapshots: tuple[Any, ...] = ()  # all that it has sent itself, oldest first
     _worker: Any = None
 
     async def _choose_environment(self, timeout: float | None) -> None:
+        of_cluster = getattr(getattr(self.cluster, "scheduler", None), "snapshot", None)
         if self._send_mode:
             try:
                 await self._send_environment(timeout)
@@ -68,9 +70,11 @@ class Sending(distributed.Client):
                 await self._close()
                 raise
         elif self._worker:
-            self._environment = os.environ.get(INHERITED, "")
+            self._environment = self._salt = os.environ.get(INHERITED, "")
+        elif self._inherits and of_cluster:  # it is the workers' own environment
+            self._snapshot = of_cluster
         elif self._inherits and self.cluster is None and (inherited := os.environ.get(INHERITED)):
-            self._environment = inherited if await self._scheduler_has(inherited, timeout) else ""
+            self._environment = self._salt = inherited if await self._scheduler_has(inherited, timeout) else ""
             self._inherits = False  # a reconnection must not change the environment
 
     async def _scheduler_has(self, environment: str, timeout: float | None) -> bool:
@@ -96,16 +100,23 @@ class Sending(distributed.Client):
             logger.info("Nothing to send, because the workers run in this process")
             return
 
-        from gdask import environment, sentmodules, upload
+        from gdask import snapshot, upload
 
-        spec = await asyncio.to_thread(environment.describe, self._send_mode)
-        self._sent_files = frozenset(source for layer in spec["layers"] if layer["role"] == "code" for _, source in layer["files"])
-        self._watcher = sentmodules.Watcher(self._sent_files)
-        self._watcher.start()
+        first = await asyncio.to_thread(snapshot.Snapshot, self._send_mode)
+        for message in first.warnings:
+            notices.warn(message)
 
-        self._environment = await upload.send(self, spec)
-        self._spec = spec
-        keysalt.add(self.id, self._environment)
+        self._salt = await upload.send(self, first.spec)
+        self._use(self._salt, first)
+        keysalt.add(self.id, self._salt)
+
+    def _use(self, environment: str, snapshot: Any) -> None:
+        """Run later tasks in an environment that the scheduler has."""
+        if environment != self._environment:  # a reload may have failed, or changed nothing
+            self._sent_snapshots += (snapshot,)
+        self._environment = environment
+        self._snapshot = snapshot
+        self._send_mode = snapshot.mode
 
     async def _needs_code(self, timeout: float | None) -> bool:
         """Return whether the workers lack this program's code. Raise RuntimeError if they cannot receive it."""
@@ -123,11 +134,14 @@ class Sending(distributed.Client):
         return True
 
     async def _offer_again(self) -> None:
-        """Send the same snapshot to a scheduler that may be new. The client holds its tasks until this returns."""
+        """Send the same snapshots to a scheduler that may be new. The client holds its tasks until this returns."""
         from gdask import upload
 
         try:
-            await upload.send(self, self._spec)
+            for earlier in self._sent_snapshots[:-1]:  # tasks that are sent again may need them
+                with suppress(RuntimeError):  # then they fail with the reason
+                    await upload.send(self, earlier.spec)
+            await upload.send(self, self._sent_snapshots[-1].spec)
         except OSError:
             if self.scheduler_comm is not None:
                 self.scheduler_comm.abort()  # so that the client reconnects, and tries again
@@ -135,11 +149,9 @@ class Sending(distributed.Client):
             raise ImportError(str(error)) from None  # Dask's error for a rejected client, which is not retried
 
     async def _scatter(self, *args: Any, **options: Any) -> Any:
-        with keysalt.using(self._environment):
+        with keysalt.using(self._salt):
             return await super()._scatter(*args, **options)
 
     async def _close(self, *args: Any, **options: Any) -> None:
         keysalt.remove(self.id)
-        if self._watcher is not None:
-            self._watcher.stop()
         await super()._close(*args, **options)

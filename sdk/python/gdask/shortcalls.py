@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import functools
 import gc
 import inspect
@@ -26,7 +27,7 @@ from distributed.protocol.serialize import serialize, to_serialize
 from distributed.utils import nbytes
 from distributed.utils_comm import pack_data, unpack_remotedata
 
-from gdask import functions, generations, graphs, keysalt, loans, mismatches, tasks
+from gdask import earlierkeys, functions, generations, graphs, keysalt, loans, mismatches, notices, tasks
 from gdask.directtcp import DirectTCP
 from gdask.futures import Future, State, all_done
 from gdask.stream import RELEASE_DELAY, Stream
@@ -38,6 +39,7 @@ OWN_FRAMES = 8  # an upper bound on this package's frames between the program an
 BLOCKED_LOOP_TIMEOUT = 1  # seconds for which a submission waits for releases on the event loop
 
 _bytes = functools.cache(parse_bytes)
+_is_persisting = contextvars.ContextVar("gdask_persisting", default=False)
 
 
 @contextmanager
@@ -58,7 +60,13 @@ class ShortCalls(generations.Generations):
     With a Dask scheduler, it sends expressions, as `distributed.Client` does.
     """
 
-    _environment = ""  # the salt of its keys
+    # See sending.py and following.py.
+    _environment = ""
+    _salt = ""
+    _snapshot: Any = None
+    _earlier_keys = earlierkeys.EarlierKeys()
+    _follow_edits: Callable[[], None]
+
     _takes_tasks = False  # the scheduler accepts this class's encoded tasks
     _takes_shared_parts = False  # and run specs that refer to a part of an earlier one
     _takes_repeated_frames = False  # and parts that refer to frames of earlier ones
@@ -131,14 +139,21 @@ class ShortCalls(generations.Generations):
         # outlive the call, and an identical next call would get their results.
         if len(args) > 1:
             args = (_bind_once(*args),)
-        return super().sync(*args, **options)
+        if self.asynchronous or options.get("asynchronous"):
+            return super().sync(*args, **options)
+
+        try:
+            return super().sync(*args, **options)
+        finally:
+            self._comparison.report()
 
     # Submitting
 
     def submit(self, func: Any, *args: Any, **options: Any) -> Any:
         """Submit a function call. See `distributed.Client.submit`."""
-        if self._environment != keysalt.current():  # another client of this process has sent an environment
-            with keysalt.using(self._environment):
+        self._follow_edits()
+        if self._salt != keysalt.current():  # another client of this process has sent an environment
+            with keysalt.using(self._salt):
                 return ShortCalls.submit(self, func, *args, **options)
 
         self._release_now()  # otherwise the call could get the result of an identical, released one
@@ -155,9 +170,14 @@ class ShortCalls(generations.Generations):
 
     def _submit_through_dask(self, func: Any, args: tuple[Any, ...], options: dict[str, Any]) -> Any:
         key = options.get("key")
+        if key in self._earlier_keys:  # Dask would return the future of the earlier code
+            key = options["key"] = self._earlier_keys.renamed(key)
         if isinstance(key, Hashable) and key in self.futures:
             self._release_lingering([key])
-        if not isinstance(key, Hashable) or key not in self.futures or self._is_reusable(key):
+        if not isinstance(key, Hashable) or key not in self.futures:
+            return super().submit(func, *args, **options)
+        if self._is_reusable(key):
+            self._comparison.reuse()
             return super().submit(func, *args, **options)
 
         # The key is or may be cancelled, and Dask would only return another future for it.
@@ -173,8 +193,17 @@ class ShortCalls(generations.Generations):
 
     def map(self, func: Any, *iterables: Any, **options: Any) -> Any:
         """Submit a function call for each element. See `distributed.Client.map`."""
-        with _gc_paused(), keysalt.using(self._environment):
+        self._follow_edits()
+        with _gc_paused(), keysalt.using(self._salt):
             return super().map(func, *iterables, **options)
+
+    def persist(self, *args: Any, **options: Any) -> Any:
+        """Compute collections and keep their results on the workers. See `distributed.Client.persist`."""
+        token = _is_persisting.set(True)
+        try:
+            return super().persist(*args, **options)
+        finally:
+            _is_persisting.reset(token)
 
     def get(self, dsk: Any, keys: Any, *args: Any, **options: Any) -> Any:
         """Compute a graph. See `distributed.Client.get`."""
@@ -198,6 +227,7 @@ class ShortCalls(generations.Generations):
 
         with self._refcount_lock:
             if self._is_reusable(key):
+                self._comparison.reuse()
                 if self._comparison.subscribe(self):  # the result may be from before a module was reloaded
                     self._send_to_scheduler({"op": "report-key", "key": key})
                 return self._new_future(key)
@@ -233,14 +263,38 @@ class ShortCalls(generations.Generations):
         with _gc_paused():
             try:  # this can take minutes, so it must not hold a lock that the event loop needs
                 graph = graphs.materialize(expr, keys, options.get("internal_priority"))
+            except Exception as error:
+                return self._fail_graph(expr, keys, error)
+
+            self._follow_edits()  # only now, since it may change the salt from which the expression derives its keys
+            graph, renamed = self._without_earlier_keys(graph, keys)
+            try:
                 encoded, large = tasks.encode(graph, annotations, actors, self._takes_shared_parts, self._takes_repeated_frames)
             except Exception as error:
                 return self._fail_graph(expr, keys, error)
             if large > _large_graph_threshold():
                 _warn_large_graph(expr)
 
-            message = tasks.message(encoded, keys, options.get("fifo_timeout", 0), code=self._code(), annotations=annotations)
-            return self._send_tasks(loans.lend(message, large))
+            wanted = [renamed.get(key, key) for key in keys] if renamed else keys
+            message = tasks.message(encoded, wanted, options.get("fifo_timeout", 0), code=self._code(), annotations=annotations)
+            futures = self._send_tasks(loans.lend(message, large))
+            return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
+
+    def _without_earlier_keys(self, graph: graphs.Graph, keys: list[Any]) -> tuple[graphs.Graph, dict[Any, Any]]:
+        """Rename the tasks whose keys the program has used with earlier code, and return their new keys."""
+        if not self._earlier_keys:
+            return graph, {}
+
+        # Dask identifies a persisted collection by its name, so it would mix up two versions of it.
+        reused = {key for key in keys if key in self._earlier_keys and key in self.futures and key in graph.nodes and _is_persisting.get()}
+        if reused:
+            notices.warn(
+                "This collection was built and persisted before an edit, so it keeps the results of the earlier code; "
+                "to compute it with the current code, build it again")
+
+        graph, renamed = self._earlier_keys.apply(graph, keys, reused)
+        self._release_lingering([renamed[key] for key in keys if key in renamed])
+        return graph, renamed
 
     def _fail_graph(self, expr: Any, keys: Collection[Any], error: Exception) -> dict[Any, Future]:
         """Report an error as Dask does: raise it if the graph cannot be pickled, or else fail the futures."""
@@ -264,6 +318,8 @@ class ShortCalls(generations.Generations):
         with self._refcount_lock:
             self._release_now()
             self._comparison.subscribe(self)
+            if self._snapshot:  # the message may be sent again after an edit
+                message["gdask_binding"] = self._environment or "own"
             generation = message["gdask_generation"] = self._next_generation()
             futures = self._new_futures(message["keys"], generation)
             self._send_to_scheduler(message)
@@ -281,7 +337,10 @@ class ShortCalls(generations.Generations):
             state = self.futures.get(key)
             if state is None:
                 self.futures[key] = State(key, self, generation)
-            elif isinstance(state, State) and not self._is_reusable(key):
+                continue
+
+            self._comparison.reuse()
+            if isinstance(state, State) and not self._is_reusable(key):
                 state.generation = max(state.generation, generation)  # this submission undoes a pending cancellation
                 self._may_redefine(key, generation)
                 if state.done():  # the scheduler reports the outcome again if it still holds
@@ -393,6 +452,8 @@ class ShortCalls(generations.Generations):
             self._flush_now()
             states = [future._state for future in found if type(future._state) is State]
             await all_done(states)
+            if self.asynchronous:
+                self._comparison.report()
 
             small = {state.key: data for state in states if state.status == "finished" and (data := state.small_result) is not None}
             others = [future for future in found if future.key not in small or future._state.status != "finished"]

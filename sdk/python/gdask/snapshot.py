@@ -1,123 +1,83 @@
-"""Warn if a client runs other code than it sent, which happens in notebooks."""
+"""One version of what a program sends: its modules as it has loaded them, and its other files as they are on disk."""
 
 from __future__ import annotations
 
-import ast
-import inspect
 import os
 import sys
-import types
-import warnings
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+import tempfile
+from collections.abc import Iterator
 from typing import Any
 
-import psutil
-
-from gdask import coderoots
-
-
-class Watcher:
-    """An import hook that finds nothing, but notices when a module is loaded from a file that has changed since it was sent."""
-
-    def __init__(self, files: Iterable[str]) -> None:
-        self._stamps = {file: _stamp(file) for file in files if file.endswith(".py")}
-        self._warned = False
-        self._by_name: dict[str, list[str]] = {}  # files by the last part of their module's name
-        for file in self._stamps:
-            name = os.path.basename(file.removesuffix(".py").removesuffix(f"{os.sep}__init__"))
-            self._by_name.setdefault(name, []).append(file)
-
-        ipython = sys.modules.get("IPython")
-        self._shell = ipython.get_ipython() if ipython else None
-
-    def start(self) -> None:
-        """Check the modules that are loaded, and start watching for others."""
-        started = psutil.Process().create_time() - 1  # the kernel reports it in whole seconds
-        edited = {file for file, (modified, _) in self._stamps.items() if modified > started}
-        if outdated := [name for name, file in self._loaded(edited) if _differs(sys.modules[name], file)]:
-            warnings.warn(
-                f"{', '.join(outdated)} changed after this program imported it, so workers get newer code than the program runs; "
-                "reload it with importlib.reload, or restart the program", stacklevel=1)
-
-        sys.meta_path.insert(0, self)
-        if self._shell:  # autoreload can replace functions without an import
-            self._shell.events.register("pre_run_cell", self._check_loaded)
-
-    def stop(self) -> None:
-        """Stop watching."""
-        with suppress(ValueError):
-            sys.meta_path.remove(self)
-            if self._shell:
-                self._shell.events.unregister("pre_run_cell", self._check_loaded)
-
-    def find_spec(self, name: str, path: Any = None, target: Any = None) -> None:
-        """Check a module that is about to be imported or reloaded."""
-        for file in self._by_name.get(name.rpartition(".")[2], ()):
-            directory = os.path.dirname(file.removesuffix(f"{os.sep}__init__.py"))
-            if self._has_changed(file) and directory in (os.path.realpath(str(entry)) for entry in path or sys.path):
-                self._warn(name)
-
-    def _check_loaded(self, *cell: Any) -> None:
-        for name, _ in self._loaded(set(filter(self._has_changed, self._stamps))):
-            self._warn(name)
-
-    def _has_changed(self, file: str) -> bool:
-        return not self._warned and _stamp(file) != self._stamps[file]
-
-    def _warn(self, name: str) -> None:
-        if not self._warned:
-            self._warned = True
-            warnings.warn(
-                f"{name} has changed since the client sent it, and tasks still run the earlier code; create a new client to send it again",
-                stacklevel=3)
-
-    def _loaded(self, files: set[str]) -> Iterator[tuple[str, str]]:
-        """Yield the name and file of each module that was imported from one of these files."""
-        names = set(map(os.path.basename, files))
-        for name, file in coderoots.loaded_files().items() if files else ():
-            if name not in ("__main__", "__mp_main__") and os.path.basename(file) in names and os.path.realpath(file) in files:
-                yield name, file
+from gdask import environment, loadedcode
+from gdask_compat import importedcode
 
 
-def _stamp(file: str) -> tuple[float, int]:
-    try:
-        status = os.stat(file)
-    except OSError:
-        return 0, 0
-    return status.st_mtime, status.st_size
+class Snapshot:
+    """The spec of an environment, and the state of the files that it was made from."""
+
+    def __init__(self, mode: str, earlier: Snapshot | None = None) -> None:
+        """Describe the program. Installed packages take long, so they are taken from `earlier` unless some have changed."""
+        self.mode = mode
+        self.sources = {version.file: version for version in loadedcode.program.versions()}
+        self.packages = _installed() if mode == "environment" else set()
+
+        if earlier and earlier.packages == self.packages:
+            self.spec, self.warnings = environment.describe_quietly("code")
+            self.spec["layers"] += [layer for layer in earlier.spec["layers"] if layer["role"] != "code"]
+            self.spec.update(send=mode, python=earlier.spec["python"])
+        else:
+            self.spec, self.warnings = environment.describe_quietly(mode)
+
+        files = [entry for layer in self.spec["layers"] if layer["role"] == "code" for entry in layer["files"]]
+        self.stamps = {source: loadedcode.stamp_of(source) for _, source in files}  # by real path
+        self._resources = {source: stamp for source, stamp in self.stamps.items() if not source.endswith(".py")}
+        self._variables: dict[str, str | None] = self.spec.get("variables", {})
+
+        self._copies: tempfile.TemporaryDirectory[str] | None = None  # removed with the snapshot
+        for entry in files:
+            loaded = self.sources.get(entry[1])
+            if loaded and loaded.stamp != self.stamps[entry[1]]:
+                entry[1] = self._copy(loaded)
+
+        if unknown := [version.name for version in loadedcode.program.unknown() if version.file in self.stamps]:
+            self.warnings.append(
+                f"{', '.join(unknown)} changed after this program imported it, so workers get newer code than the program runs; "
+                "reload it with importlib.reload, or restart the program")
+
+    def _copy(self, version: loadedcode.Version) -> str:
+        """Return a file with a version that its own file no longer has."""
+        self._copies = self._copies or tempfile.TemporaryDirectory(prefix="gdask-loaded-")
+        path = os.path.join(self._copies.name, f"{version.name}.py")
+        with open(path, "wb") as file:
+            file.write(version.source)
+
+        if os.path.exists(version.file):  # the mode is part of an environment's identity
+            os.chmod(path, os.stat(version.file).st_mode | 0o600)
+        return path
+
+    def lacks(self, version: loadedcode.Version) -> bool:
+        """Return whether tasks would run another version of a module."""
+        if known := self.sources.get(version.file):
+            return known.source != version.source
+        return self.stamps.get(version.file) != version.stamp
+
+    def lacks_package(self, metadata: str) -> bool:
+        """Return whether a package should be sent, but was installed later."""
+        return self.mode == "environment" and os.path.basename(metadata) not in self.packages
+
+    def lacks_variables(self) -> bool:
+        """Return whether the program has changed one of the environment variables that it sends."""
+        return bool(self._variables) and any(os.environ.get(name) != value for name, value in self._variables.items())
+
+    def edited_resources(self) -> Iterator[str]:
+        """Yield the files other than modules that have changed, once for each edit."""
+        for file, stamp in self._resources.items():
+            if (current := loadedcode.stamp_of(file)) != stamp:
+                self._resources[file] = current
+                yield file
 
 
-def _differs(module: types.ModuleType, file: str) -> bool:
-    """Return whether a module's functions, methods or constants are not those in its file. Python keeps no record of what it read."""
-    try:
-        with open(file, "rb") as source:
-            tree = ast.parse(source.read())
-        compiled = set(_code_in(compile(tree, file, "exec", dont_inherit=True)))
-    except (OSError, SyntaxError, ValueError):
-        return True
-
-    values = vars(module)
-    members = [member for value in values.values() if isinstance(value, type) for member in vars(value).values()]
-    functions = (inspect.unwrap(value) for value in (*values.values(), *members) if type(value) is types.FunctionType)
-    codes = (function.__code__ for function in functions if type(function) is types.FunctionType)
-    defined = {node.name for node in ast.walk(tree) if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef))}
-    if any(code.co_filename == file and code.co_name in defined and code not in compiled for code in codes):  # a reload keeps deleted ones
-        return True
-
-    stores = [node.id for node in ast.walk(tree) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)]
-    for node in tree.body:
-        if isinstance(node, (ast.Assign, ast.AnnAssign)) and node.value:
-            name = ast.unparse(node.targets[0] if isinstance(node, ast.Assign) else node.target)
-            with suppress(ValueError, TypeError):  # not a literal
-                literal = ast.literal_eval(node.value)
-                if stores.count(name) == 1 and literal not in ([], {}, set()) and values.get(name) != literal:  # empty ones get filled
-                    return True
-    return False
-
-
-def _code_in(code: types.CodeType) -> Iterator[types.CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, types.CodeType):
-            yield from _code_in(constant)
+def _installed() -> set[str]:
+    """Return the names of the installed packages' metadata directories, which include their versions."""
+    found: list[Any] = [one for entry in sys.path if isinstance(entry, str) for one in importedcode.distributions_in(entry).values()]
+    return {os.path.basename(one.metadata) for one in found}

@@ -24,7 +24,7 @@ Spec = dict[str, Any]
 Packed = dict[str, Any]
 
 # After a reconnection, a client must send the same environment, even if its files have been edited since.
-_packed_for: weakref.WeakKeyDictionary[Any, tuple[Spec, Packed]] = weakref.WeakKeyDictionary()
+_packed_for: weakref.WeakKeyDictionary[Any, list[tuple[Spec, Packed]]] = weakref.WeakKeyDictionary()
 
 
 def pack(spec: Spec) -> Packed:
@@ -57,26 +57,29 @@ def pack(spec: Spec) -> Packed:
     return packed
 
 
-async def send(client: Any, spec: Spec) -> str:
+async def send(client: Any, spec: Spec, pool: Any = None) -> str:
     """Make sure that the client's scheduler has the environment, and return its ID.
 
     The client need not be registered. If the scheduler has everything, another call with the same
-    spec costs one request. OSError means that the scheduler could not be reached.
+    spec costs one request. OSError means that the scheduler could not be reached. On another
+    event loop than the client's, pass a connection pool of that loop.
     """
-    known, packed = _packed_for.get(client, (None, {}))
-    if known != spec:
+    known = _packed_for.setdefault(client, [])
+    packed = next((packed for other, packed in known if other is spec), None)
+    if packed is None:
         packed = await asyncio.to_thread(pack, spec)
-        _packed_for[client] = (spec, packed)
+        known.append((spec, packed))
 
-    await _Upload(client, spec, packed).run()
+    await _Upload(client, pool or client.rpc, spec, packed).run()
     return str(packed["id"])
 
 
 class _Upload:
     """One delivery of a packed environment."""
 
-    def __init__(self, client: Any, spec: Spec, packed: Packed) -> None:
+    def __init__(self, client: Any, pool: Any, spec: Spec, packed: Packed) -> None:
         self._client = client
+        self._pool = pool
         self._spec = spec
         self._packed = packed
         self._sizes = {layer["id"]: layer["size"] for layer in packed["manifest"]["layers"] or ()}
@@ -114,7 +117,7 @@ class _Upload:
         # client.scheduler would wait for the end of a reconnection, of which this can be a part.
         address = self._client.scheduler.address
         try:
-            return await asyncio.wait_for(getattr(self._client.rpc(address), operation)(**fields), REQUEST_TIMEOUT)
+            return await asyncio.wait_for(getattr(self._pool(address), operation)(**fields), REQUEST_TIMEOUT)
         except asyncio.TimeoutError:
             raise OSError(f"cannot send the environment: scheduler {address} has not responded for {REQUEST_TIMEOUT} s") from None
         except OSError:
@@ -188,7 +191,8 @@ class _Upload:
             contents.append(f"Python {manifest['python']['version']}")
 
         transfer = f"uploaded {format_bytes(self._sent)}" if self._sent else "nothing to upload"
-        return f"gdask: sent {manifest['name']} ({', '.join(contents)}) as environment {self._packed['id'][:12]}; {transfer}\n"
+        name = manifest["name"] if manifest["name"].isprintable() else ascii(manifest["name"])
+        return f"gdask: sent {name} ({', '.join(contents)}) as environment {self._packed['id'][:12]}; {transfer}\n"
 
 
 def _read_chunk(path: str, offset: int, encoding: str) -> bytes:

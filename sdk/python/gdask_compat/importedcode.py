@@ -13,7 +13,7 @@ import re
 import struct
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from importlib.machinery import ModuleSpec
 from typing import Any, NamedTuple
@@ -55,6 +55,7 @@ class Tracker:
         self.modules: dict[str, Imported] = {}
         self.changes = 0  # of `modules`
         self.versions: dict[str, list[int]] = {}  # the value of `changes` for each version of a module
+        self.listeners: list[Callable[[ModuleSpec, Distribution | None, bool], None]] = []  # called with each record
         self._skipped = set(NEVER_COMPARED)  # top-level packages whose submodules need no record
         self._scanned: set[str] = set()
         self._searches: set[tuple[int, str]] = set()  # in progress, by thread and module
@@ -108,11 +109,12 @@ class Tracker:
                         self._record(spec, is_importing=False)
             self._scanned.add(name)
 
-    def report(self) -> dict[str, dict[str, str]]:
+    def report(self) -> dict[str, Any]:
         """Return the hashes of the imported modules and the versions of the imported distributions."""
         self.scan()
         found = {name: module for name, module in self.modules.copy().items() if name in sys.modules}
         return {
+            "environment": os.environ.get("GDASK_PYTHON_WORKER_ENVIRONMENT", ""),
             "modules": {name: module.digest for name, module in found.items() if module.digest},
             "packages": {module.distribution.name: module.distribution.version for module in found.values() if module.distribution},
         }
@@ -132,10 +134,20 @@ class Tracker:
             digest = ""
             self._skipped.add(spec.name)
 
-        if self.modules.get(spec.name) != (module := Imported(digest, distribution)):
-            self.modules[spec.name] = module
+        self._store(spec.name, Imported(digest, distribution))
+        for listener in self.listeners:
+            listener(spec, distribution, is_importing)
+
+    def set_digest(self, name: str, digest: str) -> None:
+        """Correct the hash of a module that has changed without an import, or has survived a failed one."""
+        if (known := self.modules.get(name)) and known.digest:
+            self._store(name, Imported(digest, known.distribution))
+
+    def _store(self, name: str, module: Imported) -> None:
+        if self.modules.get(name) != module:
+            self.modules[name] = module
             self.changes += 1
-            self.versions.setdefault(spec.name, []).append(self.changes)
+            self.versions.setdefault(name, []).append(self.changes)
 
 
 def tracker() -> Tracker:
@@ -155,9 +167,13 @@ def digest_of(spec: ModuleSpec) -> str:
     """Return the hash of a module's source as it is now, or "" if it has none. Compiled modules differ by platform."""
     with suppress(OSError, AttributeError):
         if spec.origin and spec.origin.endswith(".py"):
-            source = spec.loader.get_data(spec.origin)  # type: ignore[union-attr]  # also reads from zip files
-            return hashlib.sha256(source.replace(b"\r\n", b"\n")).hexdigest()[:16]
+            return digest_of_source(spec.loader.get_data(spec.origin))  # type: ignore[union-attr]  # also reads from zip files
     return ""
+
+
+def digest_of_source(source: bytes) -> str:
+    """Return the hash of a module's source, whatever its line endings are."""
+    return hashlib.sha256(source.replace(b"\r\n", b"\n")).hexdigest()[:16]
 
 
 def _was_edited(spec: Any) -> bool:

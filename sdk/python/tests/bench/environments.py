@@ -3,11 +3,11 @@
     environments.py TREE RELEASED_TREE [--rounds N]
 
 Each tree has bin/gdask and sdk/python. The packages of the interpreter that runs this are sent, so it should have
-Dask, pandas, PyArrow, scikit-learn and little else. The command fails if a result is wrong or a target is missed.
+Dask, pandas, PyArrow, scikit-learn, IPython and little else. The command fails if a result is wrong or a target is missed.
 
 Transfers go to two workers that share a host and have no Python. Proxies count the bytes that they receive, and
 the client's bytes in both directions. The client's bytes and CPU time are those of connecting, less those of connecting
-without `send`. For short tasks, three clusters take turns, and a ratio is the median of the rounds' ratios.
+without `send`. For short tasks, four clusters take turns, and a ratio is the median of the rounds' ratios.
 """
 
 from __future__ import annotations
@@ -79,6 +79,46 @@ with Client(address, **({"send": send} if send else {})) as client:
         assert client.gather(client.map(short.inc, range(low, low + 5_000))) == list(range(low + 1, low + 5_001))
         times.append(time.perf_counter() - start)
     print(json.dumps(min(times[1:])))
+"""
+
+
+# Cells run in IPython itself, without a kernel's messages. Those without an edit take turns with and without gdask's hooks.
+NOTEBOOK = """
+import importlib, json, pathlib, statistics, sys, time
+
+from IPython.core.interactiveshell import InteractiveShell
+
+shell = InteractiveShell.instance()
+address, *workers = sys.argv[1:]
+
+def run(cell):
+    start = time.perf_counter()
+    shell.run_cell(cell).raise_error()
+    return time.perf_counter() - start
+
+run("%load_ext autoreload\\n%autoreload 2\\nimport importlib, os")
+hooks = {event: list(functions) for event, functions in shell.events.callbacks.items()}
+run(f"import gdask\\nclient = gdask.Client({address!r}, send='environment')")
+run("modules = [importlib.import_module(f'many.m{i}') for i in range(2000)]")
+ALL = f"rates = client.gather([client.submit(modules[0].rate, pure=False, workers=[worker]) for worker in {workers}])"
+run(ALL)
+
+ours = shell.events.callbacks
+added = []
+for _ in range(20):
+    with_gdask = run("client._follow_edits()")  # what a submission does first
+    shell.events.callbacks = hooks
+    added.append(with_gdask - run("pass"))
+    shell.events.callbacks = ours
+
+print(json.dumps({"added": statistics.median(added)}), flush=True)
+sys.stdin.readline()
+
+file = pathlib.Path("many/m0.py")
+file.write_text(file.read_text().replace("return 2", "return 3"))
+seconds = run(ALL)
+print(json.dumps({"seconds": seconds, "rates": shell.user_ns["rates"]}))
+run("client.close()")
 """
 
 
@@ -227,21 +267,52 @@ def transfers(stack: ExitStack, tree: Path, project: Path, report: Report) -> No
     report.row(f"One-line edit: time to the new result, less {imports:.1f} s of imports (s)", edited["seconds"] - imports, 2)
 
 
+def notebook(stack: ExitStack, tree: Path, report: Report) -> None:
+    project = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+    (project / "many").mkdir()
+    (project / "many/__init__.py").touch()
+    for number in range(2000):
+        others = "".join(f"\n\ndef f{i}(x):\n    return x * {number} + {i}\n" for i in range(50))
+        (project / f"many/m{number}.py").write_text(f"def rate():\n    return 2\n{others}")
+
+    cluster = Cluster(stack, tree, project)
+    uplink = Proxy(stack, cluster.port)
+    workers = cluster.start_workers(cluster.address)
+    client = cluster.client("-c", NOTEBOOK, uplink.address, *workers)
+    assert client.stdout
+    idle = json.loads(client.stdout.readline() or "{}")
+
+    start = time.perf_counter()
+    for process in [cluster.client("-c", "import distributed, many.m0") for _ in workers]:
+        cluster.output(process)
+    imports = time.perf_counter() - start
+
+    up = uplink.bytes
+    edited = cluster.output(client)
+    if edited["rates"] != [3, 3]:
+        raise cluster.failure(f"got the rates {edited['rates']}, expected 3")
+
+    report.row("Notebook with 2,000 modules: time added to a cell without an edit (ms)", idle["added"] * 1e3, 20)
+    report.row("Notebook, one-line edit: client to scheduler (kB)", (uplink.bytes - up) / 1e3, 100)
+    report.row(f"Notebook, one-line edit: results of both workers, less {imports:.1f} s of imports (s)", edited["seconds"] - imports, 1)
+
+
 def short_tasks(stack: ExitStack, tree: Path, released: Path, project: Path, report: Report, rounds: int) -> None:
-    sides = {"released": (released, ""), "plain": (tree, ""), "sent": (tree, "environment")}
-    clusters = {name: Cluster(stack, source, project) for name, (source, _) in sides.items()}
+    sides = [(source, send) for source in (released, tree) for send in ("", "environment")]
+    clusters = {side: Cluster(stack, side[0], project) for side in sides}
     for cluster in clusters.values():
         cluster.start_workers(cluster.address, GDASK_PYTHON=sys.executable, PYTHONPATH=str(project))
 
-    times: dict[str, list[float]] = {name: [] for name in sides}
+    times: dict[tuple[Path, str], list[float]] = {side: [] for side in sides}
     for number in range(rounds):
-        for name in sorted(sides, reverse=number % 2 == 1):
-            cluster = clusters[name]
-            times[name].append(cluster.output(cluster.client("shorttasks.py", cluster.address, sides[name][1], str(number * 100_000))))
+        for side in sorted(sides, reverse=number % 2 == 1):
+            cluster = clusters[side]
+            times[side].append(cluster.output(cluster.client("shorttasks.py", cluster.address, side[1], str(number * 100_000))))
 
-    for name, label, target in (("plain", "without send", 1.02), ("sent", "with send", 1.05)):
-        ratio = statistics.median(ours / theirs for ours, theirs in zip(times[name], times["released"]))
-        report.row(f"5,000 short tasks {label}: time divided by a release's {statistics.median(times['released']):.2f} s", ratio, target)
+    for send, label in (("", "without send"), ("environment", "with send")):
+        before = times[released, send]
+        ratio = statistics.median(ours / theirs for ours, theirs in zip(times[tree, send], before))
+        report.row(f"5,000 short tasks {label}: time divided by a release's {statistics.median(before):.2f} s", ratio, 1.02)
 
 
 def main() -> None:
@@ -260,6 +331,8 @@ def main() -> None:
 
         with ExitStack() as stack:
             transfers(stack, options.tree.resolve(), project, report)
+        with ExitStack() as stack:
+            notebook(stack, options.tree.resolve(), report)
         if options.rounds:
             with ExitStack() as stack:
                 short_tasks(stack, options.tree.resolve(), options.released.resolve(), project, report, options.rounds)

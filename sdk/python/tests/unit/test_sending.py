@@ -1,9 +1,6 @@
 """Tests of the send option, the salt of keys, and the warnings about changed modules."""
 
-import importlib
 import operator
-import sys
-import warnings
 
 import dask
 import dask.bag
@@ -13,7 +10,7 @@ from dask.base import tokenize
 
 import gdask
 import gdask_compat
-from gdask import functions, keysalt, sending, sentmodules
+from gdask import functions, keysalt, sending
 
 
 def test_option(monkeypatch):
@@ -72,42 +69,3 @@ def test_salt():
         keysalt.remove("first")
         keysalt.remove("second")
     assert keys() == plain
-
-
-SOURCE = "RATE = 2\nSEEN = []\nSEEN.append(1)\nclass A:\n    def f(self):\n        return 1\n"
-
-
-@pytest.fixture
-def file(tmp_path, monkeypatch):
-    file = tmp_path / "sent_module.py"
-    file.write_text(SOURCE)
-    monkeypatch.syspath_prepend(tmp_path)
-    importlib.import_module("sent_module")
-    yield file
-    del sys.modules["sent_module"]
-
-
-@pytest.mark.parametrize(("old", "new", "count"), [("2", "30", 1), ("return 1", "return 2", 1), ("= 2", "= 2  # why", 0)])
-def test_outdated_module_warns(file, old, new, count):
-    file.write_text(SOURCE.replace(old, new))
-    watcher = sentmodules.Watcher([str(file)])
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
-        watcher.start()
-        watcher.stop()
-    assert ["sent_module changed after" in str(warning.message) for warning in caught] == [True] * count
-
-
-def test_reload_warns_once(file):
-    watcher = sentmodules.Watcher([str(file)])
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
-        watcher.start()
-        importlib.reload(sys.modules["sent_module"])
-        assert not caught
-
-        for source in "RATE = 30", "RATE = 400":
-            file.write_text(source)
-            importlib.reload(sys.modules["sent_module"])
-        watcher.stop()
-    assert len(caught) == 1 and "create a new client" in str(caught[0].message)

@@ -1,0 +1,32 @@
+"""Show warnings where the user is looking: at the program's own line, and in the notebook cell that is running."""
+
+from __future__ import annotations
+
+import contextvars
+import sys
+import warnings
+from collections.abc import Callable
+from typing import Any
+
+_LIBRARIES = ("gdask", "gdask_compat", "distributed", "dask", "importlib", "contextlib")
+
+_cell: contextvars.Context | None = None
+
+
+def warn(message: str, category: type[Warning] = UserWarning) -> None:
+    """Warn at the program's innermost line. Unlike warnings.warn, this repeats a message, since each is about another edit."""
+    frame = sys._getframe(1)
+    while frame.f_back and str(frame.f_globals.get("__name__")).partition(".")[0] in _LIBRARIES:
+        frame = frame.f_back
+    warnings.warn_explicit(message, category, frame.f_code.co_filename, frame.f_lineno, str(frame.f_globals.get("__name__")))
+
+
+def start_cell() -> None:
+    """Remember the context of the running cell, by which Jupyter decides where output appears."""
+    global _cell
+    _cell = contextvars.copy_context()
+
+
+def in_cell(function: Callable[..., Any], *args: Any) -> Any:
+    """Call a function on the client's event loop, whose output would otherwise appear under the cell that created the client."""
+    return _cell.copy().run(function, *args) if _cell else function(*args)

@@ -1,0 +1,264 @@
+"""Tests of edits between the cells of a notebook, in a real IPython kernel."""
+
+import ast
+import os
+import signal
+import sys
+import time
+from typing import NamedTuple
+
+import pytest
+from jupyter_client import KernelManager
+
+from conftest import ROOT, START, Process, reserve_port, start_scheduler
+
+BINARY = os.environ.get("GDASK_BIN", str(ROOT / "bin" / "gdask"))
+
+PRICING = """
+import functools, os, time
+from distributed import Event, WorkerPlugin
+
+RATE = 2
+
+def price(x):
+    return x * RATE
+
+def logged(function):
+    @functools.wraps(function)
+    def wrapper(x):
+        return function(x)
+    return wrapper
+
+@logged
+def fee(x):
+    return x + 1
+
+class Model:
+    def predict(self, x):
+        return x - 1
+
+def after(event, x):
+    Event("started").set()
+    Event(event).wait()
+    return price(x)
+
+def late():
+    import helper
+    return helper.VALUE
+
+class Currency(WorkerPlugin):
+    name = "currency"
+    def setup(self, worker):
+        os.environ["CURRENCY"] = "EUR"
+
+def currency():
+    return os.environ.get("CURRENCY")
+"""
+
+
+class Cell(NamedTuple):
+    value: object
+    printed: str  # under this cell
+
+
+class Notebook:
+    def __init__(self, directory):
+        self.directory = directory
+        self.edits = 0
+        self.write("pricing.py", PRICING)
+        self.write("plots.py", "TITLE = 'a'\n")
+        self.write("helper.py", "VALUE = 1\n")
+
+        variables = {"PYTHONPATH": str(ROOT / "sdk" / "python"), "GDASK_BIN": BINARY, "IPYTHONDIR": str(directory / ".ipython")}
+        self.kernel = KernelManager(transport="tcp", ip="127.0.0.1")
+        self.kernel.kernel_spec.argv[0] = sys.executable
+        self.kernel.start_kernel(cwd=directory, env=os.environ | variables)
+        self.channel = self.kernel.client()
+        self.channel.start_channels()
+        self.channel.wait_for_ready(START)
+
+    def write(self, name, text):
+        file = self.directory / name
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(text)
+
+        self.edits += 1
+        os.utime(file, (time.time() + self.edits,) * 2)  # Python's bytecode has the time in whole seconds
+
+    def edit(self, old, new, name="pricing.py"):
+        text = (self.directory / name).read_text()
+        assert old in text
+        self.write(name, text.replace(old, new))
+
+    def run(self, code):
+        messages = []
+        reply = self.channel.execute_interactive(code, timeout=START, output_hook=messages.append)["content"]
+        printed = "".join(message["content"]["text"] for message in messages if message["msg_type"] == "stream")
+        assert reply["status"] == "ok", "\n".join([printed, *reply["traceback"]])
+
+        values = [message["content"]["data"]["text/plain"] for message in messages if message["msg_type"] == "execute_result"]
+        return Cell(ast.literal_eval(values[0]) if values else None, printed)
+
+    def quietly(self, code):
+        cell = self.run(code)
+        assert "Warning" not in cell.printed
+        return cell.value
+
+    def start(self, client, autoreload=True):
+        self.run("import gdask, importlib, pricing, plots\ngdask.Client;")
+        if autoreload:  # after gdask, so that its hook is registered last
+            self.run("%load_ext autoreload\n%autoreload 2")
+        self.run(f"client = {client}")
+
+    def close(self):
+        try:
+            self.run("client.close()\nclient.cluster and client.cluster.close();")
+        finally:
+            self.channel.stop_channels()
+            self.kernel.shutdown_kernel()
+
+
+@pytest.fixture
+def notebook(tmp_path):
+    opened = Notebook(tmp_path.resolve())
+    yield opened
+    opened.close()
+
+
+def local(workers=1, send=None):
+    return f"gdask.Client(n_workers={workers}, threads_per_worker=2, dashboard_address=None, send={send!r})"
+
+
+ALL = "client.gather([client.submit(f, 10) for f in (pricing.price, pricing.fee, pricing.Model().predict)])"
+
+
+def test_each_kind_of_edit_reaches_the_next_cell(notebook):
+    notebook.start(local(send="code"))
+    assert notebook.quietly(f"kept = client.submit(pricing.price, 10)\n{ALL}") == [20, 11, 9]
+
+    for old, new, want in [
+        ("RATE = 2", "RATE = 3", [30, 11, 9]),
+        ("x + 1", "x + 5", [30, 15, 9]),
+        ("x - 1", "x - 7", [30, 15, 3]),
+        ("return x * RATE", "return x * RATE * STEP\n\nSTEP = len('ab')", [60, 15, 3]),  # this one is a full reload
+    ]:
+        notebook.edit(old, new)
+        assert notebook.quietly(ALL) == want
+    assert notebook.quietly("kept.result()") == 20
+
+    notebook.edit("RATE = 3", "RATE = ")
+    assert notebook.run(ALL).value == [60, 15, 3]
+    assert notebook.quietly("len(client._sent_snapshots)") == 5
+
+
+def test_results_plugins_and_running_tasks_survive_an_edit(notebook):
+    notebook.write("data/extra.py", "NAME = 'uploaded'")
+    notebook.start(local(workers=2, send="code"))
+    notebook.run("""
+import dask.array as da, dask.dataframe as dd, pandas as pd
+client.register_plugin(pricing.Currency())
+client.upload_file("data/extra.py")
+frame = dd.from_pandas(pd.DataFrame({"x": range(4)}), npartitions=2).map_partitions(pricing.price).persist()
+raw = da.ones(4, chunks=2).cumsum(axis=0)
+priced = raw.map_blocks(pricing.price)
+persisted = priced.persist()
+gdask.wait([frame, persisted])
+running = client.submit(pricing.after, "go", 10)
+gdask.Event("started").wait();""")
+
+    notebook.edit("RATE = 2", "RATE = 10")
+    assert notebook.quietly("int(frame.map_partitions(pricing.price).x.sum().compute())") == 120
+    assert notebook.quietly("gdask.Event('go').set()\nrunning.result()") == 20
+    assert notebook.quietly("list(client.run(lambda: (pricing.RATE, pricing.currency(), __import__('extra').NAME)).values())") == [
+        (10, "EUR", "uploaded")] * 2
+
+    # The scheduler still has tasks under the keys of these collections.
+    assert notebook.quietly("[float(x.sum().compute()) for x in (persisted, priced, raw.map_blocks(pricing.price))]") == [20, 100, 100]
+    assert notebook.quietly("priced.compute().tolist()") == [10, 20, 30, 40]
+    assert "persisted before an edit" in notebook.run("priced.persist();").printed
+
+    notebook.edit("RATE = 10", "RATE = 2")
+    lost = notebook.run("client.submit(pricing.currency).result()")
+    assert lost.value == "EUR" and "register_plugin" in lost.printed
+
+
+def test_only_loaded_edits_are_sent(notebook):
+    notebook.start(local(send="code"), autoreload=False)
+    both = "client.submit(lambda: (pricing.RATE, plots.TITLE, pricing.late()), pure=False).result()"
+    assert notebook.quietly(both) == (2, "a", 1)
+
+    notebook.edit("RATE = 2", "RATE = 3")
+    notebook.edit("a", "b", "plots.py")
+    assert notebook.quietly(both) == (2, "a", 1)
+    assert notebook.quietly(f"importlib.reload(plots)\n{both}") == (2, "b", 1)
+
+    notebook.edit("1", "2", "helper.py")
+    stale = notebook.run(both)
+    assert stale.value == (2, "b", 1) and "helper has been edited" in stale.printed and "client.resend()" in stale.printed
+    assert notebook.quietly(f"client.resend()\n{both}") == (2, "b", 2)
+
+    notebook.write("added.py", "def name(): return 'added'")
+    assert notebook.quietly("importlib.invalidate_caches()\nimport added\nclient.submit(added.name).result()") == "added"
+
+
+def test_cluster_with_send_follows_edits_and_names_actors(notebook):
+    notebook.start("gdask.Client(gdask.Cluster('local', n_workers=2, threads_per_worker=1, dashboard_address=None, send='code'))")
+    assert notebook.quietly(f"client.register_plugin(pricing.Currency())\n{ALL}") == [20, 11, 9]
+    notebook.run("model = client.submit(pricing.Model, actor=True).result()")
+
+    notebook.edit("x - 1", "x - 7")
+    cell = notebook.run(f"{ALL}, client.submit(pricing.currency).result(), model.predict(10).result()")
+    assert cell.value == ([20, 11, 3], "EUR", 9)
+    assert "actors keep running the earlier code" in cell.printed
+
+
+def test_without_send_each_edit_is_reported_with_its_result(notebook):
+    notebook.start(local())
+    assert notebook.quietly("kept = client.submit(pricing.price, 10)\nkept.result()") == 20
+
+    for old, new, code in [
+        ("RATE = 2", "RATE = 3", "client.submit(pricing.price, 10).result()"),  # the client has this result already
+        ("x * RATE", "RATE * x", "client.submit(pricing.price, 10, pure=False).result()"),
+        ("x - 1", "x - 7", "client.gather(client.map(pricing.price, [10], pure=False))[0]"),
+    ]:
+        notebook.edit(old, new)
+        cell = notebook.run(code)
+        assert cell.value == 20 and cell.printed.count("MismatchWarning") == 1
+        assert "module pricing differs" in cell.printed and 'send="code"' in cell.printed
+
+    assert notebook.quietly("client.restart()\nclient.submit(pricing.price, 10).result()") == 30
+
+
+def test_client_created_after_autoreload_does_not_warn(notebook):
+    notebook.run("%load_ext autoreload\n%autoreload 2\nimport pricing")
+    notebook.edit("return x * RATE", "return x * RATE * len(os.fspath('abc'))")
+    assert notebook.quietly(f"import gdask\nclient = {local(send='code')}\n{ALL}") == [60, 11, 9]
+
+
+def test_asynchronous_client_sends_edits(notebook):
+    notebook.start("await gdask.Client(n_workers=1, dashboard_address=None, send='code', asynchronous=True)")
+    assert notebook.quietly("await client.submit(pricing.price, 10)") == 20
+
+    notebook.edit("RATE = 2", "RATE = 3")
+    assert notebook.quietly("await client.submit(pricing.price, 10)") == 30
+    notebook.run("await client.close()")
+
+
+def test_tasks_keep_their_version_at_a_new_scheduler(notebook):
+    port = reserve_port()
+    processes = [start_scheduler("--port", str(port), GDASK_SCHEDULER__STATE_DIRECTORY=str(notebook.directory / ".first"))]
+    try:
+        notebook.start(f"gdask.Client({processes[0].address!r}, send='code')")
+        notebook.run("before = client.submit(pricing.price, 10)")
+        notebook.edit("RATE = 2", "RATE = 3")
+        notebook.run("after = client.submit(pricing.price, 10)")
+
+        processes[0].signal(signal.SIGKILL)
+        processes[0].stop()
+        processes.append(start_scheduler("--port", str(port), GDASK_SCHEDULER__STATE_DIRECTORY=str(notebook.directory / ".second")))
+        processes.append(Process("worker", BINARY, "worker", processes[0].address, "--host", "127.0.0.1", GDASK_PYTHON=sys.executable))
+        assert notebook.run("client.gather([before, after])").value == [20, 30]
+        notebook.run("client.close()")
+    finally:
+        for process in reversed(processes):
+            process.stop()
