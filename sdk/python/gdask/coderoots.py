@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import importlib.util
-import json
+import functools
 import os
 import re
 import site
@@ -11,6 +10,7 @@ import sys
 import sysconfig
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 _IMPORT = re.compile(r"(?m)(?:^|[:;])[ \t]*(?:from[ \t]+([\w.]+)[ \t]+)?import[ \t]*(\([^)]*\)|(?<=[ \t])(?:\\\n|[^\n#;])+)")
@@ -18,51 +18,27 @@ _IMPORT = re.compile(r"(?m)(?:^|[:;])[ \t]*(?:from[ \t]+([\w.]+)[ \t]+)?import[ 
 
 def is_installed(path: Path) -> bool:
     """Return whether a path belongs to the standard library, the installed packages or their commands."""
+    libraries, directories = _installation()
+    text = str(path)
+    return not {"site-packages", "dist-packages"}.isdisjoint(path.parts) or (text + os.sep).startswith(libraries) or text in directories
+
+
+@functools.cache
+def _installation() -> tuple[tuple[str, ...], set[str]]:
+    """Return the prefixes of the standard library's files, and the directories of packages and commands."""
     base = {"base": sys.base_prefix, "platbase": sys.base_exec_prefix}
     libraries = [sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib", vars=base), os.path.join(sys.base_prefix, "DLLs")]
-    return (
-        not {"site-packages", "dist-packages"}.isdisjoint(path.parts)
-        or any(path.is_relative_to(os.path.realpath(library)) for library in libraries)
-        or str(path) in map(os.path.realpath, [*site.getsitepackages(), sysconfig.get_path("scripts")])
-    )
+    directories = [*site.getsitepackages(), sysconfig.get_path("scripts")]
+    return tuple(os.path.realpath(library) + os.sep for library in libraries), set(map(os.path.realpath, directories))
 
 
-def editable_metadata(path: Iterable[Path]) -> Iterator[Path]:
-    """Yield the .dist-info directories of editable packages."""
-    for directory in filter(is_installed, path):
-        for file in sorted(directory.glob("*.dist-info/direct_url.json")):
-            with suppress(OSError, ValueError, KeyError, TypeError):
-                if json.loads(file.read_bytes())["dir_info"]["editable"]:
-                    yield file.parent
-
-
-def mapped_modules(metadata: Iterable[Path], roots: list[Path]) -> dict[str, Path]:
-    """Return the directory or file, by module name, of the editable packages that an import hook or a link provides."""
-    found: dict[str, str] = {}
-    for directory in metadata:
-        names = [directory.name.partition("-")[0].lower()]
-        with suppress(OSError):
-            names = (directory / "top_level.txt").read_text(encoding="utf-8").split()
-        for name in filter(str.isidentifier, names):
-            with suppress(ImportError, ValueError):
-                spec = importlib.util.find_spec(name)
-                if spec and spec.origin and spec.has_location and not any(Path(spec.origin).parent.parent == root for root in roots):
-                    found[name] = spec.origin
-
-    for finder in sys.meta_path:
-        module = getattr(finder, "__module__", "")
-        if module.startswith("__editable__"):  # setuptools
-            found.update(getattr(sys.modules.get(module), "MAPPING", {}))
-        elif module == "editables.redirector":  # Hatch and PDM
-            found.update(getattr(finder, "_redirections", {}))
-
-    mapped = {}
-    for name, location in sorted(found.items()):
-        path = Path(location if os.path.exists(location) else f"{location}.py")
-        path = (path.parent if path.name == "__init__.py" else path).resolve()
-        if path.exists() and not is_installed(path) and path.parent / name not in (root / path.stem for root in roots):
-            mapped[name] = path
-    return mapped
+def first_entries(directory: Path, limit: int) -> list[Path]:
+    """Return some entries of a directory that may hold millions, or none if it cannot be listed."""
+    try:
+        with os.scandir(directory) as entries:
+            return [directory / entry.name for entry in islice(entries, limit)]
+    except OSError:
+        return []
 
 
 def installed_names(root: Path) -> set[str]:

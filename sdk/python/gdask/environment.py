@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import functools
 import json
 import os
 import sys
@@ -13,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from gdask import coderoots, installedpackages, pathpatterns, projectcode
+from gdask import coderoots, installedpackages, missedfiles, pathpatterns, projectcode
 
 MODES = ("code", "environment")
 LAYER_SIZE = 256_000  # bytes of code per layer, so that an edit sends little
@@ -24,31 +25,55 @@ _GENERATED = "_version.py"  # build tools write it, so it is no surprise that Gi
 
 
 def describe(send: str) -> dict[str, Any]:
-    """Return the spec of this program's environment, which `gdask environment pack` reads."""
+    """Return the spec of this program's environment, which `gdask environment pack` reads, and warn about its files."""
+    spec, messages = describe_quietly(send)
+    for message in messages:
+        warnings.warn(message, stacklevel=1)  # the caller is a thread pool
+    return spec
+
+
+def describe_quietly(send: str) -> tuple[dict[str, Any], list[str]]:
+    """Return the spec and the warnings. A warning's text stays the same for as long as its cause does."""
     loaded = coderoots.loaded_files()
     script = loaded.pop("__main__", None)
     loaded.pop("__mp_main__", None)
     path = [entry for entry in sys.path if isinstance(entry, str)]
 
-    code = projectcode.select(path, script, list(loaded.values()))
+    code = projectcode.select(path, script, list(loaded.values()), loaded)
     spec = _spec(send, code, os.path.dirname(script) if script and "ipykernel" not in loaded else "")
-    for message in code.warnings:
-        warnings.warn(message, stacklevel=1)  # the caller is a thread pool
-    return spec
+    return spec, code.warnings
 
 
 def _spec(send: str, code: projectcode.Code, directory: str) -> dict[str, Any]:
-    """Return the spec, and add the warning about doubtful files to `code`."""
+    """Return the spec, and add the warnings about doubtful and missing files to `code`."""
     if send not in MODES:
         raise ValueError(f'send must be "code" or "environment", got {send!r}')
 
     start = Path(directory).resolve()
     name = (pathpatterns.project_of(start) or start).name or "project"
-    withheld: list[Path] = []
-    python, layers = installedpackages.describe(send, withheld)
-    if doubts := " ".join(_doubts(code, withheld)):
+    python, layers = installedpackages.describe(send, code.withheld)
+    spec = {"send": send, "name": name, "python": python, "path": code.path, "layers": [*_code_layers(code), *layers]}
+    if code.directory is not None:
+        spec["directory"] = code.directory
+    if code.settings.variables:
+        spec["variables"] = {name: _variable(name) for name in sorted(code.settings.variables)}
+
+    code.warnings += missedfiles.describe(code)
+    if doubts := " ".join(_doubts(code, code.withheld)):
         code.warnings.append(doubts)
-    return {"send": send, "name": name, "python": python, "path": code.path, "layers": [*_code_layers(code), *layers]}
+    if code.included and code.settings.chdir is None:
+        code.warnings.append(
+            f"Tasks run in the worker's directory, so they cannot open included files by relative path: {_names(list(code.included), 3)}. "
+            "To run them in the sent code, add chdir = true under [tool.gdask] in pyproject.toml. To silence this, add chdir = false."
+        )
+    return spec
+
+
+def _variable(name: str) -> str | None:
+    value = os.environ.get(name)
+    if value and value != value.encode(errors="replace").decode():
+        raise ValueError(f"the environment variable {name} is not valid UTF-8; encode it, or remove it from variables under [tool.gdask]")
+    return value
 
 
 def _doubts(code: projectcode.Code, installed: list[Path]) -> Iterator[str]:
@@ -73,9 +98,9 @@ def _doubts(code: projectcode.Code, installed: list[Path]) -> Iterator[str]:
         yield "If tasks need them, install their package with `pip install -e` and name them in include, or give them to the workers."
 
 
-def _names(paths: list[Path]) -> str:
-    more = f" and {len(paths) - MAX_NAMED:,} more" if len(paths) > MAX_NAMED else ""
-    return ", ".join(map(str, sorted(paths)[:MAX_NAMED])) + more
+def _names(paths: list[Path], limit: int = MAX_NAMED) -> str:
+    more = f" and {len(paths) - limit:,} more" if len(paths) > limit else ""
+    return ", ".join(map(str, sorted(paths)[:limit])) + more
 
 
 def _code_layers(code: projectcode.Code) -> list[dict[str, Any]]:
@@ -83,11 +108,13 @@ def _code_layers(code: projectcode.Code) -> list[dict[str, Any]]:
     size = sum(size for size in code.sizes.values() if size <= LAYER_SIZE)
     count = min(1 << (size // LAYER_SIZE).bit_length(), MAX_CODE_LAYERS)
 
+    resolve = functools.cache(os.path.realpath)  # of directories, which is much faster than that of each file
     layers = defaultdict(list)
     for name, source in sorted(code.files.items()):
         number = zlib.crc32(name.encode()) % count + 1
         layer = "code, large files" if code.sizes[name] > LAYER_SIZE else f"code {number}"
-        layers[layer].append([name, os.path.realpath(source)])
+        directory, base = os.path.split(source)
+        layers[layer].append([name, os.path.realpath(source) if os.path.islink(source) else os.path.join(resolve(directory), base)])
     return [{"name": name, "role": "code", "files": files} for name, files in sorted(layers.items())]
 
 
@@ -140,6 +167,10 @@ def _print_listing(spec: dict[str, Any], code: projectcode.Code, left_out: bool)
             print(f"{sum(found):>13,}  {layer['name']} ({layer['role']}, {len(found):,} files)")
             sizes += found
     print(f"{sum(sizes):>13,}  bytes in {len(sizes):,} files would be sent, before compression")
+    if "directory" in spec:
+        print(f"Tasks would run in their copy of {Path.cwd()}.")
+    if "variables" in spec:
+        print(f"Tasks would get these environment variables: {', '.join(spec['variables'])}.")
 
     if left_out:
         for path, reason in sorted(code.left_out.items()):

@@ -62,13 +62,13 @@ def describe(send: str, withheld: list[Path] | None = None) -> tuple[dict[str, A
 def _package_directories() -> list[str]:
     """Return the entries of sys.path that hold installed packages, in order of precedence."""
     entries = dict.fromkeys(os.path.realpath(entry) for entry in sys.path if os.path.isdir(entry or "."))
-    sites = [entry for entry in entries if _is_site(entry)]
+    sites = tuple(entry + "/" for entry in entries if _is_site(entry))
 
     def is_target(entry: str) -> bool:  # of `pip install --target`
-        is_vendored = any(entry.startswith(directory + "/") for directory in sites)
-        return not is_vendored and bool(glob.glob(f"{glob.escape(entry)}/*.dist-info/RECORD"))
+        return bool(glob.glob(f"{glob.escape(entry)}/*.dist-info/RECORD"))
 
-    return [entry for entry in entries if entry in sites or is_target(entry)]
+    # A directory in a site directory keeps its place there, since its packages may find their libraries by relative paths.
+    return [entry for entry in entries if not entry.startswith(sites) and (_is_site(entry) or is_target(entry))]
 
 
 def _is_site(directory: str) -> bool:
@@ -148,7 +148,8 @@ class _Site:
         self._read_tags(layer, read_text(f"{self.directory}/{metadata}/WHEEL"))
 
         origin = read_text(f"{self.directory}/{metadata}/direct_url.json")
-        if '"dir_info"' in origin:
+        is_conda = read_text(f"{self.directory}/{metadata}/INSTALLER").startswith("conda")  # its origin is the build directory
+        if '"dir_info"' in origin and not is_conda:
             self.local.add(layer)
         if re.search(r'"editable":\s*true', origin):
             self.editable.add(layer)
@@ -211,14 +212,10 @@ class _Site:
         directory, _, name = path.rpartition("/")
         if directory.endswith(_METADATA):
             return name in _INSTALLER_FILES
+        if layer in self.editable:  # its parts are sent as code, and its import hooks point to the client's disk
+            return True
         if directory:
             return layer in self.local and self._withhold(path)
-
-        # The code of editable packages is sent with the project's. Their import hooks point to the client's disk.
-        if name.startswith("__editable__"):
-            return True
-        if layer in self.editable:
-            return name.endswith(".pth") or "editable" in name
         return name.endswith(".pth") and _names_other_directories(f"{self.directory}/{name}")
 
     def _withhold(self, path: str) -> bool:

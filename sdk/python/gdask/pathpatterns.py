@@ -1,12 +1,14 @@
-"""Patterns in Git's syntax: those that Git ignores, and `include` and `exclude` under [tool.gdask]."""
+"""Patterns in Git's syntax: those that Git ignores, and the settings under [tool.gdask]."""
 
 from __future__ import annotations
 
 import ast
 import os
 import re
+import subprocess
 import sys
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -90,20 +92,64 @@ def _nearest(directory: Path, name: str) -> Path | None:
     return next((parent for parent in (directory, *directory.parents) if os.path.exists(parent / name)), None)
 
 
-def settings(projects: Iterable[Path]) -> tuple[list[Pattern], list[Pattern]]:
-    """Return the `include` and `exclude` patterns of projects. Raise ValueError if they are invalid."""
-    found: dict[str, list[Pattern]] = {"include": [], "exclude": []}
+@dataclass
+class Settings:
+    """The [tool.gdask] tables of a program's projects."""
+
+    include: list[Pattern] = field(default_factory=list)
+    exclude: list[Pattern] = field(default_factory=list)
+    include_tracked: list[Path] = field(default_factory=list)  # the projects that set it
+    chdir: bool | None = None  # from the first project that sets it
+    variables: list[str] = field(default_factory=list)
+
+    def excludes(self, file: Path) -> bool:
+        """Return whether `exclude` matches a file."""
+        return match(self.exclude, file.as_posix()) is not None
+
+
+def settings(projects: Iterable[Path]) -> Settings:
+    """Return the settings of projects. Raise ValueError if they are invalid."""
+    found = Settings()
     for project in projects:
         file = project / "pyproject.toml"
         text = _read(file)
         try:
-            for key, value in (_parse_table(text) if "gdask" in text else {}).items():
-                if key not in found or not isinstance(value, list) or not all(isinstance(item, str) for item in value):
-                    raise ValueError(f"got {key} = {value!r}; the keys are include and exclude, each a list of patterns")
-                found[key] += [Pattern(item, project, contents=True) for item in value]
+            table = _parse_table(text) if "gdask" in text else {}
+            _check(table)
+            found.include += [Pattern(item, project, contents=True) for item in table.get("include", ())]
+            found.exclude += [Pattern(item, project, contents=True) for item in table.get("exclude", ())]
         except (ValueError, re.error) as error:
             raise ValueError(f"cannot read [tool.gdask] in {file}: {error}") from None
-    return found["include"], found["exclude"]
+
+        found.variables += table.get("variables", ())
+        if table.get("include-tracked"):
+            found.include_tracked.append(project)
+        if found.chdir is None:
+            found.chdir = table.get("chdir")
+    return found
+
+
+def _check(table: dict[str, Any]) -> None:
+    for key, value in table.items():
+        if key in ("include-tracked", "chdir"):
+            if not isinstance(value, bool):
+                raise ValueError(f"got {key} = {value!r}; it must be true or false")
+        elif key not in ("include", "exclude", "variables"):
+            raise ValueError(f"got {key}; the keys are include, exclude, include-tracked, chdir and variables")
+        elif not isinstance(value, list) or not all(isinstance(item, str) for item in value):
+            raise ValueError(f'{key} must be a list of strings, as in {key} = ["a", "b"]')
+
+    for number, name in enumerate(table.get("variables", ()), 1):
+        if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", name):  # it may hold a value, so the error does not quote it
+            raise ValueError(f"item {number} of variables is not an environment variable's name; list names, without values or wildcards")
+
+
+def tracked_in(project: Path) -> list[Path]:
+    """Return the files that Git tracks in a directory. Raise OSError if Git cannot tell."""
+    done = subprocess.run(["git", "ls-files", "-z", "--recurse-submodules"], cwd=project, capture_output=True, check=False)
+    if done.returncode:
+        raise OSError(os.fsdecode(done.stderr).partition("\n")[0])
+    return [project / name for name in os.fsdecode(done.stdout).split("\0") if name]
 
 
 def _parse_table(text: str) -> Any:
@@ -119,12 +165,13 @@ def _parse_plain_table(text: str) -> dict[str, Any]:
     text = re.sub(rf"(?x) ({_STRING}) | \#.*", lambda found: found[1] or "", text)
     table = re.search(r"(?ms)^\s*\[tool\.gdask\]\s*$(.*?)(?=^\s*\[|\Z)", text)
     body = table[1] if table else ""
-    assignment = re.compile(rf"(?x) (\w+) \s*=\s* (\[ (?:{_STRING}|[\s,])* \])")
+    assignment = re.compile(rf"(?x) ([\w-]+) \s*=\s* (\[ (?:{_STRING}|[\s,])* \] | true | false)")
 
-    other_form = re.search(r"""(?m)^\s*(\[\s*)?tool\s*\.\s*["']?gdask\b|^\s*gdask(\.\w+\s*=|\s*=\s*\{\s*(in|ex)clude)""", text)
+    other_form = re.search(r"""(?m)^\s*(\[\s*)?tool\s*\.\s*["']?gdask\b"""
+                           r"""|^\s*gdask(\.[\w-]+\s*=|\s*=\s*\{\s*(\w+clude|chdir|variables))""", text)
     if assignment.sub("", body).strip() or (other_form and not table):
-        raise ValueError('on Python 3.10, write it as a [tool.gdask] table with only include = ["..."] and exclude = ["..."]')
-    return {key: ast.literal_eval(value) for key, value in assignment.findall(body)}
+        raise ValueError('on Python 3.10, write it as a [tool.gdask] table whose values are true, false or lists such as ["..."]')
+    return {key: ast.literal_eval(value if value[0] == "[" else value.title()) for key, value in assignment.findall(body)}
 
 
 def _read(file: Path) -> str:

@@ -84,6 +84,23 @@ def test_local_and_editable_projects(tmp_path, describe):
     assert layers["e 1"] == {"e-1.dist-info/METADATA"}
 
 
+def test_package_from_conda_is_not_a_local_build(tmp_path, describe):
+    install(tmp_path / SITE, "certifi-1", {"certifi/cacert.pem": ""}, direct_url_json='{"dir_info": {}}', INSTALLER="conda")
+    withheld = []
+    assert describe(tmp_path / SITE, withheld=withheld)[1]["certifi 1"] == {"certifi/cacert.pem"}
+    assert not withheld
+
+
+def test_nested_site_directory_stays_in_place(tmp_path, describe):
+    site = tmp_path / SITE
+    install(site, "a-1", {f"cmeel.prefix/{SITE}/a.py": "", "cmeel.prefix/lib/liba.so": ""}, **{"entry_points.txt": ""})
+
+    python, layers = describe(site, site / "cmeel.prefix" / SITE)
+
+    assert python["path"] == [SITE, f"{SITE}/cmeel.prefix/{SITE}"]
+    assert list(layers) == ["a 1"] and "a-1.dist-info/entry_points.txt" in layers["a 1"]
+
+
 def test_files_without_a_record(tmp_path, describe):
     site = tmp_path / SITE
     write(site, {"old-2.egg-info/top_level.txt": "old", "old/__init__.py": "", "old/table.csv": "", "notes.txt": "", "data/x.csv": ""})

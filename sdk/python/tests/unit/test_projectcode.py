@@ -4,7 +4,6 @@ import json
 import os
 import subprocess
 import sys
-import types
 from pathlib import Path
 
 import pytest
@@ -60,6 +59,11 @@ def test_only_code_is_selected(project):
     assert names(select(project)) == set(code)
 
 
+def test_metadata_of_a_project_in_development_mode(project):
+    write(project, {"a.egg-info/PKG-INFO": "", "a.egg-info/entry_points.txt": "", "a.egg-info/SOURCES.txt": ""})
+    assert names(select(project)) == {"main.py", "a.egg-info/PKG-INFO", "a.egg-info/entry_points.txt"}
+
+
 def test_doubtful_module_is_sent_if_imported(project):
     write(project, {
         ".gitignore": "local.py\nloaded.py\nconfig.py\ngenerated/\n_version.py", "main.py": "from dask import config\nimport pkg.a as b",
@@ -83,6 +87,38 @@ def test_secrets_in_modules():
         'x.map_blocks(f, token="from-array")', 'eos_token = "<|endoftext|>"', f'key = "task-{"a1" * 12}"', 'password = f"{prefix}abc"',
     ]  # fmt: skip
     assert [text for text in secrets + others if secretfiles.in_module(Path("a.py"), text.encode())] == secrets
+
+
+RANDOM = "abcdefghij0123456789ABCDEFGHIJ0123"
+
+
+def test_tokens_and_calls_in_modules():
+    secrets = [f'f("{prefix}{RANDOM}")' for prefix in ("hf_", "AIza", "sk_live_", "github_pat_", "glpat-", "ghu_", "npm_", "Bearer ")]
+    secrets += [
+        'os.getenv("API_KEY", "hunter22")', 'os.environ.get("DB_PASSWORD", default="hunter22")', 'get(url, auth=("me", "hunter22"))',
+        'HTTPBasicAuth(user, "hunter22")', f'openai_key = "{RANDOM}"', 'post("https://hooks.slack.com/services/T01/B01/abcdefgh1")',
+    ]  # fmt: skip
+    others = [
+        'os.getenv("API_KEY", "")', 'os.getenv("MODE", "production")', "get(url, auth=(user, password))", "hf_hub_download(name)",
+        'headers = {"Authorization": f"Bearer {token}"}', 'key = "customer_lifetime_value_2024"', f'key = "inc-{"0a" * 16}"',
+    ]  # fmt: skip
+    assert [text for text in secrets + others if secretfiles.in_module(Path("a.py"), text.encode())] == secrets
+
+
+def test_secrets_in_resources():
+    secrets = [
+        f"Authorization: Bearer {RANDOM}", "db:\n  pass: hunter22\n", '{"pass": "hunter22"}', f"openai_key: {RANDOM}", f'key = "{RANDOM}"',
+        'url = "https://hooks.slack.com/services/T01/B01/abcdefgh1"', f"hub: hf_{RANDOM}",
+    ]  # fmt: skip
+    others = ["Authorization: Bearer ${TOKEN}", "pass: true", "bypass: always", "First pass: compute", "primary_key: customer_id"]
+    assert [text for text in secrets + others if secretfiles.in_resource("a.yaml", text.encode())] == secrets
+
+
+def test_file_is_judged_again_after_an_edit(project):
+    write(project, {"a.py": ""})
+    assert "a.py" in names(select(project))
+    write(project, {"a.py": 'password = "hunter2222"'})
+    assert "a.py" not in names(select(project))
 
 
 def test_one_warning_names_doubtful_files(project):
@@ -123,7 +159,11 @@ def test_settings_without_tomllib():
     assert pathpatterns._parse_plain_table(text) == {"exclude": ["a#[bc]", "d"]}
     assert pathpatterns._parse_plain_table('[tool.uv.sources]\ngdask = { path = "x" }') == {}
 
-    for other in '[tool]\ngdask.exclude = ["a"]', 'tool.gdask.exclude = ["a"]', '[tool.gdask]\nexclude = "a"':
+    flags = "[tool.gdask]\ninclude-tracked = true\nchdir = false"
+    assert pathpatterns._parse_plain_table(flags) == {"include-tracked": True, "chdir": False}
+
+    inline = "[tool]\ngdask = { chdir = true }"
+    for other in inline, '[tool]\ngdask.exclude = ["a"]', 'tool.gdask.exclude = ["a"]', '[tool.gdask]\nexclude = "a"':
         with pytest.raises(ValueError, match="Python 3.10"):
             pathpatterns._parse_plain_table(other)
 
@@ -141,24 +181,6 @@ def test_roots_keep_order_and_precedence(project):
     code = select(project, site, added, project / "src")
     assert code.path == ["0", "1", "0/src"]
     assert set(code.files) == {"0/main.py", "0/src/a.py", "1/b.py"}
-
-
-def test_editable_packages(project, monkeypatch):
-    source = write(project.parent / "source", {"lib/__init__.py": "", "lib/a.json": "", "one.py": "", "flat/__init__.py": "", "x.py": ""})
-    origin = json.dumps({"dir_info": {"editable": True}})
-    site = write(project.parent / "site-packages", {"flat-1.dist-info/direct_url.json": origin, "flat-1.dist-info/METADATA": ""})
-    (site / "flat").symlink_to(source / "flat")  # as flit does
-    monkeypatch.syspath_prepend(site)
-
-    mapping = {"acme.renamed": str(source / "lib"), "single": str(source / "one")}
-    finder = type("Finder", (), {"__module__": "__editable___acme_finder", "find_spec": lambda *args: None})
-    monkeypatch.setitem(sys.modules, finder.__module__, types.SimpleNamespace(MAPPING=mapping))
-    monkeypatch.setattr(sys, "meta_path", [*sys.meta_path, finder])
-
-    code = select(project, site)
-    assert code.path == ["0", "editable"]
-    expected = {"acme/renamed/__init__.py", "acme/renamed/a.json", "single.py", "flat/__init__.py", "flat-1.dist-info/METADATA"}
-    assert names(code) == {"main.py", *expected}
 
 
 def test_oversized_code_names_largest_files(project):
