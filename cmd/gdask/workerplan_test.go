@@ -11,7 +11,6 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/plugins"
-	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -101,7 +100,6 @@ func TestWorkerPlan_FlagsToOptions(t *testing.T) {
 			LocalDirectory:   "/tmp/x",
 			DeathTimeout:     30 * time.Second,
 			DashboardAddress: "127.0.0.1:0",
-			Programs:         program.StoreOptions{Size: program.DefaultStoreSize},
 		},
 	}
 

@@ -36,9 +36,6 @@ func (s *Store) MakeRoom(size int64) error {
 	if s.locksUnsupported() {
 		return nil
 	}
-	if size > s.limit {
-		return s.fullError(size, 0)
-	}
 	return s.makeRoom(size, size)
 }
 

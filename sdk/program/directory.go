@@ -73,6 +73,12 @@ func (s *Store) HoldDirectory(ctx context.Context, key string) (*Directory, erro
 	}
 }
 
+// HasDirectory reports whether the contents for a key exist. It does not verify them.
+func (s *Store) HasDirectory(key string) bool {
+	_, err := os.Stat(filepath.Join(s.dir, directoriesName, key, contentsName))
+	return err == nil
+}
+
 // Close allows the directory to be evicted.
 func (d *Directory) Close() error {
 	touch(d.use.Name())

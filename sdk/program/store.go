@@ -15,7 +15,6 @@ import (
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/secrets"
-	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/userdirs"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
@@ -26,13 +25,15 @@ import (
 // are in use are never evicted. On a file system without locks, any program may be in
 // use, so none is evicted and the total size is not limited.
 type Store struct {
-	dir   string
-	limit int64 // total size limit in bytes
-	id    string
-	data  bool // see ForData
+	dir  string
+	size int64 // StoreOptions.Size
+	id   string
+	data bool // see ForData
+
+	freeSpace func(dir string) (free int64, known bool) // tests replace it
 }
 
-// DefaultStoreSize is the default size limit of a store, in bytes.
+// DefaultStoreSize is the minimum of a store's default size limit, in bytes.
 const DefaultStoreSize = 4 << 30
 
 // DirectoryEnv is the environment variable that sets a client's store directory. It
@@ -63,17 +64,14 @@ type StoreOptions struct {
 	// a temporary directory if that is unusable.
 	Directory string `json:"directory,omitempty"`
 
-	// Size is the size limit in bytes. Zero means DefaultStoreSize.
+	// Size is the size limit in bytes. Zero derives it from the disk's free space plus the store's
+	// own size: programs in use may take 90% of that, and others are evicted above 50%. Neither is
+	// less than DefaultStoreSize.
 	Size int64 `json:"size,omitempty"`
 }
 
 // OpenStore opens a store, creating it if necessary.
 func OpenStore(o StoreOptions) (*Store, error) {
-	limit := o.Size
-	if limit <= 0 {
-		limit = DefaultStoreSize
-	}
-
 	dirs := []string{o.Directory}
 	if o.Directory == "" {
 		dirs = defaultDirectories()
@@ -83,7 +81,7 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	for _, dir := range dirs {
 		id, err := openDirectory(dir)
 		if err == nil {
-			return &Store{dir: dir, limit: limit, id: id}, nil
+			return &Store{dir: dir, size: o.Size, id: id, freeSpace: freeSpace}, nil
 		}
 		errs = append(errs, err)
 	}
@@ -292,13 +290,15 @@ func (s *Store) makeRoom(added, pending int64) error {
 		return err
 	}
 
-	total := pending
-	for _, f := range files {
-		total += f.size
+	stored := totalSize(files)
+	r := s.roomWith(stored)
+	if added > r.limit { // no eviction would help
+		return s.fullError(r, added, 0)
 	}
 
+	total := stored + pending
 	for _, f := range files {
-		if total <= s.limit && time.Since(f.lastUsed) < maxUnused {
+		if total <= r.retained && time.Since(f.lastUsed) < maxUnused {
 			continue
 		}
 		if err := s.remove(f.name); err == nil || errors.Is(err, ErrNotStored) {
@@ -306,21 +306,10 @@ func (s *Store) makeRoom(added, pending int64) error {
 		}
 	}
 
-	if total > s.limit {
-		return s.fullError(added, total-added)
+	if total > r.limit {
+		return s.fullError(r, added, total-added)
 	}
 	return nil
-}
-
-// fullError returns the error for a program of the given size that does not fit alongside
-// inUse bytes of programs in use.
-func (s *Store) fullError(size, inUse int64) error {
-	text := fmt.Sprintf("program size is %s, but the program store %s is limited to %s",
-		units.FormatBytes(size), s.dir, units.FormatBytes(s.limit))
-	if inUse > 0 {
-		text += fmt.Sprintf(", of which %s is taken by programs in use", units.FormatBytes(inUse))
-	}
-	return errors.New(text + "; increase programs.store-size")
 }
 
 // ReadAt returns up to size bytes of a program's file, starting at offset. The caller

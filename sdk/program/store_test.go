@@ -261,7 +261,7 @@ func TestStore_Full(t *testing.T) {
 
 	content, id := script(t, 2)
 	if err := write(s, id, content, len(content)); err == nil ||
-		!strings.Contains(err.Error(), "size is 100 B, but the program store "+s.dir+
+		!strings.Contains(err.Error(), "but the program store "+s.dir+
 			" is limited to 150 B, of which 100 B is taken by programs in use") {
 		t.Errorf("the error is %v", err)
 	}

@@ -49,8 +49,16 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 	if !ValidID(id) {
 		return nil, fmt.Errorf("invalid program ID %q", id)
 	}
-	if size <= 0 || size > s.limit {
-		return nil, s.fullError(size, 0)
+	if size <= 0 {
+		return nil, fmt.Errorf("invalid size %d of program %s", size, id)
+	}
+	if s.size > 0 && size > s.size {
+		return nil, s.fullError(room{limit: s.size}, size, 0)
+	}
+	if size > DefaultStoreSize { // makeRoom checks too, but only once a file of this size exists
+		if err := s.CheckRoom(size); err != nil {
+			return nil, err
+		}
 	}
 
 	w, err := s.newWriter(ctx, id, size)

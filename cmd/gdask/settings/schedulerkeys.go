@@ -191,14 +191,15 @@ func (s *Settings) programKeys(k *config.Keys) {
 		"which clients may send programs to workers: authenticated (every client that can connect) or nobody",
 		&p.Senders).OneOf(scheduler.SendersOfPrograms()...)
 
-	k.Bytes("programs.max-size", "maximum size of an executable, or of a compressed Python package, that the scheduler accepts", &p.MaxSize).
-		AtLeast(1)
+	k.Bytes("programs.max-size", "maximum size of an executable, or of a compressed Python package, that the scheduler accepts; "+
+		"by default, 1 GiB for an executable and no limit for a package", &p.MaxSize).Default(nil).AtLeast(1)
 	k.Text("programs.directory", `private directory where schedulers and workers store client programs; `+
 		`"" means gdask/programs in the user's cache directory`, &p.Store.Directory, &w.Directory).AbsolutePath()
 
 	k.Bytes("programs.store-size",
-		"maximum total size of programs.directory; the least recently used programs are removed first", &p.Store.Size,
-		&w.Size).AtLeast(1)
+		"maximum total size of programs.directory; the least recently used programs are removed first; by default, "+
+			"programs in use may take 90% of the space that the disk has for them, and others are removed above 50%, "+
+			"but neither is less than 4 GiB", &p.Store.Size, &w.Size).Default(nil).AtLeast(1)
 
 	k.Duration("programs.idle-timeout", "how long a worker keeps a program host running after it has no tasks, results, "+
 		"actors or plugins", &s.Options.Worker.Tuning.ProgramIdleTimeout).Positive("")

@@ -61,6 +61,39 @@ func (d *Directory) Close() (err error) {
 // for #! lines and conda's prefixes.
 const keyLength = 32
 
+// key returns the name of the directory that has only this layer.
+func (l Layer) key() string { return fmt.Sprintf("%.*s", keyLength, l.ID) }
+
+// DirectoryKey returns the part of the path of Unpack's directory that identifies it on every host.
+func DirectoryKey(layers []Layer, o UnpackOptions) string {
+	identity := fmt.Appendf(nil, "%q", o.Variant)
+	for _, l := range layers {
+		identity = append(identity, l.ID...)
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(identity))[:keyLength]
+}
+
+// CheckRoom returns an error if a store could not unpack an environment's layers, whatever it
+// evicts. The interpreter does not count, since the host may have its own.
+func CheckRoom(store *program.Store, layers []Layer) error {
+	var unpacked, peak int64
+	for _, role := range []Role{Code, Package} { // a role's archives can be evicted before the next is unpacked
+		var archives int64
+		for _, l := range layers {
+			if l.Role != role {
+				continue
+			}
+
+			unpacked += l.Unpacked
+			if !store.HasDirectory(l.key()) {
+				archives += l.Size
+			}
+		}
+		peak = max(peak, unpacked+archives)
+	}
+	return store.CheckRoom(peak)
+}
+
 // Unpack returns a directory with the files of layers, which come from a manifest that Fetch
 // returned. All processes that use the fetcher's store share the work and the result.
 func Unpack(ctx context.Context, fetcher *delivery.Fetcher, layers []Layer, o UnpackOptions) (*Directory, error) {
@@ -69,13 +102,10 @@ func Unpack(ctx context.Context, fetcher *delivery.Fetcher, layers []Layer, o Un
 		return nil, err
 	}
 
-	identity := fmt.Appendf(nil, "%q", o.Variant)
-	keys := []string{""}
+	keys := []string{DirectoryKey(layers, o)}
 	for _, l := range layers {
-		identity = append(identity, l.ID...)
-		keys = append(keys, l.ID[:keyLength])
+		keys = append(keys, l.key())
 	}
-	keys[0] = fmt.Sprintf("%x", sha256.Sum256(identity))[:keyLength]
 
 	d := new(Directory)
 	for _, key := range keys {
