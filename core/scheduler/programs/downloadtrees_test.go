@@ -19,6 +19,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/program/environment"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -288,7 +289,7 @@ func TestDownload_TicketIsRequired(t *testing.T) {
 func TestDownload_SuccessorsServeEnvironment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 2, 1000)
-		n.programs.addEnvironment(&delivery.Offer{Program: "environment"}, []delivery.Executable{n.file})
+		n.programs.addEnvironment(&delivery.Offer{Program: "environment"}, []delivery.Executable{n.file}, new(environment.Manifest))
 		n.download()
 
 		// Both workers are replaced by processes that know nothing of the download.

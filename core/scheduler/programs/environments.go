@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/program/environment"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // offerGrace is how long an environment is kept after an offer, which may precede its client's registration.
@@ -33,23 +34,24 @@ func (p *Programs) offerEnvironment(ctx context.Context, m *delivery.Offer) (*de
 	store = store.ForData()
 
 	reply := &delivery.OfferReply{Environment: true}
-	missing := p.holdAll(ctx, files)
-	if len(missing) == 0 {
-		if files, err = readFiles(ctx, store, files[0]); err != nil {
-			return nil, err
-		}
-		if err := p.checkEnvironment(files); err != nil {
-			return nil, err
-		}
-
-		reply.New = p.addEnvironment(m, files)
-		missing = p.holdAll(ctx, files)
+	missing, err := p.reserve(ctx, store, files)
+	if err != nil {
+		return nil, err
 	}
 
-	if size := p.notUploading(missing); size > 0 {
-		if err := store.MakeRoom(size); err != nil {
-			return nil, fmt.Errorf("no room for the environment on the scheduler: %w", err)
+	if len(missing) == 0 {
+		manifest, err := readManifest(ctx, store, m.Program)
+		if err != nil {
+			return nil, err
 		}
+
+		files = describeFiles(files[0], manifest)
+		if err := p.admit(ctx, store, files, manifest); err != nil {
+			return nil, err
+		}
+
+		reply.New = p.addEnvironment(m, files, manifest)
+		missing = p.holdAll(ctx, files) // a sweep may have released them before the environment was added
 	}
 
 	for _, x := range files {
@@ -63,19 +65,46 @@ func (p *Programs) offerEnvironment(ctx context.Context, m *delivery.Offer) (*de
 	return reply, nil
 }
 
-// readFiles returns an environment's manifest, described for `gdask programs`, and its distinct layers.
-func readFiles(ctx context.Context, store *program.Store, manifest delivery.Executable) ([]delivery.Executable, error) {
-	f, err := store.Open(ctx, manifest.ID)
+// admit returns an error if the cluster cannot take an environment, before any layer is uploaded.
+func (p *Programs) admit(ctx context.Context, store *program.Store, files []delivery.Executable, m *environment.Manifest) error {
+	if err := p.checkEnvironment(files); err != nil {
+		return err
+	}
+
+	// A client repeats its offer when it reconnects, and must not be refused because of the workers of that moment.
+	if p.filesOf(files[0].ID) == nil {
+		if err := p.cluster.CheckWorkerRoom(ctx, m.Layers); err != nil {
+			return err
+		}
+	}
+
+	_, err := p.reserve(ctx, store, files)
+	return err
+}
+
+// reserve holds the files that the store has, and makes room for the missing ones.
+func (p *Programs) reserve(ctx context.Context, store *program.Store, files []delivery.Executable) ([]delivery.Executable, error) {
+	missing := p.holdAll(ctx, files)
+	if size := p.notUploading(missing); size > 0 {
+		if err := store.MakeRoom(size); err != nil {
+			return nil, fmt.Errorf("no room for the environment on the scheduler: %w", err)
+		}
+	}
+	return missing, nil
+}
+
+func readManifest(ctx context.Context, store *program.Store, id string) (*environment.Manifest, error) {
+	f, err := store.Open(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
 
-	m, err := environment.ReadManifest(f.File)
-	if err != nil {
-		return nil, err
-	}
+	return environment.ReadManifest(f.File)
+}
 
+// describeFiles returns an environment's manifest, described for `gdask programs`, and its distinct layers.
+func describeFiles(manifest delivery.Executable, m *environment.Manifest) []delivery.Executable {
 	manifest.Name = label(m.Name)
 	manifest.OS = label("python" + m.PythonVersion())
 	manifest.Arch = label(m.Send)
@@ -88,7 +117,7 @@ func readFiles(ctx context.Context, store *program.Store, manifest delivery.Exec
 			files = append(files, delivery.Executable{ID: l.ID, Name: label(l.Name), Size: l.Size})
 		}
 	}
-	return files, nil
+	return files
 }
 
 // label returns s in a form that is safe to print. A directory's odd name must not keep its code from running.
@@ -111,7 +140,7 @@ func (p *Programs) checkEnvironment(files []delivery.Executable) error {
 	}
 
 	for _, x := range files {
-		if x.Size > p.options.MaxSize {
+		if p.options.MaxSize > 0 && x.Size > p.options.MaxSize {
 			return fmt.Errorf("%s is %s when compressed, exceeding the limit of %s; increase programs.max-size on the "+
 				`scheduler, or install it on the workers and use send="code"`,
 				x.Name, units.FormatBytes(x.Size), units.FormatBytes(p.options.MaxSize))
@@ -120,7 +149,7 @@ func (p *Programs) checkEnvironment(files []delivery.Executable) error {
 	return nil
 }
 
-func (p *Programs) addEnvironment(m *delivery.Offer, files []delivery.Executable) (isNew bool) {
+func (p *Programs) addEnvironment(m *delivery.Offer, files []delivery.Executable, manifest *environment.Manifest) (isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -136,12 +165,17 @@ func (p *Programs) addEnvironment(m *delivery.Offer, files []delivery.Executable
 	if isNew {
 		e.since = time.Now()
 		p.log.Info("environment accepted", "environment", files[0].Name, "id", m.Program, "client", m.Client)
+		p.cluster.RecordEvent(status.Event{
+			Type: status.EnvironmentSent,
+			Text: fmt.Sprintf("a client is sending Python environment %s (%.12s)", files[0].Name, m.Program),
+		})
 	}
 
 	e.environment = true
 	e.base = e.base || m.Base
 	e.executables = files
 	e.offeredAt = time.Now()
+	e.codeKey = environment.DirectoryKey(manifest.LayersOf(environment.Code), environment.UnpackOptions{})
 	if m.Client != "" {
 		e.clients = remember(e.clients, m.Client)
 	}

@@ -19,6 +19,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/program/environment"
+	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -33,6 +35,9 @@ type cluster struct {
 	workers   []string // platforms of connected workers that run a different executable
 	connected int      // number of other connected workers
 	used      []string // argument of the last UsePlatforms call
+
+	noRoom error // result of CheckWorkerRoom
+	events []status.Event
 
 	// beforeBroadcast, if non-nil, is called before clients are asked.
 	beforeBroadcast func(context.Context) error
@@ -52,10 +57,6 @@ func newCluster(t testing.TB, o options.Programs) *cluster {
 	c := &cluster{t: t, dir: t.TempDir()}
 	if o.Senders == "" {
 		o.Senders = options.Authenticated
-	}
-
-	if o.MaxSize == 0 {
-		o.MaxSize = 1 << 30
 	}
 
 	o.Store.Directory = c.path("scheduler")
@@ -96,6 +97,12 @@ func (c *cluster) UsePlatforms(_ context.Context, _ string, platforms []string) 
 	c.used = platforms
 	return slices.ContainsFunc(c.workers, func(p string) bool { return slices.Contains(platforms, p) }), nil
 }
+
+// CheckWorkerRoom implements Cluster.
+func (c *cluster) CheckWorkerRoom(context.Context, []environment.Layer) error { return c.noRoom }
+
+// RecordEvent implements Cluster.
+func (c *cluster) RecordEvent(e status.Event) { c.events = append(c.events, e) }
 
 // Address implements Cluster.
 func (c *cluster) Record(record.Record) {}

@@ -33,6 +33,9 @@ func (p *Programs) List() []delivery.Info {
 			Since:   message.UnixSeconds(e.since),
 			Clients: slices.Clone(e.clients),
 			Workers: slices.Clone(e.workers),
+
+			Environment: e.environment,
+			CodeKey:     e.codeKey,
 		}
 
 		for _, x := range e.executables {

@@ -1,6 +1,7 @@
 package programs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -84,6 +85,9 @@ func (p *Programs) requiredPlatforms(ctx context.Context, m *delivery.Offer) ([]
 	return platforms, nil
 }
 
+// defaultMaxExecutable is the size limit of an executable without Programs.MaxSize, in bytes.
+const defaultMaxExecutable = 1 << 30
+
 // checkExecutables returns an error if the offer is invalid or too large, or if programs
 // are disabled.
 func (p *Programs) checkExecutables(m *delivery.Offer) error {
@@ -99,6 +103,7 @@ func (p *Programs) checkExecutables(m *delivery.Offer) error {
 			m.Program, len(m.Executables), maxExecutables)
 	}
 
+	maxSize := cmp.Or(p.options.MaxSize, defaultMaxExecutable)
 	for _, x := range m.Executables {
 		switch {
 		case !program.ValidID(x.ID) || x.Size <= 0 || !isLabel(x.OS) || !isLabel(x.Arch):
@@ -107,10 +112,10 @@ func (p *Programs) checkExecutables(m *delivery.Offer) error {
 		case !isLabel(x.Name):
 			return fmt.Errorf("invalid program file name %.50q: must be at most %d bytes and contain only printable "+
 				"characters; rename the file", x.Name, maxLabel)
-		case x.Size > p.options.MaxSize:
+		case x.Size > maxSize:
 			return fmt.Errorf("program %s is %s, exceeding the limit of %s; increase programs.max-size on the scheduler, or "+
 				"build with -ldflags='-s -w'",
-				x.Name, units.FormatBytes(x.Size), units.FormatBytes(p.options.MaxSize))
+				x.Name, units.FormatBytes(x.Size), units.FormatBytes(maxSize))
 		}
 	}
 
@@ -137,7 +142,7 @@ func (p *Programs) accept(ctx context.Context, m *delivery.Offer, needed []strin
 	reply := &delivery.OfferReply{}
 
 	// A client that writes to the store applies the default limit, so with any other it must upload.
-	if size := p.options.Store.Size; size == 0 || size == program.DefaultStoreSize {
+	if p.options.Store.Size == 0 {
 		reply.Store = store.ID()
 	}
 

@@ -17,6 +17,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/program/environment"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // Cluster is the interface from Programs to the rest of the scheduler.
@@ -32,6 +34,13 @@ type Cluster interface {
 	// UsePlatforms restricts a program's tasks to workers on the given platforms. It
 	// reports whether any such worker is running; if none is, it has no effect.
 	UsePlatforms(ctx context.Context, program string, platforms []string) (possible bool, err error)
+
+	// CheckWorkerRoom returns an error if workers that take environments are connected, and each
+	// reports that it has no room for the layers.
+	CheckWorkerRoom(ctx context.Context, layers []environment.Layer) error
+
+	// RecordEvent adds an event to the cluster's history without blocking.
+	RecordEvent(e status.Event)
 
 	// Record adds a record to the journal without blocking.
 	Record(r record.Record)
@@ -75,6 +84,7 @@ type entry struct {
 	environment bool
 	base        bool // the cluster's workers start with it
 	offeredAt   time.Time
+	codeKey     string // for delivery.Info; set by each offer, and not journaled
 }
 
 // maxUsers is the number of clients and workers remembered per program.

@@ -6,6 +6,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/wire/specparts"
 )
@@ -29,6 +30,11 @@ func CapabilitiesOf(m *wire.RegisterWorker, from Origin) state.Capabilities {
 		DownloadsAhead:    slices.Contains(announced, wire.DownloadsAhead),
 		EnforcesPythonBan: slices.Contains(announced, wire.EnforcesPythonBan),
 	}
+}
+
+// ChecksRoom reports whether a worker serves [delivery.CheckRoomOp].
+func ChecksRoom(m *wire.RegisterWorker) bool {
+	return slices.Contains(announcedCapabilities(m), delivery.CheckRoomOp)
 }
 
 // announcedCapabilities returns the capability names in a registration, or infers them for an earlier release.

@@ -170,6 +170,12 @@ type Info struct {
 	Since     float64  `msg:"since" json:"since"`                  // time of acceptance, in Unix seconds
 	Clients   []string `msg:"clients,allownil" json:"clients"`     // IDs of connected clients that have the program
 	Workers   []string `msg:"workers,allownil" json:"workers"`     // addresses of connected workers that have fetched it
+
+	// Environment reports whether it is a Python environment, whose only platform is such as "python3.13/code".
+	Environment bool `msg:"environment,omitempty" json:"environment,omitempty"`
+
+	// CodeKey is in the path of an environment's code on every host. Only the scheduler has it, and not always.
+	CodeKey string `msg:"-" json:"-"`
 }
 
 // InfoList (scheduler to clients) is the response to the "programs" request.

@@ -499,50 +499,68 @@ func (z Have) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Info) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 8
-	// string "id"
-	o = append(o, 0x88, 0xa2, 0x69, 0x64)
-	o = msgp.AppendString(o, z.ID)
-	// string "name"
-	o = append(o, 0xa4, 0x6e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "platforms"
-	o = append(o, 0xa9, 0x70, 0x6c, 0x61, 0x74, 0x66, 0x6f, 0x72, 0x6d, 0x73)
-	if z.Platforms == nil { // allownil: if nil
-		o = msgp.AppendNil(o)
-	} else {
-		o = msgp.AppendArrayHeader(o, uint32(len(z.Platforms)))
-		for za0001 := range z.Platforms {
-			o = msgp.AppendString(o, z.Platforms[za0001])
-		}
+	// check for omitted fields
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
+	_ = zb0001Mask
+	if z.Environment == false {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
-	// string "size"
-	o = append(o, 0xa4, 0x73, 0x69, 0x7a, 0x65)
-	o = msgp.AppendInt64(o, z.Size)
-	// string "stored"
-	o = append(o, 0xa6, 0x73, 0x74, 0x6f, 0x72, 0x65, 0x64)
-	o = msgp.AppendBool(o, z.Stored)
-	// string "since"
-	o = append(o, 0xa5, 0x73, 0x69, 0x6e, 0x63, 0x65)
-	o = msgp.AppendFloat64(o, z.Since)
-	// string "clients"
-	o = append(o, 0xa7, 0x63, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x73)
-	if z.Clients == nil { // allownil: if nil
-		o = msgp.AppendNil(o)
-	} else {
-		o = msgp.AppendArrayHeader(o, uint32(len(z.Clients)))
-		for za0002 := range z.Clients {
-			o = msgp.AppendString(o, z.Clients[za0002])
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "id"
+		o = append(o, 0xa2, 0x69, 0x64)
+		o = msgp.AppendString(o, z.ID)
+		// string "name"
+		o = append(o, 0xa4, 0x6e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "platforms"
+		o = append(o, 0xa9, 0x70, 0x6c, 0x61, 0x74, 0x66, 0x6f, 0x72, 0x6d, 0x73)
+		if z.Platforms == nil { // allownil: if nil
+			o = msgp.AppendNil(o)
+		} else {
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Platforms)))
+			for za0001 := range z.Platforms {
+				o = msgp.AppendString(o, z.Platforms[za0001])
+			}
 		}
-	}
-	// string "workers"
-	o = append(o, 0xa7, 0x77, 0x6f, 0x72, 0x6b, 0x65, 0x72, 0x73)
-	if z.Workers == nil { // allownil: if nil
-		o = msgp.AppendNil(o)
-	} else {
-		o = msgp.AppendArrayHeader(o, uint32(len(z.Workers)))
-		for za0003 := range z.Workers {
-			o = msgp.AppendString(o, z.Workers[za0003])
+		// string "size"
+		o = append(o, 0xa4, 0x73, 0x69, 0x7a, 0x65)
+		o = msgp.AppendInt64(o, z.Size)
+		// string "stored"
+		o = append(o, 0xa6, 0x73, 0x74, 0x6f, 0x72, 0x65, 0x64)
+		o = msgp.AppendBool(o, z.Stored)
+		// string "since"
+		o = append(o, 0xa5, 0x73, 0x69, 0x6e, 0x63, 0x65)
+		o = msgp.AppendFloat64(o, z.Since)
+		// string "clients"
+		o = append(o, 0xa7, 0x63, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x73)
+		if z.Clients == nil { // allownil: if nil
+			o = msgp.AppendNil(o)
+		} else {
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Clients)))
+			for za0002 := range z.Clients {
+				o = msgp.AppendString(o, z.Clients[za0002])
+			}
+		}
+		// string "workers"
+		o = append(o, 0xa7, 0x77, 0x6f, 0x72, 0x6b, 0x65, 0x72, 0x73)
+		if z.Workers == nil { // allownil: if nil
+			o = msgp.AppendNil(o)
+		} else {
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Workers)))
+			for za0003 := range z.Workers {
+				o = msgp.AppendString(o, z.Workers[za0003])
+			}
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "environment"
+			o = append(o, 0xab, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74)
+			o = msgp.AppendBool(o, z.Environment)
 		}
 	}
 	return
@@ -668,6 +686,12 @@ func (z *Info) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "environment":
+			z.Environment, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Environment")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -694,6 +718,7 @@ func (z *Info) Msgsize() (s int) {
 	for za0003 := range z.Workers {
 		s += msgp.StringPrefixSize + len(z.Workers[za0003])
 	}
+	s += 12 + msgp.BoolSize
 	return
 }
 
