@@ -29,6 +29,9 @@ type workerTotals struct {
 	Slow      int `json:"slow"`
 	Unhealthy int `json:"unhealthy"`
 
+	// SentEnvironments reports whether any worker has a sent environment, or is switching to one.
+	SentEnvironments bool `json:"sent_environments"`
+
 	// Memory in bytes. Limit is 0 if any worker has none.
 	Process int64 `json:"process"`
 	Managed int64 `json:"managed"`
@@ -50,6 +53,7 @@ func newWorkerTotals(workers []status.Worker) *workerTotals {
 			t.Slow++
 		}
 		t.Unhealthy += int(unhealthy(w))
+		t.SentEnvironments = t.SentEnvironments || sentEnvironment(w) > 0 || w.SwitchingTo != ""
 		t.Process += w.Memory
 		t.Managed += min(w.Managed, w.Memory)
 		t.Spilled += w.Spilled

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"html/template"
-	"path"
 	"strings"
 	"time"
 
@@ -123,7 +122,7 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 		empty = noSchedulerSamples
 	}
 
-	parts := newProfileParts(tree, empty)
+	parts := newProfileParts(tree, empty, d.sentCode(ctx))
 	if !q.Scheduler {
 		err = d.colorProfile(ctx, parts.Calls, key)
 	}
@@ -148,13 +147,15 @@ const (
 	noSchedulerSamples = "No samples: the scheduler has been idle since profiling started."
 )
 
-func newProfileParts(t *profile.Tree, empty string) profileParts {
-	p := profileParts{Samples: t.Count(), Empty: empty, Calls: profiledCalls(t, t.Count(), 0)}
+func newProfileParts(t *profile.Tree, empty string, sentCode map[string]string) profileParts {
 	functions := t.Functions()
+	places := placesOf(functions, sentCode)
+
+	p := profileParts{Samples: t.Count(), Empty: empty, Calls: profiledCalls(t, places, t.Count(), 0)}
 	for _, f := range functions[:min(len(functions), maxFunctionRows)] {
 		p.Functions = append(p.Functions, functionRow{
 			Name:       f.Name,
-			Place:      shortPath(f.File),
+			Place:      places[f.File],
 			OwnShare:   share(f.Own, p.Samples),
 			TotalShare: share(f.Total, p.Samples),
 		})
@@ -164,7 +165,7 @@ func newProfileParts(t *profile.Tree, empty string) profileParts {
 
 // profiledCalls returns the flame graph nodes for the callees of t. The full width of the
 // graph corresponds to all samples.
-func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall) {
+func profiledCalls(t *profile.Tree, places map[string]string, all int64, depth int) (calls []profiledCall) {
 	if depth == maxProfileDepth {
 		return nil
 	}
@@ -175,7 +176,7 @@ func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall)
 		}
 
 		name, file, _ := c.Describe()
-		call := profiledCall{Name: name, Place: shortPath(file), Share: share(c.Count(), all)}
+		call := profiledCall{Name: name, Place: places[file], Share: share(c.Count(), all)}
 		width := 100 * float64(c.Count()) / float64(t.Count())
 		call.Style = template.CSS(fmt.Sprintf("width:%.3f%%", width)) //nolint:gosec // numbers only
 
@@ -183,18 +184,10 @@ func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall)
 		if strings.HasPrefix(file, "<frozen importlib") {
 			call.Name = "import"
 		} else {
-			call.Calls = profiledCalls(c, all, depth+1)
+			call.Calls = profiledCalls(c, places, all, depth+1)
 		}
 		calls = append(calls, call)
 	}
 
 	return calls
-}
-
-// shortPath shortens a path to the file name and its parent directory.
-func shortPath(file string) string {
-	if file == "" {
-		return ""
-	}
-	return path.Join(path.Base(path.Dir(file)), path.Base(file))
 }

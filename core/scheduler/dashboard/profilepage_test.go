@@ -25,7 +25,7 @@ func TestProfile_CollapsesImports(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if call := newProfileParts(tree, "").Calls[0].Calls[0]; call.Name != "import" || len(call.Calls) > 0 {
+	if call := newProfileParts(tree, "", nil).Calls[0].Calls[0]; call.Name != "import" || len(call.Calls) > 0 {
 		t.Errorf("%+v", call)
 	}
 }

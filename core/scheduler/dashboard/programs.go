@@ -14,14 +14,23 @@ import (
 
 // programsPage is the template data for the page that lists clients and programs.
 type programsPage struct {
-	Clients  []state.ClientInfo
-	Programs []delivery.Info
-	Loads    []status.Program
+	Clients      []state.ClientInfo
+	Programs     []delivery.Info
+	Environments []delivery.Info
+	Loads        []status.Program
 }
 
 func (d *Dashboard) programsPage(ctx context.Context, _ pageRequest) (p page, err error) {
 	var data programsPage
-	data.Programs, err = d.requests.Programs(ctx)
+	list, err := d.requests.Programs(ctx)
+	for _, info := range list {
+		if info.Environment {
+			data.Environments = append(data.Environments, info)
+		} else {
+			data.Programs = append(data.Programs, info)
+		}
+	}
+
 	if err == nil {
 		err = d.loop.Read(ctx, func() {
 			data.Clients = d.clients()

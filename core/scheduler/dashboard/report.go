@@ -65,8 +65,8 @@ func (d *Dashboard) PerformanceReport(ctx context.Context, since time.Time, code
 		return "", err
 	}
 
-	data.Profile = newProfileParts(tasks, noTaskSamples)
-	data.SchedulerProfile = newProfileParts(scheduler, noSchedulerSamples)
+	data.Profile = newProfileParts(tasks, noTaskSamples, d.sentCode(ctx))
+	data.SchedulerProfile = newProfileParts(scheduler, noSchedulerSamples, nil)
 	if err := d.colorProfile(ctx, data.Profile.Calls, ""); err != nil {
 		return "", err
 	}

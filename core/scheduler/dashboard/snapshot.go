@@ -90,6 +90,7 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64, bounded bool) (*s
 
 	s.Cluster = draft.finish()
 	s.Cluster.Pools = pools
+	d.nameEnvironments(ctx, s.Cluster.Workers)
 	s.workers = s.Cluster.Workers
 	s.Memory = newMemoryChart(memory)
 	s.Chart = newThreadChart(steps, s.Cluster.Prefixes, now)

@@ -32,6 +32,7 @@ var workerMeasures = map[string]workerMeasure{
 	"fullness":          fullness,
 	"name":              func(*status.Worker) float64 { return 0 },
 	"status":            unhealthy,
+	"environment":       sentEnvironment,
 	"slowdown":          func(w *status.Worker) float64 { return w.Slowdown },
 	"threads":           func(w *status.Worker) float64 { return float64(w.Threads) },
 	"cpu_percent":       func(w *status.Worker) float64 { return w.CPU },
@@ -51,6 +52,12 @@ func unhealthy(w *status.Worker) float64 {
 		return 1
 	}
 	return 0
+}
+
+// sentEnvironment keeps the workers of each sent environment together, before all others.
+func sentEnvironment(w *status.Worker) float64 {
+	rank, _ := strconv.ParseUint(fmt.Sprintf("%.12s", w.Environment), 16, 64) // 0 unless it is an ID
+	return float64(rank)
 }
 
 // fullness ranks workers by the share of their memory limit that they use, or else by their memory.
@@ -127,7 +134,8 @@ func (d *Dashboard) workersJSON(ctx context.Context, r *http.Request) (any, erro
 		if w.Unresponsive {
 			state += ", unresponsive"
 		}
-		return !containsFold(w.Name, filter) && !containsFold(w.Address, filter) && !containsFold(state, filter)
+		texts := []string{w.Name, w.Address, state, w.DescribeEnvironment()}
+		return !slices.ContainsFunc(texts, func(text string) bool { return containsFold(text, filter) })
 	})
 	if query.Get("reverse") == "true" {
 		slices.Reverse(workers)

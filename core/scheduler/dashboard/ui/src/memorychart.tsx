@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import type uPlot from "uplot";
 import { cssColor, Swatch } from "./colors";
 import { bytes, clock, percent } from "./format";
+import { limitLine } from "./limitline";
 import { ofLimit, totalMemory } from "./memory";
 import { Panel } from "./panel";
 import { TimePlot } from "./timeplot";
@@ -41,8 +42,10 @@ export function MemoryChart({ chart }: { chart: Chart }): JSX.Element {
   const { process, managed, spilled, limit, start, step } = chart;
   const times = [...process.map((_, i) => Math.max(start - (start % step) + i * step, start)), chart.end];
   const spillLine = spilled.some((n) => n > 0) ? spilled : spilled.map(() => null);
+  const limits = limitLine(chart);
+  const legend = { managed: "managed", unmanaged: "unmanaged", spilled: "line", limit: "line dashed" };
   // The last value is repeated to give its step a width.
-  const lines = [process, managed, spillLine, limit.map((n) => n || null)].map((v) => [...v, v.at(-1)]);
+  const lines = [process, managed, spillLine, limits].map((v) => [...v, v.at(-1)]);
   const first = Math.min(pointed ?? 0, process.length - 1);
   const end = pointed === null ? process.length : first + 1;
   const peakOf = (values: number[]): number => Math.max(0, ...values.slice(first, end));
@@ -66,14 +69,14 @@ export function MemoryChart({ chart }: { chart: Chart }): JSX.Element {
             label="Chart of the memory of all workers over time. The text above states its peak."
           />
           <ul class="legend">
-            {Object.entries({ managed: "managed", unmanaged: "unmanaged", spilled: "line", limit: "line dashed" }).map(
-              ([name, colour]) => (
+            {Object.entries(legend)
+              .filter(([name]) => name !== "limit" || limits.some(Boolean))
+              .map(([name, colour]) => (
                 <li key={name}>
                   <Swatch colour={colour} />
                   {name}
                 </li>
-              ),
-            )}
+              ))}
           </ul>
         </>
       ) : (

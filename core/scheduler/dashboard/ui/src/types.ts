@@ -264,6 +264,7 @@ export interface WorkerTotals {
   workers: number;
   slow: number;
   unhealthy: number;
+  sent_environments: boolean;
   process: number;
   managed: number;
   spilled: number;

@@ -98,6 +98,23 @@ const columns: Column<Worker>[] = [
   tasks("Tasks in memory", "memory", "in_memory"),
 ];
 
+const hasSentEnvironment = (w: Worker): boolean => (w.environment ?? "own") !== "own" || Boolean(w.switching_to);
+
+function environmentOf(w: Worker): string {
+  const id = (w.environment ?? "-").slice(0, 12);
+  const current = w.environment_name ? `${w.environment_name} (${id})` : id;
+  return w.switching_to ? `${current}, switching to ${w.switching_to.slice(0, 12)}` : current;
+}
+
+const environmentColumn: Column<Worker> = {
+  title: "Environment",
+  sort: "environment",
+  hint: "What the worker's Python process serves: an environment that a client sent, or its own",
+  class: "text",
+  value: environmentOf,
+  cell: environmentOf,
+};
+
 const nameWithAddress: Column<Worker> = {
   title: "Name",
   sort: "name",
@@ -158,7 +175,8 @@ export function Workers({ snapshot, detailed }: { snapshot: Snapshot; detailed?:
   const unhealthy = totals?.unhealthy ?? workers.filter((w) => !isWell(w)).length;
   const note = `${count(totals?.workers ?? workers.length)} total, ${count(slow)} slow, ${count(unhealthy)} not running`;
   const title = detailed ? "Connected workers" : "Workers";
-  const shown = detailed ? [nameWithAddress, ...columns.slice(1), ...moreColumns] : columns;
+  const shown = detailed ? [nameWithAddress, ...columns.slice(1), ...moreColumns] : [...columns];
+  if (totals?.sent_environments ?? workers.some(hasSentEnvironment)) shown.splice(2, 0, environmentColumn);
   const limit = detailed ? 25 : 8;
   if (totals) {
     return (

@@ -114,5 +114,12 @@ test("memory is shown against its limit, by worker and over time", async (t) => 
   // A chart that reaches the present includes the workers' latest values.
   current = { ...current, cluster: { ...current.cluster, time_seconds: current.memory.end } };
   await page.getByText("Peak 29.6 GiB; up to 3.70 GiB spilled").waitFor();
+
+  // The table has an environment column only once a worker has a sent one.
+  assert.equal(await page.locator("#workers th", { hasText: "Environment" }).count(), 0);
+  const sent = { environment: "1f9a04c2d7e3aa", environment_name: "sales" };
+  const cluster = { ...current.cluster, workers: current.cluster.workers.map((w) => ({ ...w, ...sent })) };
+  current = { ...current, cluster };
+  await page.locator("#workers").getByText("sales (1f9a04c2d7e3)").first().waitFor();
   await visitor.leave();
 });
