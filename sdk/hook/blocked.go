@@ -58,7 +58,7 @@ gdask_link_healed gdask_relay worker_exited worker_logs worker_runtime workers_t
 	"Worker": `
 actor_attribute actor_execute benchmark_disk benchmark_memory benchmark_network call_stack connection_stream
 dump_state echo free_keys gather gdask_output gdask_page get_data get_logs get_monitor_info get_story identity keys ping plugin-add
-plugin-remove profile profile_metadata program_read run run_coroutine shuffle_inputs_done shuffle_receive terminate
+plugin-remove profile profile_metadata program_check_room program_read run run_coroutine shuffle_inputs_done shuffle_receive terminate
 update_data upload_file versions`,
 	"Nanny": `
 close_gracefully connection_stream dump_state echo get_logs identity instantiate kill ping plugin_add

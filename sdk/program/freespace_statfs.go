@@ -12,5 +12,10 @@ func freeSpace(dir string) (free int64, known bool) {
 	if err := unix.Statfs(dir, &stat); err != nil || stat.Blocks == 0 {
 		return 0, false
 	}
-	return int64(min(float64(stat.Bavail)*float64(stat.Bsize), maxFree)), true
+
+	blocks := stat.Bavail
+	if unix.Geteuid() == 0 { // root may use the reserved blocks
+		blocks = stat.Bfree
+	}
+	return int64(min(float64(blocks)*float64(stat.Bsize), maxFree)), true
 }

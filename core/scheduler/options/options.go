@@ -17,7 +17,6 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/httpserver"
 	"github.com/gdask/gdask/sdk/hook"
-	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
@@ -229,11 +228,7 @@ func DefaultOptions() Options {
 		EventsCleanupDelay: time.Hour,
 		LogLength:          10_000,
 		TaskStreamLength:   100_000,
-		Programs: Programs{
-			Senders: Authenticated,
-			MaxSize: 1 << 30,
-			Store:   program.StoreOptions{Size: program.DefaultStoreSize},
-		},
+		Programs:           Programs{Senders: Authenticated},
 	}
 }
 

@@ -23,7 +23,8 @@ type Programs struct {
 	// Senders controls who may send programs: [Authenticated], the default, or [Nobody].
 	Senders string
 
-	// MaxSize is the maximum size of an executable, in bytes. Zero means 1 GiB.
+	// MaxSize is the maximum size of an executable or of an environment's compressed layer, in bytes.
+	// Zero means 1 GiB for an executable, and no limit for a layer.
 	MaxSize int64
 
 	// Store configures where executables are stored.
@@ -32,8 +33,6 @@ type Programs struct {
 
 func (p Programs) withDefaults(d Programs) (Programs, error) {
 	setDefault(&p.Senders, d.Senders)
-	setDefault(&p.MaxSize, d.MaxSize)
-	setDefault(&p.Store.Size, d.Store.Size)
 	if valid := SendersOfPrograms(); !slices.Contains(valid, p.Senders) {
 		return p, field.Errorf("scheduler: invalid %s %q: must be one of %s",
 			field.Name("Programs.Senders"), p.Senders, strings.Join(valid, ", "))

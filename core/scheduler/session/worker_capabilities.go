@@ -28,13 +28,9 @@ func CapabilitiesOf(m *wire.RegisterWorker, from Origin) state.Capabilities {
 		KeepsParts:        hasField(m, specparts.Capability),
 		Environments:      m.Environments,
 		DownloadsAhead:    slices.Contains(announced, wire.DownloadsAhead),
+		ChecksRoom:        slices.Contains(announced, delivery.CheckRoomOp),
 		EnforcesPythonBan: slices.Contains(announced, wire.EnforcesPythonBan),
 	}
-}
-
-// ChecksRoom reports whether a worker serves [delivery.CheckRoomOp].
-func ChecksRoom(m *wire.RegisterWorker) bool {
-	return slices.Contains(announcedCapabilities(m), delivery.CheckRoomOp)
 }
 
 // announcedCapabilities returns the capability names in a registration, or infers them for an earlier release.

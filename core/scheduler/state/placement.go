@@ -14,7 +14,10 @@ import (
 // that, which workers have spare capacity.
 type placement struct {
 	*shared
-	machine interface{ setState(t *task, s State) } // the Machine, which owns the tasks' states
+	machine interface { // the Machine, which owns the tasks' states and the history
+		setState(t *task, s State)
+		addBindingEvent(w *worker)
+	}
 
 	restrictions     map[string]*restrictions // restrictions in use, by ID; removed with their last task
 	lastRestrictions *restrictions            // restrictions of the newest task, cached because the next task usually shares them

@@ -141,6 +141,7 @@ func (p *placement) bind(w *worker, e *environment) {
 	}
 
 	w.registration.Binding = e.id
+	p.machine.addBindingEvent(w)
 	w.python.boundAt = p.event.now
 	w.python.lastUsed = p.event.now
 	p.workers.version++

@@ -172,6 +172,7 @@ func (m *Machine) requestSwitchIfIdle(s *environmentSwitch) {
 	// Journal the request, since the nanny may carry it out after a scheduler restart.
 	w.python.askedFor = s.to.id
 	m.recordWorker(w)
+	m.addSwitchEvent(s)
 	m.operations.beginReplacement(w)
 	m.output.sendToWorker(w, &wire.SwitchEnvironment{Binding: s.to.id})
 	m.output.SwitchingWorkers = append(m.output.SwitchingWorkers, w.address)

@@ -33,6 +33,19 @@ func (m *Machine) addJoinEvent(w *worker) {
 	m.addWorkerEvent(w, status.WorkerJoined, text)
 }
 
+// addBindingEvent explains why the first Python tasks of a newly bound worker wait.
+func (m *Machine) addBindingEvent(w *worker) {
+	if !w.startedPython {
+		m.addWorkerEvent(w, status.PythonStarting,
+			fmt.Sprintf("worker %s is starting Python with %s", w.registration.Name, DescribeEnvironment(w.registration.Binding)))
+	}
+}
+
+func (m *Machine) addSwitchEvent(s *environmentSwitch) {
+	m.addWorkerEvent(s.worker, status.WorkerSwitching, fmt.Sprintf("worker %s is switching from %s to %s",
+		s.worker.registration.Name, DescribeEnvironment(s.from), DescribeEnvironment(s.to.id)))
+}
+
 // addStatusEvent records a pause or resume event. It must be called before the worker's
 // status changes.
 func (m *Machine) addStatusEvent(w *worker, next string) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -46,6 +47,7 @@ func (e StartedRuntime) apply(m *Machine) {
 	if e.Runtime == pythonRuntime {
 		m.placement.bind(w, m.placement.environments.get(wire.OwnEnvironment)) // unless it has reported a binding
 		w.learnPython(m.event.now)
+		m.addWorkerEvent(w, status.PythonStarted, "worker "+w.registration.Name+" started Python")
 	}
 	m.pythonChanged(w)
 }

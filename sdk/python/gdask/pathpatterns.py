@@ -27,7 +27,8 @@ class Pattern:
         self.is_literal = not re.search(r"[*?\[]", text)
 
         base_name = base.as_posix().rstrip("/") + "/"
-        anywhere = "" if "/" in text.rstrip("/") else "(?:.*/)?"
+        self.is_anchored = "/" in text.rstrip("/")
+        anywhere = "" if self.is_anchored else "(?:.*/)?"
         name = text.removeprefix("./").strip("/")
         self.prefix = base_name + re.split(r"[*?\[]", name)[0]  # all that is known of the directories that lead to a match
 

@@ -118,6 +118,9 @@ class _Selection:
             self._add_part(base, part)
         for root in self.roots:
             self._add_root(root)
+
+        # A pattern such as "*.csv" is meant for the code's directories. The rest of a project may hold any amount of data.
+        self.include = [pattern for pattern in self.include if pattern.is_anchored or pattern.is_literal or pattern.is_negated]
         for project in self.projects:
             if project not in self.roots and (self.include or self.tracked):
                 self._add_root(project)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -17,7 +18,8 @@ func (t Target) NeedsPython(m wire.Msg) bool {
 	case "plugin-remove", "plugin_remove":
 		return !hasField(m, hook.GoField)
 	case "actor_attribute", "actor_execute", "call_stack", "dump_state", "echo", "free_keys", "gather", "get_data", "get_logs", "get_story",
-		"identity", "keys", "ping", "profile", "terminate", "update_data", "versions", wire.WorkerPage, wire.LiveOutputOp:
+		"identity", "keys", "ping", "profile", "terminate", "update_data", "versions", wire.WorkerPage, wire.LiveOutputOp,
+		delivery.CheckRoomOp:
 		return false
 	}
 	return !t.nanny // workers pass every operation that they do not know to Python

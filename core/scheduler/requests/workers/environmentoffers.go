@@ -10,7 +10,6 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
-	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/program/environment"
@@ -28,7 +27,7 @@ func (p programCluster) CheckWorkerRoom(ctx context.Context, layers []environmen
 		for w := range l.Session().Workers() {
 			if w.Environments {
 				targets = append(targets, request.ToWorker(w))
-				allCanTell = allCanTell && session.ChecksRoom(w.Registration) && !w.Absent()
+				allCanTell = allCanTell && w.ChecksRoom && !w.Absent()
 			}
 		}
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
@@ -39,7 +40,8 @@ var routes = map[string]route{
 	"terminate":     routeToGo,
 	wire.WorkerPage: routeToGo,
 
-	wire.LiveOutputOp: routeToGo,
+	wire.LiveOutputOp:    routeToGo,
+	delivery.CheckRoomOp: routeToGo,
 
 	"run":           routeToGoIfMarked(hook.CallField),
 	"plugin-add":    routeToGoIfMarked(hook.PluginField),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/program"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/wire/specparts"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -212,7 +213,7 @@ func (w *Worker) registration() *wire.RegisterWorker {
 
 // capabilities returns the value of [wire.WorkerCapabilities].
 func (w *Worker) capabilities() []any {
-	names := []any{wire.ReportsEpoch, wire.DownloadsAhead}
+	names := []any{wire.ReportsEpoch, wire.DownloadsAhead, delivery.CheckRoomOp}
 	if w.python.isEnabled() && w.python.startReason() == wire.PythonOnDemand { // see checkAllowed
 		names = append(names, wire.EnforcesPythonBan)
 	}

@@ -169,6 +169,8 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 		return w.callActor(op, request), nil
 	case "profile":
 		return w.handleProfile(request), nil
+	case delivery.CheckRoomOp:
+		return w.checkRoom(request)
 	case wire.LiveOutputOp:
 		return w.liveOutput(request)
 	case wire.WorkerPage:
