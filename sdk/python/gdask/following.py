@@ -121,8 +121,8 @@ class Following(sending.Sending):
             pool = await ConnectionPool(connection_args=self.rpc.connection_args, timeout=self._timeout)
             try:
                 environment = await upload.send(self, current.spec, pool)
-                request = pool(scheduler.address).change_environment(client=self.id, environment=environment, earlier=self._bindings_so_far())
-                reply = await asyncio.wait_for(request, upload.REQUEST_TIMEOUT)
+                fields = {"client": self.id, "environment": environment, "earlier": self._bindings_so_far()}
+                reply = await asyncio.wait_for(pool(scheduler.address).change_environment(**fields), upload.REQUEST_TIMEOUT)
             finally:
                 await pool.close()
 
