@@ -52,11 +52,15 @@ func writeArchive(ctx context.Context, w io.Writer, files []file) (unpacked int6
 }
 
 func writeFile(archive *tar.Writer, f file, buffer []byte) error {
-	source, err := os.Open(f.source)
-	if err != nil {
-		return err
+	var source io.Reader = strings.NewReader(f.content)
+	if f.content == "" {
+		opened, err := os.Open(f.source)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = opened.Close() }()
+		source = opened
 	}
-	defer func() { _ = source.Close() }()
 
 	header := &tar.Header{Typeflag: tar.TypeReg, Name: f.name, Size: f.size, Mode: 0o644}
 	if f.executable {
@@ -85,6 +89,7 @@ func checkLink(name, target string) error {
 
 // modTime returns the modification time of a layer's files, between 2004 and 2021. Python trusts
 // bytecode if the source has the same time and size, so the time depends on the contents.
+// gdask_tasks/sentfiles.py takes a file with a later time for one that a task has written.
 func (l *Layer) modTime() time.Time {
 	n, _ := strconv.ParseInt(l.ID[:8], 16, 64) // the ID is valid
 	return time.Unix(1<<30+(n>>4)*2, 0)        // some file systems store only even seconds

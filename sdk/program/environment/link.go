@@ -31,6 +31,9 @@ func linkLayers(ctx context.Context, layers []cachedLayer, dir string) error {
 			case entry.Type() == fs.ModeSymlink:
 				symlinks = append(symlinks, [2]string{from, to})
 				return nil
+			case l.Role == Code && !slices.Contains([]string{".py", ".pyc", ".so"}, filepath.Ext(from)):
+				// A task that runs as root can overwrite a project's data file, which must not change other environments.
+				return copyFile(from, to)
 			}
 			return linkFile(from, to)
 		})
@@ -55,13 +58,18 @@ func linkLayers(ctx context.Context, layers []cachedLayer, dir string) error {
 // hardLink is replaced in tests.
 var hardLink = os.Link
 
-// linkFile links or else copies a file, unless the destination exists or the source has just gone,
-// as the temporary files of another process's copy do.
+// linkFile links or else copies a file, unless the destination exists.
 func linkFile(from, to string) error {
 	err := hardLink(from, to)
 	if err == nil || errors.Is(err, fs.ErrExist) {
 		return nil
 	}
+	return copyFile(from, to)
+}
+
+// copyFile copies a file, unless the destination exists or the source has just gone, as the
+// temporary files of another process's copy do.
+func copyFile(from, to string) error {
 	if _, err := os.Lstat(to); err == nil {
 		return nil
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-// Version is the newest manifest format. Fields can be added without a new version.
-const Version = 1
+// Version is the newest manifest format. Fields that readers may ignore can be added without a new
+// version. Version 2 adds a working directory and variables, and is written only if one is used.
+const Version = 2
 
 // MaxManifestSize is the size limit of a manifest, in bytes.
 const MaxManifestSize = 4 << 20
@@ -34,6 +35,9 @@ type Description struct {
 	Name   string          `json:"name"`   // the project's name, for display
 	Python json.RawMessage `json:"python"` // an object; package interpreter defines its fields
 	Path   []string        `json:"path"`   // entries for sys.path, relative to the code directory
+
+	// Directory is the working directory of tasks, relative to the code directory. If it is empty, they have the worker's.
+	Directory string `json:"directory,omitempty"`
 }
 
 // PythonVersion returns the client's major and minor Python version, such as "3.13".
@@ -50,7 +54,8 @@ func (d *Description) PythonVersion() string {
 type Manifest struct {
 	Version int `json:"version"`
 	Description
-	Layers []Layer `json:"layers"`
+	Variables []string `json:"variables,omitempty"` // the names in [VariablesFile]
+	Layers    []Layer  `json:"layers"`
 }
 
 // Layer describes an archive. If several layers have a file of the same name, the last one wins.
@@ -103,6 +108,10 @@ func (m *Manifest) check() error {
 		if !filepath.IsLocal(filepath.Clean(entry)) {
 			return fmt.Errorf("path entry %q is outside the code directory", entry)
 		}
+	}
+
+	if m.Directory != "" && !filepath.IsLocal(m.Directory) {
+		return fmt.Errorf("the working directory %q is outside the code directory", m.Directory)
 	}
 
 	files := 0

@@ -42,7 +42,7 @@ func packAt(ctx context.Context, now time.Time, o program.StoreOptions, spec *Sp
 	p := &packer{store: store.ForData(), start: now, progress: progress}
 	defer p.release()
 
-	m := &Manifest{Version: Version, Description: spec.Description}
+	m := &Manifest{Version: 1, Description: spec.Description}
 	var contents [][]file
 	for _, l := range spec.Layers {
 		files, err := l.stat()
@@ -58,6 +58,22 @@ func packAt(ctx context.Context, now time.Time, o program.StoreOptions, spec *Sp
 			m.Layers = append(m.Layers, Layer{Name: l.Name, Role: l.Role, Files: len(part)})
 			contents = append(contents, part)
 		}
+	}
+
+	if len(spec.Variables) > 0 {
+		names, f, err := spec.variablesFile()
+		if err != nil {
+			return nil, err
+		}
+
+		m.Variables = names
+		m.Layers = append(m.Layers, Layer{Name: "variables", Role: Code, Files: 1})
+		contents = append(contents, []file{f})
+	}
+
+	// Earlier releases must refuse these settings, which they would ignore, and accept everything else.
+	if m.Directory != "" || m.Variables != nil {
+		m.Version = 2
 	}
 
 	var changed []int
@@ -113,8 +129,10 @@ func (p *packer) release() {
 
 // noteKey returns the key under which the store remembers the layer for these versions of files.
 func noteKey(files []file) string {
+	const layerFormat = 1
+
 	h := sha256.New()
-	_, _ = fmt.Fprintln(h, Version)
+	_, _ = fmt.Fprintln(h, layerFormat)
 	for _, f := range files {
 		_, _ = io.WriteString(h, f.name+"\x00"+f.source+"\x00"+f.target+"\x00"+f.version+"\x00")
 	}

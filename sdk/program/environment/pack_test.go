@@ -140,7 +140,7 @@ func TestReadManifest_Versions(t *testing.T) {
 	}
 
 	for text, want := range map[string]string{
-		`{"layers": "different", "version": 2}`:                                         "upgrade gdask",
+		`{"layers": "different", "version": 3}`:                                         "upgrade gdask",
 		`{"version": 1, "python": {"version": "3.11"}, "path": ["a/../.."]}`:            "outside the code directory",
 		`{"version": 1, "python": {"version": "3.11"}, "layers": [{"role": "code"}]}`:   "invalid ID",
 		`{"version": 1, "python": {"version": "3.11"}, "layers": [{"role": "kernel"}]}`: "unknown role",

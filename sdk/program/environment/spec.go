@@ -14,6 +14,9 @@ import (
 type Spec struct {
 	Description
 	Layers []LayerSpec `json:"layers"`
+
+	// Variables are the environment variables of tasks. A nil value unsets one.
+	Variables map[string]*string `json:"variables,omitempty"`
 }
 
 // LayerSpec lists the files of a layer.
@@ -29,6 +32,7 @@ type LayerSpec struct {
 // file is an entry of a LayerSpec, with what the file system says about it.
 type file struct {
 	name, source, target string
+	content              string // if not empty, there is no source
 
 	size       int64
 	executable bool
