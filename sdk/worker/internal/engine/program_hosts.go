@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -48,18 +49,31 @@ func (w *Worker) newPrograms() *parent.Programs {
 
 // Welcome describes the worker to a program host or layer.
 func (w *Worker) Welcome() programhost.Welcome {
-	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // always representable as JSON
+	// The Python process can have another working directory.
+	options := w.settings.Security.ForWorkers().WithAbsolutePaths()
+	options.TokenFile = absolutePath(options.TokenFile)
+
+	security, _ := json.Marshal(options) // always representable as JSON
 	return programhost.Welcome{
 		Worker:          w.address,
 		Name:            w.name,
 		Scheduler:       w.Scheduler(),
-		LocalDirectory:  w.directory.Path(),
+		LocalDirectory:  absolutePath(w.directory.Path()),
 		Threads:         w.settings.NThreads,
 		LogLevel:        w.logs.GetLevel().String(),
 		Security:        security,
 		ProfileInterval: w.profileInterval().Seconds(),
 		MemoryTarget:    w.memoryLimits().Target,
 	}
+}
+
+// absolutePath resolves a path that is not empty, if the working directory is known.
+func absolutePath(path string) string {
+	absolute, err := filepath.Abs(path)
+	if err != nil || path == "" {
+		return path
+	}
+	return absolute
 }
 
 // taskEnvironment returns the environment of the processes that run tasks. It is read
