@@ -164,7 +164,29 @@ func (c *LocalCluster) packEnvironment(ctx context.Context, text []byte) (_ *env
 	if spec.Send != c.options.Send {
 		return nil, fmt.Errorf("%s describes %q instead of %q; unset %s", path, spec.Send, c.options.Send, interpreter.SpecEnv)
 	}
+	if err := c.checkTaskSettings(&spec); err != nil {
+		return nil, err
+	}
 	return environment.Pack(ctx, c.options.Scheduler.Programs.Store, &spec, nil)
+}
+
+// checkTaskSettings returns an error if a pool might ignore the spec's working directory or variables. A worker
+// never reads the manifest of its own Python, so Dask's workers and plugins of earlier releases could not refuse it.
+func (c *LocalCluster) checkTaskSettings(spec *environment.Spec) error {
+	if spec.Directory == "" && len(spec.Variables) == 0 {
+		return nil
+	}
+
+	builtIn := []string{worker.Subprocess, worker.Threadpool, worker.Python}
+	for _, s := range c.settings {
+		for _, class := range plugins.SplitClasses(s.WorkerClass) {
+			if s.mayRunPython() && !slices.Contains(builtIn, class) && !strings.ContainsAny(class, ".:") {
+				return fmt.Errorf("chdir and variables under [tool.gdask] in pyproject.toml cannot be applied to the worker class %q; "+
+					"remove them, use the default class, or pass send=%q to gdask.Client instead of to the cluster", class, spec.Send)
+			}
+		}
+	}
+	return nil
 }
 
 func (c *LocalCluster) deliverEnvironment(ctx context.Context, packed *environment.Packed) error {

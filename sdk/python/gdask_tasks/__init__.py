@@ -14,7 +14,7 @@ The main modules import only those below them:
     codeidentity.py  hashes the code that a task can reach, for worker classes that cache results
     forwarding.py   the Dask operations that the Go worker does not implement
     startup.py      preloads, and loading the subclasses of gdask.WorkerClass
-    sentenvironment.py  the module path of an environment that a client sent
+    sentenvironment.py  an environment that a client sent; sentcode.py finds its modules, and sentfiles.py watches its files
     userclass.py    the instances of those classes; classtasks.py passes every task through them
     taskworker.py   the worker API that tasks see, such as distributed.get_worker, and the hooks around each task
     daskworker.py   the distributed.Worker behind that API

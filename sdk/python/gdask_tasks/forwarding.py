@@ -139,9 +139,9 @@ def call_handler(worker: Any, message: dict[str, Any]) -> tuple[Any, Any]:
 
 
 def explain_missing_module(reply: dict[str, Any], address: str) -> None:
-    """Add the note that tasks get to a ModuleNotFoundError in a handler's reply."""
+    """Add the note that tasks get to an error for a missing module or file in a handler's reply."""
     pickled = getattr(reply.get("exception"), "data", None)
-    if isinstance(pickled, bytes) and str(reply.get("exception_text")).startswith("ModuleNotFoundError"):
+    if isinstance(pickled, bytes) and str(reply.get("exception_text")).startswith(("ModuleNotFoundError", "FileNotFoundError")):
         error = pickle.loads(pickled)
         importreports.explain(error, address)
         reply["exception"] = error_message(error)["exception"]

@@ -1,4 +1,4 @@
-"""Put the code that a client sent on this process's module path. sdk/python/CONTRACT.md defines the variables."""
+"""Set up this process for an environment that a client sent. sdk/python/CONTRACT.md defines the variables."""
 
 from __future__ import annotations
 
@@ -8,9 +8,16 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib.machinery import PathFinder
+from typing import Any
 
-_code: list[str] = []  # the directories of the client's code
+from . import sentcode
+
+root = ""  # the code directory in the host's cache, also if the environment is the worker's own
+copy = ""  # this process's copy of it, if that has the working directory
+
+_finder: sentcode.Finder | None = None  # None without sent code
 _own_path: list[str] = []  # the worker's PYTHONPATH, which the environment may hide
+_checked: set[str] = set()  # the modules that foreign_modules has seen
 
 
 def is_in_use() -> bool:
@@ -19,51 +26,109 @@ def is_in_use() -> bool:
 
 
 def apply() -> None:
-    """Give the client's code precedence over everything but this process's own packages."""
+    """Give the sent code precedence over everything but this process's own packages, here and in subprocesses."""
+    global root, copy, _finder
     sent = json.loads(os.environ.pop("GDASK_PYTHON_WORKER_SENT", "{}"))
-    _code[:] = sent.get("path", [])
+    base_settings = os.environ.pop("GDASK_PYTHON_WORKER_BASE_SETTINGS", "")
+    settings = json.loads(os.environ.pop("GDASK_PYTHON_WORKER_SETTINGS", "") or base_settings or "{}")
     _own_path[:] = sent.get("own_path", [])
+    if sent:
+        os.environ[sentcode.CODE] = os.pathsep.join(sent["path"])
+    elif not settings:
+        return
 
-    if _code:
-        own = os.path.dirname(os.path.dirname(__file__))
-        sys.path[:] = [own, *_code, *(directory for directory in sys.path if directory != own)]
+    os.environ[sentcode.EXECUTABLE] = sys.executable
+    os.environ[sentcode.WORKER_DIRECTORY] = os.path.realpath(".")
+    _finder = sentcode.install()
+    own = os.path.dirname(os.path.dirname(__file__))
+    sys.path[:] = [own, *(directory for directory in sys.path if directory != own)]
+
+    root = settings.get("root", "")
+    if root:
+        _prepend("PATH", os.path.join(root, ".gdask", "bin"), os.defpath)
+    if root and "_gdask_startup" not in sys.modules:  # that module comes with sent packages, and does the same
+        _prepend("PYTHONPATH", os.path.join(root, ".gdask", "site"))
+
+    if "directory" in settings:
+        from . import sentfiles
+
+        copy = sentfiles.enter_copy(root, settings["directory"], settings["copies"])
+
+
+def _prepend(variable: str, directory: str, default: str = "") -> None:
+    rest = os.environ.get(variable, default)
+    os.environ[variable] = directory + os.pathsep + rest if rest else directory
 
 
 @contextmanager
 def operator_code() -> Iterator[None]:
-    """Import the operator's modules, such as a worker class, even if the client has modules with the same names.
+    """Run the operator's code, such as a worker class, in the worker's directory and with the worker's modules.
 
-    Afterwards, those names mean the client's modules again. The operator's code keeps what it has imported.
+    Afterwards, their names mean the client's modules again. The operator's code keeps what it has imported.
     """
-    if not is_in_use():
+    directory = os.getcwd() if copy else ""
+    if directory:
+        os.chdir(os.environ[sentcode.WORKER_DIRECTORY])
+
+    try:
+        with _own_modules_first():
+            yield
+    finally:
+        if directory:
+            os.chdir(directory)
+
+
+@contextmanager
+def _own_modules_first() -> Iterator[None]:
+    if _finder is None or not is_in_use():
         yield
         return
 
     path = list(sys.path)
     loaded = set(sys.modules)
-    own = [directory for directory in path if directory not in _code]
-    temporary = list(dict.fromkeys([*own, *_own_path, os.getcwd(), *_code]))
+    own = [directory for directory in path if directory not in _finder.directories]
+    temporary = list(dict.fromkeys([*own, *_own_path, os.getcwd(), *_finder.directories]))
     sys.path[:] = temporary
+    _finder.is_paused = True
 
     try:
         yield
     finally:
+        _finder.is_paused = False
         sys.path[:] = [*path, *(directory for directory in sys.path if directory not in temporary)]
-        _forget_shadowed(set(sys.modules) - loaded)
+        _finder.forget_shadowed(set(sys.modules) - loaded)
 
 
-def _forget_shadowed(names: set[str]) -> None:
-    shadowed = {name for name in names if "." not in name and _is_shadowed(name)}
-    for name in names:
-        if name.partition(".")[0] in shadowed:
-            del sys.modules[name]
+def foreign_modules(uploads: str) -> dict[str, str]:
+    """Return the files of the modules that were sent, but have been loaded from elsewhere since the last call."""
+    if _finder is None:
+        return {}
+
+    foreign = {}
+    allowed = tuple(os.path.join(directory, "") for directory in (root, copy, uploads) if directory)
+    for name in sys.modules.copy().keys() - _checked:
+        _checked.add(name)
+        parts = str(name).split(".")
+        if parts[0] not in _finder.names or parts[0].partition("_")[0] == "gdask":
+            continue
+
+        attributes = _attributes(name)
+        file = attributes.get("__file__")
+        if attributes.get("__name__") != name or not isinstance(file, str) or os.path.abspath(file).startswith(allowed):
+            continue
+
+        # A hook can also add a module that the client has deleted to a sent package.
+        parent = _attributes(".".join(parts[:-1]))
+        is_added = _finder.holds(str(parent.get("__file__"))) and not file.startswith(tuple(parent.get("__path__", ())))
+        sent = PathFinder.find_spec(parts[-1], [os.path.join(directory, *parts[:-1]) for directory in _finder.directories])
+        if is_added or (sent and sent.has_location):
+            foreign[name] = file
+    return foreign
 
 
-def _is_shadowed(name: str) -> bool:
-    """Return whether the client has its own version of a loaded top-level module."""
-    sent = PathFinder.find_spec(name, _code)
-    if sent is None or name.partition("_")[0] == "gdask":  # a worker class must keep its base class
-        return False
-
-    loaded = getattr(sys.modules[name], "__file__", None)
-    return sent.origin != loaded if sent.origin else loaded is None  # a directory loses to any regular module
+def _attributes(module: str) -> dict[str, Any]:
+    """Return a module's attributes, without loading a lazy one."""
+    try:
+        return dict(object.__getattribute__(sys.modules.get(module), "__dict__"))
+    except AttributeError:
+        return {}

@@ -17,3 +17,9 @@ var Source embed.FS
 //
 //go:embed findclass.py
 var FindClass string
+
+// SentCode is the source of a module that gives a client's code precedence in any interpreter. It
+// runs without the rest of the package.
+//
+//go:embed sentcode.py
+var SentCode string

@@ -198,7 +198,7 @@ class TaskThread:
             finally:
                 taskworker.end(process, run)
                 del process.running[ident]
-                process.imports.update()
+                process.imports.task_finished()
 
             if run.hidden_error:
                 raise run.hidden_error

@@ -1,6 +1,7 @@
 package interpreter
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/program/environment"
 )
@@ -25,6 +28,7 @@ type Environment struct {
 	Isolated bool     // whether the worker's own packages are hidden
 
 	id        string
+	settings  taskSettings
 	variables []string // set for Python, in addition to PATH
 	held      []*environment.Directory
 }
@@ -34,6 +38,15 @@ type Environment struct {
 // client's user. The caller must close the Environment after its processes have exited.
 func OpenEnvironment(ctx context.Context, fetcher *delivery.Fetcher, id string, env []string) (*Environment, error) {
 	manifest, err := environment.Fetch(ctx, fetcher, id)
+	if err != nil {
+		return nil, err
+	}
+
+	store, err := program.OpenStore(fetcher.Store)
+	if err != nil {
+		return nil, err
+	}
+	copies, err := filepath.Abs(filepath.Join(store.Dir(), copiesDir))
 	if err != nil {
 		return nil, err
 	}
@@ -52,6 +65,7 @@ func OpenEnvironment(ctx context.Context, fetcher *delivery.Fetcher, id string, 
 	fetcher.Announce(ctx, id, files)
 
 	e.id = id
+	e.settings.Copies = copies
 	return e, nil
 }
 
@@ -61,10 +75,12 @@ type unpackFunc func(environment.Role, environment.UnpackOptions) (*environment.
 func openManifest(ctx context.Context, manifest *environment.Manifest, env []string, unpack unpackFunc) (*Environment, error) {
 	e := &Environment{Version: manifest.PythonVersion(), Isolated: manifest.Send == "environment"}
 
-	code, err := e.hold(unpack(environment.Code, environment.UnpackOptions{}))
+	code, err := e.hold(unpack(environment.Code, codeOptions(manifest)))
 	if err != nil {
 		return nil, err
 	}
+
+	e.settings = taskSettings{Root: code, Directory: manifest.Directory, Variables: len(manifest.Variables) > 0}
 	for _, entry := range manifest.Path {
 		e.Path = append(e.Path, filepath.Join(code, entry))
 	}
@@ -98,7 +114,7 @@ func (e *Environment) openPackages(ctx context.Context, manifest *environment.Ma
 		return err
 	}
 
-	v := venv{packages: packages, name: client.Name, interpreter: own}
+	v := venv{packages: packages, name: client.Name, path: client.Path, interpreter: own}
 	switch {
 	case client.Conda != nil:
 		v.interpreter = filepath.Join(packages, "bin", client.Name)
@@ -147,17 +163,19 @@ func (e *Environment) hold(dir *environment.Directory, err error) (string, error
 	return dir.Path, nil
 }
 
+// defaultPath is the PATH of a worker that has none.
+const defaultPath = "/usr/local/bin:/usr/bin:/bin"
+
 // Variables returns the environment variables for the environment's Python, given the
 // worker's. With sent packages, they are those of an activated virtual environment.
 func (e *Environment) Variables(env []string) []string {
+	settings, _ := json.Marshal(e.settings) // cannot fail for these types
+	env = process.WithOverrides(env, map[string]string{settingsEnv: string(settings)})
 	if !e.Isolated {
 		return env
 	}
 
-	path := lookup(env, "PATH")
-	if path == "" {
-		path = "/usr/local/bin:/usr/bin:/bin"
-	}
+	path := cmp.Or(lookup(env, "PATH"), defaultPath)
 	added := append(slices.Clone(e.variables), "PATH="+filepath.Dir(e.Python)+string(os.PathListSeparator)+path)
 
 	kept := slices.DeleteFunc(withoutPythonSettings(env), func(entry string) bool {
@@ -169,7 +187,9 @@ func (e *Environment) Variables(env []string) []string {
 
 // withoutPythonSettings returns a copy of env without the variables that describe the worker's own Python.
 func withoutPythonSettings(env []string) []string {
-	names := []string{"PYTHONPATH", "PYTHONHOME", "PYTHONPLATLIBDIR", "PYTHONEXECUTABLE", "CONDA_PREFIX", codeEnv, overridesEnv}
+	names := []string{
+		"PYTHONPATH", "PYTHONHOME", "PYTHONPLATLIBDIR", "PYTHONEXECUTABLE", "PYTHONDONTWRITEBYTECODE", "CONDA_PREFIX", codeEnv, overridesEnv,
+	}
 
 	return slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")

@@ -24,8 +24,11 @@ import json, pathlib, site, sys, sysconfig, types
 source, work = map(pathlib.Path, sys.argv[1:])
 first, second = pathlib.Path(sysconfig.get_path("purelib")), work / "user" / "site-packages"
 second.mkdir(parents=True)
-for path in (first / "both.py", second / "both.py", second / "only.py", work / "mine.py"):
+for path in (first / "both.py", first / "mine.py", second / "both.py", second / "only.py", work / "mine.py"):
     path.write_text(f"WHERE = {path.parent.parent.name!r}")
+(second / "tool.py").write_text("class cli:\n    def main():\n        import mine\n        print(mine.__file__)\n        return 3")
+(second / "tool-1.dist-info").mkdir()
+(second / "tool-1.dist-info" / "entry_points.txt").write_text("[console_scripts]\nmy-tool = tool:cli.main [extra]\n[other]\nno = tool:cli")
 sys.path.insert(sys.path.index(str(first)), str(second))
 
 sys.modules["gdask"] = types.ModuleType("gdask")
@@ -38,12 +41,15 @@ print(json.dumps({"send": "environment", "python": python, "path": ["0"], "layer
 
 // taskScript checks what a task would see, and prints the interpreter's prefix.
 const taskScript = `
-import ctypes, importlib.util, multiprocessing, os, sqlite3, ssl, subprocess, sys
+import ctypes, importlib.util, multiprocessing, os, shutil, sqlite3, ssl, subprocess, sys
 import both, only
 assert both.WHERE == "user", both
 assert not importlib.util.find_spec("dask") and not importlib.util.find_spec("of_worker")
 assert subprocess.check_output(["/bin/sh", "-c", "echo $LD_LIBRARY_PATH,$PYTHONHOME"]) == b"/of/worker,\n"
 subprocess.run([sys.executable, "-c", "import mine, only, ssl"], check=True)
+assert not sys.dont_write_bytecode and not shutil.which("no")
+tool = subprocess.run(["my-tool"], stdout=subprocess.PIPE, text=True)
+assert tool.returncode == 3 and tool.stdout.endswith("/0/mine.py\n"), tool
 subprocess.run(["python", "-c", "import only"], check=True)
 with multiprocessing.get_context("spawn").Pool(1) as pool:
     assert pool.apply(eval, ["__import__('only').WHERE"]) == "user"
@@ -84,7 +90,7 @@ func TestOpenEnvironment_OwnAndSentInterpreter(t *testing.T) {
 	}
 
 	os.WriteFile(work+"/of_worker.py", nil, 0o644)
-	env := []string{"PYTHONPATH=" + work, "PYTHONHOME=/of/worker", "LD_LIBRARY_PATH=/of/worker"}
+	env := []string{"PYTHONPATH=" + work, "PYTHONHOME=/of/worker", "LD_LIBRARY_PATH=/of/worker", "PYTHONDONTWRITEBYTECODE=1"}
 	t.Setenv("PATH", work)
 
 	for _, own := range []string{python, ""} {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/program/environment"
+	gdasktasks "github.com/gdask/gdask/sdk/python/gdask_tasks"
 )
 
 const (
@@ -43,8 +44,11 @@ for name in %s:
         site.addsitedir(os.path.join(sys.prefix, name))
 
 path = [os.path.join(sys.prefix, name) for name in %s]
-path += filter(None, os.environ.get("` + codeEnv + `", "").split(os.pathsep))
 sys.path[:] = [entry for entry in sys.path if entry not in path] + path
+
+import _gdask_sentcode
+
+_gdask_sentcode.install()
 `
 
 // mainSite returns the site directory that every interpreter finds in a virtual environment.
@@ -73,11 +77,13 @@ func (c *clientPython) unpackOptions() environment.UnpackOptions {
 		return errors.Join(
 			root.MkdirAll(c.mainSite(), 0o755),
 			replaceFile(root, c.mainSite()+"/_gdask_startup.py", []byte(module), 0o444),
+			replaceFile(root, c.mainSite()+"/_gdask_sentcode.py", []byte(gdasktasks.SentCode), 0o444),
 			replaceFile(root, c.mainSite()+"/00-gdask.pth", []byte("import _gdask_startup\n"), 0o444),
 		)
 	}
 
-	return environment.UnpackOptions{Finish: finish, Variant: fmt.Sprintf("%s %v %s", c.Name, c.Conda, module)}
+	variant := fmt.Sprintf("%s %v %s %s %s", c.Name, c.Conda, module, scriptText, gdasktasks.SentCode)
+	return environment.UnpackOptions{Finish: finish, Variant: variant}
 }
 
 func pythonList(items []string) []byte {
@@ -96,8 +102,9 @@ func replaceFile(root *os.Root, name string, content []byte, mode fs.FileMode) e
 // venv is a virtual environment that joins sent packages to an interpreter. The packages cannot
 // be one themselves, because the workers that share them may have different interpreters.
 type venv struct {
-	packages    string // the unpacked directory
-	name        string // such as python3.11
+	packages    string   // the unpacked directory
+	name        string   // such as python3.11
+	path        []string // the entries of sys.path, relative to packages
 	interpreter string
 	libraries   string // the directory of the interpreter's shared libraries, if they were sent
 }
@@ -146,7 +153,11 @@ func (v venv) write(dir, final string) error {
 	}
 
 	// Packages look for their executables and data under sys.prefix.
-	return errors.Join(linkEntries(v.packages, dir), linkEntries(filepath.Join(v.packages, "bin"), bin))
+	return errors.Join(
+		linkEntries(v.packages, dir),
+		linkEntries(filepath.Join(v.packages, "bin"), bin),
+		writeScripts(v.packages, v.path, bin, `"${0%/*}/python"`),
+	)
 }
 
 // writePython creates bin/python. For a sent interpreter, it is a script that sets the library path.

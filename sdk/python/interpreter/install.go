@@ -33,13 +33,22 @@ func Plugin(
 		return "", nil, err
 	}
 
+	// Only the launcher has a client's variables, so the worker's other processes do not get them.
+	var sent map[string]*string
+	if module == gdasktasks.Name {
+		sent, err = sentVariables(env)
+		if err != nil {
+			return "", nil, fmt.Errorf("read the environment variables that the client sent: %w", err)
+		}
+	}
+
 	script, err := Install(filepath.Join(dir, "src"), module, packages)
-	if err != nil || len(python.set) == 0 || runtime.GOOS == "windows" {
+	if err != nil || len(python.set)+len(sent) == 0 || runtime.GOOS == "windows" {
 		return python.path, append(flagsOf(python.path, env), script), err
 	}
 
 	launcher := filepath.Join(dir, "src", "python.sh")
-	if err := os.WriteFile(launcher, []byte(launcherText(python)), 0o600); err != nil {
+	if err := os.WriteFile(launcher, []byte(launcherText(python, sent)), 0o600); err != nil {
 		return "", nil, fmt.Errorf("write Python launcher script: %w", err)
 	}
 
@@ -71,11 +80,19 @@ func flagsOf(path string, env []string) []string {
 	return nil
 }
 
-// launcherText returns a shell script that starts an interpreter with its environment variables.
-func launcherText(python found) string {
+// launcherText returns a shell script that starts an interpreter with its environment variables, and then the sent ones.
+func launcherText(python found, sent map[string]*string) string {
 	var text strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(python.set)) {
 		text.WriteString("export " + name + "=" + shellQuote(python.set[name]) + "\n")
+	}
+
+	for name, value := range sent {
+		if value == nil {
+			text.WriteString("unset " + name + "\n")
+		} else {
+			text.WriteString("export " + name + "=" + shellQuote(*value) + "\n")
+		}
 	}
 	return text.String() + "exec " + shellQuote(python.path) + ` "$@"` + "\n"
 }

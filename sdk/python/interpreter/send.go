@@ -61,15 +61,24 @@ func (e *Environment) AsOwn(env []string) []string {
 	env = e.Variables(env)
 
 	path := slices.Clone(e.Path)
+	if !e.Isolated { // for the Python processes that gdask_tasks does not set up, such as Dask's workers
+		path = slices.Insert(path, 0, filepath.Join(e.settings.Root, codeSiteDir))
+	}
 	if inherited := lookup(env, "PYTHONPATH"); inherited != "" {
 		path = append(path, inherited)
 	}
 
+	commands := filepath.Join(e.settings.Root, codeBinDir) + string(os.PathListSeparator) + cmp.Or(lookup(env, "PATH"), defaultPath)
+
 	return process.WithOverrides(env, map[string]string{
-		PythonEnv:    cmp.Or(e.Python, lookup(env, PythonEnv)),
-		BaseEnv:      e.id,
-		"PYTHONPATH": strings.Join(path, string(os.PathListSeparator)),
-		commandEnv:   "", // flags such as -I would hide the code
-		SpecEnv:      "", // clusters that tasks start must not send it
+		PythonEnv:       cmp.Or(e.Python, lookup(env, PythonEnv)),
+		BaseEnv:         e.id,
+		baseSettingsEnv: lookup(env, settingsEnv),
+		settingsEnv:     "",
+		codeEnv:         strings.Join(e.Path, string(os.PathListSeparator)),
+		"PATH":          commands,
+		"PYTHONPATH":    strings.Join(path, string(os.PathListSeparator)),
+		commandEnv:      "", // flags such as -I would hide the code
+		SpecEnv:         "", // clusters that tasks start must not send it
 	})
 }

@@ -19,10 +19,11 @@ def sent(tmp_path, monkeypatch):
     described = {"path": [str(tmp_path / "client")], "own_path": [str(tmp_path / "operator")]}
     monkeypatch.setattr(os, "environ", {"GDASK_PYTHON_WORKER_ENVIRONMENT": "1f9", "GDASK_PYTHON_WORKER_SENT": json.dumps(described)})
     monkeypatch.setattr(sys, "path", list(sys.path))
+    monkeypatch.setattr(sys, "meta_path", list(sys.meta_path))
+    monkeypatch.setattr(sentenvironment, "_finder", None)
     sentenvironment.apply()
     yield
 
-    sentenvironment.apply()  # the variable is gone, so this forgets the paths
     for name in "shared_name", "gdask_base":
         sys.modules.pop(name, None)
 
