@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/program/environment"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -175,7 +176,7 @@ func (p *Programs) addEnvironment(m *delivery.Offer, files []delivery.Executable
 	e.base = e.base || m.Base
 	e.executables = files
 	e.offeredAt = time.Now()
-	e.codeKey = environment.DirectoryKey(manifest.LayersOf(environment.Code), environment.UnpackOptions{})
+	e.codeKey = interpreter.CodeKey(manifest)
 	if m.Client != "" {
 		e.clients = remember(e.clients, m.Client)
 	}

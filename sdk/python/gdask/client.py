@@ -5,6 +5,7 @@ from __future__ import annotations
 import abc
 import functools
 import importlib
+import pickle
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -269,12 +270,19 @@ class Client(following.Following, _Base, metaclass=abc.ABCMeta):
         """
         return self.sync(versions.get, self, super().get_versions, check, packages)
 
+    def _is_new_warning(self, text: str) -> bool:
+        comparison = getattr(self, "_comparison", None)  # it also gets them with results
+        return comparison is None or bool(comparison.is_new(text))
+
     def subscribe_topic(self, topic: str, handler: Callable[..., Any]) -> None:
         """Subscribe to a topic. See `distributed.Client.subscribe_topic`."""
 
         def unless_repeated(event: tuple[float, Any]) -> Any:
             message = event[1]  # each worker reports an unsupported Dask, usually the one that this process reported
             repeated = isinstance(message, str) and message.startswith(gdask_compat.PREFIX) and not gdask_compat.is_new(message)
+            if isinstance(message, dict) and "gdask_environment" in message:  # a worker's warning about the files of an environment
+                is_own = (message["gdask_environment"] or sending.OWN) in self._bindings_so_far()
+                repeated = not is_own or not self._is_new_warning(pickle.loads(message["message"]))
             return None if repeated else notices.in_cell(handler, event)
 
         super().subscribe_topic(topic, unless_repeated if topic == "warn" else handler)

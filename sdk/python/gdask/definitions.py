@@ -81,8 +81,9 @@ def differs(module: types.ModuleType, file: str, source: bytes) -> bool:
         return True
 
     # %autoreload compiles statements one by one, which gives slightly different bytecode.
-    compiled = set()
-    for text in (source, *map(ast.unparse, tree.body)):
+    texts: list[bytes | str] = [source, *map(ast.unparse, tree.body)]
+    compiled: set[tuple[Any, ...]] = set()
+    for text in texts:
         with suppress(SyntaxError):
             compiled.update(map(_behavior, _code_in(compile(text, file, "exec", dont_inherit=True))))
 

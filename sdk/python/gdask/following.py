@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import threading
 import uuid
 from collections.abc import Callable
@@ -130,8 +131,9 @@ class Following(sending.Sending):
                 raise OSError(f"cannot send the program's code, because the client is not connected to {scheduler.address}; try again")
             return environment, reply["names"]
 
+        context = contextvars.copy_context()  # so that progress appears in the caller's cell
         with ThreadPoolExecutor(1) as thread:
-            return thread.submit(notices.in_cell, asyncio.run, send()).result()
+            return thread.submit(lambda: context.run(asyncio.run, send())).result()
 
     def _call_scoped(self, call: Callable[..., Any], /, **fields: Any) -> Any:
         send = super()._call_scoped  # type: ignore[misc]  # a later base class of Client has it

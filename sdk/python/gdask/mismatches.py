@@ -58,6 +58,7 @@ class Comparison:
         self._sent: Collection[str] = ()  # the real paths of the sent code
         self._environment = ""  # the client's, at the last subscription
         self._unread: deque[Mapping[str, Any]] = deque()  # messages that the event loop has received for `report`
+        self._worker_warnings: dict[str, bool] = {}  # about sent files, and whether each has been shown
         self._unreported: list[Mismatch] = []
         self._read: dict[str, Mapping[str, Any]] = {}  # the last message about each worker
         self._reused_at = -1  # changes of the tracker, at the last call of `reuse`
@@ -123,12 +124,25 @@ class Comparison:
             found, self._unreported = self._unreported, []
             _warn(found, self._sends_code)
 
+        for text in list(self._worker_warnings) if self._worker_warnings else ():
+            if self.is_new(text):
+                notices.warn(text)
+
+    def is_new(self, warning: str) -> bool:
+        """Return whether a worker's warning has yet to be shown, and count it as shown."""
+        was_shown = self._worker_warnings.get(warning, False)
+        self._worker_warnings[warning] = True
+        return not was_shown
+
     def _compare_unread(self) -> None:
         while self._unread:
             try:
                 message = self._unread.popleft()
             except IndexError:  # another thread took the last one
                 return
+
+            for text in message["report"].get("warnings", ()):
+                self._worker_warnings.setdefault(text, False)
 
             # The tasks of a client's earlier environments are meant to run the earlier code.
             if message["report"].get("environment", self._environment) == self._environment:

@@ -6,9 +6,11 @@ import contextvars
 import sys
 import warnings
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar
 
 _LIBRARIES = ("gdask", "gdask_compat", "distributed", "dask", "importlib", "contextlib")
+
+T = TypeVar("T")
 
 _cell: contextvars.Context | None = None
 
@@ -27,6 +29,6 @@ def start_cell() -> None:
     _cell = contextvars.copy_context()
 
 
-def in_cell(function: Callable[..., Any], *args: Any) -> Any:
+def in_cell(function: Callable[..., T], *args: Any) -> T:
     """Call a function on the client's event loop, whose output would otherwise appear under the cell that created the client."""
     return _cell.copy().run(function, *args) if _cell else function(*args)

@@ -36,6 +36,11 @@ type taskSettings struct {
 	Variables bool   `json:"variables,omitempty"` // whether Root has an environment.VariablesFile
 }
 
+// CodeKey returns the name that the directory of an environment's code has on hosts of this release.
+func CodeKey(manifest *environment.Manifest) string {
+	return environment.DirectoryKey(manifest.LayersOf(environment.Code), codeOptions(manifest))
+}
+
 // codeOptions completes the sent code with its console scripts, and the module that gives it precedence.
 func codeOptions(manifest *environment.Manifest) environment.UnpackOptions {
 	const python = `"${GDASK_PYTHON_WORKER_EXECUTABLE:-python3}"` // workers with different interpreters share the scripts

@@ -235,6 +235,20 @@ def test_client_created_after_autoreload_does_not_warn(notebook):
     assert notebook.quietly(f"import gdask\nclient = {local(send='code')}\n{ALL}") == [60, 11, 9]
 
 
+def test_files_and_variables_follow_the_program(notebook):
+    notebook.write("pyproject.toml", '[tool.gdask]\ninclude = ["params.txt"]\nchdir = true\nvariables = ["SALES_MODE"]\n')
+    notebook.write("params.txt", "7")
+    notebook.start(local(send="code"))
+    read = "client.submit(lambda: (open('params.txt').read(), os.environ.get('SALES_MODE'))).result()"
+    assert notebook.quietly(f"import os\n{read}") == ("7", None)
+    assert notebook.quietly(f"os.environ['SALES_MODE'] = 'test'\n{read}") == ("7", "test")
+
+    notebook.write("params.txt", "8")
+    stale = notebook.run(read)
+    assert stale.value == ("7", "test") and "params.txt" in stale.printed
+    assert notebook.quietly(f"client.resend()\n{read}") == ("8", "test")
+
+
 def test_asynchronous_client_sends_edits(notebook):
     notebook.start("await gdask.Client(n_workers=1, dashboard_address=None, send='code', asynchronous=True)")
     assert notebook.quietly("await client.submit(pricing.price, 10)") == 20
