@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/statefile"
 	"github.com/gdask/gdask/core/scheduler/tracing"
+	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/httpserver"
@@ -28,6 +29,9 @@ type Options struct {
 	// State configures task placement, work stealing and failure limits. If nil,
 	// [state.DefaultConfig] is used.
 	State *state.Config
+
+	// Admission lists the plugins that must accept each request that adds work or code, in order.
+	Admission []admission.Stage
 
 	// Listen lists the addresses to listen on, such as "tcp://127.0.0.1:8786". The first
 	// is advertised to workers and clients. If empty, the scheduler uses a free loopback
