@@ -53,6 +53,10 @@ type WorkerDeath = client.WorkerDeath
 //	Msg    string // additional detail, if any
 type CancelledError = client.CancelledError
 
+// An AdmissionError means that one of the scheduler's admission plugins has rejected a task, one of its
+// dependencies or a request. It has the plugin's name and reason.
+type AdmissionError = wire.AdmissionError
+
 // FuturesCancelledError is returned by [Wait] if any futures were cancelled. Use
 // errors.As to get the [*CancelledError] of the first one. Its only field is:
 //

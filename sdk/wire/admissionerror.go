@@ -10,11 +10,11 @@ import (
 
 // An AdmissionError means that one of the scheduler's admission plugins did not let a request through.
 type AdmissionError struct {
-	Plugin string `json:"plugin"`
-	Reason string `json:"reason"`
+	Plugin string `json:"plugin" msgpack:"plugin"`
+	Reason string `json:"reason" msgpack:"reason"`
 
 	// Unavailable is set if the plugin failed or did not answer, so the same request may succeed later.
-	Unavailable bool `json:"unavailable,omitempty"`
+	Unavailable bool `json:"unavailable,omitempty" msgpack:"unavailable,omitempty"`
 }
 
 // Error implements error.

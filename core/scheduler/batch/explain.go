@@ -136,6 +136,9 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 	r := b.status(s, runs)
 	add("%s: %s, with %d of %s done, %d failed and %d running",
 		b.title(), r.State, r.Done, units.Count(r.Tasks, "task"), r.Failed, r.Running)
+	if b.Options.AdmissionNote != "" {
+		add("it was submitted with other settings: %s", b.Options.AdmissionNote)
+	}
 
 	switch limit := b.Options.Limit; {
 	case r.Cancelled > 0 && b.unfinished() == 0:

@@ -367,6 +367,26 @@ func (m *Machine) Definition(r DefinitionRequest) (*Definition, error) {
 	}, nil
 }
 
+// Admission is what admission plugins are told about a batch.
+type Admission struct {
+	Name, Prefix, Runtime string
+	Spec                  []byte
+	Tasks                 int
+	Options               Options
+}
+
+// Admission returns that for an existing batch.
+func (m *Machine) Admission(reference string) (Admission, error) {
+	b, err := m.find(reference)
+	if err != nil {
+		return Admission{}, err
+	}
+	return Admission{Name: b.Name, Prefix: cmp.Or(b.Name, b.Label), Runtime: b.Runtime, Spec: b.Spec, Tasks: b.size(), Options: b.Options}, nil
+}
+
+// HasID reports whether the SubmitRequest with an ID has created a batch.
+func (m *Machine) HasID(id string) bool { return m.byID[id] != nil }
+
 // ActiveKey returns the key of a task's current attempt, or "" if the scheduler has none.
 func (m *Machine) ActiveKey(reference string, index int) (wire.Key, error) {
 	b, err := m.find(reference)

@@ -114,6 +114,9 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 		Order:    int64(index),
 		Priority: b.Options.Priority,
 		Timeout:  b.Options.TimeLimit.Seconds(),
+
+		Workers:    b.Options.Workers,
+		AllowOther: b.Options.AllowOtherWorkers,
 	}
 
 	if len(e.Tasks) > 0 {

@@ -10,11 +10,13 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/core/scheduler/admitter"
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/graph"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
@@ -35,6 +37,9 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	}
 
 	r := &clientReader{l: l, conn: c, id: m.Client, peer: &clientConn{peerConn: peerConn{l: l, conn: c}}}
+	r.admission = l.AdmissionPeer(c)
+	r.claimed = admission.Claimed{Client: m.Client, Process: m.Process}
+
 	done := make(chan struct{})
 	defer func() {
 		r.awaitPrevious()
@@ -118,6 +123,11 @@ type clientReader struct {
 	resumedReader
 
 	interner sharedspec.Interner
+
+	admission   *admitter.Peer    // nil without admission plugins
+	claimed     admission.Claimed // from the registration
+	mayUnpickle bool              // the plugins have accepted admission.PickledGraph
+	undecided   bool              // the scheduler stopped while they had a message; reading ends before that one
 }
 
 // register adds the client to the session. The caller must close done once it has read the whole
@@ -157,6 +167,10 @@ func (l *Loop) readClient(r *clientReader) (closed bool) {
 		r.client.SetLastSeen(time.Now())
 		for _, m := range in.Msgs {
 			r.handle(m)
+			if r.undecided {
+				r.push()
+				return false
+			}
 			r.count(m)
 		}
 
@@ -275,7 +289,11 @@ func (r *clientReader) handleFields(req *message.Fields) error {
 		if err != nil {
 			return err
 		}
-		r.apply(e)
+
+		admitted := r.admitValues(req.Operation, &e)
+		if admitted {
+			r.apply(e)
+		}
 	case "queue-future-release", "queue_release", "variable-future-received-confirm", "variable_delete":
 		return r.coordinate(req)
 	default:
@@ -291,6 +309,11 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	stimulus := ""
 
 	if len(tasks) == 0 && !m.ExprSer.IsNil() {
+		admitted := r.admitPickles(m)
+		if !admitted {
+			return
+		}
+
 		start := time.Now()
 		r.apply(state.ReadingGraph{Start: start})
 		r.push() // reading the graph can be slow, so apply earlier messages first
@@ -306,6 +329,11 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 
 	if err := sharedspec.Link(tasks); err != nil {
 		r.failGraph(m, err)
+		return
+	}
+
+	tasks, admitted := r.admitGraph(m, tasks)
+	if !admitted {
 		return
 	}
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/admitter"
 	"github.com/gdask/gdask/core/scheduler/batch/store"
 	"github.com/gdask/gdask/core/scheduler/journal"
 	"github.com/gdask/gdask/core/scheduler/options"
@@ -95,6 +96,7 @@ type connections struct {
 
 // environment holds the dependencies that the scheduler passes to New.
 type environment struct {
+	admitter       *admitter.Admitter // nil without admission plugins
 	options        options.Options
 	log            *logs.Logger
 	ctx            context.Context // cancelled when the scheduler closes
@@ -162,6 +164,7 @@ func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log
 		done:         make(chan struct{}),
 	}
 
+	l.admitter = admitter.New(o.Admission, l.recordDecision)
 	l.backlogCheck = time.NewTimer(session.TickInterval)
 	l.session = session.New(time.Now(), sessionConfig(o), driver{l})
 	l.topics.isConnected = func(topic string) bool { return l.session.Worker(topic) != nil || l.session.Client(topic) != nil }

@@ -29,6 +29,14 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	k.worker = w
 
 	refusal := cmp.Or(l.rejectRelease("worker", m.Versions), rejectLongNames(w))
+	if refusal == "" {
+		var isDecided bool
+		refusal, isDecided = l.admitWorker(c, w)
+		if !isDecided { // without a reply, the worker connects again
+			return
+		}
+	}
+
 	var reply *wire.RegisterWorkerReply
 	admitted := l.admit(func() {
 		if refusal == "" {

@@ -87,6 +87,15 @@ type entry struct {
 	codeKey     string // for delivery.Info; set by each offer, and not journaled
 }
 
+// IsAccepted reports whether an earlier offer of a program or environment has been accepted.
+func (p *Programs) IsAccepted(id string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	e := p.entries[id]
+	return e != nil && !e.since.IsZero()
+}
+
 // maxUsers is the number of clients and workers remembered per program.
 const maxUsers = 1000
 

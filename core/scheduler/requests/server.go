@@ -147,6 +147,10 @@ func (s *Server) handle(conn *request.Conn, m wire.Msg) (response any, undo func
 		}
 	}
 
+	if err := s.admit(c, op); err != nil {
+		return message.Failure(err), nil, false
+	}
+
 	value, err := h(c)
 	if c.AwaitSync {
 		syncErr := s.scheduler.Loop.Sync()
@@ -285,7 +289,7 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		s.scheduler.Loop.ServeStatusWatcher(c, func() message.OrderedMap { return operators.Identity(s.scheduler, -1) })
 		return true
 	case "feed":
-		s.code.ServeFeed(r, in.Msgs[0])
+		s.serveFeed(r, in.Msgs[0])
 		return true
 	case wire.RelayOp:
 		s.serveRelay(r, in.Msgs[0])

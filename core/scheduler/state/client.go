@@ -13,8 +13,9 @@ import (
 
 // clientIndex holds the clients and the errors that have not been sent to them yet.
 type clientIndex struct {
-	byID          map[string]*client // added by getOrAddClient, also for a client that has not connected
-	pendingErrors []pendingError     // errors that wait for a worker's exit report
+	byID           map[string]*client // added by getOrAddClient, also for a client that has not connected
+	pendingErrors  []pendingError     // errors that wait for a worker's exit report
+	rejectedGraphs []rejectedGraph    // the latest that admission plugins have rejected, oldest first
 }
 
 // client is the scheduler's record of a client and the results it wants.
@@ -31,10 +32,10 @@ type client struct {
 	python        wire.PythonProgram // version and environment of its Python tasks; zero for a Go client
 	pythonProgram string             // python as a string
 
-	submitted    bool                  // it has sent a graph
-	cancelled    cancellation          // its latest cancellations, which share one event in the history
-	batchBacklog int                   // tasks that its batch could run but has not added; set by AddBatchTasks
-	conflicts    map[wire.Key]wire.Key // its rejected keys, with the key that another environment held
+	submitted    bool                   // it has sent a graph
+	cancelled    cancellation           // its latest cancellations, which share one event in the history
+	batchBacklog int                    // tasks that its batch could run but has not added; set by AddBatchTasks
+	rejections   map[wire.Key]rejection // its keys that have no task, until it releases them
 
 	// unreportedGeneration is the number of its latest graph, until that has been acknowledged ahead of the next message
 	// to it. It lets the client tell reports about that graph from earlier ones.
@@ -140,8 +141,8 @@ func (e RemoveClient) apply(m *Machine) {
 
 // removeAllWants releases all of c's keys, including the rejected ones.
 func (m *Machine) removeAllWants(c *client) {
-	for _, k := range slices.Sorted(maps.Keys(c.conflicts)) {
-		c.removeConflict(k)
+	for _, k := range slices.Sorted(maps.Keys(c.rejections)) {
+		c.removeRejection(k)
 	}
 
 	for len(c.wantsWhat) > 0 {
@@ -188,7 +189,7 @@ type ClientDesiresKeys struct {
 func (e ClientDesiresKeys) apply(m *Machine) {
 	c := m.getOrAddClient(e.Client)
 	for _, k := range e.Keys {
-		if m.reportConflict(c, k) {
+		if m.reportRejection(c, k) {
 			continue
 		}
 
@@ -224,7 +225,7 @@ func (e ClientReleasesKeys) apply(m *Machine) {
 	}
 
 	for _, k := range e.Keys {
-		c.removeConflict(k)
+		c.removeRejection(k)
 		if t := m.tasks.Get(k); t != nil && c.removeWant(t) {
 			m.releaseIfUnneeded(t)
 		}
@@ -239,7 +240,7 @@ type ReportKey struct {
 
 func (e ReportKey) apply(m *Machine) {
 	c := m.clients.byID[e.Client]
-	if c == nil || m.reportConflict(c, e.Key) {
+	if c == nil || m.reportRejection(c, e.Key) {
 		return
 	}
 

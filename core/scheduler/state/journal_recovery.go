@@ -112,7 +112,7 @@ func (e Recover) apply(m *Machine) {
 	}
 
 	for _, c := range record.KeyConflicts.All(e.State) {
-		m.getOrAddClient(c.Value.Client).addConflict(c.Value.Key, c.Value.Origin)
+		m.getOrAddClient(c.Value.Client).addRejection(c.Value.Key, rejection{origin: c.Value.Origin, admission: c.Value.Admission})
 	}
 
 	m.recoverHistory(e.State, r.tasks)

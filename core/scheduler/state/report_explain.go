@@ -50,6 +50,7 @@ func (m *Machine) Explain(k wire.Key) []string {
 // ExplainPrefix explains one example task in each state for the named task prefix.
 func (m *Machine) ExplainPrefix(name string) []string {
 	x := explainer{m: m, seen: map[*task]bool{}}
+	x.rejectedGraph(name)
 	x.function(name)
 	return x.lines
 }
@@ -94,7 +95,8 @@ func (x *explainer) unknown(k wire.Key) {
 		return
 	}
 
-	if x.function(history.PrefixName(k.String())) {
+	wasRejected := x.rejectedGraph(k.Prefix())
+	if x.function(history.PrefixName(k.String())) || wasRejected {
 		return
 	}
 
@@ -128,6 +130,7 @@ func (x *explainer) task(t *task) {
 	}
 
 	x.seen[t] = true
+	defer x.admissionNote(t)
 
 	switch t.state {
 	case Released:

@@ -23,7 +23,7 @@ func (e CancelKeys) apply(m *Machine) {
 	c := m.clients.byID[e.Client]
 	var stack []*task
 	for _, k := range e.Keys {
-		rejected := c != nil && c.conflicts[k] != "" // the task is another environment's
+		rejected := c != nil && c.rejections[k].origin != "" // the task, if there is one, is not this client's
 		if t := m.tasks.Get(k); t != nil && !rejected {
 			stack = append(stack, t)
 		} else if c != nil {

@@ -13,35 +13,41 @@ import (
 // The first task keeps its key. The other is never created, and neither are its dependents. Their
 // client holds futures for them, so the keys remain errors for that client until it releases them.
 
+// rejection is why a client's key has no task. Keys that an admission plugin has rejected are kept in the same way.
+type rejection struct {
+	origin    wire.Key             // the rejected key itself, or one that it depends on; empty in the zero value
+	admission *wire.AdmissionError // nil if another environment holds origin
+}
+
 // rejectConflicts returns e without the tasks whose keys belong to another environment, and without
 // their dependents. It fails the keys that c wants among them.
 func (m *Machine) rejectConflicts(c *client, e UpdateGraph, programs graphPrograms) UpdateGraph {
 	python, _ := wire.ParsePythonProgram(programs.python)
-	if python.Environment == "" && !m.placement.environments.anySent() && len(c.conflicts) == 0 {
+	if python.Environment == "" && !m.placement.environments.anySent() && len(c.rejections) == 0 {
 		return e
 	}
 
 	rejected := m.findConflicts(c, e.Tasks, python)
-	if len(rejected) == 0 && len(c.conflicts) == 0 {
+	if len(rejected) == 0 && len(c.rejections) == 0 {
 		return e
 	}
 
 	m.rejectDependents(c, e.Tasks, rejected)
-	e.Tasks = slices.DeleteFunc(slices.Clone(e.Tasks), func(d wire.TaskDef) bool { return rejected[d.Key] != "" })
+	e.Tasks = slices.DeleteFunc(slices.Clone(e.Tasks), func(d wire.TaskDef) bool { return rejected[d.Key].origin != "" })
 	e.Keys = slices.DeleteFunc(slices.Clone(e.Keys), func(k wire.Key) bool {
-		if origin := rejected[k]; origin != "" {
-			c.addConflict(k, origin)
+		if why, ok := rejected[k]; ok {
+			c.addRejection(k, why)
 		}
-		return m.reportConflict(c, k)
+		return m.reportRejection(c, k)
 	})
 	return e
 }
 
-// findConflicts returns the keys of defs that another environment holds, each mapped to itself.
-func (m *Machine) findConflicts(c *client, defs []wire.TaskDef, python wire.PythonProgram) (rejected map[wire.Key]wire.Key) {
+// findConflicts returns the keys of defs that another environment holds.
+func (m *Machine) findConflicts(c *client, defs []wire.TaskDef, python wire.PythonProgram) (rejected map[wire.Key]rejection) {
 	for i := range defs {
 		d := &defs[i]
-		c.removeConflict(d.Key) // the holder may be gone
+		c.removeRejection(d.Key) // the holder may be gone
 
 		t := m.tasks.Get(d.Key)
 		if t == nil || t.restrictions == nil {
@@ -57,19 +63,19 @@ func (m *Machine) findConflicts(c *client, defs []wire.TaskDef, python wire.Pyth
 		}
 
 		if rejected == nil {
-			rejected = map[wire.Key]wire.Key{}
+			rejected = map[wire.Key]rejection{}
 		}
-		rejected[d.Key] = d.Key
+		rejected[d.Key] = rejection{origin: d.Key}
 	}
 
-	if rejected == nil && len(c.conflicts) > 0 {
-		return map[wire.Key]wire.Key{}
+	if rejected == nil && len(c.rejections) > 0 {
+		return map[wire.Key]rejection{}
 	}
 	return rejected
 }
 
 // rejectDependents adds the new tasks that depend on a rejected key, of this graph or an earlier one.
-func (m *Machine) rejectDependents(c *client, defs []wire.TaskDef, rejected map[wire.Key]wire.Key) {
+func (m *Machine) rejectDependents(c *client, defs []wire.TaskDef, rejected map[wire.Key]rejection) {
 	dependents := map[wire.Key][]wire.Key{}
 	for i := range defs {
 		if t := m.tasks.Get(defs[i].Key); t == nil || !t.hasRunSpec() {
@@ -80,8 +86,8 @@ func (m *Machine) rejectDependents(c *client, defs []wire.TaskDef, rejected map[
 	}
 
 	for k := range dependents {
-		if origin := c.conflicts[k]; origin != "" {
-			rejected[k] = origin
+		if why, ok := c.rejections[k]; ok {
+			rejected[k] = why
 		}
 	}
 
@@ -90,7 +96,7 @@ func (m *Machine) rejectDependents(c *client, defs []wire.TaskDef, rejected map[
 		stack = stack[:len(stack)-1]
 
 		for _, dependent := range dependents[k] {
-			if rejected[dependent] == "" {
+			if rejected[dependent].origin == "" {
 				rejected[dependent] = rejected[k]
 				stack = append(stack, dependent)
 			}
@@ -98,30 +104,38 @@ func (m *Machine) rejectDependents(c *client, defs []wire.TaskDef, rejected map[
 	}
 }
 
-// reportConflict sends c the error for a key that was rejected, and reports whether it was.
-func (m *Machine) reportConflict(c *client, k wire.Key) bool {
-	if len(c.conflicts) == 0 || c.conflicts[k] == "" {
+// reportRejection sends c the error for a key that was rejected, and reports whether it was.
+func (m *Machine) reportRejection(c *client, k wire.Key) bool {
+	why, ok := c.rejections[k]
+	if !ok {
 		return false
 	}
-	m.output.sendToClient(c, failure.KeyConflict(c.conflicts[k]).Message(k))
+
+	cause := failure.KeyConflict(why.origin)
+	if why.admission != nil {
+		cause = failure.NotAdmitted(why.origin, why.admission)
+	}
+	m.output.sendToClient(c, cause.Message(k))
 	return true
 }
 
-// addConflict records that c's key k was rejected because another environment holds the key origin.
-func (c *client) addConflict(k, origin wire.Key) {
-	if c.conflicts == nil {
-		c.conflicts = map[wire.Key]wire.Key{}
+// addRejection records that c's key k has no task.
+func (c *client) addRejection(k wire.Key, why rejection) {
+	if c.rejections == nil {
+		c.rejections = map[wire.Key]rejection{}
 	}
-	c.conflicts[k] = origin
-	c.journal.add(record.KeyConflicts.Put(c.id+" "+string(k), record.KeyConflict{Client: c.id, Key: k, Origin: origin}))
+	c.rejections[k] = why
+
+	saved := record.KeyConflict{Client: c.id, Key: k, Origin: why.origin, Admission: why.admission}
+	c.journal.add(record.KeyConflicts.Put(c.id+" "+string(k), saved))
 }
 
-// removeConflict lets c use k again.
-func (c *client) removeConflict(k wire.Key) {
-	if len(c.conflicts) == 0 || c.conflicts[k] == "" {
+// removeRejection lets c use k again.
+func (c *client) removeRejection(k wire.Key) {
+	if _, ok := c.rejections[k]; !ok {
 		return
 	}
 
-	delete(c.conflicts, k)
+	delete(c.rejections, k)
 	c.journal.add(record.KeyConflicts.Delete(c.id + " " + string(k)))
 }

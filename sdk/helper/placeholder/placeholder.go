@@ -18,6 +18,7 @@ package placeholder
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -110,6 +111,20 @@ func readTemplate(b []byte, parts []Part) (t Template, rest []byte, err error) {
 
 	t.Parts = parts
 	return t, b, err
+}
+
+// Pattern returns the text of a msgpack value that is a template, with "{}" for each placeholder.
+func Pattern(value []byte) (pattern string, isTemplate bool) {
+	rest, isTemplate := bytes.CutPrefix(value, []byte(marker))
+	if !isTemplate {
+		return "", false
+	}
+
+	t, _, _ := readTemplate(rest, nil) // Fill fails for an invalid one
+	for _, p := range t.Parts {
+		pattern += cmp.Or(p.Text, "{}")
+	}
+	return pattern, true
 }
 
 // Fill returns the msgpack value spec with its templates replaced for one item. index is the

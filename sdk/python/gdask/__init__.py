@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from gdask.customclass import Task as Task, WorkerClass as WorkerClass, WorkerInfo as WorkerInfo, current_task as current_task
     from gdask.customclass import Batch as Batch, get_worker_class as get_worker_class
     from gdask.client import Client as Client
+    from gdask.admission import AdmissionError as AdmissionError
     from gdask.cluster import Cluster as Cluster
     from gdask.commandtasks import CommandError as CommandError
     from gdask.localcluster import LocalCluster as LocalCluster
@@ -43,6 +44,7 @@ __path__ = SearchPath(__path__)
 # two reasons: Dask reads its configuration at import time, so a program may need to set
 # environment variables first, and plugins that import gdask.plugin.v1 do not need Dask.
 _MODULES = {
+    "AdmissionError": "gdask.admission",
     "Batch": "gdask.customclass",
     "Client": "gdask.client",
     "Cluster": "gdask.cluster",
@@ -59,7 +61,7 @@ _MODULES = {
     "patch_dask": "gdask.patch",
     "unpatch_dask": "gdask.patch",
 }
-_WITHOUT_DASK = ("gdask.commandtasks", "gdask.customclass", "gdask.patch")
+_WITHOUT_DASK = ("gdask.admission", "gdask.commandtasks", "gdask.customclass", "gdask.patch")
 
 
 def __getattr__(name: str) -> Any:

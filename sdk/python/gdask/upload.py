@@ -14,6 +14,7 @@ from typing import Any
 from dask.utils import format_bytes
 
 from gdask import command, progressbar
+from gdask.admission import AdmissionError
 
 CHUNK_SIZE = 2**20
 CONNECTIONS = 6  # each uploads one layer at a time, so that the link is busy while others wait for a response
@@ -120,7 +121,7 @@ class _Upload:
             return await asyncio.wait_for(getattr(self._pool(address), operation)(**fields), REQUEST_TIMEOUT)
         except asyncio.TimeoutError:
             raise OSError(f"cannot send the environment: scheduler {address} has not responded for {REQUEST_TIMEOUT} s") from None
-        except OSError:
+        except (OSError, AdmissionError):
             raise
         except Exception as error:
             raise RuntimeError(f"cannot send the environment: {error}") from None

@@ -86,6 +86,11 @@ type BatchOptions struct {
 	Retries     int                `msgpack:"retries,omitempty"`
 	MaxFailures int                `msgpack:"max_failures,omitempty"`
 	Request     BatchRequest       `msgpack:"request,omitempty"`
+
+	// Admission plugins set these.
+	Workers           []string `msgpack:"workers,omitempty"`
+	AllowOtherWorkers bool     `msgpack:"allow_other_workers,omitempty"`
+	AdmissionNote     string   `msgpack:"admission_note,omitempty"` // what they have changed
 }
 
 // BatchRequest says which workers a batch asked for. It contains no secrets.

@@ -172,6 +172,9 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	if err != nil {
 		return s, err
 	}
+	if err := admitSubmit(c, r, items.Count); err != nil {
+		return s, err
+	}
 	if err := b.open(c.Ctx); err != nil {
 		return s, err
 	}
@@ -205,6 +208,9 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	}
 
 	s.Temporary = b.temporary
+	if r.Options.AdmissionNote != "" {
+		s.Notes = append(s.Notes, r.Options.AdmissionNote)
+	}
 	s.Warning = cmp.Or(s.Warning, warning)
 	if s.Resumed {
 		recordChange(c, "resumed", &s, s.Changed+s.Added)
@@ -239,6 +245,10 @@ func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
 		if err := checkRuntime(c, d.Runtime); err != nil {
 			return batch.Submitted{}, err
 		}
+	}
+
+	if err := admitRetry(c, &r); err != nil {
+		return batch.Submitted{}, err
 	}
 
 	if r.RerunID != "" {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/gdask/gdask/core/scheduler/admitter"
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/wire"
@@ -13,13 +14,14 @@ import (
 // Conn is a connection on which a peer sends requests.
 type Conn struct {
 	*wire.Conn
-	Owner         coord.Owner   // identifies the sender for locks and leases
-	MayOwn        bool          // a request may have acquired a lock or lease for Owner
-	FromPython    bool          // used by Python code running in the scheduler
-	ReplyExpected bool          // the caller is waiting for a response to the current request
-	AfterResponse func()        // if non-nil, called after the response is sent
-	keptOpen      bool          // see KeepOpen
-	next          chan received // delivers the next request during read-ahead; otherwise nil
+	Owner         coord.Owner    // identifies the sender for locks and leases
+	MayOwn        bool           // a request may have acquired a lock or lease for Owner
+	FromPython    bool           // used by Python code running in the scheduler
+	ReplyExpected bool           // the caller is waiting for a response to the current request
+	AfterResponse func()         // if non-nil, called after the response is sent
+	admission     *admitter.Peer // set by the first call of Admit
+	keptOpen      bool           // see KeepOpen
+	next          chan received  // delivers the next request during read-ahead; otherwise nil
 }
 
 // received is the result of a read from the connection.

@@ -1,15 +1,11 @@
 package request
 
 import (
-	"crypto/tls"
 	"net"
-	"os/user"
-	"strconv"
 
+	"github.com/gdask/gdask/core/scheduler/admitter"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/comm"
-	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -54,29 +50,4 @@ func (c *Call) describeConn() string {
 
 // DescribePeer describes the other end of a connection, as identified by its certificate
 // or by the operating system.
-func DescribePeer(c net.Conn) string {
-	where := "this machine"
-	if host := comm.PeerHost(c); host != "" && !net.ParseIP(host).IsLoopback() {
-		where = host
-	}
-
-	if t, ok := c.(interface{ ConnectionState() tls.ConnectionState }); ok {
-		if chains := t.ConnectionState().VerifiedChains; len(chains) > 0 {
-			return "certificate " + strconv.Quote(chains[0][0].Subject.CommonName) + " from " + where
-		}
-	}
-
-	uid, err := peeruid.OfTCP(c)
-	if _, isUnix := c.(*net.UnixConn); isUnix {
-		uid, err = peeruid.Of(c)
-	}
-	if err != nil || uid < 0 {
-		return "a connection from " + where
-	}
-
-	name := strconv.Itoa(uid)
-	if u, err := user.LookupId(name); err == nil {
-		name = u.Username
-	}
-	return "user " + name + " on this machine"
-}
+func DescribePeer(c net.Conn) string { return admitter.Describe(admitter.Identify(c)) }

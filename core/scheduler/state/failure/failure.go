@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
@@ -176,6 +177,11 @@ func InputsTooLarge(k wire.Key, worker string, s Shortage, last bool) *Cause {
 		text += " It seems like you called client.compute() on a huge collection. Consider writing to distributed storage or slicing/reducing first."
 	}
 	return builtin("MemoryError", k, text)
+}
+
+// NotAdmitted returns the cause for a task whose graph an admission plugin has rejected.
+func NotAdmitted(k wire.Key, err *wire.AdmissionError) *Cause {
+	return &Cause{Key: k, Exception: wire.BytesOpaque(err.Pickle()), ExceptionText: err.Error(), KnownErrors: knownerrors.Encode(err)}
 }
 
 // KeyConflict returns the cause for a task whose key belongs to a task of another environment.

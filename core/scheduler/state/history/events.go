@@ -18,7 +18,7 @@ const Crashed = "crashed"
 
 // events keeps a separate list per category, so that a thousand workers joining cannot
 // evict a worker death or a cluster restart.
-type events struct{ deaths, replacements, workers, changes, clients ring.Ring[*Event] }
+type events struct{ deaths, replacements, workers, changes, clients, decisions ring.Ring[*Event] }
 
 // Event is a recorded event. Its owner can correct it later, for example when the cause
 // of a death is reported.
@@ -30,7 +30,7 @@ type Event struct {
 
 func newEvents() events {
 	list := func() ring.Ring[*Event] { return ring.New[*Event](MaxEvents) }
-	return events{list(), list(), list(), list(), list()}
+	return events{list(), list(), list(), list(), list(), list()}
 }
 
 // AddEvent records an event.
@@ -50,6 +50,8 @@ func (h *History) storeEvent(e *Event) {
 		list = &h.events.replacements
 	case e.Type == status.Cancelled, e.Type == status.ClientLost, e.Type == status.ClientBack:
 		list = &h.events.clients
+	case e.Type == status.AdmissionRejected, e.Type == status.AdmissionChanged, e.Type == status.AdmissionSkipped:
+		list = &h.events.decisions
 	case e.By == "":
 		list = &h.events.workers
 	}
@@ -61,8 +63,8 @@ func (h *History) storeEvent(e *Event) {
 	*slot = e
 }
 
-func (e *events) lists() [5]*ring.Ring[*Event] {
-	return [...]*ring.Ring[*Event]{&e.deaths, &e.replacements, &e.workers, &e.changes, &e.clients}
+func (e *events) lists() [6]*ring.Ring[*Event] {
+	return [...]*ring.Ring[*Event]{&e.deaths, &e.replacements, &e.workers, &e.changes, &e.clients, &e.decisions}
 }
 
 // Correct updates the type and text of an event.

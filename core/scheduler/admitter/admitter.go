@@ -1,0 +1,195 @@
+// Package admitter asks a scheduler's admission plugins about requests.
+//
+// It runs on the goroutine that has read a request, before anything reaches the loop. So the loop never waits
+// for a plugin, one connection's messages keep their order, and the journal has only what was admitted, as it was changed.
+package admitter
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gdask/gdask/sdk/admission"
+	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+const (
+	// skipAfterTimeout is how long a connection does not ask a plugin that has left it waiting. Otherwise each
+	// of the messages that have queued up meanwhile would wait for the whole timeout again.
+	skipAfterTimeout = time.Second
+
+	// repeatAfter is how long a decision is not recorded again. A loop of submissions causes the same one each time.
+	repeatAfter = time.Minute
+
+	maxRecent = 1000 // decisions that are remembered for that
+	maxReason = 2000 // bytes
+)
+
+// Admitter holds a scheduler's admission plugins. It is safe for concurrent use.
+type Admitter struct {
+	stages []admission.Stage
+	record func(status.Event) // adds an event to the history without blocking
+
+	mu     sync.Mutex
+	recent map[status.Event]time.Time // when each was last recorded
+}
+
+// New returns an Admitter, or nil if there are no stages.
+func New(stages []admission.Stage, record func(status.Event)) *Admitter {
+	if len(stages) == 0 {
+		return nil
+	}
+	return &Admitter{stages: stages, record: record, recent: map[status.Event]time.Time{}}
+}
+
+// Peer asks on behalf of one connection. It belongs to the goroutine that reads it.
+type Peer struct {
+	admitter      *Admitter
+	authenticated admission.Authenticated
+	description   string            // for the history
+	timedOut      map[int]time.Time // when each stage last did
+}
+
+// Outcome is an accepted request.
+type Outcome struct {
+	Groups []*admission.Group // with their final settings
+	Notes  []string           // for each group, what the plugins have changed, or ""
+}
+
+// Admit asks each plugin in turn. The error is an *admission.Error, unless ctx is done.
+func (p *Peer) Admit(ctx context.Context, r *admission.Request) (Outcome, error) {
+	r.Sender.Authenticated = p.authenticated
+	notes := make([]string, len(r.Groups))
+
+	for i := range p.admitter.stages {
+		stage := &p.admitter.stages[i]
+		changed, err := p.ask(ctx, i, r)
+		if ctx.Err() != nil { // the scheduler is stopping, and its plugins with it; that is no decision
+			return Outcome{}, context.Cause(ctx)
+		}
+
+		if err != nil {
+			refusal := refusalOf(stage.Name, err)
+			if !refusal.Unavailable || !stage.AcceptOnFailure {
+				p.record(r, status.AdmissionRejected, subjectOf(r)+": "+refusal.Error())
+				return Outcome{}, refusal
+			}
+
+			p.record(r, status.AdmissionSkipped,
+				fmt.Sprintf("%s: accepted although admission plugin %s could not decide: %s", subjectOf(r), stage.Name, refusal.Reason))
+			continue
+		}
+
+		p.noteChanges(stage.Name, r, changed, notes)
+		r = changed
+	}
+	return Outcome{Groups: r.Groups, Notes: notes}, nil
+}
+
+// ask returns a copy of r with one plugin's changes.
+func (p *Peer) ask(ctx context.Context, i int, r *admission.Request) (*admission.Request, error) {
+	stage := &p.admitter.stages[i]
+	timeout := cmp.Or(stage.Timeout, admission.DefaultTimeout)
+	if at, ok := p.timedOut[i]; ok && time.Since(at) < skipAfterTimeout {
+		return nil, noAnswer(timeout)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	asked := r.Clone() // a plugin in this process may still use it after a timeout
+	err := hook.Guard(ctx, "the call", func(ctx context.Context) error { return stage.Plugin.Admit(ctx, asked) })
+
+	_, isRejection := errors.AsType[*admission.Error](err)
+	if err != nil && !isRejection && ctx.Err() != nil {
+		p.timedOut[i] = time.Now()
+		return nil, noAnswer(timeout)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return withSettings(r, asked.Groups)
+}
+
+func noAnswer(timeout time.Duration) error { return fmt.Errorf("it did not answer within %v", timeout) }
+
+// refusalOf returns the user's error for a plugin's rejection or failure.
+func refusalOf(plugin string, err error) *admission.Error {
+	rejection, isRejection := errors.AsType[*admission.Error](err)
+	if !isRejection {
+		rejection = &admission.Error{Reason: err.Error(), Unavailable: true}
+	}
+
+	reason := textutil.Shorten(cmp.Or(rejection.Reason, "no reason given"), maxReason)
+	return &admission.Error{Plugin: plugin, Reason: reason, Unavailable: rejection.Unavailable}
+}
+
+// maxRecordedGroups limits the events that one request adds to the history.
+const maxRecordedGroups = 5
+
+// noteChanges adds a plugin's changes to the notes of the groups, and to the history.
+func (p *Peer) noteChanges(plugin string, before, after *admission.Request, notes []string) {
+	recorded := 0
+	for i, g := range before.Groups {
+		changes := describeChanges(&g.Settings, &after.Groups[i].Settings)
+		if changes == "" {
+			continue
+		}
+
+		note := fmt.Sprintf("admission plugin %s changed %s", plugin, changes)
+		notes[i] = strings.TrimPrefix(notes[i]+"; "+note, "; ")
+		if recorded < maxRecordedGroups {
+			p.record(before, status.AdmissionChanged, fmt.Sprintf("%s with %.100s: %s", before.Kind, g.Prefix, note))
+			recorded++
+		}
+	}
+}
+
+// subjectOf names a request in the history. It has no counts or keys, so that repeated decisions are equal.
+func subjectOf(r *admission.Request) string {
+	switch {
+	case r.Worker != nil:
+		return fmt.Sprintf("worker %.100s", r.Worker.Name)
+	case len(r.Groups) > 1:
+		return fmt.Sprintf("%s with %.100s and other tasks", r.Kind, r.Groups[0].Prefix)
+	case len(r.Groups) == 1:
+		return fmt.Sprintf("%s with %.100s", r.Kind, r.Groups[0].Prefix)
+	case r.Name != "":
+		return fmt.Sprintf("%s %.100s", r.Kind, r.Name)
+	}
+	return string(r.Kind)
+}
+
+func (p *Peer) record(r *admission.Request, t status.EventType, text string) {
+	by := p.description
+	if claimed := cmp.Or(r.Sender.Claimed.Process, r.Sender.Claimed.Client); claimed != "" {
+		by = textutil.Shorten(claimed, 200) + ", " + by
+	}
+
+	e := status.Event{Type: t, By: by, Text: text}
+	isDue := p.admitter.noteEvent(e)
+	if isDue {
+		p.admitter.record(e)
+	}
+}
+
+// noteEvent reports whether an event is due to be recorded, and assumes that it will be.
+func (a *Admitter) noteEvent(e status.Event) (isDue bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if at, ok := a.recent[e]; ok && time.Since(at) < repeatAfter {
+		return false
+	}
+	if len(a.recent) >= maxRecent {
+		clear(a.recent)
+	}
+	a.recent[e] = time.Now()
+	return true
+}

@@ -1,0 +1,92 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Admission plugins decide before a graph reaches the machine; see package admitter. The machine only reports
+// their rejections to clients, and explains what they have done.
+
+// admissionAnnotation says what admission plugins have changed in a task. As an annotation, it is journaled with the task.
+const admissionAnnotation = "gdask_admission"
+
+// WithAdmissionNote returns a task's annotations, which may be nil, with a note for [Machine.Explain].
+func WithAdmissionNote(annotations wire.Opaque, note string) wire.Opaque {
+	n, entries, err := msgp.ReadMapHeaderBytes(annotations.Raw)
+	if err != nil && !annotations.IsNil() {
+		return annotations
+	}
+	if err != nil {
+		entries = nil
+	}
+
+	raw := msgp.AppendString(msgp.AppendMapHeader(nil, n+1), admissionAnnotation)
+	annotations.Raw = append(msgp.AppendString(raw, note), entries...)
+	return annotations
+}
+
+// RejectGraph reports that an admission plugin has rejected a graph. None of its tasks is created.
+type RejectGraph struct {
+	Client     string
+	Keys       []wire.Key // that the client wants
+	Prefixes   []string   // of some of its tasks
+	Generation int64      // as in UpdateGraph
+	Error      *wire.AdmissionError
+}
+
+// rejectedGraph is a recent RejectGraph. It outlasts the client's futures, so that it can still be explained.
+type rejectedGraph struct {
+	at       time.Time
+	prefixes []string
+	err      *wire.AdmissionError
+}
+
+const maxRejectedGraphs = 100
+
+func (e RejectGraph) apply(m *Machine) {
+	c := m.getOrAddClient(e.Client)
+	c.unreportedGeneration = cmp.Or(e.Generation, c.unreportedGeneration)
+
+	// A key that the client wants already has an admitted task, whose futures must not fail.
+	var admitted []wire.Key
+	for _, k := range e.Keys {
+		if t := m.tasks.Get(k); t != nil && t.whoWants.find(c) != nil {
+			admitted = append(admitted, k)
+			continue
+		}
+
+		c.addRejection(k, rejection{origin: k, admission: e.Error})
+		m.reportRejection(c, k)
+	}
+	ClientDesiresKeys{Client: e.Client, Keys: admitted}.apply(m)
+
+	recent := &m.clients.rejectedGraphs
+	*recent = append((*recent)[max(len(*recent)+1-maxRejectedGraphs, 0):], rejectedGraph{m.event.wall, e.Prefixes, e.Error})
+}
+
+// admissionNote explains how admission plugins have changed t, if they have.
+func (x *explainer) admissionNote(t *task) {
+	if t.rare == nil {
+		return
+	}
+	if note, ok := t.rare.annotations.Field(admissionAnnotation); ok {
+		x.addLine("%v was submitted with other settings: %s", t.key, note.Text())
+	}
+}
+
+// rejectedGraph explains the latest rejection of a graph with a prefix, and reports whether there was one.
+func (x *explainer) rejectedGraph(prefix string) bool {
+	for _, g := range slices.Backward(x.m.clients.rejectedGraphs) {
+		if slices.Contains(g.prefixes, prefix) {
+			x.addLine("a graph with %s tasks was not admitted at %s: %v", prefix, g.at.UTC().Format(time.RFC3339), g.err)
+			return true
+		}
+	}
+	return false
+}
