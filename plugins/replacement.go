@@ -1,10 +1,10 @@
 package plugins
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,10 +29,12 @@ const (
 // the same rate, the new process starts first and takes them. If that is impossible too,
 // the results are lost, unless keepData is set, in which case the worker is kept.
 func (c nannyControl) replace(ctx context.Context, keepData bool) error {
-	if !c.successors.replacing.TryLock() {
+	select {
+	case c.successors.replacing <- struct{}{}:
+		defer func() { <-c.successors.replacing }()
+	default:
 		return nil // workers of older releases repeat the request
 	}
-	defer c.successors.replacing.Unlock()
 
 	return c.replaceProcess(ctx, func(ctx context.Context, worker string, isCurrent func() bool) (string, error) {
 		return c.moveResults(ctx, worker, keepData, isCurrent)
@@ -41,10 +43,11 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 
 // SwitchEnvironment implements nanny.Switcher.
 func (c nannyControl) SwitchEnvironment(ctx context.Context, binding string) error {
-	if !c.successors.replacing.TryLock() {
-		return errors.New("the worker is already being replaced")
+	finish, err := c.successors.awaitReplacement(ctx, nanny.Requester(ctx), c.Worker)
+	if err != nil {
+		return err
 	}
-	defer c.successors.replacing.Unlock()
+	defer finish()
 
 	c.successors.binding.Store(&binding)
 	defer c.successors.binding.Store(nil)
@@ -159,7 +162,7 @@ func (c nannyControl) moveAllResults(ctx context.Context, worker, binding string
 type successors struct {
 	launch    func(ctx context.Context, binding string) (supervise.Instance, error)
 	timeout   time.Duration // for a process that is started ahead
-	replacing sync.Mutex    // set by TryLock during a replacement; never waited for
+	replacing chan struct{} // holds a value during a replacement
 
 	// binding is the Python environment of the processes that start during a switch.
 	binding atomic.Pointer[string]
@@ -172,9 +175,29 @@ type successors struct {
 func newSuccessors(
 	timeout time.Duration, launch func(ctx context.Context, binding string) (supervise.Instance, error),
 ) *successors {
-	s := &successors{launch: launch, timeout: timeout, next: make(chan supervise.Instance, 1)}
+	s := &successors{launch: launch, timeout: timeout, replacing: make(chan struct{}, 1), next: make(chan supervise.Instance, 1)}
 	s.next <- nil
 	return s
+}
+
+// awaitReplacement begins the replacement of the worker at an address. A successor joins the cluster before
+// its predecessor's replacement has ended, so it can ask for its own while that one is still in progress.
+func (s *successors) awaitReplacement(ctx context.Context, worker string, current func() string) (finish func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
+	defer cancel()
+
+	worker = cmp.Or(worker, current())
+	select {
+	case s.replacing <- struct{}{}:
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+
+	if current() != worker {
+		<-s.replacing
+		return nil, errors.New("the worker has already been replaced")
+	}
+	return func() { <-s.replacing }, nil
 }
 
 func (s *successors) start(ctx context.Context) (supervise.Instance, error) {

@@ -114,7 +114,16 @@ func (n *Nanny) switchEnvironment(m wire.Opaque) error {
 	}
 
 	n.log.Info("replacing worker for another Python environment", "environment", binding.Text(), "worker", control.Worker())
-	return switcher.SwitchEnvironment(n.ctx, binding.Text())
+	requester, _ := m.Field("worker")
+	return switcher.SwitchEnvironment(context.WithValue(n.ctx, requesterKey{}, requester.Text()), binding.Text())
+}
+
+type requesterKey struct{}
+
+// Requester returns the address of the worker that asks for a switch. Workers of earlier releases omit it.
+func Requester(ctx context.Context) string {
+	address, _ := ctx.Value(requesterKey{}).(string)
+	return address
 }
 
 // controlWorker forwards an operation to the supervisor.

@@ -9,10 +9,11 @@ import os
 import tempfile
 from typing import Any
 
+import distributed
 from distributed.security import Security
 
 import gdask_token
-from gdask import command, daskconfig, notices, programinfo, snapshot
+from gdask import command, daskconfig, loadedcode, notices, programinfo, snapshot
 from gdask.childprocess import ChildProcess
 from gdask.clusteroptions import KEYS_FILE, ClusterOptions
 from gdask.commandoutput import MESSAGE, show
@@ -56,7 +57,17 @@ class ClusterProcess(Scheduler):
 
         if self._cluster_options.workers_can_switch:  # otherwise, edits cause a MismatchWarning
             self.snapshot = sent
+            loadedcode.program.listeners.add(self)
         return {"GDASK_PYTHON_WORKER_SPEC": self._write("spec.json", json.dumps(sent.spec))}
+
+    def _module_loading(self, version: loadedcode.Version) -> None:
+        clients = [client for client in list(distributed.Client._instances) if getattr(client.cluster, "scheduler", None) is self]
+        is_missed = any(client.status == "running" and not hasattr(client, "resend") for client in clients)
+        if is_missed and self.snapshot and self.snapshot.lacks(version):
+            notices.warn(f"{version.name} has changed, but Dask's Client does not send edits to the workers; use gdask.Client")
+
+    def _package_loading(self, metadata: str) -> None:
+        """Do nothing, since a package that was not sent causes an error in the task."""
 
     def _write(self, name: str, text: str) -> str:
         path = os.path.join(self._directory, name)

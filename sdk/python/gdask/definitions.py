@@ -85,14 +85,14 @@ def differs(module: types.ModuleType, file: str, source: bytes) -> bool:
     compiled: set[tuple[Any, ...]] = set()
     for text in texts:
         with suppress(SyntaxError):
-            compiled.update(map(_behavior, _code_in(compile(text, file, "exec", dont_inherit=True))))
+            compiled.update(map(behavior, _code_in(compile(text, file, "exec", dont_inherit=True))))
 
     values = vars(module)
     members = [member for value in values.values() if isinstance(value, type) for member in vars(value).values()]
     functions = (inspect.unwrap(value) for value in (*values.values(), *members) if type(value) is types.FunctionType)
     codes = (function.__code__ for function in functions if type(function) is types.FunctionType)
     defined = {node.name for node in ast.walk(tree) if isinstance(node, _DEFINITIONS)}  # a reload keeps deleted ones
-    if any(code.co_filename == file and code.co_name in defined and _behavior(code) not in compiled for code in codes):
+    if any(code.co_filename == file and code.co_name in defined and behavior(code) not in compiled for code in codes):
         return True
 
     stores = [node.id for node in ast.walk(tree) if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)]
@@ -106,9 +106,9 @@ def differs(module: types.ModuleType, file: str, source: bytes) -> bool:
     return False
 
 
-def _behavior(code: types.CodeType) -> tuple[Any, ...]:
+def behavior(code: types.CodeType) -> tuple[Any, ...]:
     """Return what a code object does, without its place in the file."""
-    constants = tuple(_behavior(one) if isinstance(one, types.CodeType) else (type(one), one) for one in code.co_consts)
+    constants = tuple(behavior(one) if isinstance(one, types.CodeType) else (type(one), one) for one in code.co_consts)
     return code.co_name, code.co_code, code.co_names, constants
 
 

@@ -26,14 +26,14 @@ _GENERATED = "_version.py"  # build tools write it, so it is no surprise that Gi
 
 def describe(send: str) -> dict[str, Any]:
     """Return the spec of this program's environment, which `gdask environment pack` reads, and warn about its files."""
-    spec, messages = describe_quietly(send)
-    for message in messages:
+    spec, code = describe_quietly(send)
+    for message in code.warnings:
         warnings.warn(message, stacklevel=1)  # the caller is a thread pool
     return spec
 
 
-def describe_quietly(send: str) -> tuple[dict[str, Any], list[str]]:
-    """Return the spec and the warnings. A warning's text stays the same for as long as its cause does."""
+def describe_quietly(send: str) -> tuple[dict[str, Any], projectcode.Code]:
+    """Return the spec and the selected files. A warning's text stays the same for as long as its cause does."""
     loaded = coderoots.loaded_files()
     script = loaded.pop("__main__", None)
     loaded.pop("__mp_main__", None)
@@ -41,7 +41,7 @@ def describe_quietly(send: str) -> tuple[dict[str, Any], list[str]]:
 
     code = projectcode.select(path, script, list(loaded.values()), loaded)
     spec = _spec(send, code, os.path.dirname(script) if script and "ipykernel" not in loaded else "")
-    return spec, code.warnings
+    return spec, code
 
 
 def _spec(send: str, code: projectcode.Code, directory: str) -> dict[str, Any]:
@@ -50,7 +50,8 @@ def _spec(send: str, code: projectcode.Code, directory: str) -> dict[str, Any]:
         raise ValueError(f'send must be "code" or "environment", got {send!r}')
 
     start = Path(directory).resolve()
-    name = (pathpatterns.project_of(start) or start).name or "project"
+    project = pathpatterns.project_of(start) or start
+    name = project.name or "project"
     python, layers = installedpackages.describe(send, code.withheld)
     spec = {"send": send, "name": name, "python": python, "path": code.path, "layers": [*_code_layers(code), *layers]}
     if code.directory is not None:
@@ -61,9 +62,11 @@ def _spec(send: str, code: projectcode.Code, directory: str) -> dict[str, Any]:
     code.warnings += missedfiles.describe(code)
     if doubts := " ".join(_doubts(code, code.withheld)):
         code.warnings.append(doubts)
-    if code.included and code.settings.chdir is None:
+
+    nearby = [file for file in code.included if file.is_relative_to(project) or file.is_relative_to(Path.cwd())]
+    if nearby and code.settings.chdir is None:
         code.warnings.append(
-            f"Tasks run in the worker's directory, so they cannot open included files by relative path: {_names(list(code.included), 3)}. "
+            f"Tasks run in the worker's directory, so they cannot open included files by relative path: {_names(nearby, 3)}. "
             "To run them in the sent code, add chdir = true under [tool.gdask] in pyproject.toml. To silence this, add chdir = false."
         )
     return spec

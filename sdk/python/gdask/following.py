@@ -74,8 +74,8 @@ class Following(sending.Sending):
         if not self._snapshot:
             return
 
-        if self._snapshot.lacks_variables() and not self._is_outdated:
-            self._mark_outdated("an environment variable")
+        if self._snapshot.lacks_settings() and not self._is_outdated:
+            self._mark_outdated("an environment variable or the working directory")
         if self._is_outdated:
             with self._following:
                 self._move()
@@ -83,7 +83,7 @@ class Following(sending.Sending):
         if self._loaded_checks != loadedcode.program.checks:
             self._loaded_checks = loadedcode.program.checks
             if edited := list(self._snapshot.edited_resources()):
-                notices.warn(f"Tasks still read the earlier version of {', '.join(edited[:5])}; to send it again, call client.resend()")
+                notices.warn(f"Tasks do not see the change to {', '.join(edited[:5])}; to send it, call client.resend()")
 
     def _move(self) -> None:
         from gdask import earlierkeys, snapshot

@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 import weakref
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from importlib.machinery import ModuleSpec
@@ -19,7 +20,7 @@ from typing import Any, Protocol
 
 import psutil
 
-from gdask import definitions, notices
+from gdask import copies, definitions, notices
 
 try:
     from gdask_compat import importedcode
@@ -50,6 +51,7 @@ class Version:
     file: str  # the real path
     stamp: Stamp
     source: bytes
+    read_at: int = field(default_factory=time.monotonic_ns)
 
     @classmethod
     def read(cls, name: str, file: str) -> Version:
@@ -64,11 +66,12 @@ class _Module:
     loaded: Version
     objects: dict[str, int]  # the identity of each global, soon after the load
     on_disk: Version  # as of the last check
+    imported_at: int  # on the clock of `read_at`; %autoreload may have changed its functions since
     edited: set[str] = field(default_factory=set)  # the names that `on_disk` defines differently
 
 
 class Listener(Protocol):
-    """A client that follows the program's code."""
+    """A client or cluster that follows the program's code."""
 
     def _module_loading(self, version: Version) -> None: ...
     def _package_loading(self, metadata: str) -> None: ...
@@ -86,6 +89,7 @@ class LoadedCode:
         self._importing: dict[str, list[tuple[ModuleSpec, Version]]] = {}  # imports whose outcome the next check finds out
         self._missed: set[str] = set()  # modules that were imported before they were recorded
         self._unknown: set[str] = set()  # those of them whose files had changed by then
+        self._edits: dict[str, dict[str, int]] = {}  # when each global of a module was last edited
         self._started = psutil.Process().create_time() - 1  # the kernel reports it in whole seconds
         self._next_check = math.inf
 
@@ -137,7 +141,7 @@ class LoadedCode:
 
                 if module.edited and _objects(name, module.edited) != {key: module.objects.get(key, 0) for key in module.edited}:
                     self._announce(module.on_disk)
-                    self._adopt(module.on_disk)
+                    self._adopt(module.on_disk, module.imported_at)
 
             self.checks += 1
             self._next_check = 0.0 if self._importing else time.monotonic() + (time.monotonic() - start) / CHECK_SHARE
@@ -152,6 +156,18 @@ class LoadedCode:
         """Return the current versions of the modules that differ from their files, and were loaded before they could be recorded."""
         with self._lock:
             return [self._modules[name].on_disk for name in sorted(self._unknown) if name in sys.modules]
+
+    def outdated_copies(self) -> Iterator[tuple[str, str, set[str]]]:
+        """Yield each module that has imported an earlier version of another, that other module, and the names that differ."""
+        with self._lock:
+            edits = [(edited, dict(names)) for edited, names in self._edits.items() if edited in sys.modules]
+            users = [(name, module) for name, module in self._modules.items() if name in sys.modules]
+
+        for edited, edited_at in edits:
+            for user, module in users:
+                names = [name for name, when in edited_at.items() if when > module.imported_at]
+                if names and user != edited and (found := copies.outdated(user, module.loaded.source, edited, names)):
+                    yield user, edited, found
 
     def _recorded(self, spec: ModuleSpec, distribution: importedcode.Distribution | None, is_importing: bool) -> None:
         """Handle a module that the tracker has seen. This runs under an import lock, so it must not wait for a check."""
@@ -213,8 +229,14 @@ class LoadedCode:
             self._unknown.add(name)
             _tracker.set_digest(name, digest)
 
-    def _adopt(self, version: Version) -> None:
-        self._modules[version.name] = _Module(version, _objects(version.name, list(_globals(version.name))), version)
+    def _adopt(self, version: Version, imported_at: int = 0) -> None:
+        """Note that a version has been loaded, by an import unless the time of an earlier one is given."""
+        if (known := self._modules.get(version.name)) and known.loaded.source != version.source:
+            edited = definitions.changed_names(known.loaded.source, version.source)
+            self._edits.setdefault(version.name, {}).update(dict.fromkeys(edited, time.monotonic_ns() if imported_at else version.read_at))
+
+        objects = _objects(version.name, list(_globals(version.name)))
+        self._modules[version.name] = _Module(version, objects, version, imported_at or version.read_at)
         self._unknown.discard(version.name)
         _tracker.set_digest(version.name, importedcode.digest_of_source(version.source))
 

@@ -45,7 +45,7 @@ class Mismatch(NamedTuple):
     is_module: bool
     here: str  # this program's hash or version; after another edit, the mismatch is a new one
     text: str
-    is_sent: bool = False  # the module was sent before its last edit
+    is_sent: bool = False  # the module or package was sent before it changed
 
 
 class Comparison:
@@ -91,6 +91,9 @@ class Comparison:
 
     def _describe_client(self, client: Any) -> None:
         snapshot = getattr(client, "_snapshot", None)
+        if self._environment != client._environment:  # it has what was edited
+            self._known = {key: mismatch for key, mismatch in self._known.items() if not mismatch.is_sent}
+
         self._environment = client._environment
         self._sends_code = bool(client._environment or snapshot)
         self._sends_packages = sends_packages(client)
@@ -178,11 +181,11 @@ class Comparison:
         installed = {name: other.version for path in reversed(sys.path) for name, other in importedcode.distributions_in(path).items()}
         found = []
 
-        for name, there in () if self._sends_packages else report["packages"].items():
+        for name, there in report["packages"].items():
             here = imported.get(name) or installed.get(name, there)  # a task may import what the program itself does not
             if here != there:
                 text = f"package {name.replace('_', '-')} is {here} here, but {there} on worker {worker}"
-                found.append(Mismatch(name, False, here, text))
+                found.append(Mismatch(name, False, here, text, is_sent=self._sends_packages))
 
         for name, here in self._digests(report):
             if not here or here == report["modules"][name]:
@@ -288,8 +291,10 @@ def _describe(mismatches: Collection[Mismatch], sends_code: bool) -> str:
 
 
 def _fixes(mismatches: Collection[Mismatch], sends_code: bool) -> Iterator[str]:
-    if any(mismatch.is_sent for mismatch in mismatches):
+    if any(mismatch.is_sent and mismatch.is_module for mismatch in mismatches):
         yield "To send a module that only tasks import, call client.resend()."
+    if any(mismatch.is_sent and not mismatch.is_module for mismatch in mismatches):
+        yield "Packages are sent as they are installed, so restart this program after changing one."
 
     mismatches = [mismatch for mismatch in mismatches if not mismatch.is_sent]
     if sends_code and any(mismatch.is_module for mismatch in mismatches):

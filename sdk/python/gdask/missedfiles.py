@@ -72,6 +72,11 @@ def _candidates(code: projectcode.Code) -> Iterator[tuple[Path, Path | None]]:
                 if _CONFIGURATION.fullmatch(file.name) and not (file == entry and _TOOL.fullmatch(file.name)):
                     yield file, None if file == entry else entry
 
+    if code.directory is not None:  # tasks run in a copy of it
+        for entry in coderoots.first_entries(Path.cwd(), 10 * projectcode.MAX_LISTED):
+            if entry.is_file() and not _TOOL.fullmatch(entry.name):
+                yield from ((file, None) for file in _small_files(entry))
+
     for path, package in code.missed.items():
         yield from ((file, package) for file in _small_files(path))
 

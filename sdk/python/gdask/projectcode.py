@@ -214,7 +214,7 @@ class _Selection:
             self._add(path, name, _Place(path, ignored, in_package=True, package=path.parent))
         elif self.code.settings.excludes(in_source):
             self.code.left_out[path] = EXCLUDED
-        elif not _is_code(path.name, False) and (secretfiles.is_key(path, b"") or secretfiles.in_resource(part.name, b"")):
+        elif not is_code(path.name, False) and (secretfiles.is_key(path, b"") or secretfiles.in_resource(part.name, b"")):
             self.code.withheld.append(path)
         elif self.winners.get(name, part.path) == part.path:
             self._send(path, name)
@@ -315,7 +315,7 @@ class _Selection:
             prefix = directory.as_posix() + "/"
             names = [
                 name for name in names
-                if is_directory[name] or _is_code(name, in_package) or (self.include and pathpatterns.match(self.include, prefix + name))
+                if is_directory[name] or is_code(name, in_package) or (self.include and pathpatterns.match(self.include, prefix + name))
                 or (self.tracked and directory / name in self.tracked)
             ]  # fmt: skip
         if len(names) < len(is_directory):
@@ -395,8 +395,8 @@ class _Selection:
         self.unused -= {pattern for pattern in self.unused if pattern.matches(text)}
         is_module = path.suffix == ".py"
         is_binary = bool(_BINARY.fullmatch(path.name))
-        is_code = _is_code(path.name, place.in_package)
-        if not included and not is_code and path not in self.tracked:
+        is_source = is_code(path.name, place.in_package)
+        if not included and not is_source and path not in self.tracked:
             return "not code" if place.in_package else "not code, and outside of packages"
         if not os.path.isfile(path):
             return "not a regular file"
@@ -454,7 +454,8 @@ class _Selection:
             )
 
 
-def _is_code(name: str, in_package: bool) -> bool:
+def is_code(name: str, in_package: bool) -> bool:
+    """Return whether a file is of a type that is sent by default."""
     return bool(name.endswith(".py") or _BINARY.fullmatch(name) or (in_package and _RESOURCE.fullmatch(name)))
 
 

@@ -443,6 +443,10 @@ class ShortCalls(generations.Generations):
         for state in list(self.futures.values()):
             if isinstance(state, State):
                 state.small_result = None  # the function may modify the value through worker.data
+
+        self._follow_edits()
+        if not self._snapshot and self._comparison.subscribe(self):  # the function may be from a module that was edited
+            self._comparison.reuse()
         return super().run(function, *args, **options)
 
     async def _gather(self, futures: Any, errors: str = "raise", direct: bool | None = None, local_worker: Any = None) -> Any:

@@ -6,9 +6,11 @@ import os
 import sys
 import tempfile
 from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
-from gdask import environment, loadedcode
+from gdask import environment, loadedcode, pathpatterns, projectcode
 from gdask_compat import importedcode
 
 
@@ -22,16 +24,23 @@ class Snapshot:
         self.packages = _installed() if mode == "environment" else set()
 
         if earlier and earlier.packages == self.packages:
-            self.spec, self.warnings = environment.describe_quietly("code")
+            self.spec, code = environment.describe_quietly("code")
             self.spec["layers"] += [layer for layer in earlier.spec["layers"] if layer["role"] != "code"]
             self.spec.update(send=mode, python=earlier.spec["python"])
         else:
-            self.spec, self.warnings = environment.describe_quietly(mode)
+            self.spec, code = environment.describe_quietly(mode)
 
         files = [entry for layer in self.spec["layers"] if layer["role"] == "code" for entry in layer["files"]]
         self.stamps = {source: loadedcode.stamp_of(source) for _, source in files}  # by real path
         self._resources = {source: stamp for source, stamp in self.stamps.items() if not source.endswith(".py")}
+        if project := pathpatterns.project_of(Path.cwd()):  # its settings select the files
+            self._resources[str(project / "pyproject.toml")] = loadedcode.stamp_of(str(project / "pyproject.toml"))
+
+        self.warnings = code.warnings
+        self._settings = code.settings
+        self._listings = {directory: _listing(directory) for directory in set(map(os.path.dirname, code.files.values()))}
         self._variables: dict[str, str | None] = self.spec.get("variables", {})
+        self._directory = os.getcwd() if "directory" in self.spec else ""
 
         self._copies: tempfile.TemporaryDirectory[str] | None = None  # removed with the snapshot
         for entry in files:
@@ -43,6 +52,11 @@ class Snapshot:
             self.warnings.append(
                 f"{', '.join(unknown)} changed after this program imported it, so workers get newer code than the program runs; "
                 "reload it with importlib.reload, or restart the program")
+
+        for user, edited, names in loadedcode.program.outdated_copies():
+            self.warnings.append(
+                f"Results may differ from this program's: its module {user} still uses the earlier {', '.join(sorted(names))} of {edited}, "
+                f"while tasks use the edited code. To update the program, call importlib.reload on {user}")
 
     def _copy(self, version: loadedcode.Version) -> str:
         """Return a file with a version that its own file no longer has."""
@@ -65,16 +79,36 @@ class Snapshot:
         """Return whether a package should be sent, but was installed later."""
         return self.mode == "environment" and os.path.basename(metadata) not in self.packages
 
-    def lacks_variables(self) -> bool:
-        """Return whether the program has changed one of the environment variables that it sends."""
+    def lacks_settings(self) -> bool:
+        """Return whether the program has changed its working directory or an environment variable, and sends that."""
+        if self._directory and os.getcwd() != self._directory:
+            return True
         return bool(self._variables) and any(os.environ.get(name) != value for name, value in self._variables.items())
 
     def edited_resources(self) -> Iterator[str]:
-        """Yield the files other than modules that have changed, once for each edit."""
+        """Yield the files other than modules that have changed or are new, once for each edit."""
         for file, stamp in self._resources.items():
             if (current := loadedcode.stamp_of(file)) != stamp:
                 self._resources[file] = current
                 yield file
+
+        for directory, (stamp, names) in self._listings.items():
+            if loadedcode.stamp_of(directory) != stamp:
+                self._listings[directory] = _, current_names = _listing(directory)
+                added = (Path(directory, name) for name in sorted(current_names - names))
+                yield from (str(path) for path in added if self._selects(path, "__init__.py" in current_names))
+
+    def _selects(self, path: Path, in_package: bool) -> bool:
+        if path.suffix == ".py" or path.name.startswith((".", "__pycache__")) or self._settings.excludes(path):
+            return False
+        return bool(pathpatterns.match(self._settings.include, path.as_posix())) or projectcode.is_code(path.name, in_package)
+
+
+def _listing(directory: str) -> tuple[loadedcode.Stamp, set[str]]:
+    stamp = loadedcode.stamp_of(directory)
+    with suppress(OSError):
+        return stamp, set(os.listdir(directory))
+    return stamp, set()
 
 
 def _installed() -> set[str]:

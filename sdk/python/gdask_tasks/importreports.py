@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 NOT_SENT = (
     "The program's environment does not have it; `python -m gdask.environment` lists what is sent. If it is part of the project, "
-    'add it to `include` under [tool.gdask] in pyproject.toml. If it is an installed package, use send="environment".'
+    'add it to `include` under [tool.gdask] in pyproject.toml. If it is an installed package, use send="environment". '
+    "After a change in a running program, call client.resend()."
 )
 FILE_NOT_SENT = (
     "If this file is part of the project, add it to `include` under [tool.gdask] in pyproject.toml; "

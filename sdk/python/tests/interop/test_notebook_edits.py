@@ -2,6 +2,7 @@
 
 import ast
 import os
+import shutil
 import signal
 import sys
 import time
@@ -211,6 +212,10 @@ def test_cluster_with_send_follows_edits_and_names_actors(notebook):
     assert cell.value == ([20, 11, 3], "EUR", 9)
     assert "actors keep running the earlier code" in cell.printed
 
+    notebook.run("import distributed\nplain = distributed.Client(client.cluster, set_as_default=False)")
+    notebook.edit("x - 7", "x - 8")
+    assert "use gdask.Client" in notebook.run("plain.close()").printed
+
 
 def test_without_send_each_edit_is_reported_with_its_result(notebook):
     notebook.start(local())
@@ -226,6 +231,8 @@ def test_without_send_each_edit_is_reported_with_its_result(notebook):
         assert cell.value == 20 and cell.printed.count("MismatchWarning") == 1
         assert "module pricing differs" in cell.printed and 'send="code"' in cell.printed
 
+    notebook.edit("x + 1", "x + 5")
+    assert "module pricing differs" in notebook.run("client.run(pricing.fee, 10);").printed
     assert notebook.quietly("client.restart()\nclient.submit(pricing.price, 10).result()") == 30
 
 
@@ -236,7 +243,7 @@ def test_client_created_after_autoreload_does_not_warn(notebook):
 
 
 def test_files_and_variables_follow_the_program(notebook):
-    notebook.write("pyproject.toml", '[tool.gdask]\ninclude = ["params.txt"]\nchdir = true\nvariables = ["SALES_MODE"]\n')
+    notebook.write("pyproject.toml", '[tool.gdask]\ninclude = ["params.txt", "tables"]\nchdir = true\nvariables = ["SALES_MODE"]\n')
     notebook.write("params.txt", "7")
     notebook.start(local(send="code"))
     read = "client.submit(lambda: (open('params.txt').read(), os.environ.get('SALES_MODE'))).result()"
@@ -247,6 +254,50 @@ def test_files_and_variables_follow_the_program(notebook):
     stale = notebook.run(read)
     assert stale.value == ("7", "test") and "params.txt" in stale.printed
     assert notebook.quietly(f"client.resend()\n{read}") == ("8", "test")
+
+    notebook.write("tables/params.txt", "9")
+    assert "tables" in notebook.run(read).printed
+    assert notebook.run(f"os.chdir('tables')\n{read}").value == ("9", "test")
+
+
+def test_plugin_that_fails_after_an_edit_is_reported(notebook):
+    notebook.start(local(send="code"))
+    assert notebook.quietly("client.register_plugin(pricing.Currency())\nclient.submit(pricing.currency).result()") == "EUR"
+
+    notebook.edit('os.environ["CURRENCY"] = "EUR"', 'raise ValueError("no rates")')
+    printed = notebook.run("client.submit(pricing.currency).result()").printed
+    assert "without the worker plugin currency" in printed and "no rates" in printed
+
+
+def test_outdated_copies_in_other_modules_are_reported(notebook):
+    notebook.write("report.py", "from pricing import RATE, Model, fee, price\nimport pricing\nBASE = pricing.currency()\n")
+    notebook.start(local(send="code"))
+    notebook.quietly(f"import report\n{ALL}")
+
+    for old, new in [("x * RATE", "RATE * x"), ("x - 1", "x - 7")]:  # %autoreload updates these copies
+        notebook.edit(old, new)
+        notebook.quietly(ALL)
+
+    for old, new, name in [("RATE = 2", "RATE = 3", "RATE"), ('get("CURRENCY")', 'get("CURRENCY", "USD")', "currency")]:
+        notebook.edit(old, new)
+        assert f"module report still uses the earlier {name} of pricing" in notebook.run(ALL).printed
+        notebook.quietly(f"importlib.reload(report)\n{ALL}")
+
+
+def test_package_that_was_upgraded_after_its_import_is_reported(notebook):
+    def install(version):
+        notebook.write(f"site-packages/rates-{version}.dist-info/RECORD", "rates.py,,\n")
+        notebook.write("site-packages/rates.py", f"def version(): return {version!r}\n")
+
+    (notebook.directory / "site-packages").mkdir()
+    install("1.0")
+    notebook.run("import sys; sys.path.append('site-packages')")
+    notebook.start(local(send="environment"), autoreload=False)
+    assert notebook.run("import rates\nclient.submit(rates.version).result()").value == "1.0"
+
+    shutil.rmtree(notebook.directory / "site-packages" / "rates-1.0.dist-info")
+    install("2.0")
+    assert "package rates is 1.0 here, but 2.0" in notebook.run("client.resend()\nclient.submit(rates.version).result()").printed
 
 
 def test_asynchronous_client_sends_edits(notebook):

@@ -26,8 +26,8 @@ def describe(tmp_path, monkeypatch):
         with monkeypatch.context() as patch:
             patch.chdir(cwd)
             patch.setattr(sys, "path", [str(project / "src"), sysconfig.get_path("stdlib")])
-            spec, messages = environment.describe_quietly("code")
-        return spec, {name.removeprefix("0/") for layer in spec["layers"] for name, _ in layer["files"]}, messages
+            spec, code = environment.describe_quietly("code")
+        return spec, {name.removeprefix("0/") for layer in spec["layers"] for name, _ in layer["files"]}, code.warnings
 
     return describe
 

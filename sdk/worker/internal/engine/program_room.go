@@ -23,7 +23,7 @@ func (w *Worker) checkRoom(request wire.Opaque) (refusal string, err error) {
 		err = environment.CheckRoom(store, layers)
 	}
 	if err != nil {
-		return err.Error(), nil
+		return err.Error(), nil //nolint:nilerr // the refusal is the response
 	}
 	return "", nil
 }

@@ -177,7 +177,7 @@ func (p *pythonProcess) switchTo(ctx context.Context, binding string) error {
 		defer p.release(sent)
 	}
 
-	request, err := wire.NewRequest("switch_environment", "binding", binding)
+	request, err := wire.NewRequest("switch_environment", "binding", binding, "worker", w.address)
 	if err != nil {
 		return err
 	}

@@ -292,7 +292,7 @@ const shufflePlugin = "shuffle"
 const pythonPluginPrefix = "python:"
 
 // installPlugins installs the assigned Python plugins, skipping any installed in an
-// earlier session. Failures are logged and do not stop the worker.
+// earlier session. Failures do not stop the worker.
 func (p *pythonProcess) installPlugins() {
 	p.mu.Lock()
 	w := p.w
@@ -311,7 +311,22 @@ func (p *pythonProcess) installPlugins() {
 		}
 		if err := p.installPlugin(name, pickled[i], programs[pythonPluginPrefix+name]); err != nil {
 			w.logs.Error("plugin failed", "plugin", name, "error", err)
+			p.warnOfPlugin(name, err)
 		}
+	}
+}
+
+// warnOfPlugin tells the clients of a sent environment that a plugin has failed. It may have worked before their last edit.
+func (p *pythonProcess) warnOfPlugin(name string, cause error) {
+	environment := p.environmentID()
+	if environment == "" {
+		return
+	}
+
+	text := fmt.Sprintf("Tasks run without the worker plugin %s, whose setup has failed: %v. Correct it, or unregister it", name, cause)
+	event := map[string]any{"message": []byte(pickle.Text(text) + "."), "gdask_environment": environment} // as in distributed.warn
+	if err := p.w.LogEvent("warn", event); err != nil {
+		p.w.logs.Warn("failed to tell clients about a plugin", "plugin", name, "error", err)
 	}
 }
 
