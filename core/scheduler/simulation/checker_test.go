@@ -28,13 +28,14 @@ const (
 	guaranteeLock          guarantee = "lock"
 	guaranteeVariable      guarantee = "variable"
 	guaranteeBatch         guarantee = "batch"
+	guaranteeAdmission     guarantee = "admission"
 	guaranteeCleanup       guarantee = "cleanup"
 )
 
 var guarantees = []guarantee{
 	guaranteeResult, guaranteeCompletion, guaranteeSingleRun, guaranteeNewLife, guaranteeCancel, guaranteeRetry,
 	guaranteeFireAndForget, guaranteeScatter, guaranteeDataset, guaranteeActor, guaranteeQueue, guaranteeLock,
-	guaranteeVariable, guaranteeBatch, guaranteeCleanup,
+	guaranteeVariable, guaranteeBatch, guaranteeAdmission, guaranteeCleanup,
 }
 
 // A cost is what a fault may take from a program. No fault allows a wrong value, or a call that hangs.
@@ -81,8 +82,9 @@ type checker struct {
 
 // model is the truth that programs' observations are compared with. Tasks report to it directly.
 type model struct {
-	starts, finishes map[int]int // runs of each task, by its ID
-	versions         map[int]int // what each flaky task returns; it fails while that is 0
+	starts, finishes map[int]int  // runs of each task, by its ID
+	versions         map[int]int  // what each flaky task returns; it fails while that is 0
+	forbidden        map[int]bool // tasks that the admission plugin does not accept
 	holders          map[*lockHolder]bool
 	actors           map[*counter]bool // those that have not been closed
 	puts             map[int]bool      // whether the put of each item was acknowledged
@@ -93,13 +95,14 @@ type model struct {
 
 func newChecker() *checker {
 	return &checker{history: &history{}, model: model{
-		starts:   map[int]int{},
-		finishes: map[int]int{},
-		versions: map[int]int{},
-		holders:  map[*lockHolder]bool{},
-		actors:   map[*counter]bool{},
-		puts:     map[int]bool{},
-		gets:     map[int]int{},
+		starts:    map[int]int{},
+		finishes:  map[int]int{},
+		versions:  map[int]int{},
+		forbidden: map[int]bool{},
+		holders:   map[*lockHolder]bool{},
+		actors:    map[*counter]bool{},
+		puts:      map[int]bool{},
+		gets:      map[int]int{},
 	}}
 }
 

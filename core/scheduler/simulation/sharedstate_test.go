@@ -277,6 +277,11 @@ func (u *user) batch() {
 	name := fmt.Sprintf("batch%dx", first)
 	index := map[string]any{placeholder.Mark: []any{placeholder.Integer, []any{1, ""}}}
 	spec := must(wire.OpaqueOf(map[string]any{"first": first, "index": index, "duration": u.duration().String()}))
+	isForbidden := slices.Contains(u.workloads, "admit") && u.rng.IntN(3) == 0
+	if isForbidden {
+		name += forbiddenBatch
+		u.forbid(first, first+1, first+2)
+	}
 
 	pool := wire.NewPool(u.client.process.transports().Dial, wire.Settings{}, 0)
 	defer pool.Close()
@@ -289,6 +294,11 @@ func (u *user) batch() {
 		Spec:    spec.Raw,
 		Items:   batch.Items{Ranges: []batch.Range{{First: 1, Step: 1, Count: tasks}}},
 	})
+
+	if isForbidden {
+		u.expectRejection(name, err, false)
+		return
+	}
 
 	var all []batch.Summary
 	for err == nil && (all == nil || all[0].Done+all[0].Failed < tasks) {

@@ -39,6 +39,9 @@ func takeEffect(ctx context.Context, id int, d time.Duration) (int, error) {
 	if !p.isDead.Load() {
 		w.update(func(m *model) { m.starts[id]++ })
 	}
+	if withModel(w.checker, func(m *model) bool { return m.forbidden[id] }) {
+		w.fail(guaranteeAdmission, "", "task %d runs although it was not admitted", id)
+	}
 
 	if err := wait.Sleep(ctx, d); err != nil {
 		return 0, err

@@ -30,6 +30,7 @@ var workloads = map[string]func(*user){
 	"queue":    (*user).putOrGet,
 	"variable": (*user).variable,
 	"batch":    (*user).batch,
+	"admit":    (*user).admit,
 }
 
 // A user repeats one workload in one client.

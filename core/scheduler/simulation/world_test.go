@@ -200,6 +200,7 @@ func (w *world) startScheduler() {
 
 	w.scheduler = must(scheduler.New(scheduler.Options{
 		State:            &machine,
+		Admission:        w.admissionStages(),
 		Transports:       w.schedulerProcess.transports(),
 		Listen:           []string{schedulerAddress},
 		DashboardAddress: "none",

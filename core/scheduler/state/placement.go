@@ -447,7 +447,7 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 
 	if rare := t.rare; rare != nil {
 		msg.Annotations = rare.annotations
-		msg.Timeout = rare.timeout
+		msg.Timeout = p.timeLimitOn(w, t)
 		if rare.item != nil {
 			msg.Program = ""
 			msg.Item = rare.nextAttempt()

@@ -2,6 +2,8 @@ package state
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -80,6 +82,17 @@ func (x *explainer) admissionNote(t *task) {
 	}
 }
 
+// rejectedDependency explains a key that has no task because it needs a rejected one, and reports whether k is such a key.
+func (x *explainer) rejectedDependency(k wire.Key) bool {
+	for _, id := range slices.Sorted(maps.Keys(x.m.clients.byID)) {
+		if why := x.m.clients.byID[id].rejections[k]; why.admission != nil && why.origin != k {
+			x.addLine("%v depends on %v, which was not admitted: %v", k, why.origin, why.admission)
+			return true
+		}
+	}
+	return false
+}
+
 // rejectedGraph explains the latest rejection of a graph with a prefix, and reports whether there was one.
 func (x *explainer) rejectedGraph(prefix string) bool {
 	for _, g := range slices.Backward(x.m.clients.rejectedGraphs) {
@@ -89,4 +102,18 @@ func (x *explainer) rejectedGraph(prefix string) bool {
 		}
 	}
 	return false
+}
+
+// timeLimitOn returns the time limit to send with t. Dask's workers have none, and exit if a message has an unknown field.
+func (p *placement) timeLimitOn(w *worker, t *task) float64 {
+	if t.rare.timeout == 0 || w.capabilities().GDask || t.restrictions.runtime != pythonRuntime {
+		return t.rare.timeout
+	}
+
+	if !w.warnedOfLimit {
+		w.warnedOfLimit = true
+		p.output.Warnings = append(p.output.Warnings, fmt.Sprintf(
+			"task %s runs without its time limit of %v s, because %s is a Dask worker; use gdask's workers", t.key, t.rare.timeout, w.address))
+	}
+	return 0
 }

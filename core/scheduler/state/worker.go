@@ -107,6 +107,7 @@ type worker struct {
 	usedResources    map[string]float64 // sum of their resources, by name
 	actors           int                // number of actors hosted or being created
 	tasksRemoved     uint64             // number of tasks that have left processing; a change shows progress
+	warnedOfLimit    bool               // it has been assigned a task whose time limit it cannot enforce
 
 	// Placement maintains these as it assigns tasks.
 	availability availability // its position in the lists of workers that can take a task

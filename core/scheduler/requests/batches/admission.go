@@ -46,18 +46,18 @@ func admit(c *request.Call, d batch.Admission, o *batch.Options) error {
 }
 
 // admitSubmit is like admit, but does not ask again about a request that has taken effect.
-func admitSubmit(c *request.Call, r *batch.SubmitRequest, tasks int) error {
+func admitSubmit(c *request.Call, r *batch.SubmitRequest, tasks int) (isRepeated bool, err error) {
 	if len(c.Options.Admission) == 0 {
-		return nil
+		return false, nil
 	}
 
-	isRepeated, err := request.Query(c, func(l *loop.Loop) bool { return machine(l).HasID(r.ID) })
+	isRepeated, err = request.Query(c, func(l *loop.Loop) bool { return machine(l).HasID(r.ID) })
 	if err != nil || isRepeated {
-		return err
+		return isRepeated, err
 	}
 
 	d := batch.Admission{Name: r.Name, Prefix: cmp.Or(r.Name, r.Label), Runtime: r.Runtime, Spec: r.Spec, Tasks: tasks}
-	return admit(c, d, &r.Options)
+	return false, admit(c, d, &r.Options)
 }
 
 // admitRetry asks about a retry, which can change the batch's command and options. It sets r.Options.

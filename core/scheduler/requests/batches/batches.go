@@ -172,7 +172,8 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	if err != nil {
 		return s, err
 	}
-	if err := admitSubmit(c, r, items.Count); err != nil {
+	isRepeated, err := admitSubmit(c, r, items.Count)
+	if err != nil {
 		return s, err
 	}
 	if err := b.open(c.Ctx); err != nil {
@@ -201,6 +202,9 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	}
 
 	s, err = start(c, func(l *loop.Loop) (batch.Submitted, error) {
+		if isRepeated && !machine(l).HasID(r.ID) { // the plugins have not seen what would now be a new batch
+			return batch.Submitted{}, fmt.Errorf("batch %s was deleted while it was being submitted; submit it again", r.Name)
+		}
 		return l.Session().Batches().Submit(l.Session().Now(), r, items)
 	})
 	if err != nil {
