@@ -50,6 +50,7 @@ func (a *app) configCommand() *cobra.Command {
 	}
 
 	addJSONFlag(check.Flags(), &asJSON)
+	check.Flags().String("worker-class", "", "check the configuration with this worker `class`, or a list such as audit,cache")
 
 	schema := &cobra.Command{
 		Use:   "schema",

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/requests/usercode"
@@ -253,4 +254,49 @@ func (c *LocalCluster) checkAddresses() []error {
 	}
 
 	return errs
+}
+
+// checkClassConfigs returns the mistakes in the classes' configuration that workers would find only
+// later, in a job or after scaling up. Workers that start here and now report their own.
+func (c *LocalCluster) checkClassConfigs(ctx context.Context) error {
+	var mistakes []error
+	seen := map[string]bool{} // pools may share a class
+
+	for i := range c.settings {
+		s := &c.settings[i]
+		_, canValidate := c.classesOf(s).(*plugins.WorkerClasses)
+		if !canValidate || !HasCustomClass(s.WorkerClass) || (s.isLocal() && s.Workers > 0) {
+			continue
+		}
+
+		classes := s.withOverrides(c.options.Plugins).Classes
+		hasConfig := slices.ContainsFunc(plugins.SplitClasses(s.WorkerClass), func(name string) bool {
+			return len(classes[name].Config) > 0
+		})
+
+		for _, err := range splitErrors(c.checkClass(ctx, s)) {
+			if err == nil || seen[err.Error()] {
+				continue
+			}
+			seen[err.Error()] = true
+
+			if isConfigMistake(err, hasConfig) {
+				mistakes = append(mistakes, err)
+			} else { // the workers' machines may have a plugin or a device that this one lacks
+				c.log.Info("cannot check worker class on this machine", "class", s.WorkerClass, "error", err)
+			}
+		}
+	}
+	return errors.Join(mistakes...)
+}
+
+// isConfigMistake reports whether err is about a key in the configuration of a class, or
+// about the whole configuration if the user has written one.
+func isConfigMistake(err error, hasConfig bool) (found bool) {
+	field.Text(err, func(name field.Name) string {
+		_, key, isConfig := strings.Cut(string(name), ".Config")
+		found = found || (isConfig && (key != "" || hasConfig))
+		return ""
+	})
+	return found
 }

@@ -227,6 +227,9 @@ func (g *poolGroups) start(ctx context.Context, name string, config Group) error
 	if err := errors.Join(group.resolveClasses(ctx)...); err != nil {
 		return err
 	}
+	if err := group.checkClassConfigs(ctx); err != nil {
+		return err
+	}
 
 	isRemote := false
 	for i := range group.settings {

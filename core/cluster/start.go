@@ -86,6 +86,9 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	if err := errors.Join(c.resolveClasses(ctx)...); err != nil {
 		return err
 	}
+	if err := c.checkClassConfigs(ctx); err != nil {
+		return err
+	}
 	if err := c.applySuggestedWorkers(ctx); err != nil {
 		return err
 	}
