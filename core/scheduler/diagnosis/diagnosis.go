@@ -134,7 +134,7 @@ func afterLastPause(steps []history.Step) []history.Step {
 
 func (f *facts) diagnose() *Draft {
 	d := &Draft{facts: f, whole: sumSteps(f.steps)}
-	d.before = slices.Concat(f.unrunnable(), f.environmentWaits(), f.brokenLinks(), f.m.SlowShuffle(), f.exits())
+	d.before = slices.Concat(f.unrunnable(), f.missingClasses(), f.environmentWaits(), f.brokenLinks(), f.m.SlowShuffle(), f.exits())
 	d.after = slices.Concat(f.threadTime(d.whole), f.memory(), f.failures())
 	f.m = nil
 	return d
@@ -199,6 +199,18 @@ func (f *facts) unrunnable() (reasons []status.Reason) {
 	}
 
 	return reasons
+}
+
+// missingClasses reports workers whose tasks escape the classes that the cluster is configured with.
+func (f *facts) missingClasses() []status.Reason {
+	names, lists := f.m.WorkersWithoutClasses()
+	if len(names) == 0 {
+		return nil
+	}
+
+	r := status.NewReason("missing-classes", status.Problem, "tasks run without the cluster's worker classes (%v) on %v, such as %v",
+		strings.Join(lists, " or "), units.Count(len(names), "worker"), names[0])
+	return []status.Reason{r.WithAdvice("Find them with `gdask workers`, and start them again with `--worker-class`.")}
 }
 
 // environmentWaits reports the programs whose tasks wait for a worker to switch to their Python environment.

@@ -87,8 +87,8 @@ def _checked(python: type[PythonWorker], names: list[str], options: dict[str, An
 
     if worker.runtimes == ("go",):
         warnings.warn(
-            f"worker class {worker.worker_class} runs only Go functions, so Python tasks will wait; rebuild it with the current gdask SDK, "
-            'and if it implements ProgramCommand, add the option worker.Runtimes("go", "python")', stacklevel=3)
+            f"worker class {worker.worker_class} runs only Go functions, so Python tasks will wait; use another class, "
+            'or if it should allow them, rebuild it with the option worker.Runtimes("go", "python")', stacklevel=3)
     return worker
 
 

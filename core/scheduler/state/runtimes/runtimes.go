@@ -113,12 +113,12 @@ func advise(runtime string, classes, known []string) string {
 		}
 
 		if runtime == Command {
-			return fmt.Sprintf(`; rebuild the plugin of class %s with the current SDK and, if it has a ProgramCommand method or uses worker.Runtimes, `+
-				`list "command" there; %s; or add a pool of the default class`, strings.Join(plugins, " or "), limit)
+			return fmt.Sprintf("; add a pool of the default class; %s; or, if class %s should allow commands, "+
+				`its author must list "command" in worker.Runtimes with the current SDK`, limit, strings.Join(plugins, " or "))
 		}
 
-		return fmt.Sprintf(`; rebuild the plugin of class %s with the current SDK and, if it has a ProgramCommand method, list "python" in worker.Runtimes; `+
-			"%s; or add a pool of class python", strings.Join(plugins, " or "), limit)
+		return fmt.Sprintf("; add a pool of class python; %s; or, if class %s should allow Python tasks, "+
+			`its author must list "python" in worker.Runtimes with the current SDK`, limit, strings.Join(plugins, " or "))
 	}
 
 	if hint := textutil.DidYouMean(runtime, known); hint != "" {
