@@ -2,10 +2,13 @@ package plugins
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"maps"
 	"strings"
 
 	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/plugins/configjson"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -61,6 +64,23 @@ func (c *WorkerClasses) listEnv(names string) map[string]string {
 		maps.Copy(env, c.classes[name].Env)
 	}
 	return env
+}
+
+// settingsHash returns a hash of the settings that can change how a class treats tasks, including secrets.
+func (c *WorkerClasses) settingsHash(class string) (string, error) {
+	settings := c.classes[class]
+	config, ok := c.packaged.checked(class)
+	if !ok {
+		config = settings.Config
+	}
+
+	encoded, err := configjson.Encode(config, nil)
+	if err != nil {
+		return "", fmt.Errorf("configuration of worker class %s: %w", class, err)
+	}
+
+	text := fmt.Appendf(nil, "%q %q %q", encoded, settings.Args, settings.Env) // maps are printed in order
+	return fmt.Sprintf("%x", sha256.Sum256(text)), nil
 }
 
 // planList plans a list without starting a worker. A plugin is started for this only once,

@@ -19,6 +19,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/comm/transports"
+	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -31,6 +32,14 @@ type realClass struct {
 
 	File   string `json:"file"`
 	Refuse string `json:"refuse"`
+	Hangs  bool   `json:"hangs"`
+}
+
+func (c *realClass) Observe(worker.Outcome) error {
+	if c.Hangs {
+		select {}
+	}
+	return nil
 }
 
 func (c *realClass) Setup(ctx context.Context) error {
@@ -46,7 +55,7 @@ func (c *realClass) Setup(ctx context.Context) error {
 
 func init() {
 	if slices.Contains(os.Args, realClassArg) {
-		sdk.Serve(worker.New("real", func(c *realClass) (worker.Executor, error) { return c, nil }))
+		sdk.Serve(worker.New("real", func(c *realClass) (worker.Executor, error) { return c, nil }, worker.NoExecute()))
 		os.Exit(0)
 	}
 }
@@ -151,4 +160,43 @@ func TestLayers_HideSecretsInEngineErrors(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "worker class outer: setup: ") || !strings.HasSuffix(err.Error(), "rejected <redacted>") {
 		t.Errorf("got %v", err)
 	}
+}
+
+func TestLayers_SettingsHashCoversSecrets(t *testing.T) {
+	f := newLayerFixture(t)
+	hashWith := func(token string) string {
+		f.classes["inner"].Config["token"] = NewSecret(token)
+		hash, err := f.settingsHash("inner")
+		must(t, err)
+		return hash
+	}
+
+	if first := hashWith("a"); first != hashWith("a") || first == hashWith("b") {
+		t.Error("the hash does not follow the secret's value")
+	}
+}
+
+func TestLayers_HangIsReportedAsFrozen(t *testing.T) {
+	f := newLayerFixture(t)
+	f.frozenAfter = 500 * time.Millisecond
+	f.classes["outer"].Config["hangs"] = true
+
+	w, err := f.startList(t, "outer,inner")
+	must(t, err)
+	layer, _ := f.setupOf(t, "outer")
+
+	client, err := gdask.NewClient(t.Context(), f.options.Scheduler)
+	must(t, err)
+	defer client.Close()
+
+	future := gdask.Runtime[any]("command").Submit(client, map[string]any{"args": []string{"true"}})
+	defer future.Release()
+
+	report := f.report(t)
+	if report.Reason != "frozen" || !strings.Contains(report.Cause, "worker class outer was frozen: it does not respond") {
+		t.Errorf("the report is %+v", report)
+	}
+
+	gone(t, layer)
+	_ = w.Stop(t.Context(), "test") // it may be restarting
 }

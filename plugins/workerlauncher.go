@@ -173,7 +173,7 @@ func (l *workerLauncher) launch(ctx context.Context, o worker.StartOptions) (sup
 
 	layers := &workerplugin.Layers{FrozenAfter: l.frozenAfter, Logger: l.nanny.logger(l.settings.Logger)}
 	if len(l.list) > 1 || (len(started) == 1 && plan.engine == installedEngine) {
-		o.Layers, err = addLayers(ctx, layers, plan, started)
+		o.Layers, err = l.addLayers(ctx, layers, plan, started)
 	}
 
 	var w supervise.Instance
@@ -256,10 +256,18 @@ func (l *workerLauncher) plan(started []startedProcess) (classPlan, error) {
 }
 
 // addLayers turns the executables without the engine into layers, and returns all classes for the engine.
-func addLayers(ctx context.Context, layers *workerplugin.Layers, plan classPlan, started []startedProcess) ([]worker.Layer, error) {
+func (l *workerLauncher) addLayers(
+	ctx context.Context, layers *workerplugin.Layers, plan classPlan, started []startedProcess,
+) ([]worker.Layer, error) {
 	var all []worker.Layer
 	for i, class := range plan.classes {
+		settingsHash, err := l.settingsHash(class.Name)
+		if err != nil {
+			return nil, err
+		}
+
 		layer := worker.Layer{
+			SettingsHash:   settingsHash,
 			Name:           class.Name,
 			Version:        class.Version,
 			HasEngine:      i == plan.engine,
@@ -268,8 +276,9 @@ func addLayers(ctx context.Context, layers *workerplugin.Layers, plan classPlan,
 
 		if i < len(started) && !layer.HasEngine {
 			layer.Runtimes = started[i].Description().GetRuntimes()
+			layer.Pid = started[i].Pid()
+			layer.FrozenAfter = cmp.Or(l.frozenAfter, supervise.FrozenAfter)
 
-			var err error
 			if layer.Socket, err = layers.Add(ctx, class.Name, started[i].Process); err != nil {
 				return nil, err
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,6 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/options"
 )
 
 const (
@@ -54,7 +56,7 @@ type layer struct {
 
 // A LayerError reports the failure of a worker that has layers.
 type LayerError struct {
-	Frozen bool // a layer was killed because it was suspended
+	Frozen bool // a layer was killed because it was suspended or hung
 
 	text      string
 	exit      *process.Exit // of the layer; nil if none has exited
@@ -131,7 +133,7 @@ func (l *Layers) watch(ctx context.Context, p layer, engine *launch.Process) {
 	loss := &LayerError{Frozen: frozen != nil, exit: new(p.Exit())}
 	loss.text = fmt.Sprintf("the process of worker class %s exited (%s)", p.name, loss.exit)
 	if frozen != nil {
-		loss.text = fmt.Sprintf("worker class %s was frozen: %v", p.name, frozen)
+		loss.text = fmt.Sprintf("%s: %v", options.FrozenLayer(p.name), frozen)
 	}
 
 	if !l.loss.CompareAndSwap(nil, loss) {
@@ -161,6 +163,25 @@ func (l *Layers) awaitLoss(ctx context.Context) *LayerError {
 		}
 	}
 	return l.loss.Load()
+}
+
+// killHung kills the layer that the engine's error names as frozen. It returns nil if there is none.
+func (l *Layers) killHung(err error) *LayerError {
+	for _, p := range l.layers {
+		if !strings.Contains(err.Error(), options.FrozenLayer(p.name)) {
+			continue
+		}
+
+		l.Logger.Warn("killing the frozen process of a worker class", "class", p.name, "error", err)
+		p.Kill()
+
+		hung := &LayerError{Frozen: true, text: err.Error()}
+		if supervise.AwaitExit(context.Background(), p, layerStopTimeout) { // a write to a dead disk outlasts SIGKILL
+			hung.exit = new(p.Exit())
+		}
+		return hung
+	}
+	return nil
 }
 
 func (l *Layers) explainStart(ctx context.Context, err error) error {
@@ -209,7 +230,9 @@ func (p *layeredProcess) WorkErr() error {
 	}
 
 	failure := LayerError{text: err.Error()}
-	if loss := p.layers.awaitLoss(context.Background()); loss != nil {
+	if hung := p.layers.killHung(err); hung != nil {
+		failure = *hung
+	} else if loss := p.layers.awaitLoss(context.Background()); loss != nil {
 		failure = *loss
 	}
 

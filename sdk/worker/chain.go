@@ -91,8 +91,9 @@ func chainSchema(classes []*Class) json.RawMessage {
 
 // A part is a class with the executor that it built, which may be nil.
 type part struct {
-	class *Class
-	ex    Executor
+	class  *Class
+	ex     Executor
+	config []byte // set by buildChain, unless the class is itself a chain
 }
 
 func (p part) wrapsPrograms() bool {
@@ -133,7 +134,12 @@ func (c *Class) buildChain(config []byte) (Executor, error) {
 			errs = append(errs, &field.Error{Field: inner.Name(), Err: err})
 		}
 
-		parts = append(parts, inner.partsOf(ex)...)
+		innerParts := inner.partsOf(ex)
+		if inner.chained == nil {
+			innerParts[0].config = configs[inner.Name()]
+		}
+
+		parts = append(parts, innerParts...)
 		names = append(names, inner.Name())
 		delete(configs, inner.Name())
 	}

@@ -3,6 +3,22 @@
 // that classes have in common: registering with the scheduler, fetching inputs, storing
 // results, and handing them off at shutdown.
 //
+// # What a class needs
+//
+// Most classes use only these names, and pass their Class to sdk.Serve:
+//
+//   - [New] defines a class, and [Version] gives it a version.
+//   - [Executor] has the one required method, Execute. Embed [Passthrough] to omit it.
+//   - [Task] describes a task and runs it, and [Result] holds its value.
+//   - [Setup] and [Teardown] run once per worker, and [InfoFrom] says which worker that is.
+//   - [Filter] selects the tasks that the class sees, and [Observe] reports how they finish.
+//   - [Resources] and [Metrics] add resources and Prometheus metrics to the worker.
+//   - [ProgramCommand] wraps the processes that run tasks, and [Runtime] adds a kind of task.
+//
+// The other names serve rarer needs, or are for programs that start workers, such as gdask.
+//
+// # Where tasks run
+//
 // Most task functions do not run in the same process as Execute. Execute is part of the
 // class and runs in the worker, while the functions belong to user programs, which the
 // worker starts as child processes. [Task.Run] calls the function in that process and

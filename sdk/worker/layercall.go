@@ -307,7 +307,10 @@ func (c *layerCall) serve(m *layer.Message) (reply *layer.Message, err error) {
 	case layer.OpPure:
 		err = run.CheckPure()
 	case layer.OpFingerprint:
-		reply.Text, err = run.Fingerprint()
+		reply.Text, err = c.task.fingerprint()
+		reply.CoversClasses = true
+	case layer.OpSteps:
+		reply.Steps, err = c.task.Steps()
 	case layer.OpSpec:
 		reply.Value, err = valueFor(run.Spec(), nil)
 	case layer.OpArgs:

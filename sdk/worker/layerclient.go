@@ -96,6 +96,9 @@ type layerClient struct {
 	closing   atomic.Bool    // set by teardown and close: the layer may now exit
 	serving   sync.WaitGroup // the reader, and requests that belong to no task
 
+	stopWatching func()       // set by startWatching; returns once no further ping can be sent
+	wrapping     atomic.Int64 // "program_command" requests in progress
+
 	welcome sync.Once                     // the first task sends the welcome message
 	worker  atomic.Pointer[engine.Worker] // set by the first task
 
@@ -104,9 +107,9 @@ type layerClient struct {
 	lastID uint64                // the latest that begin assigned
 }
 
-// addLayer connects to a layer and sets it up. original holds this process's variables from
-// before the first class's setup.
-func (s *stack) addLayer(ctx context.Context, l Layer, original variables) error {
+// addLayer connects to a layer and sets it up. others identifies the rest of the worker's list.
+// original holds this process's variables from before the first class's setup.
+func (s *stack) addLayer(ctx context.Context, l Layer, others []string, original variables) error {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "unix", l.Socket)
 	if err != nil {
@@ -114,6 +117,7 @@ func (s *stack) addLayer(ctx context.Context, l Layer, original variables) error
 	}
 
 	c := &layerClient{name: l.Name, described: l.Runtimes, conn: layer.NewConn(conn), calls: map[uint64]*layerCall{}}
+	c.stopWatching = func() {}
 	c.serving.Go(func() { c.serve(&s.failure) }) //nolint:contextcheck // it outlives the start
 
 	m, err := c.setUp(ctx, s.commands, original)
@@ -122,6 +126,11 @@ func (s *stack) addLayer(ctx context.Context, l Layer, original variables) error
 		return legacyWrapClassError(l.Name, "setup", err)
 	}
 
+	if l.FrozenAfter > 0 {
+		c.startWatching(ctx, l, &s.failure)
+	}
+
+	m.others = others
 	s.add(m)
 	return nil
 }
@@ -273,6 +282,9 @@ func (c *layerClient) programCommand(cmd *osexec.Cmd) error {
 	ctx, cancel := context.WithTimeout(context.Background(), programCommandTimeout)
 	defer cancel()
 
+	c.wrapping.Add(1)
+	defer c.wrapping.Add(-1)
+
 	sent := &layer.Command{Path: cmd.Path, Args: cmd.Args, Env: cmd.Env, Dir: cmd.Dir}
 	reply, err := c.conn.Call(ctx, &layer.Message{Op: layer.OpProgramCommand, Command: sent})
 	if err != nil {
@@ -320,6 +332,7 @@ func (c *layerClient) pause(paused bool) {
 func (c *layerClient) teardown(ctx context.Context) error {
 	defer c.close()
 
+	c.stopWatching()
 	c.closing.Store(true)
 	if c.conn.Err() != nil { // the worker's error already says so
 		return nil

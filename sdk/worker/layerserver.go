@@ -108,6 +108,8 @@ func (s *layerServer) handle(m *layer.Message) error {
 		s.start(m)
 	case layer.OpRan, layer.OpCancel, layer.OpSeceded, layer.OpRejoined:
 		s.deliver(m)
+	case layer.OpPing:
+		s.conn.Reply(m, nil, nil)
 	case layer.OpObserve:
 		s.conn.Reply(m, nil, s.observe(m))
 	default:

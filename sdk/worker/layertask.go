@@ -330,7 +330,16 @@ func (t *layerTask) CheckPure() error {
 
 func (t *layerTask) Fingerprint() (string, error) {
 	reply, err := t.request(&layer.Message{Op: layer.OpFingerprint})
+	if err == nil && !reply.CoversClasses {
+		return "", errors.New("the worker's engine is too old to identify the other classes; " +
+			"update gdask, rebuild the class that provides the engine, or set plugins.worker.NAME.engine: installed")
+	}
 	return reply.Text, err
+}
+
+func (t *layerTask) PythonSteps() ([]string, error) {
+	reply, err := t.request(&layer.Message{Op: layer.OpSteps})
+	return reply.Steps, err
 }
 
 func (t *layerTask) Spec() wire.Opaque {

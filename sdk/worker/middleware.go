@@ -22,6 +22,7 @@ type middleware struct {
 	name    string      // of the class
 	next    *middleware // the one that it wraps; set by stack.add, and nil for the innermost
 	isLayer bool        // the class runs in another process
+	others  []string    // identifies the other classes of its list and then of its chain; see othersOf
 
 	runtimes  exec.Runtimes      // the runtimes that it allows or defines
 	defines   []string           // the runtimes whose functions it provides

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/usermetrics"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
@@ -40,18 +41,23 @@ func (s *stack) setUp(ctx context.Context, c *Class, layers []Layer) error {
 	s.setName(c, layers)
 	original := currentVariables()
 
+	var listed []classIdentity // without an engine that is no class, whose choice must not change fingerprints
+	for _, l := range layers {
+		listed = append(listed, classIdentity{name: l.Name, version: l.Version, settings: l.SettingsHash})
+	}
+
 	hasEngine := func(l Layer) bool { return l.HasEngine }
 	if !slices.ContainsFunc(layers, hasEngine) {
 		layers = append(slices.Clip(layers), Layer{HasEngine: true})
 	}
 
-	for _, l := range layers {
+	for i, l := range layers {
 		var err error
 		switch {
 		case l.HasEngine:
-			err = s.addClass(ctx, c)
+			err = s.addClass(ctx, c, othersOf(listed, i))
 		case l.Socket != "":
-			err = s.addLayer(ctx, l, original)
+			err = s.addLayer(ctx, l, othersOf(listed, i), original)
 		}
 		if err != nil {
 			return err
@@ -79,18 +85,27 @@ func (s *stack) setName(c *Class, layers []Layer) {
 	s.version = strings.Join(versions, ",")
 }
 
-// addClass builds the executors of a class in this process, and sets them up.
-func (s *stack) addClass(ctx context.Context, c *Class) error {
+// addClass builds the executors of a class in this process, and sets them up. others
+// identifies the rest of the worker's list.
+func (s *stack) addClass(ctx context.Context, c *Class, others []string) error {
 	ex, err := c.core.Make()
 	if err != nil {
 		return err
 	}
 
-	for _, p := range c.partsOf(ex) {
+	parts := c.partsOf(ex)
+	var chained []classIdentity
+	for _, p := range parts {
+		chained = append(chained, classIdentity{name: p.class.Name(), version: p.class.core.Version(), settings: hashOf(p.config)})
+	}
+
+	for i, p := range parts {
 		m, err := p.setUp(ctx, s.commands)
 		if err != nil {
 			return err
 		}
+
+		m.others = slices.Concat(others, othersOf(chained, i))
 		s.add(m)
 	}
 	return nil
@@ -232,12 +247,15 @@ func commandLine(cmd *osexec.Cmd) []string {
 	return append([]string{cmd.Path}, cmd.Args[min(1, len(cmd.Args)):]...)
 }
 
-// mentionsInOrder reports whether line contains all words, also if it quotes them for a shell.
+// neverEscaped matches the parts of a word that every style of quoting leaves as they are.
+var neverEscaped = lazyregexp.New(`[A-Za-z0-9]+`)
+
+// mentionsInOrder reports whether line contains all words, however often and for whichever shell it quotes them.
 func mentionsInOrder(line, words []string) bool {
 	rest := strings.Join(line, " ")
-	for _, word := range words {
+	for _, part := range neverEscaped().FindAllString(strings.Join(words, " "), -1) {
 		var found bool
-		if _, rest, found = strings.Cut(rest, word); !found {
+		if _, rest, found = strings.Cut(rest, part); !found {
 			return false
 		}
 	}

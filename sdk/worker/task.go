@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"reflect"
+	"strings"
 
 	"github.com/gdask/gdask/sdk/wire"
 	workerexec "github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -14,8 +15,9 @@ import (
 
 // A Task represents a single run of a task. It is valid only until Execute returns.
 type Task struct {
-	run  *workerexec.Run
-	next *middleware // first of the classes that Run passes through; nil if there are none
+	run    *workerexec.Run
+	next   *middleware // first of the classes that Run passes through; nil if there are none
+	holder *middleware // the class that was given this Task; nil for the function of a runtime
 
 	// Pointers keep Task comparable.
 	assigned *map[string]string
@@ -34,6 +36,7 @@ type taskSource interface {
 	Program() string
 	CheckPure() error
 	Fingerprint() (string, error)
+	PythonSteps() ([]string, error)
 	Spec() wire.Opaque
 	Output() (stdout, stderr io.Writer)
 	Inputs(f func(key wire.Key, decode func(reflect.Type) (any, error)))
@@ -54,8 +57,27 @@ func (t Task) String() string { return t.run.Key().String() }
 
 // Prefix returns the part of the task's key that names its kind, as shown on the
 // dashboard. It is the function's name unless the client chose the key. Every runtime has
-// prefixes, so use it to label logs and metrics.
-func (t Task) Prefix() string { return t.run.Key().Prefix() }
+// prefixes, so use it to label logs and metrics. In a batch, it is the batch's name or else
+// its program, without the "#" and the number that the dashboard adds.
+func (t Task) Prefix() string {
+	prefix := t.run.Key().Prefix()
+	if t.run.Item() != nil {
+		prefix, _, _ = strings.Cut(prefix, "#")
+	}
+	return prefix
+}
+
+// Steps returns the prefixes of the calls that the task consists of. Dask fuses chains of tasks
+// into one, whose own prefix may name only the last. Any other task has one step.
+//
+// Steps unpickles a Python task, so avoid calling it unnecessarily. It returns an error if
+// that fails, or if the task contains a call that Dask has not named.
+func (t Task) Steps() ([]string, error) {
+	if t.Runtime() != workerexec.RuntimePython {
+		return []string{t.Prefix()}, nil
+	}
+	return sourceOf(t.run).PythonSteps()
+}
 
 // Client returns the ID of the client that submitted the task, or of the first if several did.
 // A task that another task submitted has the client of that task. Client is "" for a task of a
@@ -138,6 +160,9 @@ func (t Task) Pure() bool { return sourceOf(t.run).CheckPure() == nil }
 // the process that holds them. If the result must not be reused, the error says why; the
 // task can still run.
 //
+// If the worker has several classes, it also covers their order, and the versions and
+// configuration of all but the caller.
+//
 // For a Python task, it also covers the interpreter, the versions of all installed packages,
 // and the source of other modules that the task names, directly or through such modules. It
 // fails if the process has loaded other code than those files have now. A task can import more
@@ -149,7 +174,7 @@ func (t Task) Pure() bool { return sourceOf(t.run).CheckPure() == nil }
 //   - files, databases, clocks or environment variables that the function reads
 //   - edits inside an installed Python package, modules whose names are computed, and
 //     patches that a script or preload applies to other modules
-//   - the class's configuration, and values that it passes with [Task.RunWith]
+//   - the calling class's configuration, and values that classes pass with [Task.RunWith]
 //
 // Equal calls can have different fingerprints if they are not serialized
 // deterministically. Examples are inputs that are Go maps without string keys, and Python
@@ -157,7 +182,7 @@ func (t Task) Pure() bool { return sourceOf(t.run).CheckPure() == nil }
 // so set PYTHONHASHSEED for the process that expands the graph: the program if it uses
 // gdask.Client, and otherwise the scheduler.
 func (t Task) Fingerprint() (string, error) {
-	fingerprint, err := sourceOf(t.run).Fingerprint()
+	fingerprint, err := t.fingerprint()
 	if err != nil {
 		return "", fmt.Errorf("worker: task %s has no fingerprint: %w", t, err)
 	}
@@ -181,7 +206,7 @@ func (t Task) Run(ctx context.Context) (Result, error) {
 
 	for m := t.next; m != nil; m = m.next {
 		if m.sees(t) {
-			return m.run(ctx, Task{run: t.run, next: m.next, assigned: t.assigned})
+			return m.run(ctx, Task{run: t.run, next: m.next, holder: m, assigned: t.assigned})
 		}
 	}
 

@@ -57,6 +57,11 @@ class ClassTask(Task):
         return self._call.annotations
 
     @property
+    def prefix(self) -> str:
+        prefix = super().prefix
+        return prefix.partition("#")[0] if "batch" in self._call.origin else prefix  # the rest is the batch's number
+
+    @property
     def client(self) -> str:  # type: ignore[override]
         return self._call.origin["client"]
 

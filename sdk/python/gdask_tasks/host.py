@@ -29,7 +29,7 @@ from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 from gdask_worker import unpickling
 
-from . import codeidentity, comparing, importreports, mainthread, memory, messages, shardstore, spilling, taskworker
+from . import codeidentity, comparing, importreports, mainthread, memory, messages, shardstore, spilling, steps, taskworker
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .movable import is_movable
@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 
 LOST_WORKER_GRACE = 2.0  # seconds to let running tasks finish after the worker exits
 
+LIST_STEPS = "list-steps"  # its body is a task
 FORWARDED = ("forward", "plugin-add", "plugin-remove")  # requests whose body is a Dask protocol message
 
 COMPARISONS = {"encodes": comparing.encodes, "matches": comparing.matches}  # requests whose body is an encoded value
@@ -130,7 +131,7 @@ class Process:
         self.control = self.connect({
             "connection": "control", "version": VERSION, "oldest_version": VERSION, "pid": os.getpid(), "language": "python",
             "functions": [{"name": "dask", "signature": "any function from a Dask client"}], "max_runs": 0,
-            "operations": [*self.operations, *FORWARDED, *COMPARISONS],
+            "operations": [*self.operations, *FORWARDED, *COMPARISONS, LIST_STEPS],
         })
         message = self.control.receive()
         if message is None:
@@ -255,6 +256,8 @@ class Process:
                 is_untouched = type(value) is Arrived and value.loaded is NOT_LOADED
                 parts = messages.parts_of(request["body"], frames)
                 body = is_untouched or COMPARISONS[request["op"]](self.values.get_handle(request["run"]), parts)
+            elif request["op"] == LIST_STEPS:
+                body = steps.names_of(messages.load_value(request["body"], frames))
             elif request["op"] in self.operations:
                 body = self.operations[request["op"]](request.get("body"))
             else:

@@ -71,7 +71,19 @@ type Layer struct {
 
 	// RequiresPython makes the worker start its Python process before it joins the cluster.
 	RequiresPython bool `json:"requires_python,omitempty"`
+
+	// SettingsHash is a hash of the class's configuration, arguments and environment variables.
+	SettingsHash string `json:"settings_hash,omitempty"`
+
+	// Pid is the ID of a layer's process. The engine stops the worker if that process is idle and
+	// does not respond for FrozenAfter, unless that is zero.
+	Pid         int           `json:"pid,omitempty"`
+	FrozenAfter time.Duration `json:"frozen_after,omitempty"`
 }
+
+// FrozenLayer returns the words with which a worker's error names a class that is suspended or hangs.
+// gdask recognizes them in the errors of its plugins' engines, so they must not change.
+func FrozenLayer(class string) string { return "worker class " + class + " was frozen" }
 
 // Options holds the settings shared by all workers in a cluster. The zero value uses the
 // defaults.

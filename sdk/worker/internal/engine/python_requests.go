@@ -365,17 +365,16 @@ func framesOf(m wire.Msg) (wire.Opaque, error) {
 	return wire.Opaque{Raw: raw, Frames: append([][]byte{header}, frames...)}, err
 }
 
-// opIdentifyCode asks the Python process for a hash of its code. See sdk/programhost/CONTRACT.md.
-const opIdentifyCode = "identify-code"
+// Requests that ask the Python process about a task. See sdk/programhost/CONTRACT.md.
+const (
+	opIdentifyCode = "identify-code"
+	opListSteps    = "list-steps"
+)
 
-// identifyPythonCode implements exec.Settings.PythonCode. It starts the process if necessary.
+// identifyPythonCode implements exec.Settings.PythonCode.
 func (w *Worker) identifyPythonCode(ctx context.Context, program string, names []string) (string, error) {
-	err := w.python.checkAllowed()
-	if isPythonProgram(program) {
-		err = w.python.admit(ctx, program)
-	}
-	if err != nil {
-		return "", err
+	for _, class := range w.settings.Python.Classes { // they can change any task's result
+		names = append(names, class.Name)
 	}
 
 	body, err := wire.OpaqueOf(map[string]any{"names": names})
@@ -383,6 +382,24 @@ func (w *Worker) identifyPythonCode(ctx context.Context, program string, names [
 		return "", err
 	}
 
-	reply, err := w.programs.Request(ctx, PythonHost, opIdentifyCode, body)
+	reply, err := w.askPython(ctx, program, opIdentifyCode, body)
 	return reply.Text(), err
+}
+
+// listPythonSteps implements exec.Settings.PythonSteps.
+func (w *Worker) listPythonSteps(ctx context.Context, program string, spec wire.Opaque) (wire.Opaque, error) {
+	return w.askPython(ctx, program, opListSteps, spec)
+}
+
+// askPython sends a request about a task of a program. It starts the process if necessary.
+func (w *Worker) askPython(ctx context.Context, program, op string, body wire.Opaque) (wire.Opaque, error) {
+	err := w.python.checkAllowed()
+	if isPythonProgram(program) {
+		err = w.python.admit(ctx, program)
+	}
+	if err != nil {
+		return wire.Opaque{}, err
+	}
+
+	return w.programs.Request(ctx, PythonHost, op, body)
 }

@@ -281,6 +281,7 @@ func (w *Worker) openTasks(directory string) {
 		SendsResults:   w.sendsResults,
 		Environment:    w.python.environmentID,
 		PythonCode:     w.identifyPythonCode,
+		PythonSteps:    w.listPythonSteps,
 
 		BaseEnvironment: cmp.Or(os.Getenv(interpreter.BaseEnv), s.Environment[interpreter.BaseEnv]),
 		NewActor:        func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },

@@ -50,6 +50,10 @@ type Settings struct {
 	// pickles. It is nil if there is no Python process.
 	PythonCode func(ctx context.Context, program string, names []string) (string, error)
 
+	// PythonSteps returns a list of the names of the calls in a Python task's run spec. It is nil
+	// if there is no Python process.
+	PythonSteps func(ctx context.Context, program string, spec wire.Opaque) (wire.Opaque, error)
+
 	// AwaitFunctions makes a task complete only when its function returns, even after a
 	// timeout. Program hosts set it because their worker enforces the timeout.
 	AwaitFunctions bool

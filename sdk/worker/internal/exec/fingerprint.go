@@ -43,6 +43,9 @@ func (r *Run) environment() string {
 	return cmp.Or(program.Environment, s.BaseEnvironment)
 }
 
+// fingerprintFormat changes when fingerprints cover more, so that no stored result matches by omission.
+const fingerprintFormat = "2"
+
 // Fingerprint returns a hash of everything that determines the result of a pure task.
 // Inputs count by value, because their keys may be reused for other values.
 func (r *Run) Fingerprint() (string, error) {
@@ -51,7 +54,7 @@ func (r *Run) Fingerprint() (string, error) {
 	}
 
 	h := sha256.New()
-	hashParts(h, []byte(r.msg.Runtime), []byte(r.Program()), []byte(r.key))
+	hashParts(h, []byte(fingerprintFormat), []byte(r.msg.Runtime), []byte(r.Program()), []byte(r.key))
 
 	var names pickledNames // nil unless the task is for Python
 

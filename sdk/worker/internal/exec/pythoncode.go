@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -91,4 +93,33 @@ func (r *Run) pythonCode(names pickledNames) (string, error) {
 	defer r.ResumeTimeLimit()
 
 	return identify(&r.ctx, r.msg.Program, slices.Collect(maps.Keys(names)))
+}
+
+// PythonSteps returns the sorted prefixes of the calls in a Python task.
+func (r *Run) PythonSteps() ([]string, error) {
+	list := r.executor.settings.PythonSteps
+	if list == nil {
+		return nil, errors.New("the worker has no Python process")
+	}
+
+	r.PauseTimeLimit() // the process may have to start
+	defer r.ResumeTimeLimit()
+
+	reply, err := list(&r.ctx, r.msg.Program, r.msg.RunSpec)
+	if err != nil {
+		return nil, err
+	}
+
+	decoded, err := task.DecodeValue(reply, reflect.TypeFor[[]string]())
+	if err != nil {
+		return nil, err
+	}
+
+	steps, _ := decoded.([]string)
+	for i, name := range steps {
+		steps[i] = wire.StrKey(name).Prefix()
+	}
+
+	slices.Sort(steps)
+	return slices.Compact(steps), nil
 }

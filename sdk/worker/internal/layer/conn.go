@@ -9,6 +9,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -29,6 +30,8 @@ type Conn struct {
 	wake   chan struct{} // signaled when unsent is no longer empty
 	done   chan struct{}
 	writer sync.WaitGroup
+
+	received atomic.Uint64 // counted by Serve
 
 	mu          sync.Mutex
 	unsent      []byte
@@ -177,6 +180,7 @@ func (c *Conn) Serve(handle func(m *Message) error) error {
 			return err
 		}
 
+		c.received.Add(1)
 		if m.Op == OpReply {
 			c.deliver(m)
 		} else if err := handle(m); err != nil {
@@ -184,6 +188,9 @@ func (c *Conn) Serve(handle func(m *Message) error) error {
 		}
 	}
 }
+
+// Received returns the number of messages that have arrived.
+func (c *Conn) Received() uint64 { return c.received.Load() }
 
 func read(r *bufio.Reader) (*Message, error) {
 	// Check the first byte before trusting the length, which is arbitrary if the peer sent anything else.

@@ -22,6 +22,7 @@ const (
 	OpMetrics        = "metrics"
 	OpPage           = "page"
 	OpPause          = "pause"
+	OpPing           = "ping"
 	OpRejoined       = "rejoined"
 )
 
@@ -48,6 +49,7 @@ const (
 	OpProgram     = "program"
 	OpPure        = "pure"
 	OpFingerprint = "fingerprint"
+	OpSteps       = "steps"
 	OpSpec        = "spec"
 	OpArgs        = "args"
 	OpInputs      = "inputs"
@@ -90,8 +92,10 @@ type Message struct {
 	Type          string            `msg:"type,omitempty"`
 	Nbytes        int64             `msg:"nbytes,omitempty"`
 	Seconds       float64           `msg:"seconds,omitempty"`
+	CoversClasses bool              `msg:"covers_classes,omitempty"`
 
 	Text    string   `msg:"text,omitempty"`
+	Steps   []string `msg:"steps,omitempty,allownil"`
 	Data    []byte   `msg:"data,omitempty,allownil"`
 	Value   *Value   `msg:"value,omitempty"`
 	Inputs  []Input  `msg:"inputs,omitempty,allownil"`

@@ -553,8 +553,8 @@ func (z *Input) Msgsize() (s int) {
 func (z *Message) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(23)
-	var zb0001Mask uint32 /* 23 bits */
+	zb0001Len := uint32(25)
+	var zb0001Mask uint32 /* 25 bits */
 	_ = zb0001Mask
 	if z.Request == 0 {
 		zb0001Len--
@@ -608,37 +608,45 @@ func (z *Message) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.Text == "" {
+	if z.CoversClasses == false {
 		zb0001Len--
 		zb0001Mask |= 0x8000
 	}
-	if z.Data == nil {
+	if z.Text == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10000
 	}
-	if z.Value == nil {
+	if z.Steps == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.Inputs == nil {
+	if z.Data == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40000
 	}
-	if z.Setup == nil {
+	if z.Value == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80000
 	}
-	if z.Ready == nil {
+	if z.Inputs == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100000
 	}
-	if z.Command == nil {
+	if z.Setup == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200000
 	}
-	if z.Metrics == nil {
+	if z.Ready == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400000
+	}
+	if z.Command == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800000
+	}
+	if z.Metrics == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -741,16 +749,29 @@ func (z *Message) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendFloat64(o, z.Seconds)
 		}
 		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "covers_classes"
+			o = append(o, 0xae, 0x63, 0x6f, 0x76, 0x65, 0x72, 0x73, 0x5f, 0x63, 0x6c, 0x61, 0x73, 0x73, 0x65, 0x73)
+			o = msgp.AppendBool(o, z.CoversClasses)
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "text"
 			o = append(o, 0xa4, 0x74, 0x65, 0x78, 0x74)
 			o = msgp.AppendString(o, z.Text)
 		}
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+			// string "steps"
+			o = append(o, 0xa5, 0x73, 0x74, 0x65, 0x70, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Steps)))
+			for za0003 := range z.Steps {
+				o = msgp.AppendString(o, z.Steps[za0003])
+			}
+		}
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "data"
 			o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
 			o = msgp.AppendBytes(o, z.Data)
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
 			// string "value"
 			o = append(o, 0xa5, 0x76, 0x61, 0x6c, 0x75, 0x65)
 			if z.Value == nil {
@@ -780,26 +801,26 @@ func (z *Message) MarshalMsg(b []byte) (o []byte, err error) {
 						// string "frames"
 						o = append(o, 0xa6, 0x66, 0x72, 0x61, 0x6d, 0x65, 0x73)
 						o = msgp.AppendArrayHeader(o, uint32(len(z.Value.Frames)))
-						for za0003 := range z.Value.Frames {
-							o = msgp.AppendBytes(o, z.Value.Frames[za0003])
+						for za0004 := range z.Value.Frames {
+							o = msgp.AppendBytes(o, z.Value.Frames[za0004])
 						}
 					}
 				}
 			}
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "inputs"
 			o = append(o, 0xa6, 0x69, 0x6e, 0x70, 0x75, 0x74, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Inputs)))
-			for za0004 := range z.Inputs {
-				o, err = z.Inputs[za0004].MarshalMsg(o)
+			for za0005 := range z.Inputs {
+				o, err = z.Inputs[za0005].MarshalMsg(o)
 				if err != nil {
-					err = msgp.WrapError(err, "Inputs", za0004)
+					err = msgp.WrapError(err, "Inputs", za0005)
 					return
 				}
 			}
 		}
-		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "setup"
 			o = append(o, 0xa5, 0x73, 0x65, 0x74, 0x75, 0x70)
 			if z.Setup == nil {
@@ -812,7 +833,7 @@ func (z *Message) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
 			// string "ready"
 			o = append(o, 0xa5, 0x72, 0x65, 0x61, 0x64, 0x79)
 			if z.Ready == nil {
@@ -825,7 +846,7 @@ func (z *Message) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
 			// string "command"
 			o = append(o, 0xa7, 0x63, 0x6f, 0x6d, 0x6d, 0x61, 0x6e, 0x64)
 			if z.Command == nil {
@@ -838,14 +859,14 @@ func (z *Message) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
 			// string "metrics"
 			o = append(o, 0xa7, 0x6d, 0x65, 0x74, 0x72, 0x69, 0x63, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Metrics)))
-			for za0005 := range z.Metrics {
-				o, err = z.Metrics[za0005].MarshalMsg(o)
+			for za0006 := range z.Metrics {
+				o, err = z.Metrics[za0006].MarshalMsg(o)
 				if err != nil {
-					err = msgp.WrapError(err, "Metrics", za0005)
+					err = msgp.WrapError(err, "Metrics", za0006)
 					return
 				}
 			}
@@ -1006,11 +1027,41 @@ func (z *Message) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Seconds")
 				return
 			}
+		case "covers_classes":
+			z.CoversClasses, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CoversClasses")
+				return
+			}
 		case "text":
 			z.Text, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Text")
 				return
+			}
+		case "steps":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Steps = nil
+			} else {
+				var zb0003 uint32
+				zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Steps")
+					return
+				}
+				if z.Steps != nil && cap(z.Steps) >= int(zb0003) {
+					z.Steps = (z.Steps)[:zb0003]
+				} else {
+					z.Steps = make([]string, zb0003)
+				}
+				for za0003 := range z.Steps {
+					z.Steps[za0003], bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Steps", za0003)
+						return
+					}
+				}
 			}
 		case "data":
 			z.Data, bts, err = msgp.ReadBytesBytes(bts, z.Data)
@@ -1029,14 +1080,14 @@ func (z *Message) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Value == nil {
 					z.Value = new(Value)
 				}
-				var zb0003 uint32
-				zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0004 uint32
+				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Value")
 					return
 				}
-				for zb0003 > 0 {
-					zb0003--
+				for zb0004 > 0 {
+					zb0004--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Value")
@@ -1054,21 +1105,21 @@ func (z *Message) UnmarshalMsg(bts []byte) (o []byte, err error) {
 							bts = bts[1:]
 							z.Value.Frames = nil
 						} else {
-							var zb0004 uint32
-							zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+							var zb0005 uint32
+							zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
 							if err != nil {
 								err = msgp.WrapError(err, "Value", "Frames")
 								return
 							}
-							if z.Value.Frames != nil && cap(z.Value.Frames) >= int(zb0004) {
-								z.Value.Frames = (z.Value.Frames)[:zb0004]
+							if z.Value.Frames != nil && cap(z.Value.Frames) >= int(zb0005) {
+								z.Value.Frames = (z.Value.Frames)[:zb0005]
 							} else {
-								z.Value.Frames = make([][]byte, zb0004)
+								z.Value.Frames = make([][]byte, zb0005)
 							}
-							for za0003 := range z.Value.Frames {
-								z.Value.Frames[za0003], bts, err = msgp.ReadBytesBytes(bts, z.Value.Frames[za0003])
+							for za0004 := range z.Value.Frames {
+								z.Value.Frames[za0004], bts, err = msgp.ReadBytesBytes(bts, z.Value.Frames[za0004])
 								if err != nil {
-									err = msgp.WrapError(err, "Value", "Frames", za0003)
+									err = msgp.WrapError(err, "Value", "Frames", za0004)
 									return
 								}
 							}
@@ -1087,21 +1138,21 @@ func (z *Message) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				bts = bts[1:]
 				z.Inputs = nil
 			} else {
-				var zb0005 uint32
-				zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				var zb0006 uint32
+				zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Inputs")
 					return
 				}
-				if z.Inputs != nil && cap(z.Inputs) >= int(zb0005) {
-					z.Inputs = (z.Inputs)[:zb0005]
+				if z.Inputs != nil && cap(z.Inputs) >= int(zb0006) {
+					z.Inputs = (z.Inputs)[:zb0006]
 				} else {
-					z.Inputs = make([]Input, zb0005)
+					z.Inputs = make([]Input, zb0006)
 				}
-				for za0004 := range z.Inputs {
-					bts, err = z.Inputs[za0004].UnmarshalMsg(bts)
+				for za0005 := range z.Inputs {
+					bts, err = z.Inputs[za0005].UnmarshalMsg(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Inputs", za0004)
+						err = msgp.WrapError(err, "Inputs", za0005)
 						return
 					}
 				}
@@ -1162,21 +1213,21 @@ func (z *Message) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				bts = bts[1:]
 				z.Metrics = nil
 			} else {
-				var zb0006 uint32
-				zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				var zb0007 uint32
+				zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Metrics")
 					return
 				}
-				if z.Metrics != nil && cap(z.Metrics) >= int(zb0006) {
-					z.Metrics = (z.Metrics)[:zb0006]
+				if z.Metrics != nil && cap(z.Metrics) >= int(zb0007) {
+					z.Metrics = (z.Metrics)[:zb0007]
 				} else {
-					z.Metrics = make([]Metric, zb0006)
+					z.Metrics = make([]Metric, zb0007)
 				}
-				for za0005 := range z.Metrics {
-					bts, err = z.Metrics[za0005].UnmarshalMsg(bts)
+				for za0006 := range z.Metrics {
+					bts, err = z.Metrics[za0006].UnmarshalMsg(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Metrics", za0005)
+						err = msgp.WrapError(err, "Metrics", za0006)
 						return
 					}
 				}
@@ -1214,18 +1265,22 @@ func (z *Message) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
 		}
 	}
-	s += 8 + z.Timeout.Msgsize() + 14 + msgp.BoolSize + 13 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.Cancelled) + 7 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Type) + 7 + msgp.Int64Size + 8 + msgp.Float64Size + 5 + msgp.StringPrefixSize + len(z.Text) + 5 + msgp.BytesPrefixSize + len(z.Data) + 6
+	s += 8 + z.Timeout.Msgsize() + 14 + msgp.BoolSize + 13 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.Cancelled) + 7 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Type) + 7 + msgp.Int64Size + 8 + msgp.Float64Size + 15 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Text) + 6 + msgp.ArrayHeaderSize
+	for za0003 := range z.Steps {
+		s += msgp.StringPrefixSize + len(z.Steps[za0003])
+	}
+	s += 5 + msgp.BytesPrefixSize + len(z.Data) + 6
 	if z.Value == nil {
 		s += msgp.NilSize
 	} else {
 		s += 1 + 5 + z.Value.Data.Msgsize() + 7 + msgp.ArrayHeaderSize
-		for za0003 := range z.Value.Frames {
-			s += msgp.BytesPrefixSize + len(z.Value.Frames[za0003])
+		for za0004 := range z.Value.Frames {
+			s += msgp.BytesPrefixSize + len(z.Value.Frames[za0004])
 		}
 	}
 	s += 7 + msgp.ArrayHeaderSize
-	for za0004 := range z.Inputs {
-		s += z.Inputs[za0004].Msgsize()
+	for za0005 := range z.Inputs {
+		s += z.Inputs[za0005].Msgsize()
 	}
 	s += 6
 	if z.Setup == nil {
@@ -1246,8 +1301,8 @@ func (z *Message) Msgsize() (s int) {
 		s += z.Command.Msgsize()
 	}
 	s += 8 + msgp.ArrayHeaderSize
-	for za0005 := range z.Metrics {
-		s += z.Metrics[za0005].Msgsize()
+	for za0006 := range z.Metrics {
+		s += z.Metrics[za0006].Msgsize()
 	}
 	return
 }
