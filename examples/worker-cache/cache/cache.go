@@ -8,6 +8,7 @@
 //	      config: {prefixes: [simulate, train], directory: /scratch/cache, max-size: 50GiB}
 //
 // It stores a pure task only if its prefix is listed or it has the annotation cache=true.
+// If Dask has fused several steps into the task, the list must also have the prefix of each.
 // The annotation cache=false overrides the list. In Python, annotate the call that submits:
 //
 //	with dask.annotate(cache=True):
@@ -17,7 +18,8 @@
 // drops it from dataframes, and from arrays unless optimization.fuse.active is false.
 //
 // Keys include the code: the Go executable, or the Python modules that the task can reach and
-// the versions of all packages. They do not include the files or databases that a task reads,
+// the versions of all packages. They also include the versions and configuration of the
+// worker's other classes. They do not include the files or databases that a task reads,
 // so select only tasks whose sources never change, or change version when they do. A task
 // that is read from the cache does not run, so it writes nothing either.
 //
@@ -134,10 +136,35 @@ func (c *cache) selects(t worker.Task) bool {
 	if wanted, ok := value.(bool); ok {
 		return wanted
 	}
-	return slices.Contains(c.Prefixes, t.Prefix())
+	if !slices.Contains(c.Prefixes, t.Prefix()) {
+		return false
+	}
+
+	err := c.checkSteps(t)
+	if err != nil {
+		c.skip(t, err)
+	}
+	return err == nil
 }
 
-// skip counts a selected task that has no fingerprint. Most graphs have a few impure tasks.
+// checkSteps returns an error unless all steps of a task are listed. Dask may have fused it
+// with one that reads a file.
+func (c *cache) checkSteps(t worker.Task) error {
+	steps, err := t.Steps()
+	if err != nil {
+		return fmt.Errorf("the steps of task %s are unknown: %w", t, err)
+	}
+
+	for _, step := range steps {
+		if !slices.Contains(c.Prefixes, step) {
+			return fmt.Errorf("task %s includes the step %q, which is not in prefixes; add it if its result never changes, "+
+				"or call persist on its result so that Dask cannot fuse the two", t, step)
+		}
+	}
+	return nil
+}
+
+// skip counts a selected task that cannot be cached. Most graphs have a few impure tasks.
 func (c *cache) skip(t worker.Task, reason error) {
 	if !t.Pure() {
 		c.impure.Add(1)

@@ -55,7 +55,7 @@ func cachedCluster(t *testing.T, name string, workers int) cluster.LocalOptions 
 		t.Fatal(err)
 	}
 
-	prefixes := []string{"sample", "no-value", "identity", "total", "input"}
+	prefixes := []string{"sample", "no-value", "identity", "total", "input", "simulate"}
 	settings := plugins.ClassSettings{Config: map[string]any{"directory": directory, "prefixes": prefixes}}
 	return cluster.LocalOptions{
 		WorkerClass: name,

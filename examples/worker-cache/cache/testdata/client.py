@@ -97,6 +97,22 @@ def check_collections(client: distributed.Client, name: str) -> None:
     assert dask.delayed(logged, pure=True)(5, f"delayed-{name}").compute() == 5
 
 
+def check_fused_steps() -> None:
+    """Select by prefix a step that Dask fuses with one that reads a file."""
+    path = os.path.join(DIRECTORY, "data")
+    np.savetxt(path, [RUN, RUN])
+
+    def load(block_id: Any = None) -> Any:
+        return np.loadtxt(path)
+
+    def simulate(block: Any) -> Any:
+        return logged(block, "simulate")
+
+    meta = np.empty(0)
+    assert da.map_blocks(load, chunks=((2,),), meta=meta).map_blocks(simulate, meta=meta).compute().tolist() == [RUN, RUN]
+    assert dask.delayed(simulate, pure=True)([np.ones(1 << 17)]).compute()[0].sum() == 1 << 17
+
+
 def check_side_effects() -> None:
     frame = dd.from_pandas(pd.DataFrame({"a": range(8)}), npartitions=2)
     assert sorted(frame.shuffle("a", shuffle_method="p2p").compute().a) == list(range(8))
@@ -152,6 +168,8 @@ def main() -> None:
         check_keys(client)
         check_collections(client, "gdask")
         check_side_effects()
+        with dask.annotate(cache=None):
+            check_fused_steps()
         for name, pure in [("pure-spec", True), ("impure-spec", False)]:
             assert client.submit_runtime("logged", {"Path": LOG, "Name": name}, pure=pure).result() == name
         if RUN == 1:
@@ -163,9 +181,9 @@ def main() -> None:
     with open(LOG) as f:
         calls = dict(collections.Counter(f.read().split()))
     os.remove(LOG)
-    want = {"named": 1, "changed": 2, "impure": 1, "annotated": 2, "impure-spec": 1}
+    want = {"named": 1, "changed": 2, "impure": 1, "annotated": 2, "impure-spec": 1, "simulate": 1}
     if RUN == 1:
-        want |= {"make": len(NAMES), "twice": 2, "pure-spec": 1}
+        want |= {"make": len(NAMES), "twice": 2, "pure-spec": 1, "simulate": 2}
         for name in ("gdask", "dask"):
             want |= {f"array-{name}": 4, f"frame-{name}": 2, f"delayed-{name}": 1}
     assert calls == want, calls
