@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/textutil"
@@ -369,11 +370,14 @@ func (m *Machine) Definition(r DefinitionRequest) (*Definition, error) {
 
 // Admission is what admission plugins are told about a batch.
 type Admission struct {
-	Name, Prefix, Runtime string
-	Spec                  []byte
-	Tasks                 int
-	Options               Options
+	Name, Label, Runtime string
+	Spec                 []byte
+	Tasks                int
+	Options              Options
 }
+
+// Prefix returns the prefix of the batch's tasks as worker classes see it, without the batch's number.
+func (a *Admission) Prefix() string { return prefixOf(&record.Batch{Name: a.Name, Label: a.Label}, 1) }
 
 // Admission returns that for an existing batch.
 func (m *Machine) Admission(reference string) (Admission, error) {
@@ -381,7 +385,7 @@ func (m *Machine) Admission(reference string) (Admission, error) {
 	if err != nil {
 		return Admission{}, err
 	}
-	return Admission{Name: b.Name, Prefix: cmp.Or(b.Name, b.Label), Runtime: b.Runtime, Spec: b.Spec, Tasks: b.size(), Options: b.Options}, nil
+	return Admission{Name: b.Name, Label: b.Label, Runtime: b.Runtime, Spec: b.Spec, Tasks: b.size(), Options: b.Options}, nil
 }
 
 // HasID reports whether the SubmitRequest with an ID has created a batch.

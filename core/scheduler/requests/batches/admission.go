@@ -16,7 +16,7 @@ import (
 
 // admit asks the admission plugins about a batch, and applies their changes to o.
 func admit(c *request.Call, d batch.Admission, o *batch.Options) error {
-	g := &admission.Group{Prefix: d.Prefix, Runtime: d.Runtime, Count: d.Tasks}
+	g := &admission.Group{Prefix: d.Prefix(), Runtime: d.Runtime, Count: d.Tasks}
 	g.Priority = o.Priority
 	g.Resources = resourcesOf(o)
 	g.Workers = o.Workers
@@ -56,7 +56,7 @@ func admitSubmit(c *request.Call, r *batch.SubmitRequest, tasks int) (isRepeated
 		return isRepeated, err
 	}
 
-	d := batch.Admission{Name: r.Name, Prefix: cmp.Or(r.Name, r.Label), Runtime: r.Runtime, Spec: r.Spec, Tasks: tasks}
+	d := batch.Admission{Name: r.Name, Label: r.Label, Runtime: r.Runtime, Spec: r.Spec, Tasks: tasks}
 	return false, admit(c, d, &r.Options)
 }
 

@@ -14,6 +14,7 @@ GUARDS = {
     "gdask.weight": ["client weights"],
     "gdask.keysalt": ["sent environments"],
     "gdask.sending": ["client startup", "in-process workers", "client weights", "reconnection"],
+    "gdask.following": ["client startup", "in-process workers", "client weights", "reconnection"],
     "gdask.findscheduler": ["client startup"],
     "gdask.scopedrequests": ["client startup"],
     "gdask.versions": ["client startup"],
