@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"strings"
-	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -21,14 +20,8 @@ import (
 	clusterv1 "github.com/gdask/gdask/sdk/proto/gdask/cluster/v1"
 )
 
-const (
-	// callTimeout is the timeout for calls whose context has no deadline.
-	callTimeout = 30 * time.Second
-
-	// exitTimeout is how long a process has to exit after a call failed to reach it. If it is still running then,
-	// the call is sent to it again.
-	exitTimeout = time.Second
-)
+// callTimeout is the timeout for calls whose context has no deadline.
+const callTimeout = 30 * time.Second
 
 // Settings specifies which manager to run and how.
 type Settings struct {
@@ -43,10 +36,8 @@ type Settings struct {
 // exits. Calls that do not reach the process, or whose response is lost, are retried
 // until their context is done.
 type Manager struct {
-	name       string
-	supervisor *supervise.Supervisor
-	process    atomic.Pointer[launch.Process] // current process
-	lastExit   atomic.Pointer[supervise.ExitError]
+	name    string
+	process *launch.Supervised
 }
 
 var (
@@ -60,55 +51,22 @@ var (
 
 // Start starts the process and waits until it is ready for calls. ctx applies only to startup.
 func Start(ctx context.Context, s Settings) (*Manager, error) {
-	m := &Manager{name: s.Name}
-	if s.Policy.Mode == "" {
-		s.Policy.Mode = supervise.Always
-	}
-	if s.Policy.MaxRestarts == 0 { // jobs cannot be cancelled without the manager
-		s.Policy.MaxRestarts = math.MaxInt
-	}
-
-	var err error
-	m.supervisor, err = supervise.Start(ctx, supervise.Settings{
+	settings := supervise.Settings{
 		Name:        fmt.Sprintf("cluster manager %q", s.Name),
 		Policy:      s.Policy,
 		FrozenAfter: s.FrozenAfter,
 		Logger:      s.Logger,
-		Launch: func(ctx context.Context) (supervise.Instance, error) {
-			p, err := s.Launch(ctx)
-			if err != nil {
-				return nil, err
-			}
-			m.process.Store(p)
-			return instance{p}, nil
-		},
-		OnExit: func(e *supervise.ExitError) { m.lastExit.Store(e) },
-	})
+	}
+
+	process, err := launch.Supervise(ctx, settings, s.Launch)
 	if err != nil {
 		return nil, err
 	}
-
-	return m, nil
+	return &Manager{name: s.Name, process: process}, nil
 }
-
-// instance adapts the process to supervise.Instance. Its work finishes only when the
-// process exits.
-type instance struct{ *launch.Process }
-
-func (instance) Address() string           { return "" }
-func (instance) WorkDone() <-chan struct{} { return nil }
-func (instance) WorkErr() error            { return nil }
 
 // Pid returns the current process ID.
-func (m *Manager) Pid() int { return m.supervisor.Snapshot().Pid }
-
-// isProcessExit reports whether a call failed because the process exited. Either the
-// connection broke, or the supervisor noticed first and closed it, which gRPC reports as
-// Canceled.
-func isProcessExit(ctx context.Context, err error) bool {
-	code := status.Code(err)
-	return code == codes.Unavailable || (code == codes.Canceled && ctx.Err() == nil)
-}
+func (m *Manager) Pid() int { return m.process.Snapshot().Pid }
 
 // call invokes f on the current process, and retries on the next one if the process exits.
 func call[T any](
@@ -120,35 +78,12 @@ func call[T any](
 		defer cancel()
 	}
 
-	for {
-		p, err := m.ready(ctx)
-		if err != nil {
-			var zero T
-			return zero, m.failure(op, err)
-		}
-
-		resp, err := f(ctx, clusterv1.NewClusterClient(p.Conn()))
-		if !isProcessExit(ctx, err) {
-			return resp, m.failure(op, err)
-		}
-
-		if waitErr := m.supervisor.AwaitUnready(ctx, p.Pid(), exitTimeout); waitErr != nil {
-			return resp, m.failure(op, errors.Join(err, ctx.Err()))
-		}
-	}
-}
-
-// ready returns the current process, waiting for a restart if none is running.
-func (m *Manager) ready(ctx context.Context) (*launch.Process, error) {
-	err := m.supervisor.AwaitReady(ctx)
-	if err == nil {
-		return m.process.Load(), nil
-	}
-
-	if exit := m.lastExit.Load(); exit != nil {
-		err = fmt.Errorf("%w; %w", err, exit)
-	}
-	return nil, err
+	var resp T
+	err := m.process.Call(ctx, func(p *launch.Process) (err error) {
+		resp, err = f(ctx, clusterv1.NewClusterClient(p.Conn()))
+		return err
+	})
+	return resp, m.failure(op, err)
 }
 
 // failure converts a call's error to a message without gRPC details.
@@ -265,12 +200,7 @@ func (m *Manager) Logs(ctx context.Context, pool, id string, lines int) ([]strin
 
 // Watch implements clustermanager.Watcher. It also calls changed when the process exits.
 func (m *Manager) Watch(ctx context.Context, changed func()) error {
-	for {
-		p, err := m.ready(ctx)
-		if err != nil {
-			return m.failure("watch", err)
-		}
-
+	err := m.process.Call(ctx, func(p *launch.Process) error {
 		stream, err := clusterv1.NewClusterClient(p.Conn()).Watch(ctx, &clusterv1.WatchRequest{})
 		for err == nil {
 			if _, err = stream.Recv(); err == nil {
@@ -278,21 +208,19 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 			}
 		}
 
-		if ctx.Err() != nil {
-			return ctx.Err()
+		if ctx.Err() == nil && launch.IsProcessExit(ctx, err) {
+			changed()
 		}
-		if !isProcessExit(ctx, err) {
-			return m.failure("watch", err)
-		}
+		return err
+	})
 
-		changed()
-		if err := m.supervisor.AwaitUnready(ctx, p.Pid(), exitTimeout); err != nil {
-			return ctx.Err()
-		}
+	if ctx.Err() != nil {
+		return ctx.Err()
 	}
+	return m.failure("watch", err)
 }
 
 // Close lets the manager release its resources, and stops its process.
 func (m *Manager) Close(ctx context.Context) error {
-	return m.supervisor.Stop(ctx, "cluster is closing")
+	return m.process.Stop(ctx, "cluster is closing")
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/gdask/gdask/plugins/launch"
 	clusterv1 "github.com/gdask/gdask/sdk/proto/gdask/cluster/v1"
 )
 
@@ -22,12 +23,12 @@ func TestManager_ClosedConnMeansExit(t *testing.T) {
 	if err := conn.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client.List(ctx, &clusterv1.ListRequest{}); !isProcessExit(ctx, err) {
+	if _, err := client.List(ctx, &clusterv1.ListRequest{}); !launch.IsProcessExit(ctx, err) {
 		t.Errorf("the process still runs, although %v", err)
 	}
 
 	cancel()
-	if _, err := client.List(ctx, &clusterv1.ListRequest{}); isProcessExit(ctx, err) {
+	if _, err := client.List(ctx, &clusterv1.ListRequest{}); launch.IsProcessExit(ctx, err) {
 		t.Errorf("the process has ended, although the caller has cancelled the call: %v", err)
 	}
 }
