@@ -5,8 +5,9 @@
 //   - [CommPlugins] provides comm protocols. Their processes are shared by all of a
 //     user's programs; see package commplugin.
 //   - [ClusterManagers] provides the managers that start workers elsewhere.
+//   - [AdmissionPlugins] runs the plugins that decide what a scheduler accepts.
 //
-// All three use a launcher, which finds the plugins of one kind and derives their launch
+// All of them use a launcher, which finds the plugins of one kind and derives their launch
 // parameters from the settings. Built-in classes can run in this process or in a separate
 // one. External plugins always run in a separate process.
 //

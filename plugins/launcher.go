@@ -24,8 +24,8 @@ import (
 )
 
 // launcher finds the plugins of one kind and builds their launch specs. [WorkerClasses],
-// [CommPlugins] and [ClusterManagers] each embed one and add kind-specific behavior. C is
-// the type of the built-in classes.
+// [CommPlugins], [ClusterManagers] and [AdmissionPlugins] each embed one and add kind-specific
+// behavior. C is the type of the built-in classes.
 type launcher[C builtinClass] struct {
 	settings     Settings
 	environ      environment
@@ -307,9 +307,10 @@ func (l *launcher[C]) applyConfig(plugin catalog.Entry, schema []byte, apply fun
 // configName returns the name of the option that holds a plugin's configuration.
 func configName(plugin catalog.Entry) field.Name {
 	group := map[string]string{
-		pluginhandshake.KindWorker:  "Classes",
-		pluginhandshake.KindComm:    "Protocols",
-		pluginhandshake.KindCluster: "Managers",
+		pluginhandshake.KindWorker:    "Classes",
+		pluginhandshake.KindComm:      "Protocols",
+		pluginhandshake.KindCluster:   "Managers",
+		pluginhandshake.KindAdmission: "Admission",
 	}[plugin.Kind]
 	return field.Name("Plugins." + group + "[" + plugin.Name + "].Config")
 }

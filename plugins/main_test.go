@@ -21,6 +21,10 @@ func TestMain(m *testing.M) {
 		serveQueue()
 	}
 
+	if os.Getenv(pluginhandshake.CookieEnv) == pluginhandshake.KindAdmission {
+		serveGate()
+	}
+
 	testprofile.Use()
 
 	// A worker hashes the executable in the background, which can outlast a short run.

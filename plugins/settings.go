@@ -54,6 +54,9 @@ type Settings struct {
 	// Managers holds the cluster manager settings, by name.
 	Managers map[string]ManagerSettings
 
+	// Admission holds the admission plugin settings, by name.
+	Admission map[string]AdmissionSettings `json:",omitempty"`
+
 	// Nanny configures the supervision of worker processes.
 	Nanny NannySettings
 
@@ -190,7 +193,18 @@ type ManagerSettings struct {
 	Run string
 }
 
-// ClassSettings configures one worker class, comm protocol or cluster manager.
+// AdmissionSettings configures one admission plugin.
+type AdmissionSettings struct {
+	ClassSettings
+
+	// Timeout limits each decision, including the wait for a restart. The default is 10 seconds.
+	Timeout time.Duration
+
+	// AcceptOnFailure lets requests pass if the plugin fails or times out. By default, they are rejected.
+	AcceptOnFailure bool
+}
+
+// ClassSettings configures one plugin of any kind.
 type ClassSettings struct {
 	// Command is the absolute path of the executable, which may declare any class name.
 	// If empty, it is looked up by class name.

@@ -65,6 +65,7 @@ func (s *Settings) configs() map[string]map[string]map[string]any {
 	workers := map[string]map[string]any{}
 	protocols := map[string]map[string]any{}
 	managers := map[string]map[string]any{}
+	admission := map[string]map[string]any{}
 
 	for name, c := range s.Classes {
 		workers[name] = c.Config
@@ -78,9 +79,14 @@ func (s *Settings) configs() map[string]map[string]map[string]any {
 		managers[name] = c.Config
 	}
 
+	for name, c := range s.Admission {
+		admission[name] = c.Config
+	}
+
 	return map[string]map[string]map[string]any{
-		pluginhandshake.KindWorker:  workers,
-		pluginhandshake.KindComm:    protocols,
-		pluginhandshake.KindCluster: managers,
+		pluginhandshake.KindWorker:    workers,
+		pluginhandshake.KindComm:      protocols,
+		pluginhandshake.KindCluster:   managers,
+		pluginhandshake.KindAdmission: admission,
 	}
 }

@@ -16,9 +16,9 @@
 //	}
 //
 // Run "gdask plugin new announced" to generate a module for it. For guides to writing and
-// publishing each kind of plugin, see write-a-worker-class.md, write-a-protocol.md and
-// write-a-cluster-manager.md in core/docs. The interfaces to implement are in packages
-// [worker], [comm] and [clustermanager].
+// publishing each kind of plugin, see write-a-worker-class.md, write-a-protocol.md,
+// write-a-cluster-manager.md and write-an-admission-plugin.md in core/docs. The interfaces to
+// implement are in packages [worker], [comm], [clustermanager] and [admission].
 //
 // The lifecycle of a worker plugin is:
 //

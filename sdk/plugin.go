@@ -10,11 +10,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 
+	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/pluginprocess"
 	"github.com/gdask/gdask/sdk/internal/service"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
+	admissionv1 "github.com/gdask/gdask/sdk/proto/gdask/admission/v1"
 	clusterv1 "github.com/gdask/gdask/sdk/proto/gdask/cluster/v1"
 	commv1 "github.com/gdask/gdask/sdk/proto/gdask/comm/v1"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
@@ -23,9 +25,9 @@ import (
 )
 
 // A Plugin is a class that a process can serve: a *worker.Class, a [WorkerClass], a
-// *comm.Class or a *clustermanager.Class.
+// *comm.Class, a *clustermanager.Class or an *admission.Class.
 type Plugin interface {
-	// Kind returns the plugin kind: "worker", "comm", "cluster" or "graph".
+	// Kind returns the plugin kind: "worker", "comm", "cluster", "admission" or "graph".
 	Kind() string
 
 	// Name returns the name that users select the class by.
@@ -70,7 +72,7 @@ func newService(p Plugin) (Description, *pluginprocess.Service, error) {
 	d, s := serviceOf(p)
 	if s == nil {
 		return Description{}, nil, fmt.Errorf("SDK %s cannot serve %T as a %q plugin; it supports worker classes, comm "+
-			"protocols and cluster managers", Version, p, p.Kind())
+			"protocols, cluster managers and admission plugins", Version, p, p.Kind())
 	}
 
 	d.Kind = p.Kind()
@@ -106,6 +108,14 @@ func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 			Config:   c,
 			Stop:     manager.StopAll,
 			Register: func(s *grpc.Server, _ hclog.Logger) { clusterv1.RegisterClusterServer(s, manager) },
+		}
+	case *admission.Class:
+		d := c.Describe()
+		plugin := service.NewAdmissionServer(c)
+		return describe(pluginhandshake.AdmissionV1, d.Version, nil, d.ConfigSchema), &pluginprocess.Service{
+			Config:   c,
+			Stop:     func(context.Context, string) error { return nil },
+			Register: func(s *grpc.Server, _ hclog.Logger) { admissionv1.RegisterAdmissionServer(s, plugin) },
 		}
 	case *worker.Class:
 		return serveWorkersOrLayer(c)

@@ -120,7 +120,7 @@ func validNameFor(name string) string {
 // UnknownKinds returns the executables in the plugin directories that are named like
 // plugins but have an unknown kind.
 func (c *Catalog) UnknownKinds() []Entry {
-	kinds := []string{pluginhandshake.KindWorker, pluginhandshake.KindComm, pluginhandshake.KindCluster}
+	kinds := []string{pluginhandshake.KindWorker, pluginhandshake.KindComm, pluginhandshake.KindCluster, pluginhandshake.KindAdmission}
 	var out []Entry
 	for _, dir := range c.Directories() {
 		files, _ := os.ReadDir(dir) // List reports the error

@@ -39,6 +39,8 @@ func servicesOf(kind string, offered []string) []service {
 		return []service{base, {versions: []string{pluginhandshake.CommV1}, method: "Serve"}}
 	case pluginhandshake.KindCluster:
 		return []service{base, {versions: []string{pluginhandshake.ClusterV1}, method: "Submit"}}
+	case pluginhandshake.KindAdmission:
+		return []service{base, {versions: []string{pluginhandshake.AdmissionV1}, method: "Admit"}}
 	}
 	return []service{base}
 }

@@ -54,6 +54,13 @@ func Cluster(t *testing.T, p Program) {
 	suite.Cluster(t, p)
 }
 
+// Admission tests an admission plugin executable written in any language. It covers the file, the handshake,
+// configuration, startup and shutdown, and the form of its decisions. `gdask plugin test` runs the same cases.
+func Admission(t *testing.T, p Program) {
+	t.Helper()
+	suite.Admission(t, p)
+}
+
 // ProgramHost tests an executable written in any language as a program host, the role in
 // which a worker starts it to run its functions. It covers connections, runs, values and
 // shutdown. See package programhost for the contract. `gdask programs test` runs the same
@@ -96,6 +103,12 @@ func BuildComm(t *testing.T, dir, name string) string {
 func BuildCluster(t *testing.T, dir, name string) string {
 	t.Helper()
 	return build(t, dir, pluginhandshake.KindCluster, name)
+}
+
+// BuildAdmission is like Build, for an admission plugin.
+func BuildAdmission(t *testing.T, dir, name string) string {
+	t.Helper()
+	return build(t, dir, pluginhandshake.KindAdmission, name)
 }
 
 // taskProgram is the package of the program whose functions workers run.

@@ -42,10 +42,11 @@ const LockSuffix = process.LockSuffix
 
 // Plugin kinds.
 const (
-	KindWorker  = "worker"
-	KindComm    = "comm"
-	KindCluster = "cluster"
-	KindGraph   = "graph"
+	KindWorker    = "worker"
+	KindComm      = "comm"
+	KindCluster   = "cluster"
+	KindGraph     = "graph"
+	KindAdmission = "admission"
 )
 
 // Bootstrap is the version of the protocol that precedes the first gRPC call. The gRPC
@@ -54,11 +55,12 @@ const Bootstrap = 1
 
 // gRPC service names.
 const (
-	PluginV1  = "gdask.plugin.v1.Plugin"
-	WorkerV1  = "gdask.worker.v1.Worker"
-	LayerV1   = "gdask.worker.v1.Layer"
-	CommV1    = "gdask.comm.v1.Comm"
-	ClusterV1 = "gdask.cluster.v1.Cluster"
+	PluginV1    = "gdask.plugin.v1.Plugin"
+	WorkerV1    = "gdask.worker.v1.Worker"
+	LayerV1     = "gdask.worker.v1.Layer"
+	CommV1      = "gdask.comm.v1.Comm"
+	ClusterV1   = "gdask.cluster.v1.Cluster"
+	AdmissionV1 = "gdask.admission.v1.Admission"
 )
 
 // MaxMessage is the size in bytes of the largest gRPC message that a plugin accepts. Task

@@ -73,19 +73,22 @@ var jobRules = []rule{
 		hint: "list the optional calls that you implement in capabilities: check, render, logs, watch (in Go, pass " +
 			"clustermanager.New a function that returns your concrete type, not an interface)",
 	},
-	{
-		name:   "jobs/sigterm",
-		check:  with((*env).startConfigured, checkManagerSIGTERM),
+}
+
+// exitRules check that a plugin without workers or connections exits when it should. Their names start with group.
+func exitRules(group string) []rule {
+	return []rule{{
+		name:   group + "/sigterm",
+		check:  with((*env).startConfigured, checkExitOnSIGTERM),
 		reason: "the plugin must exit on SIGTERM, which service managers and supervisors send before killing a process",
 		hint:   "handle SIGTERM: stop the server and return from main",
-	},
-	{
-		name:  "jobs/host-gone",
-		check: with((*env).startConfigured, checkManagerHostGone),
+	}, {
+		name:  group + "/host-gone",
+		check: with((*env).startConfigured, checkExitWithHost),
 		reason: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE), the " +
 			"plugin must exit promptly",
 		hint: "read the lifeline in the background; on EOF, terminate the process group and exit",
-	},
+	}}
 }
 
 func checkSubmit(ctx context.Context, e *env, p *plugin) error {
@@ -400,8 +403,8 @@ func checkJobLogs(ctx context.Context, j *jobs) error {
 	return err
 }
 
-func checkManagerSIGTERM(ctx context.Context, e *env, p *plugin) error {
-	if err := p.runJob(ctx, e); err != nil {
+func checkExitOnSIGTERM(ctx context.Context, e *env, p *plugin) error {
+	if err := p.work(ctx, e); err != nil {
 		return err
 	}
 
@@ -416,8 +419,8 @@ func checkManagerSIGTERM(ctx context.Context, e *env, p *plugin) error {
 	return p.checkNoLeaks(ctx)
 }
 
-func checkManagerHostGone(ctx context.Context, e *env, p *plugin) error {
-	if err := p.runJob(ctx, e); err != nil {
+func checkExitWithHost(ctx context.Context, e *env, p *plugin) error {
+	if err := p.work(ctx, e); err != nil {
 		return err
 	}
 

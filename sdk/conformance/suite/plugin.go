@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
@@ -271,14 +272,16 @@ func (p *plugin) listWorkers(ctx context.Context) ([]*workerv1.WorkerInfo, error
 	return r.Workers, nil
 }
 
-// work exercises the plugin's main function by starting a worker, opening a connection or
-// running a job.
+// work exercises the plugin's main function by starting a worker, opening a connection,
+// running a job or asking for a decision.
 func (p *plugin) work(ctx context.Context, e *env) error {
 	switch e.program.Kind {
 	case pluginhandshake.KindComm:
 		return p.connect(ctx, e)
 	case pluginhandshake.KindCluster:
 		return p.runJob(ctx, e)
+	case pluginhandshake.KindAdmission:
+		return p.admit(ctx, sampleRequest(admission.Graph))
 	}
 
 	s, err := e.newScheduler(ctx)

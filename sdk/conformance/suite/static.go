@@ -43,7 +43,7 @@ var staticRules = []rule{
 		check: checkSemver,
 		reason: "the version in `describe` must be a semantic version such as 1.4.0, since users see it in " +
 			"listings and crash reports",
-		hint: "set it with the Version option of worker.New, comm.New or clustermanager.New",
+		hint: "set it with the Version option of worker.New, comm.New, clustermanager.New or admission.New",
 	},
 	{
 		name:  "static/no-host",
@@ -130,9 +130,10 @@ func checkComplete(d sdk.Description, kind string) error {
 	}
 
 	service := map[string]string{
-		pluginhandshake.KindWorker:  pluginhandshake.WorkerV1,
-		pluginhandshake.KindComm:    pluginhandshake.CommV1,
-		pluginhandshake.KindCluster: pluginhandshake.ClusterV1,
+		pluginhandshake.KindWorker:    pluginhandshake.WorkerV1,
+		pluginhandshake.KindComm:      pluginhandshake.CommV1,
+		pluginhandshake.KindCluster:   pluginhandshake.ClusterV1,
+		pluginhandshake.KindAdmission: pluginhandshake.AdmissionV1,
 	}
 	if kind == pluginhandshake.KindWorker && !startsWorkers(d) {
 		service[kind] = pluginhandshake.LayerV1

@@ -57,8 +57,8 @@ type T[Self any] interface {
 
 // Program specifies the executable to test and how to start it.
 type Program struct {
-	// Kind is the plugin kind: "worker", "comm" or "cluster". [Worker], [Comm] and
-	// [Cluster] set it.
+	// Kind is the plugin kind: "worker", "comm", "cluster" or "admission". [Worker], [Comm],
+	// [Cluster] and [Admission] set it.
 	Kind string
 
 	// Path is the absolute path of the executable.
@@ -179,6 +179,12 @@ func Cluster[S T[S]](t S, p Program) {
 	Plugin(t, p)
 }
 
+// Admission tests an admission plugin's file, handshake, configuration, startup, shutdown and decisions.
+func Admission[S T[S]](t S, p Program) {
+	p.Kind = pluginhandshake.KindAdmission
+	Plugin(t, p)
+}
+
 // Plugin tests a plugin of kind p.Kind, like [Worker], [Comm] or [Cluster].
 func Plugin[S T[S]](t S, p Program) {
 	rules := rulesFor(p.Kind)
@@ -205,7 +211,9 @@ func rulesFor(kind string) []rule {
 	case pluginhandshake.KindComm:
 		return slices.Concat(all, connectionRules(), connectionBenchRules)
 	case pluginhandshake.KindCluster:
-		return slices.Concat(all, jobRules)
+		return slices.Concat(all, jobRules, exitRules("jobs"))
+	case pluginhandshake.KindAdmission:
+		return slices.Concat(all, admissionRules, exitRules("admit"))
 	}
 	return slices.Concat(all, lifecycleRules, failureRules, taskRules, classRules, layerRules, benchRules)
 }

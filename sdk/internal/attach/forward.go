@@ -22,6 +22,7 @@ import (
 	"github.com/gdask/gdask/sdk/internal/service"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/pluginhandshake/peercred"
+	admissionv1 "github.com/gdask/gdask/sdk/proto/gdask/admission/v1"
 	clusterv1 "github.com/gdask/gdask/sdk/proto/gdask/cluster/v1"
 	commv1 "github.com/gdask/gdask/sdk/proto/gdask/comm/v1"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
@@ -33,6 +34,7 @@ var services = []*grpc.ServiceDesc{
 	&workerv1.Worker_ServiceDesc,
 	&commv1.Comm_ServiceDesc,
 	&clusterv1.Cluster_ServiceDesc,
+	&admissionv1.Admission_ServiceDesc,
 }
 
 // Forward is like [pluginprocess.Serve], but relays all calls to the debugged process

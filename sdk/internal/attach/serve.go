@@ -42,9 +42,10 @@ const (
 
 // flags maps each plugin kind to the gdask flag that selects a plugin of that kind.
 var flags = map[string]string{
-	pluginhandshake.KindWorker:  "worker-class",
-	pluginhandshake.KindComm:    "protocol",
-	pluginhandshake.KindCluster: "cluster",
+	pluginhandshake.KindWorker:    "worker-class",
+	pluginhandshake.KindComm:      "protocol",
+	pluginhandshake.KindCluster:   "cluster",
+	pluginhandshake.KindAdmission: "admission",
 }
 
 // Serve writes a gdask command line to out and serves the plugin to every gdask started

@@ -26,6 +26,7 @@ const (
 
 	ReasonManager     = "MANAGER"     // a cluster manager method failed
 	ReasonUnsupported = "UNSUPPORTED" // the cluster manager does not implement the method
+	ReasonAdmission   = "ADMISSION"   // an admission plugin could not decide
 )
 
 // Domain is the gRPC error domain of the reasons.

@@ -1,0 +1,114 @@
+package admissionv1
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/gdask/gdask/sdk/admission"
+)
+
+// NewRequest converts a request to its message. Peers choose most of the strings, and protobuf cannot encode
+// invalid UTF-8, so such bytes become U+FFFD. Otherwise a peer could make the plugin fail at will.
+func NewRequest(r *admission.Request) (*AdmitRequest, error) {
+	verified := r.Sender.Authenticated
+	claimed := r.Sender.Claimed
+	out := &AdmitRequest{
+		Kind:      string(r.Kind),
+		Operation: valid(r.Operation),
+		Authenticated: &Authenticated{
+			Method: verified.Method, Certificate: valid(verified.Certificate), User: valid(verified.User), Host: valid(verified.Host),
+		},
+		Claimed: &Claimed{Client: valid(claimed.Client), Process: valid(claimed.Process), Task: valid(claimed.Task)},
+		Count:   int64(r.Count),
+		Name:    valid(r.Name),
+		Bytes:   r.Bytes,
+		Command: validList(r.Command),
+	}
+
+	if w := r.Worker; w != nil {
+		out.Worker = &Worker{
+			Name: valid(w.Name), Address: valid(w.Address), Classes: validList(w.Classes),
+			Runtimes: validList(w.Runtimes), Threads: int64(w.Threads), Resources: validKeys(w.Resources),
+		}
+	}
+
+	for _, g := range r.Groups {
+		group := &Group{
+			Prefix: valid(g.Prefix), Runtime: valid(g.Runtime), Actor: g.Actor, Count: int64(g.Count),
+			Priority: g.Priority, Resources: validKeys(g.Resources), Workers: validList(g.Workers),
+			AllowOtherWorkers: g.AllowOtherWorkers, Retries: int64(g.Retries), TimeLimitSeconds: g.TimeLimit.Seconds(),
+		}
+
+		if len(g.Annotations) > 0 {
+			text, err := json.Marshal(g.Annotations)
+			if err != nil {
+				return nil, fmt.Errorf("annotations of %q: %w", g.Prefix, err)
+			}
+			group.Annotations = string(text)
+		}
+		out.Groups = append(out.Groups, group)
+	}
+
+	return out, nil
+}
+
+// Value converts the message to a request.
+func (r *AdmitRequest) Value() (*admission.Request, error) {
+	verified := r.Authenticated
+	claimed := r.Claimed
+	out := &admission.Request{
+		Kind:      admission.RequestKind(r.Kind),
+		Operation: r.Operation,
+		Count:     int(r.Count),
+		Name:      r.Name,
+		Bytes:     r.Bytes,
+		Command:   r.Command,
+	}
+	out.Sender.Authenticated = admission.Authenticated{
+		Method: verified.GetMethod(), Certificate: verified.GetCertificate(), User: verified.GetUser(), Host: verified.GetHost(),
+	}
+	out.Sender.Claimed = admission.Claimed{Client: claimed.GetClient(), Process: claimed.GetProcess(), Task: claimed.GetTask()}
+
+	if w := r.Worker; w != nil {
+		out.Worker = &admission.Worker{
+			Name: w.Name, Address: w.Address, Classes: w.Classes, Runtimes: w.Runtimes, Threads: int(w.Threads), Resources: w.Resources,
+		}
+	}
+
+	for _, g := range r.Groups {
+		group := &admission.Group{Prefix: g.Prefix, Runtime: g.Runtime, Actor: g.Actor, Count: int(g.Count)}
+		group.Settings = admission.Settings{
+			Priority: g.Priority, Resources: map[string]float64{}, Workers: g.Workers,
+			AllowOtherWorkers: g.AllowOtherWorkers, Retries: int(g.Retries), TimeLimit: duration(g.TimeLimitSeconds),
+		}
+		maps.Copy(group.Resources, g.Resources)
+
+		if g.Annotations != "" {
+			if err := json.Unmarshal([]byte(g.Annotations), &group.Annotations); err != nil {
+				return nil, fmt.Errorf("annotations of %q: %w", g.Prefix, err)
+			}
+		}
+		out.Groups = append(out.Groups, group)
+	}
+
+	return out, nil
+}
+
+func valid(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
+
+func validList(list []string) (out []string) {
+	for _, text := range list {
+		out = append(out, valid(text))
+	}
+	return out
+}
+
+func validKeys(amounts map[string]float64) map[string]float64 {
+	out := make(map[string]float64, len(amounts))
+	for name, amount := range amounts {
+		out[valid(name)] = amount
+	}
+	return out
+}
