@@ -19,6 +19,7 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -68,12 +69,15 @@ func (m *mark) Setup(ctx context.Context) error {
 func (*mark) Execute(ctx context.Context, t worker.Task) (worker.Result, error) { return t.Run(ctx) }
 
 // constructorEnv makes the test binary start and close a cluster with the named function of
-// package cluster. Its argument is the worker class.
+// package cluster. Its arguments are the worker class and any admission plugins.
 const constructorEnv = "CMD_TEST_CONSTRUCTOR"
 
 func startOwnCluster(ctx context.Context) (err error) {
 	o := cluster.LocalOptions{Workers: 1, WorkerClass: os.Args[1]}
 	o.Scheduler.DashboardAddress = "none"
+	if len(os.Args) > 2 {
+		o.Admission = os.Args[2:]
+	}
 
 	var c io.Closer
 	if os.Getenv(constructorEnv) == "Local" {
@@ -85,6 +89,25 @@ func startOwnCluster(ctx context.Context) (err error) {
 		return err
 	}
 	return c.Close()
+}
+
+// gateEnv makes the test binary act as the admission plugin "gate", which creates the named file when it is asked.
+const gateEnv = "CMD_TEST_GATE"
+
+type gate struct {
+	Batches string `json:"batches" doc:"reject or fail"`
+}
+
+func serveGate() { sdk.Serve(admission.New("gate", func(g *gate) (*gate, error) { return g, nil })) }
+
+func (g *gate) Admit(_ context.Context, r *admission.Request) error {
+	switch {
+	case r.Kind == admission.Batch && g.Batches == "reject":
+		return admission.Reject("no %s here", r.Command[0])
+	case r.Kind == admission.Batch && g.Batches == "fail":
+		return errors.New("the ledger is down")
+	}
+	return os.WriteFile(os.Getenv(gateEnv), nil, 0o600)
 }
 
 type pluginConfig struct {
@@ -123,6 +146,9 @@ func TestMain(m *testing.M) {
 
 	if os.Getenv(markEnv) != "" {
 		sdk.Serve(worker.New("mark", func(m *mark) (worker.Executor, error) { return m, nil }))
+	}
+	if os.Getenv(gateEnv) != "" {
+		serveGate()
 	}
 	if os.Getenv(constructorEnv) != "" {
 		cluster.Main(startOwnCluster)

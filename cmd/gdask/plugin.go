@@ -44,7 +44,7 @@ func (a *app) pluginCommand() *cobra.Command {
 	}
 
 	return group("plugin", "Install, list, check and create plugins",
-		sub("list", "List built-in and installed worker classes, comm protocols and cluster managers",
+		sub("list", "List built-in and installed plugins of every kind",
 			0, 0, "", a.listPlugins),
 		sub("inspect [KIND/]NAME", "Print a plugin's metadata", 1, 1, "a plugin name", a.inspectPlugin),
 		sub("verify [KIND/]NAME", "Verify a plugin's executable and print its checksum",
@@ -74,11 +74,15 @@ func (a *app) pluginSettings(s *settings.Settings) plugins.Settings {
 // knownPlugins looks up plugins of every kind.
 type knownPlugins struct {
 	*plugins.WorkerClasses
-	managers *plugins.ClusterManagers
+	managers  *plugins.ClusterManagers
+	admission *plugins.AdmissionPlugins
 }
 
 func (a *app) knownPlugins(s *settings.Settings) (k knownPlugins, err error) {
 	if k.WorkerClasses, err = a.newWorkerClasses(s); err != nil {
+		return k, err
+	}
+	if k.admission, err = plugins.NewAdmissionPlugins(a.pluginSettings(s)); err != nil {
 		return k, err
 	}
 	k.managers, err = cluster.NewClusterManagers(a.pluginSettings(s))
@@ -116,6 +120,13 @@ func (k knownPlugins) kinds() []pluginKind {
 			resolve:  k.managers.Resolve,
 			describe: k.managers.Describe,
 		},
+		{
+			name:     pluginhandshake.KindAdmission,
+			title:    "admission plugin",
+			list:     k.admission.List,
+			resolve:  k.admission.Resolve,
+			describe: k.admission.Describe,
+		},
 	}
 }
 
@@ -127,6 +138,13 @@ func (k knownPlugins) title(kind string) string {
 		}
 	}
 	return kind
+}
+
+func withArticle(title string) string {
+	if strings.HasPrefix(title, "a") {
+		return "an " + title
+	}
+	return "a " + title
 }
 
 // singleLine formats a plugin's startup error as a single line, without the plugin's name.
@@ -175,6 +193,8 @@ func settingsOf(s *settings.Settings, e catalog.Entry) plugins.ClassSettings {
 		return s.Options.Plugins.Protocols[e.Name].ClassSettings
 	case pluginhandshake.KindCluster:
 		return s.Options.Plugins.Managers[e.Name].ClassSettings
+	case pluginhandshake.KindAdmission:
+		return s.Options.Plugins.Admission[e.Name].ClassSettings
 	}
 	return s.Options.Plugins.Classes[e.Name]
 }
@@ -207,7 +227,7 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 		switch {
 		case err == nil:
 			found = append(found, e)
-			titles = append(titles, "a "+kind.title)
+			titles = append(titles, withArticle(kind.title))
 			choices = append(choices, kind.name+"/"+name)
 		case errors.Is(err, catalog.ErrNotFound):
 		default: // the plugin exists but is unusable

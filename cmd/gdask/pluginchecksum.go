@@ -47,6 +47,8 @@ func forFile(s plugins.Settings, kind, name, path, checksum string) plugins.Sett
 		s.Protocols = changed(s.Protocols, name, func(p *plugins.ProtocolSettings) { set(&p.ClassSettings) })
 	case pluginhandshake.KindCluster:
 		s.Managers = changed(s.Managers, name, func(m *plugins.ManagerSettings) { set(&m.ClassSettings) })
+	case pluginhandshake.KindAdmission:
+		s.Admission = changed(s.Admission, name, func(a *plugins.AdmissionSettings) { set(&a.ClassSettings) })
 	}
 
 	return s

@@ -22,8 +22,8 @@ func (a *app) pluginNewCommand() *cobra.Command {
 		Args:  arguments(1, 2, "a plugin name, optionally preceded by its kind"),
 		Long: "Create a Go module for a new plugin, containing the program, a test that runs the conformance\n" +
 			"suite, and a README. KIND is worker for a worker class (the default), comm for a comm protocol,\n" +
-			"or cluster for a cluster manager, which starts workers. The command fails if any of the files\n" +
-			"already exists.\n\n" +
+			"cluster for a cluster manager, which starts workers, or admission for a plugin that decides what\n" +
+			"the scheduler accepts. The command fails if any of the files already exists.\n\n" +
 			"With --language python, create a Python package with a worker class, its tests and a README.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), nil)
@@ -81,7 +81,7 @@ var modulePath = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._~/-]*[A-Za-z0-9]$`)
 // completeModule validates the flags and fills in defaults.
 func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 	if !skeleton.HasKind(m.Kind) {
-		return usagef("invalid plugin kind %q: must be worker, comm or cluster", m.Kind)
+		return usagef("invalid plugin kind %q: must be worker, comm, cluster or admission", m.Kind)
 	}
 	if !pluginhandshake.ValidName(m.Name) {
 		return usagef("invalid plugin name %q: must start with a letter and contain at most 63 lowercase letters, digits and dashes",

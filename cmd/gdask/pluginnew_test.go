@@ -27,6 +27,7 @@ func TestPluginNew_BuildsAndConforms(t *testing.T) {
 		{"worker", "gdask --worker-class=shout", "^(static|handshake|config)/", "all 18 cases passed"},
 		{"comm", "gdask --protocol=shout", "^(static|handshake|config)/|^connections/bytes", "all 19 cases passed"},
 		{"cluster", "gdask --cluster=shout", "^(static|handshake|config|jobs)/", "all 28 cases passed"},
+		{"admission", "gdask --admission=shout", "^(static|handshake|config|admit)/", "all 22 cases passed"},
 	} {
 		t.Run(c.kind, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "new one")
@@ -137,7 +138,7 @@ func TestPluginNew_InvalidName(t *testing.T) {
 		{[]string{"threadpool"}, "taken by a built-in worker class"},
 		{[]string{"comm", "tcp"}, "taken by a built-in comm protocol"},
 		{[]string{"cluster", "subprocess"}, "taken by a built-in cluster manager"},
-		{[]string{"graph", "x"}, "must be worker, comm or cluster"},
+		{[]string{"graph", "x"}, "must be worker, comm, cluster or admission"},
 		{[]string{"cluster"}, "add a name after it, such as `gdask plugin new cluster mine`"},
 		{[]string{"x", "--module", "a b"}, `invalid --module "a b"`},
 		{[]string{"x", "--language", "rust"}, "must be go or python"},

@@ -151,8 +151,8 @@ func (in *installation) installLockedBuild(
 	b, isLocked := locked.Files[in.platform]
 	platform, err := platformOf(p.Path)
 	isScript := err == nil && platform == ""
-	if (isScript && !isLocked) || p.Kind == pluginhandshake.KindCluster {
-		return p, nil // scripts run anywhere, and cluster managers run only here
+	if (isScript && !isLocked) || p.Kind == pluginhandshake.KindCluster || p.Kind == pluginhandshake.KindAdmission {
+		return p, nil // scripts run anywhere, and these kinds run only on the scheduler's machine
 	}
 
 	if path := storedBuilds(in.dirs, p.Kind, p.Name)[in.platform]; path != "" {

@@ -47,7 +47,7 @@ func (a *app) pluginTestCommand() *cobra.Command {
 		Short: "Run the conformance suite on a plugin",
 		Args:  arguments(1, 1, "a plugin name or the path to an executable"),
 		Long: "Start a plugin written in any language and check everything gdask relies on: the executable,\n" +
-			"handshake, configuration, startup and shutdown, followed by tasks and data, connections, or jobs.\n" +
+			"handshake, configuration, startup and shutdown, followed by tasks and data, connections, jobs or decisions.\n" +
 			"Prints one line per case, and for each failure the violated rule and how to fix it. Stops early\n" +
 			"if the remaining cases would fail for the same reason. Exits with code 1 if any case fails.\n\n" +
 			"A worker class runs real Go tasks, and Python tasks if it supports them and an interpreter with\n" +
@@ -56,7 +56,7 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			"For a worker class written in Python, only the cases with tasks run by default.\n\n" +
 			"The plugin receives its settings, including its own config section, from the configuration file:\n\n" +
 			"  gdask --config FILE plugin test NAME\n\n" +
-			"worker/NAME, comm/NAME and cluster/NAME select a plugin by kind and name. Any other argument\n" +
+			"KIND/NAME, such as comm/quic or admission/quota, selects a plugin by kind. Any other argument\n" +
 			"containing a slash is treated as a path.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
@@ -143,7 +143,7 @@ func programAt(file string) (suite.Program, error) {
 	}
 
 	p := suite.Program{Kind: pluginhandshake.KindWorker, Path: file}
-	for _, kind := range []string{pluginhandshake.KindComm, pluginhandshake.KindCluster} {
+	for _, kind := range []string{pluginhandshake.KindComm, pluginhandshake.KindCluster, pluginhandshake.KindAdmission} {
 		if strings.HasPrefix(filepath.Base(file), pluginhandshake.BinaryPrefix(kind)) {
 			p.Kind = kind
 		}

@@ -191,6 +191,7 @@ func (a *app) root() *cobra.Command {
 		"worker-class": a.completeClasses,
 		"protocol":     a.completePlugins(pluginhandshake.KindComm),
 		"cluster":      a.completePlugins(pluginhandshake.KindCluster, "local"),
+		"admission":    a.completePlugins(pluginhandshake.KindAdmission),
 		"log-format":   cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp),
 		"log-level":    cobra.FixedCompletions(settings.LogLevels(), cobra.ShellCompDirectiveNoFileComp),
 	}

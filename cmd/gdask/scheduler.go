@@ -19,6 +19,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/graphplugin"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -148,6 +149,13 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 	}
 	defer func() { err = errors.Join(err, closeWithTimeout(ctx, classes.Close)) }()
 
+	admission, err := plugins.NewAdmissionPlugins(a.pluginSettings(cfg), clusterOptions.Admission...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, closeWithTimeout(ctx, admission.Close)) }()
+
+	o.Admission = admission.Stages()
 	o.GraphReader = reader
 	o.Logger = log.Named("scheduler")
 	o.Transports = classes.Transports()
@@ -160,6 +168,9 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 	startCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
+	if err := admission.Start(startCtx); err != nil {
+		return err
+	}
 	if err := s.Start(startCtx); err != nil {
 		return field.Within("Scheduler", err)
 	}

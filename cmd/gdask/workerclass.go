@@ -56,7 +56,7 @@ func poolClassWarning(o *cluster.LocalOptions) string {
 func (a *app) pythonClassCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "python-worker-class",
-		Short:  "Print the worker class that the configuration selects",
+		Short:  "Print the worker class and admission plugins that the configuration selects",
 		Hidden: true,
 		Args:   arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -66,8 +66,9 @@ func (a *app) pythonClassCommand() *cobra.Command {
 			}
 
 			return operate.WriteJSON(a.out, map[string]string{
-				"class":   cluster.WorkerClass(s.Options.WorkerClass),
-				"warning": poolClassWarning(&s.Options),
+				"class":     cluster.WorkerClass(s.Options.WorkerClass),
+				"admission": strings.Join(s.Options.Admission, ","),
+				"warning":   poolClassWarning(&s.Options),
 			})
 		},
 	}

@@ -71,6 +71,16 @@ func Check(ctx context.Context, o LocalOptions) error {
 		check(field.Name("Plugins.Managers["+name+"]"), managers.Validate(ctx, name))
 	}
 
+	for _, name := range slices.Sorted(maps.Keys(settings.Admission)) {
+		check(field.Name("Plugins.Admission["+name+"]"), c.admission.Validate(ctx, name))
+	}
+
+	for _, name := range o.Admission {
+		if _, configured := settings.Admission[name]; !configured {
+			check("Admission", c.admission.Validate(ctx, name))
+		}
+	}
+
 	// Pools may share a class, so the same error can occur more than once.
 	reported := map[string]bool{}
 	errs = slices.DeleteFunc(errs, func(err error) bool {
@@ -80,7 +90,7 @@ func Check(ctx context.Context, o LocalOptions) error {
 		return repeated
 	})
 
-	errs = append(errs, c.closeClasses(ctx), managers.Close(ctx))
+	errs = append(errs, c.closeClasses(ctx), managers.Close(ctx), c.admission.Close(ctx))
 	return errors.Join(errs...)
 }
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"sync"
@@ -65,6 +66,12 @@ func Transports() (*comm.Set, error) { return transports() }
 // NewScheduler creates a scheduler without starting it. Unset transports, functions and
 // version default to this program's.
 func NewScheduler(o scheduler.Options) (*scheduler.Scheduler, error) {
+	for _, stage := range o.Admission {
+		if stage.Plugin == nil {
+			return nil, fmt.Errorf("admission stage %s has no plugin; use the stages of plugins.NewAdmissionPlugins", stage.Name)
+		}
+	}
+
 	set, err := transports()
 	if err != nil {
 		return nil, err

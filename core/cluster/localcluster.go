@@ -54,9 +54,10 @@ type LocalCluster struct {
 	scheduler schedulerServer
 	classes   workerClasses
 	managers  clusterManagers
-	journal   *poolJournal // set while the scheduler starts
-	groups    *poolGroups  // nil unless pools start on demand
-	isGroup   bool         // see poolGroups
+	admission *plugins.AdmissionPlugins // nil for a group, which shares its parent's scheduler
+	journal   *poolJournal              // set while the scheduler starts
+	groups    *poolGroups               // nil unless pools start on demand
+	isGroup   bool                      // see poolGroups
 	log       *logs.Logger
 
 	python        workersPython
@@ -133,7 +134,7 @@ type clusterManagers interface {
 // [LocalCluster.Suspend], Local continues from it, with the same name, port, tasks and
 // pool sizes, and adopts the jobs that are still queued or running.
 func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
-	if err := o.useSelectedClass(); err != nil {
+	if err := o.useConfiguration(); err != nil {
 		return nil, err
 	}
 	return LocalWithGroups(ctx, o, nil)
@@ -223,12 +224,24 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 		o.Scheduler.Transports = settings.Transports
 	}
 	o.Scheduler.DisableJournal = !o.hasJournal()
+
+	admission, err := plugins.NewAdmissionPlugins(settings, o.Admission...)
+	if err != nil {
+		return nil, err
+	}
+	o.Scheduler.Admission = slices.Concat(o.Scheduler.Admission, admission.Stages())
+
 	server, err := NewScheduler(o.Scheduler)
 	if err != nil {
 		return nil, field.Within("Scheduler", err)
 	}
 
-	return assemble(o, pools, settings, server)
+	c, err := assemble(o, pools, settings, server)
+	if err != nil {
+		return nil, err
+	}
+	c.admission = admission
+	return c, nil
 }
 
 func (o *LocalOptions) pluginSettings() (plugins.Settings, error) {

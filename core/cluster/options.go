@@ -68,6 +68,13 @@ type LocalOptions struct {
 	// without GPUs. If it is set, the options above are the defaults for each pool.
 	Pools []PoolOptions
 
+	// Admission names the admission plugins that must accept each request, in order, after any stages that
+	// this program puts in Scheduler.Admission. They are configured in Plugins.Admission.
+	//
+	// If it is nil, [Local] and [Subprocess] use the plugins that admission selects in gdask's
+	// configuration. They fail if those also have settings there.
+	Admission []string
+
 	// Send gives the workers a snapshot of this machine's Python before they start, as
 	// their own: [SendCode] for the modules of the project in the working directory, or
 	// [SendEnvironment] for the installed packages too, and the interpreter if needed. By

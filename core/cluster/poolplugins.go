@@ -43,6 +43,7 @@ func (s *PoolOptions) forJobs(o LocalOptions) *LocalOptions {
 	p := s.withOverrides(o.Plugins)
 	p.Classes = maps.Clone(p.Classes)
 	p.Managers = maps.Clone(p.Managers)
+	p.Admission = nil
 
 	for name, class := range p.Classes {
 		if !slices.Contains(plugins.SplitClasses(s.WorkerClass), name) {

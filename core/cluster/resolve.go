@@ -18,6 +18,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/hook"
@@ -76,8 +77,13 @@ func (o *LocalOptions) logger() hclog.Logger {
 
 // SchedulerOptions returns the scheduler's options, for programs that start a scheduler
 // without workers. Listen is set to the address derived from Host, Interface,
-// SchedulerPort and Protocol.
+// SchedulerPort and Protocol. The stages for Admission have no plugin yet: replace them with
+// those of [plugins.NewAdmissionPlugins].
 func (o LocalOptions) SchedulerOptions() (scheduler.Options, error) {
+	for _, name := range o.Admission { // so that they cannot be left out by accident
+		o.Scheduler.Admission = append(slices.Clip(o.Scheduler.Admission), admission.Stage{Name: name})
+	}
+
 	o.shareSecurity()
 	err := o.setAddress(false)
 	return o.Scheduler, err

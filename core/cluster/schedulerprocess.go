@@ -108,7 +108,7 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 
 	o.Logger = s.logger
 
-	c, err := LocalWithGroups(ctx, o, nil) // the parent has chosen the worker class
+	c, err := LocalWithGroups(ctx, o, nil) // the parent has read gdask's configuration
 	if err != nil {
 		if s.shutdownCtx.Err() != nil {
 			return status.Error(codes.Unavailable, "scheduler process is shutting down")

@@ -5,9 +5,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/plugins"
-	"github.com/gdask/gdask/plugins/lockfile"
 )
 
 // RunClassEnv tells the program of `gdask run` the custom worker class of its cluster, so that
@@ -23,24 +21,11 @@ func (o *LocalOptions) useSelectedClass() error {
 		return nil
 	}
 
-	var names []string
-	keys := new(config.Keys)
-	config.Var(keys, "worker-class", "", config.List, &names)
-	for _, key := range []string{"plugins", "worker-config", "worker-secrets"} {
-		config.Map(keys, key, "", config.Any, new(map[string]any))
-	}
-
-	sources := config.FromEnvironment(os.Environ())
-	sources.DaskDirs = nil
-	loaded, _ := config.Load(keys, sources) // every other key is an error here
+	names, loaded := o.readSelection("worker-class", "a worker class")
 
 	const advice = "set LocalOptions.WorkerClass, or run the program with `gdask run` and let it use that cluster"
 	if loaded.IsInvalid("worker-class") {
 		return fmt.Errorf("cluster: worker-class in gdask's configuration is invalid; run `gdask config check`, %s", advice)
-	}
-
-	if unread := loaded.UnreadFiles(); len(unread) > 0 {
-		o.logger().Warn("cannot tell whether gdask's configuration selects a worker class; run `gdask config check`", "files", unread)
 	}
 
 	class := JoinClasses(names)
@@ -59,12 +44,7 @@ func (o *LocalOptions) useSelectedClass() error {
 	}
 
 	o.WorkerClass = class
-
-	lock := sources.Beside(lockfile.Name)
-	if _, err := os.Stat(lock); err == nil && o.Plugins.LockFile == "" {
-		o.Plugins.LockFile = lock
-	}
-
+	o.useLockFile()
 	o.warnAboutRunClass()
 	return nil
 }

@@ -93,6 +93,12 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 		return err
 	}
 
+	if c.admission != nil {
+		if err := c.admission.Start(ctx); err != nil {
+			return err
+		}
+	}
+
 	// Set the pools first: the scheduler recovers them as it starts, and jobs may connect immediately.
 	c.scheduler.SetPools(clientPools{c})
 	if err := c.scheduler.Start(ctx); err != nil {

@@ -150,7 +150,7 @@ func (c *LocalCluster) logSlowWorkers(ctx context.Context, workers []scaling.Wor
 	c.log.Warn(message, args...)
 }
 
-// closePlugins closes the worker classes and managers of the cluster and its groups.
+// closePlugins closes the plugins of the cluster and its groups.
 func (c *LocalCluster) closePlugins(ctx context.Context) error {
 	var errs []error
 	if c.groups != nil {
@@ -161,6 +161,9 @@ func (c *LocalCluster) closePlugins(ctx context.Context) error {
 
 	errs = append(errs, c.closeClasses(ctx))
 	errs = append(errs, c.python.close())
+	if c.admission != nil {
+		errs = append(errs, c.admission.Close(ctx))
+	}
 	if c.managers != nil {
 		errs = append(errs, within(ctx, func() error { return c.managers.Close(ctx) }))
 	}

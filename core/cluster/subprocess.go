@@ -60,7 +60,7 @@ type SubprocessCluster struct {
 // and output. Setting any other option that cannot be serialized, such as a function, a
 // handler or a component's logger, is an error.
 func Subprocess(ctx context.Context, o LocalOptions) (*SubprocessCluster, error) {
-	if err := o.useSelectedClass(); err != nil {
+	if err := o.useConfiguration(); err != nil {
 		return nil, err
 	}
 	return startSubprocess(ctx, o, 0)

@@ -24,6 +24,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -325,7 +326,7 @@ func isOnlyHere(t reflect.Type) bool {
 			}
 		}
 	}
-	return t.Kind() == reflect.Func || t.Kind() == reflect.Interface
+	return t.Kind() == reflect.Func || t.Kind() == reflect.Interface || t == reflect.TypeFor[admission.Stage]()
 }
 
 func TestSubprocessCluster_UnsendableOptions(t *testing.T) {
@@ -335,6 +336,7 @@ func TestSubprocessCluster_UnsendableOptions(t *testing.T) {
 		"LocalOptions.Scheduler.DashboardHandlers": {Scheduler: scheduler.Options{DashboardHandlers: map[string]http.Handler{"/x": http.NotFoundHandler()}}},
 		"LocalOptions.Scheduler.Logger":            {Scheduler: scheduler.Options{Logger: hclog.NewNullLogger()}},
 		"LocalOptions.Scheduler.Functions":         {Scheduler: scheduler.Options{Functions: gdask.Functions()}},
+		"LocalOptions.Scheduler.Admission.Plugin":  {Scheduler: scheduler.Options{Admission: []admission.Stage{{Plugin: admission.Func(nil)}}}},
 		"LocalOptions.Plugins.OnExit":              {Plugins: plugins.Settings{OnExit: func(worker.ExitReport) {}}},
 	} {
 		if _, err := Subprocess(t.Context(), o); err == nil || !strings.Contains(err.Error(), name+" cannot be serialized") {

@@ -77,8 +77,9 @@ var keyGroups = []keyGroup{
 		"plugins.cluster.slurm plugins.cluster.slurm-allocation"},
 	{"Kubernetes", "For `cluster.manager: kubernetes`. See [Run gdask on Kubernetes](kubernetes.md).",
 		"plugins.cluster.kubernetes.config.image plugins.cluster.kubernetes"},
+	{"Admission", "See [Write an admission plugin](write-an-admission-plugin.md).", "admission plugins.admission"},
 	{"Plugins",
-		"KIND is `worker`, `comm` or `cluster`, and NAME is the plugin's name. See [Install and manage plugins](plugins.md).",
+		"KIND is `worker`, `comm`, `cluster` or `admission`, and NAME is the plugin's name. See [Install and manage plugins](plugins.md).",
 		`plugins.dirs plugins.KIND.NAME.config plugins.KIND.NAME.config-file plugins.KIND.NAME.version
 		plugins.KIND.NAME.checksum plugins.KIND plugins`},
 	{"Deprecated keys", "These keys still work, but print a warning that names the replacement.", "cluster"},
@@ -207,7 +208,7 @@ func deduplicate(all []config.Description) (keys []config.Description) {
 	}
 
 	return slices.DeleteFunc(keys, func(k config.Description) bool {
-		for _, kind := range []string{"plugins.comm.NAME.", "plugins.cluster.NAME."} {
+		for _, kind := range []string{"plugins.comm.NAME.", "plugins.cluster.NAME.", "plugins.admission.NAME."} {
 			below, ok := strings.CutPrefix(k.Name, kind)
 			if ok && slices.ContainsFunc(keys, func(other config.Description) bool { return other.Name == anyKindPrefix+below }) {
 				return true

@@ -102,6 +102,7 @@ func (s *Settings) keyOf(n field.Name) string {
 		"Plugins.Classes[":   "plugins.worker.",
 		"Plugins.Protocols[": "plugins.comm.",
 		"Plugins.Managers[":  "plugins.cluster.",
+		"Plugins.Admission[": "plugins.admission.",
 	}
 	for group, key := range groupKeys {
 		member, ok := strings.CutPrefix(name, group)
@@ -207,6 +208,10 @@ func (s *Settings) optionsOf(name string) (options any, path string) {
 		}
 	case "Plugins.Protocols":
 		if c := s.protocols[member]; c != nil {
+			return &c.ClassSettings, path
+		}
+	case "Plugins.Admission":
+		if c := s.admission[member]; c != nil {
 			return &c.ClassSettings, path
 		}
 	case "Plugins.Managers":

@@ -12,6 +12,7 @@ import (
 func sharedFlagKeys() map[string]string {
 	return map[string]string{
 		"worker-class":                "worker-class",
+		"admission":                   "admission",
 		"protocol":                    "protocol",
 		"log-level":                   "log-level",
 		"runtimes":                    "cluster.runtimes",
@@ -124,6 +125,7 @@ func AddSchedulerFlags(f *pflag.FlagSet, port string) {
 	f.String("idle-timeout", "", "shut down after being idle for this `duration`, such as 10m (default never)")
 	f.String("worker-saturation", "",
 		"`number` of tasks sent to a worker at a time, per thread; inf for no limit (default 1.1)")
+	f.StringSlice("admission", nil, "`names` of the admission plugins that decide what the scheduler accepts, in order; may be repeated")
 }
 
 // AddStateFlags adds the journal's flags. otherwise describes the default of --state-directory.

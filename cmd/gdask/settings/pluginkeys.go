@@ -2,11 +2,13 @@ package settings
 
 import (
 	"errors"
+	"time"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/configjson"
+	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
@@ -18,6 +20,13 @@ type classSettings struct {
 	configFile string
 	secrets    map[string]any
 	run        string // comm protocols and cluster managers only
+}
+
+// admissionSettings holds an admission plugin's settings.
+type admissionSettings struct {
+	classSettings
+	timeout   time.Duration
+	onFailure string
 }
 
 func (s *Settings) pluginKeys(k *config.Keys) {
@@ -60,6 +69,18 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		c.keys(k)
 		k.Text("run", `where a built-in manager runs: "" for inside the cluster process, `+
 			`or process for a separate process, like a plugin`, &c.run).OneOf(plugins.RunProcess)
+	})
+
+	k.List("admission", "admission plugins that must accept each request that adds work, code or a worker, in order",
+		&s.Options.Admission).SeparateItems()
+	k.Named("plugins.admission", "admission plugins, by name", func(name string, k *config.Keys) {
+		c := &admissionSettings{timeout: admission.DefaultTimeout, onFailure: "reject"}
+		s.admission[name] = c
+		c.keys(k)
+		config.Var(k, "timeout", "how long the scheduler waits for each decision, including a restart of the plugin",
+			positiveDuration, &c.timeout)
+		k.Text("on-failure", "what happens to a request if the plugin fails or times out: reject or accept", &c.onFailure).
+			OneOf("reject", "accept")
 	})
 
 	n := &p.Nanny
@@ -109,7 +130,7 @@ func (c *classSettings) keys(k *config.Keys) {
 	k.Text("restart.policy", "when to restart the plugin after it exits: never, on-failure or always", &c.Restart.Mode).
 		OneOf("never", "on-failure", "always")
 	k.Int("restart.max", "maximum number of restarts within restart.window before the plugin is considered failed; "+
-		"0 means 5, or no limit for cluster managers", &c.Restart.MaxRestarts).AtLeast(0)
+		"0 means 5, or no limit for cluster managers and admission plugins", &c.Restart.MaxRestarts).AtLeast(0)
 	k.Duration("restart.window", "time window in which restarts count toward restart.max; 0 means 1m", &c.Restart.Window)
 
 	k.Bool("override", "allow the plugin to replace the built-in class of the same name", &c.Override)
@@ -119,13 +140,13 @@ func (c *classSettings) keys(k *config.Keys) {
 		&c.configFile)
 }
 
-// setClasses sets the options for the plugins under plugins.worker, plugins.comm and
-// plugins.cluster, and reads their configuration files.
+// setClasses sets the options for the plugins of all kinds, and reads their configuration files.
 func (s *Settings) setClasses() error {
 	p := &s.Options.Plugins
 	p.Classes = make(map[string]plugins.ClassSettings, len(s.classes))
 	p.Protocols = make(map[string]plugins.ProtocolSettings, len(s.protocols))
 	p.Managers = make(map[string]plugins.ManagerSettings, len(s.managers))
+	p.Admission = make(map[string]plugins.AdmissionSettings, len(s.admission))
 
 	var errs []error
 	for name, c := range s.classes {
@@ -142,6 +163,13 @@ func (s *Settings) setClasses() error {
 	for name, c := range s.managers {
 		errs = append(errs, s.completeClass(c, "plugins.cluster."+name, name))
 		p.Managers[name] = plugins.ManagerSettings{ClassSettings: c.ClassSettings, Run: c.run}
+	}
+
+	for name, c := range s.admission {
+		errs = append(errs, s.completeClass(&c.classSettings, "plugins.admission."+name, name))
+		p.Admission[name] = plugins.AdmissionSettings{
+			ClassSettings: c.ClassSettings, Timeout: c.timeout, AcceptOnFailure: c.onFailure == "accept",
+		}
 	}
 	return errors.Join(errs...)
 }

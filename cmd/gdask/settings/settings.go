@@ -72,8 +72,9 @@ type Settings struct {
 	temporaryDirectory           string
 	hostIsIP                     bool // Options.Host was set by the deprecated cluster.ip key
 	taskStreamLengths            [2]int
-	classes, protocols, managers map[string]*classSettings // worker, comm and cluster plugins by name
-	selected                     classSettings             // worker-config and worker-secrets
+	classes, protocols, managers map[string]*classSettings     // worker, comm and cluster plugins by name
+	admission                    map[string]*admissionSettings // by name
+	selected                     classSettings                 // worker-config and worker-secrets
 	adapt                        adaptSettings
 	adaptiveDefaults             scaling.Adaptive
 	pools                        map[string]*poolSettings // by name
@@ -94,6 +95,7 @@ func newSettings() *Settings {
 		classes:          map[string]*classSettings{},
 		protocols:        map[string]*classSettings{},
 		managers:         map[string]*classSettings{},
+		admission:        map[string]*admissionSettings{},
 		adaptiveDefaults: scaling.Adaptive{Interval: time.Second, TargetDuration: 5 * time.Second, WaitCount: 3},
 		pools:            map[string]*poolSettings{},
 	}

@@ -84,6 +84,7 @@ func TestKeys_CoverAllOptions(t *testing.T) {
 		"Adapt":                          "made of the keys below cluster.adapt",
 		"Pools":                          "made of the keys below pools",
 		"Scheduler.DashboardHandlers":    "for programs in Go",
+		"Scheduler.Admission":            "made of the plugins that admission names",
 		"Scheduler.State.Trace":          "follows scheduler.otlp-endpoint",
 		"State.RefusesCommands":          "follows scheduler.programs",
 		"Plugins.Directory":              "the submitter's directory",
@@ -93,6 +94,7 @@ func TestKeys_CoverAllOptions(t *testing.T) {
 		"Plugins.Classes":                "made of the keys below plugins.worker",
 		"Plugins.Protocols":              "made of the keys below plugins.comm",
 		"Plugins.Managers":               "made of the keys below plugins.cluster",
+		"Plugins.Admission":              "made of the keys below plugins.admission",
 		"Plugins.LockFile":               "beside the configuration file",
 		"Plugins.Checksums":              "copied from the lock file, for jobs",
 		"Plugins.InstallCommand":         "for errors, with the flags of the command",
@@ -318,7 +320,7 @@ plugins:
 
 func TestKeys_InvalidValues(t *testing.T) {
 	for yaml, want := range map[string][]string{
-		"zzz: 1": {"valid keys: allow-unauthenticated, cluster, " +
+		"zzz: 1": {"valid keys: admission, allow-unauthenticated, cluster, " +
 			"distributed, log-file, log-format, log-level, plugins, pools, programs, protocol, scheduler, security, submit, " +
 			"temporary-directory, token, token-file, websocket-headers, worker-class, worker-config, worker-secrets"},
 		"worker-class: My_Class":                                                            {"worker-class is", "lowercase letters"},

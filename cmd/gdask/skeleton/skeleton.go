@@ -25,9 +25,10 @@ var templates embed.FS
 
 // flags maps each plugin kind to the gdask flag that selects a plugin of that kind.
 var flags = map[string]string{
-	pluginhandshake.KindWorker:  "worker-class",
-	pluginhandshake.KindComm:    "protocol",
-	pluginhandshake.KindCluster: "cluster",
+	pluginhandshake.KindWorker:    "worker-class",
+	pluginhandshake.KindComm:      "protocol",
+	pluginhandshake.KindCluster:   "cluster",
+	pluginhandshake.KindAdmission: "admission",
 }
 
 // HasKind reports whether there is a skeleton for the plugin kind.

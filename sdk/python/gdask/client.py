@@ -16,6 +16,7 @@ import distributed
 import gdask_compat
 from gdask import (
     commandtasks,
+    configuredadmission,
     configuredclass,
     dashboardlink,
     findscheduler,
@@ -45,6 +46,8 @@ class Startup(distributed.Client):
                 self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
             elif selected := configuredclass.find_custom(self._startup_kwargs):  # Dask would start its own workers
                 raise RuntimeError(f"Client() cannot start worker class {selected} with this version of Dask; use `gdask run` instead")
+            else:
+                configuredadmission.refuse("Client() starts Dask's scheduler with this version of Dask; use `gdask run` instead")
 
         try:
             await super()._start(*args, **options)

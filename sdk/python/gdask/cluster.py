@@ -40,7 +40,7 @@ class Cluster(ClusterWithScheduler):
       `lifetime_stagger`, `lifetime_restart`, `death_timeout`, `processes`, `local_directory`
     - Their software: `send`, `worker_class`, `worker_config`, `runtimes`, `preload`, `env`, `plugin_dir`
     - Network: `host`, `interface`, `scheduler_port`, `contact_address`, `protocol`, `security`, `dashboard_address`
-    - Others: `config` (the path of a gdask configuration file), `name`, `idle_timeout`, `log_level`
+    - Others: `config` (the path of a gdask configuration file), `admission`, `name`, `idle_timeout`, `log_level`
 
     All other keywords, and the entries of `manager_config`, are the manager's own configuration,
     such as `hosts` for SSH and `partition` for Slurm.

@@ -13,16 +13,16 @@ import dask.config
 import distributed
 from distributed.security import Security
 
-from gdask import commandline, security, workerchoice
+from gdask import commandline, configuredadmission, security, workerchoice
 from gdask.pythonworker import as_json
 
 KEYS_FILE = "keywords.json"
 
 # Keywords with a flag. Unlike a key, a flag that every pool overrides is an error.
 _FLAGS = {name: name.replace("_", "-") for name in (
-    "adapt", "config", "dashboard_address", "host", "idle_timeout", "interface", "lifetime", "lifetime_restart", "lifetime_stagger",
-    "local_directory", "log_level", "memory_limit", "n_workers", "name", "plugin_dir", "processes", "protocol", "resources", "runtimes",
-    "send", "threads_per_worker", "worker_class",
+    "adapt", "admission", "config", "dashboard_address", "host", "idle_timeout", "interface", "lifetime", "lifetime_restart",
+    "lifetime_stagger", "local_directory", "log_level", "memory_limit", "n_workers", "name", "plugin_dir", "processes", "protocol",
+    "resources", "runtimes", "send", "threads_per_worker", "worker_class",
 )} | {"manager": "cluster", "scheduler_port": "port"}
 
 _KEYS = {
@@ -117,6 +117,8 @@ def _converted(keywords: Mapping[str, Any]) -> dict[str, Any]:
     elif isinstance(dashboard, int):
         given["dashboard_address"] = f":{dashboard}"
 
+    if "admission" in given:
+        given["admission"] = configuredadmission.flag(given["admission"])
     if "protocol" in given:
         given["protocol"] = given["protocol"].removesuffix("://")
     if "resources" in given:

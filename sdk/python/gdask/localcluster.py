@@ -19,6 +19,7 @@ import gdask_compat
 from gdask import (
     command,
     commandline,
+    configuredadmission,
     configuredclass,
     dashboardlink,
     inprocess,
@@ -108,7 +109,8 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
     `worker_config={...}`. A list combines classes, outermost first; `worker_config` is then keyed by
     class. Without `worker_class`, the class that gdask's configuration selects is used, if any.
 
-    `send` is the default of the cluster's clients; see `gdask.Client`.
+    `send` is the default of the cluster's clients; see `gdask.Client`. `admission` names the scheduler's
+    admission plugins; by default, gdask's configuration selects them.
     """
 
     @functools.wraps(distributed.LocalCluster.__init__)  # type: ignore[misc]  # for help(LocalCluster)
@@ -138,13 +140,17 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     if given.get("worker_dashboard_address") is False:
         given["worker_dashboard_address"] = None
 
+    admission = given.pop("admission", None)
+    if scheduler := configuredadmission.scheduler_options(admission, given, given.get("scheduler_kwargs")):
+        given["scheduler_kwargs"] = scheduler
+
     if given.get("worker_config") is None:
         given.pop("worker_config", None)
     elif given.get("worker_class") in _KNOWN_CLASSES and given.get("worker_class") is not None:  # the configuration may select one
         raise TypeError("worker_config requires a custom worker class; pass worker_class too")
 
     if given.get("worker_class") in _KNOWN_CLASSES:  # custom classes may accept any keyword
-        known = _keywords() | {"worker_config"}
+        known = _keywords() | {"admission", "worker_config"}
         for name in given:
             commandline.check_keyword("LocalCluster", name, known)
 

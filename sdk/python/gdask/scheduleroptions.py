@@ -6,12 +6,12 @@ import warnings
 from collections.abc import Mapping
 from typing import Any
 
-from gdask import commandline, security
+from gdask import commandline, configuredadmission, security
 
 # Keywords that Dask's scheduler lacks.
 ONLY_FOR_GDASK = {
-    "config", "dashboard_allow_other_users", "dashboard_prefix", "log_file", "log_level", "pid_file", "plugin_dir", "tls_ca_file",
-    "tls_cert", "tls_key", "worker_saturation",
+    "admission", "config", "dashboard_allow_other_users", "dashboard_prefix", "log_file", "log_level", "pid_file", "plugin_dir",
+    "tls_ca_file", "tls_cert", "tls_key", "worker_saturation",
 }
 
 # Keywords that map directly to a flag of the same name. Keywords that need conversion
@@ -66,6 +66,7 @@ def arguments(options: Mapping[str, Any]) -> list[str]:
         "dashboard-address": _dashboard_address(options, host), "dashboard-prefix": _dashboard_prefix(options),
     }
     flags |= {name.replace("_", "-"): options[name] for name in sorted(_FLAGS) if options.get(name) is not None}
+    flags["admission"] = configuredadmission.flag(options.get("admission"))
     return commandline.flags(flags)
 
 

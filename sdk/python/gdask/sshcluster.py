@@ -16,7 +16,7 @@ from distributed.deploy import ssh
 from distributed.deploy.spec import SpecCluster
 from distributed.security import Security
 
-from gdask import command, configuredclass, daskconfig, pythonworker, scheduleroptions, security, workerchoice
+from gdask import command, configuredadmission, configuredclass, daskconfig, pythonworker, scheduleroptions, security, workerchoice
 from gdask.scheduler import ClosesWithCluster
 
 logger = logging.getLogger("distributed.deploy.ssh")  # so that existing logging configuration applies
@@ -49,6 +49,10 @@ class Scheduler(ClosesWithCluster, ssh.Scheduler):
     async def start(self) -> None:
         """Start the scheduler and wait until workers and clients can connect."""
         host = str(self.address)
+        if self.kwargs.get("admission") is None and self.kwargs.get("config") is None:
+            reason = f"the scheduler reads the configuration on {host}; set up the plugins there, and pass admission in scheduler_options"
+            await asyncio.to_thread(configuredadmission.refuse, reason)
+
         options = {"host": None if self.kwargs.get("interface") else "0.0.0.0", **self.kwargs}
         cluster = _cluster_of(self)
         given = cluster.security if cluster and cluster.security.get_tls_config_for_role("client")["cert"] else options.get("security")
@@ -137,7 +141,8 @@ def SSHCluster(*arguments: Any, **keywords: Any) -> SpecCluster:
     """Start a gdask scheduler on the first host and workers on the others.
 
     Accepts the same arguments as Dask's `SSHCluster`. `worker_class` can also be a gdask worker
-    class, as for `LocalCluster`, with `worker_config` in `worker_options`.
+    class, as for `LocalCluster`, with `worker_config` in `worker_options`. `admission` in `scheduler_options`
+    names admission plugins, which must be installed and configured on the first host.
     """
     command.check_platform("SSHCluster")
     if old := sorted(ssh.old_cluster_kwargs.intersection(keywords) - {"remote_python"}):

@@ -11,7 +11,7 @@ from dask.utils import parse_bytes
 from distributed.deploy.utils import nprocesses_nthreads
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import command, subprocessworker, workerchoice
+from gdask import command, configuredadmission, subprocessworker, workerchoice
 from gdask.localcluster import ClusterWithScheduler
 from gdask.pythonworker import PythonWorker, PythonWorkerWithoutMain
 
@@ -49,6 +49,8 @@ class SubprocessCluster(ClusterWithScheduler):
         Minimum level of the log messages that workers print.
     worker_config:
         Configuration of a custom gdask worker class.
+    admission:
+        The names of the scheduler's admission plugins. By default, gdask's configuration selects them.
     **kwargs:
         Keyword arguments for `distributed.SpecCluster`.
     """
@@ -65,6 +67,7 @@ class SubprocessCluster(ClusterWithScheduler):
         worker_kwargs: dict[str, Any] | None = None,
         silence_logs: int = logging.WARNING,
         worker_config: dict[str, Any] | None = None,
+        admission: str | list[str] | None = None,
         **kwargs: Any,
     ) -> None:
         command.check_platform("SubprocessCluster")
@@ -72,7 +75,7 @@ class SubprocessCluster(ClusterWithScheduler):
 
         scheduler = {
             "host": host, "port": scheduler_port, "dashboard": dashboard_address is not None, "dashboard_address": dashboard_address,
-        } | (scheduler_kwargs or {})
+        } | configuredadmission.scheduler_options(admission, worker_kwargs or {}, scheduler_kwargs)
 
         options = {"host": host, "silence_logs": silence_logs} | (worker_kwargs or {})
         if worker_config is not None:

@@ -11,7 +11,7 @@ from typing import Any
 
 import distributed
 
-from gdask import pythonoptions, scheduleroptions, workerchoice
+from gdask import configuredadmission, pythonoptions, scheduleroptions, workerchoice
 from gdask.localcluster import client_of
 
 _DASK_KEYWORDS = {*inspect.signature(distributed.Nanny).parameters, *inspect.signature(distributed.Worker).parameters}
@@ -74,7 +74,7 @@ def _dask_class(wanted: Any) -> Any:
 
 def _for_workers(worker_class: Any, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options for Dask's workers, after checking that none of them needs gdask's."""
-    own = {"worker_config"}
+    own = {"admission", "worker_config"}
     if worker_class in (None, distributed.Nanny, distributed.Worker, *_DASK_CLASSES.values()):  # others may accept any keyword
         own |= pythonoptions.KEYWORDS - _DASK_KEYWORDS
     if not isinstance(options.get("config"), Mapping):  # the path of a gdask configuration file
@@ -86,6 +86,7 @@ def _for_workers(worker_class: Any, options: Mapping[str, Any]) -> dict[str, Any
 
 def _check_scheduler(options: Mapping[str, Any]) -> None:
     _reject(name for name in scheduleroptions.ONLY_FOR_GDASK if options.get(name) is not None)
+    configuredadmission.refuse("gdask starts Dask's scheduler on Windows; run the program in WSL")
 
 
 def _reject(options: Iterable[str]) -> None:

@@ -41,7 +41,7 @@ type Flags struct {
 	manager string
 
 	partition, account, class string
-	sbatch                    []string
+	sbatch, admission         []string
 }
 
 // AddTo adds --scheduler-file to cmd, and the flags that choose workers if the command adds tasks.
@@ -57,6 +57,7 @@ func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 		f.flags.StringArrayVar(&f.sbatch, "sbatch", nil, "pass this `option` to sbatch for the batch's jobs, as in --sbatch=--qos=long; repeatable")
 		f.flags.StringVar(&f.class, "worker-class", "",
 			"run the batch on workers of this `class`, or of a list such as audit,cache, in the background cluster")
+		f.flags.StringSliceVar(&f.admission, "admission", nil, "`names` of the background cluster's admission plugins; may be repeated")
 	}
 }
 
@@ -81,6 +82,9 @@ func (f *Flags) backgroundFlag() string {
 			return "--" + name
 		}
 	}
+	if len(f.admission) > 0 {
+		return "--admission"
+	}
 	if len(f.sbatchOptions()) > 0 {
 		return "--sbatch"
 	}
@@ -92,10 +96,15 @@ func (f *Flags) sbatchOptions() []string {
 	return slices.DeleteFunc(slices.Clone(f.sbatch), func(option string) bool { return option == "" })
 }
 
-// selectsWorkers reports whether the configuration asks for workers that another cluster may not have.
+// selectsWorkers reports whether the configuration asks for workers or plugins that another cluster may not have.
 func (f *Flags) selectsWorkers() bool {
 	s := f.program.Settings()
-	return s != nil && (s.IsSet("cluster.manager") || s.IsSet("pools") || (f.selectsCluster() && s.IsSet("worker-class")))
+	if s == nil {
+		return false
+	}
+
+	selectsPlugins := f.selectsCluster() && (s.IsSet("worker-class") || s.IsSet("admission"))
+	return s.IsSet("cluster.manager") || s.IsSet("pools") || selectsPlugins
 }
 
 // applyTo sets the fields of r that have flags. A batch keeps its own values for the others.

@@ -131,7 +131,8 @@ func (s *Session) wanted(r *request, from origin) (*launch, error) {
 	l.Sbatch = request.Sbatch
 
 	// Reuse the command's configuration, because loading it again would take a third of a submit's time.
-	if l.Manager == "" && l.Class == "" && from.group == nil && len(from.Files) == 0 {
+	hasFlags := l.Manager != "" || l.Class != "" || s.flags.flags.Changed("admission")
+	if !hasFlags && from.group == nil && len(from.Files) == 0 {
 		l.loaded = s.flags.program.Settings()
 	}
 
@@ -209,6 +210,10 @@ func (s *Session) configuration(isRetry bool, from origin) (*launch, error) {
 	default:
 		changes := withPrefixes(l.Environ, slices.Concat(keyVariables, []string{"SLURM_JWT=", "SSH_AUTH_SOCK="}))
 		l.Environ = process.FullEnvironment(slices.Concat(from.group.Environ, changes), nil)
+	}
+
+	if s.flags.flags.Changed("admission") { // as a variable, it is saved with the rest of the configuration
+		l.Environ = process.WithOverrides(l.Environ, map[string]string{"GDASK_ADMISSION": strings.Join(s.flags.admission, ",")})
 	}
 
 	return l, l.readFiles()

@@ -28,10 +28,10 @@ const groupDirectory = "requests"
 var (
 	// schedulerKeys apply to the whole cluster. All other keys apply to one group.
 	schedulerKeys = []string{
-		"allow-unauthenticated", "cluster.contact-address", "cluster.dashboard-", "cluster.diagnostics-port",
+		"admission", "allow-unauthenticated", "cluster.contact-address", "cluster.dashboard-", "cluster.diagnostics-port",
 		"cluster.name", "cluster.scheduler-port", "distributed.admin.", "distributed.comm.", "distributed.dashboard.",
-		"distributed.diagnostics.", "distributed.scheduler.", "log-", "plugins.comm.", "plugins.graph.", "programs.",
-		"protocol", "scheduler.", "security", "token", "websocket-headers",
+		"distributed.diagnostics.", "distributed.scheduler.", "log-", "plugins.admission.", "plugins.comm.",
+		"plugins.graph.", "programs.", "protocol", "scheduler.", "security", "token", "websocket-headers",
 	}
 
 	// hostKeys apply to a group if its workers run elsewhere, and otherwise to the cluster.
