@@ -23,6 +23,10 @@ func TestContract_ExampleLayer(t *testing.T) {
 	suite.Worker(t, saveExample(t, "gdask-plugin-worker-twice", "gdask/worker/v1/layer.proto"))
 }
 
+func TestContract_ExampleAdmissionPlugin(t *testing.T) {
+	suite.Admission(t, saveExample(t, "gdask-plugin-admission-modest", "gdask/admission/v1/admission.proto"))
+}
+
 // saveExample saves the named plugin from the contract, next to the code for its service.
 func saveExample(t *testing.T, name, proto string) suite.Program {
 	t.Helper()
