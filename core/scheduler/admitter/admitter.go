@@ -112,7 +112,7 @@ func (p *Peer) ask(ctx context.Context, i int, r *admission.Request) (*admission
 		return nil, noAnswer(timeout)
 	}
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(errors.Unwrap(err), err) // without Guard's name for the call
 	}
 	return withSettings(r, asked.Groups)
 }

@@ -85,6 +85,7 @@ distributed.client:Client._gather
 distributed.client:Client._graph_to_futures
 distributed.client:Client._handle_key_in_memory
 distributed.client:Client.submit
+distributed.client:Client.sync
 distributed.client:Future.release
 distributed.client:Future.result
 distributed.client:FutureState.wait
@@ -93,8 +94,8 @@ distributed.client:Client._ensure_connected
 distributed.client:Client._gather_remote
 distributed.client:Client.get
 distributed.client:Client.map
+distributed.client:Client.persist
 distributed.client:Client.run
-distributed.client:Client.sync
 distributed.client:FutureState.cancel
 distributed.client:FutureState.finish
 distributed.client:FutureState.set_error
@@ -223,6 +224,7 @@ distributed.client.Client.close 6fabcb1076 2025.4.0
 distributed.client.Client.get f44f1e785e 2025.4.0
 distributed.client.Client.map 3788c8ff5f 2025.4.0
 distributed.client.Client.map f69d9ebbe2 2025.12.0
+distributed.client.Client.persist ae84f4294e 2025.4.0
 distributed.client.Client.run cfce8d88b7 2025.4.0
 distributed.client.Client.submit 01f29db4d7 2026.6.0
 distributed.client.Client.submit 536db95400 2025.5.0
@@ -409,9 +411,11 @@ distributed.threadpoolexecutor.secede aa71d4e4fb 2025.4.0
 distributed.threadpoolexecutor.threads_lock 22cfd0cae7 2025.4.0
 distributed.utils.All dd7e93f462 2025.4.0
 distributed.utils.Any e17d7d3842 2025.4.0
+distributed.utils.SyncMethodMixin.asynchronous 01a3e5d941 2025.4.0
 distributed.utils.SyncMethodMixin.sync b131f205d2 2025.4.0
 distributed.utils._offload_executor f27cce43f7 2025.4.0
 distributed.utils.empty_context 1c486b279c 2025.4.0
+distributed.utils.in_async_call 8e6b67b362 2025.4.0
 distributed.utils.iscoroutinefunction 48bc7697b3 2025.4.0
 distributed.utils.log_errors ced68a35ec 2025.4.0
 distributed.utils.offload ac619380ee 2025.4.0

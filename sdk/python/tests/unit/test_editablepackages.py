@@ -118,7 +118,7 @@ def test_linked_sources(editable):
 
 def test_included_module_does_not_hide_an_installed_one(editable):
     project = write(editable.project, "pkg/__init__.py", "other.py", "settings.ini")
-    (project / "pyproject.toml").write_text('[tool.gdask]\ninclude = ["*.py", "*.ini"]')
+    (project / "pyproject.toml").write_text('[tool.gdask]\ninclude = ["/*.py", "/*.ini"]')
     write(editable.site, "other.py")
     editable.install({"pkg": project / "pkg/__init__.py"})
 
