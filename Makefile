@@ -300,6 +300,7 @@ portable-test: portable venv ## test clusters of that build, with Python's Linux
 
 bench: build plugins ## run the Go benchmarks, then gdask bench with processes and with threads
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime 0.5s ./sdk/wire ./core/scheduler/state
+	$(GO) test -run '^$$' -bench Admission -benchtime 5s ./sdk/gdask
 	$(BIN)/gdask bench --processes --reference --worker-class mycustom
 	$(BIN)/gdask bench --threads --reference
 

@@ -1,0 +1,97 @@
+"""An admission plugin, as gdask's and Dask's clients experience it."""
+
+import os
+import subprocess
+import sys
+import threading
+
+import dask.array as da
+import distributed
+import pytest
+
+import gdask
+from conftest import ROOT, START, Process, start_scheduler
+
+BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
+
+
+@pytest.fixture(scope="module")
+def admitting(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("plugins")
+    plugin = directory / "gdask-plugin-admission-policy"
+    as_make = {**os.environ, "CGO_ENABLED": "0"}
+    subprocess.run(["go", "build", "-o", plugin, "./sdk/python/tests/interop/testdata/policy"], cwd=ROOT, check=True, env=as_make)
+
+    forbidden = directory / "forbidden"
+    processes = [start_scheduler("--admission=policy", f"--plugin-dir={directory}", GDASK_TEST_FORBIDDEN=str(forbidden))]
+    try:
+        for name in "ab":
+            command = BINARY, "worker", processes[0].address, "--host", "127.0.0.1", "--name", name, "--nthreads", "1"
+            processes.append(Process(name, *command, GDASK_PYTHON=sys.executable))
+            processes[-1].wait_for("Worker at: ")
+        yield processes[0].address, forbidden
+    finally:
+        for process in reversed(processes):
+            process.stop()
+
+
+@pytest.fixture
+def forbid(admitting):
+    yield admitting[1].write_text
+    admitting[1].write_text("")
+
+
+@pytest.fixture(params=[gdask.Client, distributed.Client], ids=["gdask", "dask"])
+def client(request, admitting):
+    with request.param(admitting[0]) as connected:
+        yield connected
+
+
+CALLS = [
+    ("graph", lambda client, file: client.submit(abs, -1).result(START)),
+    ("graph", lambda client, file: client.submit(abs, client.submit(abs, -2)).result(START)),
+    ("graph", lambda client, file: client.gather(client.map(abs, range(-9, -3)))),
+    ("graph", lambda client, file: da.ones(8, chunks=2).sum().compute()),
+    ("run", lambda client, file: client.run(os.getpid)),
+    ("run-on-scheduler", lambda client, file: client.run_on_scheduler(os.getpid)),
+    ("scatter", lambda client, file: client.scatter(b"through the scheduler", direct=False).result(START)),
+    ("scatter", lambda client, file: client.scatter(b"to a worker", direct=True).result(START)),
+    ("upload", lambda client, file: client.upload_file(str(file))),
+    ("plugin", lambda client, file: client.register_plugin(distributed.WorkerPlugin())),
+]
+
+
+def test_rejected_call_raises_and_can_be_repeated(client, forbid, tmp_path):
+    file = tmp_path / "uploaded.py"
+    file.write_text("")
+
+    for kind, call in CALLS:
+        forbid(kind)
+        with pytest.raises(gdask.AdmissionError, match=f"rejected by admission plugin policy: no {kind}") as caught:
+            call(client, file)
+        assert (caught.value.plugin, caught.value.reason, caught.value.unavailable) == ("policy", f"no {kind}", False)
+
+        del caught  # its traceback holds the futures
+        forbid("")
+        call(client, file)
+
+
+def test_rejected_environment_raises(admitting, forbid, tmp_path):
+    forbid("program")
+    script = f"import gdask; gdask.Client({admitting[0]!r}, send='code')"
+    environment = {**os.environ, "PYTHONPATH": str(ROOT / "sdk" / "python"), "GDASK_BIN": str(BINARY)}
+    done = subprocess.run([sys.executable, "-c", script], cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=START)
+    assert "AdmissionError: rejected by admission plugin policy: no program" in done.stderr
+
+
+def test_changes_take_effect(client):
+    names = client.map(lambda _: distributed.get_worker().name, range(8), key="pinned", workers=["a"])
+    assert client.gather(names) == ["b"] * 8
+
+    with pytest.raises(Exception, match="time"):
+        client.submit(lambda: threading.Event().wait(), key=f"endless-{client.id}").result(START)
+
+
+def test_job_continues_when_the_plugin_exits(client, forbid):
+    forbid("")
+    assert client.submit(abs, -3, key=f"exit-{client.id}").result(START) == 3
