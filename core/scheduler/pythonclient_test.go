@@ -51,7 +51,11 @@ func (r fixedReader) Read(context.Context, *wire.UpdateGraph) ([]wire.TaskDef, e
 type graphWatcher chan *loop.SubmittedGraph
 
 func (graphWatcher) Start(context.Context, hook.Scheduler) error { return nil }
-func (w graphWatcher) ReceiveGraph(g *loop.SubmittedGraph)       { w <- g }
+
+func (w graphWatcher) ReceiveGraph(_ context.Context, g *loop.SubmittedGraph) (map[wire.Key][]string, error) {
+	w <- g
+	return nil, nil
+}
 
 func TestPythonClient_PrebuiltTasksMatchGraphs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -85,7 +89,9 @@ func TestPythonClient_PrebuiltTasksMatchGraphs(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			got := []any{g.Keys, g.Tasks, g.Annotations[0].IsNil(), g.Annotations[1].Raw, len(c.Groups), c.Code[0].Raw, c.Annotations[0].Raw}
+			load, sum := g.Created[0], g.Created[1]
+			created := []wire.Key{load.Key, sum.Key}
+			got := []any{g.Keys, created, load.Annotations.IsNil(), sum.Annotations.Raw, len(c.Groups), c.Code[0].Raw, c.Annotations[0].Raw}
 			want := []any{keysOf("sum-1"), keysOf("load-1", "sum-1"), true, annotations.Raw, 2, code.Raw, annotations.Raw}
 			if !reflect.DeepEqual(got, want) {
 				t.Errorf("%s: got %v, want %v", name, got, want)

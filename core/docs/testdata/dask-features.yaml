@@ -573,7 +573,7 @@ sections:
   features:
     - name: '`SchedulerPlugin`'
       status: differs
-      note: Hooks are called in order, without blocking the scheduler. Their errors are logged and recorded as events.
+      note: Hooks are called in order, and [only `update_graph` delays tasks](dask.md#dask-plugins-and-preloads). Their errors are logged.
       tests: TestSchedulerPlugins TestSchedulerPlugins_AllEvents core/scheduler/loop.TestPlugins_HangDoesNotBlock core/scheduler.TestPlugins_InstalledOnConnectedWorkers
     - name: '`WorkerPlugin`'
       status: same

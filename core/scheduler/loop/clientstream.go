@@ -332,6 +332,7 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		return
 	}
 
+	submitted := tasks
 	tasks, admitted := r.admitGraph(m, tasks)
 	if !admitted {
 		return
@@ -351,11 +352,7 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		r.recordComputation(m, tasks)
 	}
 
-	if l.plugins.Registered.Load() {
-		r.notifyGraph(m.Keys, tasks)
-	}
-
-	r.apply(state.UpdateGraph{
+	e := state.UpdateGraph{
 		Client:         r.id,
 		Tasks:          tasks,
 		Program:        m.Program,
@@ -365,7 +362,14 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		FifoTimeout:    time.Duration(float64(m.FifoTimeout) * float64(time.Second)),
 		StimulusID:     stimulus,
 		Generation:     m.Generation,
-	})
+	}
+
+	if l.plugins.Registered.Load() {
+		e, admitted = r.runGraphHooks(m, submitted, e)
+	}
+	if admitted {
+		r.apply(e)
+	}
 }
 
 // largeGraphThreshold is the number of tasks from which a graph's temporary memory is collected early.

@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ const (
 	maxPluginCalls        = 10_000          // queue length per plugin; a batch of transitions counts as one call
 	pluginResponseTimeout = 5 * time.Second // for hooks that return a value
 	pluginCloseTimeout    = 2 * time.Second // for before_close and close, shared by all plugins
+	graphHookTimeout      = 5 * time.Minute // for update_graph, and the earlier events that are queued before it
 )
 
 // pluginsTopic is the event topic for scheduler plugins.
@@ -137,6 +139,7 @@ func (l *Loop) RemoveSchedulerPlugin(ctx context.Context, r *PluginRunner) {
 	l.plugins.remove(r)
 	_ = l.Do(ctx, func() {
 		l.pluginRunners = slices.DeleteFunc(slices.Clone(l.pluginRunners), func(x *PluginRunner) bool { return x == r })
+		l.notifyTransitions() // stops recording them if no plugin is left
 	})
 	r.close(ctx)
 }
@@ -170,7 +173,7 @@ func (r *PluginRunner) call(c pluginCall) {
 func (r *PluginRunner) close(ctx context.Context) {
 	r.stopped.Do(func() {
 		if h, ok := r.plugin.(hook.Closer); ok {
-			r.callAndWait(ctx, "close", h.Close)
+			_ = r.callAndWait(ctx, "close", h.Close)
 		}
 		close(r.stop)
 	})
@@ -181,14 +184,13 @@ func (r *PluginRunner) close(ctx context.Context) {
 	}
 }
 
-// callAndWait queues a call and waits for it to return.
-func (r *PluginRunner) callAndWait(ctx context.Context, method string, f func(context.Context) error) {
-	done := make(chan struct{})
+// callAndWait queues a call and waits for it to return. It logs any error, except ErrClosed for a closed plugin.
+func (r *PluginRunner) callAndWait(ctx context.Context, method string, f func(context.Context) error) (err error) {
+	done := make(chan error, 1)
 	call := pluginCall{method, func() {
-		defer close(done)
-		if err := f(hook.WithHost(ctx, r.host)); err != nil {
-			r.l.LogPluginError(r.name, method, err)
-		}
+		result := errors.New("the hook panicked")
+		defer func() { done <- result }()
+		result = f(hook.WithHost(ctx, r.host))
 	}}
 	select {
 	case r.queue <- call:
@@ -196,10 +198,17 @@ func (r *PluginRunner) callAndWait(ctx context.Context, method string, f func(co
 	}
 
 	select {
-	case <-done:
+	case err = <-done:
+	case <-r.done:
+		return ErrClosed
 	case <-ctx.Done():
-		r.l.LogPluginError(r.name, method, errors.New("timed out"))
+		err = fmt.Errorf("timed out: %w", context.Cause(ctx))
 	}
+
+	if err != nil {
+		r.l.LogPluginError(r.name, method, err)
+	}
+	return err
 }
 
 // sorted returns the plugins sorted by name.
@@ -228,7 +237,7 @@ func (s *SchedulerPlugins) Pagers() map[string]hook.Pager {
 func (s *SchedulerPlugins) BeforeClose(ctx context.Context) {
 	s.each(ctx, func(ctx context.Context, r *PluginRunner) {
 		if b, ok := r.plugin.(hook.BeforeCloser); ok {
-			r.callAndWait(ctx, "before_close", b.BeforeClose)
+			_ = r.callAndWait(ctx, "before_close", b.BeforeClose)
 		}
 	})
 }
@@ -324,50 +333,109 @@ func (r *PluginRunner) enqueue(c pluginCall) {
 	}
 }
 
-// TransitionBatch holds transitions, oldest first, and the related data that Dask plugins
-// receive with them.
+// TransitionBatch holds transitions, oldest first, and the related data that Dask plugins receive with them.
 type TransitionBatch struct {
-	Transitions []state.Transition
-	Runs        []state.FinishedRun // runs that caused some of the transitions
-	Failures    map[wire.Key]state.TaskFailure
+	Changes []*state.TaskChange
+	Runs    []state.FinishedRun // runs that caused some of the transitions
 }
 
 // BatchTransitioner is implemented by plugins that receive transitions in batches.
 type BatchTransitioner interface{ Transitions(b *TransitionBatch) }
 
-// SubmittedGraph describes a graph submitted by a client.
+// SubmittedGraph describes a graph that has been admitted, but not applied yet.
 type SubmittedGraph struct {
-	Client      string
-	Keys        []wire.Key // results that the client wants
-	Tasks       []wire.Key
-	Annotations []wire.Opaque // parallel to Tasks
+	Client, Stimulus string
+	Keys             []wire.Key       // results that the client wants
+	Created          []state.TaskView // tasks that it will define
+	Existing         []wire.Key       // other tasks that it refers to
 }
 
-// GraphReceiver is implemented by plugins that need more detail about a graph than
-// hook.GraphUpdater provides.
-type GraphReceiver interface{ ReceiveGraph(g *SubmittedGraph) }
+// GraphReceiver is implemented by plugins that new tasks must wait for.
+type GraphReceiver interface {
+	// ReceiveGraph returns the allowed workers of the tasks for which it changes them. An error fails the graph.
+	ReceiveGraph(ctx context.Context, g *SubmittedGraph) (map[wire.Key][]string, error)
+}
 
-// notifyGraph notifies plugins that a client submitted a graph.
-func (r *clientReader) notifyGraph(wanted []wire.Key, tasks []wire.TaskDef) {
-	g := &SubmittedGraph{
-		Client:      r.id,
-		Keys:        wanted,
-		Tasks:       make([]wire.Key, len(tasks)),
-		Annotations: make([]wire.Opaque, len(tasks)),
-	}
-	for i := range tasks {
-		g.Tasks[i] = tasks[i].Key
-		g.Annotations[i] = tasks[i].Annotations
+// runGraphHooks returns the admitted graph e with the plugins' restrictions, and whether to apply it. submitted has
+// its tasks as the client sent them. As with admission plugins, the client's stream waits, and the loop does not.
+func (r *clientReader) runGraphHooks(m *wire.UpdateGraph, submitted []wire.TaskDef, e state.UpdateGraph) (_ state.UpdateGraph, ok bool) {
+	for _, runner := range r.l.plugins.sorted() {
+		p, receives := runner.plugin.(GraphReceiver)
+		if !receives || !runner.wants("update_graph") {
+			continue
+		}
+
+		r.push() // the hook must see the effects of earlier messages
+		workers, err := runner.receiveGraph(p, e)
+		if err != nil && (errors.Is(err, ErrClosed) || r.l.ctx.Err() != nil) {
+			r.undecided = true
+			return e, false
+		}
+		if err != nil {
+			r.failGraph(m, fmt.Errorf("the graph did not run because a scheduler plugin's update_graph hook did not finish: %w", err))
+			return e, false
+		}
+		if len(workers) == 0 {
+			continue
+		}
+
+		submitted = slices.Clone(submitted) // an in-process client may send the same definitions again
+		for i := range submitted {
+			submitted[i].RunSpec = e.Tasks[i].RunSpec // which is interned
+			if allowed, changed := workers[submitted[i].Key]; changed {
+				submitted[i].Workers = allowed
+			}
+		}
+
+		// Admission plugins have the last word. They start from the client's settings, or their changes would add up.
+		e.Tasks, ok = r.admitGraph(m, submitted)
+		if !ok {
+			return e, false
+		}
 	}
 
-	r.do(func() {
-		NotifyPlugins(r.l, "update_graph", func(p hook.GraphUpdater) { p.UpdateGraph(r.id, g.Tasks) })
-		NotifyPlugins(r.l, "update_graph", func(p GraphReceiver) { p.ReceiveGraph(g) })
+	keys := make([]wire.Key, len(e.Tasks))
+	for i := range e.Tasks {
+		keys[i] = e.Tasks[i].Key
+	}
+	r.do(func() { NotifyPlugins(r.l, "update_graph", func(p hook.GraphUpdater) { p.UpdateGraph(r.id, keys) }) })
+	return e, true
+}
+
+// receiveGraph calls p, which is the runner's plugin, after all earlier events, and waits for it.
+func (r *PluginRunner) receiveGraph(p GraphReceiver, e state.UpdateGraph) (map[wire.Key][]string, error) {
+	tooSlow := fmt.Errorf("no result within %v; make the plugin's hooks faster, or unregister it", graphHookTimeout)
+	ctx, cancel := context.WithTimeoutCause(r.l.ctx, graphHookTimeout, tooSlow)
+	defer cancel()
+
+	g := &SubmittedGraph{Client: e.Client, Keys: e.Keys}
+	g.Stimulus = cmp.Or(e.StimulusID, fmt.Sprintf("update-graph-%f", message.UnixNow()))
+	err := r.l.Do(ctx, func() {
+		r.l.notifyTransitions()
+		g.Created, g.Existing = r.l.Machine().PreviewGraph(r.l.session.Now(), &e)
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	var workers map[wire.Key][]string
+	err = r.callAndWait(ctx, "update_graph", func(ctx context.Context) (err error) {
+		if ctx.Err() != nil { // the graph has failed while this call was queued
+			return nil
+		}
+		workers, err = p.ReceiveGraph(ctx, g)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return workers, nil
 }
 
 // notifyTransitions sends plugins the transitions since the previous call.
 func (l *Loop) notifyTransitions() {
+	l.notifyBatches()
+
 	if !slices.ContainsFunc(l.pluginRunners, func(r *PluginRunner) bool { return r.wants("transition") }) {
 		l.seenTransitions = l.Machine().Transitions()
 		return
@@ -392,45 +460,35 @@ func (l *Loop) notifyTransitions() {
 		}
 	})
 
-	var batch *TransitionBatch
+}
+
+// notifyBatches sends each BatchTransitioner the changes since the previous call. They are recorded only while one wants them.
+func (l *Loop) notifyBatches() {
+	batch := TransitionBatch{Changes: l.Machine().TakeChanges()}
+	l.Machine().RecordChanges(false)
+	if len(batch.Changes) > 0 {
+		batch.Runs = l.Machine().TaskStream(l.seenRuns)
+		l.seenRuns = l.Machine().TaskStreamTotal()
+	}
+
 	for _, r := range l.pluginRunners {
 		p, ok := r.plugin.(BatchTransitioner)
 		if !ok || !r.wants("transition") {
 			continue
 		}
 
-		if batch == nil {
-			batch = l.transitionBatch(ts)
+		l.Machine().RecordChanges(true)
+		if len(batch.Changes) > 0 {
+			r.enqueue(pluginCall{"transition", func() { p.Transitions(&batch) }})
 		}
-		r.enqueue(pluginCall{"transition", func() { p.Transitions(batch) }})
 	}
 }
 
-// RecordRuns starts including finished runs in each TransitionBatch. It must be called on
-// the loop.
+// RecordRuns starts recording the changes and finished runs for each TransitionBatch. It must be called on the loop.
 func (l *Loop) RecordRuns() {
+	l.Machine().RecordChanges(true)
 	l.Machine().StartTaskStream(l.options.TaskStreamLength)
 	l.seenRuns = l.Machine().TaskStreamTotal()
-}
-
-func (l *Loop) transitionBatch(ts []state.Transition) *TransitionBatch {
-	b := &TransitionBatch{Transitions: ts, Runs: l.Machine().TaskStream(l.seenRuns)}
-	l.seenRuns = l.Machine().TaskStreamTotal()
-
-	for i := range ts {
-		if ts[i].To != state.Erred {
-			continue
-		}
-
-		if t, known := l.Machine().Task(ts[i].Key); known {
-			if b.Failures == nil {
-				b.Failures = map[wire.Key]state.TaskFailure{}
-			}
-			b.Failures[t.Key] = t.TaskFailure
-		}
-	}
-
-	return b
 }
 
 // ApproveScaleDown returns the subset of addresses that all plugins agree to close. A plugin

@@ -17,6 +17,7 @@ type placement struct {
 	machine interface { // the Machine, which owns the tasks' states and the history
 		setState(t *task, s State)
 		addBindingEvent(w *worker)
+		recordAssignment(t *task)
 	}
 
 	restrictions     map[string]*restrictions // restrictions in use, by ID; removed with their last task

@@ -19,6 +19,9 @@ type records struct {
 	traces      traces                // graph spans, if Config.Trace is set
 	collectors  []*taskCollector      // started by CollectTasks, oldest first
 	reported    map[wire.Key]struct{} // keys to report in Output.ForgottenKeys
+
+	recordsChanges bool          // set by RecordChanges
+	changes        []*TaskChange // added by setState if so, and removed by TakeChanges
 }
 
 // ReportForgotten arranges for k to be reported once in the output when its task is

@@ -75,6 +75,18 @@ type GroupInfo struct {
 	Start, Stop  float64 // Unix seconds on the workers' clocks; 0 if nothing has run
 }
 
+func (g *group) info() *GroupInfo {
+	return &GroupInfo{
+		Name:     g.name,
+		Prefix:   g.prefix.name,
+		Counts:   g.counts,
+		Nbytes:   g.nbytes,
+		Duration: seconds(g.computeSeconds),
+		Start:    g.start,
+		Stop:     g.stop,
+	}
+}
+
 // CountGroups returns the number of task groups.
 func (m *Machine) CountGroups() int { return len(m.tasks.groups) }
 
@@ -82,15 +94,7 @@ func (m *Machine) CountGroups() int { return len(m.tasks.groups) }
 func (m *Machine) Groups() []GroupInfo {
 	r := make([]GroupInfo, 0, len(m.tasks.groups))
 	for _, g := range m.tasks.groups {
-		r = append(r, GroupInfo{
-			Name:     g.name,
-			Prefix:   g.prefix.name,
-			Counts:   g.counts,
-			Nbytes:   g.nbytes,
-			Duration: seconds(g.computeSeconds),
-			Start:    g.start,
-			Stop:     g.stop,
-		})
+		r = append(r, *g.info())
 	}
 
 	slices.SortFunc(r, func(a, b GroupInfo) int { return strings.Compare(a.Name, b.Name) })

@@ -17,6 +17,7 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	t.claim = p.claimOf(t)
 	p.countAssigned(t, 1)
 	p.bind(w, t.restrictions.environment)
+	p.machine.recordAssignment(t)
 
 	// Nothing is known about the duration yet, so the occupancy must be corrected once a run finishes.
 	if t.prefix.samples == 0 && t.prefix.longestRunning == 0 && t.restrictions.threads == 1 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/wire"
@@ -322,13 +323,22 @@ func (t *task) hasDependencies(keys []wire.Key) bool {
 // graph submitted by a task takes precedence over its program's other graphs, and more deeply
 // nested graphs take precedence over that, so nested work finishes first.
 func (m *Machine) nextGraphPriority(parent *task, fifoTimeout time.Duration) float64 {
-	if parent != nil {
-		return min(parent.priority[0], parent.priority[1], 0) - 0.01
-	}
-
-	if m.tasks.lastGraph.IsZero() || m.event.now.Sub(m.tasks.lastGraph) > fifoTimeout {
-		m.tasks.graphPriority++
+	priority, isNew := m.graphPriority(m.event.now, parent, fifoTimeout)
+	if isNew {
+		m.tasks.graphPriority = priority
 		m.tasks.lastGraph = m.event.now
 	}
-	return m.tasks.graphPriority
+	return priority
+}
+
+// graphPriority returns what nextGraphPriority would, without using it up.
+func (m *Machine) graphPriority(now clock.Time, parent *task, fifoTimeout time.Duration) (priority float64, isNew bool) {
+	if parent != nil {
+		return min(parent.priority[0], parent.priority[1], 0) - 0.01, false
+	}
+
+	if m.tasks.lastGraph.IsZero() || now.Sub(m.tasks.lastGraph) > fifoTimeout {
+		return m.tasks.graphPriority + 1, true
+	}
+	return m.tasks.graphPriority, false
 }

@@ -298,6 +298,10 @@ func (m *Machine) setState(t *task, s State) {
 			m.tasks.addWaiters(t.dependencies[i].task, delta)
 		}
 	}
+
+	if m.records.recordsChanges {
+		m.recordChange(t, old)
+	}
 }
 
 // place finds a worker or a queue for a ready task.

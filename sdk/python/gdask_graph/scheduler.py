@@ -80,7 +80,6 @@ OPERATIONS = {
     "retire_workers": "retire_workers",
     "scatter": "scatter",
     "set_metadata": "set_metadata",
-    "set_restrictions": "set_restrictions",
     "start_task_metadata": "start_task_metadata",
     "stimulus_cancel": "cancel_keys",
     "stimulus_retry": "retry",
@@ -364,6 +363,20 @@ class Scheduler:
         if load:
             import_file(str(path))
         return {"status": "OK", "nbytes": len(data)}
+
+    def set_restrictions(self, worker: dict) -> None:
+        """Set the allowed workers of tasks, including those of a graph that waits for update_graph hooks."""
+        view, existing = self.snapshot.view, {}
+        for key, allowed in worker.items():
+            names = [allowed] if allowed and isinstance(allowed, str) else [str(w) for w in allowed or ()]
+            if key in view.pending:
+                view.restrictions[key] = view.tasks[key]["worker_restrictions"] = names
+                state.forget_fields(self.tasks.known.get(key))
+            else:
+                existing[key] = names
+
+        if existing:
+            self.operate(distributed.scheduler.Scheduler.set_restrictions, "set_restrictions", existing)
 
     def rpc(self, worker: str) -> Worker:
         return Worker(self, worker)

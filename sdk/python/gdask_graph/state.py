@@ -11,8 +11,9 @@ import contextlib
 import uuid
 import weakref
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, NoReturn
 
 from distributed import scheduler as dask_scheduler
 from distributed.core import Status
@@ -48,6 +49,66 @@ class ReadOnly:
         return object.__new__, (plain,), (None, {name: getattr(self, name) for name in self.pickled})
 
 
+class Record(dict[str, Any]):
+    """The fields of a task at one moment. Reading one that is not known is an error."""
+
+    def __missing__(self, name: str) -> NoReturn:
+        raise RuntimeError(
+            f"cannot read {name} of task {self['key']!r}: the gdask scheduler has moved on since this event; "
+            "save the value in a hook for one of the task's own transitions"
+        )
+
+    def get(self, name: str, default: object = None) -> Any:
+        return self[name]
+
+
+@dataclass
+class View:
+    """What replaces the scheduler's current state during one call of update_graph, or one batch of transitions."""
+
+    tasks: dict[Hashable, Record] = field(default_factory=dict)
+    groups: dict[str, dict[str, Any]] = field(default_factory=dict)  # statistics by name
+    earlier: Mapping[Hashable, Record] = field(default_factory=dict)  # tasks at their latest transitions
+    current: Hashable = None  # the key whose transition is being reported
+
+    # Only update_graph has these.
+    pending: set[Hashable] = field(default_factory=set)  # keys that the scheduler does not have yet
+    dependents: dict[Hashable, list[Hashable]] = field(default_factory=dict)  # the pending ones, by dependency
+    restrictions: dict[Hashable, list[str]] = field(default_factory=dict)  # allowed workers that hooks have set
+
+    def show(self, record: Record) -> None:
+        self.tasks[record["key"]] = record
+        self.groups[record["group"]] = record["group_statistics"]
+
+
+class Watched(dict):
+    """A dict that calls a function after each change, so that gdask's scheduler can be told."""
+
+    def __init__(self, changed: Callable[[], None], items: Mapping | None = None) -> None:
+        super().__init__(items or {})
+        self.changed = changed
+
+    def __reduce__(self) -> tuple:
+        return dict, (dict(self),)
+
+
+def watch(method: Callable) -> Callable:
+    def change(self: Watched, /, *args: object, **kwargs: object) -> object:
+        result = method(self, *args, **kwargs)
+        self.changed()
+        return result
+
+    return change
+
+
+for name in ("__setitem__", "__delitem__", "__ior__", "clear", "pop", "popitem", "setdefault", "update"):
+    setattr(Watched, name, watch(getattr(dict, name)))
+
+
+def refuse_change() -> NoReturn:
+    raise TypeError("cannot change a read-only copy of a task's field; use set_restrictions, or annotate the task in the client")
+
+
 class TaskState(ReadOnly, dask_scheduler.TaskState):
     """A task. Its fields come in two parts, of which the second has the rarer ones."""
 
@@ -62,6 +123,11 @@ class TaskState(ReadOnly, dask_scheduler.TaskState):
         put(self, "key", key)
         put(self, "_hash", hash(key))
 
+    def __setattr__(self, name: str, value) -> None:
+        if name != "worker_restrictions" or self.key not in self._tasks.view.pending:
+            return super().__setattr__(name, value)
+        self._tasks.snapshot.scheduler.set_restrictions({self.key: value})
+
     @property
     def state(self) -> str:
         return self._state
@@ -73,25 +139,36 @@ class TaskState(ReadOnly, dask_scheduler.TaskState):
         return set(map(self._tasks.refer, self.detail(name, ())))
 
 
-def restrictions(t: TaskState):
-    return set(t.detail("worker_restrictions") or ()) or None
+def restrictions(t: TaskState, hosts: bool):
+    """Dask keeps host names apart from workers, and replaces the names of workers by their addresses."""
+    given = t.detail("worker_restrictions") or ()
+    aliases = t._tasks.snapshot.aliases if any(":" not in w for w in given) else {}
+    resolved = (aliases.get(w, w) for w in given)
+    return frozenset(w for w in resolved if (":" not in w) == hosts) or None
+
+
+def metadata(t: TaskState):
+    """Workers send it with a result, and the scheduler does not keep it."""
+    if "metadata" not in t._details and t.nbytes >= 0:
+        raise AttributeError("the gdask scheduler has TaskState.metadata only in the hook for the task's transition to memory")
+    return Watched(refuse_change, dict.get(t._details, "metadata"))
 
 
 TaskState.lazy = {
     "_summary": lambda t: t._tasks.read_summary(t.key),
     "_details": lambda t: t._tasks.read_details(t.key),
-    "_state": lambda t: t._summary[1],
-    "dependencies": lambda t: set(map(t._tasks.refer, t._summary[2])),
-    "who_has": lambda t: t._tasks.snapshot.find_workers(t._summary[3]),
-    "processing_on": lambda t: t._tasks.snapshot.workers.get(t._summary[4]),
-    "nbytes": lambda t: t._summary[5],
+    "_state": lambda t: t._summary["state"],
+    "dependencies": lambda t: set(map(t._tasks.refer, t._summary["dependencies"])),
+    "who_has": lambda t: t._tasks.snapshot.find_workers(t._summary["who_has"]),
+    "processing_on": lambda t: t._tasks.snapshot.workers.get(t._summary["processing_on"]),
+    "nbytes": lambda t: t._summary["nbytes"],
     "exception": lambda t: t.detail("exception") if t._state == "erred" else None,
     "traceback": lambda t: t.detail("traceback"),
     "exception_text": lambda t: t.detail("exception_text"),
     "traceback_text": lambda t: t.detail("traceback_text"),
     "exception_blame": lambda t: t._tasks.refer(k) if (k := t.detail("exception_blame")) is not None else None,
     "erred_on": lambda t: set(t.detail("erred_on") or ()),
-    "dependents": lambda t: t.refer("dependents"),
+    "dependents": lambda t: t.refer("dependents") | set(map(t._tasks.refer, t._tasks.view.dependents.get(t.key, ()))),
     "waiting_on": lambda t: t.refer("waiting_on"),
     "waiters": lambda t: t.refer("waiters"),
     "who_wants": lambda t: {c for i in t.detail("who_wants") or () if (c := t._tasks.snapshot.clients.get(i))},
@@ -102,15 +179,16 @@ TaskState.lazy = {
     "run_id": lambda t: t.detail("run_id"),
     "run_spec": lambda t: None if t.detail("pure_data") else ...,
     "actor": lambda t: t.detail("actor", False),
-    "annotations": lambda t: t.detail("annotations") or {},
-    "metadata": lambda t: {},
+    "annotations": lambda t: Watched(refuse_change, t.detail("annotations")),
+    "metadata": metadata,
     "group": lambda t: t._tasks.snapshot.group(t.key),
-    "host_restrictions": lambda t: None,
-    "worker_restrictions": restrictions,
-    "resource_restrictions": lambda t: t.detail("resource_restrictions") or None,
+    "host_restrictions": lambda t: restrictions(t, hosts=True),
+    "worker_restrictions": lambda t: restrictions(t, hosts=False),
+    "resource_restrictions": lambda t: Watched(refuse_change, t.detail("resource_restrictions")) or None,
     "loose_restrictions": lambda t: t.detail("loose_restrictions", False),
-    "has_lost_dependencies": lambda t: False,
 }
+
+SUMMARY = ("key", "state", "dependencies", "who_has", "processing_on", "nbytes")  # the columns of state_tasks
 
 
 class Tasks(Mapping):
@@ -122,9 +200,11 @@ class Tasks(Mapping):
 
     def __init__(self, snapshot: Snapshot) -> None:
         self.snapshot = snapshot
+        self.view = snapshot.view
         self.known: dict[Any, TaskState] = {}
         self.listed: set | None = None  # the keys of all tasks
         self.rows: dict[Any, tuple] = {}  # the summaries as the scheduler has sent them
+        self.details: dict[Any, dict | None] = {}  # None for a forgotten task
         self.without_summary: set = set()  # keys that the next request asks for
         self.without_details: set = set()
         self.limit = 1000  # of dependencies that are read along; grows with each request
@@ -142,11 +222,11 @@ class Tasks(Mapping):
         return dict, (self.items(),)
 
     def exists(self, key) -> bool:
-        if key in self.snapshot.transitions:
-            return True
-        if self.listed is not None:
+        if key in self.view.tasks:  # as in Dask, a forgotten task remains during the hook for that transition
+            return key == self.view.current or self.view.tasks[key]["state"] != "forgotten"
+        if self.listed is not None and key not in self.view.earlier:
             return key in self.listed
-        return self.refer(key)._summary[1] != "forgotten"
+        return self.refer(key)._state != "forgotten"
 
     def __getitem__(self, key) -> TaskState:
         if not self.exists(key):
@@ -160,7 +240,7 @@ class Tasks(Mapping):
         return iter(self.read_keys())
 
     def __len__(self) -> int:
-        return self.snapshot.summary["n_tasks"] if self.listed is None else len(self.listed)
+        return self.snapshot.summary["n_tasks"] + len(self.view.pending) if self.listed is None else len(self.listed)
 
     def values(self) -> list[TaskState]:  # at once, so that they are read together
         return list(map(self.refer, self.read_keys()))
@@ -171,9 +251,12 @@ class Tasks(Mapping):
     def read_keys(self) -> set:
         if self.listed is None:
             self.listed = set(self.snapshot.ask("state_keys"))
+            self.listed = set(filter(self.exists, self.listed | self.view.tasks.keys())) if self.view.tasks else self.listed
         return self.listed
 
-    def read_summary(self, key) -> tuple:
+    def read_summary(self, key) -> dict:
+        if key in self.view.tasks:
+            return self.view.tasks[key]
         if key not in self.rows:
             self.without_summary.add(key)
             wanted, self.without_summary = self.without_summary - self.rows.keys(), set()
@@ -182,15 +265,24 @@ class Tasks(Mapping):
                 self.rows[row[0]] = row
                 self.without_summary.update(row[2])  # those beyond the limit come with the next request
             self.limit = min(8 * self.limit, 1 << 30)
-        return self.snapshot.at_transition(self.rows[key])
+
+        summary = dict(zip(SUMMARY, self.rows[key]))
+        earlier = self.view.earlier.get(key)
+        if earlier and earlier["state"] != summary["state"]:  # the scheduler is ahead of the hook
+            return earlier
+        if self.snapshot.in_hook and summary["state"] == "forgotten":
+            return Record(key=key, state="forgotten")
+        return summary
 
     def read_details(self, key) -> dict:
-        self.without_details.add(key)
-        wanted, self.without_details = self.without_details, set()
-        fields = self.snapshot.ask("state_details", keys=list(wanted))
-        for k in wanted:
-            put(self.known[k], "_details", fields.get(k, {}))
-        return self.known[key]._details
+        if self.snapshot.in_hook and isinstance(summary := self.known[key]._summary, Record):
+            return summary
+        if key not in self.details:
+            self.without_details.add(key)
+            wanted, self.without_details = self.without_details, set()
+            fields = self.snapshot.ask("state_details", keys=list(wanted))
+            self.details.update((k, fields.get(k)) for k in wanted)
+        return self.details[key] or self.view.earlier.get(key) or (Record(key=key) if self.snapshot.in_hook else {})
 
 
 WORKER_FIELDS = (
@@ -284,7 +376,10 @@ class TaskGroup(ReadOnly, dask_scheduler.TaskGroup):
         put(self, "prefix", prefix)
 
     def statistic(self, name: str, default):
-        return self._snapshot.statistics["groups"].get(self.name, {}).get(name, default)
+        fields = self._snapshot.view.groups.get(self.name) or self._snapshot.statistics["groups"].get(self.name)
+        if fields is None and self._snapshot.in_hook:
+            raise RuntimeError(f"cannot read {name} of group {self.name!r}: the gdask scheduler has forgotten it since this event")
+        return (fields or {}).get(name, default)
 
 
 TaskGroup.lazy = {
@@ -336,10 +431,9 @@ class Snapshot:
     def __init__(self, scheduler) -> None:
         self.scheduler = scheduler
         self.ask = scheduler.calls.ask
+        self.in_hook = scheduler.plugins.view is not None
+        self.view: View = scheduler.plugins.view or View()
         self.tasks = Tasks(self)
-        # State and further fields of tasks whose transition a plugin is just told. The
-        # scheduler is ahead of that and may have forgotten them.
-        self.transitions: dict[Any, tuple[str, dict]] = {}
         self.known_groups: dict[str, TaskGroup] = {}
         self.known_prefixes: dict[str, TaskPrefix] = {}
 
@@ -379,10 +473,11 @@ class Snapshot:
         return prefix
 
     def read_groups(self) -> dict[str, TaskGroup]:
+        shown = {record["group"]: key for key, record in self.view.tasks.items()}
+        groups = {name: self.group(key) for name, key in shown.items()}
         for name, fields in self.statistics["groups"].items():
-            if name not in self.known_groups:
-                self.known_groups[name] = TaskGroup(self, name, self.prefix(fields["prefix"]))
-        return {name: self.known_groups[name] for name in self.statistics["groups"]}
+            groups[name] = self.known_groups.setdefault(name, TaskGroup(self, name, self.prefix(fields["prefix"])))
+        return groups
 
     def read_computations(self) -> deque[dask_scheduler.Computation]:
         return deque(map(self.computation, self.ask("state_computations")))
@@ -397,24 +492,18 @@ class Snapshot:
             c.annotations.update(given)
         return c
 
-    def start_transition(self, key, finish: str, fields: dict) -> None:
-        """Show a task as it was just after a transition."""
-        self.transitions[key] = (finish, fields)
-        if (t := self.tasks.known.get(key)) is not None:
-            for name in ("_summary", "_state", "nbytes", "who_has", "processing_on", "exception"):
-                with contextlib.suppress(AttributeError):  # it was not read yet
-                    object.__delattr__(t, name)
+    def show(self, record: Record) -> None:
+        """Show a task and its group as they were just after a transition."""
+        self.view.show(record)
+        forget_fields(self.tasks.known.get(record["key"]))
+        forget_fields(self.known_groups.get(record["group"]))
 
-    def at_transition(self, row: tuple) -> tuple:
-        """The summary of a task, with the state that a plugin is being told."""
-        known = self.transitions.get(row[0])
-        if known is None:
-            return row
-        finish, fields = known
-        key, _, dependencies, who_has, processing_on, nbytes = row
-        if finish == "memory":
-            who_has = who_has or (fields["worker"],) if "worker" in fields else who_has
-        return key, finish, dependencies, who_has, processing_on, fields.get("nbytes", nbytes)
+
+def forget_fields(copy: ReadOnly | None) -> None:
+    """Have the fields of a task or group read again when they are next used."""
+    for name in () if copy is None else copy.lazy:
+        with contextlib.suppress(AttributeError):  # it was not read yet
+            object.__delattr__(copy, name)
 
 
 Snapshot.parts = {
@@ -422,7 +511,8 @@ Snapshot.parts = {
     "clients": Snapshot.read_clients,
     "statistics": lambda s: s.ask("state_groups"),
     "task_groups": Snapshot.read_groups,
-    "task_prefixes": lambda s: {name: s.prefix(name) for name in s.statistics["prefixes"]},
+    "task_prefixes": lambda s: {p: s.prefix(p) for p in (*s.statistics["prefixes"], *(g.prefix.name for g in s.task_groups.values()))},
+    "aliases": lambda s: {str(w.name): address for address, w in s.workers.items()},
     "computations": Snapshot.read_computations,
     "summary": lambda s: s.ask("state_summary"),
     "processing": lambda s: s.ask("processing"),

@@ -3,12 +3,9 @@ package usercode
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
-
-	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -160,18 +157,23 @@ func (p *pythonPlugins) notify(method string, fields ...any) {
 	ctx, cancel := context.WithTimeout(p.code.Lifetime, pythonCallTimeout)
 	defer cancel()
 
-	if started := p.restoring.Load(); started != nil {
-		select {
-		case <-*started:
-		case <-ctx.Done():
-		}
-	}
+	p.awaitRestored(ctx)
 	if !p.overrides(method) {
 		return
 	}
 
 	if _, err := p.send(ctx, method, fields...); err != nil && p.code.Lifetime.Err() == nil {
 		p.code.Log.Warn("failed to deliver event to Python plugins", "hook", method, "error", err)
+	}
+}
+
+// awaitRestored waits until stored plugins have started.
+func (p *pythonPlugins) awaitRestored(ctx context.Context) {
+	if started := p.restoring.Load(); started != nil {
+		select {
+		case <-*started:
+		case <-ctx.Done():
+		}
 	}
 }
 
@@ -237,21 +239,38 @@ func (p *pythonPlugins) ValidWorkersDownscaling(workers []string) []string {
 }
 
 // ReceiveGraph implements loop.GraphReceiver.
-func (p *pythonPlugins) ReceiveGraph(g *loop.SubmittedGraph) {
-	annotations := message.KeyMap{}
-	for i, k := range g.Tasks {
-		if !g.Annotations[i].IsNil() {
-			annotations = append(annotations, message.KeyEntry{Key: k, Value: &g.Annotations[i]})
-		}
+func (p *pythonPlugins) ReceiveGraph(ctx context.Context, g *loop.SubmittedGraph) (map[wire.Key][]string, error) {
+	p.awaitRestored(ctx)
+	if !p.overrides("update_graph") {
+		return nil, context.Cause(ctx)
 	}
 
-	fields, err := wire.BodyOpaque(message.NewResponse(message.OrderedMap{
-		{"client", g.Client}, {"keys", g.Keys}, {"tasks", g.Tasks}, {"annotations", annotations},
-		{"stimulus_id", fmt.Sprintf("update-graph-%d", time.Now().UnixNano())},
-	}))
-	if err == nil {
-		p.notify("update_graph", "graph", fields)
+	created := make([]any, len(g.Created))
+	for i := range g.Created {
+		created[i] = viewFields(&g.Created[i])
 	}
+
+	graph, err := wire.BodyOpaque(message.NewResponse(message.OrderedMap{
+		{"client", g.Client}, {"keys", g.Keys}, {"created", created}, {"existing", keyRows(g.Existing)}, {"stimulus_id", g.Stimulus},
+	}))
+	if err != nil {
+		return nil, err
+	}
+
+	response, err := p.send(ctx, "update_graph", "graph", graph)
+	if err != nil {
+		return nil, err
+	}
+
+	var restricted wire.KeyAddresses
+	field, _ := response.Field("restrictions")
+	_, err = restricted.UnmarshalMsg(field.Raw)
+
+	workers := make(map[wire.Key][]string, len(restricted))
+	for _, task := range restricted {
+		workers[task.Key] = task.Addresses
+	}
+	return workers, err
 }
 
 // Transitions implements loop.BatchTransitioner.
@@ -261,23 +280,21 @@ func (p *pythonPlugins) Transitions(b *loop.TransitionBatch) {
 		runs[b.Runs[i].Key] = &b.Runs[i]
 	}
 
-	rows := make([]any, len(b.Transitions))
-	for i := range b.Transitions {
-		t := &b.Transitions[i]
-		var more message.OrderedMap
-		if run := runs[t.Key]; run != nil && t.From == state.Processing {
-			more = operators.RunFields(run).Without("key", "stimulus_id", "time")
+	for changes := range slices.Chunk(b.Changes, request.Chunk) {
+		rows := make([]any, len(changes))
+		for i, c := range changes {
+			var run message.OrderedMap
+			if runs[c.Key] != nil && c.From == state.Processing {
+				run = operators.RunFields(runs[c.Key]).Without("key", "stimulus_id", "time")
+			}
+			rows[i] = []any{c.Key, c.From.String(), c.State.String(), c.Stimulus, run, viewFields(&c.TaskView)}
 		}
-		if f, failed := b.Failures[t.Key]; failed && t.To == state.Erred {
-			more = append(more, message.Entry{"exception", &f.Exception}, message.Entry{"traceback", &f.Traceback},
-				message.Entry{"exception_text", f.ExceptionText}, message.Entry{"traceback_text", f.TracebackText})
-		}
-		rows[i] = []any{t.Key, t.From.String(), t.To.String(), t.Stimulus, more}
-	}
 
-	batch, err := wire.BodyOpaque(message.NewResponse(rows))
-	if err != nil {
-		batch = wire.Opaque{Raw: msgp.AppendArrayHeader(nil, 0)}
+		batch, err := wire.BodyOpaque(message.NewResponse(rows))
+		if err != nil {
+			p.code.Loop.LogPluginError(pythonPluginsName, "transition", err)
+			continue
+		}
+		p.notify("transition", "transitions", batch)
 	}
-	p.notify("transition", "transitions", batch)
 }

@@ -138,6 +138,23 @@ func detailFields(t *state.TaskInfo) message.OrderedMap {
 		message.Entry{"traceback_text", t.TracebackText}, message.Entry{"erred_on", t.ErredOn})
 }
 
+// viewFields describes a task with the fields of both stateTasks and stateDetails, and its group as stateGroups does.
+func viewFields(t *state.TaskView) message.OrderedMap {
+	g := t.GroupInfo
+	states := message.OrderedMap{}
+	for s, count := range g.Counts {
+		if count > 0 {
+			states = append(states, message.Entry{state.State(s).String(), count})
+		}
+	}
+
+	group := message.OrderedMap{
+		{"states", states}, {"nbytes_total", g.Nbytes}, {"duration", g.Duration.Seconds()}, {"start", g.Start}, {"stop", g.Stop},
+	}
+	return append(detailFields(&t.TaskInfo), message.Entry{"key", t.Key}, message.Entry{"state", t.State.String()},
+		message.Entry{"dependencies", keyRows(t.Dependencies)}, message.Entry{"group_statistics", group})
+}
+
 // stateWorkers returns all workers by address, without their tasks.
 func stateWorkers(l *loop.Loop) any {
 	out := message.OrderedMap{}
