@@ -25,12 +25,12 @@ func TestAdmission_RejectionIsTyped(t *testing.T) {
 	})
 
 	ctx := testContext(t, time.Minute)
-	o := clusterKinds["threads"]
+	o := clusterKinds["processes"]
 	o.Scheduler.Admission = []admission.Stage{{Name: "policy", Plugin: plugin}}
 	c := newClient(t, ctx, o)
 
 	scatter := func(direct bool) func() error {
-		c, err := gdask.NewClient(ctx, c.Address(), gdask.ClientOptions{NotDefault: true, DirectToWorkers: &direct})
+		c, err := gdask.NewClient(ctx, c.SchedulerAddress(), gdask.ClientOptions{NotDefault: true, DirectToWorkers: &direct})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 import threading
+import uuid
 
 import dask.array as da
 import distributed
@@ -48,14 +49,14 @@ def client(request, admitting):
 
 
 CALLS = [
-    ("graph", lambda client, file: client.submit(abs, -1).result(START)),
-    ("graph", lambda client, file: client.submit(abs, client.submit(abs, -2)).result(START)),
-    ("graph", lambda client, file: client.gather(client.map(abs, range(-9, -3)))),
-    ("graph", lambda client, file: da.ones(8, chunks=2).sum().compute()),
+    ("graph", lambda client, file: client.submit(abs, -1, pure=False).result(START)),
+    ("graph", lambda client, file: client.submit(abs, client.submit(abs, -2, pure=False)).result(START)),
+    ("graph", lambda client, file: client.gather(client.map(abs, range(-9, -3), pure=False))),
+    ("graph", lambda client, file: da.ones(8, chunks=2, name=str(uuid.uuid4())).sum().compute()),
     ("run", lambda client, file: client.run(os.getpid)),
     ("run-on-scheduler", lambda client, file: client.run_on_scheduler(os.getpid)),
-    ("scatter", lambda client, file: client.scatter(b"through the scheduler", direct=False).result(START)),
-    ("scatter", lambda client, file: client.scatter(b"to a worker", direct=True).result(START)),
+    ("scatter", lambda client, file: client.scatter(b"through the scheduler", direct=False, hash=False).result(START)),
+    ("scatter", lambda client, file: client.scatter(b"to a worker", direct=True, hash=False).result(START)),
     ("upload", lambda client, file: client.upload_file(str(file))),
     ("plugin", lambda client, file: client.register_plugin(distributed.WorkerPlugin())),
 ]
@@ -71,7 +72,6 @@ def test_rejected_call_raises_and_can_be_repeated(client, forbid, tmp_path):
             call(client, file)
         assert (caught.value.plugin, caught.value.reason, caught.value.unavailable) == ("policy", f"no {kind}", False)
 
-        del caught  # its traceback holds the futures
         forbid("")
         call(client, file)
 
@@ -88,10 +88,11 @@ def test_changes_take_effect(client):
     names = client.map(lambda _: distributed.get_worker().name, range(8), key="pinned", workers=["a"])
     assert client.gather(names) == ["b"] * 8
 
-    with pytest.raises(Exception, match="time"):
-        client.submit(lambda: threading.Event().wait(), key=f"endless-{client.id}").result(START)
+    with pytest.raises(Exception, match=r"timeout of 0\.1 s exceeded"):
+        client.submit(lambda: threading.Event().wait(), key=f"endless-{uuid.uuid4()}").result(START)
 
 
-def test_job_continues_when_the_plugin_exits(client, forbid):
+def test_job_continues_when_the_plugin_exits(client, forbid, admitting):
     forbid("")
-    assert client.submit(abs, -3, key=f"exit-{client.id}").result(START) == 3
+    assert client.submit(abs, -3, key=f"exit-{uuid.uuid4()}").result(START) == 3
+    assert not admitting[1].exists()
