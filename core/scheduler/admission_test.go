@@ -22,7 +22,7 @@ func admitting(decide func(*admission.Request) error) func(*Options) {
 	return func(o *Options) { o.Admission = []admission.Stage{{Name: "policy", Plugin: plugin}} }
 }
 
-func graphOf(d wire.TaskDef) *wire.UpdateGraph {
+func graphWith(d wire.TaskDef) *wire.UpdateGraph {
 	return &wire.UpdateGraph{Tasks: []wire.TaskDef{d}, Keys: []wire.Key{d.Key}}
 }
 
@@ -53,7 +53,7 @@ func TestAdmission_SeesRequestsThatAddCode(t *testing.T) {
 		{admission.RegisterPlugin, "register_worker_plugin", []any{"name", "p", "plugin", []byte("pickle")}},
 		{admission.RegisterPlugin, "register_nanny_plugin", []any{"name", "p", "plugin", []byte("pickle")}},
 		{admission.RegisterPlugin, "register_scheduler_plugin", []any{"name", "p", "plugin", []byte("pickle")}},
-		{admission.Program, "program_offer", []any{"program", strings.Repeat("a", 64)}},
+		{admission.Program, "program_offer", []any{"program", strings.Repeat("a", 64), "manifest_size", 1}},
 		{admission.Scatter, "scatter", []any{"data", map[string]int{"x": 1}}},
 		{admission.Scatter, "update_data", []any{"who_has", map[string][]string{"x": {"tcp://127.0.0.1:1"}}, "nbytes", map[string]int{"x": 1}}},
 		{admission.Restrict, "set_restrictions", []any{"worker", map[string][]string{"x": {"w"}}}},
@@ -81,12 +81,12 @@ func TestAdmission_SlowPluginHoldsOnlyItsClient(t *testing.T) {
 	}))
 
 	w := newWorker(t, s, "tcp://127.0.0.1:1", 4)
-	newClient(t, s, "ann").send(graphOf(noop("slow-1")), graphOf(noop("second-1")))
+	newClient(t, s, "ann").send(graphWith(noop("slow-1")), graphWith(noop("second-1")))
 	if sender := <-asked; sender.Claimed.Client != "ann" || sender.Authenticated.Method == "" {
 		t.Errorf("sender = %+v", sender)
 	}
 
-	newClient(t, s, "bob").send(graphOf(noop("other-1")))
+	newClient(t, s, "bob").send(graphWith(noop("other-1")))
 	order := []wire.Key{next[*wire.ComputeTask](w).Key}
 	close(decide)
 	order = append(order, next[*wire.ComputeTask](w).Key, next[*wire.ComputeTask](w).Key)
@@ -105,7 +105,7 @@ func TestAdmission_RejectedGraphIsExplained(t *testing.T) {
 	}))
 
 	c := newClient(t, s, "ann")
-	c.send(graphOf(noop("mine-1")), graphOf(noop("sell-1", "mine-1")))
+	c.send(graphWith(noop("mine-1")), graphWith(noop("sell-1", "mine-1")))
 	for _, key := range keysOf("mine-1", "sell-1") {
 		if erred := next[*wire.TaskErred](c); erred.Key != key {
 			t.Errorf("got the error of %v, want %v", erred.Key, key)
@@ -114,6 +114,11 @@ func TestAdmission_RejectedGraphIsExplained(t *testing.T) {
 
 	for _, subject := range []string{"mine-1", "sell-1", "mine"} {
 		wantMention(t, s, "rejected by admission plugin policy: no mining", "explain", "keys", []string{subject})
+	}
+
+	_, err := request(t, s, "retry", "keys", []string{"sell-1"})
+	if err == nil || !strings.Contains(err.Error(), "no mining") {
+		t.Errorf("retry: %v", err)
 	}
 }
 
@@ -130,7 +135,7 @@ func TestAdmission_ChangesSurviveRestart(t *testing.T) {
 
 	directory := t.TempDir()
 	s := start(t, func(o *Options) { policy(o); o.StateDirectory = directory })
-	newClient(t, s, "ann").send(graphOf(noop("train-1")))
+	newClient(t, s, "ann").send(graphWith(noop("train-1")))
 	eventually(t, s, "the task", func() bool { return len(s.loop.Machine().Keys()) == 1 })
 	submitBatch(t, s, arrayOf("sweep", 1))
 
@@ -181,6 +186,8 @@ func TestAdmission_SeesBatchCommands(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("submit: %v", err)
 	}
+
+	wantMention(t, s, want, "explain", "keys", []string{"sweep"})
 
 	r.Options.Priority = 1
 	submitBatch(t, s, r)

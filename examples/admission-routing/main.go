@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"slices"
 
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/admission"
@@ -20,16 +21,26 @@ type route struct {
 	Workers   []string           `json:"workers" doc:"the only workers that may run the tasks, replacing the user's choice"`
 }
 
-// Admit adds the requirements of each group's route.
+// Admit adds the requirements of the route of each step. Dask often fuses several steps into one task.
 func (p *routing) Admit(_ context.Context, r *admission.Request) error {
 	for _, g := range r.Groups {
-		route := p.Routes[g.Prefix]
-		for name, amount := range route.Resources {
-			g.Resources[name] = max(g.Resources[name], amount)
-		}
+		var allowed []string // by the routes of all steps so far
+		for _, step := range g.Steps {
+			route := p.Routes[step]
+			for name, amount := range route.Resources {
+				g.Resources[name] = max(g.Resources[name], amount)
+			}
+			if len(route.Workers) == 0 {
+				continue
+			}
 
-		if len(route.Workers) > 0 {
-			g.Workers = route.Workers
+			isExcluded := func(worker string) bool { return allowed != nil && !slices.Contains(allowed, worker) }
+			allowed = slices.DeleteFunc(slices.Clone(route.Workers), isExcluded)
+			if len(allowed) == 0 {
+				return admission.Reject("Dask has fused the steps %q, which no one worker may run; call persist between them", g.Steps)
+			}
+
+			g.Workers = allowed
 			g.AllowOtherWorkers = false
 		}
 	}

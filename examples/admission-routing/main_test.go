@@ -30,9 +30,25 @@ func TestRouting_ChangesOnlyRoutedPrefixes(t *testing.T) {
 		`{"routes": {"load": {"resources": {"SSD": 1}}}}`:                                own,
 		`{"routes": {"train": {"resources": {"GPU": 1, "SSD": 1}, "workers": ["big"]}}}`: routed,
 	} {
-		r := (&admission.Request{Kind: admission.Graph, Groups: []*admission.Group{{Prefix: "train", Settings: own}}}).Clone()
+		fused := &admission.Group{Prefix: "sum", Steps: []string{"sum", "train"}, Settings: own}
+		r := (&admission.Request{Kind: admission.Graph, Groups: []*admission.Group{fused}}).Clone()
 		if err := configured(t, config).Admit(t.Context(), r); err != nil || !reflect.DeepEqual(r.Groups[0].Settings, want) {
 			t.Errorf("%s: got %+v, %v", config, r.Groups[0].Settings, err)
 		}
+	}
+}
+
+func TestRouting_FusedStepsNeedCommonWorkers(t *testing.T) {
+	p := configured(t, `{"routes": {"load": {"workers": ["a", "b"]}, "train": {"workers": ["b", "c"]}, "plot": {"workers": ["c"]}}}`)
+
+	g := &admission.Group{Steps: []string{"load", "train"}}
+	err := p.Admit(t.Context(), &admission.Request{Groups: []*admission.Group{g}})
+	if err != nil || !reflect.DeepEqual(g.Workers, []string{"b"}) {
+		t.Errorf("got %v, %v", g.Workers, err)
+	}
+
+	g.Steps = []string{"load", "plot"}
+	if p.Admit(t.Context(), &admission.Request{Groups: []*admission.Group{g}}) == nil {
+		t.Errorf("accepted for the workers %v", g.Workers)
 	}
 }

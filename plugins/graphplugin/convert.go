@@ -21,6 +21,7 @@ func requestFrames(g *wire.UpdateGraph) ([][]byte, error) {
 		InternalPriority: g.InternalPriority,
 		Actors:           g.Actors,
 		Annotations:      g.Annotations,
+		WantsSteps:       g.WantsSteps,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("graph reader: encoding request: %w", err)
@@ -52,6 +53,7 @@ func (c *converter) task(def *wire.TaskDef, t *graphv1.Task) (err error) {
 		Workers:    t.Workers,
 		AllowOther: t.AllowOtherWorkers,
 		Actor:      t.Actor,
+		Steps:      t.Steps,
 	}
 
 	if def.Key, err = c.key(t.Key); err != nil {

@@ -78,12 +78,16 @@ type Claimed struct {
 	Task    string // the key of the task that submits the graph
 }
 
-// A Group stands for the tasks of a graph that have the same prefix, annotations and settings.
+// A Group stands for the tasks of a graph that have the same prefix, steps, annotations and settings.
 type Group struct {
 	Prefix  string // such as "train" for the key "train-5c3f"
 	Runtime string // such as "go", "python" or "command"
 	Actor   bool
 	Count   int
+
+	// Steps has Prefix and the prefixes of the calls that Dask has fused into these tasks, sorted. In
+	// x.map_blocks(train).sum(), train runs in tasks whose prefix is "sum", so a rule about a function must check Steps.
+	Steps []string
 
 	// Annotations has the values that encoding/json would decode, except for those that Settings has.
 	// A value that JSON cannot represent is nil.

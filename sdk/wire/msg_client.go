@@ -87,6 +87,9 @@ type UpdateGraph struct {
 
 	// Generation numbers the submission within its client; see [ClientGeneration].
 	Generation int64 `msg:"gdask_generation,omitempty"`
+
+	// WantsSteps is set by the scheduler to ask the graph reader for TaskDef.Steps.
+	WantsSteps bool `msg:"gdask_steps,omitempty"`
 }
 
 // TaskDef describes one task in a graph. The scheduler reads every field except RunSpec,
@@ -106,6 +109,7 @@ type TaskDef struct {
 	Actor        bool      `msg:"actor,omitempty"`
 	Timeout      float64   `msg:"timeout,omitempty"` // seconds per run; 0 means no timeout
 	Annotations  Opaque    `msg:"annotations,omitzero"`
+	Steps        []string  `msg:"steps,omitempty,allownil"` // names of other calls that Dask has fused into it; only for admission plugins
 }
 
 // ClientReleasesKeys (client to scheduler, "client-releases-keys") reports that the

@@ -1935,8 +1935,8 @@ func (z SubscribeTopic) Msgsize() (s int) {
 func (z *TaskDef) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -1985,6 +1985,10 @@ func (z *TaskDef) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Annotations.IsZero() {
 		zb0001Len--
 		zb0001Mask |= 0x2000
+	}
+	if z.Steps == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2081,6 +2085,14 @@ func (z *TaskDef) MarshalMsg(b []byte) (o []byte, err error) {
 			if err != nil {
 				err = msgp.WrapError(err, "Annotations")
 				return
+			}
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "steps"
+			o = append(o, 0xa5, 0x73, 0x74, 0x65, 0x70, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Steps)))
+			for za0003 := range z.Steps {
+				o = msgp.AppendString(o, z.Steps[za0003])
 			}
 		}
 	}
@@ -2225,6 +2237,30 @@ func (z *TaskDef) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Annotations")
 				return
 			}
+		case "steps":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Steps = nil
+			} else {
+				var zb0004 uint32
+				zb0004, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Steps")
+					return
+				}
+				if z.Steps != nil && cap(z.Steps) >= int(zb0004) {
+					z.Steps = (z.Steps)[:zb0004]
+				} else {
+					z.Steps = make([]string, zb0004)
+				}
+				for za0003 := range z.Steps {
+					z.Steps[za0003], bts, err = readText(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Steps", za0003)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -2247,7 +2283,10 @@ func (z *TaskDef) Msgsize() (s int) {
 	for za0002 := range z.Workers {
 		s += msgp.StringPrefixSize + len(z.Workers[za0002])
 	}
-	s += 20 + msgp.BoolSize + 10 + z.Resources.Msgsize() + 6 + msgp.BoolSize + 8 + msgp.Float64Size + 12 + z.Annotations.Msgsize()
+	s += 20 + msgp.BoolSize + 10 + z.Resources.Msgsize() + 6 + msgp.BoolSize + 8 + msgp.Float64Size + 12 + z.Annotations.Msgsize() + 6 + msgp.ArrayHeaderSize
+	for za0003 := range z.Steps {
+		s += msgp.StringPrefixSize + len(z.Steps[za0003])
+	}
 	return
 }
 
@@ -2372,8 +2411,8 @@ func (z UnsubscribeTopic) Msgsize() (s int) {
 func (z *UpdateGraph) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Tasks.IsZero() {
 		zb0001Len--
@@ -2390,6 +2429,10 @@ func (z *UpdateGraph) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Generation == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x1000
+	}
+	if z.WantsSteps == false {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2482,6 +2525,11 @@ func (z *UpdateGraph) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_generation"
 			o = append(o, 0xb0, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x65, 0x6e, 0x65, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e)
 			o = msgp.AppendInt64(o, z.Generation)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "gdask_steps"
+			o = append(o, 0xab, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x74, 0x65, 0x70, 0x73)
+			o = msgp.AppendBool(o, z.WantsSteps)
 		}
 	}
 	return
@@ -2583,6 +2631,12 @@ func (z *UpdateGraph) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Generation")
 				return
 			}
+		case "gdask_steps":
+			z.WantsSteps, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "WantsSteps")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -2597,6 +2651,6 @@ func (z *UpdateGraph) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *UpdateGraph) Msgsize() (s int) {
-	s = 1 + 9 + z.ExprSer.Msgsize() + 5 + z.Keys.Msgsize() + 18 + z.InternalPriority.Msgsize() + 16 + z.SubmittingTask.Msgsize() + 13 + z.FifoTimeout.Msgsize() + 7 + z.Actors.Msgsize() + 5 + z.Code.Msgsize() + 12 + z.Annotations.Msgsize() + 14 + z.SpanMetadata.Msgsize() + 12 + z.Tasks.Msgsize() + 14 + msgp.StringPrefixSize + len(z.Program) + 14 + msgp.StringPrefixSize + len(z.Binding) + 17 + msgp.Int64Size
+	s = 1 + 9 + z.ExprSer.Msgsize() + 5 + z.Keys.Msgsize() + 18 + z.InternalPriority.Msgsize() + 16 + z.SubmittingTask.Msgsize() + 13 + z.FifoTimeout.Msgsize() + 7 + z.Actors.Msgsize() + 5 + z.Code.Msgsize() + 12 + z.Annotations.Msgsize() + 14 + z.SpanMetadata.Msgsize() + 12 + z.Tasks.Msgsize() + 14 + msgp.StringPrefixSize + len(z.Program) + 14 + msgp.StringPrefixSize + len(z.Binding) + 17 + msgp.Int64Size + 12 + msgp.BoolSize
 	return
 }

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// skipAfterTimeout is how long a connection does not ask a plugin that has left it waiting. Otherwise each
-	// of the messages that have queued up meanwhile would wait for the whole timeout again.
+	// skipAfterTimeout is how long a connection does not ask a plugin that has left it waiting twice in a row, which
+	// is once more after its replacement. Otherwise each message that has queued up meanwhile would wait for the whole timeout.
 	skipAfterTimeout = time.Second
 
 	// repeatAfter is how long a decision is not recorded again. A loop of submissions causes the same one each time.
@@ -52,8 +52,13 @@ func New(stages []admission.Stage, record func(status.Event)) *Admitter {
 type Peer struct {
 	admitter      *Admitter
 	authenticated admission.Authenticated
-	description   string            // for the history
-	timedOut      map[int]time.Time // when each stage last did
+	description   string           // for the history
+	timedOut      map[int]timeouts // by stage, since its last answer
+}
+
+type timeouts struct {
+	count int
+	last  time.Time
 }
 
 // Outcome is an accepted request.
@@ -96,8 +101,9 @@ func (p *Peer) Admit(ctx context.Context, r *admission.Request) (Outcome, error)
 func (p *Peer) ask(ctx context.Context, i int, r *admission.Request) (*admission.Request, error) {
 	stage := &p.admitter.stages[i]
 	timeout := cmp.Or(stage.Timeout, admission.DefaultTimeout)
-	if at, ok := p.timedOut[i]; ok && time.Since(at) < skipAfterTimeout {
-		return nil, noAnswer(timeout)
+	earlier := p.timedOut[i]
+	if earlier.count > 1 && time.Since(earlier.last) < skipAfterTimeout {
+		return nil, fmt.Errorf("it did not answer the previous requests within %v", timeout)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -108,16 +114,16 @@ func (p *Peer) ask(ctx context.Context, i int, r *admission.Request) (*admission
 
 	_, isRejection := errors.AsType[*admission.Error](err)
 	if err != nil && !isRejection && ctx.Err() != nil {
-		p.timedOut[i] = time.Now()
-		return nil, noAnswer(timeout)
+		p.timedOut[i] = timeouts{earlier.count + 1, time.Now()}
+		return nil, fmt.Errorf("it did not answer within %v", timeout)
 	}
+
+	delete(p.timedOut, i)
 	if err != nil {
 		return nil, cmp.Or(errors.Unwrap(err), err) // without Guard's name for the call
 	}
 	return withSettings(r, asked.Groups)
 }
-
-func noAnswer(timeout time.Duration) error { return fmt.Errorf("it did not answer within %v", timeout) }
 
 // refusalOf returns the user's error for a plugin's rejection or failure.
 func refusalOf(plugin string, err error) *admission.Error {

@@ -20,7 +20,7 @@ import (
 func peerOf(stages ...admission.Stage) (*Peer, *[]status.Event) {
 	events := new([]status.Event)
 	a := New(stages, func(e status.Event) { *events = append(*events, e) })
-	return &Peer{admitter: a, timedOut: map[int]time.Time{}}, events
+	return &Peer{admitter: a, timedOut: map[int]timeouts{}}, events
 }
 
 func stage(name string, decide func(*admission.Request) error) admission.Stage {
@@ -176,7 +176,7 @@ func TestRejection_HoldsWithAcceptOnFailure(t *testing.T) {
 	}
 }
 
-func TestSilence_CostsQueuedMessagesOneTimeout(t *testing.T) {
+func TestSilence_CostsQueuedMessagesTwoTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ignoresContext := make(chan struct{})
 		p, _ := peerOf(stage("p", func(*admission.Request) error { <-ignoresContext; return nil }))
@@ -184,11 +184,11 @@ func TestSilence_CostsQueuedMessagesOneTimeout(t *testing.T) {
 		start := time.Now()
 		for range 100 {
 			_, err := p.Admit(t.Context(), &admission.Request{Kind: admission.Run})
-			if err == nil || !strings.Contains(err.Error(), "did not answer within 10s") {
+			if err == nil || !strings.Contains(err.Error(), "within 10s") {
 				t.Fatal(err)
 			}
 		}
-		if waited := time.Since(start); waited >= 2*admission.DefaultTimeout {
+		if waited := time.Since(start); waited >= 3*admission.DefaultTimeout {
 			t.Errorf("waited for %v", waited)
 		}
 

@@ -94,12 +94,13 @@ func (s *summary) find(indexes map[string]int32, g *admission.Group, byPriority 
 func isAlike(a, b *wire.TaskDef) bool {
 	return a.Runtime == b.Runtime && a.Actor == b.Actor && a.Priority == b.Priority && a.Retries == b.Retries &&
 		a.Timeout == b.Timeout && a.AllowOther == b.AllowOther && slices.Equal(a.Workers, b.Workers) &&
-		maps.Equal(a.Resources, b.Resources) && bytes.Equal(a.Annotations.Raw, b.Annotations.Raw) &&
+		slices.Equal(a.Steps, b.Steps) && maps.Equal(a.Resources, b.Resources) && bytes.Equal(a.Annotations.Raw, b.Annotations.Raw) &&
 		a.Annotations.Ref == nil && b.Annotations.Ref == nil
 }
 
 func groupOf(d *wire.TaskDef, prefix string) *admission.Group {
 	g := &admission.Group{Prefix: prefix, Runtime: cmp.Or(d.Runtime, runtimes.Python), Actor: d.Actor}
+	g.Steps = stepsOf(d, prefix)
 	g.Annotations = annotationsOf(d.Annotations)
 	g.Resources = d.Resources
 	g.Workers = d.Workers
@@ -111,6 +112,16 @@ func groupOf(d *wire.TaskDef, prefix string) *admission.Group {
 		g.TimeLimit = max(time.Duration(min(d.Timeout, maxSeconds)*float64(time.Second)), 1)
 	}
 	return g
+}
+
+func stepsOf(d *wire.TaskDef, prefix string) []string {
+	steps := []string{prefix}
+	for _, name := range d.Steps {
+		steps = append(steps, wire.StrKey(name).Prefix())
+	}
+
+	slices.Sort(steps)
+	return slices.Compact(steps)
 }
 
 // maxSeconds is a time limit that a time.Duration can hold.
@@ -132,8 +143,8 @@ func signatureOf(g *admission.Group, byPriority bool) string {
 	}
 
 	annotations, _ := json.Marshal(g.Annotations) // annotationsOf has checked them
-	return fmt.Sprintf("%q %q %t %v %#v %q %t %d %d %s",
-		g.Prefix, g.Runtime, g.Actor, priority, g.Resources, g.Workers, g.AllowOtherWorkers, g.Retries, g.TimeLimit, annotations)
+	return fmt.Sprintf("%q %q %q %t %v %#v %q %t %d %d %s",
+		g.Prefix, g.Steps, g.Runtime, g.Actor, priority, g.Resources, g.Workers, g.AllowOtherWorkers, g.Retries, g.TimeLimit, annotations)
 }
 
 // apply returns a copy of defs with the settings of the outcome's groups.

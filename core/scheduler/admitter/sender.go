@@ -5,7 +5,6 @@ import (
 	"net"
 	"os/user"
 	"strconv"
-	"time"
 
 	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/comm"
@@ -33,7 +32,7 @@ func (a *Admitter) NewPeer(c *wire.Conn, access *security.Access) *Peer {
 	default:
 		who.Method = admission.ByToken
 	}
-	return &Peer{admitter: a, authenticated: who, description: Describe(who), timedOut: map[int]time.Time{}}
+	return &Peer{admitter: a, authenticated: who, description: Describe(who), timedOut: map[int]timeouts{}}
 }
 
 // Identify returns what a certificate or the operating system says about the other end of a connection, without the Method.

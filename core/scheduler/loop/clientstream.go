@@ -395,6 +395,7 @@ func (r *clientReader) readGraph(m *wire.UpdateGraph) ([]wire.TaskDef, error) {
 	if r.l.options.GraphReader == nil {
 		return nil, errNoGraphReader
 	}
+	m.WantsSteps = r.admission != nil
 	return r.l.options.GraphReader.Read(r.l.ctx, m)
 }
 

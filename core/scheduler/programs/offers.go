@@ -28,12 +28,7 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 	}
 
 	if len(m.Executables) == 0 {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if e := p.entries[m.Program]; e != nil {
-			e.recordDecline(m.Client, nil)
-			p.changed.Notify()
-		}
+		p.Refuse(m, nil)
 		return &delivery.OfferReply{}, nil
 	}
 
@@ -64,6 +59,17 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 	}
 
 	return reply, err
+}
+
+// Refuse records that an offer brings no program. Workers that wait for it get the reason, if there is one.
+func (p *Programs) Refuse(m *delivery.Offer, reason error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if e := p.entries[m.Program]; e != nil {
+		e.recordDecline(m.Client, reason)
+		p.changed.Notify()
+	}
 }
 
 // requiredPlatforms returns the platforms on which tasks may need the program after its client

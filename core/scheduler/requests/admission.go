@@ -1,6 +1,7 @@
 package requests
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -68,9 +70,7 @@ func (s *Server) admit(c *request.Call, op string) error {
 	case "register_worker_plugin", "register_nanny_plugin", "register_scheduler_plugin":
 		describePlugin(c, r)
 	case "program_offer":
-		if s.Programs.IsAccepted(c.Text("program")) { // clients repeat their offer whenever they connect
-			return nil
-		}
+		return s.admitOffer(c, r)
 	case "scatter":
 		data := c.Opaque("data")
 		count, _, _ := msgp.ReadMapHeaderBytes(data.Raw)
@@ -81,6 +81,24 @@ func (s *Server) admit(c *request.Call, op string) error {
 	}
 
 	_, err := c.Admit(r)
+	return err
+}
+
+// admitOffer asks about a new program. Clients repeat their offer whenever they connect, and make an empty one if they lack it.
+func (s *Server) admitOffer(c *request.Call, r *admission.Request) error {
+	var offer delivery.Offer
+	body, err := wire.MapOf(c.Msg)
+	if err == nil {
+		err = wire.DecodeBody(body, &offer)
+	}
+	if err != nil || s.Programs.IsAccepted(offer.Program) || (len(offer.Executables) == 0 && offer.ManifestSize == 0) {
+		return err
+	}
+
+	_, err = c.Admit(r)
+	if _, isDecision := errors.AsType[*admission.Error](err); isDecision {
+		s.Programs.Refuse(&offer, err)
+	}
 	return err
 }
 

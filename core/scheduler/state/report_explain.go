@@ -95,7 +95,7 @@ func (x *explainer) unknown(k wire.Key) {
 		return
 	}
 
-	wasRejected := x.rejectedDependency(k) || x.rejectedGraph(k.Prefix())
+	wasRejected := x.rejectedKey(k) || x.rejectedGraph(k.Prefix()) || x.rejectedGraph(k.String())
 	if x.function(history.PrefixName(k.String())) || wasRejected {
 		return
 	}

@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -67,9 +66,37 @@ func (e RejectGraph) apply(m *Machine) {
 		m.reportRejection(c, k)
 	}
 	ClientDesiresKeys{Client: e.Client, Keys: admitted}.apply(m)
+	m.rememberRejection(e.Prefixes, e.Error)
+}
 
+// RejectBatch reports that an admission plugin has rejected a batch, so that its names can be explained.
+type RejectBatch struct {
+	Names []string
+	Error *wire.AdmissionError
+}
+
+func (e RejectBatch) apply(m *Machine) { m.rememberRejection(e.Names, e.Error) }
+
+func (m *Machine) rememberRejection(prefixes []string, err *wire.AdmissionError) {
 	recent := &m.clients.rejectedGraphs
-	*recent = append((*recent)[max(len(*recent)+1-maxRejectedGraphs, 0):], rejectedGraph{m.event.wall, e.Prefixes, e.Error})
+	*recent = append((*recent)[max(len(*recent)+1-maxRejectedGraphs, 0):], rejectedGraph{m.event.wall, prefixes, err})
+}
+
+// NotAdmitted returns why a key that a client wants has no task, and the key that was rejected: k or a dependency.
+// The error is nil unless the reason is an admission plugin.
+func (m *Machine) NotAdmitted(k wire.Key) (origin wire.Key, err *wire.AdmissionError) {
+	if m.tasks.Get(k) != nil {
+		return "", nil
+	}
+
+	first := "" // so that the result does not depend on the order of the map
+	for id, c := range m.clients.byID {
+		if why := c.rejections[k]; why.admission != nil && (err == nil || id < first) {
+			first = id
+			origin, err = why.origin, why.admission
+		}
+	}
+	return origin, err
 }
 
 // admissionNote explains how admission plugins have changed t, if they have.
@@ -82,22 +109,25 @@ func (x *explainer) admissionNote(t *task) {
 	}
 }
 
-// rejectedDependency explains a key that has no task because it needs a rejected one, and reports whether k is such a key.
-func (x *explainer) rejectedDependency(k wire.Key) bool {
-	for _, id := range slices.Sorted(maps.Keys(x.m.clients.byID)) {
-		if why := x.m.clients.byID[id].rejections[k]; why.admission != nil && why.origin != k {
-			x.addLine("%v depends on %v, which was not admitted: %v", k, why.origin, why.admission)
-			return true
-		}
+// rejectedKey explains a key that a client wants although it was not admitted, and reports whether k is such a key.
+func (x *explainer) rejectedKey(k wire.Key) bool {
+	origin, err := x.m.NotAdmitted(k)
+	switch {
+	case err == nil:
+		return false
+	case origin == k:
+		x.addLine("%v was not admitted: %v", k, err)
+	default:
+		x.addLine("%v depends on %v, which was not admitted: %v", k, origin, err)
 	}
-	return false
+	return true
 }
 
 // rejectedGraph explains the latest rejection of a graph with a prefix, and reports whether there was one.
 func (x *explainer) rejectedGraph(prefix string) bool {
 	for _, g := range slices.Backward(x.m.clients.rejectedGraphs) {
 		if slices.Contains(g.prefixes, prefix) {
-			x.addLine("a graph with %s tasks was not admitted at %s: %v", prefix, g.at.UTC().Format(time.RFC3339), g.err)
+			x.addLine("a submission of %s was not admitted at %s: %v", prefix, g.at.UTC().Format(time.RFC3339), g.err)
 			return true
 		}
 	}

@@ -90,6 +90,10 @@ func (p *plugin) admit(ctx context.Context, r *admission.Request) error {
 	ctx, cancel := withTimeout(ctx, "Admit")
 	defer cancel()
 
+	for _, g := range r.Groups {
+		g.Steps = []string{g.Prefix}
+	}
+
 	request, err := admissionv1.NewRequest(r)
 	if err != nil {
 		return err

@@ -17,6 +17,7 @@ from typing import Any
 import distributed
 from distributed.protocol.pickle import loads
 
+from gdask.admission import AdmissionError
 from gdask.sentmessages import Key, Message
 
 OPERATION = "gdask-generation"
@@ -78,6 +79,8 @@ class Generations(distributed.Client):
         """Return whether a new future can share the key's state without asking the scheduler."""
         state = self.futures.get(key)
         if state is None or state.status == "cancelled":
+            return False
+        if state.status == "error" and isinstance(state.exception, AdmissionError):  # there is no task, and the plugin may accept it now
             return False
 
         # A cancellation also reaches dependents, and until it is acknowledged the client does not know which.

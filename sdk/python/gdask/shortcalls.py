@@ -270,6 +270,8 @@ class ShortCalls(generations.Generations):
             graph, renamed = self._without_earlier_keys(graph, keys)
             try:
                 encoded, large = tasks.encode(graph, annotations, actors, self._takes_shared_parts, self._takes_repeated_frames)
+                if self._scheduler_identity.get("gdask_admission"):
+                    tasks.add_steps(graph, encoded)
             except Exception as error:
                 return self._fail_graph(expr, keys, error)
             if large > _large_graph_threshold():

@@ -108,6 +108,15 @@ def encode(
     return tasks, large
 
 
+def add_steps(graph: Graph, tasks: list[dict[str, Any]]) -> None:
+    """Name the calls that Dask has fused into a graph's encoded tasks, so that admission plugins see them."""
+    from gdask_compat import steps  # a worker plugin of an earlier release lacks it
+
+    for (key, node), task in zip(graph.nodes.items(), tasks):
+        if names := steps.other_names_of(node, key):
+            task["steps"] = names
+
+
 def fields_of(key: Any, annotations: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of a single task with these annotations."""
     return _fields(_annotations_of(key, annotations, Graph({})))

@@ -95,6 +95,8 @@ def task(t, run_spec: list) -> bytes:
     m.integer(8, int(t.allow_other_workers))
     for name, amount in t.resources.items():
         m.bytes(9, Message().text(1, name).double(2, amount).encode())
+    for step in t.steps:
+        m.text(12, step)
     return m.integer(10, int(t.actor)).all_bytes(11, t.annotations).encode()
 
 

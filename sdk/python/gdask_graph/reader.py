@@ -20,6 +20,7 @@ from distributed.protocol.core import dumps, loads
 from distributed.protocol.pickle import dumps as pickle_dumps
 from distributed.utils import ensure_memoryview
 
+from gdask_compat import steps
 from gdask_pickle import mapkeywords
 from gdask_pickle.runspecs import RunSpecs
 
@@ -39,6 +40,7 @@ class Task:
     resources: dict[str, float] = field(default_factory=dict)
     actor: bool = False
     annotations: list = field(default_factory=list)
+    steps: list[str] = field(default_factory=list)
 
 
 def what_to_do(error: Exception) -> str:
@@ -74,7 +76,7 @@ def read(frames: list) -> Iterator[Task]:
     order = msg.get("internal_priority") or dask.order.order(dsk=graph)
     actors = msg.get("actors") or ()
     actors = keys if actors is True else set(actors)
-    return Builder(graph, order, annotations, msg.get("annotations") or {}, actors).tasks()
+    return Builder(graph, order, annotations, msg.get("annotations") or {}, actors, msg.get("gdask_steps")).tasks()
 
 
 def merge_annotations(by_kind: Mapping) -> dict[str, dict]:
@@ -101,10 +103,11 @@ def cull(graph: Mapping, keys: Iterable) -> dict:
 class Builder:
     """Makes the tasks of one graph."""
 
-    def __init__(self, graph, order, by_kind, general, actors):
+    def __init__(self, graph, order, by_kind, general, actors, lists_steps=False):
         self.graph, self.order = graph, order
         self.by_kind, self.general = by_kind, general
         self.actors = actors
+        self.lists_steps = lists_steps
         self.packed: dict = {}
         self.specs = RunSpecs(graph, shares=True, repeats=True)
 
@@ -126,6 +129,8 @@ class Builder:
             order=int(self.order.get(key, 0)),
             actor=key in self.actors,
         )
+        if self.lists_steps:
+            task.steps = steps.other_names_of(spec, key)
         if self.by_kind or self.general:
             if annotations := self.evaluate(key):
                 apply_annotations(task, annotations)

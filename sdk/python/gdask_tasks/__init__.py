@@ -12,7 +12,6 @@ The main modules import only those below them:
     taskthread.py   the threads that run tasks
     importreports.py  tells clients which modules and packages their tasks ran with
     codeidentity.py  hashes the code that a task can reach, for worker classes that cache results
-    steps.py        lists the calls that Dask has fused into a task, for the same classes
     forwarding.py   the Dask operations that the Go worker does not implement
     startup.py      preloads, and loading the subclasses of gdask.WorkerClass
     sentenvironment.py  an environment that a client sent; sentcode.py finds its modules, and sentfiles.py watches its files

@@ -20,6 +20,7 @@ from dask.base import annotate
 from dask.utils import typename
 from distributed.sizeof import safe_sizeof
 
+from gdask_compat import steps
 from gdask_program import forks, tables
 from gdask_program.allocators import IdleRelease, collect_garbage
 from gdask_program.failures import text_of
@@ -29,7 +30,7 @@ from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 from gdask_worker import unpickling
 
-from . import codeidentity, comparing, importreports, mainthread, memory, messages, shardstore, spilling, steps, taskworker
+from . import codeidentity, comparing, importreports, mainthread, memory, messages, shardstore, spilling, taskworker
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .movable import is_movable

@@ -2,12 +2,14 @@ package batches
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
@@ -16,7 +18,7 @@ import (
 
 // admit asks the admission plugins about a batch, and applies their changes to o.
 func admit(c *request.Call, d batch.Admission, o *batch.Options) error {
-	g := &admission.Group{Prefix: d.Prefix(), Runtime: d.Runtime, Count: d.Tasks}
+	g := &admission.Group{Prefix: d.Prefix(), Steps: []string{d.Prefix()}, Runtime: d.Runtime, Count: d.Tasks}
 	g.Priority = o.Priority
 	g.Resources = resourcesOf(o)
 	g.Workers = o.Workers
@@ -30,6 +32,9 @@ func admit(c *request.Call, d batch.Admission, o *batch.Options) error {
 	}
 
 	outcome, err := c.Admit(r)
+	if rejection, ok := errors.AsType[*admission.Error](err); ok {
+		c.Loop.Push(state.RejectBatch{Names: []string{d.Name, g.Prefix}, Error: rejection})
+	}
 	if err != nil || outcome.Notes[0] == "" {
 		return err
 	}

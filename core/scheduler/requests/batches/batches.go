@@ -268,6 +268,9 @@ func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
 	}
 
 	s, err := start(c, func(l *loop.Loop) (batch.Submitted, error) { return machine(l).Retry(l.Session().Now(), r) })
+	if r.Options != nil && r.Options.AdmissionNote != "" {
+		s.Notes = append(s.Notes, r.Options.AdmissionNote)
+	}
 	s.Warning = cmp.Or(s.Warning, warning)
 	recordChange(c, "retried", &s, s.Changed)
 	return s, err

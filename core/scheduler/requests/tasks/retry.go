@@ -1,6 +1,8 @@
 package tasks
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -18,6 +20,10 @@ func retry(c *request.Call, keys []wire.Key) (any, error) {
 	client := c.Text("client")
 	mayMissOutcomes := c.FromDask() && client != ""
 
+	if err := checkAdmitted(c, keys); err != nil {
+		return nil, err
+	}
+
 	err := c.Commit(func(l *loop.Loop) {
 		l.Apply(state.RetryKeys{Keys: keys})
 		keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
@@ -29,6 +35,23 @@ func retry(c *request.Call, keys []wire.Key) (any, error) {
 		}
 	})
 	return message.NewResponse(keys), err
+}
+
+// checkAdmitted returns an error if an admission plugin has rejected one of the keys, which then has no task to retry.
+func checkAdmitted(c *request.Call, keys []wire.Key) (rejection error) {
+	if len(c.Options.Admission) == 0 {
+		return nil
+	}
+
+	err := c.Read(func(l *loop.Loop) {
+		for _, k := range keys {
+			if _, cause := l.Machine().NotAdmitted(k); cause != nil {
+				rejection = fmt.Errorf("cannot retry %v, which was not admitted (%s); release its future and submit it again", k, cause.Error())
+				return
+			}
+		}
+	})
+	return cmp.Or(err, rejection)
 }
 
 // resendOutcomes repeats the outcomes of retried tasks. The response to retry and the outcomes

@@ -1,12 +1,15 @@
 """An admission plugin, as gdask's and Dask's clients experience it."""
 
 import os
+import pickle
 import subprocess
 import sys
 import threading
 import uuid
 
 import dask.array as da
+import dask.bag as db
+import dask.dataframe as dd
 import distributed
 import pytest
 
@@ -90,6 +93,30 @@ def test_changes_take_effect(client):
 
     with pytest.raises(Exception, match=r"timeout of 0\.1 s exceeded"):
         client.submit(lambda: threading.Event().wait(), key=f"endless-{uuid.uuid4()}").result(START)
+
+
+def test_fused_steps_are_seen(client):
+    def pinned(data):
+        assert distributed.get_worker().name == "b"
+        return data
+
+    frame = dd.from_dict({"x": range(16)}, npartitions=16)
+    assert da.ones(16, chunks=1).map_blocks(pinned, dtype=float).sum().compute() == 16
+    assert db.range(16, npartitions=16).map(pinned).sum().compute(scheduler=client) == 120
+    assert frame.map_partitions(pinned, meta=frame._meta).x.sum().compute() == 120
+
+
+def test_rejected_call_is_asked_about_again(admitting, forbid):
+    with gdask.Client(admitting[0]) as client:
+        for options in {}, {"priority": 1}:
+            forbid("graph")
+            rejected = client.submit(abs, -len(options) - 20, **options)
+            assert isinstance(pickle.loads(pickle.dumps(rejected.exception(START))), gdask.AdmissionError)
+            with pytest.raises(Exception, match="submit it again"):
+                rejected.retry()
+
+            forbid("")
+            assert client.submit(abs, -len(options) - 20, **options).result(START) == len(options) + 20
 
 
 def test_job_continues_when_the_plugin_exits(client, forbid, admitting):

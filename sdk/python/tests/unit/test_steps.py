@@ -14,7 +14,7 @@ from dask._task_spec import Task, convert_legacy_graph, parse_input
 from dask.base import collections_to_expr
 from dask.utils import key_split
 
-from gdask_tasks.steps import names_of
+from gdask_compat.steps import names_of
 
 
 def load(block_id: Any = None) -> Any:

@@ -317,8 +317,11 @@ type Group struct {
 	Retries int64 `protobuf:"varint,10,opt,name=retries,proto3" json:"retries,omitempty"`
 	// Time limit of each run; 0 means none.
 	TimeLimitSeconds float64 `protobuf:"fixed64,11,opt,name=time_limit_seconds,json=timeLimitSeconds,proto3" json:"time_limit_seconds,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The prefix, and those of the calls that Dask has fused into these tasks, sorted. Rules
+	// about a function must check all of them.
+	Steps         []string `protobuf:"bytes,12,rep,name=steps,proto3" json:"steps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Group) Reset() {
@@ -426,6 +429,13 @@ func (x *Group) GetTimeLimitSeconds() float64 {
 		return x.TimeLimitSeconds
 	}
 	return 0
+}
+
+func (x *Group) GetSteps() []string {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
 }
 
 // Worker is what a registering worker claims to be.
@@ -791,7 +801,7 @@ const file_gdask_admission_v1_admission_proto_rawDesc = "" +
 	"\aClaimed\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
 	"\aprocess\x18\x02 \x01(\tR\aprocess\x12\x12\n" +
-	"\x04task\x18\x03 \x01(\tR\x04task\"\xbb\x03\n" +
+	"\x04task\x18\x03 \x01(\tR\x04task\"\xd1\x03\n" +
 	"\x05Group\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x18\n" +
 	"\aruntime\x18\x02 \x01(\tR\aruntime\x12\x14\n" +
@@ -804,7 +814,8 @@ const file_gdask_admission_v1_admission_proto_rawDesc = "" +
 	"\x13allow_other_workers\x18\t \x01(\bR\x11allowOtherWorkers\x12\x18\n" +
 	"\aretries\x18\n" +
 	" \x01(\x03R\aretries\x12,\n" +
-	"\x12time_limit_seconds\x18\v \x01(\x01R\x10timeLimitSeconds\x1a<\n" +
+	"\x12time_limit_seconds\x18\v \x01(\x01R\x10timeLimitSeconds\x12\x14\n" +
+	"\x05steps\x18\f \x03(\tR\x05steps\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x8d\x02\n" +

@@ -36,7 +36,7 @@ func NewRequest(r *admission.Request) (*AdmitRequest, error) {
 
 	for _, g := range r.Groups {
 		group := &Group{
-			Prefix: valid(g.Prefix), Runtime: valid(g.Runtime), Actor: g.Actor, Count: int64(g.Count),
+			Prefix: valid(g.Prefix), Steps: validList(g.Steps), Runtime: valid(g.Runtime), Actor: g.Actor, Count: int64(g.Count),
 			Priority: g.Priority, Resources: validKeys(g.Resources), Workers: validList(g.Workers),
 			AllowOtherWorkers: g.AllowOtherWorkers, Retries: int64(g.Retries), TimeLimitSeconds: g.TimeLimit.Seconds(),
 		}
@@ -78,7 +78,7 @@ func (r *AdmitRequest) Value() (*admission.Request, error) {
 	}
 
 	for _, g := range r.Groups {
-		group := &admission.Group{Prefix: g.Prefix, Runtime: g.Runtime, Actor: g.Actor, Count: int(g.Count)}
+		group := &admission.Group{Prefix: g.Prefix, Steps: g.Steps, Runtime: g.Runtime, Actor: g.Actor, Count: int(g.Count)}
 		group.Settings = admission.Settings{
 			Priority: g.Priority, Resources: map[string]float64{}, Workers: g.Workers,
 			AllowOtherWorkers: g.AllowOtherWorkers, Retries: int(g.Retries), TimeLimit: duration(g.TimeLimitSeconds),

@@ -33,7 +33,7 @@ type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The message as comm protocol frames. The first frame is msgpack, and its placeholders
 	// refer to the others by index. The fields that are used are expr_ser, keys,
-	// internal_priority, annotations and actors.
+	// internal_priority, annotations, actors and gdask_steps.
 	Frames [][]byte `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`
 	// Number of bytes remaining in the last frame. If nonzero, the first frame of the next
 	// part continues it.
@@ -179,7 +179,9 @@ type Task struct {
 	Actor bool `protobuf:"varint,10,opt,name=actor,proto3" json:"actor,omitempty"`
 	// The evaluated annotations as comm message frames, with the value in the first frame;
 	// empty if there are none.
-	Annotations   [][]byte `protobuf:"bytes,11,rep,name=annotations,proto3" json:"annotations,omitempty"`
+	Annotations [][]byte `protobuf:"bytes,11,rep,name=annotations,proto3" json:"annotations,omitempty"`
+	// The names of the other calls that are fused into the task, if the request has gdask_steps.
+	Steps         []string `protobuf:"bytes,12,rep,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -291,6 +293,13 @@ func (x *Task) GetAnnotations() [][]byte {
 	return nil
 }
 
+func (x *Task) GetSteps() []string {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
 // ReadError describes why a graph could not be read.
 type ReadError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -374,7 +383,7 @@ const file_gdask_graph_v1_graph_proto_rawDesc = "" +
 	"\fReadResponse\x12*\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x14.gdask.graph.v1.TaskR\x05tasks\x12/\n" +
 	"\x05error\x18\x02 \x01(\v2\x19.gdask.graph.v1.ReadErrorR\x05error\x12\x12\n" +
-	"\x04rest\x18\x03 \x01(\x04R\x04rest\"\xa6\x03\n" +
+	"\x04rest\x18\x03 \x01(\x04R\x04rest\"\xbc\x03\n" +
 	"\x04Task\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\"\n" +
 	"\fdependencies\x18\x02 \x03(\fR\fdependencies\x12\x19\n" +
@@ -387,7 +396,8 @@ const file_gdask_graph_v1_graph_proto_rawDesc = "" +
 	"\tresources\x18\t \x03(\v2#.gdask.graph.v1.Task.ResourcesEntryR\tresources\x12\x14\n" +
 	"\x05actor\x18\n" +
 	" \x01(\bR\x05actor\x12 \n" +
-	"\vannotations\x18\v \x03(\fR\vannotations\x1a<\n" +
+	"\vannotations\x18\v \x03(\fR\vannotations\x12\x14\n" +
+	"\x05steps\x18\f \x03(\tR\x05steps\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x82\x01\n" +

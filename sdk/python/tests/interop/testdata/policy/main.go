@@ -21,9 +21,11 @@ func (*policy) Admit(_ context.Context, r *admission.Request) error {
 	}
 
 	for _, g := range r.Groups {
-		switch g.Prefix {
-		case "pinned":
+		if slices.Contains(g.Steps, "pinned") {
 			g.Workers = []string{"b"}
+		}
+
+		switch g.Prefix {
 		case "endless":
 			g.TimeLimit = 100 * time.Millisecond
 		case "exit":
