@@ -421,7 +421,7 @@ func (r *PluginRunner) receiveGraph(p GraphReceiver, e state.UpdateGraph) (map[w
 	var workers map[wire.Key][]string
 	err = r.callAndWait(ctx, "update_graph", func(ctx context.Context) (err error) {
 		if ctx.Err() != nil { // the graph has failed while this call was queued
-			return nil
+			return ctx.Err()
 		}
 		workers, err = p.ReceiveGraph(ctx, g)
 		return err
@@ -459,7 +459,6 @@ func (l *Loop) notifyTransitions() {
 			})
 		}
 	})
-
 }
 
 // notifyBatches sends each BatchTransitioner the changes since the previous call. They are recorded only while one wants them.

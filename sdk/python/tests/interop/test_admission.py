@@ -83,7 +83,8 @@ def test_rejected_environment_raises(admitting, forbid, tmp_path):
     forbid("program")
     script = f"import gdask; gdask.Client({admitting[0]!r}, send='code')"
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "sdk" / "python"), "GDASK_BIN": str(BINARY)}
-    done = subprocess.run([sys.executable, "-c", script], cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=START)
+    command = [sys.executable, "-c", script]
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=START, check=False)
     assert "AdmissionError: rejected by admission plugin policy: no program" in done.stderr
 
 
