@@ -142,12 +142,12 @@ class Scheduler:
         self.calls = Calls(self.answer, loop)
         self.plugins = plugins.Plugins(self)
         self.handlers = plugins.Handlers(self)
-        self.stream_handlers: plugins.Watched = plugins.Watched(
+        self.stream_handlers: state.Watched = plugins.Watched(
             lambda: self.calls.ask("plugin_stream_handlers", names=list(self.stream_handlers))
         )
         # Changes are reported because these must be stopped when the scheduler closes.
         self.extensions = plugins.Extensions(self.plugins.report, {"spans": None})  # progress bars take None for no spans
-        self.periodic_callbacks = plugins.Watched(self.plugins.report)
+        self.periodic_callbacks = state.Watched(self.plugins.report)
         self.preloads: dict[str, Preload] = {}
         self.feeds: dict[int, tuple[Callable, Any, Callable | None]] = {}
         self.feed_numbers = itertools.count()
@@ -270,10 +270,10 @@ class Scheduler:
     # Extensions.
 
     @functools.cached_property
-    def services(self) -> plugins.Watched:
+    def services(self) -> state.Watched:
         """The scheduler's servers, such as the dashboard, and those that user code adds. Each has a port."""
         own = {name: Service(port) for name, port in self.snapshot.summary["services"].items()}
-        return plugins.Watched(self.plugins.report, own)
+        return state.Watched(self.plugins.report, own)
 
     def start_periodic_callbacks(self) -> None:
         for callback in self.periodic_callbacks.values():
