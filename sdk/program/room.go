@@ -18,7 +18,7 @@ type room struct {
 // size plus the free space, so it does not shrink as the store grows.
 func (s *Store) roomWith(stored int64) room {
 	r := room{limit: DefaultStoreSize, retained: DefaultStoreSize, disk: -1}
-	if free, known := s.freeSpace(s.dir); known {
+	if free, known := (*s.freeSpace)(s.dir); known {
 		r.disk = stored + free
 	}
 

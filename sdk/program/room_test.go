@@ -13,7 +13,7 @@ func storeOnDisk(t *testing.T, setting, disk int64) *Store {
 	t.Helper()
 
 	s := openStore(t, t.TempDir()+"/store", setting)
-	s.freeSpace = func(string) (int64, bool) {
+	*s.freeSpace = func(string) (int64, bool) {
 		files, _ := s.files()
 		return disk - totalSize(files), disk >= 0
 	}

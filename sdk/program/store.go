@@ -30,7 +30,7 @@ type Store struct {
 	id   string
 	data bool // see ForData
 
-	freeSpace func(dir string) (free int64, known bool) // tests replace it
+	freeSpace *func(dir string) (free int64, known bool) // tests replace it; a pointer keeps Store comparable
 }
 
 // DefaultStoreSize is the minimum of a store's default size limit, in bytes.
@@ -81,7 +81,7 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	for _, dir := range dirs {
 		id, err := openDirectory(dir)
 		if err == nil {
-			return &Store{dir: dir, size: o.Size, id: id, freeSpace: freeSpace}, nil
+			return &Store{dir: dir, size: o.Size, id: id, freeSpace: new(freeSpace)}, nil
 		}
 		errs = append(errs, err)
 	}

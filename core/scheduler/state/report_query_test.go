@@ -9,9 +9,21 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestQuery_TaskInfo(t *testing.T) {
+func TestTimeLimit_IsNotSentToDaskWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
+	d := taskDef("x")
+	d.Timeout = 1.5
+	s.submit("x", d)
+
+	if msg := s.run("w", "x"); msg.Timeout != 0 {
+		t.Errorf("the worker is told %+v", msg)
+	}
+}
+
+func TestQuery_TaskInfo(t *testing.T) {
+	s := newScript(t)
+	s.do(AddWorker{Address: "w", NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true}})
 	d := taskDef("y-12<-x")
 	d.Retries = 2
 	d.Timeout = 1.5
