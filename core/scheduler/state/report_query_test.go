@@ -61,7 +61,7 @@ func TestQuery_TaskInfo(t *testing.T) {
 
 	s.finish("w", "x", 77)
 	if msg := s.run("w", "y-12"); msg.Timeout != 1.5 || msg.Annotations.Text() != "note" ||
-		msg.WhoHas[0].Addresses[0] != "w" || msg.Nbytes[0].Nbytes != 77 {
+		msg.WhoHas[0].Key != wire.StrKey("x") || msg.InputSizes[0] != 77 {
 		t.Errorf("the worker is told %+v", msg)
 	}
 

@@ -136,7 +136,7 @@ func (x *explainer) rejectedGraph(prefix string) bool {
 
 // timeLimitOn returns the time limit to send with t. Dask's workers have none, and exit if a message has an unknown field.
 func (p *placement) timeLimitOn(w *worker, t *task) float64 {
-	if t.rare.timeout == 0 || w.capabilities().GDask || t.restrictions.runtime != pythonRuntime {
+	if t.rare.timeout == 0 || !w.isDaskWorker() {
 		return t.rare.timeout
 	}
 
