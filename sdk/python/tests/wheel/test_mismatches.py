@@ -170,7 +170,7 @@ def test_standard_library_and_gdask_are_not_compared():
     sysconfig.get_config_vars()  # imports a module that differs between builds of Python
     report = importedcode.tracker().report()
     assert report["packages"]["pyyaml"] == importlib.metadata.version("PyYAML")
-    assert not [name for name in report["modules"] if name.startswith(("_sysconfigdata", "gdask", "__main__", "json"))]
+    assert not [name for name in report["modules"] if f"{name}.".startswith(("_sysconfigdata", "gdask", "__main__", "json."))]
 
 
 def test_result_of_another_program(cluster, client, warned, name):
