@@ -12,7 +12,7 @@ import pytest
 
 import gdask
 from conftest import ROOT, START, Process, reserve_port, start_scheduler, until
-from gdask import environment
+from gdask import environment, projectcode
 
 BINARY = os.environ.get("GDASK_BIN", str(ROOT / "bin" / "gdask"))
 VALUE = "it's a $hidden\nvalue"
@@ -88,7 +88,10 @@ def address(host):
 def connect(address, tmp_path, monkeypatch):
     def connect(files=FILES, **settings):
         spec = spec_in(tmp_path, files, **settings)
-        monkeypatch.setattr(environment, "describe", lambda *args, **kwargs: spec)
+        monkeypatch.setattr(environment, "describe_quietly", lambda send: (spec, projectcode.Code()))
+        for name, value in settings.get("variables", {}).items():
+            if value is not None:
+                monkeypatch.setenv(name, value)
         return gdask.Client(address, send="code", timeout=START, set_as_default=False)
 
     return connect
