@@ -2,8 +2,10 @@ package usercode
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,9 +16,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// pythonEventsTimeout is how long a function waits for Python scheduler plugins to handle
-// earlier events.
-const pythonEventsTimeout = 10 * time.Second
+// pythonEventsTimeout is how long a function waits for Python scheduler plugins that handle no earlier
+// event. It then runs anyway, since a hook may be waiting for it.
+const pythonEventsTimeout = 30 * time.Second
 
 // runPythonFunction implements Dask's Client.run_on_scheduler.
 func (u *Code) runPythonFunction(c *request.Call) (any, error) {
@@ -37,12 +39,29 @@ func (u *Code) awaitEvents(ctx context.Context) {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, pythonEventsTimeout)
-	defer cancel()
-
-	if err := u.Loop.WaitForPlugin(ctx, pythonPluginsName); err != nil {
-		u.Log.Debug("running function before Python plugins have caught up", "error", err)
+	err := whileAdvancing(ctx, &u.plugins.delivered, func(ctx context.Context) error {
+		return u.Loop.WaitForPlugin(ctx, pythonPluginsName)
+	})
+	if err != nil && ctx.Err() == nil {
+		u.Log.Warn("running function before Python plugins have caught up", "error", err)
 	}
+}
+
+// whileAdvancing calls f with a context that is done once progress has stayed the same for pythonEventsTimeout.
+func whileAdvancing(ctx context.Context, progress *atomic.Int64, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel(nil)
+
+	watching.Go(func() {
+		for last := progress.Load(); wait.Sleep(ctx, pythonEventsTimeout) == nil; last = progress.Load() {
+			if progress.Load() == last {
+				cancel(fmt.Errorf("no hook has returned for %v", pythonEventsTimeout))
+			}
+		}
+	})
+	return f(ctx)
 }
 
 // setNames returns the handler that the Python process calls with a full list of

@@ -58,6 +58,7 @@ type pythonPlugins struct {
 	code      *Code
 	methods   atomic.Pointer[pythonMethods]
 	restoring atomic.Pointer[chan struct{}] // see QueueEvents
+	delivered atomic.Int64                  // calls of notify that have returned
 }
 
 // pythonMethods lists the methods that plugins in the Python process override.
@@ -156,6 +157,7 @@ func (p *pythonPlugins) send(ctx context.Context, method string, fields ...any) 
 func (p *pythonPlugins) notify(method string, fields ...any) {
 	ctx, cancel := context.WithTimeout(p.code.Lifetime, pythonCallTimeout)
 	defer cancel()
+	defer p.delivered.Add(1)
 
 	p.awaitRestored(ctx)
 	if !p.overrides(method) {
