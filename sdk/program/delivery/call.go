@@ -32,9 +32,20 @@ func (c Call) retryWhileUnreachable(ctx context.Context, request wire.Msg, reply
 }
 
 // refusal is an error reported by the scheduler.
-type refusal string
+type refusal struct {
+	text  string
+	cause error // set if an admission plugin has rejected the program, so that its tasks fail with that type
+}
 
-func (r refusal) Error() string { return string(r) }
+func (r refusal) Error() string { return r.text }
+func (r refusal) Unwrap() error { return r.cause }
+
+func refusalOf(remote *wire.RemoteError) refusal {
+	if rejection, ok := errors.AsType[*wire.AdmissionError](remote); ok {
+		return refusal{remote.ExceptionText, rejection}
+	}
+	return refusal{text: remote.ExceptionText}
+}
 
 // retry is like retryWhileUnreachable, but gives up once the scheduler has been unreachable for timeout.
 func (c Call) retry(ctx context.Context, timeout time.Duration, request wire.Msg, reply wire.Body) error {
@@ -42,7 +53,7 @@ func (c Call) retry(ctx context.Context, timeout time.Duration, request wire.Msg
 	for {
 		err := c.once(ctx, request, reply)
 		if remote, ok := errors.AsType[*wire.RemoteError](err); ok && remote.ExceptionText != "" {
-			return refusal(remote.ExceptionText)
+			return refusalOf(remote)
 		}
 		if err == nil {
 			return nil
