@@ -86,8 +86,9 @@ type model struct {
 	versions         map[int]int  // what each flaky task returns; it fails while that is 0
 	forbidden        map[int]bool // tasks that the admission plugin does not accept
 	holders          map[*lockHolder]bool
-	actors           map[*counter]bool // those that have not been closed
-	puts             map[int]bool      // whether the put of each item was acknowledged
+	actors           map[*counter]bool    // those that have not been closed
+	constructions    map[string]time.Time // of each actor, by key
+	puts             map[int]bool         // whether the put of each item was acknowledged
 	gets             map[int]int
 	lastSet          int // value of the variable
 	lastAcknowledged int
@@ -95,14 +96,15 @@ type model struct {
 
 func newChecker() *checker {
 	return &checker{history: &history{}, model: model{
-		starts:    map[int]int{},
-		finishes:  map[int]int{},
-		versions:  map[int]int{},
-		forbidden: map[int]bool{},
-		holders:   map[*lockHolder]bool{},
-		actors:    map[*counter]bool{},
-		puts:      map[int]bool{},
-		gets:      map[int]int{},
+		starts:        map[int]int{},
+		finishes:      map[int]int{},
+		versions:      map[int]int{},
+		forbidden:     map[int]bool{},
+		holders:       map[*lockHolder]bool{},
+		actors:        map[*counter]bool{},
+		constructions: map[string]time.Time{},
+		puts:          map[int]bool{},
+		gets:          map[int]int{},
 	}}
 }
 

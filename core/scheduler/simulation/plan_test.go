@@ -42,6 +42,7 @@ var pastFailures = map[string]plan{
 	"scatter to a paused worker":                   {5193, []string{"actor", "scatter"}, []string{"kill", "long-pause"}},
 	"retry before the result's worker is back":     {10, []string{"retry", "variable", "redefine", "scatter"}, []string{"reset", "restart"}},
 	"value is retried while its report is lost":    {125, []string{"scatter", "retry"}, []string{"reset"}},
+	"crash soon after a delayed actor's creation":  {5164, []string{"actor"}, []string{"crash"}},
 	"scheduler stops before an actor's first call": {204, []string{"actor"}, []string{"restart"}},
 }
 

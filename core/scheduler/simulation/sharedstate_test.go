@@ -40,14 +40,16 @@ func (u *user) dataset() {
 }
 
 // actorCosts returns what can lose the current operation's actor. A crash can do so only just after its creation.
-func (u *user) actorCosts() []cost {
+func (u *user) actorCosts(key string) []cost {
 	const unsaved = 2 * time.Second
 
 	u.checker.mu.Lock()
 	defer u.checker.mu.Unlock()
 
+	// The submission may have waited for a scheduler, so its age counts from the actor's construction.
+	constructed, exists := u.constructions[key]
 	crashes := u.allowancesSince(u.start, []cost{lostSubmissions})
-	if len(crashes) > 0 && crashes[0].start.Sub(u.start) < unsaved {
+	if len(crashes) > 0 && (!exists || crashes[0].start.Sub(constructed) < unsaved) {
 		return []cost{lostActors, lostSubmissions}
 	}
 	return []cost{lostActors}
@@ -57,7 +59,7 @@ func (u *user) actorCosts() []cost {
 func (u *user) actor() {
 	f := keep(u, newCounter.Submit(u.client.Client))
 	a, err := f.Result(u.ctx)
-	if !u.succeeded(guaranteeActor, f.Key(), err, u.actorCosts()...) {
+	if !u.succeeded(guaranteeActor, f.Key(), err, u.actorCosts(f.Key())...) {
 		return
 	}
 
@@ -70,7 +72,7 @@ func (u *user) actor() {
 		id := u.newID()
 		calls = append(calls, id)
 		seen, err := gdask.Call[[]int](u.ctx, a, "Add", id, u.duration()).Result(u.ctx)
-		if !u.succeeded(guaranteeActor, f.Key(), err, u.actorCosts()...) {
+		if !u.succeeded(guaranteeActor, f.Key(), err, u.actorCosts(f.Key())...) {
 			return
 		}
 
@@ -100,7 +102,7 @@ func (u *user) pipeline() {
 
 	seen, err := last.Result(u.ctx)
 	isMissing := func(id int) bool { return !slices.Contains(seen, id) }
-	if u.succeeded(guaranteeActor, a.Key(), err, u.actorCosts()...) && slices.ContainsFunc(calls, isMissing) {
+	if u.succeeded(guaranteeActor, a.Key(), err, u.actorCosts(a.Key())...) && slices.ContainsFunc(calls, isMissing) {
 		u.fail(guaranteeActor, a.Key(), "%s saw the calls %v, instead of %v", a.Key(), seen, calls)
 	}
 }
@@ -301,7 +303,7 @@ func (u *user) batch() {
 	}
 
 	var all []batch.Summary
-	for err == nil && (all == nil || all[0].Done+all[0].Failed < tasks) {
+	for err == nil && (all == nil || all[0].Finished.IsZero()) { // its tasks count as done before their outcomes are stored
 		all, err = batches.List(u.ctx, batch.ListRequest{Batches: []string{name}, Wait: 10 * time.Second})
 	}
 	if !u.succeeded(guaranteeBatch, name, err) {

@@ -119,7 +119,10 @@ var (
 		w, p := processOf(ctx)
 		a := &counter{id: w.newID(), world: w, process: p}
 		w.history.addf("%s constructs actor %d", p.name, a.id)
-		w.update(func(m *model) { m.actors[a] = true })
+		w.update(func(m *model) {
+			m.actors[a] = true
+			m.constructions[must(gdask.CurrentTask(ctx)).Key] = time.Now()
+		})
 		return a
 	})
 
