@@ -30,6 +30,7 @@ class Following(sending.Sending):
         await super()._choose_environment(timeout)
         if self._snapshot:
             loadedcode.program.listeners.add(self)
+            keysalt.check_with(self.id, self._before_token)
             for version in loadedcode.program.versions():  # a cluster's snapshot may be old
                 self._module_loading(version)
 
@@ -40,6 +41,15 @@ class Following(sending.Sending):
     def _package_loading(self, metadata: str) -> None:
         if self._snapshot.lacks_package(metadata):
             self._mark_outdated("an installed package")
+
+    def _before_token(self) -> None:
+        # The next submission is too late: it may be the one that computes a dataframe's divisions, whose token must stay valid.
+        if "gdask_changes_environments" in self._scheduler_identity:
+            self._check_settings()
+
+    def _check_settings(self) -> None:
+        if not self._is_outdated and self._snapshot.lacks_settings():
+            self._mark_outdated("an environment variable or the working directory")
 
     def _mark_outdated(self, cause: str) -> None:
         if self._scheduler_identity and "gdask_changes_environments" not in self._scheduler_identity:
@@ -74,8 +84,7 @@ class Following(sending.Sending):
         if not self._snapshot:
             return
 
-        if self._snapshot.lacks_settings() and not self._is_outdated:
-            self._mark_outdated("an environment variable or the working directory")
+        self._check_settings()
         if self._is_outdated:
             with self._following:
                 self._move()

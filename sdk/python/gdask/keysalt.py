@@ -11,11 +11,15 @@ import contextvars
 import functools
 import hashlib
 import importlib
-from collections.abc import Iterator
+import weakref
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from gdask import divisions
+
 _salts: dict[str, str] = {}  # by owner, oldest first
+_checks: dict[str, weakref.WeakMethod[Callable[[], None]]] = {}  # by owner
 _process_salt = ""
 _call_salt: contextvars.ContextVar[str] = contextvars.ContextVar("gdask_salt")
 
@@ -38,18 +42,30 @@ def add(owner: str, salt: str) -> None:
     A worker must do this before its first task and never again: a bag's groupby assigns elements to
     partitions by their tokens, so all tasks of an environment must compute the same ones.
     """
-    global _process_salt
     _wrap_tokenize()
     _wrap_bag_range()
     _salts[owner] = salt
-    _process_salt = [*_salts.values()][-1]
+    _use_newest()
+
+
+def check_with(owner: str, method: Callable[[], None]) -> None:
+    """Call a method before each of Dask's tokens, so that it can replace the owner's salt in time."""
+    _checks[owner] = weakref.WeakMethod(method)
 
 
 def remove(owner: str) -> None:
-    """Undo `add`, if it was called."""
-    global _process_salt
+    """Undo `add` and `check_with`, if they were called."""
+    _checks.pop(owner, None)
     _salts.pop(owner, None)
-    _process_salt = ["", *_salts.values()][-1]
+    _use_newest()
+
+
+def _use_newest() -> None:
+    global _process_salt
+    newest = ["", *_salts.values()][-1]
+    if newest != _process_salt:
+        _process_salt = newest
+        divisions.forget()
 
 
 @contextmanager
@@ -69,6 +85,9 @@ def _wrap_tokenize() -> None:
 
     @functools.wraps(unsalted)
     def salted(*args: Any, **keywords: Any) -> str:
+        for reference in list(_checks.values()):
+            if check := reference():
+                check()
         return apply(unsalted(*args, **keywords))
 
     module._tokenize = salted

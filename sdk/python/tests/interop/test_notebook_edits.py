@@ -183,6 +183,31 @@ gdask.Event("started").wait();""")
     assert lost.value == "EUR" and "register_plugin" in lost.printed
 
 
+INDEXED = """
+import os, dask.dataframe as dd, numpy as np, pandas as pd
+table = pd.DataFrame({"x": np.random.default_rng(0).permutation(6000)})
+priced = dd.from_pandas(table, npartitions=4).map_partitions(pricing.price)
+indexed = priced.assign(y=1).set_index("x")
+column = indexed.y
+
+def missing_rows(frame):
+    start, stop = frame.divisions[1:3]
+    assert frame.divisions == frame.optimize().divisions
+    return int(pricing.price(table.x).between(start, stop - 1).sum()) - len(frame.loc[start : stop - 1].compute())
+"""
+
+
+def test_divisions_match_the_partitions_after_an_edit(notebook):
+    notebook.write("pyproject.toml", '[tool.gdask]\nvariables = ["SALES_MODE"]\n')
+    notebook.start(local(send="code"))
+    notebook.run(INDEXED)
+    assert notebook.quietly("missing_rows(column)") == 0
+
+    notebook.edit("RATE = 2", "RATE = 3")
+    assert notebook.quietly("missing_rows(column)") == 0
+    assert notebook.quietly("os.environ['SALES_MODE'] = 'test'\nmissing_rows(priced.assign(z=1).set_index('x'))") == 0
+
+
 def test_only_loaded_edits_are_sent(notebook):
     notebook.start(local(send="code"), autoreload=False)
     both = "client.submit(lambda: (pricing.RATE, plots.TITLE, pricing.late()), pure=False).result()"
