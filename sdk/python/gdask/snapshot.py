@@ -33,7 +33,7 @@ class Snapshot:
         files = [entry for layer in self.spec["layers"] if layer["role"] == "code" for entry in layer["files"]]
         self.stamps = {source: loadedcode.stamp_of(source) for _, source in files}  # by real path
         self._resources = {source: stamp for source, stamp in self.stamps.items() if not source.endswith(".py")}
-        if project := pathpatterns.project_of(Path.cwd()):  # its settings select the files
+        for project in (pathpatterns.project_of(Path.cwd()) or Path.cwd(), *code.bases):  # each has settings, or may get them
             self._resources[str(project / "pyproject.toml")] = loadedcode.stamp_of(str(project / "pyproject.toml"))
 
         self.warnings = code.warnings

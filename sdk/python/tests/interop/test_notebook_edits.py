@@ -285,6 +285,12 @@ def test_files_and_variables_follow_the_program(notebook):
     assert notebook.run(f"os.chdir('tables')\n{read}").value == ("9", "test")
 
 
+def test_new_pyproject_is_reported(notebook):
+    notebook.start(local(send="code"))
+    notebook.write("pyproject.toml", '[tool.gdask]\nvariables = ["SALES_MODE"]\n')
+    assert "pyproject.toml; to send it, call client.resend()" in notebook.run(ALL).printed
+
+
 def test_plugin_that_fails_after_an_edit_is_reported(notebook):
     notebook.start(local(send="code"))
     assert notebook.quietly("client.register_plugin(pricing.Currency())\nclient.submit(pricing.currency).result()") == "EUR"
