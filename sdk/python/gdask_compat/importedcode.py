@@ -127,6 +127,9 @@ class Tracker:
 
         parent = self.modules.get(spec.name.rpartition(".")[0])
         distribution = parent.distribution if parent else distribution_of(spec)
+        if distribution and spec.name in _editable_hooks(distribution):
+            return
+
         if is_editable(distribution) or (is_importing and distribution and _is_small(distribution)):
             digest = EDITED if not is_importing and _was_edited(spec) else digest_of(spec)
             self._skipped.discard(spec.name)
@@ -197,6 +200,17 @@ def is_editable(distribution: Distribution | None) -> bool:
         return True
     has_url = os.path.exists(os.path.join(distribution.metadata, "direct_url.json"))
     return has_url and not _metadata_file(distribution, "INSTALLER").startswith(b"conda")  # conda's name their build directory
+
+
+@functools.cache
+def _editable_hooks(distribution: Distribution) -> set[str]:
+    """Return the modules that an editable install imports at startup. They hold its paths on this host, and none of its code."""
+    hooks: set[str] = set()
+    if re.search(rb'"editable":\s*true', _metadata_file(distribution, "direct_url.json")):
+        for name in re.findall(r"(?m)^[^,/\n]+\.pth(?=,)", os.fsdecode(_metadata_file(distribution, "RECORD"))):
+            startup = _metadata_file(distribution, os.path.join(os.pardir, name))
+            hooks.update(re.findall(r"\bimport\s+(\w+)", os.fsdecode(startup)))
+    return hooks
 
 
 @functools.cache

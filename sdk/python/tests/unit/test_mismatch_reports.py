@@ -1,6 +1,7 @@
 """Tests of the import tracker and of the messages about mismatches, without a cluster."""
 
 import importlib
+import json
 import pickle
 import sys
 import types
@@ -26,6 +27,22 @@ def test_hook_that_asks_all_others(tmp_path, monkeypatch):
     importlib.import_module("hooked_module")
     del sys.modules["hooked_module"]
     assert tracker.modules["hooked_module"].digest
+
+
+@pytest.mark.parametrize("editable", [True, False])
+def test_hook_of_an_editable_package_is_not_compared(tmp_path, monkeypatch, editable):
+    metadata = tmp_path / "rates-1.dist-info"
+    metadata.mkdir()
+    (metadata / "direct_url.json").write_text(json.dumps({"dir_info": {"editable": editable}}))
+    (metadata / "RECORD").write_text("rates.pth,,\nrates_loader.py,,\nrates_built.py,,\n")
+    (tmp_path / "rates.pth").write_text("import rates_loader; rates_loader.init('rates_built')")
+
+    tracker = importedcode.Tracker()
+    monkeypatch.setattr(sys, "meta_path", [tracker, importlib.machinery.PathFinder])
+    for name in ("rates_loader", "rates_built"):
+        (tmp_path / f"{name}.py").touch()
+        tracker.find_spec(name, [str(tmp_path)])
+    assert set(tracker.modules) == ({"rates_built"} if editable else {"rates_built", "rates_loader"})
 
 
 def test_modules_that_are_not_sent_are_compared(tmp_path, monkeypatch):
