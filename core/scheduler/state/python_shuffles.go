@@ -122,9 +122,14 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 	p.RunID = m.shuffles.lastRunID + 1
 	p.BarrierRunSpec = barrier.runSpec
 
-	p.Workers = m.shuffles.workersFor(barrier.restrictions, (*worker).acceptsTasks)
-	if len(p.Workers) == 0 {
-		p.Workers = m.shuffles.workersFor(barrier.restrictions, (*worker).mayJoinShuffle) // the requesting worker may have paused by now
+	outputs := admittedOutputs(barrier)
+	p.Workers = m.shuffles.workersFor(barrier.restrictions, outputs, (*worker).acceptsTasks)
+	if len(p.Workers) == 0 { // the requesting worker may have paused by now
+		p.Workers = m.shuffles.workersFor(barrier.restrictions, outputs, (*worker).mayJoinShuffle)
+	}
+	if len(p.Workers) == 0 && len(outputs) > 0 {
+		return p, fmt.Errorf("no running worker may run all outputs of shuffle %s, such as %s, with the settings that admission "+
+			"plugins gave them; start such a worker, or persist the shuffle's result before using it", id, outputs[0].key)
 	}
 	if len(p.Workers) == 0 {
 		return p, fmt.Errorf("no running worker can participate in shuffle %s", id)
@@ -163,14 +168,15 @@ func (w *worker) mayJoinShuffle() bool {
 	return w.isStaying() || w.drain.replacement == replacedForLeak
 }
 
-// workersFor returns the eligible workers that can run a shuffle's tasks.
+// workersFor returns the eligible workers that can run a shuffle's tasks, and each of outputs.
 // The list is rotated for each run so that small shuffles do not all land on the same
 // worker.
-func (ix *shuffleIndex) workersFor(rs *restrictions, isEligible func(*worker) bool) []string {
+func (ix *shuffleIndex) workersFor(rs *restrictions, outputs []*task, isEligible func(*worker) bool) []string {
 	var named, others, draining []string
 	for _, w := range ix.workers.list {
 		switch {
 		case !isEligible(w) || !rs.allows(w):
+		case slices.ContainsFunc(outputs, func(t *task) bool { return !t.restrictions.selects(w) }):
 		case w.python.switching != nil || w.drain.predecessor != nil: // a shuffle would prevent its switch
 			draining = append(draining, w.address)
 		case rs.names(w):

@@ -59,6 +59,29 @@ func runShuffle(t *testing.T) *script {
 	return s
 }
 
+func TestShuffle_OutputsKeepAdmittedRestrictions(t *testing.T) {
+	for _, admitted := range []wire.TaskDef{{Workers: []string{"gpu"}}, {Resources: wire.Resources{"GPU": 1}}} {
+		g := graph("out1 out2", shuffleTasks...)
+		output := &g.Tasks[len(g.Tasks)-1]
+		output.Workers = admitted.Workers
+		output.Resources = admitted.Resources
+		output.Annotations = WithAdmissionNote(wire.Opaque{}, "changed")
+
+		s := newScript(t, noFailFast)
+		s.join("w")
+		s.do(g)
+		_, err := s.m.PlanShuffle("s", wire.StrKey("in1"))
+		if err == nil || !strings.Contains(err.Error(), "admission") {
+			t.Errorf("without an allowed worker: got %v", err)
+		}
+
+		s.do(AddWorker{Address: "gpu", NThreads: 1, Status: "running", Resources: wire.Resources{"GPU": 1}})
+		if p := s.startShuffle("s", "in1"); !slices.Equal(p.Workers, []string{"gpu"}) {
+			t.Errorf("partitions go to %v", p.Workers)
+		}
+	}
+}
+
 func TestShuffle_RejoinDropsStaleResults(t *testing.T) {
 	s := runShuffle(t)
 	s.lose("w")

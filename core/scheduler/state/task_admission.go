@@ -99,6 +99,24 @@ func (m *Machine) NotAdmitted(k wire.Key) (origin wire.Key, err *wire.AdmissionE
 	return origin, err
 }
 
+// admittedOutputs returns the output tasks of a shuffle that admission plugins have changed, one for each set of restrictions.
+// Dask fuses the next calls into these tasks, which run wherever their partitions are sent.
+func admittedOutputs(barrier *task) (outputs []*task) {
+	seen := map[*restrictions]bool{}
+	for _, e := range barrier.dependents {
+		t := e.task
+		if t.rare == nil || t.restrictions == nil || t.restrictions.isUnrestricted() || seen[t.restrictions] {
+			continue
+		}
+
+		if _, isChanged := t.rare.annotations.Field(admissionAnnotation); isChanged {
+			seen[t.restrictions] = true
+			outputs = append(outputs, t)
+		}
+	}
+	return outputs
+}
+
 // admissionNote explains how admission plugins have changed t, if they have.
 func (x *explainer) admissionNote(t *task) {
 	if t.rare == nil {
