@@ -209,3 +209,26 @@ func TestAdmission_RefusesWorker(t *testing.T) {
 		t.Error(reply)
 	}
 }
+
+func TestAdmission_RefusedWorkerEndsStandby(t *testing.T) {
+	s := start(t, admitting(func(*admission.Request) error { return admission.Reject("no workers") }))
+	nannies := []string{"tcp://127.0.0.1:11", "tcp://127.0.0.1:12"}
+	for _, nanny := range nannies {
+		mustRequest(t, s, "register_nanny", "address", nanny, wire.WorkerPythonStart, wire.PythonDedicated)
+	}
+
+	for i, nanny := range nannies {
+		registration := batchWorker(t, 1)
+		registration.Nanny = wire.StringOpaque(nanny)
+		register(t, s, registration)
+
+		var standby bool
+		eventually(t, s, "a turn of the loop", func() bool {
+			standby = s.loop.Machine().PythonStandby()
+			return true
+		})
+		if starting := len(nannies) - i - 1; standby != (starting > 0) {
+			t.Errorf("standby is %t while %d workers are starting", standby, starting)
+		}
+	}
+}

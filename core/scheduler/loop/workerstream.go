@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -41,6 +42,8 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	admitted := l.admit(func() {
 		if refusal == "" {
 			refusal = l.session.AddWorker(w)
+		} else {
+			l.Apply(state.WorkerNotAdmitted{Nanny: w.Nanny})
 		}
 		reply = l.registrationReply(w)
 

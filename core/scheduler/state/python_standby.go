@@ -1,6 +1,7 @@
 package state
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/clock"
@@ -15,9 +16,11 @@ import (
 
 // standbyState records the dedicated Python workers that are not connected.
 type standbyState struct {
-	active       bool       // workers that start Python on demand are on standby
-	departed     []*worker  // dedicated workers that have left, newest last
-	awaitedUntil clock.Time // set by AwaitDedicatedPython to when the wait ends; zero if no worker is awaited
+	active   bool      // workers that start Python on demand are on standby
+	departed []*worker // dedicated workers that have left, newest last
+
+	// awaitedUntil is set by AwaitDedicatedPython to when each wait ends, by the nanny's address.
+	awaitedUntil map[string]clock.Time
 }
 
 // standbyProblem explains why Python tasks wait although workers could start Python.
@@ -90,25 +93,46 @@ func (p *placement) updateStandby() (changed bool) {
 
 // expectsDedicated reports whether the cluster has, had or can start a dedicated Python worker.
 func (ix *workerIndex) expectsDedicated() bool {
-	return !ix.standby.awaitedUntil.IsZero() || len(ix.standby.departed) > 0 || ix.count(selector{kind: pythonDedicated}) > 0 ||
+	return len(ix.standby.awaitedUntil) > 0 || len(ix.standby.departed) > 0 || ix.count(selector{kind: pythonDedicated}) > 0 ||
 		slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.next.isDedicatedToPython() })
 }
 
 // AwaitDedicatedPython reports that a dedicated Python worker is starting, or was connected to the
 // previous scheduler.
-type AwaitDedicatedPython struct{}
+type AwaitDedicatedPython struct {
+	Nanny string // address of a starting worker's nanny
+}
 
-func (AwaitDedicatedPython) apply(m *Machine) {
-	m.workers.standby.awaitedUntil = m.event.now.Add(rejoinTimeout)
+func (e AwaitDedicatedPython) apply(m *Machine) {
+	s := &m.workers.standby
+	if s.awaitedUntil == nil {
+		s.awaitedUntil = map[string]clock.Time{}
+	}
+	s.awaitedUntil[e.Nanny] = m.event.now.Add(rejoinTimeout)
 	m.placement.workersChanged()
+}
+
+// WorkerNotAdmitted reports that a nanny's worker may not join, so that no task waits for it.
+type WorkerNotAdmitted struct{ Nanny string }
+
+func (e WorkerNotAdmitted) apply(m *Machine) {
+	s := &m.workers.standby
+	if _, isAwaited := s.awaitedUntil[e.Nanny]; isAwaited && e.Nanny != "" {
+		delete(s.awaitedUntil, e.Nanny)
+		m.placement.workersChanged()
+	}
 }
 
 // checkAwaitedDedicated gives up on an awaited worker. It may have failed to start, or belong to an
 // earlier deployment.
 func (p *placement) checkAwaitedDedicated() {
 	s := &p.workers.standby
-	if !s.awaitedUntil.IsZero() && p.event.now.After(s.awaitedUntil) {
-		s.awaitedUntil = 0
+	if len(s.awaitedUntil) == 0 {
+		return
+	}
+
+	maps.DeleteFunc(s.awaitedUntil, func(_ string, until clock.Time) bool { return p.event.now.After(until) })
+	if len(s.awaitedUntil) == 0 {
 		p.workersChanged()
 	}
 }

@@ -35,7 +35,7 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 			l.Session().AddNanny(address, c.Text(hook.WorkerField), gdask, hybrid)
 		}
 		if dedicated {
-			l.Apply(state.AwaitDedicatedPython{})
+			l.Apply(state.AwaitDedicatedPython{Nanny: address})
 		}
 		withheld = unverified || (start == wire.PythonOnDemand && l.Machine().PythonStandby())
 		if withheld {
