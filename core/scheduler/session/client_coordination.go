@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
@@ -32,7 +33,12 @@ type taskRequest struct {
 	ticket coord.Ticket
 	key    wire.Key
 	event  coord.Event
+	since  clock.Time // when it was deferred, or last checked for a rejection
 }
+
+// resubmissionGrace is how long a request waits for a task that an admission plugin has rejected. It cannot fail
+// immediately: the client may have submitted the task again, and the request can overtake that graph.
+const resubmissionGrace = 30 * time.Second
 
 // WaitingRequests returns the number of requests waiting on coordination primitives.
 func (s *Session) WaitingRequests() int { return len(s.coordination.waiting) }
@@ -83,16 +89,24 @@ func (c *coordination) reply(a coord.Reply) {
 	}
 }
 
-// submitForKnownTasks applies the deferred requests whose tasks have since arrived.
+// submitForKnownTasks applies the deferred requests whose tasks have since arrived, and expires those whose tasks were rejected.
 func (s *Session) submitForKnownTasks() {
 	left := s.coordination.awaitingTasks[:0]
 	var known []coord.Event
 	for _, r := range s.coordination.awaitingTasks {
 		if _, ok := s.machine.State(r.key); ok {
 			known = append(known, r.event)
-		} else {
-			left = append(left, r)
+			continue
 		}
+
+		if s.now.Sub(r.since) >= resubmissionGrace {
+			if _, rejection := s.machine.NotAdmitted(r.key); rejection != nil {
+				s.coordination.reply(coord.Reply{Ticket: r.ticket, TimedOut: true})
+				continue
+			}
+			r.since = s.now
+		}
+		left = append(left, r)
 	}
 
 	clear(s.coordination.awaitingTasks[len(left):])
@@ -119,7 +133,7 @@ func (s *Session) SubmitRequest(caller coord.Caller, r CoordinationRequest, repl
 
 	e := r.Make(caller)
 	if _, known := s.machine.State(r.Key); r.Key != "" && !known {
-		s.coordination.awaitingTasks = append(s.coordination.awaitingTasks, taskRequest{caller.Ticket, r.Key, e})
+		s.coordination.awaitingTasks = append(s.coordination.awaitingTasks, taskRequest{caller.Ticket, r.Key, e, s.now})
 		return caller.Ticket
 	}
 	s.Coordinate(e)

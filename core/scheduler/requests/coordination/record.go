@@ -82,8 +82,16 @@ func recordReply(m *state.Machine, r coord.Record, token string) message.Ordered
 func timeoutError(c *request.Call, timeout time.Duration, what string, name, key wire.Key) error {
 	known := key == ""
 	if !known {
-		if err := c.Read(func(l *loop.Loop) { _, known = l.Machine().State(key) }); err != nil {
+		var rejection *wire.AdmissionError
+		err := c.Read(func(l *loop.Loop) {
+			_, known = l.Machine().State(key)
+			_, rejection = l.Machine().NotAdmitted(key)
+		})
+		if err != nil {
 			return err
+		}
+		if rejection != nil {
+			return rejection
 		}
 	}
 

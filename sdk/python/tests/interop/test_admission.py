@@ -120,6 +120,14 @@ def test_rejected_call_is_asked_about_again(admitting, forbid):
             assert client.submit(abs, -len(options) - 20, **options).result(START) == len(options) + 20
 
 
+def test_sharing_a_rejected_future_raises(client, forbid):
+    forbid("graph")
+    rejected = client.submit(abs, -4, pure=False)
+    distributed.wait(rejected, START)
+    with pytest.raises(gdask.AdmissionError):
+        distributed.Queue(client=client).put(rejected, timeout=0.01)
+
+
 def test_job_continues_when_the_plugin_exits(client, forbid, admitting):
     forbid("")
     assert client.submit(abs, -3, key=f"exit-{uuid.uuid4()}").result(START) == 3
