@@ -219,6 +219,7 @@ func (s *shared) setNbytes(t *task, n int64) {
 
 	n = min(n, maxNbytes)
 	old := s.sizeOf(t)
+	t.group.producedBytes += n - max(t.nbytes, 0)
 	t.nbytes = n
 
 	for i := range t.whoHas.len() {

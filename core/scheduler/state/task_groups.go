@@ -19,6 +19,7 @@ type group struct {
 	tasks          int       // number of known tasks; the group is removed at 0
 	counts         Counts    // number of tasks in each state; updated by setState
 	nbytes         int64     // total size of the results in memory
+	producedBytes  int64     // total size of all results so far, each counted once; updated by setNbytes
 	computeSeconds float64   // total compute time of the finished runs; added by recordRun
 	start, stop    float64   // time span of those runs, in Unix seconds on the workers' clocks
 	node           groupNode // its place in the dashboard's graph
@@ -70,7 +71,7 @@ func (ix *taskIndex) removeFromGroup(t *task) {
 type GroupInfo struct {
 	Name, Prefix string
 	Counts       Counts
-	Nbytes       int64 // total size of the results in memory
+	Nbytes       int64 // total size of the results, including released ones, as in Dask
 	Duration     time.Duration
 	Start, Stop  float64 // Unix seconds on the workers' clocks; 0 if nothing has run
 }
@@ -80,7 +81,7 @@ func (g *group) info() *GroupInfo {
 		Name:     g.name,
 		Prefix:   g.prefix.name,
 		Counts:   g.counts,
-		Nbytes:   g.nbytes,
+		Nbytes:   g.producedBytes,
 		Duration: seconds(g.computeSeconds),
 		Start:    g.start,
 		Stop:     g.stop,

@@ -117,7 +117,7 @@ class Billing(Observer):
         row = {
             "annotations": annotations_of(t),
             "names": (t.state, t.group.name, t.prefix.name, group.prefix.name, t.prefix.name in self.scheduler.task_prefixes),
-            "group": (group.states[finish], group.nbytes_total if finish == "memory" else None),
+            "group": (group.states[finish], group.nbytes_total),
             "settings": (t.priority[0], t.retries, {self.scheduler.workers[a].name for a in t.worker_restrictions or ()}),
             "dependencies": keys(t.dependencies),
             "result": (t.nbytes, t.type, [w.name for w in t.who_has or ()]),
