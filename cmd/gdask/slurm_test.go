@@ -74,6 +74,21 @@ func TestSlurm_NextAllocationResumes(t *testing.T) {
 	inAllocation(t, home+"touch go; submit --wait --timeout 1m").wantOut(t, exitOK, "done\n")
 }
 
+func TestSlurm_NextAllocationHasAllWorkers(t *testing.T) {
+	slurmtest.Start(t, 3)
+
+	// The workers get the signal that ends a job, and exit while their cluster is still running.
+	home := "export HOME=" + t.TempDir() + `; cd; submit() {
+  gdask submit --cluster slurm-allocation --name night "$@" --shell=sh -- 'until [ -e go ]; do sleep 0.1; done'
+}
+`
+	inAllocation(t, home+`trap - EXIT; submit --array 1-6
+until [ $(gdask workers | grep -c running) = 3 ]; do sleep 0.1; done
+scancel --signal=TERM $SLURM_JOB_ID
+while gdask workers | grep -q tcp:; do sleep 0.1; done`).want(t, exitOK)
+	inAllocation(t, home+"touch go; submit --array 1-6 --wait --timeout 30s").want(t, exitOK, "6 done")
+}
+
 func TestSlurm_WarnsOfUnusedNodes(t *testing.T) {
 	slurmtest.Start(t, 3)
 

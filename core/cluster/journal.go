@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/cluster/adaptive"
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/scheduler/journal"
@@ -179,6 +180,9 @@ func (s *poolSettings) initialSize() (workers int, adapt *scaling.Adaptive) {
 	case old == nil && s.sharedAdapt != nil:
 		adapt = s.sharedAdapt
 	case old == nil:
+		return s.Workers, s.Adapt
+	case s.Manager == slurm.AllocationName:
+		// When a job ends, its workers can exit before the cluster does, and each lowers the saved size.
 		return s.Workers, s.Adapt
 	case old.Configured == configured:
 		workers = old.Size.Workers
