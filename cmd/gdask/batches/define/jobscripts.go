@@ -34,7 +34,7 @@ var (
 )
 
 // readScripts returns the contents of the small text files that a command names. For an array, indirect has the scripts
-// that those name in turn, and the program if it is a script on the PATH. unread is a file that they source, but that was not found.
+// that those name in turn, and the program if it is a script on the PATH. unread is a script that is named or sourced, but was not found.
 func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread string) {
 	in.Dir = in.path(in.expandHome(f.dir))
 	resolve := func(word string) string { return in.path(in.expandHome(os.Expand(word, in.getenv))) }
@@ -55,12 +55,19 @@ func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread strin
 		}
 	}
 
-	for i := 0; i < min(len(named), maxScriptWords) && len(p.Ranges) > 0; i++ {
-		data := string(readScript(named[i]))
-		indirect += "\n" + data
+	if len(p.Ranges) == 0 {
+		return direct, "", ""
+	}
 
+	// follow adds the scripts that a text in dir names.
+	follow := func(text, dir string) {
 		find := func(word string) (found bool) {
-			for _, path := range append(candidatePaths(word, in.Dir, filepath.Dir(named[i])), resolve(word)) {
+			paths := append(candidatePaths(word, in.Dir, dir), resolve(word))
+			if path, err := exec.LookPath(word); err == nil {
+				paths = append(paths, path)
+			}
+
+			for _, path := range paths {
 				if in.isFile(path) {
 					found = true
 					if !slices.Contains(named, path) {
@@ -71,16 +78,27 @@ func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread strin
 			return found
 		}
 
-		for _, word := range scriptName().FindAllString(data, maxScriptWords) {
-			find(word)
+		text = comment().ReplaceAllString(text, "")
+		for _, match := range scriptName().FindAllStringSubmatch(text, maxScriptWords) {
+			word, extension := match[0], match[1] // without one, ./name may be data
+			if !find(word) && !filepath.IsAbs(word) && extension != "" {
+				unread = word
+			}
 		}
-		for _, match := range sourcedFile().FindAllStringSubmatch(comment().ReplaceAllString(data, ""), maxScriptWords) {
+		for _, match := range sourcedFile().FindAllStringSubmatch(text, maxScriptWords) {
 			// An absolute path that exists only on the nodes is the site's, such as the setup of modules.
 			word := strings.ReplaceAll(match[1], `"`, "")
 			if !find(word) && !filepath.IsAbs(word) {
 				unread = word
 			}
 		}
+	}
+
+	follow(p.command, in.Dir)
+	for i := 0; i < min(len(named), maxScriptWords); i++ {
+		data := string(readScript(named[i]))
+		indirect += "\n" + data
+		follow(data, filepath.Dir(named[i]))
 	}
 	return direct, indirect, unread
 }

@@ -24,6 +24,8 @@ func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 		{job: `. "$(dirname "$0")/lib.sh"`, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
 		{job: `source $SLURM_SUBMIT_DIR/lib.sh`, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
 		{job: "cd lib; source other.sh", warning: "SLURM_JOB_ID is not unique, in case other.sh…"},
+		{job: "cd steps; python fit.py", warning: "SLURM_JOB_ID is not unique, in case fit.py…"},
+		{job: "# replaces old.sh\ntool ./results"},
 		{job: "source /no/such/modules.sh"},
 		{job: scratch + "srun tool", warning: `SLURM_JOB_ID is not unique…"srun"`},
 		{job: `[ -n "$SLURM_JOB_ID" ] && module load x`, warning: "SLURM_JOB_ID is not unique…"},
@@ -58,4 +60,12 @@ func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 			t.Errorf("%q: got the IDs %q, want %d", c.job, ids, c.ids)
 		}
 	}
+}
+
+func TestDefine_JobIDOfUnreadCommand(t *testing.T) {
+	d, err := defineIn(Input{Dir: t.TempDir()}, "--array 1-2 --shell=sh", "cd run{}; ./job.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(t, "warnings", strings.Join(d.Warnings, "\n"), "SLURM_JOB_ID is not unique, in case ./job.sh…")
 }
