@@ -130,6 +130,11 @@ func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs 
 	}
 	pool.Command = append([]string{program}, pool.Command[1:]...)
 
+	gpus, err := a.gpusToRequest(ctx)
+	if err != nil {
+		return err
+	}
+
 	a.submitting.Lock()
 	defer a.submitting.Unlock()
 
@@ -144,7 +149,7 @@ func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs 
 	return a.Start(pool.ID, jobs, func(j clustermanager.Job) (s *step, err error) {
 		s = &step{pool: pool.ID}
 		s.node = slices.MinFunc(nodes, func(x, y string) int { return workers[x] - workers[y] })
-		if s.Process, err = clustermanager.StartLauncher(a.throughSrun(pool, s.node), j, a.output); err != nil {
+		if s.Process, err = clustermanager.StartLauncher(a.throughSrun(pool, s.node, gpus[s.node]), j, a.output); err != nil {
 			return nil, err
 		}
 
@@ -161,8 +166,8 @@ func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs 
 // stopAtEndOfInput runs a worker, and asks it to stop once srun's input is closed. Slurm's own signals reach its tasks too.
 const stopAtEndOfInput = `exec 3<&0; (read -r _ <&3; kill $$) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-`
 
-// throughSrun returns the pool with a command that runs its own as a step.
-func (a *allocation) throughSrun(pool clustermanager.Pool, node string) clustermanager.Pool {
+// throughSrun returns the pool with a command that runs its own as a step. If gpus is 0, it requests none explicitly.
+func (a *allocation) throughSrun(pool clustermanager.Pool, node string, gpus int) clustermanager.Pool {
 	// srun would take this job's variables, such as SLURM_NTASKS, as options, and pass this machine's on.
 	command := []string{"/usr/bin/env", "-u", process.LifelineEnv}
 	for _, entry := range os.Environ() {
@@ -176,6 +181,9 @@ func (a *allocation) throughSrun(pool clustermanager.Pool, node string) clusterm
 		"--overlap",  // the tasks may start steps too
 		"--mpi=none", // and they are not ranks
 		"--quiet", "--export=ALL", "--chdir="+a.slurm.request.jobDirectory())
+	if gpus > 0 {
+		command = append(command, "--gpus="+strconv.Itoa(gpus))
+	}
 	for _, o := range a.config.Options {
 		command = append(command, optionWords(o)...)
 	}

@@ -119,7 +119,7 @@ func (l *launch) remember(c record.BatchRequest) bool {
 }
 
 // wanted returns the launch of the pools that r asks for, and completes r's options.
-func (s *Session) wanted(r *request, from origin) (*launch, error) {
+func (s *Session) wanted(ctx context.Context, r *request, from origin) (*launch, error) {
 	l, err := s.configuration(r.isRetry(), from)
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (s *Session) wanted(r *request, from origin) (*launch, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := l.setNeeds(loaded.Options, r.options); err != nil {
+	if err := l.setNeeds(ctx, loaded.Options, r.options); err != nil {
 		return nil, loaded.Explain(err)
 	}
 	l.nameGroup()

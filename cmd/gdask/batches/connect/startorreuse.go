@@ -87,7 +87,7 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 	}
 
 	r.options = cmp.Or(r.options, new(batch.Options))
-	l, err := s.wanted(r, from)
+	l, err := s.wanted(ctx, r, from)
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"math"
@@ -45,7 +46,7 @@ func usagef(format string, args ...any) error {
 }
 
 // setNeeds records what the configured pools lack for a batch with options o.
-func (l *launch) setNeeds(configured cluster.LocalOptions, o *batch.Options) error {
+func (l *launch) setNeeds(ctx context.Context, configured cluster.LocalOptions, o *batch.Options) error {
 	if err := configured.ResolvePools(); err != nil {
 		return err
 	}
@@ -84,8 +85,7 @@ func (l *launch) setNeeds(configured cluster.LocalOptions, o *batch.Options) err
 	}
 
 	if configured.Pools[0].Manager == slurm.AllocationName && count > 0 && !declaresGPUs {
-		perNode := cmp.Or(l.getenv("SLURM_GPUS_ON_NODE"), l.getenv("SLURM_GPUS_PER_NODE"))
-		l.Needs.GPUs, _ = strconv.Atoi(perNode[strings.LastIndexByte(perNode, ':')+1:]) // may follow a type
+		l.Needs.GPUs = slurm.AllocatedGPUs(ctx, l.getenv)
 		if l.Needs.GPUs < count {
 			return usagef("a task needs %s, but this Slurm job has %d per node; request them with --gpus-per-node",
 				units.Count(count, "GPU"), l.Needs.GPUs)
