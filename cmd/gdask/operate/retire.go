@@ -26,7 +26,8 @@ func (p *Program) retireCommand() *cobra.Command {
 		Short: "Shut down workers without losing their results",
 		Long: "Shut down workers gracefully. They first finish their tasks and hand their results to other\n" +
 			"workers. A worker keeps running if no other worker can take its results. The cluster does not\n" +
-			"replace retired workers. Specify workers by name, or by address after the scheduler's address.",
+			"replace retired workers. Specify workers by name, or by address after the scheduler's address.\n" +
+			"Tasks that outlast --timeout run again on another worker.",
 	}, 1, 1000, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		if err := checkWorkers(ctx, a, names); err != nil {
 			return err
