@@ -13,6 +13,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any
 
+from gdask import notices
+
 _PACKAGE = "dask.dataframe.dask_expr"
 
 # The module, the class and the cache of each expression that looks at the data.
@@ -22,9 +24,19 @@ _KEPT = ("_name", "_meta")  # cached properties that do not depend on the bounda
 
 def forget() -> None:
     """Have the boundaries computed again when they are next needed. Persisted dataframes keep theirs."""
+    if not hasattr(sys.modules.get("dask.dataframe"), "DataFrame"):  # not imported, or not completely
+        return
+
+    try:
+        _forget_boundaries()
+    except (KeyError, AttributeError) as e:  # these are Dask's private names
+        notices.warn(f"cannot update dataframes' divisions with this Dask release ({e!r}); create sorted dataframes again")
+
+
+def _forget_boundaries() -> None:
     pending = []
     for module, name, cache in _MEASURING:
-        _imported(module, cache, {}).clear()
+        _imported(module, cache).clear()
         pending += _instances(_imported(module, name))
     if not pending:
         return
@@ -42,15 +54,12 @@ def forget() -> None:
                 vars(expr).pop(name, None)
 
 
-def _imported(module: str, name: str, default: Any = None) -> Any:
-    return getattr(sys.modules.get(f"{_PACKAGE}.{module}"), name, default)
+def _imported(module: str, name: str) -> Any:
+    return getattr(sys.modules[f"{_PACKAGE}.{module}"], name)
 
 
-def _instances(base: type | None) -> list[Any]:
+def _instances(base: type) -> list[Any]:
     """Return the live expressions of a class. Dask registers them in their own class or in one of its bases."""
-    if base is None:
-        return []
-
     registries = {id(registry): registry for cls in _family(base) if (registry := getattr(cls, "_instances", None))}
     found = (reference() for registry in registries.values() for reference in registry.valuerefs())
     return [expr for expr in found if isinstance(expr, base)]
