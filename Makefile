@@ -319,8 +319,8 @@ option = $(if $(2),-$(1) '$(2)')
 compare: build venv ## compare Go tasks on gdask with Python tasks on Dask (see core/docs/performance.md)
 	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(BIN)/gdask
 
-compare-client: build venv ## compare short calls through gdask.Client and through Dask's client
-	$(VENV)/bin/python sdk/python/tests/bench/client.py $(BIN)/gdask
+compare-client: build venv ## compare short calls through gdask.Client and through Dask's client; RAY=PYTHON adds Ray
+	$(VENV)/bin/python sdk/python/tests/bench/client.py $(BIN)/gdask $(addprefix --ray=,$(RAY))
 
 compare-python: build venv ## compare Dask programs on Dask and on the python worker class (about half an hour)
 	$(VENV)/bin/python sdk/python/tests/bench/workers.py $(BIN)/gdask

@@ -1,6 +1,6 @@
 """Benchmark gdask.Client against Dask's client on workloads with many short calls.
 
-    client.py GDASK [--worker-class NAME] [--repeats N] [--only WORD]
+    client.py GDASK [--worker-class NAME] [--repeats N] [--only WORD] [--ray PYTHON]
 
 GDASK is the path of the gdask binary. Dask and gdask each run in a separate process, with their own
 client and a LocalCluster of two single-threaded workers. Both use default settings, except for
@@ -102,12 +102,12 @@ def serve(package: Any, options: dict[str, Any]) -> None:
 
 
 class Side:
-    """A subprocess that runs serve()."""
+    """A subprocess that runs serve(), or raycalls.py."""
 
-    def __init__(self, package: str, gdask: str, *options: str) -> None:
+    def __init__(self, gdask: str, *command: str) -> None:
         path = os.pathsep.join([str(SOURCE), os.environ.get("PYTHONPATH", "")])
         self.process = subprocess.Popen(
-            [sys.executable, __file__, "--serve", package, *options],
+            command,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={**os.environ, "GDASK_BIN": gdask, "PYTHONPATH": path},
         )  # fmt: skip
         self.read()
@@ -133,17 +133,21 @@ class Side:
         self.process.wait()
 
 
-def compare(gdask: str, worker_class: str, repeats: int, only: str) -> None:
+def compare(gdask: str, worker_class: str, repeats: int, only: str, ray: str | None) -> None:
     """Run the workloads on both sides and print a table of results."""
-    sides = [Side("distributed", gdask), Side("gdask", gdask, "--worker-class", worker_class)]
-    print("| calls | Dask (s) | gdask (s) | speedup | Dask CPU (s) | gdask CPU (s) | CPU ratio |")
-    print("| --- |" + " --- |" * 6, flush=True)
+    command = sys.executable, __file__, "--serve"
+    sides = [Side(gdask, *command, "distributed"), Side(gdask, *command, "gdask", "--worker-class", worker_class)]
+    if ray:
+        sides.append(Side(gdask, ray, str(Path(__file__).with_name("raycalls.py"))))
+    print("| calls | Dask (s) | gdask (s) | speedup | Dask CPU (s) | gdask CPU (s) | CPU ratio |" + (" Ray (s) |" if ray else ""))
+    print("| --- |" + " --- |" * (4 + len(sides)), flush=True)
     for workload in WORKLOADS:
         if only not in workload.__name__:
             continue
         runs = [[side.measure(workload.__name__) for side in sides] for _ in range(repeats)]
-        dask, ours = [[statistics.median(figures) for figures in zip(*of_side)] for of_side in zip(*runs)]
+        dask, ours, *others = [[statistics.median(figures) for figures in zip(*of_side)] for of_side in zip(*runs)]
         cells = [f"{a:.2f} | {b:.2f} | {a / max(b, 0.01):.1f}" for a, b in zip(dask, ours)]
+        cells += [f"{seconds[0]:.2f}" if seconds else "" for seconds in others]
         print(f"| {workload.__doc__} | {' | '.join(cells)} |", flush=True)
     for side in sides:
         side.end()
@@ -155,12 +159,13 @@ def main() -> None:
     parser.add_argument("--worker-class", default="", help="gdask worker class (default: python)")
     parser.add_argument("--repeats", type=int, default=5)
     parser.add_argument("--only", default="", help="run only workloads whose name contains this string")
+    parser.add_argument("--ray", metavar="PYTHON", help="also measure Ray, which this interpreter can import")
     parser.add_argument("--serve", help=argparse.SUPPRESS)
     arguments = parser.parse_args()
     if arguments.serve:
         serve(__import__(arguments.serve), {"worker_class": arguments.worker_class} if arguments.worker_class else {})
     elif arguments.gdask:
-        compare(os.path.abspath(arguments.gdask), arguments.worker_class, arguments.repeats, arguments.only)
+        compare(os.path.abspath(arguments.gdask), arguments.worker_class, arguments.repeats, arguments.only, arguments.ray)
     else:
         parser.error("missing path of the gdask binary")
 

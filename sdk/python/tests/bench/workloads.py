@@ -21,6 +21,7 @@ import numpy
 import oneworkload
 import pandas
 import tpch
+from cpuprofile import ACTIVITIES, Profile
 from usage import Usage
 
 HERE = Path(__file__).resolve().parent
@@ -38,30 +39,34 @@ class Cost(NamedTuple):
     first: float  # seconds until the first task; only measured for the large graphs
 
 
-def measure(child: subprocess.Popen[bytes]) -> Usage:
+def measure(child: subprocess.Popen[bytes], profile: Profile | None) -> Usage:
     """Sample the child's process tree between its two reports."""
     assert child.stdin and child.stdout
     if not child.stdout.readline():
         raise ChildProcessError
+    if profile:
+        profile.start(child.pid)
     usage = Usage(child.pid)
     child.stdin.write(b"\n")
     while not select.select([child.stdout], [], [], INTERVAL)[0]:
         usage.sample()
     usage.sample()
+    if profile:
+        profile.stop()
     child.stdin.close()
     if child.wait():
         raise ChildProcessError
     return usage
 
 
-def run(side: str, name: str, options: argparse.Namespace) -> tuple[Cost, Any]:
+def run(side: str, name: str, options: argparse.Namespace, profile: Profile | None = None) -> tuple[Cost, Any]:
     with tempfile.TemporaryDirectory() as directory, open(Path(directory, "log"), "w") as log:
         command = [sys.executable, HERE / "oneworkload.py", side, name, str(options.scale), options.data, directory]
         env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(HERE), str(HERE.parents[1])])}
         pipe = subprocess.PIPE
         with subprocess.Popen(command, bufsize=0, stdin=pipe, stdout=pipe, stderr=None if options.verbose else log, env=env) as child:
             try:
-                usage = measure(child)
+                usage = measure(child, profile)
             except ChildProcessError:
                 raise SystemExit(f"{name} failed on {side}:\n{Path(log.name).read_text()[-5000:]}") from None
         seconds, result = pickle.loads(Path(directory, "result").read_bytes())
@@ -123,6 +128,22 @@ def print_ratios(rows: dict[str, dict[str, Cost]]) -> None:
             print(f"{field} relative to Dask: geometric mean {mean:.2f}, worst {ratios[worst]:.2f} ({worst})")
 
 
+def print_profiles(options: argparse.Namespace) -> None:
+    """Print the floor's CPU time, and what gdask adds to it by activity, as medians in seconds."""
+    print("| Workload | Floor |", " | ".join(ACTIVITIES), "|")
+    print("| --- " * (len(ACTIVITIES) + 2) + "|")
+    for name in options.workloads:
+        rounds = []
+        for _ in range(options.repeats):
+            floor, ours = Profile(options.data / "floor.perf"), Profile(options.data / "gdask.perf")
+            run("floor", name, options, floor)
+            _, result = run("gdask", name, options, ours)
+            if isinstance(result, Exception):
+                raise SystemExit(f"{name} failed on gdask: {result}")
+            rounds.append([sum(floor.seconds.values()), *(ours.seconds[part] - floor.seconds[part] for part in ACTIVITIES)])
+        print("|", " | ".join([name, *(f"{statistics.median(column):.2f}" for column in zip(*rounds))]), "|", flush=True)
+
+
 def parse_arguments(temporary: Path) -> argparse.Namespace:
     names = list(oneworkload.workloads(temporary))
     parser = argparse.ArgumentParser(description=__doc__)
@@ -131,6 +152,7 @@ def parse_arguments(temporary: Path) -> argparse.Namespace:
     parser.add_argument("--repeats", type=int, default=3)
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the size of the data")
     parser.add_argument("--data", type=Path, default=temporary, help="directory in which to keep the generated tables")
+    parser.add_argument("--profile", action="store_true", help="divide the CPU time above the floor by activity (needs perf and root)")
     parser.add_argument("--verbose", action="store_true", help="show logs and the cost of each process")
     options = parser.parse_args()
     for unknown in {*options.workloads} - {*names} | {*options.sides} - {*SIDES}:
@@ -144,6 +166,10 @@ def main() -> None:
         for scale in (oneworkload.WARM_UP, options.scale):
             if any(name.startswith("query") for name in options.workloads) and not (options.data / str(scale)).exists():
                 tpch.generate(options.data / str(scale), scale)
+        if options.profile:
+            print_profiles(options)
+            return
+
         print(f"Each cell lists: {', '.join(options.sides)}\n")
         print("| Workload | Wall time (s) | CPU time (s) | Peak memory (MB) | Written (MB) | Workers killed | First task (s) |")
         print("| --- " * 7 + "|")

@@ -1,0 +1,40 @@
+"""Run two of client.py's workloads on Ray, as its subprocess. Ray has its own environment, so this imports nothing of Dask's."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+import time
+
+import ray
+
+
+def same(x: int) -> int:
+    return x
+
+
+def main() -> None:
+    os.environ["RAY_USAGE_STATS_ENABLED"] = "0"
+    ray.init(num_cpus=2, include_dashboard=False, log_to_driver=False)
+    submit = ray.remote(same).remote
+    workloads = {
+        "submit_one_by_one": lambda: [ray.get(submit(n)) for n in range(200)],
+        "map_and_gather": lambda: ray.get([submit(n) for n in range(10_000)]),
+    }
+
+    ray.get([submit(n) for n in range(100)])  # warm up imports and connections
+    print(json.dumps("ready"), flush=True)
+    for line in sys.stdin:
+        seconds = []
+        if workload := workloads.get(line.strip()):
+            start = time.perf_counter()
+            results = workload()
+            seconds.append(time.perf_counter() - start)
+            assert results == list(range(len(results)))
+        print(json.dumps(seconds), flush=True)
+    ray.shutdown()
+
+
+if __name__ == "__main__":
+    main()
