@@ -5,11 +5,13 @@
 package procfs
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -120,9 +122,30 @@ func (p Proc) FDHasLock(fd int) bool {
 	return strings.Contains(info, "\nlock:")
 }
 
+// read returns a file's content. Workers measure memory after most tasks, and os.ReadFile would make three times as
+// many system calls, to find the file's size and to offer it to the poller.
 func (p Proc) read(name string) (string, error) {
-	content, err := os.ReadFile(p.Path(name))
-	return string(content), err
+	path := p.Path(name)
+	fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		return "", &os.PathError{Op: "open", Path: path, Err: err}
+	}
+	defer func() { _ = syscall.Close(fd) }()
+
+	var content strings.Builder
+	var buffer [4096]byte
+	for {
+		n, err := syscall.Read(fd, buffer[:])
+		switch {
+		case errors.Is(err, syscall.EINTR):
+		case err != nil:
+			return content.String(), &os.PathError{Op: "read", Path: path, Err: err}
+		case n == 0:
+			return content.String(), nil
+		default:
+			content.Write(buffer[:n])
+		}
+	}
 }
 
 // readList reads a file of NUL-terminated strings.

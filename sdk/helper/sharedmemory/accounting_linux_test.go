@@ -22,12 +22,11 @@ func TestMove_CountsOnce(t *testing.T) {
 	value := pattern(size)
 
 	charged := func() int64 {
-		elsewhere := ExternalBytes(os.Getpid()) // read first, so it is never overestimated
 		status, err := procfs.Self.Status()
 		if err != nil {
 			t.Error(err)
 		}
-		return status.Bytes("VmRSS") - elsewhere
+		return status.Bytes("VmRSS") - ExternalBytes(os.Getpid(), status)
 	}
 
 	allowNoMore(t)

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // writeFile creates a read-only file on disk and returns its path.
@@ -38,7 +40,15 @@ func mapPath(t *testing.T, path string) ([]byte, error) {
 func TestFiles_Shared(t *testing.T) {
 	want := pattern(32<<20 + 17)
 	path := writeFile(t, want)
-	before := ExternalBytes(os.Getpid())
+	external := func() int64 {
+		status, err := procfs.Self.Status()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return ExternalBytes(os.Getpid(), status)
+	}
+
+	before := external()
 	mapped, err := mapPath(t, path)
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +63,7 @@ func TestFiles_Shared(t *testing.T) {
 		t.Error("the file can be changed")
 	}
 
-	if grown := ExternalBytes(os.Getpid()) - before; grown < int64(len(want)) {
+	if grown := external() - before; grown < int64(len(want)) {
 		t.Errorf("%d bytes of %d are not counted", grown, len(want))
 	}
 	runtime.KeepAlive(mapped)

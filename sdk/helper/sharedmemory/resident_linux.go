@@ -12,17 +12,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
-// ExternalBytes returns the number of resident bytes that should not be charged to a
-// process: shared memory created by other processes, duplicate mappings of its segments,
+// ExternalBytes returns how many of the resident bytes in a process's status should not be
+// charged to it: shared memory created by other processes, duplicate mappings of its segments,
 // and file-backed pages such as values on disk, which belong to the page cache and are
 // evicted under memory pressure. Shared memory that the process has filled without mapping
-// it is subtracted, so the result can be negative. It returns 0 if the process has exited.
-func ExternalBytes(pid int) int64 {
-	status, err := procfs.Process(pid).Status()
-	if err != nil {
-		return 0
-	}
-
+// it is subtracted, so the result can be negative.
+func ExternalBytes(pid int, status procfs.Status) int64 {
 	fileBacked := status.Bytes("RssFile")
 	shared := status.Bytes("RssShmem")
 	if shared == 0 { // a ledger would count

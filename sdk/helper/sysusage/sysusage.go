@@ -10,6 +10,7 @@ import (
 
 	"github.com/shirou/gopsutil/v3/disk"
 
+	"github.com/gdask/gdask/sdk/helper/procfs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
@@ -27,11 +28,11 @@ func Footprint(pid int) (int64, error) {
 // Memory returns the bytes that count toward a process's memory limit: its [Footprint],
 // excluding mapped files and shared memory that belongs to other processes.
 func Memory(pid int) (int64, error) {
-	n, err := Footprint(pid)
+	status, err := procfs.Process(pid).Status()
 	if err != nil {
-		return 0, err
+		return Footprint(pid) // without /proc, there is no shared memory either
 	}
-	return n - sharedmemory.ExternalBytes(pid), nil
+	return status.Bytes("VmRSS") - sharedmemory.ExternalBytes(pid, status), nil
 }
 
 // CPUTime returns the user and system time that a process has used, excluding its children.
