@@ -49,7 +49,23 @@ type ComputeTask struct {
 	// are sent only with [WorkerTracksGenerations]. gdask only.
 	Generation       int64   `msg:"gen,omitempty"`
 	InputGenerations []int64 `msg:"input_gens,omitempty,allownil"`
+
+	// NextUses helps the worker to choose what to spill. It may be nil. gdask only.
+	NextUses *NextUses `msg:"next_uses,omitempty"`
 }
+
+// NextUses says when a task's result and inputs are read again. A positive number is the distance, in the last part of
+// the priority, from the task to the value's first reader that is not assigned to the same worker.
+type NextUses struct {
+	Result int64   `msg:"result"`
+	Inputs []int64 `msg:"inputs,allownil"` // one for each entry in ComputeTask.WhoHas
+}
+
+// Special values in NextUses.
+const (
+	UnknownNextUse = 0  // only a client or another graph needs the value
+	NoNextUse      = -1 // the value will be freed when this worker's tasks have read it
+)
 
 // WorkerWantsOrigins is the entry in a registration's extra field with which a worker asks
 // for the client, earlier attempts and batch name of each task, which its class may read.

@@ -598,8 +598,8 @@ func (z *CapturedOutput) Msgsize() (s int) {
 func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(21)
-	var zb0001Mask uint32 /* 21 bits */
+	zb0001Len := uint32(22)
+	var zb0001Mask uint32 /* 22 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -640,6 +640,10 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.InputGenerations == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100000
+	}
+	if z.NextUses == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -773,6 +777,28 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendArrayHeader(o, uint32(len(z.InputGenerations)))
 			for za0002 := range z.InputGenerations {
 				o = msgp.AppendInt64(o, z.InputGenerations[za0002])
+			}
+		}
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+			// string "next_uses"
+			o = append(o, 0xa9, 0x6e, 0x65, 0x78, 0x74, 0x5f, 0x75, 0x73, 0x65, 0x73)
+			if z.NextUses == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 2
+				// string "result"
+				o = append(o, 0x82, 0xa6, 0x72, 0x65, 0x73, 0x75, 0x6c, 0x74)
+				o = msgp.AppendInt64(o, z.NextUses.Result)
+				// string "inputs"
+				o = append(o, 0xa6, 0x69, 0x6e, 0x70, 0x75, 0x74, 0x73)
+				if z.NextUses.Inputs == nil { // allownil: if nil
+					o = msgp.AppendNil(o)
+				} else {
+					o = msgp.AppendArrayHeader(o, uint32(len(z.NextUses.Inputs)))
+					for za0003 := range z.NextUses.Inputs {
+						o = msgp.AppendInt64(o, z.NextUses.Inputs[za0003])
+					}
+				}
 			}
 		}
 	}
@@ -970,6 +996,70 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "next_uses":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.NextUses = nil
+			} else {
+				if z.NextUses == nil {
+					z.NextUses = new(NextUses)
+				}
+				var zb0004 uint32
+				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "NextUses")
+					return
+				}
+				for zb0004 > 0 {
+					zb0004--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "NextUses")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "result":
+						z.NextUses.Result, bts, err = readInt64(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "NextUses", "Result")
+							return
+						}
+					case "inputs":
+						if msgp.IsNil(bts) {
+							bts = bts[1:]
+							z.NextUses.Inputs = nil
+						} else {
+							var zb0005 uint32
+							zb0005, bts, err = readListHeader(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "NextUses", "Inputs")
+								return
+							}
+							if z.NextUses.Inputs != nil && cap(z.NextUses.Inputs) >= int(zb0005) {
+								z.NextUses.Inputs = (z.NextUses.Inputs)[:zb0005]
+							} else {
+								z.NextUses.Inputs = make([]int64, zb0005)
+							}
+							for za0003 := range z.NextUses.Inputs {
+								z.NextUses.Inputs[za0003], bts, err = readInt64(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "NextUses", "Inputs", za0003)
+									return
+								}
+							}
+						}
+					default:
+						bts, err = skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "NextUses")
+							return
+						}
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -990,7 +1080,12 @@ func (z *ComputeTask) Msgsize() (s int) {
 	} else {
 		s += z.Item.Msgsize()
 	}
-	s += 13 + msgp.StringPrefixSize + len(z.Client) + 23 + msgp.IntSize + 4 + msgp.Int64Size + 11 + msgp.ArrayHeaderSize + (len(z.InputGenerations) * (msgp.Int64Size))
+	s += 13 + msgp.StringPrefixSize + len(z.Client) + 23 + msgp.IntSize + 4 + msgp.Int64Size + 11 + msgp.ArrayHeaderSize + (len(z.InputGenerations) * (msgp.Int64Size)) + 10
+	if z.NextUses == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 7 + msgp.Int64Size + 7 + msgp.ArrayHeaderSize + (len(z.NextUses.Inputs) * (msgp.Int64Size))
+	}
 	return
 }
 
@@ -1371,6 +1466,92 @@ func (z *LongRunning) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *LongRunning) Msgsize() (s int) {
 	s = 1 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 17 + msgp.Float64Size + 12 + msgp.StringPrefixSize + len(z.StimulusID)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *NextUses) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 2
+	// string "result"
+	o = append(o, 0x82, 0xa6, 0x72, 0x65, 0x73, 0x75, 0x6c, 0x74)
+	o = msgp.AppendInt64(o, z.Result)
+	// string "inputs"
+	o = append(o, 0xa6, 0x69, 0x6e, 0x70, 0x75, 0x74, 0x73)
+	if z.Inputs == nil { // allownil: if nil
+		o = msgp.AppendNil(o)
+	} else {
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Inputs)))
+		for za0001 := range z.Inputs {
+			o = msgp.AppendInt64(o, z.Inputs[za0001])
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *NextUses) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "result":
+			z.Result, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Result")
+				return
+			}
+		case "inputs":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Inputs = nil
+			} else {
+				var zb0002 uint32
+				zb0002, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Inputs")
+					return
+				}
+				if z.Inputs != nil && cap(z.Inputs) >= int(zb0002) {
+					z.Inputs = (z.Inputs)[:zb0002]
+				} else {
+					z.Inputs = make([]int64, zb0002)
+				}
+				for za0001 := range z.Inputs {
+					z.Inputs[za0001], bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Inputs", za0001)
+						return
+					}
+				}
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *NextUses) Msgsize() (s int) {
+	s = 1 + 7 + msgp.Int64Size + 7 + msgp.ArrayHeaderSize + (len(z.Inputs) * (msgp.Int64Size))
 	return
 }
 

@@ -27,6 +27,10 @@ const (
 	// maxWaitingAtInputs is the number of tasks per thread that a worker can be assigned
 	// beyond its slots because it holds their inputs.
 	maxWaitingAtInputs = 8
+
+	// A worker is nearly full when its results take 1/pileUpShare of its memory limit. Its libraries and running
+	// tasks take much of what remains below the spill threshold.
+	pileUpShare = 3
 )
 
 // hasNeighbors reports whether a ready task should be placed for the benefit of its
@@ -205,7 +209,17 @@ func (w *worker) rangeIn(q *laneQueue) *queueRange {
 func (p *placement) mayPrecede(t *task, w *worker) bool {
 	q := t.restrictions.queue.forLane(t.lane)
 	outOfOrder := q.outOfOrder.Len() > 0 && comparePriority(q.outOfOrder.First().t, t) < 0
-	return len(t.dependents) > 0 && !outOfOrder && (p.hasRoom(w, t, p.canPipeline(t)) || p.mayOvertake(t, w))
+	if len(t.dependents) == 0 || outOfOrder || wouldPileUp(t, w) {
+		return false
+	}
+	return p.hasRoom(w, t, p.canPipeline(t)) || p.mayOvertake(t, w)
+}
+
+// wouldPileUp reports whether t's result could only go to disk if w ran it ahead of the graph's order. A result with
+// several dependents usually outlives its neighbors, so a worker that is nearly full helps with the head of the queue,
+// which frees memory soonest.
+func wouldPileUp(t *task, w *worker) bool {
+	return len(t.dependents) > 1 && w.nbytes > w.memoryCapacity()/pileUpShare
 }
 
 // releaseRange releases the range claimed by a stopped worker so that other workers can claim it.

@@ -44,6 +44,7 @@ func (m *Machine) toWaiting(t *Task, msg *wire.ComputeTask) {
 	m.sequence++
 	t.priority = Priority{3: m.sequence}
 	copy(t.priority[:3], msg.Priority)
+	t.nextUse = t.nextUseOfResult()
 
 	t.epoch++
 	t.missingInputs = 0
@@ -69,9 +70,11 @@ func (m *Machine) addInputs(t *Task, msg *wire.ComputeTask) {
 		dep.dependents++
 
 		if dep.State == Memory {
-			m.markNeeded(dep, &t.priority)
+			m.markNeeded(dep, &t.priority, t.nextUseOfInput(i))
 			continue
 		}
+
+		dep.nextUse = t.nextUseOfInput(i)
 
 		if i < len(msg.InputSizes) {
 			dep.Nbytes = msg.InputSizes[i]

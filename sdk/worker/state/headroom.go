@@ -211,12 +211,23 @@ func (m *Machine) taskWaits(r *run) bool {
 
 	othersActive := m.slots.executing > 0 || m.copies.inFlightBytes >= large
 	waitsToRunAlone := r.alone && !mem.stall.expired && othersActive
-	if waitsToRunAlone || m.needsHeadroom(r.need, r.proven, r.task) {
+	if waitsToRunAlone || (!m.peakFits(r) && m.needsHeadroom(r.need, r.proven, r.task)) {
 		mem.reclaiming = true
 		m.hold()
 		return true
 	}
 	return false
+}
+
+// peakFits reports whether r can start without room being made, because only its temporary memory would pass the
+// ceiling, and not the spill threshold. Dask, which measures now and then, does not spill for such a peak either.
+func (m *Machine) peakFits(r *run) bool {
+	mem := &m.memory
+	_, floor, hard := m.config.Memory.thresholds()
+
+	before := max(m.expected(), mem.process+mem.added) // freed values may still be resident
+	after := m.expected() - m.garbage() - m.expiringBytes() + r.estimate.result
+	return !r.alone && after <= floor && before+r.need < min(m.config.Memory.Spill, hard)
 }
 
 // hold records that a task or transfer is held back, and asks for the sample that may end that.
@@ -245,6 +256,10 @@ func (m *Machine) needsHeadroom(need, proven int64, t *Task) bool {
 	urgent := expected+freed > hard
 	if expected <= ceiling && !urgent {
 		return false
+	}
+
+	if m.expiringBytes() > 0 {
+		return true // until they are freed, or until the sample that hold requests
 	}
 
 	// Decide whether the work in progress holds enough memory to be worth waiting for.

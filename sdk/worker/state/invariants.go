@@ -154,7 +154,8 @@ func (m *Machine) checkRuns(report func(format string, args ...any)) {
 		}
 	}
 
-	if mem.holding && m.slots.executing == 0 && m.copies.inFlight == 0 && mem.writingBytes == 0 && !mem.collecting {
+	isFreeing := mem.writingBytes > 0 || mem.collecting || len(mem.expiring) > 0
+	if mem.holding && m.slots.executing == 0 && m.copies.inFlight == 0 && !isFreeing {
 		report("work is held back, but nothing is in progress that could free memory")
 	}
 }
@@ -315,7 +316,7 @@ func (m *Machine) checkMemory(want valueCounts) error {
 	var newer *Task
 	for t := m.memory.head; t != nil; t = t.older {
 		n++
-		if t.location != spillable || t.newer != newer || t.State != Memory || t.needed || t.isNeeded() {
+		if t.location != spillable || t.newer != newer || t.State != Memory || t.needed || t.planned || t.isNeeded() {
 			return fmt.Errorf("task %q, %s: invalid spill list entry", t.Key, t.State)
 		}
 		newer = t
@@ -325,6 +326,13 @@ func (m *Machine) checkMemory(want valueCounts) error {
 		n++
 		if t.location != spillable || t.index != i || t.State != Memory || !t.needed || !t.isNeeded() {
 			return fmt.Errorf("task %q, %s: invalid entry among the needed values", t.Key, t.State)
+		}
+	}
+
+	for i, t := range m.memory.planned.Items() {
+		n++
+		if t.location != spillable || t.index != i || t.State != Memory || !t.planned || t.isNeeded() {
+			return fmt.Errorf("task %q, %s: invalid entry among the planned values", t.Key, t.State)
 		}
 	}
 

@@ -134,6 +134,7 @@ type MemoryOrders struct {
 func (m *Machine) sampleMemory(e *MemorySample) {
 	mem := &m.memory
 	m.measure(e, 0)
+	mem.expiring = nil // the forecast may have been wrong, or the scheduler may be unreachable
 
 	if e.Collected > 0 {
 		m.forgetFinishedRuns()

@@ -184,6 +184,10 @@ func (w *world) computeTask() *wire.ComputeTask {
 		e.Memory = int64(w.rng.IntN(80)) * w.unit
 	}
 
+	if w.rng.IntN(2) == 0 { // forecasts may be wrong or incomplete
+		e.NextUses = &wire.NextUses{Result: w.rng.Int64N(4) - 1, Inputs: []int64{w.rng.Int64N(4) - 1, w.rng.Int64N(4) - 1}}
+	}
+
 	if w.rng.IntN(4) == 0 {
 		names := []string{"gpu", "mem", wire.ThreadsResource, wire.MemoryResource}
 		e.ResourceRestrictions = wire.Resources{

@@ -114,6 +114,7 @@ func (m *Machine) removeValue(t *Task) {
 	t.location = noValue
 	t.Scattered = false
 	t.usedAt = 0
+	t.nextUse = nextUse{}
 	m.memory.dirty = true
 }
 
@@ -157,7 +158,7 @@ func (m *Machine) dropFile(t *Task) {
 func (m *Machine) MarkUsed(t *Task) {
 	switch t.location {
 	case spillable:
-		if m.memory.head != t && !t.needed {
+		if m.memory.head != t && !t.needed && !t.planned {
 			m.removeFromSpillList(t)
 			m.addToSpillList(t)
 		}
@@ -178,7 +179,7 @@ func (m *Machine) bytesInMemory() int64 {
 func (m *Machine) spillToTarget() {
 	target := m.config.Memory.Target
 	if excess := m.bytesInMemory() - target; target > 0 && excess > 0 {
-		m.spillBytes(excess, nil)
+		m.spillBytes(excess-m.expiringBytes(), nil)
 	}
 }
 

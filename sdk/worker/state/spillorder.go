@@ -8,29 +8,35 @@ const orderedSize = 32 << 10
 
 // spillOrder holds the spillable values. They are spilled in this order:
 //
-//  1. Values that no assigned task needs, least recently used first.
-//  2. Inputs of tasks that have not started, starting with the least urgent task.
-//  3. Results and inputs of the tasks that finished last, since the scheduler is about to
+//  1. Values that no task is known to need, least recently used first.
+//  2. Inputs of tasks that are not assigned yet, starting with the one that is read last.
+//  3. Inputs of assigned tasks that have not started, starting with the least urgent task.
+//  4. Results and inputs of the tasks that finished last, since the scheduler is about to
 //     free them or to assign their dependents.
 //
 // Inputs of running tasks are not spilled, because that would free nothing.
 type spillOrder struct {
-	// head and tail are the ends of the list of values that are not needed. It is linked
+	// head and tail are the ends of the list of values that are in neither heap. It is linked
 	// through their tasks, most recently used first.
 	head, tail *Task
 
+	planned  heap.Heap[*Task] // last to be read first
+	expiring []*Task          // added by expectRelease, and cleared by each periodic sample
 	needed   heap.Heap[*Task] // least urgent first
 	finished uint32           // number of runs; see Task.usedAt
 }
 
 func newSpillOrder() spillOrder {
-	return spillOrder{needed: heap.NewIndexed(
-		func(a, b *Task) bool { return b.priority.less(&a.priority) },
-		func(t *Task, index int) { t.index = index },
-	)}
+	setIndex := func(t *Task, index int) { t.index = index }
+	return spillOrder{
+		planned: heap.NewIndexed(isReadLater, setIndex),
+		needed:  heap.NewIndexed(func(a, b *Task) bool { return b.priority.less(&a.priority) }, setIndex),
+	}
 }
 
-func (o *spillOrder) hasSpillable() bool { return o.tail != nil || o.needed.Len() > 0 }
+func (o *spillOrder) hasSpillable() bool {
+	return o.tail != nil || o.planned.Len() > 0 || o.needed.Len() > 0
+}
 
 // isNeeded reports whether t's value belongs in spillOrder.needed.
 func (t *Task) isNeeded() bool { return t.dependents > 0 && t.Nbytes >= orderedSize }
@@ -40,6 +46,13 @@ func (m *Machine) addToSpillList(t *Task) {
 	t.needed = t.isNeeded()
 	if t.needed {
 		m.memory.needed.Push(t)
+		return
+	}
+
+	// A small value without a next use is about to be read or freed, so it must not be the first to go.
+	t.planned = t.nextUse.planned || (t.nextUse.never && t.Nbytes < orderedSize)
+	if t.planned {
+		m.memory.planned.Push(t)
 		return
 	}
 
@@ -61,6 +74,12 @@ func (m *Machine) removeFromSpillList(t *Task) {
 		return
 	}
 
+	if t.planned {
+		t.planned = false
+		m.memory.planned.Remove(t.index)
+		return
+	}
+
 	if t.newer != nil {
 		t.newer.older = t.older
 	} else {
@@ -78,18 +97,24 @@ func (m *Machine) removeFromSpillList(t *Task) {
 }
 
 // markNeeded records that a task with the given priority was assigned that needs d's value.
-func (m *Machine) markNeeded(d *Task, priority *Priority) {
-	if d.Nbytes < orderedSize || (d.dependents > 1 && !priority.less(&d.priority)) {
-		return
-	}
-	if d.location != spillable {
-		d.priority = *priority
+func (m *Machine) markNeeded(d *Task, priority *Priority, next nextUse) {
+	if d.Nbytes < orderedSize && next == d.nextUse {
 		return
 	}
 
-	m.removeFromSpillList(d)
-	d.priority = *priority
-	m.addToSpillList(d)
+	listed := d.location == spillable
+	if listed {
+		m.removeFromSpillList(d)
+	}
+
+	d.nextUse = next
+	if d.dependents == 1 || priority.less(&d.priority) {
+		d.priority = *priority
+	}
+
+	if listed {
+		m.addToSpillList(d)
+	}
 }
 
 // markUnneeded records that no assigned task needs d's value anymore.
@@ -98,6 +123,9 @@ func (m *Machine) markUnneeded(d *Task) {
 		m.removeFromSpillList(d)
 		m.addToSpillList(d)
 		d.usedAt = m.memory.finished
+	}
+	if d.nextUse.never {
+		m.expectRelease(d)
 	}
 }
 
@@ -125,24 +153,30 @@ func (m *Machine) spillBytes(need int64, next *Task) {
 		}
 	}
 
-	spillUnneeded(false)
-
-	if need > 0 && mem.needed.Len() > 0 && m.canWrite() {
-		inUse := m.inputsInUse(next)
+	spillFrom := func(values *heap.Heap[*Task], spare func(*Task) bool) {
 		var spared []*Task
-		for need > 0 && mem.needed.Len() > 0 && m.canWrite() {
-			if t := mem.needed.First(); inUse[t] || t.pins > 0 {
-				spared = append(spared, mem.needed.Pop())
+		for need > 0 && values.Len() > 0 && m.canWrite() {
+			if t := values.First(); t.pins > 0 || spare(t) {
+				spared = append(spared, values.Pop())
 			} else {
 				spill(t)
 			}
 		}
 
 		for _, t := range spared {
-			mem.needed.Push(t)
+			values.Push(t)
 		}
 	}
 
+	spillUnneeded(false)
+	spillFrom(&mem.planned, m.isFresh)
+
+	if need > 0 && mem.needed.Len() > 0 {
+		inUse := m.inputsInUse(next)
+		spillFrom(&mem.needed, func(t *Task) bool { return inUse[t] })
+	}
+
+	spillFrom(&mem.planned, func(*Task) bool { return false })
 	spillUnneeded(true)
 }
 

@@ -104,11 +104,13 @@ type Task struct {
 	whoHas        []*peer       // holders; used in Fetch, Flight and Missing
 	source        *peer         // peer currently sending the value, or nil
 
-	older, newer *Task  // neighbors in the spill list
-	needed       bool   // the value is in spillOrder.needed, with the priority of its most urgent dependent
-	usedAt       uint32 // spillOrder.finished when a run last produced or used the value; 0 if none did
-	run          int32  // position in needs.runs, counted from 1; 0 if none
-	diskBytes    int64  // size of the spill file
+	older, newer *Task   // neighbors in the spill list
+	needed       bool    // the value is in spillOrder.needed, with the priority of its most urgent dependent
+	planned      bool    // the value is in spillOrder.planned
+	nextUse      nextUse // set whenever this task or one of its dependents is assigned
+	usedAt       uint32  // spillOrder.finished when a run last produced or used the value; 0 if none did
+	run          int32   // position in needs.runs, counted from 1; 0 if none
+	diskBytes    int64   // size of the spill file
 }
 
 // A waiter is a task that is waiting for an input.
