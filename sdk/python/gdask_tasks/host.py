@@ -36,6 +36,7 @@ from .localprogram import LocalProgram
 from .movable import is_movable
 from .profiles import Profile, call_stacks
 from .run import Run
+from .slices import Slices
 from .taskthread import TaskThread
 from .values import Actors, Values
 
@@ -63,6 +64,8 @@ class Process:
         self.welcome: Welcome = {}
         self.values = Values()
         self.actors = Actors(self.values)
+        self.slices = Slices(self.values)
+        self.spilled: set[int] = set()  # handles that were written to disk and are not released yet
         self.shares_memory = False  # the worker can read this process's shared memory
         self.running: dict[int, Run] = {}  # by thread ID
         self.cancelled: dict[int, None] = {}  # runs that were cancelled before they started, oldest first
@@ -78,7 +81,7 @@ class Process:
             "profile": lambda request: self.profile.answer(request or {}),
             "collect-garbage": self.release_memory,
             "identify-code": lambda request: codeidentity.identify(request["names"] or ()),
-            "write-value": lambda request: spilling.write_value(self.encode_values, request),
+            "write-value": self.write_value,
             "transitions": lambda changes: taskworker.transitions(self, changes),
         }
         self.own_handles = itertools.count(1 << 62)  # far above any handle that the worker assigns
@@ -188,9 +191,8 @@ class Process:
 
     def handle(self, connection: messages.Connection, message: ToHost) -> None:
         """Handle the message fields that are valid on any connection."""
-        for handle in message.get("release") or ():
-            self.values.release(handle)
-            self.idle.note_activity()
+        if handles := message.get("release"):
+            self.release(handles)
         for value in message.get("keep") or ():
             self.receive(value, message["frames"])
         for cancel in message.get("cancel") or ():
@@ -215,7 +217,22 @@ class Process:
         if message.get("stop"):
             start_thread(self.stop, message["stop"]["patience"])  # shutdown may send requests to the worker
 
+    def release(self, handles: tuple[int, ...]) -> None:
+        for handle in handles:
+            self.slices.discard(handle)
+            self.values.release(handle)
+        self.idle.note_activity()
+
+        if not self.spilled.isdisjoint(handles):  # the worker counts on their memory
+            self.spilled.difference_update(handles)
+            self.slices.detach()
+
+    def write_value(self, request: dict[str, Any]) -> dict[str, int]:
+        self.spilled.add(request["handle"])
+        return spilling.write_value(self.encode_values, request)
+
     def release_memory(self, request: dict[str, Any]) -> None:
+        self.slices.detach()
         shardstore.release_memory()
         collect_garbage(request)
 
@@ -332,6 +349,8 @@ class Process:
         self.values.add(run.id, run.key, value)
         if run.is_actor:
             self.values.actors.add(run.id)
+        else:
+            self.slices.add(run.id, value)
 
     def scatter(self, key: Any, value: Any) -> int:
         """Register a value in this process with the worker, and return its size."""

@@ -9,6 +9,7 @@ import time
 import weakref
 
 import cloudpickle
+import numpy
 import psutil
 import pyarrow
 import pytest
@@ -104,6 +105,18 @@ def test_memory_returned_between_tasks(client):
 
     huge, everything, intact = client.submit(task, pure=False).result(timeout=START)
     assert huge > FREED / 4 and everything > FREED * 3 / 4 and intact
+
+
+def test_edge_does_not_keep_its_block_when_memory_is_low(client):
+    def collect():
+        import gdask_tasks
+
+        gdask_tasks.process.operations["collect-garbage"](None)
+
+    edge = client.submit(lambda: numpy.ones((1000, 1000))[:, :1])
+    edge.exception(timeout=START)
+    client.submit(collect, pure=False).result(timeout=START)
+    assert client.submit(lambda e: (e.base is None, e.sum()), edge).result(timeout=START) == (True, 1000)
 
 
 def test_spare_shared_memory_returned_between_tasks(client):
