@@ -1,4 +1,4 @@
-"""Configure this process's allocators, so that freed memory is reused within a task and returned between tasks.
+"""Configure this process's allocators, so that tasks reuse freed memory, and what they leave is returned.
 
 Page faults dominate the cost of fresh memory, and a huge page costs a small fraction of the ordinary
 pages that it replaces. So NumPy and Arrow share malloc's heap, which the worker backs with huge pages
@@ -36,7 +36,8 @@ SPARE_AGE = 0.4  # seconds that unused shared memory waits for another transfer,
 
 CHECK_INTERVAL = 0.01  # minimum seconds between checks for freed memory
 CHECK_SHARE = 100  # checking takes at most 1/100 of the time
-RELEASE_SHARE = 20  # releasing takes at most 1/20
+RELEASE_SHARE = 20  # releasing, and faulting the pages in again, takes at most 1/20
+FAULT_RATE = 2e9  # about how many bytes of new pages the kernel provides per second
 
 _huge_pages = False  # the worker has enabled them for malloc
 
@@ -81,7 +82,8 @@ class Mallinfo(ctypes.Structure):
 class Heap:
     """Returns malloc's free memory between tasks.
 
-    The next task's blocks often do not fit the gaps that earlier ones left, and the heap would grow around them.
+    The next task's blocks often do not fit the gaps that earlier ones left, and the heap would grow around them. But most
+    do fit, and a released page must be zeroed again. A worker that is idle or near its limit releases everything anyway.
     """
 
     def __init__(self, threads: int) -> None:
@@ -111,9 +113,10 @@ class Heap:
 
         start = time.thread_time()
         share = CHECK_SHARE
+        released = 0
         try:
             pool.trim(SPARE_AGE)
-            overhead = self.overhead()
+            overhead = before = self.overhead()
             if _huge_pages and overhead > self.after_huge + RELEASE_HUGE_ABOVE * self.threads:
                 self.release_huge_pages()
                 overhead = self.after_huge = self.overhead()
@@ -124,12 +127,14 @@ class Heap:
                 overhead = self.after_all = self.overhead()
                 share = RELEASE_SHARE
 
+            released = max(before - overhead, 0)
             self.after_huge = min(self.after_huge, overhead)
             self.after_all = min(self.after_all, overhead)
         except OSError:
             pass  # tasks have used up the file descriptors
         finally:
-            self.next_check = time.monotonic() + max(CHECK_INTERVAL, share * (time.thread_time() - start))
+            cost = time.thread_time() - start + released / FAULT_RATE / self.threads
+            self.next_check = time.monotonic() + max(CHECK_INTERVAL, share * cost)
             self.lock.release()
 
     def overhead(self) -> int:
