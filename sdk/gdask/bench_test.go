@@ -9,7 +9,7 @@ import (
 )
 
 // benchClient starts a cluster for a benchmark and returns its client.
-func benchClient(b *testing.B, o cluster.LocalOptions) (context.Context, *gdask.Client) {
+func benchClient(b testing.TB, o cluster.LocalOptions) (context.Context, *gdask.Client) {
 	b.Helper()
 
 	o.Scheduler.DashboardAddress = "none"

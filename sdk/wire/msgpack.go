@@ -19,7 +19,8 @@ import (
 func readText(b []byte) (string, []byte, error) {
 	switch msgp.NextType(b) {
 	case msgp.StrType:
-		return msgp.ReadStringBytes(b)
+		v, rest, err := msgp.ReadStringZC(b)
+		return textOf(v), rest, err
 	case msgp.NilType:
 		rest, err := msgp.ReadNilBytes(b)
 		return "", rest, err
@@ -30,6 +31,19 @@ func readText(b []byte) (string, []byte, error) {
 		v, rest, err := msgp.ReadIntfBytes(b)
 		return fmt.Sprint(v), rest, err
 	}
+}
+
+// commonWords occur in the messages of nearly every task.
+var commonWords = [...]string{"OK", "go", "compute", "task-finished", "update-graph"}
+
+// textOf returns b as a string, without allocating if it is a common word.
+func textOf(b []byte) string {
+	for _, word := range &commonWords {
+		if string(b) == word {
+			return word
+		}
+	}
+	return string(b)
 }
 
 // readSharedText is like readText but interns the result. It is used for strings that

@@ -192,9 +192,8 @@ func (w *Worker) afterBatch(s *taskState) {
 	// This follows the releases, so that a collection finds their memory.
 	w.applyMemoryOrders(&out.Memory)
 
-	if stats := s.machine.Stats(); *w.stats.Load() != stats {
-		changed := stats // copy so that the allocation happens only on a change
-		w.stats.Store(&changed)
+	stats := s.machine.Stats()
+	if changed := w.stats.Store(&stats); changed {
 		w.idleSleep.wakeAll()
 	}
 }

@@ -48,15 +48,15 @@ type Worker struct {
 	directory *lockeddir.Dir // holds spilled values and the Python process's files; removed at exit
 	logs      *logs.Logger   // also keeps recent lines for get_logs
 
-	inbox       *inbox[taskState]           // serializes all access to the state machine
-	stats       atomic.Pointer[state.Stats] // replaced by afterBatch when they change, so pointers can be compared
-	executor    *exec.Executor              // runs tasks in NThreads slots
-	profile     *taskprofile.Recorder       // stack samples of the tasks in this process
-	spiller     *spill.Spiller              // writes values to disk on its own goroutine
-	programs    *parent.Programs            // starts and stops program hosts, including the Python process
-	calls       *calls.Sender               // sends tasks to program hosts
-	python      pythonProcess               // usable even if the worker has no Python runtime
-	programsCPU cpuRate                     // CPU usage of the program hosts between two heartbeats
+	inbox       *inbox[taskState]     // serializes all access to the state machine
+	stats       sharedStats           // stored by afterBatch
+	executor    *exec.Executor        // runs tasks in NThreads slots
+	profile     *taskprofile.Recorder // stack samples of the tasks in this process
+	spiller     *spill.Spiller        // writes values to disk on its own goroutine
+	programs    *parent.Programs      // starts and stops program hosts, including the Python process
+	calls       *calls.Sender         // sends tasks to program hosts
+	python      pythonProcess         // usable even if the worker has no Python runtime
+	programsCPU cpuRate               // CPU usage of the program hosts between two heartbeats
 
 	// programErrorLogged is set once the failure to identify this process's program has been logged.
 	programErrorLogged atomic.Bool
@@ -173,7 +173,6 @@ func newWorker(s Settings) *Worker {
 		delete(w.settings.Environment, BindingEnv)
 	}
 
-	w.stats.Store(&state.Stats{})
 	w.pool = wire.NewPool(w.dial, s.Wire, 0)
 	w.server = &wire.Server{Settings: s.Wire, Logger: w.logs, Handle: w.serveRequest}
 	w.programPeers = w.newProgramPeers()
