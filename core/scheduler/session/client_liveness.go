@@ -98,6 +98,14 @@ func (s *Session) expireClient(client *Client) {
 		s.addClientEvent(client, status.ClientLost,
 			fmt.Sprintf("did not reconnect within %v%s", s.clientGrace(client), released))
 	}
+
+	if client.restored && client.taskWorker != "" {
+		if s.journal.lostClients == nil {
+			s.journal.lostClients = map[string]bool{}
+		}
+		s.journal.lostClients[client.taskWorker] = true
+	}
+
 	s.saveMessageCount(client)
 	s.removeClient(client, "did not reconnect in time")
 }

@@ -21,6 +21,10 @@ type journalState struct {
 
 	finishedRecovery *state.Recovery // set by Flush when recovery ends, until FinishTurn has reported it
 
+	// lostClients has the addresses of the workers whose tasks' clients were restored, but expired. It is set by
+	// expireClient, and matters only for a worker that comes from an earlier scheduler.
+	lostClients map[string]bool
+
 	// These collect during a turn, until Commit returns them.
 	records []record.Record
 	waiters []func() // from AfterSync

@@ -21,6 +21,7 @@ type plan struct {
 
 // pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
 var pastFailures = map[string]plan{
+	"late worker's task has lost its client":       {910327, []string{"dataset", "nested"}, []string{"cut", "long-pause", "reset", "restart"}},
 	"failed task is sent again after a crash":      {17, []string{"retry"}, []string{"cut", "pause", "power-loss"}},
 	"retry before the failure's worker is back":    {17, []string{"retry", "lock"}, []string{"cut", "pause", "power-loss", "reset"}},
 	"retry of a dependent that failed in recovery": {88, []string{"fresh", "retry", "actor"}, []string{"crash"}},

@@ -56,6 +56,10 @@ type AddWorker struct {
 	Running   []wire.RunningTask // tasks that a reconnecting worker is still running
 	Withdrawn map[string]string  // runtimes that the worker could not start, with the reasons; they are not in Runtimes
 
+	// LostClients means that a client of one of the tasks in Running has expired. That task would fail for lack of its
+	// futures, or has done so just before this registration, so all but a batch's tasks run again.
+	LostClients bool
+
 	// PythonStart is a value of wire.WorkerPythonStart, or empty if the worker offers no Python.
 	PythonStart string
 
@@ -139,7 +143,9 @@ func (e AddWorker) apply(m *Machine) {
 	}
 
 	for _, run := range e.Running {
-		if m.tasks.Get(run.Key).mayAdopt(run.Generation) {
+		t := m.tasks.Get(run.Key)
+		mayLackClient := e.LostClients && t != nil && t.item() == nil
+		if t.mayAdopt(run.Generation) && !mayLackClient {
 			m.adoptRun(w, run)
 		} else {
 			m.freeKey(w, run.Key)
