@@ -24,7 +24,7 @@ func costSoFar(t *testing.T) taskCost {
 
 	text, err := os.ReadFile(procfs.Self.Path("io"))
 	if err != nil {
-		t.Skipf("this kernel does not count system calls: %v", err)
+		t.Logf("this kernel does not count system calls: %v", err)
 	}
 	counters := procfs.Status(text)
 

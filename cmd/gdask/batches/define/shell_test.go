@@ -3,7 +3,9 @@
 package define
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -141,6 +143,11 @@ func TestShell_RunsWhatItCannotParse(t *testing.T) {
 }
 
 func TestShell_Choice(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "lib"), nil, 0o600); err != nil { // a missing script has its own warning
+		t.Fatal(err)
+	}
+
 	const sh, bash, either = "/bin/sh", "Bash, and", "Bash if the host has it"
 	for script, want := range map[string]string{ // "" stands for /bin/sh without a warning
 		`cd {//} && tool -x "$HOME" '$y' < {} | sort > {.}.out 2>&1 || exit 1`:                 "",
@@ -167,7 +174,7 @@ func TestShell_Choice(t *testing.T) {
 		`[[ a ]] && echo "a\tb"`:      bash,
 		`. ./lib; e {}`:               either,
 	} {
-		d, err := defineIn(Input{Environ: []string{"HOME=/h"}}, "--shell --array 1", script)
+		d, err := defineIn(Input{Environ: []string{"HOME=/h"}, Dir: dir}, "--shell --array 1", script)
 		if err != nil {
 			t.Fatal(err)
 		}
