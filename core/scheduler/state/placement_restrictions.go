@@ -116,7 +116,9 @@ func (p *placement) restrictionsAvoiding(d *wire.TaskDef, program string, failed
 			avoid:     avoidance{failedAt: failedAt},
 		}
 
-		rs.group = GroupOf(strings.TrimPrefix(rs.program, batchProgram))
+		if group, isBatch := strings.CutPrefix(rs.program, batchProgram); isBatch {
+			rs.group = GroupOf(group)
+		}
 		rs.setNeeds(needs)
 		rs.indexWorkers()
 		if runtime == pythonRuntime {

@@ -5,6 +5,7 @@
 package keytable
 
 import (
+	"bytes"
 	"hash/maphash"
 	"iter"
 
@@ -18,7 +19,7 @@ const slabSize = 32
 // minEntries is the minimum index size. It must be a power of two.
 const minEntries = 16
 
-// Table maps keys to values. It is not safe for concurrent use. A pointer to a value
+// Table maps keys to values. It is not safe for concurrent use, even by readers. A pointer to a value
 // remains valid after the value is removed, because its memory is never reused.
 type Table[V any] struct {
 	key     func(*V) wire.Key
@@ -30,6 +31,7 @@ type Table[V any] struct {
 	free    []uint32   // slab numbers available for reuse
 	current uint32     // slab that new values are allocated from
 	used    uint32     // slots used in the current slab
+	recent  *slab[V]   // slab in which Get last found a value; nil if it has been freed
 }
 
 // entry records the location of a value. It is empty if at is 0.
@@ -37,8 +39,12 @@ type entry struct{ hash, at uint32 }
 
 type slab[V any] struct {
 	values [slabSize]V
+	tags   [slabSize]byte // tagOf each value's hash, or 0 if the slot is unused or its value was removed
 	live   int
 }
+
+// tagOf returns a part of a hash that is never 0.
+func tagOf(hash uint32) byte { return max(byte(hash), 1) }
 
 // New returns an empty table. The key function extracts the key from a value.
 func New[V any](key func(*V) wire.Key) *Table[V] {
@@ -52,7 +58,18 @@ func (t *Table[V]) Len() int { return t.n }
 
 // Get returns the value for k, or nil if there is none.
 func (t *Table[V]) Get(k wire.Key) *V {
-	if at := t.entries[t.find(t.hash(k), k)].at; at != 0 {
+	h := t.hash(k)
+
+	// In a large table, each probe of the index is a cache miss. Tasks mostly run and finish in the order in which
+	// they were added, so the next key is usually in the same slab as the last.
+	if s := t.recent; s != nil {
+		if i := bytes.IndexByte(s.tags[:], tagOf(h)); i >= 0 && t.key(&s.values[i]) == k {
+			return &s.values[i]
+		}
+	}
+
+	if at := t.entries[t.find(h, k)].at; at != 0 {
+		t.recent = t.slabs[at/slabSize]
 		return t.value(at)
 	}
 	return nil
@@ -73,7 +90,7 @@ func (t *Table[V]) Add(k wire.Key) *V {
 		t.freeValue(e.at)
 	}
 
-	*e = entry{hash: h, at: t.allocate()}
+	*e = entry{hash: h, at: t.allocate(h)}
 	return t.value(e.at)
 }
 
@@ -181,11 +198,12 @@ func (t *Table[V]) resize(size int) {
 }
 
 // allocate returns the location for a new value. Location 0 is reserved to mark empty entries.
-func (t *Table[V]) allocate() uint32 {
+func (t *Table[V]) allocate(hash uint32) uint32 {
 	if t.used == slabSize {
 		t.nextSlab()
 	}
 	t.slabs[t.current].live++
+	t.slabs[t.current].tags[t.used] = tagOf(hash)
 	t.used++
 	return t.current*slabSize + t.used - 1
 }
@@ -211,6 +229,7 @@ func (t *Table[V]) nextSlab() {
 func (t *Table[V]) freeValue(at uint32) {
 	n := at / slabSize
 	t.slabs[n].live--
+	t.slabs[n].tags[at%slabSize] = 0
 	if n != t.current {
 		t.release(n)
 	}
@@ -219,6 +238,9 @@ func (t *Table[V]) freeValue(at uint32) {
 // release frees slab n if it holds no live values.
 func (t *Table[V]) release(n uint32) {
 	if int(n) < len(t.slabs) && t.slabs[n] != nil && t.slabs[n].live == 0 {
+		if t.recent == t.slabs[n] {
+			t.recent = nil
+		}
 		t.slabs[n] = nil
 		t.free = append(t.free, n)
 	}
