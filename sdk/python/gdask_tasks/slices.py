@@ -54,7 +54,8 @@ class Slices:
         stored = self.values.by_handle
         for handle in handles:
             is_in_use = sys.getrefcount(stored[handle]) != UNSHARED or weakref.getweakrefcount(stored[handle])
-            if is_in_use or id(stored[handle].base) != base:  # it may have moved to shared memory
+            has_moved = id(stored[handle].base) != base  # to shared memory
+            if is_in_use or has_moved or _compact_layout(stored[handle]) is None:
                 return False
 
         view = stored[next(iter(handles))]
@@ -75,10 +76,33 @@ def _is_small_view(value: Any) -> bool:
         return False
 
     base = value.base
-    return bool(base.nbytes >= max(SMALLEST_BASE, SHARE * value.nbytes) and base.flags.owndata and base.dtype.kind in PLAIN_KINDS)
+    is_small = base.nbytes >= max(SMALLEST_BASE, SHARE * value.nbytes)
+    return bool(is_small and value.flags.aligned and base.flags.owndata and base.dtype.kind in PLAIN_KINDS)
+
+
+def _compact_layout(view: Any) -> tuple[list[int], int] | None:
+    """Return the strides and bytes of a copy, or None if the view is reversed, broadcast or overlaps itself.
+
+    NumPy chooses its loops, and so how sums are rounded, by the order of the strides and by where the gaps are.
+    The copy has the same, but each gap shrinks to one element.
+    """
+    strides = list(view.strides)
+    old_size = new_size = view.itemsize
+    for stride, axis in sorted((stride, axis) for axis, stride in enumerate(view.strides) if view.shape[axis] > 1):
+        if stride < old_size:
+            return None
+        strides[axis] = new_size if stride == old_size else new_size + view.itemsize
+        old_size = stride * view.shape[axis]
+        new_size = strides[axis] * view.shape[axis]
+    return strides, new_size
 
 
 def _copy(view: Any) -> Any:
-    copy = view.copy(order="K")
+    layout = _compact_layout(view)
+    assert layout
+    strides, size = layout
+
+    copy = type(view)(view.shape, view.dtype, bytearray(size), strides=strides)
+    copy[...] = view
     copy.flags.writeable = view.flags.writeable
     return copy

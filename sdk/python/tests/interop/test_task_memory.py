@@ -116,7 +116,7 @@ def test_edge_does_not_keep_its_block_when_memory_is_low(client):
     edge = client.submit(lambda: numpy.ones((1000, 1000))[:, :1])
     edge.exception(timeout=START)
     client.submit(collect, pure=False).result(timeout=START)
-    assert client.submit(lambda e: (e.base is None, e.sum()), edge).result(timeout=START) == (True, 1000)
+    assert client.submit(lambda e: (memoryview(e.base).nbytes, e.sum()), edge).result(timeout=START) == (16_000, 1000)
 
 
 def test_spare_shared_memory_returned_between_tasks(client):
