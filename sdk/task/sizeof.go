@@ -3,7 +3,8 @@ package task
 import "reflect"
 
 // Sizer is implemented by values that report their own size in bytes. Use it where
-// reflection would misjudge the size, such as for non-Go memory or shared buffers.
+// reflection would misjudge the size, such as for non-Go memory or shared buffers. A result or
+// actor that points to data that other goroutines modify must implement it, since [Sizeof] takes no locks.
 type Sizer interface{ SizeBytes() int64 }
 
 // These limits keep Sizeof to about a microsecond.

@@ -173,6 +173,9 @@ type counter struct {
 	calls   []int
 }
 
+// SizeBytes keeps the worker from measuring the world, which other goroutines modify.
+func (*counter) SizeBytes() int64 { return 1000 }
+
 // Add returns the IDs of all calls so far.
 func (a *counter) Add(id int, d time.Duration) []int {
 	sleep(d)
