@@ -28,9 +28,9 @@ const (
 	// beyond its slots because it holds their inputs.
 	maxWaitingAtInputs = 8
 
-	// A worker is nearly full when its results take 1/pileUpShare of its memory limit. Its libraries and running
-	// tasks take much of what remains below the spill threshold.
-	pileUpShare = 3
+	// A worker stops running ahead when its results take 1/pileUpShare of its memory limit. About a third of the limit
+	// is available for results, and the tasks at the head of the queue need most of that.
+	pileUpShare = 8
 )
 
 // hasNeighbors reports whether a ready task should be placed for the benefit of its
@@ -216,7 +216,7 @@ func (p *placement) mayPrecede(t *task, w *worker) bool {
 }
 
 // wouldPileUp reports whether t's result could only go to disk if w ran it ahead of the graph's order. A result with
-// several dependents usually outlives its neighbors, so a worker that is nearly full helps with the head of the queue,
+// several dependents usually outlives its neighbors, so a worker that is filling up helps with the head of the queue,
 // which frees memory soonest.
 func wouldPileUp(t *task, w *worker) bool {
 	return len(t.dependents) > 1 && w.nbytes > w.memoryCapacity()/pileUpShare

@@ -16,7 +16,7 @@ def same(x: int) -> int:
 
 def main() -> None:
     os.environ["RAY_USAGE_STATS_ENABLED"] = "0"
-    ray.init(num_cpus=2, include_dashboard=False, log_to_driver=False)
+    ray.init(num_cpus=2, include_dashboard=False, log_to_driver=False, _node_ip_address="127.0.0.1")
     submit = ray.remote(same).remote
     workloads = {
         "submit_one_by_one": lambda: [ray.get(submit(n)) for n in range(200)],
