@@ -256,12 +256,15 @@ func (c *Client) placeItems(ctx context.Context, items []Item, holders map[strin
 		running, lookupErr := c.runningWorkers(ctx, nil)
 		isGone := func(address string) bool { return !slices.Contains(running, address) }
 		gone := slices.DeleteFunc(slices.Clone(failed), func(address string) bool { return !isGone(address) })
-		if len(gone) > 0 {
+
+		// A worker that was removed during the request may have registered again before the lookup.
+		lostWorker := len(gone) > 0 || errors.Is(err, errWorkerGone)
+		if lostWorker {
 			losses++
 		}
 
 		targets = slices.DeleteFunc(slices.Clone(targets), isGone)
-		isPermanent := len(gone) == 0 && !isLost(err) && !isStalled(err)
+		isPermanent := !lostWorker && !isLost(err) && !isStalled(err)
 		switch {
 		case lookupErr != nil || losses == maxPlacements || isPermanent:
 			return nil, err
