@@ -21,6 +21,7 @@ type plan struct {
 
 // pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
 var pastFailures = map[string]plan{
+	"lock overtakes the client's first message":    {1206448, []string{"lock"}, []string{"reset"}},
 	"scatter's worker is lost and back at once":    {1200845, []string{"scatter"}, []string{"long-cut", "long-pause", "pause", "vanish"}},
 	"late worker's task has lost its client":       {910327, []string{"dataset", "nested"}, []string{"cut", "long-pause", "reset", "restart"}},
 	"failed task is sent again after a crash":      {17, []string{"retry"}, []string{"cut", "pause", "power-loss"}},

@@ -107,6 +107,9 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 	}
 
 	if needsID[r.op] {
+		if err := c.awaitFirstResume(ctx); err != nil {
+			return r.result(ctx, wire.Opaque{}, err)
+		}
 		r.id = c.lanes.take()
 	}
 

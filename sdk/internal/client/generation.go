@@ -136,6 +136,19 @@ func (c *Client) awaitEarlierCalls(ctx context.Context) error {
 	return c.CatchUp(ctx)
 }
 
+// awaitFirstResume keeps a request from overtaking the resume-client that Dial queued. If that were then lost with its
+// connection, the scheduler would report the client as unknown, and the client would give up a lock that it holds.
+func (c *Client) awaitFirstResume(ctx context.Context) error {
+	c.mu.Lock()
+	isPending := c.link.outbox.mode == undecided
+	c.mu.Unlock()
+
+	if !isPending {
+		return nil
+	}
+	return c.CatchUp(ctx)
+}
+
 // awaitSubmission keeps a request that names f's key from reaching an earlier life of that key. f may be nil.
 func (f *Future) awaitSubmission(ctx context.Context) error {
 	if f == nil {
