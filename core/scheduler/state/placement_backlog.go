@@ -184,6 +184,7 @@ func (w *worker) waitingTasks() (tasks []*task) {
 	for _, t := range w.processing {
 		switch {
 		case t.is(flagSeceded | flagStealing | flagShuffleOutput): // an output would only come back
+		case t.is(flagShuffleBarrier): // releasing it would restart its shuffle
 		case t.is(flagStarted|flagActor) || t.hasStarted() || t.restrictions.threads > 1:
 			unknown -= t.restrictions.threads
 		default:

@@ -205,7 +205,7 @@ func (m *Machine) changeLane(t *task, to *lane) {
 
 		w := t.processingOn
 		hasBacklog := w.usedSlots() > w.sharedSlots && w.occupancy > stealLatency*float64(w.nthreads)
-		if hasBacklog && m.config.WorkStealing && !t.is(flagActor|flagStealing|flagOvertaking) {
+		if hasBacklog && m.config.WorkStealing && !t.is(flagActor|flagStealing|flagOvertaking|flagShuffleBarrier) {
 			p.updateExpectedTime(t)
 			m.stealing.request(t, nil, t.expected.seconds(), 0)
 		}

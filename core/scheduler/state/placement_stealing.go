@@ -150,6 +150,9 @@ func (s *stealing) recall(w *worker) {
 		if t.flags&(flagActor|flagSeceded|flagStealing) != 0 {
 			continue
 		}
+		if t.is(flagShuffleBarrier) && w.isStaying() {
+			continue // releasing it would restart its shuffle
+		}
 		if now, _ := s.placement.placeable(t.restrictions); now {
 			s.placement.updateExpectedTime(t)
 			s.request(t, nil, t.expected.seconds(), 0)
@@ -476,7 +479,7 @@ const stealLevels = 15
 // duration. The level is 0 for tasks with no dependencies, higher for tasks that are more
 // expensive to move, and -1 for tasks that are never stolen.
 func (s *stealing) levelOf(t *task) int {
-	if t.flags&(flagActor|flagSeceded|flagStealing|flagRunning) != 0 || t.hasStarted() {
+	if t.flags&(flagActor|flagSeceded|flagStealing|flagRunning|flagShuffleBarrier) != 0 || t.hasStarted() {
 		return -1
 	}
 	if len(t.dependencies) == 0 {

@@ -26,7 +26,7 @@ type shuffleIndex struct {
 
 	active    map[string]*shuffle // keyed by ID
 	lastRunID int64               // ID of the latest run; Recover starts it above the previous scheduler's
-	closed    []*shuffle          // shuffles whose output tasks may still be bound to workers; empty between events
+	closed    []*shuffle          // runs whose tasks have yet to be reset; empty between events
 }
 
 // shuffle is one run of a P2P shuffle. Losing a participating worker loses the shards it
@@ -310,10 +310,15 @@ func (ix *shuffleIndex) unbindOutputs(s *shuffle) {
 	}
 }
 
-// unbindClosed calls unbindOutputs for every shuffle in ix.closed.
-func (ix *shuffleIndex) unbindClosed() {
+// resetClosed removes the traces of the runs in ix.closed from their tasks.
+func (ix *shuffleIndex) resetClosed() {
 	for _, s := range ix.closed {
 		ix.unbindOutputs(s)
+
+		// A barrier that was released only to be placed again has kept the transfers' results, but their shards are gone.
+		if s.barrier.state.active() {
+			ix.restartTransfers(s)
+		}
 	}
 	clear(ix.closed)
 	ix.closed = ix.closed[:0]
@@ -392,7 +397,7 @@ func (ix *shuffleIndex) restartAllOf(w *worker, what string) {
 // task has failed.
 func (ix *shuffleIndex) restart(s *shuffle, reason string) {
 	ix.closeRun(s, reason)
-	ix.unbindClosed()
+	ix.resetClosed()
 
 	for _, output := range s.barrier.dependents {
 		if output.task.state == Erred {
@@ -410,6 +415,10 @@ func (ix *shuffleIndex) restart(s *shuffle, reason string) {
 	}
 
 	ix.restartTask(s.barrier)
+	ix.restartTransfers(s)
+}
+
+func (ix *shuffleIndex) restartTransfers(s *shuffle) {
 	for _, transfer := range s.barrier.dependencies {
 		ix.restartTask(transfer.task)
 		if fused := transfer.task.fusedTask(); fused != nil {

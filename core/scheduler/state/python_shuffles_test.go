@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -79,6 +80,42 @@ func TestShuffle_OutputsKeepAdmittedRestrictions(t *testing.T) {
 		if p := s.startShuffle("s", "in1"); !slices.Equal(p.Workers, []string{"gpu"}) {
 			t.Errorf("partitions go to %v", p.Workers)
 		}
+	}
+}
+
+func TestShuffle_RescheduledBarrierRerunsTransfers(t *testing.T) {
+	s := newScript(t, noFailFast)
+	s.join("w")
+	s.submit("out1 out2", shuffleTasks...)
+	s.startShuffle("s", "in1")
+	s.finish("w", "in1")
+	s.finish("w", "in2")
+
+	s.do(Reschedule{Worker: "w", Reschedule: &wire.Reschedule{Key: barrierKey("s")}})
+	s.states("in1 processing", "in2 queued", "shuffle-barrier-s waiting")
+}
+
+func TestShuffle_BarrierStaysBehindOverdueTask(t *testing.T) {
+	s := newScript(t, noFailFast, func(c *Config) { c.WorkerSaturation = 1.1 })
+	s.wait(time.Millisecond)
+	s.join("w")
+	for _, key := range []string{"x-0", "shuffle-barrier-s-0"} { // only tasks that are known to be short are recalled
+		s.submit(key, key)
+		s.timed("w", key, 10*time.Microsecond)
+	}
+
+	s.submit("out", "in", "shuffle-barrier-s<-in", "out<-shuffle-barrier-s")
+	s.startShuffle("s", "in")
+	s.submit("x-1", "x-1")
+	s.finish("w", "in")
+	s.states("x-1 processing", "shuffle-barrier-s processing")
+
+	s.join("v")
+	for range 10 {
+		s.wait(time.Second)
+	}
+	if s.m.tasks.Get(barrierKey("s")).is(flagStealing) {
+		t.Error("the barrier was recalled, which ends its shuffle's run")
 	}
 }
 

@@ -125,7 +125,7 @@ func (m *Machine) runTransitions() {
 
 		// A shuffle that closed during a transition could not modify its tasks then.
 		if len(m.shuffles.closed) > 0 {
-			m.shuffles.unbindClosed()
+			m.shuffles.resetClosed()
 			continue
 		}
 
