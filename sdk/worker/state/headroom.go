@@ -1,15 +1,19 @@
 package state
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
-	// libraryAllowance is about the resident size of a worker's executables and libraries.
-	// Dask counts those pages toward its thresholds and MemorySample.Process does not, so
-	// room is made that much earlier.
-	libraryAllowance = 96 << 20
+	// maxLibraries limits MemorySample.Libraries, since tasks may also map data files. It also applies without Python.
+	maxLibraries = 96 << 20
 
 	// Unmanaged memory is worth a collection once it has grown by 1/garbageShare of the limit.
 	garbageShare = 20
+
+	// A worker spills 1/batchShare of the limit more than it must, so that the next tasks run while that is written.
+	batchShare = 50
 
 	// releaseShare limits such collections to 1/releaseShare of the time, unless the process
 	// would otherwise grow well beyond its thresholds.
@@ -42,7 +46,8 @@ type stall struct {
 
 // thresholds returns the expected process memory above which the worker frees memory, the
 // level that it then aims for, and the level above which it runs fewer tasks at once.
-func (l *MemoryLimits) thresholds() (ceiling, floor, hard int64) {
+func (m *Machine) thresholds() (ceiling, floor, hard int64) {
+	l := &m.config.Memory
 	hard = l.Limit
 	if l.Pause > 0 {
 		hard = l.Pause
@@ -52,8 +57,9 @@ func (l *MemoryLimits) thresholds() (ceiling, floor, hard int64) {
 		return hard, hard, hard
 	}
 
-	ceiling = min(max(l.Floor, l.Spill-libraryAllowance), hard)
-	floor = min(l.Floor, ceiling-l.Limit/garbageShare)
+	libraries := cmp.Or(m.memory.libraries, maxLibraries)
+	ceiling = min(max(l.Floor, l.Spill-libraries), hard)
+	floor = ceiling - l.Limit/batchShare
 	return ceiling, floor, hard
 }
 
@@ -73,6 +79,10 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 		mem.starting = e.Starting
 		mem.unmanaged = e.Process - m.resident() - pending
 		mem.freesAtOnce = e.FreesAtOnce || m.config.Memory.FreesAtOnce
+
+		if mem.freesAtOnce && m.stats.OnDisk == 0 { // spill files are mapped too
+			mem.libraries = min(e.Libraries, maxLibraries)
+		}
 
 		if !mem.sampled || mem.unmanaged < mem.baseline {
 			mem.sampled = true
@@ -180,7 +190,7 @@ func (m *Machine) admit(t *Task) bool {
 	}
 
 	// The blocked task starts without room once waiting cannot help. Those that pass it never do.
-	if _, _, hard := m.config.Memory.thresholds(); significant && m.passing.open && m.expected()+r.need > hard {
+	if _, _, hard := m.thresholds(); significant && m.passing.open && m.expected()+r.need > hard {
 		return false
 	}
 
@@ -196,7 +206,7 @@ func (m *Machine) admit(t *Task) bool {
 // taskWaits reports whether a task with a significant need must wait.
 func (m *Machine) taskWaits(r *run) bool {
 	mem := &m.memory
-	ceiling, _, hard := m.config.Memory.thresholds()
+	ceiling, _, hard := m.thresholds()
 
 	// Memory is not freed for a task that would only be prefetched.
 	if m.slots.executing >= m.config.NThreads {
@@ -211,7 +221,7 @@ func (m *Machine) taskWaits(r *run) bool {
 
 	othersActive := m.slots.executing > 0 || m.copies.inFlightBytes >= large
 	waitsToRunAlone := r.alone && !mem.stall.expired && othersActive
-	if waitsToRunAlone || (!m.peakFits(r) && m.needsHeadroom(r.need, r.proven, r.task)) {
+	if waitsToRunAlone || m.needsHeadroom(r.demand()) {
 		mem.reclaiming = true
 		m.hold()
 		return true
@@ -219,15 +229,33 @@ func (m *Machine) taskWaits(r *run) bool {
 	return false
 }
 
-// peakFits reports whether r can start without room being made, because only its temporary memory would pass the
-// ceiling, and not the spill threshold. Dask, which measures now and then, does not spill for such a peak either.
-func (m *Machine) peakFits(r *run) bool {
-	mem := &m.memory
-	_, floor, hard := m.config.Memory.thresholds()
+// A demand is the memory in bytes that a task or transfer needs to start.
+type demand struct {
+	task      *Task // nil for a transfer
+	need      int64
+	proven    int64 // the part of need that is worth a long wait; see run.proven
+	temporary int64 // the part of need that is freed when the task finishes
+}
 
-	before := max(m.expected(), mem.process+mem.added) // freed values may still be resident
-	after := m.expected() - m.garbage() - m.expiringBytes() + r.estimate.result
-	return !r.alone && after <= floor && before+r.need < min(m.config.Memory.Spill, hard)
+func (r *run) demand() demand {
+	lasting := max(r.estimate.result, r.requested) // a request follows a death, so no risk is taken with it
+	return demand{task: r.task, need: r.need, proven: r.proven, temporary: max(r.need-lasting, 0)}
+}
+
+// peakAllowance returns how far the process may pass the ceiling, given the temporary memory of a task that is about to
+// start. Room that is made for temporary memory is empty again when its task finishes, so it only has to fit below the
+// hard threshold. Dask, which measures now and then, rarely spills for such a peak either.
+func (m *Machine) peakAllowance(temporary int64) int64 {
+	for i := range m.memory.runs {
+		temporary += m.memory.runs[i].demand().temporary
+	}
+
+	ceiling, _, hard := m.thresholds()
+	highest := hard - m.config.Memory.Limit/garbageShare
+	if !m.memory.freesAtOnce {
+		highest = min(highest, m.config.Memory.Spill) // Go's runtime would collect constantly
+	}
+	return max(min(temporary, highest-ceiling), 0)
 }
 
 // hold records that a task or transfer is held back, and asks for the sample that may end that.
@@ -240,16 +268,19 @@ func (m *Machine) hold() {
 	}
 }
 
-// needsHeadroom frees memory for need more bytes, and reports whether to wait for that or
-// for running tasks. The bytes are for t, or for a transfer if t is nil. It returns false
-// once waiting cannot help, whether or not there is room. Only the proven part of need is
-// worth a long wait; a received value that does not fit goes to disk.
-func (m *Machine) needsHeadroom(need, proven int64, t *Task) bool {
+// needsHeadroom frees memory for d, and reports whether to wait for that or for running tasks. It returns false
+// once waiting cannot help, whether or not there is room; a received value that does not fit goes to disk.
+func (m *Machine) needsHeadroom(d demand) bool {
 	mem := &m.memory
 	limits := &m.config.Memory
 
-	ceiling, floor, hard := limits.thresholds()
-	expected := m.expected() + need
+	ceiling, floor, hard := m.thresholds()
+	allowance := m.peakAllowance(d.temporary)
+	garbageCeiling := ceiling + max(allowance, limits.Limit/garbageShare)
+	ceiling += allowance
+	floor += allowance
+
+	expected := m.expected() + d.need
 
 	// Values that were freed since the last sample may still be resident.
 	freed := max(mem.process+mem.added-mem.unmanaged-m.resident(), 0)
@@ -264,9 +295,9 @@ func (m *Machine) needsHeadroom(need, proven int64, t *Task) bool {
 
 	// Decide whether the work in progress holds enough memory to be worth waiting for.
 	runsHold := mem.reserved >= limits.Limit/runningShare
-	transfersHold := t != nil && m.copies.inFlightBytes >= limits.Limit/runningShare
+	transfersHold := d.task != nil && m.copies.inFlightBytes >= limits.Limit/runningShare
 	othersHold := (runsHold || transfersHold) && !mem.stall.expired
-	if mem.stall.guessExpired && (proven < large || expected-need+proven <= hard) {
+	if mem.stall.guessExpired && (d.proven < large || expected-d.need+d.proven <= hard) {
 		othersHold = false
 	}
 
@@ -282,20 +313,20 @@ func (m *Machine) needsHeadroom(need, proven int64, t *Task) bool {
 	if urgent {
 		garbage += freed
 	}
-	if proven >= limits.Limit { // the estimates have proved wrong, so release everything
+	if d.proven >= limits.Limit { // the estimates have proved wrong, so release everything
 		garbage = limits.Limit
 	}
 
 	// Go's runtime keeps its heap below the spill threshold, but Python's allocators have no limit.
-	overshoots := urgent || (mem.freesAtOnce && expected > ceiling+limits.Limit/garbageShare)
+	overshoots := urgent || (mem.freesAtOnce && expected > garbageCeiling)
 	if mem.writingBytes == 0 && (overshoots || live > ceiling) && m.releases(garbage, overshoots) {
 		return true
 	}
 
-	if limits.Spill > 0 && (live > ceiling || proven >= limits.Limit) {
-		m.spillFor(live-floor, t)
-		if t != nil && live-mem.writingBytes > limits.Limit {
-			m.spillInputs(t)
+	if limits.Spill > 0 && (live > ceiling || d.proven >= limits.Limit) {
+		m.spillFor(live-floor, d.task)
+		if d.task != nil && live-mem.writingBytes > limits.Limit {
+			m.spillInputs(d.task)
 		}
 	}
 
@@ -328,10 +359,14 @@ func (m *Machine) spillInputs(t *Task) {
 	}
 }
 
-// isMemoryLow reports whether more bytes would make the worker spill.
+// isMemoryLow reports whether more bytes would bring the worker close to spilling.
 func (m *Machine) isMemoryLow(more int64) bool {
-	_, floor, _ := m.config.Memory.thresholds()
-	return m.config.Memory.Limit > 0 && m.expected()+more > floor
+	limits := &m.config.Memory
+	low, _, _ := m.thresholds()
+	if limits.Spill > 0 {
+		low = min(limits.Floor, low-limits.Limit/garbageShare)
+	}
+	return limits.Limit > 0 && m.expected()+more > low
 }
 
 // shouldDelayFetch reports whether to delay fetching d. While memory is tight, inputs are
@@ -357,7 +392,7 @@ func (m *Machine) shouldDelayFetch(d *Task) bool {
 	if (mem.reclaiming || !isForNext) && !m.fetchMayPass(d) {
 		return true
 	}
-	if m.needsHeadroom(d.Nbytes, 0, nil) {
+	if m.needsHeadroom(demand{need: d.Nbytes}) {
 		m.hold()
 		return true
 	}

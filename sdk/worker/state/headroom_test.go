@@ -117,7 +117,7 @@ func TestHeadroom_FullLimitTaskRunsAlone(t *testing.T) {
 
 func TestHeadroom_PeakBetweenSamples(t *testing.T) {
 	m := roomyMachine(t, 1)
-	apply(t, m, named("hog-1"), finished("hog-1", 400, 100), &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("hog-1")}})
+	apply(t, m, named("hog-1"), finished("hog-1", 490, 100), &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("hog-1")}})
 	apply(t, m, stored("a", 100), stored("b", 100), stored("c", 100), collected(400))
 	wantOrders(t, apply(t, m, named("small-1")), "run small-1")
 
@@ -350,4 +350,47 @@ func TestHeadroom_EstimatesDecay(t *testing.T) {
 	if n := len(m.memory.estimates); n > maxPrefixes {
 		t.Errorf("%d prefixes", n)
 	}
+}
+
+// pythonUsing is like using for a Python worker whose libraries take the given MiB.
+func pythonUsing(process, libraries int64) *MemorySample {
+	sample := using(process)
+	sample.FreesAtOnce = true
+	sample.Libraries = libraries * mib
+	return sample
+}
+
+func TestHeadroom_NoSpillForShortPeak(t *testing.T) {
+	for name, c := range map[string]struct {
+		peak, result int64
+		sample       *MemorySample
+		want         string
+	}{
+		"Go, below spill":        {190, 0, using(500), "run task-2"},
+		"Go, above spill":        {210, 0, using(500), "spill value"},
+		"Python, above spill":    {240, 100, pythonUsing(500, 60), "run task-2"},
+		"Python, close to pause": {260, 100, pythonUsing(500, 60), "spill value"},
+		"result does not fit":    {240, 150, pythonUsing(500, 60), "spill value"},
+		"smaller libraries":      {240, 150, pythonUsing(500, 25), "run task-2"},
+		"mapped data files":      {240, 102, pythonUsing(500, 900), "run task-2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := roomyMachine(t, 1)
+			first := finished("task-1", 100+c.peak, 100+c.result)
+			first.Nbytes = c.result * mib
+			apply(t, m, named("task-1"), first, &wire.FreeKeys{Keys: []wire.Key{first.Key}})
+			apply(t, m, stored("value", 400), c.sample)
+
+			if o := wantOrders(t, apply(t, m, named("task-2")), c.want); len(o.Execute) > 0 {
+				c.sample.Process += c.peak * mib
+				wantOrders(t, apply(t, m, c.sample)) // a sample happens to see the peak
+			}
+		})
+	}
+}
+
+func TestHeadroom_SpillsLittleMoreThanNeeded(t *testing.T) {
+	m := roomyMachine(t, 1)
+	apply(t, m, stored("a", 30), stored("b", 30), stored("rest", 400), using(560))
+	wantOrders(t, apply(t, m, needing("task", 50)), "spill a")
 }

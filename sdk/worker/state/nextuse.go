@@ -47,7 +47,7 @@ func isReadLater(a, b *Task) bool {
 		return bIsSmall
 	}
 
-	// A forecast is not updated if its reader runs elsewhere, so those of an earlier graph may be obsolete.
+	// A forecast is not updated if its reader runs elsewhere, so an earlier graph's forecasts may be obsolete.
 	if a.priority[1] != b.priority[1] {
 		return a.priority[1] < b.priority[1]
 	}

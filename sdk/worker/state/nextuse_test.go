@@ -33,7 +33,7 @@ func TestSpill_LastReadFirst(t *testing.T) {
 	produce(t, m, "one", 1, 1)
 	produce(t, m, "two", 1, 1)
 
-	wantOrders(t, apply(t, m, needing("hog", 402)), "spill kept", "spill twice", "spill late")
+	wantOrders(t, apply(t, m, needing("hog", 432)), "spill kept", "spill twice", "spill late")
 }
 
 func TestSpill_AwaitsReleaseOfDeadInput(t *testing.T) {
@@ -49,13 +49,5 @@ func TestSpill_AwaitsReleaseOfDeadInput(t *testing.T) {
 			t.Error("nothing limits the wait")
 		}
 		wantOrders(t, apply(t, m, next), want)
-	}
-}
-
-func TestHeadroom_NoSpillForShortPeak(t *testing.T) {
-	for need, want := range map[int64]string{190: "run task", 210: "spill value"} {
-		m := roomyMachine(t, 1)
-		apply(t, m, stored("value", 400), using(500))
-		wantOrders(t, apply(t, m, needing("task", need)), want)
 	}
 }

@@ -117,7 +117,7 @@ func (m *Machine) block(r *run) bool {
 	m.passing.need = r.need
 	m.passing.waitsForTasks = r.alone || (r.probe && r.estimate.probing)
 
-	switch _, _, hard := m.config.Memory.thresholds(); {
+	switch _, _, hard := m.thresholds(); {
 	case m.passing.waitsForTasks:
 		hasEarlierRuns := slices.ContainsFunc(mem.runs, func(r run) bool { return r.passed == notPassed })
 		return hasEarlierRuns && m.hasWaitedLong() // most probes end sooner
@@ -186,7 +186,7 @@ func (m *Machine) mayPass(r *run) bool {
 		return true
 	}
 
-	_, _, hard := m.config.Memory.thresholds()
+	_, _, hard := m.thresholds()
 	afterOthers := mem.unmanagedBeforeRuns() + m.resident() + mem.passingNeed()
 	return afterOthers+r.need+m.passing.need <= hard
 }
@@ -263,7 +263,7 @@ func (m *Machine) isBlockedWithoutPassing() bool {
 	inUse := min(mem.reserved-passingNeed, mem.unmanaged-before-max(passingNeed, m.passing.mostPassing))
 	held := max(upcoming, inUse)
 
-	_, _, hard := m.config.Memory.thresholds()
+	_, _, hard := m.thresholds()
 	return held >= m.config.Memory.Limit/runningShare && before+held+m.passing.need > hard
 }
 
@@ -273,7 +273,7 @@ func (m *Machine) fetchMayPass(d *Task) bool {
 		return false
 	}
 
-	_, _, hard := m.config.Memory.thresholds()
+	_, _, hard := m.thresholds()
 	if m.copies.inFlightBytes >= large || m.expected()-m.resident()+d.Nbytes > hard {
 		return false
 	}

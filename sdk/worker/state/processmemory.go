@@ -51,6 +51,7 @@ type monitor struct {
 	added     int64 // bytes of values added since the last sample
 	unmanaged int64 // the part of process that was not values
 	baseline  int64 // lowest unmanaged since the last collection
+	libraries int64 // see MemorySample.Libraries
 	arrived   int64 // total size of the values that were received or read back
 	readBack  int64 // the part of arrived that was read back
 	written   int64 // total size of the values that were spilled
@@ -93,6 +94,10 @@ type MemorySample struct {
 
 	// Peak is the highest value of Process since the previous sample, or 0 if unknown.
 	Peak int64
+
+	// Libraries is the resident size of the files that the program hosts have mapped, or 0 if unknown. Dask counts
+	// those pages toward its thresholds and Process does not, so room is made that much earlier.
+	Libraries int64
 
 	// CPU is the total CPU time of the processes that run tasks.
 	CPU time.Duration
@@ -182,7 +187,11 @@ func (m *Machine) collect() {
 func (m *Machine) spillForProcess(e *MemorySample) {
 	mem := &m.memory
 	limits := &m.config.Memory
-	mem.spilling = limits.Spill > 0 && (e.Process > limits.Spill || (mem.spilling && e.Process > limits.Floor))
+
+	// The peaks of running tasks may have been allowed to pass Spill.
+	ceiling, _, _ := m.thresholds()
+	lasting := e.Process - max(ceiling+m.peakAllowance(0)-limits.Spill, 0)
+	mem.spilling = limits.Spill > 0 && (lasting > limits.Spill || (mem.spilling && lasting > limits.Floor))
 
 	if mem.heapRaised && e.Process <= limits.Floor {
 		mem.heapRaised = false
@@ -196,7 +205,7 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 			garbage = 0
 		}
 		if mem.writingBytes > 0 || !m.releases(garbage, true) || limits.Limit <= 0 {
-			m.spillBytes(e.Process-garbage-limits.Floor-mem.writingBytes, nil)
+			m.spillBytes(lasting-garbage-limits.Floor-mem.writingBytes, nil)
 		}
 		return
 	}

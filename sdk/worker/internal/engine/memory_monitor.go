@@ -116,7 +116,7 @@ const (
 // sampleMemory measures the worker and its program hosts. This process's short peaks need
 // no attention, since the Go runtime is slow to return memory.
 func (w *Worker) sampleMemory() *state.MemorySample {
-	peakExcess, starting := w.programs.TakePeak()
+	peakExcess, libraries, starting := w.programs.TakePeak()
 	w.settings.Process.usage.invalidateMemory()
 
 	hosts := w.programs.Usage()
@@ -125,6 +125,7 @@ func (w *Worker) sampleMemory() *state.MemorySample {
 		Now:         time.Since(w.memory.start),
 		Process:     process,
 		Peak:        process + peakExcess,
+		Libraries:   libraries,
 		FreesAtOnce: w.python.isRunning(),
 		CPU:         time.Duration(hosts.CPU*float64(time.Second)) + w.settings.Process.usage.totalCPU(),
 		Starting:    starting || w.python.isStarting(),

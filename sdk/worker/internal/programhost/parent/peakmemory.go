@@ -18,16 +18,18 @@ type peakMeter struct {
 	stuck  bool  // the mark cannot be reset, so it says nothing about recent peaks
 }
 
-// take returns how far the process's memory was above its current level since the previous call.
-func (m *peakMeter) take(pid int) int64 {
+// take returns how far the process's memory was above its current level since the previous call, and the
+// resident size of its mapped files.
+func (m *peakMeter) take(pid int) (above, files int64) {
 	proc := procfs.Process(pid)
 	status, err := proc.Status()
 	if err != nil {
-		return 0
+		return 0, 0
 	}
 
-	above := status.Bytes("VmHWM") - status.Bytes("VmRSS")
-	mapped := status.Bytes("RssFile") + status.Bytes("RssShmem")
+	above = status.Bytes("VmHWM") - status.Bytes("VmRSS")
+	files = status.Bytes("RssFile")
+	mapped := files + status.Bytes("RssShmem")
 
 	stuck := false
 	if above >= minPeak {
@@ -43,18 +45,20 @@ func (m *peakMeter) take(pid int) int64 {
 
 	m.stuck = m.stuck || stuck
 	if m.stuck || above < minPeak {
-		return 0
+		return 0, files
 	}
-	return max(above-unmapped, 0)
+	return max(above-unmapped, 0), files
 }
 
 // TakePeak returns how far the memory of the program hosts was above its current level
-// since the previous call, and whether one of them is still starting. The next call to
-// Usage measures them again.
-func (p *Programs) TakePeak() (above int64, starting bool) {
+// since the previous call, the resident size of their mapped files, and whether one of them is
+// still starting. The next call to Usage measures them again.
+func (p *Programs) TakePeak() (above, files int64, starting bool) {
 	for _, h := range p.programHosts("") {
 		if pid := h.pid(); pid != 0 {
-			above += h.peak.take(pid)
+			hostAbove, hostFiles := h.peak.take(pid)
+			above += hostAbove
+			files += hostFiles
 		} else {
 			starting = true
 		}
@@ -64,5 +68,5 @@ func (p *Programs) TakePeak() (above int64, starting bool) {
 	defer p.meter.mu.Unlock()
 
 	p.meter.measured = time.Time{}
-	return above, starting
+	return above, files, starting
 }
