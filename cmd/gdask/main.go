@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 
 	"github.com/gdask/gdask/cmd/gdask/batches"
 	"github.com/gdask/gdask/cmd/gdask/operate"
@@ -27,6 +28,8 @@ const (
 // main calls cluster.Main first because a cluster starts its worker processes by
 // re-executing this binary.
 func main() {
+	runtime.MemProfileRate = 0 // linking runtime/pprof enables the heap profile, which nothing reads
+
 	registerFunctions()
 	gdask.DeferProgramID()
 	cluster.Main(func(ctx context.Context) error {

@@ -3,6 +3,7 @@ package wire
 import (
 	"bytes"
 	"fmt"
+	"sync/atomic"
 	"unique"
 	"unsafe"
 
@@ -48,7 +49,13 @@ func (d *decoder) startValue(o Opaque) {
 }
 
 func hasPlaceholder(b []byte) bool {
-	return bytes.Contains(b, []byte(serializedMark)) || bytes.Contains(b, []byte(pickledMark))
+	return containsMark(b, serializedMark) || containsMark(b, pickledMark)
+}
+
+// containsMark first searches from the mark's capital letter. A search stops wherever its first byte occurs, and
+// most field names contain an underscore.
+func containsMark(b []byte, mark string) bool {
+	return bytes.Contains(b, []byte(mark[len("__"):])) && bytes.Contains(b, []byte(mark))
 }
 
 // decode reads one value into v, which may be a Carrier.
@@ -220,10 +227,20 @@ var singleByteValues = func() []byte {
 // internBytes is the maximum length of an interned string. A PythonProgram fits.
 const internBytes = 80
 
+// recentlyInterned caches the results of unique.Make by a cheap hash, since each task repeats the same few strings.
+var recentlyInterned [256]atomic.Value
+
 // intern returns the canonical string for b. It copies b only the first time it sees the value.
 func intern(b []byte) string {
 	if len(b) == 0 {
 		return ""
 	}
-	return unique.Make(unsafe.String(&b[0], len(b))).Value() // Make clones the strings it retains
+
+	slot := &recentlyInterned[byte(len(b))+b[0]+8*b[len(b)-1]]
+	handle, ok := slot.Load().(unique.Handle[string])
+	if !ok || handle.Value() != string(b) {
+		handle = unique.Make(unsafe.String(&b[0], len(b))) // Make clones the strings it retains
+		slot.Store(handle)
+	}
+	return handle.Value()
 }

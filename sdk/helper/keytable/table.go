@@ -178,6 +178,7 @@ func (t *Table[V]) removeEntry(i int) {
 func (t *Table[V]) resize(size int) {
 	old := t.entries
 	t.entries = make([]entry, size)
+	clear(t.entries) // a new page that is read before it is written faults twice
 
 	t.shift = 32
 	for n := size; n > 1; n /= 2 {
