@@ -138,6 +138,9 @@ func (h *eventSequence) joining() Event {
 		a.MemoryLimit = 1000
 	case 3:
 		a.Name = "name"
+	case 4: // some values are large for it
+		a.GDask = true
+		a.MemoryLimit = 1 << 30
 	}
 
 	return a

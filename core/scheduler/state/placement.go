@@ -340,7 +340,7 @@ func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 		return n < min(w.slots, w.nthreads)
 	}
 
-	slots := w.slots
+	slots := w.openSlots()
 
 	// While other lanes wait, a long backlog would delay their tasks. A task that is more urgent than one on the worker
 	// is exempt.

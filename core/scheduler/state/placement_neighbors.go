@@ -65,7 +65,7 @@ func (p *placement) placeAtInputs(t *task) bool {
 		return false
 	}
 
-	w := p.workerOnInputHost(t)
+	w := p.workerNearInputs(t)
 	if w == nil {
 		w = p.holderWithRoom(t)
 	}

@@ -52,7 +52,7 @@ func (p *placement) fitsPipeline(w *worker, t *task, n, slots int) bool {
 	stats := t.prefix
 	if len(t.dependents) > 0 {
 		isStrictPython := p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime
-		if w.isDaskWorker() || isStrictPython {
+		if w.isDaskWorker() || isStrictPython || w.isLargeValue(int64(stats.meanBytes)) {
 			return false
 		}
 	}

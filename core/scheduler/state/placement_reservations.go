@@ -79,6 +79,10 @@ func (w *worker) offers(name string) float64 {
 
 // hasResources reports whether w has the required resources, whether or not they are in use.
 func (rs *restrictions) hasResources(w *worker) bool {
+	if len(rs.resources) == 0 { // the common case; ranging over an empty map still sets up an iterator
+		return true
+	}
+
 	for r, n := range rs.resources {
 		if !(w.offers(r) >= n) || math.IsInf(n, 0) { // negated so that NaN is rejected
 			return false

@@ -3,7 +3,8 @@ package state
 // Moving an input to another host costs more than the wait for it: both ends spend CPU time, the
 // copy takes memory, and other transfers slow down. A task whose inputs are large for its duration
 // therefore stays on their host, even while threads elsewhere are idle, until the wait there is
-// several times as long as the transfer.
+// several times as long as the transfer. Within a single host, a transfer costs a copy into new shared
+// memory, so the same holds for the worker that has large inputs.
 
 const (
 	// fetchLatency is the fixed overhead of fetching one dependency, in seconds,
@@ -239,10 +240,27 @@ func (p *placement) backlogSeconds(w *worker) float64 {
 	return sum/float64(w.nthreads) + p.event.now.Sub(w.backlog.lastProgress).Seconds()
 }
 
-// workerOnInputHost returns the worker on which t should wait so that its inputs stay on their host, or nil.
-func (p *placement) workerOnInputHost(t *task) *worker {
+// inputsNear returns the size of the task's inputs that w can use without a costly transfer.
+func (c *workerChoice) inputsNear(w *worker) int64 {
+	held := &w.inputs
+	if c.workers.spansHosts() {
+		held = &w.index.host.inputs
+	}
+
+	if held.decisionID != c.decisionID {
+		return 0
+	}
+	return held.nbytes
+}
+
+// workerNearInputs returns the worker on which t should wait so that its inputs stay where they are, or nil.
+func (p *placement) workerNearInputs(t *task) *worker {
+	minBytes := int64(minLocalBytes)
 	if !p.workers.spansHosts() {
-		return nil
+		if t.prefix.samples == 0 {
+			return nil // a needless copy costs less than the delay of a long task
+		}
+		minBytes = significantBytes
 	}
 
 	localityWait := p.localityWait(t)
@@ -252,15 +270,18 @@ func (p *placement) workerOnInputHost(t *task) *worker {
 
 	c := workerChoice{placement: p, task: t}
 	c.sumInputs()
-	host := c.inputHost()
-	if host == nil {
+
+	var most int64
+	for _, w := range p.holders {
+		most = max(most, c.inputsNear(w))
+	}
+	if most < minBytes {
 		return nil
 	}
 
-	for _, workers := range [...][]*worker{p.holders, p.workers.availableOn(host)} {
+	for _, workers := range [...][]*worker{p.holders, p.workers.availableOn(c.inputHost())} {
 		for _, w := range workers {
-			own := &w.index.host.inputs
-			holdsNearlyAsMuch := own.decisionID == p.decisionID && own.nbytes >= host.inputs.nbytes/4*3
+			holdsNearlyAsMuch := c.inputsNear(w) >= most/4*3
 			if holdsNearlyAsMuch && w.acceptsTasks() && !w.backlog.overdue && t.restrictions.prefers(w) && p.canQueueOn(t, w) {
 				c.compare(w)
 			}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -86,6 +87,17 @@ func TestLocality_StencilMovesOnlyBorders(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+func TestLocality_OneHostCopiesOnlyForLongTasks(t *testing.T) {
+	for duration, want := range map[time.Duration]string{time.Millisecond: "a1", time.Minute: "a2"} {
+		s := twoHosts(t, "a2")
+		s.submit("slice-0", "slice-0")
+		s.timed("a2", "slice-0", duration)
+
+		s.submit("slice-1", "slice-1<-in")
+		s.run(want, "slice-1")
 	}
 }
 

@@ -35,6 +35,7 @@ const (
 	flagCountedErred               // the progress counts include it as erred rather than done
 	flagStarted                    // its worker has said that it is running, which for a task in a group may be premature
 	flagRunning                    // a heartbeat has shown for how long it has been running
+	flagLargeValues                // counted in its worker's largeTasks
 	flagInherited                  // its current generation began under an earlier scheduler
 )
 

@@ -27,6 +27,7 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	w.occupancy += expected.seconds()
 	w.pipelinedSeconds += p.pipelineCost(t, expected)
 	w.useResources(t, 1)
+	w.countIfLarge(t)
 
 	if t.is(flagActor) {
 		w.actors++
@@ -100,6 +101,7 @@ func (m *Machine) removeProcessing(t *task) *worker {
 }
 
 func (p *placement) removeOccupancy(t *task, w *worker) {
+	w.uncountLarge(t)
 	w.occupancy = max(w.occupancy-t.expected.seconds(), 0)
 	w.pipelinedSeconds = max(w.pipelinedSeconds-p.pipelineCost(t, t.expected), 0)
 	t.expected = expectedTime{}

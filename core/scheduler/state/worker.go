@@ -84,6 +84,8 @@ type worker struct {
 	hostPort     string    // address without the protocol
 	nthreads     int       // number of threads; at least 1
 	slots        int       // tasks that it is assigned before others are queued: nthreads times worker-saturation
+	wholeSlots   int       // slots rounded down, which replaces it while largeTasks is positive
+	largeTasks   int       // assigned tasks with flagLargeValues
 	sharedSlots  int       // a lower limit that replaces slots while several lanes are waiting for threads
 	registeredAt time.Time // wall time of the registration
 
@@ -280,8 +282,10 @@ func (s *shared) newWorker(e AddWorker) *worker {
 
 	// An infinite worker-saturation means that no task is queued for lack of a slot.
 	w.slots = math.MaxInt
-	if slots := math.Ceil(s.config.WorkerSaturation * float64(e.NThreads)); slots < math.MaxInt32 {
-		w.slots = max(int(slots), 1)
+	w.wholeSlots = math.MaxInt
+	if slots := s.config.WorkerSaturation * float64(e.NThreads); slots < math.MaxInt32 {
+		w.slots = max(int(math.Ceil(slots)), 1)
+		w.wholeSlots = max(int(slots), 1)
 	}
 
 	w.sharedSlots = min(w.slots, e.NThreads+e.NThreads/10+1)
@@ -318,7 +322,7 @@ func (p *placement) availabilityOf(w *worker) int8 {
 	case n < min(w.slots, w.nthreads):
 		return withIdleThread
 	case w.backlog.overdue: // its threads are stuck, so another task would only wait
-	case n < w.slots:
+	case n < w.openSlots():
 		return withFreeSlot
 	case p.hasPipelineRoom(w): // short tasks may exceed its slots
 		return withPipelineRoom
@@ -468,12 +472,19 @@ func (w *worker) checkResults(m *Machine, report reportFunc) {
 		}
 	}
 
+	large := 0
 	for _, t := range w.processing {
 		if t.is(flagActor) {
 			actors++
 		}
+		if t.is(flagLargeValues) {
+			large++
+		}
 	}
 
+	if large != w.largeTasks {
+		report("incorrect count of tasks with large values on "+w.address, "")
+	}
 	if nbytes != w.nbytes || actors != w.actors {
 		report("incorrect byte or actor count on "+w.address, "")
 	}
