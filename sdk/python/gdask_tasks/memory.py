@@ -36,8 +36,11 @@ SPARE_AGE = 0.4  # seconds that unused shared memory waits for another transfer,
 
 CHECK_INTERVAL = 0.01  # minimum seconds between checks for freed memory
 CHECK_SHARE = 100  # checking takes at most 1/100 of the time
-RELEASE_SHARE = 20  # releasing, and faulting the pages in again, takes at most 1/20
-FAULT_RATE = 2e9  # about how many bytes of new pages the kernel provides per second
+RELEASE_SHARE = 10  # releasing, and faulting the pages in again, takes at most 1/10
+
+# About how many bytes of new pages the kernel provides per second.
+FAULT_RATE = 2e9
+HUGE_FAULT_RATE = 8e9
 
 _huge_pages = False  # the worker has enabled them for malloc
 
@@ -113,27 +116,30 @@ class Heap:
 
         start = time.thread_time()
         share = CHECK_SHARE
-        released = 0
+        fault_seconds = 0.0
         try:
             pool.trim(SPARE_AGE)
-            overhead = before = self.overhead()
+            overhead = self.overhead()
             if _huge_pages and overhead > self.after_huge + RELEASE_HUGE_ABOVE * self.threads:
                 self.release_huge_pages()
-                overhead = self.after_huge = self.overhead()
+                self.after_huge = self.overhead()
+                fault_seconds += max(overhead - self.after_huge, 0) / HUGE_FAULT_RATE
+                overhead = self.after_huge
                 share = RELEASE_SHARE
 
             if overhead > self.after_all + RELEASE_ALL_ABOVE * self.threads:
                 allocators.release()
-                overhead = self.after_all = self.overhead()
+                self.after_all = self.overhead()
+                fault_seconds += max(overhead - self.after_all, 0) / FAULT_RATE
+                overhead = self.after_all
                 share = RELEASE_SHARE
 
-            released = max(before - overhead, 0)
             self.after_huge = min(self.after_huge, overhead)
             self.after_all = min(self.after_all, overhead)
         except OSError:
             pass  # tasks have used up the file descriptors
         finally:
-            cost = time.thread_time() - start + released / FAULT_RATE / self.threads
+            cost = time.thread_time() - start + fault_seconds / self.threads
             self.next_check = time.monotonic() + max(CHECK_INTERVAL, share * cost)
             self.lock.release()
 
