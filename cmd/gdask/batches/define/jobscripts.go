@@ -59,7 +59,7 @@ func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread strin
 		return direct, "", ""
 	}
 
-	// follow adds the scripts that a text in dir names.
+	// follow adds the scripts that text mentions. Relative paths start at dir.
 	follow := func(text, dir string) {
 		find := func(word string) (found bool) {
 			paths := append(candidatePaths(word, in.Dir, dir), resolve(word))

@@ -18,7 +18,7 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -133,6 +133,11 @@ class Side:
         self.process.wait()
 
 
+def medians(runs: Iterable[Iterable[float]]) -> list[float]:
+    """Return the median of each measurement over one side's runs."""
+    return [statistics.median(measurements) for measurements in zip(*runs)]
+
+
 def compare(gdask: str, worker_class: str, repeats: int, only: str, ray: str | None) -> None:
     """Run the workloads on both sides and print a table of results."""
     command = sys.executable, __file__, "--serve"
@@ -145,7 +150,7 @@ def compare(gdask: str, worker_class: str, repeats: int, only: str, ray: str | N
         if only not in workload.__name__:
             continue
         runs = [[side.measure(workload.__name__) for side in sides] for _ in range(repeats)]
-        dask, ours, *others = [[statistics.median(figures) for figures in zip(*of_side)] for of_side in zip(*runs)]
+        dask, ours, *others = map(medians, zip(*runs))
         cells = [f"{a:.2f} | {b:.2f} | {a / max(b, 0.01):.1f}" for a, b in zip(dask, ours)]
         cells += [f"{seconds[0]:.2f}" if seconds else "" for seconds in others]
         print(f"| {workload.__doc__} | {' | '.join(cells)} |", flush=True)
