@@ -285,7 +285,7 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	w.wholeSlots = math.MaxInt
 	if slots := s.config.WorkerSaturation * float64(e.NThreads); slots < math.MaxInt32 {
 		w.slots = max(int(math.Ceil(slots)), 1)
-		w.wholeSlots = max(int(slots), 1)
+		w.wholeSlots = max(int(slots), min(w.slots, e.NThreads)) // rounding must not leave a thread unused
 	}
 
 	w.sharedSlots = min(w.slots, e.NThreads+e.NThreads/10+1)

@@ -243,18 +243,21 @@ func (r *run) demand() demand {
 }
 
 // peakAllowance returns how far the process may pass the ceiling, given the temporary memory of a task that is about to
-// start. Room that is made for temporary memory is empty again when its task finishes, so it only has to fit below the
-// hard threshold. Dask, which measures now and then, rarely spills for such a peak either.
+// start. Room that is made for temporary memory is empty again when its task finishes. Dask, which measures now and
+// then, rarely spills for such a peak either.
 func (m *Machine) peakAllowance(temporary int64) int64 {
 	for i := range m.memory.runs {
 		temporary += m.memory.runs[i].demand().temporary
 	}
 
 	ceiling, _, hard := m.thresholds()
-	highest := hard - m.config.Memory.Limit/garbageShare
-	if !m.memory.freesAtOnce {
-		highest = min(highest, m.config.Memory.Spill) // Go's runtime would collect constantly
+	margin := m.config.Memory.Limit / garbageShare
+	highest := m.config.Memory.Spill
+	if m.memory.freesAtOnce { // Go's runtime would collect constantly above Spill
+		highest += margin
 	}
+
+	highest = min(highest, hard-margin)
 	return max(min(temporary, highest-ceiling), 0)
 }
 

@@ -366,16 +366,18 @@ func TestHeadroom_NoSpillForShortPeak(t *testing.T) {
 		sample       *MemorySample
 		want         string
 	}{
-		"Go, below spill":        {190, 0, using(500), "run task-2"},
-		"Go, above spill":        {210, 0, using(500), "spill value"},
-		"Python, above spill":    {240, 100, pythonUsing(500, 60), "run task-2"},
-		"Python, close to pause": {260, 100, pythonUsing(500, 60), "spill value"},
-		"result does not fit":    {240, 150, pythonUsing(500, 60), "spill value"},
-		"smaller libraries":      {240, 150, pythonUsing(500, 25), "run task-2"},
-		"mapped data files":      {240, 102, pythonUsing(500, 900), "run task-2"},
+		"Go, below spill":      {190, 0, using(500), "run task-2"},
+		"Go, above spill":      {210, 0, using(500), "spill value"},
+		"Python, above spill":  {240, 100, pythonUsing(500, 60), "run task-2"},
+		"Python, far above it": {260, 100, pythonUsing(500, 60), "spill value"},
+		"result does not fit":  {240, 150, pythonUsing(500, 60), "spill value"},
+		"smaller libraries":    {240, 150, pythonUsing(500, 25), "run task-2"},
+		"mapped data files":    {240, 102, pythonUsing(500, 900), "run task-2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := roomyMachine(t, 1)
+			m.config.Memory.Pause = 0 // which must not let peaks reach the limit
+
 			first := finished("task-1", 100+c.peak, 100+c.result)
 			first.Nbytes = c.result * mib
 			apply(t, m, named("task-1"), first, &wire.FreeKeys{Keys: []wire.Key{first.Key}})
