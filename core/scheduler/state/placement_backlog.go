@@ -133,6 +133,8 @@ func (c *backlogCheck) recallOverdue(w *worker) {
 	var thief *worker
 	for _, t := range w.waitingTasks() {
 		c.tasksLeft--
+		p.raiseExpectedTime(t)
+
 		localityWait := p.localityWait(t)
 		if t.prefix.samples == 0 && (localityWait == 0 || !c.workers.spansHosts()) {
 			continue // it was not taken for short, so rounds of stealing will move it
@@ -161,6 +163,16 @@ func (c *backlogCheck) recallOverdue(w *worker) {
 		c.recallTask(t, thief)
 		w.backlog.overdue = true
 		p.updateAvailability(w)
+	}
+}
+
+// raiseExpectedTime corrects the occupancy for a waiting task whose prefix has become much slower since it was assigned.
+// A backlog of such tasks advances, so it is never overdue, and rounds of stealing would take it for a short one.
+func (p *placement) raiseExpectedTime(t *task) {
+	compute := float32(t.threadSeconds(p.estimateSeconds(t)))
+	if compute > 2*t.expected.compute && !t.is(flagAssumedDuration) {
+		p.setExpected(t, expectedTime{compute: compute, transfer: t.expected.transfer})
+		p.updateAvailability(t.processingOn)
 	}
 }
 

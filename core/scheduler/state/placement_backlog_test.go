@@ -72,6 +72,34 @@ func TestSteal_MakespanOfCentralQueue(t *testing.T) {
 	}
 }
 
+func TestSteal_FanOutThatBecameSlow(t *testing.T) {
+	const tasks, seconds = 16, 0.5
+
+	// The first task is instant, and the others have its prefix and read its large result.
+	w := workload{dependencies: [][]int{nil}}
+	for i := range tasks {
+		w.dependencies = append(w.dependencies, []int{0})
+		w.wanted = append(w.wanted, i+1)
+	}
+
+	r := newClusterRun(t, w, 0, 0)
+	for i := range 4 {
+		r.join(AddWorker{Address: fmt.Sprint("w", i), Host: "h", NThreads: 1})
+	}
+	r.nbytesOf = func(wire.Key) int64 { return 10e6 }
+	r.secondsOf = func(k wire.Key) float64 {
+		if k == taskKey(0) {
+			return 1e-5
+		}
+		return seconds
+	}
+
+	// They move in rounds of stealing, which charge each of them for the transfer.
+	if took := r.run().Seconds(); took > 0.6*tasks*seconds {
+		t.Errorf("four workers took %.1f s for %.1f s of work", took, tasks*seconds)
+	}
+}
+
 func TestSteal_LeavesBacklogThatAdvances(t *testing.T) {
 	w := workload{dependencies: make([][]int, 5000), seconds: 5e-4}
 	for i := range w.dependencies {
