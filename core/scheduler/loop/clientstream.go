@@ -103,6 +103,9 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 		l.pass(uploadsGate)
 	}
 	closed := l.readClient(r)
+
+	// This may remove the client, and a graph from its previous connection that arrived later would never be released.
+	r.awaitPrevious()
 	l.Post(func() { r.disconnected(closed) })
 }
 

@@ -57,7 +57,7 @@ func (s *Session) clientTTL() time.Duration {
 // whose grace period has passed.
 func (s *Session) expireClients() {
 	for _, c := range s.selectClients(s.isFinishedOrphan) {
-		s.removeClient(c, "worker removed")
+		s.removeOrphan(c)
 	}
 
 	ttl := s.clientTTL()

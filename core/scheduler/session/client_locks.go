@@ -63,11 +63,21 @@ func (s *Session) removeTaskClients(w *Worker) {
 		}
 
 		if s.isFinishedOrphan(c) {
-			s.removeClient(c, "worker removed")
+			s.removeOrphan(c)
 		} else {
 			s.revokeLocks(c)
 		}
 	}
+}
+
+// removeOrphan removes a finished orphan, or has ClientDisconnected do so if it is still connected. A graph that the driver
+// has read may be with an admission plugin or the graph reader. If the removal came first, nothing would release its tasks.
+func (s *Session) removeOrphan(c *Client) {
+	if c.conn != nil {
+		c.conn.Close()
+		return
+	}
+	s.removeClient(c, "worker removed")
 }
 
 // revokeLocks must precede any reply that would renew an orphan's lease.

@@ -29,7 +29,7 @@ func (h *harness) keptFor(c *Client) (d time.Duration) {
 }
 
 func TestLockHolder_OutlivesWorker(t *testing.T) {
-	endings := map[string]time.Duration{"exit": 0, "release": time.Second, "cut": 29 * time.Second, "reset": 29 * time.Second}
+	endings := map[string]time.Duration{"exit": 0, "release": 0, "cut": 29 * time.Second, "reset": 29 * time.Second}
 	for ending, want := range endings {
 		h := newHarness(t, Config{WorkerGrace: 28 * time.Second, ClientGrace: time.Minute})
 		w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
@@ -48,12 +48,40 @@ func TestLockHolder_OutlivesWorker(t *testing.T) {
 		c.CutOff = ending == "reset"
 		if ending == "release" {
 			h.Coordinate(coord.MultiRelease{ID: "id"})
-		} else {
-			h.ClientDisconnected(c, conn, false)
+			h.run(time.Second)
+			if conn.closes == 0 {
+				t.Error("an orphan without locks stays connected")
+			}
 		}
+
+		h.ClientDisconnected(c, conn, false)
 		if got := h.keptFor(c); got != want {
 			t.Errorf("%s: kept for %v, want %v", ending, got, want)
 		}
+	}
+}
+
+func TestTaskClient_LateGraphIsReleased(t *testing.T) {
+	h := newHarness(t, Config{})
+	w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
+	conn := new(fakeConn)
+	c := h.AddClient(&wire.RegisterClient{Client: "c", Worker: w.Address}, Origin{GDask: true}, conn)
+
+	h.RemoveWorker(w, "test")
+	if conn.closes == 0 {
+		t.Fatal("the client of a lost worker stays connected")
+	}
+
+	key := wire.StrKey("late")
+	task := wire.TaskDef{Key: key, RunSpec: wire.BytesOpaque([]byte("spec"))}
+	h.Apply(state.UpdateGraph{Client: c.ID, Tasks: []wire.TaskDef{task}, Keys: []wire.Key{key}})
+	if _, known := h.machine.State(key); !known {
+		t.Fatal("the graph was not added")
+	}
+
+	h.ClientDisconnected(c, conn, false)
+	if current, known := h.machine.State(key); known || h.Client(c.ID) != nil {
+		t.Errorf("the client is %v, and its task is %v", h.Client(c.ID), current)
 	}
 }
 

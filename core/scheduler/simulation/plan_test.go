@@ -21,6 +21,7 @@ type plan struct {
 
 // pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
 var pastFailures = map[string]plan{
+	"task's worker dies during an admission":       {1300869, []string{"forget", "spill", "nested", "admit"}, []string{"crash", "cut", "drain", "kill"}},
 	"lock overtakes the client's first message":    {1206448, []string{"lock"}, []string{"reset"}},
 	"scatter's worker is lost and back at once":    {1200845, []string{"scatter"}, []string{"long-cut", "long-pause", "pause", "vanish"}},
 	"late worker's task has lost its client":       {910327, []string{"dataset", "nested"}, []string{"cut", "long-pause", "reset", "restart"}},
