@@ -246,7 +246,7 @@ func (x *explainer) queued(t *task) {
 	for _, w := range x.m.workers.list {
 		if w.acceptsTasks() && t.restrictions.prefers(w) {
 			allowed = append(allowed, w)
-			if w.usedSlots() < w.slots && !t.restrictions.hasResourcesLeft(w) {
+			if w.usedSlots() < w.openSlots() && !t.restrictions.hasResourcesLeft(w) {
 				withoutResources++
 			} else if r := w.reservedFor; r != nil && !w.accepts(t) {
 				reservedFor = r

@@ -497,7 +497,7 @@ func (w *worker) info() WorkerInfo {
 		HasWhat:    len(w.hasWhat),
 		Nbytes:     w.nbytes,
 		Occupancy:  w.occupancy,
-		Slots:      w.slots,
+		Slots:      w.openSlots(),
 		Used:       userResources(w.usedResources),
 		Memory:     w.memory(),
 		OnDisk:     clampBytes(w.metrics.SpilledMem),
