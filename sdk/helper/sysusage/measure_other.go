@@ -4,7 +4,6 @@ package sysusage
 
 import (
 	"os"
-	"time"
 
 	"github.com/shirou/gopsutil/v3/mem"
 	"github.com/shirou/gopsutil/v3/net"
@@ -18,15 +17,6 @@ func footprint(pid int) (int64, error) {
 		return 0, err
 	}
 	return int64(m.RSS), nil
-}
-
-func cpuTime(pid int) (time.Duration, error) {
-	p := process.Process{Pid: int32(pid)}
-	t, err := p.Times()
-	if err != nil {
-		return 0, err
-	}
-	return time.Duration((t.User + t.System) * float64(time.Second)), nil
 }
 
 func openFiles() int {
