@@ -32,6 +32,8 @@ MAX_BLOCKS = 64  # limit on the free blocks that are released individually
 RELEASE_HUGE_ABOVE = 8 << 20
 RELEASE_ALL_ABOVE = 28 << 20
 
+MAX_REUSABLE = 64 << 20  # bytes per thread of temporary blocks that are kept in addition
+
 SPARE_AGE = 0.4  # seconds that unused shared memory waits for another transfer, while tasks cannot use it
 
 CHECK_INTERVAL = 0.01  # minimum seconds between checks for freed memory
@@ -85,8 +87,10 @@ class Mallinfo(ctypes.Structure):
 class Heap:
     """Returns malloc's free memory between tasks.
 
-    The next task's blocks often do not fit the gaps that earlier ones left, and the heap would grow around them. But most
-    do fit, and a released page must be zeroed again. A worker that is idle or near its limit releases everything anyway.
+    While results come and go, the next task's blocks often do not fit the gaps that earlier ones left, and the heap would
+    grow around them. But while tasks leave no large results, each needs the temporary blocks that the previous one freed.
+    Releasing those would not lower the peak, and every page would be zeroed again. A worker that is idle or near its
+    limit releases everything anyway.
     """
 
     def __init__(self, threads: int) -> None:
@@ -94,6 +98,9 @@ class Heap:
         self.library = c = ctypes.PyDLL(None)  # keeps the GIL, since waiting for it takes longer than these calls
         self.lock = threading.Lock()
         self.next_check = 0.0
+        self.steady: int | None = None  # the allocated bytes at the last release, until they change
+        self.after_release = 0  # the overhead after it
+        self.temporary = 0  # bytes that the first tasks after it used and freed
         if not (allocators.glibc() and hasattr(c, "mallinfo2") and has_default_thresholds() and os.path.exists("/proc/self/statm")):
             self.next_check = float("inf")
             return
@@ -115,40 +122,61 @@ class Heap:
             return
 
         start = time.thread_time()
-        share = CHECK_SHARE
+        released = False
         fault_seconds = 0.0
         try:
             pool.trim(SPARE_AGE)
-            overhead = self.overhead()
-            if _huge_pages and overhead > self.after_huge + RELEASE_HUGE_ABOVE * self.threads:
+            allocated, overhead = self.measure()
+            kept = self.reusable(allocated, overhead)
+            if _huge_pages and overhead > self.after_huge + kept + RELEASE_HUGE_ABOVE * self.threads:
                 self.release_huge_pages()
                 self.after_huge = self.overhead()
                 fault_seconds += max(overhead - self.after_huge, 0) / HUGE_FAULT_RATE
                 overhead = self.after_huge
-                share = RELEASE_SHARE
+                released = True
 
-            if overhead > self.after_all + RELEASE_ALL_ABOVE * self.threads:
+            if overhead > self.after_all + kept + RELEASE_ALL_ABOVE * self.threads:
                 allocators.release()
                 self.after_all = self.overhead()
                 fault_seconds += max(overhead - self.after_all, 0) / FAULT_RATE
                 overhead = self.after_all
-                share = RELEASE_SHARE
+                released = True
+
+            if released:
+                self.steady = allocated
+                self.after_release = overhead
+                self.temporary = 0
 
             self.after_huge = min(self.after_huge, overhead)
             self.after_all = min(self.after_all, overhead)
         except OSError:
             pass  # tasks have used up the file descriptors
         finally:
+            share = RELEASE_SHARE if released else CHECK_SHARE
             cost = time.thread_time() - start + fault_seconds / self.threads
             self.next_check = time.monotonic() + max(CHECK_INTERVAL, share * cost)
             self.lock.release()
 
+    def reusable(self, allocated: int, overhead: int) -> int:
+        """Return how many free bytes the next tasks are expected to reuse."""
+        if self.steady is None or abs(allocated - self.steady) > HUGE_PAGE // 2:
+            self.steady = None
+            return 0
+
+        if not self.temporary:
+            self.temporary = max(overhead - self.after_release, 0)
+        return min(self.temporary, MAX_REUSABLE * self.threads)
+
     def overhead(self) -> int:
-        """Return the resident private bytes that are not in allocated blocks."""
+        return self.measure()[1]
+
+    def measure(self) -> tuple[int, int]:
+        """Return the bytes in allocated blocks, and the overhead: the resident private bytes that are not in them."""
         with open("/proc/self/statm", "rb", buffering=0) as f:
             _, resident, shared, *_ = map(int, f.read(256).split())
         info = self.library.mallinfo2()
-        return int((resident - shared) * mmap.PAGESIZE - info.uordblks - info.hblkhd)
+        allocated = info.uordblks + info.hblkhd
+        return allocated, (resident - shared) * mmap.PAGESIZE - allocated
 
     def release_huge_pages(self) -> None:
         """Release the huge pages that lie entirely within free blocks.
