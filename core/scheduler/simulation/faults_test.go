@@ -26,6 +26,7 @@ var faults = map[string]fault{
 	"restart":         {inject: (*world).restart, isHarmless: true, isOutage: true},
 	"crash":           {inject: crashWith("crash", memoryfs.Killed), isHarmless: true, isOutage: true},
 	"power-loss":      {inject: crashWith("power loss", memoryfs.LostAll), isHarmless: true, isOutage: true},
+	"silent-crash":    {inject: (*world).silentCrash, isHarmless: true, isOutage: true},
 	"long-pause":      {inject: (*world).longPause},
 	"drain":           {inject: (*world).drain},
 	"rolling-restart": {inject: (*world).rollingRestart},
@@ -183,6 +184,14 @@ func crashWith(name string, crash memoryfs.Crash) func(*world, *rand.Rand, time.
 		_ = w.scheduler.Suspend(context.Background(), time.Minute) // only to stop its goroutines
 		w.replaceScheduler(files, d)
 	}
+}
+
+// silentCrash is a power loss that closes no connection. Each fails at another time, so a peer can reach the next
+// scheduler on a new one while it still takes an old one to be open.
+func (w *world) silentCrash(rng *rand.Rand, d time.Duration) {
+	w.allow(d+2*time.Second, lostReports)
+	w.network.strand(rng, w.schedulerProcess, d)
+	crashWith("silent crash", memoryfs.LostAll)(w, rng, d/16)
 }
 
 func (w *world) filesAfter(crash memoryfs.Crash) map[string]*memoryfs.FS {

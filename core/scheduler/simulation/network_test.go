@@ -98,6 +98,18 @@ func (n *network) reset(rng *rand.Rand, host string, share float64) {
 	}
 }
 
+// strand breaks the connections of a process without telling their other ends, which find out within d.
+func (n *network) strand(rng *rand.Rand, p *process, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	for _, c := range n.conns {
+		if c.process == p && !c.closed {
+			c.peer.abort(syscall.ECONNRESET, between(rng, 0, d))
+		}
+	}
+}
+
 // A process is one process's view of the network. It leaves the syntax of addresses to the real transport.
 type process struct {
 	comm.Transport

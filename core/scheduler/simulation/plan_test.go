@@ -21,6 +21,8 @@ type plan struct {
 
 // pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
 var pastFailures = map[string]plan{
+	"release is sent again after a later scatter":  {5, []string{"scatter", "fresh"}, []string{"silent-crash"}},
+	"set overtakes a graph that a crash has lost":  {28, []string{"variable", "retry", "dataset", "queue"}, []string{"silent-crash"}},
 	"task's worker dies during an admission":       {1300869, []string{"forget", "spill", "nested", "admit"}, []string{"crash", "cut", "drain", "kill"}},
 	"lock overtakes the client's first message":    {1206448, []string{"lock"}, []string{"reset"}},
 	"scatter's worker is lost and back at once":    {1200845, []string{"scatter"}, []string{"long-cut", "long-pause", "pause", "vanish"}},

@@ -50,7 +50,7 @@ func (c *Client) flushStream() (uid string, done func(), err error) {
 
 // callAfterStream sends a request once its marker has arrived, since the scheduler's wait for it would not outlast a pause.
 func (c *Client) callAfterStream(ctx context.Context, op string, fields ...any) error {
-	if err := c.CatchUp(ctx); err != nil {
+	if err := c.syncStream(ctx); err != nil {
 		return fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
 	}
 

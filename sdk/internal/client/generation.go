@@ -22,6 +22,7 @@ type generations struct {
 	areRepeated  bool  // by the latest scheduler; see wire.StreamStart
 	latest       int64 // given to the latest submission
 	acknowledged int64 // repeated by the scheduler; it moves back when a connection is lost
+	confirmed    int64 // the latest whose messages had all left the outbox at the last confirmation
 	lastCancel   int64 // sent after the latest cancellation
 	lastDeletion int64 // the first to follow the latest deletion of a variable or release of a queue
 	lastResent   int64 // the latest at the time of the last reconnect; a crashed scheduler may have lost what it had acknowledged
@@ -39,6 +40,12 @@ func (c *Client) isAcknowledged(generation int64) bool {
 		return generation != unsubmitted
 	}
 	return generation <= c.generations.acknowledged
+}
+
+// isSaved is like isAcknowledged, but also holds for the scheduler's successors. The caller must hold c.mu.
+func (c *Client) isSaved(generation int64) bool {
+	hasJournal := c.generations.areRepeated && !c.link.epoch.IsZero() && c.link.outbox.mode != never
+	return c.isAcknowledged(generation) && (!hasJournal || generation <= c.generations.confirmed)
 }
 
 // reportedStates iterates over the states to which a report about k applies. The caller must hold c.mu.
@@ -77,8 +84,15 @@ func (c *Client) sendGeneration() int64 {
 }
 
 // CatchUp waits until the scheduler has handled all messages so far, and the client has handled all that
-// the scheduler sent until then. Requests use other connections, so this is what orders them with the stream.
-func (c *Client) CatchUp(ctx context.Context) error {
+// the scheduler sent until then. After a request, this makes the futures reflect it.
+func (c *Client) CatchUp(ctx context.Context) error { return c.awaitStream(ctx, false) }
+
+// syncStream is like CatchUp, and also waits for the journal. Requests use other connections, so this is what makes
+// them follow the stream. If the messages were only handled, a crash could lose them, the request could reach the
+// next scheduler before the client has noticed, and the messages would be sent again after it.
+func (c *Client) syncStream(ctx context.Context) error { return c.awaitStream(ctx, true) }
+
+func (c *Client) awaitStream(ctx context.Context, untilSaved bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -93,8 +107,14 @@ func (c *Client) CatchUp(ctx context.Context) error {
 			session = c.link.sessions
 			generation = c.sendGeneration()
 		}
+
 		if c.isAcknowledged(generation) {
-			return nil
+			if !untilSaved || c.isSaved(generation) {
+				return nil
+			}
+			if c.link.current != nil {
+				c.requestConfirmation()
+			}
 		}
 
 		acknowledged := c.link.confirmed.Next()
@@ -127,13 +147,13 @@ func (c *Client) sendDeletion(op, name string) error {
 // awaitEarlierCalls keeps a request from overtaking the calls that return as soon as their message is queued.
 func (c *Client) awaitEarlierCalls(ctx context.Context) error {
 	c.mu.Lock()
-	isPending := !c.isAcknowledged(max(c.generations.lastCancel, c.generations.lastDeletion, c.generations.lastResent))
+	isPending := !c.isSaved(max(c.generations.lastCancel, c.generations.lastDeletion, c.generations.lastResent))
 	c.mu.Unlock()
 
 	if !isPending {
 		return nil
 	}
-	return c.CatchUp(ctx)
+	return c.syncStream(ctx)
 }
 
 // awaitFirstResume keeps a request from overtaking the resume-client that Dial queued. If that were then lost with its
@@ -156,13 +176,13 @@ func (f *Future) awaitSubmission(ctx context.Context) error {
 	}
 
 	f.c.mu.Lock()
-	isPending := !f.c.isAcknowledged(f.state.generation)
+	isPending := !f.c.isSaved(f.state.generation)
 	f.c.mu.Unlock()
 
 	if !isPending {
 		return nil
 	}
-	if err := f.c.CatchUp(ctx); err != nil {
+	if err := f.c.syncStream(ctx); err != nil {
 		return fmt.Errorf("client: the scheduler has not confirmed task %s: %w", f.Key(), err)
 	}
 	return nil

@@ -191,6 +191,7 @@ func (c *Client) messagesConfirmed(count int64) {
 	o.heartbeats = nil
 	o.confirmPending = false
 	o.confirm(count)
+	c.generations.confirmed = c.generationBefore(o.messages)
 	c.link.confirmed.Notify()
 
 	if o.backlog >= confirmEvery {

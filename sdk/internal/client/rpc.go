@@ -35,7 +35,7 @@ func (c *Client) Call(ctx context.Context, op string, fields ...any) (wire.Opaqu
 // CallInOrder is like Call, for a request that changes futures. It follows all earlier submissions
 // and releases, and the futures reflect it when it returns.
 func (c *Client) CallInOrder(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
-	if err := c.CatchUp(ctx); err != nil {
+	if err := c.syncStream(ctx); err != nil {
 		return wire.Opaque{}, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
 	}
 

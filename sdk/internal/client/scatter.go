@@ -127,7 +127,7 @@ func (c *Client) distribute(ctx context.Context, items []Item, keys []wire.Key, 
 }
 
 func (c *Client) distributeOnce(ctx context.Context, items []Item, keys []wire.Key, workers []string, copies int) error {
-	if err := c.CatchUp(ctx); err != nil { // earlier releases of the keys must come first
+	if err := c.syncStream(ctx); err != nil { // earlier releases of the keys must come first
 		return err
 	}
 

@@ -92,10 +92,7 @@ class Generations(distributed.Client):
         return bool(future.cancelled()) and state is not None and state.status != "cancelled"
 
     async def _catch_up(self, statuses: tuple[str, ...] = ("running", "connecting")) -> None:
-        """Wait until the scheduler has handled all messages so far, and this client all that it sent until then.
-
-        Requests use other connections, so this is what orders them with the stream.
-        """
+        """Wait until the scheduler has handled all messages so far, and this client all that it sent until then."""
         generation = 0
         sent_in = None
         self._catching_up += 1
@@ -114,11 +111,6 @@ class Generations(distributed.Client):
                     await asyncio.wait_for(self._has_acknowledged.wait(), STATUS_INTERVAL)
         finally:
             self._catching_up -= 1
-
-    async def _await_earlier_calls(self, key: Key | None) -> None:
-        """Keep a request to a queue or variable from overtaking a deletion, or the submission of the key that it names."""
-        if not self._is_acknowledged(max(self._last_deletion, generation_of(self.futures.get(key)))):
-            await self._catch_up(statuses=("running",))
 
     def _session(self) -> int | None:
         """Return a number that changes with each reconnect, or None during one."""

@@ -98,7 +98,7 @@ class _Scheduler(PooledRPCCall):
 
                 connection = self.client._link.connection
                 if operation in ORDERED:
-                    await self.client._catch_up()
+                    await self.client._sync_stream()
 
                 try:
                     return await call(**arguments)
@@ -170,6 +170,7 @@ class ReconnectingClient(generations.Generations):
         self._outdated = False  # the client has refused a scheduler since it last connected
         self._abandoned_changes = False  # the client has given up waiting for a confirmation
         self._confirmed = asyncio.Event()  # set by each confirmation
+        self._confirmed_generation = 0  # the latest whose messages were all covered by the last confirmation
 
         self._loss = ""  # why the scheduler lacked the tasks of _resubmitted
         self._resubmitted: set[Key] = set()
@@ -540,6 +541,8 @@ class ReconnectingClient(generations.Generations):
         if self._sent:
             with self._exclusive_send():
                 self._sent.handle_confirmation(received, needed)
+                unconfirmed = (message for message, _ in self._sent.unconfirmed)
+                self._confirmed_generation = min(self._acknowledged, self._generation_before(unconfirmed))
         self._confirmed.set()
 
     def _handle_cancelled_keys(self, keys: list[Key], reason: str | None = None, msg: str | None = None) -> None:
@@ -557,6 +560,29 @@ class ReconnectingClient(generations.Generations):
         if self._sent:
             with self._exclusive_send():
                 self._sent.forget_tasks()
+
+    def _is_saved(self, generation: int) -> bool:
+        """Return whether the scheduler has the messages up to a generation, and its successors will too."""
+        has_journal = self._repeats_generations and self._sent is not None and self._link.epoch.number > 0
+        return not has_journal or generation <= self._confirmed_generation
+
+    async def _sync_stream(self, statuses: tuple[str, ...] = ("running", "connecting")) -> None:
+        """Make the next request, which uses another connection, follow all messages so far.
+
+        If they were only handled, a crash could lose them, the request could reach the next scheduler before
+        the client has noticed, and the messages would be sent again after it.
+        """
+        await self._catch_up(statuses)
+
+        generation = self._acknowledged
+        while self.status in statuses and not self._in_event_handler and not self._is_saved(generation):
+            await self._next_confirmation()
+
+    async def _await_earlier_calls(self, key: Key | None) -> None:
+        """Keep a request to a queue or variable from overtaking a deletion, or the submission of the key that it names."""
+        generation = max(self._last_deletion, generations.generation_of(self.futures.get(key)))
+        if not (self._is_acknowledged(generation) and self._is_saved(generation)):
+            await self._sync_stream(statuses=("running",))
 
     async def _scatter(self, data: Any, *args: Any, **options: Any) -> Any:
         if isinstance(data, Iterator):
@@ -637,11 +663,14 @@ class ReconnectingClient(generations.Generations):
             if self.status in ("closing", "closed") or time.monotonic() > deadline:
                 return False
 
-            self._confirmed.clear()
-            self._request_confirmation()
-            with suppress(asyncio.TimeoutError):  # also check for changes of the connection
-                await asyncio.wait_for(self._confirmed.wait(), 0.05)
+            await self._next_confirmation()
         return True
+
+    async def _next_confirmation(self) -> None:
+        self._confirmed.clear()
+        self._request_confirmation()
+        with suppress(asyncio.TimeoutError):  # the caller also checks for changes of the connection
+            await asyncio.wait_for(self._confirmed.wait(), 0.05)
 
     def _is_unconfirmed(self, message: Message) -> bool:
         if self._link.connection == 0 or any(other is message for other in list(self._unsent)):

@@ -149,3 +149,24 @@ def test_task_keeps_locks_through_crash(scheduler: Scheduler, client: gdask.Clie
     finally:
         worker.terminate()
         worker.wait(ENDING)
+
+
+def test_request_follows_only_saved_messages(client: gdask.Client) -> None:
+    """A message that is unconfirmed may be lost in a crash, and would then be sent again after the request."""
+
+    def unconfirmed():
+        return {message["op"] for message, _ in list(client._sent.unconfirmed)}
+
+    variable = Variable("saved", client)
+    future = client.submit(abs, -1)
+    variable.set(future)
+    assert "update-graph" not in unconfirmed()
+
+    variable.delete()
+    variable.set(1)
+    assert "variable_delete" not in unconfirmed()
+
+    other = client.submit(abs, -2)
+    future.release()
+    client.retry(other)
+    assert not unconfirmed() & {"update-graph", "client-releases-keys"}
