@@ -21,6 +21,7 @@ type plan struct {
 
 // pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
 var pastFailures = map[string]plan{
+	"repeated scatter overtakes its worker":        {19, []string{"scatter", "fresh"}, []string{"silent-crash"}},
 	"release is sent again after a later scatter":  {5, []string{"scatter", "fresh"}, []string{"silent-crash"}},
 	"set overtakes a graph that a crash has lost":  {28, []string{"variable", "retry", "dataset", "queue"}, []string{"silent-crash"}},
 	"task's worker dies during an admission":       {1300869, []string{"forget", "spill", "nested", "admit"}, []string{"crash", "cut", "drain", "kill"}},

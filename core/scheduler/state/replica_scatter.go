@@ -54,6 +54,12 @@ func (e UpdateData) apply(m *Machine) {
 	for _, address := range slices.Sorted(maps.Keys(byWorker)) {
 		if w := m.workers.byAddress[address]; w != nil {
 			m.sendClaim(w, s, e.Placement, byWorker[address])
+			continue
+		}
+
+		// It has left, or has yet to reach this scheduler. A worker drops its unclaimed values when it registers.
+		for _, t := range byWorker[address] {
+			s.lost = append(s.lost, t.key)
 		}
 	}
 
@@ -105,7 +111,6 @@ func (m *Machine) dropReplaced(t *task, recipients []string, s *scatter) {
 
 	// If all recipients left before this event, dropping the old value would leave none.
 	if !slices.ContainsFunc(recipients, isRegistered) {
-		s.lost = append(s.lost, t.key)
 		return
 	}
 
