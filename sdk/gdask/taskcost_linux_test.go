@@ -64,7 +64,7 @@ func TestShortTasks_StayWithinBudget(t *testing.T) {
 		graphs, size int
 		budget       taskCost
 	}{
-		{"one at a time", 300, 1, taskCost{allocations: 88, bytes: 8200, systemCalls: 10}},
+		{"one at a time", 300, 1, taskCost{allocations: 88, bytes: 8200, systemCalls: 8}},
 		{"map", 1, 5000, taskCost{allocations: 27, bytes: 5600, systemCalls: 0.5}},
 	} {
 		// Warming up and heartbeats only add to the counts, so the lowest are those of the tasks.

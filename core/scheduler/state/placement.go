@@ -287,14 +287,30 @@ func (c *workerChoice) compare(w *worker) {
 		candidate.startSeconds += fetchLatency * float64(min(missing, 10))
 	}
 
-	partition := c.task.isSourcePartition()
-	if partition {
+	if c.task.isSourcePartition() {
 		candidate.nbytes /= significantBytes
 	}
-	if c.best == nil || candidate.less(c.cost) || (partition && candidate == c.cost && w.address < c.best.address) {
+	if c.best == nil || candidate.less(c.cost) || (candidate == c.cost && c.winsTie(w)) {
 		c.best = w
 		c.cost = candidate
 	}
+}
+
+// streakLength is the number of short calls in a row that one worker runs while others are just as idle.
+const streakLength = 64
+
+// winsTie reports whether w is preferable to the best worker so far, whose cost is the same.
+//
+// Idle workers normally take turns, as in Dask. But in a long sequence of short calls, that would wake two processes for
+// each: one to run it, and one to drop the previous result.
+func (c *workerChoice) winsTie(w *worker) bool {
+	if c.task.isSourcePartition() {
+		return w.address < c.best.address
+	}
+
+	runs := c.task.prefix.runs
+	isInStreak := c.pipelined && runs > streakLength && runs%streakLength != 0
+	return isInStreak && w.lastRunID > c.best.lastRunID
 }
 
 // isSourcePartition reports whether t creates a partition of a Dask collection from
@@ -400,6 +416,7 @@ func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, input
 func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 	p.lastRunID++
 	t.runID = p.lastRunID
+	w.lastRunID = p.lastRunID
 
 	// The worker may still be running a cancelled run of this key, and would report its result as this run's.
 	if len(w.cancelledRuns) > 0 && w.cancelledRuns[t.key] {

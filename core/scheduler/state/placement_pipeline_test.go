@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -32,4 +33,47 @@ func TestStalledTasks_TakeNoSlot(t *testing.T) {
 	silentFor("")
 	s.finish("v", "a")
 	s.states("x processing", "b queued")
+}
+
+func TestSequentialCalls_ChangeWorkers(t *testing.T) {
+	for _, tt := range []struct {
+		name         string
+		duration     time.Duration
+		laterChanges int
+	}{
+		{"short", time.Microsecond, 2},
+		{"long", time.Second, 2 * streakLength},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			s := newScript(t)
+			s.join("u", "v")
+
+			calls := 0
+			previous := ""
+			changesIn := func(n int) (changes int) {
+				for range n {
+					calls++
+					key := fmt.Sprint("call-", calls)
+					s.submit(key, key)
+
+					address := s.m.tasks.Get(ks(key)[0]).processingOn.address
+					if address != previous {
+						changes++
+					}
+					previous = address
+
+					s.timed(address, key, tt.duration)
+					s.release(key)
+				}
+				return changes
+			}
+
+			if n := changesIn(streakLength); n != streakLength {
+				t.Errorf("%d of the first %d calls changed workers, want all", n, streakLength)
+			}
+			if n := changesIn(2 * streakLength); n != tt.laterChanges {
+				t.Errorf("%d of the later calls changed workers, want %d", n, tt.laterChanges)
+			}
+		})
+	}
 }

@@ -112,6 +112,7 @@ type worker struct {
 	warnedOfLimit    bool               // it has been assigned a task whose time limit it cannot enforce
 
 	// Placement maintains these as it assigns tasks.
+	lastRunID    int64        // of its latest assignment
 	availability availability // its position in the lists of workers that can take a task
 	index        indexEntry   // its position in the sets that searches use
 	backlog      backlog      // whether the tasks that wait for its threads are advancing
