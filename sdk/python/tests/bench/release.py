@@ -13,15 +13,16 @@ import tempfile
 
 # The arguments of gdask bench for each workload, and the labels of its results.
 WORKLOADS = {
-    "noop --n=100k --repeats=3": {"rate": "No-op rate (tasks/s)"},
-    "latency --repeats=5": {"p50": "Median latency (µs)"},
-    "startup --repeats=15": {"start": "Cluster startup (ms)"},
-    "memory": {"scheduler idle": "Idle scheduler (MiB)", "worker idle": "Idle worker (MiB)"},
+    "--processes noop --n=100k --repeats=3": {"rate": "No-op rate (tasks/s)"},
+    "--processes latency --repeats=5": {"p50": "Median latency (µs)"},
+    "--threads latency --repeats=5": {"p50": "Median in-process latency (µs)"},
+    "--processes startup --repeats=15": {"start": "Cluster startup (ms)"},
+    "--processes memory": {"scheduler idle": "Idle scheduler (MiB)", "worker idle": "Idle worker (MiB)"},
 }
 
 
 def measure(executable: str, workload: str) -> dict[str, float]:
-    command = [executable, "bench", "--processes", *workload.split()]
+    command = [executable, "bench", *workload.split()]
     result = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
     if result.returncode != 0:
         raise SystemExit(f"{' '.join(command)} exited with code {result.returncode}:\n{result.stderr}")

@@ -50,11 +50,14 @@ func (w *Worker) isGDaskScheduler() bool {
 	return c == nil || c.Peer().GDask > 0
 }
 
-// sendsResults reports whether the most recent scheduler relays small results to clients.
-// This is unnecessary within a single process, where clients fetch values by reference.
-func (w *Worker) sendsResults() bool {
+// sendsResults reports whether the most recent scheduler relays small results to clients, and whether it
+// is in this process.
+func (w *Worker) sendsResults() (sends, byReference bool) {
 	c := w.session.conn.Load()
-	return c != nil && c.Peer().GDask > 0 && !c.ByReference()
+	if c == nil {
+		return false, false
+	}
+	return c.Peer().GDask > 0, c.ByReference()
 }
 
 // adaptForDask rewrites messages into the form that Dask's scheduler requires.

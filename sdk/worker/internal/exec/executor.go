@@ -38,8 +38,8 @@ type Settings struct {
 	Post func(event state.Event)
 
 	// SendsResults reports whether the scheduler relays small results to clients, saving
-	// them a fetch. If nil, it never does.
-	SendsResults func() bool
+	// them a fetch, and whether it is in this process. If nil, it never does.
+	SendsResults func() (sends, byReference bool)
 
 	// Environment returns the ID of the environment that the Python process serves, or "" for the
 	// worker's own. It may be nil. BaseEnvironment is the ID of the worker's own, if its cluster sent that.

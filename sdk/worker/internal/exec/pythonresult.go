@@ -45,7 +45,7 @@ func (r *Run) convertForPython() {
 	d.Type = class
 	d.Python = pythonReport(wire.BytesOpaque(pickle.Class("builtins", class).Bytes()))
 
-	if len(pickled) <= maxSentResult && r.executor.sendsResults() {
+	if len(pickled) <= maxSentResult && r.executor.sendsCopies() {
 		small := wire.BytesOpaque(pickled)
 		d.Encoded = &small
 	}

@@ -149,7 +149,7 @@ func (r *Run) setRemoteResult(v *Result) {
 	d.Nbytes = v.Nbytes
 	d.Python = v.Python
 
-	if !v.Pickled.IsZero() && r.executor.sendsResults() {
+	if !v.Pickled.IsZero() && r.executor.sendsCopies() {
 		pickled := v.Pickled // copy, because v is reused
 		d.Encoded = &pickled
 	}
