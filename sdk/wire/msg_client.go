@@ -248,6 +248,9 @@ type ClientResumed struct {
 // scheduler has received.
 type ConfirmMessages struct {
 	Released []Key `msg:"released"` // keys without a future
+
+	// Urgent means that a call is waiting for the response, so the journal must not wait to collect more records.
+	Urgent bool `msg:"urgent,omitempty"`
 }
 
 // MessagesConfirmed (scheduler to client, "messages-confirmed") is the response to

@@ -659,15 +659,33 @@ func (z CloseStream) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *ConfirmMessages) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 1
-	// string "released"
-	o = append(o, 0x81, 0xa8, 0x72, 0x65, 0x6c, 0x65, 0x61, 0x73, 0x65, 0x64)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Released)))
-	for za0001 := range z.Released {
-		o, err = z.Released[za0001].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Released", za0001)
-			return
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Urgent == false {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "released"
+		o = append(o, 0xa8, 0x72, 0x65, 0x6c, 0x65, 0x61, 0x73, 0x65, 0x64)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Released)))
+		for za0001 := range z.Released {
+			o, err = z.Released[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Released", za0001)
+				return
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "urgent"
+			o = append(o, 0xa6, 0x75, 0x72, 0x67, 0x65, 0x6e, 0x74)
+			o = msgp.AppendBool(o, z.Urgent)
 		}
 	}
 	return
@@ -710,6 +728,12 @@ func (z *ConfirmMessages) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "urgent":
+			z.Urgent, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Urgent")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -728,6 +752,7 @@ func (z *ConfirmMessages) Msgsize() (s int) {
 	for za0001 := range z.Released {
 		s += z.Released[za0001].Msgsize()
 	}
+	s += 7 + msgp.BoolSize
 	return
 }
 

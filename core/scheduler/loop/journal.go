@@ -59,8 +59,10 @@ func (l *Loop) commit() {
 	}
 
 	for _, fn := range afterSync {
-		l.journal.AfterSync(false, func() { l.Post(fn) })
+		l.journal.AfterSync(l.syncsNow, func() { l.Post(fn) })
 	}
+	l.syncsNow = false
+
 	for _, notify := range l.syncWaiters {
 		l.journal.AfterSync(true, notify) // urgent, since a caller is blocked
 	}

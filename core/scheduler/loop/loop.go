@@ -60,6 +60,7 @@ type Loop struct {
 
 	journal     *journal.Journal // nil if the scheduler has none; set before any peer connects
 	syncWaiters []func()         // callers of Sync in the current turn
+	syncsNow    bool             // a client has asked for an urgent confirmation in the current turn
 	batchStore  *store.Store
 
 	// What requests are waiting for.

@@ -101,5 +101,8 @@ func (r *resumedReader) awaitPrevious() {
 // confirm replies with the number of messages received and which graphs the client may forget.
 func (r *clientReader) confirm(m *wire.ConfirmMessages) {
 	r.addCount()
-	r.do(func() { r.l.session.ConfirmMessages(r.client, r.peer, m.Released) })
+	r.do(func() {
+		r.l.session.ConfirmMessages(r.client, r.peer, m.Released)
+		r.l.syncsNow = r.l.syncsNow || m.Urgent
+	})
 }

@@ -44,8 +44,12 @@ func (c *Client) isAcknowledged(generation int64) bool {
 
 // isSaved is like isAcknowledged, but also holds for the scheduler's successors. The caller must hold c.mu.
 func (c *Client) isSaved(generation int64) bool {
-	hasJournal := c.generations.areRepeated && !c.link.epoch.IsZero() && c.link.outbox.mode != never
-	return c.isAcknowledged(generation) && (!hasJournal || generation <= c.generations.confirmed)
+	return c.isAcknowledged(generation) && (!c.savesGenerations() || generation <= c.generations.confirmed)
+}
+
+// savesGenerations reports whether the scheduler has a journal, and confirms what that holds. The caller must hold c.mu.
+func (c *Client) savesGenerations() bool {
+	return c.generations.areRepeated && !c.link.epoch.IsZero() && c.link.outbox.mode != never
 }
 
 // reportedStates iterates over the states to which a report about k applies. The caller must hold c.mu.
@@ -106,15 +110,12 @@ func (c *Client) awaitStream(ctx context.Context, untilSaved bool) error {
 		if session != c.link.sessions { // reports were lost with the connection, and have been requested again
 			session = c.link.sessions
 			generation = c.sendGeneration()
+			if untilSaved && c.savesGenerations() && c.link.current != nil {
+				c.link.current.sendCountRequest(&wire.ConfirmMessages{Urgent: true})
+			}
 		}
-
-		if c.isAcknowledged(generation) {
-			if !untilSaved || c.isSaved(generation) {
-				return nil
-			}
-			if c.link.current != nil {
-				c.requestConfirmation()
-			}
+		if c.isSaved(generation) || (!untilSaved && c.isAcknowledged(generation)) {
+			return nil
 		}
 
 		acknowledged := c.link.confirmed.Next()

@@ -69,10 +69,12 @@ func (c *Client) useLease() (done func()) {
 }
 
 // requestCount sends confirm-messages, whose reply also renews the lease. The caller must hold Client.mu.
-func (n *connection) requestCount() {
+func (n *connection) requestCount() { n.sendCountRequest(&wire.ConfirmMessages{}) }
+
+func (n *connection) sendCountRequest(m *wire.ConfirmMessages) {
 	n.lastRequest = time.Now()
 	n.unanswered = append(n.unanswered, n.lastRequest)
-	n.stream.Send(&wire.ConfirmMessages{})
+	n.stream.Send(m)
 }
 
 // countReceived handles the reply to the oldest requestCount. The caller must hold c.mu.

@@ -575,6 +575,9 @@ class ReconnectingClient(generations.Generations):
         await self._catch_up(statuses)
 
         generation = self._acknowledged
+        if not self._is_saved(generation):
+            self._request_confirmation(urgent=True)
+
         while self.status in statuses and not self._in_event_handler and not self._is_saved(generation):
             await self._next_confirmation()
 
@@ -647,10 +650,10 @@ class ReconnectingClient(generations.Generations):
             loop.add_callback(self._request_confirmation)
             yield 0.005
 
-    def _request_confirmation(self) -> None:
+    def _request_confirmation(self, urgent: bool = False) -> None:
         with self._exclusive_send():
-            if self.status == "running" and not self._link.holding and self._sent and not self._sent.queried:
-                self._send(self._sent.count_request())
+            if self.status == "running" and not self._link.holding and self._sent and (urgent or not self._sent.queried):
+                self._send(self._sent.count_request(urgent))
         if self._threads_send:
             self._comm.flush()
 

@@ -149,10 +149,10 @@ class SentMessages:
         self.released = []
         return {"op": "confirm-messages", "released": [key for key, _ in self.queried[-1]]}
 
-    def count_request(self) -> Message:
+    def count_request(self, urgent: bool) -> Message:
         """Return a request only for what the scheduler has received. Its size does not depend on the tasks that are waiting."""
         self.queried.append([])
-        return {"op": "confirm-messages", "released": []}
+        return {"op": "confirm-messages", "released": [], "urgent": urgent}
 
     def handle_confirmation(self, received: int, needed: Collection[Key]) -> None:
         """Drop the messages and graphs confirmed by the reply to the oldest request."""
