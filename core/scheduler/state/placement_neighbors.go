@@ -31,6 +31,9 @@ const (
 	// A worker stops running ahead when its results take 1/pileUpShare of its memory limit. About a third of the limit
 	// is available for results, and the tasks at the head of the queue need most of that.
 	pileUpShare = 8
+
+	// maxShortLife is the most tasks, in the graph's order, between a short-lived result and its last dependent.
+	maxShortLife = 16
 )
 
 // hasNeighbors reports whether a ready task should be placed for the benefit of its
@@ -96,7 +99,7 @@ func (p *placement) holderWithRoom(t *task) *worker {
 	c.sumInputs()
 
 	for _, w := range p.holders {
-		if w.acceptsTasks() && !w.backlog.overdue && w.hasRoomAtInputs() && rs.prefers(w) && p.canQueueOn(t, w) {
+		if w.acceptsTasks() && !w.backlog.overdue && w.hasRoomAtInputs(t) && rs.prefers(w) && p.canQueueOn(t, w) {
 			c.compare(w)
 		}
 	}
@@ -129,15 +132,18 @@ func (p *placement) queuedBefore(t *task, w *worker) *task {
 // inputs. This is always true while its occupancy is too low for work stealing. A
 // shuffle's output tasks do not count: they are all assigned at once, and their results
 // would pile up while the tasks that consume them are queued.
-func (w *worker) hasRoomAtInputs() bool {
+func (w *worker) hasRoomAtInputs(next *task) bool {
 	excess := w.usedSlots() - maxWaitingAtInputs*w.nthreads - w.slots
 	if excess < 0 || w.occupancy < stealLatency*float64(w.nthreads) {
 		return true
 	}
 
+	// Less urgent tasks do not delay next, and would pass it if it were queued. A long backlog is not searched for them.
+	countsAll := excess > maxSummedTasks
+
 	others := len(w.processing) - excess // that many other tasks fill the worker
 	for _, t := range w.processing {
-		if !t.is(flagShuffleOutput) {
+		if !t.is(flagShuffleOutput) && (countsAll || t.lane != next.lane || comparePriority(t, next) <= 0) {
 			others--
 			if others == 0 {
 				return false
@@ -209,17 +215,28 @@ func (w *worker) rangeIn(q *laneQueue) *queueRange {
 func (p *placement) mayPrecede(t *task, w *worker) bool {
 	q := t.restrictions.queue.forLane(t.lane)
 	outOfOrder := q.outOfOrder.Len() > 0 && comparePriority(q.outOfOrder.First().t, t) < 0
-	if len(t.dependents) == 0 || outOfOrder || wouldPileUp(t, w) {
+	if len(t.dependents) == 0 || outOfOrder || p.wouldPileUp(t, w) {
 		return false
 	}
 	return p.hasRoom(w, t, p.canPipeline(t)) || p.mayOvertake(t, w)
 }
 
-// wouldPileUp reports whether t's result could only go to disk if w ran it ahead of the graph's order. A result with
+// wouldPileUp reports whether t's result would only take up room if w ran it ahead of the graph's order. A result with
 // several dependents usually outlives its neighbors, so a worker that is filling up helps with the head of the queue,
-// which frees memory soonest.
-func wouldPileUp(t *task, w *worker) bool {
-	return len(t.dependents) > 1 && w.nbytes > w.memoryCapacity()/pileUpShare
+// which frees memory soonest. On a single host, where that costs only copies, it does so for every large, long-lived result.
+func (p *placement) wouldPileUp(t *task, w *worker) bool {
+	if len(t.dependents) < 2 {
+		return false
+	}
+
+	prefersMemory := t.prefix.meanBytes >= significantBytes && !p.workers.spansHosts() && !p.unlimitedSlots()
+	return w.nbytes > w.memoryCapacity()/pileUpShare || (prefersMemory && !t.isShortLived())
+}
+
+// isShortLived reports whether all dependents of t follow it closely in the graph's order.
+func (t *task) isShortLived() bool {
+	isLate := func(e edge) bool { return e.task.priority[2] > t.priority[2]+maxShortLife }
+	return len(t.dependents) <= maxShortLife && !slices.ContainsFunc(t.dependents, isLate)
 }
 
 // releaseRange releases the range claimed by a stopped worker so that other workers can claim it.

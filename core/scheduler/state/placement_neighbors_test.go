@@ -260,3 +260,23 @@ func TestNeighbors_DependentsBeforeOtherClaims(t *testing.T) {
 		t.Errorf("x3 runs on %q, and w has %v", s.where("x3"), s.m.Processing("w"))
 	}
 }
+
+func TestWaitingAtInputs_UrgentTaskIsNotQueued(t *testing.T) {
+	s := newScript(t)
+	s.join("u")
+	s.data("in", "u", 10)
+
+	definitions := []any{"first<-in", "second<-first", "third<-first"}
+	wanted := "second third"
+	for i := range 2 * maxWaitingAtInputs {
+		s.data(fmt.Sprint("in-", i), "u", 10)
+		definitions = append(definitions, fmt.Sprintf("later-%d<-in-%d", i, i))
+		wanted += fmt.Sprint(" later-", i)
+	}
+	s.join("v")
+	s.submit("busy", onWorker("busy", "v"))
+	s.submit(wanted, definitions...)
+
+	s.finish("u", "first")
+	s.states("second processing", "third processing", "later-15 queued")
+}

@@ -255,17 +255,22 @@ func (c *workerChoice) inputsNear(w *worker) int64 {
 
 // workerNearInputs returns the worker on which t should wait so that its inputs stay where they are, or nil.
 func (p *placement) workerNearInputs(t *task) *worker {
+	localityWait := p.localityWait(t)
+	if localityWait == 0 {
+		return nil
+	}
+
+	// A move gains nothing while the other workers can start tasks that need no transfer. In the queue, t would need a
+	// free slot, and the less urgent tasks that wait at their inputs would pass it and pile up their results.
+	next := t.restrictions.queue.peek()
+	othersHaveWork := next != nil && p.hasNeighbors(next) && p.config.WorkStealing
+
 	minBytes := int64(minLocalBytes)
-	if !p.workers.spansHosts() {
+	if !p.workers.spansHosts() && !othersHaveWork {
 		if t.prefix.samples == 0 {
 			return nil // a needless copy costs less than the delay of a long task
 		}
 		minBytes = significantBytes
-	}
-
-	localityWait := p.localityWait(t)
-	if localityWait == 0 {
-		return nil
 	}
 
 	c := workerChoice{placement: p, task: t}
@@ -292,9 +297,6 @@ func (p *placement) workerNearInputs(t *task) *worker {
 		return nil
 	}
 
-	// A move gains nothing while the other workers can start tasks that need no transfer.
-	next := t.restrictions.queue.peek()
-	othersHaveWork := next != nil && p.hasNeighbors(next) && p.config.WorkStealing
 	if othersHaveWork || p.backlogSeconds(c.best) <= localityWait {
 		return c.best
 	}

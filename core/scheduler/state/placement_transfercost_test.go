@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -98,6 +99,56 @@ func TestLocality_OneHostCopiesOnlyForLongTasks(t *testing.T) {
 
 		s.submit("slice-1", "slice-1<-in")
 		s.run(want, "slice-1")
+	}
+}
+
+// A step that nothing is known about must not wait in the queue, where later steps would pass it.
+func TestLocality_OneHostQueuesOnlyLoads(t *testing.T) {
+	s := newScript(t)
+	s.join("u", "v")
+
+	definitions := []any{"load-0"}
+	var parts []string
+	for i := range 4 * maxWaitingAtInputs {
+		definitions = append(definitions, fmt.Sprintf("slice-%d<-load-0", i))
+		parts = append(parts, fmt.Sprint("slice-", i))
+	}
+	for i := 1; i < 20; i++ {
+		definitions = append(definitions, fmt.Sprint("load-", i))
+		parts = append(parts, fmt.Sprint("load-", i))
+	}
+	s.submit("sum", append(definitions, "sum<-"+strings.Join(parts, ","))...)
+
+	holder := s.where("load-0")
+	s.finish(holder, "load-0", 8e6)
+	for i := range 4 * maxWaitingAtInputs {
+		s.run(holder, fmt.Sprint("slice-", i))
+	}
+}
+
+// Each worker that runs ahead has its own border of blocks that wait for their neighbors.
+func TestLocality_OneHostKeepsStencilTogether(t *testing.T) {
+	const size, blockBytes = 12, 8e6
+
+	r := newClusterRun(t, mapOverlap(size), 0, 0)
+	for i := range 2 {
+		r.join(AddWorker{Address: fmt.Sprint("w", i), Host: "h", NThreads: 1, MemoryLimit: 16e9})
+	}
+
+	r.seconds = 0.01
+	r.nbytesOf = func(k wire.Key) int64 {
+		if k.Prefix() == "block" || k.Prefix() == "joined" {
+			return blockBytes
+		}
+		return blockBytes / 500
+	}
+
+	var peak int64
+	r.finished = func(wire.Key) { peak = max(peak, r.m.workers.list[0].nbytes+r.m.workers.list[1].nbytes) }
+	r.run()
+
+	if blocks := peak / blockBytes; blocks > 2*size {
+		t.Errorf("the workers held %d blocks at a time, and a row has %d", blocks, size)
 	}
 }
 
