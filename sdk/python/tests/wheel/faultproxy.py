@@ -81,10 +81,10 @@ class Proxy:
             connection.reset()
 
     @contextmanager
-    def holding(self, direction, unless=None, until=None):
+    def holding(self, direction, unless=(), until=None):
         """Hold back the data of all streams in one direction during a with block.
 
-        If the bytes `unless` are sent, they pass, together with everything before them. A call that waits for such
+        If one of the names in `unless` is sent, it passes with everything before it. A call that waits for such
         a message therefore returns, while one that does not wait overtakes the stream. The bytes `until` end the
         hold early, for all streams.
         """
@@ -167,8 +167,8 @@ class Proxy:
         with self._lock:
             hold = self._held.get(direction) if connection.kind == STREAM else None
 
-        unless, until = hold or (None, None)
-        if not hold or (unless and unless in pending):
+        unless, until = hold or ((), None)
+        if not hold or any(name in pending for name in unless):
             connection.flush(direction)
         elif until and until in pending:
             self._end_hold(direction)

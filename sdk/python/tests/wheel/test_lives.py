@@ -26,7 +26,7 @@ from gdask import command, reconnect
 from lostschedulers import ENDING, Gate, Scheduler
 
 # A call that waits for a stream sends one of these messages, which must therefore not be held back.
-GENERATION = b"gdask-generation"
+BARRIERS = (b"gdask-generation", b"confirm-messages", b"messages-confirmed")  # with which a call waits for the stream
 CLAIM = b"gdask-claim"
 
 WORKERS = ("a", "b")
@@ -150,7 +150,7 @@ def test_new_life_ignores_error_in_flight(client, proxy):
 
 
 def test_submit_after_cancel(client, proxy, gate):
-    with proxy.holding(FROM_SCHEDULER, unless=GENERATION):
+    with proxy.holding(FROM_SCHEDULER, unless=BARRIERS):
         client.cancel(client.submit(gate.task(), 1))
         new = client.submit(gate.task(), 1)
 
@@ -168,7 +168,7 @@ def two_lives(client, proxy, gate):
 
     old = submit()
     until(gate.run, what="the start of the task")
-    with proxy.holding(FROM_SCHEDULER, unless=GENERATION):
+    with proxy.holding(FROM_SCHEDULER, unless=BARRIERS):
         old[0].cancel()
         new = submit()
 
@@ -179,7 +179,7 @@ def two_lives(client, proxy, gate):
 def test_cancel_reaches_dependent_before_it_returns(client, proxy, gate):
     first = client.submit(gate.task(), 1)
     dependent = client.submit(add, first, 1)
-    with proxy.holding(FROM_SCHEDULER, unless=GENERATION):
+    with proxy.holding(FROM_SCHEDULER, unless=BARRIERS):
         first.cancel()
         assert dependent.cancelled()
 
@@ -289,7 +289,7 @@ def test_scatter_follows_release(client, proxy, options):
     value = f"released by the client, {options}"
     future = client.scatter(value, **options)
     for _ in range(3):
-        with proxy.holding(TO_SCHEDULER, unless=GENERATION):
+        with proxy.holding(TO_SCHEDULER, unless=BARRIERS):
             future.release()
             future = client.scatter(value, **options)
 
@@ -348,7 +348,7 @@ def test_put_follows_submission(client, proxy):
     queue = distributed.Queue(client=client)
     old = client.submit(int, 1, key="put-again")
     old.result(WAIT)
-    with proxy.holding(TO_SCHEDULER, unless=GENERATION):
+    with proxy.holding(TO_SCHEDULER, unless=BARRIERS):
         old.release()
         queue.put(client.submit(int, 2, key=old.key))
 
@@ -357,7 +357,7 @@ def test_put_follows_submission(client, proxy):
 
 def test_set_follows_delete(client, proxy):
     variable = distributed.Variable(client=client)
-    with proxy.holding(TO_SCHEDULER, unless=GENERATION):
+    with proxy.holding(TO_SCHEDULER, unless=BARRIERS):
         variable.delete()
         variable.set(2)
 
@@ -368,7 +368,7 @@ def test_set_follows_delete(client, proxy):
 def test_new_queue_follows_close(client, proxy):
     old = distributed.Queue(client=client)
     old.put("old")
-    with proxy.holding(TO_SCHEDULER, unless=GENERATION):
+    with proxy.holding(TO_SCHEDULER, unless=BARRIERS):
         old.close()
         assert distributed.Queue(old.name, client=client).qsize() == 0
 
@@ -384,7 +384,7 @@ def test_retry_discards_old_errors(client, proxy, tmp_path, retried):
     assert all(isinstance(future.exception(WAIT), FileNotFoundError) for future in futures)
 
     path.write_text("repaired")
-    with proxy.holding(FROM_SCHEDULER, unless=GENERATION):
+    with proxy.holding(FROM_SCHEDULER, unless=BARRIERS):
         futures[retried].retry()
         assert "error" not in [future.status for future in futures]
 
@@ -443,7 +443,7 @@ def test_restart_cancels_only_old_futures(client, proxy):
     old = client.submit(add, 1, 2)
     assert old.result(WAIT) == 3
 
-    with proxy.holding(FROM_SCHEDULER, unless=GENERATION):
+    with proxy.holding(FROM_SCHEDULER, unless=BARRIERS):
         client.restart(timeout=WAIT, wait_for_workers=False)
         assert old.cancelled()
         new = client.submit(add, 1, 2)
