@@ -206,13 +206,16 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 		return
 	}
 
-	if t == nil || !m.canAdoptRun(t, w) || (run.Seceded && m.recovery == nil) { // a late task's client may have expired
+	if t == nil || !m.awaitsRun(t, run) || !m.canAdoptRun(t, w) {
 		if t == nil || (t.whoHas.find(w) == nil && t.processingOn != w) {
 			m.freeKey(w, run.Key)
 		}
 		return
 	}
 
+	if t.isTakenOver(run) {
+		t.recommended = noRecommendation
+	}
 	if t.state == Released {
 		m.setState(t, Waiting) // scheduler plugins expect Dask's sequence of states
 	} else {
@@ -235,14 +238,22 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 	}
 }
 
+// awaitsRun reports whether t has no worker, and run has been reported in time.
+func (m *Machine) awaitsRun(t *task, run wire.RunningTask) bool {
+	switch {
+	case t.isTakenOver(run):
+		return true
+	case run.Seceded && m.recovery == nil: // a late task's client may have expired
+		return false
+	}
+	return t.state == Queued || t.state == NoWorker || (t.state == Released && t.is(flagRecovering))
+}
+
 // canAdoptRun reports whether t can be treated as assigned to w, which is already running it.
 func (m *Machine) canAdoptRun(t *task, w *worker) bool {
-	unassigned := t.state == Queued || t.state == NoWorker || (t.state == Released && t.is(flagRecovering))
-
 	// A batch's limits may have changed since the run started.
 	compatible := t.hasRunSpec() && (t.item() != nil || t.restrictions.isCompatible(w))
-	if !unassigned || !compatible || t.is(flagLostDependencies) ||
-		!m.shuffles.continuesOn(w, t.barriers()) {
+	if !compatible || t.is(flagLostDependencies) || !m.shuffles.continuesOn(w, t.barriers()) {
 		return false
 	}
 

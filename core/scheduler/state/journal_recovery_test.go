@@ -76,6 +76,51 @@ func (s *journaled) has(key string, want State) {
 	}
 }
 
+func TestRecovery_RepeatedRegistrationKeepsRuns(t *testing.T) {
+	for _, isRecoveryOver := range []bool{false, true} {
+		for _, seceded := range []bool{false, true} {
+			s := newJournaled(t, "a")
+			s.submit("y", "x", "y<-x")
+			s.finish("a", "x")
+			s.rejoin("b", "")
+			s.crash()
+
+			e := s.registration("a", "x", "y")
+			e.Running[0].Seceded = seceded
+			s.do(e)
+			if isRecoveryOver {
+				s.rejoin("b", "")
+			}
+
+			e.Rejoins = true
+			s.do(e)
+			s.has("x", Memory)
+			s.has("y", Processing)
+			if got, want := s.m.tasks.Get(wire.StrKey("y")).runID, e.Running[0].RunID; got != want {
+				t.Errorf("recovery over: %t, seceded: %t: y has run %d, want %d", isRecoveryOver, seceded, got, want)
+			}
+		}
+	}
+}
+
+func TestRecovery_CountsFailureOnce(t *testing.T) {
+	s := newJournaled(t, "a")
+	x := taskDef("x")
+	x.Retries = 1
+	s.submit("x", x)
+
+	e := s.registration("a", "", "x")
+	e.HeldGenerations = []int64{} // keeps the script from updating the run's label
+	e.Running[0].Generation = s.generation(x.Key)
+	_, erred, _ := s.late("a", "x", e.Running[0].RunID)
+	s.do(erred)
+
+	s.crash() // before the worker hears of the retry
+	s.do(e)
+	s.do(erred)
+	s.has("x", Processing)
+}
+
 func TestRecovery_RunsNothingTwice(t *testing.T) {
 	s := newJournaled(t, "a")
 	s.submit("z", "x", "y<-x", "z<-y")

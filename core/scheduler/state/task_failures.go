@@ -304,7 +304,9 @@ func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) {
 		rare.retries--
 		rare.retried++
 		m.avoidLocation(t, w.location())
-		m.journal.amend(t)
+
+		// If this scheduler stops before w hears from it, w reports the failure to the next, which must not count it again.
+		m.renewGeneration(t)
 		m.transitions.recommend(t, Released)
 		return
 	}

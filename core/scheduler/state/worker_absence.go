@@ -49,7 +49,8 @@ func (m *Machine) HasExited(address string) bool {
 }
 
 // takeOver moves the results and actors of a worker to its new registration, and removes the old one.
-// Its runs start again, because a worker that cannot resume its stream cancels them.
+// It leaves the runs that both registrations have for adoptRun. The others start again, because a worker that
+// cannot resume its stream cancels them.
 func (m *Machine) takeOver(old, w *worker, e *AddWorker) {
 	for i, h := range e.Held {
 		t := m.tasks.Get(h.Key)
@@ -66,7 +67,8 @@ func (m *Machine) takeOver(old, w *worker, e *AddWorker) {
 		}
 
 		// Adding the replica before the old registration is removed keeps the result from counting as lost.
-		if t.whoHas.find(old) != nil && !old.isClaiming(t.key) {
+		// During a claim, only the label shows that the worker's value is not from an earlier life.
+		if t.whoHas.find(old) != nil && (label != 0 || !old.isClaiming(t.key)) {
 			m.replicas.add(t, w)
 		}
 		if t.actorHome() == old {
@@ -75,5 +77,18 @@ func (m *Machine) takeOver(old, w *worker, e *AddWorker) {
 		}
 	}
 
+	// A worker that missed the reply to its registration lists the adopted runs again. They must not end with old.
+	for _, run := range e.Running {
+		if t := m.tasks.Get(run.Key); t != nil && t.processingOn == old && t.runID == run.RunID {
+			m.removeProcessing(t)
+			m.toReleased(t)
+		}
+	}
+
 	RemoveWorker{Address: old.address, Reason: "registered again", StimulusID: m.event.stimulus, rejoins: true}.apply(m)
+}
+
+// isTakenOver reports whether takeOver has released t from run during the current event.
+func (t *task) isTakenOver(run wire.RunningTask) bool {
+	return t.state == Released && t.recommended == Waiting && t.runID == run.RunID
 }

@@ -84,6 +84,32 @@ func TestAbsence_ReturnWithoutStream(t *testing.T) {
 	}
 }
 
+func TestAbsence_NewRegistrationIsNoDeath(t *testing.T) {
+	s := newScript(t)
+	s.joinOn("host", "w")
+	s.addCommand("a", Location{})
+
+	e := s.m.workers.byAddress["w"].registration
+	e.Rejoins = true
+	for range s.m.config.AllowedFailures + 1 {
+		s.do(e)
+		s.wantState("a", Processing)
+	}
+}
+
+func TestAbsence_NewRegistrationKeepsValueDuringClaim(t *testing.T) {
+	s := newScript(t)
+	e := returning("w")
+	e.Capabilities = Capabilities{GDask: true, Generations: true}
+	s.do(e)
+	s.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: wire.StrKey("x"), Addresses: []string{"w"}}}})
+
+	e.Held = returning("w", "x").Held
+	e.Rejoins = true
+	s.do(e)
+	s.wantState("x", Memory)
+}
+
 func TestPaused_ExtendsNoWorkersTimeout(t *testing.T) {
 	s := newScript(t, noFailFast, func(c *Config) { c.NoWorkersTimeout = time.Minute })
 	s.submit("a", "a")

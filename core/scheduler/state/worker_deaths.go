@@ -99,15 +99,15 @@ func (w *worker) isExitReported() bool {
 }
 
 // taskLostWorker unassigns t from a lost worker so that it can run elsewhere. The task
-// fails instead if too many workers have died while processing it.
-func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
+// fails instead if too many workers have died while processing it. A worker that rejoins has not died.
+func (m *Machine) taskLostWorker(t *task, w *worker, expected, rejoins bool) {
 	// A batch judges its own started tasks, and a task cannot have started if others filled the worker. Any other task
 	// may have killed the worker before its start was reported.
 	excused := t.item() != nil && (t.hasStarted() || t.rare.withdrawn || w.death.wasFull)
 	knowsStarts := expected && w.capabilities().ReportsStarts
 
 	var cause *failure.Cause
-	if d := w.death; !expected && !excused && d.mayBeCausedBy(t.key) {
+	if d := w.death; !expected && !rejoins && !excused && d.mayBeCausedBy(t.key) {
 		if !d.OutOfMemory { // otherwise a later report changes nothing
 			d.blamedTasks = append(d.blamedTasks, blamedRun{t.key, t.runID})
 		}

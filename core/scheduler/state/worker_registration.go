@@ -262,7 +262,7 @@ func (e RemoveWorker) apply(m *Machine) {
 	// so none is sent to fetch an input from it.
 	for len(w.processing) > 0 {
 		t := w.processing[len(w.processing)-1]
-		m.taskLostWorker(t, w, expected || (e.rejoins && t.item() == nil))
+		m.taskLostWorker(t, w, expected, e.rejoins)
 	}
 
 	m.failClaims(w)
