@@ -180,8 +180,9 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 
 	conn, err := c.connect(ctx)
 
-	// If the scheduler exits during the handshake, dialing again waits for its successor.
-	for range 2 {
+	// If the scheduler exits during the handshake, dialing again waits for its successor. A program may have the address
+	// of another service, and so gives up soon. A task has its worker's scheduler, and tries until ctx is done.
+	for retries := 0; retries < 2 || s.Worker != ""; retries++ {
 		if !isLost(err) || isNotSent(err) {
 			break
 		}

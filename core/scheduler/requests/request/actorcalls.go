@@ -1,6 +1,8 @@
 package request
 
 import (
+	"context"
+
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/wire/actorcall"
@@ -8,10 +10,23 @@ import (
 
 // CallActor forwards an actor request, and repeats it after a broken connection if that cannot run a method twice.
 func (c *Call) CallActor(t Target, m *wire.UnknownMsg) (wire.Opaque, error) {
-	registered, cancel := MergeCancel(c.Ctx, t.Ctx)
-	defer cancel()
+	registered, giveUp := context.WithCancel(c.Ctx)
+	defer giveUp()
 
-	attempt := func(m *wire.UnknownMsg, _ bool) (wire.Opaque, error) { return c.Send(c.Ctx, t, m) }
+	attempt := func(m *wire.UnknownMsg, _ bool) (wire.Opaque, error) {
+		response, err := c.Send(c.Ctx, t, m)
+		if HasResponded(err) || t.Ctx.Err() == nil {
+			return response, err
+		}
+
+		// The registration has ended, but the actor lives on if its process has registered again.
+		if returned, _ := c.awaitReturn(c.Ctx, t); returned != nil {
+			t = *returned
+		} else {
+			giveUp()
+		}
+		return response, err
+	}
 	response, err := c.actorCalls.Do(registered, t.Address, m, attempt)
 
 	// The next scheduler can get the reply from the worker.
