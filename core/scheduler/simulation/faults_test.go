@@ -27,6 +27,7 @@ var faults = map[string]fault{
 	"crash":           {inject: crashWith("crash", memoryfs.Killed), isHarmless: true, isOutage: true},
 	"power-loss":      {inject: crashWith("power loss", memoryfs.LostAll), isHarmless: true, isOutage: true},
 	"silent-crash":    {inject: (*world).silentCrash, isHarmless: true, isOutage: true},
+	"flaky-restart":   {inject: (*world).flakyRestart, isHarmless: true, isOutage: true},
 	"long-pause":      {inject: (*world).longPause},
 	"drain":           {inject: (*world).drain},
 	"rolling-restart": {inject: (*world).rollingRestart},
@@ -172,6 +173,15 @@ func (w *world) restart(_ *rand.Rand, d time.Duration) {
 	_ = w.scheduler.Suspend(context.Background(), time.Minute)
 	w.schedulerProcess.kill()
 	w.replaceScheduler(w.filesAfter(memoryfs.Killed), d)
+}
+
+// flakyRestart loses some of the next scheduler's first messages, so that peers repeat what it has already accepted.
+func (w *world) flakyRestart(rng *rand.Rand, d time.Duration) {
+	w.restart(rng, d/16)
+
+	w.logFault("reset some connections that the scheduler writes to, for %v", d/2)
+	w.allow(d+2*time.Second, lostReports)
+	w.schedulerProcess.makeFlaky(d / 2)
 }
 
 func crashWith(name string, crash memoryfs.Crash) func(*world, *rand.Rand, time.Duration) {

@@ -85,15 +85,14 @@ func (n *network) cut(host, other string, d time.Duration) {
 	}
 }
 
-// reset breaks a share of a host's connections. Each end notices at another time.
+// reset breaks a share of a host's connections.
 func (n *network) reset(rng *rand.Rand, host string, share float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
 	for _, c := range n.conns {
 		if c.process.host == host && !c.closed && rng.Float64() < share {
-			c.abort(syscall.ECONNRESET, logUniform(rng, time.Microsecond, 100*time.Millisecond))
-			c.peer.abort(syscall.ECONNRESET, logUniform(rng, time.Microsecond, 100*time.Millisecond))
+			c.reset(rng)
 		}
 	}
 }
@@ -119,6 +118,7 @@ type process struct {
 
 	dials       map[string]int // number of connections to each address
 	frozenUntil time.Time      // it reads and writes nothing until then, but its kernel answers
+	flakyUntil  time.Time      // until then, some of its writes reset their connection instead of arriving
 }
 
 // newProcess adds a process to a host, or to a new one if that is "".
@@ -166,6 +166,12 @@ func (p *process) freeze(d time.Duration) {
 	p.network.mu.Lock()
 	defer p.network.mu.Unlock()
 	p.frozenUntil = later(p.frozenUntil, time.Now().Add(d))
+}
+
+func (p *process) makeFlaky(d time.Duration) {
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
+	p.flakyUntil = time.Now().Add(d)
 }
 
 // remainsFrozen returns for how long.
@@ -328,6 +334,10 @@ func (c *conn) Write(b []byte) (int, error) {
 		return 0, &net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}
 	}
 
+	if time.Now().Before(c.process.flakyUntil) && c.rng.IntN(4) == 0 {
+		c.reset(c.rng)
+	}
+
 	data := slices.Clone(b)
 	if arrival := c.send(segment{data: data}); !arrival.IsZero() {
 		n.history.add(entry{text: c.name, message: data, arrival: arrival})
@@ -405,6 +415,12 @@ func (c *conn) close() {
 	c.incoming = nil
 	c.changed.Notify()
 	c.send(segment{err: io.EOF})
+}
+
+// reset breaks the connection. Each end notices at another time.
+func (c *conn) reset(rng *rand.Rand) {
+	c.abort(syscall.ECONNRESET, logUniform(rng, time.Microsecond, 100*time.Millisecond))
+	c.peer.abort(syscall.ECONNRESET, logUniform(rng, time.Microsecond, 100*time.Millisecond))
 }
 
 // abort drops what is still on its way to this end, which notices after delay.

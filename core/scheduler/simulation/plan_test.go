@@ -21,6 +21,12 @@ type plan struct {
 
 // pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
 var pastFailures = map[string]plan{
+	"reply to a registration is lost":              {1, []string{"batch"}, []string{"flaky-restart"}},
+	"worker registers four times in a row":         {49, []string{"batch"}, []string{"flaky-restart"}},
+	"two schedulers hear of one failure":           {6, []string{"lock", "dataset", "admit", "fresh"}, []string{"flaky-restart"}},
+	"task's client loses three connections":        {56, []string{"lock", "admit"}, []string{"flaky-restart"}},
+	"proxied call fails after a new registration":  {94, []string{"pipeline", "once", "actor"}, []string{"flaky-restart"}},
+	"worker registers again during a claim":        {378, []string{"lock", "variable", "scatter", "once"}, []string{"flaky-restart"}},
 	"repeated scatter overtakes its worker":        {19, []string{"scatter", "fresh"}, []string{"silent-crash"}},
 	"release is sent again after a later scatter":  {5, []string{"scatter", "fresh"}, []string{"silent-crash"}},
 	"set overtakes a graph that a crash has lost":  {28, []string{"variable", "retry", "dataset", "queue"}, []string{"silent-crash"}},
