@@ -30,7 +30,7 @@ ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_
 
 # Upper limits for the geometric mean of these jobs' ratios to Dask.
 TARGET_JOBS = ("merge", "set_index", "anomaly", "stencil", "matmul")
-RATIO_TARGETS = {"cpu": ("CPU time", 0.45), "peak": ("Peak memory", 1.0), "after": ("Memory between jobs", 1.0)}
+RATIO_TARGETS = {"cpu": ("CPU time", 0.45), "peak": ("Peak memory", 0.95), "after": ("Memory between jobs", 1.0)}
 TRAFFIC_TARGETS = {"stencil": 5, "stencil_loaded": 10}  # percent of the array
 
 
@@ -107,7 +107,8 @@ def verdict(value: float, limit: float) -> str:
 
 
 def print_report(costs: dict[str, list[Cost]], options: argparse.Namespace) -> None:
-    print(f"{len(options.hosts) - 1} hosts, scale {options.scale}. Each cell is gdask / Dask (ratio). The results are equal.\n")
+    print(f"{len(options.hosts) - 1} hosts, scale {options.scale}, medians of {options.rounds} rounds.")
+    print("Each cell is gdask / Dask (ratio). The results are equal.\n")
     print("| Job | CPU time (s) | Peak memory (MB) | Memory afterward (MB) | Sent by workers (MB) |")
     print("| --- " * 5 + "|")
     for job, (ours, dask) in costs.items():
@@ -132,7 +133,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("hosts", type=json.loads, help="the scheduler's host, then the workers'")
     parser.add_argument("jobs", nargs="*", default=list(JOBS), help=", ".join(JOBS))
-    parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the size of the data")
     options = parser.parse_args()
     for unknown in {*options.jobs} - {*JOBS}:
