@@ -59,6 +59,7 @@ func TestBatchContext_OnlyGPUsOfJob(t *testing.T) {
 	t.Parallel()
 
 	u := newBackgroundUser(t)
+	u.state += "@7" // a Slurm job has its own cluster, which the cleanup must stop
 	writeIn(t, u.home, "context.yaml", "{cluster: {n-workers: 1}, distributed: {worker: {resources: {GPU: 1}}}}")
 
 	const inJob = "export SLURM_JOB_ID=7; unset CUDA_VISIBLE_DEVICES"
