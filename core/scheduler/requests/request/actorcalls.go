@@ -19,7 +19,7 @@ func (c *Call) CallActor(t Target, m *wire.UnknownMsg) (wire.Opaque, error) {
 			return response, err
 		}
 
-		// The registration has ended, but the actor lives on if its process has registered again.
+		// The worker was removed, but the actor survives if its process has registered again.
 		if returned, _ := c.awaitReturn(c.Ctx, t); returned != nil {
 			t = *returned
 		} else {
