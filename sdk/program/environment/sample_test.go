@@ -16,9 +16,23 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// sampleDirectory has a manifest and its layers, which are named by their IDs. They were written
-// by the first release of the format, and must never be regenerated.
-const sampleDirectory = "testdata/environment-1"
+// openSample returns a stored manifest, and a fetcher of its layers, which are named by their IDs.
+// Each sample was written by the first release of its format, and must never be regenerated.
+func openSample(t *testing.T, dir string) (*Manifest, *delivery.Fetcher) {
+	t.Helper()
+
+	m := must(ReadManifest(bytes.NewReader(must(os.ReadFile(filepath.Join(dir, "manifest.json"))))))
+	return m, &delivery.Fetcher{
+		Store:  newStore(t),
+		Logger: hclog.NewNullLogger(),
+		Call: func(_ context.Context, request wire.Msg, reply wire.Body) error {
+			read := request.(*delivery.Read)
+			layer := must(os.ReadFile(filepath.Join(dir, read.ID)))
+			reply.(*delivery.ReadReply).Data = layer[read.Offset:]
+			return nil
+		},
+	}
+}
 
 // describeTree returns the content of each file below root, or the target of a symbolic link.
 func describeTree(t *testing.T, root string) map[string]string {
@@ -45,20 +59,9 @@ func describeTree(t *testing.T, root string) map[string]string {
 }
 
 func TestUnpack_Version1(t *testing.T) {
-	m := must(ReadManifest(bytes.NewReader(must(os.ReadFile(filepath.Join(sampleDirectory, "manifest.json"))))))
+	m, fetcher := openSample(t, "testdata/environment-1")
 	if m.Send != "environment" || m.Name != "forecast" || m.PythonVersion() != "3.11" || strings.Join(m.Path, " ") != ". src" {
 		t.Errorf("got %+v", m)
-	}
-
-	fetcher := &delivery.Fetcher{
-		Store:  newStore(t),
-		Logger: hclog.NewNullLogger(),
-		Call: func(_ context.Context, request wire.Msg, reply wire.Body) error {
-			read := request.(*delivery.Read)
-			layer := must(os.ReadFile(filepath.Join(sampleDirectory, read.ID)))
-			reply.(*delivery.ReadReply).Data = layer[read.Offset:]
-			return nil
-		},
 	}
 
 	longName := "toolz/" + strings.Repeat("long", 30) + ".py" // needs an extended tar header
@@ -73,5 +76,20 @@ func TestUnpack_Version1(t *testing.T) {
 		if got := describeTree(t, d.Path); !maps.Equal(got, want) {
 			t.Errorf("%s: got %.100q, want %.100q", role, got, want)
 		}
+	}
+}
+
+func TestUnpack_Version2(t *testing.T) {
+	m, fetcher := openSample(t, "testdata/environment-2")
+	if m.Version != 2 || m.Directory != "0/jobs" || strings.Join(m.Variables, " ") != "MODE OTHER" {
+		t.Errorf("got %+v", m)
+	}
+
+	d := must(Unpack(t.Context(), fetcher, m.LayersOf(Code), UnpackOptions{}))
+	defer d.Close()
+
+	want := map[string]string{"0/jobs/rates.py": "RATE = 2\n", VariablesFile: `{"MODE":"größe","OTHER":null}`}
+	if got := describeTree(t, d.Path); !maps.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
