@@ -3,34 +3,48 @@
 SHELL := /bin/bash -eu -o pipefail
 .DEFAULT_GOAL := help
 
+# Output directories. They are relative, because make would split the checkout's path at spaces. Only the
+# command line overrides them: VENV or TOOLS in the environment may belong to another project.
+BIN        := bin
+TOOLS      := $(BIN)/tools
+WHEELS     := dist
+VENV       := .venv
+OLDEST     := .venv-oldest
+ECOSYSTEM  := .venv-ecosystem
+JUPYTERLAB := .venv-jupyterlab
+DASKTESTS  := .dask-tests
+# The environment that make compare-environments sends.
+SENT := .venv-sent
+# Where released commits are extracted and built.
+RELEASES := $(BIN)/released
+# Where the Dask releases that make fingerprints reads are downloaded.
+DASKRELEASES := $(BIN)/dask-releases
+
+$(foreach name,BIN TOOLS WHEELS VENV OLDEST ECOSYSTEM JUPYTERLAB DASKTESTS SENT RELEASES DASKRELEASES, \
+  $(if $(filter-out 1,$(words $($(name))) $(words x$($(name))x)),$(error $(name) must be a path without spaces, got "$($(name))")))
+$(if $(wildcard .tools/examples.work),,$(error run make in the checkout, or use make -C CHECKOUT))
+$(if $(findstring :,$(CURDIR)),$(error search paths cannot contain the colon in "$(CURDIR)"; move the checkout))
+
+# $(call absolute,PATH) is a shell word. The shell reads the checkout's path from the environment, so it may contain quotes.
+export CHECKOUT := $(CURDIR)
+absolute = $(if $(filter /%,$(1)),,"$$CHECKOUT"/)$(1)
+COMMAND     := $(call absolute,$(BIN))/gdask
+VENV_PYTHON := $(call absolute,$(VENV))/bin/python
+
 GO      ?= go
-BIN     := $(CURDIR)/bin
-TOOLS   ?= $(BIN)/tools
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 LDFLAGS := -X main.version=$(VERSION)$(if $(CI), -w)
 FUZZTIME ?= 10s
 EVENTS  ?= 1000000
 TIME    ?= 10m
 CHAOSTIME ?= 60s
-VENV    ?= $(CURDIR)/.venv
-DASKTESTS := $(CURDIR)/.dask-tests
 DASK_REPOSITORY ?= https://github.com/dask/distributed
-OLDEST  ?= $(CURDIR)/.venv-oldest
-ECOSYSTEM ?= $(CURDIR)/.venv-ecosystem
-JUPYTERLAB ?= $(CURDIR)/.venv-jupyterlab
-# The environment that make compare-environments sends.
-SENT    ?= $(CURDIR)/.venv-sent
 # A Python interpreter of version gdaskprogram.OldestPython, with NumPy and pandas. If empty, its tests are skipped.
 OLDEST_PYTHON ?=
 # Interpreters that test the package in addition to python3, and the tests they run.
 PACKAGE_OLDEST_PYTHON ?=
 PACKAGE_NEWEST_PYTHON ?=
 PACKAGE_TESTS ?= test_package.py test_daskpage.py
-# Where released commits are extracted and built.
-export RELEASES ?= $(BIN)/released
-# Where the Dask releases that make fingerprints reads are downloaded.
-DASKRELEASES ?= $(BIN)/dask-releases
-WHEELS  ?= dist
 NEWEST_GO ?= go1.27.3
 PKGS    := ./...
 UI      := core/scheduler/dashboard/ui
@@ -81,7 +95,7 @@ GATE_NETWORK    := ^TestVanishedHost_WorkMoves
 except-gate = $(if $(EXCEPT_GATE),$(1))
 
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
-WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
+WORKSPACE := GOWORK="$$CHECKOUT"/.tools/examples.work
 
 .PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate simulate-quick conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
@@ -107,7 +121,7 @@ demo: ## build bin/gdask, then run a job on a plugin worker class and compare it
 
 tour: build ## demonstrate and check the features of local clusters, from Go and from the command line
 	$(BIN)/localcluster
-	GDASK_BIN=$(BIN)/gdask examples/localcluster/commands.sh
+	GDASK_BIN=$(COMMAND) examples/localcluster/commands.sh
 
 test: ## run the fast Go tests, the Python unit tests and a Python job on a plugin worker class
 	@problem=$$(.tools/python-problem.sh); \
@@ -127,7 +141,7 @@ test-python: $(VENV)/.unit-ready ## run only the Python part of make test
 	$(FAST_BUILD) $(GO) build -ldflags -w -o $(BIN)/test/ ./cmd/gdask
 	$(FAST_BUILD) $(WORKSPACE) $(GO) build -ldflags -w -o $(BIN)/test/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
 	$(PYTEST) sdk/python/tests/unit -k 'not $(PIP_BUILD_TEST)'
-	GDASK_BIN=$(BIN)/test/gdask $(PYTEST) sdk/python/tests/interop/test_localcluster_plugins.py::test_plugin_class_inherits_program_environment
+	GDASK_BIN=$(call absolute,$(BIN))/test/gdask $(PYTEST) sdk/python/tests/interop/test_localcluster_plugins.py::test_plugin_class_inherits_program_environment
 
 # A process built with -race sleeps for a second on exit unless GORACE says otherwise. Programs that
 # tests build use the same cgo setting as `make build`, so that they share its build cache.
@@ -147,7 +161,7 @@ test-long: build ## run what test and the race targets leave out: slow tests of 
 	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 
-COMPATIBLE_TEST = GDASK_PYTHON=$(VENV)/bin/python $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 40m ./core/compatibility
+COMPATIBLE_TEST = RELEASES=$(call absolute,$(RELEASES)) GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 40m ./core/compatibility
 
 compatible: venv ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
 	$(COMPATIBLE_TEST) -run '$(RUN)' -skip '$(call except-gate,$(GATE_COMPATIBLE))' -candidate=$(CANDIDATE)
@@ -158,10 +172,10 @@ compatible-quick: venv ## check the names of all releases, and mixed versions wi
 compatible-lists: venv ## record the commit RELEASED as a release that make compatible checks against
 	@test -n "$(RELEASED)" || { echo "missing commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }
 	cd core/compatibility/testdata && mkdir -p $(RELEASED) && touch $(RELEASED)/exceptions.txt && { grep -qx $(RELEASED) released.txt || echo $(RELEASED) >>released.txt; }
-	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -count=1 -timeout 20m -run '^TestReleased' ./core/compatibility -released $(RELEASED)
+	$(COMPATIBLE_TEST) -run '^TestReleased' -released $(RELEASED)
 
 manual: build venv ## run the commands in README.md and core/docs, and check their output
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags manual -vet=off -count=1 -timeout 40m -parallel 2 ./core/docs \
+	GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) $(GO) test -tags manual -vet=off -count=1 -timeout 40m -parallel 2 ./core/docs \
 	  -run '^($(shell grep -l '^//go:build manual' core/docs/*_test.go | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd'|' -))$$'
 
 pages: ## regenerate the reference pages in core/docs: keys, commands and features
@@ -180,20 +194,20 @@ dashboard-check: dashboard ## lint and type-check the TypeScript, and fail if th
 
 dashboard-test: build $(UI)/node_modules/.package-lock.json ## test the dashboard of a live cluster in Chromium, or in the browser named by CHROMIUM
 	$(STATIC) $(GO) build -o $(BIN)/dashboard-test/gdask-plugin-worker-retry ./examples/worker-retry
-	cd $(UI) && npm run --silent build && GDASK_BIN=$(BIN)/gdask timeout 600 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/*.test.mjs
+	cd $(UI) && npm run --silent build && GDASK_BIN=$(COMMAND) timeout 600 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/*.test.mjs
 
 jupyterlab-test: build $(UI)/node_modules/.package-lock.json $(JUPYTERLAB)/.ready ## test the dashboard's panels in JupyterLab with Dask's extension (not part of ci)
-	cd $(UI) && npm run --silent build && GDASK_BIN=$(BIN)/gdask JUPYTERLAB=$(JUPYTERLAB) SCREENSHOTS=$(BIN)/jupyterlab-test \
+	cd $(UI) && npm run --silent build && GDASK_BIN=$(COMMAND) JUPYTERLAB=$(call absolute,$(JUPYTERLAB)) SCREENSHOTS=$(call absolute,$(BIN))/jupyterlab-test \
 	  timeout 900 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/jupyterlab.mjs
 
 $(JUPYTERLAB)/.ready: $(UI)/tests/jupyterlab-requirements.txt
 	python3 -m venv $(JUPYTERLAB)
-	$(JUPYTERLAB)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	$(JUPYTERLAB)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
 	touch $@
 
 screenshots: dashboard ## regenerate the manual's screenshots
 	$(MAKE) build
-	cd $(UI) && GDASK_BIN=$(BIN)/gdask node node_modules/.tests/screenshots.mjs $(CURDIR)/core/docs/pictures
+	cd $(UI) && GDASK_BIN=$(COMMAND) node node_modules/.tests/screenshots.mjs "$$CHECKOUT"/core/docs/pictures
 
 dist: ## build self-contained archives for Linux and macOS into dist/
 	VERSION='$(VERSION)' .tools/dist.sh
@@ -211,11 +225,11 @@ package-test-wheel:
 	$(MAKE) wheel WHEELS=$(BIN)/wheel PLATFORMS=$$($(GO) env GOHOSTOS)/$$($(GO) env GOHOSTARCH)
 
 package-test-default: package-test-wheel venv
-	SHARED=$(VENV) $(call package-test,python3,requirements.txt,sdk/python/tests/wheel $(call except-gate,$(GATE_PACKAGE:%=--ignore=%)))
+	SHARED=$(call absolute,$(VENV)) $(call package-test,python3,requirements.txt,sdk/python/tests/wheel $(call except-gate,$(GATE_PACKAGE:%=--ignore=%)))
 	$(PYTEST) sdk/python/tests/unit/test_build.py::$(PIP_BUILD_TEST)
 
 package-test-quick: package-test-wheel venv ## run the gate's part of package-test
-	SHARED=$(VENV) $(call package-test,python3,requirements.txt,$(GATE_PACKAGE))
+	SHARED=$(call absolute,$(VENV)) $(call package-test,python3,requirements.txt,$(GATE_PACKAGE))
 
 package-test-oldest: package-test-wheel
 	$(if $(PACKAGE_OLDEST_PYTHON),$(call package-test,$(PACKAGE_OLDEST_PYTHON),requirements-oldest.txt,$(addprefix sdk/python/tests/wheel/,$(PACKAGE_TESTS))),@echo "skipped: PACKAGE_OLDEST_PYTHON is not set")
@@ -226,12 +240,12 @@ package-test-newest: package-test-wheel
 package-test = GDASK_TESTED_RELEASE='$(VERSION)' .tools/package-test.sh $(1) $(BIN)/wheel/*.whl sdk/python/$(2) $(3)
 
 ecosystem: package-test-wheel $(ECOSYSTEM)/.ready ## test the wheel with xarray, joblib, XGBoost, LightGBM, Optuna, Prefect and Snakemake
-	$(ECOSYSTEM)/bin/pip install --quiet --disable-pip-version-check --no-deps --force-reinstall $(BIN)/wheel/*.whl
+	$(ECOSYSTEM)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --force-reinstall $(BIN)/wheel/*.whl
 	env -u GDASK_BIN -u GDASK_PYTHON -u PYTHONPATH $(ECOSYSTEM)/bin/python -m pytest -v -p no:cacheprovider sdk/python/tests/ecosystem
 
 $(ECOSYSTEM)/.ready: sdk/python/tests/ecosystem/requirements.txt
 	python3 -m venv $(ECOSYSTEM)
-	$(ECOSYSTEM)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	$(ECOSYSTEM)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
 	touch $@
 
 simulate-quick: ## run the simulation of the whole system with its fixed seeds
@@ -242,7 +256,7 @@ simulate: ## search new seeds: of the whole system for TIME (default 10m), then 
 	$(GO) test -count=1 -timeout 0 -run TestSimulation_ConvergesUnderFaults -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%s)000
 
 conformance: build plugins sql-example ## install the example plugins, and run the conformance suites on them and on the built-in ones
-	$(WORKSPACE) $(STATIC) .tools/install-examples.sh $(BIN)/gdask
+	$(WORKSPACE) $(STATIC) .tools/install-examples.sh $(COMMAND)
 	$(BIN)/gdask plugin test mycustom
 	$(BIN)/gdask plugin test threadpool
 	$(BIN)/gdask plugin test quic
@@ -251,15 +265,15 @@ conformance: build plugins sql-example ## install the example plugins, and run t
 
 # SQLite takes a minute to compile, so only this target builds it, and go vet does not analyze it.
 sql-example: venv ## test examples/worker-sql from Go and from Python
-	$(WORKSPACE) $(STATIC) GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -vet=off -timeout 15m ./examples/worker-sql/...
+	$(WORKSPACE) $(STATIC) GDASK_PYTHON=$(VENV_PYTHON) $(GO) test -tags python -vet=off -timeout 15m ./examples/worker-sql/...
 
 lint: $(TOOLS)/golangci-lint ## run golangci-lint and gdask-vet
 	$(TOOLS)/golangci-lint run $(PKGS)
 	$(GO) run ./cmd/gdask-vet $(PKGS)
 
 lint-python: venv ## lint all Python files and type-check the packages
-	cd sdk/python && $(VENV)/bin/ruff check --quiet --output-format concise --config pyproject.toml ../.. ../../examples/worker-python/gdask-plugin-worker-warm
-	cd sdk/python && $(VENV)/bin/mypy --no-error-summary
+	cd sdk/python && $(VENV_PYTHON) -m ruff check --quiet --output-format concise --config pyproject.toml ../.. ../../examples/worker-python/gdask-plugin-worker-warm
+	cd sdk/python && $(VENV_PYTHON) -m mypy --no-error-summary
 
 vet: format-check ## check formatting and run go vet
 	$(GO) vet $(PKGS)
@@ -271,7 +285,7 @@ fmt: ## format all Go files
 	gofmt -w $$(git ls-files '*.go')
 
 generate: $(TOOLS)/msgp ## regenerate message codecs and plugin contracts (needs protoc)
-	PATH=$(TOOLS):$$PATH $(GO) generate $(PKGS)
+	PATH=$(call absolute,$(TOOLS)):$$PATH $(GO) generate $(PKGS)
 
 generate-check: generate ## fail if generated code is stale
 	@git diff --exit-code -I 'protoc  *v' -- '*_gen.go' '*.pb.go' || { echo "generated code is stale; commit the output of make generate"; exit 1; }
@@ -293,10 +307,10 @@ portable: ## build bin/portable/gdask for Linux with the code that macOS uses; g
 # macOS has a TMPDIR of this length and this limit of open files.
 portable-test: portable venv ## test clusters of that build, with Python's Linux-only features hidden too
 	$(WORKSPACE) $(STATIC) $(GO) build -overlay $(BIN)/portable/overlay.json -o $(BIN)/portable/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
-	export TMPDIR=$$(mktemp -d /tmp/gdask-portable-as-long-as-on-a-mac-XXXXXXXX)/ GDASK_BIN=$(BIN)/portable/gdask GDASK_PYTHON=$(VENV)/bin/python; \
+	export TMPDIR=$$(mktemp -d /tmp/gdask-portable-as-long-as-on-a-mac-XXXXXXXX)/ GDASK_BIN=$(call absolute,$(BIN))/portable/gdask GDASK_PYTHON=$(VENV_PYTHON); \
 	trap 'rm -rf $$TMPDIR' EXIT; ulimit -Sn 256; \
 	$(STATIC) $(GO) test -overlay $(BIN)/portable/overlay.json -tags portable -vet=off -count=1 -timeout 10m ./core/portable; \
-	PYTHONPATH=$(CURDIR)/sdk/python/tests/portable/site:$(CURDIR)/sdk/python timeout 900 $(VENV)/bin/python -m pytest -q sdk/python/tests/portable
+	PYTHONPATH="$$CHECKOUT"/sdk/python/tests/portable/site:"$$CHECKOUT"/sdk/python timeout 900 $(VENV)/bin/python -m pytest -q sdk/python/tests/portable
 
 bench: build plugins ## run the Go benchmarks, then gdask bench with processes and with threads
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime 0.5s ./sdk/wire ./core/scheduler/state
@@ -311,32 +325,32 @@ bench-targets: build ## measure crash recovery, the journal, fair sharing and ba
 bench-scale: build $(if $(filter none,$(DASK_SIZES)),,venv) ## measure a scheduler with 10 to 10,000 simulated workers against its targets, next to Dask's (Linux); SIZES and ROWS select
 	$(STATIC) $(GO) build -o $(BIN)/ ./cmd/scalebench
 	$(BIN)/scalebench $(call option,sizes,$(SIZES)) $(call option,rows,$(ROWS)) $(call option,task-time,$(TASK_TIME)) $(call option,timeout,$(TIMEOUT)) \
-	  $(if $(filter none,$(DASK_SIZES)),,-python $(VENV)/bin/python $(call option,dask-sizes,$(DASK_SIZES))) $(or $(SCHEDULERS),$(BIN)/gdask)
+	  $(if $(filter none,$(DASK_SIZES)),,-python $(VENV_PYTHON) $(call option,dask-sizes,$(DASK_SIZES))) $(or $(SCHEDULERS),$(COMMAND))
 
 # $(call option,NAME,VALUE) is a flag, unless the value is empty.
 option = $(if $(2),-$(1) '$(2)')
 
 compare: build venv ## compare Go tasks on gdask with Python tasks on Dask (see core/docs/performance.md)
-	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(COMMAND)
 
 compare-client: build venv ## compare short calls through gdask.Client and through Dask's client; RAY=PYTHON adds Ray
-	$(VENV)/bin/python sdk/python/tests/bench/client.py $(BIN)/gdask $(addprefix --ray=,$(RAY))
+	$(VENV)/bin/python sdk/python/tests/bench/client.py $(COMMAND) $(addprefix --ray=,$(RAY))
 
 compare-python: build venv ## compare Dask programs on Dask and on the python worker class (about half an hour)
-	$(VENV)/bin/python sdk/python/tests/bench/workers.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/bench/workers.py $(COMMAND)
 
 compare-workloads: build venv ## compare large DataFrame and array jobs on Dask, gdask and one thread (Linux); WORKLOADS selects
-	GDASK_BIN=$(BIN)/gdask $(VENV)/bin/python sdk/python/tests/bench/workloads.py $(WORKLOADS)
+	GDASK_BIN=$(COMMAND) $(VENV)/bin/python sdk/python/tests/bench/workloads.py $(WORKLOADS)
 
 compare-values: build venv ## compare the cost of shared values and of a short script on Dask and gdask (Linux); ROWS selects
-	$(VENV)/bin/python sdk/python/tests/bench/values.py $(BIN)/gdask $(ROWS)
+	$(VENV)/bin/python sdk/python/tests/bench/values.py $(COMMAND) $(ROWS)
 
 compare-classes: build plugins venv ## compare short Python tasks under custom worker classes and the python class
-	$(VENV)/bin/python sdk/python/tests/bench/classes.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/bench/classes.py $(COMMAND)
 
 compare-layers: build venv ## check the CPU time that combined worker classes cost per task against its targets
 	$(GO) build -o $(BIN)/layerbench ./sdk/worker/testdata/layerbench
-	$(VENV)/bin/python sdk/python/tests/bench/layers.py $(BIN)/gdask $(BIN)/layerbench
+	$(VENV)/bin/python sdk/python/tests/bench/layers.py $(COMMAND) $(call absolute,$(BIN))/layerbench
 
 # Builds the commit RELEASED in $(RELEASES)/$$commit.
 build-released = commit=$$(git rev-parse --short=8 '$(RELEASED)'); \
@@ -346,19 +360,19 @@ build-released = commit=$$(git rev-parse --short=8 '$(RELEASED)'); \
 compare-release compare-environments: RELEASED ?= $(LATEST_RELEASE)
 compare-release: build ## compare task rate, latency, startup and idle memory with the latest release, or with the commit RELEASED
 	$(build-released); \
-	python3 sdk/python/tests/bench/release.py $(RELEASES)/$$commit/bin/gdask $(BIN)/gdask $(if $(ROUNDS),--rounds=$(ROUNDS))
+	python3 sdk/python/tests/bench/release.py $(call absolute,$(RELEASES))/$$commit/bin/gdask $(COMMAND) $(if $(ROUNDS),--rounds=$(ROUNDS))
 
 compare-environments: build $(SENT)/.ready ## check the bytes and time that send="environment" costs against their targets (Linux)
 	$(build-released); \
-	$(SENT)/bin/python sdk/python/tests/bench/environments.py $(CURDIR) $(RELEASES)/$$commit $(if $(ROUNDS),--rounds=$(ROUNDS))
+	$(SENT)/bin/python sdk/python/tests/bench/environments.py "$$CHECKOUT" $(call absolute,$(RELEASES))/$$commit $(if $(ROUNDS),--rounds=$(ROUNDS))
 
 $(SENT)/.ready: sdk/python/requirements.txt
 	python3 -m venv $(SENT)
-	$(SENT)/bin/pip install --quiet --disable-pip-version-check -c $< dask distributed grpcio pandas pyarrow scikit-learn ipython
+	$(SENT)/bin/python -m pip install --quiet --disable-pip-version-check -c $< dask distributed grpcio pandas pyarrow scikit-learn ipython
 	touch $@
 
 compare-schedulers: build venv ## compare the two schedulers, with Dask workers on both sides
-	$(VENV)/bin/python sdk/python/tests/bench/schedulers.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/bench/schedulers.py $(COMMAND)
 
 chaos: build ## run random graphs for CHAOSTIME (default 60s) while killing the scheduler, and killing, freezing, starving and disconnecting workers
 	$(BIN)/gdask chaos --duration $(CHAOSTIME) $(if $(SEED),--seed $(SEED))
@@ -379,7 +393,7 @@ compare-network: build venv ## compare data jobs on separate hosts with Dask, an
 	$(call network-tests,-parallel 1 -v -run '^TestCompare_$(RUN)')
 
 network-tests = if unshare --net --mount --pid --fork ip link add test type bridge; then \
-	  GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python GDASK_TEST_SOURCE=$(CURDIR) \
+	  GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) GDASK_TEST_SOURCE="$$CHECKOUT" \
 	    $(STATIC) $(GO) test -tags network -vet=off -count=1 -timeout 30m $(1) ./core/networktest; \
 	else \
 	  echo "$(if $(CI),failed,skipped): $@ needs Linux, root, iproute2 and util-linux"; test -z "$(CI)"; \
@@ -396,31 +410,31 @@ venv: $(VENV)/.ready ## create the Python environment for tests
 # make test installs only the packages that it needs.
 $(VENV)/.unit-ready: sdk/python/requirements.txt
 	python3 -m venv $(VENV)
-	$(VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -c $< distributed grpcio hatchling numpy pandas pyarrow pytest
+	$(VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -c $< distributed grpcio hatchling numpy pandas pyarrow pytest
 	.tools/compile-python.sh $(VENV)/bin/python
 	touch $@
 
 $(VENV)/.ready: sdk/python/requirements.txt | $(VENV)/.unit-ready
-	$(VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -r sdk/python/requirements.txt
+	$(VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r sdk/python/requirements.txt
 	.tools/compile-python.sh $(VENV)/bin/python
 	touch $@
 
 golden: venv ## regenerate the wire protocol's golden vectors with distributed, and check that it can read what Go writes
 	$(VENV)/bin/python sdk/python/tests/golden/make_golden.py
 	@rm -rf $(BIN)/golden && mkdir -p $(BIN)/golden
-	GDASK_GOLDEN_OUT=$(BIN)/golden $(GO) test -count=1 -run Golden ./sdk/wire
+	GDASK_GOLDEN_OUT=$(call absolute,$(BIN))/golden $(GO) test -count=1 -run Golden ./sdk/wire
 	$(VENV)/bin/python sdk/python/tests/golden/make_golden.py --check $(BIN)/golden
 	@git diff --exit-code --stat -- sdk/wire/testdata/golden || { echo "the golden vectors changed; review the difference and commit it"; exit 1; }
 
 interop: build plugins venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
-	GDASK_PYTHON=$(VENV)/bin/python $(GO_TEST) -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache/...
-	GDASK_PYTHON=$(VENV)/bin/python $(GO_TEST) -timeout 15m ./cmd/gdask -run '^TestWorkerClass_(Every|IsNever)'
+	GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache/...
+	GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -timeout 15m ./cmd/gdask -run '^TestWorkerClass_(Every|IsNever)'
 	$(INTEROP_TEST) sdk/python/tests/interop $(call except-gate,$(GATE_INTEROP:%=--ignore=%))
 
 interop-quick: build plugins venv ## run the gate's part of interop
 	$(INTEROP_TEST) $(GATE_INTEROP)
 
-INTEROP_TEST = GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 4500 $(PYTEST) --durations=25
+INTEROP_TEST = GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) timeout 4500 $(PYTEST) --durations=25
 
 dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the python class
 	$(call dask-tests,check)
@@ -438,25 +452,25 @@ dask-tests-reachable:
 	@if test -e $(DASKTESTS)/.ready || git -c http.lowSpeedLimit=1 -c http.lowSpeedTime=20 ls-remote -q $(DASK_REPOSITORY) HEAD >/dev/null 2>&1; \
 	then $(MAKE) dask-tests-quick && $(MAKE) dask-tests-quick WORKERS=1; else echo "skipped: $(DASK_REPOSITORY) is unreachable"; fi
 
-dask-tests = PYTHONPATH=sdk/python/tests $(DASKTESTS)/venv/bin/python -m upstream.run $(1) $(if $(WORKERS),--workers) --gdask $(BIN)/gdask --checkout $(DASKTESTS)/distributed
+dask-tests = PYTHONPATH=sdk/python/tests $(DASKTESTS)/venv/bin/python -m upstream.run $(1) $(if $(WORKERS),--workers) --gdask $(COMMAND) --checkout $(call absolute,$(DASKTESTS))/distributed
 
 $(DASKTESTS)/.ready: sdk/python/tests/upstream/requirements.txt
 	rm -rf $(DASKTESTS)
 	python3 -m venv $(DASKTESTS)/venv
-	$(DASKTESTS)/venv/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	$(DASKTESTS)/venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
 	git -c advice.detachedHead=false clone --quiet --depth 1 --branch $$(sed -n 's/^distributed==//p' $<) $(DASK_REPOSITORY) $(DASKTESTS)/distributed
 	cp $(DASKTESTS)/venv/lib/python3*/site-packages/distributed/_version.py $(DASKTESTS)/distributed/distributed
 	touch $@
 
 $(OLDEST)/.ready: sdk/python/requirements-oldest.txt
 	python3 -m venv $(OLDEST)
-	$(OLDEST)/bin/pip install --quiet --disable-pip-version-check --no-compile --only-binary :all: -r sdk/python/requirements-oldest.txt
+	$(OLDEST)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --only-binary :all: -r sdk/python/requirements-oldest.txt
 	.tools/compile-python.sh $(OLDEST)/bin/python
 	touch $@
 
 interop-oldest: build $(OLDEST)/.ready ## run the most version-sensitive tests with the oldest supported distributed release
-	$(OLDEST)/bin/python sdk/python/tests/wire/wire_check.py $(BIN)/gdask
-	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(OLDEST)/bin/python timeout 900 $(OLDEST)/bin/python -m pytest -q $(addprefix sdk/python/tests/interop/test_,$(addsuffix .py,interop versions annotations coordination data recreate task_shuffles)) \
+	$(OLDEST)/bin/python sdk/python/tests/wire/wire_check.py $(COMMAND)
+	GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(call absolute,$(OLDEST))/bin/python timeout 900 $(OLDEST)/bin/python -m pytest -q $(addprefix sdk/python/tests/interop/test_,$(addsuffix .py,interop versions annotations coordination data recreate task_shuffles)) \
 	  --deselect sdk/python/tests/interop/test_interop.py::test_clean_close # workers of that release may log an error on exit
 
 ifneq ($(OLDEST_PYTHON),)
@@ -468,21 +482,21 @@ newest-go: ## test the code that depends on Go runtime internals with the releas
 	else echo "skipped: $(NEWEST_GO) cannot be downloaded"; fi
 
 wire-check: build venv ## compare the operations of the installed distributed release with the ones gdask serves
-	$(VENV)/bin/python sdk/python/tests/wire/wire_check.py $(BIN)/gdask
+	$(VENV)/bin/python sdk/python/tests/wire/wire_check.py $(COMMAND)
 
 wire-diff: venv ## show the protocol changes between the installed distributed release and TO, such as TO=2027.1.0
 	@test -n "$(TO)" || { echo "missing release: make wire-diff TO=2027.1.0"; exit 1; }
-	@test -x $(BIN)/distributed-$(TO)/bin/dask || { python3 -m venv $(BIN)/distributed-$(TO) && $(BIN)/distributed-$(TO)/bin/pip install --quiet --disable-pip-version-check distributed==$(TO); }
-	@$(VENV)/bin/python sdk/python/tests/wire/wire_check.py --diff $(BIN)/distributed-$(TO)/bin/python
+	@test -x $(BIN)/distributed-$(TO)/bin/dask || { python3 -m venv $(BIN)/distributed-$(TO) && $(BIN)/distributed-$(TO)/bin/python -m pip install --quiet --disable-pip-version-check distributed==$(TO); }
+	@$(VENV)/bin/python sdk/python/tests/wire/wire_check.py --diff $(call absolute,$(BIN))/distributed-$(TO)/bin/python
 
 fingerprints: venv ## regenerate the fingerprints of the tested Dask releases, and print what each release changed
-	PYTHONPATH=sdk/python $(VENV)/bin/python sdk/python/tests/unit/fingerprinting.py $(DASKRELEASES)
+	PYTHONPATH=sdk/python $(VENV)/bin/python sdk/python/tests/unit/fingerprinting.py $(call absolute,$(DASKRELEASES))
 
 tools: $(TOOLS)/golangci-lint ## build the pinned tools (takes minutes the first time)
 
 $(TOOLS)/golangci-lint $(TOOLS)/msgp &: .tools/go.mod .tools/go.sum
 	@mkdir -p $(TOOLS)
-	cd .tools && $(GO) build -o $(TOOLS)/ tool
+	cd .tools && $(GO) build -o $(call absolute,$(TOOLS))/ tool
 	@touch $(TOOLS)/golangci-lint $(TOOLS)/msgp
 
 # The manual's examples run go mod tidy offline. It also reads the tests of dependencies, which only tidy itself downloads.
@@ -502,6 +516,6 @@ ci-full: ## run all tests that the gate leaves out
 release-check: ## run what a release must pass in addition: other Python, Dask and Go versions, and other platforms
 	@$(MAKE) --no-print-directory --file .ci/steps.mk release-check
 
-clean: ## remove build output and environments
-	rm -rf $(BIN) $(VENV) $(OLDEST) $(ECOSYSTEM) $(JUPYTERLAB) $(SENT) $(UI)/node_modules dist
-	$(GO) clean -testcache
+# The names are literal, so that directories given on the command line are kept.
+clean: ## remove build output and environments from the checkout
+	rm -rf bin dist .venv .venv-oldest .venv-ecosystem .venv-jupyterlab .venv-sent $(UI)/node_modules

@@ -2,6 +2,8 @@
 # Stages run in order, and a failure in one skips the later ones.
 SHELL := /bin/bash
 LOGS  := bin/ci
+# .ci/run sets this to assignments, such as VENV=PATH, that move the Makefile's directories into its cache.
+DIRECTORIES :=
 
 # With the same flags everywhere, all steps but the race tests share one set of compiled packages,
 # and -trimpath keeps that cache valid in any clone.
@@ -97,4 +99,4 @@ step-chaos: ARGS = CHAOSTIME=15s SEED=1
 # --old-file keeps a step from rebuilding what other steps are using.
 step-%:
 	@MAKEFLAGS= .ci/step.sh $(LOGS) $* $(call budget,$*) $(if $(filter $*,$(ONLINE)),online,offline) \
-	  make $(addprefix --old-file=,$(filter-out $*,$(call names,$(BUILD)) golden)) $* $(ARGS)
+	  make $(addprefix --old-file=,$(filter-out $*,$(call names,$(BUILD)) golden)) $* $(ARGS) $(DIRECTORIES)
