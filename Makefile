@@ -33,7 +33,7 @@ VENV_PYTHON := $(call absolute,$(VENV))/bin/python
 
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
-LDFLAGS := -X main.version=$(VERSION)$(if $(CI), -w)
+LDFLAGS := -w -X main.version=$(VERSION)
 FUZZTIME ?= 10s
 EVENTS  ?= 1000000
 TIME    ?= 10m
@@ -65,12 +65,19 @@ SIMULATION := ./core/scheduler/simulation
 # make test leaves out the examples, the simulation and the tools for developers, each of which links most of gdask.
 AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/... $(SIMULATION)
 # $(call packages,PATTERNS) and $(call packages-except,PATTERNS) list the directories of packages.
-packages = $(patsubst github.com/gdask/gdask/%,./%,$(shell $(GO) list -e $(1)))
+packages = $(patsubst github.com/gdask/gdask/%,./%,$(shell $(GO) list -e -find $(1)))
 packages-except = $(filter-out $(call packages,$(1)),$(call packages,$(PKGS)))
 MODULES := examples/worker-minimal examples/comm-quic
 # Without cgo, an executable runs on any Linux distribution, starts faster and uses 1 MiB
 # less memory. On macOS, system metrics need cgo.
 STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
+
+# All targets, and the builds that tests start, compile with the flags of the wheel and of gdask plugin install,
+# so they share compiled packages. Linking is faster without debug information (-w).
+export GOFLAGS := -trimpath -ldflags=-w $(filter-out -trimpath -ldflags=-w,$(shell $(GO) env GOFLAGS))
+ifneq ($(STATIC),)
+export CGO_ENABLED := 0
+endif
 
 # The compiler and linker are faster if they collect garbage only when their heap gets large.
 # TEST_ENV keeps that setting from the tests.
@@ -104,7 +111,7 @@ help: ## list the targets
 
 build: ## build the gdask command and the examples into bin/
 	@mkdir -p $(BIN)
-	$(STATIC) $(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/gdask ./examples/taxi ./examples/localcluster ./examples/quickstart ./examples/coordinate ./examples/python-digits ./examples/slow-job
+	$(FAST_BUILD) $(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/gdask ./examples/taxi ./examples/localcluster ./examples/quickstart ./examples/coordinate ./examples/python-digits ./examples/slow-job
 
 plugins: $(BIN)/plugins/gdask-plugin-worker-mycustom $(BIN)/plugins/gdask-plugin-comm-quic ## build the example plugins into bin/plugins/, where bin/gdask finds them
 
@@ -112,7 +119,7 @@ $(BIN)/plugins/gdask-plugin-worker-mycustom: example = worker-minimal
 $(BIN)/plugins/gdask-plugin-comm-quic: example = comm-quic
 $(BIN)/plugins/%: always
 	@mkdir -p $(BIN)/plugins
-	$(WORKSPACE) $(STATIC) $(GO) build -o $@ ./examples/$(example)
+	$(WORKSPACE) $(GO) build -o $@ ./examples/$(example)
 
 always:
 
@@ -133,13 +140,17 @@ test: ## run the fast Go tests, the Python unit tests and a Python job on a plug
 	  echo "The Go tests passed. SKIPPED the Python unit tests and the Python job: $$problem."; \
 	fi
 
-test-go: ## run only the fast Go tests (no network, Python or root needed)
-	$(FAST_BUILD) $(GO_TEST) -short -parallel 8 -timeout 30m -exec '$(TEST_ENV)' $(SLOWEST) $(call packages-except,$(AUXILIARY)) | grep --line-buffered -vF '[no test files]'
+FAST_TESTS = $(filter-out $(call packages,$(AUXILIARY)),$(call packages,-f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(PKGS)))
 
-# These builds have the flags of make demo, and reuse what it compiled.
+test-go: ## run only the fast Go tests (no network, Python or root needed)
+	@echo "Compiling and running the Go tests. The slowest package comes first, and takes a few minutes."
+	@$(FAST_BUILD) $(GO_TEST) -short -parallel 8 -timeout 30m -exec '$(TEST_ENV)' $(SLOWEST) $(FAST_TESTS) | \
+	  { n=0; while IFS= read -r line; do \
+	    case $$line in "ok  "* | FAIL?github.com/*) printf '[%3d/%d] ' $$((++n)) $(words $(FAST_TESTS)) ;; esac; printf '%s\n' "$$line"; done; }
+
 test-python: $(VENV)/.unit-ready ## run only the Python part of make test
-	$(FAST_BUILD) $(GO) build -ldflags -w -o $(BIN)/test/ ./cmd/gdask
-	$(FAST_BUILD) $(WORKSPACE) $(GO) build -ldflags -w -o $(BIN)/test/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
+	$(FAST_BUILD) $(GO) build -o $(BIN)/test/ ./cmd/gdask
+	$(FAST_BUILD) $(WORKSPACE) $(GO) build -o $(BIN)/test/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
 	$(PYTEST) sdk/python/tests/unit -k 'not $(PIP_BUILD_TEST)'
 	GDASK_BIN=$(call absolute,$(BIN))/test/gdask $(PYTEST) sdk/python/tests/interop/test_localcluster_plugins.py::test_plugin_class_inherits_program_environment
 
@@ -193,7 +204,7 @@ dashboard-check: dashboard ## lint and type-check the TypeScript, and fail if th
 	@git diff --exit-code --stat -- $(UI)/src/types.ts core/scheduler/dashboard/web/assets || { echo "the dashboard assets are stale; commit the output of make dashboard"; exit 1; }
 
 dashboard-test: build $(UI)/node_modules/.package-lock.json ## test the dashboard of a live cluster in Chromium, or in the browser named by CHROMIUM
-	$(STATIC) $(GO) build -o $(BIN)/dashboard-test/gdask-plugin-worker-retry ./examples/worker-retry
+	$(GO) build -o $(BIN)/dashboard-test/gdask-plugin-worker-retry ./examples/worker-retry
 	cd $(UI) && npm run --silent build && GDASK_BIN=$(COMMAND) timeout 600 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/*.test.mjs
 
 jupyterlab-test: build $(UI)/node_modules/.package-lock.json $(JUPYTERLAB)/.ready ## test the dashboard's panels in JupyterLab with Dask's extension (not part of ci)
@@ -256,7 +267,7 @@ simulate: ## search new seeds: of the whole system for TIME (default 10m), then 
 	$(GO) test -count=1 -timeout 0 -run TestSimulation_ConvergesUnderFaults -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%s)000
 
 conformance: build plugins sql-example ## install the example plugins, and run the conformance suites on them and on the built-in ones
-	$(WORKSPACE) $(STATIC) .tools/install-examples.sh $(COMMAND)
+	$(WORKSPACE) .tools/install-examples.sh $(COMMAND)
 	$(BIN)/gdask plugin test mycustom
 	$(BIN)/gdask plugin test threadpool
 	$(BIN)/gdask plugin test quic
@@ -265,7 +276,7 @@ conformance: build plugins sql-example ## install the example plugins, and run t
 
 # SQLite takes a minute to compile, so only this target builds it, and go vet does not analyze it.
 sql-example: venv ## test examples/worker-sql from Go and from Python
-	$(WORKSPACE) $(STATIC) GDASK_PYTHON=$(VENV_PYTHON) $(GO) test -tags python -vet=off -timeout 15m ./examples/worker-sql/...
+	$(WORKSPACE) GDASK_PYTHON=$(VENV_PYTHON) $(GO) test -tags python -vet=off -timeout 15m ./examples/worker-sql/...
 
 lint: $(TOOLS)/golangci-lint ## run golangci-lint and gdask-vet
 	$(TOOLS)/golangci-lint run $(PKGS)
@@ -296,20 +307,20 @@ tidy-check: ## fail if go.mod or go.sum is not tidy
 	for m in $(MODULES) examples/worker-sql; do (cd $$m && $(GO) mod tidy -diff); done
 
 cross: ## check that the code compiles for macOS (with tests) and Windows (without)
-	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath $(PKGS) # -trimpath shares the build cache with dist
+	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet $(PKGS)
 	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build $(PKGS)
 
 portable: ## build bin/portable/gdask for Linux with the code that macOS uses; go test takes -overlay bin/portable/overlay.json too
 	@mkdir -p $(BIN)/portable
 	$(GO) run .tools/portable/main.go $(BIN)/portable
-	$(STATIC) $(GO) build -overlay $(BIN)/portable/overlay.json -ldflags '$(LDFLAGS)' -o $(BIN)/portable/ ./cmd/gdask
+	$(GO) build -overlay $(BIN)/portable/overlay.json -ldflags '$(LDFLAGS)' -o $(BIN)/portable/ ./cmd/gdask
 
 # macOS has a TMPDIR of this length and this limit of open files.
 portable-test: portable venv ## test clusters of that build, with Python's Linux-only features hidden too
-	$(WORKSPACE) $(STATIC) $(GO) build -overlay $(BIN)/portable/overlay.json -o $(BIN)/portable/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
+	$(WORKSPACE) $(GO) build -overlay $(BIN)/portable/overlay.json -o $(BIN)/portable/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
 	export TMPDIR=$$(mktemp -d /tmp/gdask-portable-as-long-as-on-a-mac-XXXXXXXX)/ GDASK_BIN=$(call absolute,$(BIN))/portable/gdask GDASK_PYTHON=$(VENV_PYTHON); \
 	trap 'rm -rf $$TMPDIR' EXIT; ulimit -Sn 256; \
-	$(STATIC) $(GO) test -overlay $(BIN)/portable/overlay.json -tags portable -vet=off -count=1 -timeout 10m ./core/portable; \
+	$(GO) test -overlay $(BIN)/portable/overlay.json -tags portable -vet=off -count=1 -timeout 10m ./core/portable; \
 	PYTHONPATH="$$CHECKOUT"/sdk/python/tests/portable/site:"$$CHECKOUT"/sdk/python timeout 900 $(VENV)/bin/python -m pytest -q sdk/python/tests/portable
 
 bench: build plugins ## run the Go benchmarks, then gdask bench with processes and with threads
@@ -323,7 +334,7 @@ bench-targets: build ## measure crash recovery, the journal, fair sharing and ba
 
 # SCHEDULERS lists gdask executables, to compare several in one run. DASK_SIZES=none leaves Dask out.
 bench-scale: build $(if $(filter none,$(DASK_SIZES)),,venv) ## measure a scheduler with 10 to 10,000 simulated workers against its targets, next to Dask's (Linux); SIZES and ROWS select
-	$(STATIC) $(GO) build -o $(BIN)/ ./cmd/scalebench
+	$(GO) build -o $(BIN)/ ./cmd/scalebench
 	$(BIN)/scalebench $(call option,sizes,$(SIZES)) $(call option,rows,$(ROWS)) $(call option,task-time,$(TASK_TIME)) $(call option,timeout,$(TIMEOUT)) \
 	  $(if $(filter none,$(DASK_SIZES)),,-python $(VENV_PYTHON) $(call option,dask-sizes,$(DASK_SIZES))) $(or $(SCHEDULERS),$(COMMAND))
 
@@ -355,7 +366,7 @@ compare-layers: build venv ## check the CPU time that combined worker classes co
 # Builds the commit RELEASED in $(RELEASES)/$$commit.
 build-released = commit=$$(git rev-parse --short=8 '$(RELEASED)'); \
   .tools/extract-commit.sh $$commit $(RELEASES)/$$commit; \
-  $(STATIC) $(GO) -C $(RELEASES)/$$commit build -buildvcs=false -ldflags "-X main.version=$$commit" -o bin/ ./cmd/gdask
+  $(GO) -C $(RELEASES)/$$commit build -buildvcs=false -ldflags "-X main.version=$$commit" -o bin/ ./cmd/gdask
 
 compare-release compare-environments: RELEASED ?= $(LATEST_RELEASE)
 compare-release: build ## compare task rate, latency, startup and idle memory with the latest release, or with the commit RELEASED
@@ -394,7 +405,7 @@ compare-network: build venv ## compare data jobs on separate hosts with Dask, an
 
 network-tests = if unshare --net --mount --pid --fork ip link add test type bridge; then \
 	  GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) GDASK_TEST_SOURCE="$$CHECKOUT" \
-	    $(STATIC) $(GO) test -tags network -vet=off -count=1 -timeout 30m $(1) ./core/networktest; \
+	    $(GO) test -tags network -vet=off -count=1 -timeout 30m $(1) ./core/networktest; \
 	else \
 	  echo "$(if $(CI),failed,skipped): $@ needs Linux, root, iproute2 and util-linux"; test -z "$(CI)"; \
 	fi

@@ -5,15 +5,6 @@ LOGS  := bin/ci
 # .ci/run sets this to assignments, such as VENV=PATH, that move the Makefile's directories into its cache.
 DIRECTORIES :=
 
-# With the same flags everywhere, all steps but the race tests share one set of compiled packages,
-# and -trimpath keeps that cache valid in any clone.
-export GOFLAGS += -trimpath
-# Tests link hundreds of executables, and none needs debug information.
-export GOFLAGS += -ldflags=-w
-ifeq ($(shell go env GOOS),linux)
-export CGO_ENABLED := 0
-endif
-
 # The steps of a stage are STEP:BUDGET, longest first. A budget is CPU seconds with warm caches.
 # These write files that other steps read, so they finish first.
 GENERATE := dashboard-check:20 generate-check:20

@@ -1,4 +1,4 @@
-package comm_test
+package sdk_test
 
 import (
 	"context"
@@ -30,6 +30,6 @@ func (d *delayed) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 // This is the main function of a comm plugin whose executable is named
 // gdask-plugin-comm-delayed.
-func Example() {
+func ExampleServe_commProtocol() {
 	sdk.Serve(comm.New("delayed", func(cfg *delayed) (comm.Protocol, error) { return cfg, nil }))
 }
