@@ -70,13 +70,14 @@ func TestPrivate_RejectsAmbiguousUID(t *testing.T) {
 		return
 	}
 
-	dir := filepath.Join(t.TempDir(), "d")
+	own := t.TempDir()
+	dir := filepath.Join(own, "d")
 	if err := errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, 12345, -1)); err != nil {
 		t.Log("nothing is checked, since only root can make it: ", err)
 		return
 	}
 
-	for parent := filepath.Dir(dir); parent != os.TempDir(); parent = filepath.Dir(parent) {
+	for _, parent := range []string{own, filepath.Dir(own)} { // TempDir creates both
 		if err := os.Chmod(parent, 0o755); err != nil {
 			t.Fatal(err)
 		}
