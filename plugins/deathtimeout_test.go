@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/plugins/internal/fakeclass"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -27,7 +28,8 @@ func TestDeathTimeout_NoRestart(t *testing.T) {
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) { s.Transports = set })
 	o := options(fakeclass.Plain)
 	o.Scheduler = scheduler
-	o.DeathTimeout = 10 * time.Second // also applies to the starts that must succeed
+	o.Security.AllowUnauthenticated = !peeruid.IdentifiesTCP() // the fake scheduler has no token
+	o.DeathTimeout = 10 * time.Second                          // also applies to the starts that must succeed
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	w, err := f.StartWorker(ctx, "mycustom", false, o)

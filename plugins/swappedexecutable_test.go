@@ -11,11 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gdask/gdask/plugins/internal/fakeclass"
+	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
 // A file swapped in for a plugin is not executed when the plugin restarts.
 func TestRestart_RejectsSwappedExecutable(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "plugin")
+	path := filepath.Join(testdirs.Resolved(t), "plugin")
 	exchange := func(mode os.FileMode, owner int) {
 		t.Helper()
 

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/gdask/gdask/sdk/helper/lifeline"
+	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
@@ -76,7 +77,7 @@ func child(t *testing.T, env []string, args ...string) (cmd *exec.Cmd, stdout, s
 	stdout, stderr = new(bytes.Buffer), new(bytes.Buffer)
 	cmd.Stdout = stdout
 	cmd.Stderr = stderr
-	cmd.Env = append([]string{mainEnv + "=1", "TMPDIR=" + t.TempDir(), "PATH=" + os.Getenv("PATH")}, env...)
+	cmd.Env = append([]string{mainEnv + "=1", "TMPDIR=" + testdirs.Short(t), "PATH=" + os.Getenv("PATH")}, env...)
 	return cmd, stdout, stderr
 }
 

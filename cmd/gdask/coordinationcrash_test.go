@@ -32,7 +32,7 @@ func startKillableScheduler(t *testing.T) *killableScheduler {
 
 func (s *killableScheduler) start() {
 	s.t.Helper()
-	config := write(s.t, "scheduler.json", fmt.Sprintf(`{"scheduler": {"state-directory": %q}}`, s.states))
+	config := write(s.t, "scheduler.json", fmt.Sprintf(`{"token": %q, "scheduler": {"state-directory": %q}}`, lastingToken, s.states))
 	s.process = spawn(s.t, "scheduler", "--host=127.0.0.1", "--port="+s.port, "--dashboard-address=none", "--config="+config)
 	s.process.out.await(s.t, "Scheduler at:", s.process.done)
 }

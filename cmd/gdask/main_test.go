@@ -188,7 +188,7 @@ func TestMain(m *testing.M) {
 // environ returns an isolated environment with an empty home directory and the test profile.
 func environ(t *testing.T, more ...string) []string {
 	t.Helper()
-	home := t.TempDir()
+	home := testdirs.Resolved(t)
 	isolated := []string{"HOME=" + home, "PATH=" + os.Getenv("PATH"), "DASK_ROOT_CONFIG=" + home + "/none"}
 	return slices.Concat(isolated, testprofile.Environ(), more)
 }

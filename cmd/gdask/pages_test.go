@@ -4,6 +4,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
@@ -38,6 +39,10 @@ func TestGeneratedPages(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
+		}
+
+		if name == "commands.md" && runtime.GOOS != "linux" {
+			continue // the page includes gdask chaos
 		}
 
 		file := filepath.Join(checkout(t), "core", "docs", name)

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
 // script writes a plugin that can only describe itself.
@@ -38,7 +40,7 @@ func demoPlugin(t *testing.T, dir, name string) string {
 }
 
 func TestPluginList_ShowsUsability(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdirs.Resolved(t)
 	path := demoPlugin(t, dir, "demo")
 	demoPlugin(t, dir, "threadpool")
 
@@ -117,7 +119,7 @@ func TestPluginList_DoesNotWaitForChildren(t *testing.T) {
 }
 
 func TestPluginInspect_PrintsDescription(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdirs.Resolved(t)
 	path := demoPlugin(t, dir, "demo")
 	script(t, dir, "mute", "no handshake")
 
@@ -132,7 +134,7 @@ func TestPluginInspect_PrintsDescription(t *testing.T) {
 }
 
 func TestPluginVerify_PrintsChecksum(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdirs.Resolved(t)
 	path := script(t, dir, "demo", demo)
 	r := command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir)
 	r.want(t, exitOK, path+"\nplugins:\n  worker:\n    demo:\n      checksum: sha256:")

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
 // checkout returns the repository root.
@@ -103,7 +105,7 @@ func checkNewFiles(t *testing.T, dir string) {
 
 // Without this warning, a name collision would not be reported until the plugin is used.
 func TestPluginNew_NameTaken(t *testing.T) {
-	plugins := t.TempDir()
+	plugins := testdirs.Resolved(t)
 	taken := filepath.Join(plugins, "gdask-plugin-worker-shout")
 	if err := os.WriteFile(taken, []byte("#!/bin/sh\n"), 0o700); err != nil {
 		t.Fatal(err)

@@ -24,13 +24,16 @@ type session struct {
 	client             *gdask.Client
 }
 
+// lastingToken outlasts a restart. Each spawned scheduler has a new home directory, and would generate another token there.
+const lastingToken = "the-same-token-after-a-restart"
+
 func startSession(ctx context.Context, t *testing.T, scheme string, workerFlags ...string) *session {
 	t.Helper()
 
 	s := &session{port: freePort(t), states: t.TempDir()}
 	s.address = scheme + "://127.0.0.1:" + s.port
-	s.config = write(t, "scheduler.json", fmt.Sprintf(`{"security": %t, "scheduler": {"state-directory": %q}}`,
-		scheme == "tls", s.states))
+	s.config = write(t, "scheduler.json", fmt.Sprintf(`{"security": %t, "token": %q, "scheduler": {"state-directory": %q}}`,
+		scheme == "tls", lastingToken, s.states))
 	s.startScheduler(t)
 	s.workers = spawn(t, append([]string{"worker", s.address, "--nworkers=2", "--nthreads=1", "--memory-limit=0"}, workerFlags...)...)
 

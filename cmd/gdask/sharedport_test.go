@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 )
 
 // freePort returns a port below the system's ephemeral range.
@@ -31,7 +33,13 @@ func freePort(t *testing.T) string {
 // A proxy that serves the cluster under a path forwards dashboard, worker and client traffic.
 func TestCluster_SinglePortBehindProxy(t *testing.T) {
 	port := freePort(t)
-	s := begin(t, environ(t), "scheduler", "--protocol=ws", "--port="+port, "--dashboard-address=:"+port)
+	env := environ(t)
+	if !peeruid.IdentifiesTCP() { // the token is not found by the proxy's address
+		t.Setenv("GDASK_TOKEN", lastingToken)
+		env = append(env, "GDASK_TOKEN="+lastingToken)
+	}
+
+	s := begin(t, env, "scheduler", "--protocol=ws", "--port="+port, "--dashboard-address=:"+port)
 	if address := s.waitForOutput(t, "Scheduler at:"); address != "ws://127.0.0.1:"+port {
 		t.Fatalf("the scheduler is at %s", address)
 	}
@@ -41,10 +49,13 @@ func TestCluster_SinglePortBehindProxy(t *testing.T) {
 	defer proxy.Close()
 
 	address := "ws" + strings.TrimPrefix(proxy.URL, "http") + "/team/cluster/"
-	w := begin(t, environ(t), "worker", address, "--nthreads=1", "--memory-limit=0")
+	w := begin(t, env, "worker", address, "--nthreads=1", "--memory-limit=0")
 	compute(t, address, 1)
 
-	page, err := (&http.Client{Timeout: testTimeout}).Get(proxy.URL + "/team/cluster/info/main/workers.html")
+	// The printed link has a key on systems that need one.
+	_, link, _ := strings.Cut(s.waitForOutput(t, "Dashboard at:"), ":"+port)
+	key, _, _ := strings.Cut(link, "/status")
+	page, err := (&http.Client{Timeout: testTimeout}).Get(proxy.URL + "/team/cluster" + key + "/info/main/workers.html")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -145,7 +145,8 @@ var (
 	}
 )
 
-const noToken = "only accepts local processes of the same user"
+// noToken is part of the refusal on every system.
+const noToken = "import gdask_token"
 
 func TestAttacks_TCP(t *testing.T) {
 	token := security.Options{Token: strings.Repeat("t", 20)}

@@ -20,7 +20,9 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/dump"
 	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
+	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -47,6 +49,9 @@ func testOptions(t testing.TB) Options {
 		Listen:           []string{"tcp://127.0.0.1:0"},
 		DashboardAddress: "none",
 		StateDirectory:   t.TempDir(),
+
+		// The tests' peers have no token.
+		Security: security.Options{AllowUnauthenticated: realSockets && !peeruid.IdentifiesTCP()},
 	}
 }
 

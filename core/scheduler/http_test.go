@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -45,8 +46,13 @@ func TestHTTP_ActionsRequireAuth(t *testing.T) {
 	s := start(t, func(o *Options) {
 		withDashboard(o)
 		o.HTTPAPI = true
-		o.Security.Token = "a token that nobody guesses"
+		o.Security = security.Options{Token: "a token that nobody guesses"}
 	})
+
+	ownUser := http.StatusOK
+	if !peeruid.IdentifiesTCP() {
+		ownUser = http.StatusUnauthorized
+	}
 
 	address := strings.TrimSuffix(s.DashboardLink(), "/status") + "/api/v1/retire_workers"
 	for _, c := range []struct {
@@ -54,7 +60,7 @@ func TestHTTP_ActionsRequireAuth(t *testing.T) {
 		headers map[string]string
 		want    int
 	}{
-		{"process of this user", nil, http.StatusOK},
+		{"process of this user", nil, ownUser},
 		{"somebody by a proxy of this user", map[string]string{"X-Forwarded-For": "10.1.2.3"}, http.StatusUnauthorized},
 		{"wrong token", map[string]string{"Authorization": "Bearer guessed"}, http.StatusUnauthorized},
 		{"token by a proxy", map[string]string{

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/comm/websocket"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -33,6 +34,7 @@ func overWebsockets(t *testing.T, scheme string) func(*Options) {
 	return func(o *Options) {
 		o.Transports = transports
 		o.Security = certificates
+		o.Security.AllowUnauthenticated = !peeruid.IdentifiesTCP() // the test's peers have no token
 		o.Listen = []string{scheme + "://127.0.0.1:0"}
 	}
 }

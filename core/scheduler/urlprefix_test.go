@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 )
 
 var (
@@ -60,6 +62,7 @@ func TestDashboard_URLPrefix(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) {
 			withDashboard(o)
+			o.DashboardAllowOtherUsers = !peeruid.IdentifiesTCP() // keeps the key out of the link
 			o.DashboardPrefix = "foo/bar/"
 			o.DashboardHandlers = map[string]http.Handler{"/models/": http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				_, _ = io.WriteString(w, "model "+r.URL.Path)
@@ -133,6 +136,7 @@ func TestDashboard_LinkTemplate(t *testing.T) {
 		t.Setenv("HUB_USER", "ada")
 		s := start(t, func(o *Options) {
 			withDashboard(o)
+			o.DashboardAllowOtherUsers = !peeruid.IdentifiesTCP() // keeps the key out of the link
 			o.DashboardPrefix = "/foo"
 			o.DashboardLink = "https://hub.example/{HUB_USER}/{scheme}/{host}{prefix}/status"
 		})

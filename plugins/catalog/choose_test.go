@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
 func TestSearchPath_EarlierShadowsLater(t *testing.T) {
@@ -39,7 +41,7 @@ func TestSearchPath_EarlierShadowsLater(t *testing.T) {
 }
 
 func TestResolve_ConfiguredVersion(t *testing.T) {
-	a, b, later := t.TempDir(), t.TempDir(), t.TempDir()
+	a, b, later := testdirs.Resolved(t), testdirs.Resolved(t), testdirs.Resolved(t)
 	versions := map[string]string{
 		put(t, file(a, "mycustom"), 0o755):     "0.1.2",
 		put(t, file(b, "mycustom"), 0o755):     "0.10.0",
@@ -83,7 +85,7 @@ func TestResolve_ConfiguredVersion(t *testing.T) {
 }
 
 func TestList_SuggestsFileNames(t *testing.T) {
-	dir := t.TempDir()
+	dir := testdirs.Resolved(t)
 	for name, right := range map[string]string{
 		"gdask-plugin-worker-nice-1.0.0":   "gdask-plugin-worker-nice",
 		"gdask-plugin-worker-Ni ce":        "gdask-plugin-worker-ni-ce",

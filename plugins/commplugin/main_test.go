@@ -80,6 +80,15 @@ func (l listener) Accept() (net.Conn, error) {
 	return l.protocol.wrap(c), err
 }
 
+// testBinary returns the path of this executable, which also acts as the plugin and as other programs.
+func testBinary() string {
+	path, err := os.Executable()
+	if err != nil {
+		panic(err)
+	}
+	return path
+}
+
 // newPlugin returns one program's handle to the plugin. Programs with the same directory
 // share a process.
 func newPlugin(dir string, config map[string]any) *Plugin {
@@ -91,7 +100,7 @@ func newPlugin(dir string, config map[string]any) *Plugin {
 		Spec: launch.Spec{
 			Kind:   pluginhandshake.KindComm,
 			Name:   "mine",
-			Path:   "/proc/self/exe",
+			Path:   testBinary(),
 			Env:    env,
 			Logger: logger,
 			Dirs:   []string{dir},
@@ -124,7 +133,7 @@ func otherProgram(t *testing.T, dir string) (program *os.Process, plugin int) {
 	}
 	defer r.Close()
 
-	program, err = os.StartProcess("/proc/self/exe", []string{"program"}, &os.ProcAttr{
+	program, err = os.StartProcess(testBinary(), []string{"program"}, &os.ProcAttr{
 		Env:   append(os.Environ(), programEnv+"="+dir),
 		Files: []*os.File{nil, w, os.Stderr},
 	})

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -230,7 +231,7 @@ func TestProcess_KeptByRelayedConnections(t *testing.T) {
 		t.Errorf("a connection from %v to %v is one from %v to %v",
 			c.far.RemoteAddr(), ln.Addr(), c.near.LocalAddr(), c.near.RemoteAddr())
 	}
-	if uid, err := peeruid.OfTCP(c.far); err != nil || uid != os.Getuid() {
+	if uid, err := peeruid.OfTCP(c.far); err != nil || (peeruid.IdentifiesTCP() && uid != os.Getuid()) {
 		t.Errorf("the peer is user %d, %v", uid, err)
 	}
 
@@ -294,6 +295,10 @@ func TestProcess_KillLeaksNothing(t *testing.T) {
 }
 
 func TestProcess_ReplacedIfOwnerAlsoFrozen(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		return // only Linux tells which process serves a socket
+	}
+
 	dir := userDir(t)
 	t.Cleanup(func() { // the next program cleans up after a killed one
 		if next, err := process.NewRunDir(dir); err != nil || next.Close() != nil {

@@ -11,10 +11,12 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
 func TestProcess_ReportsWritablePython(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "python3")
+	path := filepath.Join(testdirs.Resolved(t), "python3")
 	for mode, want := range map[os.FileMode]string{0o755: "", 0o777: path + " is world-writable"} {
 		if err := errors.Join(os.WriteFile(path, nil, 0o700), os.Chmod(path, mode)); err != nil {
 			t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/task"
@@ -74,6 +75,7 @@ func startNanny(t *testing.T, s Settings) *Nanny {
 	s.Transports = transports(t)
 	s.Logger = hclog.NewNullLogger()
 	s.Name = "w"
+	s.Security.AllowUnauthenticated = !peeruid.IdentifiesTCP() // the tests' peers have no token
 
 	if s.Scheduler == "" {
 		s.Scheduler = "tcp://127.0.0.1:1"

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
 func TestTCP_PortRange(t *testing.T) {
@@ -102,7 +104,7 @@ func TestUnix_RejectsAbstractAndEmptyPaths(t *testing.T) {
 }
 
 func TestUnix_RemovesSocketFiles(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir())
+	t.Setenv("TMPDIR", testdirs.Short(t))
 	ln, err := Unix().Listen(t.Context(), "")
 	if err != nil {
 		t.Fatal(err)

@@ -2,6 +2,7 @@ package gdask_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -34,7 +35,9 @@ func TestClient_ClusterInfoByAddress(t *testing.T) {
 	if want := fmt.Sprintf("<Client: '%s' processes=2 threads=6>", lc.SchedulerAddress()); c.String() != want {
 		t.Errorf("%s, want %s", c, want)
 	}
-	if link := c.DashboardLink(); link == "" || link != lc.DashboardLink() || !strings.HasSuffix(link, "/foo/status") {
+
+	statusPage := regexp.MustCompile(`/foo(/key-\w+)?/status$`) // only Linux needs no key
+	if link := c.DashboardLink(); link != lc.DashboardLink() || !statusPage.MatchString(link) {
 		t.Errorf("dashboard at %q, and the cluster says %q", link, lc.DashboardLink())
 	}
 

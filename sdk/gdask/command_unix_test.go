@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -92,7 +93,8 @@ func TestCommands_TimeoutAfterExitSucceeds(t *testing.T) {
 	// The first sleep reads a pipe and never finishes. The second keeps the input of sort open.
 	cmd := gdask.Command{Args: []any{"bash", "-c", "echo > >(exec sleep 1000); exec > >(sort); echo a; sleep 1000 &"}}
 	out, err := cmd.Submit(c, gdask.Options{Timeout: 2 * time.Second}).Result(ctx)
-	if err != nil || string(out.Stdout) != "a\n" || !strings.Contains(string(out.Stderr), "--grace-period") {
+	lostOutput := runtime.GOOS == "linux" && string(out.Stdout) != "a\n" // elsewhere, sort gets only the grace period
+	if err != nil || lostOutput || !strings.Contains(string(out.Stderr), "--grace-period") {
 		t.Errorf("got %q, %v", out, err)
 	}
 }

@@ -97,17 +97,25 @@ func TestAuth_AccessRules(t *testing.T) {
 	token := security.Options{Token: strings.Repeat("a", 20)}
 	other := security.Options{Token: strings.Repeat("b", 20)}
 	none := security.Options{TokenFile: "/no/such/file"}
+
+	// Where users are not identified, a client needs the token, and must trust a server that does not prove it.
+	ownUser, trusting := "", none
+	if !peeruid.IdentifiesTCP() {
+		ownUser = "set GDASK_TOKEN"
+		trusting.AllowUnauthenticated = true
+	}
+
 	for name, k := range map[string]struct {
 		wrap             func(net.Conn) net.Conn
 		ofServer, client security.Options
 		refused          string // substring of the client's error; "" if accepted
 	}{
-		"same user on this machine":            {near, token, none, ""},
+		"same user on this machine":            {near, token, none, ownUser},
 		"far with the token":                   {far, token, token, ""},
 		"far with another token":               {far, token, other, "this program uses a different token; set GDASK_TOKEN"},
 		"far without a token":                  {far, token, none, "/no/such/file: no such file or directory; set GDASK_TOKEN"},
-		"far, and everybody may connect":       {far, security.Options{AllowUnauthenticated: true}, none, ""},
-		"certificate":                          {func(c net.Conn) net.Conn { return certifiedConn{c, true} }, token, none, ""},
+		"far, and everybody may connect":       {far, security.Options{AllowUnauthenticated: true}, trusting, ""},
+		"certificate":                          {func(c net.Conn) net.Conn { return certifiedConn{c, true} }, token, trusting, ""},
 		"proxy of this user without the token": {func(c net.Conn) net.Conn { return certifiedConn{c, false} }, token, none, "set GDASK_TOKEN"},
 		"proxy of this user with the token":    {func(c net.Conn) net.Conn { return certifiedConn{c, false} }, token, token, ""},
 		"server without a token":               {far, security.Options{TokenFile: "/dev/null/token"}, token, "the server cannot verify tokens"},
@@ -137,7 +145,7 @@ func (unknownServer) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(12
 // Another user may be listening on the address where this user's scheduler used to be.
 func TestAuth_RejectsForeignServers(t *testing.T) {
 	far := func(c net.Conn) net.Conn { return farConn{c} }
-	near := func(c net.Conn) net.Conn { return c }
+	known := func(c net.Conn) net.Conn { return certifiedConn{c, true} }
 	token := security.Options{Token: strings.Repeat("a", 20)}
 	other := security.Options{Token: strings.Repeat("b", 20)}
 	everybody := security.Options{AllowUnauthenticated: true}
@@ -146,7 +154,7 @@ func TestAuth_RejectsForeignServers(t *testing.T) {
 		ofServer, client security.Options
 		refused          bool
 	}{
-		"one that asks for no token": {near, token, token, true},
+		"one that asks for no token": {known, token, token, true},
 		"one that accepts everybody": {far, everybody, token, true},
 		"one that this side trusts":  {far, everybody, everybody, false},
 		"one with the token":         {far, token, token, false},
@@ -232,7 +240,7 @@ func TestAuth_AdvertisesChallengePolicy(t *testing.T) {
 		recorded := &recordingConn{Conn: server}
 		o := security.Options{Token: strings.Repeat("a", 20), AllowUnauthenticated: everybody}
 		known := func(c net.Conn) net.Conn { return certifiedConn{c, true} }
-		if serverErr, clientErr := accept(t, known, client, recorded, o, o); serverErr != nil || clientErr != nil {
+		if serverErr, clientErr := accept(t, known, known(client), recorded, o, o); serverErr != nil || clientErr != nil {
 			t.Fatal(serverErr, clientErr)
 		}
 

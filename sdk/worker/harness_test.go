@@ -7,6 +7,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
 )
 
@@ -33,6 +34,7 @@ func (s scheduler) start(c *Class, o StartOptions) *Running {
 
 	o.Scheduler = s.Address
 	o.LocalDirectory = s.t.TempDir()
+	o.Security.AllowUnauthenticated = !peeruid.IdentifiesTCP() // the fake scheduler has no token
 	ctx, cancel := context.WithTimeout(s.t.Context(), fakescheduler.Timeout)
 	defer cancel()
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/helper/usermetrics"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/task"
@@ -207,7 +208,9 @@ func TestStart_CleansUpOnFailure(t *testing.T) {
 			e.reactions[k.failing] = bad
 		}
 
-		_, err := classOf(e).Start(t.Context(), StartOptions{Scheduler: s.Address, Options: Options{LocalDirectory: t.TempDir()}})
+		o := StartOptions{Scheduler: s.Address, Options: Options{LocalDirectory: t.TempDir()}}
+		o.Security.AllowUnauthenticated = !peeruid.IdentifiesTCP() // the fake scheduler has no token
+		_, err := classOf(e).Start(t.Context(), o)
 		if err == nil || !strings.Contains(err.Error(), k.text) || e.notes() != k.calls {
 			t.Errorf("%s: %v after %s", name, err, e.notes())
 		}

@@ -32,11 +32,11 @@ func readSchema(t *testing.T, installed ...PluginSchema) (*jsonschema.Schema, ma
 	}
 
 	c := jsonschema.NewCompiler()
-	if err := c.AddResource("gdask.json", document); err != nil {
+	if err := c.AddResource("urn:gdask:schema", document); err != nil {
 		t.Fatal(err)
 	}
 
-	s, err := c.Compile("gdask.json")
+	s, err := c.Compile("urn:gdask:schema")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -130,6 +131,7 @@ func sessionWith(t *testing.T, handlers ...func(*wire.Conn)) *Session {
 	program := &operate.Program{Err: io.Discard, Settings: func() *settings.Settings { return nil }}
 	s := &Session{flags: &Flags{program: program}, reconnectTimeout: time.Minute, chosen: true}
 	s.Batches = s.call
+	s.security.AllowUnauthenticated = !peeruid.IdentifiesTCP() // the fake scheduler has no token
 	s.locate = func(context.Context) (*schedulerfile.File, error) {
 		return &schedulerfile.File{Address: "tcp://" + listener.Addr().String()}, nil
 	}

@@ -55,16 +55,15 @@ type Hosts struct {
 func Start(t testing.TB, n int) *Hosts {
 	t.Helper()
 
-	missing := ""
-	if _, err := os.Stat(server); err != nil {
-		missing = "test requires " + server + "; install openssh-server"
-	} else if _, err := procfs.Self.Environ(); err != nil {
-		missing = "test requires Linux"
+	if _, err := procfs.Self.Environ(); err != nil {
+		t.Skip("test requires Linux")
 	}
 
-	if missing != "" && os.Getenv("CI") != "" {
-		t.Fatal(missing)
-	} else if missing != "" {
+	if _, err := os.Stat(server); err != nil {
+		missing := "test requires " + server + "; install openssh-server"
+		if os.Getenv("CI") != "" {
+			t.Fatal(missing)
+		}
 		t.Skip(missing)
 	}
 

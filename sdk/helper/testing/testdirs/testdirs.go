@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"testing"
 )
 
 const prefix = "gdask-test-home-"
@@ -43,4 +44,27 @@ func Use() (remove func()) {
 		panic(fmt.Sprint("failed to create test directories: ", err)) //nolint:forbidigo // called only from TestMain, which cannot report errors
 	}
 	return func() { _ = os.RemoveAll(dir) }
+}
+
+// Resolved is like t.TempDir, but its path has no symbolic links. On macOS, TMPDIR has one.
+func Resolved(t testing.TB) string {
+	t.Helper()
+
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// Short is like t.TempDir, but its path leaves room for a Unix socket, which macOS limits to 103 bytes.
+func Short(t testing.TB) string {
+	t.Helper()
+
+	dir, err := os.MkdirTemp("", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
 }

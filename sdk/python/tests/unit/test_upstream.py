@@ -1,7 +1,9 @@
 """Tests for the `make dask-tests` harness. They do not run distributed's tests."""
 
 import json
+import pathlib
 import subprocess
+import tempfile
 
 import pytest
 
@@ -9,10 +11,11 @@ from upstream import fastpython, table
 
 
 @pytest.fixture(scope="module")
-def python(tmp_path_factory):
-    server = fastpython.Server(tmp_path_factory.mktemp("fastpython"))
-    yield server.python
-    server.close()
+def python():
+    with tempfile.TemporaryDirectory() as directory:  # on macOS, pytest's paths are too long for a socket
+        server = fastpython.Server(pathlib.Path(directory))
+        yield server.python
+        server.close()
 
 
 def run(python, *arguments):

@@ -53,7 +53,8 @@ class Server:
     def __init__(self, directory: pathlib.Path):
         self.python = directory / "python"
         path = directory / "fastpython.sock"
-        self.python.write_text(PROGRAM.format(python=sys.executable, path=str(path)))
+        # A #! line cannot have spaces, as a virtual environment in the checkout may. The launcher needs no packages.
+        self.python.write_text(PROGRAM.format(python=os.path.realpath(sys.executable), path=str(path)))
         self.python.chmod(0o700)
         # The threads of numerical libraries would not survive a fork.
         env = os.environ | {"OPENBLAS_NUM_THREADS": "1", "OMP_NUM_THREADS": "1"}

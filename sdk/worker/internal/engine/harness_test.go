@@ -10,6 +10,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -51,7 +52,9 @@ func schedulerAt(t *testing.T, set *comm.Set, address string) scheduler {
 
 // startOptions returns options for a worker with the given scheduler and local directory.
 func startOptions(scheduler, directory string) options.StartOptions {
-	return options.StartOptions{Scheduler: scheduler, Options: options.Options{LocalDirectory: directory}}
+	o := options.StartOptions{Scheduler: scheduler, Options: options.Options{LocalDirectory: directory}}
+	o.Security.AllowUnauthenticated = !peeruid.IdentifiesTCP() // the fake scheduler has no token
+	return o
 }
 
 // start starts a worker and stops it when the test finishes.
@@ -60,6 +63,7 @@ func (s scheduler) start(set Settings) (*Worker, *fakescheduler.Session) {
 
 	set.Scheduler = s.Address
 	set.Transports = s.set
+	set.Security.AllowUnauthenticated = !peeruid.IdentifiesTCP() // the fake scheduler has no token
 	if set.LocalDirectory == "" {
 		set.LocalDirectory = s.t.TempDir()
 	}
