@@ -315,13 +315,15 @@ portable: ## build bin/portable/gdask for Linux with the code that macOS uses; g
 	$(GO) run .tools/portable/main.go $(BIN)/portable
 	$(GO) build -overlay $(BIN)/portable/overlay.json -ldflags '$(LDFLAGS)' -o $(BIN)/portable/ ./cmd/gdask
 
-# macOS has a TMPDIR of this length and this limit of open files.
-portable-test: portable venv ## test clusters of that build, with Python's Linux-only features hidden too
+LIKE_MACOS = GO='$(GO)'; source .tools/portable/environment.sh
+
+# The last line avoids $(MAKE), which a dry run would execute.
+portable-test: portable venv ## test clusters of that build, then run make test with that code and macOS's TMPDIR; Python's Linux-only features are hidden too
 	$(WORKSPACE) $(GO) build -overlay $(BIN)/portable/overlay.json -o $(BIN)/portable/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
-	export TMPDIR=$$(mktemp -d /tmp/gdask-portable-as-long-as-on-a-mac-XXXXXXXX)/ GDASK_BIN=$(call absolute,$(BIN))/portable/gdask GDASK_PYTHON=$(VENV_PYTHON); \
-	trap 'rm -rf $$TMPDIR' EXIT; ulimit -Sn 256; \
-	$(GO) test -overlay $(BIN)/portable/overlay.json -tags portable -vet=off -count=1 -timeout 10m ./core/portable; \
-	PYTHONPATH="$$CHECKOUT"/sdk/python/tests/portable/site:"$$CHECKOUT"/sdk/python timeout 900 $(VENV)/bin/python -m pytest -q sdk/python/tests/portable
+	$(LIKE_MACOS); export GDASK_BIN=$(call absolute,$(BIN))/portable/gdask GDASK_PYTHON=$(VENV_PYTHON); \
+	$(GO) test -tags portable -vet=off -count=1 -timeout 10m ./core/portable; \
+	timeout 900 $(PYTEST) sdk/python/tests/portable
+	$(LIKE_MACOS); make --no-print-directory test BIN=$(BIN)/portable
 
 bench: build plugins ## run the Go benchmarks, then gdask bench with processes and with threads
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime 0.5s ./sdk/wire ./core/scheduler/state

@@ -17,8 +17,8 @@ GATE_TESTS  := test:600 race:160 compatible-quick:140 interop-quick:120 simulate
 
 # The full run. The steps of FULL_ALONE inject faults by the clock, and a starved cluster never finishes its graph.
 FULL_SETUP := golden:10 tour:20
-FULL_TESTS := interop:1200 race-long:800 package-test-default:600 test-long:500 compatible:500 manual:400 ecosystem:150 \
-  portable-test:150 dashboard-test:100 conformance:100 dist:60 wire-check:10 dask-tests-reachable:600
+FULL_TESTS := interop:1200 race-long:800 portable-test:750 package-test-default:600 test-long:500 compatible:500 manual:400 ecosystem:150 \
+  dashboard-test:100 conformance:100 dist:60 wire-check:10 dask-tests-reachable:600
 FULL_ALONE := network-test:150 chaos:30
 
 RELEASE_TESTS := cross:600 dist:600 interop-oldest:300 package-test-oldest:100 package-test-newest:100 newest-go:100
@@ -83,8 +83,8 @@ setup-stages:
 commands:
 	@$(MAKE) --dry-run EXCEPT_GATE=1 test-go test-python $(filter-out test dask-tests-reachable,$(call names,$(GATE) $(FULL)))
 
-# Most of its packages wait for other processes, and it is the longest step by far.
-step-test: ARGS = TEST_JOBS=2
+# Most packages of make test wait for other processes, and it is the gate's longest step by far.
+step-test step-portable-test: ARGS = TEST_JOBS=2
 step-chaos: ARGS = CHAOSTIME=15s SEED=1
 
 # --old-file keeps a step from rebuilding what other steps are using.

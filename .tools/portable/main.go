@@ -2,11 +2,10 @@
 // that it uses on macOS, so that a Linux machine can test that code. See "make portable".
 //
 // The overlay makes three changes:
-//   - It selects files as for a Unix system that no build constraint names. These are the files
-//     of macOS, except for those that make Darwin system calls. If such a file has no generic
-//     counterpart, the Linux file with the same prefix takes its place.
+//   - It selects the files of macOS. Those that make Darwin system calls are replaced by their
+//     Linux counterparts, which still see /proc.
 //   - It makes runtime.GOOS differ from "linux" in comparisons and switch statements.
-//   - It redirects paths below /proc and /sys to a directory that does not exist, except in tests.
+//   - It redirects paths below /proc and /sys to a directory that does not exist, in tests too.
 //
 // The standard library and other modules are not changed.
 //
@@ -34,6 +33,18 @@ import (
 
 // genericUnix is a GOOS that satisfies "unix" and that no file of gdask names.
 const genericUnix = "solaris"
+
+// The Linux files that stand in for Darwin's import an unchanged copy of the package procfs, in its subdirectory procfsCopy.
+const (
+	procfs     = "/sdk/helper/procfs"
+	procfsCopy = "/testdata/visible"
+)
+
+// unchanged lists the files that adapt to the kernel on which the build really runs.
+var unchanged = []string{
+	"/sdk/helper/processlimits/limits_unix.go",                             // Linux's getpriority has an offset
+	"/sdk/program/executable_linux.go", "/sdk/program/executable_other.go", // Linux fails with "text file busy"
+}
 
 var kernelPath = regexp.MustCompile("^[\"`]/(proc|sys)[/\"`]")
 
@@ -67,15 +78,19 @@ func writeOverlay(root, out string) error {
 			(name[0] == '.' || slices.Contains([]string{"bin", "dist", "node_modules", "testdata"}, name)) {
 			return filepath.SkipDir
 		}
-		if entry.IsDir() || filepath.Ext(path) != ".go" {
+		if entry.IsDir() || filepath.Ext(path) != ".go" || slices.Contains(unchanged, strings.TrimPrefix(path, root)) {
 			return nil
 		}
 
-		if !selected(path) {
+		if !shared(path) && !standsIn(path) {
 			if matches("linux", path) {
 				replace[path] = ""
 			}
 			return nil
+		}
+
+		if dir := filepath.Dir(path); dir == root+procfs {
+			replace[filepath.Join(dir, procfsCopy, entry.Name())] = path
 		}
 
 		source, changed, err := rewrite(path)
@@ -109,24 +124,26 @@ func matches(goos, path string) bool {
 	return ok && err == nil // the compiler reports unreadable files
 }
 
-// selected reports whether the portable build includes the file.
-func selected(path string) bool {
-	if matches(genericUnix, path) {
-		return true
+// shared reports whether at least two of Linux, macOS and a generic Unix system build the file.
+func shared(path string) bool {
+	if matches("darwin", path) {
+		return matches("linux", path) || matches(genericUnix, path)
 	}
+	return matches("linux", path) && matches(genericUnix, path)
+}
 
+// standsIn reports whether path is a Linux file that replaces Darwin system calls.
+func standsIn(path string) bool {
 	prefix, ok := strings.CutSuffix(path, "_linux.go")
 	if !ok || !matches("linux", path) {
 		return false
 	}
 
 	siblings, _ := filepath.Glob(prefix + "_*.go") // fails only for invalid patterns
-	has := func(goos string) bool {
-		return slices.ContainsFunc(siblings, func(s string) bool {
-			return !strings.HasSuffix(s, "_test.go") && matches(goos, s)
-		})
-	}
-	return has("darwin") && !has(genericUnix)
+	siblings = slices.DeleteFunc(siblings, func(s string) bool {
+		return strings.HasSuffix(s, "_test.go") || (!matches("darwin", s) && !matches(genericUnix, s))
+	})
+	return len(siblings) > 0 && !slices.ContainsFunc(siblings, shared)
 }
 
 // rewrite returns the source of a selected file for the portable build. Line numbers do not change.
@@ -152,8 +169,14 @@ func rewrite(path string) (source []byte, changed bool, err error) {
 		}
 	}
 
-	if !strings.HasSuffix(path, "_linux.go") {
-		hideLinux(file, !strings.HasSuffix(path, "_test.go"), insert)
+	if standsIn(path) {
+		for _, spec := range file.Imports {
+			if strings.HasSuffix(spec.Path.Value, procfs+`"`) {
+				insert[spec.Path.End()-1] = procfsCopy
+			}
+		}
+	} else {
+		hideLinux(file, insert)
 	}
 
 	var result []byte
@@ -163,8 +186,8 @@ func rewrite(path string) (source []byte, changed bool, err error) {
 	return result, len(insert) > 0, nil
 }
 
-// hideLinux adds the insertions that turn off a file's branches for Linux and, if paths is set, its use of /proc and /sys.
-func hideLinux(file *ast.File, paths bool, insert map[token.Pos]string) {
+// hideLinux adds the insertions that turn off a file's branches for Linux and its use of /proc and /sys.
+func hideLinux(file *ast.File, insert map[token.Pos]string) {
 	isGOOS := func(e ast.Expr) bool { return e != nil && types.ExprString(e) == "runtime.GOOS" }
 	rename := func(values ...ast.Expr) {
 		for _, e := range values {
@@ -187,8 +210,8 @@ func hideLinux(file *ast.File, paths bool, insert map[token.Pos]string) {
 				}
 			}
 		case *ast.BasicLit:
-			if paths && kernelPath.MatchString(n.Value) {
-				insert[n.Pos()+1] = "/hidden"
+			if kernelPath.MatchString(n.Value) {
+				insert[n.Pos()+1] = "/proc/hidden" // not even root can create it
 			}
 		}
 

@@ -44,9 +44,9 @@ func linuxFeatures() (found []string, err error) {
 		found = append(found, "shared memory")
 	}
 
-	files, err := os.ReadDir("/proc/self/fd")
+	files, err := os.ReadDir("/dev/fd")
 	for _, f := range files {
-		if target, _ := os.Readlink("/proc/self/fd/" + f.Name()); strings.Contains(target, "memfd:") {
+		if target, _ := os.Readlink("/dev/fd/" + f.Name()); strings.Contains(target, "memfd:") {
 			found = append(found, target)
 		}
 

@@ -1,7 +1,7 @@
 """Make Python on Linux look like Python on macOS to gdask. Every process with this directory in PYTHONPATH imports it.
 
 Names that macOS lacks are removed for all modules. /proc, /sys, glibc and sys.platform are hidden only
-from gdask's packages, because libraries such as psutil and NumPy are built for Linux.
+from gdask's packages and unit tests, because libraries such as psutil and NumPy are built for Linux.
 """
 
 import errno
@@ -31,11 +31,11 @@ if selectors := sys.modules.get("selectors"):  # socket has imported it while ep
 
 
 def called_by_gdask():
-    """Return whether the closest caller outside of this file and the standard library is in one of gdask's packages."""
+    """Return whether the closest caller outside of this file and the standard library is in gdask's packages or unit tests."""
     frame = sys._getframe()
     while frame and ((package := frame.f_globals.get("__name__", "").partition(".")[0]) == __name__ or package in sys.stdlib_module_names):
         frame = frame.f_back
-    return bool(frame) and package.startswith("gdask")
+    return bool(frame) and (package.startswith("gdask") or "/tests/unit/" in frame.f_code.co_filename)
 
 
 def check_path(path):
