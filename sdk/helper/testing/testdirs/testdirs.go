@@ -61,7 +61,7 @@ func Resolved(t testing.TB) string {
 func Short(t testing.TB) string {
 	t.Helper()
 
-	dir, err := os.MkdirTemp("", "")
+	dir, err := os.MkdirTemp("", "") //nolint:usetesting // t.TempDir adds the name of the test
 	if err != nil {
 		t.Fatal(err)
 	}
