@@ -22,6 +22,7 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
+	"github.com/gdask/gdask/sdk/helper/testing/testsignals"
 )
 
 // queue is a cluster manager that stores its jobs as lines in a file, so they outlive its
@@ -167,7 +168,7 @@ func TestClusterManager_JobsSurviveCrash(t *testing.T) {
 				t.Fatal(err)
 			}
 			if signal == syscall.SIGSTOP { // a running thread could still respond
-				testprofile.Eventually(t, "the stop of all threads", func() bool { return isStopped(pid) })
+				testprofile.Eventually(t, "the stop of all threads", func() bool { return testsignals.IsStopped(t, pid) })
 			}
 
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -207,16 +208,6 @@ func TestClusterManager_JobsSurviveCrash(t *testing.T) {
 			}
 		})
 	}
-}
-
-// isStopped reports whether all of a process's threads are stopped. Without /proc, it
-// always returns true.
-func isStopped(pid int) bool {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
-	return !slices.ContainsFunc(threads, func(file string) bool {
-		stat, err := os.ReadFile(file)
-		return err == nil && !strings.Contains(string(stat), ") T ")
-	})
 }
 
 func TestClusterManager_Errors(t *testing.T) {

@@ -9,8 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -25,6 +23,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
+	"github.com/gdask/gdask/sdk/helper/testing/testsignals"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -165,17 +164,7 @@ func freeze(t *testing.T, pid int) {
 		t.Fatal(err)
 	}
 
-	testprofile.Eventually(t, "the stop of the process", func() bool {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		return !slices.ContainsFunc(threads, func(path string) bool {
-			stat, err := os.ReadFile(path)
-			return err == nil && !strings.Contains(string(stat), ") T ")
-		})
-	})
+	testprofile.Eventually(t, "the stop of the process", func() bool { return testsignals.IsStopped(t, pid) })
 }
 
 // userDir returns a private directory with a short path. It must be empty when the test
