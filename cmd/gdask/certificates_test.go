@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/pflag"
 
 	batchconnect "github.com/gdask/gdask/cmd/gdask/batches/connect"
-	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/cmd/gdask/service"
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
+	"github.com/gdask/gdask/core/config/flagvalue"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/security"

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"text/template"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/security"

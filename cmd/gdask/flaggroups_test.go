@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 )
 
 // Every `gdask worker` flag should have an equivalent in `gdask`.

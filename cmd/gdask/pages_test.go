@@ -9,7 +9,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/cmd/gdask/pages"
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 )
 
 var writePages = flag.Bool("write-pages", false, "write the pages of the manual that are made from the program")

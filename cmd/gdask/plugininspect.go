@@ -11,7 +11,7 @@ import (
 
 	"github.com/gdask/gdask/builtin/all"
 	"github.com/gdask/gdask/cmd/gdask/operate"
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk"

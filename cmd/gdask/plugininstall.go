@@ -12,8 +12,8 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/install"
 	"github.com/gdask/gdask/cmd/gdask/operate"
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/cmd/gdask/skeleton"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/lockfile"

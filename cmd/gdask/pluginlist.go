@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/lockfile"

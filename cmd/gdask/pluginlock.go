@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/helper/process"

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/cmd/gdask/skeleton"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/pluginhandshake"

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/textutil"

@@ -15,9 +15,8 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/batches"
 	"github.com/gdask/gdask/cmd/gdask/operate"
-	"github.com/gdask/gdask/cmd/gdask/service"
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
@@ -39,7 +38,7 @@ type app struct {
 
 	settings *settings.Settings             // nil until the command loads them
 	complete func(*settings.Settings) error // applies the command's arguments; may be nil
-	log      *service.LogFile               // nil when logging to err
+	log      *settings.LogFile              // nil when logging to err
 	groups   *cluster.Groups                // nil except in the background cluster
 	program  *programRun                    // nil except in `gdask run`, for a program that may start Python
 }
@@ -148,7 +147,7 @@ func (a *app) logger(s *settings.Settings) hclog.Logger {
 	out := a.err
 	if s.LogFile != "" {
 		if a.log == nil {
-			a.log = &service.LogFile{Path: s.LogFile, Other: a.err}
+			a.log = &settings.LogFile{Path: s.LogFile, Other: a.err}
 		}
 		out = a.log
 	}

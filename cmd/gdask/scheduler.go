@@ -16,8 +16,8 @@ import (
 
 	"github.com/gdask/gdask/builtin/graph/python"
 	"github.com/gdask/gdask/cmd/gdask/service"
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/graphplugin"

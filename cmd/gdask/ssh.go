@@ -9,8 +9,8 @@ import (
 
 	"github.com/gdask/gdask/builtin/cluster/ssh"
 	"github.com/gdask/gdask/cmd/gdask/service"
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
 )
 
 // sshCommand is shorthand for `gdask --cluster=ssh` that takes the hosts as arguments,

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/cmd/gdask/service"
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/helper/logs"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/sdk/worker"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/worker"
 )

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/core/docs/internal/manual"
 )

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/cmd/gdask/batches/connect"
-	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/config/flagvalue"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 )

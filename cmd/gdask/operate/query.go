@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/config/flagvalue"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/gdask/gdask/cmd/gdask/flagvalue"
+	"github.com/gdask/gdask/core/config/flagvalue"
 	"github.com/gdask/gdask/sdk/gdask"
 )
 

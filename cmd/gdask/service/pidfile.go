@@ -1,3 +1,5 @@
+// Package service provides support for long-running commands: pid files, exiting with a parent
+// process, and returning memory to the OS.
 package service
 
 import (

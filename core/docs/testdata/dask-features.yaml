@@ -865,11 +865,11 @@ sections:
     - name: Worker configuration
       status: differs
       note: A worker receives its options at startup and does not read configuration files.
-      tests: sdk/proto/gdask/worker/v1.TestStartOptions_RoundTrip cmd/gdask/settings.TestDefaults_MatchComponents TestTuning_ReachesWorkers sdk/worker/internal/engine.TestSettings_Tuning
+      tests: sdk/proto/gdask/worker/v1.TestStartOptions_RoundTrip core/cluster/settings.TestDefaults_MatchComponents TestTuning_ReachesWorkers sdk/worker/internal/engine.TestSettings_Tuning
     - name: Plugin configuration
       status: only in gdask
       note: Validated against the plugin's JSON schema, for plugins in any language.
-      tests: plugins/configjson.TestConfig_CoercesToSchemaType cmd/gdask.TestPluginConfig_ParsedLikeBuiltinKeys cmd/gdask.TestPluginConfig_ErrorsHaveLines cmd/gdask/settings.TestSchema_PluginConfigs
+      tests: plugins/configjson.TestConfig_CoercesToSchemaType cmd/gdask.TestPluginConfig_ParsedLikeBuiltinKeys cmd/gdask.TestPluginConfig_ErrorsHaveLines core/cluster/settings.TestSchema_PluginConfigs
     - name: Nanny requests
       status: same
       tests: plugins/nanny.TestOperations_ReachSupervisor plugins/nanny.TestOperations_Blocked test_lifecycle.py::test_nanny_logs
@@ -908,7 +908,7 @@ sections:
     - name: '`Security`'
       status: differs
       note: Also holds a token. Each cluster component receives only its own keys.
-      tests: sdk/security.TestTLS_InvalidOptions sdk/security.TestTLS_KeysPerRole cmd/gdask/settings.TestKeys_Certificates
+      tests: sdk/security.TestTLS_InvalidOptions sdk/security.TestTLS_KeysPerRole core/cluster/settings.TestKeys_Certificates
     - name: '`security=True`, `Security.temporary()`'
       status: same
       note: Generates an ECDSA key and a certificate for each role, valid for 30 days.
@@ -919,7 +919,7 @@ sections:
     - name: '`require-encryption`'
       status: differs
       note: Also applies to WebSocket connections.
-      tests: sdk/comm.TestEncryption_RequiredRejectsPlaintext cmd/gdask/settings.TestEncryption_DefaultsToTLS
+      tests: sdk/comm.TestEncryption_RequiredRejectsPlaintext core/cluster/settings.TestEncryption_DefaultsToTLS
     - name: Certificate errors
       status: differs
       note: They are reported at startup, with instructions for fixing them.
@@ -1018,11 +1018,11 @@ sections:
     - name: '`n_workers`'
       status: same
       note: Use `Workers`. A negative number is an error. In Go, use `NoWorkers` for a cluster without workers.
-      tests: core/machine.TestCounts_KeepExplicitValues core/cluster.TestOptions_Invalid cmd/gdask/settings.TestKeys_ZeroWorkers
+      tests: core/machine.TestCounts_KeepExplicitValues core/cluster.TestOptions_Invalid core/cluster/settings.TestKeys_ZeroWorkers
     - name: '`threads_per_worker`'
       status: same
       note: Use `Threads`.
-      tests: core/machine.TestCounts_KeepExplicitValues cmd/gdask/settings.TestKeys_InvalidValues
+      tests: core/machine.TestCounts_KeepExplicitValues core/cluster/settings.TestKeys_InvalidValues
     - name: '`processes`'
       status: differs
       note: If unset, it is derived from `WorkerClass`.
@@ -1072,7 +1072,7 @@ sections:
     - name: '`service_kwargs`'
       status: same
       note: Use `Scheduler.DashboardPrefix` or `distributed.scheduler.http.prefix`. The prefix applies to both routes and links.
-      tests: core/scheduler.TestDashboard_URLPrefix cmd/gdask/settings.TestKeys_DashboardAndNetwork
+      tests: core/scheduler.TestDashboard_URLPrefix core/cluster/settings.TestKeys_DashboardAndNetwork
     - name: '`asynchronous`'
       status: differs
       note: In Go, every blocking call takes a context. Run it in a goroutine to continue without waiting.
@@ -1083,7 +1083,7 @@ sections:
       tests: TestEncryption_Clusters cmd/gdask.TestCertificates_TemporaryFoundBySameUser
     - name: '`protocol`'
       status: same
-      tests: core/cluster.TestAddress_FromOptions cmd/gdask/settings.TestEncryption_DefaultsToTLS
+      tests: core/cluster.TestAddress_FromOptions core/cluster/settings.TestEncryption_DefaultsToTLS
     - name: '`blocked_handlers`'
       status: same
       note: Unknown handler names are a warning in Python and Dask's files, and otherwise an error.
@@ -1099,7 +1099,7 @@ sections:
     - name: '`scheduler_kwargs`'
       status: differs
       note: Set scheduler options in `Scheduler`. An address there that conflicts with `Host` is an error.
-      tests: cmd/gdask/settings.TestKeys_CoverAllOptions
+      tests: core/cluster/settings.TestKeys_CoverAllOptions
     - name: '`scheduler_sync_interval`'
       status: differs
       note: The `cluster-manager-info` metadata is computed on request, so it is never stale.
@@ -1107,7 +1107,7 @@ sections:
     - name: '`worker_kwargs`'
       status: same
       note: Use `Worker`. An unknown key is reported as an error.
-      tests: cmd/gdask/settings.TestKeys_CoverAllOptions core/cluster.TestJob_ReceivesAllOptions
+      tests: core/cluster/settings.TestKeys_CoverAllOptions core/cluster.TestJob_ReceivesAllOptions
     - name: '`dashboard`'
       status: same
       note: Deprecated. Use `dashboard_address` or `worker_dashboard_address`.
@@ -1235,7 +1235,7 @@ sections:
     - name: '`worker_spec`'
       status: differs
       note: Use pools, which are groups of identical workers.
-      tests: TestPools_Heterogeneous cmd/gdask/settings.TestPools_InheritClusterKeys
+      tests: TestPools_Heterogeneous core/cluster/settings.TestPools_InheritClusterKeys
     - name: Multiple workers per job
       status: missing
       note: Each job runs one worker.
@@ -1286,7 +1286,7 @@ sections:
     - name: '`adapt` options'
       status: differs
       note: A minimum above the maximum is an error. An invalid call leaves the settings unchanged.
-      tests: core/cluster/adaptive.TestAdaptive_Limits core/cluster/adaptive.TestAdaptive_InvalidOptions cmd/gdask/settings.TestPools_AdaptSyntax
+      tests: core/cluster/adaptive.TestAdaptive_Limits core/cluster/adaptive.TestAdaptive_InvalidOptions core/cluster/settings.TestPools_AdaptSyntax
     - name: Enabling and disabling adaptive scaling
       status: same
       tests: core/cluster.TestAdapt_WithScale
@@ -1433,7 +1433,7 @@ sections:
     - name: Negative numbers, zero threads and unknown options
       status: fault of Dask
       note: Dask accepts them or fails without an explanation. gdask reports the option, the value and the fix.
-      tests: core/cluster.TestOptions_Invalid cmd/gdask/settings.TestKeys_InvalidValues
+      tests: core/cluster.TestOptions_Invalid core/cluster/settings.TestKeys_InvalidValues
     - name: '`client.retire_workers`'
       status: fault of Dask
       note: In Dask, the cluster and the scheduler disagree afterward. gdask notifies the cluster.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
-	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/peeruid"

@@ -17,8 +17,8 @@ import (
 
 	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/builtin/cluster/ssh"
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/journal/record"

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/units"

@@ -1,6 +1,7 @@
-// Package settings converts the gdask command's configuration files, environment
-// variables and flags into cluster options. The options themselves are interpreted by
-// core/cluster.
+// Package settings converts gdask's configuration files, environment variables and flags
+// into cluster options, which core/cluster interprets. Every launcher resolves its
+// configuration here: the gdask command, Python's cluster classes through that command,
+// and Go programs through package clusterconfig.
 package settings
 
 import (

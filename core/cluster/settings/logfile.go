@@ -1,6 +1,4 @@
-// Package service provides support for long-running commands: log files, pid files, and
-// returning memory to the OS.
-package service
+package settings
 
 import (
 	"fmt"

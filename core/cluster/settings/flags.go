@@ -3,7 +3,7 @@ package settings
 import (
 	"github.com/spf13/pflag"
 
-	"github.com/gdask/gdask/cmd/gdask/flagvalue"
+	"github.com/gdask/gdask/core/config/flagvalue"
 	"github.com/gdask/gdask/sdk/security"
 )
 
