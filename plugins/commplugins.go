@@ -156,7 +156,7 @@ func (c *CommPlugins) Find(scheme string) (comm.Transport, error) {
 func (c *CommPlugins) Start(ctx context.Context, name string) (socket string, err error) {
 	t, _, err := c.transports.Lookup(comm.Join(name, ""))
 	if unavailable, ok := errors.AsType[*comm.AddressError](err); ok && errors.Is(err, catalog.ErrNotFound) {
-		return "", fmt.Errorf(`%w; correct the address, or add the plugin with "gdask plugin install SOURCE"`, unavailable.Err)
+		return "", unavailable.Err
 	}
 	if err != nil {
 		return "", err

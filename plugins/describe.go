@@ -35,6 +35,12 @@ func (l *launcher[C]) Describe(ctx context.Context, e catalog.Entry) (*pluginv1.
 	return launch.Describe(ctx, spec)
 }
 
+// Version returns the version that an external plugin reports, or "" if it does not start.
+func (l *launcher[C]) Version(ctx context.Context, e catalog.Entry) string {
+	d, _ := l.descriptions.of(e.Path, e.Name, func() (*pluginv1.DescribeResponse, error) { return l.Describe(ctx, e) })
+	return d.GetVersion()
+}
+
 // DescribeClass returns the description of a worker class, whether it is built in or a
 // plugin, or of a list of classes unless they conflict. A plugin is started for this only
 // once, unless its file changes.

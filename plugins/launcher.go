@@ -106,7 +106,12 @@ func newLauncher[C builtinClass](
 		NotInstalled: map[string]string{},
 		VersionOf:    l.versionOf,
 		DirGroups: catalog.DefaultDirGroups(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"),
-			l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME")),
+			l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME"), s.Directory),
+	}
+
+	if !s.inJob() {
+		l.catalog.InstallHint = fmt.Sprintf(`run "%s SOURCE" to install it from a directory, file, URL or Go package, `+
+			"or name its directory with --plugin-dir or plugins.dirs", s.installCommand())
 	}
 
 	locked, err := s.readLock()
@@ -154,6 +159,24 @@ func (l *launcher[C]) UnknownKinds() []catalog.Entry { return l.catalog.UnknownK
 
 // Resolve finds a plugin by name.
 func (l *launcher[C]) Resolve(name string) (catalog.Entry, error) { return l.catalog.Resolve(name) }
+
+// Warnings returns the likely mistakes that do not prevent the selected plugins from starting:
+// builds of them that are skipped, and settings for other plugins that cannot be found.
+func (l *launcher[C]) Warnings(selected []string) (warnings []error) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(selected))) {
+		warnings = append(warnings, l.catalog.Skipped(name)...)
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(l.classes)) {
+		if slices.Contains(selected, name) {
+			continue
+		}
+		if _, err := l.catalog.Resolve(name); errors.Is(err, catalog.ErrNotFound) {
+			warnings = append(warnings, field.Errorf("%s has no effect: %w", sectionName(l.catalog.Kind, name), err))
+		}
+	}
+	return warnings
+}
 
 // checkRun rejects settings that would have no effect, for kinds whose built-in classes
 // can run either in-process or in a separate process. option is the settings field, and
@@ -306,13 +329,18 @@ func (l *launcher[C]) applyConfig(plugin catalog.Entry, schema []byte, apply fun
 
 // configName returns the name of the option that holds a plugin's configuration.
 func configName(plugin catalog.Entry) field.Name {
+	return sectionName(plugin.Kind, plugin.Name) + ".Config"
+}
+
+// sectionName returns the name of the option that holds a plugin's settings.
+func sectionName(kind, name string) field.Name {
 	group := map[string]string{
 		pluginhandshake.KindWorker:    "Classes",
 		pluginhandshake.KindComm:      "Protocols",
 		pluginhandshake.KindCluster:   "Managers",
 		pluginhandshake.KindAdmission: "Admission",
-	}[plugin.Kind]
-	return field.Name("Plugins." + group + "[" + plugin.Name + "].Config")
+	}[kind]
+	return field.Name("Plugins." + group + "[" + name + "]")
 }
 
 // close releases the resources shared by the plugins, which must all have exited.

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -27,6 +28,10 @@ const classConfigEnv = "GDASK_PYTHON_CLASS_CONFIG"
 
 // classConfigsEnv is like classConfigEnv for a list of classes. Its object is keyed by their names.
 const classConfigsEnv = "GDASK_PYTHON_CLASS_CONFIGS"
+
+// mergesConfigEnv is set by the Python package if gdask's configuration has more values for those
+// classes. Otherwise, its worker-config may be for a class that the program has replaced.
+const mergesConfigEnv = "GDASK_PYTHON_WORKER_MERGES_CONFIG"
 
 // entryPointGroup is the group of the entry points that name worker classes.
 const entryPointGroup = "gdask.worker_classes"
@@ -268,8 +273,8 @@ func (c *WorkerClasses) withPythonClasses(entries []catalog.Entry, spec launch.S
 		classes = append(classes, interpreter.Class{Name: e.Name, Version: e.Python.Version, Schema: e.Python.Schema})
 
 		config, ok := c.packaged.checked(e.Name)
-		if !ok {
-			config = c.classes[e.Name].Config
+		if !ok || c.environ.get(mergesConfigEnv) != "" {
+			config = configjson.Merge(c.classes[e.Name].Config, config)
 		}
 		if len(config) > 0 {
 			configs[e.Name] = config

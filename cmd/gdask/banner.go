@@ -2,18 +2,36 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"strings"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
+// pluginLabels has the banner's label for each kind of plugin. None starts with "Worker", by
+// which scripts find the workers' lines.
+var pluginLabels = map[string]string{
+	pluginhandshake.KindWorker:    "Class:",
+	pluginhandshake.KindComm:      "Protocol:",
+	pluginhandshake.KindCluster:   "Manager:",
+	pluginhandshake.KindAdmission: "Admission:",
+}
+
 // banner prints the cluster's components and connection instructions.
-func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
+func (a *app) banner(ctx context.Context, c *cluster.LocalCluster, journaled bool) {
+	plugins := c.Plugins(ctx) // first, so that the banner appears in one piece
+
 	_, _ = textutil.SafeFprintf(a.out, "%s\n\n  Scheduler at:  %s\n", c, c.SchedulerAddress())
 	if link := c.DashboardLink(); link != "" {
 		_, _ = textutil.SafeFprintf(a.out, "  Dashboard at:  %s\n", link)
+	}
+
+	for _, p := range plugins {
+		_, _ = textutil.SafeFprintf(a.out, "  %-14s %s (%s)\n", pluginLabels[p.Kind], strings.TrimSpace(p.Name+" "+p.Version), p.Source)
 	}
 
 	for _, w := range c.Workers() {

@@ -52,6 +52,7 @@ func (a *app) clusterCommand() *cobra.Command {
 
 	addClusterFlags(cmd.Flags(), &pidFile)
 	addGroup(cmd.Flags(), "Logs and files", func(f *pflag.FlagSet) { settings.AddStateFlags(f, "none") })
+	showKeys(cmd.Flags(), settings.ClusterFlagKeys())
 
 	cmd.Flags().StringVar(&background, batchconnect.BackgroundFlag, "", "run as the background cluster of `gdask submit`")
 	cmd.Flags().Lookup(batchconnect.BackgroundFlag).Hidden = true
@@ -80,7 +81,7 @@ func (a *app) runInBackground(ctx context.Context, dir string) error {
 }
 
 // loadCluster loads the configuration for commands that use [addClusterFlags].
-func (a *app) loadCluster(f *pflag.FlagSet) (*settings.Settings, error) {
+func (a *app) loadCluster(f *pflag.FlagSet, unsupported ...settings.Unsupported) (*settings.Settings, error) {
 	noDashboard, err := f.GetBool("no-dashboard")
 	if err != nil {
 		return nil, err
@@ -99,6 +100,7 @@ func (a *app) loadCluster(f *pflag.FlagSet) (*settings.Settings, error) {
 	for _, note := range s.TimeLimitNotes() {
 		_, _ = fmt.Fprintf(a.err, "gdask: %v\n", note)
 	}
+	a.warn(s, unsupported...)
 
 	return a.check(s, checkClusterCertificates)
 }
@@ -137,10 +139,11 @@ func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 		settings.AddTLSFlags(f)
 	})
 
-	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) {
+	addGroup(f, "Logs and files", settings.AddLogFlags, func(f *pflag.FlagSet) {
 		service.AddPidFlag(f, pidFile)
 	})
 	settings.AddDeprecatedFlags(f)
+	showKeys(f, settings.ClusterFlagKeys())
 }
 
 // runCluster runs a cluster until ctx is done or the scheduler stops. started may be nil.
@@ -159,7 +162,7 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 			}
 		}
 
-		a.banner(lc, journaled)
+		a.banner(ctx, lc, journaled)
 		defer service.FreeMemoryWhenIdle(ctx)()
 
 		select {
@@ -212,7 +215,7 @@ func (a *app) withCluster(
 func (a *app) runClusterFor(
 	ctx context.Context, s *settings.Settings, journaled bool, use func(*cluster.LocalCluster) error,
 ) error {
-	o, err := startOptions(s)
+	o, err := s.StartOptions()
 	if err != nil {
 		return err
 	}

@@ -1,39 +1,14 @@
 package main
 
 import (
-	"slices"
 	"strings"
 	"text/template"
 
-	"github.com/gdask/gdask/core/cluster"
-	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/worker"
 )
-
-// startOptions returns the options for a cluster that is about to start. They include a
-// token if other machines can connect without certificates.
-func startOptions(s *settings.Settings) (o cluster.LocalOptions, err error) {
-	if o, err = s.ClusterOptions(); err != nil {
-		return o, err
-	}
-
-	scheduler, err := o.SchedulerOptions()
-	if err != nil {
-		return o, err
-	}
-
-	needsToken := func(address string) bool {
-		scheme, _ := comm.Split(address, "")
-		return !comm.IsLoopback(address) && scheme != "tls" && scheme != "wss"
-	}
-	if slices.ContainsFunc(scheduler.Listen, needsToken) && !o.Security.AllowUnauthenticated {
-		o.Security.Token, err = o.Security.ReadOrCreateToken()
-	}
-	return o, err
-}
 
 // connection holds the details that programs need to connect to a scheduler.
 type connection struct {

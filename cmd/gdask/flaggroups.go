@@ -11,6 +11,16 @@ import (
 // groupAnnotation is the flag annotation that holds the flag's section title in help output.
 const groupAnnotation = "gdask-group"
 
+// keyAnnotation is the flag annotation that holds the configuration keys that the flag sets.
+const keyAnnotation = "gdask-key"
+
+// showKeys makes the help of each flag in f name its keys. See config.Sources for flagKeys.
+func showKeys(f *pflag.FlagSet, flagKeys map[string]string) {
+	for flag, keys := range flagKeys {
+		_ = f.SetAnnotation(flag, keyAnnotation, strings.Fields(strings.TrimPrefix(keys, "!"))) // no command has all flags
+	}
+}
+
 // addGroup adds flags that are listed under title in help output.
 func addGroup(f *pflag.FlagSet, title string, add ...func(*pflag.FlagSet)) {
 	group := pflag.NewFlagSet(title, pflag.ContinueOnError)
@@ -50,6 +60,9 @@ func flagGroups(f *pflag.FlagSet) string {
 		}
 
 		copied := *flag
+		if keys := flag.Annotations[keyAnnotation]; len(keys) > 0 {
+			copied.Usage += " [key: " + strings.Join(keys, ", ") + "]"
+		}
 		if flag.Value.Type() == "bool" {
 			copied.Value = boolFlagValue{flag.Value}
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -79,5 +80,38 @@ func TestFlags_SetKeys(t *testing.T) {
 	}
 	if o.Manager != "subprocess" || o.Adapt == nil || o.Adapt.Maximum != 3 {
 		t.Errorf("%s, %+v", o.Manager, o.Adapt)
+	}
+}
+
+func TestHelp_FitsOnScreen(t *testing.T) {
+	r := command(t, environ(t), "--help")
+	r.want(t, exitOK, "Examples:", "cluster.scheduler-port", "gdask help all")
+
+	lines := strings.Split(r.out, "\n")
+	if len(lines) > 50 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > helpWidth }) {
+		t.Errorf("the help exceeds 50 lines or %d columns:\n%s", helpWidth, r.out)
+	}
+
+	all := command(t, environ(t), "help", "all")
+	all.want(t, exitOK, "salvage", "distributed.scheduler.idle-timeout]", "plugins.dirs]")
+	for _, name := range everydayCommands {
+		all.want(t, exitOK, "\n  "+name+" ")
+	}
+	for _, f := range everydayFlags {
+		all.want(t, exitOK, " --"+f.name+" ")
+	}
+}
+
+func TestHelp_StartDoesNotSuggestRestart(t *testing.T) {
+	command(t, environ(t), "start").want(t, exitUsage, "run gdask without a command")
+}
+
+func TestArguments_ListsHaveNoLimit(t *testing.T) {
+	root := (&app{}).root()
+	for _, name := range []string{"run", "ssh", "retire", "restart"} {
+		cmd, _, _ := root.Find([]string{name})
+		if err := cmd.ValidateArgs(slices.Repeat([]string{"a"}, 20_000)); err != nil {
+			t.Errorf("gdask %s rejects 20,000 arguments: %.100s", name, err)
+		}
 	}
 }

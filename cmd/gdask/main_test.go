@@ -18,8 +18,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/clusterconfig"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/admission"
+	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -89,6 +91,22 @@ func startOwnCluster(ctx context.Context) (err error) {
 		return err
 	}
 	return c.Close()
+}
+
+// configFileEnv makes the test binary start the cluster in the named file, and run its arguments as
+// a command, with the scheduler's address added.
+const configFileEnv = "CMD_TEST_CONFIG_FILE"
+
+func runOnFile(ctx context.Context, file string) error {
+	client, err := gdask.NewClient(ctx, clusterconfig.File(file))
+	if err != nil {
+		return err
+	}
+
+	cmd := exec.CommandContext(ctx, os.Args[1], append(os.Args[2:], client.SchedulerAddress())...)
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
+	return errors.Join(cmd.Run(), client.Close())
 }
 
 // gateEnv makes the test binary act as the admission plugin "gate", which creates the named file when it is asked.
@@ -164,6 +182,11 @@ func TestMain(m *testing.M) {
 	}
 	if code := os.Getenv(userEnv); code != "" {
 		cluster.Main(func(ctx context.Context) error { return computeAndExit(ctx, code) })
+		return
+	}
+
+	if file := os.Getenv(configFileEnv); file != "" {
+		cluster.Main(func(ctx context.Context) error { return runOnFile(ctx, file) })
 		return
 	}
 

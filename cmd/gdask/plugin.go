@@ -30,11 +30,10 @@ func (a *app) pluginCommand() *cobra.Command {
 	) *cobra.Command {
 		cmd := &cobra.Command{Use: use, Short: short, Args: arguments(minArgs, maxArgs, what)}
 		asJSON := false
-		settings.AddPluginDirFlag(cmd.Flags())
 		addJSONFlag(cmd.Flags(), &asJSON)
 
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
-			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
+			s, err := a.load(cmd.Flags(), nil)
 			if err != nil {
 				return err
 			}

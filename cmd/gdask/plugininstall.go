@@ -75,7 +75,7 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 			"  gdask --config cluster.yaml plugin install\n" +
 			"  gdask --config cluster.yaml plugin install --platform linux/arm64",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
+			s, err := a.load(cmd.Flags(), nil)
 			if err != nil {
 				return err
 			}
@@ -92,7 +92,6 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 	}
 
 	f := cmd.Flags()
-	settings.AddPluginDirFlag(f)
 	f.StringVar(&in.getter.Checksum, "sha256", "", "expected `checksum` of the file, as published by its author; for an "+
 		"archive, the checksum of the archive")
 	f.BoolVar(&in.locked, "locked", false, "install a file or URL only if the lock file has its checksum")

@@ -32,7 +32,7 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 		Args:  cobra.MinimumNArgs(1),
 		Long:  "Remove plugins from their plugin directory and from plugins.lock. Running processes are not affected.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
+			s, err := a.load(cmd.Flags(), nil)
 			if err != nil {
 				return err
 			}
@@ -61,7 +61,6 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 		},
 	}
 
-	settings.AddPluginDirFlag(cmd.Flags())
 	addJSONFlag(cmd.Flags(), &asJSON)
 	return cmd
 }

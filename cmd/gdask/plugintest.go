@@ -59,7 +59,7 @@ func (a *app) pluginTestCommand() *cobra.Command {
 			"KIND/NAME, such as comm/quic or admission/quota, selects a plugin by kind. Any other argument\n" +
 			"containing a slash is treated as a path.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := a.load(cmd.Flags(), map[string]string{"plugin-dir": "plugins.dirs"})
+			s, err := a.load(cmd.Flags(), nil)
 			if err != nil {
 				return err
 			}
@@ -98,7 +98,6 @@ func (a *app) pluginTestCommand() *cobra.Command {
 		},
 	}
 
-	settings.AddPluginDirFlag(cmd.Flags())
 	addCaseFlag(cmd.Flags(), &pattern, "^lifecycle/")
 	return cmd
 }

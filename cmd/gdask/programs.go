@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -104,7 +105,7 @@ func (a *app) programTestCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "test PATH [ARGUMENTS]",
 		Short: "Check that workers can run a program's functions",
-		Args:  arguments(1, 1000, "the path to an executable"),
+		Args:  arguments(1, math.MaxInt, "the path to an executable"),
 		Long: "Start a program written in any language the same way a worker does, and check everything workers\n" +
 			"rely on: connections, calls, values and shutdown. Most cases require the conformance suite's\n" +
 			"functions; see ProgramHost in package sdk/conformance. Exits with code 1 if any case fails.",

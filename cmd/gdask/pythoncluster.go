@@ -51,7 +51,7 @@ func (a *app) pythonClusterCommand() *cobra.Command {
 				return err
 			}
 
-			s, err := a.loadCluster(cmd.Flags())
+			s, err := a.loadCluster(cmd.Flags(), settings.WithoutJournal, settings.WithoutHiddenOutput)
 			if err != nil {
 				return err
 			}
@@ -63,6 +63,24 @@ func (a *app) pythonClusterCommand() *cobra.Command {
 	}
 
 	addClusterFlags(cmd.Flags(), &pidFile)
+	return cmd
+}
+
+// pythonOptionsCommand resolves the configuration for Python's cluster classes; see
+// sdk/python/gdask/configuration.py. The arguments name the keywords that the program has passed.
+func (a *app) pythonOptionsCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:    "python-options [KEYWORD...]",
+		Short:  "Print what the configuration means for a Python program's cluster",
+		Hidden: true,
+		Args:   cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, keywords []string) error {
+			s, err := a.load(cmd.Flags(), settings.ClusterFlagKeys())
+			return json.NewEncoder(textutil.RawWriter(a.out)).Encode(s.ForPython(keywords, err))
+		},
+	}
+
+	addClusterFlags(cmd.Flags(), new(string))
 	return cmd
 }
 

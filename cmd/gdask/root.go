@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,7 +19,6 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/config"
-	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -38,7 +38,7 @@ type app struct {
 
 	settings *settings.Settings             // nil until the command loads them
 	complete func(*settings.Settings) error // applies the command's arguments; may be nil
-	log      *settings.LogFile              // nil when logging to err
+	log      *settings.LogFile              // nil until the command needs a logger
 	groups   *cluster.Groups                // nil except in the background cluster
 	program  *programRun                    // nil except in `gdask run`, for a program that may start Python
 }
@@ -55,18 +55,18 @@ func (a *app) getenv(name string) string {
 
 // sources returns the sources of the configuration, other than flags.
 func (a *app) sources() config.Sources {
-	sources := config.FromEnvironment(a.environ)
-	sources.Files = append(sources.Files, a.files...)
+	sources := config.FromEnvironment(a.environ).WithFiles(a.files...)
 	sources.Overrides = a.keywords
 	return sources
 }
 
-// load loads the configuration, including the command's flags. flagKeys maps flag names
-// to configuration keys.
+// load loads the configuration, including the command's flags. flagKeys maps the names
+// of its own flags to configuration keys.
 func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.Settings, error) {
 	sources := a.sources()
 	sources.Flags = flags
-	sources.FlagKeys = flagKeys
+	sources.FlagKeys = settings.GlobalFlagKeys()
+	maps.Copy(sources.FlagKeys, flagKeys)
 
 	s, err := settings.Load(sources)
 	a.settings = s
@@ -102,6 +102,13 @@ func (a *app) use(s *settings.Settings) error {
 		return nil
 	}
 	return a.complete(s)
+}
+
+// warn prints the warnings about the configuration, for a command that is about to start something.
+func (a *app) warn(s *settings.Settings, unsupported ...settings.Unsupported) {
+	for _, warning := range s.Warnings(unsupported...) {
+		_, _ = textutil.SafeFprintf(a.err, "gdask: warning: %v\n", warning)
+	}
 }
 
 // check validates the settings with f. If f rejects values that came from Dask's
@@ -144,20 +151,10 @@ func (a *app) start(ctx context.Context, s *settings.Settings, run func(s *setti
 
 // logger returns the command's logger, which writes to stderr or to the configured log file.
 func (a *app) logger(s *settings.Settings) hclog.Logger {
-	out := a.err
-	if s.LogFile != "" {
-		if a.log == nil {
-			a.log = &settings.LogFile{Path: s.LogFile, Other: a.err}
-		}
-		out = a.log
+	if a.log == nil {
+		a.log = &settings.LogFile{Path: s.LogFile, Other: a.err}
 	}
-
-	return logs.NewOutput(hclog.LoggerOptions{
-		Name:       "gdask",
-		Level:      hclog.LevelFromString(s.LogLevel),
-		Output:     out,
-		JSONFormat: s.LogFormat == "json",
-	})
+	return s.Logger(a.log)
 }
 
 func (a *app) root() *cobra.Command {
@@ -169,6 +166,7 @@ func (a *app) root() *cobra.Command {
 	cmd.SetVersionTemplate("gdask {{.Version}}\n")
 	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil,
 		"YAML or JSON configuration `file`; may be repeated, with later files taking precedence")
+	settings.AddPluginDirFlag(cmd.PersistentFlags())
 
 	addCommands(cmd, "start", "Start a cluster:", a.runCommand(), a.schedulerCommand(), a.workerCommand(), a.sshCommand(),
 		a.salvageCommand())
@@ -178,7 +176,8 @@ func (a *app) root() *cobra.Command {
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)
 	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), a.environmentCommand(), operate.ExitCodesHelp())
-	cmd.AddCommand(a.pythonClusterCommand(), a.pythonClassCommand(), a.pythonCountCommand(), a.pythonProtocolCommand())
+	cmd.AddCommand(a.pythonClusterCommand(), a.pythonOptionsCommand(), a.pythonCountCommand(), a.pythonProtocolCommand())
+	cmd.AddCommand(a.legacyPythonClassCommand())
 
 	for _, c := range append(cmd.Commands(), cmd) {
 		if f := c.Flags().Lookup("worker-class"); f != nil {
@@ -204,6 +203,8 @@ func (a *app) root() *cobra.Command {
 
 	cmd.SetFlagErrorFunc(flagError)
 	setHelp(cmd)
+	shortenHelp(cmd)
+	showKeys(cmd.PersistentFlags(), settings.GlobalFlagKeys())
 	cmd.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(strings.ReplaceAll(name, "_", "-"))
 	})
@@ -340,6 +341,10 @@ func arguments(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 }
 
 func unknownCommand(cmd *cobra.Command, name string) error {
+	if !cmd.HasParent() && (name == "start" || name == "up") { // by spelling, start is closest to restart, which discards all results
+		return usagef("unknown command %q for gdask; to start a cluster, run gdask without a command", name)
+	}
+
 	var names []string
 	for _, c := range cmd.Commands() {
 		if c.IsAvailableCommand() {

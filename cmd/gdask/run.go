@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/progress"
@@ -60,7 +62,7 @@ func (a *app) runCommand() *cobra.Command {
 			"Workers on this machine use a Python program's interpreter and sys.path.\n" +
 			"Processes that the program leaves behind lose access to the cluster but are not terminated.",
 		Example: "  gdask run --n-workers 4 -- go run .\n  gdask run --progress -- ./analysis",
-		Args:    arguments(1, 1000, "a program"),
+		Args:    arguments(1, math.MaxInt, "a program"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path, err := exec.LookPath(args[0])
 			if err != nil {
@@ -75,7 +77,7 @@ func (a *app) runCommand() *cobra.Command {
 				return err
 			}
 
-			s, err := a.loadCluster(cmd.Flags())
+			s, err := a.loadCluster(cmd.Flags(), settings.WithoutJournal)
 			if err != nil {
 				return err
 			}

@@ -85,6 +85,10 @@ func (a *app) schedulerCommand() *cobra.Command {
 				return err
 			}
 
+			if !exitsWithParent { // a Python program applies these keys, and shows the warnings
+				a.warn(s, settings.WithoutPools)
+			}
+
 			ctx, stop, err := service.CancelOnParentExit(cmd.Context())
 			if err != nil {
 				return err
@@ -101,7 +105,6 @@ func (a *app) schedulerCommand() *cobra.Command {
 
 	f := cmd.Flags()
 	settings.AddListenFlags(f)
-	settings.AddPluginDirFlag(f)
 	settings.AddStateFlags(f, "gdask in the user's state directory")
 	settings.AddSchedulerFlags(f, strconv.Itoa(defaultPort)+", 0 for a free port")
 	addNoDashboardFlag(f, &noDashboard, "disable the dashboard; same as --dashboard-address=none")
@@ -114,12 +117,13 @@ func (a *app) schedulerCommand() *cobra.Command {
 	settings.AddLogFlags(f)
 	f.StringVar(&file, "scheduler-file", "", "write the address for workers and clients to this JSON `file`")
 	service.AddPidFlag(f, &pidFile)
+	showKeys(f, settings.SchedulerFlagKeys())
 	return cmd
 }
 
 // runScheduler runs a scheduler until ctx is done or a client shuts it down.
 func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file string, started func()) (err error) {
-	clusterOptions, err := startOptions(cfg)
+	clusterOptions, err := cfg.StartOptions()
 	if err != nil {
 		return err
 	}

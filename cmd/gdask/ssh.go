@@ -26,7 +26,7 @@ func (a *app) sshCommand() *cobra.Command {
 			"The scheduler accepts connections from other machines that present the token given to the workers.\n" +
 			"Use --security to encrypt the connections.",
 		Example: "  gdask ssh node1 me@node2\n  gdask ssh --hostfile hosts.txt --worker-class python --security",
-		Args:    arguments(0, 10_000, ""),
+		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, hosts []string) error {
 			if hostFile != "" {
 				text, err := os.ReadFile(hostFile)

@@ -65,6 +65,6 @@ func (a *app) pythonCountCommand() *cobra.Command {
 		},
 	}
 
-	addGroup(cmd.Flags(), "Workers", settings.AddWorkerFlags, settings.AddPluginDirFlag)
+	addGroup(cmd.Flags(), "Workers", settings.AddWorkerFlags)
 	return cmd
 }

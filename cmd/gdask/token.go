@@ -32,7 +32,7 @@ func (a *app) tokenCommand() *cobra.Command {
 			token, err := tokenOf(address, o)
 			if err == nil && readOnly {
 				token = security.ReadOnlyToken(token)
-				err = verifyToken(cmd.Context(), address, o, token)
+				err = a.verifyToken(cmd.Context(), address, o, token)
 			} else if security.IsReadOnlyToken(token) {
 				err = &security.ReadOnlyError{Operation: "printing the full token"}
 			}
@@ -64,10 +64,14 @@ func tokenOf(address string, o security.Options) (string, error) {
 }
 
 // verifyToken connects with a read-only token, so that a wrong one is never handed out.
-func verifyToken(ctx context.Context, address string, o security.Options, token string) error {
+func (a *app) verifyToken(ctx context.Context, address string, o security.Options, token string) error {
 	o.Token = token
 	o.TokenFile = ""
-	c, err := gdask.NewClient(ctx, address, gdask.ClientOptions{NotDefault: true, Security: o.ForClients()})
+	c, err := gdask.NewClient(ctx, address, gdask.ClientOptions{
+		NotDefault: true,
+		Security:   o.ForClients(),
+		Transports: a.operator().Transports(address),
+	})
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
@@ -55,6 +56,10 @@ func (a *app) workerCommand() *cobra.Command {
 				_, _ = textutil.SafeFprintf(a.err, "gdask: warning: %s; pass --worker-class\n", warning)
 			}
 
+			if a.getenv(process.LifelineEnv) == "" { // a Python program applies these keys, and shows the warnings
+				a.warn(s, settings.WithoutPools)
+			}
+
 			ctx, stop, err := service.CancelOnParentExit(cmd.Context())
 			if err != nil {
 				return err
@@ -78,10 +83,11 @@ func (a *app) workerCommand() *cobra.Command {
 	o.addTo(f)
 	addGroup(f, "Workers", settings.AddWorkerFlags)
 	addGroup(f, "Security", settings.AddTLSFlags)
-	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) {
+	addGroup(f, "Logs and files", settings.AddLogFlags, func(f *pflag.FlagSet) {
 		service.AddPidFlag(f, &o.pidFile)
 	})
 
+	showKeys(f, settings.WorkerFlagKeys())
 	return cmd
 }
 

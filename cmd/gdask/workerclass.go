@@ -51,9 +51,8 @@ func poolClassWarning(o *cluster.LocalOptions) string {
 	return ""
 }
 
-// pythonClassCommand tells Python's cluster classes what the configuration selects; see
-// sdk/python/gdask/configuredclass.py.
-func (a *app) pythonClassCommand() *cobra.Command {
+// legacyPythonClassCommand is what earlier releases of the Python package run instead of python-options.
+func (a *app) legacyPythonClassCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "python-worker-class",
 		Short:  "Print the worker class and admission plugins that the configuration selects",

@@ -15,7 +15,29 @@ func (o *LocalOptions) useConfiguration() error {
 	if err := o.useSelectedClass(); err != nil {
 		return err
 	}
-	return o.useSelectedAdmission()
+	if err := o.useSelectedAdmission(); err != nil {
+		return err
+	}
+
+	o.warnAboutUnreadKeys()
+	for _, warning := range o.PluginWarnings() {
+		o.logger().Warn(warning.Error())
+	}
+	return nil
+}
+
+// useFileAdvice ends the messages about keys that a program with its own options does not read.
+const useFileAdvice = "pass clusterconfig.File to gdask.NewClient, or run the program with `gdask run` and let it use that cluster"
+
+// warnAboutUnreadKeys names the other keys in the file of GDASK_CONFIG, which the user expects to apply.
+func (o *LocalOptions) warnAboutUnreadKeys() {
+	for _, path := range config.FromEnvironment(os.Environ()).Files {
+		keys := slices.DeleteFunc(config.KeysIn(path), func(key string) bool { return key == "worker-class" || key == "admission" })
+		if len(keys) > 0 {
+			o.logger().Warn("this program sets its cluster's options itself, and ignores keys in GDASK_CONFIG; "+useFileAdvice,
+				"file", path, "keys", strings.Join(keys, ", "))
+		}
+	}
 }
 
 // useSelectedAdmission defaults Admission to the plugins that gdask's configuration selects. It
@@ -27,7 +49,7 @@ func (o *LocalOptions) useSelectedAdmission() error {
 
 	names, loaded := o.readSelection("admission", "admission plugins")
 
-	const advice = "set LocalOptions.Admission, or run the program with `gdask run` and let it use that cluster"
+	const advice = "set LocalOptions.Admission, " + useFileAdvice
 	if loaded.IsInvalid("admission") {
 		return fmt.Errorf("cluster: admission in gdask's configuration is invalid; run `gdask config check`, %s", advice)
 	}

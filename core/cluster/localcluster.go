@@ -83,9 +83,10 @@ type LocalCluster struct {
 
 	mu       sync.Mutex
 	status   string
-	pools    []*workerPool // empty until the scheduler has started
-	done     chan struct{} // closed when Close finishes
-	closeErr error         // valid once ended is closed
+	pools    []*workerPool                 // empty until the scheduler has started
+	done     chan struct{}                 // closed when Close finishes
+	onClose  []func(context.Context) error // see OnClose
+	closeErr error                         // valid once ended is closed
 }
 
 // schedulerServer is the cluster's view of its scheduler. Tests substitute a fake.
@@ -411,6 +412,14 @@ func (c *LocalCluster) shutDown(ctx context.Context, finalStatus string, suspend
 	stopErr := stopComponents(ctx)
 	pluginsErr := c.closePlugins(ctx)
 	err := errors.Join(withdrawErr, stopErr, pluginsErr)
+
+	c.mu.Lock()
+	onClose := c.onClose
+	c.mu.Unlock()
+	for _, release := range onClose {
+		err = errors.Join(err, release(ctx))
+	}
+
 	if err != nil {
 		err = fmt.Errorf("cluster %s: close: %w", c.options.Name, err)
 	}
@@ -427,6 +436,14 @@ func (c *LocalCluster) shutDown(ctx context.Context, finalStatus string, suspend
 
 	close(c.done)
 	return err
+}
+
+// OnClose registers a function that releases something in the cluster's options, such as a log
+// file. A later call of Close or Suspend runs it once the scheduler and workers have stopped.
+func (c *LocalCluster) OnClose(release func(context.Context) error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.onClose = append(c.onClose, release)
 }
 
 // Done returns a channel that is closed when the scheduler stops, whether because of

@@ -23,7 +23,8 @@ const (
 )
 
 // LocalOptions configures a cluster on this machine. The zero value derives the number of
-// worker processes and threads from the number of usable cores.
+// worker processes and threads from the number of usable cores. To take the options from a
+// configuration file, see package clusterconfig.
 type LocalOptions struct {
 	// Name is the cluster's name. The default is 8 random hexadecimal digits.
 	Name string

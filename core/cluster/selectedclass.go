@@ -23,7 +23,7 @@ func (o *LocalOptions) useSelectedClass() error {
 
 	names, loaded := o.readSelection("worker-class", "a worker class")
 
-	const advice = "set LocalOptions.WorkerClass, or run the program with `gdask run` and let it use that cluster"
+	const advice = "set LocalOptions.WorkerClass, " + useFileAdvice
 	if loaded.IsInvalid("worker-class") {
 		return fmt.Errorf("cluster: worker-class in gdask's configuration is invalid; run `gdask config check`, %s", advice)
 	}

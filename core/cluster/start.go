@@ -86,6 +86,15 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	if err := errors.Join(c.resolveClasses(ctx)...); err != nil {
 		return err
 	}
+
+	// Workers that wait for a program's Python may find their class there.
+	delaysWorkers := c.delaysWorkers != nil && c.delaysWorkers(ctx)
+	if !delaysWorkers {
+		if err := c.checkInstalled(); err != nil {
+			return err
+		}
+	}
+
 	if err := c.checkClassConfigs(ctx); err != nil {
 		return err
 	}
@@ -113,7 +122,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	c.publish(ctx)
 	c.journal.abandonLostWorkers(c.groups != nil)
 
-	if c.delaysWorkers == nil || !c.delaysWorkers(ctx) {
+	if !delaysWorkers {
 		if err := c.startWorkers(ctx, nil); err != nil {
 			return err
 		}

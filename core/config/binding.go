@@ -12,6 +12,9 @@ import (
 type Keys struct {
 	prefix string // prepended to all names; ends with a dot; see [Keys.Named]
 	root   node
+
+	// Synonyms maps other names that users know, such as those of flags, to keys. It is used only for suggestions.
+	Synonyms map[string]string
 }
 
 // node is a key or a mapping of keys.
@@ -40,6 +43,7 @@ type Key struct {
 	separateItems bool           // the items of the list do not depend on each other
 	isNumber      bool           // the variables or mapping values are numbers
 	atLeastOne    bool           // 0 is invalid
+	path          pathKind       // how paths in the value are completed
 	accepts       map[string]any // JSON Schema of the values
 	other         string         // optional key to inherit from if this one is not set
 	parse         func(v any) (any, error)

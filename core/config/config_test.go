@@ -60,7 +60,7 @@ func (s *sample) keys() *Keys {
 	k.Fraction("distributed.worker.memory.target", "fraction of the limit", &s.target).Null(0)
 	k.Bytes("cluster.limit", "bytes of memory", &s.limit)
 	k.Duration("distributed.comm.timeouts.connect", "time for a connection", &s.timeout, &s.again)
-	k.List("plugins.dirs", "directories", &s.dirs).AbsolutePath()
+	k.List("plugins.dirs", "directories", &s.dirs).Path()
 	Map(k, "cluster.environ", "variables", Text, &s.environ).CaseSensitive()
 	Map(k, "distributed.nanny.environ", "variables", Text, &s.nannyEnviron).CaseSensitive()
 	k.Text("title", "any text", &s.title).AnyText()
@@ -258,8 +258,8 @@ func TestErrors_LineAndAdvice(t *testing.T) {
 		"distributed: {scheduler: {worker-saturation: 0}}": `1: distributed.scheduler.worker-saturation is 0; must be greater than 0, or inf`,
 		"distributed: {worker: {memory: {target: 1.2}}}": `1: distributed.worker.memory.target is ` +
 			`1.2; must be a fraction of the memory limit up to 1, or false`,
-		"name: mien":              `1: name is "mien"; must be one of mine, yours; did you mean "mine"?`,
-		"plugins: {dirs: [here]}": `1: plugins.dirs is ["here"]; must be an absolute path`,
+		"name: mien":            `1: name is "mien"; must be one of mine, yours; did you mean "mine"?`,
+		"plugins: {dirs: [$A]}": `1: plugins.dirs is ["$A"]; use the full path, or ~/ if HOME is set, because $NAME and ~USER are not expanded`,
 		"distributed: {worker: {multiprocessing-method: fork}}": `1: distributed.worker.multiprocessing-method is a ` +
 			`Dask key that has no effect in gdask; remove it here (it can stay in Dask's own files)`,
 		"- name":                       "1: the file must contain keys and values, such as\n  cluster:\n    n-workers: 4",

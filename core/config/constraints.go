@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -120,22 +119,6 @@ func (k *Key) Matches(expression, advice string) *Key {
 	return k.Check(func(v any) string {
 		if text, _ := v.(string); text != "" && !re.MatchString(text) {
 			return advice
-		}
-		return ""
-	})
-}
-
-// AbsolutePath restricts the value to absolute paths and "".
-func (k *Key) AbsolutePath() *Key {
-	k.restrict("pattern", `^$|^/|^[A-Za-z]:|^\\\\`)
-
-	return k.Check(func(v any) string {
-		paths, isList := v.([]string)
-		if !isList {
-			paths = []string{v.(string)}
-		}
-		if slices.ContainsFunc(paths, func(p string) bool { return p != "" && !filepath.IsAbs(p) }) {
-			return "must be an absolute path"
 		}
 		return ""
 	})

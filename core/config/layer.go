@@ -347,11 +347,23 @@ func (n *node) hasSimilarKey(path string) bool {
 	return textutil.Closest(lastSegment(path), n.names()) != ""
 }
 
-// similar returns the key that an unknown path under n was probably meant to be: one with
-// a similar spelling, or one with the same name elsewhere. It returns "" if there is
-// none.
+// similar returns the key that an unknown path under n was probably meant to be: the one that
+// a flag of that name sets, one with a similar spelling, or one with the same name elsewhere.
+// It returns "" if there is none.
 func (k *Keys) similar(path string, n *node) string {
 	name := lastSegment(path)
+
+	// A section of Dask's configuration is often written without its prefix.
+	if parent(path) != "" && k.Has("distributed."+path) {
+		return "distributed." + path
+	}
+
+	// In a deeper section, such as a pool's, the user more likely means one of its own keys.
+	synonym := k.Synonyms[name]
+	if synonym != "" && strings.Count(path, ".") <= 1 {
+		return synonym
+	}
+
 	if closest := textutil.Closest(name, n.names()); closest != "" {
 		return join(parent(path), closest)
 	}
@@ -360,6 +372,13 @@ func (k *Keys) similar(path string, n *node) string {
 		if len(name) > 2 && (strings.HasPrefix(known, name) || strings.HasPrefix("n"+known, name)) {
 			return join(parent(path), known)
 		}
+	}
+
+	if own := lastSegment(synonym); n.children[own] != nil {
+		return join(parent(path), own)
+	}
+	if synonym != "" {
+		return synonym
 	}
 
 	// Look for the same name elsewhere, and prefer the least nested key.
@@ -377,7 +396,7 @@ func (k *Keys) similar(path string, n *node) string {
 		}
 	}
 
-	return ""
+	return k.Synonyms[textutil.Closest(name, slices.Sorted(maps.Keys(k.Synonyms)))]
 }
 
 // all calls f with the name of every key and mapping under n, in alphabetical order.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -33,16 +34,16 @@ type Loaded struct {
 type loader struct {
 	Loaded
 	errs            []error
-	contents        map[string][]byte // see Sources
-	ignoredDaskKeys []string          // keys to ignore in Dask's configuration
-	inProgram       bool              // a Dask program started this process; its keywords arrive as environment variables
+	sources         Sources
+	ignoredDaskKeys []string // keys to ignore in Dask's configuration
+	inProgram       bool     // a Dask program started this process; its keywords arrive as environment variables
 }
 
 // Load reads the sources, validates the values and sets the keys' variables. The error
 // joins every [Error] that was found. Invalid values are skipped, and the result holds
 // the rest.
 func Load(keys *Keys, s Sources) (*Loaded, error) {
-	l := &loader{contents: s.Contents, ignoredDaskKeys: s.IgnoredDaskKeys, Loaded: Loaded{
+	l := &loader{sources: s, ignoredDaskKeys: s.IgnoredDaskKeys, Loaded: Loaded{
 		keys:     keys,
 		values:   koanf.New("."),
 		origin:   map[string]origin{},
@@ -96,6 +97,11 @@ func (l *loader) merge(top *layer, m map[string]any) {
 		if n, err := Int(v); top.fromDask && k.atLeastOne && n == 0 && err == nil {
 			setNested(normalized, strings.Split(k.name, "."), 1)
 			return
+		}
+
+		if k.path != notPath && v != nil {
+			v = l.completePaths(top, k, v)
+			setNested(normalized, strings.Split(k.name, "."), v)
 		}
 
 		if _, err := k.read(v); err != nil && v != nil {
@@ -162,6 +168,32 @@ func (l *Loaded) IsInvalid(key string) bool { return l.invalid[key] }
 
 // IsSet reports whether a file, environment variable or flag sets key or a key under it.
 func (l *Loaded) IsSet(key string) bool { return l.originOf(key).source != fromDefault }
+
+// OwnKeys returns the keys that gdask's own files, environment variables and flags set to
+// something other than the default, in alphabetical order. Dask's configuration does not count.
+func (l *Loaded) OwnKeys() (keys []string) {
+	for name, o := range l.origin {
+		if !o.fromDask && !l.hasDefault(name) {
+			keys = append(keys, name)
+		}
+	}
+
+	slices.Sort(keys)
+	return keys
+}
+
+// hasDefault reports whether the named key has its default, as most do in the output of [Loaded.Print].
+func (l *Loaded) hasDefault(name string) bool {
+	v := l.values.Get(name)
+	k := l.keys.root.find(name)
+	if v == nil || k == nil || k.initial == nil {
+		return v == nil
+	}
+
+	value, _ := k.read(v) // invalid values are not merged
+	initial, _ := k.read(k.initial)
+	return reflect.DeepEqual(value, initial)
+}
 
 // ExplicitValues returns the values that a file, environment variable or flag sets, by key.
 // They are meant for comparisons, and include secrets.
@@ -285,7 +317,7 @@ func (l *loader) mergeFile(path string, fromDask bool, environ []string) {
 }
 
 func (l *loader) readDocument(path string, fromDask bool) (*document, error) {
-	if text := l.contents[path]; text != nil {
+	if text := l.sources.Contents[path]; text != nil {
 		return parseDocument(path, text, fromDask)
 	}
 	return readDocument(path, fromDask)
@@ -393,4 +425,21 @@ func configFiles(path string) []string {
 
 	slices.Sort(files)
 	return files
+}
+
+// KeysIn returns the keys that have a value in a file, in alphabetical order, or nil if it cannot be read.
+func KeysIn(path string) []string {
+	d, err := readDocument(path, false)
+	if err != nil {
+		return nil
+	}
+
+	values := koanf.New(".")
+	_ = values.Load(confmap.Provider(d.values, ""), nil) // a mapping always loads
+
+	keys := values.Keys()
+	for i := range keys {
+		keys[i] = canonical(keys[i])
+	}
+	return keys
 }

@@ -35,8 +35,12 @@ type Sources struct {
 	// Contents holds, by path, text to use instead of reading one of the Files.
 	Contents map[string][]byte
 
-	// Directory is what the paths of secrets are relative to, if not the working directory.
+	// Directory replaces the working directory for the paths of secrets, and for those in
+	// environment variables and flags.
 	Directory string
+
+	// Home is what ~ stands for in paths, or "" if it is unknown.
+	Home string
 
 	// Flags holds the command's flags, of which only those that were set are read.
 	// FlagKeys maps each flag name to the space-separated keys that it sets. A "!" before
@@ -69,6 +73,7 @@ func FromEnvironment(environ []string) Sources {
 		home = get("USERPROFILE")
 	}
 	if home != "" {
+		s.Home = home
 		s.DaskDirs = append(s.DaskDirs, filepath.Join(home, ".config", "dask"))
 	}
 
@@ -83,9 +88,17 @@ func FromEnvironment(environ []string) Sources {
 	}
 
 	if file := get("GDASK_CONFIG"); file != "" {
-		s.Files = append(s.Files, file)
+		s = s.WithFiles(file)
 	}
 
+	return s
+}
+
+// WithFiles returns the sources with more files that the user has named.
+func (s Sources) WithFiles(paths ...string) Sources {
+	for _, path := range paths {
+		s.Files = append(slices.Clip(s.Files), s.ExpandHome(path))
+	}
 	return s
 }
 

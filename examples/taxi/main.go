@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/clusterconfig"
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
@@ -55,12 +56,7 @@ func connect(ctx context.Context, files []string) (*gdask.Client, error) {
 	if len(files) == 0 {
 		return gdask.NewClient(ctx)
 	}
-
-	options, err := readOptions(files[0])
-	if err != nil {
-		return nil, err
-	}
-	return gdask.NewClient(ctx, options)
+	return gdask.NewClient(ctx, clusterconfig.File(files[0]))
 }
 
 // compare generates the given number of files and rides per file. It aggregates them both

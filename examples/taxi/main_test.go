@@ -3,7 +3,6 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/gdask/gdask/core/cluster"
@@ -98,15 +97,5 @@ func TestConfig_SelectsWorkerPlugin(t *testing.T) {
 		if w.Class != "mycustom" || w.Threads != 1 {
 			t.Errorf("%+v is not as cluster.yaml says", w)
 		}
-	}
-}
-
-func TestConfig_RejectsUnusedKeys(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "cluster.yaml")
-	if err := os.WriteFile(file, []byte("worker-class: mycustom\nlog-level: info\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := readOptions(file); err == nil || !strings.Contains(err.Error(), "line 2: field log-level") {
-		t.Errorf("a key that the program does not read gives %v", err)
 	}
 }

@@ -50,6 +50,9 @@ type Catalog struct {
 	// is missing.
 	NotInstalled map[string]string
 
+	// InstallHint, if not empty, ends the error for any other missing plugin.
+	InstallHint string
+
 	// DirGroups lists the plugin directories. A plugin in an earlier group shadows plugins
 	// of the same name in later ones.
 	DirGroups []DirGroup
@@ -196,6 +199,9 @@ func (c *Catalog) notFound(name string, inPython *NotInPythonError) error {
 	searched := strings.Join(slices.Concat(c.DirGroups...), ", ")
 	if inPython.Searched != "" {
 		searched += "; " + inPython.Searched
+	}
+	if c.InstallHint != "" {
+		searched += "; " + c.InstallHint
 	}
 
 	return &notFoundError{fmt.Sprintf("no %s plugin %q%s%s plugins: %s; searched for %s in %s",

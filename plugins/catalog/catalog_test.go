@@ -270,11 +270,12 @@ func TestSearchPath_Order(t *testing.T) {
 	}{
 		{[]string{"/c"}, "/a:/b", "/data", "/home/u", []DirGroup{{"/c"}, {"/a", "/b"}, {"/data/gdask/plugins", beside}}},
 		{nil, "", "", "/home/u", []DirGroup{nil, nil, {"/home/u/.local/share/gdask/plugins", beside}}},
-		{nil, "rel:/a::./b", "", "", []DirGroup{nil, {"/a"}, {beside}}},
+		{nil, "rel:/a::./b", "", "", []DirGroup{nil, {"/project/rel", "/a", "/project/b"}, {beside}}},
+		{nil, "~/a:", "/data", "/home/u", []DirGroup{nil, {"/home/u/a"}, {"/data/gdask/plugins", beside}}},
 		{nil, "", "data", "/home/u", []DirGroup{nil, nil, {"/home/u/.local/share/gdask/plugins", beside}}},
 		{nil, "", "data", "home", []DirGroup{nil, nil, {beside}}},
 	} {
-		if got := DefaultDirGroups(tt.given, tt.path, tt.data, tt.home); !reflect.DeepEqual(got, append(tt.want, DirGroup{filepath.Dir(exe)})) {
+		if got := DefaultDirGroups(tt.given, tt.path, tt.data, tt.home, "/project"); !reflect.DeepEqual(got, append(tt.want, DirGroup{filepath.Dir(exe)})) {
 			t.Errorf("got %q, want %q and the executable's directory", got, tt.want)
 		}
 	}

@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -65,6 +67,44 @@ func (c *Catalog) choose(name string, builtin bool) ([]string, error) {
 	}
 
 	return places[0], nil
+}
+
+// Skipped returns a warning for each unusable build that would have taken precedence over the one
+// that [Catalog.Resolve] chooses, and for each of the user's directories that cannot be searched for it.
+func (c *Catalog) Skipped(name string) (warnings []error) {
+	used, err := c.find(name)
+	if err != nil || c.Commands[name] != "" {
+		return nil
+	}
+
+	warn := func(reason error) {
+		warnings = append(warnings,
+			fmt.Errorf("%s plugin %q: using %s, because %w", c.Kind, name, cmp.Or(used.Path, "the built-in one"), reason))
+	}
+
+	for i, group := range c.DirGroups {
+		hasUsed := false
+		for _, dir := range group {
+			path := filepath.Join(dir, pluginhandshake.BinaryName(c.Kind, name))
+			if _, err := os.Stat(dir + "/."); err != nil && i == 0 && !used.Builtin {
+				warn(fmt.Errorf("plugin directory %s cannot be searched: %w", dir, errors.Unwrap(err)))
+			}
+			if _, err := os.Lstat(path); err != nil {
+				continue
+			}
+
+			if err := c.checkFile(name, path); err != nil {
+				warn(fmt.Errorf("another build is unusable: %w", err))
+			}
+			resolved, _ := filepath.EvalSymlinks(path) // checkFile reports a broken link
+			hasUsed = hasUsed || (!used.Builtin && resolved == used.Path)
+		}
+
+		if hasUsed {
+			break
+		}
+	}
+	return warnings
 }
 
 // chooseVersion returns the files that match the configured version, from the first place

@@ -5,19 +5,24 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// absoluteDirs splits a PATH-style list. It drops relative directories, because they
-// would depend on the working directory.
-func absoluteDirs(v string) []string {
-	var out []string
-	for _, d := range filepath.SplitList(v) {
-		if filepath.IsAbs(d) {
-			out = append(out, d)
+// absoluteDirs splits a PATH-style list and resolves its directories. Unlike in PATH, an empty
+// entry is not the working directory, which is searched only if the user names it.
+func absoluteDirs(list, home, workDir string) []string {
+	var dirs []string
+	for _, entry := range filepath.SplitList(list) {
+		dir := fsutil.ExpandHome(entry, home)
+		if !filepath.IsAbs(dir) {
+			dir = filepath.Join(workDir, dir)
+		}
+		if dir, err := filepath.Abs(dir); err == nil && entry != "" {
+			dirs = append(dirs, dir)
 		}
 	}
-	return out
+	return dirs
 }
 
 // executableDir returns the directory of the running executable, or "" if it is unknown.
@@ -55,7 +60,8 @@ func (c *Catalog) checkFile(name, path string) error {
 // then GDASK_PLUGIN_PATH, then the install locations. Those are gdask/plugins in the
 // user's data directory and the plugins directory next to the running executable. Last
 // comes that executable's own directory, where package managers such as pip put commands.
-func DefaultDirGroups(dirs []string, pluginPath, dataHome, home string) []DirGroup {
+// workDir, if set, replaces the working directory for relative entries of pluginPath.
+func DefaultDirGroups(dirs []string, pluginPath, dataHome, home, workDir string) []DirGroup {
 	var installed DirGroup
 	switch {
 	case filepath.IsAbs(dataHome):
@@ -66,9 +72,9 @@ func DefaultDirGroups(dirs []string, pluginPath, dataHome, home string) []DirGro
 
 	exeDir := executableDir()
 	if exeDir == "" {
-		return []DirGroup{dirs, absoluteDirs(pluginPath), installed}
+		return []DirGroup{dirs, absoluteDirs(pluginPath, home, workDir), installed}
 	}
 
 	installed = append(installed, filepath.Join(exeDir, "plugins"))
-	return []DirGroup{dirs, absoluteDirs(pluginPath), installed, {exeDir}}
+	return []DirGroup{dirs, absoluteDirs(pluginPath, home, workDir), installed, {exeDir}}
 }

@@ -139,8 +139,8 @@ func newClient(o ClientOptions) *Client {
 //
 //   - a string, the scheduler's address, such as "tcp://10.0.0.1:8786"
 //   - a [Cluster] to connect to, such as a *cluster.LocalCluster
-//   - a [ClusterStarter], such as cluster.LocalOptions, to start a cluster that is closed
-//     with the client
+//   - a [ClusterStarter], such as cluster.LocalOptions or clusterconfig.File("cluster.yaml"),
+//     to start a cluster that is closed with the client
 //   - [ClientOptions], which may specify a scheduler file instead of an address
 //
 // If the arguments do not identify a cluster, NewClient takes the address from the

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config/flagvalue"
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
@@ -128,6 +129,7 @@ func (q *Query) Run(ctx context.Context, args []string, f func(context.Context, 
 		NotDefault: true,
 		Timeout:    q.timeout,
 		Security:   o,
+		Transports: q.program.Transports(address),
 		Stdout:     io.Discard,
 		Stderr:     io.Discard,
 	})
@@ -184,18 +186,44 @@ func (q *Query) findScheduler(ctx context.Context, target string, o security.Opt
 	if err != nil {
 		return "", o, err
 	}
-	_, err = Connect(ctx, f, o)
+	_, err = q.program.Connect(ctx, f, o)
 	return f.Address, f.ForClient(o), err
+}
+
+// Transports returns the comm plugin for address if the user has named plugin directories, which a
+// client does not search. If there is none, the client's own lookup reports that.
+func (p *Program) Transports(address string) []comm.Transport {
+	scheme, _ := comm.Split(address, comm.DefaultScheme)
+	builtin, err := cluster.Transports()
+	s := p.Settings()
+	if err != nil || s == nil || len(s.Options.Plugins.Dirs) == 0 || slices.Contains(builtin.Schemes(), scheme) {
+		return nil
+	}
+
+	// As for any client, the plugin's process is the cluster's, or else exits with this one.
+	host, err := cluster.NewHost(plugins.Settings{Dirs: s.Options.Plugins.Dirs, LockFile: s.Options.Plugins.LockFile})
+	if err != nil {
+		return nil
+	}
+
+	transport, err := host.CommPlugins().Find(scheme)
+	if err != nil {
+		return nil
+	}
+	return []comm.Transport{transport}
 }
 
 // Connect checks that a scheduler is listening, and returns the transports for connecting to
 // it with o and the credentials in its file.
-func Connect(ctx context.Context, f *schedulerfile.File, o security.Options) (*comm.Set, error) {
+func (p *Program) Connect(ctx context.Context, f *schedulerfile.File, o security.Options) (*comm.Set, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 
 	set, err := cluster.Transports()
 	if err != nil {
+		return nil, err
+	}
+	if set, err = set.With(p.Transports(f.Address)...); err != nil {
 		return nil, err
 	}
 	set, err = set.WithSecurity(f.ForClient(o), security.Client)

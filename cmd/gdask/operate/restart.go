@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -27,7 +28,7 @@ func (p *Program) restartCommand() *cobra.Command {
 		Long: "Without arguments, cancel the tasks of all clients, discard all results and restart every worker.\n" +
 			"With worker names, restart only those workers; other workers take over their tasks and results.\n" +
 			"With --rolling, restart the named workers, or all of them, one at a time, and stop rather than lose a result.",
-	}, 0, 1000, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
+	}, 0, math.MaxInt, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		checkCtx, cancel := context.WithTimeout(ctx, q.timeout) // ctx has no deadline with --rolling
 		defer cancel()
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -28,7 +29,7 @@ func (p *Program) retireCommand() *cobra.Command {
 			"workers. A worker keeps running if no other worker can take its results. The cluster does not\n" +
 			"replace retired workers. Specify workers by name, or by address after the scheduler's address.\n" +
 			"Tasks that outlast --timeout run again on another worker.",
-	}, 1, 1000, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
+	}, 1, math.MaxInt, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		if err := checkWorkers(ctx, a, names); err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -51,7 +52,7 @@ type uploadChange func(gdask.Admin, context.Context, status.UploadSelection) ([]
 func (p *Program) changeUploadsCommand(cmd *cobra.Command, change uploadChange) *cobra.Command {
 	var q Query
 	var selection status.UploadSelection
-	q.command(p, cmd, 0, 1000, "names", func(ctx context.Context, a gdask.Admin, names []string) error {
+	q.command(p, cmd, 0, math.MaxInt, "names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		if len(names) == 0 && !selection.Disabled {
 			return usagef("%s requires names or --disabled; list the names with `gdask uploads`", cmd.CommandPath())
 		}

@@ -17,8 +17,10 @@ var commandOrder = strings.Fields(`run scheduler worker ssh
 	plugin config version completion bench chaos`)
 
 const commandsIntro = `Without a command, gdask starts a cluster on this machine. To see a command's section of this page, run it with ` + "`--help`" + `.
+` + "`gdask help all`" + ` lists every command, and the flags of gdask itself.
 
 Every command accepts ` + "`--config file`" + `, a YAML or JSON configuration file. It may be repeated, and later files take precedence.
+Every command also accepts ` + "`--plugin-dir directory`" + `, which is searched for plugins first and may be repeated too.
 Many flags also have a [configuration key](configuration-keys.md) and an environment variable.`
 
 const completionIntro = "Print a shell completion script for commands, flags and names. SHELL is bash, zsh, fish or " +
@@ -134,7 +136,7 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 
 	flags.VisitAll(func(f *pflag.Flag) {
 		switch {
-		case f.Hidden || f.Deprecated != "" || f.Name == "help" || f.Name == "version" || f.Name == "config":
+		case f.Hidden || f.Deprecated != "" || f.Name == "help" || f.Name == "version" || c.root.PersistentFlags().Lookup(f.Name) != nil:
 		case command != c.root && sameFlag(f, c.root.LocalFlags().Lookup(f.Name)):
 			rootFlags = append(rootFlags, f)
 		case operates && slices.ContainsFunc(c.shared, func(s *pflag.Flag) bool { return sameFlag(f, s) }):

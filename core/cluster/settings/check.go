@@ -55,7 +55,7 @@ func (s *Settings) Check(ctx context.Context, found error) (notes []error, err e
 	for _, note := range slices.Concat(jobs, memory, ports) {
 		notes = append(notes, s.Explain(note))
 	}
-	return append(notes, s.TimeLimitNotes()...), errors.Join(memoryErr, portsErr)
+	return slices.Concat(notes, s.TimeLimitNotes(), s.Warnings()), errors.Join(memoryErr, portsErr)
 }
 
 // dropCascadingErrors filters follow-on errors out of err. If there are earlier errors, it

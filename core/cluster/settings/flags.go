@@ -1,6 +1,8 @@
 package settings
 
 import (
+	"strings"
+
 	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/core/config/flagvalue"
@@ -66,6 +68,25 @@ func ClusterFlagKeys() map[string]string {
 	k["tls-key"] = "distributed.comm.tls.scheduler.key distributed.comm.tls.worker.key"
 	return k
 }
+
+// synonyms maps the flags of `gdask`, and the keywords of Dask's LocalCluster that have none, to their keys.
+func synonyms() map[string]string {
+	names := map[string]string{
+		"blocked-handlers": "distributed.scheduler.blocked-handlers",
+		"silence-logs":     "log-level",
+	}
+	for flag, keys := range ClusterFlagKeys() {
+		names[flag] = strings.TrimPrefix(strings.Fields(keys)[0], "!")
+	}
+
+	// The flags of these names are deprecated or have no key.
+	names["dashboard"] = "cluster.dashboard-address"
+	names["no-dashboard"] = "cluster.dashboard-address"
+	return names
+}
+
+// GlobalFlagKeys maps the flags that every command has to configuration keys.
+func GlobalFlagKeys() map[string]string { return map[string]string{"plugin-dir": "plugins.dirs"} }
 
 // SchedulerFlagKeys maps the flags of `gdask scheduler` to configuration keys.
 func SchedulerFlagKeys() map[string]string {
@@ -198,8 +219,7 @@ func AddDeprecatedFlags(f *pflag.FlagSet) {
 		"dashboard":        "use --worker-dashboard-address, or --dashboard-address for the scheduler's dashboard",
 	}
 	for flag, advice := range deprecated {
-		if err := f.MarkDeprecated(flag, advice); err != nil {
-			panic(err) // the flag was not added above
-		}
+		f.Lookup(flag).Deprecated = advice
+		f.Lookup(flag).Hidden = true
 	}
 }

@@ -18,7 +18,7 @@ import (
 // Keys under "distributed" use Dask's names. Each description must stand alone, because
 // `gdask config print` sorts the keys.
 func (s *Settings) keys() *config.Keys {
-	k := new(config.Keys)
+	k := &config.Keys{Synonyms: synonyms()}
 	s.clusterKeys(k)
 	s.poolKeys(k)
 	s.deprecatedKeys(k)
@@ -45,15 +45,6 @@ const (
 	protocolPattern = `^([a-z][a-z0-9-]{0,62})?$`
 	protocolHint    = "must be tcp, tls, ws, wss, unix, inproc or a comm plugin name of lowercase letters, digits and dashes"
 )
-
-// rejectTilde rejects paths that need shell expansion, which would otherwise create a
-// directory named ~.
-func rejectTilde(v any) string {
-	if path := v.(string); strings.HasPrefix(path, "~") || strings.HasPrefix(path, "$") {
-		return "use the full path, because ~ and $ are not expanded"
-	}
-	return ""
-}
 
 // LogLevels returns the valid values of the log-level key.
 func LogLevels() []string { return []string{"trace", "debug", "info", "warn", "error", "off"} }
@@ -98,19 +89,19 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		OneOf(LogLevels()...).AcceptsAlso("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "warning", "critical")
 	k.Text("log-format", "log format: text, or json for one object per line", &s.LogFormat).OneOf("text", "json")
 	k.Text("log-file", `log file, which can be moved or removed at any time, for example by logrotate; "" means stderr`, &s.LogFile).
-		Check(rejectTilde)
+		WorkingPath().Check(config.RejectUnexpanded)
 
 	k.Text("token", "token that authenticates clients and workers from other users or machines; also set by GDASK_TOKEN",
 		&s.Security.Token).AnyText()
 	k.Text("token-file",
 		`file containing the token, created if missing; "" means gdask/token in the user's configuration directory`,
-		&s.Security.TokenFile).AbsolutePath()
+		&s.Security.TokenFile).Path()
 	k.Bool("allow-unauthenticated", "allow anyone who can connect to run code on the cluster, as Dask does",
 		&s.Security.AllowUnauthenticated)
 
 	k.Text("temporary-directory",
 		`directory for worker files, unless cluster.local-directory is set; "" means the system temporary directory`,
-		&s.temporaryDirectory).Check(rejectTilde)
+		&s.temporaryDirectory).WorkingPath().Check(config.RejectUnexpanded)
 
 	k.Text("cluster.name", `cluster name; "" means a random name`, &o.Name).AnyText()
 	config.Var(k, "cluster.n-workers", "number of workers; if not set, based on the number of cores", workerCount,
@@ -180,7 +171,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		&o.Scheduler.DashboardAllowOtherUsers)
 
 	k.Text("cluster.local-directory", `directory for worker files; "" means temporary-directory`, &o.Worker.LocalDirectory).
-		Check(rejectTilde)
+		WorkingPath().Check(config.RejectUnexpanded)
 }
 
 // The functions below parse keys whose options use a different representation.

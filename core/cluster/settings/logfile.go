@@ -5,6 +5,10 @@ import (
 	"io"
 	"os"
 	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/logs"
 )
 
 // LogFile is a log destination that can be moved, removed or truncated while in use, for
@@ -17,6 +21,21 @@ type LogFile struct {
 	mu      sync.Mutex
 	file    *os.File // nil until the first write
 	failing bool     // the last write failed, and the error was reported to Other
+}
+
+// Logger returns a logger with the configured level and format. If file has no path, it writes to file.Other.
+func (s *Settings) Logger(file *LogFile) hclog.Logger {
+	out := file.Other
+	if file.Path != "" {
+		out = file
+	}
+
+	return logs.NewOutput(hclog.LoggerOptions{
+		Name:       "gdask",
+		Level:      hclog.LevelFromString(s.LogLevel),
+		Output:     out,
+		JSONFormat: s.LogFormat == "json",
+	})
 }
 
 // Write implements io.Writer. It never returns an error.

@@ -31,14 +31,14 @@ type admissionSettings struct {
 
 func (s *Settings) pluginKeys(k *config.Keys) {
 	p := &s.Options.Plugins
-	k.List("plugins.dirs", "directories to search for plugins before the default locations", &p.Dirs).AbsolutePath()
+	k.List("plugins.dirs", "directories to search for plugins before the default locations", &p.Dirs).Path()
 	k.Bool("plugins.hide-output", "log the output of task and plugin processes at debug level instead of showing it",
 		&p.HideOutput)
 	k.Bool("plugins.strict", "reject plugins that have no checksum in the configuration or the lock file", &p.Strict)
 
 	k.Text("plugins.graph.python.cmd",
-		`absolute path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`,
-		&s.Python).AbsolutePath()
+		`path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`,
+		&s.Python).Path()
 
 	config.Map(k, "worker-config",
 		"configuration of the class that worker-class selects, merged over its config under plugins.worker; "+
@@ -107,8 +107,8 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 
 // keys adds the keys common to all plugin kinds.
 func (c *classSettings) keys(k *config.Keys) {
-	k.Text("cmd", `absolute path of the executable; "" looks it up by plugin name. For the python worker class, `+
-		`this is the Python interpreter for both python and dask workers`, &c.Command).AbsolutePath()
+	k.Text("cmd", `path of the executable; "" looks it up by plugin name. For the python worker class, `+
+		`this is the Python interpreter for both python and dask workers`, &c.Command).Path()
 	k.List("args", "arguments to pass to the executable", &c.Args)
 
 	k.Text("checksum",
@@ -137,7 +137,7 @@ func (c *classSettings) keys(k *config.Keys) {
 	config.Map(k, "config", "the plugin's own configuration, validated by the plugin", config.Any, &c.Config)
 	config.Map(k, "secrets", secretsDescription("config"), config.Any, &c.secrets)
 	k.Text("config-file", "JSON or YAML file containing the plugin's own configuration, as an alternative to config",
-		&c.configFile)
+		&c.configFile).WorkingPath()
 }
 
 // setClasses sets the options for the plugins of all kinds, and reads their configuration files.

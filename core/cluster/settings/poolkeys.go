@@ -322,3 +322,14 @@ func limitKey(l *config.Loaded, key, limit string) field.Name {
 	}
 	return field.Name(key + limit)
 }
+
+// HasRemoteWorkers reports whether some workers run on other machines.
+func (s *Settings) HasRemoteWorkers() bool {
+	o := &s.Options
+	if len(o.Pools) == 0 {
+		return !cluster.StartsHere(o.Manager)
+	}
+	return slices.ContainsFunc(o.Pools, func(p cluster.PoolOptions) bool {
+		return !cluster.StartsHere(cmp.Or(p.Manager, o.Manager))
+	})
+}

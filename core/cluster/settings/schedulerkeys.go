@@ -20,11 +20,11 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 
 	k.Text("scheduler.dump-directory",
 		`directory where the scheduler writes cluster dumps requested by clients; "" rejects such requests`,
-		&o.DumpDirectory).AbsolutePath()
+		&o.DumpDirectory).Path()
 
 	k.Text("scheduler.state-directory", `directory for the journal, from which a scheduler or cluster continues after a restart or a crash; `+
 		`"" means gdask in the user's state directory for gdask scheduler, and no journal for a whole cluster`, &o.StateDirectory).
-		AbsolutePath()
+		Path()
 	config.Var(k, "scheduler.journal",
 		"keep a journal in scheduler.state-directory; if not set, gdask scheduler does, and so does a cluster with "+
 			"a state directory; clusters that exit with their program, as in gdask run, never do",
@@ -35,7 +35,7 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		"move the journal and the batches aside at every start instead of continuing from them; "+
 			"the background cluster of gdask submit always continues", &o.StartEmpty)
 	k.Text("scheduler.batch-directory", `directory for the batches of gdask submit and their output; `+
-		`"" means next to the journal, or a temporary directory if there is no journal`, &o.BatchDirectory).AbsolutePath()
+		`"" means next to the journal, or a temporary directory if there is no journal`, &o.BatchDirectory).Path()
 
 	k.Text("scheduler.otlp-endpoint", `OpenTelemetry collector that receives graph and task traces over HTTP, `+
 		`such as http://localhost:4318, or none; "" means OTEL_EXPORTER_OTLP_ENDPOINT, if set`, &o.OTLPEndpoint).
@@ -65,12 +65,12 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		"Dask HTTP route modules; only distributed.http.scheduler.api has an effect, which is to enable /api/v1",
 		hasAPI, &o.HTTPAPI).Default(nil).Accepts(config.AcceptsList())
 	k.Text("distributed.scheduler.dashboard.tls.cert",
-		`dashboard certificate, as a PEM file path or PEM text; "" serves unencrypted HTTP`, &o.DashboardTLS.Cert)
+		`dashboard certificate, as a PEM file path or PEM text; "" serves unencrypted HTTP`, &o.DashboardTLS.Cert).WorkingPath()
 	k.Text("distributed.scheduler.dashboard.tls.key", `private key of the dashboard certificate, `+
-		`as a PEM file path or PEM text; "" if the certificate file includes it`, &o.DashboardTLS.Key)
+		`as a PEM file path or PEM text; "" if the certificate file includes it`, &o.DashboardTLS.Key).WorkingPath()
 	k.Text("distributed.scheduler.dashboard.tls.ca-file",
 		"CA certificates used to authenticate dashboard users for /api/v1, as a PEM file path or PEM text",
-		&o.DashboardTLS.CAFile)
+		&o.DashboardTLS.CAFile).WorkingPath()
 	k.Int("distributed.scheduler.dashboard.status.task-stream-length",
 		"number of task runs to keep for get_task_stream and reports, once a client has requested them",
 		&s.taskStreamLengths[0]).AtLeast(1)
@@ -194,7 +194,7 @@ func (s *Settings) programKeys(k *config.Keys) {
 	k.Bytes("programs.max-size", "maximum size of an executable, or of a compressed Python package, that the scheduler accepts; "+
 		"by default, 1 GiB for an executable and no limit for a package", &p.MaxSize).Default(nil).AtLeast(1)
 	k.Text("programs.directory", `private directory where schedulers and workers store client programs; `+
-		`"" means gdask/programs in the user's cache directory`, &p.Store.Directory, &w.Directory).AbsolutePath()
+		`"" means gdask/programs in the user's cache directory`, &p.Store.Directory, &w.Directory).Path()
 
 	k.Bytes("programs.store-size",
 		"maximum total size of programs.directory; the least recently used programs are removed first; by default, "+

@@ -85,8 +85,8 @@ func (s *Settings) secret(key field.Name, source map[string]any) (configjson.Sec
 	}
 
 	secret := configjson.NewSecret(func() (value string, err error) {
-		path := file
-		if s.sources.Directory != "" && !filepath.IsAbs(file) {
+		path := s.sources.ExpandHome(file)
+		if s.sources.Directory != "" && !filepath.IsAbs(path) {
 			path = filepath.Join(s.sources.Directory, file)
 		}
 

@@ -30,7 +30,7 @@ func (s *Settings) securityKeys(k *config.Keys) {
 		optionalBool, &s.requireEncryption).Default(nil)
 
 	k.Text(prefix+"tls.ca-file", "CA certificates that signed the cluster's certificates, as a PEM file path or PEM text",
-		&o.CAFile)
+		&o.CAFile).WorkingPath()
 	k.Text(prefix+"tls.ciphers", `TLS 1.2 ciphers, as colon-separated OpenSSL names; "" allows all secure ciphers`,
 		&o.Ciphers)
 	k.Text(prefix+"tls.min-version", `minimum TLS version: 1.2 or 1.3; "" means 1.2`, &o.MinVersion).OneOf("1.2", "1.3")
@@ -42,10 +42,10 @@ func (s *Settings) securityKeys(k *config.Keys) {
 	}{{"client", &o.Client}, {"scheduler", &o.Scheduler}, {"worker", &o.Worker}}
 	for _, role := range roles {
 		k.Text(prefix+"tls."+role.name+".cert",
-			"TLS certificate of the "+role.name+", as a PEM file path or PEM text", &role.certificate.Cert)
+			"TLS certificate of the "+role.name+", as a PEM file path or PEM text", &role.certificate.Cert).WorkingPath()
 		k.Text(prefix+"tls."+role.name+".key",
 			"private key of the "+role.name+` certificate, as a PEM file path or PEM text; "" if cert includes it`,
-			&role.certificate.Key)
+			&role.certificate.Key).WorkingPath()
 	}
 }
 

@@ -10,10 +10,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
-
-	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
@@ -110,12 +109,6 @@ func newSettings() *Settings {
 // Load reads the configuration and a command's flags. If only some values are invalid, it
 // returns both the settings and an error.
 func Load(sources config.Sources) (*Settings, error) {
-	pluginDirErr := makeAbsolute(sources.Flags, "plugin-dir")
-	stateDirErr := makeAbsolute(sources.Flags, "state-directory")
-	if err := errors.Join(pluginDirErr, stateDirErr); err != nil {
-		return nil, err
-	}
-
 	var unused []error
 	for { // retry without the Dask values that conflict with others
 		s, err := load(sources)
@@ -200,6 +193,14 @@ func (s *Settings) replaceDeprecated() error {
 	o := &s.Options
 	if o.DiagnosticsPort != 0 && !s.loaded.IsSet("cluster.dashboard-address") { //nolint:staticcheck // backs a deprecated key
 		o.Scheduler.DashboardAddress = "" // the default is not a conflict
+	}
+
+	// Nor is a flag, which takes precedence. Python's classes always pass these two.
+	if s.loaded.IsSetByFlag("cluster.dashboard-address") && !s.loaded.IsSetByFlag("cluster.diagnostics-port") {
+		o.DiagnosticsPort = 0 //nolint:staticcheck // backs a deprecated key
+	}
+	if s.loaded.IsSetByFlag("cluster.host") && !s.loaded.IsSetByFlag("cluster.ip") {
+		o.IP = "" //nolint:staticcheck // backs a deprecated key
 	}
 
 	err := o.ReplaceDeprecated(func(option field.Name, advice error) {
@@ -296,29 +297,24 @@ func (s *Settings) ClusterOptions() (cluster.LocalOptions, error) {
 	return o, err
 }
 
-// makeAbsolute makes a flag's paths absolute, as its configuration key requires.
-func makeAbsolute(flags *pflag.FlagSet, name string) error {
-	if flags == nil {
-		return nil
+// StartOptions returns the options for a cluster that is about to start. They include a
+// token if other machines can connect without certificates.
+func (s *Settings) StartOptions() (o cluster.LocalOptions, err error) {
+	if o, err = s.ClusterOptions(); err != nil {
+		return o, err
 	}
 
-	f := flags.Lookup(name)
-	if f == nil || !f.Changed || f.Value.String() == "" {
-		return nil
+	scheduler, err := o.SchedulerOptions()
+	if err != nil {
+		return o, err
 	}
 
-	list, ok := f.Value.(pflag.SliceValue)
-	if !ok {
-		path, err := filepath.Abs(f.Value.String())
-		return errors.Join(err, f.Value.Set(path))
+	needsToken := func(address string) bool {
+		scheme, _ := comm.Split(address, "")
+		return !comm.IsLoopback(address) && scheme != "tls" && scheme != "wss"
 	}
-
-	paths := list.GetSlice()
-	for i, p := range paths {
-		var err error
-		if paths[i], err = filepath.Abs(p); err != nil {
-			return err
-		}
+	if slices.ContainsFunc(scheduler.Listen, needsToken) && !o.Security.AllowUnauthenticated {
+		o.Security.Token, err = o.Security.ReadOrCreateToken()
 	}
-	return list.Replace(paths)
+	return o, err
 }

@@ -3,12 +3,14 @@ package connect
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
@@ -47,6 +49,28 @@ func (s *Session) checkClass(ctx context.Context, l *link) error {
 			return usagef("the configuration selects worker class %s, but the cluster has workers of class %s; "+
 				"run `gdask submit %s ...` to start workers of the selected class, or name another cluster",
 				selected[custom], class, backgroundName)
+		}
+	}
+	return nil
+}
+
+// checkInstalled returns an error if a pool on this machine lacks a worker class, so that no
+// cluster starts for it. Whether Python can import a class is left to its workers.
+func checkInstalled(o *cluster.LocalOptions) error {
+	host, err := cluster.NewHost(o.Plugins) // it starts nothing that would have to be closed
+	if err != nil {
+		return err
+	}
+
+	for _, p := range o.Pools {
+		if !cluster.StartsHere(p.Manager) || p.Workers == cluster.NoWorkers {
+			continue
+		}
+
+		for _, name := range slices.DeleteFunc(plugins.SplitClasses(p.WorkerClass), catalog.IsDotted) {
+			if _, err := host.Resolve(name); errors.Is(err, catalog.ErrNotFound) {
+				return err
+			}
 		}
 	}
 	return nil

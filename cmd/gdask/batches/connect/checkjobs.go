@@ -67,6 +67,9 @@ func (s *Session) checkJobs(ctx context.Context, l *launch) error {
 	}
 
 	pools, err := o.PlannedPools()
+	if err == nil {
+		err = checkInstalled(&o)
+	}
 	if err != nil {
 		return loaded.Explain(err)
 	}

@@ -3,6 +3,7 @@ package connect
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -131,7 +132,7 @@ func (s *Session) wanted(ctx context.Context, r *request, from origin) (*launch,
 	l.Sbatch = request.Sbatch
 
 	// Reuse the command's configuration, because loading it again would take a third of a submit's time.
-	hasFlags := l.Manager != "" || l.Class != "" || s.flags.flags.Changed("admission")
+	hasFlags := l.Manager != "" || l.Class != "" || s.flags.flags.Changed("admission") || s.flags.flags.Changed("plugin-dir")
 	if !hasFlags && from.group == nil && len(from.Files) == 0 {
 		l.loaded = s.flags.program.Settings()
 	}
@@ -144,6 +145,7 @@ func (s *Session) wanted(ctx context.Context, r *request, from origin) (*launch,
 		return nil, loaded.Explain(err)
 	}
 	l.nameGroup()
+	l.warnings = loaded.Warnings()
 
 	request.Manager = l.Manager
 	request.Files = l.choice().Files
@@ -214,6 +216,10 @@ func (s *Session) configuration(isRetry bool, from origin) (*launch, error) {
 
 	if s.flags.flags.Changed("admission") { // as a variable, it is saved with the rest of the configuration
 		l.Environ = process.WithOverrides(l.Environ, map[string]string{"GDASK_ADMISSION": strings.Join(s.flags.admission, ",")})
+	}
+	if s.flags.flags.Changed("plugin-dir") {
+		dirs, _ := json.Marshal(s.flags.program.Settings().Options.Plugins.Dirs) // strings always encode
+		l.Environ = process.WithOverrides(l.Environ, map[string]string{"GDASK_PLUGINS__DIRS": string(dirs)})
 	}
 
 	return l, l.readFiles()

@@ -67,7 +67,8 @@ type launch struct {
 	IsNew     bool                  // it has not started yet
 	Choices   []record.BatchRequest // see latestChoice; newest first
 
-	loaded *settings.Settings // the configuration, if the command has already loaded it
+	loaded   *settings.Settings // the configuration, if the command has already loaded it
+	warnings []error            // about the configuration; set by Session.wanted
 }
 
 type configFile struct {
@@ -174,18 +175,8 @@ func (l *launch) resolve(dir string) (s *settings.Settings, err error) {
 	delete(l.Values, "submit.shell") // it changes no worker
 	l.BatchDirectory = cmp.Or(s.Options.Scheduler.BatchDirectory, filepath.Join(dir, "batches"))
 	l.Values["cluster.manager"] = cmp.Or(s.Options.Manager, "local")
-	l.Remote = isRemote(&s.Options)
+	l.Remote = s.HasRemoteWorkers()
 	return s, nil
-}
-
-// isRemote reports whether some workers run on other machines.
-func isRemote(o *cluster.LocalOptions) bool {
-	if len(o.Pools) == 0 {
-		return !cluster.StartsHere(o.Manager)
-	}
-	return slices.ContainsFunc(o.Pools, func(p cluster.PoolOptions) bool {
-		return !cluster.StartsHere(cmp.Or(p.Manager, o.Manager))
-	})
 }
 
 // differences returns the keys that have another value in other.
@@ -265,7 +256,7 @@ func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 		}
 	}
 
-	if isRemote(&s.Options) { // gdask requires a token or certificates at this address
+	if s.HasRemoteWorkers() { // gdask requires a token or certificates at this address
 		set("cluster.host", "0.0.0.0", "cluster.interface", "cluster.ip")
 	}
 

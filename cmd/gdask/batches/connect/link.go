@@ -68,7 +68,7 @@ func asLost(err error) error {
 // dial returns a link to a scheduler. It uses request connections, which unlike a client
 // need no registration.
 func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error) {
-	set, err := operate.Connect(ctx, f, s.security)
+	set, err := s.flags.program.Connect(ctx, f, s.security)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error
 	var dials atomic.Int64
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		if dials.Add(1) > 1 { // Dial would keep trying a scheduler that is gone
-			if _, err := operate.Connect(ctx, f, s.security); err != nil {
+			if _, err := s.flags.program.Connect(ctx, f, s.security); err != nil {
 				return nil, err
 			}
 		}

@@ -174,6 +174,11 @@ func mustReplace(ctx context.Context, l, saved *launch, current *link, isLegacy 
 	} else {
 		changed = withPrefixes(changed, slices.Concat(schedulerKeys, hostKeys))
 	}
+
+	// Another project may have its own builds of the scheduler's plugins.
+	if l.Values["admission"]+l.Values["protocol"] != "" && l.Values["plugins.dirs"] != saved.Values["plugins.dirs"] {
+		changed = append(changed, "plugins.dirs")
+	}
 	if len(changed) == 0 {
 		return false, nil
 	}
@@ -229,6 +234,9 @@ func (s *Session) storeGroup(ctx context.Context, l *launch, refresh bool) (isNe
 
 // announceGroup says where a batch runs, if the command line does not.
 func (s *Session) announceGroup(l *launch, from origin, saved *launch, isAdded bool) {
+	for _, warning := range l.warnings {
+		s.notef("warning: %v", warning)
+	}
 	if l.LongestJob > 0 && l.LongestJob < l.Needs.TaskTime {
 		s.notef("warning: --time-limit is %v, but jobs last at most %v, so longer tasks will fail; "+
 			"lower --time-limit, or choose another --partition", l.Needs.TaskTime, l.LongestJob)

@@ -160,7 +160,7 @@ func (l *launch) clusterOptions(dir string) (o cluster.LocalOptions, s *settings
 	if s, err = l.load(pinned); err != nil {
 		return o, nil, err
 	}
-	if l.Remote && !isRemote(&s.Options) {
+	if l.Remote && !s.HasRemoteWorkers() {
 		return o, nil, errNoLongerRemote
 	}
 	if s, err = l.load(append(l.defaults(s, dir), pinned...)); err != nil {

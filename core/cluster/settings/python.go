@@ -1,0 +1,221 @@
+package settings
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/machine"
+	dashboard "github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/sdk/comm"
+)
+
+// PythonOptions tells Python's LocalCluster and SubprocessCluster what the configuration asks for;
+// see sdk/python/gdask/configuration.py. They run `gdask scheduler` and `gdask worker`, which apply
+// most keys themselves. The others would be hidden by the defaults that Dask computes.
+type PythonOptions struct {
+	Class           string   `json:"class"`
+	Admission       string   `json:"admission"`
+	Runtimes        []string `json:"runtimes,omitempty"`
+	HasWorkerConfig bool     `json:"has_worker_config"`
+
+	// Keywords holds defaults for the keyword arguments of LocalCluster.
+	Keywords map[string]any `json:"keywords"`
+
+	// PoolKeys are set, and apply only if Go starts the workers, as it does for gdask.Cluster.
+	PoolKeys []string `json:"pool_keys,omitempty"`
+
+	// ManagerKeys are set, and do not apply to Dask's own cluster managers, such as SSHCluster.
+	ManagerKeys []string `json:"manager_keys,omitempty"`
+
+	// WorkerKeys are set, and apply only to gdask's workers.
+	WorkerKeys []string `json:"worker_keys,omitempty"`
+
+	// Ignored has the warnings that only these classes need, and Warnings those of gdask.Cluster too.
+	Ignored  []string `json:"ignored,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+
+	// Problem says why the configuration is invalid. Only Class and Admission are then set.
+	Problem string `json:"problem,omitempty"`
+}
+
+var (
+	// WithoutHiddenOutput is for the clusters of Python programs.
+	WithoutHiddenOutput = Unsupported{
+		Keys:   []string{"plugins.hide-output"},
+		Reason: "Python tasks print directly to their program's output; to hide that, run the program with `gdask run`",
+	}
+
+	// withoutOtherMachines includes the sizes, since those of a hundred Slurm jobs do not suit this machine.
+	withoutOtherMachines = Unsupported{
+		Keys: []string{
+			"pools", "cluster.manager", "cluster.adapt", "cluster.n-workers", "cluster.threads-per-worker", "cluster.memory-limit",
+			"cluster.host", "cluster.ip", "cluster.interface", "cluster.contact-address",
+		},
+		Reason: "this class starts no workers on other machines; use gdask.Cluster",
+	}
+
+	protocolKeys   = []string{"protocol", "distributed.comm.default-scheme"}
+	workerSections = []string{
+		"distributed.worker", "distributed.nanny", "worker-config", "worker-secrets", "temporary-directory", "cluster.local-directory",
+		"cluster.death-timeout", "cluster.runtimes", "cluster.shared-memory", "cluster.worker-dashboard-address", "cluster.dashboard",
+	}
+
+	pythonLogLevels = map[string]int{"trace": 10, "debug": 10, "info": 20, "warn": 30, "error": 40, "off": 50}
+)
+
+// ForPython returns the options for a program that has passed the named keyword arguments. loadErr
+// is the error from [Load].
+func (s *Settings) ForPython(given []string, loadErr error) PythonOptions {
+	p := pythonResolver{Settings: s, given: given, result: PythonOptions{
+		Class:     cluster.WorkerClass(s.Options.WorkerClass),
+		Admission: strings.Join(s.Options.Admission, ","),
+		Keywords:  map[string]any{},
+	}}
+
+	err := loadErr
+	if err == nil {
+		err = p.resolve()
+	}
+	if err != nil {
+		p.result.Problem = s.Explain(err).Error()
+	}
+	return p.result
+}
+
+type pythonResolver struct {
+	*Settings
+	given   []string // the program's keywords
+	dropped []string // keys that result.Ignored names
+	result  PythonOptions
+}
+
+// sets reports whether the configuration sets any of the keys, other than the ignored ones.
+func (p *pythonResolver) sets(keys ...string) bool {
+	return len(excludeKeys(p.dropped, p.ownKeys(keys...))) > 0
+}
+
+// passes reports whether the program has passed any of the keywords.
+func (p *pythonResolver) passes(keywords ...string) bool {
+	return slices.ContainsFunc(keywords, func(name string) bool { return slices.Contains(p.given, name) })
+}
+
+func (p *pythonResolver) ignore(group Unsupported) {
+	p.dropped = append(p.dropped, group.Keys...)
+	for _, warning := range p.ignored(group) {
+		p.result.Ignored = append(p.result.Ignored, warning.Error())
+	}
+}
+
+func (p *pythonResolver) resolve() error {
+	o := &p.Options
+	switch {
+	case p.HasRemoteWorkers() || o.ContactAddress != "":
+		p.ignore(withoutOtherMachines)
+	case len(o.Pools) > 0 || o.Adapt != nil || o.Send != "":
+		p.result.PoolKeys = p.ownKeys("pools", "cluster.adapt", "cluster.send")
+	}
+
+	for _, warning := range p.Warnings(WithoutJournal, WithoutHiddenOutput) {
+		p.result.Warnings = append(p.result.Warnings, warning.Error())
+	}
+	for _, key := range p.loaded.OwnKeys() {
+		if slices.ContainsFunc(workerSections, func(section string) bool { return isWithin(key, section) }) {
+			p.result.WorkerKeys = append(p.result.WorkerKeys, key)
+		}
+	}
+
+	p.result.ManagerKeys = p.ownKeys(WithoutPools.Keys...)
+	p.result.Runtimes = o.Worker.Runtimes
+	p.result.HasWorkerConfig = len(p.selected.Config)+len(p.selected.secrets) > 0
+	return cmp.Or(p.setWorkers(), p.setAddresses(), p.setCertificates())
+}
+
+func (p *pythonResolver) setWorkers() (err error) {
+	o := &p.Options
+	keywords := p.result.Keywords
+	if p.sets("cluster.name") {
+		keywords["name"] = o.Name
+	}
+	if p.sets("log-level") {
+		keywords["silence_logs"] = pythonLogLevels[p.LogLevel]
+	}
+
+	if p.sets("cluster.n-workers") {
+		keywords["n_workers"] = max(o.Workers, 0)
+	}
+	if p.sets("cluster.threads-per-worker") {
+		keywords["threads_per_worker"] = o.Threads
+	}
+	if p.sets("cluster.processes") && !p.passes("worker_class") { // otherwise the class decides
+		keywords["processes"] = o.Processes
+	}
+	if p.sets("cluster.memory-limit") && !strings.EqualFold(o.MemoryLimit, "auto") {
+		keywords["memory_limit"], _, err = machine.MemoryLimit(o.MemoryLimit, 1, machine.LocalCapacity())
+	}
+	return err
+}
+
+func (p *pythonResolver) setAddresses() error {
+	scheduler, err := p.withProtocol().SchedulerOptions()
+	if err != nil {
+		return err
+	}
+
+	address := scheduler.Listen[0]
+	scheme, rest := comm.Split(address, "")
+	if scheme == "unix" || scheme == "inproc" {
+		p.ignore(Unsupported{
+			Keys:   append([]string{"cluster.host"}, protocolKeys...),
+			Reason: "only Go programs can use " + scheme + "; use tcp, tls, ws, wss or a comm plugin",
+		})
+	}
+
+	host, port, err := comm.SplitHostPort(address, 0)
+	if err != nil { // a comm plugin defines its own addresses
+		host = rest
+	}
+
+	keywords := p.result.Keywords
+	setsHost := p.sets("cluster.host", "cluster.ip", "cluster.interface") && !p.passes("host", "ip", "interface")
+	if setsHost && p.Options.Interface != "" {
+		keywords["interface"] = p.Options.Interface
+	} else if setsHost {
+		keywords["host"] = host
+	}
+
+	// Python would derive the protocol and the dashboard's host from the host, which the command does not.
+	isOverruled := p.passes("protocol") || (p.passes("security") && scheme == "tcp")
+	if (setsHost || p.sets(protocolKeys...) || p.sets("distributed.comm.require-encryption")) && !isOverruled {
+		keywords["protocol"] = scheme
+	}
+	if setsHost || p.sets("cluster.dashboard-address", "cluster.diagnostics-port") {
+		complete, _ := dashboard.CompleteDashboardAddress(scheduler.DashboardAddress) // its key has checked it
+		keywords["dashboard_address"] = cmp.Or(complete, "none")
+	}
+
+	if port != 0 && !p.passes("scheduler_port") {
+		keywords["scheduler_port"] = port
+		if inUse(address) { // a program may run next to the cluster for which the file was written
+			keywords["scheduler_port"] = 0
+			p.ignore(Unsupported{
+				Keys:   []string{p.firstSetKey("cluster.scheduler-port", "cluster.host")},
+				Reason: address + " is in use; the scheduler listens on a free port instead",
+			})
+		}
+	}
+	return nil
+}
+
+func (p *pythonResolver) setCertificates() error {
+	if !p.sets("security", "distributed.comm.tls") {
+		return nil
+	}
+
+	o, err := p.ClusterOptions()
+	if err == nil && o.Security.HasCertificates() {
+		p.result.Keywords["security"] = o.Security.WithAbsolutePaths()
+	}
+	return err
+}
