@@ -97,10 +97,10 @@ def _module_of(name: str) -> str:
         return _MODULES[name]
 
     import gdask_compat
-    from gdask import command, configuredadmission
+    from gdask import command, configuration
 
     if not gdask_compat.usable("cluster managers"):
-        configuredadmission.refuse(f"{name} starts Dask's scheduler with this version of Dask; use `gdask run` instead")
+        configuration.refuse_admission(f"{name} starts Dask's scheduler with this version of Dask; use `gdask run` instead")
         return "distributed"
     if command.is_windows() and name != "SubprocessCluster":  # Dask's does not support Windows either
         return "gdask.windows"

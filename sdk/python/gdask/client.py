@@ -16,8 +16,7 @@ import distributed
 import gdask_compat
 from gdask import (
     commandtasks,
-    configuredadmission,
-    configuredclass,
+    configuration,
     dashboardlink,
     findscheduler,
     following,
@@ -44,10 +43,11 @@ class Startup(distributed.Client):
                 from gdask import LocalCluster
 
                 self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
-            elif selected := configuredclass.find_custom(self._startup_kwargs):  # Dask would start its own workers
+                findscheduler.use_certificates(self, self.cluster.security)
+            elif selected := configuration.class_for_dask(self._startup_kwargs):  # Dask would start its own workers
                 raise RuntimeError(f"Client() cannot start worker class {selected} with this version of Dask; use `gdask run` instead")
             else:
-                configuredadmission.refuse("Client() starts Dask's scheduler with this version of Dask; use `gdask run` instead")
+                configuration.refuse_admission("Client() starts Dask's scheduler with this version of Dask; use `gdask run` instead")
 
         try:
             await super()._start(*args, **options)

@@ -19,7 +19,7 @@ from distributed.security import Security
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import command, configuredclass
+from gdask import command, configuration
 from gdask.clusteroptions import ClusterOptions
 from gdask.clusterprocess import ClusterProcess, logger
 from gdask.localcluster import ClusterWithScheduler
@@ -53,8 +53,8 @@ class Cluster(ClusterWithScheduler):
         command.check_platform("gdask.Cluster")
         gdask_compat.require("cluster managers", "Start the cluster with the gdask command instead.")
         options = ClusterOptions(manager, keywords)
-        if configuredclass.class_of_run() and keywords.get("worker_class") is None:
-            configuredclass.find({"config": keywords.get("config")})  # warns if it is another class
+        if configuration.class_of_run() and keywords.get("worker_class") is None:
+            configuration.Configuration({"config": keywords.get("config")}).warn_about_run()
 
         self.scheduler = None
         self.manager = manager

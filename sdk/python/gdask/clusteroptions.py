@@ -13,7 +13,7 @@ import dask.config
 import distributed
 from distributed.security import Security
 
-from gdask import commandline, configuredadmission, security, workerchoice
+from gdask import commandline, security, workerchoice
 from gdask.pythonworker import as_json
 
 KEYS_FILE = "keywords.json"
@@ -30,7 +30,7 @@ _KEYS = {
     "preload": "distributed.worker.preload", "worker_config": "worker-config",
 }
 
-_KEYWORDS = {*_FLAGS, *_KEYS, "env", "manager_config", "security", "time_limit"}
+KEYWORDS = {*_FLAGS, *_KEYS, "env", "manager_config", "security", "time_limit"}
 
 # Keywords of Dask's cluster managers that have other names here.
 _DASK_NAMES = {"cores": "threads_per_worker", "nthreads": "threads_per_worker", "memory": "memory_limit", "walltime": "time_limit"}
@@ -45,12 +45,12 @@ class ClusterOptions:
         if not isinstance(manager, str | None):
             raise TypeError(f'the first argument must be the name of a cluster manager, such as "ssh", got {manager!r}')
 
-        self._for_manager = {name: value for name, value in keywords.items() if name not in _KEYWORDS and value is not None}
+        self._for_manager = {name: value for name, value in keywords.items() if name not in KEYWORDS and value is not None}
         if manager in (None, "local", "subprocess"):  # these have no configuration
             for name in self._for_manager:
-                commandline.check_keyword(f"Cluster({manager!r})", name, _KEYWORDS)
+                commandline.check_keyword(f"Cluster({manager!r})", name, KEYWORDS)
 
-        self._given = _converted({"manager": manager} | {name: value for name, value in keywords.items() if name in _KEYWORDS})
+        self._given = _converted({"manager": manager} | {name: value for name, value in keywords.items() if name in KEYWORDS})
         self._manager_config = {**self._given.get("manager_config", {}), **self._for_manager}
         if self._manager_config and manager is None:
             raise TypeError("manager_config requires the name of the cluster manager as the first argument")
@@ -85,7 +85,7 @@ class ClusterOptions:
 
         for key, advice in re.findall(rf"{re.escape(own)}([\w-]+): unknown key;? ?(.*)", text):
             if name := next((name for name in self._for_manager if name.replace("_", "-") == key.replace("_", "-")), None):
-                near = _DASK_NAMES.get(name) or next(iter(difflib.get_close_matches(name, _KEYWORDS, 1, 0.8)), None)
+                near = _DASK_NAMES.get(name) or next(iter(difflib.get_close_matches(name, KEYWORDS, 1, 0.8)), None)
                 advice = f"did you mean {near!r}?" if near else advice.replace("-", "_").replace('"', "'")
                 return TypeError(f"Cluster({self.manager!r}) got an unexpected keyword argument {name!r}; {advice}")
 
@@ -118,7 +118,7 @@ def _converted(keywords: Mapping[str, Any]) -> dict[str, Any]:
         given["dashboard_address"] = f":{dashboard}"
 
     if "admission" in given:
-        given["admission"] = configuredadmission.flag(given["admission"])
+        given["admission"] = commandline.name_list(given["admission"])
     if "protocol" in given:
         given["protocol"] = given["protocol"].removesuffix("://")
     if "resources" in given:

@@ -13,7 +13,7 @@ import distributed
 from distributed.security import Security
 
 import gdask_token
-from gdask import command, daskconfig, loadedcode, notices, programinfo, snapshot
+from gdask import command, configuration, daskconfig, loadedcode, notices, programinfo, snapshot
 from gdask.childprocess import ChildProcess
 from gdask.clusteroptions import KEYS_FILE, ClusterOptions
 from gdask.commandoutput import MESSAGE, show
@@ -22,6 +22,7 @@ from gdask.scheduler import LEVELS, Scheduler
 logger = logging.getLogger("distributed.deploy.cluster")  # so that existing logging configuration applies
 
 _REPLY = "Cluster: "  # followed by the JSON of pythonClusterReply in cmd/gdask/pythoncluster.go
+_WARNING = "gdask: warning: "
 
 
 class ClusterProcess(Scheduler):
@@ -34,6 +35,7 @@ class ClusterProcess(Scheduler):
         self.failure: Exception | None = None  # why it did not start
         self.snapshot: snapshot.Snapshot | None = None  # what it has sent; its clients send later edits
         self._cluster_options = options
+        self._warnings: list[str] = []  # about the configuration
         self._held: list[str] = []  # standard error from a line that looks like the command's failure
 
     async def start(self) -> None:
@@ -45,6 +47,9 @@ class ClusterProcess(Scheduler):
             except Exception as error:
                 self.failure = self.failure or error
                 raise
+            finally:
+                for message in self._warnings:
+                    configuration.warn(message)
 
     def _describe_environment(self) -> dict[str, str]:
         """Return the environment variable that tells the command which files to send."""
@@ -93,6 +98,8 @@ class ClusterProcess(Scheduler):
         starting = self.address is None
         if starting and stream == 1 and line.startswith(_REPLY):
             self._connect(json.loads(line.removeprefix(_REPLY)))
+        elif starting and stream == 2 and line.startswith(_WARNING):
+            self._warnings.append(line.removeprefix(_WARNING))
         elif message := MESSAGE.match(line):
             logger.log(LEVELS[message[1]], message[2])
         elif starting and stream == 2 and (self._held or line.startswith("Error: ")):

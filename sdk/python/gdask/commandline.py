@@ -16,6 +16,13 @@ def flags(values: Mapping[str, Any]) -> list[str]:
     return [f"--{flag}={text}" for flag, value in values.items() for text in _texts(value)]
 
 
+def name_list(names: str | Iterable[str] | None) -> list[str] | None:
+    """Return names as the value of a flag. Unlike other empty values, an empty list overrides the configuration."""
+    if names is None:
+        return None
+    return [names if isinstance(names, str) else ",".join(names)]
+
+
 def variables(values: Mapping[str, Any]) -> dict[str, str]:
     """Convert configuration keys to environment variables, which unlike arguments are hidden from other users."""
     names = {key: "GDASK_" + key.upper().replace(".", "__").replace("-", "_") for key in values}

@@ -46,7 +46,12 @@ async def complete(client: Any) -> None:
     elif protocols.is_plugin((client._start_arg or "").rpartition("://")[0]) and client.connection_args["ssl_context"] is None:
         found = await asyncio.to_thread(_query_certificates, client._start_arg)  # a plugin may or may not need them
 
-    if found is not None and client.connection_args["ssl_context"] is None:
+    use_certificates(client, found)
+
+
+def use_certificates(client: Any, found: Security | None) -> None:
+    """Give a client its cluster's certificates, unless it has its own."""
+    if found is not None and found.require_encryption and client.connection_args["ssl_context"] is None:
         client.security = found
         client.connection_args = client.rpc.connection_args = found.get_connection_args("client")
 

@@ -11,7 +11,7 @@ from typing import Any
 import dask.config
 from distributed.deploy.spec import SpecCluster
 
-from gdask import configuredclass, security
+from gdask import configuration, security
 
 
 def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str, Any]:
@@ -26,7 +26,7 @@ def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str
     if not jobqueue or not isinstance(cluster, jobqueue.JobQueueCluster):
         return dict(options)
 
-    if selected := configuredclass.find_custom({}):
+    if selected := configuration.class_for_dask({}):
         warnings.warn(
             f"dask-jobqueue starts Dask workers, so tasks do not run under worker class {selected}, which gdask's configuration "
             'selects; use gdask.Cluster("slurm") instead', stacklevel=2)

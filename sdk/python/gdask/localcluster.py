@@ -19,8 +19,6 @@ import gdask_compat
 from gdask import (
     command,
     commandline,
-    configuredadmission,
-    configuredclass,
     dashboardlink,
     inprocess,
     programinfo,
@@ -30,6 +28,8 @@ from gdask import (
     sending,
     workerchoice,
 )
+from gdask.clusterplan import ClusterPlan
+from gdask.configuration import Configuration
 from gdask.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
@@ -64,6 +64,20 @@ class ClusterWithScheduler(SpecCluster):
         if _has_string_names(worker["cls"]):
             workers = {str(name): spec for name, spec in workers.items()}
         super().__init__(scheduler={**scheduler, "cls": Scheduler}, workers=workers, worker=worker, **options)
+
+    def _start_pools(self, keywords: dict[str, Any]) -> None:
+        """Start as a `gdask.Cluster`, so that the configuration's pools run in the same code as under the gdask command.
+
+        Only the constructor can tell that this is needed. The object gains a base class instead of being replaced,
+        which keeps `isinstance` and the methods of a program's subclass working.
+        """
+        from gdask.cluster import Cluster
+
+        own = type(self)
+        self.__class__ = type(own.__name__, (own, Cluster), {"__module__": own.__module__})
+        self.processes = True
+        assert isinstance(self, Cluster)
+        Cluster.__init__(self, **keywords)
 
     def _new_worker_name(self, worker_number: int) -> int | str:
         return str(worker_number) if _has_string_names(self.new_spec["cls"]) else worker_number
@@ -107,7 +121,10 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
     `worker_class` can also be a subclass of `gdask.WorkerClass`, its dotted name, or the name of a
     built-in class, an installed plugin or an entry point. Pass the class's configuration as
     `worker_config={...}`. A list combines classes, outermost first; `worker_config` is then keyed by
-    class. Without `worker_class`, the class that gdask's configuration selects is used, if any.
+    class.
+
+    `config` is the path of a gdask configuration file. Keyword arguments take precedence over it, and keys that
+    cannot apply cause a warning. If it has pools or scales adaptively, the cluster works like a `gdask.Cluster`.
 
     `send` is the default of the cluster's clients; see `gdask.Client`. `admission` names the scheduler's
     admission plugins; by default, gdask's configuration selects them.
@@ -120,14 +137,21 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
         given |= given.pop("worker_kwargs", {})
         self.default_send = given.pop("send", None)
         sending.resolve(self.default_send)  # fails before anything has started
+        _check(given)
+
+        plan = ClusterPlan(given)
+        if plan.for_pools is not None:
+            self._start_pools(plan.for_pools)
+            return
+
         try:
-            super().__init__(**_for_dask(given))
+            super().__init__(**_for_dask(given | plan.defaults, plan))
         except programinfo.MissingGuardError as error:
             raise error.with_traceback(None) from None  # only the script's own line is of interest
 
 
-def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
-    """Adapt keyword arguments so that Dask's LocalCluster works with an out-of-process scheduler."""
+def _check(given: dict[str, Any]) -> None:
+    """Validate the keyword arguments, and replace their deprecated forms."""
     if (port := given.pop("diagnostics_port", None)) is not None:
         warnings.warn("The `diagnostics_port` parameter is deprecated; use `dashboard_address`", DeprecationWarning, stacklevel=3)
         given.setdefault("dashboard_address", port)
@@ -140,10 +164,6 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     if given.get("worker_dashboard_address") is False:
         given["worker_dashboard_address"] = None
 
-    admission = given.pop("admission", None)
-    if scheduler := configuredadmission.scheduler_options(admission, given, given.get("scheduler_kwargs")):
-        given["scheduler_kwargs"] = scheduler
-
     if given.get("worker_config") is None:
         given.pop("worker_config", None)
     elif given.get("worker_class") in _KNOWN_CLASSES and given.get("worker_class") is not None:  # the configuration may select one
@@ -154,6 +174,10 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
         for name in given:
             commandline.check_keyword("LocalCluster", name, known)
 
+
+def _for_dask(given: dict[str, Any], plan: ClusterPlan) -> dict[str, Any]:
+    """Adapt keyword arguments so that Dask's LocalCluster works with an out-of-process scheduler."""
+    given.pop("admission", None)
     protocol = given.get("protocol")
     host = given.get("host") or given.get("ip")
     inproc = _is_inproc_in_dask(given)
@@ -164,8 +188,14 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     if protocol is None and not (host and "://" in host):
         given["protocol"] = "tls://" if given["security"].require_encryption else "tcp://"
 
-    given["worker_class"] = _worker_class(given)
-    protocols.prepare_cluster(given, has_dask_workers=not issubclass(given["worker_class"], PythonWorker))
+    given["worker_class"] = _worker_class(given, plan.configured)
+    if issubclass(given["worker_class"], PythonWorker):
+        given |= plan.for_workers
+    else:
+        plan.use_dask_workers(given["worker_class"], given)
+        protocols.check_for_dask_workers(given)
+    given["scheduler_kwargs"] = plan.scheduler_options(given.get("scheduler_kwargs"))
+
     if issubclass(given["worker_class"], PythonWorker) and given.get("processes") is None:
         given["processes"] = True
     if issubclass(given["worker_class"], PythonWorker) and given.get("n_workers") is None:
@@ -188,10 +218,12 @@ def _is_inproc_in_dask(given: dict[str, Any]) -> bool:
     return not (encrypted or given.get("scheduler_port") or "://" in (given.get("host") or given.get("ip") or ""))
 
 
-def _worker_class(given: dict[str, Any]) -> type:
+def _worker_class(given: dict[str, Any], configured: Configuration) -> type:
     wanted = given.get("worker_class")
     in_threads = given.get("processes") is not None and not given["processes"]
-    if in_threads and wanted is None and (selected := configuredclass.find_custom(given)):
+    if in_threads and wanted is None:
+        configured.warn_about_run()
+    if in_threads and wanted is None and (selected := configured.custom_class):
         raise TypeError(
             f"processes=False conflicts with worker class {selected}, which gdask's configuration selects; "
             'remove it, or pass worker_class="dask" to run without that class')
@@ -210,7 +242,7 @@ def _worker_class(given: dict[str, Any]) -> type:
             options["processes=False"] = True
         if given.get("worker_dashboard_address") is not None:
             options["worker_dashboard_address"] = True
-    return workerchoice.choose(wanted, options)
+    return workerchoice.choose(wanted, options, configured=configured)
 
 
 def _keywords() -> set[str]:

@@ -1,4 +1,4 @@
-"""Tell the protocols of comm plugins from Dask's, and start clusters that use them."""
+"""Tell the protocols of comm plugins from Dask's."""
 
 from __future__ import annotations
 
@@ -23,17 +23,10 @@ def is_plugin(protocol: str) -> bool:
     return not metadata.entry_points(name=protocol, group="distributed.comm.backends")
 
 
-def prepare_cluster(given: dict[str, Any], has_dask_workers: bool) -> None:
-    """Check and complete the keywords of a LocalCluster whose protocol is a comm plugin."""
+def check_for_dask_workers(given: Mapping[str, Any]) -> None:
+    """Raise ValueError if the keywords of a LocalCluster select a comm plugin."""
     protocol = (given.get("protocol") or given.get("host") or given.get("ip") or "").partition("://")[0]
-    if not is_plugin(protocol):
-        return
-
-    if has_dask_workers:
+    if is_plugin(protocol):
         raise ValueError(
             f"Dask's workers cannot use protocol {protocol!r}, which Dask does not provide; for a comm plugin, pass "
             'worker_class="python" and omit the arguments that it rejects, or else use tcp or tls')
-
-    # The scheduler needs the same plugin and settings as the workers. A mapping is Dask configuration.
-    shared = {name: given[name] for name in ("config", "plugin_dir") if given.get(name) and not isinstance(given[name], Mapping)}
-    given["scheduler_kwargs"] = shared | (given.get("scheduler_kwargs") or {})

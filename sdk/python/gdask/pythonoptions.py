@@ -101,7 +101,7 @@ def config(options: Mapping[str, Any]) -> dict[str, Any]:
 def flags(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the flags for `gdask worker`."""
     given = {name: value for name, value in options.items() if value is not None}
-    values = {"log-level": _log_level(given.get("silence_logs")), "nanny-port": given.get("port") or None}
+    values = {"log-level": log_level(given.get("silence_logs")), "nanny-port": given.get("port") or None}
     values |= {name.replace("_", "-"): given[name] for name in _FLAGS if name in given}
     values |= {name.replace("_", "-"): f"{parse_timedelta(given[name]):f}s" for name in _DURATIONS if given.get(name)}
     return values | {
@@ -117,7 +117,8 @@ def _protocol(options: Mapping[str, Any]) -> str:
     return str(options.get("protocol") or (options.get("host") or "").rpartition("://")[0]).removesuffix("://")
 
 
-def _log_level(silence_logs: int | str | None) -> str:
+def log_level(silence_logs: int | str | None) -> str:
+    """Return the log level that corresponds to Dask's `silence_logs`."""
     if not silence_logs:
         return "info"
     level = getattr(logging, silence_logs.upper()) if isinstance(silence_logs, str) else silence_logs

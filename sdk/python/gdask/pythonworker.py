@@ -18,7 +18,7 @@ from distributed.core import Status, rpc
 from distributed.deploy.spec import SpecCluster
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import command, commandline, configuredclass, daskconfig, programinfo, pythonoptions, security
+from gdask import command, commandline, configuration, daskconfig, programinfo, pythonoptions, security
 from gdask.childprocess import ChildProcess
 from gdask.subprocessworker import ProcessWorker
 
@@ -42,6 +42,7 @@ class PythonWorker(ProcessWorker):
     runtimes: ClassVar[tuple[str, ...]] = ()  # empty if the class is known to start Python by itself, or is not installed
     imports_main: ClassVar[bool] = True
     is_configured: ClassVar[bool] = False  # gdask's configuration selects the class, so the command finds and checks it
+    overrides_config: ClassVar[bool] = False  # gdask's configuration has a worker-config for the class, below worker_config
     suggests_workers: ClassVar[bool] = False
     config_keys: ClassVar[Mapping[Any, str]] = {}  # class names by their key in worker_config; empty if it is not keyed by class
 
@@ -72,9 +73,9 @@ class PythonWorker(ProcessWorker):
         if not cls.suggests_workers:
             return None
 
-        flags = commandline.flags({"worker-class": cls.worker_class, "plugin-dir": options.get("plugin_dir")})
+        flags = commandline.flags({"worker-class": cls.worker_class})
         variables = dict(options.get("env") or {}) | cls._config_variable(options)
-        return configuredclass.ask(["python-worker-count", *flags], options | {"env": variables}) or None
+        return configuration.ask(["python-worker-count", *flags], options | {"env": variables}) or None
 
     @classmethod
     def configs(cls, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
@@ -104,6 +105,9 @@ class PythonWorker(ProcessWorker):
                 variables["GDASK_PYTHON_CLASS_CONFIG"] = config  # also tells the command that the class exists
             else:
                 variables.setdefault("GDASK_PYTHON_CLASS_CONFIGS", {})[name] = config
+
+        if cls.overrides_config and any(configs.values()):
+            variables["GDASK_WORKER_CONFIG"] = configs if len(configs) > 1 else configs[cls.worker_class]
 
         try:  # YAML rejects surrogate pairs
             return {name: json.dumps(value, default=as_json, ensure_ascii=False, allow_nan=False) for name, value in variables.items()}
@@ -141,7 +145,10 @@ class PythonWorker(ProcessWorker):
         }
 
         variables = self.env | self._config_variable(self.options) | security.scheduler_environment(self.security)
+        if self.options.get("preload") and self.runs_python():  # Python runs the keyword's preloads only if the command has none
+            variables |= commandline.variables({"distributed.worker.preload": []})
         variables |= programinfo.interpreter() | {
+            "GDASK_PYTHON_WORKER_MERGES_CONFIG": "1" if self.overrides_config else "",
             "GDASK_PYTHON_WORKER_NUMBERED": "1" if isinstance(self.name, int) else "",
         }
         return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], variables

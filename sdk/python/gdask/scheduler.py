@@ -23,7 +23,7 @@ from distributed.security import Security
 import gdask_token  # noqa: F401  # for the Dask workers and nannies that cluster managers create in this process
 from gdask import command, daskconfig, jobqueue, programinfo, scheduleroptions, security
 from gdask.childprocess import ChildProcess
-from gdask.commandoutput import MESSAGE, NOTE
+from gdask.commandoutput import MESSAGE, NOTE, show
 from gdask.serverprocess import ServerProcess
 
 logger = logging.getLogger("distributed.scheduler")  # so that existing logging configuration applies
@@ -146,6 +146,8 @@ class Scheduler(ClosesWithCluster, ServerProcess):
             logger.warning(line.removeprefix(NOTE))
         elif message := MESSAGE.match(line):
             logger.log(LEVELS[message[1]], message[2])
+        elif stream == 2 and line.startswith('{"@'):  # with log-format: json
+            show(line, stream)
 
     def _start(self) -> None:
         if not self._started.done():

@@ -6,7 +6,7 @@ import warnings
 from collections.abc import Mapping
 from typing import Any
 
-from gdask import commandline, configuredadmission, security
+from gdask import commandline, security
 
 # Keywords that Dask's scheduler lacks.
 ONLY_FOR_GDASK = {
@@ -40,7 +40,7 @@ _ADDRESS = {"host", "port", "protocol", "dashboard", "dashboard_address", "http_
 # Keywords that are applied from Python once the scheduler is running.
 _AFTER_START = {"contact_address", "plugins"}
 
-_KNOWN = _FLAGS | _KEYS | set(_UNSUPPORTED) | _IGNORED | _ADDRESS | _AFTER_START
+_KNOWN = _FLAGS | _KEYS | set(_UNSUPPORTED) | _IGNORED | _ADDRESS | _AFTER_START | {"env"}
 
 
 def check(options: Mapping[str, Any]) -> None:
@@ -66,14 +66,14 @@ def arguments(options: Mapping[str, Any]) -> list[str]:
         "dashboard-address": _dashboard_address(options, host), "dashboard-prefix": _dashboard_prefix(options),
     }
     flags |= {name.replace("_", "-"): options[name] for name in sorted(_FLAGS) if options.get(name) is not None}
-    flags["admission"] = configuredadmission.flag(options.get("admission"))
+    flags["admission"] = commandline.name_list(options.get("admission"))
     return commandline.flags(flags)
 
 
 def environment(options: Mapping[str, Any]) -> dict[str, str]:
     """Return environment variables for settings that have no flag or must be hidden from other users."""
     values = {"distributed.scheduler." + name.replace("_", "-"): options.get(name) for name in _KEYS}
-    return commandline.variables(values) | security.scheduler_environment(options["security"])
+    return dict(options.get("env") or {}) | commandline.variables(values) | security.scheduler_environment(options["security"])
 
 
 def has_dashboard(flags: list[str]) -> bool:

@@ -55,9 +55,13 @@ def for_cluster(
 def temporary() -> Security:
     """Generate in-memory certificates for a cluster's scheduler, workers and clients, valid for 30 days."""
     printed = subprocess.run([command.find(), "certificates"], stdout=subprocess.PIPE, check=True).stdout
-    generated = json.loads(printed)
-    files = {f"tls_{role}_{part}": generated[role][part] for role in _ROLES for part in ("cert", "key")}
-    return Security(require_encryption=True, tls_ca_file=generated["ca_file"], **files)
+    return from_command(json.loads(printed))
+
+
+def from_command(printed: dict[str, Any]) -> Security:
+    """Return the certificates that the command has printed as JSON."""
+    files = {f"tls_{role}_{part}": value for role in _ROLES for part, value in printed.get(role, {}).items()}
+    return Security(require_encryption=True, tls_ca_file=printed.get("ca_file"), **files)
 
 
 def scheduler_environment(security: Any) -> dict[str, str]:
@@ -72,9 +76,13 @@ def scheduler_environment(security: Any) -> dict[str, str]:
 
     if security.tls_ca_file:
         versions = {ssl.TLSVersion.TLSv1_2: "1.2", ssl.TLSVersion.TLSv1_3: "1.3"}
-        values.update(MIN_VERSION=versions.get(security.tls_min_version), MAX_VERSION=versions.get(security.tls_max_version))
+        values["MAX_VERSION"] = versions.get(security.tls_max_version)
+        if security.tls_min_version == ssl.TLSVersion.TLSv1_3:  # Dask's default of 1.2 must not override gdask's configuration
+            values["MIN_VERSION"] = "1.3"
 
     variables = {f"GDASK_DISTRIBUTED__COMM__TLS__{name}": value for name, value in values.items() if value}
+    if security.tls_ca_file:
+        variables["GDASK_SECURITY"] = "false"  # these certificates replace those that the key would generate
     if security.require_encryption:
         variables["GDASK_DISTRIBUTED__COMM__REQUIRE_ENCRYPTION"] = "true"
     return variables

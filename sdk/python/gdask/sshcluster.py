@@ -16,7 +16,7 @@ from distributed.deploy import ssh
 from distributed.deploy.spec import SpecCluster
 from distributed.security import Security
 
-from gdask import command, configuredadmission, configuredclass, daskconfig, pythonworker, scheduleroptions, security, workerchoice
+from gdask import command, configuration, daskconfig, pythonworker, scheduleroptions, security, workerchoice
 from gdask.scheduler import ClosesWithCluster
 
 logger = logging.getLogger("distributed.deploy.ssh")  # so that existing logging configuration applies
@@ -51,7 +51,7 @@ class Scheduler(ClosesWithCluster, ssh.Scheduler):
         host = str(self.address)
         if self.kwargs.get("admission") is None and self.kwargs.get("config") is None:
             reason = f"the scheduler reads the configuration on {host}; set up the plugins there, and pass admission in scheduler_options"
-            await asyncio.to_thread(configuredadmission.refuse, reason)
+            await asyncio.to_thread(configuration.refuse_admission, reason)
 
         options = {"host": None if self.kwargs.get("interface") else "0.0.0.0", **self.kwargs}
         cluster = _cluster_of(self)
@@ -79,7 +79,7 @@ class Worker(ssh.Worker):
         """Start the worker processes and wait until they have registered with the scheduler."""
         # Compare by identity: an explicit request for Dask's Nanny is an equal string, but a different object.
         is_default = self.worker_class is inspect.signature(ssh.SSHCluster).parameters["worker_class"].default
-        if is_default and (selected := await asyncio.to_thread(configuredclass.find_custom, {})):
+        if is_default and (selected := await asyncio.to_thread(configuration.class_for_dask, {})):
             raise TypeError(
                 f"SSHCluster starts Dask workers, but gdask's configuration selects worker class {selected}; "
                 'use gdask.Cluster("ssh"), or pass worker_class="distributed.Nanny" to run without that class')

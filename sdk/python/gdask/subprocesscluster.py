@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+import os
 from typing import Any
 
 from dask.system import CPU_COUNT
@@ -11,11 +12,25 @@ from dask.utils import parse_bytes
 from distributed.deploy.utils import nprocesses_nthreads
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import command, configuredadmission, subprocessworker, workerchoice
+from gdask import command, configuration, subprocessworker, workerchoice
+from gdask.clusterplan import ClusterPlan
 from gdask.localcluster import ClusterWithScheduler
 from gdask.pythonworker import PythonWorker, PythonWorkerWithoutMain
 
 logger = logging.getLogger("distributed.deploy.subprocess")
+
+
+class _DefaultInt(int):
+    """A default of Dask's. gdask's configuration replaces it, unlike an equal argument."""
+
+
+class _DefaultStr(str):
+    """Like `_DefaultInt`, for a string."""
+
+
+_FREE_PORT = _DefaultInt(0)
+_DASHBOARD = _DefaultStr(":8787")
+_WARNING = _DefaultInt(logging.WARNING)
 
 
 class SubprocessCluster(ClusterWithScheduler):
@@ -51,6 +66,10 @@ class SubprocessCluster(ClusterWithScheduler):
         Configuration of a custom gdask worker class.
     admission:
         The names of the scheduler's admission plugins. By default, gdask's configuration selects them.
+    config:
+        Path of a gdask configuration file, as for `LocalCluster`.
+    plugin_dir:
+        Directory to search for plugins first.
     **kwargs:
         Keyword arguments for `distributed.SpecCluster`.
     """
@@ -58,41 +77,63 @@ class SubprocessCluster(ClusterWithScheduler):
     def __init__(
         self,
         host: str | None = None,
-        scheduler_port: int = 0,
+        scheduler_port: int = _FREE_PORT,
         scheduler_kwargs: dict[str, Any] | None = None,
-        dashboard_address: str | int | None = ":8787",
+        dashboard_address: str | int | None = _DASHBOARD,
         worker_class: workerchoice.Wanted | None = None,
         n_workers: int | None = None,
         threads_per_worker: int | None = None,
         worker_kwargs: dict[str, Any] | None = None,
-        silence_logs: int = logging.WARNING,
+        silence_logs: int = _WARNING,
         worker_config: dict[str, Any] | None = None,
         admission: str | list[str] | None = None,
+        config: str | os.PathLike[str] | None = None,
+        plugin_dir: str | os.PathLike[str] | None = None,
         **kwargs: Any,
     ) -> None:
         command.check_platform("SubprocessCluster")
-        host = host or "127.0.0.1"
+        for_workers = {"worker_config": worker_config, "config": config, "plugin_dir": plugin_dir}
+        options = (worker_kwargs or {}) | {name: value for name, value in for_workers.items() if value is not None}
+        arguments: dict[str, Any] = {
+            "host": host, "scheduler_port": scheduler_port, "scheduler_kwargs": scheduler_kwargs or None,
+            "dashboard_address": dashboard_address, "worker_class": worker_class, "n_workers": n_workers,
+            "threads_per_worker": threads_per_worker, "silence_logs": silence_logs, "admission": admission,
+        }
 
-        scheduler = {
-            "host": host, "port": scheduler_port, "dashboard": dashboard_address is not None, "dashboard_address": dashboard_address,
-        } | configuredadmission.scheduler_options(admission, worker_kwargs or {}, scheduler_kwargs)
+        given = {name: value for name, value in arguments.items() if not isinstance(value, (_DefaultInt, _DefaultStr))}
+        plan = ClusterPlan(given | options | kwargs)
+        if plan.for_pools is not None:
+            self._start_pools(plan.for_pools)
+            return
 
-        options = {"host": host, "silence_logs": silence_logs} | (worker_kwargs or {})
-        if worker_config is not None:
-            options["worker_config"] = worker_config
+        def configured(*names: str) -> dict[str, Any]:
+            return {name: plan.defaults[name] for name in names if name in plan.defaults}
 
-        worker = _worker(worker_class, options)
+        if not plan.defaults.get("processes", True):
+            configuration.warn_ignored(["cluster.processes"], "SubprocessCluster always starts processes; use LocalCluster")
+
+        arguments |= plan.defaults
+        host = arguments["host"] or (None if "interface" in plan.defaults else "127.0.0.1")
+        silence_logs = logging.WARNING if arguments["silence_logs"] is _WARNING else arguments["silence_logs"]  # workers unpickle it
+        options = {"host": host, "silence_logs": silence_logs} | configured("interface", "memory_limit", "protocol", "security") | options
+        worker = _worker(worker_class, options, plan)
+
+        dashboard = arguments["dashboard_address"]
+        scheduler = {"host": host, "port": arguments["scheduler_port"], "dashboard": dashboard is not None, "dashboard_address": dashboard}
+        scheduler |= configured("interface", "protocol", "security") | plan.scheduler_options(scheduler_kwargs)
+
+        n_workers = arguments["n_workers"]
         if n_workers is None and issubclass(worker["cls"], PythonWorker):
             n_workers = worker["cls"].suggested_count(options)
 
-        n_workers, threads_per_worker = _counts(n_workers, threads_per_worker)
+        n_workers, threads_per_worker = _counts(n_workers, arguments["threads_per_worker"])
         options.setdefault("nthreads", threads_per_worker)  # the worker's spec refers to options
         if n_workers:
             options.setdefault("memory_limit", parse_memory_limit("auto", 1, n_workers, logger=logger))
 
         super().__init__(
             workers=dict.fromkeys(range(n_workers), worker), worker=worker, scheduler={"options": scheduler},
-            silence_logs=silence_logs, **kwargs)
+            silence_logs=silence_logs, **kwargs | configured("name", "security"))
 
     def _threads_per_worker(self) -> int:
         return int(self._worker_options()["nthreads"])
@@ -105,13 +146,16 @@ class SubprocessCluster(ClusterWithScheduler):
         return dict(options.get("worker_kwargs", options))
 
 
-def _worker(worker_class: workerchoice.Wanted | None, options: dict[str, Any]) -> dict[str, Any]:
+def _worker(worker_class: workerchoice.Wanted | None, options: dict[str, Any], plan: ClusterPlan) -> dict[str, Any]:
     if isinstance(worker_class, str) and "." in worker_class and not workerchoice.is_for_gdask(worker_class):
         found: str | type = worker_class  # imported in the worker process
     else:
-        found = workerchoice.choose(worker_class, options, PythonWorkerWithoutMain)
+        found = workerchoice.choose(worker_class, options, PythonWorkerWithoutMain, plan.configured)
     if isinstance(found, type) and issubclass(found, PythonWorker):
+        options |= plan.for_workers
         return {"cls": found, "options": options}
+
+    plan.use_dask_workers(found, options)
     return {"cls": subprocessworker.DaskWorker, "options": {"worker_class": found, "worker_kwargs": options}}
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import distributed
 
-from gdask import configuredadmission, pythonoptions, scheduleroptions, workerchoice
+from gdask import configuration, pythonoptions, scheduleroptions, workerchoice
 from gdask.localcluster import client_of
 
 _DASK_KEYWORDS = {*inspect.signature(distributed.Nanny).parameters, *inspect.signature(distributed.Worker).parameters}
@@ -86,7 +86,7 @@ def _for_workers(worker_class: Any, options: Mapping[str, Any]) -> dict[str, Any
 
 def _check_scheduler(options: Mapping[str, Any]) -> None:
     _reject(name for name in scheduleroptions.ONLY_FOR_GDASK if options.get(name) is not None)
-    configuredadmission.refuse("gdask starts Dask's scheduler on Windows; run the program in WSL")
+    configuration.refuse_admission("gdask starts Dask's scheduler on Windows; run the program in WSL")
 
 
 def _reject(options: Iterable[str]) -> None:

@@ -10,7 +10,8 @@ from typing import Any
 import distributed
 
 import gdask_compat
-from gdask import commandline, configuredclass, programinfo, pythonoptions
+from gdask import configuration, programinfo, pythonoptions
+from gdask.configuration import Configuration
 from gdask.customclass import WorkerClass
 from gdask.pythonworker import PythonWorker
 
@@ -20,14 +21,18 @@ _USE_DASK = 'To use Dask\'s workers, pass worker_class="dask".'
 _BUILT_IN_RUNTIMES = ("go", "python", "command")
 
 
-def choose(wanted: Wanted | None, options: dict[str, Any], python: type[PythonWorker] = PythonWorker) -> type:
+def choose(
+    wanted: Wanted | None, options: dict[str, Any], python: type[PythonWorker] = PythonWorker, configured: Configuration | None = None
+) -> type:
     """Return the class that starts each worker: a Dask class, or `python` or a subclass of it for a gdask worker class.
 
     Without `wanted`, gdask's configuration decides. The default is the python class if it supports the
-    options and this Dask, or else Dask's Nanny.
+    options and this Dask, or else Dask's Nanny. A caller that passes `configured` has dealt with its pools.
     """
+    if configured is None:
+        configured = configuration.without_pools(options)
     if wanted is None:
-        return _default(options, python)
+        return _default(options, configured, python)
 
     entries = entries_of(wanted)
     if len(entries) == 1:
@@ -44,8 +49,10 @@ def choose(wanted: Wanted | None, options: dict[str, Any], python: type[PythonWo
 
     # A list of one may have either form of worker_config, and a key may be a class or any of its import paths.
     keys = dict(zip([*entries, *classes, *names], names * 3, strict=True))
-    worker = _checked(python, names, options, {"config_keys": keys if _is_keyed(wanted, options.get("worker_config")) else {}})
-    if issubclass(worker, PythonWorker):
+    config_keys = keys if _is_keyed(wanted, options.get("worker_config")) else {}
+    overrides = configured.has_worker_config and Configuration(options).worker_class in (None, ",".join(names))  # not for another class
+    worker = _checked(python, names, options, configured, config_keys=config_keys, overrides_config=overrides)
+    if issubclass(worker, PythonWorker) and not overrides:
         configs = worker.configs(options)
         for cls, name in zip(classes, names, strict=True):
             if isinstance(cls, type):
@@ -53,12 +60,13 @@ def choose(wanted: Wanted | None, options: dict[str, Any], python: type[PythonWo
     return worker
 
 
-def _default(options: dict[str, Any], python: type[PythonWorker]) -> type:
+def _default(options: dict[str, Any], configured: Configuration, python: type[PythonWorker]) -> type:
     """Return the worker for the class that the configuration selects, if any."""
-    selected = configuredclass.find(options)
-    if selected and selected not in configuredclass.BUILT_IN:
+    configured.warn_about_run()
+    selected = configured.worker_class
+    if selected and configured.custom_class:
         supported = {name: value for name, value in options.items() if name != "worker_dashboard_address"}  # unlike in the python class
-        return _checked(python, selected.split(","), supported, {"is_configured": True})
+        return _checked(python, selected.split(","), supported, configured, is_configured=True)
 
     if options.get("worker_config") is not None:
         raise TypeError("worker_config requires a custom worker class; pass worker_class too")
@@ -67,10 +75,10 @@ def _default(options: dict[str, Any], python: type[PythonWorker]) -> type:
         if selected not in (None, "dask"):
             warnings.warn(f"starting Dask workers, because the configured worker class {selected} cannot run this cluster", stacklevel=3)
         return distributed.Nanny
-    return _checked(python, [selected], options, {}) if selected else python
+    return _checked(python, [selected], options, configured) if selected else python
 
 
-def _checked(python: type[PythonWorker], names: list[str], options: dict[str, Any], attributes: dict[str, Any]) -> type:
+def _checked(python: type[PythonWorker], names: list[str], options: dict[str, Any], configured: Configuration, **attributes: Any) -> type:
     """Return the worker for gdask classes, after checking that it supports the options."""
     worker = python
     if names != ["python"]:
@@ -79,13 +87,14 @@ def _checked(python: type[PythonWorker], names: list[str], options: dict[str, An
             return distributed.Nanny
 
         suggests_workers = any(entry.get("suggests_workers") for entry in listed)
-        worker = _worker_of(python, ",".join(names), _runtimes(listed), suggests_workers=suggests_workers, **attributes)
+        runtimes = configured.runtimes or _runtimes(listed)
+        worker = _worker_of(python, ",".join(names), runtimes, suggests_workers=suggests_workers, **attributes)
 
     if worker.runs_python():
         gdask_compat.require("python workers", _USE_DASK)
     worker.check(options)
 
-    if worker.runtimes == ("go",):
+    if worker.runtimes == ("go",) and not configured.runtimes:
         warnings.warn(
             f"worker class {worker.worker_class} runs only Go functions, so Python tasks will wait; use another class, "
             'or if it should allow them, rebuild it with the option worker.Runtimes("go", "python")', stacklevel=3)
@@ -185,7 +194,7 @@ def _listed(names: list[str], options: dict[str, Any]) -> list[dict[str, Any]]:
     if not names:
         return []
 
-    plugins = configuredclass.ask(["plugin", "list", "--json", *commandline.flags({"plugin-dir": options.get("plugin_dir")})], options)
+    plugins = configuration.ask(["plugin", "list", "--json"], options)
     found: list[dict[str, Any]] = []
     for name in names:
         entries = [entry for entry in plugins or () if (entry["kind"], entry["name"]) == ("worker", name)]
