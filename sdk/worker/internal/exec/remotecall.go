@@ -45,6 +45,12 @@ type RemoteCall interface {
 	Finish(start, stop float64, value any, err error)
 }
 
+// A HostStarter is a [RemoteCall] whose program host may not be running yet.
+type HostStarter interface {
+	// StartHost waits until the program host is ready. If that fails, Invoke returns the error.
+	StartHost(ctx context.Context)
+}
+
 // Result is the result of a function in another program, or one from [RestoreResult].
 type Result struct {
 	Data   any // value stored by the worker

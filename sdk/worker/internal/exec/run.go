@@ -311,6 +311,10 @@ func (r *Run) callExecute() (value any, err error) {
 	}
 
 	if execute := r.executor.settings.Execute; execute != nil {
+		// A class that times or limits Task.Run must not charge the start to the first task.
+		if starter, ok := r.remote.(HostStarter); ok {
+			starter.StartHost(&r.ctx)
+		}
 		return r.unlessLockLost(execute(&r.ctx, r))
 	}
 	return r.Invoke(&r.ctx)

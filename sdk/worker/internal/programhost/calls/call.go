@@ -22,6 +22,7 @@ type call struct {
 	connection Connection // nil until the run is sent
 	id         uint64     // run ID in the program host
 	cancelled  string     // cancellation cause, or "" if not cancelled
+	startErr   error      // set if StartHost failed, until borrow returns it
 
 	secedeState *secedeState      // nil unless the function has seceded
 	execution   *execution        // nil unless the worker class has an Execute

@@ -18,7 +18,7 @@ var _ exec.CallHasher = (*call)(nil)
 // HashCall implements exec.CallHasher.
 func (c *call) HashCall(ctx context.Context) (string, error) {
 	c.run.PauseTimeLimit() // the program may have to start
-	connection, err := c.sender.settings.Borrow(ctx, c.run.Message().Program, nil)
+	connection, err := c.borrow(ctx)
 	c.run.ResumeTimeLimit()
 	if err != nil {
 		return "", err

@@ -64,7 +64,7 @@ func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)
 	}
 
 	var err error
-	g.connection, err = s.settings.Borrow(ctx, calls[0].run.Message().Program, calls[0].nearest())
+	g.connection, err = calls[0].borrow(ctx)
 	for _, c := range calls {
 		c.run.ResumeTimeLimit()
 	}
