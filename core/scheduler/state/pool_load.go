@@ -36,7 +36,7 @@ type PoolLoad struct {
 	Idle int
 
 	// Closable holds the names of the idle workers whose results fit elsewhere, ordered
-	// by ascending bytes held.
+	// by ascending memory limit and then bytes held.
 	Closable []string
 
 	// Expiring holds the closable workers that will stop too soon, or are too small, for waiting
@@ -223,8 +223,12 @@ func (w *worker) load(duration float64) float64 {
 // closed only if other pools provide that memory.
 func (s *scaling) closable(all, idle []*worker) (names []string) {
 	slices.SortStableFunc(idle, func(a, b *worker) int {
-		return cmp.Or(cmp.Compare(min(len(a.hasWhat), 1), min(len(b.hasWhat), 1)), cmp.Compare(a.nbytes, b.nbytes),
-			cmp.Compare(b.health.streak, a.health.streak))
+		return cmp.Or(
+			compareMemoryLimits(a, b),
+			cmp.Compare(min(len(a.hasWhat), 1), min(len(b.hasWhat), 1)),
+			cmp.Compare(a.nbytes, b.nbytes),
+			cmp.Compare(b.health.streak, a.health.streak),
+		)
 	})
 
 	pool, cluster := memoryBudgetOf(all), memoryBudgetOf(s.remaining())
@@ -238,13 +242,15 @@ func (s *scaling) closable(all, idle []*worker) (names []string) {
 		results += len(w.hasWhat)
 	}
 
+	moved := 0 // results of the workers so far, for which even an empty worker may be needed
 	for _, w := range idle {
+		moved += len(w.hasWhat)
 		one := memoryBudgetOf([]*worker{w})
 		pool.subtract(one)
 		cluster.subtract(one)
 
 		// Results stay within the pool while it has workers. Those of its last worker go to the other pools.
-		overfillsPool := pool.workers > 0 && len(w.hasWhat) > 0 && !pool.isSufficient()
+		overfillsPool := pool.workers > 0 && moved > 0 && !pool.isSufficient()
 		overfillsCluster := pool.workers == 0 && (cluster.workers == 0 || !cluster.isSufficient())
 		if results > 0 && (overfillsPool || overfillsCluster) {
 			return names

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"math"
 	"slices"
 )
 
@@ -23,6 +24,9 @@ type ScaleDown struct {
 	// Valid lists the addresses of the workers that may be closed; nil allows any worker.
 	// Ties are broken in favor of closing earlier entries.
 	Valid []string
+
+	// SmallestFirst closes workers with a lower memory limit before equally busy ones that hold less data.
+	SmallestFirst bool
 
 	// Group maps a worker to a group name, such as its host. Workers in a group are
 	// closed together or not at all. If Group is nil, workers are closed individually.
@@ -109,7 +113,7 @@ func (s *scaling) closeGroups(options ScaleDown) []*closeGroup {
 
 	groups = slices.DeleteFunc(groups, func(g *closeGroup) bool { return len(g.workers) == 0 })
 	slices.SortStableFunc(groups, func(a, b *closeGroup) int {
-		return cmp.Or(compareCloseCost(a, b), cmp.Compare(valid[a.workers[0].address], valid[b.workers[0].address]))
+		return cmp.Or(options.compareCost(a, b), cmp.Compare(valid[a.workers[0].address], valid[b.workers[0].address]))
 	})
 	return groups
 }
@@ -150,10 +154,22 @@ func (r *memoryBudget) isSufficient() bool {
 	return r.unlimited > 0 || (r.bytes >= r.needed && (r.workers > 0 || r.needed == 0))
 }
 
-func compareCloseCost(a, b *closeGroup) int {
+// compareMemoryLimits orders a pool's workers for closing. Those that were added to a local cluster
+// have a smaller share of the machine's memory, and must not be the ones that remain.
+func compareMemoryLimits(a, b *worker) int {
+	return cmp.Compare(cmp.Or(a.registration.MemoryLimit, math.MaxInt64), cmp.Or(b.registration.MemoryLimit, math.MaxInt64))
+}
+
+func (o *ScaleDown) compareCost(a, b *closeGroup) int {
+	bySize := 0
+	if o.SmallestFirst {
+		bySize = compareMemoryLimits(a.workers[0], b.workers[0])
+	}
+
 	return cmp.Or(
 		cmp.Compare(min(a.cost.busy, 1), min(b.cost.busy, 1)),
 		cmp.Compare(a.cost.occupancy, b.cost.occupancy), // 0 for idle workers
+		bySize,
 		cmp.Compare(a.cost.nbytes, b.cost.nbytes),
 	)
 }

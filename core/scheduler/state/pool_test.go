@@ -225,6 +225,32 @@ func TestPools_ClosableWorkers(t *testing.T) {
 	}
 }
 
+func TestPools_CloseSmallWorkersFirst(t *testing.T) {
+	s := newScript(t)
+	small := poolWorker("small", nil)
+	small.MemoryLimit = 800
+	s.do(poolWorker("a", nil))
+	s.do(poolWorker("b", nil))
+	s.do(small)
+	s.do(SetWorkerPools{Pools: []WorkerPool{{Workers: []string{"a", "b", "small"}, Next: poolWorker("", nil), Maximum: 3}}})
+
+	expect := func(name string, got []string, want string) {
+		t.Helper()
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: %q, want %q", name, got, want)
+		}
+	}
+	expect("without results", s.m.PoolLoads(nil)[0].Closable, "small a b")
+
+	s.data("x", "small", 10)
+	expect("with a result", s.m.PoolLoads(nil)[0].Closable, "small a")
+	expect("a fixed number", s.m.WorkersToClose(ScaleDown{N: 1, SmallestFirst: true}), "small")
+	expect("Dask's order", s.m.WorkersToClose(ScaleDown{N: 1}), "a")
+
+	s.data("y", "small", 600)
+	expect("with results that need both others", s.m.PoolLoads(nil)[0].Closable, "small")
+}
+
 func TestPools_PluginsKeepWorkers(t *testing.T) {
 	s := newScript(t)
 	s.do(poolWorker("a", nil))

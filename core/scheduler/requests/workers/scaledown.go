@@ -101,7 +101,7 @@ func CheapestToClose(c *request.Call, names []string, n int) (cheapest []string,
 			addresses[i] = w.Address
 		}
 
-		for _, a := range l.Machine().WorkersToClose(state.ScaleDown{N: n, Valid: addresses}) {
+		for _, a := range l.Machine().WorkersToClose(state.ScaleDown{N: n, Valid: addresses, SmallestFirst: true}) {
 			cheapest = append(cheapest, l.Session().Worker(a).Name)
 		}
 	})
