@@ -85,6 +85,7 @@ func TestDashboard_URLPrefix(t *testing.T) {
 
 		for path, want := range map[string]string{
 			"/":                     "gdask status",
+			"/status":               "gdask status",
 			"/foo/bar":              "gdask status",
 			"/foo/bar/health":       "ok",
 			"/foo/bar/info":         "<h1>Workers",
@@ -98,7 +99,7 @@ func TestDashboard_URLPrefix(t *testing.T) {
 			}
 		}
 
-		if code, body := requestPage(t, http.MethodGet, root+"/status", nil); code != http.StatusNotFound ||
+		if code, body := requestPage(t, http.MethodGet, root+"/tasks", nil); code != http.StatusNotFound ||
 			!strings.Contains(body, "Open /foo/bar/status") {
 			t.Errorf("a page without the prefix answers %d %s", code, body)
 		}

@@ -205,6 +205,12 @@ func (m *pageMux) addHandler(path string, h http.Handler) (err error) {
 
 // ServeHTTP implements http.Handler.
 func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	// Dask's client knows only the dashboard's port, and always links to this path.
+	if m.prefix != "" && r.URL.Path == "/status" {
+		redirect(strings.TrimPrefix(m.prefix, "/")+"/status")(w, r)
+		return
+	}
+
 	path, hasPrefix := strings.CutPrefix(r.URL.Path, m.prefix)
 	if !hasPrefix && r.URL.Path != "/" {
 		msg := fmt.Sprintf("This dashboard is served under %s. Open %s/status.", m.prefix, m.prefix)

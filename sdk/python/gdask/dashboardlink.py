@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 _KEYED_PAGE = re.compile(r"/key-[A-Z2-7]+/status$")  # the key opens the dashboard on systems that cannot identify local users
+_DIRECT = re.compile(r"https?://[^/]+:(?P<port>\d+)(?P<path>/.*)")
 _MISSING = re.compile(r'<strong>Dashboard: ?</strong>\s*<a href="(?:None)?"[^>]*>(?:None)?</a>')
 
 
@@ -14,7 +15,12 @@ def without_missing(html: str) -> str:
 
 
 def with_key(link: str, schedulers_link: str) -> str:
-    """Return a link that Dask has formatted, with the key from the link that the scheduler reported, if it has one."""
+    """Return a link that Dask has formatted, with any prefix and key from the link that the scheduler reported."""
+    # Keep Dask's host, which this client can reach. A link with another port leads to a proxy, whose path does not apply.
+    reported = _DIRECT.fullmatch(schedulers_link)
+    if reported and link.endswith(f":{reported['port']}/status"):
+        return link.removesuffix("/status") + reported["path"]
+
     page = _KEYED_PAGE.search(schedulers_link)
     if not page or not link.endswith("/status") or _KEYED_PAGE.search(link):
         return link
