@@ -23,11 +23,34 @@ func (t *Tree) Functions() []Function {
 		all = append(all, *f)
 	}
 
-	slices.SortFunc(all, func(a, b Function) int {
-		return cmp.Or(cmp.Compare(b.Own, a.Own), cmp.Compare(b.Total, a.Total),
-			strings.Compare(a.File+a.Name, b.File+b.Name))
-	})
+	slices.SortFunc(all, compareFunctions) // a prefix joins the busiest function of its name
+	all = mergePrefixes(all)
+	slices.SortFunc(all, compareFunctions)
 	return all
+}
+
+func compareFunctions(a, b Function) int {
+	return cmp.Or(cmp.Compare(b.Own, a.Own), cmp.Compare(b.Total, a.Total), strings.Compare(a.File+a.Name, b.File+b.Name))
+}
+
+// mergePrefixes merges each task prefix from [Tree.Below], which has no file, into the function
+// that it is named after. That function would otherwise seem to be listed twice.
+func mergePrefixes(all []Function) []Function {
+	merged := slices.DeleteFunc(slices.Clone(all), func(f Function) bool { return f.File == "" })
+	for _, prefix := range all {
+		if prefix.File != "" {
+			continue
+		}
+
+		i := slices.IndexFunc(merged, func(f Function) bool { return f.Name == prefix.Name })
+		if i < 0 {
+			merged = append(merged, prefix)
+			continue
+		}
+		merged[i].Own += prefix.Own
+		merged[i].Total += prefix.Own
+	}
+	return merged
 }
 
 // addFunctions sums the samples of each function. callers holds the functions on the

@@ -33,3 +33,15 @@ func TestTree_SubtreeNamedByPrefix(t *testing.T) {
 		t.Errorf("%d samples: %s", all.Count(), text)
 	}
 }
+
+func TestFunctions_PrefixIsNotListedBesideItsFunction(t *testing.T) {
+	call := Call{Function: "x.call", File: "dask.py"}
+	tree := New()
+	tree.add("", []Call{{Function: "x.load", File: "job.py"}, {Function: "x.decorator", File: "job.py"}, call}, 5)
+	tree.add("", []Call{call}, 1)
+
+	got := tree.Below("load", func(file string) bool { return file == call.File }).Functions()
+	if want := "[{load job.py 6 6} {decorator job.py 0 5}]"; fmt.Sprint(got) != want {
+		t.Errorf("got %v, want %s", got, want)
+	}
+}
