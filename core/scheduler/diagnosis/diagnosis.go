@@ -256,7 +256,11 @@ func (f *facts) failures() []status.Reason {
 		return nil
 	}
 
-	g := slices.MaxFunc(groups, func(a, b status.ErrorGroup) int { return cmp.Compare(a.Count, b.Count) })
+	// An error that failed a task matters more than many that were retried.
+	g := slices.MaxFunc(groups, func(a, b status.ErrorGroup) int {
+		return cmp.Or(cmp.Compare(a.Count-a.Retried, b.Count-b.Retried), cmp.Compare(a.Count, b.Count))
+	})
+
 	const page = "info/main/exceptions.html"
 	r := status.NewReason("failures", status.Slow, "%v tasks failed %v",
 		prefixPart(g.Kind), status.Part{Text: units.Count(int(g.Count), "time"), Page: page})

@@ -393,6 +393,14 @@ func TestFailures_Redacted(t *testing.T) {
 	c.says("failures", "parse tasks failed 2 times in the last 11m4")
 }
 
+func TestFailures_RetriedOnesComeLast(t *testing.T) {
+	c := newCluster(t, 1)
+	c.submit("fetch", 1, work{seconds: 0.1, error: "busy", retries: 9})
+	c.submit("parse", 2, work{seconds: 0.1, error: "empty"})
+	c.wait(5)
+	c.says("failures", "parse tasks failed 2 times")
+}
+
 func TestDiagnosis_ReportTimeRange(t *testing.T) {
 	c := newCluster(t, 4, lastWorker(func(w *worker) { w.slowdown = 5 }))
 	c.submit("before", 400, work{seconds: 0.1})

@@ -17,7 +17,7 @@ export function Summary({ snapshot: { cluster, totals } }: { snapshot: Snapshot 
   const stats: Stat[] = [
     [count(workers), `${workers === 1 ? "worker" : "workers"}, ${counted(cluster.threads, "thread")}`, workersPage],
     [count(cluster.tasks_per_second), "tasks/s", "tasks"],
-    [count(cluster.finished), "finished in total", "info/main/graph.html"],
+    [count(cluster.finished), "finished in total, with reruns", "info/main/graph.html"],
     inState("processing"),
     inState("queued"),
     inState("waiting"),

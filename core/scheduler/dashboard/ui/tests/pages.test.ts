@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { Browser } from "playwright-core";
 import { bytes, count } from "../src/format";
+import { headline } from "../src/reasons";
 import type { Cluster, Prefix } from "../src/types";
 import { getJSON, launch, pixelsOf, rowsOf, seriousFindings, Visitor, visit } from "./browser";
 import { eventually, fourWorkers, Machine, type Part } from "./cluster";
@@ -65,10 +66,11 @@ test("the status page matches the JSON status", async () => {
   const timeless = (text: string): string => text.replace(/\w+ ago/, "").replace(/\.$/, "");
   await eventually(async () => {
     const s = await status();
+    const top = headline(s.reasons, s.work.erred);
     const sentences = await page.locator("#reasons .sentence").allTextContents();
     assert.deepEqual(
       sentences.map(timeless),
-      s.reasons.map((r) => timeless(r.text)),
+      [top, ...s.reasons.filter((r) => r !== top)].map((r) => timeless(r?.text ?? "")),
     );
     for (const code of ["slow-worker", "deaths", "failures", "most-time", "most-memory", "ended"]) {
       assert.ok(
@@ -94,7 +96,10 @@ test("the status page matches the JSON status", async () => {
       s.workers.map((w) => [w.name, w.managed_bytes ? bytes(w.managed_bytes) : "", count(w.in_memory)]),
     );
     assert.match(`${workers[0]?.Name} ${workers[0]?.["Time per task"]}`, /^3 slow: /);
-    assert.match(await page.locator("#summary").innerText(), new RegExp(`\\b${count(s.finished)}\\s+finished`));
+    assert.match(
+      await page.locator("#summary").innerText(),
+      new RegExp(`\\b${count(s.finished)}\\s+finished in total, with reruns`),
+    );
   });
   assert.equal((await rowsOf(page, "kinds")).find((r) => r["Task prefix"] === "snapshot")?.Held, "64.0 MiB");
   assert.match(await page.locator("#events").innerText(), /program slow-job died on worker \d while running crash/);
