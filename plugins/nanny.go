@@ -36,7 +36,7 @@ type workerNanny struct {
 // startNanny starts a worker's nanny and stores its address in the worker's options. A
 // nanny that may run Python code gets a directory, which contains the worker's directory.
 func (c *WorkerClasses) startNanny(
-	ctx context.Context, plugin catalog.Entry, spec launch.Spec, o *worker.StartOptions,
+	ctx context.Context, plugin catalog.Entry, spec launch.Spec, output *lastLines, o *worker.StartOptions,
 ) (*workerNanny, error) {
 	if c.settings.Transports == nil || o.Nanny != "" {
 		return nil, nil
@@ -74,6 +74,7 @@ func (c *WorkerClasses) startNanny(
 		Logger:     c.settings.Logger.Named("nanny"),
 		Security:   o.Security,
 		Python:     python,
+		Output:     output.newest,
 	})
 	if err != nil {
 		return nil, errors.Join(err, started.removeDirectory())

@@ -172,7 +172,7 @@ func (c *WorkerClasses) startProcess(
 	c.localDirectories[o.LocalDirectory] = true
 	c.mu.Unlock()
 
-	nanny, err := c.startNanny(ctx, plugin, processes.nannySpec(), &o)
+	nanny, err := c.startNanny(ctx, plugin, processes.nannySpec(), output.last, &o)
 	if err != nil {
 		return nil, err
 	}

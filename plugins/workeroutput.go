@@ -31,6 +31,13 @@ func (l *lastLines) add(lines []string) {
 	}
 }
 
+// newest returns the last n lines, newest first, or all of them if n is 0.
+func (l *lastLines) newest(n int) []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lines.Newest(n)
+}
+
 // Printed returns the last n lines of a worker's output, oldest first, even if the worker
 // has exited or never joined. Log entries are excluded. It returns nothing if the
 // settings hide output.

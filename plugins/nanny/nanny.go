@@ -58,6 +58,10 @@ type Settings struct {
 	Security   security.Options
 	Python     *PythonSettings // nil unless the worker runs Python
 	Logger     hclog.Logger
+
+	// Output returns the last n lines that the worker's processes printed, newest first and
+	// without secrets. If n is 0, it returns all that are kept.
+	Output func(n int) []string
 }
 
 // Nanny serves requests until it is closed.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -60,7 +62,7 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 	case "ping", "echo":
 		return "pong", nil
 	case "get_logs":
-		return n.log.Reply(m), nil
+		return n.logs(m), nil
 	case "run":
 		if _, isGo := m.Field(hook.CallField); !isGo {
 			return n.callPython(ctx, op, m)
@@ -78,6 +80,22 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 
 	return nil, fmt.Errorf("nanny: unknown operation %q; supported operations are kill, restart, instantiate, "+
 		"close_gracefully, terminate, run, get_logs, plugin_add, plugin_remove and identity", op)
+}
+
+// logs returns the nanny's log or, on request, the worker's output as lines without a level.
+func (n *Nanny) logs(m wire.Opaque) any {
+	if _, wantsOutput := m.Field("gdask_output"); !wantsOutput || n.settings.Output == nil {
+		return n.log.Reply(m)
+	}
+
+	field, _ := m.Field("n")
+	limit, _, _ := msgp.ReadIntBytes(field.Raw) // nil means all lines
+
+	rows := []any{}
+	for _, line := range n.settings.Output(limit) {
+		rows = append(rows, []any{"", line})
+	}
+	return rows
 }
 
 func (n *Nanny) identity() map[string]any {

@@ -3,6 +3,7 @@ package gdask
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -69,15 +70,24 @@ type LogQuery struct {
 	N       int      // lines per worker; 0 means all retained lines
 	Workers []string // worker addresses or names; nil means all
 	Nanny   bool     // read the nannies' logs instead
+	Output  bool     // read what the workers' processes printed instead; workers without a gdask nanny are omitted
 }
 
 // WorkerLogs returns each worker's most recent log lines, newest first, keyed by worker
 // address. Unresponsive workers are omitted.
 func (a Admin) WorkerLogs(ctx context.Context, q LogQuery) (map[string][]LogLine, error) {
 	logs := map[string][]LogLine{}
-	fields := append([]any{"n", q.N, "nanny", q.Nanny}, optionalField("workers", q.Workers)...)
+	fields := append([]any{"n", q.N, "nanny", q.Nanny || q.Output}, optionalField("workers", q.Workers)...)
+	if q.Output {
+		fields = append(fields, "gdask_output", true)
+	}
+
 	err := a.c.callForMap(ctx, "worker_logs", fields, func(worker wire.Key, raw []byte) {
-		logs[worker.String()] = logLines(raw)
+		lines := logLines(raw)
+		if q.Output { // earlier releases respond with the nanny's log
+			lines = slices.DeleteFunc(lines, func(l LogLine) bool { return l.Level != "" })
+		}
+		logs[worker.String()] = lines
 	})
 	return logs, err
 }

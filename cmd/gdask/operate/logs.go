@@ -31,8 +31,9 @@ func (p *Program) logsCommand() *cobra.Command {
 		Use:   "logs [ADDRESS] [scheduler | workers | cluster | WORKER]...",
 		Short: "Print cluster logs",
 		Long: "Print the logs of the scheduler, all workers, the cluster that starts the workers, or individual\n" +
-			"workers. By default, all logs are printed. For a worker that never joined the scheduler, its\n" +
-			"process output is printed instead; --output does the same for all workers.",
+			"workers. By default, all logs are printed. A worker's log is followed by what its classes and tasks\n" +
+			"printed. For a worker that never joined the scheduler, its process output is printed instead;\n" +
+			"--output does the same for all workers.",
 		Example: "  gdask logs scheduler --follow\n  gdask logs gpu-0 --output",
 	}, 0, 100, "log sources", l.run)
 	q.addJSON(cmd)
@@ -59,7 +60,7 @@ type logReader struct {
 	lines   int
 
 	shown   map[string][]gdask.LogLine // the latest lines of each log, oldest first
-	heading string                     // source of the most recently printed line
+	heading string                     // heading of the most recently printed line
 }
 
 // logLine is a log line in JSON output. Its field names are stable.
@@ -101,6 +102,7 @@ func (l *logReader) run(ctx context.Context, a gdask.Admin, sources []string) er
 // namedLog holds the lines of one log, oldest first.
 type namedLog struct {
 	source string
+	suffix string // follows source in the heading, for a worker's output
 	lines  []gdask.LogLine
 }
 
@@ -147,7 +149,7 @@ func (l *logReader) read(ctx context.Context, a gdask.Admin, sources []string) (
 	return logs, nil
 }
 
-// readWorkers reads the logs of workers that have joined, and the process output of the others.
+// readWorkers reads the logs and output of workers that have joined, and the job output of the others.
 func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []workerView) (logs []namedLog, err error) {
 	var joined []string
 	for _, w := range workers {
@@ -156,9 +158,12 @@ func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []wo
 		}
 	}
 
-	var byAddress map[string][]gdask.LogLine
+	var byAddress, printed map[string][]gdask.LogLine
 	if len(joined) > 0 && !l.output {
 		if byAddress, err = a.WorkerLogs(ctx, gdask.LogQuery{N: l.lines, Workers: joined}); err != nil {
+			return nil, err
+		}
+		if printed, err = a.WorkerLogs(ctx, gdask.LogQuery{N: l.lines, Workers: joined, Output: true}); err != nil {
 			return nil, err
 		}
 	}
@@ -175,6 +180,11 @@ func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []wo
 			lines = withoutLevel(output)
 		}
 		logs = append(logs, namedLog{source: w.Name, lines: lines})
+
+		if output := printed[w.Address]; responded && len(output) > 0 {
+			slices.Reverse(output)
+			logs = append(logs, namedLog{source: w.Name, suffix: " (output)", lines: output})
+		}
 	}
 
 	return logs, nil
@@ -201,12 +211,13 @@ func (l *logReader) print(read []namedLog) error {
 	var text strings.Builder
 	all := []logLine{}
 	for _, log := range read {
-		lines := newLines(l.shown[log.source], log.lines)
-		l.shown[log.source] = log.lines
+		heading := log.source + log.suffix
+		lines := newLines(l.shown[heading], log.lines)
+		l.shown[heading] = log.lines
 
-		if len(lines) > 0 && len(read) > 1 && l.heading != log.source {
-			l.heading = log.source
-			_, _ = textutil.SafeFprintf(&text, "==> %s <==\n", log.source)
+		if len(lines) > 0 && len(read) > 1 && l.heading != heading {
+			l.heading = heading
+			_, _ = textutil.SafeFprintf(&text, "==> %s <==\n", heading)
 		}
 
 		for _, line := range lines {

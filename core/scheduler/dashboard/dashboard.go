@@ -34,6 +34,9 @@ type Requests interface {
 	// such worker, known is false.
 	WorkerLog(ctx context.Context, address string) (lines []LogLine, known bool, err error)
 
+	// WorkerOutput fetches what a worker's processes printed, newest first, if its nanny has it.
+	WorkerOutput(ctx context.Context, address string) []LogLine
+
 	// WorkerPage fetches the page provided by a worker's class.
 	WorkerPage(ctx context.Context, address string) (html string, err error)
 

@@ -42,6 +42,8 @@ func (noRequests) Identity() func() message.OrderedMap {
 
 func (noRequests) TaskRuns(context.Context, time.Time) ([]state.FinishedRun, error) { return nil, nil }
 
+func (noRequests) WorkerOutput(context.Context, string) []LogLine { return nil }
+
 func (noRequests) WorkerPage(context.Context, string) (string, error) { return "", nil }
 
 func (noRequests) Profile(context.Context, ProfileQuery) (*profile.Tree, error) {

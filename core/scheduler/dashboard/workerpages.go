@@ -71,7 +71,9 @@ func (d *Dashboard) workerLogPage(ctx context.Context, r pageRequest) (page, err
 	if !known && err == nil {
 		err = workerNotFound(r.name)
 	}
-	return page{template: "logs", title: "Log for " + r.name, data: lines}, err
+
+	data := struct{ Log, Output []LogLine }{Log: lines, Output: d.requests.WorkerOutput(ctx, r.name)}
+	return page{template: "workerlog", title: "Log for " + r.name, data: data}, err
 }
 
 func workerNotFound(address string) error { return &notFoundError{"no worker " + address} }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
@@ -111,6 +112,22 @@ func (d dashboardRequests) WorkerLog(
 		lines = []dashboard.LogLine{{Level: "ERROR", Text: "worker did not respond: " + errs[0].Error()}}
 	}
 	return lines, true, nil
+}
+
+// WorkerOutput implements dashboard.Requests.
+func (d dashboardRequests) WorkerOutput(ctx context.Context, address string) []dashboard.LogLine {
+	nannies, err := d.NewCall(ctx).CurrentTargets([]string{address}, true) //nolint:contextcheck // the call has ctx
+	if err != nil || len(nannies) == 0 || lacksOutput(nannies[0]) {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, outputTimeout)
+	defer cancel()
+
+	responses, _ := d.CallAll(ctx, nannies, "get_logs", "gdask_output", true) // the log is useful without it
+
+	// A nanny of an earlier release responds with its own log.
+	return slices.DeleteFunc(readLogLines(responses[0]), func(l dashboard.LogLine) bool { return l.Level != "" })
 }
 
 // WorkerPage implements dashboard.Requests.

@@ -2,9 +2,11 @@ package operators
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/dashboard"
 	"github.com/gdask/gdask/core/scheduler/loop"
@@ -81,7 +83,13 @@ func schedulerLogs(c *request.Call) (any, error) {
 	return message.NewResponse(out), nil
 }
 
-// workerLogs collects logs from workers.
+// outputTimeout keeps a nanny that cannot be reached from holding up its worker's log.
+const outputTimeout = 3 * time.Second
+
+// lacksOutput reports whether a nanny cannot be asked for its worker's output. Dask's would log an error.
+func lacksOutput(nanny request.Target) bool { return !nanny.Go }
+
+// workerLogs collects logs from workers, or the workers' output from their nannies.
 func workerLogs(c *request.Call) (any, error) {
 	targets, err := c.TargetsFromFields(c.CurrentTargets)
 	if err != nil {
@@ -93,7 +101,16 @@ func workerLogs(c *request.Call) (any, error) {
 	ctx, cancel := c.WithRequestTimeout(c.Ctx)
 	defer cancel()
 
-	responses, errs := c.CallAll(ctx, targets, "get_logs", "n", c.Opaque("n"))
+	fields := []any{"n", c.Opaque("n")}
+	if c.Bool("gdask_output", false) {
+		targets = slices.DeleteFunc(targets, lacksOutput)
+		fields = append(fields, "gdask_output", true)
+
+		ctx, cancel = context.WithTimeout(ctx, outputTimeout)
+		defer cancel()
+	}
+
+	responses, errs := c.CallAll(ctx, targets, "get_logs", fields...)
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		if errs[i] == nil {
