@@ -122,7 +122,7 @@ func TestSchema_RejectsInvalid(t *testing.T) {
 		"log-level: wran", "cluster: {adapt: 1-10}",
 		"pools: {gpu: {manger: local}}", "pools: {gpu: {resources: {GPU: many}}}",
 		"distributed: {scheduler: {idle-timeout: 5 moons}}", "cluster: {processes: 1}",
-		"plugins: {worker: {a: {checksum: abc}}}", "plugins: {dirs: [here]}", "plugins: {worker: {a: {run: process}}}",
+		"plugins: {worker: {a: {checksum: abc}}}", "plugins: {worker: {a: {run: process}}}",
 		"distributed: {adaptive: {wait-count: 0}}",
 		"distributed: {worker: {memory: {max-spill: 2 XB}}}",
 	} {

@@ -330,7 +330,7 @@ func TestKeys_InvalidValues(t *testing.T) {
 		"cluster: {memory-limit: abc}":                                                      {"cluster.memory-limit", `unknown unit "abc"`},
 		"cluster: {memory-limit: 1.5}":                                                      {`did you mean "1.5GiB"?`},
 		"scheduler: {watchdog: 1s}":                                                         {`scheduler.watchdog is "1s"; must be at least 5s, or 0`},
-		"scheduler: {dump-directory: here}":                                                 {"scheduler.dump-directory", "absolute path"},
+		"scheduler: {dump-directory: $HERE}":                                                {"scheduler.dump-directory", "not expanded"},
 		"scheduler: {unsatisfiable: wiat}":                                                  {`did you mean "wait"?`},
 		"distributed: {admin: {log-length: 0}}":                                             {"distributed.admin.log-length is 0; must be at least 1"},
 		"distributed: {comm: {default-scheme: w!}}":                                         {`default-scheme is "w!"; must be tcp, tls, ws, wss, unix, inproc`},
@@ -350,13 +350,13 @@ func TestKeys_InvalidValues(t *testing.T) {
 		"distributed: {worker: {lifetime: {duration: -1}}}":          {"lifetime"},
 		"distributed: {scheduler: {default-task-durations: {f: 0}}}": {"default-task-durations.f is 0; must be greater than 0"},
 		"distributed: {scheduler: {work-stealing-interval: 0s}}":     {"work-stealing-interval", "work-stealing: false"},
-		"plugins: {dirs: [x], worker: {a: {cmd: y, mtls: z}}}":       {`"x"`, "absolute path", "plugins.worker.a.mtls is"},
+		"plugins: {dirs: [~x], worker: {a: {cmd: y, mtls: z}}}":      {`"~x"`, "not expanded", "plugins.worker.a.mtls is"},
 		"plugins: {worker: {A: {}}}":                                 {"plugins.worker.A is not a valid plugin name"},
 		"plugins: {worker: {a: {config: {}, config-file: /x}}}":      {"config-file and plugins.worker.a.config are mutually exclusive"},
 		"plugins: {comm: {quic: {runs: process}}}":                   {`plugins.comm.quic.runs`},
 		"plugins: {worker: {a: {run: process}}}":                     {`plugins.worker.a.run is not a gdask key`},
 		"plugins: {graph: {ruby: {cmd: /bin/ruby}}}":                 {`plugins.graph.ruby is not a gdask key; valid keys: python`},
-		"plugins: {graph: {python: {cmd: python3}}}":                 {`plugins.graph.python.cmd is "python3"; must be an absolute path`},
+		"plugins: {graph: {python: {cmd: $PYTHON}}}":                 {`plugins.graph.python.cmd is "$PYTHON"; use the full path`},
 	} {
 		s, err := configured(t, yaml)
 		if err == nil {
