@@ -67,6 +67,7 @@ type classOptions struct {
 	functions     []*runtimeFunction
 	err           error // mistakes in the options
 	oneCall       bool
+	startsFirst   bool
 	noExecute     bool
 	ownEngine     bool
 	python        engine.PythonSettings
@@ -94,6 +95,11 @@ func Functions(reg *task.Registry) ClassOption { return func(o *classOptions) { 
 // per-thread resource, such as a GPU. It makes short tasks several times slower, at about
 // 0.1 ms each.
 func OneCallPerThread() ClassOption { return func(o *classOptions) { o.oneCall = true } }
+
+// StartProgramsFirst has the worker start a task's program before it calls [Executor.Execute], so
+// that a timer around [Task.Run] does not count the start. The program's initialization then runs
+// even if Execute rejects the task. In a list, it applies only if every class with an Execute has it.
+func StartProgramsFirst() ClassOption { return func(o *classOptions) { o.startsFirst = true } }
 
 // NoExecute declares that Execute only calls [Task.Run], as [Passthrough] does, so the
 // worker never calls it. A class that only prepares workers then costs nothing per task,

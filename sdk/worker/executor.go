@@ -40,8 +40,8 @@ type Executor interface {
 	// function there. Python tasks likewise run in the worker's Python process. This is
 	// mostly transparent to Execute, with these exceptions:
 	//
-	//   - The worker starts that process before it calls Execute, so Run does not include
-	//     the start. If the start fails, Execute is still called, and Run returns the error.
+	//   - The worker starts Python before it calls Execute. A program starts in the first
+	//     Run, unless the class has [StartProgramsFirst]. If a start fails, Run returns the error.
 	//   - Execute is called concurrently for several short tasks, although each thread
 	//     still runs their functions sequentially. [OneCallPerThread] disables this at
 	//     some cost in speed.

@@ -193,7 +193,9 @@ func (c *layerClient) middleware(ready *layer.Ready, commands *commands) (*middl
 		resources: ready.Resources,
 		filter:    TaskFilter{Runtimes: ready.OnlyRuntimes, Prefixes: ready.OnlyPrefixes},
 		oneCall:   ready.OneCallPerThread,
-		teardown:  c.teardown,
+
+		startsFirst: ready.StartProgramsFirst,
+		teardown:    c.teardown,
 	}
 
 	switch ready.Interest {

@@ -172,6 +172,7 @@ func (s *layerServer) setUp(m *layer.Message) (*layer.Message, error) {
 // ready describes to the engine what the class needs and provides.
 func (s *layerServer) ready() (*layer.Ready, error) {
 	ready := &layer.Ready{Interest: layer.InterestSetup, OneCallPerThread: s.stack.oneCallPerThread()}
+	ready.StartProgramsFirst = s.stack.startsProgramsFirst()
 
 	active := s.stack.those((*middleware).seesTasks)
 	switch {

@@ -30,6 +30,8 @@ type middleware struct {
 	filter    TaskFilter         // selects the tasks that pass through it
 	oneCall   bool               // it allows only one Execute call per thread
 
+	startsFirst bool // it lets a program start before Execute has seen a task of it
+
 	execute        func(ctx context.Context, t Task) (Result, error)
 	observe        func(o Outcome) error
 	programCommand func(cmd *osexec.Cmd) error
@@ -42,6 +44,7 @@ type middleware struct {
 // describe returns a middleware with only what is known without calling the executor.
 func (p part) describe(commands *commands) *middleware {
 	m := &middleware{name: p.class.Name(), runtimes: p.class.runtimes(p.ex, commands), oneCall: p.class.opts.oneCall}
+	m.startsFirst = p.class.opts.startsFirst
 	for _, f := range p.class.opts.functions {
 		m.defines = append(m.defines, f.name)
 	}

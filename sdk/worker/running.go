@@ -106,6 +106,7 @@ func (c *Class) startEngine(ctx context.Context, classes *stack, s engine.Settin
 	s.DefinesRuntimes = classes.any(func(m *middleware) bool { return len(m.defines) > 0 })
 	s.ExecuteLatency = classes.latency()
 	s.OneCallPerThread = classes.oneCallPerThread()
+	s.StartProgramsFirst = classes.startsProgramsFirst()
 	s.ProgramCommand = classes.commands.wrapper
 	s.Page = classes.pageFunc()
 	s.Metrics = classes.metricsFunc()

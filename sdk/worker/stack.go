@@ -170,6 +170,11 @@ func (s *stack) latency() time.Duration {
 
 func (s *stack) oneCallPerThread() bool { return s.any(func(m *middleware) bool { return m.oneCall }) }
 
+// startsProgramsFirst reports whether no class relies on its Execute to keep a program from starting.
+func (s *stack) startsProgramsFirst() bool {
+	return !s.any(func(m *middleware) bool { return m.execute != nil && !m.startsFirst })
+}
+
 // resources returns the middlewares' resources, overridden by the configured ones.
 func (s *stack) resources(configured map[string]float64) (map[string]float64, error) {
 	if !s.any(func(m *middleware) bool { return len(m.resources) > 0 }) {

@@ -290,6 +290,7 @@ func (w *Worker) openTasks(directory string) {
 		Program:        w.ownProgram,
 		Borrow:         w.borrowProgramHost,
 		OneCallPerSlot: s.OneCallPerThread,
+		StartsFirst:    s.StartProgramsFirst,
 		ExecuteLatency: s.ExecuteLatency,
 	})
 

@@ -56,6 +56,9 @@ type Settings struct {
 	// OneCallPerThread limits concurrent Execute calls to the number of threads.
 	OneCallPerThread bool
 
+	// StartProgramsFirst starts a task's program before Execute is called.
+	StartProgramsFirst bool
+
 	// DefinesRuntimes is set if a worker class provides the function of a runtime.
 	DefinesRuntimes bool
 

@@ -168,8 +168,9 @@ type Ready struct {
 	OnlyPrefixes []string `msg:"only_prefixes,omitempty,allownil"`
 
 	// Requests lists the optional requests that the layer handles.
-	Requests         []string `msg:"requests,omitempty,allownil"`
-	OneCallPerThread bool     `msg:"one_call_per_thread,omitempty"`
+	Requests           []string `msg:"requests,omitempty,allownil"`
+	OneCallPerThread   bool     `msg:"one_call_per_thread,omitempty"`
+	StartProgramsFirst bool     `msg:"start_programs_first,omitempty"`
 
 	Set       map[string]string `msg:"set,omitempty"`
 	Unset     []string          `msg:"unset,omitempty,allownil"`

@@ -1447,8 +1447,8 @@ func (z *Metric) Msgsize() (s int) {
 func (z *Ready) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.OnlyRuntimes == nil {
 		zb0001Len--
@@ -1466,29 +1466,33 @@ func (z *Ready) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.Set == nil {
+	if z.StartProgramsFirst == false {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Unset == nil {
+	if z.Set == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Runtimes == nil {
+	if z.Unset == nil {
 		zb0001Len--
-		zb0001Mask |= 0x100
+		zb0001Mask |= 0x80
 	}
-	if z.Schemas == nil {
+	if z.Runtimes == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Calls == nil {
+	if z.Schemas == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Program == "" {
+	if z.Calls == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Program == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1528,6 +1532,11 @@ func (z *Ready) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.OneCallPerThread)
 		}
 		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "start_programs_first"
+			o = append(o, 0xb4, 0x73, 0x74, 0x61, 0x72, 0x74, 0x5f, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d, 0x73, 0x5f, 0x66, 0x69, 0x72, 0x73, 0x74)
+			o = msgp.AppendBool(o, z.StartProgramsFirst)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "set"
 			o = append(o, 0xa3, 0x73, 0x65, 0x74)
 			o = msgp.AppendMapHeader(o, uint32(len(z.Set)))
@@ -1536,7 +1545,7 @@ func (z *Ready) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, za0005)
 			}
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "unset"
 			o = append(o, 0xa5, 0x75, 0x6e, 0x73, 0x65, 0x74)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Unset)))
@@ -1551,7 +1560,7 @@ func (z *Ready) MarshalMsg(b []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Resources")
 			return
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "runtimes"
 			o = append(o, 0xa8, 0x72, 0x75, 0x6e, 0x74, 0x69, 0x6d, 0x65, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Runtimes)))
@@ -1559,7 +1568,7 @@ func (z *Ready) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Runtimes[za0007])
 			}
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "runtime_schemas"
 			o = append(o, 0xaf, 0x72, 0x75, 0x6e, 0x74, 0x69, 0x6d, 0x65, 0x5f, 0x73, 0x63, 0x68, 0x65, 0x6d, 0x61, 0x73)
 			o = msgp.AppendMapHeader(o, uint32(len(z.Schemas)))
@@ -1568,7 +1577,7 @@ func (z *Ready) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, za0009)
 			}
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "calls"
 			o = append(o, 0xa5, 0x63, 0x61, 0x6c, 0x6c, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Calls)))
@@ -1576,7 +1585,7 @@ func (z *Ready) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Calls[za0010])
 			}
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "program"
 			o = append(o, 0xa7, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d)
 			o = msgp.AppendString(o, z.Program)
@@ -1685,6 +1694,12 @@ func (z *Ready) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.OneCallPerThread, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "OneCallPerThread")
+				return
+			}
+		case "start_programs_first":
+			z.StartProgramsFirst, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "StartProgramsFirst")
 				return
 			}
 		case "set":
@@ -1853,7 +1868,7 @@ func (z *Ready) Msgsize() (s int) {
 	for za0003 := range z.Requests {
 		s += msgp.StringPrefixSize + len(z.Requests[za0003])
 	}
-	s += 20 + msgp.BoolSize + 4 + msgp.MapHeaderSize
+	s += 20 + msgp.BoolSize + 21 + msgp.BoolSize + 4 + msgp.MapHeaderSize
 	if z.Set != nil {
 		for za0004, za0005 := range z.Set {
 			_ = za0005

@@ -130,13 +130,7 @@ func TestExecute_ContextCancelsFunction(t *testing.T) {
 
 func TestExecute_ContextCancelsHostWait(t *testing.T) {
 	waiting := make(chan struct{})
-	started := false
 	borrow := func(ctx context.Context, _ string, _ *parent.Value) (Connection, error) {
-		if !started { // this host exits before Execute calls the function
-			started = true
-			return &fakeProgramHost{}, nil
-		}
-
 		close(waiting)
 		<-ctx.Done()
 		return nil, ctx.Err()

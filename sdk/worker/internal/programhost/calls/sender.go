@@ -28,6 +28,9 @@ type Settings struct {
 	// default, Execute is called concurrently for short tasks to save messages.
 	OneCallPerSlot bool
 
+	// StartsFirst starts a task's program before the class's Execute is called. Python always starts first.
+	StartsFirst bool
+
 	// AssumeShort groups tasks for Execute before their prefixes have proved short. It lets
 	// tests of a class provoke concurrent calls.
 	AssumeShort bool

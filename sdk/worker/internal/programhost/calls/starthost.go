@@ -15,6 +15,12 @@ func (c *call) StartHost(ctx context.Context) {
 		return
 	}
 
+	// Starting a client's program runs its code, which Execute may exist to prevent.
+	mayStart := c.sender.settings.StartsFirst && !c.run.HasInnerExecute()
+	if !mayStart && c.run.Message().Runtime != exec.RuntimePython {
+		return
+	}
+
 	c.run.PauseTimeLimit()
 	defer c.run.ResumeTimeLimit()
 

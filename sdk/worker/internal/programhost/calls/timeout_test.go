@@ -170,7 +170,7 @@ func TestTimeout_ExcludesHostStart(t *testing.T) {
 				}}
 
 				f := newFixture(t, Settings{Borrow: func(ctx context.Context, _ string, _ *parent.Value) (Connection, error) {
-					return h, wait.Sleep(ctx, 8*time.Second)
+					return h, wait.Sleep(ctx, 10*time.Second)
 				}}, execute)
 
 				f.submitWithTimeout("first")
