@@ -97,7 +97,7 @@ func (a *app) loadCluster(f *pflag.FlagSet, unsupported ...settings.Unsupported)
 		return s, err
 	}
 
-	for _, note := range s.TimeLimitNotes() {
+	for _, note := range s.PoolNotes() {
 		_, _ = fmt.Fprintf(a.err, "gdask: %v\n", note)
 	}
 	a.warn(s, unsupported...)

@@ -28,6 +28,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/scaling"
 )
 
 // sampleValues are tried in order, until one changes the cluster of the gdask command.
@@ -266,6 +267,7 @@ func goOptions(t *testing.T, file string) (options map[string]string, warnings s
 type pythonPlan struct {
 	Warnings, Name             string
 	Workers                    int
+	Adapt                      *scaling.Adaptive
 	Cluster, Scheduler, Worker *commandLineOf
 }
 
@@ -295,7 +297,7 @@ func (p pythonPlan) options(t *testing.T) map[string]string {
 	worker.Python = scheduler.Python
 
 	return flatOptions(cluster.LocalOptions{
-		Name: p.Name, Workers: p.Workers, Threads: threads, MemoryLimit: w.MemoryLimit,
+		Name: p.Name, Workers: p.Workers, Adapt: p.Adapt, Threads: threads, MemoryLimit: w.MemoryLimit,
 		WorkerClass: w.WorkerClass, Worker: w.Worker, Plugins: w.Plugins,
 		Host: s.Host, Interface: s.Interface, SchedulerPort: s.SchedulerPort, Protocol: s.Protocol,
 		Admission: s.Admission, Security: s.Security, Scheduler: s.Scheduler,
@@ -306,6 +308,10 @@ func (p pythonPlan) options(t *testing.T) map[string]string {
 func flatOptions(o cluster.LocalOptions, s *settings.Settings) map[string]string {
 	o.Scheduler.DashboardAddress, _ = options.CompleteDashboardAddress(o.Scheduler.DashboardAddress)
 	o.Plugins.InstallCommand = ""
+	if len(o.Pools) > 0 {
+		_ = o.ResolvePools() // a sample need not be able to start
+	}
+
 	flat := map[string]string{"LogLevel": s.LogLevel, "LogFile": s.LogFile, "LogFormat": s.LogFormat, "Python": s.Python}
 
 	var add func(path string, v reflect.Value)
@@ -333,4 +339,25 @@ func flatOptions(o cluster.LocalOptions, s *settings.Settings) map[string]string
 
 	add("", reflect.ValueOf(o))
 	return flat
+}
+
+func TestLaunchers_GoOverrideReachesPools(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	file := write(t, "c.yaml", "{cluster: {n-workers: 0, threads-per-worker: 1, dashboard-address: none}, "+
+		"pools: {a: {}, b: {threads-per-worker: 2}}}")
+
+	c, err := clusterconfig.File(file, func(o *cluster.LocalOptions) { o.Threads = 3 }).StartCluster(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	if pools := c.(*cluster.LocalCluster).Pools(); pools[0].Threads != 3 || pools[1].Threads != 2 {
+		t.Errorf("got pools %+v, want the override's 3 threads in a, and its own 2 in b", pools)
+	}
+}
+
+func TestLaunchers_VariableThatPoolsOverrideIsNamed(t *testing.T) {
+	file := write(t, "c.yaml", "pools: {a: {n-workers: 0}}")
+	command(t, environ(t, "GDASK_CLUSTER__N_WORKERS=2"), "config", "check", file).want(t, exitOK, "GDASK_CLUSTER__N_WORKERS has no effect")
 }

@@ -78,7 +78,7 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 	}
 
 	description, err := c.classesOf(s).DescribeClass(ctx, s.WorkerClass)
-	s.isDescribed = err == nil
+	s.describeErr = err
 	s.suggestsWorkers = slices.Contains(description.Capabilities, worker.CapabilitySuggestsWorkers)
 	leavesPython := pythonIsOptIn && len(s.Runtimes) == 0 && !c.hasPythonClass(s)
 	switch {

@@ -43,8 +43,8 @@ type poolSettings struct {
 	runtimes map[string]string   // see state.WorkerPool
 	redactor configjson.Redactor // for text from the pool's manager
 
-	isDescribed     bool // the class is installed here and has described itself; set by resolveClasses
-	suggestsWorkers bool // the class has worker.CapabilitySuggestsWorkers; set by resolveClasses
+	describeErr     error // why the class cannot be described on this machine; set by resolveClasses
+	suggestsWorkers bool  // the class has worker.CapabilitySuggestsWorkers; set by resolveClasses
 
 	environment string // ID of the Python environment that the workers receive, or ""; set by startPools
 

@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -46,12 +47,17 @@ func (o LocalOptions) PluginWarnings() []error {
 }
 
 // checkInstalled returns an error if workers are about to start on this machine without their
-// class. A pool that starts empty only gets a warning, since the class may be installed in time.
+// class, or with a build that fails its checksum. A pool that starts empty only gets a warning,
+// since the class may be installed in time.
 func (c *LocalCluster) checkInstalled() error {
 	for i := range c.settings {
 		s := &c.settings[i]
-		if s.isDescribed || !s.onThisMachine() {
+		if s.describeErr == nil || !s.onThisMachine() {
 			continue
+		}
+
+		if start, ok := errors.AsType[*process.StartError](s.describeErr); ok && start.Reason == process.ReasonChecksum && s.Workers > 0 {
+			return field.Errorf("%s: %w", c.classField(s), s.describeErr)
 		}
 
 		for _, name := range plugins.SplitClasses(s.WorkerClass) {

@@ -213,6 +213,12 @@ func (l *Loaded) ExplicitValues() map[string]string {
 // IsSetByFlag reports whether a flag sets key.
 func (l *Loaded) IsSetByFlag(key string) bool { return l.originOf(key).source == fromFlag }
 
+// IsSetByVariable reports whether one of gdask's environment variables sets key.
+func (l *Loaded) IsSetByVariable(key string) bool {
+	o := l.originOf(key)
+	return o.source == fromVariable && !o.fromDask
+}
+
 // originOf returns the origin of key's value, or of the values under it.
 func (l *Loaded) originOf(key string) origin {
 	if o, ok := l.origin[key]; ok || key == "" {

@@ -3,6 +3,7 @@ package operate
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -31,18 +32,21 @@ func (p *Program) logsCommand() *cobra.Command {
 		Use:   "logs [ADDRESS] [scheduler | workers | cluster | WORKER]...",
 		Short: "Print cluster logs",
 		Long: "Print the logs of the scheduler, all workers, the cluster that starts the workers, or individual\n" +
-			"workers. By default, all logs are printed. A worker's log is followed by what its classes and tasks\n" +
-			"printed. For a worker that never joined the scheduler, its process output is printed instead;\n" +
-			"--output does the same for all workers.",
+			"workers. By default, all logs are printed. Without --lines and --json, a worker's log is followed by\n" +
+			"what its classes and tasks printed. For a worker that never joined the scheduler, its process output\n" +
+			"is printed instead; --output does the same for all workers.",
 		Example: "  gdask logs scheduler --follow\n  gdask logs gpu-0 --output",
-	}, 0, 100, "log sources", l.run)
+	}, 0, math.MaxInt, "log sources", l.run)
 	q.addJSON(cmd)
 
 	f := cmd.Flags()
 	f.BoolVarP(&l.follow, "follow", "f", false, "stream new lines until Ctrl-C; with --json, print one object per line")
 	flagvalue.IntVar(f, &l.lines, "lines", "n", 100, "maximum `number` of lines to print per log; 0 for all")
 	f.BoolVar(&l.output, "output", false, "print the output of worker processes instead of their logs")
-	cmd.PreRun = func(*cobra.Command, []string) { q.longRunning = l.follow }
+	cmd.PreRun = func(*cobra.Command, []string) {
+		q.longRunning = l.follow
+		l.withOutput = !q.json && !f.Changed("lines")
+	}
 
 	cmd.ValidArgsFunction = q.complete(func(ctx context.Context, a gdask.Admin) ([]string, error) {
 		names, err := workerNames(ctx, a)
@@ -58,6 +62,8 @@ type logReader struct {
 	follow  bool
 	output  bool
 	lines   int
+
+	withOutput bool // add what workers printed; not for scripts, which expect one log per worker
 
 	shown   map[string][]gdask.LogLine // the latest lines of each log, oldest first
 	heading string                     // heading of the most recently printed line
@@ -163,6 +169,8 @@ func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []wo
 		if byAddress, err = a.WorkerLogs(ctx, gdask.LogQuery{N: l.lines, Workers: joined}); err != nil {
 			return nil, err
 		}
+	}
+	if len(byAddress) > 0 && l.withOutput {
 		if printed, err = a.WorkerLogs(ctx, gdask.LogQuery{N: l.lines, Workers: joined, Output: true}); err != nil {
 			return nil, err
 		}

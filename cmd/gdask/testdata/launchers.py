@@ -21,6 +21,9 @@ def plan(cls, file):
     if isinstance(cluster, gdask.Cluster):
         return found | {"Cluster": {"Args": options["options"].flags}}
 
+    if adapt := cluster._adapt_options:
+        found["Adapt"] = adapt | {name: int(adapt[name] * 1e9) for name in ("interval", "target_duration")}
+
     options = gdask.Scheduler(**options).options
     found["Scheduler"] = {"Args": scheduleroptions.arguments(options), "Env": scheduleroptions.environment(options)}
     if issubclass(cluster.new_spec["cls"], PythonWorker):

@@ -31,6 +31,7 @@ const releaseTimeout = 30 * time.Second
 // As for the gdask command, environment variables take precedence over the file, and the file over
 // GDASK_CONFIG and the default files. If path is "", only those other sources are read. The
 // overrides take the place of flags: they receive the resolved options, and may change any of them.
+// To override what the file sets for one pool, change its entry in Pools.
 func File(path string, overrides ...func(*cluster.LocalOptions)) gdask.ClusterStarter {
 	return file{path: path, overrides: overrides}
 }
@@ -77,6 +78,8 @@ func (f file) start(ctx context.Context, s *settings.Settings) (*cluster.LocalCl
 	s.Options.Scheduler.StateDirectory = ""
 	s.Options.Scheduler.JournalName = ""
 	s.Options.Scheduler.StartEmpty = false
+
+	s.UnsetInherited()
 	for _, override := range f.overrides {
 		override(&s.Options)
 	}
@@ -118,7 +121,7 @@ func logWarnings(s *settings.Settings) {
 	for _, advice := range s.Deprecated {
 		log.Warn(advice)
 	}
-	for _, warning := range slices.Concat(s.TimeLimitNotes(), s.Warnings(settings.WithoutJournal)) {
+	for _, warning := range slices.Concat(s.PoolNotes(), s.Warnings(settings.WithoutJournal)) {
 		log.Warn(warning.Error())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net"
@@ -55,7 +56,10 @@ func (s *Settings) Check(ctx context.Context, found error) (notes []error, err e
 	for _, note := range slices.Concat(jobs, memory, ports) {
 		notes = append(notes, s.Explain(note))
 	}
-	return slices.Concat(notes, s.TimeLimitNotes(), s.Warnings()), errors.Join(memoryErr, portsErr)
+	for _, warning := range s.Warnings() {
+		notes = append(notes, fmt.Errorf("warning: %w", warning))
+	}
+	return append(notes, s.PoolNotes()...), errors.Join(memoryErr, portsErr)
 }
 
 // dropCascadingErrors filters follow-on errors out of err. If there are earlier errors, it

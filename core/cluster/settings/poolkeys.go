@@ -240,6 +240,44 @@ func (s *Settings) setPools() error {
 
 // checkPoolFlags rejects flags that would have no effect because every pool overrides them.
 func (s *Settings) checkPoolFlags() error {
+	if s.sources.FlagKeys["n-workers"] == "" { // the flags of `gdask worker` are for workers outside the pools
+		return nil
+	}
+	return errors.Join(s.overriddenByPools(s.loaded.IsSetByFlag)...)
+}
+
+// PoolNotes returns the likely mistakes in the pools' keys, for launchers that start pools.
+func (s *Settings) PoolNotes() []error {
+	notes := s.TimeLimitNotes()
+	for _, note := range s.overriddenByPools(s.loaded.IsSetByVariable) {
+		notes = append(notes, s.Explain(note))
+	}
+	return notes
+}
+
+// UnsetInherited unsets the pools' options that come from the cluster's keys, so that they follow
+// later changes to the cluster's options.
+func (s *Settings) UnsetInherited() {
+	for i := range s.Options.Pools {
+		p := &s.Options.Pools[i]
+		for key, unset := range map[string]func(){
+			"n-workers":          func() { p.Workers = 0 },
+			"threads-per-worker": func() { p.Threads = 0 },
+			"memory-limit":       func() { p.MemoryLimit = "" },
+			"manager":            func() { p.Manager = "" },
+			"worker-class":       func() { p.WorkerClass = "" },
+			"resources":          func() { p.Resources = nil },
+			"runtimes":           func() { p.Runtimes = nil },
+		} {
+			if !s.loaded.IsSet("pools." + p.Name + "." + key) {
+				unset()
+			}
+		}
+	}
+}
+
+// overriddenByPools returns an error for each of the cluster's keys that isSet and that every pool overrides.
+func (s *Settings) overriddenByPools(isSet func(key string) bool) []error {
 	inherited := []struct{ ofPool, ofCluster string }{
 		{"n-workers", "cluster.n-workers"},
 		{"threads-per-worker", "cluster.threads-per-worker"},
@@ -255,13 +293,13 @@ func (s *Settings) checkPoolFlags() error {
 	for _, k := range inherited {
 		pools := slices.Sorted(maps.Keys(s.pools))
 		takesFlag := func(pool string) bool { return !s.loaded.IsSet("pools." + pool + "." + k.ofPool) }
-		if len(pools) > 0 && s.loaded.IsSetByFlag(k.ofCluster) && !slices.ContainsFunc(pools, takesFlag) {
+		if len(pools) > 0 && isSet(k.ofCluster) && !slices.ContainsFunc(pools, takesFlag) {
 			errs = append(errs, field.Errorf("%s has no effect because every pool overrides it; remove it or change %s",
 				field.Name(k.ofCluster), field.Name("pools."+pools[0]+"."+k.ofPool)))
 		}
 	}
 
-	return errors.Join(errs...)
+	return errs
 }
 
 // choose returns the adaptive scaling options under key, or nil if adaptive scaling is

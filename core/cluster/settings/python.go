@@ -23,6 +23,9 @@ type PythonOptions struct {
 	// Keywords holds defaults for the keyword arguments of LocalCluster.
 	Keywords map[string]any `json:"keywords"`
 
+	// Adapt holds the arguments for Dask's adapt method, if a cluster without pools scales adaptively.
+	Adapt map[string]any `json:"adapt,omitempty"`
+
 	// PoolKeys are set, and apply only if Go starts the workers, as it does for gdask.Cluster.
 	PoolKeys []string `json:"pool_keys,omitempty"`
 
@@ -54,6 +57,12 @@ var (
 			"cluster.host", "cluster.ip", "cluster.interface", "cluster.contact-address",
 		},
 		Reason: "this class starts no workers on other machines; use gdask.Cluster",
+	}
+
+	// withFixedNumber keeps Dask's meaning of n_workers, which as a flag is the initial size of each pool.
+	withFixedNumber = Unsupported{
+		Keys:   []string{"pools", "cluster.adapt"},
+		Reason: "n_workers asks for that many identical workers, without the pools' classes; remove it, or use gdask.Cluster",
 	}
 
 	protocolKeys   = []string{"protocol", "distributed.comm.default-scheme"}
@@ -111,10 +120,15 @@ func (p *pythonResolver) ignore(group Unsupported) {
 func (p *pythonResolver) resolve() error {
 	o := &p.Options
 	switch {
-	case p.HasRemoteWorkers() || o.ContactAddress != "":
+	case p.HasRemoteWorkers():
 		p.ignore(withoutOtherMachines)
-	case len(o.Pools) > 0 || o.Adapt != nil || o.Send != "":
+	case p.passes("n_workers") && o.Send == "":
+		p.ignore(withFixedNumber)
+	case len(o.Pools) > 0 || o.Send != "":
 		p.result.PoolKeys = p.ownKeys("pools", "cluster.adapt", "cluster.send")
+	}
+	if p.sets("cluster.contact-address") {
+		p.ignore(Unsupported{Keys: []string{"cluster.contact-address"}, Reason: "all workers run on this machine; remove it"})
 	}
 
 	for _, warning := range p.Warnings(WithoutJournal, WithoutHiddenOutput) {
@@ -129,7 +143,7 @@ func (p *pythonResolver) resolve() error {
 	p.result.ManagerKeys = p.ownKeys(WithoutPools.Keys...)
 	p.result.Runtimes = o.Worker.Runtimes
 	p.result.HasWorkerConfig = len(p.selected.Config)+len(p.selected.secrets) > 0
-	return cmp.Or(p.setWorkers(), p.setAddresses(), p.setCertificates())
+	return cmp.Or(p.setWorkers(), p.setAdapt(), p.setAddresses(), p.setCertificates())
 }
 
 func (p *pythonResolver) setWorkers() (err error) {
@@ -155,6 +169,29 @@ func (p *pythonResolver) setWorkers() (err error) {
 		keywords["memory_limit"], _, err = machine.MemoryLimit(o.MemoryLimit, 1, machine.LocalCapacity())
 	}
 	return err
+}
+
+func (p *pythonResolver) setAdapt() error {
+	a := p.Options.Adapt
+	if a == nil || !p.sets("cluster.adapt") || len(p.result.PoolKeys) > 0 {
+		return nil
+	}
+
+	// Dask would give the whole machine to each worker of a cluster that starts empty.
+	pools, err := p.withProtocol().PlannedPools()
+	if err != nil {
+		return err
+	}
+	p.result.Keywords["n_workers"] = pools[0].Target
+	p.result.Keywords["threads_per_worker"] = pools[0].Threads
+	p.result.Keywords["memory_limit"] = pools[0].MemoryLimit
+
+	p.result.Adapt = map[string]any{
+		"minimum": a.Minimum, "minimum_cores": a.MinimumCores, "minimum_memory": a.MinimumMemory,
+		"maximum": a.Maximum, "maximum_cores": a.MaximumCores, "maximum_memory": a.MaximumMemory,
+		"interval": a.Interval.Seconds(), "target_duration": a.TargetDuration.Seconds(), "wait_count": a.WaitCount,
+	}
+	return nil
 }
 
 func (p *pythonResolver) setAddresses() error {

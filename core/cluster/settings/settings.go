@@ -123,7 +123,6 @@ func Load(sources config.Sources) (*Settings, error) {
 
 		if len(sources.IgnoredDaskKeys) == droppedBefore {
 			s.Unused = errors.Join(append(unused, s.loaded.Unused())...)
-			s.sources = sources
 			return s, err
 		}
 	}
@@ -131,6 +130,7 @@ func Load(sources config.Sources) (*Settings, error) {
 
 func load(sources config.Sources) (s *Settings, err error) {
 	s = newSettings()
+	s.sources = sources
 	s.keyTree = s.keys()
 	s.loaded, err = config.Load(s.keyTree, sources)
 

@@ -42,7 +42,8 @@ class Startup(distributed.Client):
             if gdask_compat.usable("cluster managers"):
                 from gdask import LocalCluster
 
-                self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
+                # Unlike a plain await, this closes a cluster that fails to start, which frees its ports for the next attempt.
+                self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs).__aenter__()
                 findscheduler.use_certificates(self, self.cluster.security)
             elif selected := configuration.class_for_dask(self._startup_kwargs):  # Dask would start its own workers
                 raise RuntimeError(f"Client() cannot start worker class {selected} with this version of Dask; use `gdask run` instead")

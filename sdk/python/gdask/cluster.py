@@ -142,8 +142,17 @@ class Cluster(ClusterWithScheduler):
 
     def _change(self, operation: str, pool: str | None, options: dict[str, Any]) -> Any:
         """Send a request about a pool. As in Dask, an asynchronous caller need not await the result."""
-        result = self._call(self._request, operation, pool=pool or "", options=json.dumps(options, default=int))
+        result = self._call(self._change_pools, operation, pool, options)
         return asyncio.ensure_future(result) if inspect.isawaitable(result) else None
+
+    async def _change_pools(self, operation: str, pool: str | None, options: dict[str, Any]) -> None:
+        names = [pool or ""]
+        if pool is None and self._spreads_over_pools:
+            names = [each["name"] for each in await self._pools()]
+
+        for index, name in enumerate(names):
+            share = _share(options, index, len(names))
+            await self._request(operation, pool=name, options=json.dumps(share, default=int))
 
     def _call(self, function: Callable[..., Any], *arguments: Any, **keywords: Any) -> Any:
         self._check_running()  # the event loop of a closed cluster has stopped
@@ -225,6 +234,16 @@ class _Worker(SimpleNamespace):
 
     def __await__(self) -> Generator[Any, Any, None]:
         yield from ()
+
+
+def _share(options: dict[str, Any], index: int, pools: int) -> dict[str, Any]:
+    """Return one pool's equal share of the amounts in a request. The first pools get the remainder."""
+    share = dict(options)
+    for name in options.keys() - {"interval", "target_duration", "wait_count"} if pools > 1 else ():
+        share[name] = (int(options[name]) + pools - 1 - index) // pools
+        if name.startswith("maximum") and options[name]:  # 0 would mean no limit
+            share[name] = max(share[name], 1)
+    return share
 
 
 def _nanoseconds(duration: Any) -> int:

@@ -29,7 +29,10 @@ class ClusterPlan:
         self.configured = configuration.Configuration(given | {"env": {**given.get("env", {}), **variables}}, sorted(names))
 
         self.for_pools = self._for_pools(given) if self.configured.pool_keys else None
-        self.for_workers = configuration.paths(given)
+        self.for_workers: dict[str, Any] = configuration.paths(given)
+        if given.get("security") is False:
+            self.for_workers["env"] = {**given.get("env", {}), "GDASK_SECURITY": "false"}
+
         self._for_scheduler = {**self.for_workers, "env": variables} if self.for_workers else {}
         self._admission = {"admission": given["admission"]} if "admission" in given else {}
 
@@ -52,7 +55,8 @@ class ClusterPlan:
             keywords["scheduler_port"] = 0
 
         if conflict := _conflict_with_pools(keywords):
-            configuration.warn_ignored(self.configured.pool_keys, f"keyword arguments take precedence: {conflict}")
+            reason = f"keyword arguments take precedence over pools and their classes: {conflict}"
+            configuration.warn_ignored(self.configured.pool_keys, reason)
             return None
         return keywords | {name: given[name] for name in _OF_EVENT_LOOP if name in given}
 
@@ -65,7 +69,7 @@ class ClusterPlan:
             options["protocol"] = self.defaults["protocol"] = "tls" if is_encrypted else "tcp"
 
         if worker_class in (distributed.Nanny, distributed.Worker, "distributed.Nanny", "distributed.Worker"):
-            for name in self.for_workers:
+            for name in configuration.paths(options):
                 del options[name]
         elif self.configured.problem:  # a subclass may have its own kind of config
             self._for_scheduler.pop("config", None)
@@ -82,6 +86,7 @@ def _variables(given: Mapping[str, Any]) -> dict[str, str]:
     return commandline.variables({
         "worker-class": wanted and (workerchoice.list_name(wanted).replace(":", ".") if workerchoice.is_for_gdask(wanted) else "dask"),
         "admission": given.get("admission"),
+        "security": False if given.get("security") is False else None,
         "protocol": protocol if protocols.is_plugin(protocol) else None,
         "distributed.worker.lifetime.duration": parse_timedelta(given.get("lifetime") or None),
     })

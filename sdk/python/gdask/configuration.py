@@ -56,6 +56,7 @@ class Configuration:
         self.runtimes: tuple[str, ...] = tuple(reply.get("runtimes", ()))
         self.has_worker_config: bool = reply.get("has_worker_config", False)
         self.keywords: dict[str, Any] = reply.get("keywords", {})
+        self.adapt = {name: value for name, value in reply.get("adapt", {}).items() if value}  # a limit of 0 is none
         self.pool_keys: list[str] = reply.get("pool_keys", [])
         self.manager_keys: list[str] = reply.get("manager_keys", [])
         self.worker_keys: list[str] = reply.get("worker_keys", [])

@@ -6,7 +6,7 @@ import functools
 import inspect
 import warnings
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
 import dask.config
 import distributed
@@ -53,6 +53,13 @@ def client_of(cluster: SpecCluster) -> distributed.Client:
     return Client(cluster)
 
 
+class _ConfiguredAdaptive(distributed.Adaptive):
+    """The adaptive scaling that gdask's configuration asks for. It bypasses the cluster's `scale`, which stops it."""
+
+    async def scale_up(self, n: int) -> None:
+        SpecCluster.scale(cast(SpecCluster, self.cluster), n)
+
+
 class ClusterWithScheduler(SpecCluster):
     """A SpecCluster that runs a gdask scheduler.
 
@@ -60,10 +67,25 @@ class ClusterWithScheduler(SpecCluster):
     resolution order, and receives the scheduler spec that the manager built.
     """
 
+    _adapt_options: dict[str, Any] | None = None  # from the configuration; a subclass sets it before the cluster starts
+    _configured_adaptive: distributed.Adaptive | None = None
+    _spreads_over_pools = False  # set by _start_pools, for programs that call scale without knowing of pools
+
     def __init__(self, scheduler: dict[str, Any], workers: dict[Any, Any], worker: dict[str, Any], **options: Any) -> None:
         if _has_string_names(worker["cls"]):
             workers = {str(name): spec for name, spec in workers.items()}
         super().__init__(scheduler={**scheduler, "cls": Scheduler}, workers=workers, worker=worker, **options)
+
+    async def _start(self) -> None:
+        await super()._start()
+        if self._adapt_options and self._configured_adaptive is None:
+            self._configured_adaptive = self.adapt(_ConfiguredAdaptive, **self._adapt_options)
+
+    def scale(self, n: int = 0, memory: Any = None, cores: int | None = None) -> Any:
+        """Set the number of workers, as in Dask. This ends any adaptive scaling that the configuration has started."""
+        if self._configured_adaptive is not None:
+            self._configured_adaptive.stop()
+        return super().scale(n, memory, cores)
 
     def _start_pools(self, keywords: dict[str, Any]) -> None:
         """Start as a `gdask.Cluster`, so that the configuration's pools run in the same code as under the gdask command.
@@ -76,6 +98,7 @@ class ClusterWithScheduler(SpecCluster):
         own = type(self)
         self.__class__ = type(own.__name__, (own, Cluster), {"__module__": own.__module__})
         self.processes = True
+        self._spreads_over_pools = True
         assert isinstance(self, Cluster)
         Cluster.__init__(self, **keywords)
 
@@ -124,7 +147,7 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
     class.
 
     `config` is the path of a gdask configuration file. Keyword arguments take precedence over it, and keys that
-    cannot apply cause a warning. If it has pools or scales adaptively, the cluster works like a `gdask.Cluster`.
+    cannot apply cause a warning. If it has pools, the cluster works like a `gdask.Cluster`.
 
     `send` is the default of the cluster's clients; see `gdask.Client`. `admission` names the scheduler's
     admission plugins; by default, gdask's configuration selects them.
@@ -143,6 +166,7 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
         if plan.for_pools is not None:
             self._start_pools(plan.for_pools)
             return
+        self._adapt_options = plan.configured.adapt
 
         try:
             super().__init__(**_for_dask(given | plan.defaults, plan))
@@ -191,6 +215,8 @@ def _for_dask(given: dict[str, Any], plan: ClusterPlan) -> dict[str, Any]:
     given["worker_class"] = _worker_class(given, plan.configured)
     if issubclass(given["worker_class"], PythonWorker):
         given |= plan.for_workers
+        if given.get("n_workers") != 0:
+            given["worker_class"].check_installed(given)
     else:
         plan.use_dask_workers(given["worker_class"], given)
         protocols.check_for_dask_workers(given)

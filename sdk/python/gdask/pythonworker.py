@@ -10,6 +10,7 @@ import os
 import weakref
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from importlib import metadata
 from types import SimpleNamespace
 from typing import Any, ClassVar
 
@@ -43,6 +44,7 @@ class PythonWorker(ProcessWorker):
     imports_main: ClassVar[bool] = True
     is_configured: ClassVar[bool] = False  # gdask's configuration selects the class, so the command finds and checks it
     overrides_config: ClassVar[bool] = False  # gdask's configuration has a worker-config for the class, below worker_config
+    unlisted: ClassVar[tuple[str, ...]] = ()  # the names for which `gdask plugin list` has no usable entry
     suggests_workers: ClassVar[bool] = False
     config_keys: ClassVar[Mapping[Any, str]] = {}  # class names by their key in worker_config; empty if it is not keyed by class
 
@@ -66,6 +68,18 @@ class PythonWorker(ProcessWorker):
                 f"the {cls.worker_class} worker class does not support {', '.join(found)}; omit it, "
                 'or pass worker_class="dask" to use Dask workers')
         cls._config_variable(options)
+
+    @classmethod
+    def check_installed(cls, options: dict[str, Any]) -> None:
+        """Raise RuntimeError with the command's explanation if a class is missing, so that nothing has to start first."""
+        for name in cls.unlisted:
+            if metadata.entry_points(group="gdask.worker_classes", name=name):  # it may be only on this program's sys.path
+                continue
+
+            checked = configuration.ask(["config", "check", "--json", f"--worker-class={cls.worker_class}"], options) or {}
+            for mistake in checked.get("mistakes", ()):
+                if f'worker plugin "{name}"' in mistake["text"]:
+                    raise RuntimeError(mistake["text"].removeprefix("--worker-class: "))
 
     @classmethod
     def suggested_count(cls, options: dict[str, Any]) -> int | None:

@@ -105,6 +105,7 @@ class SubprocessCluster(ClusterWithScheduler):
         if plan.for_pools is not None:
             self._start_pools(plan.for_pools)
             return
+        self._adapt_options = plan.configured.adapt
 
         def configured(*names: str) -> dict[str, Any]:
             return {name: plan.defaults[name] for name in names if name in plan.defaults}
@@ -123,6 +124,8 @@ class SubprocessCluster(ClusterWithScheduler):
         scheduler |= configured("interface", "protocol", "security") | plan.scheduler_options(scheduler_kwargs)
 
         n_workers = arguments["n_workers"]
+        if n_workers != 0 and issubclass(worker["cls"], PythonWorker):
+            worker["cls"].check_installed(options)
         if n_workers is None and issubclass(worker["cls"], PythonWorker):
             n_workers = worker["cls"].suggested_count(options)
 

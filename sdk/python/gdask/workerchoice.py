@@ -87,6 +87,8 @@ def _checked(python: type[PythonWorker], names: list[str], options: dict[str, An
             return distributed.Nanny
 
         suggests_workers = any(entry.get("suggests_workers") for entry in listed)
+        plugins = [name for name in names if not _is_dotted(name)]
+        attributes["unlisted"] = tuple(name for name, entry in zip(plugins, listed, strict=True) if not entry)
         runtimes = configured.runtimes or _runtimes(listed)
         worker = _worker_of(python, ",".join(names), runtimes, suggests_workers=suggests_workers, **attributes)
 

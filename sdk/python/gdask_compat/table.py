@@ -193,7 +193,7 @@ PARTS = {
         distributed.comm.addressing: get_address_host_port parse_host_port
         distributed.deploy.old_ssh: SSHCluster
         distributed.deploy.spec.ProcessInterface: _event_finished close() start() status
-        distributed.deploy.spec.SpecCluster: _new_worker_name(worker_number) _get_logs(cluster, scheduler, workers) _close()
+        distributed.deploy.spec.SpecCluster: _new_worker_name(worker_number) _get_logs(cluster, scheduler, workers) _close() _start()
             _correct_state() _threads_per_worker() _memory_per_worker() _cluster_class_name _instances _created
         distributed.deploy.ssh: Process Scheduler Worker old_cluster_kwargs
         distributed.deploy.subprocess: SubprocessScheduler SubprocessWorker

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/cmd/gdask/skeleton"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
@@ -56,7 +57,11 @@ func (s *Session) checkClass(ctx context.Context, l *link) error {
 
 // checkInstalled returns an error if a pool on this machine lacks a worker class, so that no
 // cluster starts for it. Whether Python can import a class is left to its workers.
-func checkInstalled(o *cluster.LocalOptions) error {
+func (l *launch) checkInstalled(o cluster.LocalOptions) error {
+	if n := len(l.Files); n > 0 { // the lock file is next to the last one
+		o.Plugins.InstallCommand = "gdask --config " + skeleton.Quoted(l.Files[n-1].Path) + " plugin install"
+	}
+
 	host, err := cluster.NewHost(o.Plugins) // it starts nothing that would have to be closed
 	if err != nil {
 		return err

@@ -68,7 +68,7 @@ func (s *Session) checkJobs(ctx context.Context, l *launch) error {
 
 	pools, err := o.PlannedPools()
 	if err == nil {
-		err = checkInstalled(&o)
+		err = l.checkInstalled(o)
 	}
 	if err != nil {
 		return loaded.Explain(err)

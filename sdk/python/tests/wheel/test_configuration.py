@@ -3,12 +3,13 @@
 import os
 import socket
 
+import psutil
 import pytest
 
 import gdask
 
 CLASSES = pytest.mark.parametrize("cls", [gdask.LocalCluster, gdask.SubprocessCluster])
-POOLS = "pools: {a: {n-workers: 1}, b: {n-workers: 0}}"
+POOLS = "pools: {a: {n-workers: 1, memory-limit: 1GiB}, b: {n-workers: 0, memory-limit: 1GiB}}"
 
 
 @pytest.fixture
@@ -52,19 +53,19 @@ def test_blocked_handler(file):
 def test_subclass_scales_pools(file):
     class Mine(gdask.LocalCluster):
         def grow(self):
-            self.scale(1, pool="b")
+            self.scale(2)
 
-    with Mine(config=file(POOLS), threads_per_worker=3, memory_limit="1GiB") as cluster:
+    with Mine(config=file(POOLS), threads_per_worker=3) as cluster:
         cluster.grow()
         cluster.wait_for_workers(2)
         assert sizes(cluster) == [(3, 1)] * 2
         assert sorted(cluster.workers) == ["a-0", "b-0"] and cluster._repr_html_()
 
 
-@pytest.mark.parametrize("keywords", [{"n_workers": 0}, {"processes": False}])
+@pytest.mark.parametrize("keywords", [{"n_workers": 1}, {"processes": False}])
 def test_keywords_replace_pools(file, keywords):
     with pytest.warns(match=f"ignoring pools.*{next(iter(keywords))}"), gdask.LocalCluster(config=file(POOLS), **keywords) as cluster:
-        assert list(cluster.workers) == list(range(keywords.get("n_workers", 1)))
+        assert list(cluster.workers) == [0]
 
 
 def test_sizes_of_remote_workers_do_not_apply(file):
@@ -104,3 +105,37 @@ def test_keywords_override_class_settings_and_preloads(file, tmp_path, monkeypat
 
     with gdask.Client(config=file("{worker-class: other, worker-config: {c: 1}}"), n_workers=1, **keywords) as client:
         assert client.submit(os.getenv, "PRELOAD").result() == (0, 2, "keyword")
+
+
+@CLASSES
+def test_adapt_until_scaled(cls, file):
+    config = file("cluster: {adapt: {maximum: 1, interval: 50ms}, threads-per-worker: 1}")
+    with cls(config=config) as cluster, gdask.Client(cluster) as client:
+        assert not cluster.workers
+        kept = client.submit(os.getpid)
+        assert kept.result() != os.getpid() and cluster._adaptive.state == "running"
+
+        cluster.scale(1)
+        assert cluster._adaptive.state == "stopped"
+
+    with pytest.warns(match="ignoring cluster.adapt"), cls(config=config, n_workers=0) as cluster:
+        assert not getattr(cluster, "_adaptive", None)
+
+
+def test_security_keyword_overrides_file(file):
+    with gdask.LocalCluster(config=file("security: true"), security=False, n_workers=1) as cluster:
+        assert cluster.scheduler_address.startswith("tcp://")
+
+
+@CLASSES
+def test_missing_class_starts_nothing(cls, file, monkeypatch):
+    monkeypatch.setattr(gdask.Scheduler, "start", lambda _: pytest.fail("the scheduler has started"))
+    with pytest.raises(RuntimeError, match=r'no worker plugin "nope".*plugin install'):
+        cls(config=file("worker-class: nope"))
+
+
+def test_failed_client_stops_its_scheduler(file):
+    before = set(psutil.Process().children())
+    with pytest.raises(RuntimeError, match="failed to start"):
+        gdask.Client(config=file("cluster: {local-directory: /dev/null/x}"), n_workers=1)
+    assert set(psutil.Process().children()) <= before
