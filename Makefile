@@ -60,7 +60,7 @@ SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/sta
 # These packages test concurrent code within one process.
 IN_PROCESS := ./core/scheduler ./core/scheduler/loop ./core/scheduler/journal ./sdk/internal/client ./sdk/worker/internal/engine ./sdk/wire
 # These packages test through child processes, which are the test binary again. The race detector would instrument all of them.
-COMMANDS := ./cmd/gdask $(addprefix ./cmd/gdask/,bench chaos install settings) ./core/docs ./sdk/conformance/...
+COMMANDS := ./cmd/gdask $(addprefix ./cmd/gdask/,bench chaos install) ./core/cluster/settings ./core/docs ./sdk/conformance/...
 SIMULATION := ./core/scheduler/simulation
 # make test leaves out the examples, the simulation and the tools for developers, each of which links most of gdask.
 AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/... $(SIMULATION)
@@ -441,7 +441,7 @@ golden: venv ## regenerate the wire protocol's golden vectors with distributed, 
 
 interop: build plugins venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
 	GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache/...
-	GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -timeout 15m ./cmd/gdask -run '^TestWorkerClass_(Every|IsNever)'
+	GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -timeout 15m ./cmd/gdask -run '^TestWorkerClass_(Every|IsNever)|^TestAdmission_Every|^TestLaunchers_(Apply|Start)'
 	$(INTEROP_TEST) sdk/python/tests/interop $(call except-gate,$(GATE_INTEROP:%=--ignore=%))
 
 interop-quick: build plugins venv ## run the gate's part of interop

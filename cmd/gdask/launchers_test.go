@@ -54,6 +54,7 @@ func ownSamples(t *testing.T) map[string]string {
 		"cluster.dashboard-address":         "127.0.0.1:3",
 		"cluster.worker-dashboard-address":  "127.0.0.1:0",
 		"cluster.memory-limit":              "1000000000",
+		"cluster.adapt.maximum-memory":      "1PB",
 		"cluster.manager":                   "slurm",
 		"cluster.runtimes":                  "[python]",
 		"protocol":                          "ws",

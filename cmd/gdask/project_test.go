@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 	"github.com/gdask/gdask/sdk/status"
 )
 
@@ -26,12 +27,7 @@ type project struct {
 func newProject(t *testing.T, configuration string) *project {
 	t.Helper()
 
-	dir, err := filepath.EvalSymlinks(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	p := &project{classUser: newClassUser(t), dir: filepath.Join(dir, "my project, 2")}
+	p := &project{classUser: newClassUser(t), dir: filepath.Join(testdirs.Resolved(t), "my project, 2")}
 	p.plugins = filepath.Join(p.dir, "plugins")
 	p.file = filepath.Join(p.dir, "cluster.yaml")
 	p.flags = []string{"--config", p.file}

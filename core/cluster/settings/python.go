@@ -143,7 +143,8 @@ func (p *pythonResolver) resolve() error {
 	p.result.ManagerKeys = p.ownKeys(WithoutPools.Keys...)
 	p.result.Runtimes = o.Worker.Runtimes
 	p.result.HasWorkerConfig = len(p.selected.Config)+len(p.selected.secrets) > 0
-	return cmp.Or(p.setWorkers(), p.setAdapt(), p.setAddresses(), p.setCertificates())
+	p.setAdapt()
+	return cmp.Or(p.setWorkers(), p.setAddresses(), p.setCertificates())
 }
 
 func (p *pythonResolver) setWorkers() (err error) {
@@ -171,17 +172,19 @@ func (p *pythonResolver) setWorkers() (err error) {
 	return err
 }
 
-func (p *pythonResolver) setAdapt() error {
+func (p *pythonResolver) setAdapt() {
 	a := p.Options.Adapt
 	if a == nil || !p.sets("cluster.adapt") || len(p.result.PoolKeys) > 0 {
-		return nil
+		return
 	}
 
 	// Dask would give the whole machine to each worker of a cluster that starts empty.
 	pools, err := p.withProtocol().PlannedPools()
-	if err != nil {
-		return err
+	if err != nil { // neither the scheduler nor a worker would report it
+		p.ignore(Unsupported{Keys: []string{"cluster.adapt"}, Reason: p.Explain(err).Error()})
+		return
 	}
+
 	p.result.Keywords["n_workers"] = pools[0].Target
 	p.result.Keywords["threads_per_worker"] = pools[0].Threads
 	p.result.Keywords["memory_limit"] = pools[0].MemoryLimit
@@ -191,7 +194,6 @@ func (p *pythonResolver) setAdapt() error {
 		"maximum": a.Maximum, "maximum_cores": a.MaximumCores, "maximum_memory": a.MaximumMemory,
 		"interval": a.Interval.Seconds(), "target_duration": a.TargetDuration.Seconds(), "wait_count": a.WaitCount,
 	}
-	return nil
 }
 
 func (p *pythonResolver) setAddresses() error {

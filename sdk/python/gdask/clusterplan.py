@@ -29,7 +29,7 @@ class ClusterPlan:
         self.configured = configuration.Configuration(given | {"env": {**given.get("env", {}), **variables}}, sorted(names))
 
         self.for_pools = self._for_pools(given) if self.configured.pool_keys else None
-        self.for_workers: dict[str, Any] = configuration.paths(given)
+        self.for_workers = configuration.paths(given)
         if given.get("security") is False:
             self.for_workers["env"] = {**given.get("env", {}), "GDASK_SECURITY": "false"}
 

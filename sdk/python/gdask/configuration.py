@@ -28,7 +28,7 @@ def ask(arguments: list[str], options: Mapping[str, Any]) -> Any:
     return json.loads(done.stdout or "null")
 
 
-def paths(options: Mapping[str, Any]) -> dict[str, list[str]]:
+def paths(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options that every process of a cluster needs. They are absolute, because the program may change its directory."""
     found = {}
     for name in ("config", "plugin_dir"):

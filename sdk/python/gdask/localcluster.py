@@ -56,7 +56,7 @@ def client_of(cluster: SpecCluster) -> distributed.Client:
 class _ConfiguredAdaptive(distributed.Adaptive):
     """The adaptive scaling that gdask's configuration asks for. It bypasses the cluster's `scale`, which stops it."""
 
-    async def scale_up(self, n: int) -> None:
+    async def scale_up(self, n: Any) -> None:
         SpecCluster.scale(cast(SpecCluster, self.cluster), n)
 
 
