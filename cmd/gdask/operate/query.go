@@ -206,7 +206,7 @@ func (p *Program) Transports(address string) []comm.Transport {
 		return nil
 	}
 
-	transport, err := host.CommPlugins().Find(scheme)
+	transport, _, err := host.Transports().Lookup(address)
 	if err != nil {
 		return nil
 	}

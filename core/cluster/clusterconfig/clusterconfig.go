@@ -114,14 +114,14 @@ func (f file) start(ctx context.Context, s *settings.Settings) (*cluster.LocalCl
 }
 
 func logWarnings(s *settings.Settings) {
-	log := s.Options.Logger
+	logger := s.Options.Logger
 	if s.Unused != nil {
-		log.Warn("ignoring values in Dask's configuration", "error", s.Unused)
+		logger.Warn("ignoring values in Dask's configuration", "error", s.Unused)
 	}
 	for _, advice := range s.Deprecated {
-		log.Warn(advice)
+		logger.Warn(advice)
 	}
 	for _, warning := range slices.Concat(s.PoolNotes(), s.Warnings(settings.WithoutJournal)) {
-		log.Warn(warning.Error())
+		logger.Warn(warning.Error())
 	}
 }
