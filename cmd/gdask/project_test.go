@@ -186,3 +186,37 @@ func TestSubmit_RetryKeepsPluginDir(t *testing.T) {
 	p.start("stop", "background").result(t).want(t, exitOK)
 	p.start("retry", "background", "1", "--wait").result(t).want(t, exitOK, "1 done")
 }
+
+func TestSubmit_UsesEachProjectsAdmissionPlugin(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts the background cluster twice")
+	}
+
+	const file = "{admission: [gate], plugins: {dirs: [plugins]}}"
+	first, second := newProject(t, file), newProject(t, file)
+	first.useBackground()
+	second.env = first.env
+
+	for _, p := range []*project{first, second} {
+		p.start("submit", "background", "--wait", "--", "true").result(t).want(t, exitOK)
+		if _, err := os.Stat(p.marker + ".gate"); err != nil {
+			t.Errorf("the project's own build was not asked: %v", err)
+		}
+	}
+
+	second.start("submit", "background", "--", "sleep", "1000").result(t).want(t, exitOK)
+	first.start("submit", "background", "--", "true").result(t).want(t, exitOK, "from another plugins.dirs")
+}
+
+func TestStatus_FindsProtocolInPluginDir(t *testing.T) {
+	p := newProject(t, "")
+	plugin := "#!/bin/sh\necho 'the protocol in the project ran' >&2\nexit 1\n"
+	if err := os.WriteFile(filepath.Join(p.plugins, "gdask-plugin-comm-mine"), []byte(plugin), 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	r := p.start("status", "--plugin-dir", strconv.Quote(p.plugins), "mine://127.0.0.1:1").result(t)
+	if !strings.Contains(r.err, "the protocol in the project ran") {
+		t.Errorf("the plugin was not started:\n%s", r.err)
+	}
+}

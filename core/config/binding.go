@@ -13,7 +13,7 @@ type Keys struct {
 	prefix string // prepended to all names; ends with a dot; see [Keys.Named]
 	root   node
 
-	// Synonyms maps other names that users know, such as those of flags, to keys. It is used only for suggestions.
+	// Synonyms maps other names that users know, such as flag names, to keys. It is used only for suggestions.
 	Synonyms map[string]string
 }
 

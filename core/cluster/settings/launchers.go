@@ -13,7 +13,7 @@ type Unsupported struct {
 	Reason string   // follows "because", and ends with what to do instead
 }
 
-// The keys that launchers cannot apply; python.go has those of Python's classes.
+// The keys that launchers cannot apply; python.go adds the groups for Python's classes.
 // TestLaunchers_ApplyOrNameEveryKey fails if another key has no effect.
 var (
 	// WithoutJournal is for clusters that belong to a program.
@@ -62,7 +62,7 @@ func (s *Settings) ignored(unsupported ...Unsupported) (warnings []error) {
 	return warnings
 }
 
-// ownKeys returns those of the keys and sections that gdask's own configuration sets.
+// ownKeys returns the candidate keys and sections that gdask's own configuration sets.
 func (s *Settings) ownKeys(candidates ...string) []string {
 	set := s.loaded.OwnKeys()
 	return slices.DeleteFunc(slices.Clone(candidates), func(section string) bool {

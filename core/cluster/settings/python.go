@@ -35,11 +35,11 @@ type PythonOptions struct {
 	// WorkerKeys are set, and apply only to gdask's workers.
 	WorkerKeys []string `json:"worker_keys,omitempty"`
 
-	// Ignored has the warnings that only these classes need, and Warnings those of gdask.Cluster too.
+	// Ignored has the warnings that only these classes need. Warnings apply to gdask.Cluster too.
 	Ignored  []string `json:"ignored,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 
-	// Problem says why the configuration is invalid. Only Class and Admission are then set.
+	// Problem says why the configuration is invalid. The scheduler reports it again when it starts.
 	Problem string `json:"problem,omitempty"`
 }
 
@@ -50,7 +50,7 @@ var (
 		Reason: "Python tasks print directly to their program's output; to hide that, run the program with `gdask run`",
 	}
 
-	// withoutOtherMachines includes the sizes, since those of a hundred Slurm jobs do not suit this machine.
+	// withoutOtherMachines includes the sizes, since a hundred large workers would overload this machine.
 	withoutOtherMachines = Unsupported{
 		Keys: []string{
 			"pools", "cluster.manager", "cluster.adapt", "cluster.n-workers", "cluster.threads-per-worker", "cluster.memory-limit",

@@ -128,6 +128,10 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 	r.options.Request.Description = l.Description
 	r.options.Request.JobTime = l.LongestJob
 
+	if !replace && l.hasOtherSchedulerPlugins(saved) {
+		l.warnings = append(l.warnings, errors.New("the background cluster is busy, so its scheduler keeps any admission and comm plugins "+
+			"from another plugins.dirs; to use yours, submit when its batches have finished"))
+	}
 	if r.addsTasks() {
 		s.announced.Do(func() { s.announceGroup(l, from, saved, isNew && !replace) })
 	}
@@ -174,9 +178,7 @@ func mustReplace(ctx context.Context, l, saved *launch, current *link, isLegacy 
 	} else {
 		changed = withPrefixes(changed, slices.Concat(schedulerKeys, hostKeys))
 	}
-
-	// Another project may have its own builds of the scheduler's plugins.
-	if l.Values["admission"]+l.Values["protocol"] != "" && l.Values["plugins.dirs"] != saved.Values["plugins.dirs"] {
+	if l.hasOtherSchedulerPlugins(saved) {
 		changed = append(changed, "plugins.dirs")
 	}
 	if len(changed) == 0 {
@@ -200,6 +202,11 @@ func mustReplace(ctx context.Context, l, saved *launch, current *link, isLegacy 
 
 	l.BatchDirectory = saved.BatchDirectory
 	return false, nil
+}
+
+// hasOtherSchedulerPlugins reports whether l may have other builds of the scheduler's plugins than the cluster.
+func (l *launch) hasOtherSchedulerPlugins(saved *launch) bool {
+	return l.Values["admission"]+l.Values["protocol"] != "" && l.Values["plugins.dirs"] != saved.Values["plugins.dirs"]
 }
 
 // mustChangeCPUs reports whether an idle cluster has another CPU affinity than the submitter. Local
