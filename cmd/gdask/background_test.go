@@ -196,7 +196,7 @@ func TestBackgroundCluster_FollowsConfig(t *testing.T) {
 	submit("admission: [missing]").want(t, exitFailed, "cannot start the background cluster", "missing")
 	submit("cluster: {n-workers: 1, threads-per-worker: 3}").want(t, exitOK, "started a cluster with 3 threads")
 	submit("cluster: {n-workers: 1, threads-per-worker: 5}").want(t, exitOK, "on this machine with 5 threads", "batch 2")
-	submit("worker-class: missing").want(t, exitFailed, "cannot start the batch's workers", "missing")
+	submit("worker-class: missing.Class").want(t, exitFailed, "cannot start the batch's workers", "missing")
 	submit("log-level: info").want(t, exitOK, "restarted the background cluster", "batch 3")
 }
 

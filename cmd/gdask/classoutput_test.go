@@ -36,7 +36,7 @@ func TestLogs_IncludeClassOutput(t *testing.T) {
 	r.waitForOutput(t, "Interrupt (Ctrl-C)")
 	r.err.await(t, "worker 0: loading", r.done)
 
-	command(t, environ(t), "logs", address).want(t, exitOK, "==> 0 <==", "==> 0 (output) <==\nloading <redacted> weights\n")
+	command(t, environ(t), "logs", address).want(t, exitOK, "==> 0 <==", "==> 0 (output) <==\n  | loading <redacted> weights\n")
 
 	worker := regexp.MustCompile(`tcp://[\d.:]+`).FindString(command(t, environ(t), "workers", "--json", address).out)
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, root+"info/logs/"+url.PathEscape(worker)+".html", nil)

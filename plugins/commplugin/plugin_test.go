@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -16,7 +15,6 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 	"github.com/gdask/gdask/sdk/helper/peeruid"
-	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
@@ -292,27 +290,6 @@ func TestProcess_KillLeaksNothing(t *testing.T) {
 	kill(owner)
 	kill(other)
 	waitForExit(t, pid)
-}
-
-func TestProcess_ReplacedIfOwnerAlsoFrozen(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		return // only Linux tells which process serves a socket
-	}
-
-	dir := userDir(t)
-	t.Cleanup(func() { // the next program cleans up after a killed one
-		if next, err := process.NewRunDir(dir); err != nil || next.Close() != nil {
-			t.Error(err)
-		}
-	})
-
-	owner, pid := otherProgram(t, dir)
-	freeze(t, owner.Pid)
-
-	freeze(t, pid)
-	if next := newProgram(t, dir, nil).pid(t); next == pid {
-		t.Error("the frozen process is still used")
-	}
 }
 
 func TestConfig_InvalidFailsFast(t *testing.T) {

@@ -156,7 +156,7 @@ func (l *logReader) read(ctx context.Context, a gdask.Admin, sources []string) (
 }
 
 // readWorkers reads the logs and output of workers that have joined, and the job output of the others.
-func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []workerView) (logs []namedLog, err error) {
+func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []workerView) (read []namedLog, err error) {
 	var joined []string
 	for _, w := range workers {
 		if w.Address != "" {
@@ -187,15 +187,18 @@ func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []wo
 			}
 			lines = withoutLevel(output)
 		}
-		logs = append(logs, namedLog{source: w.Name, lines: lines})
+		read = append(read, namedLog{source: w.Name, lines: lines})
 
 		if output := printed[w.Address]; responded && len(output) > 0 {
 			slices.Reverse(output)
-			logs = append(logs, namedLog{source: w.Name, suffix: " (output)", lines: output})
+			for i := range output { // so that a task cannot forge a log line
+				output[i].Text = logs.Continued + output[i].Text
+			}
+			read = append(read, namedLog{source: w.Name, suffix: " (output)", lines: output})
 		}
 	}
 
-	return logs, nil
+	return read, nil
 }
 
 func withLevel(lines []string) []gdask.LogLine {
