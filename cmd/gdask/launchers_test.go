@@ -344,16 +344,24 @@ func flatOptions(o cluster.LocalOptions, s *settings.Settings) map[string]string
 
 func TestLaunchers_GoOverrideReachesPools(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
-	file := write(t, "c.yaml", "{cluster: {n-workers: 0, threads-per-worker: 1, dashboard-address: none}, "+
+	file := write(t, "c.yaml", "{cluster: {n-workers: 0, adapt: '0:1', threads-per-worker: 1, dashboard-address: none}, "+
 		"pools: {a: {}, b: {threads-per-worker: 2}}}")
 
-	c, err := clusterconfig.File(file, func(o *cluster.LocalOptions) { o.Threads = 3 }).StartCluster(t.Context())
+	c, err := clusterconfig.File(file, func(o *cluster.LocalOptions) {
+		o.Threads = 3
+		o.Adapt = &scaling.Adaptive{Maximum: 2}
+		o.Logger = nil
+	}).StartCluster(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 
-	if pools := c.(*cluster.LocalCluster).Pools(); pools[0].Threads != 3 || pools[1].Threads != 2 {
+	pools := c.(*cluster.LocalCluster).Pools()
+	if got := pools[0].Adaptive.Maximum; got != 2 {
+		t.Errorf("got a maximum of %d workers, want the override's 2", got)
+	}
+	if pools[0].Threads != 3 || pools[1].Threads != 2 {
 		t.Errorf("got pools %+v, want the override's 3 threads in a, and its own 2 in b", pools)
 	}
 }

@@ -83,6 +83,10 @@ func (f file) start(ctx context.Context, s *settings.Settings) (*cluster.LocalCl
 	for _, override := range f.overrides {
 		override(&s.Options)
 	}
+	if s.Options.Logger == nil {
+		s.Options.Logger = s.Logger(logFile)
+	}
+	s.InheritAdapt()
 
 	o, err := s.StartOptions()
 	if err := errors.Join(err, s.CheckCertificates(security.Scheduler, security.Worker)); err != nil {

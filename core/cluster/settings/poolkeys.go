@@ -276,6 +276,19 @@ func (s *Settings) UnsetInherited() {
 	}
 }
 
+// InheritAdapt gives a program's Options.Adapt to the pools that have no adapt keys. With pools,
+// the configuration leaves that option nil.
+func (s *Settings) InheritAdapt() {
+	o := &s.Options
+	for i, p := range o.Pools {
+		configured := s.pools[p.Name]
+		isUnchanged := configured != nil && p.Adapt == configured.Adapt
+		if o.Adapt != nil && isUnchanged && !s.loaded.IsSet("pools."+p.Name+".adapt") {
+			o.Pools[i].Adapt = o.Adapt
+		}
+	}
+}
+
 // overriddenByPools returns an error for each of the cluster's keys that isSet and that every pool overrides.
 func (s *Settings) overriddenByPools(isSet func(key string) bool) []error {
 	inherited := []struct{ ofPool, ofCluster string }{
