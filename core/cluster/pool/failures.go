@@ -48,6 +48,8 @@ func (e Revive) apply(p *Pool) {
 
 // countFailure records a worker's unexpected exit.
 func (p *Pool) countFailure(w *worker, reason string) {
+	defer p.noteRolloutFailure(w, reason)
+
 	failure := &p.failure
 	if w.joined.IsZero() { // a broken node is always free, so it would get the replacement too
 		failure.host = w.job.Host

@@ -257,7 +257,7 @@ func (p *Pool) cancelJobs() {
 	var ids []string
 	for _, w := range p.workers {
 		submitting := !w.submitted && p.submit.busy // the submission could arrive after the cancellation
-		if w.stage != stageStopping || submitting {
+		if w.stage != stageStopping || submitting || p.isJoiningAfterAll(w) {
 			continue
 		}
 

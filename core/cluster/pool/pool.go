@@ -9,6 +9,7 @@
 // scheduler's reports of workers joining and leaving come back as events, until the pool
 // matches its target. A failed [List] changes nothing, so a job whose state is unknown is
 // never started twice. After a restart, [Restore] continues with the jobs in the journal.
+// [Reload] replaces the workers whose configuration is outdated.
 package pool
 
 import (
@@ -160,6 +161,8 @@ type Pool struct {
 	reservedNames []string // see Restore
 	awaiting      bool     // see State.Recovering
 
+	rollout rollout // the latest one; set by Reload
+
 	warnedTimeLimit bool // the short time limit warning was logged
 
 	hasRun           bool // a worker has joined, in this process or an earlier one
@@ -215,6 +218,9 @@ func (p *Pool) Apply(now time.Time, e Event) []Action {
 
 	p.pruneExited()
 	p.replaceUnconnected()
+	if p.rollout.isActive() && !p.closing && !p.awaiting {
+		p.advanceRollout()
+	}
 	p.replaceMissing()
 	p.stopSurplus()
 	p.retireBeforeDeadlines()

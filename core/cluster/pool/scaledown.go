@@ -16,6 +16,9 @@ func (p *Pool) stopSurplus() {
 	if p.awaiting { // workers that are not connected would be stopped with their results
 		return
 	}
+	if p.rollout.isActive() {
+		return
+	}
 
 	staying := p.activeWorkers()
 	surplus := len(staying) - p.target
@@ -58,7 +61,7 @@ func (p *Pool) stopAll() {
 	}
 
 	for _, w := range p.workers {
-		if w.stage == stageNeeded || w.stage == stageRetiring {
+		if w.stage == stageNeeded || w.stage == stageRetiring || w.stage == stageDraining {
 			w.byStopAll = w.stage == stageNeeded
 			p.stopWorker(w, reason)
 		}
@@ -113,7 +116,7 @@ func (p *Pool) candidates() (names []string, named int) {
 func (e Chosen) apply(p *Pool) {
 	p.choose.finish(p, nil)
 	surplus := len(p.activeWorkers()) - p.target
-	if surplus <= 0 || p.retire.busy || p.closing {
+	if surplus <= 0 || p.retire.busy || p.closing || p.rollout.isActive() {
 		return
 	}
 

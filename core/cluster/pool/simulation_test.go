@@ -41,6 +41,9 @@ type world struct {
 	reports            []Report
 	gone               []string
 
+	version string            // of the jobs that are submitted now
+	drains  map[string]func() // interrupts each drain in flight, by job
+
 	crashes int     // percentage of events after which the process crashes
 	lives   int     // number of restarts
 	synced  Restore // the journal as of the latest Submit, or later
@@ -74,6 +77,7 @@ type todo struct {
 type fakeJob struct {
 	clustermanager.JobStatus
 	worker  string
+	version string
 	joined  bool
 	away    bool // has not reconnected since the restart
 	retired bool // can be stopped without losing results
@@ -90,6 +94,7 @@ func newWorld(t *testing.T, s Settings, seed uint64) *world {
 		starts:    time.Second,
 		jobs:      map[string]*fakeJob{},
 		requested: map[string]string{},
+		drains:    map[string]func(){},
 		busy:      map[string]bool{},
 		keep:      map[string]string{},
 	}
@@ -203,6 +208,10 @@ func (w *world) act(a Action, response func(time.Duration, Event)) {
 		w.retire(a, response)
 	case StopRetiring:
 		w.stop()
+	case Drain:
+		w.drain(a)
+	case StopDrain:
+		w.drains[a.Job]()
 	case ReadLog:
 		response(w.soon(), LogRead{[]string{"the last line of " + a.Job}})
 	case Report:
@@ -230,7 +239,7 @@ func (w *world) submit(jobs []clustermanager.Job) error {
 			return errors.New("job submit limit")
 		}
 
-		job := &fakeJob{JobStatus: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued}, worker: j.Worker}
+		job := &fakeJob{JobStatus: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued}, worker: j.Worker, version: w.version}
 		w.jobs[j.ID] = job
 		w.after(w.soon(), func() { w.startJob(job) })
 	}
@@ -254,7 +263,7 @@ func (w *world) startJob(j *fakeJob) {
 	w.after(w.starts, func() {
 		switch {
 		case j.State == clustermanager.Ended:
-		case w.startFails || w.fails(w.faults):
+		case w.startFails || strings.HasPrefix(j.version, "bad") || w.fails(w.faults):
 			w.end(j, clustermanager.Failed)
 		default:
 			for _, other := range w.allJobs() {

@@ -2,6 +2,7 @@ package pool
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -32,6 +33,8 @@ type worker struct {
 	finishedAt    time.Time // when its job finished
 	restored      time.Time // when it was restored; zero if its job had not started by then
 	byStopAll     bool      // was in stage needed when stopAll stopped it
+
+	rolloutMember
 }
 
 // stage is the pool's intended state for a worker.
@@ -40,6 +43,7 @@ type stage int
 const (
 	stageNeeded   stage = iota
 	stageRetiring       // transferring its results
+	stageDraining       // finishing its tasks and transferring its results, in a rollout
 	stageStopping       // job is being cancelled
 	stageExited         // job finished, but the scheduler still lists the worker
 )
@@ -50,6 +54,11 @@ func (w *worker) connected() bool { return !w.joined.IsZero() && w.lost.IsZero()
 // addWorker adds a worker with the lowest free number. Names still in use on the
 // scheduler are skipped.
 func (p *Pool) addWorker() {
+	isAdded := p.addSuccessor()
+	if isAdded {
+		return
+	}
+
 	n := 0
 	for i, w := range p.workers {
 		for ; n < w.number; n++ {
@@ -83,12 +92,16 @@ func (p *Pool) insertWorker(index, number int) {
 		number: number,
 		job:    clustermanager.JobStatus{ID: jobPrefix + strconv.Itoa(p.jobs)},
 	}
+	w.isSurge = p.rollout.isActive() && p.rollout.Phase != RolloutReplacing && len(p.activeWorkers()) >= p.target
 	p.workers = slices.Insert(p.workers, index, w)
 	p.latest[w.name] = w.job.ID
 }
 
 // JobOf returns the ID of a worker's latest job, even a finished one, or "" if there was none.
 func (p *Pool) JobOf(name string) string { return p.latest[name] }
+
+// LatestJobs returns the set of IDs that JobOf can return.
+func (p *Pool) LatestJobs() map[string]bool { return setOf(slices.Collect(maps.Values(p.latest))) }
 
 // WorkerName returns the name of a worker in the named pool.
 func WorkerName(pool string, number int) string {
@@ -138,6 +151,7 @@ func (p *Pool) updateMember(w *worker) {
 		if w.joined.IsZero() {
 			w.joined = p.now
 			p.noteJoin()
+			p.rollout.proven = p.rollout.proven || !w.outdated
 			if w.stage == stageStopping && w.cancelled.IsZero() && !p.closing {
 				// If it is surplus, it must now be retired first.
 				w.stage = stageNeeded
@@ -202,6 +216,8 @@ type State struct {
 
 	// Recovering means that the workers of adopted jobs are still reconnecting.
 	Recovering bool
+
+	Rollout Rollout
 }
 
 // State returns a snapshot of the pool.
@@ -220,6 +236,7 @@ func (p *Pool) State() State {
 		ScaleDownProblem: p.scaleDownProblem,
 		ManagerProblem:   cmp.Or(p.problems.list, p.problems.cancel),
 		Recovering:       p.awaiting,
+		Rollout:          p.rollout.Rollout,
 	}
 
 	for _, w := range p.workers {
@@ -248,7 +265,7 @@ func (w *worker) view() scaling.Worker {
 	}
 
 	switch {
-	case w.stage == stageRetiring:
+	case w.stage == stageRetiring || w.stage == stageDraining:
 		v.State = scaling.Retiring
 	case w.stage == stageStopping || w.stage == stageExited:
 		v.State = scaling.Closing

@@ -54,4 +54,5 @@ type Job struct {
 	Submitted bool   `msgpack:"submitted,omitempty"` // the cluster manager confirmed it
 	Started   int64  `msgpack:"started,omitempty"`   // Unix time in seconds; 0 until it runs
 	Ending    bool   `msgpack:"ending,omitempty"`    // it is being cancelled
+	Digest    string `msgpack:"digest,omitempty"`    // of its executables and settings; "" if unknown
 }
