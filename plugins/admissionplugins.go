@@ -56,19 +56,34 @@ func (a *AdmissionPlugins) Stages() []admission.Stage { return slices.Clone(a.st
 
 // Start starts and configures the processes. ctx applies only to startup. Call Close even if Start fails.
 func (a *AdmissionPlugins) Start(ctx context.Context) error {
-	for i, plugin := range a.plugins {
-		entry, err := a.catalog.Resolve(a.stages[i].Name)
-		if err == nil {
-			plugin.Spec, err = a.launchSpec(entry)
-		}
-		if err == nil {
-			err = plugin.Start(ctx)
-		}
-		if err != nil {
-			return field.Errorf("%s: %w", field.Name("Admission"), err)
+	for i := range a.plugins {
+		if err := a.StartStage(ctx, i); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// StartStage is like Start, for the stage at index i.
+func (a *AdmissionPlugins) StartStage(ctx context.Context, i int) error {
+	var spec launch.Spec
+	entry, err := a.catalog.Resolve(a.stages[i].Name)
+	if err == nil {
+		spec, err = a.launchSpec(entry)
+	}
+	if err == nil {
+		a.plugins[i].Spec = a.recordingStarts(spec)
+		err = a.plugins[i].Start(ctx)
+	}
+	if err != nil {
+		return field.Errorf("%s: %w", field.Name("Admission"), err)
+	}
+	return nil
+}
+
+// StopStage stops the process of the stage at index i, if it was started.
+func (a *AdmissionPlugins) StopStage(ctx context.Context, i int) error {
+	return a.plugins[i].Close(ctx)
 }
 
 // Validate starts a temporary process to validate a plugin's configuration, and returns all problems as a joined error.

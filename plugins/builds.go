@@ -30,6 +30,9 @@ func (c *WorkerClasses) PluginForJob(
 ) (plugin *delivery.Plugin, read func(offset int64, size int) ([]byte, error)) {
 	plugin = &delivery.Plugin{Pinned: true}
 	b, err := c.chooseBuild(request, plugin)
+	if b != nil {
+		c.recordStart(request.Worker, request.Class, c.toStart(request.Class))
+	}
 	if err != nil {
 		plugin.Problem = err.Error()
 	}
@@ -45,12 +48,18 @@ func (c *WorkerClasses) PluginForJob(
 // chooseBuild returns the file for a job, or nil if there is none. In either case, it
 // records in plugin what the job is allowed to run.
 func (c *WorkerClasses) chooseBuild(request *delivery.Find, plugin *delivery.Plugin) (*build, error) {
+	platform := request.OS + "/" + request.Arch
+	if e, isReplaced, err := c.replacedEntry(request.Class); isReplaced && err == nil {
+		if held, err := c.builds.at(e.Path); err == nil && held.runsOn(platform) {
+			return held, nil
+		}
+	}
+
 	lock, err := c.settings.readLock()
 	if err != nil {
 		return nil, err
 	}
 
-	platform := request.OS + "/" + request.Arch
 	locked := lock.Plugins[lockfile.Key(pluginhandshake.KindWorker, request.Class)].Files
 	local, localErr := c.ownBuild(request)
 	if local == nil && localErr == nil {

@@ -27,6 +27,9 @@ func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
 	}
 
 	spec.Checksum = locked.Checksum(plugin.Kind, plugin.Name)
+	if held := l.held(plugin.Name); held != nil && spec.Checksum != "" { // the lock file may name the next version
+		spec.Checksum = held.Checksum()
+	}
 	spec.Mismatch = l.settings.Mismatch(plugin.Path)
 
 	if spec.Checksum == "" && l.settings.inJob() {

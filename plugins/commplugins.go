@@ -138,7 +138,7 @@ func (c *CommPlugins) Schemes() (names []string) {
 // Find implements comm.Finder. If this program does not have the plugin, Find looks for
 // an instance started by another program.
 func (c *CommPlugins) Find(scheme string) (comm.Transport, error) {
-	e, err := c.catalog.Resolve(scheme)
+	e, err := c.Resolve(scheme)
 	if err == nil {
 		return c.transport(e)
 	}
@@ -197,10 +197,36 @@ func (c *CommPlugins) transport(e catalog.Entry) (comm.Transport, error) {
 		return nil, err
 	}
 
+	s.Spec = c.recordingStarts(s.Spec)
+	c.recordStart("", e.Name, c.Installed(e.Name)) // another program may have started the process
 	plugin := commplugin.New(s)
 	f := foundProtocol{plugin: plugin, transport: pluginsocket.NewTransport(e.Name, plugin.Connect)}
 	c.found[e.Name] = f
 	return f.transport, nil
+}
+
+// Runs reports whether this program supervises a process for the protocol.
+func (c *CommPlugins) Runs(name string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.found[name].plugin != nil
+}
+
+// Replace restarts a protocol's process with the file and settings that next has for it. Runs must be true.
+func (c *CommPlugins) Replace(ctx context.Context, name string, next *CommPlugins) error {
+	e, err := next.Resolve(name)
+	if err != nil {
+		return err
+	}
+	spec, err := next.launchSpec(e)
+	if err != nil {
+		return err
+	}
+
+	c.mu.Lock()
+	plugin := c.found[name].plugin
+	c.mu.Unlock()
+	return plugin.Replace(ctx, next.recordingStarts(spec))
 }
 
 // pluginSettings returns the settings for running a plugin. Programs with identical

@@ -35,6 +35,7 @@ type launcher[C builtinClass] struct {
 	printer      *printer.Printer // nil if plugin output is only logged
 	runDir       *runDirectory
 	descriptions *descriptions
+	files        *fileHistory
 	builds       *builds                  // files offered to jobs
 	fetched      map[string]*fetchedClass // by name; nil except in a job; see [WorkerClasses.JoinCluster]
 	fileServer   *fileServer              // likewise
@@ -91,6 +92,7 @@ func newLauncher[C builtinClass](
 		runDir:       &runDirectory{},
 		descriptions: &descriptions{},
 		builds:       &builds{},
+		files:        &fileHistory{installed: map[string]*File{}, started: map[[2]string]*File{}},
 	}
 
 	if s.Output != nil && !s.HideOutput {
@@ -158,7 +160,12 @@ func (l *launcher[C]) Directories() []string { return l.catalog.Directories() }
 func (l *launcher[C]) UnknownKinds() []catalog.Entry { return l.catalog.UnknownKinds() }
 
 // Resolve finds a plugin by name.
-func (l *launcher[C]) Resolve(name string) (catalog.Entry, error) { return l.catalog.Resolve(name) }
+func (l *launcher[C]) Resolve(name string) (catalog.Entry, error) {
+	if e, isReplaced, err := l.replacedEntry(name); isReplaced {
+		return e, err
+	}
+	return l.catalog.Resolve(name)
+}
 
 // Warnings returns the likely mistakes that do not prevent the selected plugins from starting:
 // builds of them that are skipped, and settings for other plugins that cannot be found.
@@ -261,7 +268,7 @@ func (l *launcher[C]) relocate(ctx context.Context, plugin catalog.Entry, spec *
 
 	if !l.fetched[plugin.Name].isChosen() {
 		// After an error, the previous path is still worth trying, and is verified as usual.
-		if current, err := l.catalog.Resolve(plugin.Name); err == nil && !current.Builtin {
+		if current, err := l.Resolve(plugin.Name); err == nil && !current.Builtin {
 			plugin = current
 		}
 	}

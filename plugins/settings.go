@@ -82,8 +82,10 @@ type Settings struct {
 	// no nannies and only this process can restart them.
 	Transports *comm.Set `json:"-"`
 
-	// CommPlugins holds the comm plugins used by Transports, or nil. WorkerClasses closes them.
-	CommPlugins *CommPlugins `json:"-"`
+	// CommPlugins holds the comm plugins used by Transports, or nil. WorkerClasses closes them,
+	// unless BorrowsCommPlugins is set.
+	CommPlugins        *CommPlugins `json:"-"`
+	BorrowsCommPlugins bool         `json:"-"`
 
 	// Functions holds the functions that clients can run on nannies, and the constructors
 	// for nanny plugins.

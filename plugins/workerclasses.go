@@ -177,7 +177,7 @@ func (c *WorkerClasses) Close(ctx context.Context) error {
 		worker.PurgeLeftovers(dir)
 	}
 
-	if c.settings.CommPlugins != nil {
+	if c.settings.CommPlugins != nil && !c.settings.BorrowsCommPlugins {
 		errs = append(errs, c.settings.CommPlugins.Close(ctx))
 	}
 

@@ -47,14 +47,7 @@ func (x *workerIndexes) take(ctx context.Context, group, classes string, o worke
 		prefixes = append(prefixes, fmt.Sprintf("worker-%x", key[:12]))
 	}
 
-	x.mu.Lock()
-	for w, index := range x.held {
-		if hasExited(w) { // its replacement can get here before the goroutine in holdFor wakes up
-			index.release()
-		}
-	}
-	x.mu.Unlock()
-
+	x.releaseExited()
 	for number := 0; ; number++ {
 		unlock, err := lockAll(prefixes, number)
 		if err == nil {
@@ -65,6 +58,21 @@ func (x *workerIndexes) take(ctx context.Context, group, classes string, o worke
 		}
 	}
 }
+
+// releaseExited frees the indexes of exited workers. A replacement can start before the goroutine in holdFor wakes up.
+func (x *workerIndexes) releaseExited() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+
+	for w, index := range x.held {
+		if hasExited(w) {
+			index.release()
+		}
+	}
+}
+
+// ReleaseIndexes frees the indexes of exited workers immediately, for successors that other classes start.
+func (c *WorkerClasses) ReleaseIndexes() { c.indexes.releaseExited() }
 
 // lockAll takes either all of the locks with the given number, or none.
 func lockAll(prefixes []string, number int) (unlock func(), err error) {

@@ -158,6 +158,13 @@ func (l *workerLauncher) restartPolicy() (policy supervise.Policy) {
 // launch starts the processes, and a worker in them. It plans with the descriptions of the running
 // executables, because any of them may have been upgraded since the last start.
 func (l *workerLauncher) launch(ctx context.Context, o worker.StartOptions) (supervise.Instance, error) {
+	files := make([]*File, len(l.list))
+	for i, plugin := range l.list {
+		if sourcePath(plugin) != "" {
+			files[i] = l.toStart(plugin.Name)
+		}
+	}
+
 	started, err := l.startExecutables(ctx)
 	if err != nil {
 		return nil, err
@@ -184,6 +191,10 @@ func (l *workerLauncher) launch(ctx context.Context, o worker.StartOptions) (sup
 		layers.Close()
 		closeAll(started)
 		return nil, err
+	}
+
+	for i, plugin := range l.list {
+		l.recordStart(o.Name, plugin.Name, files[i])
 	}
 	return w, nil
 }

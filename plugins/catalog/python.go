@@ -11,6 +11,7 @@ import (
 type PythonClass struct {
 	Target  string // dotted name, or the value of the entry point
 	Version string
+	File    string          // the module that defines it, if known
 	Schema  json.RawMessage // JSON schema of its configuration, if known
 
 	// Dask is the import path of a subclass of Dask's worker. It is "" for a subclass of

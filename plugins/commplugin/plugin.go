@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -63,6 +64,8 @@ type Settings struct {
 type Plugin struct {
 	settings    Settings
 	joinedOther bool // the last process used another program's settings; accessed only by launch
+
+	replacement atomic.Pointer[replacement] // set by Replace, and taken by launch
 
 	mu      sync.Mutex // guards the fields below
 	start   *start
@@ -218,6 +221,15 @@ func (p *Plugin) Close(ctx context.Context) error {
 
 // launch joins the running process or starts a new one.
 func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
+	r := p.replacement.Swap(nil)
+	if r != nil {
+		i, err := p.takeOver(ctx, r.spec)
+		r.result <- err
+		if err == nil {
+			return i, nil
+		}
+	}
+
 	i, err := p.join(ctx)
 	if i == nil && err == nil && p.joinedOther {
 		i, err = p.waitForOtherProcess(ctx)

@@ -36,6 +36,10 @@ func StartConfigured(ctx context.Context, spec Spec) (*Process, error) {
 		p.Close()
 		return nil, err
 	}
+
+	if spec.OnStart != nil {
+		spec.OnStart(p)
+	}
 	return p, nil
 }
 

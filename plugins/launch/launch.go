@@ -53,6 +53,9 @@ type Spec struct {
 	// Locate, if not nil, is called before each start of an executable to update Path,
 	// Checksum and Mismatch, which change when the plugin is upgraded.
 	Locate func(ctx context.Context, s *Spec) error
+
+	// OnStart, if not nil, is called when StartConfigured succeeds.
+	OnStart func(p *Process)
 }
 
 // A Script returns the command that runs an interpreted plugin with environment env. It

@@ -91,10 +91,11 @@ def describe(name: str, config: str | None) -> dict[str, Any]:
     """Describe a class, and check its JSON configuration if there is one."""
     path = list(sys.path)
     cls, version = find(name)
+    file = getattr(sys.modules.get(cls.__module__), "__file__", None) or ""
     if is_gdask_class(cls):
         from gdask import classconfig
 
-        described: dict[str, Any] = {"version": version, "schema": classconfig.schema_of(cls)}
+        described: dict[str, Any] = {"version": version, "file": file, "schema": classconfig.schema_of(cls)}
         try:
             if config is not None:
                 classconfig.convert(cls, json.loads(config))  # a subclass's constructor may skip this
@@ -110,7 +111,8 @@ def describe(name: str, config: str | None) -> dict[str, Any]:
         raise ClassError(f"{cls.__name__} is not a subclass of gdask.WorkerClass or distributed.Worker")
     is_local = importlib.machinery.PathFinder.find_spec(top := name.partition(".")[0], path) is None
     is_local = is_local and is_dotted(name) and importlib.machinery.PathFinder.find_spec(top, [os.getcwd()]) is not None
-    return {"version": version, "dask": f"{cls.__module__}.{cls.__qualname__}", "directory": os.getcwd() if is_local else ""}
+    directory = os.getcwd() if is_local else ""
+    return {"version": version, "file": file, "dask": f"{cls.__module__}.{cls.__qualname__}", "directory": directory}
 
 
 def probe(name: str) -> None:
