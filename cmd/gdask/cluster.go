@@ -222,6 +222,7 @@ func (a *app) runClusterFor(
 
 	o.Logger = a.logger(s)
 	o.Plugins.Output = a.err
+	o.Source = s.Source(a.completeOptions)
 	o.Scheduler.DisableJournal = !journaled
 
 	if journaled && s.HasTemporaryCertificates() {

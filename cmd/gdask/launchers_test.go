@@ -92,14 +92,7 @@ func TestLaunchers_ApplyOrNameEveryKey(t *testing.T) {
 		t.Skip("loads thousands of configurations")
 	}
 
-	t.Setenv("HOME", t.TempDir())
-	for _, entry := range os.Environ() { // the test profile would override the files
-		if name, _, _ := strings.Cut(entry, "="); strings.Contains(name, "DASK_") && strings.Contains(name, "__") {
-			t.Setenv(name, "")
-			_ = os.Unsetenv(name)
-		}
-	}
-
+	isolateConfiguration(t)
 	samples := keySamples(t)
 	for _, sample := range samples {
 		options, warnings := goOptions(t, sample.file)
@@ -127,6 +120,16 @@ func TestLaunchers_ApplyOrNameEveryKey(t *testing.T) {
 		for _, class := range []string{"LocalCluster", "SubprocessCluster"} {
 			plan := plans[sample.file][class]
 			sample.check(t, class, plan.options(t), plan.Warnings)
+		}
+	}
+}
+
+func isolateConfiguration(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	for _, entry := range os.Environ() { // the test profile would override the files
+		if name, _, _ := strings.Cut(entry, "="); strings.Contains(name, "DASK_") && strings.Contains(name, "__") {
+			t.Setenv(name, "")
+			_ = os.Unsetenv(name)
 		}
 	}
 }

@@ -168,6 +168,9 @@ func TestMain(m *testing.M) {
 	if os.Getenv(gateEnv) != "" {
 		serveGate()
 	}
+	if os.Getenv(labelEnv) != "" {
+		serveLabel()
+	}
 	if os.Getenv(constructorEnv) != "" {
 		cluster.Main(startOwnCluster)
 		return

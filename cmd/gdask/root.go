@@ -87,9 +87,6 @@ func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.
 // that were ignored.
 func (a *app) use(s *settings.Settings) error {
 	a.settings = s
-	s.Options.Scheduler.Version = versionText()
-	s.Options.Plugins.InstallCommand = a.commandLine("plugin install")
-
 	if s.Options.Worker.Tuning.NoSharedMemory {
 		sharedmemory.Disable()
 	}
@@ -97,7 +94,13 @@ func (a *app) use(s *settings.Settings) error {
 		_, _ = fmt.Fprintf(a.err, "gdask: ignoring values in Dask's configuration: %s\n",
 			textutil.EscapeLines(s.Unused.Error(), "  "))
 	}
+	return a.completeOptions(s)
+}
 
+// completeOptions adds what the command knows to the options, at the start and for each reload.
+func (a *app) completeOptions(s *settings.Settings) error {
+	s.Options.Scheduler.Version = versionText()
+	s.Options.Plugins.InstallCommand = a.commandLine("plugin install")
 	if a.complete == nil {
 		return nil
 	}

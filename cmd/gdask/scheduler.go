@@ -180,6 +180,12 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 	}
 	started()
 
+	clusterOptions.Logger = log
+	clusterOptions.Plugins = a.pluginSettings(cfg)
+	clusterOptions.Source = cfg.Source(a.completeOptions)
+	stopReloads := cluster.ServeReloads(s, clusterOptions, classes, admission) //nolint:contextcheck // each request has its own context
+	defer func() { err = errors.Join(err, closeWithTimeout(ctx, stopReloads)) }()
+
 	withdraw, err := cluster.Publish(startCtx, s, o.Security)
 	if err != nil {
 		log.Debug("failed to publish token and certificates for local processes", "error", err)

@@ -79,6 +79,7 @@ func checkReadOnlyCommands(t *testing.T, address, readOnly, token, failedKey str
 		"scale @ 2":                     `"scale"`,
 		"adapt @ 1:2":                   `"adapt"`,
 		"retire @ 0":                    `"retire_workers"`,
+		"reload @":                      `"reload"`,
 		"restart @":                     `"restart"`,
 		"stop @":                        `"terminate"`,
 		"profile @":                     `"profile"`,

@@ -178,15 +178,15 @@ func (p *workerPool) isShortOfWorkers() bool {
 // describe returns the pool's current and potential workers for the scheduler.
 func (p *workerPool) describe() state.WorkerPool {
 	snapshot := p.snapshot()
-	description := p.settings.initialDescription(p.settings.worker.Scheduler)
+	description := p.spec().initialDescription(p.spec().worker.Scheduler)
 	description.Maximum = snapshot.Target
 	description.WaitReason = snapshot.WaitReason
 	description.Paused = snapshot.Paused
 	description.Revivals = snapshot.Revivals
 
 	adopted := map[string]bool{}
-	if p.settings.hasAdoptedJobs() {
-		for _, j := range p.settings.previous.jobs {
+	if p.spec().hasAdoptedJobs() {
+		for _, j := range p.spec().previous.jobs {
 			adopted[j.ID] = true
 		}
 	}
@@ -269,7 +269,7 @@ func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 	})
 
 	if step.Target != current.Target {
-		text := workers.DescribeScale(p.settings.Name, scaling.Target{Workers: step.Target}) + ": " + step.Reason
+		text := workers.DescribeScale(p.spec().Name, scaling.Target{Workers: step.Target}) + ": " + step.Reason
 		p.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: "adaptive scaling", Text: text})
 	}
 

@@ -13,7 +13,7 @@ import (
 // startFailed records a plugin's configuration error and returns the reason to show in
 // logs and `gdask status`. It uses the plugin's own field names, because the reader may
 // not be the person who wrote the options.
-func (m *localManager) startFailed(err error) error {
+func (m *localManager) startFailed(class string, err error) error {
 	if startErr, ok := errors.AsType[*process.StartError](err); ok && startErr.Reason == process.ReasonConfig {
 		m.mu.Lock()
 		m.refusedConfig = err
@@ -27,7 +27,7 @@ func (m *localManager) startFailed(err error) error {
 		}
 		return cmp.Or(strings.TrimPrefix(suffix, "."), "configuration")
 	})
-	return fmt.Errorf("class %s: %s", m.class, text)
+	return fmt.Errorf("class %s: %s", class, text)
 }
 
 // refusedConfig returns the error from a plugin that rejected its configuration, or nil.
@@ -43,9 +43,9 @@ func (c *LocalCluster) refusedConfig() error {
 		err := m.refusedConfig
 		m.mu.Unlock()
 
-		if startErr, ok := errors.AsType[*process.StartError](err); ok && p.settings.overridesClass() {
+		if startErr, ok := errors.AsType[*process.StartError](err); ok && p.spec().overridesClass() {
 			attributed := *startErr
-			attributed.Err = p.settings.attribute(configErrors(startErr), c.options.Plugins)
+			attributed.Err = p.spec().attribute(configErrors(startErr), c.options.Plugins)
 			return &attributed
 		}
 		if err != nil {

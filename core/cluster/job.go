@@ -254,14 +254,17 @@ func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Re
 	}
 
 	owner := c.LocalCluster
+	classes, _ := owner.classes.(*plugins.WorkerClasses)
 	for _, p := range c.allPools() {
-		if p.settings.Name == state.PoolOf(m.Worker) {
-			owner = p.owner
+		if p.spec().Name == state.PoolOf(m.Worker) {
+			job, _ := p.jobOf(m.Worker)
+			spec := p.specOf(job)
+			owner = spec.owner
+			classes = spec.host()
 		}
 	}
 
-	classes, ok := owner.classes.(*plugins.WorkerClasses)
-	if !ok || !slices.ContainsFunc(owner.settings, runsClassInJobs) {
+	if classes == nil || !slices.ContainsFunc(owner.settings, runsClassInJobs) {
 		return nil, nil
 	}
 	return classes.PluginForJob(m)

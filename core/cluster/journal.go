@@ -124,7 +124,7 @@ func (p *workerPool) save() {
 		return
 	}
 
-	s := &p.settings
+	s := p.spec()
 	current := savedPool{id: s.id, Pool: record.Pool{
 		Name:        s.Name,
 		Group:       s.group,
@@ -136,6 +136,9 @@ func (p *workerPool) save() {
 		Configured:  sizeOf(s.Workers, s.Adapt),
 	}}
 	current.LastJob, current.jobs = p.machine.Jobs()
+	for i, j := range current.jobs {
+		current.jobs[i].Digest = p.origins[j.ID].digest
+	}
 
 	p.journal.write(&p.saved, &current)
 	p.saved = current
@@ -214,13 +217,13 @@ func (p *workerPool) firstEvent(workers int) pool.Event {
 	}
 
 	e := pool.Restore{Target: workers, Exited: true}
-	if old := p.settings.previous; old != nil && old.Environment == p.settings.environment {
+	if old := p.spec().previous; old != nil && old.Environment == p.spec().environment {
 		e.HasRun = old.HasRun
 	}
 	if p.saved.id != "" {
 		e.LastJob = p.saved.LastJob
 		e.Jobs = p.saved.jobs
-		e.Exited = p.settings.onThisMachine()
+		e.Exited = p.spec().onThisMachine()
 	}
 
 	for _, old := range p.journal.previous {

@@ -200,7 +200,8 @@ func TestTakeOver_OtherEnvironment(t *testing.T) {
 func TestFirstEvent_KeepsHasRunUnlessEnvironmentChanged(t *testing.T) {
 	for environment, want := range map[string]bool{"before": true, "after": false} {
 		previous := &savedPool{Pool: record.Pool{Environment: "before", HasRun: true}}
-		p := &workerPool{journal: &poolJournal{resumed: true}, settings: poolSettings{previous: previous, environment: environment}}
+		p := &workerPool{journal: &poolJournal{resumed: true}}
+		p.currentSpec.Store(&poolSpec{poolSettings: poolSettings{previous: previous, environment: environment}})
 		if got := p.firstEvent(1).(pool.Restore).HasRun; got != want {
 			t.Errorf("%s: got %v", environment, got)
 		}

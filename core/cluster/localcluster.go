@@ -60,6 +60,10 @@ type LocalCluster struct {
 	isGroup   bool                      // see poolGroups
 	log       *logs.Logger
 
+	reloader     *reloader  // set once the scheduler has started; nil for a group or a revision
+	isStandalone bool       // it only serves the reloads of a scheduler without pools
+	changing     sync.Mutex // held by change
+
 	python        workersPython
 	delaysWorkers func(context.Context) bool // see ProgramCluster; nil for other clusters
 
@@ -98,6 +102,7 @@ type schedulerServer interface {
 	Workers(ctx context.Context) (workers []scheduler.ConnectedWorker, changed <-chan struct{}, err error)
 	CheapestToClose(ctx context.Context, names []string, n int) ([]string, error)
 	RetireWorkers(ctx context.Context, names []string, timeout time.Duration) (kept map[string]string, err error)
+	DrainWorker(ctx context.Context, name string, force bool) error
 	PoolLoads(ctx context.Context, pools []state.WorkerPool) ([]state.PoolLoad, error)
 	Assigned(ctx context.Context) map[string][]string
 	Logs() []string
@@ -196,11 +201,8 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 		return nil, err
 	}
 
-	needsProcesses := slices.ContainsFunc(pools, func(p poolSettings) bool { return !p.isInProcess() })
-	if needsProcesses && !mainCalled.Load() {
-		return nil, errors.New("cluster: worker processes re-execute this program, so main must call cluster.Main first; " +
-			"add the call (in tests, call cluster.RunTests from TestMain), " +
-			"or run workers in-process with WorkerClass: worker.Threadpool")
+	if err := checkMain(pools); err != nil {
+		return nil, err
 	}
 
 	if toStart {
@@ -243,6 +245,16 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 	}
 	c.admission = admission
 	return c, nil
+}
+
+func checkMain(pools []poolSettings) error {
+	needsProcesses := slices.ContainsFunc(pools, func(p poolSettings) bool { return !p.isInProcess() })
+	if needsProcesses && !mainCalled.Load() {
+		return errors.New("cluster: worker processes re-execute this program, so main must call cluster.Main first; " +
+			"add the call (in tests, call cluster.RunTests from TestMain), " +
+			"or run workers in-process with WorkerClass: worker.Threadpool")
+	}
+	return nil
 }
 
 func (o *LocalOptions) pluginSettings() (plugins.Settings, error) {
@@ -306,6 +318,10 @@ func newCluster(o LocalOptions, pools []poolSettings, s schedulerServer, classes
 		poolsChanged:     make(chan struct{}, 1),
 		log:              logs.New(o.Logger, "gdask.cluster", logs.DefaultLength, nil),
 	}
+	for i := range pools {
+		pools[i].owner = c
+	}
+
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -351,6 +367,28 @@ func (c *LocalCluster) watchWorkers() {
 			return
 		}
 	}
+}
+
+// change calls fn, one call at a time. Close cancels it and waits for it.
+func (c *LocalCluster) change(ctx context.Context, fn func(context.Context) error) error {
+	c.changing.Lock()
+	defer c.changing.Unlock()
+
+	c.mu.Lock()
+	status := c.status
+	if status == running {
+		c.wg.Add(1)
+		defer c.wg.Done()
+	}
+	c.mu.Unlock()
+	if status != running {
+		return fmt.Errorf("cluster is %s", status)
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.ctx, cancel)() //nolint:contextcheck // closing the cluster also aborts the change
+	return fn(ctx)
 }
 
 // beginClosing marks the cluster as closing. It returns false if shutdown has already started.

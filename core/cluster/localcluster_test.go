@@ -107,6 +107,8 @@ func (s *fakeScheduler) CheapestToClose(_ context.Context, _ []string, n int) ([
 	return s.cheapest[:min(n, len(s.cheapest))], nil
 }
 
+func (*fakeScheduler) DrainWorker(context.Context, string, bool) error { return errors.ErrUnsupported }
+
 func (s *fakeScheduler) RetireWorkers(ctx context.Context, names []string, _ time.Duration) (map[string]string, error) {
 	if s.retire == nil {
 		return nil, nil

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -25,14 +26,12 @@ const maxCloseErrors = 10
 // localManager manages a pool of workers that run in this process or as its children.
 type localManager struct {
 	clustermanager.Notifier
-	classes workerClasses
-	class   string
-	options worker.StartOptions // per-worker options, except name and memory limit
-	ctx     context.Context     // cancelled when the manager closes
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
+	ctx    context.Context // cancelled when the manager closes
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
 
 	mu       sync.Mutex
+	template localTemplate // for the next jobs
 	jobs     map[string]*localJob
 	reported []string // IDs of jobs that List reported as finished, oldest first
 	errs     []error  // most recent worker shutdown errors
@@ -40,8 +39,16 @@ type localManager struct {
 	refusedConfig error // most recent configuration error from a plugin
 }
 
+// localTemplate says how to start a worker.
+type localTemplate struct {
+	classes workerClasses
+	class   string
+	options worker.StartOptions // per-worker options, except name and memory limit
+}
+
 // localJob tracks one worker over its lifetime.
 type localJob struct {
+	localTemplate
 	status   clustermanager.JobStatus
 	name     string             // worker name
 	memory   int64              // memory limit in bytes; 0 means unlimited
@@ -59,9 +66,15 @@ var (
 )
 
 func newLocalManager(classes workerClasses, class string, o worker.StartOptions) *localManager {
-	m := &localManager{classes: classes, class: class, options: o, jobs: map[string]*localJob{}}
+	m := &localManager{template: localTemplate{classes: classes, class: class, options: o}, jobs: map[string]*localJob{}}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m
+}
+
+func (m *localManager) use(t localTemplate) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.template = t
 }
 
 // Submit starts all workers concurrently and does not wait for them.
@@ -76,10 +89,11 @@ func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs 
 
 		ctx, cancel := context.WithCancel(m.ctx)
 		job := &localJob{
-			status: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued},
-			name:   j.Worker,
-			memory: pool.Memory,
-			cancel: cancel,
+			localTemplate: m.template,
+			status:        clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued},
+			name:          j.Worker,
+			memory:        pool.Memory,
+			cancel:        cancel,
 		}
 		m.jobs[j.ID] = job
 		m.wg.Go(func() { m.run(ctx, job) })
@@ -93,14 +107,14 @@ func (m *localManager) Submit(_ context.Context, pool clustermanager.Pool, jobs 
 func (m *localManager) run(ctx context.Context, j *localJob) {
 	defer j.cancel()
 
-	o := m.options
+	o := j.options
 	o.Name = j.name
 	o.MemoryLimit = j.memory
 	o.Environment = command.Origin{Kind: command.FromCluster}.AddTo(o.Environment)
 
-	w, err := m.classes.StartWorker(ctx, m.class, m.class == worker.Threadpool, o)
+	w, err := j.classes.StartWorker(ctx, j.class, j.class == worker.Threadpool, o)
 	if err != nil {
-		m.markFinished(j, clustermanager.Failed, m.startFailed(err))
+		m.markFinished(j, clustermanager.Failed, m.startFailed(j.class, err))
 		return
 	}
 
@@ -209,6 +223,10 @@ func (m *localManager) stop(ctx context.Context, j *localJob) {
 		m.errs = append(m.errs[excess:], fmt.Errorf("worker %s: %w", j.worker.Name(), err))
 		m.mu.Unlock()
 	}
+
+	if host, ok := j.classes.(*plugins.WorkerClasses); ok {
+		host.ReleaseIndexes()
+	}
 	m.markFinished(j, clustermanager.Cancelled, err)
 }
 
@@ -221,7 +239,7 @@ func (m *localManager) Logs(_ context.Context, _, id string, lines int) ([]strin
 	if j == nil {
 		return nil, fmt.Errorf("job %s not found: it does not exist or finished too long ago", id)
 	}
-	return m.classes.Printed(j.name, lines), nil
+	return j.classes.Printed(j.name, lines), nil
 }
 
 // Close waits for all cancelled workers to exit and returns the most recent shutdown errors.
@@ -230,7 +248,7 @@ func (m *localManager) Close(ctx context.Context) error {
 	select {
 	case <-wait.Done(&m.wg):
 	case <-ctx.Done():
-		return fmt.Errorf("timed out waiting for %s workers to exit: %w", m.class, context.Cause(ctx))
+		return fmt.Errorf("timed out waiting for workers to exit: %w", context.Cause(ctx))
 	}
 
 	m.mu.Lock()

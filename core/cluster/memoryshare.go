@@ -50,19 +50,19 @@ func (o LocalOptions) MemoryLimits() (workers, available int64, err error) {
 
 // memoryLimit returns the limit for newly started workers. An even share of the machine's
 // memory shrinks as the cluster grows beyond its initial size.
-func (p *workerPool) memoryLimit() int64 {
-	limit := p.settings.worker.MemoryLimit
-	if p.settings.sharedMemory == 0 {
+func (p *workerPool) memoryLimit(spec *poolSpec) int64 {
+	limit := spec.worker.MemoryLimit
+	if spec.sharedMemory == 0 {
 		return limit
 	}
-	share := p.settings.sharedMemory / int64(max(p.localWorkerCount(), 1))
+	share := spec.sharedMemory / int64(max(p.localWorkerCount(), 1))
 	return min(limit, max(share, machine.MinMemoryLimit))
 }
 
 // localWorkerCount returns the target number of workers on this machine.
 func (c *LocalCluster) localWorkerCount() (n int) {
 	for _, p := range c.allPools() {
-		if p.settings.onThisMachine() {
+		if p.spec().onThisMachine() {
 			n += p.snapshot().Target
 		}
 	}

@@ -123,6 +123,9 @@ type LocalOptions struct {
 	// nil, warnings are written to stderr.
 	Logger hclog.Logger
 
+	// Source is the configuration that these options came from, which [LocalCluster.Reload] reads again. It may be nil.
+	Source Source `json:"-"`
+
 	// IP is the old name of Host.
 	//
 	// Deprecated: use Host.

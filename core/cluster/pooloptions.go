@@ -26,6 +26,9 @@ const subprocessManagerName = "subprocess"
 // poolSettings holds a pool's options with all defaults applied.
 type poolSettings struct {
 	PoolOptions
+	poolIdentity
+
+	owner        *LocalCluster       // the cluster, group or revision whose options and classes it has; set by newCluster
 	worker       worker.StartOptions // per-worker options, except name and scheduler address
 	sharedMemory int64               // bytes split evenly among local workers; 0 with an explicit limit
 	maximum      int                 // number of workers that fit in this machine's memory; 0 if unknown

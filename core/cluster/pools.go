@@ -22,11 +22,11 @@ func (c *LocalCluster) Pools() []scaling.Pool {
 	for i, p := range pools {
 		s := p.snapshot()
 		out[i] = scaling.Pool{
-			Name:        p.settings.Name,
-			Manager:     p.settings.Manager,
-			WorkerClass: p.settings.WorkerClass,
-			Threads:     p.settings.knownThreads(),
-			MemoryLimit: p.settings.worker.MemoryLimit,
+			Name:        p.spec().Name,
+			Manager:     p.spec().Manager,
+			WorkerClass: p.spec().WorkerClass,
+			Threads:     p.spec().knownThreads(),
+			MemoryLimit: p.spec().worker.MemoryLimit,
 			Target:      s.Target,
 			Workers:     s.Workers,
 			Decisions:   s.Decisions,
@@ -87,7 +87,7 @@ func (c *LocalCluster) JobLogs(ctx context.Context, name string, lines int) ([]s
 
 		logged := slices.Clone(c.scheduler.WorkerLogs(ctx)[address])
 		slices.Reverse(logged)
-		return p.settings.redactor.Lines(logged[max(0, len(logged)-lines):]), nil
+		return p.spec().redactor.Lines(logged[max(0, len(logged)-lines):]), nil
 	}
 
 	return nil, fmt.Errorf("cluster %s has no worker %s; run \"gdask workers\" to list workers", c.options.Name, name)
@@ -118,12 +118,12 @@ func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*wo
 	}
 
 	for _, p := range all {
-		if p.settings.Name == name || p.settings.configuredName() == name {
+		if p.spec().Name == name || p.spec().configuredName() == name {
 			return p, all, nil
 		}
 	}
 
-	if len(all) == 1 && all[0].settings.Name == "" {
+	if len(all) == 1 && all[0].spec().Name == "" {
 		return nil, nil, fmt.Errorf("cluster %s has no pool %q: all workers are in a single unnamed pool",
 			c.options.Name, name)
 	}
@@ -133,7 +133,7 @@ func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*wo
 func poolNames(pools []*workerPool) string {
 	names := make([]string, len(pools))
 	for i, p := range pools {
-		names[i] = p.settings.Name
+		names[i] = p.spec().Name
 	}
 	return strings.Join(names, ", ")
 }

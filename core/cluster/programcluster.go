@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"reflect"
 	"slices"
-	"sync"
 
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/plugins"
@@ -23,9 +21,9 @@ type ProgramCluster struct {
 	// Observer is the ID of a client that runs no tasks, or "". Set it before calling any method.
 	Observer string
 
-	changing sync.Mutex // held while workers are started or replaced; guards the fields below
-	waiting  bool       // no worker has been started
-	problem  error      // why they could not start with the expected Python
+	// Guarded by changing.
+	waiting bool  // no worker has been started
+	problem error // why they could not start with the expected Python
 }
 
 // LocalForProgram is like [Local]. expected is nil if nothing is known about the program's Python.
@@ -96,7 +94,7 @@ func (p *ProgramCluster) UsePython(ctx context.Context, program *interpreter.Pro
 		}
 
 		usage, _, err := p.usage(ctx)
-		if err != nil || len(usage.Clients) > 0 || usage.Tasks > 0 {
+		if err != nil || len(usage.Clients) > 0 || usage.Tasks > 0 || p.reloader.running() != nil {
 			return err
 		}
 
@@ -162,34 +160,12 @@ func (p *ProgramCluster) usage(ctx context.Context) (scheduler.Usage, <-chan str
 	return u, changed, err
 }
 
-// change calls fn, one call at a time. Close cancels it and waits for it.
-func (p *ProgramCluster) change(ctx context.Context, fn func(context.Context) error) error {
-	p.changing.Lock()
-	defer p.changing.Unlock()
-
-	p.mu.Lock()
-	isRunning := p.status == running
-	if isRunning {
-		p.wg.Add(1)
-		defer p.wg.Done()
-	}
-	p.mu.Unlock()
-	if !isRunning {
-		return errors.New("cluster is closed")
-	}
-
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(p.ctx, cancel)() //nolint:contextcheck // closing the cluster also aborts the change
-	return fn(ctx)
-}
-
 // replacePools stops the workers of the matching pools, and starts as many again.
 func (p *ProgramCluster) replacePools(ctx context.Context, matches func(*poolSettings) bool) error {
 	var old []*workerPool
 	var settings []poolSettings
 	for _, pool := range p.allPools() {
-		s := pool.settings
+		s := pool.spec().poolSettings
 		if !matches(&s) {
 			continue
 		}

@@ -57,14 +57,21 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 		o.Name = hex.EncodeToString(b[:])
 	}
 
-	if memory := o.Worker.Memory; memory != nil {
-		if err := memory.Check(); err != nil {
-			return o, nil, fmt.Errorf("cluster: %w", field.Within("Worker", err))
-		}
+	if err := o.checkMemory(); err != nil {
+		return o, nil, err
 	}
 
 	settings, err := o.poolSettings(pools, worker.StartOptions{Options: o.Worker}, m)
 	return o, settings, err
+}
+
+func (o *LocalOptions) checkMemory() error {
+	if memory := o.Worker.Memory; memory != nil {
+		if err := memory.Check(); err != nil {
+			return fmt.Errorf("cluster: %w", field.Within("Worker", err))
+		}
+	}
+	return nil
 }
 
 // logger returns the cluster's logger, or the default.

@@ -36,7 +36,7 @@ func (c *LocalCluster) Scale(n int) error {
 		return fmt.Errorf("cluster %s has multiple pools (%s); use ScaleTo to scale one by name",
 			c.options.Name, poolNames(pools))
 	}
-	return c.ScaleTo(pools[0].settings.Name, scaling.Target{Workers: n})
+	return c.ScaleTo(pools[0].spec().Name, scaling.Target{Workers: n})
 }
 
 // ScaleTo is like Scale but sets the target of the named pool. In a cluster without named
@@ -63,7 +63,7 @@ func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 		return err
 	}
 
-	n, err := p.size.Workers(target)
+	n, err := p.spec().size().Workers(target)
 	if err != nil {
 		return fmt.Errorf("cluster %s: %w", c.options.Name, err)
 	}
@@ -138,7 +138,7 @@ func (p *workerPool) failure(s *pool.State) error {
 
 	// A local worker that failed to start would fail again, so report it without waiting
 	// for the retries.
-	if s.StartProblem != "" && ((s.Paused && !s.ReadingLog) || s.Rejected || s.BackingOff || p.settings.isLocal()) {
+	if s.StartProblem != "" && ((s.Paused && !s.ReadingLog) || s.Rejected || s.BackingOff || p.spec().isLocal()) {
 		text = s.StartProblem
 	}
 

@@ -92,6 +92,7 @@ type PluginInfo struct {
 // Plugins returns the cluster's worker classes, comm protocol, cluster managers and admission
 // plugins, as they are installed on this machine. It may run each briefly to learn its version.
 func (c *LocalCluster) Plugins(ctx context.Context) []PluginInfo {
+	current := c.reloader.currentRevision()
 	var all []PluginInfo
 	add := func(p PluginInfo) {
 		if !slices.Contains(all, p) {
@@ -99,23 +100,22 @@ func (c *LocalCluster) Plugins(ctx context.Context) []PluginInfo {
 		}
 	}
 
-	for i := range c.settings {
-		s := &c.settings[i]
+	for i := range current.settings {
+		s := &current.settings[i]
 		for _, name := range plugins.SplitClasses(s.WorkerClass) {
-			add(pluginInfo(ctx, c.classesOf(s).(*plugins.WorkerClasses), pluginhandshake.KindWorker, name))
+			add(pluginInfo(ctx, s.host(), pluginhandshake.KindWorker, name))
 		}
 	}
 
-	protocols := c.classes.(*plugins.WorkerClasses).CommPlugins()
-	add(pluginInfo(ctx, protocols, pluginhandshake.KindComm, comm.SchemeName(c.scheduler.Address())))
+	add(pluginInfo(ctx, current.protocols, pluginhandshake.KindComm, comm.SchemeName(c.scheduler.Address())))
 
-	for _, s := range c.settings {
+	for _, s := range current.settings {
 		if !s.isLocal() {
 			add(pluginInfo(ctx, c.managers.(*plugins.ClusterManagers), pluginhandshake.KindCluster, s.Manager))
 		}
 	}
-	for _, name := range c.options.Admission {
-		add(pluginInfo(ctx, c.admission, pluginhandshake.KindAdmission, name))
+	for _, name := range current.options.Admission {
+		add(pluginInfo(ctx, current.admission, pluginhandshake.KindAdmission, name))
 	}
 	return all
 }

@@ -81,6 +81,10 @@ func (c *LocalCluster) applyPython() {
 	for i := range c.settings {
 		c.python.applyTo(c.settings[i].classes)
 	}
+
+	for _, v := range c.reloader.laterRevisions() {
+		v.usePythonOf(c)
+	}
 }
 
 // withProgramPython returns the options, changed so that their checks use the program's Python.

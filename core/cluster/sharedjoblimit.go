@@ -51,7 +51,7 @@ func (p *workerPool) sharedOptions() *scaling.Adaptive {
 // joinFamily gives a new pool the maximum of its family, whose pools then keep no idle jobs.
 func (s *poolSettings) joinFamily(pools []*workerPool) {
 	for _, p := range pools {
-		if o := p.sharedOptions(); o != nil && p.settings.familyKey() == s.familyKey() {
+		if o := p.sharedOptions(); o != nil && p.spec().familyKey() == s.familyKey() {
 			s.sharedAdapt = o
 			_ = p.adapt(o) // they are its own options
 			return
@@ -63,7 +63,7 @@ func (s *poolSettings) joinFamily(pools []*workerPool) {
 func (p *workerPool) scaleFamily(name string, pools []*workerPool) error {
 	o := p.sharedOptions()
 	for _, other := range pools {
-		if other == p || state.GroupOf(name) != "" || other.settings.familyKey() != p.settings.familyKey() {
+		if other == p || state.GroupOf(name) != "" || other.spec().familyKey() != p.spec().familyKey() {
 			continue
 		}
 
@@ -103,7 +103,7 @@ func (b *jobBudget) available(tenant string, maximum int) int {
 func shareJobs(pools []*workerPool, described []state.WorkerPool, loads []state.PoolLoad) {
 	budgets := map[string]*jobBudget{}
 	for i, p := range pools {
-		key := p.settings.familyKey()
+		key := p.spec().familyKey()
 		if budgets[key] == nil {
 			budgets[key] = &jobBudget{tenants: map[string]bool{}}
 		}
@@ -115,7 +115,7 @@ func shareJobs(pools []*workerPool, described []state.WorkerPool, loads []state.
 			jobs = len(snapshot.Workers)
 		}
 		if o := p.adaptive(); o != nil && !described[i].Paused {
-			budgets[key].add(p.settings.sharing.Tenant, jobs-o.Minimum, described[i].Maximum)
+			budgets[key].add(p.spec().sharing.Tenant, jobs-o.Minimum, described[i].Maximum)
 		}
 	}
 
@@ -125,8 +125,8 @@ func shareJobs(pools []*workerPool, described []state.WorkerPool, loads []state.
 			continue
 		}
 
-		budget := budgets[p.settings.familyKey()]
-		tenant := p.settings.sharing.Tenant
+		budget := budgets[p.spec().familyKey()]
+		tenant := p.spec().sharing.Tenant
 		maximum := described[i].Maximum
 		target := p.snapshot().Target
 

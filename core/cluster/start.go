@@ -114,6 +114,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 		return field.Within("Scheduler", err)
 	}
 	c.releaseStartLock()
+	c.enableReloads() //nolint:contextcheck // reloads outlive startup
 
 	if err := c.declarePools(ctx); err != nil {
 		return err
@@ -182,7 +183,7 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 		changed := c.changed.Next()
 		pools := c.allPools()
 		recovering := slices.ContainsFunc(pools, func(p *workerPool) bool { return p.snapshot().Recovering })
-		newPools := slices.DeleteFunc(slices.Clone(pools), func(p *workerPool) bool { return p.settings.hasAdoptedJobs() })
+		newPools := slices.DeleteFunc(slices.Clone(pools), func(p *workerPool) bool { return p.spec().hasAdoptedJobs() })
 
 		s := progressOf(newPools)
 		switch {
@@ -247,15 +248,7 @@ func (c *LocalCluster) publish(ctx context.Context) {
 func (c *LocalCluster) startPools(ctx context.Context, settings []poolSettings) error {
 	var pools []*workerPool
 	for _, s := range settings {
-		if s.mayRunPython() {
-			s.environment = c.python.sentID
-		}
-
-		s.worker.Scheduler = c.scheduler.Address()
-		if !s.onThisMachine() {
-			s.worker.Scheduler = c.contactAddress()
-		}
-
+		c.connectPool(&s)
 		c.journal.takeOver(&s)
 		m, describe, err := c.managerOf(ctx, &s)
 		if err != nil {
@@ -274,7 +267,7 @@ func (c *LocalCluster) startPools(ctx context.Context, settings []poolSettings) 
 
 	c.pools = slices.Clone(c.pools) // callers of allPools may still have the slice
 	for _, p := range pools {
-		i := slices.IndexFunc(c.pools, func(old *workerPool) bool { return old.settings.Name == p.settings.Name })
+		i := slices.IndexFunc(c.pools, func(old *workerPool) bool { return old.spec().Name == p.spec().Name })
 		if i < 0 {
 			c.pools = append(c.pools, p)
 		} else {
@@ -291,6 +284,18 @@ func (c *LocalCluster) startPools(ctx context.Context, settings []poolSettings) 
 	return nil
 }
 
+// connectPool tells a pool's workers where the scheduler is, and what they receive from it.
+func (c *LocalCluster) connectPool(s *poolSettings) {
+	if s.mayRunPython() {
+		s.environment = c.python.sentID
+	}
+
+	s.worker.Scheduler = c.scheduler.Address()
+	if !s.onThisMachine() {
+		s.worker.Scheduler = c.contactAddress()
+	}
+}
+
 // contactAddress returns the address that jobs on other machines connect to.
 func (c *LocalCluster) contactAddress() string {
 	return cmp.Or(c.options.ContactAddress, c.scheduler.Address())
@@ -302,7 +307,7 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 		describe := func(memoryLimit int64) (clustermanager.Pool, error) {
 			return clustermanager.Pool{Name: s.Name, Memory: memoryLimit}, nil
 		}
-		return newLocalManager(c.classesOf(s), s.WorkerClass, s.worker), describe, nil
+		return newLocalManager(s.owner.classesOf(s), s.WorkerClass, s.worker), describe, nil
 	}
 
 	m, err := c.managers.Manager(ctx, s.Manager)
@@ -317,7 +322,7 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 	}
 
 	id := s.id
-	o := jobOptionsOf(s, s.forJobs(c.options))
+	o := jobOptionsOf(s, s.forJobs(s.owner.options))
 	if s.onThisMachine() {
 		o.Program = c.python.program
 	}

@@ -43,7 +43,7 @@ func (c *LocalCluster) suspendSession(ctx context.Context) error {
 
 	var localPools []*workerPool
 	for _, p := range c.allPools() {
-		if p.settings.onThisMachine() {
+		if p.spec().onThisMachine() {
 			localPools = append(localPools, p)
 		} else {
 			p.close()
@@ -113,9 +113,9 @@ func reportRemainingWorkers(pools []*workerPool) error {
 			jobs = append(jobs, fmt.Sprintf("%s (worker %s)", w.Job, w.Name))
 		}
 
-		if len(jobs) > 0 && !p.settings.isLocal() {
+		if len(jobs) > 0 && !p.spec().isLocal() {
 			errs = append(errs, fmt.Errorf("cluster manager %s did not stop these jobs in time: %s",
-				p.settings.Manager, strings.Join(jobs, ", ")))
+				p.spec().Manager, strings.Join(jobs, ", ")))
 		}
 	}
 	return errors.Join(errs...)
@@ -159,6 +159,7 @@ func (c *LocalCluster) closePlugins(ctx context.Context) error {
 		}
 	}
 
+	errs = append(errs, c.reloader.close(ctx))
 	errs = append(errs, c.closeClasses(ctx))
 	errs = append(errs, c.python.close())
 	if c.admission != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 const (
@@ -48,6 +49,15 @@ func (c *SubprocessCluster) ScaleTo(pool string, target scaling.Target) error {
 // Adapt enables or disables adaptive scaling for the named pool. See [LocalCluster.Adapt].
 func (c *SubprocessCluster) Adapt(pool string, o *scaling.Adaptive) error {
 	return c.request(func(ctx context.Context, a gdask.Admin) error { return a.Adapt(ctx, pool, o) })
+}
+
+// Reload replaces the workers and plugins whose executables have changed. See [LocalCluster.Reload].
+func (c *SubprocessCluster) Reload(ctx context.Context, o status.ReloadOptions) (report *status.Reload, err error) {
+	err = c.call(ctx, func(ctx context.Context, a gdask.Admin) error {
+		report, err = a.Reload(ctx, o)
+		return err
+	})
+	return report, err
 }
 
 // request calls ask with a timeout of requestTimeout.

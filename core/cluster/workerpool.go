@@ -40,9 +40,8 @@ type describeJobs func(memoryLimit int64) (clustermanager.Pool, error)
 // workerPool executes the actions of a pool's state machine. Events reach the machine
 // through apply, which never blocks on the manager or the scheduler.
 type workerPool struct {
-	settings  poolSettings
-	owner     *LocalCluster // the cluster or group that started it
-	size      pool.Settings
+	currentSpec atomic.Pointer[poolSpec] // replaced by a reload
+
 	manager   clustermanager.Manager
 	jobs      clustermanager.Pool // job description passed to the manager
 	scheduler schedulerServer
@@ -50,8 +49,7 @@ type workerPool struct {
 	log       *logs.Logger
 	changed   func() // notifies the cluster of state changes
 
-	describeJobs     describeJobs // rebuilds jobs with a different memory limit
-	localWorkerCount func() int   // target number of workers on this machine
+	localWorkerCount func() int // target number of workers on this machine
 
 	ctx    context.Context // cancelled once all workers have exited
 	cancel context.CancelFunc
@@ -69,44 +67,69 @@ type workerPool struct {
 	state    pool.State        // latest snapshot of machine
 	adapting *scaling.Adaptive // the controller's options, for the journal
 
-	failingHosts atomic.Pointer[[]string] // from the latest state.PoolLoad
-	saved        savedPool                // what the journal has
+	failingHosts atomic.Pointer[[]string]      // from the latest state.PoolLoad
+	saved        savedPool                     // what the journal has
+	origins      map[string]jobOrigin          // by job; set when it is submitted or adopted
+	drains       map[string]context.CancelFunc // by job, for each pool.Drain in flight
 	stopRetiring context.CancelFunc
 	closed       bool // no further actions are started
 }
 
-func (c *LocalCluster) newWorkerPool(
-	s poolSettings, m clustermanager.Manager, jobs clustermanager.Pool, describe describeJobs,
-) *workerPool {
+// poolSpec is what a pool starts its jobs from. It is immutable.
+type poolSpec struct {
+	poolSettings
+	machineSettings pool.Settings
+	describeJobs    describeJobs // rebuilds jobs with a different memory limit
+	jobDigest       string       // for the journal; "" if the jobs exit with the cluster
+}
+
+func newPoolSpec(s poolSettings, describe describeJobs) *poolSpec {
 	settings := s.size()
 	settings.TimeLimit = s.TimeLimit
 	settings.Supervised = s.isLocal()
 
 	if !s.isLocal() { // the local manager reports every change and stops workers that fail to join
-		settings.JoinTimeout = max(joinTimeout, c.options.Plugins.WorkerStartTimeout(s.WorkerClass))
+		settings.JoinTimeout = max(joinTimeout, s.owner.options.Plugins.WorkerStartTimeout(s.WorkerClass))
 		settings.JoinAdvice = StartTimeoutAdvice(s.WorkerClass)
 		settings.ListInterval = listInterval
 	}
 
+	spec := &poolSpec{poolSettings: s, machineSettings: settings, describeJobs: describe}
+	if !s.onThisMachine() {
+		spec.jobDigest = s.digest()
+	}
+	return spec
+}
+
+func (p *workerPool) spec() *poolSpec { return p.currentSpec.Load() }
+
+func (c *LocalCluster) newWorkerPool(
+	s poolSettings, m clustermanager.Manager, jobs clustermanager.Pool, describe describeJobs,
+) *workerPool {
+	spec := newPoolSpec(s, describe)
 	p := &workerPool{
-		settings:         s,
-		owner:            c,
-		size:             settings,
+		origins:          map[string]jobOrigin{},
+		drains:           map[string]context.CancelFunc{},
 		manager:          m,
 		jobs:             jobs,
-		describeJobs:     describe,
 		scheduler:        c.scheduler,
 		journal:          c.journal,
 		log:              c.log,
 		changed:          c.changed.Notify,
 		localWorkerCount: c.localWorkerCount,
 		wakeCh:           make(chan struct{}, 1),
-		machine:          pool.New(settings),
+		machine:          pool.New(spec.machineSettings),
 		controller:       adaptive.New(s.limits()),
 	}
+	p.currentSpec.Store(spec)
 
 	if s.previous != nil && s.previous.id == s.id {
 		p.saved = *s.previous
+	}
+	for _, j := range p.saved.jobs {
+		if j.Submitted || j.Digest != "" {
+			p.origins[j.ID] = jobOrigin{digest: j.Digest}
+		}
 	}
 
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -125,7 +148,7 @@ const (
 // start requests the first workers, and starts the goroutines that watch the timer and
 // the manager.
 func (p *workerPool) start() error {
-	workers, adapt := p.settings.initialSize()
+	workers, adapt := p.spec().initialSize()
 	p.setAdapting(adapt)
 	p.apply(p.firstEvent(workers))
 	p.wg.Go(p.runTicker)
@@ -136,9 +159,9 @@ func (p *workerPool) start() error {
 			onChange := func() { p.apply(pool.JobsChanged{}) }
 			err := within(p.ctx, func() error { return w.Watch(p.ctx, onChange) })
 			if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
-				err = p.settings.redactor.Error(err)
+				err = p.spec().redactor.Error(err)
 				p.log.Warn("cluster manager watch failed, falling back to polling",
-					"manager", p.settings.Manager, "error", err)
+					"manager", p.spec().Manager, "error", err)
 			}
 		})
 	}
@@ -160,7 +183,7 @@ func (p *workerPool) checkJobs() {
 			if _, isWarning := errors.AsType[clustermanager.Warning](err); isWarning {
 				message = "job check returned a warning"
 			}
-			p.log.Warn(message, "pool", p.settings.Name, "error", p.settings.redactor.Error(err))
+			p.log.Warn(message, "pool", p.spec().Name, "error", p.spec().redactor.Error(err))
 		}
 	}
 
@@ -170,11 +193,11 @@ func (p *workerPool) checkJobs() {
 			if err != nil {
 				return err
 			}
-			p.log.Debug("rendered worker job", "pool", p.settings.Name, "text", p.settings.redactor.Text(text))
+			p.log.Debug("rendered worker job", "pool", p.spec().Name, "text", p.spec().redactor.Text(text))
 			return nil
 		})
 		if err != nil && p.ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
-			p.log.Debug("failed to render worker job", "pool", p.settings.Name, "error", p.settings.redactor.Error(err))
+			p.log.Debug("failed to render worker job", "pool", p.spec().Name, "error", p.spec().redactor.Error(err))
 		}
 	}
 }
@@ -212,13 +235,15 @@ func (p *workerPool) apply(e pool.Event) {
 	if !p.closed {
 		actions := p.machine.Apply(time.Now(), e)
 		p.state = p.machine.State()
+		spec := p.spec()
+		p.recordOrigins(actions, spec)
 		p.save()
 
 		for _, a := range actions {
 			if m, ok := a.(pool.Log); ok {
 				messages = append(messages, m)
 			} else {
-				p.startAction(a)
+				p.startAction(a, spec)
 			}
 		}
 	}
@@ -239,8 +264,8 @@ func (p *workerPool) apply(e pool.Event) {
 
 func (p *workerPool) logMessage(m pool.Log) {
 	var args []any
-	if p.settings.Name != "" {
-		args = []any{"pool", p.settings.Name}
+	if p.spec().Name != "" {
+		args = []any{"pool", p.spec().Name}
 	}
 
 	switch m.Level {
@@ -254,7 +279,7 @@ func (p *workerPool) logMessage(m pool.Log) {
 }
 
 // startAction starts an action, whose result is delivered as an event. The caller must hold p.mu.
-func (p *workerPool) startAction(a pool.Action) {
+func (p *workerPool) startAction(a pool.Action, spec *poolSpec) {
 	switch a := a.(type) {
 	case pool.Submit:
 		jobs := make([]clustermanager.Job, len(a.Jobs))
@@ -263,7 +288,11 @@ func (p *workerPool) startAction(a pool.Action) {
 		}
 
 		p.call(managerTimeout, func(ctx context.Context) error {
-			described, err := p.describeJobs(p.memoryLimit())
+			if m, ok := p.manager.(*localManager); ok { // a job's description cannot carry classes
+				m.use(localTemplate{classes: spec.owner.classesOf(&spec.poolSettings), class: spec.WorkerClass, options: spec.worker})
+			}
+
+			described, err := spec.describeJobs(p.memoryLimit(spec))
 			if err != nil {
 				return err
 			}
@@ -275,7 +304,7 @@ func (p *workerPool) startAction(a pool.Action) {
 				described.AvoidHosts = append(described.AvoidHosts, a.AvoidHost)
 			}
 
-			if !p.settings.onThisMachine() { // otherwise a crash would leak the jobs
+			if !p.spec().onThisMachine() { // otherwise a crash would leak the jobs
 				if err := p.journal.sync(ctx); err != nil {
 					return err
 				}
@@ -293,7 +322,7 @@ func (p *workerPool) startAction(a pool.Action) {
 				return pool.Listed{Err: err} // an abandoned call may still write to jobs
 			}
 			for i := range jobs {
-				jobs[i].Reason = p.settings.redactor.Text(jobs[i].Reason)
+				jobs[i].Reason = p.specOf(jobs[i].ID).redactor.Text(jobs[i].Reason)
 			}
 			return pool.Listed{Jobs: jobs}
 		})
@@ -355,6 +384,14 @@ func (p *workerPool) startSchedulerAction(a pool.Action) {
 	case pool.StopRetiring:
 		p.stopRetiring()
 
+	case pool.Drain:
+		p.startDrain(a)
+
+	case pool.StopDrain:
+		if cancel := p.drains[a.Job]; cancel != nil {
+			cancel()
+		}
+
 	case pool.Report:
 		p.report(a)
 
@@ -371,7 +408,7 @@ func (p *workerPool) call(timeout time.Duration, call func(ctx context.Context) 
 		defer cancel()
 
 		err := within(ctx, func() error { return call(ctx) })
-		err = p.settings.redactor.Error(err)
+		err = p.spec().redactor.Error(err)
 		p.apply(result(err))
 	})
 }
@@ -407,7 +444,7 @@ func (p *workerPool) report(r pool.Report) {
 	}
 	if r.Expected {
 		e.Pid = r.Worker.Pid // override the report from the worker's own supervisor
-	} else if p.settings.isLocal() {
+	} else if p.spec().isLocal() {
 		return
 	}
 
@@ -474,5 +511,7 @@ func (p *workerPool) readJobLog(ctx context.Context, job string, n int) ([]strin
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil, nil
 	}
-	return p.settings.redactor.Lines(slices.Clone(lines)), p.settings.redactor.Error(err)
+
+	redactor := p.specOf(job).redactor
+	return redactor.Lines(slices.Clone(lines)), redactor.Error(err)
 }

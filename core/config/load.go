@@ -64,7 +64,7 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 	l.merge(&layer{}, keys.root.defaults())
 	l.mergeDask(s)
 
-	for _, path := range slices.Concat(configFiles(s.SystemDir), configFiles(s.UserDir), s.Files) {
+	for _, path := range s.OwnFiles() {
 		l.own = true
 		l.mergeFile(path, false, nil)
 	}
@@ -74,6 +74,7 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 		l.mergeFile(s.Overrides, false, nil)
 	}
 	l.mergeFlags(s)
+	l.keep(s.Earlier, s.KeptKeys)
 	l.setVariables()
 	return &l.Loaded, l.join(l.errs)
 }

@@ -32,6 +32,10 @@ type Sources struct {
 	// Overrides is a file that takes precedence over the environment, or "".
 	Overrides string
 
+	// KeptKeys have the values that they had in Earlier, whatever the other sources say.
+	KeptKeys []string
+	Earlier  *Loaded
+
 	// Contents holds, by path, text to use instead of reading one of the Files.
 	Contents map[string][]byte
 

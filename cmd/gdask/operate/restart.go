@@ -31,6 +31,7 @@ func (p *Program) restartCommand() *cobra.Command {
 	}, 0, math.MaxInt, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		checkCtx, cancel := context.WithTimeout(ctx, q.timeout) // ctx has no deadline with --rolling
 		defer cancel()
+		defer q.warnOfDrift(ctx, a)
 
 		if err := checkWorkers(checkCtx, a, names); err != nil {
 			return err

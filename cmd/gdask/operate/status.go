@@ -39,6 +39,7 @@ func (p *Program) statusCommand() *cobra.Command {
 		}
 
 		v := newClusterView(s, pools)
+		v.Configuration = configurationOf(ctx, a)
 		if err := q.print(v, v.text(widthOf(p.Out))); err != nil {
 			return err
 		}

@@ -23,6 +23,8 @@ type clusterView struct {
 
 	versions  workerVersions
 	condensed []string // Problems for display
+
+	Configuration *status.Configuration `json:"configuration"` // null if the scheduler is from an earlier release
 }
 
 func newClusterView(s *status.Cluster, pools []scaling.Pool) *clusterView {
@@ -72,6 +74,9 @@ func (v *clusterView) text(width int) string {
 	}
 	line("Scheduler", "%s, up for %s, %s", v.Address, since(v.Uptime), units.Count(v.Clients, "client"))
 	line("Dashboard", "%s", cmp.Or(v.Dashboard, "none"))
+	if plugins := pluginsText(v.Configuration); plugins != "" {
+		line("Plugins", "%s", plugins)
+	}
 
 	var used, limit int64
 	for _, w := range v.Workers {
@@ -108,7 +113,8 @@ func (v *clusterView) text(width int) string {
 		b.WriteString("\n" + v.poolTable())
 	}
 
-	var warnings, bottlenecks []string
+	var bottlenecks []string
+	warnings := driftWarnings(v.Configuration)
 	for _, r := range status.Condense(v.Reasons) {
 		switch {
 		case r.Code == status.DisabledUploads || (r.Code == status.WaitingForEnvironment && r.Level != status.Problem):

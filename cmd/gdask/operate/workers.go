@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 func (p *Program) workersCommand() *cobra.Command {
@@ -18,6 +19,11 @@ func (p *Program) workersCommand() *cobra.Command {
 		workers, err := listWorkers(ctx, a)
 		if err != nil {
 			return err
+		}
+
+		// Scripts expect a line of standard output for each worker.
+		if plugins := pluginsText(configurationOf(ctx, a)); plugins != "" && !q.json {
+			_, _ = textutil.SafeFprintf(p.Err, "Plugins: %s\n", plugins)
 		}
 		return q.print(workers, truncate(workerTable(workers), widthOf(p.Out)))
 	})

@@ -31,7 +31,8 @@ const releaseTimeout = 30 * time.Second
 // As for the gdask command, environment variables take precedence over the file, and the file over
 // GDASK_CONFIG and the default files. If path is "", only those other sources are read. The
 // overrides take the place of flags: they receive the resolved options, and may change any of them.
-// To override what the file sets for one pool, change its entry in Pools.
+// To override what the file sets for one pool, change its entry in Pools. They are called again
+// for each [cluster.LocalCluster.Reload].
 func File(path string, overrides ...func(*cluster.LocalOptions)) gdask.ClusterStarter {
 	return file{path: path, overrides: overrides}
 }
@@ -67,8 +68,8 @@ func (f file) StartCluster(ctx context.Context) (gdask.ClosableCluster, error) {
 	}
 }
 
-func (f file) start(ctx context.Context, s *settings.Settings) (*cluster.LocalCluster, error) {
-	logFile := &settings.LogFile{Path: s.LogFile, Other: os.Stderr}
+// complete applies the overrides, at the start and for each reload.
+func (f file) complete(s *settings.Settings, logFile *settings.LogFile) {
 	s.Options.Logger = s.Logger(logFile)
 	if f.path != "" {
 		s.Options.Plugins.InstallCommand = "gdask --config " + f.path + " plugin install"
@@ -87,6 +88,15 @@ func (f file) start(ctx context.Context, s *settings.Settings) (*cluster.LocalCl
 		s.Options.Logger = s.Logger(logFile)
 	}
 	s.InheritAdapt()
+}
+
+func (f file) start(ctx context.Context, s *settings.Settings) (*cluster.LocalCluster, error) {
+	logFile := &settings.LogFile{Path: s.LogFile, Other: os.Stderr}
+	f.complete(s, logFile)
+	s.Options.Source = s.Source(func(next *settings.Settings) error {
+		f.complete(next, logFile)
+		return nil
+	})
 
 	o, err := s.StartOptions()
 	if err := errors.Join(err, s.CheckCertificates(security.Scheduler, security.Worker)); err != nil {

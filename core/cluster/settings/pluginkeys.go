@@ -220,6 +220,7 @@ func (s *Settings) completeClass(c *classSettings, key, name string) error {
 			}
 			errs = append(errs, err)
 		}
+		s.referenced[key+".config-file"] = c.Config
 	}
 
 	var err error

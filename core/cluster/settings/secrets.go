@@ -56,6 +56,7 @@ func (s *Settings) withSecrets(
 	}
 
 	secrets := convert(nil, listed)
+	s.referenced[secretsKey] = secrets
 	return configjson.Merge(values, secrets), errors.Join(errs...)
 }
 

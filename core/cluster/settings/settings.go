@@ -65,6 +65,9 @@ type Settings struct {
 	loaded  *config.Loaded // the source of each value
 	sources config.Sources
 
+	// referenced holds the values from secrets and other files, by the key that refers to them.
+	referenced map[string]map[string]any
+
 	// Raw key values from which complete derives options.
 	defaultProtocol              string
 	requireEncryption            *bool
@@ -89,6 +92,7 @@ func newSettings() *Settings {
 			Worker:      worker.DefaultOptions(),
 			Plugins:     plugins.Settings{Nanny: plugins.NannySettings{PreSpawn: plugins.DefaultPreSpawn()}},
 		},
+		referenced:       map[string]map[string]any{},
 		LogLevel:         "warn",
 		LogFormat:        "text",
 		defaultProtocol:  comm.DefaultScheme,

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/sdk/admission"
@@ -33,28 +34,40 @@ const (
 
 // Admitter holds a scheduler's admission plugins. It is safe for concurrent use.
 type Admitter struct {
-	stages []admission.Stage
-	record func(status.Event) // adds an event to the history without blocking
+	stages atomic.Pointer[[]admission.Stage] // replaced by a reload
+	record func(status.Event)                // adds an event to the history without blocking
 
 	mu     sync.Mutex
 	recent map[status.Event]time.Time // when each was last recorded
 }
 
-// New returns an Admitter, or nil if there are no stages.
+// New returns an Admitter, which may have no stages.
 func New(stages []admission.Stage, record func(status.Event)) *Admitter {
-	if len(stages) == 0 {
-		return nil
-	}
-	return &Admitter{stages: stages, record: record, recent: map[status.Event]time.Time{}}
+	a := &Admitter{record: record, recent: map[status.Event]time.Time{}}
+	a.SetStages(stages)
+	return a
 }
+
+// SetStages replaces the stages. Each request is decided by one list, never by parts of two.
+func (a *Admitter) SetStages(stages []admission.Stage) { a.stages.Store(&stages) }
+
+// IsActive reports whether there are any stages.
+func (a *Admitter) IsActive() bool { return len(*a.stages.Load()) > 0 }
 
 // Peer asks on behalf of one connection. It belongs to the goroutine that reads it.
 type Peer struct {
 	admitter      *Admitter
 	authenticated admission.Authenticated
-	description   string           // for the history
-	timedOut      map[int]timeouts // by stage, since its last answer
+	description   string             // for the history
+	timedOut      map[int]timeouts   // by stage, since its last answer
+	stages        *[]admission.Stage // those that decided its latest request
+	mayUnpickle   bool               // those stages have accepted a request of kind admission.PickledGraph
 }
+
+// MayUnpickle reports whether the current stages have accepted the peer's pickled graphs.
+func (p *Peer) MayUnpickle() bool { return p.mayUnpickle && !p.isOutdated() }
+
+func (p *Peer) isOutdated() bool { return p.stages != p.admitter.stages.Load() }
 
 type timeouts struct {
 	count int
@@ -72,8 +85,15 @@ func (p *Peer) Admit(ctx context.Context, r *admission.Request) (Outcome, error)
 	r.Sender.Authenticated = p.authenticated
 	notes := make([]string, len(r.Groups))
 
-	for i := range p.admitter.stages {
-		stage := &p.admitter.stages[i]
+	if p.isOutdated() {
+		p.stages = p.admitter.stages.Load()
+		p.mayUnpickle = false
+		clear(p.timedOut)
+	}
+
+	original := r
+	for i := range *p.stages {
+		stage := &(*p.stages)[i]
 		changed, err := p.ask(ctx, i, r)
 		if ctx.Err() != nil { // the scheduler is stopping, and its plugins with it; that is no decision
 			return Outcome{}, context.Cause(ctx)
@@ -81,6 +101,9 @@ func (p *Peer) Admit(ctx context.Context, r *admission.Request) (Outcome, error)
 
 		if err != nil {
 			refusal := refusalOf(stage.Name, err)
+			if refusal.Unavailable && p.isOutdated() { // a reload has stopped the plugin during the call
+				return p.Admit(ctx, original)
+			}
 			if !refusal.Unavailable || !stage.AcceptOnFailure {
 				p.record(r, status.AdmissionRejected, subjectOf(r)+": "+refusal.Error())
 				return Outcome{}, refusal
@@ -94,12 +117,14 @@ func (p *Peer) Admit(ctx context.Context, r *admission.Request) (Outcome, error)
 		p.noteChanges(stage.Name, r, changed, notes)
 		r = changed
 	}
+
+	p.mayUnpickle = p.mayUnpickle || r.Kind == admission.PickledGraph
 	return Outcome{Groups: r.Groups, Notes: notes}, nil
 }
 
 // ask returns a copy of r with one plugin's changes.
 func (p *Peer) ask(ctx context.Context, i int, r *admission.Request) (*admission.Request, error) {
-	stage := &p.admitter.stages[i]
+	stage := &(*p.stages)[i]
 	timeout := cmp.Or(stage.Timeout, admission.DefaultTimeout)
 	earlier := p.timedOut[i]
 	if earlier.count > 1 && time.Since(earlier.last) < skipAfterTimeout {

@@ -13,12 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// NewPeer returns the Peer for a connection that has completed its handshake. a may be nil, and then so is the result.
+// NewPeer returns the Peer for a connection that has completed its handshake.
 func (a *Admitter) NewPeer(c *wire.Conn, access *security.Access) *Peer {
-	if a == nil {
-		return nil
-	}
-
 	who := Identify(c.NetConn())
 	switch {
 	case who.Certificate != "":

@@ -17,7 +17,10 @@ import (
 
 // This file asks the admission plugins about what arrives on streams. None of it runs on the loop.
 
-// AdmissionPeer returns what asks the admission plugins on behalf of a connection, or nil if there are none.
+// Admitter returns the holder of the admission plugins.
+func (l *Loop) Admitter() *admitter.Admitter { return l.admitter }
+
+// AdmissionPeer returns what asks the admission plugins on behalf of a connection.
 func (l *Loop) AdmissionPeer(c *wire.Conn) *admitter.Peer {
 	return l.admitter.NewPeer(c, l.options.Wire.Access)
 }
@@ -32,7 +35,7 @@ func (l *Loop) recordDecision(e status.Event) {
 
 // admitPickles reports whether the client's graphs may be unpickled. If not, it has failed this one.
 func (r *clientReader) admitPickles(m *wire.UpdateGraph) bool {
-	if r.admission == nil || r.mayUnpickle {
+	if !r.l.admitter.IsActive() || r.admission.MayUnpickle() {
 		return true
 	}
 
@@ -42,14 +45,12 @@ func (r *clientReader) admitPickles(m *wire.UpdateGraph) bool {
 	if err != nil {
 		r.rejectGraph(m, nil, err)
 	}
-
-	r.mayUnpickle = err == nil
-	return r.mayUnpickle
+	return err == nil
 }
 
 // admitGraph returns a graph's tasks as the plugins have changed them. If they reject it, it has failed the graph.
 func (r *clientReader) admitGraph(m *wire.UpdateGraph, tasks []wire.TaskDef) (_ []wire.TaskDef, ok bool) {
-	if r.admission == nil {
+	if !r.l.admitter.IsActive() {
 		return tasks, true
 	}
 
@@ -88,7 +89,7 @@ func (r *clientReader) rejectGraph(m *wire.UpdateGraph, tasks []wire.TaskDef, er
 
 // admitValues reports whether scattered values may be registered. If not, it has failed their keys.
 func (r *clientReader) admitValues(op string, e *state.UpdateData) bool {
-	if r.admission == nil {
+	if !r.l.admitter.IsActive() {
 		return true
 	}
 
@@ -134,11 +135,11 @@ func (l *Loop) AbandonValues(e *state.UpdateData) {
 
 // admitWorker returns why a worker may not join, or "". If no plugin has decided, the worker must try again.
 func (l *Loop) admitWorker(c *wire.Conn, w *session.Worker) (refusal string, isDecided bool) {
-	peer := l.AdmissionPeer(c)
-	if peer == nil {
+	if !l.admitter.IsActive() {
 		return "", true
 	}
 
+	peer := l.AdmissionPeer(c)
 	m := w.Registration
 	claimed := &admission.Worker{
 		Name:      cmp.Or(w.Name, w.Address),

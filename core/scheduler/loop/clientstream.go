@@ -127,10 +127,9 @@ type clientReader struct {
 
 	interner sharedspec.Interner
 
-	admission   *admitter.Peer    // nil without admission plugins
-	claimed     admission.Claimed // from the registration
-	mayUnpickle bool              // the plugins have accepted admission.PickledGraph
-	undecided   bool              // the scheduler stopped while they had a message; reading ends before that one
+	admission *admitter.Peer
+	claimed   admission.Claimed // from the registration
+	undecided bool              // the scheduler stopped while they had a message; reading ends before that one
 }
 
 // register adds the client to the session. The caller must close done once it has read the whole
@@ -398,7 +397,7 @@ func (r *clientReader) readGraph(m *wire.UpdateGraph) ([]wire.TaskDef, error) {
 	if r.l.options.GraphReader == nil {
 		return nil, errNoGraphReader
 	}
-	m.WantsSteps = r.admission != nil
+	m.WantsSteps = r.l.admitter.IsActive()
 	return r.l.options.GraphReader.Read(r.l.ctx, m)
 }
 

@@ -97,7 +97,7 @@ type connections struct {
 
 // environment holds the dependencies that the scheduler passes to New.
 type environment struct {
-	admitter       *admitter.Admitter // nil without admission plugins
+	admitter       *admitter.Admitter
 	options        options.Options
 	log            *logs.Logger
 	ctx            context.Context // cancelled when the scheduler closes

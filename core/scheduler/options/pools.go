@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // Pools is a cluster's set of managed worker pools. Clients scale them through the scheduler.
@@ -30,4 +31,17 @@ type Pools interface {
 	// WorkersRetired reports that a client retired the named workers, which must not be
 	// replaced. It returns immediately.
 	WorkersRetired(names []string)
+}
+
+// Reloader applies changes of the configuration to the scheduler's cluster.
+type Reloader interface {
+	// StartReload validates the configuration and returns the plan, which it carries out in the background.
+	// It calls record with the entry for the history, if there is one.
+	StartReload(ctx context.Context, o status.ReloadOptions, record func(text string)) (*status.Reload, error)
+
+	// AwaitReload returns a reload's state when it has finished, or after about a second.
+	AwaitReload(ctx context.Context, id string) (*status.Reload, error)
+
+	// Configuration compares the files with what runs.
+	Configuration(ctx context.Context) *status.Configuration
 }

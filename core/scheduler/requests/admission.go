@@ -48,7 +48,7 @@ var forwardedKinds = map[string]admission.RequestKind{
 
 // admit returns an error unless a request adds nothing, or the admission plugins accept it.
 func (s *Server) admit(c *request.Call, op string) error {
-	if len(c.Options.Admission) == 0 || admissionKinds[op] == "" {
+	if !c.Loop.Admitter().IsActive() || admissionKinds[op] == "" {
 		return nil
 	}
 

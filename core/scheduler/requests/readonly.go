@@ -28,6 +28,7 @@ var readOnlyOps = map[string]redactor{
 	"history":                redactJSON,
 	"errors":                 redactJSON,
 	"pools":                  redactJSON,
+	"configuration":          redactJSON,
 	"uploads":                redactJSON,
 	"identity":               byName,
 	"explain":                redactText,

@@ -24,6 +24,7 @@ from gdask import (
     programinfo,
     protocols,
     pythonoptions,
+    reloading,
     security,
     sending,
     workerchoice,
@@ -122,6 +123,16 @@ class ClusterWithScheduler(SpecCluster):
     def get_client(self) -> distributed.Client:
         """Return the current client if it is connected to this cluster, or else a new client."""
         return client_of(self)
+
+    def reload(self, *, dry_run: bool = False, force: bool = False, surge: bool = True) -> Any:
+        """Read the configuration files and installed plugins again, and replace what differs, like ``gdask reload``.
+
+        Running tasks finish first. Returns the report that ``--json`` prints. If the new configuration is invalid or does
+        not start, the cluster keeps the previous one, and this raises an exception.
+        """
+        if self.status != Status.running:
+            raise RuntimeError(f"cannot reload cluster {self.name}, which is {self.status.name}")
+        return self.sync(reloading.reload, self.scheduler_comm, {"dry_run": dry_run, "force": force, "no_surge": not surge})
 
     async def _get_logs(self, cluster: bool = True, scheduler: bool = True, workers: Any = True) -> Logs:
         runs = self.scheduler is not None and self.scheduler.status == Status.running

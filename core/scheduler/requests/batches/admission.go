@@ -52,7 +52,7 @@ func admit(c *request.Call, d batch.Admission, o *batch.Options) error {
 
 // admitSubmit is like admit, but does not ask again about a request that has taken effect.
 func admitSubmit(c *request.Call, r *batch.SubmitRequest, tasks int) (isRepeated bool, err error) {
-	if len(c.Options.Admission) == 0 {
+	if !c.Loop.Admitter().IsActive() {
 		return false, nil
 	}
 
@@ -67,7 +67,7 @@ func admitSubmit(c *request.Call, r *batch.SubmitRequest, tasks int) (isRepeated
 
 // admitRetry asks about a retry, which can change the batch's command and options. It sets r.Options.
 func admitRetry(c *request.Call, r *batch.RetryRequest) error {
-	if len(c.Options.Admission) == 0 {
+	if !c.Loop.Admitter().IsActive() {
 		return nil
 	}
 

@@ -11,7 +11,7 @@ import (
 
 // Admit asks the admission plugins about the caller's request. Code in the scheduler has been admitted itself, and is not asked.
 func (c *Call) Admit(r *admission.Request) (admitter.Outcome, error) {
-	if len(c.Options.Admission) == 0 || c.Conn == nil || c.Conn.FromPython {
+	if !c.Loop.Admitter().IsActive() || c.Conn == nil || c.Conn.FromPython {
 		return admitter.Outcome{Groups: r.Groups, Notes: make([]string, len(r.Groups))}, nil
 	}
 

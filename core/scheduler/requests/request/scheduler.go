@@ -32,6 +32,7 @@ type Scheduler struct {
 	Dashboard  *dashboard.Dashboard
 
 	pools      atomic.Pointer[options.Pools]
+	reloader   atomic.Pointer[options.Reloader]
 	actorCalls actorcall.Sender
 	lastConnID atomic.Uint64 // number of connections so far
 	keptOpen   atomic.Int64  // number of connections; see KeepOpen
@@ -48,6 +49,17 @@ func (s *Scheduler) SetPools(p options.Pools) { s.pools.Store(&p) }
 // CoordinateAsync queues an event for the coordination state machine and returns immediately.
 func (s *Scheduler) CoordinateAsync(e coord.Event) {
 	s.Loop.Post(func() { s.Loop.Session().Coordinate(e) })
+}
+
+// SetReloader lets clients reload the configuration.
+func (s *Scheduler) SetReloader(r options.Reloader) { s.reloader.Store(&r) }
+
+// Reloader returns the argument of SetReloader, or nil.
+func (s *Scheduler) Reloader() options.Reloader {
+	if r := s.reloader.Load(); r != nil {
+		return *r
+	}
+	return nil
 }
 
 // Pools returns the cluster's worker pools, or nil for a standalone scheduler.

@@ -39,7 +39,7 @@ func retry(c *request.Call, keys []wire.Key) (any, error) {
 
 // checkAdmitted returns an error if an admission plugin has rejected one of the keys, which then has no task to retry.
 func checkAdmitted(c *request.Call, keys []wire.Key) (rejection error) {
-	if len(c.Options.Admission) == 0 {
+	if !c.Loop.Admitter().IsActive() {
 		return nil
 	}
 

@@ -45,7 +45,7 @@ func New(s *request.Scheduler) *Workers {
 // Handlers returns the package's request handlers.
 func (w *Workers) Handlers() []request.Handlers {
 	return []request.Handlers{
-		workerHandlers, broadcastHandlers, restartHandlers, scaleDownHandlers, poolHandlers,
+		workerHandlers, broadcastHandlers, restartHandlers, scaleDownHandlers, poolHandlers, reloadHandlers,
 		w.retireHandlers(), w.pluginHandlers(), w.programHandlers(), w.runtimeHandlers(),
 	}
 }

@@ -1,0 +1,203 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// repeatWaitingAfter is how long a reload waits for the same thing before it says so again.
+const repeatWaitingAfter = time.Minute
+
+func (p *Program) reloadCommand() *cobra.Command {
+	var q Query
+	var o status.ReloadOptions
+	cmd := q.command(p, &cobra.Command{
+		Use:   "reload [ADDRESS]",
+		Short: "Apply changed plugins and settings without losing work",
+		Long: "Have the cluster read its own configuration files and lock file again, with the flags that it started with.\n" +
+			"It validates everything, and replaces only the workers and plugins that differ. Running tasks finish first.\n" +
+			"If the new configuration does not start, the cluster keeps the previous one.\n\n" +
+			"After Ctrl-C or --timeout, the reload continues in the cluster. To go back, restore the files and reload again.",
+	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
+		o.Progress = q.reloadPrinter()
+		report, err := a.Reload(ctx, o)
+		switch {
+		case errors.Is(err, knownerrors.ErrUnknownOperation):
+			return errors.New("the scheduler is from a release that cannot reload; restart it with this gdask")
+		case report == nil:
+			return err
+		case report.State == status.ReloadRunning && ctx.Err() != nil:
+			err = fmt.Errorf("the reload continues in the cluster%s; `gdask status` shows its progress", waitingText(report))
+		}
+		return errors.Join(err, q.print(report, outcomeText(report)))
+	})
+
+	q.addJSON(cmd)
+	f := cmd.Flags()
+	f.BoolVar(&o.DryRun, "dry-run", false, "validate the configuration and print the difference, but change nothing")
+	f.BoolVar(&o.Force, "force", false, "also replace workers with actors or with results that no other worker can take, and lose those")
+	f.BoolVar(&o.NoSurge, "no-surge", false, "stop an old worker before the first new one starts, if there is no room for both")
+
+	f.Lookup("timeout").Usage = "stop waiting after this `duration` (default no limit)"
+	f.Lookup("timeout").DefValue = "0"
+	cmd.PreRun = func(*cobra.Command, []string) { q.longRunning = !f.Changed("timeout") }
+	return cmd
+}
+
+// reloadPrinter returns a function that prints the plan, and then what the reload waits for.
+func (q *Query) reloadPrinter() func(*status.Reload) {
+	var printedAt map[string]time.Time
+	return func(r *status.Reload) {
+		if printedAt == nil && !q.json {
+			_, _ = fmt.Fprint(q.program.Out, planText(r))
+		}
+
+		earlier := printedAt
+		printedAt = map[string]time.Time{}
+		for _, text := range r.Waiting {
+			printedAt[text] = earlier[text]
+			if time.Since(earlier[text]) > repeatWaitingAfter {
+				printedAt[text] = time.Now()
+				_, _ = textutil.SafeFprintf(q.program.Err, "gdask: waiting for %s\n", text)
+			}
+		}
+	}
+}
+
+func planText(r *status.Reload) string {
+	var changed, leftAlone []string
+	for _, c := range r.Changes {
+		text := c.Subject
+		if c.From != c.To {
+			text += ": " + c.From + " -> " + c.To
+		}
+
+		if c.NeedsRestart {
+			leftAlone = append(leftAlone, text+" (needs a new scheduler)")
+		} else {
+			changed = append(changed, text)
+		}
+	}
+
+	if len(r.Unmanaged) > 0 {
+		leftAlone = append(leftAlone, fmt.Sprintf("%s that the cluster did not start: %s; to update one, run its `gdask worker` again",
+			units.Count(len(r.Unmanaged), "worker"), strings.Join(r.Unmanaged, ", ")))
+	}
+
+	var b strings.Builder
+	section := func(title string, lines []string) {
+		for _, line := range lines {
+			_, _ = textutil.SafeFprintf(&b, "%-12s%s\n", title, line)
+			title = ""
+		}
+	}
+
+	if len(r.Files) == 0 {
+		section("Read:", []string{"only the installed plugins, since the cluster has no configuration file"})
+	}
+	section("Read:", r.Files)
+	section("Changed:", changed)
+	section("Plan:", r.Steps)
+	section("Left alone:", leftAlone)
+	return b.String()
+}
+
+func outcomeText(r *status.Reload) string {
+	switch {
+	case r.State == status.ReloadRunning || r.State == status.ReloadFailed:
+		return ""
+	case len(r.Steps) == 0:
+		return "Nothing to replace.\n"
+	case r.State == status.ReloadPlanned:
+		return "The configuration is valid. Nothing was changed, because of --dry-run.\n"
+	}
+	return "Reloaded.\n"
+}
+
+func waitingText(r *status.Reload) string {
+	if len(r.Waiting) == 0 {
+		return ""
+	}
+	return ", and is waiting for " + strings.Join(r.Waiting, ", and for ")
+}
+
+// configurationOf returns nil if the scheduler does not tell, as one from an earlier release.
+func configurationOf(ctx context.Context, a gdask.Admin) *status.Configuration {
+	c, _ := a.Configuration(ctx) // the command's other requests report a lost connection
+	return c
+}
+
+// pluginsText lists the admission and comm plugins. c may be nil.
+func pluginsText(c *status.Configuration) string {
+	if c == nil {
+		return ""
+	}
+
+	var all []string
+	for _, p := range c.Plugins {
+		text := fmt.Sprintf("%s %s %s %.19s", p.Kind, p.Name, p.Version, p.Checksum)
+		all = append(all, strings.Join(strings.Fields(text), " "))
+	}
+	return strings.Join(all, ", ")
+}
+
+// driftWarnings says how the configuration differs from what runs. c may be nil.
+func driftWarnings(c *status.Configuration) (warnings []string) {
+	if c == nil {
+		return nil
+	}
+	if c.Reload != nil && c.Reload.State == status.ReloadRunning {
+		return []string{"a reload is in progress" + waitingText(c.Reload)}
+	}
+	if c.Problem != "" {
+		warnings = append(warnings, "the configuration has become invalid, and is not what runs: "+c.Problem)
+	}
+
+	subjects := map[bool][]string{}
+	for _, change := range c.Changes {
+		subjects[change.NeedsRestart] = append(subjects[change.NeedsRestart], change.Subject)
+	}
+
+	source := "the configuration"
+	if len(c.Files) > 0 {
+		source += " (" + strings.Join(c.Files, ", ") + ")"
+	}
+	advice := "run `gdask reload` to apply it"
+	if c.Reload != nil && c.Reload.State == status.ReloadFailed {
+		advice += "; `gdask history` says why the last reload failed"
+	}
+
+	if names := slices.Compact(subjects[false]); names != nil {
+		warnings = append(warnings, fmt.Sprintf("%s differs from what runs in %s; %s", source, strings.Join(names, ", "), advice))
+	} else if len(c.Outdated) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s differs from what runs on %s: %s; %s",
+			source, units.Count(len(c.Outdated), "worker"), strings.Join(c.Outdated, ", "), advice))
+	}
+	if names := subjects[true]; names != nil {
+		warnings = append(warnings, fmt.Sprintf("%s differs from what runs in %s; restart the scheduler's process to apply it",
+			source, strings.Join(names, ", ")))
+	}
+	return warnings
+}
+
+// warnOfDrift is for commands that users may expect to apply the configuration.
+func (q *Query) warnOfDrift(ctx context.Context, a gdask.Admin) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+
+	for _, warning := range driftWarnings(configurationOf(ctx, a)) {
+		_, _ = textutil.SafeFprintf(q.program.Err, "gdask: warning: %s\n", warning)
+	}
+}

@@ -1,0 +1,211 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// plan compares a validated revision with what runs.
+func (r *reloader) plan(ctx context.Context, next *revision) status.Reload {
+	return status.Reload{
+		State:     status.ReloadPlanned,
+		Files:     append([]string{}, next.options.files()...),
+		Changes:   append(r.fileChanges(next), next.changes...),
+		Steps:     append(r.pluginSteps(next), r.poolSteps(next)...),
+		Unmanaged: r.unmanagedWorkers(ctx),
+		Waiting:   []string{},
+	}
+}
+
+// Configuration implements options.Reloader. Unlike a dry run, it asks no plugin about its settings, so it is fast.
+func (r *reloader) Configuration(ctx context.Context) *status.Configuration {
+	current := r.currentRevision()
+	c := &status.Configuration{
+		Files:    append([]string{}, current.options.files()...),
+		Plugins:  []status.Plugin{},
+		Changes:  []status.Change{},
+		Outdated: []string{},
+	}
+
+	addPlugin := func(kind, name string, f *plugins.File) {
+		c.Plugins = append(c.Plugins, status.Plugin{Kind: kind, Name: name, Version: f.Version(), Checksum: f.Checksum()})
+	}
+	policies, protocols := r.runningPlugins()
+	for _, p := range policies {
+		addPlugin(pluginhandshake.KindAdmission, p.Name, p.file())
+	}
+	if name := r.protocolName(); name != "" {
+		addPlugin(pluginhandshake.KindComm, name, protocols.Started("", name))
+	}
+	if r.cluster.groups != nil { // it cannot be reloaded
+		return c
+	}
+
+	c.Changes = r.fileChanges(current)
+	if source := current.options.Source; source != nil {
+		changes, err := source.Changes()
+		c.Changes = append(c.Changes, changes...)
+		if err != nil {
+			c.Problem = err.Error()
+		}
+	}
+
+	for _, p := range r.cluster.allPools() {
+		installed := p.spec().installed()
+		c.Outdated = append(c.Outdated, p.outdatedWorkers(&installed)...)
+	}
+
+	r.mu.Lock()
+	runs := r.runs
+	r.mu.Unlock()
+	if len(runs) > 0 {
+		c.Reload = r.reportOf(ctx, runs[len(runs)-1])
+	}
+	return c
+}
+
+// installed returns the pool's identity with the files that are installed now.
+func (s *poolSettings) installed() poolIdentity {
+	id := poolIdentity{settingsDigest: s.settingsDigest, files: map[string]*plugins.File{}}
+	for class := range s.files {
+		id.files[class] = s.host().Installed(class)
+	}
+	return id
+}
+
+func (r *reloader) runningPlugins() ([]policy, *plugins.CommPlugins) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.policies, r.protocols
+}
+
+// fileChanges returns the plugins that run from another file than the one that a revision finds installed.
+func (r *reloader) fileChanges(v *revision) []status.Change {
+	changes := []status.Change{}
+	add := func(subject string, from, to *plugins.File) {
+		if from == nil || from.Equal(to) {
+			return
+		}
+		if change := (status.Change{Subject: subject, From: from.String(), To: to.String()}); !slices.Contains(changes, change) {
+			changes = append(changes, change)
+		}
+	}
+
+	policies, protocols := r.runningPlugins()
+	for _, p := range policies {
+		if slices.Contains(v.options.Admission, p.Name) {
+			add("admission plugin "+p.Name, p.file(), v.admission.Installed(p.Name))
+		}
+	}
+	if name := r.protocolName(); name != "" {
+		add("comm plugin "+name, protocols.Started("", name), v.protocols.Installed(name))
+	}
+
+	for _, p := range r.cluster.allPools() {
+		s := v.poolSettingsOf(p.spec().Name)
+		if s == nil {
+			continue
+		}
+
+		installed := s.installed().files
+		for _, class := range slices.Sorted(maps.Keys(installed)) {
+			for _, w := range p.submittedWorkers() {
+				if w.spec != nil {
+					add("worker class "+class, w.fileOf(w.name, class), installed[class])
+				}
+			}
+		}
+	}
+	return changes
+}
+
+func (r *reloader) pluginSteps(next *revision) []string {
+	steps := []string{}
+	policies, protocols := r.runningPlugins()
+	for _, p := range next.policies() {
+		i := slices.IndexFunc(policies, func(old policy) bool { return old.Name == p.Name })
+		if i < 0 {
+			steps = append(steps, "start admission plugin "+p.Name)
+		} else if !p.isEquivalent(policies[i]) {
+			steps = append(steps, "replace admission plugin "+p.Name)
+		}
+	}
+
+	for _, p := range policies {
+		if !slices.Contains(next.options.Admission, p.Name) {
+			steps = append(steps, "stop admission plugin "+p.Name)
+		}
+	}
+
+	if r.protocolDigest(protocols) != r.protocolDigest(next.protocols) {
+		steps = append(steps, "replace comm plugin "+r.protocolName())
+	}
+	return steps
+}
+
+func (r *reloader) poolSteps(next *revision) (steps []string) {
+	for i := range next.settings {
+		s := &next.settings[i]
+		size := sizeChange(r.currentRevision().poolSettingsOf(s.Name), s)
+		if size != nil && size.adapt != nil {
+			steps = append(steps, fmt.Sprintf("scale %s adaptively", poolTitle(s.Name)))
+		} else if size != nil {
+			steps = append(steps, fmt.Sprintf("scale %s to %s", poolTitle(s.Name), units.Count(size.workers, "worker")))
+		}
+	}
+
+	for _, p := range r.cluster.allPools() {
+		s := next.poolSettingsOf(p.spec().Name)
+		if s == nil {
+			steps = append(steps, "remove "+poolTitle(p.spec().Name))
+		} else if names := p.outdatedWorkers(&s.poolIdentity); names != nil {
+			steps = append(steps, fmt.Sprintf("replace %s: %s", units.Count(len(names), "worker"), strings.Join(names, ", ")))
+		}
+	}
+	return steps
+}
+
+func poolTitle(name string) string {
+	if name == "" {
+		return "the default pool"
+	}
+	return "pool " + name
+}
+
+// unmanagedWorkers returns the names of the scheduler's workers that belong to no pool.
+func (r *reloader) unmanagedWorkers(ctx context.Context) []string {
+	connected, _, _ := r.scheduler.Workers(ctx) // it fails only during shutdown
+	managed := map[string]bool{}
+	for _, w := range remainingWorkers(r.cluster.allPools()) {
+		managed[w.Name] = true
+	}
+
+	names := []string{}
+	for _, w := range connected {
+		if !managed[w.Name] {
+			names = append(names, w.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// digestOf returns the same string for two reloads that would do the same.
+func (r *reloader) digestOf(v *revision, o status.ReloadOptions) string {
+	parts := []any{o, v.changes, r.protocolDigest(v.protocols)}
+	for _, p := range v.policies() {
+		parts = append(parts, p.digest())
+	}
+	for _, s := range v.settings {
+		parts = append(parts, s.Name, s.Workers, s.Adapt, s.digest())
+	}
+	return digestOf(parts...)
+}

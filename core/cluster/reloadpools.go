@@ -1,0 +1,295 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/core/cluster/adaptive"
+	"github.com/gdask/gdask/core/cluster/pool"
+	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// poolSize is a fixed number of workers, unless adapt is set.
+type poolSize struct {
+	workers int
+	adapt   *scaling.Adaptive
+}
+
+// poolNamed returns the running pool with the given name, or nil.
+func (r *reloader) poolNamed(name string) *workerPool {
+	for _, p := range r.cluster.allPools() {
+		if p.spec().Name == name {
+			return p
+		}
+	}
+	return nil
+}
+
+// beginRollouts has each pool start its jobs from a revision, and waits until all have proven that it starts.
+func (r *reloader) beginRollouts(ctx context.Context, v *revision, o status.ReloadOptions) error {
+	c := r.cluster
+	for _, s := range v.settings {
+		if r.poolNamed(s.Name) != nil {
+			continue
+		}
+
+		s.Workers = 0 // it grows like any other, in finishRollouts
+		s.Adapt = nil
+		if err := c.startPools(ctx, []poolSettings{s}); err != nil {
+			return err
+		}
+		c.poolsReplaced.Notify()
+	}
+
+	for _, p := range c.allPools() {
+		if err := r.beginRollout(ctx, p, v, o); err != nil {
+			return err
+		}
+	}
+	return r.awaitRollouts(ctx, c.allPools(), pool.RolloutReady)
+}
+
+func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision, o status.ReloadOptions) error {
+	spec := p.spec()
+	wanted := v.poolSettingsOf(spec.Name)
+	if wanted != nil {
+		s := *wanted
+		s.id = spec.id
+		s.previous = spec.previous
+		r.cluster.connectPool(&s)
+
+		_, describe, err := r.cluster.managerOf(ctx, &s)
+		if err != nil {
+			return err
+		}
+		spec = newPoolSpec(s, describe)
+	}
+
+	// A rollback undoes only what has not been committed.
+	failed := map[*LocalCluster]bool{}
+	for _, other := range r.laterRevisions() {
+		failed[other.LocalCluster] = !other.committed
+	}
+
+	// A class that suggests a number of workers has a device for each, and none for one more.
+	e := pool.Reload{Settings: spec.machineSettings, Force: o.Force, NoSurge: o.NoSurge || spec.suggestsWorkers}
+	for _, w := range p.submittedWorkers() {
+		isUntouched := v.committed && (w.spec == nil || !failed[w.spec.owner])
+		if wanted == nil || isUntouched || w.matches(w.name, &spec.poolIdentity) {
+			e.Current = append(e.Current, w.job)
+		}
+	}
+
+	p.currentSpec.Store(spec)
+	p.apply(e) //nolint:contextcheck // the calls are bound to the pool's lifetime
+	r.cluster.triggerLoadCheck()
+	return nil
+}
+
+// finishRollouts resizes the pools and replaces their outdated workers. Pools that shrink go last, so that
+// the new workers of the others have started, and can take their results.
+func (r *reloader) finishRollouts(ctx context.Context, v *revision) error {
+	var growing, shrinking []*workerPool
+	sizes := map[*workerPool]*poolSize{}
+	for _, p := range r.cluster.allPools() {
+		name := p.spec().Name
+		size := sizeChange(r.currentRevision().poolSettingsOf(name), v.poolSettingsOf(name))
+
+		before, wasResized := r.sizesBefore[name]
+		if size == nil && wasResized {
+			size = &before
+		}
+		if size != nil && !wasResized {
+			r.sizesBefore[name] = poolSize{workers: p.snapshot().Target, adapt: p.adaptive()}
+		}
+
+		sizes[p] = size
+		if size != nil && size.workers < p.snapshot().Target {
+			shrinking = append(shrinking, p)
+		} else {
+			growing = append(growing, p)
+		}
+	}
+
+	for _, pools := range [][]*workerPool{growing, shrinking} {
+		for _, p := range pools {
+			if err := p.proceed(sizes[p]); err != nil { //nolint:contextcheck // the calls are bound to the pool's lifetime
+				return err
+			}
+		}
+
+		r.cluster.triggerLoadCheck()
+		if err := r.awaitRollouts(ctx, pools, pool.RolloutDone); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sizeChange returns a pool's new size, or nil if the configured one is the same, so that the effect of `gdask scale`
+// stays. Either argument is nil if its configuration lacks the pool.
+func sizeChange(from, to *poolSettings) *poolSize {
+	switch {
+	case to == nil:
+		return &poolSize{}
+	case from != nil && sizeOf(from.Workers, from.Adapt) == sizeOf(to.Workers, to.Adapt):
+		return nil
+	}
+	return &poolSize{workers: to.Workers, adapt: to.Adapt}
+}
+
+// proceed lets the rollout replace workers, and resizes the pool unless size is nil.
+func (p *workerPool) proceed(size *poolSize) error {
+	p.scaling.Lock()
+	defer p.scaling.Unlock()
+
+	var e pool.Proceed
+	adapt := p.controller.Options()
+	if size != nil {
+		e.Target = &size.workers
+		adapt = size.adapt
+	}
+
+	limits := p.spec().limits()
+	controller := adaptive.New(limits)
+	if adapt != nil {
+		minimum, maximum, err := adaptive.Limits(*adapt, limits)
+		if err := errors.Join(err, controller.Start(*adapt)); err != nil {
+			return err
+		}
+		e.Target = new(min(max(p.snapshot().Target, minimum), maximum))
+	}
+
+	p.controller = controller
+	p.setAdapting(controller.Options())
+	p.apply(e)
+	return nil
+}
+
+// awaitRollouts waits until the pools have reached a phase, or one has failed. There is no deadline, because tasks
+// and batch queues can take days; waitingFor says what is holding it up.
+func (r *reloader) awaitRollouts(ctx context.Context, pools []*workerPool, phase pool.RolloutPhase) error {
+	for {
+		changed := r.cluster.changed.Next()
+		isReached := true
+		for _, p := range pools {
+			rollout := p.snapshot().Rollout
+			if rollout.Phase == pool.RolloutFailed {
+				return p.rolloutError(ctx, rollout)
+			}
+			isReached = isReached && rollout.Phase == phase
+		}
+		if isReached {
+			return nil
+		}
+
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// noRoomAdvice is for a new worker that may be failing or waiting only because the old ones still run.
+const noRoomAdvice = "if there is no room for an additional worker, reload with --no-surge"
+
+func (p *workerPool) rolloutError(ctx context.Context, rollout pool.Rollout) error {
+	if rollout.FailedJob == "" {
+		return fmt.Errorf("%s; %s", rollout.Failure, noRoomAdvice)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, workerLogsTimeout)
+	defer cancel()
+
+	lines, _ := p.readJobLog(ctx, rollout.FailedJob, failureLogLines) // the failure matters more
+	lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(rollout.Failure, line) })
+	if len(lines) == 0 || p.spec().isLocal() { // a local failure includes the output
+		return errors.New(rollout.Failure)
+	}
+	return fmt.Errorf("%s; last output:\n  %s", rollout.Failure, strings.Join(lines, "\n  "))
+}
+
+// keptWorkers describes the workers that the latest rollouts could not drain, or returns "".
+func (r *reloader) keptWorkers() string {
+	var kept []string
+	for _, p := range r.cluster.allPools() {
+		kept = append(kept, p.snapshot().Rollout.Kept...)
+	}
+	return strings.Join(kept, "; ")
+}
+
+// waitingFor describes each worker that is on its way in or out.
+func (r *reloader) waitingFor(ctx context.Context) []string {
+	waiting := []string{}
+	tasks := r.cluster.assignedTasks(ctx)
+	for _, p := range r.cluster.allPools() {
+		s := p.snapshot()
+		for _, w := range s.Workers {
+			var text string
+			switch {
+			case w.State == scaling.Retiring && len(tasks[w.Address]) > 0:
+				text = "finish " + strings.Join(slices.Sorted(slices.Values(tasks[w.Address])), ", ")
+			case w.State == scaling.Retiring:
+				text = "move its results"
+			case w.State == scaling.Closing:
+				text = "exit"
+			case w.State == scaling.Queued && s.WaitReason != "" && s.Rollout.Phase == pool.RolloutTrying:
+				text = fmt.Sprintf("start (%s); %s", s.WaitReason, noRoomAdvice)
+			case w.State != scaling.Running && s.WaitReason != "":
+				text = fmt.Sprintf("start (%s)", s.WaitReason)
+			case w.State != scaling.Running:
+				text = "start"
+			default:
+				continue
+			}
+			waiting = append(waiting, fmt.Sprintf("worker %s to %s", w.Name, text))
+		}
+	}
+	return waiting
+}
+
+// removeEmptyPools closes the pools that a revision lacks, unless they have had to keep a worker.
+func (r *reloader) removeEmptyPools(ctx context.Context, v *revision) (err error) {
+	c := r.cluster
+	for _, p := range c.allPools() {
+		if v.poolSettingsOf(p.spec().Name) != nil || len(p.snapshot().Workers) > 0 {
+			continue
+		}
+
+		c.mu.Lock()
+		c.pools = slices.DeleteFunc(slices.Clone(c.pools), func(other *workerPool) bool { return other == p })
+		c.mu.Unlock()
+		c.poolsReplaced.Notify()
+
+		err = errors.Join(err, c.stopWorkers(ctx, []*workerPool{p}))
+		if c.journal != nil {
+			c.journal.write(&p.saved, nil)
+		}
+	}
+	return err
+}
+
+// startDrain performs a pool's action. The caller must hold p.mu.
+func (p *workerPool) startDrain(a pool.Drain) {
+	ctx, cancel := context.WithCancel(p.ctx)
+	p.drains[a.Job] = cancel
+
+	p.wg.Go(func() {
+		defer cancel()
+
+		result := pool.Drained{Job: a.Job}
+		if err := p.scheduler.DrainWorker(ctx, a.Name, a.Force); err != nil {
+			result.Refusal = err.Error()
+		}
+
+		p.mu.Lock()
+		delete(p.drains, a.Job)
+		p.mu.Unlock()
+		p.apply(result)
+	})
+}

@@ -1,0 +1,50 @@
+"""Reloading a cluster's configuration."""
+
+from __future__ import annotations
+
+import json
+import sys
+import warnings
+from typing import Any
+
+# Replacing a comm plugin resets the connection, and so does going back to the old one.
+MAX_RESETS = 5
+
+
+async def reload(scheduler: Any, options: dict[str, bool]) -> dict[str, Any]:
+    """Start a reload, and return its report once it has finished."""
+    report = await _request(scheduler, options=json.dumps(options))
+    _warn_of_what_stays(report)
+
+    printed: set[str] = set()
+    while report["state"] == "running":
+        earlier = set(report["waiting"])
+        report = await _request(scheduler, id=report["id"])
+
+        for text in sorted(earlier.intersection(report["waiting"]) - printed):  # only what takes a while
+            printed.add(text)
+            print(f"gdask: the reload is waiting for {text}", file=sys.stderr)
+
+    if report["state"] == "failed":
+        raise RuntimeError(report["error"].replace("--force", "force=True").replace("--no-surge", "surge=False"))
+    return report
+
+
+async def _request(scheduler: Any, **fields: str) -> dict[str, Any]:
+    for _ in range(MAX_RESETS):
+        try:
+            return dict(json.loads(await scheduler.reload(**fields)))
+        except OSError as error:
+            lost = error
+    raise lost
+
+
+def _warn_of_what_stays(report: dict[str, Any]) -> None:
+    if keys := [change["subject"] for change in report["changes"] if change["needs_restart"]]:
+        warnings.warn(f"a reload cannot change {', '.join(keys)}; start a new cluster for that", stacklevel=2)
+    if report["unmanaged"]:
+        warnings.warn(
+            f"a reload leaves these workers alone: {', '.join(report['unmanaged'])}; "
+            "it replaces only those that gdask.Cluster has started, so use that class, or start them again",
+            stacklevel=2,
+        )

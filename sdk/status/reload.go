@@ -1,0 +1,72 @@
+package status
+
+// Reloaded is the type of the events for the start and the outcome of a reload.
+const Reloaded EventType = "reloaded"
+
+// Configuration compares what a cluster runs with its configuration files and installed plugins.
+type Configuration struct {
+	Files    []string `json:"files"`    // empty if a program has set the options
+	Plugins  []Plugin `json:"plugins"`  // the admission and comm plugins that run
+	Changes  []Change `json:"changes"`  // since the start or the last successful reload
+	Outdated []string `json:"outdated"` // names of the workers that run an earlier configuration
+	Problem  string   `json:"problem"`  // why the files cannot be read; empty if they can
+	Reload   *Reload  `json:"reload"`   // the latest one; null if there has been none
+}
+
+// Plugin identifies the executable of a running plugin.
+type Plugin struct {
+	Kind     string `json:"kind"`
+	Name     string `json:"name"`
+	Version  string `json:"version"`
+	Checksum string `json:"checksum"`
+}
+
+// Change is one difference between what a cluster runs and what it is configured to run.
+type Change struct {
+	Subject string `json:"subject"` // a key, or a plugin such as "worker class audit"
+
+	// From and To are empty for a key whose value may be confidential.
+	From string `json:"from"`
+	To   string `json:"to"`
+
+	// NeedsRestart means that only a new scheduler can apply the change, so a reload leaves it alone.
+	NeedsRestart bool `json:"needs_restart"`
+}
+
+// ReloadOptions says how to reload. The configuration itself always comes from the cluster's own files.
+type ReloadOptions struct {
+	// DryRun validates the configuration and reports the difference, but changes nothing.
+	DryRun bool `json:"dry_run"`
+
+	// Force also replaces workers that host actors, or hold results that no other worker can take. Those are lost.
+	Force bool `json:"force"`
+
+	// NoSurge stops an old worker before the first new one starts, for pools without room for an additional worker.
+	NoSurge bool `json:"no_surge"`
+
+	// Progress, if not nil, is called with the plan, and then about once a second.
+	Progress func(*Reload) `json:"-"`
+}
+
+// Reload is the plan and the progress of a reload.
+type Reload struct {
+	ID        string      `json:"id"`
+	State     ReloadState `json:"state"`
+	Files     []string    `json:"files"`
+	Changes   []Change    `json:"changes"`
+	Steps     []string    `json:"steps"`     // such as "replace 2 workers: 0, 1"; empty if nothing has to be done
+	Unmanaged []string    `json:"unmanaged"` // names of the workers that the cluster has not started, and leaves alone
+	Waiting   []string    `json:"waiting"`   // what it is waiting for
+	Error     string      `json:"error"`     // set if the state is ReloadFailed
+}
+
+// ReloadState is the state of a reload.
+type ReloadState string
+
+// Reload states.
+const (
+	ReloadPlanned ReloadState = "planned" // the result of a dry run
+	ReloadRunning ReloadState = "running"
+	ReloadDone    ReloadState = "done"
+	ReloadFailed  ReloadState = "failed"
+)
