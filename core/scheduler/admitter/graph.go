@@ -74,11 +74,6 @@ func summarize(defs []wire.TaskDef, byPriority bool) *summary {
 
 // find returns the index of the group that is like g, and adds g if there is none.
 func (s *summary) find(indexes map[string]int32, g *admission.Group, byPriority bool) int32 {
-	if len(s.groupOf) == 1 {
-		s.groups = append(s.groups, g)
-		return 0
-	}
-
 	signature := signatureOf(g, byPriority)
 	i, exists := indexes[signature]
 	if !exists {
