@@ -49,7 +49,10 @@ type AdmitRequest struct {
 	// Program and arguments of a batch of commands. Placeholders appear as "{}".
 	Command []string `protobuf:"bytes,9,rep,name=command,proto3" json:"command,omitempty"`
 	// Set if the kind is "worker".
-	Worker        *Worker `protobuf:"bytes,10,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker *Worker `protobuf:"bytes,10,opt,name=worker,proto3" json:"worker,omitempty"`
+	// Set if a task submits the graph. The sender is then a connection from that task's
+	// worker, so per-user rules should check the parent's sender instead.
+	Parent        *Parent `protobuf:"bytes,11,opt,name=parent,proto3" json:"parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -154,6 +157,79 @@ func (x *AdmitRequest) GetWorker() *Worker {
 	return nil
 }
 
+func (x *AdmitRequest) GetParent() *Parent {
+	if x != nil {
+		return x.Parent
+	}
+	return nil
+}
+
+// Parent is what the scheduler has recorded about a task that submits a graph.
+type Parent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Who submitted the task or, if another task did, its first ancestor. Absent if the
+	// scheduler had no admission plugins when the task or an ancestor was submitted.
+	Authenticated *Authenticated `protobuf:"bytes,1,opt,name=authenticated,proto3" json:"authenticated,omitempty"`
+	// What that sender said about itself.
+	Claimed *Claimed `protobuf:"bytes,2,opt,name=claimed,proto3" json:"claimed,omitempty"`
+	// A JSON object with the annotations of the task and its ancestors; empty if there are
+	// none. The nearest task's value takes precedence.
+	Annotations   string `protobuf:"bytes,3,opt,name=annotations,proto3" json:"annotations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Parent) Reset() {
+	*x = Parent{}
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Parent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Parent) ProtoMessage() {}
+
+func (x *Parent) ProtoReflect() protoreflect.Message {
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Parent.ProtoReflect.Descriptor instead.
+func (*Parent) Descriptor() ([]byte, []int) {
+	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Parent) GetAuthenticated() *Authenticated {
+	if x != nil {
+		return x.Authenticated
+	}
+	return nil
+}
+
+func (x *Parent) GetClaimed() *Claimed {
+	if x != nil {
+		return x.Claimed
+	}
+	return nil
+}
+
+func (x *Parent) GetAnnotations() string {
+	if x != nil {
+		return x.Annotations
+	}
+	return ""
+}
+
 // Authenticated is what the scheduler has verified about a connection.
 type Authenticated struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -171,7 +247,7 @@ type Authenticated struct {
 
 func (x *Authenticated) Reset() {
 	*x = Authenticated{}
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[1]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -183,7 +259,7 @@ func (x *Authenticated) String() string {
 func (*Authenticated) ProtoMessage() {}
 
 func (x *Authenticated) ProtoReflect() protoreflect.Message {
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[1]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -196,7 +272,7 @@ func (x *Authenticated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authenticated.ProtoReflect.Descriptor instead.
 func (*Authenticated) Descriptor() ([]byte, []int) {
-	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{1}
+	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Authenticated) GetMethod() string {
@@ -242,7 +318,7 @@ type Claimed struct {
 
 func (x *Claimed) Reset() {
 	*x = Claimed{}
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[2]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -254,7 +330,7 @@ func (x *Claimed) String() string {
 func (*Claimed) ProtoMessage() {}
 
 func (x *Claimed) ProtoReflect() protoreflect.Message {
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[2]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -267,7 +343,7 @@ func (x *Claimed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claimed.ProtoReflect.Descriptor instead.
 func (*Claimed) Descriptor() ([]byte, []int) {
-	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{2}
+	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Claimed) GetClient() string {
@@ -326,7 +402,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[3]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +414,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[3]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,7 +427,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{3}
+	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Group) GetPrefix() string {
@@ -459,7 +535,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[4]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +547,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[4]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +560,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{4}
+	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Worker) GetName() string {
@@ -542,7 +618,7 @@ type AdmitResponse struct {
 
 func (x *AdmitResponse) Reset() {
 	*x = AdmitResponse{}
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[5]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +630,7 @@ func (x *AdmitResponse) String() string {
 func (*AdmitResponse) ProtoMessage() {}
 
 func (x *AdmitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[5]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +643,7 @@ func (x *AdmitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitResponse.ProtoReflect.Descriptor instead.
 func (*AdmitResponse) Descriptor() ([]byte, []int) {
-	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{5}
+	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AdmitResponse) GetRejection() string {
@@ -607,7 +683,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[6]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -619,7 +695,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[6]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -632,7 +708,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{6}
+	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Change) GetGroup() int64 {
@@ -695,7 +771,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[7]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +783,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[7]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +796,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{7}
+	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Resources) GetAmounts() map[string]float64 {
@@ -741,7 +817,7 @@ type Workers struct {
 
 func (x *Workers) Reset() {
 	*x = Workers{}
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[8]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -753,7 +829,7 @@ func (x *Workers) String() string {
 func (*Workers) ProtoMessage() {}
 
 func (x *Workers) ProtoReflect() protoreflect.Message {
-	mi := &file_gdask_admission_v1_admission_proto_msgTypes[8]
+	mi := &file_gdask_admission_v1_admission_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -766,7 +842,7 @@ func (x *Workers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Workers.ProtoReflect.Descriptor instead.
 func (*Workers) Descriptor() ([]byte, []int) {
-	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{8}
+	return file_gdask_admission_v1_admission_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Workers) GetNames() []string {
@@ -780,7 +856,7 @@ var File_gdask_admission_v1_admission_proto protoreflect.FileDescriptor
 
 const file_gdask_admission_v1_admission_proto_rawDesc = "" +
 	"\n" +
-	"\"gdask/admission/v1/admission.proto\x12\x12gdask.admission.v1\"\x81\x03\n" +
+	"\"gdask/admission/v1/admission.proto\x12\x12gdask.admission.v1\"\xb5\x03\n" +
 	"\fAdmitRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1c\n" +
 	"\toperation\x18\x02 \x01(\tR\toperation\x12G\n" +
@@ -792,7 +868,12 @@ const file_gdask_admission_v1_admission_proto_rawDesc = "" +
 	"\x05bytes\x18\b \x01(\x03R\x05bytes\x12\x18\n" +
 	"\acommand\x18\t \x03(\tR\acommand\x122\n" +
 	"\x06worker\x18\n" +
-	" \x01(\v2\x1a.gdask.admission.v1.WorkerR\x06worker\"q\n" +
+	" \x01(\v2\x1a.gdask.admission.v1.WorkerR\x06worker\x122\n" +
+	"\x06parent\x18\v \x01(\v2\x1a.gdask.admission.v1.ParentR\x06parent\"\xaa\x01\n" +
+	"\x06Parent\x12G\n" +
+	"\rauthenticated\x18\x01 \x01(\v2!.gdask.admission.v1.AuthenticatedR\rauthenticated\x125\n" +
+	"\aclaimed\x18\x02 \x01(\v2\x1b.gdask.admission.v1.ClaimedR\aclaimed\x12 \n" +
+	"\vannotations\x18\x03 \x01(\tR\vannotations\"q\n" +
 	"\rAuthenticated\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\tR\vcertificate\x12\x12\n" +
@@ -867,39 +948,43 @@ func file_gdask_admission_v1_admission_proto_rawDescGZIP() []byte {
 	return file_gdask_admission_v1_admission_proto_rawDescData
 }
 
-var file_gdask_admission_v1_admission_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_gdask_admission_v1_admission_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_gdask_admission_v1_admission_proto_goTypes = []any{
 	(*AdmitRequest)(nil),  // 0: gdask.admission.v1.AdmitRequest
-	(*Authenticated)(nil), // 1: gdask.admission.v1.Authenticated
-	(*Claimed)(nil),       // 2: gdask.admission.v1.Claimed
-	(*Group)(nil),         // 3: gdask.admission.v1.Group
-	(*Worker)(nil),        // 4: gdask.admission.v1.Worker
-	(*AdmitResponse)(nil), // 5: gdask.admission.v1.AdmitResponse
-	(*Change)(nil),        // 6: gdask.admission.v1.Change
-	(*Resources)(nil),     // 7: gdask.admission.v1.Resources
-	(*Workers)(nil),       // 8: gdask.admission.v1.Workers
-	nil,                   // 9: gdask.admission.v1.Group.ResourcesEntry
-	nil,                   // 10: gdask.admission.v1.Worker.ResourcesEntry
-	nil,                   // 11: gdask.admission.v1.Resources.AmountsEntry
+	(*Parent)(nil),        // 1: gdask.admission.v1.Parent
+	(*Authenticated)(nil), // 2: gdask.admission.v1.Authenticated
+	(*Claimed)(nil),       // 3: gdask.admission.v1.Claimed
+	(*Group)(nil),         // 4: gdask.admission.v1.Group
+	(*Worker)(nil),        // 5: gdask.admission.v1.Worker
+	(*AdmitResponse)(nil), // 6: gdask.admission.v1.AdmitResponse
+	(*Change)(nil),        // 7: gdask.admission.v1.Change
+	(*Resources)(nil),     // 8: gdask.admission.v1.Resources
+	(*Workers)(nil),       // 9: gdask.admission.v1.Workers
+	nil,                   // 10: gdask.admission.v1.Group.ResourcesEntry
+	nil,                   // 11: gdask.admission.v1.Worker.ResourcesEntry
+	nil,                   // 12: gdask.admission.v1.Resources.AmountsEntry
 }
 var file_gdask_admission_v1_admission_proto_depIdxs = []int32{
-	1,  // 0: gdask.admission.v1.AdmitRequest.authenticated:type_name -> gdask.admission.v1.Authenticated
-	2,  // 1: gdask.admission.v1.AdmitRequest.claimed:type_name -> gdask.admission.v1.Claimed
-	3,  // 2: gdask.admission.v1.AdmitRequest.groups:type_name -> gdask.admission.v1.Group
-	4,  // 3: gdask.admission.v1.AdmitRequest.worker:type_name -> gdask.admission.v1.Worker
-	9,  // 4: gdask.admission.v1.Group.resources:type_name -> gdask.admission.v1.Group.ResourcesEntry
-	10, // 5: gdask.admission.v1.Worker.resources:type_name -> gdask.admission.v1.Worker.ResourcesEntry
-	6,  // 6: gdask.admission.v1.AdmitResponse.changes:type_name -> gdask.admission.v1.Change
-	7,  // 7: gdask.admission.v1.Change.resources:type_name -> gdask.admission.v1.Resources
-	8,  // 8: gdask.admission.v1.Change.workers:type_name -> gdask.admission.v1.Workers
-	11, // 9: gdask.admission.v1.Resources.amounts:type_name -> gdask.admission.v1.Resources.AmountsEntry
-	0,  // 10: gdask.admission.v1.Admission.Admit:input_type -> gdask.admission.v1.AdmitRequest
-	5,  // 11: gdask.admission.v1.Admission.Admit:output_type -> gdask.admission.v1.AdmitResponse
-	11, // [11:12] is the sub-list for method output_type
-	10, // [10:11] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	2,  // 0: gdask.admission.v1.AdmitRequest.authenticated:type_name -> gdask.admission.v1.Authenticated
+	3,  // 1: gdask.admission.v1.AdmitRequest.claimed:type_name -> gdask.admission.v1.Claimed
+	4,  // 2: gdask.admission.v1.AdmitRequest.groups:type_name -> gdask.admission.v1.Group
+	5,  // 3: gdask.admission.v1.AdmitRequest.worker:type_name -> gdask.admission.v1.Worker
+	1,  // 4: gdask.admission.v1.AdmitRequest.parent:type_name -> gdask.admission.v1.Parent
+	2,  // 5: gdask.admission.v1.Parent.authenticated:type_name -> gdask.admission.v1.Authenticated
+	3,  // 6: gdask.admission.v1.Parent.claimed:type_name -> gdask.admission.v1.Claimed
+	10, // 7: gdask.admission.v1.Group.resources:type_name -> gdask.admission.v1.Group.ResourcesEntry
+	11, // 8: gdask.admission.v1.Worker.resources:type_name -> gdask.admission.v1.Worker.ResourcesEntry
+	7,  // 9: gdask.admission.v1.AdmitResponse.changes:type_name -> gdask.admission.v1.Change
+	8,  // 10: gdask.admission.v1.Change.resources:type_name -> gdask.admission.v1.Resources
+	9,  // 11: gdask.admission.v1.Change.workers:type_name -> gdask.admission.v1.Workers
+	12, // 12: gdask.admission.v1.Resources.amounts:type_name -> gdask.admission.v1.Resources.AmountsEntry
+	0,  // 13: gdask.admission.v1.Admission.Admit:input_type -> gdask.admission.v1.AdmitRequest
+	6,  // 14: gdask.admission.v1.Admission.Admit:output_type -> gdask.admission.v1.AdmitResponse
+	14, // [14:15] is the sub-list for method output_type
+	13, // [13:14] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_gdask_admission_v1_admission_proto_init() }
@@ -907,14 +992,14 @@ func file_gdask_admission_v1_admission_proto_init() {
 	if File_gdask_admission_v1_admission_proto != nil {
 		return
 	}
-	file_gdask_admission_v1_admission_proto_msgTypes[6].OneofWrappers = []any{}
+	file_gdask_admission_v1_admission_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gdask_admission_v1_admission_proto_rawDesc), len(file_gdask_admission_v1_admission_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
