@@ -422,7 +422,8 @@ func TestReload_KeysDoNotReachScheduler(t *testing.T) {
 		isAccepted := slices.ContainsFunc(changes, func(c status.Change) bool { return !c.NeedsRestart })
 		for option, value := range flatOptions(o, s) {
 			isApplied := slices.ContainsFunc(applied, func(prefix string) bool { return strings.HasPrefix(strings.TrimPrefix(option, "."), prefix) })
-			if value != before[option] && (!isAccepted || !isApplied) {
+			isEmptySection := before[option] == "" && slices.Contains([]string{"0", "0s", "false"}, value)
+			if value != before[option] && !isEmptySection && (!isAccepted || !isApplied) {
 				t.Errorf("%s changes %s in a reload", sample.key, option)
 			}
 		}

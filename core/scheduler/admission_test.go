@@ -232,3 +232,62 @@ func TestAdmission_RefusedWorkerEndsStandby(t *testing.T) {
 		}
 	}
 }
+
+func TestAdmission_NestedGraphHasItsAncestry(t *testing.T) {
+	parents := make(chan *admission.Parent, 1)
+	policy := admitting(func(r *admission.Request) error {
+		if r.Kind == admission.Graph {
+			r.Groups[0].Retries = 1 // the note about this is not passed on
+			parents <- r.Parent
+		}
+		return nil
+	})
+	submit := func(c *peer, key, parent string, annotations map[string]any) *admission.Parent {
+		g := graphWith(noop(key))
+		g.SubmittingTask = wire.StrKey(parent)
+		g.Tasks[0].Annotations, _ = wire.OpaqueOf(annotations)
+		c.send(g)
+		return <-parents
+	}
+
+	directory := t.TempDir()
+	s := start(t, func(o *Options) { policy(o); o.StateDirectory = directory })
+	w := newWorker(t, s, "tcp://127.0.0.1:1", 4)
+	submit(newClient(t, s, "ann"), "first", "unknown", map[string]any{"project": "a", "stage": "first"})
+	next[*wire.ComputeTask](w)
+	submit(newClient(t, s, "task"), "child", "first", map[string]any{"stage": "child"})
+	next[*wire.ComputeTask](w)
+
+	same := after(s, directory)
+	suspend(t, s)
+	s = start(t, func(o *Options) { policy(o); same(o) })
+
+	c := newClient(t, s, "task")
+	p := submit(c, "grandchild", "child", nil)
+	if p == nil || p.Sender.Claimed.Client != "ann" || fmt.Sprint(p.Annotations) != "map[project:a stage:child]" {
+		t.Errorf("parent = %+v", p)
+	}
+	if p := submit(c, "unrelated", "unknown", nil); p != nil {
+		t.Errorf("the connection's next graph has the parent %+v", p)
+	}
+}
+
+func TestAdmission_BatchCannotChooseItsSender(t *testing.T) {
+	s := start(t, admitting(func(r *admission.Request) error {
+		if r.Parent != nil {
+			return admission.Reject("same sender: %t", r.OriginalSender().Authenticated == r.Sender.Authenticated)
+		}
+		return nil
+	}))
+
+	w, _ := register(t, s, batchWorker(t, 1))
+	r := arrayOf("sweep", 1)
+	r.Options.Lineage = `{"sender": {"Authenticated": {"User": "ann"}}}`
+	submitBatch(t, s, r)
+
+	g := graphWith(noop("child"))
+	g.SubmittingTask = next[*wire.ComputeTask](w).Key
+	c := newClient(t, s, "task")
+	c.send(g)
+	wantMentions(t, next[*wire.TaskErred](c).ExceptionText, "same sender: true")
+}

@@ -19,7 +19,7 @@ type quota struct {
 	Users         map[string]float64 `json:"users" doc:"highest priority, by account on the scheduler's machine"`
 }
 
-// Admit rejects a worker that lacks a class, and lowers priorities to the sender's limit.
+// Admit rejects a worker that lacks a class, and lowers priorities to the sender's limit, also in graphs that their tasks submit.
 func (q *quota) Admit(_ context.Context, r *admission.Request) error {
 	for _, class := range q.WorkerClasses {
 		if r.Worker != nil && !slices.Contains(r.Worker.Classes, class) {
@@ -27,7 +27,7 @@ func (q *quota) Admit(_ context.Context, r *admission.Request) error {
 		}
 	}
 
-	if limit, ok := q.limit(r.Sender.Authenticated); ok {
+	if limit, ok := q.limit(r.OriginalSender().Authenticated); ok {
 		for _, g := range r.Groups {
 			g.Priority = min(g.Priority, limit)
 		}

@@ -42,6 +42,19 @@ func TestQuota_LimitsPriorities(t *testing.T) {
 	}
 }
 
+func TestQuota_FollowsTheParentsSender(t *testing.T) {
+	p := configured(t, `{"max-priority": 1, "users": {"ann": 7, "root": 100}}`)
+	for want, sender := range map[float64]*admission.Sender{7: {Authenticated: admission.Authenticated{User: "ann"}}, 1: nil} {
+		g := &admission.Group{Settings: admission.Settings{Priority: 10}}
+		r := &admission.Request{Kind: admission.Graph, Parent: &admission.Parent{Sender: sender}, Groups: []*admission.Group{g}}
+		r.Sender.Authenticated.User = "root"
+
+		if err := p.Admit(t.Context(), r); err != nil || g.Priority != want {
+			t.Errorf("%+v: got %v, %v", sender, g.Priority, err)
+		}
+	}
+}
+
 func TestQuota_RequiresWorkerClasses(t *testing.T) {
 	r := &admission.Request{Kind: admission.RegisterWorker, Worker: &admission.Worker{Classes: []string{"audit", "gpu"}}}
 	for config, rejects := range map[string]bool{

@@ -46,6 +46,31 @@ type Request struct {
 	Command []string
 
 	Worker *Worker
+
+	// Parent is set if a task submits the graph. Sender then describes a connection from that task's worker.
+	Parent *Parent
+}
+
+// Parent is what the scheduler has recorded about a task that submits a graph.
+type Parent struct {
+	// Sender submitted the task or, if another task did, its first ancestor. It is nil if the scheduler
+	// had no admission plugins when the task or an ancestor was submitted.
+	Sender *Sender
+
+	// Annotations has those of the task and its ancestors, as in [Group]. The nearest task's value takes precedence.
+	Annotations map[string]any
+}
+
+// OriginalSender returns on whose behalf a request is sent, which is what per-user rules should check: the
+// parent's sender if a task sends it, and otherwise Sender. It is the zero value if the parent's sender is unknown.
+func (r *Request) OriginalSender() Sender {
+	switch {
+	case r.Parent == nil:
+		return r.Sender
+	case r.Parent.Sender == nil:
+		return Sender{}
+	}
+	return *r.Parent.Sender
 }
 
 // Sender says who sent a request.

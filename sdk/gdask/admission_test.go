@@ -68,6 +68,50 @@ func TestAdmission_RejectionIsTyped(t *testing.T) {
 	}
 }
 
+type submitter struct{}
+
+func (*submitter) Inc(ctx context.Context, n int) (int, error) {
+	c, err := gdask.TaskClient(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = c.Close() }()
+	return inc.Do(ctx, c, n)
+}
+
+var (
+	submitInc    = gdask.Func[int]("submitinc", new(submitter).Inc)
+	newSubmitter = gdask.ActorFunc[*submitter]("submitter", func() (*submitter, error) { return new(submitter), nil })
+)
+
+func TestAdmission_FollowsTasksAndActors(t *testing.T) {
+	for name, o := range clusterKinds {
+		t.Run(name, func(t *testing.T) {
+			var first atomic.Pointer[admission.Sender]
+			plugin := admission.Func(func(_ context.Context, r *admission.Request) error {
+				if r.Kind != admission.Graph {
+					return nil
+				}
+
+				first.CompareAndSwap(nil, &r.Sender)
+				if r.OriginalSender() != *first.Load() {
+					return admission.Reject("sent by %+v", r.OriginalSender())
+				}
+				return nil
+			})
+
+			ctx := testContext(t, time.Minute)
+			o.Scheduler.Admission = []admission.Stage{{Name: "policy", Plugin: plugin}}
+			c := newClient(t, ctx, o)
+			must(t, errorOf(submitInc.Do(ctx, c, 1)))
+
+			a, err := newSubmitter.Submit(c).Result(ctx)
+			must(t, err)
+			must(t, errorOf(gdask.Call[int](ctx, a, "Inc", 2).Result(ctx)))
+		})
+	}
+}
+
 // BenchmarkAdmission alternates between clusters with and without a plugin process, and reports medians.
 func BenchmarkAdmission(b *testing.B) {
 	directory := b.TempDir()

@@ -46,7 +46,7 @@ func tasks(n int, prefixes ...string) []wire.TaskDef {
 
 func admit(t *testing.T, p *Peer, defs []wire.TaskDef) []wire.TaskDef {
 	t.Helper()
-	admitted, err := p.AdmitGraph(t.Context(), admission.Claimed{}, defs)
+	admitted, err := p.AdmitGraph(t.Context(), admission.Claimed{}, nil, defs)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +132,7 @@ func TestGraph_EveryGroupIsSeen(t *testing.T) {
 		return nil
 	}))
 
-	_, err := p.AdmitGraph(t.Context(), admission.Claimed{}, defs)
+	_, err := p.AdmitGraph(t.Context(), admission.Claimed{}, nil, defs)
 	if err == nil || err.Error() != "rejected by admission plugin limit: too many retries" {
 		t.Error(err)
 	}
@@ -151,7 +151,7 @@ func TestFailure_LetsNothingThroughUnlessChosen(t *testing.T) {
 
 	for reason, s := range failures {
 		p, _ := peerOf(s)
-		_, err := p.AdmitGraph(t.Context(), admission.Claimed{}, tasks(1, "train"))
+		_, err := p.AdmitGraph(t.Context(), admission.Claimed{}, nil, tasks(1, "train"))
 		if rejection, ok := errors.AsType[*admission.Error](err); !ok || !rejection.Unavailable || !strings.Contains(rejection.Reason, reason) {
 			t.Errorf("got %v, want a failure with %q", err, reason)
 		}

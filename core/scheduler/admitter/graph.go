@@ -19,7 +19,7 @@ import (
 
 // AdmitGraph returns the tasks as the plugins have changed them. It does not modify defs, which an
 // in-process client may send again.
-func (p *Peer) AdmitGraph(ctx context.Context, claimed admission.Claimed, defs []wire.TaskDef) ([]wire.TaskDef, error) {
+func (p *Peer) AdmitGraph(ctx context.Context, claimed admission.Claimed, parent *admission.Parent, defs []wire.TaskDef) ([]wire.TaskDef, error) {
 	s := summarize(defs, true)
 	if len(s.groups) > admission.MaxGroups { // as when an annotation gives each task its own priority
 		s = summarize(defs, false)
@@ -29,6 +29,7 @@ func (p *Peer) AdmitGraph(ctx context.Context, claimed admission.Claimed, defs [
 	for groups := range slices.Chunk(s.groups, admission.MaxGroups) {
 		r := &admission.Request{Kind: admission.Graph, Operation: "update-graph", Groups: groups, Count: len(defs)}
 		r.Sender.Claimed = claimed
+		r.Parent = parent
 
 		outcome, err := p.Admit(ctx, r)
 		if err != nil {

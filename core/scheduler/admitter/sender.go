@@ -61,6 +61,26 @@ func Identify(c net.Conn) admission.Authenticated {
 	return who
 }
 
+// PrincipalOf returns a string that is equal for connections with the same identity, such as a worker's and those of
+// its tasks, even if they use different transports. The journal stores it, so its form must not change.
+func PrincipalOf(c *wire.Conn) string {
+	return principalOf(Identify(c.NetConn()), c.ByReference() || security.IsSameUser(c.NetConn()))
+}
+
+func principalOf(who admission.Authenticated, isSchedulersUser bool) string {
+	switch {
+	case who.Certificate != "":
+		return "certificate " + who.Certificate
+	case isSchedulersUser:
+		return "scheduler"
+	case who.User != "":
+		return "user " + who.User
+	case who.Host == "" || net.ParseIP(who.Host).IsLoopback():
+		return "localhost"
+	}
+	return "host " + who.Host
+}
+
 // Describe returns a text such as "user ann on this machine".
 func Describe(who admission.Authenticated) string {
 	where := "this machine"

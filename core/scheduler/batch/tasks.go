@@ -96,6 +96,7 @@ func (b *batch) newTasks() state.AddBatchTasks {
 		Batch:         b.reference(),
 		Limit:         b.Options.Limit,
 		Group:         b.Options.Request.Group,
+		Lineage:       b.Options.Lineage,
 		Interruptions: b.interruptions,
 	}
 	if !b.isSingle() {

@@ -41,6 +41,7 @@ func fullGraph() *record.Graph {
 func TestCodec_SampleCoversGraphFields(t *testing.T) {
 	g := fullGraph()
 	g.Python = "python:3.13:1f9" // newer than the files in testdata
+	g.Lineage = "{}"
 	g.KeyGeneration = 1 << 60
 	data := &record.Data{Keys: []wire.Key{"scattered"}, KeyGeneration: 7}
 	records := append(sample(), data, &record.Want{Client: "c", Keys: data.Keys}, g, record.Platforms.Delete("z"))

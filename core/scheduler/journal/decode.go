@@ -320,6 +320,8 @@ func (d *decoder) graph() *record.Graph {
 			g.Program = d.name()
 		case tagGraphPython:
 			g.Python = d.name()
+		case tagGraphLineage:
+			g.Lineage = d.name()
 		case tagGeneration:
 			g.Generation = d.float()
 		case tagKeyGeneration:

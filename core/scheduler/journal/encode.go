@@ -35,6 +35,7 @@ const (
 	tagValue        = 17
 	tagGraphProgram = 18
 	tagGraphPython  = 19
+	tagGraphLineage = 20
 
 	tagTask            = 32 // key; begins a task of a graph
 	tagRunSpec         = 33
@@ -242,6 +243,7 @@ func (e *encoder) graph(g *record.Graph) {
 	e.text(tagGraph, g.Client)
 	e.optionalText(tagGraphProgram, g.Program)
 	e.optionalText(tagGraphPython, g.Python)
+	e.optionalText(tagGraphLineage, g.Lineage)
 	e.float(tagGeneration, g.Generation)
 	e.number(tagKeyGeneration, g.KeyGeneration)
 	e.number(tagCount, int64(len(g.Tasks)))

@@ -33,14 +33,39 @@ func (l *Loop) recordDecision(e status.Event) {
 	l.Push(state.RecordEvent(e))
 }
 
+// findParent sets r.parent and r.lineage for a graph. It fails only if the scheduler is stopping.
+func (r *clientReader) findParent(m *wire.UpdateGraph) error {
+	r.parent = nil
+	r.lineage = ""
+	if !r.l.admitter.IsActive() {
+		return nil
+	}
+
+	if m.SubmittingTask != "" {
+		var task state.ParentTask
+		var found bool
+		err := r.l.Read(r.l.ctx, func() { task, found = r.l.Machine().ParentTask(m.SubmittingTask, r.principal) })
+		if err != nil {
+			return err
+		}
+		if found {
+			r.parent = admitter.ParentOf(task)
+		}
+	}
+
+	r.lineage = r.admission.Lineage(r.claimed, r.parent)
+	return nil
+}
+
 // admitPickles reports whether the client's graphs may be unpickled. If not, it has failed this one.
 func (r *clientReader) admitPickles(m *wire.UpdateGraph) bool {
-	if !r.l.admitter.IsActive() || r.admission.MayUnpickle() {
+	if r.lineage == "" || r.admission.MayUnpickle() {
 		return true
 	}
 
 	r.push() // a plugin can be slow, so apply earlier messages first
 	request := &admission.Request{Kind: admission.PickledGraph, Operation: m.Op(), Sender: admission.Sender{Claimed: r.claimed}}
+	request.Parent = r.parent
 	_, err := r.admission.Admit(r.l.ctx, request)
 	if err != nil {
 		r.rejectGraph(m, nil, err)
@@ -50,7 +75,7 @@ func (r *clientReader) admitPickles(m *wire.UpdateGraph) bool {
 
 // admitGraph returns a graph's tasks as the plugins have changed them. If they reject it, it has failed the graph.
 func (r *clientReader) admitGraph(m *wire.UpdateGraph, tasks []wire.TaskDef) (_ []wire.TaskDef, ok bool) {
-	if !r.l.admitter.IsActive() {
+	if r.lineage == "" {
 		return tasks, true
 	}
 
@@ -60,7 +85,7 @@ func (r *clientReader) admitGraph(m *wire.UpdateGraph, tasks []wire.TaskDef) (_ 
 	}
 
 	r.push()
-	admitted, err := r.admission.AdmitGraph(r.l.ctx, claimed, tasks)
+	admitted, err := r.admission.AdmitGraph(r.l.ctx, claimed, r.parent, tasks)
 	if err != nil {
 		r.rejectGraph(m, tasks, err)
 	}

@@ -39,6 +39,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	r := &clientReader{l: l, conn: c, id: m.Client, peer: &clientConn{peerConn: peerConn{l: l, conn: c}}}
 	r.admission = l.AdmissionPeer(c)
 	r.claimed = admission.Claimed{Client: m.Client, Process: m.Process}
+	r.principal = admitter.PrincipalOf(c)
 
 	done := make(chan struct{})
 	defer func() {
@@ -130,6 +131,10 @@ type clientReader struct {
 	admission *admitter.Peer
 	claimed   admission.Claimed // from the registration
 	undecided bool              // the scheduler stopped while they had a message; reading ends before that one
+
+	principal string            // set at registration, since the kernel cannot identify a peer that has closed its connection
+	parent    *admission.Parent // set by findParent: the task that submits the current graph, or nil
+	lineage   string            // set by findParent: what to record with that graph's tasks; "" if it arrived before any plugin
 }
 
 // register adds the client to the session. The caller must close done once it has read the whole
@@ -310,6 +315,12 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	tasks := m.Tasks
 	stimulus := ""
 
+	// This comes first, because the parent may finish and be forgotten while the graph is read.
+	if err := r.findParent(m); err != nil {
+		r.undecided = true
+		return
+	}
+
 	if len(tasks) == 0 && !m.ExprSer.IsNil() {
 		admitted := r.admitPickles(m)
 		if !admitted {
@@ -361,6 +372,7 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		Binding:        m.Binding,
 		Keys:           m.Keys,
 		SubmittingTask: m.SubmittingTask,
+		Lineage:        r.lineage,
 		FifoTimeout:    time.Duration(float64(m.FifoTimeout) * float64(time.Second)),
 		StimulusID:     stimulus,
 		Generation:     m.Generation,
@@ -397,7 +409,7 @@ func (r *clientReader) readGraph(m *wire.UpdateGraph) ([]wire.TaskDef, error) {
 	if r.l.options.GraphReader == nil {
 		return nil, errNoGraphReader
 	}
-	m.WantsSteps = r.l.admitter.IsActive()
+	m.WantsSteps = r.lineage != ""
 	return r.l.options.GraphReader.Read(r.l.ctx, m)
 }
 

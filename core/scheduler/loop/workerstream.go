@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/admitter"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -27,6 +28,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	defer k.cancel(nil)
 
 	w := session.NewWorker(time.Now(), m, originOf(c), k)
+	w.Principal = admitter.PrincipalOf(c) // even without admission plugins, which may be added later
 	k.worker = w
 
 	refusal := cmp.Or(l.rejectRelease("worker", m.Versions), rejectLongNames(w))

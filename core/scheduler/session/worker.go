@@ -27,6 +27,7 @@ type Worker struct {
 	Nanny       string    // nanny address, if any
 	HybridNanny bool      // the nanny runs both Go and Python code
 	Joined      time.Time // when this registration arrived
+	Principal   string    // the verified identity of its connection
 	state.Capabilities
 
 	// Registration is the message that it registered with. It is replaced, not changed, when a runtime starts or is

@@ -102,6 +102,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		Address:          m.Address,
 		Name:             w.Name,
 		Host:             message.Host(m.Address),
+		Principal:        w.Principal,
 		Hostname:         w.extraText("gdask_hostname"),
 		Job:              w.extraText("gdask_job"),
 		NThreads:         m.NThreads,

@@ -58,6 +58,7 @@ type AddBatchTasks struct {
 	Batch           string            // its name or number
 	Limit           int               // its --limit
 	Group           string            // pool group whose workers run them
+	Lineage         string            // as in UpdateGraph
 	Backlog         int               // further tasks that could run now, for adaptive scaling
 
 	// Interruptions describes the tasks whose earlier attempts were interrupted, by their index in the batch.
@@ -93,6 +94,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 		t.rareFields().item = e.Items[i]
 		t.rare.retried = e.Items[i].Attempt - 1
 		t.rare.batch = e.Batch
+		t.rare.lineage = e.Lineage
 		t.rare.batchRetries = i < len(e.Retried) && e.Retried[i]
 		t.prefix.batchLimit = e.Limit
 		t.rare.batchClient = c

@@ -139,6 +139,7 @@ func (m *Machine) recoverTask(s *record.Task) *task {
 	t := m.newTask(s.Key)
 	if s.Definition != nil {
 		m.defineTask(t, s.Definition, graphPrograms{s.Graph.Program, s.Graph.Python}, s.Graph.Generation, m.shareOf(s.Graph.Client))
+		t.setLineage(s.Graph.Lineage)
 		m.tasks.graphPriority = max(m.tasks.graphPriority, s.Graph.Generation)
 	}
 
@@ -306,6 +307,7 @@ func (m *Machine) recordWorker(w *worker) {
 		Nanny:       w.registration.Nanny,
 		Pid:         w.registration.Pid,
 		ID:          w.registration.ServerID,
+		Principal:   w.registration.Principal,
 		Python:      w.isDedicatedToPython(),
 		Switching:   w.python.askedFor,
 		FormerNames: slices.Sorted(maps.Keys(w.python.formerNames)),

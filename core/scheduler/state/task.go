@@ -105,6 +105,9 @@ type rareFields struct {
 	timeout     float64      // seconds after which the worker fails a run; 0 if there is no limit
 	origin      string       // ID of the client that it is attributed to; empty while that is the client of its lane
 	graph       *tracedGraph // graph that submitted the task; nil unless Config.Trace is set
+	lineage     string       // who submitted it, for admission plugins; empty if there were none
+
+	lastPrincipal string // of the worker that it was last assigned to; set by addProcessing
 
 	// AddBatchTasks sets the first four of these. They are zero for any other task.
 	item         *wire.BatchItem // identifies the task in its batch

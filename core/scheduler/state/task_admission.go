@@ -14,8 +14,8 @@ import (
 // Admission plugins decide before a graph reaches the machine; see package admitter. The machine only reports
 // their rejections to clients, and explains what they have done.
 
-// admissionAnnotation says what admission plugins have changed in a task. As an annotation, it is journaled with the task.
-const admissionAnnotation = "gdask_admission"
+// AdmissionAnnotation says what admission plugins have changed in a task. As an annotation, it is journaled with the task.
+const AdmissionAnnotation = "gdask_admission"
 
 // WithAdmissionNote returns a task's annotations, which may be nil, with a note for [Machine.Explain].
 func WithAdmissionNote(annotations wire.Opaque, note string) wire.Opaque {
@@ -27,7 +27,7 @@ func WithAdmissionNote(annotations wire.Opaque, note string) wire.Opaque {
 		entries = nil
 	}
 
-	raw := msgp.AppendString(msgp.AppendMapHeader(nil, n+1), admissionAnnotation)
+	raw := msgp.AppendString(msgp.AppendMapHeader(nil, n+1), AdmissionAnnotation)
 	annotations.Raw = append(msgp.AppendString(raw, note), entries...)
 	return annotations
 }
@@ -109,7 +109,7 @@ func admittedOutputs(barrier *task) (outputs []*task) {
 			continue
 		}
 
-		if _, isChanged := t.rare.annotations.Field(admissionAnnotation); isChanged {
+		if _, isChanged := t.rare.annotations.Field(AdmissionAnnotation); isChanged {
 			seen[t.restrictions] = true
 			outputs = append(outputs, t)
 		}
@@ -122,7 +122,7 @@ func (x *explainer) admissionNote(t *task) {
 	if t.rare == nil {
 		return
 	}
-	if note, ok := t.rare.annotations.Field(admissionAnnotation); ok {
+	if note, ok := t.rare.annotations.Field(AdmissionAnnotation); ok {
 		x.addLine("%v was submitted with other settings: %s", t.key, note.Text())
 	}
 }

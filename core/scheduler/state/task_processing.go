@@ -10,6 +10,10 @@ import (
 
 // addProcessing assigns t to w.
 func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
+	if t.rare != nil {
+		t.rare.lastPrincipal = w.registration.Principal
+	}
+
 	t.processingOn = w
 	t.processingIndex = int32(len(w.processing))
 	w.processing = append(w.processing, t)

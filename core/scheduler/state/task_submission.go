@@ -25,6 +25,7 @@ type UpdateGraph struct {
 	Binding        string // environment of the Python tasks; empty for the client's
 	Keys           []wire.Key
 	SubmittingTask wire.Key
+	Lineage        string // who submitted the graph, for admission plugins; empty without them
 	FifoTimeout    time.Duration
 	StimulusID     string
 	Generation     int64 // the client's number for this point in its stream, to be acknowledged; 0 if none
@@ -48,6 +49,7 @@ func (e UpdateGraph) apply(m *Machine) {
 	for _, t := range created {
 		t.generation = generation
 		t.clear(flagInherited)
+		t.setLineage(e.Lineage)
 	}
 
 	inheritOrigin(created, parent)
@@ -55,6 +57,7 @@ func (e UpdateGraph) apply(m *Machine) {
 		Client:        s.client,
 		Program:       programs.executable,
 		Python:        programs.python,
+		Lineage:       e.Lineage,
 		Generation:    priority,
 		KeyGeneration: generation,
 		Tasks:         e.Tasks,

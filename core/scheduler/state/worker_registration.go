@@ -26,6 +26,7 @@ const (
 // AddWorker registers a worker. Failed registrations are reported in Output.RejectedWorkers.
 type AddWorker struct {
 	Address, Name, Host string
+	Principal           string // the verified identity of its connection
 	NThreads            int
 	MemoryLimit         int64
 	Resources           map[string]float64

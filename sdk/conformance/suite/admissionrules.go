@@ -19,7 +19,7 @@ var admissionRules = []rule{
 		check: with((*env).startConfigured, checkEveryKind),
 		reason: "Admit must decide in time about every kind of request, including those of later releases, " +
 			"and may only change the request's groups, to valid settings",
-		hint: "only graphs and batches have groups, and only a worker's request has a worker; " +
+		hint: "only graphs and batches have groups, only a worker's request has a worker, and a parent may lack a sender; " +
 			"reject with admission.Reject or the field rejection, not with an error",
 	},
 	{
@@ -42,7 +42,10 @@ func checkEveryKind(ctx context.Context, _ *env, p *plugin) error {
 			return err
 		}
 	}
-	return nil
+
+	nested := sampleRequest(admission.Graph)
+	nested.Parent = &admission.Parent{} // its sender is unknown
+	return p.admit(ctx, nested)
 }
 
 func checkConcurrentAdmits(ctx context.Context, _ *env, p *plugin) error {

@@ -60,6 +60,8 @@ class ShortCalls(generations.Generations):
     With a Dask scheduler, it sends expressions, as `distributed.Client` does.
     """
 
+    _parent_task: Callable[[], Any] | None = None  # set by a worker; returns the key of the calling task or actor
+
     # See sending.py and following.py.
     _environment = ""
     _salt = ""
@@ -317,6 +319,9 @@ class ShortCalls(generations.Generations):
         return tuple(frame for frame in frames if os.path.dirname(frame.filename) != os.path.dirname(__file__))[-count:]
 
     def _send_tasks(self, message: dict[str, Any]) -> dict[Any, Future]:
+        if self._parent_task is not None:
+            message["submitting_task"] = self._parent_task() or message["submitting_task"]
+
         with self._refcount_lock:
             self._release_now()
             self._comparison.subscribe(self)

@@ -91,6 +91,9 @@ type BatchOptions struct {
 	Workers           []string `msgpack:"workers,omitempty"`
 	AllowOtherWorkers bool     `msgpack:"allow_other_workers,omitempty"`
 	AdmissionNote     string   `msgpack:"admission_note,omitempty"` // what they have changed
+
+	// Lineage is as in Graph. The scheduler ignores the value in a request.
+	Lineage string `msgpack:"lineage,omitempty" json:"-"`
 }
 
 // BatchRequest says which workers a batch asked for. It contains no secrets.

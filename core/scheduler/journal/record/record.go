@@ -21,6 +21,7 @@ type Graph struct {
 	Client     string  // the program that the tasks belong to
 	Program    string  // default for Go tasks that name no program
 	Python     string  // the wire.PythonProgram of Python tasks
+	Lineage    string  // who submitted the tasks, for admission plugins; empty if there were none
 	Generation float64 // earlier graphs have lower values and run first
 
 	// KeyGeneration tells this life of the keys from others; see wire.ClaimValues. It is 0 in older journals.

@@ -51,6 +51,9 @@ type Worker struct {
 	Pid   int    `msgpack:"pid,omitempty"`
 	ID    string `msgpack:"id,omitempty"` // unique to the worker's lifetime
 
+	// Principal is the verified identity of its connection.
+	Principal string `msgpack:"principal,omitempty"`
+
 	// Python is set if the worker's class exists to run Python tasks.
 	Python bool `msgpack:"python,omitempty"`
 

@@ -32,6 +32,7 @@ func admit(c *request.Call, d batch.Admission, o *batch.Options) error {
 	}
 
 	outcome, err := c.Admit(r)
+	o.Lineage = c.Lineage(r)
 	if rejection, ok := errors.AsType[*admission.Error](err); ok {
 		c.Loop.Push(state.RejectBatch{Names: []string{d.Name, g.Prefix}, Error: rejection})
 	}

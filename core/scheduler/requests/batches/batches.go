@@ -172,6 +172,8 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	if err != nil {
 		return s, err
 	}
+
+	r.Options.Lineage = "" // only the scheduler says who sent a batch
 	isRepeated, err := admitSubmit(c, r, items.Count)
 	if err != nil {
 		return s, err
@@ -251,6 +253,9 @@ func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
 		}
 	}
 
+	if r.Options != nil {
+		r.Options.Lineage = "" // only the scheduler says who sent a batch
+	}
 	if err := admitRetry(c, &r); err != nil {
 		return batch.Submitted{}, err
 	}

@@ -36,3 +36,11 @@ func (c *Call) Admit(r *admission.Request) (admitter.Outcome, error) {
 	}
 	return outcome, err
 }
+
+// Lineage returns what to record with the tasks of a request that has been passed to Admit, or "" if no plugin was asked.
+func (c *Call) Lineage(r *admission.Request) string {
+	if c.Conn == nil || c.Conn.admission == nil {
+		return ""
+	}
+	return c.Conn.admission.Lineage(r.Sender.Claimed, nil)
+}

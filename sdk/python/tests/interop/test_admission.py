@@ -7,6 +7,7 @@ import sys
 import threading
 import uuid
 
+import dask
 import dask.array as da
 import dask.bag as db
 import dask.dataframe as dd
@@ -132,3 +133,35 @@ def test_job_continues_when_the_plugin_exits(client, forbid, admitting):
     forbid("")
     assert client.submit(abs, -3, key=f"exit-{uuid.uuid4()}").result(START) == 3
     assert not admitting[1].exists()
+
+
+@pytest.mark.parametrize("how", ["submit", "compute", "grandchild", "coroutine", "actor"])
+def test_nested_graph_has_its_parents_sender(client, how):
+    key = f"whose-1{uuid.uuid4().hex}"
+
+    def submit():
+        with distributed.worker_client() as nested:
+            nested.submit(abs, 1, key=key).result(START)
+
+    def compute():
+        dask.delayed(abs)(1, dask_key_name=key).compute()
+
+    def grandchild():
+        with distributed.worker_client() as nested:
+            nested.submit(submit).result(START)
+
+    async def coroutine():
+        await distributed.get_client().submit(abs, 1, key=key, workers=["b"])
+
+    class Actor:
+        def submit(self):
+            distributed.get_client().submit(abs, 1, key=key).result(START)
+
+    function = {"submit": submit, "compute": compute, "grandchild": grandchild, "coroutine": coroutine, "actor": Actor}[how]
+    with dask.annotate(project="maps"):
+        future = client.submit(function, actor=how == "actor", workers=["a"])
+    if how == "actor":
+        future = future.result(START).submit()
+
+    with pytest.raises(RuntimeError, match=f"{client.id} for maps"):
+        future.result(START)

@@ -44,6 +44,20 @@ func TestRequest_RoundTrip(t *testing.T) {
 	}
 }
 
+func TestRequest_CarriesParent(t *testing.T) {
+	for _, parent := range []*admission.Parent{{}, {Sender: &fullRequest().Sender, Annotations: map[string]any{"project": "a"}}} {
+		message, err := NewRequest(&admission.Request{Parent: parent})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		got, err := message.Value()
+		if err != nil || !reflect.DeepEqual(got.Parent, parent) {
+			t.Errorf("got %+v, %v, want the parent %+v", got, err, parent)
+		}
+	}
+}
+
 func TestResponse_CarriesChangesToZero(t *testing.T) {
 	before := fullRequest()
 	if changes := NewAcceptance(before.Groups, before.Clone().Groups).Changes; len(changes) > 0 {

@@ -12,19 +12,29 @@ import (
 // NewRequest converts a request to its message. Peers choose most of the strings, and protobuf cannot encode
 // invalid UTF-8, so such bytes become U+FFFD. Otherwise a peer could make the plugin fail at will.
 func NewRequest(r *admission.Request) (*AdmitRequest, error) {
-	verified := r.Sender.Authenticated
-	claimed := r.Sender.Claimed
 	out := &AdmitRequest{
 		Kind:      string(r.Kind),
 		Operation: valid(r.Operation),
-		Authenticated: &Authenticated{
-			Method: verified.Method, Certificate: valid(verified.Certificate), User: valid(verified.User), Host: valid(verified.Host),
-		},
-		Claimed: &Claimed{Client: valid(claimed.Client), Process: valid(claimed.Process), Task: valid(claimed.Task)},
-		Count:   int64(r.Count),
-		Name:    valid(r.Name),
-		Bytes:   r.Bytes,
-		Command: validList(r.Command),
+		Count:     int64(r.Count),
+		Name:      valid(r.Name),
+		Bytes:     r.Bytes,
+		Command:   validList(r.Command),
+	}
+	out.Authenticated, out.Claimed = newSender(r.Sender)
+
+	if p := r.Parent; p != nil {
+		out.Parent = &Parent{}
+		if p.Sender != nil {
+			out.Parent.Authenticated, out.Parent.Claimed = newSender(*p.Sender)
+		}
+
+		if len(p.Annotations) > 0 {
+			text, err := json.Marshal(p.Annotations)
+			if err != nil {
+				return nil, fmt.Errorf("annotations of the parent task: %w", err)
+			}
+			out.Parent.Annotations = string(text)
+		}
 	}
 
 	if w := r.Worker; w != nil {
@@ -56,20 +66,28 @@ func NewRequest(r *admission.Request) (*AdmitRequest, error) {
 
 // Value converts the message to a request.
 func (r *AdmitRequest) Value() (*admission.Request, error) {
-	verified := r.Authenticated
-	claimed := r.Claimed
 	out := &admission.Request{
 		Kind:      admission.RequestKind(r.Kind),
 		Operation: r.Operation,
+		Sender:    senderOf(r.Authenticated, r.Claimed),
 		Count:     int(r.Count),
 		Name:      r.Name,
 		Bytes:     r.Bytes,
 		Command:   r.Command,
 	}
-	out.Sender.Authenticated = admission.Authenticated{
-		Method: verified.GetMethod(), Certificate: verified.GetCertificate(), User: verified.GetUser(), Host: verified.GetHost(),
+
+	if p := r.Parent; p != nil {
+		out.Parent = &admission.Parent{}
+		if p.Authenticated != nil {
+			out.Parent.Sender = new(senderOf(p.Authenticated, p.Claimed))
+		}
+
+		if p.Annotations != "" {
+			if err := json.Unmarshal([]byte(p.Annotations), &out.Parent.Annotations); err != nil {
+				return nil, fmt.Errorf("annotations of the parent task: %w", err)
+			}
+		}
 	}
-	out.Sender.Claimed = admission.Claimed{Client: claimed.GetClient(), Process: claimed.GetProcess(), Task: claimed.GetTask()}
 
 	if w := r.Worker; w != nil {
 		out.Worker = &admission.Worker{
@@ -94,6 +112,19 @@ func (r *AdmitRequest) Value() (*admission.Request, error) {
 	}
 
 	return out, nil
+}
+
+func newSender(s admission.Sender) (*Authenticated, *Claimed) {
+	a, c := s.Authenticated, s.Claimed
+	return &Authenticated{Method: a.Method, Certificate: valid(a.Certificate), User: valid(a.User), Host: valid(a.Host)},
+		&Claimed{Client: valid(c.Client), Process: valid(c.Process), Task: valid(c.Task)}
+}
+
+func senderOf(a *Authenticated, c *Claimed) admission.Sender {
+	return admission.Sender{
+		Authenticated: admission.Authenticated{Method: a.GetMethod(), Certificate: a.GetCertificate(), User: a.GetUser(), Host: a.GetHost()},
+		Claimed:       admission.Claimed{Client: c.GetClient(), Process: c.GetProcess(), Task: c.GetTask()},
+	}
 }
 
 func valid(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }

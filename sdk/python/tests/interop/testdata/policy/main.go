@@ -26,6 +26,10 @@ func (*policy) Admit(_ context.Context, r *admission.Request) error {
 		}
 
 		switch g.Prefix {
+		case "whose":
+			if r.Parent != nil {
+				return admission.Reject("%s for %v", r.OriginalSender().Claimed.Client, r.Parent.Annotations["project"])
+			}
 		case "endless":
 			g.TimeLimit = 100 * time.Millisecond
 		case "exit":
