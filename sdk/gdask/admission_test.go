@@ -6,9 +6,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/admission"
@@ -65,6 +68,35 @@ func TestAdmission_RejectionIsTyped(t *testing.T) {
 		if err := call.run(); err != nil {
 			t.Errorf("%s, once it is allowed: %v", call.kind, err)
 		}
+	}
+}
+
+func TestAdmission_UnreadRejectionsAreLoggedOnce(t *testing.T) {
+	plugin := admission.Func(func(_ context.Context, r *admission.Request) error {
+		if r.Kind == admission.Graph {
+			return admission.Reject("no graphs of %d", r.Count)
+		}
+		return nil
+	})
+
+	ctx := testContext(t, time.Minute)
+	o := clusterKinds["processes"]
+	o.Scheduler.Admission = []admission.Stage{{Name: "policy", Plugin: plugin}}
+
+	var log strings.Builder
+	logger := hclog.New(&hclog.LoggerOptions{Output: &log})
+	c, err := gdask.NewClient(ctx, newClient(t, ctx, o).SchedulerAddress(), gdask.ClientOptions{NotDefault: true, Logger: logger})
+	must(t, err)
+
+	for _, xs := range [][]int{{1}, {2}, {3, 4}} {
+		futures := inc.Map(c, xs)
+		gdask.FireAndForget(futures...)
+		gdask.Release(futures...)
+	}
+	must(t, c.Close())
+
+	if text := log.String(); strings.Count(text, "no graphs of 1") != 1 || strings.Count(text, "no graphs of 2") != 1 {
+		t.Errorf("the log is %q", text)
 	}
 }
 

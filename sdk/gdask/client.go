@@ -295,6 +295,7 @@ func (c *Client) connect(ctx context.Context, transports *comm.Set, address stri
 		Logger:           c.logger,
 		Report:           func(text string) { c.logger.Warn(text) },
 		CallsRefused:     c.logRefusedCalls,
+		Rejected:         c.logRejection,
 		ResultReused:     c.logReusedResult,
 	})
 	stop()

@@ -54,6 +54,7 @@ func TaskClient(ctx context.Context) (*Client, error) {
 		Task:             holder,
 		Locate:           scope.Scheduler,
 		CallsRefused:     c.logRefusedCalls,
+		Rejected:         c.logRejection,
 		ResultReused:     c.logReusedResult,
 		ReconnectTimeout: taskReconnectTimeout,
 	})

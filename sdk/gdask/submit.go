@@ -133,6 +133,11 @@ func (c *Client) logRefusedCalls(function string, calls int, reason error) {
 	c.logger.Error("rejected calls will not run", "function", function, "calls", calls, "reason", reason)
 }
 
+// logRejection logs an admission plugin's rejection, since the program may never check the future.
+func (c *Client) logRejection(key wire.Key, reason error) {
+	c.logger.Warn("a submission was not admitted", "key", key.Short(), "reason", reason)
+}
+
 // reuseInTaskReported limits the clients of tasks to one warning per process, since each task has its own.
 var reuseInTaskReported atomic.Bool
 

@@ -103,6 +103,8 @@ func (r *clientReader) rejectGraph(m *wire.UpdateGraph, tasks []wire.TaskDef, er
 		return
 	}
 
+	r.warnOfRejection(rejection)
+
 	var prefixes []string
 	for i := 0; i < len(tasks) && len(prefixes) < maxRejectedPrefixes; i++ {
 		if prefix := tasks[i].Key.Prefix(); !slices.Contains(prefixes, prefix) {
@@ -110,6 +112,25 @@ func (r *clientReader) rejectGraph(m *wire.UpdateGraph, tasks []wire.TaskDef, er
 		}
 	}
 	r.apply(state.RejectGraph{Client: r.id, Keys: m.Keys, Prefixes: prefixes, Generation: m.Generation, Error: rejection})
+}
+
+// maxWarnedRejections limits what a connection remembers, since a plugin may give each rejection its own reason.
+const maxWarnedRejections = 1000
+
+// warnOfRejection tells a Python client about each distinct rejection, since its program may never read the futures.
+// A warning also reaches Dask's own client. Go clients log rejections themselves.
+func (r *clientReader) warnOfRejection(rejection *admission.Error) {
+	if r.conn.Peer().GDask > 0 || r.warned[*rejection] {
+		return
+	}
+
+	if r.warned == nil || len(r.warned) >= maxWarnedRejections {
+		r.warned = map[admission.Error]bool{}
+	}
+	r.warned[*rejection] = true
+
+	text := "a submission was not admitted: " + rejection.Error()
+	r.do(func() { driver{r.l}.Notify(session.ClientWarning{Client: r.client, Text: text}) })
 }
 
 // admitValues reports whether scattered values may be registered. If not, it has failed their keys.

@@ -135,6 +135,8 @@ type clientReader struct {
 	principal string            // set at registration, since the kernel cannot identify a peer that has closed its connection
 	parent    *admission.Parent // set by findParent: the task that submits the current graph, or nil
 	lineage   string            // set by findParent: what to record with that graph's tasks; "" if it arrived before any plugin
+
+	warned map[admission.Error]bool // the rejections that warnOfRejection has sent
 }
 
 // register adds the client to the session. The caller must close done once it has read the whole

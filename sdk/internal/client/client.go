@@ -89,6 +89,9 @@ type Settings struct {
 	// reason is the first call's error.
 	CallsRefused func(function string, calls int, reason error)
 
+	// Rejected, if not nil, is called once for each distinct rejection of tasks or values by an admission plugin.
+	Rejected func(key wire.Key, reason error)
+
 	// ResultReused, if not nil, is called when a submission first reuses an outcome that the program has
 	// already received. It must not call the client.
 	ResultReused func(key wire.Key)
@@ -155,6 +158,7 @@ type Client struct {
 	generations generations
 	topics      map[string][]*Subscription
 	cluster     clusterInfo
+	rejections  map[wire.AdmissionError]bool // those that reportRejections has reported
 
 	usedPrograms     []string // non-empty program IDs used by submitted tasks
 	hasDetachedTasks bool     // whether some tasks may be needed after the client closes

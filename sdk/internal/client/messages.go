@@ -32,6 +32,7 @@ func (c *Client) readBatch(n *connection) (current bool, err error) {
 	}
 
 	signal(n.received)
+	c.reportRejections(in.Msgs)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -21,6 +21,7 @@ from gdask import (
     findscheduler,
     following,
     inprocess,
+    joblibbackend,
     notices,
     programinfo,
     scopedrequests,
@@ -273,6 +274,11 @@ class Client(following.Following, _Base, metaclass=abc.ABCMeta):
         With `check=True`, it also compares the modules and packages that this program has imported.
         """
         return self.sync(versions.get, self, super().get_versions, check, packages)
+
+    def ncores(self, workers: Any = None, **kwargs: Any) -> Any:
+        """Return the number of threads of each worker. See `distributed.Client.nthreads`."""
+        joblibbackend.report_errors()  # joblib loads its backend on demand, and calls this before it submits anything
+        return self.nthreads(workers, **kwargs)
 
     def _is_new_warning(self, text: str) -> bool:
         comparison = getattr(self, "_comparison", None)  # it also gets them with results

@@ -6,6 +6,7 @@ import os
 
 import joblib
 import numpy as np
+import pytest
 from sklearn.ensemble import RandomForestRegressor
 from sklearn.model_selection import GridSearchCV
 
@@ -30,3 +31,9 @@ def test_grid_search_nested_parallelism(client: gdask.Client, samples: tuple[np.
     serial = search(1)
     assert parallel.best_params_ == serial.best_params_
     np.testing.assert_allclose(parallel.cv_results_["mean_test_score"], serial.cv_results_["mean_test_score"])
+
+
+def test_task_that_never_runs_raises(client: gdask.Client) -> None:
+    failed = client.submit(divmod, 1, 0)
+    with joblib.parallel_config(backend="dask"), pytest.raises(ZeroDivisionError):
+        joblib.Parallel(timeout=60)([joblib.delayed(abs)(failed)])

@@ -165,3 +165,12 @@ def test_nested_graph_has_its_parents_sender(client, how):
 
     with pytest.raises(RuntimeError, match=f"{client.id} for maps"):
         future.result(START)
+
+
+def test_unread_rejection_warns_once(client, forbid):
+    forbid("graph")
+    with pytest.warns(UserWarning) as caught:
+        for _ in range(3):
+            distributed.fire_and_forget(client.submit(abs, -5, pure=False))
+        distributed.wait(client.submit(abs, -6, pure=False), START)
+    assert sum("rejected by admission plugin policy: no graph" in str(warning.message) for warning in caught) == 1
