@@ -76,6 +76,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self.dashboard_link = ""
         self.why_ended = ""
         self._in_note = False
+        self._level: int | None = None  # of the latest log record, whose further lines have no prefix
         super().__init__()
 
     async def start(self) -> None:
@@ -145,9 +146,12 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         elif stream == 2 and self._in_note:
             logger.warning(line.removeprefix(NOTE))
         elif message := MESSAGE.match(line):
-            logger.log(LEVELS[message[1]], message[2])
+            self._level = LEVELS[message[1]]
+            logger.log(self._level, message[2])
         elif stream == 2 and line.startswith('{"@'):  # with log-format: json
             show(line, stream)
+        elif stream == 2 and self._level is not None and line.startswith(" "):  # such as a traceback
+            logger.log(self._level, line)
 
     def _start(self) -> None:
         if not self._started.done():

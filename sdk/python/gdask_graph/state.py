@@ -139,6 +139,21 @@ class TaskState(ReadOnly, dask_scheduler.TaskState):
         return set(map(self._tasks.refer, self.detail(name, ())))
 
 
+class RunSpec:
+    """Stands for a task's code. Plugins may test for it, to tell tasks from scattered values, but cannot look inside."""
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError(
+            f"cannot read TaskState.run_spec.{name}: the gdask scheduler does not decode tasks; use the task's key or annotations"
+        )
+
+    def __repr__(self) -> str:
+        return "<run_spec, which the gdask scheduler does not decode>"
+
+    def __reduce__(self) -> tuple:
+        return type(...), ()  # the client may lack this module
+
+
 def restrictions(t: TaskState, hosts: bool):
     """Dask keeps host names apart from workers, and replaces the names of workers by their addresses."""
     given = t.detail("worker_restrictions") or ()
@@ -177,7 +192,7 @@ TaskState.lazy = {
     "suspicious": lambda t: t.detail("suspicious", 0),
     "type": lambda t: t.detail("type") or None,
     "run_id": lambda t: t.detail("run_id"),
-    "run_spec": lambda t: None if t.detail("pure_data") else ...,
+    "run_spec": lambda t: None if t.detail("pure_data") else RunSpec(),
     "actor": lambda t: t.detail("actor", False),
     "annotations": lambda t: Watched(refuse_change, t.detail("annotations")),
     "metadata": metadata,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import pickle
 import subprocess
@@ -11,11 +12,12 @@ from pathlib import Path
 from typing import Any
 
 import dask.config
+import distributed
 import numpy as np
 import pytest
 
 import gdask
-from conftest import TEST
+from conftest import TEST, until
 from gdask import command, daskconfig, programinfo, scheduleroptions, subprocessworker
 
 PROGRAM = """
@@ -143,3 +145,15 @@ def test_preload_output_always_shown(capfd: pytest.CaptureFixture[str]) -> None:
     worker._read("unfinishedWorker at: tcp://127.0.0.1:1 (process 2)", 1)
     out, err = capfd.readouterr()
     assert (out.splitlines(), err.splitlines(), joined) == ([*lines, "unfinished"], lines, ["tcp://127.0.0.1:1"])
+
+
+def test_scheduler_plugin_exception_is_logged(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+    class Provenance(distributed.SchedulerPlugin):
+        def update_graph(self, scheduler: Any, *, keys: Any, **_: Any) -> None:
+            self.arguments = [scheduler.tasks[key].run_spec.args for key in keys if scheduler.tasks[key].run_spec]
+
+    with gdask.Client(n_workers=0, dashboard_address=None) as client:
+        monkeypatch.setattr(logging.getLogger("distributed.scheduler"), "handlers", [caplog.handler])
+        client.register_plugin(Provenance())
+        distributed.fire_and_forget(client.submit(abs, 1))
+        until(lambda: "AttributeError: cannot read TaskState.run_spec.args" in caplog.text, what="the plugin's exception")
