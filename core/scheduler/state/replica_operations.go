@@ -120,7 +120,16 @@ func (q *operationQueue) add(id int64, timeout time.Duration, handler operationH
 
 // canStart reports whether an operation is waiting that no running operation blocks.
 func (q *operationQueue) canStart() bool {
-	return len(q.waiting) > 0 && (len(q.running) == 0 || (!q.exclusiveRunning() && q.waiting[0].handler.isShared()))
+	if len(q.waiting) == 0 || q.exclusiveRunning() {
+		return false
+	}
+	return q.waiting[0].handler.isShared() || !slices.ContainsFunc(q.running, (*operation).blocksExclusive)
+}
+
+// blocksExclusive is false for a drain that only waits for tasks. Those can take hours, or wait for a replication themselves.
+func (op *operation) blocksExclusive() bool {
+	drain, ok := op.handler.(*retireOperation)
+	return !ok || op.pendingReplicas > 0 || len(drain.worker.processing) == 0
 }
 
 // startWaiting starts waiting operations until one is blocked or the budget is used up.
@@ -154,9 +163,9 @@ func (q *operationQueue) finish(op *operation, result OperationResult) {
 }
 
 // exclusiveRunning reports whether a running operation needs exclusive control over
-// replica creation.
+// replica creation. None starts after such an operation, so it is the last.
 func (q *operationQueue) exclusiveRunning() bool {
-	return len(q.running) > 0 && !q.running[0].handler.isShared()
+	return len(q.running) > 0 && !q.running[len(q.running)-1].handler.isShared()
 }
 
 const (

@@ -130,7 +130,7 @@ func (q *operationQueue) confirmDrop(w *worker, k wire.Key) {
 		return
 	}
 
-	op := q.running[0]
+	op := q.running[len(q.running)-1]
 	if r, ok := op.handler.(*rebalanceOperation); ok && len(r.dropping) > 0 {
 		delete(r.dropping, workerReplica{w, k})
 		r.finishIfDone(q, op)
