@@ -37,7 +37,7 @@ func newReloadable(t *testing.T, configuration string) *reloadable {
 	}
 
 	r := &reloadable{project: newProject(t, ""), labels: t.TempDir()}
-	r.env = append(r.env, "GDASK_PLUGIN_PATH="+r.plugins)
+	r.env = append(r.env, "GDASK_PLUGIN_PATH="+r.plugins, "GDASK_PYTHON="+os.Getenv("GDASK_PYTHON"))
 	r.edit(configuration)
 	for _, kind := range []string{"worker", "comm", "admission"} {
 		r.install(kind, "1.0.0")
@@ -64,6 +64,12 @@ func startReloadable(t *testing.T, configuration string, args ...string) *reload
 		}
 	})
 	return r
+}
+
+func (r *reloadable) connect() *gdask.Client {
+	client := connect(r.t, r.t.Context(), r.address)
+	r.t.Cleanup(func() { _ = client.Close() })
+	return client
 }
 
 func (r *reloadable) edit(configuration string) {
@@ -156,7 +162,7 @@ func TestReload_FinishesTasksAndKeepsValues(t *testing.T) {
 		r.run("reload").want(t, exitOK, "Nothing to replace")
 
 		ctx := t.Context()
-		client := connect(t, ctx, r.address)
+		client := r.connect()
 		values, err := gdask.Scatter(ctx, client, []int{41}, gdask.ScatterOptions{})
 		r.check(err)
 
@@ -240,7 +246,7 @@ func TestReload_SecondTakesOver(t *testing.T) {
 	before := r.wantRunning("worker 1.0.0 a")
 
 	gate := testgate.New(t)
-	task := waitAtGate.Submit(connect(t, t.Context(), r.address), 1, gate.Address())
+	task := waitAtGate.Submit(r.connect(), 1, gate.Address())
 	gate.Await(t)
 
 	r.edit(labelClass("b"))
@@ -266,7 +272,7 @@ var keepNumber = gdask.ActorFunc[*keptNumber]("cmdtest.keepNumber", func(n int) 
 
 func TestReload_KeepsActorUnlessForced(t *testing.T) {
 	r := startReloadable(t, labelClass("a"), "--n-workers=1")
-	future := keepNumber.Submit(connect(t, t.Context(), r.address), 7)
+	future := keepNumber.Submit(r.connect(), 7)
 	defer future.Release()
 	actor, err := future.Result(t.Context())
 	r.check(err)
@@ -286,7 +292,7 @@ func TestReload_KeepsActorUnlessForced(t *testing.T) {
 func TestReload_ResizesPools(t *testing.T) {
 	const threads = "cluster: {threads-per-worker: 1}\n"
 	r := startReloadable(t, threads+"pools: {a: {n-workers: 1}, b: {n-workers: 1}}")
-	values, err := gdask.Scatter(t.Context(), connect(t, t.Context(), r.address), []int{1, 2}, gdask.ScatterOptions{})
+	values, err := gdask.Scatter(t.Context(), r.connect(), []int{1, 2}, gdask.ScatterOptions{})
 	r.check(err)
 
 	r.edit(threads + "pools: {a: {n-workers: 2}, b: {n-workers: 1, threads-per-worker: 2}}\nprotocol: ws")
@@ -338,7 +344,7 @@ func TestReload_CommPlugin(t *testing.T) {
 		return "protocol: label\nplugins: {comm: {label: {config: {text: " + text + "}}}}"
 	}
 	r := startReloadable(t, file("a"), "--n-workers=1")
-	values, err := gdask.Scatter(t.Context(), connect(t, t.Context(), r.address), []int{41}, gdask.ScatterOptions{})
+	values, err := gdask.Scatter(t.Context(), r.connect(), []int{41}, gdask.ScatterOptions{})
 	r.check(err)
 
 	r.edit(file("b"))
@@ -384,7 +390,10 @@ func TestReload_FromGo(t *testing.T) {
 		t.Fatalf("got %+v, %v", report, err)
 	}
 
-	s, err := connect(t, ctx, started.SchedulerAddress()).Admin().Status(ctx)
+	client := connect(t, ctx, started.SchedulerAddress())
+	defer func() { _ = client.Close() }()
+
+	s, err := client.Admin().Status(ctx)
 	if err != nil || len(s.Workers) != 2 || s.Threads != 6 {
 		t.Errorf("got %+v, %v", s, err)
 	}

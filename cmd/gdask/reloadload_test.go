@@ -54,7 +54,7 @@ func TestReload_TwentyUnderLoad(t *testing.T) {
 		python.out.await(t, "running", python.done)
 	}
 
-	client := connect(t, ctx, r.address)
+	client := r.connect()
 	chains, err := gdask.Scatter(ctx, client, []int{0, 1, 2, 3}, gdask.ScatterOptions{})
 	r.check(err)
 

@@ -13,7 +13,7 @@ func (s *Scheduler) SetReloader(r options.Reloader) { s.info.SetReloader(r) }
 
 // SetAdmission replaces the admission stages in one step. Their plugins must be running. The previous ones may be
 // stopped immediately, since a request that they fail to decide goes to the new ones.
-func (s *Scheduler) SetAdmission(stages []admission.Stage) { s.loop.Admitter().SetStages(stages) }
+func (s *Scheduler) SetAdmission(stages []admission.Stage) { s.loop.SetAdmission(stages) }
 
 // DrainWorker waits until a worker has finished its tasks and others have its results, so that the caller can stop it.
 // After an error, the worker is back in service. With force, actors and results that cannot move are no error.

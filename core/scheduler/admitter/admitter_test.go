@@ -197,3 +197,34 @@ func TestSilence_CostsQueuedMessagesTwoTimeouts(t *testing.T) {
 		admit(t, p, tasks(1, "train"))
 	})
 }
+
+// The old plugin accepts on failure, and fails only because the reload has stopped it.
+func TestSetStages_InterruptedRequestGoesToNewStages(t *testing.T) {
+	var p *Peer
+	old := stage("old", func(*admission.Request) error {
+		p.admitter.SetStages([]admission.Stage{stage("new", func(*admission.Request) error { return admission.Reject("no") })})
+		return errors.New("it has exited")
+	})
+	old.AcceptOnFailure = true
+	p, _ = peerOf(old)
+
+	_, err := p.Admit(t.Context(), &admission.Request{Kind: admission.Run})
+	if rejection, ok := errors.AsType[*admission.Error](err); !ok || rejection.Plugin != "new" {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestSetStages_PickledGraphsAreAskedAboutAgain(t *testing.T) {
+	accepting := stage("all", func(*admission.Request) error { return nil })
+	p, _ := peerOf(accepting)
+	if _, err := p.Admit(t.Context(), &admission.Request{Kind: admission.PickledGraph}); err != nil || !p.MayUnpickle() {
+		t.Fatalf("pickled graphs were not accepted: %v", err)
+	}
+
+	p.admitter.SetStages([]admission.Stage{accepting})
+	before := p.MayUnpickle()
+	admit(t, p, tasks(1, "load"))
+	if before || p.MayUnpickle() {
+		t.Error("the decision of the old stages still counts")
+	}
+}

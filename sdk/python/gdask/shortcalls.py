@@ -60,6 +60,7 @@ class ShortCalls(generations.Generations):
     With a Dask scheduler, it sends expressions, as `distributed.Client` does.
     """
 
+    _has_new_policy = False  # a reload has added one, which the scheduler's identity shows only when it is next refreshed
     _parent_task: Callable[[], Any] | None = None  # set by a worker; returns the key of the calling task or actor
 
     # See sending.py and following.py.
@@ -79,6 +80,11 @@ class ShortCalls(generations.Generations):
         self._release_scheduled = False
         self._comparison = mismatches.Comparison()
         super().__init__(*args, **options)
+
+    async def _handle_event(self, *args: Any, **fields: Any) -> None:
+        if fields.get("topic") == "gdask-admission":
+            self._has_new_policy = True
+        await super()._handle_event(*args, **fields)
 
     async def _ensure_connected(self, timeout: Any = None) -> None:
         before = self.scheduler_comm
@@ -272,7 +278,7 @@ class ShortCalls(generations.Generations):
             graph, renamed = self._without_earlier_keys(graph, keys)
             try:
                 encoded, large = tasks.encode(graph, annotations, actors, self._takes_shared_parts, self._takes_repeated_frames)
-                if self._scheduler_identity.get("gdask_admission"):
+                if self._has_new_policy or self._scheduler_identity.get("gdask_admission"):
                     tasks.add_steps(graph, encoded)
             except Exception as error:
                 return self._fail_graph(expr, keys, error)

@@ -108,6 +108,29 @@ def test_fused_steps_are_seen(client):
     assert frame.map_partitions(pinned, meta=frame._meta).x.sum().compute() == 120
 
 
+def test_connected_client_reports_fused_steps_to_a_new_policy(admitting, tmp_path):
+    def pinned(data):
+        assert distributed.get_worker().name == "b"
+        return data
+
+    file = tmp_path / "cluster.yaml"
+    file.write_text("")
+    with (
+        dask.config.set({"distributed.client.scheduler-info-interval": "1h"}),
+        gdask.LocalCluster(config=str(file), n_workers=0, dashboard_address=None) as cluster,
+        gdask.Client(cluster) as client,
+    ):
+        for name in "ab":
+            cluster.worker_spec[name] = cluster.new_spec
+        cluster.scale(2)
+        client.wait_for_workers(2)
+
+        file.write_text(f"{{admission: [policy], plugins: {{dirs: ['{admitting[1].parent}']}}}}")
+        with pytest.warns(UserWarning, match="leaves these workers alone: a, b"):
+            cluster.reload()
+        assert da.ones(16, chunks=1).map_blocks(pinned, dtype=float).sum().compute() == 16
+
+
 def test_rejected_call_is_asked_about_again(admitting, forbid):
     with gdask.Client(admitting[0]) as client:
         for options in {}, {"priority": 1}:

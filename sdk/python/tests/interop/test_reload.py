@@ -1,0 +1,58 @@
+"""Reloading a cluster from Python, with a worker class that is written in Python."""
+
+import os
+
+import pytest
+
+import gdask
+
+MODEL = """
+import os, gdask
+
+class Model(gdask.WorkerClass):
+    path: str = ""
+
+    def setup(self):
+        if self.path == "missing":
+            raise FileNotFoundError("no such model")
+        os.environ["MODEL"] = "%s " + self.path
+
+    def execute(self, task):
+        return task.run()
+"""
+
+
+def test_reload_python_class(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def edit(version, path, more=""):
+        (tmp_path / "model.py").write_text(MODEL % version)
+        (tmp_path / "cluster.yaml").write_text(f"worker-class: model.Model\nworker-config: {{path: {path}}}\n{more}")
+
+    edit("first", "january")
+    with gdask.Cluster(config="cluster.yaml", n_workers=1, dashboard_address=None) as cluster, gdask.Client(cluster) as client:
+        value = client.scatter(41)
+
+        def models():
+            return list(client.run(os.getenv, "MODEL").values())
+
+        assert cluster.reload()["steps"] == []
+
+        edit("first", "february", "cluster: {n-workers: 5}")  # the keyword still takes precedence
+        assert cluster.reload(dry_run=True)["steps"] == ["replace 1 worker: 0"]
+        assert models() == ["first january"]
+        cluster.reload()
+        assert models() == ["first february"]
+
+        edit("second", "february", "scheduler: {worker-grace: 77s}")
+        with pytest.warns(UserWarning, match="cannot change scheduler.worker-grace"):
+            cluster.reload()
+        assert models() == ["second february"]
+
+        for path, message in ("missing", "no such model"), ("a, paht: b", "paht"):
+            edit("second", path)
+            with pytest.raises(Exception, match=message):
+                cluster.reload()
+            assert models() == ["second february"]
+
+        assert value.result() == 41
