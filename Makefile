@@ -33,7 +33,11 @@ VENV_PYTHON := $(call absolute,$(VENV))/bin/python
 
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
-LDFLAGS := -w -X main.version=$(VERSION)
+# A plugin keeps its own engine only if it has the same stamp as gdask. The tool runs here even in a cross-compilation.
+STAMP    = $(shell GOOS= GOARCH= $(STATIC) $(GO) run -trimpath ./cmd/buildstamp)
+LDFLAGS  = -w -X main.version=$(VERSION) $(STAMP)
+# Otherwise LDFLAGS in the environment would make every command of every recipe run that tool.
+unexport LDFLAGS
 FUZZTIME ?= 10s
 EVENTS  ?= 1000000
 TIME    ?= 10m
@@ -119,7 +123,7 @@ $(BIN)/plugins/gdask-plugin-worker-mycustom: example = worker-minimal
 $(BIN)/plugins/gdask-plugin-comm-quic: example = comm-quic
 $(BIN)/plugins/%: always
 	@mkdir -p $(BIN)/plugins
-	$(WORKSPACE) $(GO) build -o $@ ./examples/$(example)
+	$(WORKSPACE) $(GO) build -ldflags '$(LDFLAGS)' -o $@ ./examples/$(example)
 
 always:
 
@@ -149,8 +153,8 @@ test-go: ## run only the fast Go tests (no network, Python or root needed)
 	    case $$line in "ok  "* | FAIL?github.com/*) printf '[%3d/%d] ' $$((++n)) $(words $(FAST_TESTS)) ;; esac; printf '%s\n' "$$line"; done; }
 
 test-python: $(VENV)/.unit-ready ## run only the Python part of make test
-	$(FAST_BUILD) $(GO) build -o $(BIN)/test/ ./cmd/gdask
-	$(FAST_BUILD) $(WORKSPACE) $(GO) build -o $(BIN)/test/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
+	$(FAST_BUILD) $(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/test/ ./cmd/gdask
+	$(FAST_BUILD) $(WORKSPACE) $(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/test/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
 	$(PYTEST) sdk/python/tests/unit -k 'not $(PIP_BUILD_TEST)'
 	GDASK_BIN=$(call absolute,$(BIN))/test/gdask $(PYTEST) sdk/python/tests/interop/test_localcluster_plugins.py::test_plugin_class_inherits_program_environment
 
@@ -204,7 +208,7 @@ dashboard-check: dashboard ## lint and type-check the TypeScript, and fail if th
 	@git diff --exit-code --stat -- $(UI)/src/types.ts core/scheduler/dashboard/web/assets || { echo "the dashboard assets are stale; commit the output of make dashboard"; exit 1; }
 
 dashboard-test: build $(UI)/node_modules/.package-lock.json ## test the dashboard of a live cluster in Chromium, or in the browser named by CHROMIUM
-	$(GO) build -o $(BIN)/dashboard-test/gdask-plugin-worker-retry ./examples/worker-retry
+	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/dashboard-test/gdask-plugin-worker-retry ./examples/worker-retry
 	cd $(UI) && npm run --silent build && GDASK_BIN=$(COMMAND) timeout 600 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/*.test.mjs
 
 jupyterlab-test: build $(UI)/node_modules/.package-lock.json $(JUPYTERLAB)/.ready ## test the dashboard's panels in JupyterLab with Dask's extension (not part of ci)
@@ -319,7 +323,7 @@ LIKE_MACOS = GO='$(GO)'; source .tools/portable/environment.sh
 
 # The last line avoids $(MAKE), which a dry run would execute.
 portable-test: portable venv ## test clusters of that build, then run make test with that code and macOS's TMPDIR; Python's Linux-only features are hidden too
-	$(WORKSPACE) $(GO) build -overlay $(BIN)/portable/overlay.json -o $(BIN)/portable/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
+	$(WORKSPACE) $(GO) build -overlay $(BIN)/portable/overlay.json -ldflags '$(LDFLAGS)' -o $(BIN)/portable/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
 	$(LIKE_MACOS); export GDASK_BIN=$(call absolute,$(BIN))/portable/gdask GDASK_PYTHON=$(VENV_PYTHON); \
 	$(GO) test -tags portable -vet=off -count=1 -timeout 10m ./core/portable; \
 	timeout 900 $(PYTEST) sdk/python/tests/portable
@@ -362,7 +366,7 @@ compare-classes: build plugins venv ## compare short Python tasks under custom w
 	$(VENV)/bin/python sdk/python/tests/bench/classes.py $(COMMAND)
 
 compare-layers: build venv ## check the CPU time that combined worker classes cost per task against its targets
-	$(GO) build -o $(BIN)/layerbench ./sdk/worker/testdata/layerbench
+	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/layerbench ./sdk/worker/testdata/layerbench
 	$(VENV)/bin/python sdk/python/tests/bench/layers.py $(COMMAND) $(call absolute,$(BIN))/layerbench
 
 # Builds the commit RELEASED in $(RELEASES)/$$commit.

@@ -67,11 +67,13 @@ cp "$work/cache/cache/download/$module/@v/$module_version".{info,mod,zip} "$prox
 cp "$proxy/$module_version.info" "$common/modules/$module/@latest"
 echo "$module_version" >"$proxy/list"
 
+stamp=$(GOOS='' GOARCH='' GOWORK=off go -C "$work/source" run -trimpath ./cmd/buildstamp)
+
 build() { # OS/ARCH
   echo "building gdask $version for $1" >&2
   cp -R "$common" "$work/$name"
   (cd "$work/source" && CGO_ENABLED=0 GOOS=${1%/*} GOARCH=${1#*/} GOWORK=off \
-    go build -buildvcs=true -trimpath -ldflags "-s -w -X main.version=$version" -o "$work/$name/gdask" ./cmd/gdask)
+    go build -buildvcs=true -trimpath -ldflags "-s -w -X main.version=$version $stamp" -o "$work/$name/gdask" ./cmd/gdask)
 }
 
 archive() {

@@ -35,10 +35,9 @@ PROCESSORS = {
 # copies so that their bytecode is cached; see gdask_plugin/bytecode.py.
 EMBEDDED = ("gdask_graph", "gdask_plugin", "gdask_program", "gdask_tasks", "gdask_worker")
 
-# Files that are not needed to build the command. The Python package is added to the
-# sdist separately.
+# Files that are not needed to build the command. It embeds the Python packages.
 NOT_BUILT = (
-    "**/*_test.go", "**/testdata/**", "**/*.md", "sdk/python/*", "sdk/python/gdask/**", "sdk/python/tests/**",
+    "**/*_test.go", "**/testdata/**", "**/*.md", "sdk/python/*", "sdk/python/tests/**",
 )
 
 
@@ -149,7 +148,12 @@ def build(system: str, command: pathlib.Path) -> None:
     env = {**os.environ, "GOWORK": "off"}
     if system == "linux":
         env["CGO_ENABLED"] = "0"
-    flags = ["-trimpath", "-ldflags", f"-s -w -X main.version={release()}"]
+
+    # If this fails, so does the build, with a better message.
+    tool = ["go", "run", "-trimpath", "./cmd/buildstamp"]
+    stamp = subprocess.run(tool, cwd=MODULE, env={**env, "GOOS": "", "GOARCH": ""}, stdout=subprocess.PIPE, text=True, check=False)
+
+    flags = ["-trimpath", "-ldflags", f"-s -w -X main.version={release()} {stamp.stdout.strip()}"]
     if subprocess.run(["go", "build", *flags, "-o", str(command), "./cmd/gdask"], cwd=MODULE, env=env, check=False).returncode:
         sys.exit("Failed to build the gdask executable; see the Go output above.")
 

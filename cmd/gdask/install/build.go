@@ -76,10 +76,17 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 	stopReport := g.report("building "+from.String(), func() string {
 		return units.FormatDuration(time.Since(start).Round(time.Second)) + " elapsed"
 	})
+	defer stopReport()
 
-	_, err = process.Output(ctx, cmd)
-	stopReport()
-	if err != nil {
+	if from.kind == folder {
+		flags, err := stampFlags(ctx, cmd)
+		if err != nil {
+			return err
+		}
+		cmd.Args = slices.Insert(cmd.Args, len(cmd.Args)-1, flags...) // before the package
+	}
+
+	if _, err := process.Output(ctx, cmd); err != nil {
 		return buildError(from, err)
 	}
 
