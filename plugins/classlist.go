@@ -118,7 +118,7 @@ func (c *WorkerClasses) listedBuiltin(plugin catalog.Entry) listedClass {
 }
 
 func (c *WorkerClasses) listedExecutable(plugin catalog.Entry, d *pluginv1.DescribeResponse) listedClass {
-	class := listedClass{Description: descriptionOf(d), sdkVersion: d.SdkVersion, settings: c.classes[plugin.Name].ClassSettings}
+	class := listedClass{Description: descriptionOf(d), settings: c.classes[plugin.Name].ClassSettings}
 	class.Name = plugin.Name
 
 	if class.canBeLayer() && len(class.Runtimes) == 0 { // as the engine assumes

@@ -1,14 +1,14 @@
 package plugins
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
-	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/worker"
@@ -28,9 +28,9 @@ const (
 type listedClass struct {
 	worker.Description // Name is the name in the list
 
-	kind       classKind
-	sdkVersion string
-	settings   ClassSettings
+	kind     classKind
+	settings ClassSettings
+	anyBuild bool // its engine may be used even if it is not gdask's build; see workerLauncher.launch
 }
 
 // installedEngine is the value of classPlan.engine that selects the engine in this program.
@@ -233,27 +233,18 @@ func (c listedClass) engineProblem() string {
 		return fmt.Sprintf("plugins.worker.%s.engine is installed", c.Name)
 	case !c.hasEngine():
 		return "it has no engine"
-	case slices.Compare(versionNumbers(c.sdkVersion), versionNumbers(sdk.Version)) < 0:
-		return fmt.Sprintf("it was built with SDK %s, which is older than %s", c.sdkVersion, sdk.Version)
-	}
-
-	for _, capability := range worker.EngineCapabilities() {
-		if !slices.Contains(c.Capabilities, capability) {
-			return "its engine lacks " + capability
-		}
+	case !c.anyBuild && !c.build().SameEngine(buildid.Self()):
+		return fmt.Sprintf("its engine's build is %s, and gdask's is %s", cmp.Or(c.build(), "an earlier release"), buildid.Self())
 	}
 	return ""
 }
 
-// versionNumbers returns the numbers at the start of a version such as 1.2.0-rc1.
-func versionNumbers(version string) (numbers []int) {
-	release, _, _ := strings.Cut(version, "-")
-	for part := range strings.SplitSeq(release, ".") {
-		number, err := strconv.Atoi(part)
-		if err != nil {
-			break
+// build returns the build of the class's own engine, or "" if it reports none.
+func (c listedClass) build() buildid.ID {
+	for _, capability := range c.Capabilities {
+		if id, ok := strings.CutPrefix(capability, worker.CapabilityEngineBuild); ok {
+			return buildid.ID(id)
 		}
-		numbers = append(numbers, number)
 	}
-	return numbers
+	return ""
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -13,20 +12,23 @@ import (
 // plannedClasses returns classes whose names say what is special about them.
 func plannedClasses() map[string]listedClass {
 	current := append(worker.EngineCapabilities(), worker.CapabilityLayer, worker.CapabilityPythonNanny)
+	isBuild := func(capability string) bool { return strings.HasPrefix(capability, worker.CapabilityEngineBuild) }
 	classes := map[string]listedClass{}
 
 	for name, change := range map[string]func(c *listedClass){
-		"audit":      func(*listedClass) {},
-		"gpu":        func(*listedClass) {},
-		"sql":        func(c *listedClass) { c.Runtimes = append(c.Runtimes, "sql") },
-		"duck":       func(c *listedClass) { c.Runtimes = []string{"sql"} },
-		"box":        func(c *listedClass) { c.Runtimes = []string{"go"} },
-		"eager":      func(c *listedClass) { c.Capabilities = append(c.Capabilities, worker.CapabilityPythonTasks) },
-		"released":   func(c *listedClass) { c.Capabilities = nil },
-		"foreign":    func(c *listedClass) { c.Capabilities = []string{worker.CapabilityLayer} },
-		"old-dask":   func(c *listedClass) { c.Capabilities = []string{worker.CapabilityLayer, worker.CapabilityEngine} },
-		"old-sdk":    func(c *listedClass) { c.sdkVersion = "0.0.9" },
-		"new-sdk":    func(c *listedClass) { c.sdkVersion = "100.0.0-rc1" },
+		"audit":    func(*listedClass) {},
+		"gpu":      func(*listedClass) {},
+		"sql":      func(c *listedClass) { c.Runtimes = append(c.Runtimes, "sql") },
+		"duck":     func(c *listedClass) { c.Runtimes = []string{"sql"} },
+		"box":      func(c *listedClass) { c.Runtimes = []string{"go"} },
+		"eager":    func(c *listedClass) { c.Capabilities = append(c.Capabilities, worker.CapabilityPythonTasks) },
+		"released": func(c *listedClass) { c.Capabilities = nil },
+		"foreign":  func(c *listedClass) { c.Capabilities = []string{worker.CapabilityLayer} },
+		"old-dask": func(c *listedClass) { c.Capabilities = []string{worker.CapabilityLayer, worker.CapabilityEngine} },
+		"old-sdk":  func(c *listedClass) { c.Capabilities = slices.DeleteFunc(c.Capabilities, isBuild) },
+		"new-sdk": func(c *listedClass) {
+			c.Capabilities[slices.IndexFunc(current, isBuild)] = worker.CapabilityEngineBuild + "v9.0.0"
+		},
 		"limits":     func(c *listedClass) { c.Capabilities = worker.EngineCapabilities() },
 		"functions":  func(c *listedClass) { c.Capabilities = worker.EngineCapabilities() },
 		"red":        func(c *listedClass) { c.settings.Env = map[string]string{"COLOR": "red"} },
@@ -41,7 +43,6 @@ func plannedClasses() map[string]listedClass {
 	} {
 		c := listedClass{
 			Description: worker.Description{Name: name, Version: "1.0.0", Runtimes: builtinRuntimes(), Capabilities: slices.Clone(current)},
-			sdkVersion:  sdk.Version,
 		}
 		change(&c)
 		classes[name] = c
@@ -71,7 +72,7 @@ func TestPlan_ChoosesEngine(t *testing.T) {
 		"old-dask":                   "",
 		"old-sdk":                    "",
 		"old-sdk=own":                "old-sdk",
-		"new-sdk":                    "new-sdk",
+		"new-sdk":                    "",
 		"threadpool":                 "",
 		"audit,gpu":                  "gpu",
 		"audit,foreign,old-sdk":      "audit",

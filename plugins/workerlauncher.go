@@ -155,9 +155,29 @@ func (l *workerLauncher) restartPolicy() (policy supervise.Policy) {
 	return policy
 }
 
-// launch starts the processes, and a worker in them. It plans with the descriptions of the running
-// executables, because any of them may have been upgraded since the last start.
+// launch starts the processes, and a worker in them.
 func (l *workerLauncher) launch(ctx context.Context, o worker.StartOptions) (supervise.Instance, error) {
+	w, err := l.launchWith(ctx, o, false)
+	if !isLegacyLayerRefusal(err) {
+		return w, err
+	}
+
+	// Such a class works with the gdask that it was built with, and must survive an upgrade.
+	reason := err
+	if w, err = l.launchWith(ctx, o, true); err == nil {
+		l.settings.Logger.Warn("worker class cannot be a layer, so it runs on its own engine, which is not gdask's build", "reason", reason)
+	}
+	return w, err
+}
+
+// isLegacyLayerRefusal reports whether a layer's Setup has changed its own process. Released plugins say so only in words.
+func isLegacyLayerRefusal(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "which tasks do not inherit from a layer")
+}
+
+// launchWith plans with the descriptions of the running executables, because any of them may have been
+// upgraded since the last start. If anyBuild is set, their engines need not be gdask's build.
+func (l *workerLauncher) launchWith(ctx context.Context, o worker.StartOptions, anyBuild bool) (supervise.Instance, error) {
 	files := make([]*File, len(l.list))
 	for i, plugin := range l.list {
 		if sourcePath(plugin) != "" {
@@ -170,7 +190,7 @@ func (l *workerLauncher) launch(ctx context.Context, o worker.StartOptions) (sup
 		return nil, err
 	}
 
-	plan, err := l.plan(started)
+	plan, err := l.plan(started, anyBuild)
 	if err != nil {
 		closeAll(started)
 		return nil, err
@@ -254,11 +274,12 @@ func (l *workerLauncher) start(ctx context.Context, p classProcess) (started sta
 	return started, err
 }
 
-func (l *workerLauncher) plan(started []startedProcess) (classPlan, error) {
+func (l *workerLauncher) plan(started []startedProcess, anyBuild bool) (classPlan, error) {
 	classes := make([]listedClass, len(l.list))
 	for i, plugin := range l.list {
 		if i < len(started) {
 			classes[i] = l.listedExecutable(plugin, started[i].Description())
+			classes[i].anyBuild = anyBuild
 		} else {
 			classes[i] = l.listedBuiltin(plugin)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/command"
 	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -18,13 +19,15 @@ const (
 
 	// CapabilityEngine marks a class whose own engine can run other classes as layers.
 	CapabilityEngine = "engine"
+
+	// CapabilityEngineBuild is followed by the build of gdask that the class's own engine comes from.
+	CapabilityEngineBuild = "engine-build-"
 )
 
-// EngineCapabilities returns what the engine in this executable supports. A plugin whose
-// engine lacks one of gdask's runs as a layer on gdask's engine instead. Add a name here
-// when the engine gains something that clusters depend on.
+// EngineCapabilities describes the engine in this executable. A plugin whose engine is another build than
+// gdask's runs as a layer on gdask's engine instead. Earlier releases compare the Dask release.
 func EngineCapabilities() []string {
-	return []string{CapabilityEngine, "engine-dask-" + gdaskcompat.NewestRelease()}
+	return []string{CapabilityEngine, "engine-dask-" + gdaskcompat.NewestRelease(), CapabilityEngineBuild + string(buildid.Self())}
 }
 
 // PluginCapabilities returns the capabilities that the class has when it is served as a plugin,
