@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -50,6 +51,7 @@ func versionText() string { return cmp.Or(version, gdask.Version()) }
 // build describes the gdask executable.
 type build struct {
 	Version    string     `json:"version"`
+	Build      buildid.ID `json:"build"`
 	Commit     string     `json:"commit"`      // empty if unknown
 	CommitTime *time.Time `json:"commit_time"` // null if unknown
 	Modified   *bool      `json:"modified"`    // whether there were uncommitted changes; null if unknown
@@ -84,8 +86,8 @@ func (b build) String() string {
 		}
 	}
 
-	return fmt.Sprintf("gdask %s (sdk %s, %s, %s/%s)\ncommit: %s\nDask:   %s and newer; tested up to %s\n",
-		b.Version, b.SDK, b.Go, b.OS, b.Arch, commit, b.Dask.Oldest, b.Dask.NewestTested)
+	return fmt.Sprintf("gdask %s (sdk %s, %s, %s/%s)\ncommit: %s\nDask:   %s and newer; tested up to %s\nbuild:  %s\n",
+		b.Version, b.SDK, b.Go, b.OS, b.Arch, commit, b.Dask.Oldest, b.Dask.NewestTested, b.Build)
 }
 
 // tag matches the version of a tagged commit.
@@ -101,6 +103,7 @@ var pseudoVersion = lazyregexp.New(`[-.](\d{14})-([0-9a-f]{12})(?:\+.*)?$`)
 func describeBuild(version string, info *debug.BuildInfo) build {
 	b := build{
 		Version: version,
+		Build:   buildid.Self(),
 		SDK:     sdk.Version,
 		Go:      runtime.Version(),
 		OS:      runtime.GOOS,

@@ -17,6 +17,7 @@ type Cluster struct {
 	Address     string   `json:"address"`
 	Dashboard   string   `json:"dashboard"`      // status page URL; empty if disabled
 	Version     string   `json:"version"`        // gdask version
+	Build       string   `json:"build"`          // the scheduler's build of gdask; empty for earlier releases
 	TimeSeconds float64  `json:"time_seconds"`   // Unix time on the scheduler's clock
 	Uptime      float64  `json:"uptime_seconds"` // scheduler uptime
 	Threads     int      `json:"threads"`        // total across all workers
@@ -81,6 +82,10 @@ type Worker struct {
 	Address string `json:"address"`
 	Name    string `json:"name"`
 	Status  string `json:"status"` // a Dask worker status, such as running, paused or closing_gracefully
+
+	// Build is the build of gdask that the worker's engine comes from. It is empty for Dask
+	// workers and earlier releases.
+	Build string `json:"build"`
 
 	// Class and ClassVersion identify the worker class. Built-in classes report the gdask
 	// version. Both are empty if the worker does not report them, as is the case for Dask

@@ -94,6 +94,9 @@ const (
 	WorkerClassVersion = "gdask_class_version"
 )
 
+// WorkerBuild is the key in "extra" for the build of gdask that the worker's engine comes from.
+const WorkerBuild = "gdask_build"
+
 // WorkerPage is the operation that requests the page of a worker's class. It is also the
 // key in "extra" that advertises such a page.
 const WorkerPage = "gdask_page"

@@ -48,6 +48,10 @@ func (p *Program) restartCommand() *cobra.Command {
 			outcomes, err = a.RestartWorkers(ctx, names, q.workerTimeout())
 		}
 
+		if rolling {
+			p.warnOfBuilds(ctx, a, q.timeout)
+		}
+
 		if outcomes != nil {
 			result := struct {
 				Outcomes map[string]gdask.RestartOutcome `json:"outcomes"` // keyed by the given names

@@ -2,11 +2,16 @@ package operate
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/buildid"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -95,25 +100,85 @@ func (v workerVersions) mismatches() (problems []string) {
 			continue
 		}
 
-		var parts []string
-		for _, version := range slices.Sorted(maps.Keys(versions)) {
-			names := versions[version]
-			text := strings.Join(names[:min(len(names), maxNames)], ", ")
-			if more := len(names) - maxNames; more > 0 {
-				text += fmt.Sprintf(" and %d more", more)
-			}
-			parts = append(parts, fmt.Sprintf("%s (%s)", version, text))
-		}
-
 		where := "workers"
 		if c.pool != "" {
 			where = "workers in pool " + c.pool
 		}
 
 		problems = append(problems, fmt.Sprintf("%s run different versions of %s: %s; run `gdask restart ADDRESS WORKER...` "+
-			"to restart them with the installed version", where, c.class, strings.Join(parts, " and ")))
+			"to restart them with the installed version", where, c.class, formatGroups(versions)))
 	}
 
 	slices.Sort(problems)
 	return problems
+}
+
+// formatGroups formats worker names by version or build, such as "1.2.0 (a, b) and 1.3.0 (c)".
+func formatGroups(groups map[string][]string) string {
+	var parts []string
+	for _, version := range slices.Sorted(maps.Keys(groups)) {
+		names := groups[version]
+		text := strings.Join(names[:min(len(names), maxNames)], ", ")
+		if more := len(names) - maxNames; more > 0 {
+			text += fmt.Sprintf(" and %d more", more)
+		}
+		parts = append(parts, fmt.Sprintf("%s (%s)", version, text))
+	}
+	return strings.Join(parts, " and ")
+}
+
+// unreportedBuild is shown for releases from before builds had an identity.
+const unreportedBuild = "unreported"
+
+// buildOf returns the build of a worker's engine, or "" for a Dask worker and for one that has not joined.
+func buildOf(w status.Worker) string {
+	if w.Build == "" && w.Class != "" {
+		return unreportedBuild
+	}
+	return w.Build
+}
+
+// buildWarning names the workers whose build is not the scheduler's, or returns "". Builds work
+// together, so this does not affect exit codes.
+func buildWarning(s *status.Cluster) string {
+	others := map[string][]string{}
+	for _, w := range s.Workers {
+		if build := buildOf(w); build != "" && !buildid.ID(w.Build).Same(buildid.ID(s.Build)) {
+			others[build] = append(others[build], w.Name)
+		}
+	}
+
+	if len(others) == 0 || s.Build == "" { // an earlier scheduler does not pass on its workers' builds
+		return ""
+	}
+	return fmt.Sprintf("the scheduler runs gdask build %s, but workers run other builds: %s; to upgrade them, restart "+
+		"`gdask worker` itself or its job, which `gdask restart` does not replace, and rebuild any plugin that needs its own engine",
+		s.Build, formatGroups(others))
+}
+
+// schedulerBuild returns the scheduler's build, with this command's if that differs.
+func schedulerBuild(s *status.Cluster) string {
+	if buildid.Self().Same(buildid.ID(s.Build)) {
+		return s.Build
+	}
+	return fmt.Sprintf("%s, but this command is %s", cmp.Or(s.Build, unreportedBuild), buildid.Self())
+}
+
+// warnOfBuilds names the processes that a restart has not upgraded.
+func (p *Program) warnOfBuilds(ctx context.Context, a gdask.Admin, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	s, err := a.Status(ctx)
+	if err != nil {
+		return // the restart has its own result
+	}
+
+	if warning := buildWarning(s); warning != "" {
+		_, _ = textutil.SafeFprintf(p.Err, "gdask: warning: %s\n", warning)
+	}
+	if build := schedulerBuild(s); build != s.Build {
+		_, _ = textutil.SafeFprintf(p.Err, "gdask: warning: the scheduler's build is %s; to upgrade gdask, "+
+			"restart the scheduler and each `gdask worker` itself\n", build)
+	}
 }

@@ -21,6 +21,8 @@ type clusterView struct {
 	*status.Cluster
 	Problems []string `json:"problems"`
 
+	BuildWarning string `json:"build_warning"` // empty unless a worker's build differs from the scheduler's
+
 	versions  workerVersions
 	condensed []string // Problems for display
 
@@ -29,7 +31,7 @@ type clusterView struct {
 
 func newClusterView(s *status.Cluster, pools []scaling.Pool) *clusterView {
 	s.Pools = status.NewPools(pools)
-	v := &clusterView{Cluster: s, Problems: []string{}, versions: versionsOf(s, pools)}
+	v := &clusterView{Cluster: s, Problems: []string{}, BuildWarning: buildWarning(s), versions: versionsOf(s, pools)}
 	for _, p := range pools {
 		if p.Problem != "" {
 			v.Problems = append(v.Problems, strings.TrimSpace("pool "+p.Name)+": "+p.Problem)
@@ -74,6 +76,7 @@ func (v *clusterView) text(width int) string {
 	}
 	line("Scheduler", "%s, up for %s, %s", v.Address, since(v.Uptime), units.Count(v.Clients, "client"))
 	line("Dashboard", "%s", cmp.Or(v.Dashboard, "none"))
+	line("Build", "%s", schedulerBuild(v.Cluster))
 	if plugins := pluginsText(v.Configuration); plugins != "" {
 		line("Plugins", "%s", plugins)
 	}
@@ -113,8 +116,12 @@ func (v *clusterView) text(width int) string {
 		b.WriteString("\n" + v.poolTable())
 	}
 
-	var bottlenecks []string
-	warnings := driftWarnings(v.Configuration)
+	var warnings, bottlenecks []string
+	if v.BuildWarning != "" {
+		warnings = append(warnings, v.BuildWarning)
+	}
+	warnings = append(warnings, driftWarnings(v.Configuration)...)
+
 	for _, r := range status.Condense(v.Reasons) {
 		switch {
 		case r.Code == status.DisabledUploads || (r.Code == status.WaitingForEnvironment && r.Level != status.Problem):
@@ -260,7 +267,7 @@ func exitsOf(s *status.Cluster, name string) (n int, last *status.Exit) {
 
 func workerTable(workers []workerView) string {
 	rows := [][]string{
-		{"NAME", "POOL", "STATE", "THREADS", "CPU", "MEMORY", "TASKS", "RESULTS", "ADDRESS", "VERSION", "RESTARTS"},
+		{"NAME", "POOL", "STATE", "THREADS", "CPU", "MEMORY", "TASKS", "RESULTS", "ADDRESS", "VERSION", "BUILD", "RESTARTS"},
 	}
 	var long []workerView // workers whose reason is too long for the column
 	for _, w := range workers {
@@ -283,7 +290,7 @@ func workerTable(workers []workerView) string {
 		rows = append(rows, []string{
 			w.Name, cmp.Or(w.Pool, "-"), state, fmt.Sprint(w.Threads), fmt.Sprintf("%.0f%%", w.CPU),
 			memoryOf(w.Memory, w.MemoryLimit), fmt.Sprint(w.Processing), fmt.Sprint(w.InMemory),
-			cmp.Or(w.Address, "-"), formatVersion(w.Worker), restarts,
+			cmp.Or(w.Address, "-"), formatVersion(w.Worker), cmp.Or(buildOf(w.Worker), "-"), restarts,
 		})
 	}
 

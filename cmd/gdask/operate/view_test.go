@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/progress"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
@@ -94,6 +95,7 @@ func TestView_Text(t *testing.T) {
 	want := `Cluster:   mine
 Scheduler: tcp://10.0.0.1:8786, up for 3m20s, 1 client
 Dashboard: http://10.0.0.1:8787/status
+Build:     unreported, but this command is ` + string(buildid.Self()) + `
 Workers:   3 with 3 threads, using 9.00 GiB of 12.0 GiB of memory
 Restarts:  2 unplanned worker exits; most recently worker cpu-0, 1m15s ago: signal: killed
 Tasks:     3 processing, 1 no-worker, 2 erred, 40 in memory (3.00 GiB)
@@ -118,13 +120,13 @@ Problems:
 func TestView_StableJSONFields(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
-		newClusterView(s, pools): "address batches clients dashboard events finished journal longest_turn_seconds " +
+		newClusterView(s, pools): "address batches build build_warning clients dashboard events finished journal longest_turn_seconds " +
 			"name pools prefixes problems programs reasons result_bytes saturation share_seconds tasks tasks_per_second threads " +
 			"time_seconds unexpected_exits uptime_seconds version work workers",
 		&newClusterView(s, pools).Pools[1]: "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
 		newClusterView(s, pools).Pools[1].Adaptive: "interval_seconds maximum maximum_cores maximum_memory_bytes " +
 			"minimum minimum_cores minimum_memory_bytes target_duration_seconds wait_count",
-		&newWorkerViews(s, pools)[0]: "address class class_version cpu_percent disk_problem in_memory " +
+		&newWorkerViews(s, pools)[0]: "address build class class_version cpu_percent disk_problem in_memory " +
 			"last_exit managed_bytes memory_bytes memory_limit_bytes name occupancy_seconds overdue_functions pool " +
 			"processing reason restarts runtime_problem silent_python silent_seconds slow slowdown spilled_bytes status threads unmanaged_bytes unresponsive",
 	} {
@@ -151,12 +153,12 @@ func TestView_PendingWorkers(t *testing.T) {
 	const longReason = "the image registry.example/team/gdask:latest cannot be pulled: no such tag"
 	pools[1].Workers[3].Reason = longReason
 
-	want := `NAME   POOL  STATE                           THREADS  CPU   MEMORY                TASKS  RESULTS  ADDRESS           VERSION  RESTARTS
-cpu-0  cpu   running                         2        130%  1.00 GiB of 4.00 GiB  3      40       tcp://10.0.0.2:1  -        2, last 1m15s ago: signal: killed
-gpu-0  gpu   paused, unresponsive for 1m15s  1        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:1  -        0
-gpu-1  gpu   paused                          0        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:2  -        0
-gpu-2  gpu   queued (the partition is full)  1        0%    0 B of 4.00 GiB       0      0        -                 -        0
-gpu-3  gpu   starting                        1        0%    0 B of 4.00 GiB       0      0        -                 -        0
+	want := `NAME   POOL  STATE                           THREADS  CPU   MEMORY                TASKS  RESULTS  ADDRESS           VERSION  BUILD  RESTARTS
+cpu-0  cpu   running                         2        130%  1.00 GiB of 4.00 GiB  3      40       tcp://10.0.0.2:1  -        -      2, last 1m15s ago: signal: killed
+gpu-0  gpu   paused, unresponsive for 1m15s  1        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:1  -        -      0
+gpu-1  gpu   paused                          0        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:2  -        -      0
+gpu-2  gpu   queued (the partition is full)  1        0%    0 B of 4.00 GiB       0      0        -                 -        -      0
+gpu-3  gpu   starting                        1        0%    0 B of 4.00 GiB       0      0        -                 -        -      0
 
 gpu-3:
   ` + longReason + "\n"
@@ -401,7 +403,7 @@ func TestView_ClassVersions(t *testing.T) {
 		!strings.Contains(v.text(0), "subprocess 1.10.0, 1.2.0") {
 		t.Errorf("got\n%s", v.text(0))
 	}
-	if got := workerTable(newWorkerViews(s, pools)); !strings.Contains(got, "tcp://10.0.0.3:2  1.10.0   0") {
+	if got := workerTable(newWorkerViews(s, pools)); !strings.Contains(got, "tcp://10.0.0.3:2  1.10.0   unreported  0") {
 		t.Errorf("got\n%s", got)
 	}
 
@@ -450,5 +452,26 @@ func TestVersions_OfEachClassInList(t *testing.T) {
 
 	if got := versions.mismatches(); len(got) != 1 || !strings.Contains(got[0], "versions of gpu: 2.0.0 (0) and 2.1.0 (1)") {
 		t.Errorf("the problems are %q", got)
+	}
+}
+
+func TestView_WarnsOfOtherBuilds(t *testing.T) {
+	s := &status.Cluster{Build: "bbb/sdk-2", Reasons: []status.Reason{}, Workers: []status.Worker{
+		{Name: "current", Class: "threadpool", Build: "bbb/sdk-2"},
+		{Name: "plugin", Class: "mycustom", Build: "exe-1/sdk-2"},
+		{Name: "dask"},
+		{Name: "stale", Class: "threadpool", Build: "aaa/sdk-2"},
+		{Name: "released", Class: "threadpool"},
+	}}
+
+	v := newClusterView(s, nil)
+	if !strings.Contains(v.BuildWarning, "builds: aaa/sdk-2 (stale) and unreported (released); ") {
+		t.Errorf("the warning is %q", v.BuildWarning)
+	}
+	if text := v.text(0); !strings.Contains(text, "(stale)") || len(v.Problems) > 0 {
+		t.Errorf("want a warning that does not fail --check, got:\n%s", text)
+	}
+	if table := workerTable(newWorkerViews(s, nil)); strings.Count(table, "unreported") != 1 || !strings.Contains(table, "aaa/sdk-2") {
+		t.Errorf("the workers are:\n%s", table)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/httpserver"
 	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -93,6 +94,8 @@ const (
 
 // New returns a dashboard that shows the state of l. It does not serve until Start is called.
 func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
+	buildid.Self() // before an upgrade can replace the executable
+
 	d := &Dashboard{
 		loop:      l,
 		requests:  requests,

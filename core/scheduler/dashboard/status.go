@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -92,6 +93,7 @@ func (d *Dashboard) readStatus(now time.Time, steps []history.Step, prefixes int
 	s := &status.Cluster{
 		Address:        d.options.Address(),
 		Version:        d.options.Version,
+		Build:          string(buildid.Self()),
 		TimeSeconds:    message.UnixSeconds(now),
 		Uptime:         now.Sub(d.options.Started).Seconds(),
 		Clients:        d.loop.Session().NumClients(),
@@ -264,6 +266,8 @@ func (draft *statusDraft) readWorkers(l *loop.Loop, now time.Time) {
 func (u *unparsedWorker) describe(w *status.Worker) {
 	class, _ := u.extra.Field(wire.WorkerClass)
 	version, _ := u.extra.Field(wire.WorkerClassVersion)
+	build, _ := u.extra.Field(wire.WorkerBuild)
+	w.Build = build.Text()
 	w.Class = class.Text()
 	w.ClassVersion = version.Text()
 

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
@@ -228,6 +229,7 @@ func (w *Worker) startupInformation() map[string]any {
 		"gdask_hostname":             host,
 		"gdask_job":                  job,
 		"gdask_runs_alone":           true,
+		wire.WorkerBuild:             string(buildid.Self()),
 		wire.WorkerReportsStarts:     true,
 		wire.WorkerRunsBatches:       true,
 		wire.WorkerTracksGenerations: true,
