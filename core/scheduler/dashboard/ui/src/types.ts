@@ -13,6 +13,7 @@ export interface Worker {
   address: string;
   name: string;
   status: string;
+  build: string;
   class: string;
   class_version: string;
   threads: number;
@@ -184,6 +185,7 @@ export interface Cluster {
   address: string;
   dashboard: string;
   version: string;
+  build: string;
   time_seconds: number;
   uptime_seconds: number;
   threads: number;
