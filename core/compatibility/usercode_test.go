@@ -15,6 +15,7 @@ const (
 	firstRelease     = "390ba1c3"
 	firstWithPackage = "9995d8c7" // the Python package, and Python tasks in plugins
 	firstWithJournal = "ddfad2f9" // the journal and batches
+	firstWithLayers  = "e8ed144b" // plugins that can run on another engine
 )
 
 // forReleases runs a parallel subtest for the release first and for each later one.
@@ -44,6 +45,9 @@ func userModule(t *testing.T, tree, commit string) string {
 		copyDirectory(t, "testdata/program", filepath.Join(module, "program"))
 		if commit == firstWithPackage {
 			copyDirectory(t, "testdata/gdask-plugin-worker-inspect", filepath.Join(module, "gdask-plugin-worker-inspect"))
+		}
+		if all := releases(t); slices.Index(all, commit) >= slices.Index(all, firstWithLayers) {
+			copyDirectory(t, "testdata/engines", filepath.Join(module, "engines"))
 		}
 		for _, kind := range []string{"worker", "comm", "cluster"} {
 			run(t, module, privateEnv(t), listingBinary(t, old), "plugin", "new", kind, "mine")
