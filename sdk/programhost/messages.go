@@ -199,6 +199,9 @@ type Origin struct {
 	Batch      int64  `msg:"batch,omitempty"`
 	BatchName  string `msg:"batch_name,omitempty"`
 	BatchIndex int    `msg:"batch_index,omitempty"`
+
+	// Resources holds the task's resources and reservations, if it has any. A pointer keeps Origin comparable.
+	Resources *wire.Resources `msg:"resources,omitempty"`
 }
 
 // Input is the result of a task that the call depends on.

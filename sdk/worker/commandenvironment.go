@@ -37,6 +37,7 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 
 	var submitted []byte
 	taskEnv := map[string]string{"PWD": dir, "GDASK_THREADS": strconv.Itoa(run.ThreadCount())}
+	taskEnv["GDASK_RESERVED_MEMORY"] = strconv.FormatInt(Task{run: run}.Memory(), 10)
 	if item := run.Item(); item != nil {
 		submitted = item.Environment
 		taskEnv["GDASK_BATCH"] = strconv.FormatInt(item.Task.Batch, 10)

@@ -156,7 +156,8 @@ type Metric struct {
 //
 // Only for a command is cmd.Dir set, to its absolute working directory. Its cmd.Path is the
 // program's name as submitted, and the submitter controls cmd.Env. The worker itself opens
-// the files to which a command's streams are redirected, outside any wrapper.
+// the files to which a command's streams are redirected, outside any wrapper. GDASK_THREADS
+// and GDASK_RESERVED_MEMORY in cmd.Env hold the command's [Task.Threads] and [Task.Memory].
 //
 // With several classes, the innermost is called first. A later one must keep the command
 // line that it receives, and may only wrap it.

@@ -163,6 +163,7 @@ func (c *layerClient) serveWorkerRequest(m *layer.Message) {
 func (c *layerCall) firstMessage(op string) *layer.Message {
 	m := &layer.Message{Op: op, ID: c.id, Task: describeTask(c.task.outcome(0, nil)), Timeout: timeoutOf(c.ctx)}
 	m.Task.Priority = c.task.run.Priority()
+	m.Task.Resources = c.task.run.Message().ResourceRestrictions
 	m.Cancelled = cancellationOf(c.ctx)
 	if c.task.assigned != nil {
 		m.Assigned = *c.task.assigned

@@ -44,6 +44,8 @@ func (s *layerServer) start(m *layer.Message) {
 		Priority:        m.Task.Priority,
 		Client:          m.Task.Client,
 		EarlierAttempts: m.Task.Attempt - 1,
+
+		ResourceRestrictions: m.Task.Resources,
 	}
 	if m.Task.Annotations != nil {
 		msg.Annotations = m.Task.Annotations.Opaque()

@@ -319,6 +319,23 @@ func TestStack_TaskMethods(t *testing.T) {
 	})
 }
 
+func TestStack_TaskReservations(t *testing.T) {
+	forArrangements(t, func(t *testing.T, start arrangement) {
+		j := &journal{}
+		reg, f := registry(t, "repeat", strings.Repeat)
+		_, ss := start(t, reg, classWith("inspect", executeFunc(func(ctx context.Context, t Task) (Result, error) {
+			j.add("%v %d %d", t.Resources(), t.Threads(), t.Memory())
+			return t.Run(ctx)
+		})))
+
+		m := assignment(t, "x", f, "ab", 2)
+		m.ResourceRestrictions = wire.Resources{"db": 0, wire.ThreadsResource: 2, wire.MemoryResource: 4096}
+		outcomeOf(t, ss, m)
+		outcomeOf(t, ss, assignment(t, "y", f, "c", 1))
+		j.check(t, "map[db:0] 2 4096", "map[] 1 0")
+	})
+}
+
 type observer struct {
 	Passthrough
 	*journal

@@ -95,6 +95,20 @@ func (t Task) Attempt() int {
 	return t.run.Message().EarlierAttempts + 1
 }
 
+// Resources returns a copy of the abstract resources that the task asked for, such as {"GPU": 1}.
+func (t Task) Resources() map[string]float64 {
+	resources := maps.Clone(t.run.Message().ResourceRestrictions)
+	delete(resources, wire.ThreadsResource)
+	delete(resources, wire.MemoryResource)
+	return resources
+}
+
+// Threads returns the number of threads that the task reserves, which is at least 1.
+func (t Task) Threads() int { return t.run.ThreadCount() }
+
+// Memory returns the bytes of memory that the task reserves, or 0. The worker does not enforce it.
+func (t Task) Memory() int64 { return int64(t.run.Resource(wire.MemoryResource)) }
+
 // A Batch identifies a task that was submitted with "gdask submit".
 type Batch struct {
 	Number int64

@@ -120,6 +120,9 @@ class Task:
     client: str  # ID of the client that submitted it; empty in a batch, and under Dask's scheduler
     attempt: int  # 1 for the first run; counts each run after a failure or the death of its worker
     batch: Batch | None
+    resources: dict[str, float]  # the abstract resources that it asked for
+    threads: int  # that it reserves; at least 1
+    memory: int  # bytes that it reserves, or 0
 
     @property
     def prefix(self) -> str:
@@ -172,6 +175,9 @@ class _LocalTask(Task):
         self.client = ""
         self.attempt = 1
         self.batch = None
+        self.resources = {}
+        self.threads = 1
+        self.memory = 0
         self.classes: Sequence[WorkerClass] = ()
         self._call = call
         self._on_secede: tuple[Callable[[], object], Callable[[], object]] | None = None

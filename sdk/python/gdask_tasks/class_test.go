@@ -105,6 +105,10 @@ func TestPythonClass_RunsGoTasks(t *testing.T) {
 	if _, err := secede.With(gdask.Options{Annotations: map[string]any{"action": "secede"}}).Submit(c).Result(ctx); err != nil {
 		t.Errorf("a task that secedes failed with %v", err)
 	}
+	reserving := gdask.Options{Impure: true, Memory: 4096, Annotations: map[string]any{"action": "reserve"}}
+	if _, err := inWorker.With(reserving).Submit(c, "1").Result(ctx); err != nil {
+		t.Errorf("a task with a reservation failed with %v", err)
+	}
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}

@@ -27,6 +27,10 @@ from .run import Run, SecedeHooks
 if TYPE_CHECKING:
     from .contract import Origin
 
+# Reservations are sent as resources with these names.
+THREADS = "gdask-threads"
+MEMORY = "gdask-memory"
+
 
 class Batch(NamedTuple):
     """The same as gdask.Batch."""
@@ -73,6 +77,18 @@ class ClassTask(Task):
     def batch(self) -> Batch | None:  # type: ignore[override]
         origin = self._call.origin
         return Batch(origin["batch"], origin.get("batch_name", ""), origin.get("batch_index", 0)) if "batch" in origin else None
+
+    @property
+    def resources(self) -> dict[str, float]:  # type: ignore[override]
+        return {name: amount for name, amount in self._call.origin.get("resources", {}).items() if name not in (THREADS, MEMORY)}
+
+    @property
+    def threads(self) -> int:  # type: ignore[override]
+        return max(1, int(self._call.origin.get("resources", {}).get(THREADS, 1)))
+
+    @property
+    def memory(self) -> int:  # type: ignore[override]
+        return int(self._call.origin.get("resources", {}).get(MEMORY, 0))
 
     def on_secede(self, seceded: Callable[[], object], rejoined: Callable[[], object]) -> ClassTask:
         self._on_secede = seceded, rejoined

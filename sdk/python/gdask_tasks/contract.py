@@ -43,6 +43,7 @@ class Origin(TypedDict, total=False):
     batch: int
     batch_name: str
     batch_index: int
+    resources: dict[str, float]
 
 
 class RunSpec(TypedDict, total=False):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"runtime"
 	"slices"
@@ -50,6 +51,11 @@ func (w *Worker) add(ctx context.Context, submitted Task) (*startedTask, error) 
 	}
 
 	t.setOrigin(submitted)
+	t.msg.ResourceRestrictions = wire.Resources{
+		wire.ThreadsResource: float64(submitted.Threads),
+		wire.MemoryResource:  float64(submitted.Memory),
+	}
+	maps.Copy(t.msg.ResourceRestrictions, submitted.Resources)
 
 	if len(submitted.Annotations) > 0 {
 		var err error

@@ -144,6 +144,11 @@ type Task struct {
 
 	Annotations map[string]any
 
+	// Resources, Threads and Memory are reported by the methods of [worker.Task] with those names.
+	Resources map[string]float64
+	Threads   int
+	Memory    int64
+
 	// Client and Attempt are reported by [worker.Task.Client] and [worker.Task.Attempt]. The
 	// default attempt is 1.
 	Client  string

@@ -16,6 +16,8 @@ class Guard(gdask.WorkerClass):
         action = task.annotations.get("action")
         if action == "deny":
             raise PermissionError(f"{task.runtime} task {task.prefix} is not allowed")
+        if action == "reserve":
+            assert (task.resources, task.threads, task.memory) == ({}, 1, 4096)
         if action == "replace":
             return 1
         if action == "secede":

@@ -115,7 +115,8 @@ type Task struct {
 	Batch       *Batch   `msg:"batch,omitempty"`
 	Annotations *Value   `msg:"annotations,omitempty"`
 
-	Priority []float64 `msg:"priority,omitempty,allownil"`
+	Priority  []float64          `msg:"priority,omitempty,allownil"`
+	Resources map[string]float64 `msg:"resources,omitempty,allownil"` // including reservations
 }
 
 // Batch identifies a task of a batch.

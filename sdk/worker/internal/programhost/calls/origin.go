@@ -9,6 +9,9 @@ import (
 func OriginOf(r *exec.Run) *programhost.Origin {
 	msg := r.Message()
 	origin := &programhost.Origin{Client: msg.Client, Attempt: msg.EarlierAttempts + 1}
+	if len(msg.ResourceRestrictions) > 0 {
+		origin.Resources = new(msg.ResourceRestrictions)
+	}
 
 	if item := r.Item(); item != nil {
 		origin.Attempt = item.Attempt
