@@ -3,6 +3,7 @@
 package programhost
 
 import (
+	"github.com/gdask/gdask/sdk/wire"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -876,8 +877,8 @@ func (z *Input) Msgsize() (s int) {
 func (z *Origin) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Batch == 0 {
 		zb0001Len--
@@ -890,6 +891,10 @@ func (z *Origin) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.BatchIndex == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Resources == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -916,6 +921,19 @@ func (z *Origin) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "batch_index"
 			o = append(o, 0xab, 0x62, 0x61, 0x74, 0x63, 0x68, 0x5f, 0x69, 0x6e, 0x64, 0x65, 0x78)
 			o = msgp.AppendInt(o, z.BatchIndex)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "resources"
+			o = append(o, 0xa9, 0x72, 0x65, 0x73, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x73)
+			if z.Resources == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Resources.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Resources")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -969,6 +987,23 @@ func (z *Origin) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "BatchIndex")
 				return
 			}
+		case "resources":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Resources = nil
+			} else {
+				if z.Resources == nil {
+					z.Resources = new(wire.Resources)
+				}
+				bts, err = z.Resources.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Resources")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -983,7 +1018,12 @@ func (z *Origin) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Origin) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Client) + 8 + msgp.IntSize + 6 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.BatchName) + 12 + msgp.IntSize
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Client) + 8 + msgp.IntSize + 6 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.BatchName) + 12 + msgp.IntSize + 10
+	if z.Resources == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Resources.Msgsize()
+	}
 	return
 }
 

@@ -2119,8 +2119,8 @@ func (z *Setup) Msgsize() (s int) {
 func (z *Task) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
 	_ = zb0001Mask
 	if z.Client == "" {
 		zb0001Len--
@@ -2137,6 +2137,10 @@ func (z *Task) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Priority == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.Resources == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2225,6 +2229,15 @@ func (z *Task) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Priority)))
 			for za0002 := range z.Priority {
 				o = msgp.AppendFloat64(o, z.Priority[za0002])
+			}
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "resources"
+			o = append(o, 0xa9, 0x72, 0x65, 0x73, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Resources)))
+			for za0003, za0004 := range z.Resources {
+				o = msgp.AppendString(o, za0003)
+				o = msgp.AppendFloat64(o, za0004)
 			}
 		}
 	}
@@ -2419,6 +2432,39 @@ func (z *Task) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "resources":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Resources = nil
+			} else {
+				var zb0006 uint32
+				zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Resources")
+					return
+				}
+				if z.Resources == nil {
+					z.Resources = make(map[string]float64, zb0006)
+				} else if len(z.Resources) > 0 {
+					clear(z.Resources)
+				}
+				for zb0006 > 0 {
+					var za0004 float64
+					zb0006--
+					var za0003 string
+					za0003, bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Resources")
+						return
+					}
+					za0004, bts, err = msgp.ReadFloat64Bytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Resources", za0003)
+						return
+					}
+					z.Resources[za0003] = za0004
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2448,7 +2494,13 @@ func (z *Task) Msgsize() (s int) {
 			s += msgp.BytesPrefixSize + len(z.Annotations.Frames[za0001])
 		}
 	}
-	s += 9 + msgp.ArrayHeaderSize + (len(z.Priority) * (msgp.Float64Size))
+	s += 9 + msgp.ArrayHeaderSize + (len(z.Priority) * (msgp.Float64Size)) + 10 + msgp.MapHeaderSize
+	if z.Resources != nil {
+		for za0003, za0004 := range z.Resources {
+			_ = za0004
+			s += msgp.StringPrefixSize + len(za0003) + msgp.Float64Size
+		}
+	}
 	return
 }
 
