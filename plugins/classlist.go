@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/plugins/catalog"
@@ -55,6 +56,11 @@ func (l classList) combinedEntry() catalog.Entry {
 
 	all.Name = strings.Join(names, ",")
 	return all
+}
+
+// isExecutable reports whether a class has a process of its own in a list. For wrap, that runs this program.
+func isExecutable(plugin catalog.Entry) bool {
+	return !plugin.Builtin || (plugin.Name == worker.Wrap && plugin.Python == nil)
 }
 
 // listEnv returns the Env of all classes in a list.
@@ -113,6 +119,9 @@ func (c *WorkerClasses) listedBuiltin(plugin catalog.Entry) listedClass {
 		class.kind = pythonClass
 	case c.builtins[plugin.Name] != nil && (plugin.Name == worker.Subprocess || plugin.Name == worker.Python):
 		class.kind = engineName
+	case isExecutable(plugin):
+		class.kind = executableClass
+		class.Capabilities = slices.Concat(class.Capabilities, c.builtins[plugin.Name].PluginCapabilities())
 	}
 	return class
 }

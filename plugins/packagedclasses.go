@@ -136,7 +136,9 @@ func (c *WorkerClasses) findInPython(name string) (catalog.Entry, error) {
 	}
 
 	e, err := c.describeInPython(c.closing, name)
-	if err != nil {
+	if _, isMissing := errors.AsType[*catalog.NotInPythonError](err); isMissing && c.builtins[name] != nil {
+		e = catalog.Entry{Kind: worker.Kind, Name: name, Builtin: true} // remembered, so that Python is asked only once
+	} else if err != nil {
 		return e, err
 	}
 
@@ -202,7 +204,7 @@ func (c *WorkerClasses) ListPythonClasses(ctx context.Context) ([]catalog.Entry,
 		return nil, nil
 	}
 
-	others := c.List()
+	others := slices.DeleteFunc(c.List(), func(e catalog.Entry) bool { return e.Builtin && e.Name == c.catalog.LastResort })
 	entries := make([]catalog.Entry, len(p.Installed))
 	var importing sync.WaitGroup // separate processes, so that a broken class hides no other
 	for i, installed := range p.Installed {

@@ -30,7 +30,11 @@ func (c *WorkerClasses) addScripts() {
 		}
 	}
 
-	c.catalog.Override[worker.Dask] = true // plugins could use this name before the built-in class existed
+	// Plugins could use these names before the built-in classes existed.
+	c.catalog.Override[worker.Dask] = true
+	c.catalog.Override[worker.Wrap] = true
+	c.catalog.LastResort = worker.Wrap
+
 	for _, name := range c.catalog.Builtins {
 		interpreted := c.settings.Scripts[name] != nil || c.builtins[name].RequiresPython()
 		if interpreted && !c.catalog.Override[name] {

@@ -24,7 +24,7 @@ type workerLauncher struct {
 	*WorkerClasses
 
 	list        classList
-	executables []classProcess // of the list's first classes; built-in and Python classes follow them
+	executables []classProcess // of the list's first classes; other built-in and Python classes follow them
 	builtin     classProcess   // this program, if no executable has the engine
 	nanny       *workerNanny
 }
@@ -66,7 +66,7 @@ func (c *WorkerClasses) newWorkerLauncher(list classList, printLines func(lines 
 
 	l := &workerLauncher{WorkerClasses: c, list: list}
 	for _, plugin := range list {
-		if plugin.Builtin {
+		if !isExecutable(plugin) {
 			break
 		}
 
@@ -78,7 +78,7 @@ func (c *WorkerClasses) newWorkerLauncher(list classList, printLines func(lines 
 	}
 
 	var err error
-	if list.combinedEntry().Builtin {
+	if !isExecutable(list.combinedEntry()) {
 		l.builtin, err = prepare(list[0])
 		return l, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/gdask/gdask/builtin/comm/inproc"
 	"github.com/gdask/gdask/builtin/worker/python"
 	"github.com/gdask/gdask/builtin/worker/threadpool"
+	"github.com/gdask/gdask/builtin/worker/wrap"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/comm"
@@ -28,7 +29,7 @@ func Transports() (*comm.Set, error) {
 
 // Workers returns the built-in worker classes. Their workers can call the functions in reg.
 func Workers(reg *task.Registry, set *comm.Set) []*worker.Class {
-	return []*worker.Class{threadpool.New(reg, set), python.New(reg, set)}
+	return []*worker.Class{threadpool.New(reg, set), python.New(reg, set), wrap.New()}
 }
 
 // Managers returns the built-in cluster managers.

@@ -63,7 +63,7 @@ func TestConfigErrors_Common(t *testing.T) {
 			`cluster.yaml:3: pools.gpu.resources is a list, but must be a mapping, such as {NAME: VALUE}`},
 		{"an unknown worker class of a pool", "pools:\n  gpu:\n    worker-class: treadpool\n",
 			`cluster.yaml:3: pools.gpu.worker-class: no worker plugin "treadpool", did you mean "threadpool"? ` +
-				`Available plugins: dask, python, subprocess, threadpool`},
+				`Available plugins: dask, python, subprocess, threadpool, wrap`},
 		{"an unknown manager", "cluster:\n  manager: subproces\n", `cluster.yaml:2: cluster.manager: ` +
 			`no cluster plugin "subproces", did you mean "subprocess"? Available plugins: kubernetes, slurm, slurm-allocation, ssh, subprocess`},
 		{"a class of Dask's clusters", "worker-class: SubprocessCluster\n", `cluster.yaml:1: ` +
@@ -106,7 +106,7 @@ func TestConfigErrors_PluginsAndAddresses(t *testing.T) {
 			`cluster.yaml:3: cluster.processes conflicts with worker class "subprocess", ` +
 				`which requires separate processes; remove it, or set worker-class to "threadpool"`},
 		{"a plugin that is not there", "plugins:\n  worker:\n    absent: {}\n",
-			`cluster.yaml:3: plugins.worker.absent: no worker plugin "absent"; available plugins: dask, python, subprocess, threadpool`},
+			`cluster.yaml:3: plugins.worker.absent: no worker plugin "absent"; available plugins: dask, python, subprocess, threadpool, wrap`},
 		{"a short checksum", "plugins:\n  worker:\n    mine:\n      checksum: abcdef\n",
 			"cluster.yaml:4: plugins.worker.mine.checksum is \"abcdef\"; must be sha256: " +
 				"followed by 64 hexadecimal digits, as printed by `gdask plugin verify`"},

@@ -11,6 +11,7 @@ import (
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 func (a *app) pluginNewCommand() *cobra.Command {
@@ -101,6 +102,9 @@ func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 	}
 
 	for _, e := range entries {
+		if e.Builtin && e.Name == worker.Wrap { // a plugin takes precedence
+			continue
+		}
 		if e.Builtin && e.Name == m.Name {
 			return usagef("plugin name %q is taken by a built-in %s; choose another name", m.Name, known.title(m.Kind))
 		}

@@ -43,6 +43,9 @@ type Catalog struct {
 	// Override is the set of plugins that may replace a built-in class of the same name.
 	Override map[string]bool
 
+	// LastResort names a built-in class that also gives way to a locked plugin and to a Python class.
+	LastResort string
+
 	// HasChecksum is the set of plugins with a configured checksum.
 	HasChecksum map[string]bool
 
@@ -66,7 +69,7 @@ type Catalog struct {
 	VersionOf func(name, path string) (string, error)
 
 	// FindInPython, if non-nil, looks up dotted names and names that are otherwise unknown.
-	// For an unknown name, it returns a *NotInPythonError.
+	// For an unknown name, it returns a *NotInPythonError, or the built-in class for LastResort.
 	FindInPython func(name string) (Entry, error)
 }
 
@@ -87,6 +90,9 @@ func (c *Catalog) Resolve(name string) (Entry, error) {
 	}
 
 	e, err := c.find(name)
+	if e.Builtin && name == c.LastResort {
+		return c.resolveLastResort(e)
+	}
 	if !errors.Is(err, ErrNotFound) {
 		return e, err
 	}
@@ -100,6 +106,17 @@ func (c *Catalog) Resolve(name string) (Entry, error) {
 		err = c.notFound(name, inPython)
 	}
 	return e, err
+}
+
+// resolveLastResort returns builtin, unless the user has another class of its name.
+func (c *Catalog) resolveLastResort(builtin Entry) (Entry, error) {
+	if c.NotInstalled[builtin.Name] != "" {
+		return Entry{}, c.notFound(builtin.Name, &NotInPythonError{})
+	}
+	if c.FindInPython == nil {
+		return builtin, nil
+	}
+	return c.FindInPython(builtin.Name)
 }
 
 // ErrNotFound is returned for an unknown plugin name. Resolve adds the known names to the

@@ -36,3 +36,10 @@ func TestPython_OnlyDottedOrUnknownNames(t *testing.T) {
 		t.Errorf("a misspelled entry point gives %v", err)
 	}
 }
+
+func TestResolve_LastResortGivesWayToLockedPlugin(t *testing.T) {
+	c := Catalog{Kind: "worker", Builtins: []string{"wrap"}, LastResort: "wrap", NotInstalled: map[string]string{"wrap": "it is locked"}}
+	if e, err := c.Resolve("wrap"); err == nil {
+		t.Errorf("got %+v", e)
+	}
+}

@@ -23,6 +23,7 @@ const (
 	Subprocess = "subprocess" // runs in a supervised process, like Dask's Nanny
 	Python     = "python"     // like Subprocess, but starts its Python process immediately
 	Dask       = "dask"       // supervised Dask workers; an installed plugin named "dask" takes precedence
+	Wrap       = "wrap"       // runs tasks behind a command line; an installed plugin named "wrap" takes precedence
 )
 
 // Aliases returns a map from Dask's class names to the names of the built-in worker classes.

@@ -98,6 +98,9 @@ func (c *Class) startEngine(ctx context.Context, classes *stack, s engine.Settin
 	if classes.any(func(m *middleware) bool { return m.isLayer && m.programCommand != nil }) { // nor must a plugin's functions
 		s.HostsAllFunctions = true
 	}
+	if c.opts.registry == nil && classes.commands.wrapper != nil { // the wrap class is served by the user's program too
+		s.HostsAllFunctions = true
+	}
 	if !s.HostsAllFunctions {
 		s.Registry = c.opts.registry
 	}
