@@ -133,7 +133,7 @@ func (c *LocalCluster) hasPythonClass(s *poolSettings) bool {
 
 	return slices.ContainsFunc(plugins.SplitClasses(s.WorkerClass), func(name string) bool {
 		e, err := c.classesOf(s).Resolve(name)
-		return err == nil && e.Builtin && name != worker.Subprocess && name != worker.Threadpool
+		return err == nil && e.Builtin && (e.Python != nil || name == worker.Python || name == worker.Dask)
 	})
 }
 
