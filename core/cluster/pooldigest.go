@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -38,7 +39,7 @@ func (s *poolSettings) identify(ctx context.Context, protocols *plugins.CommPlug
 
 	o := &s.owner.options
 	nanny := o.Plugins.Nanny
-	parts := []any{o.Scheduler.Version, s.WorkerClass, s.allCores, s.hasAutoMemory(), start, nanny, o.Plugins.Lifetime}
+	parts := []any{buildid.Self(), s.WorkerClass, s.allCores, s.hasAutoMemory(), start, nanny, o.Plugins.Lifetime}
 
 	s.files = map[string]*plugins.File{}
 	for _, name := range plugins.SplitClasses(s.WorkerClass) {

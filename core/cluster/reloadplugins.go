@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security"
-	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 const (
