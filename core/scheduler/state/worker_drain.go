@@ -17,7 +17,7 @@ import (
 // drainState holds a worker's part in drains and replacements.
 type drainState struct {
 	operations   int        // number of running Retire operations for this worker
-	statusBefore string     // when the first of them began; restored if the last one fails
+	statusBefore string     // when the first of them began; assumed again if the last one fails
 	lostKeys     []wire.Key // only copies that the worker took with it, set by its removal during a drain
 
 	replacement replacementKind // set by beginReplacement, and cleared by CancelReplacement
@@ -105,7 +105,7 @@ type ResumeRetired struct {
 
 func (e ResumeRetired) apply(m *Machine) {
 	if w := m.workers.byAddress[e.Address]; w != nil && w.drain.operations == 0 && w.isRetiring() {
-		m.placement.setStatus(w, w.drain.statusBefore, e.StimulusID)
+		m.placement.setDraining(w, false, e.StimulusID)
 	}
 }
 
@@ -161,7 +161,7 @@ func (r *retireOperation) begin(q *operationQueue, op *operation) {
 	if r.Replaced {
 		q.beginReplacement(r.worker)
 	} else {
-		q.placement.setStatus(r.worker, statusRetiring, r.StimulusID)
+		q.placement.setDraining(r.worker, true, r.StimulusID)
 		q.stealing.recall(r.worker)
 	}
 
@@ -488,7 +488,7 @@ func (r *retireOperation) keepWorker(q *operationQueue, op *operation, result Op
 
 	// Another drain may still be running, and a replacement ends only with CancelReplacement.
 	if r.worker.drain.operations == 0 && !r.Replaced {
-		q.placement.setStatus(r.worker, r.worker.drain.statusBefore, r.StimulusID)
+		q.placement.setDraining(r.worker, false, r.StimulusID)
 	}
 }
 

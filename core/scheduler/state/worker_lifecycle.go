@@ -145,11 +145,11 @@ type lifecycle struct {
 	contact Contact // set by setContact
 	duty    Duty    // set by updateDuty
 
-	// status is what the worker last reported or was told, whichever is later. It is kept for the wire and for
+	// status is what the worker last reported or setDraining assumed, whichever is later. It is kept for
 	// display, and because a worker that is being replaced can be short of memory too.
 	status string
 
-	// requestedStatuses holds what setStatus has told the worker, oldest first, until the worker confirms it.
+	// requestedStatuses holds what setDraining has told the worker, oldest first, until the worker confirms it.
 	requestedStatuses []string
 }
 
@@ -292,8 +292,14 @@ func (w *worker) isStaleStatusAck(status string) bool {
 // maxRequestedStatuses is the maximum number of unconfirmed status changes tracked per worker.
 const maxRequestedStatuses = 10
 
-// setStatus instructs a worker to change its status and reports the change to the caller.
-func (p *placement) setStatus(w *worker, status, stimulus string) {
+// setDraining tells a worker that its drain begins or ends, and reports the change to the caller. A worker is never told
+// to pause, since only it knows whether the reason still holds. Its earlier status is assumed until it answers.
+func (p *placement) setDraining(w *worker, draining bool, stimulus string) {
+	request, status := statusRunning, w.drain.statusBefore
+	if draining {
+		request = statusRetiring
+		status = statusRetiring
+	}
 	if !w.mayTakeStatus(status) {
 		return
 	}
@@ -305,9 +311,9 @@ func (p *placement) setStatus(w *worker, status, stimulus string) {
 	if len(w.requestedStatuses) == maxRequestedStatuses {
 		w.requestedStatuses = w.requestedStatuses[1:]
 	}
-	w.requestedStatuses = append(w.requestedStatuses, status)
+	w.requestedStatuses = append(w.requestedStatuses, request)
 
-	p.output.sendToWorker(w, &wire.WorkerStatusChange{Status: status, StimulusID: stimulus})
+	p.output.sendToWorker(w, &wire.WorkerStatusChange{Status: request, StimulusID: stimulus})
 	p.output.StatusChanges = append(p.output.StatusChanges, WorkerStatus{Address: w.address, Status: status, StimulusID: stimulus})
 	p.workersChanged()
 }

@@ -100,3 +100,22 @@ func TestLifecycle_DrainingWorkerDoesNotMakeReplicaSurplus(t *testing.T) {
 		t.Errorf("x is on %q", got)
 	}
 }
+
+func TestLifecycle_FailedDrainOrdersNoPause(t *testing.T) {
+	for _, answer := range []string{statusRunning, statusPaused} {
+		s := newScript(t)
+		s.join("u", "v")
+		s.scatter("c", "u", "x")
+		s.status("u", statusPaused)
+		s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+		s.skip()
+
+		s.do(CancelOperation{ID: 1})
+		s.expect("u: status running")
+		s.status("u", statusRetiring)
+		s.wantLifecycle("u", Connected, Paused)
+
+		s.status("u", answer)
+		s.wantLifecycle("u", Connected, DutyOf(answer))
+	}
+}

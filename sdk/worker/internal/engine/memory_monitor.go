@@ -209,7 +209,7 @@ func (w *Worker) watchMemory() {
 		w.post(sample)
 
 		floor := w.memoryLimits().Floor
-		if sample.Status == "running" && sample.Process < floor && w.bytesInMemory() < floor {
+		if sample.Status == statusRunning && sample.Process < floor && w.bytesInMemory() < floor {
 			w.spiller.ClearProblem()
 		}
 		if w.memory.hasLargeGarbage(w.bytesInMemory(), sample.Process, w.settings.MemoryLimit) {
@@ -371,7 +371,7 @@ func (w *Worker) applyMemoryOrders(orders *state.MemoryOrders) {
 	switch {
 	case orders.Status == "":
 		return
-	case orders.Status == "paused":
+	case orders.Status == statusPaused:
 		w.logs.Warn("pausing worker: memory is low", "process", used, "limit", limit)
 	case orders.MemoryShort:
 		w.logs.Warn("resuming worker despite low memory: pausing longer would not free any; "+
@@ -381,7 +381,7 @@ func (w *Worker) applyMemoryOrders(orders *state.MemoryOrders) {
 		w.logs.Warn("resuming worker: enough memory is available", "process", used, "limit", limit)
 	}
 
-	w.setStatus(orders.Status)
+	w.setPaused(orders.Status == statusPaused)
 }
 
 var (

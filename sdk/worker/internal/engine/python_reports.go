@@ -79,8 +79,8 @@ func mapField(body wire.Opaque, name string) (map[string]any, error) {
 
 // changeWorker handles programhost.OpChangeWorker.
 func (p *pythonProcess) changeWorker(body wire.Opaque) error {
-	if status, _ := body.Field("status"); status.Text() == "running" || status.Text() == "paused" {
-		p.w.setStatus(status.Text())
+	if status, _ := body.Field("status"); status.Text() == statusRunning || status.Text() == statusPaused {
+		p.w.setPaused(status.Text() == statusPaused)
 	}
 
 	if field, ok := body.Field("transitions"); ok {
@@ -170,7 +170,7 @@ func (p *pythonProcess) recordExit(exit *parent.ExitError) {
 func (p *pythonProcess) stopWorkerIfExited() {
 	w := p.w
 	exit := p.exit.Load()
-	if exit == nil || !p.isRunning() || w.Status() == "init" {
+	if exit == nil || !p.isRunning() || !w.duty().started {
 		return
 	}
 	if !w.leaving.Load() {

@@ -175,7 +175,7 @@ func (p *pythonProcess) notify(m wire.Msg) {
 func (p *pythonProcess) notifyStatus() {
 	p.mu.Lock() // otherwise an older status could arrive last
 	defer p.mu.Unlock()
-	if status := p.w.Status(); status != "init" && status != "closed" {
+	if status := p.w.Status(); status != statusInit && status != statusClosed {
 		p.notify(&wire.WorkerStatusChange{Status: status})
 	}
 }

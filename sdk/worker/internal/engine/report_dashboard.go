@@ -36,7 +36,7 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 		_, _ = io.WriteString(rw, "ok")
 	})
 	mux.HandleFunc("GET /ready", func(rw http.ResponseWriter, _ *http.Request) {
-		if status := w.Status(); status != "running" {
+		if status := w.Status(); status != statusRunning {
 			http.Error(rw, "not ready: the worker's status is "+status, http.StatusServiceUnavailable)
 			return
 		}

@@ -83,7 +83,7 @@ func TestDashboard_HealthAndMetrics(t *testing.T) {
 
 	base := fmt.Sprint("http://127.0.0.1:", w.dashboard.port)
 	get(t, base+"/ready", http.StatusOK)
-	w.setStatus("closing_gracefully")
+	w.changeDuty(func(d *duty) { d.draining = true })
 
 	get(t, base+"/ready", http.StatusServiceUnavailable)
 	if got := get(t, base+"/health", http.StatusOK); got != "ok" {

@@ -145,7 +145,7 @@ func (w *Worker) sendHeartbeat(pool *wire.Pool, interval, timeout time.Duration)
 	switch {
 	case reply.Status == "missing":
 		// A worker that is leaving expects to be removed. Any other reconnects, in order to register again.
-		if !isLeaving(w.Status()) {
+		if !w.duty().isLeaving() {
 			w.logs.Warn("worker is no longer registered with the scheduler")
 			w.closeSession()
 		}

@@ -39,7 +39,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	// complete that retirement, and otherwise resumeOrRegister returns it to service.
 	resumable := w.session.resumable.Load() != nil
 	w.session.lostWhileRetiring.Store(!w.leaving.Load() && w.askedToRetire())
-	if w.leaving.Load() || w.askedToRetire() || (isLeaving(w.Status()) && !resumable) {
+	if w.leaving.Load() || w.askedToRetire() || (w.duty().isLeaving() && !resumable) {
 		w.startLeaving(nil)
 		return
 	}
@@ -263,10 +263,10 @@ func (w *Worker) resumeOrRegister(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 			w.abandonStream(stream)
 		}
 		return reply, err
-	case reply.Status != "closed" && w.Status() == "closing_gracefully" && !w.askedToRetire():
+	case reply.Status != "closed" && w.Status() == statusDraining && !w.askedToRetire():
 		// The scheduler that began the drain is gone or has given up, and exiting would lose the worker and its remaining results.
-		w.requestStatus("running")
-	case reply.Status == "closed", isLeaving(w.Status()): // no scheduler would complete its retirement
+		w.changeDuty(func(d *duty) { d.draining = false })
+	case reply.Status == "closed", w.duty().isLeaving(): // no scheduler would complete its retirement
 		w.handleControlMessage(&wire.CloseWorker{Reason: "scheduler-retire"})
 		return nil, &refusedError{"the worker was retired"}
 	}

@@ -108,7 +108,7 @@ func (w *Worker) register(ctx context.Context) (*wire.Conn, wire.Epoch, error) {
 	}
 
 	// A resumed stream comes without plugins, and a starting worker may not have installed its own yet.
-	if w.Status() != "init" || w.session.conn.Load() == nil || !reply.WorkerPlugins.IsNil() {
+	if w.duty().started || w.session.conn.Load() == nil || !reply.WorkerPlugins.IsNil() {
 		w.assignPlugins(conn.Peer(), reply.WorkerPlugins, reply.PluginPrograms)
 		w.python.assignPlugins(conn.Peer(), reply)
 	}

@@ -163,9 +163,7 @@ func (w *Worker) handleControlMessage(msg wire.Msg) {
 		w.logs.Info("scheduler requested shutdown", "reason", msg.Reason)
 		w.startLeaving(nil)
 	case *wire.WorkerStatusChange:
-		if msg.Status == "closing_gracefully" || msg.Status == "running" || msg.Status == "paused" {
-			w.requestStatus(msg.Status)
-		}
+		w.handleStatusRequest(msg.Status)
 	case *wire.DownloadEnvironment:
 		w.python.beginDownload(msg.ID)
 	case *wire.SwitchEnvironment:

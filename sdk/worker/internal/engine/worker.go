@@ -132,7 +132,7 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 
 	// The worker has registered with the status init, so it gets no tasks until its plugins are set up.
 	w.installPlugins()
-	w.setStatus("running")
+	w.changeDuty(func(d *duty) { d.started = true })
 	w.python.stopWorkerIfExited() //nolint:contextcheck // a plugin may have crashed it; shutdown uses its own timeouts
 	return w, nil
 }
@@ -154,7 +154,6 @@ func newWorker(s Settings) *Worker {
 		id:       newID("Worker"),
 		done:     make(chan struct{}),
 		session:  newSession(),
-		status:   newStatus(),
 		memory:   newMemoryMonitor(),
 	}
 	if s.OpenProgram == nil {

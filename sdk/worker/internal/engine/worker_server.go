@@ -113,7 +113,7 @@ func (w *Worker) executeActorCall(m wire.Msg) any {
 func (w *Worker) maxSending(sameHost bool) int32 {
 	n := int32(min(w.settings.Tuning.Incoming, math.MaxInt32/2))
 	switch {
-	case w.Status() == "paused" || w.isMemoryLow(): // a retiring worker never reports "paused"
+	case w.Status() == statusPaused || w.isMemoryLow(): // a retiring worker never reports "paused"
 		return 1
 	case sameHost:
 		return 2 * n

@@ -17,7 +17,6 @@ import (
 
 func TestServer_ConcurrentPeerLimit(t *testing.T) {
 	w := &Worker{
-		status:   newStatus(),
 		settings: Settings{StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{}.WithDefaults()}}},
 	}
 	if far, near := w.maxSending(false), w.maxSending(true); far != 10 || near != 20 {
@@ -29,7 +28,7 @@ func TestServer_ConcurrentPeerLimit(t *testing.T) {
 		t.Errorf("%d to other hosts, %d to this, of 3", far, near)
 	}
 
-	w.status.current = "closing_gracefully"
+	w.status.duty = duty{started: true, draining: true}
 	w.settings.MemoryLimit = 1000
 	w.settings.Memory = &options.Memory{Pause: 0.8}
 
@@ -39,7 +38,7 @@ func TestServer_ConcurrentPeerLimit(t *testing.T) {
 	}
 
 	w.memory.used.Store(0)
-	w.status.current = "paused"
+	w.status.duty = duty{started: true, paused: true}
 	if w.maxSending(true) != 1 {
 		t.Error("paused")
 	}
@@ -169,7 +168,7 @@ func TestGetData_BusyOverLimit(t *testing.T) {
 			t.Errorf("got %q", got)
 		}
 
-		w.setStatus("paused")
+		w.setPaused(true)
 		g.open = make(chan struct{})
 		go func() { served <- getData(t, w, "slow") }()
 

@@ -89,7 +89,7 @@ func (w *Worker) leave(ctx context.Context, reason error) error {
 // startLeaving starts an asynchronous shutdown, which cancels running tasks, notifies the
 // scheduler and releases all resources. It does not block, so it is safe to call from
 // goroutines that shutdown waits for. Only the first call has an effect. Later calls must
-// not wait for the first, because setStatus may process messages, including a shutdown
+// not wait for the first, because changeDuty may process messages, including a shutdown
 // request.
 func (w *Worker) startLeaving(reason error) {
 	wasLeaving := w.leaving.Swap(true)
@@ -97,7 +97,7 @@ func (w *Worker) startLeaving(reason error) {
 		return
 	}
 
-	w.setStatus("closing") // first, or the disconnect would trigger a reconnect
+	w.changeDuty(func(d *duty) { d.closing = true }) // first, or the disconnect would trigger a reconnect
 	w.logs.Info("leaving cluster", "reason", reason)
 	go w.close(reason)
 }
@@ -129,7 +129,7 @@ func (w *Worker) close(reason error) {
 	w.settings.Process.remove(w)
 
 	w.err = errors.Join(reason, w.directory.Close())
-	w.setStatus("closed")
+	w.changeDuty(func(d *duty) { d.closed = true })
 	close(w.done)
 }
 
@@ -219,7 +219,7 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 		return w.disconnectedError()
 	}
 
-	w.setStatus("closing_gracefully")
+	w.changeDuty(func(d *duty) { d.stopping = true })
 	m, err := retireRequest(ctx, w.address, w.isGDaskScheduler())
 	var reply wire.Opaque
 	if err == nil {

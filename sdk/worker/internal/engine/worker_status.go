@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"slices"
 	"sync"
 
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -9,58 +8,79 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// status tracks the worker's status, using Dask's names: init, running, paused,
-// closing_gracefully, closing or closed.
+// Dask's names for a worker's status.
+const (
+	statusInit     = "init"
+	statusRunning  = "running"
+	statusPaused   = "paused"
+	statusDraining = "closing_gracefully"
+	statusClosing  = "closing"
+	statusClosed   = "closed"
+)
+
+// duty holds the facts from which the worker's status follows. They change independently, so the end of a drain neither
+// begins nor ends a pause.
+type duty struct {
+	started  bool // set by Start once the plugins are set up
+	paused   bool // set by setPaused while memory is low, or on a user's request
+	blocked  bool // set by setBlocked while a task holds the GIL
+	draining bool // set and cleared by the scheduler
+	stopping bool // set when the worker begins a drain of its own, which the scheduler cannot end
+	closing  bool // set by startLeaving
+	closed   bool // set when the shutdown is complete
+}
+
+func (d duty) status() string {
+	switch {
+	case d.closed:
+		return statusClosed
+	case d.closing:
+		return statusClosing
+	case d.draining || d.stopping:
+		return statusDraining
+	case !d.started:
+		return statusInit
+	case d.paused:
+		return statusPaused
+	}
+	return statusRunning
+}
+
+// isLeaving reports whether the worker is draining or shutting down.
+func (d duty) isLeaving() bool { return d.draining || d.stopping || d.closing }
+
+// status tracks the worker's duty.
 type status struct {
 	mu      sync.Mutex    // guards the fields below, except retireErr
-	current string        // changed only by set
-	blocked bool          // set by setBlocked while a task holds the GIL; running is then reported as paused
+	duty    duty          // changed only by changeDuty
 	changes wait.Notifier // wakes the callers of StatusChange
-
-	// requested holds the changes that the scheduler has requested, oldest first. Each stays until it has been applied,
-	// so a goroutine is running applyRequestedStatuses exactly while the list is not empty.
-	requested []string
-
-	// cancelRetirement permits one transition from closing_gracefully back to an earlier status. Shutdown is otherwise
-	// irreversible. applyRequestedStatuses sets it for the duration of one change.
-	cancelRetirement bool
 
 	// The first call to retire sets these.
 	retiring  chan struct{} // nil until the worker initiates retirement; closed after the handoff
 	retireErr error         // valid once retiring is closed
 }
 
-func newStatus() status { return status{current: "init"} }
+func (w *Worker) duty() duty {
+	w.status.mu.Lock()
+	defer w.status.mu.Unlock()
+	return w.status.duty
+}
 
 // Status returns the worker's status, using Dask's names: init, running, paused,
 // closing_gracefully, closing or closed.
-func (w *Worker) Status() string {
-	w.status.mu.Lock()
-	defer w.status.mu.Unlock()
-	return w.status.current
-}
+func (w *Worker) Status() string { return w.duty().status() }
 
 // StatusChange returns the current status and a channel that is closed when it changes.
 func (w *Worker) StatusChange() (string, <-chan struct{}) {
 	w.status.mu.Lock()
 	defer w.status.mu.Unlock()
-	return w.status.current, w.status.changes.Next()
+	return w.status.duty.status(), w.status.changes.Next()
 }
 
-// shutdownStage returns the position of status in the shutdown sequence, or -1 if it is
-// not part of it.
-func shutdownStage(status string) int {
-	return slices.Index([]string{"closing_gracefully", "closing", "closed"}, status)
-}
-
-// isLeaving reports whether status is part of the shutdown sequence.
-func isLeaving(status string) bool { return shutdownStage(status) >= 0 }
-
-// setStatus updates the status and notifies the scheduler. It ignores changes that would
-// reverse a shutdown.
-func (w *Worker) setStatus(status string) {
-	previous, changed := w.status.set(status)
-	if !changed {
+// changeDuty applies a change, and announces the status if that has changed as a result.
+func (w *Worker) changeDuty(change func(*duty)) {
+	previous, status := w.status.update(change)
+	if status == previous {
 		return
 	}
 	w.logs.Info("status changed", "from", previous, "to", status)
@@ -68,7 +88,7 @@ func (w *Worker) setStatus(status string) {
 	// Two concurrent changes can post in the opposite order, so a call that finds a newer status afterward posts that too.
 	for posted := ""; posted != status; status = w.Status() {
 		posted = status
-		if status == "running" || status == "closing_gracefully" { // a retiring worker still runs its assigned tasks
+		if status == statusRunning || status == statusDraining { // a draining worker still runs its assigned tasks
 			w.post(state.Unpause{})
 		} else {
 			w.post(state.Pause{})
@@ -79,76 +99,50 @@ func (w *Worker) setStatus(status string) {
 	w.sendStatus()
 }
 
+// update applies a change, and returns the status before and after it.
+func (s *status) update(change func(*duty)) (before, after string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	before = s.duty.status()
+	change(&s.duty)
+	after = s.duty.status()
+	if after != before {
+		s.changes.Notify()
+	}
+	return before, after
+}
+
 // sendStatus reports the status to the scheduler, unless it is init or closed.
 func (w *Worker) sendStatus() {
 	w.status.mu.Lock() // held while sending to keep updates in order
 	defer w.status.mu.Unlock()
 
-	status := w.status.current
-	if status == "running" && w.status.blocked {
-		status = "paused"
+	status := w.status.duty.status()
+	if status == statusRunning && w.status.duty.blocked {
+		status = statusPaused
 	}
-	if stream := w.outgoingStream(); stream != nil && status != "init" && status != "closed" {
+	if stream := w.outgoingStream(); stream != nil && status != statusInit && status != statusClosed {
 		stream.Send(&wire.WorkerStatusChange{Status: status})
 	}
 }
 
-// set changes the status, unless it is the same or the change would reverse a shutdown.
-func (s *status) set(status string) (previous string, changed bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	previous = s.current
-	reversesShutdown := shutdownStage(status) < shutdownStage(previous)
-	mayReverse := s.cancelRetirement && previous == "closing_gracefully"
-	if status == previous || (reversesShutdown && !mayReverse) {
-		return previous, false
-	}
-
-	s.current = status
-	s.cancelRetirement = false
-	s.changes.Notify()
-	return previous, true
-}
-
-// requestStatus queues a status change requested by the scheduler. Changes are applied in
-// order on a separate goroutine, because the caller must not block.
-func (w *Worker) requestStatus(status string) {
-	s := &w.status
-
-	s.mu.Lock()
-	s.requested = append(s.requested, status)
-	first := len(s.requested) == 1
-	s.mu.Unlock()
-
-	if first {
-		w.wg.Go(w.applyRequestedStatuses)
-	}
-}
-
-// applyRequestedStatuses applies the queued status changes until none is left.
-func (w *Worker) applyRequestedStatuses() {
-	s := &w.status
-	for {
-		s.mu.Lock()
-		next := s.requested[0]
-
-		// The scheduler can cancel only a retirement that it initiated.
-		s.cancelRetirement = s.current == "closing_gracefully" && s.retiring == nil
-		s.mu.Unlock()
-
-		w.setStatus(next)
-
-		s.mu.Lock()
-		s.cancelRetirement = false
-		s.requested = s.requested[1:]
-		left := len(s.requested)
-		s.mu.Unlock()
-
-		if left == 0 {
-			return
+// handleStatusRequest handles a scheduler's worker-status-change.
+func (w *Worker) handleStatusRequest(status string) {
+	w.changeDuty(func(d *duty) {
+		switch {
+		case status == statusDraining:
+			d.draining = true
+		case d.draining: // earlier releases end a drain with the status from before it, which may no longer be true
+			d.draining = false
+		case status == statusRunning || status == statusPaused: // Dask's protocol also lets a scheduler pause a worker
+			d.paused = status == statusPaused
 		}
-	}
+	})
+}
+
+func (w *Worker) setPaused(paused bool) {
+	w.changeDuty(func(d *duty) { d.paused = paused })
 }
 
 // setBlocked is called when tasks start or stop waiting behind a task that holds the GIL.
@@ -162,11 +156,8 @@ func (w *Worker) setBlocked(blocked bool) {
 	}
 
 	w.inbox.Do(func(s *taskState) {
-		w.status.mu.Lock()
-		w.status.blocked = blocked
-		w.status.mu.Unlock()
-
-		w.sendStatus()
+		w.changeDuty(func(d *duty) { d.blocked = blocked })
+		w.sendStatus() // only the scheduler sees this as a new status
 		w.apply(s, state.Blocked(blocked))
 		if blocked {
 			// Take back the runs that were submitted but have not started, so that other workers can have them.

@@ -35,7 +35,7 @@ func TestStatus_SetByScheduler(t *testing.T) {
 			ss.WaitStatus(want)
 		}
 
-		w.setStatus("closing")
+		w.changeDuty(func(d *duty) { d.closing = true })
 		ss.Send(&wire.WorkerStatusChange{Status: "running"})
 
 		synctest.Wait()
@@ -43,4 +43,24 @@ func TestStatus_SetByScheduler(t *testing.T) {
 			t.Errorf("status %s", w.Status())
 		}
 	})
+}
+
+func TestStatus_DerivedAfterDrain(t *testing.T) {
+	for _, end := range []string{statusRunning, statusPaused, statusInit} {
+		synctest.Test(t, func(t *testing.T) {
+			w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{}.run})
+			for _, pause := range []func(bool){w.setBlocked, w.setPaused} {
+				pause(true)
+				ss.Send(&wire.WorkerStatusChange{Status: statusDraining}, &wire.WorkerStatusChange{Status: end})
+				ss.WaitStatus(statusDraining)
+				ss.WaitStatus(statusPaused)
+
+				pause(false)
+				ss.WaitStatus(statusRunning)
+			}
+
+			ss.Send(compute("a"))
+			waitFinished(t, ss, "a")
+		})
+	}
 }
