@@ -267,6 +267,9 @@ func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 		if n == 0 || keep || holders == 1 {
 			break
 		}
+		if responsive == 0 && !w.isStaying() { // its drain would succeed, although the other holders may be dead
+			break
+		}
 
 		// A drain may have succeeded because of this replica, and its worker may then leave at any moment.
 		if w.isStaying() {

@@ -174,8 +174,7 @@ func (r *retireOperation) begin(q *operationQueue, op *operation) {
 func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *pendingReplica) {
 	if p.succeeded {
 		r.copied++
-		if r.worker.isRegistered() && r.dropsCopied() &&
-			q.replicas.hasEnough(p.task) && q.replicas.canDrop(p.task, r.worker) {
+		if r.dropsCopied() && q.replicas.hasEnough(p.task) && q.replicas.canDrop(p.task, r.worker) {
 			q.replicas.drop(p.task, r.worker) // makes room to unspill the remaining results for copying
 		}
 	} else {
@@ -302,7 +301,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	busy := copying > 0 || runsTasks
 
 	switch {
-	case len(stuck) > 0 && mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait:
+	case mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait:
 		// Wait for a paused or new worker that can take the results.
 	case len(stuck) > 0 && !(r.Leaves && busy): // a worker that leaves anyway first saves what it can
 		reason := "no other running worker can take them"
