@@ -5,9 +5,11 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/hostwatch"
 	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -63,9 +65,16 @@ func (l *Loop) HeartbeatsClosed(address string, cause error) {
 	})
 }
 
+// ownsListener reports whether a worker's own process is known to hold the socket at its address. With any other protocol,
+// a comm plugin may hold it. The plugin's restart then closes the stream and refuses connections, just as an exit does.
+func ownsListener(address string) bool {
+	scheme, _ := comm.Split(address, comm.DefaultScheme)
+	return slices.Contains([]string{"tcp", "tls", "ws", "wss", "unix", "inproc"}, scheme)
+}
+
 // removeOnExit removes the worker that lost c as soon as it is clear that its process has exited.
 func (k *workerConn) removeOnExit(ctx context.Context, st *wire.Stream, c *wire.Conn, cause error) {
-	if k.undialable.Load() {
+	if k.undialable.Load() || !ownsListener(k.worker.Address) {
 		return
 	}
 

@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net"
@@ -32,9 +33,14 @@ func (c remoteConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
+type pluginTransport struct{ comm.Transport }
+
+func (pluginTransport) Scheme() string { return "plugin" }
+
 func TestWorkerExit_NeedsMoreThanRefusal(t *testing.T) {
 	for name, tt := range map[string]struct {
 		stream, heartbeats error
+		scheme             string
 		tunnel, removed    bool
 	}{
 		"exit":                  {stream: io.EOF, removed: true},
@@ -42,15 +48,16 @@ func TestWorkerExit_NeedsMoreThanRefusal(t *testing.T) {
 		"firewall resets":       {stream: syscall.ECONNRESET, heartbeats: syscall.ECONNRESET},
 		"firewall sends ICMP":   {stream: syscall.ECONNREFUSED},
 		"tunnel closes":         {stream: io.EOF, tunnel: true},
+		"comm plugin restarts":  {stream: io.EOF, scheme: "plugin"},
 		"invalid message":       {stream: errors.New("invalid"), tunnel: true, removed: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			transports, _ := comm.NewSet(memorynet.Transport())
+			transports, _ := comm.NewSet(memorynet.Transport(), pluginTransport{memorynet.Transport()})
 			l, _ := runLoop(t, options.Options{Transports: transports})
 			a, b := net.Pipe()
 			near, far := handshake(t, a, remoteConn{Conn: b, end: tt.stream})
 
-			const address = "tcp://127.0.0.1:1"
+			address := comm.Join(cmp.Or(tt.scheme, "tcp"), "127.0.0.1:1")
 			go l.ServeWorker(far, &wire.RegisterWorker{Address: address, NThreads: 1, ServerID: "1", Stream: "s"})
 			if _, err := near.Recv(); err != nil {
 				t.Fatal(err)
