@@ -6,8 +6,10 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 func TestRollingRestart_KeepsOnlyCopy(t *testing.T) {
@@ -44,5 +46,23 @@ func TestRollingRestart_FailsIfOldVersionRemains(t *testing.T) {
 	}
 
 	command(t, environ(t), "restart", "--rolling", address).want(t, exitFailed, "not every worker was upgraded", "1.0.0 (has-1.0.0)")
+	r.close(t)
+}
+
+func TestRollingRestart_ReportsInterruptedTask(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for the timeout")
+	}
+
+	env := environ(t)
+	r := begin(t, env, "--n-workers=1", "--dashboard-address=none", "--port=0")
+	address := r.waitForOutput(t, "Scheduler at:")
+	r.waitForOutput(t, "Interrupt (Ctrl-C)")
+	command(t, env, "submit", address, "--name=endless", "--", "sleep", "3600").want(t, exitOK)
+
+	timeout := testprofile.Scale(15 * time.Second)
+	command(t, env, "restart", "--rolling", "--json", "--timeout", timeout.String(), address).want(t, exitOK,
+		"waiting up to", "interrupted and rescheduled 1 task", "endless", `"interrupted"`)
+	command(t, env, "cancel", address, "endless").want(t, exitOK)
 	r.close(t)
 }

@@ -259,3 +259,37 @@ func TestRestart_ExitIsExpected(t *testing.T) {
 		}
 	})
 }
+
+func TestRestart_RollingOutlastsTask(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const address = "tcp://127.0.0.1:1001"
+		s := start(t, nil)
+		newWorkerWithNanny(t, s, address, "tcp://127.0.0.1:2001")
+		task := noop("a")
+		task.Runtime = "python"
+		newClient(t, s, "c").send(&wire.UpdateGraph{Tasks: []wire.TaskDef{task}, Keys: keysOf("a")})
+		synctest.Wait()
+
+		begin := time.Now()
+		reply := mustRequest(t, s, "restart_workers", "rolling", true, "timeout", 5.0).(map[string]any)
+		waited := time.Since(begin)
+		if waited < 5*time.Second || reply[address] != "OK" || reply["gdask_interrupted"] != `{"`+address+`":{"tasks":["a"]}}` {
+			t.Errorf("after %v: %v", waited, reply)
+		}
+	})
+}
+
+func TestRestart_RollingLeavesAbsentWorkerInService(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		address := servePeer(t, s, func(string) any { return nil })
+		w, _ := register(t, s, &wire.RegisterWorker{
+			Address: address, Status: "running", NThreads: 1, ServerID: "1", Nanny: wire.StringOpaque("tcp://127.0.0.1:1"),
+		})
+		_ = w.conn.Close()
+		synctest.Wait()
+
+		mustRequest(t, s, "restart_workers", "rolling", true, "timeout", 2.0, "on_error", "return")
+		eventually(t, s, "the worker is in service", func() bool { return s.loop.Machine().Duty(address) == state.Running })
+	})
+}

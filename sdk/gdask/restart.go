@@ -2,9 +2,12 @@ package gdask
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/gdask/gdask/sdk/status"
 )
 
 // defaultRestartTimeout is four times the connect timeout, as in Dask.
@@ -49,7 +52,8 @@ const (
 func (a Admin) RestartWorkers(
 	ctx context.Context, workers []string, timeout time.Duration,
 ) (map[string]RestartOutcome, error) {
-	return a.restartWorkers(ctx, workers, timeout, false)
+	report, err := a.restartWorkers(ctx, workers, timeout)
+	return report.Outcomes, err
 }
 
 // RestartWorkersKeepingResults is like [Admin.RestartWorkers], but restarts none of the workers if a result that only
@@ -57,35 +61,58 @@ func (a Admin) RestartWorkers(
 func (a Admin) RestartWorkersKeepingResults(
 	ctx context.Context, workers []string, timeout time.Duration,
 ) (map[string]RestartOutcome, error) {
-	return a.restartWorkers(ctx, workers, timeout, true)
+	report, err := a.restartWorkers(ctx, workers, timeout, "keep_results", true)
+	return report.Outcomes, err
 }
 
-func (a Admin) restartWorkers(
-	ctx context.Context, workers []string, timeout time.Duration, keepResults bool,
-) (map[string]RestartOutcome, error) {
+// RestartReport is the result of [Admin.DrainAndRestartWorkers]. Its maps are keyed by the given names.
+type RestartReport struct {
+	Outcomes map[string]RestartOutcome `json:"outcomes"`
+
+	// Interrupted omits the workers that had nothing left.
+	Interrupted map[string]status.InterruptedWork `json:"interrupted,omitempty"`
+}
+
+// DrainAndRestartWorkers is like [Admin.RestartWorkers], but first waits for the workers' tasks. The timeout applies to
+// that wait, and again to the restart. It restarts none of the workers if that would lose a value that cannot be
+// recomputed. Schedulers of earlier releases treat it as [Admin.RestartWorkersKeepingResults].
+func (a Admin) DrainAndRestartWorkers(ctx context.Context, workers []string, timeout time.Duration) (RestartReport, error) {
+	return a.restartWorkers(ctx, workers, timeout, "keep_results", true, "rolling", true)
+}
+
+func (a Admin) restartWorkers(ctx context.Context, workers []string, timeout time.Duration, fields ...any) (RestartReport, error) {
 	if timeout <= 0 {
 		timeout = defaultRestartTimeout
 	}
 
 	addresses, err := a.c.addressesOf(ctx, workers)
 	if err != nil {
-		return nil, err
+		return RestartReport{}, err
 	}
 
-	reply, err := a.c.client.Call(ctx, "restart_workers", "workers", addresses,
-		"timeout", timeout.Seconds(), "on_error", "return", "keep_results", keepResults,
+	fields = append(fields, "workers", addresses, "timeout", timeout.Seconds(), "on_error", "return",
 		"client", a.c.ID(), "stimulus_id", "client-restart-workers")
+	reply, err := a.c.client.Call(ctx, "restart_workers", fields...)
 	if err != nil {
-		return nil, err
+		return RestartReport{}, err
+	}
+
+	var byAddress map[string]status.InterruptedWork
+	if field, ok := reply.Field("gdask_interrupted"); ok {
+		err = json.Unmarshal([]byte(field.Text()), &byAddress)
 	}
 
 	outcomes := make(map[string]RestartOutcome, len(workers))
+	interrupted := map[string]status.InterruptedWork{}
 	var timedOut []string
 	for i, name := range workers {
 		outcome, _ := reply.Field(addresses[i])
 		outcomes[name] = RestartOutcome(outcome.Text())
 		if outcomes[name] == RestartTimedOut {
 			timedOut = append(timedOut, name)
+		}
+		if work := byAddress[addresses[i]]; len(work.Tasks)+len(work.Actors)+work.Results > 0 {
+			interrupted[name] = work
 		}
 	}
 
@@ -95,5 +122,5 @@ func (a Admin) restartWorkers(
 			len(timedOut), len(outcomes), timeout, timedOut)
 	}
 
-	return outcomes, err
+	return RestartReport{Outcomes: outcomes, Interrupted: interrupted}, err
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/status"
@@ -27,7 +29,8 @@ func (p *Program) restartCommand() *cobra.Command {
 		Short: "Restart the whole cluster or individual workers",
 		Long: "Without arguments, cancel the tasks of all clients, discard all results and restart every worker.\n" +
 			"With worker names, restart only those workers; other workers take over their tasks and results.\n" +
-			"With --rolling, restart the named workers, or all of them, one at a time, and stop rather than lose a result.",
+			"With --rolling, restart the named workers, or all of them, one at a time. Wait for each worker's tasks\n" +
+			"until shortly before --timeout, and stop rather than lose a value that cannot be recomputed.",
 	}, 0, math.MaxInt, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
 		checkCtx, cancel := context.WithTimeout(ctx, q.timeout) // ctx has no deadline with --rolling
 		defer cancel()
@@ -37,30 +40,27 @@ func (p *Program) restartCommand() *cobra.Command {
 			return err
 		}
 
-		outcomes := map[string]gdask.RestartOutcome{}
+		report := gdask.RestartReport{Outcomes: map[string]gdask.RestartOutcome{}}
 		var err error
 		switch {
 		case rolling:
-			outcomes, err = rollingRestart(ctx, a, names, q.workerTimeout())
+			report, err = p.rollingRestart(ctx, a, names, q.workerTimeout())
 		case len(names) == 0:
 			err = a.Restart(ctx, gdask.RestartOptions{Timeout: q.workerTimeout(), NoWait: noWait})
 		default:
-			outcomes, err = a.RestartWorkers(ctx, names, q.workerTimeout())
+			report.Outcomes, err = a.RestartWorkers(ctx, names, q.workerTimeout())
 		}
 
 		if rolling {
 			p.warnOfBuilds(ctx, a, q.timeout)
 		}
 
-		if outcomes != nil {
-			result := struct {
-				Outcomes map[string]gdask.RestartOutcome `json:"outcomes"` // keyed by the given names
-			}{Outcomes: outcomes}
-			err = errors.Join(err, q.print(result, ""))
+		if report.Outcomes != nil {
+			err = errors.Join(err, q.print(report, ""))
 		}
 
-		for _, name := range slices.Sorted(maps.Keys(outcomes)) {
-			if outcomes[name] == gdask.RestartRemoved {
+		for _, name := range slices.Sorted(maps.Keys(report.Outcomes)) {
+			if report.Outcomes[name] == gdask.RestartRemoved {
 				err = errors.Join(err, fmt.Errorf("worker %s was closed but not restarted: it has no supervisor", name))
 			}
 		}
@@ -71,7 +71,7 @@ func (p *Program) restartCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&noWait, "no-wait", false,
 		"return once the old workers have exited, without waiting for the new ones")
 	cmd.Flags().BoolVar(&rolling, "rolling", false,
-		"restart one worker at a time, keeping tasks and results; --timeout applies to each")
+		"restart one worker at a time, letting its tasks finish; --timeout applies to each wait and each restart")
 
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if rolling && noWait {
@@ -87,23 +87,23 @@ func (p *Program) restartCommand() *cobra.Command {
 
 // rollingRestart restarts the named workers, or all of them, one after another. It stops
 // at the first that does not come back, so a bad upgrade costs only one worker.
-func rollingRestart(
+func (p *Program) rollingRestart(
 	ctx context.Context, a gdask.Admin, names []string, timeout time.Duration,
-) (map[string]gdask.RestartOutcome, error) {
+) (gdask.RestartReport, error) {
 	if len(names) > 0 {
-		return restartEach(ctx, a, names, timeout)
+		return p.restartEach(ctx, a, names, timeout)
 	}
 
 	names, err := awaitAllWorkers(ctx, a, timeout)
 	if err != nil {
-		return nil, err
+		return gdask.RestartReport{}, err
 	}
 
-	outcomes, err := restartEach(ctx, a, names, timeout)
+	report, err := p.restartEach(ctx, a, names, timeout)
 	if err != nil {
-		return outcomes, err
+		return report, err
 	}
-	return outcomes, checkVersions(ctx, a, timeout)
+	return report, checkVersions(ctx, a, timeout)
 }
 
 // checkVersions fails if an old version remains, as on a host that has its own copy of a plugin.
@@ -123,30 +123,60 @@ func checkVersions(ctx context.Context, a gdask.Admin, timeout time.Duration) er
 	return nil
 }
 
-func restartEach(ctx context.Context, a gdask.Admin, names []string, timeout time.Duration) (map[string]gdask.RestartOutcome, error) {
-	outcomes := map[string]gdask.RestartOutcome{}
+func (p *Program) restartEach(ctx context.Context, a gdask.Admin, names []string, timeout time.Duration) (gdask.RestartReport, error) {
+	report := gdask.RestartReport{Outcomes: map[string]gdask.RestartOutcome{}, Interrupted: map[string]status.InterruptedWork{}}
 	for i, name := range names {
-		restartCtx, cancel := context.WithTimeout(ctx, timeout+closeReserve)
-		outcome, err := a.RestartWorkersKeepingResults(restartCtx, []string{name}, timeout)
-		cancel()
-		maps.Copy(outcomes, outcome)
+		step, err := p.drainAndRestart(ctx, a, name, timeout)
+		maps.Copy(report.Outcomes, step.Outcomes)
+		maps.Copy(report.Interrupted, step.Interrupted)
 
-		if err == nil && outcome[name] == gdask.RestartOK {
+		if err == nil && step.Outcomes[name] == gdask.RestartOK {
 			continue
 		}
 
-		if err == nil && outcome[name] != gdask.RestartRemoved { // the caller explains that outcome
+		if err == nil && step.Outcomes[name] != gdask.RestartRemoved { // the caller explains that outcome
 			err = fmt.Errorf("worker %s was not restarted, because it has left or lost contact; run the command again", name)
 		}
 		if remaining := names[i+1:]; len(remaining) > 0 {
 			err = errors.Join(err, fmt.Errorf("stopped before restarting the remaining workers: %s",
 				strings.Join(remaining, ", ")))
 		}
-		return outcomes, err
+		return report, err
 	}
 
-	return outcomes, nil
+	return report, nil
 }
+
+// drainAndRestart restarts one worker, and says what it waits for and what it has interrupted.
+func (p *Program) drainAndRestart(ctx context.Context, a gdask.Admin, name string, timeout time.Duration) (gdask.RestartReport, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*timeout+closeReserve)
+	defer cancel()
+
+	say := func(action, noun string, keys []string) {
+		if len(keys) > 0 {
+			_, _ = textutil.SafeFprintf(p.Err, "Worker %s: %s %s: %s\n", name, action, units.Count(len(keys), noun),
+				textutil.Shorten(strings.Join(keys, ", "), maxKeyListLength))
+		}
+	}
+
+	processing, _ := a.Processing(ctx, name) // if the worker or the scheduler is gone, the restart says so
+	for _, keys := range processing {
+		say(fmt.Sprintf("waiting up to %v for", timeout), "task", keys)
+	}
+
+	report, err := a.DrainAndRestartWorkers(ctx, []string{name}, timeout)
+	work := report.Interrupted[name]
+	say("interrupted and rescheduled", "task", work.Tasks)
+	say("lost", "actor", work.Actors)
+	if work.Results > 0 {
+		_, _ = textutil.SafeFprintf(p.Err, "Worker %s: %s could not be moved, and will be recomputed\n",
+			name, units.Count(work.Results, "result"))
+	}
+	return report, err
+}
+
+// maxKeyListLength limits the keys in a line of progress, in bytes.
+const maxKeyListLength = 200
 
 // awaitAllWorkers returns the names of the workers, once none is absent or starting. Such a worker
 // would be skipped, and may have loaded the old version.

@@ -265,7 +265,8 @@ func (w *world) drain(rng *rand.Rand, d time.Duration) {
 // restartTimeout is the default of "gdask restart --timeout".
 const restartTimeout = 2 * time.Minute
 
-// rollingRestart does what "gdask restart --rolling" does. Even if it fails, it may lose no scattered value.
+// rollingRestart does what "gdask restart --rolling" does. Even if it fails, it may lose no scattered value. It may
+// repeat a run only if it says so.
 func (w *world) rollingRestart(*rand.Rand, time.Duration) {
 	if w.isRolling.Swap(true) {
 		return
@@ -304,10 +305,16 @@ func (w *world) restartEachWorker() error {
 	}
 
 	for _, n := range cluster.Workers {
-		w.allow(patience, lostActors, repeatedRuns)
-		_, err := operator.Admin().RestartWorkersKeepingResults(ctx, []string{n.Name}, restartTimeout)
+		w.allow(patience, lostActors)
+		mayRepeat := w.allow(patience, repeatedRuns)
+		report, err := operator.Admin().DrainAndRestartWorkers(ctx, []string{n.Name}, restartTimeout)
 		if err != nil {
 			return err
+		}
+
+		work := report.Interrupted[n.Name]
+		if len(work.Tasks)+work.Results == 0 {
+			w.withdraw(mayRepeat)
 		}
 		w.count(func(s *totals) { s.restarts++ })
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/multimap"
+	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -82,6 +83,8 @@ type OperationResult struct {
 	Keys   []wire.Key // keys that were not copied or moved
 	Reason string     // explanation; empty if Status is OperationOK
 	Copied int        // number of new replicas
+
+	Interrupted status.InterruptedWork // set if a Retire with Restarts succeeds
 }
 
 // OperationGroup applies events that start operations. Retirements in one group do not copy results to each

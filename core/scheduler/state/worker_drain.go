@@ -67,8 +67,12 @@ type Retire struct {
 	Leaves  bool
 	Timeout time.Duration
 
-	// AbandonsWork indicates that the worker's running tasks and actors are given up, as in a restart.
+	// AbandonsWork indicates that the worker's running tasks and actors are given up immediately.
 	AbandonsWork bool
+
+	// Restarts indicates that only a value that cannot be recomputed keeps the worker. Tasks are awaited and results
+	// copied as usual, but the rest is given up with the actors, and listed in OperationResult.Interrupted.
+	Restarts bool
 
 	// WhileCopying extends the deadline by another Timeout whenever it expires, provided
 	// that at least one result was copied during the previous period.
@@ -258,7 +262,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		return
 	}
 
-	if r.worker.actors > 0 && !r.Leaves && !r.Replaced && !r.AbandonsWork {
+	if r.worker.actors > 0 && !r.Leaves && !r.Replaced && !r.AbandonsWork && !r.Restarts {
 		r.keepWorker(q, op, OperationResult{Status: OperationNoRecipients, Reason: fmt.Sprintf(
 			"it hosts %d actors, which cannot be moved; release their futures first", r.worker.actors)})
 		return
@@ -300,9 +304,12 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	runsTasks := len(r.worker.processing) > 0 && !r.AbandonsWork && !staysPaused
 	busy := copying > 0 || runsTasks
 
+	if mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait {
+		return // wait for a paused or new worker that can take the results
+	}
+
+	stuck = r.mustKeep(q, stuck)
 	switch {
-	case mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait:
-		// Wait for a paused or new worker that can take the results.
 	case len(stuck) > 0 && !(r.Leaves && busy): // a worker that leaves anyway first saves what it can
 		reason := "no other running worker can take them"
 		if t := q.tasks.Get(stuck[0]); t.is(flagUnreadable) {
@@ -312,7 +319,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		}
 		r.keepWorker(q, op, keepsResults(OperationNoRecipients, stuck, reason))
 	case !busy:
-		r.finish(q, op, OperationResult{Status: OperationOK, Copied: r.copied})
+		r.succeed(q, op)
 	}
 }
 
@@ -460,6 +467,7 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 		return
 	}
 
+	unsaved = r.mustKeep(q, unsaved)
 	if len(unsaved) > 0 {
 		r.keepWorker(q, op, keepsResults(OperationTimeout, unsaved,
 			fmt.Sprintf("they could not be copied within %v", op.timeout)))
@@ -470,7 +478,7 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 		r.keepWorker(q, op, OperationResult{Status: OperationTimeout, Reason: fmt.Sprintf("it is still running %d tasks", n)})
 		return
 	}
-	r.finish(q, op, OperationResult{Status: OperationOK, Copied: r.copied})
+	r.succeed(q, op)
 }
 
 // keepsResults returns the outcome of a retirement in which closing the worker would lose
@@ -489,6 +497,14 @@ func (r *retireOperation) keepWorker(q *operationQueue, op *operation, result Op
 	if r.worker.drain.operations == 0 && !r.Replaced {
 		q.placement.setDraining(r.worker, false, r.StimulusID)
 	}
+}
+
+func (r *retireOperation) succeed(q *operationQueue, op *operation) {
+	result := OperationResult{Status: OperationOK, Copied: r.copied}
+	if r.Restarts {
+		result.Interrupted = r.worker.remainingWork()
+	}
+	r.finish(q, op, result)
 }
 
 func (r *retireOperation) finish(q *operationQueue, op *operation, result OperationResult) {

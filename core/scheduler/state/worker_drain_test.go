@@ -554,3 +554,45 @@ func TestRetire_ReplacementSkipsPausedRecipient(t *testing.T) {
 	s.submit("a", onWorker("a", "name-u"))
 	s.states("a processing")
 }
+
+func TestRetire_StartsNoTaskTwice(t *testing.T) {
+	for _, isCancelled := range []bool{false, true} {
+		s := newScript(t, sendAll)
+		s.join("u")
+		s.submit("parent seceding running queued", "parent", "seceding", "running", "queued")
+		s.secede("u", "parent")
+		s.join("v")
+		s.skip()
+		s.do(Retire{ID: 1, Address: "u", Timeout: 1000 * time.Hour})
+		s.expect("u: status closing_gracefully", "u: give up seceding", "u: give up running", "u: give up queued")
+
+		s.submit("child", "child")
+		s.expect("v: compute child")
+		if isCancelled {
+			s.do(CancelOperation{ID: 1})
+			s.expect("u: status running")
+			s.wantLifecycle("u", Connected, Running)
+		}
+
+		s.secede("u", "seceding")
+		s.yields("u", "seceding", "long-running")
+		s.yields("u", "running", "executing")
+		s.expect()
+		if isCancelled {
+			continue
+		}
+
+		s.yields("u", "queued", "ready")
+		s.expect("u: free queued", "v: compute queued")
+		s.wait(time.Hour)
+		for _, key := range []string{"running", "seceding", "parent"} {
+			s.wantDone("")
+			s.finish("u", key)
+			s.replica("v", key)
+		}
+
+		s.wantDone("1 OK")
+		s.leave("u")
+		s.states("parent memory", "seceding memory", "running memory")
+	}
+}

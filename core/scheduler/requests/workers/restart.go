@@ -2,6 +2,7 @@ package workers
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -47,6 +48,8 @@ type workerRestart struct {
 	withoutNanny []string          // closed and not restarted
 	existing     []*session.Worker // all workers before the restart
 	outcomes     map[string]string
+
+	interrupted map[string]status.InterruptedWork // by address; set by drain
 }
 
 var restartHandlers = request.Handlers{
@@ -78,21 +81,25 @@ func restartWorkers(c *request.Call) (any, error) {
 	}
 	recordWorkers(c, status.Restarted, "restarted", names)
 
-	out, err := restartAndWait(c, names, c.Text("on_error") != "return")
+	r, err := restartAndWait(c, names, c.Text("on_error") != "return")
 	if err != nil {
 		return nil, err
 	}
 
 	response := message.OrderedMap{}
-	for _, a := range slices.Sorted(maps.Keys(out)) {
-		response = append(response, message.Entry{a, out[a]})
+	for _, a := range slices.Sorted(maps.Keys(r.outcomes)) {
+		response = append(response, message.Entry{a, r.outcomes[a]})
+	}
+	if c.Bool("rolling", false) {
+		interrupted, _ := json.Marshal(r.interrupted) // has only strings and numbers
+		response = append(response, message.Entry{"gdask_interrupted", string(interrupted)})
 	}
 	return message.NewResponse(response), nil
 }
 
 // restartAndWait stops the workers and waits for their replacements, all within the
-// request's timeout. It returns the outcome for each worker.
-func restartAndWait(c *request.Call, names []string, strict bool) (map[string]string, error) {
+// request's timeout.
+func restartAndWait(c *request.Call, names []string, strict bool) (*workerRestart, error) {
 	r := &workerRestart{
 		Scheduler: c.Scheduler,
 		timeout:   c.Duration("timeout", restartTimeout),
@@ -111,10 +118,19 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 		r.outcomes[address] = restartTimedOut
 	}
 
-	if c.Bool("keep_results", false) {
-		if err := r.drain(ctx, names); err != nil {
-			return nil, err
-		}
+	switch {
+	case c.Bool("rolling", false):
+		deadline, _ := ctx.Deadline()
+		err = r.drain(c.Ctx, names, state.Retire{Timeout: time.Until(deadline), Restarts: true})
+
+		// The timeout begins again, or a long task would use up the time that the new workers need to start.
+		ctx, cancel = context.WithTimeout(c.Ctx, r.timeout)
+		defer cancel()
+	case c.Bool("keep_results", false):
+		err = r.drain(ctx, names, state.Retire{Timeout: r.timeout / 2, AbandonsWork: true})
+	}
+	if err != nil {
+		return nil, err
 	}
 
 	if err := c.Loop.Do(ctx, func() { r.selectWorkers(names) }); err != nil {
@@ -134,9 +150,9 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 			"were not restarted: %s; restart them if they return", strings.Join(missed, ", "))
 	}
 	if !c.Bool("wait_for_workers", true) {
-		return r.outcomes, nil
+		return r, nil
 	}
-	return r.outcomes, r.awaitWorkers(ctx)
+	return r, r.awaitWorkers(ctx)
 }
 
 // selectWorkers selects the workers to restart. Workers without a nanny cannot be
@@ -148,7 +164,7 @@ func (r *workerRestart) selectWorkers(names []string) {
 
 	var restarted []string
 	for _, w := range l.Session().FindWorkers(names) {
-		if r.outcomes[w.Address] == restartTimedOut && w.Nanny != "" { // absent; one without a nanny closes if it returns
+		if r.skips(w) {
 			r.expected--
 			continue
 		}
@@ -175,24 +191,33 @@ func (r *workerRestart) selectWorkers(names []string) {
 	l.RecordFields("all", message.OrderedMap{{"action", "restart-workers"}, {"workers", strings.Join(restarted, " ")}})
 }
 
-// drain moves the workers' results to the others, or else fails and leaves the workers in service. Like saveResults,
-// it does not wait for running tasks.
-func (r *workerRestart) drain(ctx context.Context, names []string) error {
+// skips reports whether w is left in service because it was absent. One without a nanny closes if it returns.
+func (r *workerRestart) skips(w *session.Worker) bool {
+	return r.outcomes[w.Address] == restartTimedOut && w.Nanny != ""
+}
+
+// drain applies retire to each of the workers. If one fails, it leaves all of them in service.
+func (r *workerRestart) drain(ctx context.Context, names []string, retire state.Retire) error {
 	d := retirement{stimulus: "restart-workers"}
 	results, err := r.Loop.RunOperations(ctx, func() (events []func(int64) state.Event) {
-		d.workers = r.Loop.Session().FindWorkers(names)
+		d.workers = slices.DeleteFunc(r.Loop.Session().FindWorkers(names), r.skips)
 		for _, w := range d.workers {
 			events = append(events, func(id int64) state.Event {
-				return state.Retire{ID: id, Address: w.Address, Timeout: r.timeout / 2, AbandonsWork: true, StimulusID: d.stimulus}
+				retire.ID = id
+				retire.Address = w.Address
+				retire.StimulusID = d.stimulus
+				return retire
 			})
 		}
 		return events
 	})
 
+	r.interrupted = map[string]status.InterruptedWork{}
 	for i, result := range results {
 		name := d.workers[i].Name
 		switch result.Status {
 		case state.OperationOK:
+			r.interrupted[d.workers[i].Address] = result.Interrupted
 		case state.OperationWorkerGone:
 			err = errors.Join(err, fmt.Errorf("worker %s was not restarted: %s; `gdask history` says why", name, result.Reason))
 		default:
