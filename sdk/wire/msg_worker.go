@@ -131,6 +131,10 @@ type RegisterWorkerReply struct {
 
 	// Received is the number of stream messages received, in response to ResumeWorker.
 	Received int64 `msg:"gdask_received,omitempty"`
+
+	// HolderLastSeen is set if the worker was rejected because another has its name or address. It is the time of
+	// that one's last message, in Unix nanoseconds, so a change between two attempts proves it alive. gdask only.
+	HolderLastSeen int64 `msg:"gdask_holder_last_seen,omitempty"`
 }
 
 // WorkerStatusChange (both directions, "worker-status-change") reports or requests a new

@@ -69,6 +69,8 @@ type workerConn struct {
 	resumptions chan resumption
 	attempt     int64 // of the latest resumption
 
+	lastRejected string // server ID of the last worker that was rejected for having this one's name or address
+
 	hasLoader bool          // see guardedHeader
 	imports   *importReport // nil until the worker sends one
 

@@ -41,13 +41,18 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	}
 
 	var reply *wire.RegisterWorkerReply
+	var isRepeated bool
 	admitted := l.admit(func() {
-		if refusal == "" {
+		mayJoin := refusal == ""
+		if mayJoin {
 			refusal = l.session.AddWorker(w)
 		} else {
 			l.Apply(state.WorkerNotAdmitted{Nanny: w.Nanny})
 		}
 		reply = l.registrationReply(w)
+		if mayJoin && refusal != "" {
+			isRepeated = l.describeHolder(w, reply)
+		}
 
 		// A plugin that is registered after this turn is sent separately, and must not be in the reply too.
 		l.requests.AssignPlugins(&session.Worker{Capabilities: w.Capabilities, Registration: m}, reply)
@@ -59,7 +64,9 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	if refusal != "" {
 		reply.Status = "error"
 		reply.Message = refusal
-		l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
+		if !isRepeated {
+			l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
+		}
 	} else {
 		// The next scheduler waits only for the workers in the journal, and would repeat what any other has started.
 		_ = l.Sync() // it fails after a panic, which closes the connection too
@@ -94,6 +101,21 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 		err = k.serveResumed(st, r)
 	}
 	l.Post(func() { l.session.RemoveWorker(w, disconnectReason(nil)) })
+}
+
+// describeHolder lets a rejected worker find out whether the one with its name or address is alive. It reports whether
+// the worker has asked before.
+func (l *Loop) describeHolder(rejected *session.Worker, reply *wire.RegisterWorkerReply) (isRepeated bool) {
+	holder := l.session.Holder(rejected)
+	if holder == nil || !rejected.GDask {
+		return false
+	}
+	reply.HolderLastSeen = holder.LastSeen().UnixNano()
+
+	k := workerConnOf(holder)
+	isRepeated = k.lastRejected != "" && k.lastRejected == rejected.Registration.ServerID
+	k.lastRejected = rejected.Registration.ServerID
+	return isRepeated
 }
 
 // readTimeout returns how long a worker may leave a message unread. It matches the

@@ -16,6 +16,16 @@ import (
 // Worker returns the worker at an address, or nil if there is none.
 func (s *Session) Worker(address string) *Worker { return s.workers[address] }
 
+// Holder returns the worker that has the address or the name of a rejected one, or nil if there is none.
+func (s *Session) Holder(rejected *Worker) *Worker {
+	for _, w := range s.sortedWorkers {
+		if w.Address == rejected.Address || w.Name == rejected.Name {
+			return w
+		}
+	}
+	return nil
+}
+
 // NumWorkers returns the number of workers.
 func (s *Session) NumWorkers() int { return len(s.workers) }
 

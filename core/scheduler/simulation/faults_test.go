@@ -33,6 +33,7 @@ var faults = map[string]fault{
 	"rolling-restart": {inject: (*world).rollingRestart},
 	"kill":            {inject: (*world).kill, isLoss: true},
 	"vanish":          {inject: (*world).vanish, isLoss: true},
+	"reboot":          {inject: (*world).reboot, isLoss: true},
 	"long-cut":        {inject: (*world).longCut, isLoss: true},
 }
 
@@ -246,6 +247,35 @@ func (w *world) vanish(rng *rand.Rand, d time.Duration) {
 	})
 }
 
+// reboot is a power loss of a worker's host, after which a worker with the same name starts there or elsewhere. No
+// connection is closed, so the scheduler may still list its predecessor.
+func (w *world) reboot(rng *rand.Rand, d time.Duration) {
+	old := w.takeWorker(rng, "reboot")
+	if old == nil {
+		return
+	}
+	w.allow(lossNoticed, lostValues, lostActors, repeatedRuns)
+
+	host := pick(rng, old.process.host, "")
+	port := pick(rng, 9000, 7000+w.newID())
+	if host == "" {
+		w.network.cut(old.process.host, "", time.Hour)
+	} else {
+		w.network.strand(rng, old.process, maxOutage)
+	}
+	old.process.kill()
+	old.nanny.stop()
+
+	w.pending.Go(func() { _ = old.Stop(context.Background(), "worker-replaced") })
+	w.pending.Go(func() {
+		sleep(bootTime + d)
+		w.startNamedWorker(w.network.newProcess(fmt.Sprint("worker", w.newID()), host), port, old.name, 2)
+	})
+}
+
+// bootTime is long enough for a host's last messages to arrive.
+const bootTime = 3 * time.Second
+
 // drain may lose scattered values only if it says so.
 func (w *world) drain(rng *rand.Rand, d time.Duration) {
 	w.replaceWorker(rng, "drain", d, func(ctx context.Context, n *runningWorker) {
@@ -321,19 +351,29 @@ func (w *world) restartEachWorker() error {
 	return nil
 }
 
-// replaceWorker removes a random worker, unless it is the last one, and starts another after d.
-func (w *world) replaceWorker(rng *rand.Rand, name string, d time.Duration, remove func(context.Context, *runningWorker)) {
+// takeWorker chooses a random worker for a fault. It returns nil instead of the last one.
+func (w *world) takeWorker(rng *rand.Rand, name string) *runningWorker {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	if len(w.workers) < 2 {
-		return
+		return nil
 	}
 	i := rng.IntN(len(w.workers))
 	victim := w.workers[i]
 	w.workers = slices.Delete(w.workers, i, i+1)
 
 	w.logFault("%s %s", name, victim.process.name)
+	return victim
+}
+
+// replaceWorker removes a random worker, unless it is the last one, and starts another after d.
+func (w *world) replaceWorker(rng *rand.Rand, name string, d time.Duration, remove func(context.Context, *runningWorker)) {
+	victim := w.takeWorker(rng, name)
+	if victim == nil {
+		return
+	}
+
 	w.pending.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()

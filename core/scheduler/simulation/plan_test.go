@@ -22,6 +22,7 @@ type plan struct {
 // pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
 var pastFailures = map[string]plan{
 	"reply to a registration is lost":              {1, []string{"batch"}, []string{"flaky-restart"}},
+	"dead worker still has the name":               {1, []string{"graph"}, []string{"reboot"}},
 	"worker registers four times in a row":         {49, []string{"batch"}, []string{"flaky-restart"}},
 	"two schedulers hear of one failure":           {6, []string{"lock", "dataset", "admit", "fresh"}, []string{"flaky-restart"}},
 	"task's client loses three connections":        {56, []string{"lock", "admit"}, []string{"flaky-restart"}},

@@ -70,6 +70,7 @@ type world struct {
 
 type runningWorker struct {
 	*worker.Running
+	name    string
 	process *process
 	nanny   *nanny // nil unless the plan has rolling restarts
 }
@@ -221,13 +222,16 @@ const (
 
 func (w *world) startWorker(threads int) {
 	p := w.network.newProcess(fmt.Sprint("worker", w.newID()), "")
+	w.startNamedWorker(p, 9000, p.name, threads)
+}
 
+func (w *world) startNamedWorker(p *process, port int, name string, threads int) {
 	var supervisor *nanny
 	if slices.Contains(w.faults, "rolling-restart") {
-		supervisor = w.startNanny(p.host, p.name, threads)
+		supervisor = w.startNanny(p.host, name, threads)
 	}
 
-	err := w.launchWorker(p, 9000, p.name, threads, supervisor)
+	err := w.launchWorker(p, port, name, threads, supervisor)
 	if err != nil {
 		w.fail(guaranteeCompletion, "", "%s cannot start: %v", p.name, err)
 		supervisor.stop()
@@ -262,7 +266,7 @@ func (w *world) launchWorker(p *process, port int, name string, threads int, sup
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.workers = append(w.workers, &runningWorker{running, p, supervisor})
+	w.workers = append(w.workers, &runningWorker{running, name, p, supervisor})
 	return nil
 }
 

@@ -36,6 +36,7 @@ var joinBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: maxRegisterB
 // the scheduler rejects the worker, or ctx is done.
 func (w *Worker) join(ctx context.Context) error {
 	var lastWarning time.Time
+	var holder holderWait
 	for attempt := 0; ; attempt++ {
 		c, epoch, err := w.register(ctx)
 		if err == nil {
@@ -50,6 +51,10 @@ func (w *Worker) join(ctx context.Context) error {
 			s.registering = false
 			s.unsent = nil
 		})
+
+		if taken, ok := errors.AsType[*takenError](err); ok {
+			err = holder.judge(taken.reply)
+		}
 
 		_, refused := errors.AsType[*refusedError](err)
 		if refused || wire.IsFinal(err) || ctx.Err() != nil {
@@ -162,7 +167,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 	return reply, nil
 }
 
-// parseRegistrationReply decodes the reply and returns a refusedError unless its status is OK.
+// parseRegistrationReply decodes the reply and returns a refusedError or takenError unless its status is OK.
 func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 	// A scheduler in this process passes its failure by reference.
 	if f, ok := o.Ref.(*wire.Failure); ok {
@@ -175,6 +180,9 @@ func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 	}
 	if reply.Status == "OK" {
 		return reply, nil
+	}
+	if reply.HolderLastSeen != 0 {
+		return nil, &takenError{reply}
 	}
 
 	reason := reply.Message + reply.Error
