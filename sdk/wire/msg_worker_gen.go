@@ -1256,8 +1256,8 @@ func (z *RegisterWorker) Msgsize() (s int) {
 func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Message == "" {
 		zb0001Len--
@@ -1294,6 +1294,10 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Received == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x1000
+	}
+	if z.HolderLastSeen == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1372,6 +1376,11 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_received"
 			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x63, 0x65, 0x69, 0x76, 0x65, 0x64)
 			o = msgp.AppendInt64(o, z.Received)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "gdask_holder_last_seen"
+			o = append(o, 0xb6, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x68, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x5f, 0x6c, 0x61, 0x73, 0x74, 0x5f, 0x73, 0x65, 0x65, 0x6e)
+			o = msgp.AppendInt64(o, z.HolderLastSeen)
 		}
 	}
 	return
@@ -1495,6 +1504,12 @@ func (z *RegisterWorkerReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Received")
 				return
 			}
+		case "gdask_holder_last_seen":
+			z.HolderLastSeen, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "HolderLastSeen")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1516,7 +1531,7 @@ func (z *RegisterWorkerReply) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
 		}
 	}
-	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize() + 12 + msgp.Float64Size + 18 + msgp.BoolSize + 15 + msgp.Int64Size
+	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize() + 12 + msgp.Float64Size + 18 + msgp.BoolSize + 15 + msgp.Int64Size + 23 + msgp.Int64Size
 	return
 }
 
