@@ -196,6 +196,13 @@ func (i *instance) Exit() process.Exit {
 	return i.child.Exit()
 }
 
+// WasReplaced reports whether the process has exited while another program holds the startup lock. That program is
+// replacing it, so the exit must not delay this one's connections or count against its restart limit.
+func (i *instance) WasReplaced() bool {
+	_, err := os.Stat(i.socket + ".lock")
+	return i.child == nil && err == nil
+}
+
 // WorkDone returns nil, because the work finishes only when the process exits.
 func (i *instance) WorkDone() <-chan struct{} { return nil }
 

@@ -14,7 +14,9 @@ import (
 
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
+	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/peeruid"
+	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
@@ -94,6 +96,28 @@ func TestProcess_SharedByPrograms(t *testing.T) {
 	waitForExit(t, pid)
 	if _, err := second.transport.Dial(t.Context(), "127.0.0.1:1"); !errors.Is(err, errClosed) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestProcess_ReplacementIsNoCrash(t *testing.T) {
+	dir := userDir(t)
+	owner, user := newProgram(t, dir, nil), newProgram(t, dir, nil)
+	user.settings.Policy.Mode = supervise.Never
+	pid := owner.pid(t)
+	user.pid(t)
+
+	unlock, err := lockeddir.Lock(t.Context(), owner.Socket()+".lock")
+	if err != nil {
+		t.Fatal(err)
+	}
+	killPlugin(t, pid)
+	testprofile.Eventually(t, "the user waits for the next process", func() bool {
+		return user.start.supervisor.Snapshot().State == supervise.Starting
+	})
+	unlock()
+
+	if user.pid(t) != owner.pid(t) {
+		t.Error("each program has a process of its own")
 	}
 }
 

@@ -104,6 +104,12 @@ func (s *Supervisor) ExpectExit() {
 	s.announceExit(snapshot.Address, snapshot.Pid)
 }
 
+// wasReplaced reports whether another supervisor of a shared process has requested its restart.
+func wasReplaced(p Instance) bool {
+	shared, ok := p.(interface{ WasReplaced() bool })
+	return ok && shared.WasReplaced()
+}
+
 // restartOnRequest starts a new process after Kill or Restart. It returns nil if no
 // process is running afterward.
 func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, old Instance) Instance {

@@ -168,6 +168,9 @@ func (s *Supervisor) run(p Instance) {
 		case reason.restart != nil:
 			release()
 			p = s.restartOnRequest(reason.restart, &past, p)
+		case wasReplaced(p):
+			release()
+			p = s.restartOnRequest(&restartRequest{exited: make(chan struct{})}, &past, p)
 		default:
 			// The report precedes Close, because the scheduler has already lost the connection and
 			// holds back errors only briefly. The next process follows Close, because a daemon of
