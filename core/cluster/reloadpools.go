@@ -235,7 +235,7 @@ func (r *reloader) waitingFor(ctx context.Context) []string {
 			case w.State == scaling.Retiring && len(tasks[w.Address]) > 0:
 				text = "finish " + strings.Join(slices.Sorted(slices.Values(tasks[w.Address])), ", ")
 			case w.State == scaling.Retiring:
-				text = "move its results"
+				text = "move its results or finish a shuffle"
 			case w.State == scaling.Closing:
 				text = "exit"
 			case w.State == scaling.Queued && s.WaitReason != "" && s.Rollout.Phase == pool.RolloutTrying:

@@ -150,7 +150,7 @@ func New(c Config) *Machine {
 
 	m.stealing = stealing{shared: s, placement: &m.placement, inFlight: map[*task]*steal{}}
 	m.replicas = replicas{shared: s, pending: map[*task][]*pendingReplica{}, byRecipient: map[replica]*pendingReplica{}}
-	m.operations = operationQueue{shared: s, replicas: &m.replicas, placement: &m.placement, stealing: &m.stealing}
+	m.operations = operationQueue{shared: s, replicas: &m.replicas, placement: &m.placement, stealing: &m.stealing, shuffles: &m.shuffles}
 	m.operations.byID = map[int64]*operation{}
 
 	m.memoryManager = memoryManager{

@@ -38,6 +38,7 @@ type shuffle struct {
 	runSpec          wire.Opaque      // spec from which workers set up their side of the run
 	partitionWorkers []byte           // which worker gets each output partition, as the planner encoded it
 	workers          map[*worker]bool // past and future participants
+	outputWorkers    []string         // addresses of those that receive partitions; unknown for a recovered run
 	failed           bool             // one of the shuffle's tasks failed
 
 	recovered    bool              // an earlier scheduler started the run
@@ -61,6 +62,16 @@ func (ix *shuffleIndex) shuffleOf(barrier *task) *shuffle {
 func (ix *shuffleIndex) includes(w *worker) bool {
 	for _, s := range ix.active {
 		if s.workers[w] {
+			return true
+		}
+	}
+	return false
+}
+
+// hasPartitionsOn reports whether w may have to run output tasks of an active shuffle.
+func (ix *shuffleIndex) hasPartitionsOn(w *worker) bool {
+	for _, s := range ix.active {
+		if s.workers[w] && (s.recovered || slices.Contains(s.outputWorkers, w.address)) {
 			return true
 		}
 	}
@@ -179,6 +190,8 @@ func (ix *shuffleIndex) workersFor(rs *restrictions, outputs []*task, isEligible
 		case slices.ContainsFunc(outputs, func(t *task) bool { return !t.restrictions.selects(w) }):
 		case w.python.switching != nil || w.drain.predecessor != nil: // a shuffle would prevent its switch
 			draining = append(draining, w.address)
+		case ix.event.now < w.drain.postponedUntil:
+			draining = append(draining, w.address)
 		case rs.names(w):
 			named = append(named, w.address)
 		default:
@@ -227,6 +240,7 @@ func (e StartShuffle) apply(m *Machine) {
 		barrier:          barrier,
 		runSpec:          e.RunSpec,
 		partitionWorkers: e.PartitionWorkers,
+		outputWorkers:    e.OutputWorkers,
 		workers:          map[*worker]bool{},
 	}
 

@@ -510,3 +510,29 @@ func TestShuffle_RestartsOnPythonWithdrawal(t *testing.T) {
 		t.Errorf("the shuffle has the workers %v", p.Workers)
 	}
 }
+
+func TestShuffle_PostponesDrainThatKeepsIt(t *testing.T) {
+	s := newScript(t, noFailFast)
+	s.join("w")
+	s.submit("out1 out2", shuffleTasks...)
+	s.startShuffle("s", "in1")
+	s.join("u", "v")
+	s.do(JoinShuffle{ID: "s", Worker: "v"})
+
+	// w has the partitions, and v has only sent shards.
+	s.do(Retire{ID: 1, Address: "w", Timeout: time.Hour, KeepsShuffles: true})
+	s.do(Retire{ID: 2, Address: "v", Timeout: time.Hour, KeepsShuffles: true})
+	s.wantLifecycle("w", Connected, Running)
+	if got := s.done(); got != "1 in-shuffle" {
+		t.Errorf("ends: %s", got)
+	}
+	if p, err := s.m.PlanShuffle("s", wire.StrKey("in1")); err != nil || !slices.Equal(p.Workers, []string{"u"}) {
+		t.Errorf("the next shuffle would use %v, %v", p.Workers, err)
+	}
+
+	s.release("out1", "out2")
+	s.wait(2 * time.Second)
+	if got := s.done(); got != "2 OK" {
+		t.Errorf("ends: %s", got)
+	}
+}

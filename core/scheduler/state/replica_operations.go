@@ -21,6 +21,7 @@ type operationQueue struct {
 	replicas  *replicas
 	placement *placement
 	stealing  *stealing
+	shuffles  *shuffleIndex
 
 	running []*operation // in start order
 	waiting []*operation // not started yet, oldest first
@@ -73,6 +74,7 @@ const (
 	OperationPartial      = "partial-fail"  // Keys were not copied
 	OperationNoRecipients = "no-recipients" // not retired: no other worker can take Keys
 	OperationWorkerGone   = "gone"          // the worker left; Keys were lost with it
+	OperationInShuffle    = "in-shuffle"    // not retired yet: the caller should ask again within a few seconds
 	OperationTimeout      = "timeout"       // not retired: Keys were not copied in time
 )
 

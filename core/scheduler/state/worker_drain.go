@@ -20,6 +20,9 @@ type drainState struct {
 	statusBefore string     // when the first of them began; assumed again if the last one fails
 	lostKeys     []wire.Key // only copies that the worker took with it, set by its removal during a drain
 
+	// New shuffles avoid the worker until then, or they could postpone its drain forever. Set with OperationInShuffle.
+	postponedUntil clock.Time
+
 	replacement replacementKind // set by beginReplacement, and cleared by CancelReplacement
 	leak        string          // what the worker leaked, for the history; set with replacedForLeak
 	sharesName  bool            // since beginReplacement, its name may be indexed under another worker, or not at all
@@ -53,6 +56,9 @@ func (d *drainState) recordLoss(t *task) {
 // worker has spilled to disk.
 const maxPauseWait = 10 * time.Second
 
+// maxPostponement is how long after OperationInShuffle the next Retire is expected.
+const maxPostponement = 10 * time.Second
+
 // Retire drains a worker so that the caller can close it. The worker receives no new
 // tasks, its unstarted tasks move to other workers, its running tasks are allowed to
 // finish, and results held only by this worker are copied elsewhere. If the results
@@ -73,6 +79,10 @@ type Retire struct {
 	// Restarts indicates that only a value that cannot be recomputed keeps the worker. Tasks are awaited and results
 	// copied as usual, but the rest is given up with the actors, and listed in OperationResult.Interrupted.
 	Restarts bool
+
+	// KeepsShuffles waits for the worker's shuffles, which its exit would restart. While it has partitions, it must
+	// still take their output tasks, so the result is OperationInShuffle.
+	KeepsShuffles bool
 
 	// WhileCopying extends the deadline by another Timeout whenever it expires, provided
 	// that at least one result was copied during the previous period.
@@ -146,6 +156,12 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 
 	if r.refusal != "" {
 		q.finish(op, OperationResult{Status: OperationNoRecipients, Reason: r.refusal})
+		return
+	}
+
+	if r.KeepsShuffles && q.shuffles.hasPartitionsOn(r.worker) {
+		r.worker.drain.postponedUntil = q.event.now.Add(maxPostponement)
+		q.finish(op, OperationResult{Status: OperationInShuffle})
 		return
 	}
 
@@ -268,6 +284,12 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		return
 	}
 
+	// A shuffle that was planned before the drain began can start after it.
+	if r.KeepsShuffles && q.shuffles.hasPartitionsOn(r.worker) {
+		r.keepWorker(q, op, OperationResult{Status: OperationInShuffle})
+		return
+	}
+
 	// A successor that is still starting cannot take results yet, so they would wrongly count as stuck.
 	successor := r.worker.drain.successor
 	if r.unchanged(q, op) || (successor != nil && successor.duty == Starting) {
@@ -302,7 +324,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	// A worker that is replaced for a leak stays paused, so its waiting tasks would never finish.
 	staysPaused := r.Replaced && r.worker.isShortOfMemory()
 	runsTasks := len(r.worker.processing) > 0 && !r.AbandonsWork && !staysPaused
-	busy := copying > 0 || runsTasks
+	busy := copying > 0 || runsTasks || (r.KeepsShuffles && q.shuffles.includes(r.worker))
 
 	if mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait {
 		return // wait for a paused or new worker that can take the results

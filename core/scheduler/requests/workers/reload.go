@@ -9,6 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -61,14 +62,35 @@ func jsonResponse(v any, err error) (any, error) {
 // untilCancelled is the timeout of a drain that only its caller ends. The reload shows what it waits for.
 const untilCancelled = 10 * 365 * 24 * time.Hour
 
+// shuffleInterval is how often a drain is tried while the worker takes part in a shuffle.
+const shuffleInterval = 250 * time.Millisecond
+
+var errInShuffle = errors.New("it takes part in a shuffle")
+
 // Drain prepares a worker for its replacement by a reload.
 func Drain(c *request.Call, name string, force bool) error {
+	for {
+		err := drainOnce(c, name, force)
+		if !errors.Is(err, errInShuffle) || wait.Sleep(c.Ctx, shuffleInterval) != nil {
+			return err
+		}
+	}
+}
+
+func drainOnce(c *request.Call, name string, force bool) error {
 	r := retirement{stimulus: "reload"}
 	results, err := c.Loop.RunOperations(c.Ctx, func() (events []func(int64) state.Event) {
 		r.workers = c.Loop.Session().FindWorkers([]string{name})
 		for _, w := range r.workers {
 			events = append(events, func(id int64) state.Event {
-				return state.Retire{ID: id, Address: w.Address, Timeout: untilCancelled, Leaves: force, StimulusID: r.stimulus}
+				return state.Retire{
+					ID:            id,
+					Address:       w.Address,
+					Timeout:       untilCancelled,
+					Leaves:        force,
+					KeepsShuffles: true,
+					StimulusID:    r.stimulus,
+				}
 			})
 		}
 		return events
@@ -79,6 +101,10 @@ func Drain(c *request.Call, name string, force bool) error {
 	}
 
 	for _, result := range results {
+		if result.Status == state.OperationInShuffle {
+			return errInShuffle
+		}
+
 		isGivenUp := force && result.Status == state.OperationNoRecipients
 		if result.Status != state.OperationOK && !isGivenUp {
 			return errors.New(result.Reason)
