@@ -326,8 +326,8 @@ func (q *operationQueue) check(m *Machine, report reportFunc) {
 	if len(pending) > 0 || len(m.replicas.finished) > 0 || q.dirty {
 		report("replicas are unprocessed or belong to an operation that is not running", "")
 	}
-	if exclusive > 1 || (exclusive == 1 && len(q.running) > 1) || (len(q.waiting) > 0 && len(q.running) == 0) {
-		report("exclusive operation is not running alone, or operations are waiting while none is running", "")
+	if exclusive > 1 || (exclusive == 1 && !q.exclusiveRunning()) || (len(q.waiting) > 0 && len(q.running) == 0) {
+		report("an operation has started during an exclusive one, or operations are waiting while none is running", "")
 	}
 
 	for _, w := range m.workers.list {
