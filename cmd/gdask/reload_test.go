@@ -212,6 +212,15 @@ func TestReload_FailureKeepsOldVersion(t *testing.T) {
 			r.edit(file)
 			r.run("reload").want(t, exitFailed, "nothing was reloaded", message)
 		}
+		if after := r.wantRunning("worker 1.0.0 a"); !slices.Equal(after, before) {
+			t.Fatal("an invalid file has restarted the worker")
+		}
+
+		r.edit(labelClass("a"))
+		r.check(os.WriteFile(filepath.Join(r.plugins, "gdask-plugin-worker-label"), []byte("#!/bin/sh\nexit 3"), 0o600))
+		r.run("reload").want(t, exitFailed, "nothing was reloaded", "exit code 3")
+		r.run("restart", "0").want(t, exitOK)
+		before = r.wantRunning("worker 1.0.0 a")
 
 		r.edit("admission: [label]\nworker-class: label\nworker-secrets: {text: {file: '" + write(t, "secret", "hunter2-hunter2") + "'}}")
 		r.install("worker", brokenVersion)

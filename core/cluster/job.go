@@ -249,10 +249,6 @@ func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Re
 		return nil, nil
 	}
 
-	runsClassInJobs := func(s poolSettings) bool {
-		return !s.isLocal() && slices.Contains(plugins.SplitClasses(s.WorkerClass), m.Class)
-	}
-
 	owner := c.LocalCluster
 	classes, _ := owner.classes.(*plugins.WorkerClasses)
 	for _, p := range c.allPools() {
@@ -264,8 +260,11 @@ func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Re
 		}
 	}
 
-	if classes == nil || !slices.ContainsFunc(owner.settings, runsClassInJobs) {
-		return nil, nil
+	for i := range owner.settings {
+		s := &owner.settings[i]
+		if classes != nil && !s.isLocal() && slices.Contains(plugins.SplitClasses(s.WorkerClass), m.Class) {
+			return classes.PluginForJob(m)
+		}
 	}
-	return classes.PluginForJob(m)
+	return nil, nil
 }

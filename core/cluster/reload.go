@@ -144,6 +144,10 @@ func (r *reloader) start(ctx context.Context, o status.ReloadOptions, record fun
 		return nil, errors.New("the cluster's workers are waiting for its program to connect; try again then")
 	}
 
+	if !o.DryRun {
+		r.hold(true)
+	}
+
 	next, err := r.readRevision(ctx, r.currentRevision())
 	if err != nil {
 		return nil, err
@@ -164,13 +168,13 @@ func (r *reloader) start(ctx context.Context, o status.ReloadOptions, record fun
 		<-earlier.done // each of its steps has a deadline
 	}
 
+	r.hold(true) // again, since an earlier reload may have succeeded meanwhile
 	report.ID = rand.Text()
 	report.State = status.ReloadRunning
 	record(describeReload(&report))
 
 	runCtx, cancel := context.WithCancelCause(r.cluster.ctx)
 	run := &reloadRun{target: next, options: o, cancel: cancel, done: make(chan struct{}), report: report}
-	r.hold(true)
 
 	r.mu.Lock()
 	r.revisions = append(r.revisions, next)

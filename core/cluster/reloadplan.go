@@ -190,7 +190,7 @@ func (r *reloader) unmanagedWorkers(ctx context.Context) []string {
 
 	names := []string{}
 	for _, w := range connected {
-		if !managed[w.Name] {
+		if !managed[w.Name] && !w.Preparing { // the nanny of a job that has just failed is still listed
 			names = append(names, w.Name)
 		}
 	}

@@ -123,6 +123,7 @@ func (r *reloader) assembleRevision(o LocalOptions) (*revision, error) {
 		}
 	}
 
+	o.Plugins.CommPlugins = nil // the revision closes its own
 	settings, err := o.pluginSettings()
 	if err != nil {
 		return nil, err

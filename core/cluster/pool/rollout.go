@@ -116,6 +116,10 @@ func (e Reload) apply(p *Pool) {
 	for _, w := range p.workers {
 		w.outdated = w.attempt > 0 && !current[w.job.ID]
 		w.refusals = 0
+		if e.NoSurge && w.isSurge && w.stage == stageNeeded && !w.connected() { // it would take a successor's place
+			p.vacate(w, "the reload continues without it")
+		}
+
 		if w.isServing() && w.outdated {
 			outdated++
 		} else if w.isServing() {

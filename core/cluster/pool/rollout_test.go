@@ -150,6 +150,16 @@ func TestRollout_FailsAtSubmitLimit(t *testing.T) {
 	}
 }
 
+func TestRollout_NoSurgeDropsWaitingSurgeWorker(t *testing.T) {
+	w := runningWorld(t, 2, 1)
+	w.reload("b", Reload{})
+	w.reload("b", Reload{NoSurge: true})
+	w.follow(day, 2)
+	if w.versions() != "0=b 1=b" {
+		t.Fatalf("running %q\n%s", w.versions(), w)
+	}
+}
+
 // The world fails the test if a worker is stopped without a drain.
 func TestRollout_SimulatedFaults(t *testing.T) {
 	for seed := range uint64(200) {
