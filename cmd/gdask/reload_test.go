@@ -37,7 +37,11 @@ func newReloadable(t *testing.T, configuration string) *reloadable {
 	}
 
 	r := &reloadable{project: newProject(t, ""), labels: t.TempDir()}
-	r.env = append(r.env, "GDASK_PLUGIN_PATH="+r.plugins, "GDASK_PYTHON="+os.Getenv("GDASK_PYTHON"))
+	r.env = append(r.env, "GDASK_PLUGIN_PATH="+r.plugins)
+	for _, name := range []string{"GDASK_PYTHON", "KUBECONFIG", "PATH", "SLURM_CONF"} {
+		r.env = append(r.env, name+"="+os.Getenv(name))
+	}
+
 	r.edit(configuration)
 	for _, kind := range []string{"worker", "comm", "admission"} {
 		r.install(kind, "1.0.0")
@@ -55,15 +59,25 @@ func startReloadable(t *testing.T, configuration string, args ...string) *reload
 	r.address = strings.Fields(rest)[0]
 	r.flags = nil // the cluster must read its own file
 
-	t.Cleanup(func() {
-		r.cluster.signal(t, os.Interrupt)
-		r.cluster.expectExit(t, exitOK)
+	r.stopAtCleanup()
+	return r
+}
+
+// stopAtCleanup stops the cluster's current process, and checks that it leaves no plugin behind.
+func (r *reloadable) stopAtCleanup() {
+	process := r.cluster
+	r.t.Cleanup(func() {
+		if process != r.cluster {
+			return
+		}
+
+		r.run("stop").want(r.t, exitOK)
+		process.expectExit(r.t, exitOK)
 		r.wantRunning()
-		if t.Failed() {
-			t.Log(r.cluster.err)
+		if r.t.Failed() {
+			r.t.Log(process.err)
 		}
 	})
-	return r
 }
 
 func (r *reloadable) connect() *gdask.Client {

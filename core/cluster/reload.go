@@ -79,7 +79,7 @@ type reloader struct {
 	current   *revision            // what a failed reload returns to; set by commit
 	revisions []*revision          // those after the first that may still have processes
 	policies  []policy             // the scheduler consults these; set by usePolicies
-	protocols *plugins.CommPlugins // those of the revision that has started the comm plugin
+	protocols *plugins.CommPlugins // from the revision that has started the comm plugin
 	runs      []*reloadRun         // oldest first; only the last can be running
 }
 

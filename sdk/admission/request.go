@@ -57,7 +57,7 @@ type Parent struct {
 	// had no admission plugins when the task or an ancestor was submitted.
 	Sender *Sender
 
-	// Annotations has those of the task and its ancestors, as in [Group]. The nearest task's value takes precedence.
+	// Annotations holds the annotations of the task and its ancestors, as in [Group]. The nearest task's value takes precedence.
 	Annotations map[string]any
 }
 

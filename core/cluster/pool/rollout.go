@@ -21,7 +21,7 @@ const (
 	drainRetryDelay  = time.Second
 )
 
-// Reload starts a rollout, in place of any that is in progress. From then on, the caller starts all jobs with the
+// Reload starts a rollout, which replaces any that is in progress. From then on, the caller starts all jobs with the
 // new configuration. No connected worker is touched until [Proceed].
 type Reload struct {
 	Settings Settings
@@ -297,7 +297,7 @@ func (p *Pool) drain(w *worker) {
 	w.stage = stageDraining
 	w.reason = "finishing its tasks and moving its results for a reload"
 
-	// Force is for outdated workers. Another can go in place of a surplus one, unless all must.
+	// An actor that has landed on the surge worker is not given up, since any other worker can leave instead.
 	force := p.rollout.force && (w.outdated || p.target < p.rollout.targetBefore)
 	p.do(Drain{Job: w.job.ID, Name: w.name, Force: force})
 }

@@ -9,7 +9,7 @@ import (
 
 // This file decides what a drain with Retire.Restarts may give up.
 
-// mustKeep returns those of the unsaved results that the drain may not lose. It modifies its argument.
+// mustKeep returns the unsaved results that the drain may not lose. It modifies its argument.
 func (r *retireOperation) mustKeep(q *operationQueue, unsaved []wire.Key) []wire.Key {
 	if !r.Restarts {
 		return unsaved
