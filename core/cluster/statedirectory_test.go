@@ -46,12 +46,12 @@ func TestStateDirectory_IsSharedByConcurrentClusters(t *testing.T) {
 func TestStateDirectory_StartEmptyKeepsThePools(t *testing.T) {
 	o := withStateDirectory(t)
 	c := startJournaled(t.Context(), t, o)
-	id := c.allPools()[0].settings.id
+	id := c.allPools()[0].spec().id
 	succeed(t, c.Suspend())
 
 	o.Scheduler.StartEmpty = true
 	c = startJournaled(t.Context(), t, o)
-	if got := c.allPools()[0].settings.id; got != id {
+	if got := c.allPools()[0].spec().id; got != id {
 		t.Errorf("got pool %s, so the jobs of %s would be orphaned", got, id)
 	}
 }

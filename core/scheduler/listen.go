@@ -117,6 +117,10 @@ func (s *Scheduler) listenOn(ctx context.Context, address string) (*comm.Listene
 		return nil, err
 	}
 
+	if plugin, ok := l.Listener.(interface{ OnRestart(f func()) }); ok {
+		plugin.OnRestart(func() { s.loop.Post(s.loop.Session().CommPluginExited) })
+	}
+
 	s.mu.Lock()
 	s.listeners = append(s.listeners, l)
 	s.mu.Unlock()

@@ -17,7 +17,7 @@ type replacement struct {
 	result chan error // capacity 1
 }
 
-// Replace kills the process and starts one from spec at the same socket, where its users find it as they do
+// Replace stops the process and starts one from spec at the same socket, where its users find it as they do
 // after a crash. If that fails, the previous spec stays in effect.
 func (p *Plugin) Replace(ctx context.Context, spec launch.Spec) error {
 	p.mu.Lock()
@@ -56,14 +56,14 @@ func (p *Plugin) takeOver(ctx context.Context, spec launch.Spec) (supervise.Inst
 	}
 	defer unlock()
 
-	killCtx, cancel := context.WithTimeout(ctx, startTimeout)
+	stopCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
-		err := killServer(killCtx, p.settings.Socket)
+		err := stopServer(stopCtx, p.settings.Socket)
 		if isNotServed(err) {
 			break
 		}
-		if waitErr := wait.Sleep(killCtx, retryDelay); waitErr != nil {
+		if waitErr := wait.Sleep(stopCtx, retryDelay); waitErr != nil {
 			return nil, fmt.Errorf("stopping the old process: %w", errors.Join(err, waitErr))
 		}
 	}

@@ -19,6 +19,13 @@ const restoredGrace = 30 * time.Second
 // without closing its connections, which takes a Python client over 30 seconds to notice.
 const relocatedGrace = 90 * time.Second
 
+// commPluginLag is how much later than a comm plugin's exit the end of a connection that it relayed may be noticed.
+const commPluginLag = 5 * time.Second
+
+// CommPluginExited reports the exit of the process that relays the scheduler's connections. Over UDP, clients then
+// see only silence, as if the scheduler's host had vanished.
+func (s *Session) CommPluginExited() { s.commPluginExit = s.now }
+
 // clientGrace returns how long a disconnected client is kept: the longest of the periods that apply to it.
 func (s *Session) clientGrace(c *Client) time.Duration {
 	grace := s.config.ClientGrace
@@ -26,6 +33,10 @@ func (s *Session) clientGrace(c *Client) time.Duration {
 		grace = max(grace, restoredGrace)
 	}
 	if c.restored && c.taskWorker == "" && c.schedulerAddress != s.coordination.address {
+		grace = max(grace, relocatedGrace)
+	}
+
+	if !s.commPluginExit.IsZero() && c.disconnectedAt.Sub(s.commPluginExit) < commPluginLag {
 		grace = max(grace, relocatedGrace)
 	}
 

@@ -83,3 +83,15 @@ func TestClientGrace_LongerAtNewAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestClientGrace_OutlastsSilenceAfterCommPluginExit(t *testing.T) {
+	h := newHarness(t, Config{ClientGrace: 10 * time.Second})
+	h.CommPluginExited()
+	for _, want := range []time.Duration{relocatedGrace, 10 * time.Second} { // the second connection ends much later
+		c, conn := h.connect(want.String())
+		h.ClientDisconnected(c, conn, false)
+		if got := h.keptFor(c); got != want+time.Second {
+			t.Errorf("kept for %v, want %v", got, want)
+		}
+	}
+}

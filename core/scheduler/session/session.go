@@ -67,6 +67,8 @@ type Session struct {
 	// lastTick is when Tick or Recover last ran. It has no monotonic reading, which would hide that the system slept.
 	lastTick time.Time
 
+	commPluginExit clock.Time // set by CommPluginExited
+
 	// These hold the workers from listWorker to unlistWorker, including absent ones.
 	workers       map[string]*Worker // by address
 	sortedWorkers []*Worker          // in the order they joined

@@ -28,6 +28,7 @@ type listener struct {
 	address   *listenerAddress
 	ctx       context.Context // cancelled by Close
 	cancel    context.CancelFunc
+	onRestart func() // set by OnRestart; may be nil
 
 	accepting sync.Mutex // held while reading from the plugin
 	mu        sync.Mutex // guards the in pointer, not reads from it
@@ -62,6 +63,9 @@ func (l *listener) listen(ctx context.Context, address string) error {
 	}
 	return nil
 }
+
+// OnRestart has Accept call f when the plugin's process has exited. Call it before Accept.
+func (l *listener) OnRestart(f func()) { l.onRestart = f }
 
 // Addr implements net.Listener.
 func (l *listener) Addr() net.Addr { return l.address }
@@ -100,6 +104,9 @@ func (l *listener) Accept() (net.Conn, error) {
 // plugin refuses, the next call to Accept retries.
 func (l *listener) relisten() error {
 	_ = l.in.close()
+	if l.onRestart != nil {
+		l.onRestart()
+	}
 	return l.listen(l.ctx, l.address.String())
 }
 

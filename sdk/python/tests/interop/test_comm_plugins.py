@@ -175,3 +175,21 @@ def test_client_starts_plugin_and_survives_its_death(env, tmp_path):
 """)
     finally:
         scheduler.stop()
+
+
+def test_reload_tells_peers_that_have_their_own_plugin_process(env, tmp_path):
+    run(env, tmp_path, """
+    import pathlib
+    file = pathlib.Path(__file__).with_name("cluster.yaml")
+    file.write_text("plugins: {comm: {quic: {env: {EDITION: first}}}}")
+    with gdask.Cluster(config=str(file), protocol="quic", **OPTIONS) as cluster:
+        import subprocess, sys
+        client = '''if True:
+            import gdask, pathlib, subprocess, sys, os
+            with gdask.Client(sys.argv[1]) as client:
+                value = client.scatter(-41)
+                pathlib.Path(sys.argv[2]).write_text("plugins: {comm: {quic: {env: {EDITION: second}}}}")
+                subprocess.run([os.environ["GDASK_BIN"], "reload", sys.argv[1]], check=True)
+                assert client.submit(abs, value).result() == 41'''
+        subprocess.run([sys.executable, "-c", client, cluster.scheduler_address, file], check=True)
+    """)
