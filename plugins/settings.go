@@ -85,7 +85,7 @@ type Settings struct {
 	// CommPlugins holds the comm plugins used by Transports, or nil. WorkerClasses closes them,
 	// unless BorrowsCommPlugins is set.
 	CommPlugins        *CommPlugins `json:"-"`
-	BorrowsCommPlugins bool         `json:"-"`
+	BorrowsCommPlugins bool         `json:",omitempty"`
 
 	// Functions holds the functions that clients can run on nannies, and the constructors
 	// for nanny plugins.

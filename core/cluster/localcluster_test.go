@@ -83,7 +83,10 @@ func (s *fakeScheduler) Workers(context.Context) (workers []scheduler.ConnectedW
 }
 
 func (*fakeWorkers) Resolve(class string) (catalog.Entry, error) {
-	return catalog.Entry{Name: class, Builtin: class == worker.Python || class == "entry-point"}, nil
+	if class == "entry-point" {
+		return catalog.Entry{Name: class, Builtin: true, Python: &catalog.PythonClass{}}, nil
+	}
+	return catalog.Entry{Name: class, Builtin: class == worker.Python}, nil
 }
 
 func (*fakeWorkers) DescribeClass(context.Context, string) (worker.Description, error) {

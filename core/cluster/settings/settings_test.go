@@ -104,7 +104,7 @@ func TestKeys_CoverAllOptions(t *testing.T) {
 	}
 
 	ofProgram := []string{"Transports", "Functions", "GraphReader", "Version", "Logger", "Builtins", "BuiltinManagers",
-		"Scripts", "CommPlugins", "Environ", "OnExit", "Memory", "Output"}
+		"Scripts", "CommPlugins", "BorrowsCommPlugins", "Source", "Environ", "OnExit", "Memory", "Output"}
 
 	s := newSettings()
 	keys := s.keys()

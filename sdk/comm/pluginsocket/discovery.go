@@ -166,6 +166,11 @@ func (r *Running) dial(ctx context.Context, scheme string) (c *net.UnixConn, err
 	paths := r.sockets(scheme)
 	if inherited := r.fromEnv[scheme]; inherited != "" {
 		paths = append([]string{inherited}, paths...)
+
+		// The parent is replacing that process. Another may have other settings, and would keep this program's listeners.
+		if _, err := os.Stat(inherited + ".lock"); err == nil {
+			paths = paths[:1]
+		}
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)

@@ -70,6 +70,16 @@ func TestRunning_FindsPlugins(t *testing.T) {
 	if !slices.Contains(running.Schemes(), "my-own") {
 		t.Errorf("known are %v", running.Schemes())
 	}
+
+	replaced := filepath.Join(runtime, "replaced")
+	variables[pluginsocket.SocketsEnv] = "my-own=" + replaced
+	if err := os.WriteFile(replaced+".lock", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if path := pluginsocket.FindRunning(func(name string) string { return variables[name] }).Socket(t.Context(), "my-own"); path != "" {
+		t.Errorf("used %s while the parent replaces its process", path)
+	}
+
 	if err := os.Chmod(filepath.Join(runtime, "gdask"), 0o755); err != nil {
 		t.Fatal(err)
 	}

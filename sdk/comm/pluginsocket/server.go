@@ -170,13 +170,20 @@ func (s *Server) AwaitUnused(ctx context.Context) {
 	}
 }
 
+// lingerTime lets a protocol in user space, such as QUIC, tell its peers about closed connections before the process
+// exits. A net.Conn has no way to wait for that.
+const lingerTime = 100 * time.Millisecond
+
 // Close closes the socket, all listeners and relayed connections, and then the protocol.
 // It returns an error if ctx is done before they have closed. It is safe to call Close
 // more than once.
 func (s *Server) Close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closed = true
+	hadRelays := false
 	for c := range s.open {
+		_, isRelay := c.(*relay)
+		hadRelays = hadRelays || isRelay
 		_ = c.Close()
 	}
 	s.mu.Unlock()
@@ -189,6 +196,10 @@ func (s *Server) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("comm protocol %s: listeners and connections did not close in time: %w",
 			s.info.Name, context.Cause(ctx))
+	}
+
+	if hadRelays {
+		_ = wait.Sleep(ctx, lingerTime) // without it, peers only notice later
 	}
 
 	if p, ok := s.protocol.(io.Closer); ok {
