@@ -173,7 +173,7 @@ func (r *reloader) start(ctx context.Context, o status.ReloadOptions, record fun
 	report.State = status.ReloadRunning
 	record(describeReload(&report))
 
-	runCtx, cancel := context.WithCancelCause(r.cluster.ctx)
+	runCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	run := &reloadRun{target: next, options: o, cancel: cancel, done: make(chan struct{}), report: report}
 
 	r.mu.Lock()
@@ -181,7 +181,10 @@ func (r *reloader) start(ctx context.Context, o status.ReloadOptions, record fun
 	r.runs = append(r.runs[max(0, len(r.runs)-maxKeptReloads):], run)
 	r.mu.Unlock()
 
-	r.cluster.wg.Go(func() { r.finish(run, r.run(runCtx, run)) })
+	r.cluster.wg.Go(func() {
+		defer context.AfterFunc(r.cluster.ctx, func() { cancel(nil) })() //nolint:contextcheck // only closing the cluster aborts it
+		r.finish(run, r.run(runCtx, run))
+	})
 	return &report, nil
 }
 
@@ -228,7 +231,7 @@ func (r *reloader) apply(ctx context.Context, v *revision, o status.ReloadOption
 	if err := r.beginRollouts(ctx, v, o); err != nil {
 		return err
 	}
-	if err := r.useProtocol(v, o); err != nil {
+	if err := r.useProtocol(ctx, v, o); err != nil {
 		return err
 	}
 	return r.finishRollouts(ctx, v)

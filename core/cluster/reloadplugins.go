@@ -108,14 +108,15 @@ func (r *reloader) protocolDigest(protocols *plugins.CommPlugins) string {
 
 // useProtocol replaces the comm plugin if the revision has another. A later reload cannot interrupt it, because
 // the cluster may be unreachable until it is done.
-func (r *reloader) useProtocol(v *revision, o status.ReloadOptions) error {
+func (r *reloader) useProtocol(ctx context.Context, v *revision, o status.ReloadOptions) error {
 	previous := r.protocols
 	if r.protocolDigest(previous) == r.protocolDigest(v.protocols) {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(r.cluster.ctx, protocolTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), protocolTimeout)
 	defer cancel()
+	defer context.AfterFunc(r.cluster.ctx, cancel)() //nolint:contextcheck // closing the cluster aborts it
 
 	name := r.protocolName()
 	redactor := configjson.NewRedactor(v.options.Plugins.Protocols[name].Config)

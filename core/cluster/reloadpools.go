@@ -199,19 +199,22 @@ func (r *reloader) awaitRollouts(ctx context.Context, pools []*workerPool, phase
 const noRoomAdvice = "if there is no room for an additional worker, reload with --no-surge"
 
 func (p *workerPool) rolloutError(ctx context.Context, rollout pool.Rollout) error {
-	if rollout.FailedJob == "" {
-		return fmt.Errorf("%s; %s", rollout.Failure, noRoomAdvice)
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, workerLogsTimeout)
 	defer cancel()
 
-	lines, _ := p.readJobLog(ctx, rollout.FailedJob, failureLogLines) // the failure matters more
-	lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(rollout.Failure, line) })
-	if len(lines) == 0 || p.spec().isLocal() { // a local failure includes the output
-		return errors.New(rollout.Failure)
+	text := rollout.Failure
+	if rollout.FailedJob != "" && !p.spec().isLocal() { // a local failure includes the output
+		lines, _ := p.readJobLog(ctx, rollout.FailedJob, failureLogLines) // the failure matters more
+		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(rollout.Failure, line) })
+		if len(lines) > 0 {
+			text += "; last output:\n  " + strings.Join(lines, "\n  ")
+		}
 	}
-	return fmt.Errorf("%s; last output:\n  %s", rollout.Failure, strings.Join(lines, "\n  "))
+
+	if rollout.WasSurge {
+		text += "\n" + noRoomAdvice
+	}
+	return errors.New(text)
 }
 
 // keptWorkers describes the workers that the latest rollouts could not drain, or returns "".
@@ -240,7 +243,7 @@ func (r *reloader) waitingFor(ctx context.Context) []string {
 				text = "exit"
 			case w.State == scaling.Queued && s.WaitReason != "" && s.Rollout.Phase == pool.RolloutTrying:
 				text = fmt.Sprintf("start (%s); %s", s.WaitReason, noRoomAdvice)
-			case w.State != scaling.Running && s.WaitReason != "":
+			case w.State != scaling.Running && s.WaitReason != "" && !p.spec().isLocal():
 				text = fmt.Sprintf("start (%s)", s.WaitReason)
 			case w.State != scaling.Running:
 				text = "start"
@@ -290,6 +293,6 @@ func (p *workerPool) startDrain(a pool.Drain) {
 		p.mu.Lock()
 		delete(p.drains, a.Job)
 		p.mu.Unlock()
-		p.apply(result)
+		p.apply(result) //nolint:contextcheck // the calls are bound to the pool's lifetime
 	})
 }

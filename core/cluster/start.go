@@ -114,7 +114,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 		return field.Within("Scheduler", err)
 	}
 	c.releaseStartLock()
-	c.enableReloads() //nolint:contextcheck // reloads outlive startup
+	c.enableReloads()
 
 	if err := c.declarePools(ctx); err != nil {
 		return err

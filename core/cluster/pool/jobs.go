@@ -234,6 +234,7 @@ func (e RetiredByClient) apply(p *Pool) {
 		if !p.isExpiring(w) {
 			p.setTarget(max(0, p.target-1), fmt.Sprintf("a client retired worker %s", name))
 		}
+		p.rollout.numbers = slices.DeleteFunc(p.rollout.numbers, func(n int) bool { return n == w.number })
 		p.stopWorker(w, "retired by a client")
 	}
 }

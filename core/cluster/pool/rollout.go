@@ -1,8 +1,8 @@
 package pool
 
 import (
-	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 )
@@ -65,6 +65,7 @@ const (
 type Rollout struct {
 	Phase              RolloutPhase
 	Failure, FailedJob string   // set with RolloutFailed
+	WasSurge           bool     // the worker that failed was an additional one
 	Kept               []string // a sentence for each worker that could not be drained; set with RolloutDone
 }
 
@@ -73,30 +74,47 @@ type rollout struct {
 	Rollout
 	force bool
 
-	surge        int   // workers beyond the target, from Reload until the last replacement has joined
-	targetBefore int   // the target at Reload
-	available    int   // connected workers at Reload, plus surge; a full queue may never grant more
-	proven       bool  // a worker has joined with the new configuration
-	vacated      []int // numbers of drained workers, for their successors
+	// numbers are the workers' numbers before the first of overlapping rollouts, in ascending order.
+	numbers []int
+
+	surge        bool // a surge worker is wanted, from Reload until the last replacement has joined
+	targetBefore int  // the target at Reload
+	available    int  // connected workers at Reload, plus the surge worker; a full queue may never grant more
+	proven       bool // a worker has joined with the new configuration
+	failures     int  // of new workers, since one last joined; unlike the pool's count, new work does not reset it
 }
 
 // rolloutMember holds a worker's part in a rollout.
 type rolloutMember struct {
 	outdated bool   // set by Reload
-	isSurge  bool   // it was added before Proceed, so it is the first to be removed
-	drained  bool   // it is stopping, and its successor must wait for its name
+	vacated  bool   // the rollout has stopped it
 	refusals int    // failed drains since Reload
 	refusal  string // reason for the latest
 }
 
 func (r *rollout) isActive() bool { return r.Phase != RolloutDone && r.Phase != RolloutFailed }
 
-// wanted returns the number of workers to run.
-func (p *Pool) wanted() int {
-	if p.target == 0 {
-		return 0
+// finalNumbers returns the numbers that the workers will have after the rollout. Any other worker is temporary.
+func (p *Pool) finalNumbers() map[int]bool {
+	own := map[int]bool{}
+	for _, w := range p.workers {
+		own[w.number] = true
 	}
-	return p.target + p.rollout.surge
+
+	final := map[int]bool{}
+	add := func(number int) {
+		if len(final) < p.target && (own[number] || p.isFree(number)) {
+			final[number] = true
+		}
+	}
+
+	for _, number := range p.rollout.numbers {
+		add(number)
+	}
+	for number := 0; len(final) < p.target; number++ {
+		add(number)
+	}
+	return final
 }
 
 func (e Reload) apply(p *Pool) {
@@ -107,36 +125,30 @@ func (e Reload) apply(p *Pool) {
 	p.stopDrains()
 	p.stopRetiring() // it would interrupt tasks; the rollout removes surplus workers
 
-	r := rollout{force: e.Force, targetBefore: p.target, vacated: p.rollout.vacated}
+	r := &p.rollout
+	if r.Phase == RolloutDone {
+		for _, w := range p.activeWorkers() {
+			r.numbers = append(r.numbers, w.number)
+		}
+	}
+
+	*r = rollout{force: e.Force, targetBefore: p.target, numbers: r.numbers}
 	r.Phase = RolloutTrying
 
 	current := setOf(e.Current)
-	outdated := 0
-	upToDate := 0
+	final := p.finalNumbers()
 	for _, w := range p.workers {
 		w.outdated = w.attempt > 0 && !current[w.job.ID]
 		w.refusals = 0
-		if e.NoSurge && w.isSurge && w.stage == stageNeeded && !w.connected() { // it would take a successor's place
-			p.vacate(w, "the reload continues without it")
-		}
-
-		if w.isServing() && w.outdated {
-			outdated++
-		} else if w.isServing() {
-			upToDate++
+		if w.connected() && (w.stage == stageNeeded || w.stage == stageDraining) {
+			r.available++
+			r.surge = r.surge || (w.outdated && final[w.number] && !e.NoSurge)
 		}
 	}
 
-	if outdated > 0 && upToDate < p.target && !e.NoSurge {
-		r.surge = 1
+	if r.surge {
+		r.available++
 	}
-	r.available = outdated + upToDate + r.surge
-	p.rollout = r
-}
-
-// isServing reports whether w is connected, and has not been told to leave except by a drain that can be interrupted.
-func (w *worker) isServing() bool {
-	return w.connected() && (w.stage == stageNeeded || w.stage == stageDraining)
 }
 
 func (e Proceed) apply(p *Pool) {
@@ -151,7 +163,7 @@ func (e Proceed) apply(p *Pool) {
 
 	r.Phase = RolloutReplacing
 	if p.target > r.targetBefore { // the surge worker stays, as one of the additional ones
-		r.surge = 0
+		r.surge = false
 	}
 }
 
@@ -163,7 +175,7 @@ func (p *Pool) stopDrains() {
 	}
 }
 
-// advanceRollout takes the place of stopSurplus during a rollout, which must not interrupt tasks.
+// advanceRollout does the work of replaceMissing and stopSurplus during a rollout, which must keep names and tasks.
 func (p *Pool) advanceRollout() {
 	r := &p.rollout
 	if p.rejection.count >= maxFailures && !r.proven && !p.hasCurrentWorker() {
@@ -171,17 +183,37 @@ func (p *Pool) advanceRollout() {
 		return
 	}
 
+	r.surge = r.surge && p.target > 0
+	final := p.finalNumbers()
 	for _, w := range p.activeWorkers() {
-		if w.outdated && !w.connected() {
-			p.vacate(w, "its configuration is outdated")
+		if !w.connected() && (w.outdated || (!final[w.number] && !r.surge)) {
+			p.vacate(w, "a reload no longer needs it")
 		}
 	}
 
-	if r.Phase == RolloutTrying {
-		p.tryConfiguration()
+	if !p.failure.paused && !p.unlisted && p.isDue(p.failure.retry) {
+		p.addSuccessors(final)
+	}
+	if r.Phase == RolloutTrying && (!r.surge || p.hasCurrentWorker()) {
+		r.Phase = RolloutReady
 	}
 	if r.Phase == RolloutReplacing {
-		p.replaceOutdated()
+		p.replaceOutdated(final)
+	}
+}
+
+// addSuccessors adds a worker for each final number that has none, and the surge worker.
+func (p *Pool) addSuccessors(final map[int]bool) {
+	for _, number := range slices.Sorted(maps.Keys(final)) {
+		index, exists := slices.BinarySearchFunc(p.workers, number, func(w *worker, n int) int { return w.number - n })
+		if !exists {
+			p.insertWorker(index, number)
+		}
+	}
+
+	isSurge := func(w *worker) bool { return !final[w.number] && !w.outdated }
+	if p.rollout.surge && !slices.ContainsFunc(p.activeWorkers(), isSurge) {
+		p.addWorker()
 	}
 }
 
@@ -189,29 +221,9 @@ func (p *Pool) hasCurrentWorker() bool {
 	return slices.ContainsFunc(p.workers, func(w *worker) bool { return !w.outdated && w.connected() })
 }
 
-// tryConfiguration waits for the first worker with the new configuration.
-func (p *Pool) tryConfiguration() {
-	r := &p.rollout
-	if r.surge == 0 || p.target == 0 || p.hasCurrentWorker() {
-		r.Phase = RolloutReady
-		return
-	}
-
-	// The surge worker of an earlier rollout may have the place, so make another.
-	outdated := 0
-	for _, w := range p.workers {
-		if w.outdated && w.isServing() {
-			outdated++
-		}
-	}
-	r.surge = max(1, outdated+1-p.target)
-}
-
 // replaceOutdated drains outdated workers, and then surplus ones, as fast as the pool can spare them.
-func (p *Pool) replaceOutdated() {
+func (p *Pool) replaceOutdated(final map[int]bool) {
 	r := &p.rollout
-	r.surge = min(r.surge, 1)
-
 	active := p.activeWorkers()
 	connected := 0
 	for _, w := range active {
@@ -220,14 +232,22 @@ func (p *Pool) replaceOutdated() {
 		}
 	}
 
-	required := min(p.wanted(), r.available)
+	required := min(p.target, r.available)
+	if r.surge {
+		required = min(p.target+1, r.available)
+	}
+
 	unavailable := 1
 	if r.proven {
 		unavailable = max(1, p.target/maxUnavailableShare)
 	}
 
-	isPending := func(w *worker) bool { return w.outdated && w.refusals < maxDrainAttempts }
-	for _, w := range slices.Backward(active) { // if the pool shrinks, the lowest numbers stay
+	// The surge worker of an earlier rollout stays to the end, since it may be the only one that can hold results.
+	isPending := func(w *worker) bool {
+		_, isOriginal := slices.BinarySearch(r.numbers, w.number)
+		return w.outdated && (final[w.number] || isOriginal) && w.refusals < maxDrainAttempts
+	}
+	for _, w := range slices.Backward(active) { // if the pool shrinks, those without a successor make room first
 		if isPending(w) && connected > required-unavailable && p.canDrain(w) {
 			p.drain(w)
 			connected--
@@ -238,55 +258,63 @@ func (p *Pool) replaceOutdated() {
 	if slices.ContainsFunc(p.workers, isPending) || slices.ContainsFunc(p.workers, isLeaving) {
 		return
 	}
-	if connected < min(p.target, r.available) || p.isStartingWorkers() {
+	if connected < min(p.target, r.available) || p.isStartingWorkers(final) {
 		return
 	}
 
-	r.surge = 0
-	isRemoving := p.drainSurplus()
+	r.surge = false
+	isRemoving := p.drainSurplus(final)
 	if !isRemoving {
 		p.finishRollout()
 	}
 }
 
 // isStartingWorkers reports whether a worker is missing that is not waiting for room in a batch system.
-func (p *Pool) isStartingWorkers() bool {
+func (p *Pool) isStartingWorkers(final map[int]bool) bool {
 	if p.rejection.count >= maxFailures {
 		return false
 	}
 
-	active := p.activeWorkers()
-	return len(active) < p.wanted() || slices.ContainsFunc(active, func(w *worker) bool {
+	missing := len(final)
+	for _, w := range p.workers {
 		isInQueue := w.isQueued() && !p.settings.Supervised && p.isDue(w.acceptedAt.Add(briefQueueTime))
-		return !w.connected() && !isInQueue
-	})
+		if final[w.number] && (w.connected() || isInQueue) {
+			missing--
+		}
+	}
+	return missing > 0
 }
 
-// drainSurplus removes the workers beyond the target, and reports whether it has found any that may go.
-func (p *Pool) drainSurplus() bool {
-	candidates := p.activeWorkers()
-	surplus := len(candidates) - p.target
-	candidates = slices.DeleteFunc(candidates, func(w *worker) bool { return w.refusals >= maxDrainAttempts })
-
-	rank := func(w *worker) int {
-		if w.isSurge || !w.connected() {
-			return 0
-		}
-		return 1
-	}
-	slices.SortFunc(candidates, func(a, b *worker) int { return cmp.Or(rank(a)-rank(b), compareProgress(a, b)) })
-	candidates = candidates[:max(0, min(surplus, len(candidates)))]
-
-	for _, w := range candidates {
-		if !w.connected() {
-			p.vacate(w, "pool was scaled down")
-		} else if p.canDrain(w) {
+// drainSurplus removes the temporary workers, and reports whether any is still leaving.
+func (p *Pool) drainSurplus(final map[int]bool) (isRemoving bool) {
+	for _, w := range p.activeWorkers() {
+		switch {
+		case final[w.number] || w.refusals >= maxDrainAttempts:
+			continue
+		case !w.connected():
+			p.vacate(w, "a reload no longer needs it")
+		case p.canDrain(w):
 			p.drain(w)
 		}
+		isRemoving = isRemoving || w.attempt > 0 // one that was never submitted is gone already
 	}
+	return isRemoving || p.keepInsteadOfAnother(final)
+}
 
-	// A worker that was never submitted is gone already, and no event will follow for it.
-	return slices.ContainsFunc(candidates, func(w *worker) bool { return w.attempt > 0 })
+// keepInsteadOfAnother gives a final number's place to a temporary worker that cannot leave, as when an actor has
+// landed on it. It reports whether it has found such a pair.
+func (p *Pool) keepInsteadOfAnother(final map[int]bool) bool {
+	active := p.activeWorkers()
+	stuck := slices.IndexFunc(active, func(w *worker) bool { return !final[w.number] && !w.outdated })
+	for _, w := range slices.Backward(active) {
+		if stuck >= 0 && final[w.number] && w.refusals == 0 {
+			delete(final, w.number)
+			final[active[stuck].number] = true
+			p.rollout.numbers = slices.Sorted(maps.Keys(final))
+			return p.drainSurplus(final)
+		}
+	}
+	return false
 }
 
 func (p *Pool) canDrain(w *worker) bool {
@@ -321,55 +349,40 @@ func (e Drained) apply(p *Pool) {
 	}
 }
 
-// vacate stops a worker, and keeps its number for a successor.
 func (p *Pool) vacate(w *worker, reason string) {
-	w.drained = true
+	w.vacated = true
 	p.stopWorker(w, reason)
-	if !w.isSurge {
-		p.rollout.vacated = append(p.rollout.vacated, w.number)
-	}
 }
 
 // isJoiningAfterAll reports whether a worker that was vacated while it started has reached the scheduler, and may have
 // tasks. Once its manager confirms the start, updateMember takes it back, so that it is drained.
 func (p *Pool) isJoiningAfterAll(w *worker) bool {
-	return w.drained && w.joined.IsZero() && w.cancelled.IsZero() && p.connected[w.name].Ready && !p.dropResults
-}
-
-// addSuccessor adds a worker under the lowest vacated number, and reports whether there was one.
-func (p *Pool) addSuccessor() bool {
-	r := &p.rollout
-	slices.Sort(r.vacated)
-	for i, number := range r.vacated {
-		index, exists := slices.BinarySearchFunc(p.workers, number, func(w *worker, n int) int { return w.number - n })
-		if !exists && p.isFree(number) {
-			r.vacated = slices.Delete(r.vacated, i, i+1)
-			p.insertWorker(index, number)
-			return true
-		}
-	}
-	return false
+	return w.vacated && w.joined.IsZero() && w.cancelled.IsZero() && p.connected[w.name].Ready && !p.dropResults
 }
 
 // noteRolloutFailure fails the rollout if the first worker with the new configuration has failed, or several in a row.
 func (p *Pool) noteRolloutFailure(w *worker, reason string) {
-	isFirst := !p.rollout.proven && w.joined.IsZero()
-	if p.rollout.isActive() && !w.outdated && (isFirst || p.failure.count >= maxFailures) {
+	r := &p.rollout
+	if !r.isActive() || w.outdated {
+		return
+	}
+
+	r.failures++
+	if (!r.proven && w.joined.IsZero()) || r.failures >= maxFailures {
 		p.failRollout(w.job.ID, reason)
 	}
 }
 
 func (p *Pool) failRollout(job, reason string) {
 	p.stopDrains()
-	p.rollout.surge = 0
-	p.rollout.Rollout = Rollout{Phase: RolloutFailed, Failure: reason, FailedJob: job}
+	r := &p.rollout
+	r.Rollout = Rollout{Phase: RolloutFailed, Failure: reason, FailedJob: job, WasSurge: r.Phase == RolloutTrying && r.surge}
 }
 
 func (p *Pool) finishRollout() {
 	hasSurplus := len(p.activeWorkers()) > p.target
 	p.rollout = rollout{}
 	for _, w := range p.workers {
-		w.isSurge = false
 		if w.outdated || (hasSurplus && w.refusals > 0) {
 			p.rollout.Kept = append(p.rollout.Kept, fmt.Sprintf("worker %s was left running: %s", w.name, w.refusal))
 		}

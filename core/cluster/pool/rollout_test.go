@@ -160,6 +160,32 @@ func TestRollout_NoSurgeDropsWaitingSurgeWorker(t *testing.T) {
 	}
 }
 
+func TestRollout_KeepsNamesWhenInterrupted(t *testing.T) {
+	for seed := range uint64(60) {
+		w := runningWorld(t, 3, seed)
+		w.reload("b", Reload{})
+		w.follow(900*w.soon(), 3)
+
+		// The version stops working halfway, while new work keeps reviving the pool.
+		w.startFails = seed%3 == 0
+		for i := 0; w.startFails && w.p.rollout.isActive(); i++ {
+			if i == 5000 {
+				t.Fatalf("the rollout does not give up\n%s", w)
+			}
+			w.apply(Revive{Count: i})
+			w.follow(time.Second, 3)
+		}
+		w.startFails = false
+
+		version := []string{"a", "c"}[w.random.IntN(2)]
+		w.reload(version, Reload{})
+		w.follow(day, 3)
+		if want := fmt.Sprintf("0=%s 1=%[1]s 2=%[1]s", version); w.versions() != want {
+			t.Fatalf("seed %d: running %q, want %q\n%s", seed, w.versions(), want, w)
+		}
+	}
+}
+
 // The world fails the test if a worker is stopped without a drain.
 func TestRollout_SimulatedFaults(t *testing.T) {
 	for seed := range uint64(200) {
@@ -178,13 +204,17 @@ func TestRollout_SimulatedFaults(t *testing.T) {
 			})
 
 			w.reload(version, Reload{NoSurge: w.fails(20)})
-			w.follow([]time.Duration{4, 40, 900}[w.random.IntN(3)]*w.soon(), target) // the next reload interrupts it
+			w.follow(time.Duration([]int{4, 40, 900}[w.random.IntN(3)])*w.soon(), target) // the next reload interrupts it
 		}
 
 		w.faults = 0
-		w.run(5 * time.Minute)
 		w.reload("last", Reload{})
 		w.follow(day, target)
+		if w.p.rollout.Phase == RolloutFailed { // the last lost node can be that of the surge worker
+			w.reload("last", Reload{})
+			w.follow(day, target)
+		}
+		w.run(10 * time.Minute)
 
 		r := w.p.State().Rollout
 		live := w.versions()

@@ -9,14 +9,14 @@ import (
 // replaceMissing adds workers until the pool reaches its target. Workers that are
 // retiring because of a scale-down are kept instead.
 func (p *Pool) replaceMissing() {
-	missing := p.wanted() - len(p.activeWorkers())
-	if missing <= 0 || p.closing || p.unlisted {
+	missing := p.target - len(p.activeWorkers())
+	if missing <= 0 || p.closing || p.unlisted || p.rollout.isActive() {
 		return
 	}
 
 	for _, w := range p.workers {
 		switch {
-		case w.stage == stageExited, w.stage == stageDraining, w.stage == stageStopping && w.drained:
+		case w.stage == stageExited, w.stage == stageDraining:
 			missing-- // its replacement will reuse the name
 		case w.stage == stageRetiring && !p.isExpiring(w):
 			missing-- // kept, unless it finishes retiring first

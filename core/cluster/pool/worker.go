@@ -54,11 +54,6 @@ func (w *worker) connected() bool { return !w.joined.IsZero() && w.lost.IsZero()
 // addWorker adds a worker with the lowest free number. Names still in use on the
 // scheduler are skipped.
 func (p *Pool) addWorker() {
-	isAdded := p.addSuccessor()
-	if isAdded {
-		return
-	}
-
 	n := 0
 	for i, w := range p.workers {
 		for ; n < w.number; n++ {
@@ -92,7 +87,6 @@ func (p *Pool) insertWorker(index, number int) {
 		number: number,
 		job:    clustermanager.JobStatus{ID: jobPrefix + strconv.Itoa(p.jobs)},
 	}
-	w.isSurge = p.rollout.isActive() && p.rollout.Phase != RolloutReplacing && len(p.activeWorkers()) >= p.target
 	p.workers = slices.Insert(p.workers, index, w)
 	p.latest[w.name] = w.job.ID
 }
@@ -151,7 +145,10 @@ func (p *Pool) updateMember(w *worker) {
 		if w.joined.IsZero() {
 			w.joined = p.now
 			p.noteJoin()
-			p.rollout.proven = p.rollout.proven || !w.outdated
+			if !w.outdated {
+				p.rollout.proven = true
+				p.rollout.failures = 0
+			}
 			if w.stage == stageStopping && w.cancelled.IsZero() && !p.closing {
 				// If it is surplus, it must now be retired first.
 				w.stage = stageNeeded
