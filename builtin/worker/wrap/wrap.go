@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -26,7 +27,8 @@ func New() *worker.Class {
 type wrapper struct {
 	worker.Passthrough
 
-	Prefix []string `json:"prefix" doc:"command line to put before each program; {threads} and {memory} are a command's reservations"`
+	Prefix    []string `json:"prefix" doc:"command line to put before each program; {threads} and {memory} are a command's reservations"`
+	SkipCheck bool     `json:"skip_check" doc:"do not run the command true behind the prefix when a worker starts"`
 
 	// Setup sets these.
 	path    string // of the prefix's executable
@@ -40,7 +42,7 @@ func build(w *wrapper) (worker.Executor, error) {
 	return w, nil
 }
 
-// Setup finds the executable. Validation cannot, because it may run on another machine.
+// Setup finds the executable and tries the prefix. Validation cannot, because it may run on another machine.
 func (w *wrapper) Setup(ctx context.Context) error {
 	path, err := exec.LookPath(w.Prefix[0])
 	if err != nil {
@@ -49,7 +51,24 @@ func (w *wrapper) Setup(ctx context.Context) error {
 
 	w.threads = int64(worker.InfoFrom(ctx).Threads)
 	w.path, err = filepath.Abs(path)
-	return err
+	if err != nil || w.SkipCheck {
+		return err
+	}
+	return w.check(ctx)
+}
+
+// check keeps a worker from starting that would fail every task.
+func (w *wrapper) check(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, w.path)
+	cmd.Path = "true" // the prefix looks it up, perhaps in a container
+	if err := w.ProgramCommand(cmd); err != nil {
+		return err
+	}
+
+	if _, err := process.Output(ctx, cmd); err != nil {
+		return fmt.Errorf("the prefix failed to run the command true: %w; correct it, or set plugins.worker.wrap.config.skip-check", err)
+	}
+	return nil
 }
 
 // ProgramCommand implements worker.ProgramCommand.

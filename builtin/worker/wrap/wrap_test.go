@@ -15,6 +15,16 @@ func TestWrap_RejectsUnusablePrefix(t *testing.T) {
 		}
 	}
 
+	broken := wrapper{Prefix: []string{"sh", "-c", "echo unknown option >&2; exit 1"}}
+	if err := broken.Setup(t.Context()); err == nil || !strings.Contains(err.Error(), "unknown option") {
+		t.Errorf("got %v", err)
+	}
+
+	broken.SkipCheck = true
+	if err := broken.Setup(t.Context()); err != nil {
+		t.Error(err)
+	}
+
 	missing := wrapper{Prefix: []string{"no-such-sandbox"}}
 	if err := missing.Setup(t.Context()); err == nil || !strings.Contains(err.Error(), "no-such-sandbox") {
 		t.Errorf("got %v", err)
