@@ -24,6 +24,7 @@ import (
 const (
 	requestTimeout   = 10 * time.Second // for a new connection to send its request
 	handshakeTimeout = 10 * time.Second // for an accepted connection's handshake
+	abandonTimeout   = 3 * time.Second  // for a request to finish after its client has gone
 	maxRequestTime   = time.Hour        // for requests without a timeout
 	maxHandshakes    = 500              // concurrent handshakes on accepted connections
 )
@@ -240,10 +241,21 @@ func (s *Server) handle(c *net.UnixConn) error {
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
 
+	handled := make(chan struct{})
+	defer close(handled)
+
 	gone := make(chan struct{}) // closed when the client disconnects or stops writing
 	s.wg.Go(func() {
 		_, _ = io.Copy(io.Discard, c)
 		close(gone)
+		cancel()
+
+		// A protocol that hangs must not count as a user, or the process would never exit.
+		select {
+		case <-handled:
+		case <-time.After(abandonTimeout):
+			s.remove(c)
+		}
 	})
 
 	switch request.Operation {
@@ -253,15 +265,6 @@ func (s *Server) handle(c *net.UnixConn) error {
 	case opListen:
 		return s.listen(ctx, c, &request, gone)
 	}
-
-	s.wg.Go(func() {
-		select {
-		case <-gone:
-			cancel()
-		case <-ctx.Done():
-		}
-	})
-
 	return s.serveUnary(ctx, c, &request)
 }
 
