@@ -134,7 +134,7 @@ func (f *File) restore(dirs *runDirectory, environ environment) (string, error) 
 	}
 
 	path := filepath.Join(dir, filepath.Base(f.entry.Path))
-	if err := os.WriteFile(path, content, 0o700); err != nil { //nolint:gosec // it is an executable
+	if err := os.WriteFile(path, content, 0o700); err != nil {
 		return "", err
 	}
 	f.copyPath = path

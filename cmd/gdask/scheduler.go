@@ -183,7 +183,7 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 	clusterOptions.Logger = log
 	clusterOptions.Plugins = a.pluginSettings(cfg)
 	clusterOptions.Source = cfg.Source(a.completeOptions)
-	stopReloads := cluster.ServeReloads(s, clusterOptions, classes, admission) //nolint:contextcheck // each request has its own context
+	stopReloads := cluster.ServeReloads(s, clusterOptions, classes, admission)
 	defer func() { err = errors.Join(err, closeWithTimeout(ctx, stopReloads)) }()
 
 	withdraw, err := cluster.Publish(startCtx, s, o.Security)

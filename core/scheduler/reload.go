@@ -18,5 +18,5 @@ func (s *Scheduler) SetAdmission(stages []admission.Stage) { s.loop.SetAdmission
 // DrainWorker waits until a worker has finished its tasks and others have its results, so that the caller can stop it.
 // After an error, the worker is back in service. With force, actors and results that cannot move are no error.
 func (s *Scheduler) DrainWorker(ctx context.Context, name string, force bool) error {
-	return workers.Drain(s.info.NewCall(ctx), name, force)
+	return workers.Drain(s.info.NewCall(ctx), name, force) //nolint:contextcheck // the call carries ctx
 }

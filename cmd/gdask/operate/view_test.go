@@ -120,7 +120,7 @@ Problems:
 func TestView_StableJSONFields(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
-		newClusterView(s, pools): "address batches build build_warning clients dashboard events finished journal longest_turn_seconds " +
+		newClusterView(s, pools): "address batches build build_warning clients configuration dashboard events finished journal longest_turn_seconds " +
 			"name pools prefixes problems programs reasons result_bytes saturation share_seconds tasks tasks_per_second threads " +
 			"time_seconds unexpected_exits uptime_seconds version work workers",
 		&newClusterView(s, pools).Pools[1]: "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
@@ -154,7 +154,8 @@ func TestView_PendingWorkers(t *testing.T) {
 	pools[1].Workers[3].Reason = longReason
 
 	want := `NAME   POOL  STATE                           THREADS  CPU   MEMORY                TASKS  RESULTS  ADDRESS           VERSION  BUILD  RESTARTS
-cpu-0  cpu   running                         2        130%  1.00 GiB of 4.00 GiB  3      40       tcp://10.0.0.2:1  -        -      2, last 1m15s ago: signal: killed
+cpu-0  cpu   running                         2        130%  1.00 GiB of 4.00 GiB  3      40       tcp://10.0.0.2:1  -        -      ` +
+		`2, last 1m15s ago: signal: killed
 gpu-0  gpu   paused, unresponsive for 1m15s  1        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:1  -        -      0
 gpu-1  gpu   paused                          0        0%    4.00 GiB of 4.00 GiB  0      0        tcp://10.0.0.3:2  -        -      0
 gpu-2  gpu   queued (the partition is full)  1        0%    0 B of 4.00 GiB       0      0        -                 -        -      0

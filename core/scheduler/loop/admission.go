@@ -20,20 +20,15 @@ import (
 // Admitter returns the holder of the admission plugins.
 func (l *Loop) Admitter() *admitter.Admitter { return l.admitter }
 
-// admissionTopic tells gdask's Python clients to name the calls in fused tasks from now on. Dask's client ignores it.
+// admissionTopic tells gdask's Python clients to name the calls in fused tasks from now on.
 const admissionTopic = "gdask-admission"
 
 // SetAdmission replaces the admission plugins. It may be called from any goroutine.
 func (l *Loop) SetAdmission(stages []admission.Stage) {
 	l.admitter.SetStages(stages)
-	l.Post(func() {
-		event := Event{l.session.Now(), wire.StringOpaque("changed")}
-		for client := range l.session.Clients() {
-			if !client.GDask && len(stages) > 0 {
-				l.session.SendToClient(client.ID, &wire.Event{Topic: admissionTopic, Event: event.Encode()})
-			}
-		}
-	})
+	if len(stages) > 0 {
+		l.Post(func() { l.RecordEvent(admissionTopic, wire.StringOpaque("changed")) })
+	}
 }
 
 // AdmissionPeer returns what asks the admission plugins on behalf of a connection.

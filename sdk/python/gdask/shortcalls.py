@@ -81,10 +81,14 @@ class ShortCalls(generations.Generations):
         self._comparison = mismatches.Comparison()
         super().__init__(*args, **options)
 
-    async def _handle_event(self, *args: Any, **fields: Any) -> None:
-        if fields.get("topic") == "gdask-admission":
-            self._has_new_policy = True
-        await super()._handle_event(*args, **fields)
+    async def _start(self, *args: Any, **options: Any) -> Any:
+        started = await super()._start(*args, **options)
+        if self._takes_tasks:
+            self.subscribe_topic("gdask-admission", self._note_new_policy)
+        return started
+
+    def _note_new_policy(self, _event: Any) -> None:
+        self._has_new_policy = True
 
     async def _ensure_connected(self, timeout: Any = None) -> None:
         before = self.scheduler_comm

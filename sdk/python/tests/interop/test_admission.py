@@ -108,7 +108,7 @@ def test_fused_steps_are_seen(client):
     assert frame.map_partitions(pinned, meta=frame._meta).x.sum().compute() == 120
 
 
-def test_connected_client_reports_fused_steps_to_a_new_policy(admitting, tmp_path):
+def test_connected_client_reports_fused_steps_to_a_new_policy(admitting, tmp_path, capfd):
     def pinned(data):
         assert distributed.get_worker().name == "b"
         return data
@@ -129,6 +129,8 @@ def test_connected_client_reports_fused_steps_to_a_new_policy(admitting, tmp_pat
         with pytest.warns(UserWarning, match="leaves these workers alone: a, b"):
             cluster.reload()
         assert da.ones(16, chunks=1).map_blocks(pinned, dtype=float).sum().compute() == 16
+
+    assert "Traceback" not in capfd.readouterr().err
 
 
 def test_rejected_call_is_asked_about_again(admitting, forbid):
