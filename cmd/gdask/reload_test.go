@@ -362,6 +362,16 @@ func TestReload_PoliciesOfStandaloneScheduler(t *testing.T) {
 	r.wantRunning()
 }
 
+func TestReload_FailingPoolDoesNotHoldUpPolicy(t *testing.T) {
+	r := startReloadable(t, labelClass("a"), "--n-workers=0")
+	r.install("worker", brokenVersion)
+	r.run("reload").want(t, exitOK)
+	r.run("scale", "1").want(t, exitOK)
+
+	r.edit(labelClass("a") + "admission: [label]")
+	r.run("reload").want(t, exitOK, "start admission plugin label")
+}
+
 func TestReload_CommPlugin(t *testing.T) {
 	file := func(text string) string {
 		return "protocol: label\nplugins: {comm: {label: {config: {text: " + text + "}}}}"

@@ -73,6 +73,7 @@ type reloader struct {
 
 	// These belong to the reload in progress. The next one starts only when that has returned.
 	started     []policy            // policies with a process, including those that a rollback would need
+	affected    []*workerPool       // those that have had a rollout since the last commit
 	sizesBefore map[string]poolSize // of the pools that have been resized since the last commit, by name
 
 	mu        sync.Mutex
@@ -243,6 +244,7 @@ func (r *reloader) commit(ctx context.Context, v *revision) {
 	defer cancel()
 
 	v.committed = true
+	r.affected = nil
 	clear(r.sizesBefore)
 	err := errors.Join(r.removeEmptyPools(ctx, v), r.stopUnusedPolicies(ctx))
 

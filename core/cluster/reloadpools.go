@@ -50,7 +50,7 @@ func (r *reloader) beginRollouts(ctx context.Context, v *revision, o status.Relo
 			return err
 		}
 	}
-	return r.awaitRollouts(ctx, c.allPools(), pool.RolloutReady)
+	return r.awaitRollouts(ctx, r.affected, pool.RolloutReady)
 }
 
 func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision, o status.ReloadOptions) error {
@@ -77,14 +77,25 @@ func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision,
 
 	// A class that suggests a number of workers has a device for each, and none for one more.
 	e := pool.Reload{Settings: spec.machineSettings, Force: o.Force, NoSurge: o.NoSurge || spec.suggestsWorkers}
-	for _, w := range p.submittedWorkers() {
+	workers := p.submittedWorkers()
+	for _, w := range workers {
 		isUntouched := v.committed && (w.spec == nil || !failed[w.spec.owner])
 		if wanted == nil || isUntouched || w.matches(w.name, &spec.poolIdentity) {
 			e.Current = append(e.Current, w.job)
 		}
 	}
 
-	p.currentSpec.Store(spec)
+	// A pool that stays as it is takes no part, or its troubles would hold up a change of a policy or another pool.
+	previous := p.currentSpec.Swap(spec)
+	hasSameSize := sizeChange(r.currentRevision().poolSettingsOf(spec.Name), wanted) == nil
+	hasSameJobs := previous.digest() == spec.digest() && previous.machineSettings == spec.machineSettings
+	if !slices.Contains(r.affected, p) {
+		if hasSameSize && hasSameJobs && len(e.Current) == len(workers) {
+			return nil
+		}
+		r.affected = append(r.affected, p)
+	}
+
 	p.apply(e) //nolint:contextcheck // the calls are bound to the pool's lifetime
 	r.cluster.triggerLoadCheck()
 	return nil
@@ -95,7 +106,7 @@ func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision,
 func (r *reloader) finishRollouts(ctx context.Context, v *revision) error {
 	var growing, shrinking []*workerPool
 	sizes := map[*workerPool]*poolSize{}
-	for _, p := range r.cluster.allPools() {
+	for _, p := range r.affected {
 		name := p.spec().Name
 		size := sizeChange(r.currentRevision().poolSettingsOf(name), v.poolSettingsOf(name))
 
@@ -220,7 +231,7 @@ func (p *workerPool) rolloutError(ctx context.Context, rollout pool.Rollout) err
 // keptWorkers describes the workers that the latest rollouts could not drain, or returns "".
 func (r *reloader) keptWorkers() string {
 	var kept []string
-	for _, p := range r.cluster.allPools() {
+	for _, p := range r.affected {
 		kept = append(kept, p.snapshot().Rollout.Kept...)
 	}
 	return strings.Join(kept, "; ")
