@@ -28,7 +28,12 @@ const stopTimeout = 3 * time.Second
 // kernel manages them, as for TCP, nobody else would tell their peers.
 func stopServer(ctx context.Context, path string) error {
 	pid, err := pidAt(ctx, path)
-	if err != nil {
+	if err != nil && !isNotServed(err) { // only Linux identifies a socket's peer
+		var info pluginsocket.Info
+		info, err = pluginsocket.Check(ctx, path)
+		pid = info.Pid
+	}
+	if err != nil || pid <= 0 {
 		return err
 	}
 

@@ -32,8 +32,8 @@ func TestCommands(t *testing.T) {
 		t.Errorf("task %s returned %q, %v", f.TaskKey(), out, err)
 	}
 
-	out, err := shellCommand("", "env | grep -E '^(GDASK|PLUGIN)_'").Submit(c).Result(ctx)
-	if err != nil || string(out.Stdout) != "GDASK_THREADS=1\n" {
+	out, err := shellCommand("", "env | grep -E '^(GDASK|PLUGIN)_' | sort").Submit(c).Result(ctx)
+	if err != nil || string(out.Stdout) != "GDASK_RESERVED_MEMORY=0\nGDASK_THREADS=1\n" {
 		t.Errorf("the environment has %q, %v", out.Stdout, err)
 	}
 

@@ -99,12 +99,13 @@ func TestKeys_CoverAllOptions(t *testing.T) {
 		"Plugins.Checksums":              "copied from the lock file, for jobs",
 		"Plugins.InstallCommand":         "for errors, with the flags of the command",
 		"Plugins.Nanny.Env":              "for programs in Go: users have variables",
+		"Source":                         "stands for the configuration itself",
 		"Preload.Limit":                  "Dask has no key for it",
 		"Security":                       "the keys set Settings.Security, which may also have certificates for other clusters",
 	}
 
 	ofProgram := []string{"Transports", "Functions", "GraphReader", "Version", "Logger", "Builtins", "BuiltinManagers",
-		"Scripts", "CommPlugins", "BorrowsCommPlugins", "Source", "Environ", "OnExit", "Memory", "Output"}
+		"Scripts", "CommPlugins", "BorrowsCommPlugins", "Environ", "OnExit", "Memory", "Output"}
 
 	s := newSettings()
 	keys := s.keys()

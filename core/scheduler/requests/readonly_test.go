@@ -60,7 +60,7 @@ func callOp(t *testing.T, c *wire.Conn, op string) (wire.Opaque, error) {
 
 func TestReadOnlyToken_AllowedHandlers(t *testing.T) {
 	// Before adding an operation here, read the comment on readOnlyOps.
-	allowed := strings.Fields(`check_idle cluster_logs errors explain get_logs get_task_prefix_states get_task_status has_what history
+	allowed := strings.Fields(`check_idle cluster_logs configuration errors explain get_logs get_task_prefix_states get_task_status has_what history
 		identity job_logs logs nbytes ncores pools processing programs status uploads who_has worker_logs`)
 
 	s := runWithToken(t)
