@@ -118,6 +118,12 @@ func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen
 	cancel()
 	watcher.Wait()
 	i.info = info
+
+	// A dying process may have accepted the first connection, and its successor the query. The end of that
+	// connection would then count as the successor's exit. An empty write fails if it has ended.
+	if c, ok := i.use.(*net.UnixConn); ok && err == nil {
+		_, err = c.Write(nil)
+	}
 	return frozenErr, err
 }
 
