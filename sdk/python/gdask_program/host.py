@@ -20,7 +20,7 @@ from .failures import encode_errors, errors_for_go, failure_of, is_ours, shorten
 from .frames import FILES_LOST, SENDING_TIME, Connection
 from .functions import Functions, ProgramError
 from .logs import log_to_worker
-from .profile import Profile
+from .profile import Profile, current_frames
 from .sharedmemory import AVAILABLE, pool, share_value
 from .values import Framed, MessageEncoder, load, settle, size_of, type_name
 
@@ -320,7 +320,7 @@ class Host:
             run = self.run
         if run is None or keys is not None and run["key"] not in keys:
             return {}
-        frame = sys._current_frames().get(threading.main_thread().ident)
+        frame = current_frames().get(threading.main_thread().ident)
         lines = [shorten(line) for f in traceback.extract_stack(frame) if not is_ours(f.filename) for line in traceback.format_list([f])]
         return {hashable(run["key"]): lines}
 

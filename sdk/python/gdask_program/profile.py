@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+import operator
 import re
 import sys
 import threading
@@ -19,6 +21,20 @@ IDLE = 0.1  # seconds between two looks while no task runs
 HASH = re.compile("[0-9a-f]{8}|[0-9a-f]{32}")
 
 
+def current_frames() -> dict[int, Any]:
+    """Return the innermost frame of each thread.
+
+    Python 3.11 can start a garbage collection in sys._current_frames, which has locked the list of threads. If the
+    collection frees a threading.local, or lets another thread start or exit, the process deadlocks with the GIL held.
+    """
+    if sys.version_info[:2] != (3, 11) or not gc.isenabled():
+        return sys._current_frames()
+
+    # No bytecode runs between these calls, so no task finds the collector disabled and later restores that.
+    _, frames, _ = map(operator.call, (gc.disable, sys._current_frames, gc.enable))
+    return frames
+
+
 class Profile:
     """Samples of what the main thread does while it runs tasks."""
 
@@ -32,7 +48,7 @@ class Profile:
             run = self.running()
             time.sleep(interval if run else IDLE)
             if run and self.running() is run:
-                self.add(prefix_of(run["key"]), sys._current_frames().get(threading.main_thread().ident))
+                self.add(prefix_of(run["key"]), current_frames().get(threading.main_thread().ident))
 
     def add(self, prefix: str, frame: Any) -> None:
         stack = []

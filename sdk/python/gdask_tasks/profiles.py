@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import sys
 import time
 import traceback
 from collections import Counter, defaultdict
@@ -33,7 +32,7 @@ class Profile(profile.Profile):
     def sample(self) -> None:
         """Take one sample. Stack frames keep values alive, so none are retained after the call."""
         work = self.work()
-        for thread, frame in sys._current_frames().items():
+        for thread, frame in profile.current_frames().items():
             if thread in work:
                 self.add(profile.prefix_of(work[thread]), frame)
 
@@ -54,7 +53,7 @@ class Profile(profile.Profile):
 def call_stacks(work: dict[int, Any], request: dict[str, Any]) -> dict[Any, list[str]]:
     """Handle Dask's call_stack operation."""
     keys = request.get("keys")
-    frames = sys._current_frames()
+    frames = profile.current_frames()
     stacks = {}
     for thread, key in work.items():
         if thread in frames and (keys is None or key in keys):
