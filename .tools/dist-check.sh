@@ -37,7 +37,7 @@ as_user bash --norc -c 'source completions/gdask.bash && complete -p gdask' >/de
 if command -v systemd-analyze >/dev/null; then
   mkdir "$home/units"
   for unit in examples/systemd/*/*.service; do # verify resolves bare command names only in systemd's search path
-    sed "s|^ExecStart=|&$PWD/|; s|^User=%i$|User=$(id -un)|" "$unit" >"$home/units/${unit##*/}"
+    sed "s|^ExecStart=|&$PWD/|; s|^ExecReload=|&$PWD/|; s|^User=%i$|User=$(id -un)|" "$unit" >"$home/units/${unit##*/}"
   done
   as_user systemd-analyze verify --man=no "$home"/units/*.service || fail "systemd rejected the unit files"
 fi
