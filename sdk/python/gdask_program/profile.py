@@ -10,7 +10,7 @@ import threading
 import time
 from collections import deque
 from itertools import dropwhile
-from typing import Any, Callable, Optional
+from typing import Any, Callable, Optional, cast
 
 from .failures import is_ours
 
@@ -32,7 +32,7 @@ def current_frames() -> dict[int, Any]:
 
     # No bytecode runs between these calls, so no task finds the collector disabled and later restores that.
     _, frames, _ = map(operator.call, (gc.disable, sys._current_frames, gc.enable))
-    return frames
+    return cast("dict[int, Any]", frames)
 
 
 class Profile:
