@@ -92,6 +92,7 @@ distributed.client:FutureState.wait
 """, """
 distributed.client:Client._ensure_connected
 distributed.client:Client._gather_remote
+distributed.client:Client._start
 distributed.client:Client.get
 distributed.client:Client.map
 distributed.client:Client.persist
@@ -220,6 +221,7 @@ distributed.client.Client._scatter 173f72c048 2025.4.0
 distributed.client.Client._scatter 2946d3263d 2026.6.0
 distributed.client.Client._send_to_scheduler 767d8922f2 2025.4.0
 distributed.client.Client._send_to_scheduler_safe bab267defe 2025.4.0
+distributed.client.Client._start ed34bc21bc 2025.4.0
 distributed.client.Client.close 6fabcb1076 2025.4.0
 distributed.client.Client.get f44f1e785e 2025.4.0
 distributed.client.Client.map 3788c8ff5f 2025.4.0

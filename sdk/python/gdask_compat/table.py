@@ -101,7 +101,7 @@ PARTS = {
                 internal_priority, user_priority, resources, retries, fifo_timeout, actors) _handle_key_in_memory(key, type, workers)
             _gather(futures, errors, direct, local_worker) _send_to_scheduler(msg) _dec_ref(key) _stream_handlers _expand_key(k)
             _get_computation_code(stacklevel, nframes) _deserializers _gather_remote(direct, local_worker) connection_args
-            _scheduler_identity _handle_report()
+            _scheduler_identity _handle_report() _start(timeout, **kwargs)
         distributed.client.Future: __init__(key, client, state, _id) _verify_initialized() _client _state _cleared _generation
         distributed.client.FutureState: __init__(key) finish(type) cancel(reason, msg) set_error(exception, traceback) wait(timeout) done()
             _event
