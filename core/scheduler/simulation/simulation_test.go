@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 )
 
 var (
@@ -28,6 +30,7 @@ func TestMain(m *testing.M) {
 		runtime.GOMAXPROCS(1) // goroutines then run in nearly the same order each time
 	}
 	debug.SetGCPercent(400)
+	peeruid.DisableTCP() // the kernel knows no simulated connection, and searching its tables is slow
 	os.Exit(m.Run())
 }
 
