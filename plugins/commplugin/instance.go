@@ -120,7 +120,7 @@ func (i *instance) check(ctx context.Context, frozenAfter time.Duration) (frozen
 	i.info = info
 
 	// A dying process may have accepted the first connection, and its successor the query. The end of that
-	// connection would then count as the successor's exit. An empty write fails if it has ended.
+	// connection would then count as the successor's exit. An empty write fails if it is closed.
 	if c, ok := i.use.(*net.UnixConn); ok && err == nil {
 		_, err = c.Write(nil)
 	}

@@ -23,7 +23,7 @@ type generations struct {
 	latest       int64 // given to the latest submission
 	acknowledged int64 // repeated by the scheduler; it moves back when a connection is lost
 	confirmed    int64 // the latest whose messages had all left the outbox at the last confirmation
-	lastCancel   int64 // sent after the latest cancellation
+	lastCancel   int64 // sent after the latest cancellation, and again if the answer was lost
 	lastDeletion int64 // the first to follow the latest deletion of a variable or release of a queue
 	lastResent   int64 // the latest at the time of the last reconnect; a crashed scheduler may have lost what it had acknowledged
 }

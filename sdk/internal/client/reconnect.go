@@ -219,6 +219,7 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	}
 
 	keys := c.doubtfulKeys(reply, handled)
+	isCancelAnswered := c.isAcknowledged(c.generations.lastCancel)
 	if exact { // a repeated request can overtake the stream, and what it causes must not be ignored
 		c.generations.acknowledged = max(c.generations.acknowledged, handled)
 	}
@@ -231,6 +232,11 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 		for _, k := range keys {
 			c.send(&wire.ReportKey{Key: k})
 		}
+	}
+
+	// Only the reports requested above can still show which dependents that cancellation reached.
+	if !isCancelAnswered {
+		c.generations.lastCancel = c.sendGeneration()
 	}
 
 	c.settings.Logger.Info("reconnected to the scheduler",
