@@ -132,6 +132,7 @@ func (a Actor[T]) encode(method string, args []any) (*actor.Call, *task.Function
 		if call.Args[i], err = task.EncodeLarge(v); err != nil {
 			return nil, nil, fmt.Errorf("gdask: argument %d of %s: %w", i+1, method, err)
 		}
+		call.Args[i] = call.Args[i].CloneFrames() // the call is sent later
 	}
 
 	return call, f, nil
@@ -277,5 +278,5 @@ func doCall[R any](
 	if err != nil {
 		return zero, err
 	}
-	return decode[R](c, call.Ref.Key, o)
+	return decode[R](c, call.Ref.Key, o.CloneFrames())
 }

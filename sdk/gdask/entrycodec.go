@@ -36,7 +36,7 @@ func encodeEntry[T any](v T) (client.Entry, error) {
 	}
 
 	o, err := task.EncodeLarge(v)
-	return client.Entry{Value: o}, err
+	return client.Entry{Value: o.CloneFrames()}, err // a scheduler in this process keeps the frames
 }
 
 // decodeEntry decodes an entry as a T. If the entry is a future and T is not a future
@@ -48,7 +48,7 @@ func decodeEntry[T any](ctx context.Context, c *Client, e client.Entry, what str
 	case e.Future == nil && wantsFuture:
 		return zero, fmt.Errorf("gdask: %s is a value, not a future; use the value's type for T", what)
 	case e.Future == nil:
-		return decodeBound[T](c, e.Value, func() string { return what })
+		return decodeBound[T](c, e.Value.CloneFrames(), func() string { return what })
 	case wantsFuture:
 		f, _ := typed.newFuture(c, e.Future).(T)
 		return f, nil

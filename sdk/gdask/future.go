@@ -114,8 +114,8 @@ func (f *Future[R]) Done() bool { return f.untypedFuture.Done() }
 // Result waits for the task to complete and fetches its result. It returns the same
 // errors as [Future.Exception].
 //
-// If the workers run in this process, the result is not copied, so the caller must not
-// modify any data it refers to.
+// The caller owns the result and may modify it, unless its worker runs in this process, as
+// with the threadpool class. Such a result is not copied.
 func (f *Future[R]) Result(ctx context.Context) (R, error) {
 	o, err := f.untypedFuture.Result(ctx)
 	runtime.KeepAlive(f)

@@ -12,7 +12,7 @@ import (
 func (c *Client) SetMetadata(ctx context.Context, value any, path ...string) error {
 	o, err := task.EncodeValue(value)
 	if err == nil {
-		err = c.client.SetMetadata(ctx, o, path...)
+		err = c.client.SetMetadata(ctx, o.CloneFrames(), path...)
 	}
 	if err != nil {
 		return fmt.Errorf("gdask: set metadata at %q: %w", path, err)
@@ -28,5 +28,5 @@ func Metadata[T any](ctx context.Context, c *Client, path ...string) (T, error) 
 		var zero T
 		return zero, fmt.Errorf("gdask: %w", err)
 	}
-	return decodeAs[T](o, func() string { return fmt.Sprintf("metadata at %q", path) })
+	return decodeAs[T](o.CloneFrames(), func() string { return fmt.Sprintf("metadata at %q", path) })
 }

@@ -139,7 +139,7 @@ func RunOnScheduler[R any](ctx context.Context, c *Client, f *Function[R], args 
 // runResult extracts the function's result from a worker, nanny or scheduler response.
 func runResult[R any](address string, reply wire.Opaque) (R, error) {
 	result, _ := reply.Field("result")
-	return decodeAs[R](result, func() string { return "result from " + address })
+	return decodeAs[R](result.CloneFrames(), func() string { return "result from " + address })
 }
 
 // runError extracts the function's error, if any, from a worker, nanny or scheduler response.

@@ -19,7 +19,7 @@ type TopicEvent = client.TopicEvent
 
 // TopicMsg decodes an event's message as a T. Use any for T to accept every message.
 func TopicMsg[T any](e TopicEvent) (T, error) {
-	return decodeAs[T](e.Msg, func() string { return "event on topic " + e.Topic })
+	return decodeAs[T](e.Msg.CloneFrames(), func() string { return "event on topic " + e.Topic })
 }
 
 // LogEvent publishes msg to the given topics. Every client subscribed to one of them
@@ -27,7 +27,7 @@ func TopicMsg[T any](e TopicEvent) (T, error) {
 func (c *Client) LogEvent(msg any, topics ...string) error {
 	o, err := task.EncodeValue(msg)
 	if err == nil {
-		err = c.client.LogEvent(o, topics...)
+		err = c.client.LogEvent(o.CloneFrames(), topics...)
 	}
 	if err != nil {
 		return fmt.Errorf("gdask: log event to %q: %w", topics, err)
@@ -45,7 +45,7 @@ func LogEvent(ctx context.Context, msg any, topics ...string) error {
 
 	o, err := task.EncodeValue(msg)
 	if err == nil {
-		err = scope.LogEvent(o, topics...)
+		err = scope.LogEvent(o.CloneFrames(), topics...)
 	}
 	if err != nil {
 		return fmt.Errorf("gdask: log event to %q: %w", topics, err)

@@ -59,6 +59,23 @@ func CopyFrame(frame []byte) []byte {
 	return bytes.Clone(frame)
 }
 
+// CloneFrames returns the value with frames that the caller may modify without affecting o.
+func (o Opaque) CloneFrames() Opaque { return o.cloneFrames(func([]byte) bool { return true }) }
+
+// Unshare is like CloneFrames, for a value that nothing else in this process uses. It only
+// replaces the frames that are in shared memory.
+func (o Opaque) Unshare() Opaque { return o.cloneFrames(isShared) }
+
+func (o Opaque) cloneFrames(needed func(frame []byte) bool) Opaque {
+	o.Frames = slices.Clone(o.Frames)
+	for i, f := range o.Frames {
+		if needed(f) {
+			o.Frames[i] = sharedmemory.Clone(f)
+		}
+	}
+	return o
+}
+
 func isShared(frame []byte) bool {
 	return sharedmemory.Contains(uintptr(unsafe.Pointer(unsafe.SliceData(frame))))
 }

@@ -25,8 +25,7 @@ func Own(frames ...[]byte) (free func()) {
 		}
 
 		p.mu.Lock()
-		if i, found := p.find(addressOf(f)); found {
-			s := p.inUse[i]
+		if s := p.findShared(addressOf(f)); s != nil {
 			s.owners.Add(1)
 			all = append(all, owned{segment: s, pages: s.pagesAround(f)})
 		}

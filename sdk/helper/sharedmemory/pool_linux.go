@@ -78,12 +78,11 @@ func Open(b []byte) (file, offset int, err error) {
 	defer process.mu.Unlock()
 
 	address := addressOf(b)
-	i, found := process.find(address)
-	if !found {
+	s := process.findShared(address)
+	if s == nil {
 		return -1, 0, ErrUnsupported
 	}
 
-	s := process.inUse[i]
 	offset = int(address - s.start)
 
 	if s.own() {
@@ -147,8 +146,7 @@ func (p *pool) mapFile(file, size int) []byte {
 func Contains(address uintptr) bool {
 	process.mu.Lock()
 	defer process.mu.Unlock()
-	_, found := process.find(address)
-	return found
+	return process.findShared(address) != nil
 }
 
 // takeFree returns an unused segment.

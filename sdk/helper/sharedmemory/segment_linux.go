@@ -30,6 +30,7 @@ type segment struct {
 	pages []byte  // set only while unused, since a reference would keep them from being collected
 
 	external bool         // owned by another process or on disk, so not counted as our memory
+	private  bool         // mapped copy-on-write by Clone
 	reported usage        // its share of the ledger
 	owners   atomic.Int32 // see Own
 

@@ -39,6 +39,9 @@ func Fill(b []byte, r io.Reader) error {
 // Copy returns ErrUnsupported.
 func Copy([]byte) ([]byte, error) { return nil, ErrUnsupported }
 
+// Clone calls slices.Clone.
+func Clone(b []byte) []byte { return slices.Clone(b) }
+
 // CopyPart returns ErrUnsupported.
 func CopyPart([]byte, int) ([]byte, error) { return nil, ErrUnsupported }
 

@@ -91,7 +91,7 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 		g.fetchAll(ctx, batches)
 
 		if len(g.remaining) == 0 {
-			return g.outcomes, nil
+			return g.ownOutcomes(), nil
 		}
 		if len(g.missing) == 0 {
 			continue
@@ -104,7 +104,7 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 			return nil, g.unreadable
 		}
 		if len(g.remaining) == 0 {
-			return g.outcomes, nil
+			return g.ownOutcomes(), nil
 		}
 
 		if err := gatherBackoff.Wait(ctx, attempt); err != nil {
@@ -125,6 +125,27 @@ type gatherState struct {
 	missing    []int         // indexes of futures whose workers did not return the result
 	refused    map[int]error // why a worker refused to send a result, by index
 	unreadable error         // error for the last result that no worker could send
+}
+
+// ownOutcomes gives each value memory of its own, since large slices are decoded in place
+// and the program may modify them.
+func (g *gatherState) ownOutcomes() []Outcome {
+	seen := map[wire.Key]bool{}
+	for i, f := range g.futures {
+		value := &g.outcomes[i].Value
+		if len(value.Frames) == 0 {
+			continue
+		}
+
+		// A worker in this process passes on the frames that it stores.
+		if seen[f.Key()] || g.c.ByReference() {
+			*value = value.CloneFrames()
+		} else {
+			*value = value.Unshare()
+		}
+		seen[f.Key()] = true
+	}
+	return g.outcomes
 }
 
 func (g *gatherState) remainingFutures() []*Future {
