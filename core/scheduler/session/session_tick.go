@@ -94,6 +94,9 @@ func (s *Session) CountBusy() int {
 	if s.batches.machine != nil && s.batches.machine.Starting() {
 		busy++
 	}
+	if busy == 0 { // tasks that wait for no other are backing off before a retry
+		return n[state.Waiting]
+	}
 	return busy
 }
 

@@ -111,7 +111,7 @@ func (t *task) checkState(report reportFunc) {
 		report(t.state.String()+" is inconsistent with the worker assignment", t.key)
 	case (t.state == Memory) != (t.whoHas.len() > 0):
 		report(t.state.String()+" is inconsistent with the replicas", t.key)
-	case t.state == Waiting && (missing != t.waitingOn || missing == 0):
+	case t.state == Waiting && (missing != t.waitingOn || (missing == 0 && !t.isBackingOff())):
 		report("incorrect count of missing dependencies", t.key)
 	case t.state.active() && t.state != Waiting && missing > 0:
 		report(t.state.String()+" with missing dependencies", t.key)

@@ -46,6 +46,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/state/history"
+	"github.com/gdask/gdask/sdk/helper/heap"
 	"github.com/gdask/gdask/sdk/helper/keytable"
 	"github.com/gdask/gdask/sdk/helper/ring"
 	"github.com/gdask/gdask/sdk/wire"
@@ -65,6 +66,8 @@ type Machine struct {
 	shuffles      shuffleIndex   // active P2P shuffles
 	scaling       scaling        // computes how many workers are needed
 	stops         batchStops     // cancelled or lost runs of batch tasks that may not be over
+
+	backoffs heap.Heap[*delayedRetry] // waits before retries, earliest first
 
 	records  records   // history, transition log and traces
 	watchdog watchdog  // reports tasks that make no progress
@@ -133,6 +136,7 @@ func New(c Config) *Machine {
 
 	s := &m.shared
 	m.distributions.byTask = map[*task]*distribution{}
+	m.backoffs = heap.New(func(a, b *delayedRetry) bool { return a.due.Before(b.due) })
 	m.stops.runs = map[wire.Key]*stoppingRun{}
 	m.workers.lostAt = map[string]*worker{}
 	m.clients = clientIndex{byID: map[string]*client{}}
@@ -244,6 +248,7 @@ func (e Tick) apply(m *Machine) {
 		m.checkRecoveryTimeout()
 	}
 	m.updateRests()
+	m.endBackoffs()
 	m.placement.checkRetries()
 	m.placement.evaluateIfDue()
 

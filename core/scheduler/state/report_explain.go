@@ -178,6 +178,12 @@ func (x *explainer) recovering(t *task) {
 }
 
 func (x *explainer) waiting(t *task) {
+	if t.isBackingOff() {
+		left := max(t.rare.backoff.due.Sub(x.m.event.now), time.Second).Round(time.Second)
+		x.addLine("%v failed, and will be retried in %v", t.key, left)
+		return
+	}
+
 	var missing []*task
 	var names []string
 	for i := range t.dependencies {

@@ -20,11 +20,13 @@ type GraphSpan struct {
 	Prefix          string // prefix of the last task whose result the client wants
 	Start, End      time.Time
 	Tasks, Failed   int
+	Parent          string // W3C traceparent of the span that submitted the graph; may be empty or invalid
 }
 
 // RunSpan covers one run of a task.
 type RunSpan struct {
 	Graph   uint64 // GraphSpan.Number
+	Parent  string // GraphSpan.Parent
 	Key     string
 	Prefix  string
 	Worker  string
@@ -59,7 +61,9 @@ func (m *Machine) traceGraph(c *client, created []*task, wanted []wire.Key) {
 
 	m.records.traces.graphs++
 
+	parent, _ := created[0].rareFields().annotations.Field(wire.TraceParentAnnotation)
 	g := &tracedGraph{GraphSpan: GraphSpan{
+		Parent:  strings.Clone(parent.Text()),
 		Number:  m.records.traces.graphs,
 		Client:  c.id,
 		Program: c.program,
@@ -104,6 +108,7 @@ func (m *Machine) endGraphSpans() {
 func (m *Machine) traceRun(t *task, w *worker, r *history.Run, cause *failure.Cause) {
 	s := RunSpan{
 		Graph:   t.rare.graph.Number,
+		Parent:  t.rare.graph.Parent,
 		Key:     strings.Clone(t.key.Short()),
 		Prefix:  r.Prefix,
 		Worker:  w.registration.Name,

@@ -267,7 +267,7 @@ func (d *watchdog) checkWaitingTask(t *task) {
 		}
 	}
 
-	if missing == 0 {
+	if missing == 0 && !t.isBackingOff() {
 		d.watchTask(t, "it is still waiting, although all of its dependencies are in memory")
 	}
 }

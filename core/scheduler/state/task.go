@@ -120,6 +120,7 @@ type rareFields struct {
 	// Failures, worker deaths and retries update these.
 	retries         int              // remaining retries
 	retried         int              // failed attempts, excluding deaths
+	backoff         *delayedRetry    // the wait before its next retry, if that is not over
 	renewed         bool             // renewGeneration has run, so the journal must record the generation
 	cause           *failure.Cause   // why the task erred
 	erredOn         []string         // addresses of the workers that keep its error until they are told to free it

@@ -285,7 +285,7 @@ func (e TaskErred) apply(m *Machine) {
 	}
 
 	run := history.Run{Phases: e.StartStops}
-	if t.rareFields().retries <= 0 {
+	if !t.retriesAfter(cause) {
 		run.FinalError = e.TaskErred
 	}
 	m.addRun(t, w, &run, cause)
@@ -299,8 +299,9 @@ func (e TaskErred) apply(m *Machine) {
 // taskFailed handles a failure of t on w. The task runs again if it has retries left.
 func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) {
 	rare := t.rareFields()
-	if rare.retries > 0 {
+	if t.retriesAfter(c) {
 		m.addFailure(t, failure.NewTask(c, m.event.wall, submitterOf(t), w.addressList), true)
+		m.startBackoff(t)
 		rare.retries--
 		rare.retried++
 		m.avoidLocation(t, w.location())

@@ -306,6 +306,9 @@ func (m *Machine) setState(t *task, s State) {
 
 // place finds a worker or a queue for a ready task.
 func (m *Machine) place(t *task) {
+	if t.isBackingOff() && t.state == Waiting {
+		return
+	}
 	if t.isHeld() {
 		m.holdForExitReport(t)
 		return

@@ -74,8 +74,11 @@ func NewExporter(o *Options, version string, log hclog.Logger) *Exporter {
 // Add queues the spans of sampled traces. It never waits for the collector: if the queue
 // is full, the spans are dropped.
 func (e *Exporter) Add(graphs []state.GraphSpan, runs []state.RunSpan) {
-	e.queue.add(graphs, runs, func(graph uint64) bool {
-		return e.options.ratio == 1 || sampled(e.ids.trace(graph), e.options.ratio)
+	e.queue.add(graphs, runs, func(graph uint64, traceparent string) bool {
+		if parent := parseParent(traceparent); parent.IsValid() && e.options.parentBased {
+			return parent.IsSampled()
+		}
+		return e.options.ratio == 1 || sampled(e.ids.trace(graph, traceparent), e.options.ratio)
 	})
 }
 

@@ -35,6 +35,8 @@ type Options struct {
 	resource map[string]string // attributes of the scheduler, such as service.name
 	ratio    float64           // fraction of the traces to export
 
+	parentBased bool // a graph that continues a trace follows its sampling decision instead of ratio
+
 	requestTimeout time.Duration // for one request
 	exportTimeout  time.Duration // for one batch, including retries
 	delay          time.Duration // how long spans wait for their batch to fill
@@ -196,7 +198,7 @@ func (e environment) options(u *url.URL) (*Options, error) {
 		}
 	}
 
-	ratio := e.samplingRatio()
+	ratio, parentBased := e.sampler()
 	if ratio == 0 {
 		return nil, nil
 	}
@@ -214,6 +216,7 @@ func (e environment) options(u *url.URL) (*Options, error) {
 		gzip:           compression == "gzip",
 		resource:       e.resource(),
 		ratio:          ratio,
+		parentBased:    parentBased,
 		requestTimeout: e.timeout(10_000, exporterVariables("TIMEOUT")...),
 		exportTimeout:  e.timeout(300_000, "OTEL_BSP_EXPORT_TIMEOUT"),
 		delay:          time.Duration(e.integer(1000, 0, math.MaxInt32, "OTEL_BSP_SCHEDULE_DELAY")) * time.Millisecond,
@@ -228,16 +231,15 @@ func (e environment) options(u *url.URL) (*Options, error) {
 	return o, nil
 }
 
-// samplingRatio returns the fraction of traces to export. Every trace starts at the
-// scheduler and all its spans follow the root's decision, so each parent-based sampler is
-// equivalent to its root sampler.
-func (e environment) samplingRatio() float64 {
+// sampler returns the fraction of traces to export, and whether a parent span's decision takes precedence.
+func (e environment) sampler() (ratio float64, parentBased bool) {
 	const argument = "OTEL_TRACES_SAMPLER_ARG"
 	ratioSamplers := []string{"traceidratio", "parentbased_traceidratio"}
 	_, sampler := e.choice([]string{"OTEL_TRACES_SAMPLER"},
 		append(ratioSamplers, "always_on", "parentbased_always_on", "always_off", "parentbased_always_off")...)
+	parentBased = sampler == "" || strings.HasPrefix(sampler, "parentbased_")
 	if slices.Contains(ratioSamplers, sampler) {
-		return e.fraction(argument)
+		return e.fraction(argument), parentBased
 	}
 
 	if e.get(argument) != "" {
@@ -245,7 +247,7 @@ func (e environment) samplingRatio() float64 {
 	}
 
 	if strings.HasSuffix(sampler, "always_off") {
-		return 0
+		return 0, parentBased
 	}
-	return 1
+	return 1, parentBased
 }

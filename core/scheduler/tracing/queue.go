@@ -20,14 +20,14 @@ type queue struct {
 	dropped  int
 }
 
-func (q *queue) add(graphs []state.GraphSpan, runs []state.RunSpan, sampled func(graph uint64) bool) {
+func (q *queue) add(graphs []state.GraphSpan, runs []state.RunSpan, sampled func(graph uint64, parent string) bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
 	before := len(q.graphs) + q.runSpans
 	for i := range graphs {
 		switch {
-		case !sampled(graphs[i].Number):
+		case !sampled(graphs[i].Number, graphs[i].Parent):
 		case len(q.graphs) == q.limit:
 			q.dropped++
 		default:
@@ -37,7 +37,7 @@ func (q *queue) add(graphs []state.GraphSpan, runs []state.RunSpan, sampled func
 
 	for i := range runs {
 		switch n := spanCount(&runs[i]); {
-		case !sampled(runs[i].Graph):
+		case !sampled(runs[i].Graph, runs[i].Parent):
 		case n > q.limit-q.runSpans:
 			q.dropped += n
 		default:

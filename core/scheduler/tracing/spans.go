@@ -3,6 +3,7 @@ package tracing
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	cryptorand "crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
@@ -14,6 +15,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
 	collectorpb "go.opentelemetry.io/proto/slim/otlp/collector/trace/v1"
 	commonpb "go.opentelemetry.io/proto/slim/otlp/common/v1"
 	resourcepb "go.opentelemetry.io/proto/slim/otlp/resource/v1"
@@ -48,8 +51,24 @@ func (i ids) hash(graph uint64) [sha256.Size]byte {
 	return sha256.Sum256(i.seed[:])
 }
 
-func (i ids) trace(graph uint64) []byte { return new(i.hash(graph))[:16] }
-func (i ids) root(graph uint64) []byte  { return new(i.hash(graph))[16:24] }
+// trace returns the ID of a graph's trace, which is the submitter's if it has one.
+func (i ids) trace(graph uint64, traceparent string) []byte {
+	if parent := parseParent(traceparent); parent.IsValid() {
+		return new(parent.TraceID())[:]
+	}
+	return new(i.hash(graph))[:16]
+}
+
+func parseParent(traceparent string) trace.SpanContext {
+	if traceparent == "" {
+		return trace.SpanContext{}
+	}
+
+	headers := propagation.MapCarrier{"traceparent": traceparent}
+	return trace.SpanContextFromContext(propagation.TraceContext{}.Extract(context.Background(), headers))
+}
+
+func (i ids) root(graph uint64) []byte { return new(i.hash(graph))[16:24] }
 
 func newSpanID() []byte { return binary.BigEndian.AppendUint64(nil, max(rand.Uint64(), 1)) }
 
@@ -103,7 +122,7 @@ func (e *encoder) request(spans []*tracepb.Span) (body []byte, n int, err error)
 	return compressed.Bytes(), n, err
 }
 
-// spans builds one trace per graph. The graph's span is the parent of its run spans, which
+// spans builds one tree of spans per graph. The graph's span is the parent of its run spans, which
 // in turn are the parents of their transfer and disk read spans.
 func (e *encoder) spans(graphs []state.GraphSpan, runs []state.RunSpan) []*tracepb.Span {
 	var spans []*tracepb.Span
@@ -119,7 +138,7 @@ func (e *encoder) spans(graphs []state.GraphSpan, runs []state.RunSpan) []*trace
 
 func (e *encoder) graphSpan(g *state.GraphSpan) *tracepb.Span {
 	s := &tracepb.Span{
-		TraceId:           e.ids.trace(g.Number),
+		TraceId:           e.ids.trace(g.Number, g.Parent),
 		SpanId:            e.ids.root(g.Number),
 		Name:              valid("graph " + g.Prefix),
 		Kind:              tracepb.Span_SPAN_KIND_SERVER,
@@ -130,6 +149,9 @@ func (e *encoder) graphSpan(g *state.GraphSpan) *tracepb.Span {
 		text("gdask.client", g.Client), text("gdask.program", g.Program),
 		number("gdask.tasks", int64(g.Tasks)), number("gdask.tasks.failed", int64(g.Failed)))
 
+	if parent := parseParent(g.Parent); parent.IsValid() {
+		s.ParentSpanId = new(parent.SpanID())[:]
+	}
 	if g.Failed > 0 {
 		s.Status = failed(fmt.Sprintf("%d of %d tasks failed", g.Failed, g.Tasks))
 	}
@@ -146,7 +168,7 @@ func spanCount(r *state.RunSpan) int {
 
 func (e *encoder) runSpans(r *state.RunSpan) []*tracepb.Span {
 	run := &tracepb.Span{
-		TraceId:           e.ids.trace(r.Graph),
+		TraceId:           e.ids.trace(r.Graph, r.Parent),
 		SpanId:            newSpanID(),
 		ParentSpanId:      e.ids.root(r.Graph),
 		Name:              valid(r.Prefix),

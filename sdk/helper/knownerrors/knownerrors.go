@@ -25,6 +25,17 @@ var ErrNotHandled = errors.New("scheduler stopped before handling the request")
 // did not return within the death timeout, and by the error of a task that could not reach it.
 var ErrSchedulerLost = errors.New("lost connection to scheduler")
 
+// ErrPermanent is wrapped by the error of a task that must not be retried.
+var ErrPermanent = errors.New("permanent error")
+
+const permanentName = "gdask.ErrPermanent"
+
+// IsPermanent reports whether a result of [Encode] contains ErrPermanent. It calls no user code.
+func IsPermanent(found []byte) (permanent bool) {
+	each(found, func(name string, _ []byte) { permanent = permanent || name == permanentName })
+	return permanent
+}
+
 // These errors classify failed requests for callers in other processes.
 var (
 	// ErrUnknownOperation indicates that the scheduler has no handler for a request.
@@ -102,6 +113,7 @@ var (
 		value("gdask.ErrWorkerStopping", ErrWorkerStopping),
 		value("gdask.ErrWorkerDisconnected", ErrWorkerDisconnected),
 		value("gdask.ErrProcessExited", ErrProcessExited),
+		value(permanentName, ErrPermanent),
 		taskTimeoutKind,
 	}
 )
