@@ -7,9 +7,31 @@ import (
 	"reflect"
 	"slices"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
+
+// Call runs the function in the current process, for tests that need no cluster. The
+// argument, the result and the error go through the same encoding as on a cluster. The
+// function's error or panic therefore becomes a [*TaskError], in which errors.Is finds only
+// registered errors; see [RegisterError].
+//
+// Of the values in ctx, the function sees only the span context. [Options] have no effect,
+// no [Setup] runs, and [CurrentTask], [TaskClient] and similar functions return errors.
+func (t *Task[A, R]) Call(ctx context.Context, arg A) (R, error) {
+	remote := trace.ContextWithRemoteSpanContext(withoutValues{ctx}, trace.SpanContextFromContext(ctx))
+	result, err := t.function(ctx).Call(remote, arg)
+	if err != nil {
+		return result, encodeError(err).decode(wire.StrKey(t.single.name))
+	}
+	return result, nil
+}
+
+type withoutValues struct{ context.Context }
+
+func (withoutValues) Value(any) any { return nil }
 
 // Call runs the function in the current process and returns its result. It needs no
 // cluster and is intended for tests:
@@ -20,7 +42,8 @@ import (
 // and back, so Call rejects what a cluster would reject, such as an invalid argument or
 // data that would be lost in encoding. The function does not run as a task:
 // [CurrentTask], [TaskClient] and similar functions return errors, and [Options] have no
-// effect. A panic is returned as a [*task.PanicError].
+// effect. A panic is returned as a [*task.PanicError]. The function's error is returned
+// unchanged, whereas [Task.Call] encodes it.
 //
 // Call cannot run functions from other programs or create actors. To test an actor, call
 // its methods directly.
@@ -60,7 +83,7 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 	if err != nil {
 		return zero, fmt.Errorf("gdask: result of %q: %w", f.name, err)
 	}
-	return decodeAs[R](result, func() string { return fmt.Sprintf("the result of %q", f.name) })
+	return decodeAs[R](result.CloneFrames(), func() string { return fmt.Sprintf("the result of %q", f.name) })
 }
 
 // encodedCall encodes a call the same way a client would.

@@ -102,7 +102,7 @@ type ClientOptions struct {
 	// If the cluster is remote and its workers are other programs, Stderr also receives
 	// anything else this client's tasks print, for example with fmt.Println. That output
 	// is forwarded in whole lines, prefixed with the worker's name, at up to 1 MiB per
-	// second per worker.
+	// second per worker. A line that is a JSON object gets a "worker" field instead.
 	Stdout, Stderr io.Writer
 }
 
@@ -114,7 +114,8 @@ type Client struct {
 	cluster         Cluster         // cluster the client was created from, or nil
 	parentTask      wire.Key        // task that created the client, or ""
 	afterClose      func()          // may be nil
-	options         *Options        // set by Annotate, or nil
+	options         *Options        // set by Annotate and useSetup, or nil
+	setup           string          // set by useSetup, or ""
 	printing        *printing       // prints task output; nil for clients inside tasks
 	largeGraphBytes int64           // see warnIfLarge
 	logger          hclog.Logger
@@ -142,6 +143,7 @@ func newClient(o ClientOptions) *Client {
 //   - a [ClusterStarter], such as cluster.LocalOptions or clusterconfig.File("cluster.yaml"),
 //     to start a cluster that is closed with the client
 //   - [ClientOptions], which may specify a scheduler file instead of an address
+//   - the result of [Setup.With], which prepares each worker process for the client's tasks
 //
 // If the arguments do not identify a cluster, NewClient takes the address from the
 // GDASK_SCHEDULER_ADDRESS or DASK_SCHEDULER_ADDRESS environment variable, or from the
@@ -168,6 +170,7 @@ func NewClient(ctx context.Context, args ...any) (*Client, error) {
 
 	c := newClient(target.options)
 	c.cluster = target.cluster
+	c.useSetup(target.setup)
 
 	address := target.address
 	if address == "" && target.cluster == nil && target.options.SchedulerFile == "" {
@@ -324,6 +327,7 @@ type connectionTarget struct {
 	cluster Cluster
 	starter ClusterStarter
 	options ClientOptions
+	setup   []byte
 }
 
 func parseTarget(args []any) (connectionTarget, error) {
@@ -346,12 +350,20 @@ func parseTarget(args []any) (connectionTarget, error) {
 				return target, fmt.Errorf("gdask: ClientOptions.Weight is %v: must be a positive, finite number, or 0 "+
 					"for the default of 1", arg.Weight)
 			}
+		case SetupValue:
+			if arg.err != nil {
+				return target, arg.err
+			}
+			if target.setup != nil {
+				return target, errors.New("gdask: NewClient accepts only one setup; combine the values in a struct")
+			}
+			target.setup = arg.call
 		case Cluster:
 			target.cluster = arg
 			sources++
 		default:
 			return target, fmt.Errorf("gdask: invalid NewClient argument of type %T: must be an address, a cluster, "+
-				"cluster.LocalOptions or ClientOptions", arg)
+				"cluster.LocalOptions or ClientOptions, or come from Setup.With", arg)
 		}
 	}
 
@@ -470,6 +482,17 @@ func (cs *clientList) reportRefusedCalls() {
 	for _, c := range clients {
 		c.client.ReportRefusedCalls()
 	}
+}
+
+// defaultSetup returns the setup of the default client, for calls whose client is not known yet.
+func (cs *clientList) defaultSetup() string {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+
+	if len(cs.open) == 0 {
+		return ""
+	}
+	return cs.open[len(cs.open)-1].setup
 }
 
 // DefaultClient returns the most recently created client that is still open, ignoring

@@ -36,9 +36,9 @@ const taskReconnectTimeout = 365 * 24 * time.Hour
 // Register a function that submits itself recursively in an init function, to avoid an
 // initialization cycle:
 //
-//	var walk *gdask.Function[int]
+//	var walk *gdask.Task[string, int]
 //
-//	func init() { walk = gdask.Func[int]("walk", walkDir) } // walkDir calls walk.Submit
+//	func init() { walk = gdask.Define("walk", walkDir) } // walkDir calls walk.Submit
 func TaskClient(ctx context.Context) (*Client, error) {
 	scope := worker.FromContext(ctx)
 	if scope == nil {
@@ -66,6 +66,7 @@ func TaskClient(ctx context.Context) (*Client, error) {
 	scope.Secede()
 	c.client = connection
 	c.parentTask = scope.Key()
+	c.useSetup([]byte(setupOf(ctx)))
 	c.afterClose = func() { _ = scope.Rejoin(ctx) }
 	return c, nil
 }

@@ -72,7 +72,7 @@ func (f *Function[R]) Delay(args ...any) *Delayed[R] {
 	}
 	if t.err == nil {
 		t.mismatches = f.fn.Mismatches(args)
-		t.key, t.err = f.key(t.call)
+		t.key, t.err = f.key(t.call, openClients.defaultSetup())
 	}
 	return &Delayed[R]{t}
 }

@@ -112,6 +112,16 @@ var (
 	ErrNoneLeft = errors.New("gdask: no futures left")
 )
 
+// Permanent marks an error that a retry would not fix. A task that returns it, directly or
+// wrapped, fails regardless of Options.Retries. The result has the message of err and wraps
+// it. Permanent(nil) is nil.
+func Permanent(err error) error {
+	if err == nil {
+		return nil
+	}
+	return knownerrors.Mark(err, knownerrors.ErrPermanent)
+}
+
 // RegisterError registers a sentinel error so that errors.Is matches it even when it was
 // returned in another process:
 //
@@ -147,6 +157,24 @@ func registrationError(name string, err error) error {
 		return fmt.Errorf("gdask: error %q: %w", name, err)
 	}
 	return checkNotRunning(fmt.Sprintf("error %q", name))
+}
+
+// encodedError holds the parts of a function's error that reach other processes.
+type encodedError struct {
+	Message, Stack string
+	Known          []byte
+}
+
+func encodeError(err error) encodedError {
+	encoded := encodedError{Message: err.Error(), Known: knownerrors.Encode(err)}
+	if panicked, ok := errors.AsType[*task.PanicError](err); ok {
+		encoded.Stack = panicked.Stack
+	}
+	return encoded
+}
+
+func (e encodedError) decode(key wire.Key) error {
+	return client.NewTaskError(key, e.Message, e.Stack, e.Known)
 }
 
 // failedTask is the serialized form of a TaskError.

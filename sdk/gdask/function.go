@@ -1,6 +1,7 @@
 package gdask
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -22,6 +23,8 @@ type Function[R any] struct {
 	err     error
 	options Options
 	actor   bool // whether the result is an actor, which stays on its worker
+
+	ctx context.Context // set by Task for one submission, which ends with it; usually nil
 }
 
 // Func registers fn under the given name so that workers can run it. Call Func in a
@@ -29,6 +32,8 @@ type Function[R any] struct {
 // register the function too.
 //
 //	var add = gdask.Func[int]("add", func(a, b int) int { return a + b })
+//
+// Prefer [Define], whose calls the compiler checks. Func accepts any number of parameters.
 //
 // The function may take a context.Context as its first parameter, and returns an R, an
 // error, or both. Registration fails if the name is already in use, the result type is
@@ -100,7 +105,8 @@ func newFunction[R any](name string, fn any) *Function[R] {
 // Name returns the name the function was registered under.
 func (f *Function[R]) Name() string { return f.name }
 
-// With returns a copy of f that uses the given options.
+// With returns a copy of f that uses the given options. They replace all options of an
+// earlier With, whereas those of [Task.With] and [Client.Annotate] add up.
 func (f *Function[R]) With(o Options) *Function[R] {
 	clone := *f
 	clone.options = o

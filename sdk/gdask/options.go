@@ -13,11 +13,11 @@ import (
 )
 
 // Options controls how tasks run. The zero value uses Dask's defaults. Apply options to
-// one function with [Function.With], or to every call made through a client with
+// one function with [Task.With] or [Function.With], or to every call made through a client with
 // [Client.Annotate].
 type Options struct {
 	// Key is the task's key. If empty, the key is the function's name followed by a hash
-	// of the arguments. For Map, Key is a prefix: the keys are "key-0", "key-1", and so
+	// of the arguments, or by a random string if the call is impure. For Map, Key is a prefix: the keys are "key-0", "key-1", and so
 	// on.
 	Key string
 
@@ -26,19 +26,24 @@ type Options struct {
 
 	// BatchSize is the number of calls that Map sends at a time. The scheduler starts
 	// running each batch while the next is being prepared. By default, batches start at
-	// 64 calls and grow to 1024.
+	// 64 calls and grow to 1024. For Stream, it limits the number of items in a chunk.
 	BatchSize int
 
-	// Impure gives each call a unique key, so that it always runs. By default, calls with
-	// equal arguments share one task, which runs only once while any future for it
-	// exists.
+	// Impure gives each call a unique key, so that it always runs. By default, calls to a
+	// [Function] with equal arguments share one task, which runs only once while any future for
+	// it exists. A [Task] is impure unless it was declared with [Task.Pure].
 	Impure bool
 
 	// Priority orders tasks: those with a higher priority run first. The default is 0.
 	Priority float64
 
-	// Retries is the number of times a failed task is retried.
+	// Retries is the number of times a failed task is retried, unless its error is [Permanent].
 	Retries int
+
+	// RetryDelay is how long the first retry waits, without occupying a worker. The delay doubles
+	// with each retry, up to ten minutes, and may be exceeded by a quarter of a second. Zero retries
+	// immediately.
+	RetryDelay time.Duration
 
 	// Workers restricts the task to workers with the given addresses, names or hosts. If
 	// nil, any worker may run it.
@@ -110,6 +115,7 @@ func (o Options) merge(inner Options) Options {
 	o.Impure = o.Impure || inner.Impure
 	o.Priority = cmp.Or(inner.Priority, o.Priority)
 	o.Retries = cmp.Or(inner.Retries, o.Retries)
+	o.RetryDelay = cmp.Or(inner.RetryDelay, o.RetryDelay)
 	o.Timeout = cmp.Or(inner.Timeout, o.Timeout)
 	o.Threads = cmp.Or(inner.Threads, o.Threads)
 	o.Memory = cmp.Or(inner.Memory, o.Memory)
@@ -133,10 +139,28 @@ func (o Options) merge(inner Options) Options {
 	return o
 }
 
+// add is like merge, but keeps everything that inner does not set, including single resources.
+func (o Options) add(inner Options) Options {
+	sum := o.merge(inner)
+	sum.BatchSize = cmp.Or(inner.BatchSize, o.BatchSize)
+	if inner.Key == "" && inner.Keys == nil {
+		sum.Key = o.Key
+		sum.Keys = o.Keys
+	}
+
+	if len(o.Resources) > 0 && len(inner.Resources) > 0 {
+		sum.Resources = maps.Clone(o.Resources)
+		maps.Copy(sum.Resources, inner.Resources)
+	}
+	return sum
+}
+
 func (o *Options) check() error {
 	switch {
 	case o.Retries < 0:
 		return fmt.Errorf("gdask: invalid Retries %d: must not be negative", o.Retries)
+	case o.RetryDelay < 0:
+		return fmt.Errorf("gdask: invalid RetryDelay %v: must be positive, or 0 to retry immediately", o.RetryDelay)
 	case o.Threads < 0:
 		return fmt.Errorf("gdask: invalid Threads %d: must be positive, or 0 for one thread", o.Threads)
 	case o.Memory < 0:
@@ -157,6 +181,17 @@ func (o *Options) check() error {
 	return nil
 }
 
+// checkUnkeyed is like check, for an operation that decides itself how many tasks to submit.
+func (o *Options) checkUnkeyed(operation string) error {
+	if o.Key != "" || o.Keys != nil {
+		return fmt.Errorf("gdask: %s chooses the keys of its tasks; remove Key and Keys from the options", operation)
+	}
+	if o.BatchSize < 0 {
+		return fmt.Errorf("gdask: invalid BatchSize %d: must be positive, or 0 for the default", o.BatchSize)
+	}
+	return o.check()
+}
+
 // resources returns Resources plus the reserved entries for Threads and Memory.
 func (o *Options) resources() wire.Resources {
 	if o.Threads <= 1 && o.Memory <= 0 {
@@ -174,9 +209,11 @@ func (o *Options) resources() wire.Resources {
 	return all
 }
 
+func (o *Options) hasAnnotations() bool { return len(o.Annotations) > 0 || o.RetryDelay > 0 }
+
 // annotations returns the encoded annotations for the task with the given key.
 func (o *Options) annotations(key string) (wire.Opaque, error) {
-	if len(o.Annotations) == 0 {
+	if !o.hasAnnotations() {
 		return wire.Opaque{}, nil
 	}
 
@@ -186,6 +223,10 @@ func (o *Options) annotations(key string) (wire.Opaque, error) {
 			v = compute(key)
 		}
 		values[name] = v
+	}
+
+	if o.RetryDelay > 0 {
+		values[wire.RetryDelayAnnotation] = o.RetryDelay.Seconds()
 	}
 
 	encoded, err := task.EncodeValue(values)

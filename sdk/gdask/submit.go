@@ -42,7 +42,7 @@ func (f *Function[R]) Submit(c *Client, args ...any) *Future[R] {
 	}
 
 	submitted := c.submitGraph(client.Graph{Tasks: []wire.TaskDef{def}})
-	return newFutures[R](c, submitted)[0]
+	return f.futures(c, submitted)[0]
 }
 
 // Do runs a call to f on a worker and returns its result, which the cluster does not keep:
@@ -86,7 +86,7 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 	submit := func(defs []wire.TaskDef) {
 		size.add(defs)
 		submitted := c.submitPart(client.Graph{Tasks: defs})
-		futures = append(futures, newFutures[R](c, submitted)...)
+		futures = append(futures, f.futures(c, submitted)...)
 	}
 
 	for start := 0; start < n; {
@@ -122,9 +122,25 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 	return futures
 }
 
+// futures wraps the futures of submitted calls, and ties them to the caller's context if there is one.
+func (f *Function[R]) futures(c *Client, submitted []client.Future) []*Future[R] {
+	typed := newFutures[R](c, submitted)
+	if ctx := f.ctx; ctx != nil && len(typed) > 0 {
+		stop := context.AfterFunc(ctx, func() { client.Abandon(submitted, context.Cause(ctx)) })
+
+		// The context may live as long as the program.
+		runtime.AddCleanup(typed[0], func(stop func() bool) { stop() }, stop)
+	}
+	return typed
+}
+
 // refused returns a failed future for a call that cannot be submitted.
 func (f *Function[R]) refused(c *Client, k wire.Key, err error) *Future[R] {
-	return newFutures[R](c, c.client.RejectCalls(f.name, err, k))[0]
+	future := newFutures[R](c, c.client.RejectCalls(f.name, err, k))[0]
+	if f.ctx != nil && f.ctx.Err() != nil {
+		_ = future.untypedFuture.SubmitError() // the caller gave up, which is not worth logging
+	}
+	return future
 }
 
 // logRefusedCalls logs that calls to a function were rejected. Their futures might never
@@ -217,7 +233,7 @@ func (f *Function[R]) taskDef(c *Client, args []any, nextKey func() wire.Key) (w
 		def.Program, err = f.program.ID()
 	}
 	if err == nil && nextKey == nil {
-		def.Key, err = f.key(call)
+		def.Key, err = f.key(call, c.setup)
 	}
 	if err != nil {
 		if def.Key == "" {
@@ -245,7 +261,11 @@ func (o *Options) taskDef(k wire.Key, actor bool) wire.TaskDef {
 
 // addCall adds the call and annotations to def, whose key must already be set.
 func (c *Client) addCall(def wire.TaskDef, o *Options, call *task.Call) (_ wire.TaskDef, err error) {
-	if len(o.Annotations) > 0 {
+	if o.RetryDelay > 0 && c.client.Info().RetriesImmediately {
+		return def, errors.New("gdask: the scheduler does not support RetryDelay; upgrade it, or remove the option")
+	}
+
+	if o.hasAnnotations() {
 		if def.Annotations, err = o.annotations(def.Key.String()); err != nil {
 			return def, err
 		}
@@ -273,6 +293,9 @@ func (f *Function[R]) withClientOptions(c *Client) *Function[R] {
 func (f *Function[R]) call(c *Client, args []any) (*task.Call, error) {
 	if f.err != nil {
 		return nil, f.err
+	}
+	if f.ctx != nil && f.ctx.Err() != nil {
+		return nil, context.Cause(f.ctx)
 	}
 	if err := f.options.check(); err != nil {
 		return nil, err
@@ -308,8 +331,8 @@ func (c *Client) warnMismatches(f *task.Function, found []task.Mismatch) {
 	}
 }
 
-// key returns the key of a call that is not part of a Map.
-func (f *Function[R]) key(call *task.Call) (wire.Key, error) {
+// key returns the key of a call that is not part of a Map. Calls with different setups get different keys.
+func (f *Function[R]) key(call *task.Call, setup string) (wire.Key, error) {
 	if f.options.Keys != nil {
 		return wire.StrKey(f.name), fmt.Errorf("gdask: single call to %q has %d Keys, but Keys is only for Map; "+
 			"use Key instead", f.name, len(f.options.Keys))
@@ -329,7 +352,7 @@ func (f *Function[R]) key(call *task.Call) (wire.Key, error) {
 	var buf [96]byte
 	text := append(buf[:0], f.name...)
 	text = append(text, '-')
-	text, err = call.AppendHash(text, program)
+	text, err = call.AppendHash(text, program+setup)
 	if err != nil {
 		return wire.StrKey(f.name), fmt.Errorf("gdask: %w; or set Impure", err)
 	}

@@ -32,6 +32,14 @@ func (f *Function) Invoke(ctx context.Context, args []any) (v any, err error) {
 	if err := f.checkCount(len(args)); err != nil {
 		return nil, err
 	}
+
+	if f.registry != nil && f.registry.prepare != nil {
+		done, err := f.registry.prepare(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer done()
+	}
 	return f.invoke(ctx, args)
 }
 

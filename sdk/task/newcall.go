@@ -111,6 +111,9 @@ func buildArg(v any, t reflect.Type) (Arg, error) {
 	if v == nil {
 		return buildNil(t)
 	}
+	if fields, ok := v.(Fields); ok {
+		return fields.build(t)
+	}
 
 	rv := reflect.ValueOf(v)
 	if !containsReference(rv) && !containsFutures(rv.Type()) {

@@ -16,6 +16,8 @@ import (
 type Registry struct {
 	mu    sync.RWMutex
 	funcs map[string]*Function
+
+	prepare func(ctx context.Context) (done func(), err error) // set by BeforeCall; may be nil
 }
 
 // NewRegistry returns an empty registry.
@@ -47,8 +49,15 @@ func (r *Registry) Add(name string, fn any) (*Function, error) {
 			name, old.Signature(), f.Signature())
 	}
 
+	f.registry = r
 	r.funcs[name] = f
 	return f, nil
+}
+
+// BeforeCall makes [Function.Invoke] call prepare before each of the registry's functions, and
+// done after it. An error fails the call. BeforeCall must be called before any function runs.
+func (r *Registry) BeforeCall(prepare func(ctx context.Context) (done func(), err error)) {
+	r.prepare = prepare
 }
 
 // Lookup returns the named function, or nil if it is not registered.
@@ -104,7 +113,8 @@ type Function struct {
 	hasCtx   bool
 	hasErr   bool
 	invoke   invoker
-	byName   bool // see DeclareName
+	byName   bool      // see DeclareName
+	registry *Registry // nil for methods and declarations
 
 	resultMayLoseData bool // results must be checked with CheckValue
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -33,6 +34,17 @@ type TaskError struct {
 	Exception wire.Opaque
 
 	known []error
+}
+
+// NewTaskError returns the error that a worker's report would become. knownErrors is a result of knownerrors.Encode.
+func NewTaskError(key wire.Key, message, stack string, knownErrors []byte) *TaskError {
+	return &TaskError{
+		Key:       key,
+		Message:   message,
+		Stack:     stack,
+		Exception: wire.StringOpaque(message),
+		known:     knownerrors.Decode(knownErrors),
+	}
 }
 
 // Error returns the task's key and the message, plus the source location for a panic. If

@@ -131,6 +131,22 @@ func ReleaseAll(fs []Future) {
 	}
 }
 
+// Abandon releases those of fs that are pending. Unless their keys have other futures, they then
+// fail with err. Unlike a cancellation, this does not affect dependent tasks.
+func Abandon(fs []Future, err error) {
+	for i := range fs {
+		f := &fs[i]
+		f.c.mu.Lock()
+		if f.state.status == Pending && !f.released.Swap(true) {
+			if f.state.futures == 1 {
+				f.c.complete(f.state, Cancelled, err)
+			}
+			f.c.releaseLocked(f.state)
+		}
+		f.c.mu.Unlock()
+	}
+}
+
 // AddDoneCallback arranges for call to run when the future is done, whether or not it
 // succeeded. A client runs its callbacks one at a time on a dedicated goroutine.
 func (f *Future) AddDoneCallback(call func()) {

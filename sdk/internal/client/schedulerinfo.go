@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // clusterInfo holds the client's view of the cluster.
@@ -21,6 +22,8 @@ type Info struct {
 	Memory  int64 // total memory limit in bytes; 0 if any worker is unlimited
 
 	DashboardLink string // "" if the scheduler has no dashboard
+
+	RetriesImmediately bool // the scheduler lacks wire.SchedulerDelaysRetries
 }
 
 // Info returns the summary from the scheduler's most recent response; see [Client.WatchCluster].
@@ -36,17 +39,20 @@ func (c *Client) SchedulerInfo(ctx context.Context) (map[string]any, error) {
 	return c.identity(ctx, -1)
 }
 
+// RefreshInfo updates the summary returned by [Client.Info], unless the request fails.
+func (c *Client) RefreshInfo(ctx context.Context) { _, _ = c.identity(ctx, 0) }
+
 // WatchCluster refreshes the summary returned by [Client.Info], immediately and then at
 // every heartbeat interval until the client closes. The context applies only to the first
 // request.
 func (c *Client) WatchCluster(ctx context.Context) {
-	_, _ = c.identity(ctx, 0) // the next refresh may succeed
+	c.RefreshInfo(ctx)
 
 	//nolint:contextcheck // runs until the client closes
 	c.Go(func() {
 		for wait.Sleep(c.ctx, c.settings.Heartbeat) == nil {
 			ctx, cancel := context.WithTimeout(c.ctx, c.settings.Heartbeat)
-			_, _ = c.identity(ctx, 0)
+			c.RefreshInfo(ctx)
 			cancel()
 		}
 	})
@@ -78,6 +84,7 @@ func summarize(identity map[string]any) Info {
 	workers, _ := identity["workers"].(map[string]any)
 	var info Info
 	info.DashboardLink, _ = identity["gdask_dashboard"].(string)
+	info.RetriesImmediately = identity[wire.SchedulerDelaysRetries] != true
 
 	if len(workers) == 0 {
 		info.Workers = int(toInt(identity["n_workers"]))

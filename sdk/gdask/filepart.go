@@ -1,0 +1,106 @@
+package gdask
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"os"
+	"path/filepath"
+)
+
+// A FilePart is a range of whole lines in a file. Pass it to a task, whose worker must see the
+// file under the same path. Only the part with Offset 0 contains a header line.
+type FilePart struct {
+	Path           string // absolute
+	Offset, Length int64  // in bytes
+}
+
+// SplitLines divides an uncompressed text file into parts of about size bytes, each extended to
+// the end of its last line. It reads only around the boundaries, and so cannot tell whether a
+// newline is inside a quoted CSV field. An empty file has no parts.
+func SplitLines(path string, size int64) ([]FilePart, error) {
+	if size < 1 {
+		return nil, fmt.Errorf("gdask: cannot split %s into parts of %d bytes: the size must be at least 1", path, size)
+	}
+
+	path, err := filepath.Abs(path) // workers may have another working directory
+	if err != nil {
+		return nil, err
+	}
+
+	file, total, err := openRegular(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = file.Close() }()
+
+	var parts []FilePart
+	for offset := int64(0); offset < total; {
+		last := offset + min(size, total-offset) - 1
+		rest, err := bufio.NewReader(io.NewSectionReader(file, last, total-last)).ReadBytes('\n')
+		if err != nil && (!errors.Is(err, io.EOF) || len(rest) == 0) {
+			return nil, fmt.Errorf("gdask: split %s: %w", path, err)
+		}
+
+		end := last + int64(len(rest))
+		parts = append(parts, FilePart{Path: path, Offset: offset, Length: end - offset})
+		offset = end
+	}
+	return parts, nil
+}
+
+func openRegular(path string) (file *os.File, size int64, err error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, 0, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, 0, fmt.Errorf("gdask: cannot read %s in parts: it is not a regular file; use Task.Stream for pipes", path)
+	}
+
+	file, err = os.Open(path)
+	return file, info.Size(), err
+}
+
+// Open returns a reader for the part's bytes.
+func (p FilePart) Open() (io.ReadCloser, error) {
+	file, size, err := openRegular(p.Path)
+	if err != nil {
+		return nil, err
+	}
+	if end := p.Offset + p.Length; size < end {
+		_ = file.Close()
+		return nil, fmt.Errorf("gdask: %s has %d bytes, but had at least %d when it was split; split it again", p.Path, size, end)
+	}
+
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.NewSectionReader(file, p.Offset, p.Length), file}, nil
+}
+
+// Lines yields the part's lines, of any length and without their line endings. An error is the last value.
+func (p FilePart) Lines() iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		r, err := p.Open()
+		if err != nil {
+			yield("", err)
+			return
+		}
+		defer func() { _ = r.Close() }()
+
+		lines := bufio.NewScanner(r)
+		lines.Buffer(make([]byte, 64<<10), math.MaxInt)
+		for lines.Scan() {
+			if !yield(lines.Text(), nil) {
+				return
+			}
+		}
+		if err := lines.Err(); err != nil {
+			yield("", err)
+		}
+	}
+}

@@ -1,0 +1,203 @@
+package gdask
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/task"
+)
+
+// A chunk is only a faster way to make several calls. Whatever it cannot attribute to one item,
+// or cannot do for one, such as a crash or a retry, is left to ordinary calls.
+
+const (
+	// targetChunkTime makes the cost of a task, about 300 µs in all processes, negligible.
+	targetChunkTime = 25 * time.Millisecond
+
+	// A chunk starts no item after maxChunkTime, or once its results take maxChunkBytes. Its size
+	// was estimated from earlier items, which may have been much faster or smaller.
+	maxChunkTime  = 4 * targetChunkTime
+	maxChunkBytes = 1 << 20
+
+	maxChunkItems = 8192
+)
+
+// chunkResult describes the items that a chunk ran, which are at least its first.
+type chunkResult[R any] struct {
+	Values   []R
+	Failures map[int]encodedError // by index in Values
+	Took     time.Duration
+	Bytes    int64 // size of Values and Failures
+}
+
+// chunkFunction returns the function that runs a chunk on a worker. The timeout applies to each item.
+func chunkFunction[A, R any](
+	fn func(context.Context, A) (R, error),
+) func(context.Context, []A, time.Duration) (chunkResult[R], error) {
+	return func(ctx context.Context, items []A, timeout time.Duration) (chunkResult[R], error) {
+		ctx, caller, cancel := receiveContext(ctx)
+		defer cancel()
+
+		result := chunkResult[R]{Values: make([]R, 0, len(items)), Failures: map[int]encodedError{}}
+		start := time.Now()
+		for i, item := range items {
+			value, err := invokeItem(ctx, caller, fn, item, timeout)
+			if err != nil {
+				failure := encodeError(err)
+				result.Failures[i] = failure
+				result.Bytes += task.Sizeof(failure)
+				value = *new(R)
+			}
+
+			result.Values = append(result.Values, value)
+			result.Bytes += task.Sizeof(value)
+			result.Took = time.Since(start)
+			if result.Took >= maxChunkTime || result.Bytes >= maxChunkBytes || ctx.Err() != nil {
+				break
+			}
+		}
+
+		// An item that was interrupted, for example because the worker is stopping, has not failed.
+		return result, ctx.Err()
+	}
+}
+
+// invokeItem does for one item what a worker does for a task.
+func invokeItem[A, R any](
+	ctx context.Context, caller callerContext, fn func(context.Context, A) (R, error), item A, timeout time.Duration,
+) (value R, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = task.NewPanicError(p)
+		}
+	}()
+
+	if timeout == 0 {
+		return invoke(ctx, caller, fn, item)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	value, err = invoke(ctx, caller, fn, item)
+	if ctx.Err() != nil {
+		err = fmt.Errorf("exceeded its timeout of %v: %w", timeout, ctx.Err())
+	}
+	return value, err
+}
+
+// chunk is a run of consecutive items of a stream.
+type chunk[A, R any] struct {
+	first int // index of items[0] in the stream
+	items []A
+	state chunkState
+
+	// runChunk sets these. The stream reads them once the chunk is done.
+	chunkResult[R]
+	errs  map[int]error // by index in Values
+	fatal error         // ends the stream
+}
+
+type chunkState int
+
+const (
+	chunkWaiting chunkState = iota
+	chunkRunning
+	chunkDone
+)
+
+// runChunk computes the outcomes of some of the items, starting with the first.
+func (s *stream[A, R]) runChunk(ctx context.Context, ch *chunk[A, R]) {
+	o := s.options
+	o.Retries = 0
+	if o.Timeout > 0 { // for a function that ignores its context
+		o.Timeout = max(o.Timeout, o.Timeout+2*maxChunkTime)
+	}
+
+	future := s.task.chunked.With(o).Submit(s.client, ch.items, s.options.Timeout)
+	result, err := future.Result(ctx)
+	future.Release()
+
+	ch.errs = map[int]error{}
+	ch.chunkResult = result
+	for i, failure := range result.Failures {
+		ch.errs[i] = failure.decode(future.TaskKey())
+	}
+
+	if err != nil {
+		if ch.fatal = s.fatalError(ctx, err); ch.fatal != nil {
+			return
+		}
+
+		ch.Values = make([]R, len(ch.items))
+		for i := range ch.items {
+			ch.errs[i] = err
+		}
+		if len(ch.items) > 1 {
+			s.rerunItems(ctx, ch, s.options, 0, func(error) bool { return true })
+			return
+		}
+	}
+
+	if o = s.options; o.Retries > 0 {
+		o.Retries--
+		o.RetryDelay *= 2
+		s.rerunItems(ctx, ch, o, s.options.RetryDelay, deservesRetry)
+	}
+	s.rerunItems(ctx, ch, s.options, 0, func(err error) bool { return errors.Is(err, ErrReschedule) })
+}
+
+func deservesRetry(err error) bool {
+	_, killed := errors.AsType[*KilledWorkerError](err)
+	return !killed && !errors.Is(err, knownerrors.ErrPermanent) && !errors.Is(err, ErrReschedule)
+}
+
+// rerunItems makes an ordinary call, after a delay, for each item whose error is selected.
+func (s *stream[A, R]) rerunItems(
+	ctx context.Context, ch *chunk[A, R], o Options, delay time.Duration, selected func(error) bool,
+) {
+	var indexes []int
+	var items []A
+	for i, err := range ch.errs {
+		if selected(err) {
+			indexes = append(indexes, i)
+			items = append(items, ch.items[i])
+		}
+	}
+	if len(items) == 0 || ch.fatal != nil {
+		return
+	}
+	if ch.fatal = wait.Sleep(ctx, delay); ch.fatal != nil {
+		return
+	}
+
+	futures := s.task.single.With(o).Map(s.client, items)
+	defer Release(futures...)
+
+	for n, i := range indexes {
+		ch.Values[i], ch.errs[i] = futures[n].Result(ctx)
+		if ch.fatal = s.fatalError(ctx, ch.errs[i]); ch.fatal != nil {
+			return
+		}
+	}
+}
+
+// fatalError returns the reason to end the stream, or nil if err concerns only the items of one call.
+func (s *stream[A, R]) fatalError(ctx context.Context, err error) error {
+	// A worker can see the deadline pass before the context's timer has fired.
+	if deadline, ok := ctx.Deadline(); ok && !time.Now().Before(deadline) {
+		<-ctx.Done()
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+
+	if _, cancelled := err.(*CancelledError); cancelled { //nolint:errorlint // a wrapped one is the function's own error
+		return err
+	}
+	return s.client.client.Err()
+}

@@ -1,0 +1,144 @@
+package task
+
+import (
+	"reflect"
+	"sync"
+
+	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+)
+
+// Clone returns a deep copy of v, which the caller may modify. Futures, actors, errors and
+// the fields that encoding omits are not copied. v must pass [CheckValue].
+func Clone[T any](v T) (T, error) {
+	if !isMutable(reflect.TypeFor[T]()) {
+		return v, nil
+	}
+
+	clone := new(v) // only allocated here, so that the return above is cheap
+	err := unshare(reflect.ValueOf(clone).Elem())
+	return *clone, err
+}
+
+var mutableTypes sync.Map // map[reflect.Type]bool
+
+// isMutable reports whether a value of type t can be changed through a shallow copy of it.
+func isMutable(t reflect.Type) bool {
+	known, ok := mutableTypes.Load(t)
+	if !ok {
+		known = findMutable(t)
+		mutableTypes.Store(t, known)
+	}
+	return known == true
+}
+
+func findMutable(t reflect.Type) bool {
+	if t == timeType || t == errType || t.Implements(refType) {
+		return false
+	}
+
+	switch t.Kind() {
+	case reflect.Slice, reflect.Map, reflect.Pointer, reflect.Interface:
+		return true
+	case reflect.Array:
+		return isMutable(t.Elem())
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if !isOmittedField(&f) && isMutable(f.Type) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// unshare replaces everything that the settable value v points to with a copy.
+func unshare(v reflect.Value) error {
+	t := v.Type()
+	if !isMutable(t) || v.IsZero() {
+		return nil
+	}
+	if hasCustomEncoding(t) { // only its methods know its private fields
+		return reencode(v)
+	}
+
+	switch t.Kind() {
+	case reflect.Slice:
+		return unshareSlice(v)
+	case reflect.Array:
+		return unshareElements(v)
+	case reflect.Map:
+		return unshareMap(v)
+	case reflect.Pointer:
+		v.Set(addressable(v.Elem()).Addr())
+		return unshare(v.Elem())
+	case reflect.Interface:
+		elem := addressable(v.Elem())
+		err := unshare(elem)
+		v.Set(elem)
+		return err
+	}
+
+	for f, field := range v.Fields() {
+		if isMutable(f.Type) && !isOmittedField(&f) {
+			if err := unshare(field); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func reencode(v reflect.Value) error {
+	c := codecOf(v.Type())
+	e := encoder{notes: true, types: true}
+	if err := c.write(&e, v); err != nil {
+		return err
+	}
+
+	v.SetZero()
+	return c.read(&decoder{b: e.b}, v)
+}
+
+func unshareSlice(v reflect.Value) error {
+	isNumeric := isNumber(v.Type().Elem().Kind())
+	if isNumeric && len(sliceBytes(v)) >= FrameSize {
+		clone, err := sliceFrom(sharedmemory.Clone(sliceBytes(v)), v.Type())
+		v.Set(clone)
+		return err
+	}
+
+	clone := reflect.MakeSlice(v.Type(), v.Len(), v.Len())
+	reflect.Copy(clone, v)
+	v.Set(clone)
+	return unshareElements(v)
+}
+
+func unshareElements(v reflect.Value) error {
+	if !isMutable(v.Type().Elem()) {
+		return nil
+	}
+
+	for i := range v.Len() {
+		if err := unshare(v.Index(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func unshareMap(v reflect.Value) error {
+	clone := reflect.MakeMapWithSize(v.Type(), v.Len())
+	key := reflect.New(v.Type().Key()).Elem()
+	elem := reflect.New(v.Type().Elem()).Elem()
+	for it := v.MapRange(); it.Next(); {
+		key.SetIterKey(it)
+		elem.SetIterValue(it)
+		if err := unshare(elem); err != nil {
+			return err
+		}
+		clone.SetMapIndex(key, elem)
+	}
+
+	v.Set(clone)
+	return nil
+}
