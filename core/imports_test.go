@@ -95,9 +95,16 @@ var importRules = []importRule{
 	},
 	{
 		below:  "",
-		deny:   []string{"math/rand", "log", "github.com/pkg/errors"},
+		deny:   []string{"math/rand", "github.com/pkg/errors"},
 		direct: true,
-		reason: "use math/rand/v2, hclog and the errors package",
+		reason: "use math/rand/v2 and the errors package",
+	},
+	{
+		below:  "",
+		except: "sdk/internal/stdstreams", // captures what tasks log
+		deny:   []string{"log"},
+		direct: true,
+		reason: "use hclog",
 	},
 }
 

@@ -110,8 +110,9 @@ type Settings struct {
 	OnExit func(worker.ExitReport) `json:"-"`
 
 	// Output receives the output of task and plugin processes as whole lines, each
-	// prefixed with its worker or protocol name. Lines are dropped if it blocks for 5
-	// seconds. If nil, output is only logged; package core/cluster sets it to os.Stderr.
+	// prefixed with its worker or protocol name. A task's JSON objects get a "worker" field
+	// instead. Lines are dropped if it blocks for 5 seconds.
+	// If nil, output is only logged; package core/cluster sets it to os.Stderr.
 	Output io.Writer `json:"-"`
 
 	// Logger receives plugin logs.

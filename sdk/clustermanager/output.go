@@ -19,7 +19,8 @@ func JobLogger(out io.Writer, worker string) hclog.Logger {
 
 // JobPrinter returns a function that writes a worker job's other output to out. It
 // prefixes each line with the worker's name, unless the worker's process has already done
-// so. Control characters other than tabs and colors are escaped.
+// so. A JSON object gets a "worker" field instead.
+// Control characters other than tabs and colors are escaped.
 func JobPrinter(out io.Writer, worker string) func(lines []string) {
 	prefix := "worker " + textutil.EscapeLine(worker) + ": "
 	return func(lines []string) {

@@ -30,7 +30,8 @@ const (
 //
 // By contrast, output that a task prints directly with package fmt goes to the stderr of
 // the program or command that runs the workers, and to the task's own client if that is a
-// different process; see ClientOptions.Stderr.
+// different process; see ClientOptions.Stderr. Each line starts with the worker's name,
+// except that a JSON object gets a "worker" field, unless it has one.
 func Print(ctx context.Context, args ...any) error {
 	line := strings.TrimSuffix(fmt.Sprintln(args...), "\n")
 	if worker.FromContext(ctx) == nil {

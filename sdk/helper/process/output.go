@@ -12,11 +12,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Limits on process output.
 const (
-	maxLine           = 64 << 10 // bytes logged per line
+	maxLine           = 64 << 10 // bytes logged per line, except for JSON objects
 	maxLastLines      = 64       // lines retained for the exit report
 	maxLastLineLength = 2 << 10  // bytes retained per line
 
@@ -52,8 +54,9 @@ func ReadOutput(in io.Reader, l hclog.Logger, printLines func(lines []string)) {
 func (o *output) read(in io.Reader) {
 	r := bufio.NewReaderSize(in, maxLine)
 	for {
-		line, err := r.ReadSlice('\n')
+		line, err := textutil.ReadLine(r)
 		long := errors.Is(err, bufio.ErrBufferFull)
+		firstPart := len(line)
 		printed := false
 		if len(line) > 0 {
 			printed = o.handleLine(trimNewline(line))
@@ -67,7 +70,7 @@ func (o *output) read(in io.Reader) {
 		}
 
 		if long && !printed {
-			o.logger.Debug("truncated long output line", "limit", maxLine)
+			o.logger.Debug("truncated long output line", "limit", firstPart)
 		}
 		if next, _ := r.Peek(r.Buffered()); bytes.IndexByte(next, '\n') < 0 {
 			o.printLines() // flush, since the next read may block
@@ -140,10 +143,13 @@ func (o *output) logText(text string) (logged bool) {
 		}
 	}
 
+	// A cluster manager passes on the JSON lines of tasks, which may start with "@timestamp".
+	brokenEntry := strings.HasPrefix(text, `{"@`) && !json.Valid([]byte(text))
+
 	switch {
 	case o.sawPanic():
 		o.logger.Error(text)
-	case o.print != nil && !strings.HasPrefix(text, `{"@`):
+	case o.print != nil && !brokenEntry:
 		return false
 	case text != "":
 		o.logger.Debug(text)
@@ -169,7 +175,7 @@ func (o *output) keep(text string, panics bool) {
 		}
 		o.lastLines = slices.Delete(o.lastLines, oldest, oldest+1)
 	}
-	o.lastLines = append(o.lastLines, text[:min(len(text), maxLastLineLength)])
+	o.lastLines = append(o.lastLines, strings.Clone(text[:min(len(text), maxLastLineLength)]))
 }
 
 func (o *output) sawPanic() bool {
@@ -214,8 +220,11 @@ func parseEntry(line []byte) (entry, bool) {
 		return entry{}, false
 	}
 
+	decoder := json.NewDecoder(bytes.NewReader(line))
+	decoder.UseNumber() // float64 would round 64-bit IDs
+
 	var fields map[string]any
-	if json.Unmarshal(line, &fields) != nil {
+	if !json.Valid(line) || decoder.Decode(&fields) != nil {
 		return entry{}, false
 	}
 

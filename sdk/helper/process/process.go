@@ -74,8 +74,8 @@ type Command struct {
 	Print func(lines []string)
 
 	// LogsText is for processes that run no tasks. It sends text that looks like a log to
-	// Logger instead of Print: lines that start with a level such as "[WARN]", malformed
-	// log entries, and a panic with everything after it.
+	// Logger instead of Print: lines that start with a level such as "[WARN]", log
+	// entries that are invalid JSON, and a panic with everything after it.
 	LogsText bool
 }
 

@@ -360,7 +360,7 @@ func TestOutput_SplitsLongLines(t *testing.T) {
 
 func TestOutput_LogLikeText(t *testing.T) {
 	lines := []string{"plain", "[INFO] bracket", `{"@timestamp": "now", "message": "ecs"}`, "panic: only text", "after"}
-	for logsText, want := range map[bool][]string{false: lines, true: lines[:1]} {
+	for logsText, want := range map[bool][]string{false: lines, true: {lines[0], lines[2]}} {
 		var log bytes.Buffer
 		var printed []string
 		e := exit(t, start(t, Command{

@@ -10,12 +10,21 @@ const (
 // AppendPrinted appends text that a task or plugin printed to dst, with prefix before each
 // line. Colors and tabs are kept, but a color ends with its line. A carriage return, which
 // would overwrite the prefix, starts a new line. Everything else is escaped as by [EscapeLine].
+//
+// If prefix is empty or "worker NAME: ", JSON objects are formatted by [JSONLine] instead.
 func AppendPrinted(dst []byte, prefix, text string) []byte {
+	worker, isWorker := strings.CutPrefix(strings.TrimSuffix(prefix, ": "), "worker ")
+	keepsJSON := isWorker || prefix == ""
 	prefix = EscapeLine(prefix)
 
 	for line := range strings.Lines(text) {
 		line, complete := strings.CutSuffix(line, "\n")
 		line = strings.Trim(line, "\r")
+
+		if object, ok := JSONLine(line, worker); ok && keepsJSON && complete {
+			dst = append(dst, object+"\n"...)
+			continue
+		}
 
 		for more := true; more; {
 			var part string
