@@ -7,7 +7,8 @@
 // type, including futures and calls to functions from other packages; nonexistent actor
 // methods; functions that cannot be registered; and programs that start worker processes
 // without cluster.Main. Checks that depend on values, such as passing a float64 for an
-// int, are left to run time.
+// int, are left to run time. It also reports a second With on a Function or TaskRuntime,
+// which drops the options of the first.
 //
 // These checks are a tool instead of type parameters because an argument can be a value,
 // a future or a delayed call, and functions have any number of parameters. Each arity

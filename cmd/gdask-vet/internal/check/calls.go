@@ -19,6 +19,8 @@ func (c *checker) checkCall(call *ast.CallExpr) {
 		c.checkRegistration(call)
 	case name == "Call" && !isMethod:
 		c.checkActorCall(call)
+	case name == "With":
+		c.checkWith(call)
 	case name == "Attribute":
 		c.checkAttribute(call)
 	case fn.Signature().Variadic():
@@ -252,6 +254,10 @@ func (c *checker) checkRegistration(call *ast.CallExpr) {
 
 // isUnserializable reports whether t cannot be serialized as an argument or result.
 func isUnserializable(t types.Type) bool {
+	if method, _, _ := types.LookupFieldOrMethod(t, true, nil, "MarshalJSON"); method != nil {
+		return false
+	}
+
 	switch kindOf(t.Underlying()) {
 	case reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr:
 		return true

@@ -27,9 +27,15 @@ type Package struct {
 }
 
 // Functions holds a package's registered functions, keyed by exported variable name.
-type Functions map[string]*Signature
+type Functions map[string]Function
 
-// Diagnostic is a call that would be rejected at run time.
+// Function is what is known about a variable that holds a function or a runtime.
+type Function struct {
+	Signature *Signature // nil if unknown
+	Options   []string   // the fields that With has set
+}
+
+// Diagnostic is a call that would be rejected at run time, or that drops options.
 type Diagnostic struct {
 	Pos  token.Pos
 	Text string

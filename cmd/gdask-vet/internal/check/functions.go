@@ -93,20 +93,26 @@ func valueFor(i, variables int, values []ast.Expr) []ast.Expr {
 	return []ast.Expr{nil}
 }
 
-// isFunction reports whether o is a variable of type *gdask.Function. Struct fields are
-// excluded because each instance may hold a different function.
+// isFunction reports whether o is a variable of type *gdask.Function or *gdask.TaskRuntime.
+// Struct fields are excluded because each instance may hold a different function.
 func isFunction(o types.Object) bool {
 	v, ok := o.(*types.Var)
-	return ok && !v.IsField() && isFunctionType(v.Type())
+	return ok && !v.IsField() && replacesOptions(v.Type())
 }
 
-func isFunctionType(t types.Type) bool {
+// replacesOptions reports whether t has a With method that replaces earlier options.
+func replacesOptions(t types.Type) bool { return isFunctionType(t) || pointsTo(t, "TaskRuntime") }
+
+func isFunctionType(t types.Type) bool { return pointsTo(t, "Function") }
+
+// pointsTo reports whether t is a pointer to the named type of package gdask.
+func pointsTo(t types.Type, typeName string) bool {
 	p, ok := types.Unalias(t).(*types.Pointer)
 	if !ok {
 		return false
 	}
 	name, ok := types.Unalias(p.Elem()).(*types.Named)
-	return ok && name.Obj().Name() == "Function" && isOf(name.Obj(), GdaskPath)
+	return ok && name.Obj().Name() == typeName && isOf(name.Obj(), GdaskPath)
 }
 
 // resolve returns the signature of the function that e refers to. It returns nil if there
@@ -153,7 +159,7 @@ func (f *functions) resolveVariable(o types.Object) *Signature {
 		return nil
 	}
 	if o.Pkg() != f.from.Types {
-		return f.from.Imported[packagePath(o.Pkg())][o.Name()]
+		return f.from.Imported[packagePath(o.Pkg())][o.Name()].Signature
 	}
 
 	f.open[o] = true
@@ -176,8 +182,9 @@ func (f *functions) exported() Functions {
 	scope := f.from.Types.Scope()
 	for _, name := range scope.Names() {
 		if o := scope.Lookup(name); o.Exported() && isFunction(o) {
-			if s := f.resolveVariable(o); s != nil {
-				found[name] = s
+			known := Function{Signature: f.resolveVariable(o), Options: f.optionsOfVariable(o, token.NoPos)}
+			if known.Signature != nil || known.Options != nil {
+				found[name] = known
 			}
 		}
 	}

@@ -13,8 +13,14 @@ func (c *checker) checkMain() {
 		return
 	}
 
+	registers := false
+	for _, functions := range c.Imported {
+		for _, f := range functions {
+			registers = registers || f.Signature != nil
+		}
+	}
+
 	var client *ast.CallExpr
-	registers := len(c.Imported) > 0
 	for _, file := range c.Files {
 		for n := range ast.Preorder(file) {
 			switch n := n.(type) {
@@ -25,7 +31,7 @@ func (c *checker) checkMain() {
 			case *ast.CallExpr:
 				switch fn := calledGdask(c.Info, n); {
 				case fn == nil:
-				case fn.Name() == "Func" || fn.Name() == "ActorFunc":
+				case fn.Name() == "Func" || fn.Name() == "ActorFunc" || fn.Name() == "Define":
 					registers = true
 				case fn.Name() == "NewClient" && len(n.Args) == 1 && client == nil:
 					client = n

@@ -16,6 +16,7 @@ var (
 	Quick = Sum.With(gdask.Options{Priority: 1})
 	Tree  = gdask.Func[int]("lib.tree", func(tree) int { return 0 })
 	Other = gdask.FuncOf[int](gdask.WorkerProgram, "other")
+	Shell = gdask.Runtime[int]("shell").With(gdask.Options{Retries: 1})
 )
 
 // Set has a field with the same name as a package variable.
