@@ -202,8 +202,12 @@ func (f *ActorFuture[R]) Result(ctx context.Context) (R, error) {
 // method's parameter types; they may include Actors but not futures. The actor always
 // receives copies, even in the same process.
 //
-// If ctx is done before the call finishes, the method may or may not have run. Inside a
-// task or an actor method, pass the context that it received.
+// Cancelling ctx fails the future, but does not stop the method. A call that has reached the
+// worker runs to completion, even if it is still queued there, and later calls wait for it.
+// The method's context is cancelled early only if the actor is released or its worker stops.
+// To limit a method's duration, pass it a timeout as an argument.
+//
+// Inside a task or an actor method, pass the context that it received.
 func Call[R, T any](ctx context.Context, a Actor[T], method string, args ...any) *ActorFuture[R] {
 	call, f, err := a.encode(method, args)
 	if err == nil {
