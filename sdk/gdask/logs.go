@@ -19,7 +19,7 @@ import (
 
 // Logger returns the logger of the worker that is running the task. ctx is the context
 // passed to the task's function. Outside a task, the returned logger discards its output.
-// Use [Admin.ForwardLogging] to see the logs of all workers.
+// Use [Admin.ForwardLogging] to see the logs of all workers. For package slog, use [Slog].
 func Logger(ctx context.Context) hclog.Logger {
 	if scope := worker.FromContext(ctx); scope != nil {
 		return scope.Logger()

@@ -47,7 +47,7 @@ const (
 	OpLogEvent = "log-event"
 
 	// OpLog writes a line to the worker's log. The body has level (debug, info, warn or error)
-	// and text.
+	// and text, and optionally the parts of text: message, and fields as a JSON object.
 	OpLog = "log"
 
 	// OpKeys requests the list of keys whose results the worker holds.

@@ -20,6 +20,15 @@ func NewOutput(o hclog.LoggerOptions) hclog.Logger {
 	return hclog.New(&o)
 }
 
+// ToSink returns a logger that reports the given level and passes all entries to sink, which
+// must filter them itself.
+func ToSink(sink hclog.SinkAdapter, level hclog.Level) hclog.Logger {
+	all := func(hclog.Level, string, ...any) bool { return true }
+	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: level, Exclude: all})
+	logger.RegisterSink(sink)
+	return logger
+}
+
 // entryWriter indents all lines of an entry but the first. hclog calls Write once per entry.
 type entryWriter struct{ w io.Writer }
 

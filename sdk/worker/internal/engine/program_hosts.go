@@ -10,8 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/program"
@@ -216,9 +214,7 @@ func (w *Worker) handleProgramRequest(ctx context.Context, program string, r *pr
 		msg, _ := r.Body.Field("msg")
 		return wire.Opaque{}, w.sendEvent(topic, msg)
 	case programhost.OpLog:
-		level, _ := r.Body.Field("level")
-		text, _ := r.Body.Field("text")
-		w.logs.Log(hclog.LevelFromString(level.Text()), text.Text())
+		w.logHosted(r.Body)
 		return wire.Opaque{}, nil
 	case programhost.OpKeys:
 		return wire.BodyOpaque(wire.KeySet(w.Keys()))

@@ -6,6 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/printer"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
@@ -50,6 +53,17 @@ func (l *outputLimit) add(n int, now time.Time) (ok, first bool) {
 	before := l.sent
 	l.sent += n
 	return l.sent <= maxOutput, before <= maxOutput
+}
+
+// logHosted writes the body of a program host's log request to the worker's log.
+func (w *Worker) logHosted(body wire.Opaque) {
+	level, _ := body.Field("level")
+	fields, _ := body.Field("fields")
+	message, ok := body.Field("message")
+	if !ok {
+		message, _ = body.Field("text")
+	}
+	w.logs.Log(hclog.LevelFromString(level.Text()), message.Text(), logs.DecodeFields([]byte(fields.Text()))...)
 }
 
 // printHosted writes a program host's output to stderr and sends it to the program's clients.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"time"
 
@@ -69,14 +68,13 @@ func (h *programHost) link() Link {
 // NewWorker returns the proxy for the worker that sent welcome. The caller must close it.
 func NewWorker(link Link, welcome *programhost.Welcome) *Worker {
 	w := &Worker{link: link, welcome: welcome}
-	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
 
 	// Workers retain info and above, regardless of their log level.
 	level := hclog.LevelFromString(welcome.LogLevel)
 	if level == hclog.NoLevel || level > hclog.Info {
 		level = hclog.Info
 	}
-	logger.RegisterSink(&workerLog{notify: link.Notify, level: level})
+	logger := logs.ToSink(&workerLog{notify: link.Notify, level: level}, level)
 
 	w.logger = logger
 	w.pool = wire.NewPool(w.dial, wire.Settings{Access: link.Transports.Access()}, 0)
@@ -103,7 +101,12 @@ func (l *workerLog) Accept(_ string, level hclog.Level, msg string, args ...any)
 		return
 	}
 
-	body, err := wire.OpaqueOf(map[string]any{"level": level.String(), "text": logs.Text(msg, args)})
+	body, err := wire.OpaqueOf(map[string]any{
+		"level":   level.String(),
+		"text":    logs.Text(msg, args), // for workers that do not read the next two
+		"message": msg,
+		"fields":  string(logs.EncodeFields(args)),
+	})
 	if err != nil {
 		return
 	}
