@@ -22,14 +22,10 @@ type codec struct {
 	methods *methods // custom decoding methods; nil for most types
 }
 
-var codecs sync.Map // map[reflect.Type]*codec
+var codecs typeCache[*codec]
 
 func codecOf(t reflect.Type) *codec {
-	c, ok := codecs.Load(t)
-	if !ok {
-		c, _ = codecs.LoadOrStore(t, &codec{typ: t})
-	}
-	return c.(*codec)
+	return codecs.get(t, func(t reflect.Type) *codec { return &codec{typ: t} })
 }
 
 // write encodes v.
@@ -109,7 +105,7 @@ func (c *codec) buildByKind() {
 		c.encode = l.encode
 		c.decode = l.decode
 	case reflect.Map:
-		m := mapping{typ: t, key: codecOf(t.Key()), elem: codecOf(t.Elem())}
+		m := newMapping(t)
 		c.encode = m.encode
 		c.decode = m.decode
 	case reflect.Pointer:

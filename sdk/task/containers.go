@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -74,7 +75,9 @@ func (l *list) encode(e *encoder, v reflect.Value) error {
 	}
 
 	e.b = msgp.AppendArrayHeader(e.b, uint32(v.Len()))
+	start := len(e.b)
 	for i := range v.Len() {
+		e.reserve(start, i, v.Len())
 		if err := l.elem.write(e, v.Index(i)); err != nil {
 			return inPart(fmt.Sprintf("element %d", i), err)
 		}
@@ -82,9 +85,12 @@ func (l *list) encode(e *encoder, v reflect.Value) error {
 	return nil
 }
 
-// maxAllocated limits how many elements are preallocated, since a few bytes of input can
-// declare a huge length.
-const maxAllocated = 1 << 10
+// capacity returns how many of n elements to preallocate. It keeps their memory proportional to the input,
+// in which a large element may take one byte. Nested containers cannot claim the same bytes; see checkDepth.
+func (d *decoder) capacity(n int, size uintptr) int {
+	const maxExpansion = 16
+	return min(n, 1+maxExpansion*len(d.b)/max(1, int(size)))
+}
 
 func (l *list) decode(d *decoder, v reflect.Value) error {
 	n, err := d.length(msgp.ReadArrayHeaderBytes, 1)
@@ -97,7 +103,7 @@ func (l *list) decode(d *decoder, v reflect.Value) error {
 			return fmt.Errorf("%d elements do not fit in %s", n, l.typ)
 		}
 	} else {
-		v.Set(reflect.MakeSlice(l.typ, 0, min(n, maxAllocated)))
+		v.Set(reflect.MakeSlice(l.typ, 0, d.capacity(n, l.elem.typ.Size())))
 	}
 
 	for i := range n {
@@ -120,6 +126,32 @@ func (l *list) decode(d *decoder, v reflect.Value) error {
 type mapping struct {
 	typ       reflect.Type
 	key, elem *codec
+
+	indirectKeys bool // keys contain pointers or interfaces
+	usesMethods  bool // custom encoding methods get pointers into an entry, which they may keep
+}
+
+func newMapping(t reflect.Type) *mapping {
+	isIndirect := func(t reflect.Type) bool { return t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface }
+	usesMethods := func(t reflect.Type) bool { return t != timeType && hasCustomEncoding(t) }
+	return &mapping{
+		typ:          t,
+		key:          codecOf(t.Key()),
+		elem:         codecOf(t.Elem()),
+		indirectKeys: hasPart(t.Key(), isIndirect),
+		usesMethods:  hasPart(t.Key(), usesMethods) || hasPart(t.Elem(), usesMethods),
+	}
+}
+
+// emptyEntry returns variables for a key and its value. It reuses the previous ones if that is safe.
+func (m *mapping) emptyEntry(k, elem reflect.Value) (reflect.Value, reflect.Value) {
+	if !k.IsValid() || m.usesMethods {
+		return reflect.New(m.key.typ).Elem(), reflect.New(m.elem.typ).Elem()
+	}
+
+	k.SetZero()
+	elem.SetZero()
+	return k, elem
 }
 
 func (m *mapping) encode(e *encoder, v reflect.Value) error {
@@ -136,8 +168,15 @@ func (m *mapping) encode(e *encoder, v reflect.Value) error {
 		return m.encodeSorted(e, v)
 	}
 
-	for it := v.MapRange(); it.Next(); {
-		if err := m.encodeEntry(e, it.Key(), it.Value()); err != nil {
+	start := len(e.b)
+	var k, elem reflect.Value
+	for i, it := 0, v.MapRange(); it.Next(); i++ {
+		k, elem = m.emptyEntry(k, elem)
+		k.SetIterKey(it)
+		elem.SetIterValue(it)
+
+		e.reserve(start, i, v.Len())
+		if err := m.encodeEntry(e, k, elem); err != nil {
 			return err
 		}
 	}
@@ -146,15 +185,31 @@ func (m *mapping) encode(e *encoder, v reflect.Value) error {
 
 // encodeSorted writes the entries sorted by key, so that equal maps have equal encodings.
 func (m *mapping) encodeSorted(e *encoder, v reflect.Value) error {
-	keys := v.MapKeys()
-	if len(keys) == 1 && wire.IsReserved(keys[0].String()) {
-		reason := fmt.Sprintf("its only key, %q, is reserved by the message format; add another key", keys[0])
+	type entry struct {
+		key   string
+		index int // in elems
+	}
+
+	entries := make([]entry, 0, v.Len())
+	elems := reflect.MakeSlice(reflect.SliceOf(m.elem.typ), v.Len(), v.Len())
+	k := reflect.New(m.key.typ).Elem()
+	for i, it := 0, v.MapRange(); it.Next(); i++ {
+		k.SetIterKey(it)
+		elems.Index(i).SetIterValue(it)
+		entries = append(entries, entry{k.String(), i})
+	}
+
+	if len(entries) == 1 && wire.IsReserved(k.String()) {
+		reason := fmt.Sprintf("its only key, %q, is reserved by the message format; add another key", k)
 		return &LostDataError{Type: m.typ.String(), Why: reason}
 	}
-	slices.SortFunc(keys, func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) })
+	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.key, b.key) })
 
-	for _, k := range keys {
-		if err := m.encodeEntry(e, k, v.MapIndex(k)); err != nil {
+	start := len(e.b)
+	for i, entry := range entries {
+		k.SetString(entry.key)
+		e.reserve(start, i, len(entries))
+		if err := m.encodeEntry(e, k, elems.Index(entry.index)); err != nil {
 			return err
 		}
 	}
@@ -177,14 +232,14 @@ func (m *mapping) decode(d *decoder, v reflect.Value) error {
 		return err
 	}
 
-	out := reflect.MakeMapWithSize(m.typ, min(n, maxAllocated))
+	out := reflect.MakeMapWithSize(m.typ, d.capacity(n, m.key.typ.Size()+m.elem.typ.Size()))
+	var k, elem reflect.Value
 	for range n {
-		k := reflect.New(m.key.typ).Elem()
-		elem := reflect.New(m.elem.typ).Elem()
+		k, elem = m.emptyEntry(k, elem)
 		if err := m.key.read(d, k); err != nil {
 			return inPart("map key", err)
 		}
-		if !k.Comparable() {
+		if m.indirectKeys && !k.Comparable() {
 			return fmt.Errorf("%s is not a valid map key", withArticle(k.Elem().Type()))
 		}
 
@@ -220,6 +275,10 @@ type decoder struct {
 	b      []byte // remaining input
 	frames [][]byte
 	plain  bool // ignore type notes
+
+	// inZone keeps the latest time's zone and its description.
+	zone     *time.Location
+	zoneText []byte
 }
 
 // length reads a container's length. It rejects a length that the remaining input cannot
@@ -239,6 +298,14 @@ func (d *decoder) length(read func([]byte) (uint32, []byte, error), minSize int)
 
 // content returns the contents of a str or bin. The result aliases the message.
 func (d *decoder) content() ([]byte, error) {
+	if len(d.b) > 0 && d.b[0]>>5 == 0b101 { // a short string, such as a field name
+		if end := 1 + int(d.b[0]&0x1f); end <= len(d.b) {
+			b := d.b[1:end]
+			d.b = d.b[end:]
+			return b, nil
+		}
+	}
+
 	read := msgp.ReadStringZC
 	if msgp.NextType(d.b) == msgp.BinType {
 		read = msgp.ReadBytesZC

@@ -88,16 +88,10 @@ func mayLoseData(t reflect.Type) bool {
 	return l.byValue || l.reason != ""
 }
 
-var lossesByType sync.Map // map[reflect.Type]losses
+var lossesByType typeCache[losses]
 
 func lossesOf(t reflect.Type) losses {
-	if known, ok := lossesByType.Load(t); ok {
-		l, _ := known.(losses)
-		return l
-	}
-	l := findLosses(t, map[reflect.Type]bool{})
-	lossesByType.Store(t, l)
-	return l
+	return lossesByType.get(t, func(t reflect.Type) losses { return findLosses(t, map[reflect.Type]bool{}) })
 }
 
 // findLosses analyzes t recursively. open holds the enclosing types.

@@ -144,6 +144,19 @@ func decodeMsgpack(o wire.Opaque, t reflect.Type, plain bool) (v any, err error)
 // maxDepth limits the nesting of values, because decoding is recursive.
 const maxDepth = 512
 
+// scalarSizes has the size of each msgpack scalar whose first byte determines it, and 0 for other values.
+var scalarSizes = func() (sizes [256]uint8) {
+	for first := range sizes {
+		// Any length that follows the first byte exceeds this input, so that Skip fails.
+		b := bytes.Repeat([]byte{0xff}, 64)
+		b[0] = byte(first)
+		if rest, err := msgp.Skip(b); err == nil && isScalar(b[0]) {
+			sizes[first] = uint8(len(b) - len(rest))
+		}
+	}
+	return sizes
+}()
+
 // checkDepth rejects values that are truncated or nested deeper than maxDepth. If inFrame
 // is not nil, it is called for each part of the value that is stored in a frame, with the
 // bytes starting at the placeholder.
@@ -152,12 +165,20 @@ func checkDepth(b []byte, inFrame func(b []byte, frame int)) error {
 	open[0] = 1
 
 	for len(open) > 0 {
-		if open[len(open)-1] == 0 {
+		left := open[len(open)-1]
+		for ; left > 0 && len(b) > 0; left-- {
+			size := int(scalarSizes[b[0]])
+			if size == 0 || size > len(b) {
+				break
+			}
+			b = b[size:]
+		}
+
+		if left == 0 {
 			open = open[:len(open)-1]
 			continue
 		}
-
-		open[len(open)-1]--
+		open[len(open)-1] = left - 1
 
 		var n uint32
 		var err error

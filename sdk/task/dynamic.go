@@ -1,6 +1,7 @@
 package task
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -132,7 +133,7 @@ func (d *decoder) error(v reflect.Value) error {
 // interface.
 func (d *decoder) skipTypeNote(t reflect.Type) bool {
 	note, value, _ := wire.ReadNote(d.b)
-	name, ok := strings.CutPrefix(string(note), typeNote)
+	name, ok := bytes.CutPrefix(note, []byte(typeNote))
 	if !ok {
 		return false
 	}
@@ -141,7 +142,7 @@ func (d *decoder) skipTypeNote(t reflect.Type) bool {
 	for inner.Kind() == reflect.Pointer {
 		inner = inner.Elem()
 	}
-	if inner.Kind() == reflect.Interface && (t == inner || name != nameOf(t)) {
+	if inner.Kind() == reflect.Interface && (t == inner || string(name) != nameOf(t)) {
 		return false
 	}
 

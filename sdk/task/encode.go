@@ -5,6 +5,7 @@ import (
 	"math"
 	"reflect"
 	"slices"
+	"time"
 	"unsafe"
 
 	"github.com/tinylib/msgp/msgp"
@@ -83,6 +84,32 @@ type encoder struct {
 	notes       bool // write notes for what msgpack cannot express; see package wire
 	types       bool // also write notes for the types of interface values
 	wholeFrame  bool // allow a top-level value in a frame even without largeFields
+
+	// encodeTime keeps the latest time's zone and its encoded note, since the next time usually has the same.
+	zone     *time.Location
+	zoneNote []byte
+}
+
+// reserve grows a nearly full buffer for the rest of a container that begins at start, after done of its n
+// elements. Growth by append alone would copy a large value five times.
+func (e *encoder) reserve(start, done, n int) {
+	const interval, maxGrowth = 64, 8
+	if done == 0 || done%interval != 0 {
+		return
+	}
+
+	written := len(e.b) - start
+	each := written/done + 1
+	if cap(e.b)-len(e.b) >= each*min(2*interval, n-done) {
+		return
+	}
+
+	// The first elements may be unusually large, so approach the estimate in steps.
+	size := each * (n + n/16)
+	for size > 2*maxGrowth*written {
+		size /= maxGrowth
+	}
+	e.b = slices.Grow(e.b, size-written)
 }
 
 // arg encodes an argument for a parameter of type t, which is nil if unknown.

@@ -6,7 +6,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/tinylib/msgp/msgp"
 )
@@ -33,15 +32,10 @@ type structField struct {
 	codec    *codec
 }
 
-var layouts sync.Map // map[reflect.Type]*layout
+var layouts typeCache[*layout]
 
 func layoutOf(t reflect.Type) *layout {
-	if l, ok := layouts.Load(t); ok {
-		return l.(*layout)
-	}
-	l := newLayout(t, nil)
-	layouts.Store(t, l)
-	return l
+	return layouts.get(t, func(t reflect.Type) *layout { return newLayout(t, nil) })
 }
 
 // newLayout returns the layout of t. outer lists the types that embed t.

@@ -75,12 +75,16 @@ func allMethods() []*methods {
 // methodsOf returns t's custom encoding methods, or nil. Pointers and interfaces defer to
 // the value they hold, and structs with promoted methods defer to the embedded field.
 func methodsOf(t reflect.Type) *methods {
-	m := findMethods(t)
-	if m == nil || (t.Kind() == reflect.Struct && !declares(t, m.encoderName)) {
-		return nil
-	}
-	return m
+	return methodsByType.get(t, func(t reflect.Type) *methods {
+		m := findMethods(t)
+		if m == nil || (t.Kind() == reflect.Struct && !declares(t, m.encoderName)) {
+			return nil
+		}
+		return m
+	})
 }
+
+var methodsByType typeCache[*methods]
 
 // findMethods is like methodsOf but includes promoted methods.
 func findMethods(t reflect.Type) *methods {

@@ -67,8 +67,8 @@ func findReference(v reflect.Value, depth int, f func(reflect.Value) bool) bool 
 		}
 
 	case reflect.Struct:
-		for _, field := range v.Fields() {
-			if findReference(field, depth-1, f) {
+		for i := range v.NumField() {
+			if findReference(v.Field(i), depth-1, f) {
 				return true
 			}
 		}
@@ -88,9 +88,15 @@ var (
 	timeType = reflect.TypeFor[time.Time]()
 )
 
+var referenceHolders typeCache[bool]
+
 // mayContainReference reports whether values of type t could contain a Reference. seen
-// breaks the cycles of recursive types.
+// breaks the cycles of recursive types, and is nil in the outermost call.
 func mayContainReference(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen == nil {
+		return referenceHolders.get(t, func(t reflect.Type) bool { return mayContainReference(t, map[reflect.Type]bool{}) })
+	}
+
 	if t.Implements(refType) || t.Kind() == reflect.Interface {
 		return true
 	}
@@ -105,9 +111,6 @@ func mayContainReference(t reflect.Type, seen map[reflect.Type]bool) bool {
 		return false
 	}
 
-	if seen == nil {
-		seen = make(map[reflect.Type]bool)
-	}
 	seen[t] = true
 
 	if t.Kind() != reflect.Struct {

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"reflect"
@@ -22,7 +23,11 @@ const timeNote = "time:"
 func encodeTime(e *encoder, v reflect.Value) error {
 	t, _ := reflect.TypeAssert[time.Time](v)
 	if e.notes {
-		e.b = wire.AppendNote(e.b, timeNote+zoneOf(t))
+		if t.Location() != e.zone || time.Local == time.UTC { // then one location has two descriptions
+			e.zone = t.Location()
+			e.zoneNote = wire.AppendNote(e.zoneNote[:0], timeNote+zoneOf(t))
+		}
+		e.b = append(e.b, e.zoneNote...)
 	}
 
 	seconds := t.Unix()
@@ -44,7 +49,8 @@ func decodeTime(d *decoder, v reflect.Value) error {
 		return err
 	}
 
-	v.Set(reflect.ValueOf(t))
+	into, _ := reflect.TypeAssert[*time.Time](v.Addr()) // v.Set would allocate
+	*into = t
 	return nil
 }
 
@@ -66,13 +72,28 @@ func (d *decoder) time() (time.Time, error) {
 	}
 	d.b = rest
 
-	if zone, ok := strings.CutPrefix(string(note), timeNote); ok {
-		return inZone(t, zone)
+	if zone, ok := bytes.CutPrefix(note, []byte(timeNote)); ok {
+		return d.inZone(t, zone)
 	}
 	if t.IsZero() {
 		return t.UTC(), nil
 	}
 	return t, nil
+}
+
+// inZone is like the function inZone, but reuses the previous time's zone.
+func (d *decoder) inZone(t time.Time, text []byte) (time.Time, error) {
+	if string(text) == "UTC" {
+		return t.UTC(), nil
+	}
+	if d.zone != nil && d.zone != time.UTC && bytes.Equal(text, d.zoneText) { // time.Local may be set to UTC
+		return t.In(d.zone), nil
+	}
+
+	t, err := inZone(t, string(text))
+	d.zone = t.Location()
+	d.zoneText = text
+	return t, err
 }
 
 // readTimestamp reads any of the three msgpack timestamp formats.
