@@ -48,7 +48,9 @@ func bindValue(c *Client, v reflect.Value, depth int) {
 			elem := reflect.New(v.Type().Elem()).Elem()
 			elem.Set(it.Value())
 			bindValue(c, elem, depth-1)
-			v.SetMapIndex(it.Key(), elem)
+			if key := it.Key(); v.MapIndex(key).IsValid() { // storing a NaN key would add an entry
+				v.SetMapIndex(key, elem)
+			}
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {

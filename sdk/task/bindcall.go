@@ -156,7 +156,9 @@ func bindMap(n *Nest, t reflect.Type, from source) (any, error) {
 		if v != nil {
 			elem = reflect.ValueOf(v)
 		}
-		m.SetMapIndex(key, elem)
+		if err := mappings.get(t, newMapping).add(m, key, elem); err != nil {
+			return nil, err
+		}
 	}
 
 	return m.Interface(), nil

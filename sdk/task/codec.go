@@ -105,7 +105,7 @@ func (c *codec) buildByKind() {
 		c.encode = l.encode
 		c.decode = l.decode
 	case reflect.Map:
-		m := newMapping(t)
+		m := mappings.get(t, newMapping)
 		c.encode = m.encode
 		c.decode = m.decode
 	case reflect.Pointer:

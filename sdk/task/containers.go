@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
@@ -129,7 +130,11 @@ type mapping struct {
 
 	indirectKeys bool // keys contain pointers or interfaces
 	usesMethods  bool // custom encoding methods get pointers into an entry, which they may keep
+
+	warned atomic.Bool // set by the first warning about a key
 }
+
+var mappings typeCache[*mapping]
 
 func newMapping(t reflect.Type) *mapping {
 	isIndirect := func(t reflect.Type) bool { return t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface }
@@ -217,6 +222,8 @@ func (m *mapping) encodeSorted(e *encoder, v reflect.Value) error {
 }
 
 func (m *mapping) encodeEntry(e *encoder, k, v reflect.Value) error {
+	m.warnIfUnstable(k)
+
 	if err := m.key.write(e, k); err != nil {
 		return inPart(fmt.Sprintf("key %v", k), err)
 	}
@@ -246,7 +253,9 @@ func (m *mapping) decode(d *decoder, v reflect.Value) error {
 		if err := m.elem.read(d, elem); err != nil {
 			return inPart(fmt.Sprintf("value of key %v", k), err)
 		}
-		out.SetMapIndex(k, elem)
+		if err := m.add(out, k, elem); err != nil {
+			return err
+		}
 	}
 
 	v.Set(out)

@@ -96,7 +96,10 @@ func lossesOf(t reflect.Type) losses {
 
 // findLosses analyzes t recursively. open holds the enclosing types.
 func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
-	if reason := omittedByEmbedded(t); reason != "" || hasCustomEncoding(t) {
+	if hasCustomEncoding(t) {
+		return losses{}
+	}
+	if reason := omittedByEmbedded(t); reason != "" {
 		return losses{reason: reason}
 	}
 	if open[t] || t == tableType || isArray(t) {
@@ -149,7 +152,8 @@ func findLostFields(t reflect.Type, open map[reflect.Type]bool) losses {
 			continue
 		}
 
-		embeddedStruct := f.Anonymous && f.Type.Kind() == reflect.Struct
+		// Reflection can reach the fields of an unexported embedded struct, but not its methods.
+		embeddedStruct := f.Anonymous && f.Type.Kind() == reflect.Struct && !methodsOf(f.Type).isFallback()
 		if !f.IsExported() && !embeddedStruct {
 			reason := fmt.Sprintf("field %s of %s is not exported; export it, tag it `msgpack:\"-\"` to omit it, or "+
 				"implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, t)

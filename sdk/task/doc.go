@@ -42,6 +42,14 @@
 // along with the matching decoding method, controls its own encoding. Keep objects that
 // cannot be serialized, such as database connections, in an actor.
 //
+// Generated protobuf messages are sent in their wire format. MarshalJSON and UnmarshalJSON
+// are used only for types whose fields would otherwise be rejected.
+//
+// # Map keys
+//
+// Decoding fails if two keys of a map become equal. Keys that do not stay equal (==) between
+// processes, such as times in a loaded zone, cause one warning per process and map type.
+//
 // # Times
 //
 // A time keeps its time zone but loses its monotonic clock reading. A time in time.Local

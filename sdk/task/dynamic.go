@@ -271,7 +271,7 @@ func (d *decoder) anyMap() (any, error) {
 
 	byString := make(map[string]any, n)
 	var mixed map[any]any
-	for range n {
+	for i := range n {
 		k, err := d.any()
 		if err != nil {
 			return nil, err
@@ -285,6 +285,9 @@ func (d *decoder) anyMap() (any, error) {
 		s, isString := k.(string)
 		if isString && mixed == nil {
 			byString[s] = v
+			if len(byString) == i {
+				return nil, keyCollision(s)
+			}
 			continue
 		}
 
@@ -299,6 +302,9 @@ func (d *decoder) anyMap() (any, error) {
 			}
 		}
 		mixed[k] = v
+		if len(mixed) == i {
+			return nil, keyCollision(k)
+		}
 	}
 
 	if mixed != nil {

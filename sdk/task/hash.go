@@ -225,6 +225,15 @@ func (h *hasher) reflectValue(v reflect.Value, depth int) error {
 			return nil
 		}
 
+		// The fields of these types may hold caches, which other goroutines write.
+		if elem := reflect.Indirect(v); elem.IsValid() && elem.Type().PkgPath() != "" && methodsOf(elem.Type()).isFallback() {
+			var e encoder
+			err := codecOf(elem.Type()).write(&e, elem)
+			h.buf = append(h.buf, 'm') // differs from a nil pointer
+			h.bytes(e.b)
+			return err
+		}
+
 		if m, ok := reflect.TypeAssert[encoding.BinaryMarshaler](v); ok && (v.Kind() != reflect.Pointer || !v.IsNil()) {
 			data, err := marshalBinary(m)
 			if err != nil {

@@ -2,6 +2,7 @@ package task
 
 import (
 	"bytes"
+	"cmp"
 	"encoding"
 	"fmt"
 	"reflect"
@@ -76,17 +77,22 @@ func allMethods() []*methods {
 // the value they hold, and structs with promoted methods defer to the embedded field.
 func methodsOf(t reflect.Type) *methods {
 	return methodsByType.get(t, func(t reflect.Type) *methods {
-		m := findMethods(t)
-		if m == nil || (t.Kind() == reflect.Struct && !declares(t, m.encoderName)) {
-			return nil
-		}
-		return m
+		return cmp.Or(declaredMethods(t), fallbackMethods(t))
 	})
 }
 
 var methodsByType typeCache[*methods]
 
-// findMethods is like methodsOf but includes promoted methods.
+// declaredMethods is like methodsOf but ignores fallbackMethods.
+func declaredMethods(t reflect.Type) *methods {
+	m := findMethods(t)
+	if m == nil || (t.Kind() == reflect.Struct && !declares(t, m.encoderName)) {
+		return nil
+	}
+	return m
+}
+
+// findMethods is like declaredMethods but includes promoted methods.
 func findMethods(t reflect.Type) *methods {
 	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Interface || (t.Name() == "" && t.Kind() != reflect.Struct) {
 		return nil
@@ -157,9 +163,10 @@ func (m *methods) encode(e *encoder, v reflect.Value) (err error) {
 		return err
 	}
 
-	// Some types cannot decode empty input, so send such a zero value as nil.
+	// Some types cannot decode empty input, so send such a zero value as nil. Whether a protobuf message
+	// is zero depends on its internal state.
 	emptyBin := []byte{0xc4, 0}
-	if bytes.Equal(e.b[start:], emptyBin) && v.IsZero() {
+	if m != protoMethods && bytes.Equal(e.b[start:], emptyBin) && v.IsZero() {
 		e.b = msgp.AppendNil(e.b[:start])
 	}
 	return nil
@@ -181,7 +188,7 @@ func (m *methods) decode(d *decoder, v reflect.Value) error {
 // takesContent reports whether the decoder takes the contents of a str or bin instead of
 // msgpack.
 func (m *methods) takesContent() bool {
-	return m.decoderName == "UnmarshalBinary" || m.decoderName == "UnmarshalText"
+	return m.decoderName == "UnmarshalBinary" || m.decoderName == "UnmarshalText" || m.isFallback()
 }
 
 func (m *methods) decodeFrom(b []byte, v reflect.Value) (err error) {

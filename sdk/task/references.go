@@ -107,7 +107,7 @@ func mayContainReference(t reflect.Type, seen map[reflect.Type]bool) bool {
 		return false
 	}
 
-	if seen[t] {
+	if seen[t] || methodsOf(t) == protoMethods {
 		return false
 	}
 

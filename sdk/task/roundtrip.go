@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -16,13 +17,16 @@ type CodecError struct {
 
 // Error implements error.
 func (e *CodecError) Error() string {
-	return fmt.Sprintf("task: %s%s cannot be encoded and decoded without loss: %s; "+
-		"export its fields, or implement MarshalBinary and UnmarshalBinary", articleFor(e.Type), e.Type, e.Why)
+	text := fmt.Sprintf("task: %s%s cannot be encoded and decoded without loss: %s", articleFor(e.Type), e.Type, e.Why)
+	if strings.HasSuffix(e.Why, keyRemedy) {
+		return text
+	}
+	return text + "; export its fields, or implement MarshalBinary and UnmarshalBinary"
 }
 
 // CheckRoundTrip returns a *CodecError if v would change when encoded with [EncodeValue]
-// and decoded as its [RoundTripType]. Types with a custom encoding are trusted. Encoding
-// for another process is less strict, and omits fields that have no encoding.
+// and decoded as its [RoundTripType]. Types with a custom encoding are trusted, except as map keys.
+// Encoding for another process is less strict, and omits fields that have no encoding.
 func CheckRoundTrip(v any) error {
 	switch v := v.(type) {
 	case nil, wire.Opaque:
@@ -36,6 +40,9 @@ func CheckRoundTrip(v any) error {
 
 	t := reflect.TypeOf(v)
 	if reason := roundTripProblem(t, nil); reason != "" {
+		return &CodecError{Type: t.String(), Why: reason}
+	}
+	if reason := changedKey(reflect.ValueOf(v)); reason != "" {
 		return &CodecError{Type: t.String(), Why: reason}
 	}
 	return nil

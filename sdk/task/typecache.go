@@ -23,10 +23,37 @@ func hasPart(t reflect.Type, match func(reflect.Type) bool) bool {
 	case match(t):
 		return true
 	case t.Kind() == reflect.Array:
-		return hasPart(t.Elem(), match)
+		return t.Len() > 0 && hasPart(t.Elem(), match)
 	case t.Kind() == reflect.Struct:
 		for f := range t.Fields() {
 			if hasPart(f.Type, match) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// reaches reports whether t, or a type that is encoded as part of it, matches. It ignores the types that
+// skip selects, and their parts.
+func reaches(t reflect.Type, match, skip func(reflect.Type) bool, seen map[reflect.Type]bool) bool {
+	if seen[t] || skip(t) {
+		return false
+	}
+	seen[t] = true
+
+	if match(t) {
+		return true
+	}
+
+	switch t.Kind() {
+	case reflect.Map:
+		return reaches(t.Key(), match, skip, seen) || reaches(t.Elem(), match, skip, seen)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		return reaches(t.Elem(), match, skip, seen)
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if !isOmittedField(&f) && reaches(f.Type, match, skip, seen) {
 				return true
 			}
 		}

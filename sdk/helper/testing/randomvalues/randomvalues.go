@@ -17,6 +17,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 )
 
 // Generator generates values of one random type.
@@ -27,6 +30,14 @@ type Generator struct {
 	Refused bool
 
 	types, values *rand.Rand
+}
+
+// Of returns a Generator for values of type T.
+func Of[T any](seed uint64) *Generator {
+	g := New(seed)
+	g.Type = reflect.TypeFor[T]()
+	g.Refused = false
+	return g
 }
 
 // New returns the Generator for seed.
@@ -94,6 +105,21 @@ type Clash struct {
 	B int `msgpack:"x"`
 }
 
+// Envelope embeds a protobuf message.
+type Envelope struct {
+	*structpb.Value
+	Sender string
+}
+
+// Boxed has only JSON methods.
+type Boxed[T any] struct{ value T }
+
+// MarshalJSON implements json.Marshaler.
+func (b Boxed[T]) MarshalJSON() ([]byte, error) { return json.Marshal(b.value) }
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (b *Boxed[T]) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, &b.value) }
+
 // MarshalText implements encoding.TextMarshaler. There is deliberately no UnmarshalText.
 func (l Level) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "level %d", int(l)), nil }
 
@@ -129,6 +155,7 @@ var named = []reflect.Type{
 	reflect.TypeFor[Level](), reflect.TypeFor[Code](), reflect.TypeFor[Packed](),
 	reflect.TypeFor[Timed](), reflect.TypeFor[Order](), reflect.TypeFor[Tuple](),
 	reflect.TypeFor[Tree](), reflect.TypeFor[error](),
+	reflect.TypeFor[*structpb.Value](), reflect.TypeFor[Envelope](), reflect.TypeFor[Boxed[string]](),
 }
 
 var refused = []reflect.Type{
@@ -188,7 +215,7 @@ func (g *Generator) newKey() reflect.Type {
 		reflect.TypeFor[string](), reflect.TypeFor[int](), reflect.TypeFor[uint64](), reflect.TypeFor[bool](),
 		reflect.TypeFor[float64](), reflect.TypeFor[time.Time](),
 		reflect.TypeFor[Code](), reflect.TypeFor[Level](), reflect.TypeFor[netip.Addr](),
-		reflect.TypeFor[Base](), reflect.TypeFor[[2]int8](), reflect.TypeFor[any](),
+		reflect.TypeFor[Base](), reflect.TypeFor[[2]int8](), reflect.TypeFor[any](), reflect.TypeFor[Boxed[string]](),
 	})
 }
 
@@ -336,9 +363,27 @@ func (g *Generator) special(t reflect.Type) any {
 		return netip.MustParsePrefix("10.0.0.0/8")
 	case reflect.TypeFor[Packed]():
 		return Packed{pick(r, []string{"", "packed"})}
+	case reflect.TypeFor[Boxed[string]]():
+		return Boxed[string]{g.text()}
+	case reflect.TypeFor[*structpb.Value]():
+		return g.message()
 	}
 
 	return nil
+}
+
+// text returns a string on either side of the sizes at which frames and shared memory are used.
+func (g *Generator) text() string {
+	return strings.Repeat("x", pick(g.values, []int{0, 5, 63 << 10, 64 << 10, 255 << 10, 256 << 10}))
+}
+
+func (g *Generator) message() *structpb.Value {
+	unknown := structpb.NewBoolValue(false)
+	unknown.ProtoReflect().SetUnknown([]byte{15 << 3, 1})
+
+	text := structpb.NewStringValue(g.text())
+	nested := structpb.NewStructValue(&structpb.Struct{Fields: map[string]*structpb.Value{"a": text, "b": unknown}})
+	return pick(g.values, []*structpb.Value{nil, {}, unknown, text, nested})
 }
 
 // Zones returns a variety of time zones.
@@ -382,11 +427,13 @@ func Same(a, b reflect.Value) bool {
 
 	switch a.Type() {
 	case reflect.TypeFor[time.Time](), reflect.TypeFor[url.URL](), reflect.TypeFor[netip.Addr](),
-		reflect.TypeFor[netip.Prefix](), reflect.TypeFor[Packed]():
+		reflect.TypeFor[netip.Prefix](), reflect.TypeFor[Packed](), reflect.TypeFor[Boxed[string]]():
 		return reflect.DeepEqual(a.Interface(), b.Interface())
 	}
 
 	switch x := a.Interface().(type) {
+	case *structpb.Value:
+		return proto.Equal(x, b.Interface().(*structpb.Value))
 	case big.Int:
 		y := b.Interface().(big.Int)
 		return x.Cmp(&y) == 0

@@ -24,6 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/internal/warnings"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
@@ -122,6 +123,9 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 		w.undoStart(err) //nolint:contextcheck // cleanup uses its own timeouts
 		return nil, err
 	}
+
+	stopWarnings := warnings.Forward(func(line string) error { return w.LogEvent("warn", line) })
+	context.AfterFunc(w.ctx, stopWarnings) //nolint:contextcheck // lasts as long as the worker, not its start
 
 	w.settings.Process.add(w)
 	w.wg.Go(w.sendHeartbeats)
