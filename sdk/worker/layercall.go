@@ -234,7 +234,7 @@ func (c *layerCall) invoke(step layerStep, ran *layer.Message) (r Result, err er
 	}
 
 	if r, err = t.Run(step.ctx); err == nil {
-		ran.Type, ran.Nbytes = r.describe()
+		ran.Type, ran.Nbytes = r.describe(t.run.Message().Actor)
 	}
 	return r, err
 }

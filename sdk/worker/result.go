@@ -42,9 +42,12 @@ func (r Result) forEngine() any {
 }
 
 // describe returns the type and in-memory size of the value.
-func (r Result) describe() (typ string, nbytes int64) {
+func (r Result) describe(isActor bool) (typ string, nbytes int64) {
 	if hosted, ok := r.Value.(*HostedValue); ok && hosted != nil {
 		return hosted.Type(), hosted.Nbytes()
+	}
+	if isActor {
+		return values.TypeName(r.Value), values.ActorSize(r.Value)
 	}
 	return values.TypeName(r.Value), task.Sizeof(r.Value)
 }
@@ -59,7 +62,7 @@ func (r Result) describe() (typ string, nbytes int64) {
 func (r Result) MarshalBinary() ([]byte, error) {
 	data, err := saveResult(r.forEngine())
 	if err != nil {
-		typ, _ := r.describe()
+		typ, _ := r.describe(true) // it may be an actor
 		return nil, fmt.Errorf("worker: cannot marshal result of type %s: %w", typ, err)
 	}
 	return data, nil

@@ -433,7 +433,7 @@ func (r *Run) setValue(value any) {
 			return
 		}
 
-		d.Nbytes = task.Sizeof(value)
+		d.Nbytes = values.ActorSize(value)
 		d.Data = actor
 		d.Type = values.TypeName(value)
 		return

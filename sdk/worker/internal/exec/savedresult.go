@@ -34,6 +34,9 @@ type savedReport struct {
 func SaveResult(value any) (saved []byte, err error) {
 	v, ok := value.(*Result)
 	if !ok {
+		if err := task.CheckValue(value); err != nil { // before Sizeof, which must not read an actor
+			return nil, err
+		}
 		v = &Result{Data: value, Type: values.TypeName(value), Nbytes: task.Sizeof(value)}
 	}
 	if v.Run != nil && v.Run.msg.Actor {

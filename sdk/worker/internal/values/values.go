@@ -206,6 +206,17 @@ func NewItem(key wire.Key, data wire.Opaque) state.Item {
 	return state.Item{Key: key, Data: NewEncoded(data), Nbytes: data.Nbytes()}
 }
 
+// ActorSize returns the size of an actor's object without reading it, since its goroutines may be running.
+func ActorSize(object any) int64 {
+	if s, ok := object.(task.Sizer); ok {
+		return s.SizeBytes()
+	}
+	if v := reflect.Indirect(reflect.ValueOf(object)); v.IsValid() {
+		return int64(v.Type().Size())
+	}
+	return 0
+}
+
 // TypeName returns the name of v's type as displayed by the scheduler.
 func TypeName(v any) string {
 	if v == nil {
