@@ -2,8 +2,11 @@ package gdask
 
 import (
 	"context"
+	"strings"
+	"sync"
 
 	"github.com/gdask/gdask/sdk/task"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // A Task is a function from A to R that workers can run. Create one with [Define]. It is
@@ -75,7 +78,18 @@ func (t *Task[A, R]) With(o Options) *Task[A, R] {
 func (t *Task[A, R]) Pure() *Task[A, R] {
 	clone := *t
 	clone.pure = true
+	declaredPure.Store(t.single.name, true)
 	return &clone
+}
+
+// declaredPure holds the names of the functions for which the program asked to reuse results.
+var declaredPure sync.Map
+
+func isDeclaredPure(key wire.Key) bool {
+	text := key.String()
+	name := text[:max(0, strings.LastIndexByte(text, '-'))]
+	_, pure := declaredPure.Load(name)
+	return pure
 }
 
 // ReadOnly returns a copy of t whose function promises not to modify its argument, which is

@@ -266,10 +266,10 @@ func TestTask_OwnsItsArgument(t *testing.T) {
 
 func TestTask_ReadOnlyIsNotCopied(t *testing.T) {
 	ctx := testContext(t, time.Minute)
-	table := sequence(10)
-	address, err := addressOf.ReadOnly().Do(ctx, newClient(t, ctx, clusterKinds["threads"]), table)
-	must(t, err)
-	checkEqual(t, "address", address, fmt.Sprintf("%p", table))
+	c := newClient(t, ctx, clusterKinds["threads"])
+	table := countDown.Submit(ctx, c, 10)
+	address := resultOf(t, ctx, addressOf.ReadOnly().After(ctx, c, table))
+	checkEqual(t, "address", address, fmt.Sprintf("%p", resultOf(t, ctx, table)))
 }
 
 func TestResult_BelongsToTheProgram(t *testing.T) {

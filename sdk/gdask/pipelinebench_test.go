@@ -88,7 +88,7 @@ func onTwoGoroutines[R any](n int, f func(int) R) []R {
 	return results
 }
 
-func addUp(xs []int64) (sum int64) {
+func sumOfParts(xs []int64) (sum int64) {
 	for _, x := range xs {
 		sum += x
 	}
@@ -110,7 +110,7 @@ func BenchmarkStream(b *testing.B) {
 	for _, n := range []int{1e6, 1e7} {
 		b.Run(strconv.Itoa(n), func(b *testing.B) {
 			compareCPU(b, func() int64 {
-				return addUp(onTwoGoroutines(2, func(first int) (sum int64) {
+				return sumOfParts(onTwoGoroutines(2, func(first int) (sum int64) {
 					for i := first; i < n; i += 2 {
 						sum += digest(i)
 					}
@@ -228,7 +228,7 @@ func BenchmarkShuffle(b *testing.B) {
 
 	compareCPU(b, func() int64 {
 		left, right := shuffleInProcess(first, partitions), shuffleInProcess(second, partitions)
-		return addUp(onTwoGoroutines(partitions, func(i int) int64 {
+		return sumOfParts(onTwoGoroutines(partitions, func(i int) int64 {
 			cents, _ := joinSales(b.Context(), gdask.Pair[[]sale, []sale]{First: left[i], Second: right[i]})
 			return cents
 		}))
@@ -250,6 +250,6 @@ func BenchmarkShuffle(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		return addUp(sums)
+		return sumOfParts(sums)
 	})
 }

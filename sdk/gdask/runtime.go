@@ -34,7 +34,7 @@ func Runtime[R any](name string) *TaskRuntime[R] { return &TaskRuntime[R]{name: 
 // Name returns the runtime's name.
 func (r *TaskRuntime[R]) Name() string { return r.name }
 
-// With returns a copy of r that uses the given options.
+// With returns a copy of r that uses the given options. They replace all options of an earlier With.
 func (r *TaskRuntime[R]) With(o Options) *TaskRuntime[R] {
 	clone := *r
 	clone.options = o

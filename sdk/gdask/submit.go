@@ -160,6 +160,9 @@ var reuseInTaskReported atomic.Bool
 // logReusedResult warns that a call did not run again. The program may have dropped the earlier future, in which
 // case the same call runs after the next garbage collection.
 func (c *Client) logReusedResult(key wire.Key) {
+	if isDeclaredPure(key) {
+		return
+	}
 	if c.parentTask != "" && reuseInTaskReported.Swap(true) {
 		return
 	}
