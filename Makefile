@@ -108,7 +108,7 @@ except-gate = $(if $(EXCEPT_GATE),$(1))
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK="$$CHECKOUT"/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate simulate-quick conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate simulate-quick conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-streams bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -334,6 +334,10 @@ bench: build plugins ## run the Go benchmarks, then gdask bench with processes a
 	$(GO) test -run '^$$' -bench Admission -benchtime 5s ./sdk/gdask
 	$(BIN)/gdask bench --processes --reference --worker-class mycustom
 	$(BIN)/gdask bench --threads --reference
+
+bench-streams: ## compare the CPU time of a stream and of a shuffle with plain goroutines
+	$(GO) test -run '^$$' -bench Stream -benchtime 1x ./sdk/gdask
+	$(GO) test -run '^$$' -bench Shuffle -benchtime 5x ./sdk/gdask
 
 bench-targets: build ## measure crash recovery, the journal, fair sharing and batches against their targets; TARGETS selects, SCALE=0.01 shrinks
 	$(BIN)/gdask bench --repeats 7 --scale $(or $(SCALE),1) $(or $(TARGETS),crashes journal recovery journal-size sharing commands array command-crashes)

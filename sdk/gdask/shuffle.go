@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/gdask/gdask/sdk/internal/keyhash"
+	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -14,7 +15,7 @@ import (
 type Key[T any] struct {
 	// A worker transfers only whole results, so each piece of a split becomes a result of its own.
 	split  *Function[[][]T]
-	piece  *Function[[]T]
+	piece  *Function[task.Rows[T]]
 	concat *Function[[]T]
 }
 
@@ -31,8 +32,8 @@ func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
 
 	return &Key[T]{
 		split:  Func[[][]T](name+".split", func(rows []T, n int) [][]T { return splitRows(rows, n, key, hash) }),
-		piece:  Func[[]T](name+".piece", func(pieces [][]T, i int) []T { return pieces[i] }),
-		concat: Func[[]T](name, func(pieces [][]T) []T { return slices.Concat(pieces...) }),
+		piece:  Func[task.Rows[T]](name+".piece", func(pieces [][]T, i int) task.Rows[T] { return pieces[i] }),
+		concat: Func[[]T](name, func(pieces []task.Rows[T]) []T { return slices.Concat(pieces...) }),
 	}
 }
 
@@ -79,7 +80,7 @@ func Shuffle[T any](ctx context.Context, c *Client, key *Key[T], parts []*Future
 	}
 
 	o := Options{Impure: true, Annotations: contextAnnotations(ctx, true, false)}
-	inputs := make([][]*Future[[]T], n) // of each partition
+	inputs := make([][]*Future[task.Rows[T]], n) // of each partition
 	for _, part := range parts {
 		split := key.split.With(o).Submit(c, part, n)
 		for i, piece := range key.piece.With(o).Map(c, split, indexes) {

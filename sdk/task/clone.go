@@ -2,7 +2,6 @@ package task
 
 import (
 	"reflect"
-	"sync"
 
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
@@ -19,17 +18,10 @@ func Clone[T any](v T) (T, error) {
 	return *clone, err
 }
 
-var mutableTypes sync.Map // map[reflect.Type]bool
+var mutableTypes typeCache[bool]
 
 // isMutable reports whether a value of type t can be changed through a shallow copy of it.
-func isMutable(t reflect.Type) bool {
-	known, ok := mutableTypes.Load(t)
-	if !ok {
-		known = findMutable(t)
-		mutableTypes.Store(t, known)
-	}
-	return known == true
-}
+func isMutable(t reflect.Type) bool { return mutableTypes.get(t, findMutable) }
 
 func findMutable(t reflect.Type) bool {
 	if t == timeType || t == errType || t.Implements(refType) {
@@ -42,23 +34,35 @@ func findMutable(t reflect.Type) bool {
 	case reflect.Array:
 		return isMutable(t.Elem())
 	case reflect.Struct:
-		for f := range t.Fields() {
-			if !isOmittedField(&f) && isMutable(f.Type) {
-				return true
-			}
-		}
+		return len(findMutableFields(t)) > 0
 	}
 	return false
+}
+
+var mutableFields typeCache[[]int]
+
+func findMutableFields(t reflect.Type) (indexes []int) {
+	for f := range t.Fields() {
+		if !isOmittedField(&f) && isMutable(f.Type) {
+			indexes = append(indexes, f.Index[0])
+		}
+	}
+	return indexes
 }
 
 // unshare replaces everything that the settable value v points to with a copy.
 func unshare(v reflect.Value) error {
 	t := v.Type()
-	if !isMutable(t) || v.IsZero() {
+	if !isMutable(t) {
 		return nil
 	}
-	if hasCustomEncoding(t) { // only its methods know its private fields
+
+	// Only a type's own methods may read its private fields, which can hold caches.
+	if hasCustomEncoding(t) || (t.Kind() == reflect.Pointer && hasCustomEncoding(t.Elem())) {
 		return reencode(v)
+	}
+	if t.Kind() != reflect.Struct && t.Kind() != reflect.Array && v.IsNil() {
+		return nil
 	}
 
 	switch t.Kind() {
@@ -78,11 +82,9 @@ func unshare(v reflect.Value) error {
 		return err
 	}
 
-	for f, field := range v.Fields() {
-		if isMutable(f.Type) && !isOmittedField(&f) {
-			if err := unshare(field); err != nil {
-				return err
-			}
+	for _, i := range mutableFields.get(t, findMutableFields) {
+		if err := unshare(v.Field(i)); err != nil {
+			return err
 		}
 	}
 	return nil

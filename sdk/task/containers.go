@@ -285,6 +285,8 @@ type decoder struct {
 	frames [][]byte
 	plain  bool // ignore type notes
 
+	compact bool // a time without a zone has that of the previous one; set by Rows
+
 	// inZone keeps the latest time's zone and its description.
 	zone     *time.Location
 	zoneText []byte

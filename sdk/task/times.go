@@ -23,11 +23,14 @@ const timeNote = "time:"
 func encodeTime(e *encoder, v reflect.Value) error {
 	t, _ := reflect.TypeAssert[time.Time](v)
 	if e.notes {
-		if t.Location() != e.zone || time.Local == time.UTC { // then one location has two descriptions
+		isNewZone := t.Location() != e.zone || time.Local == time.UTC // then one location has two descriptions
+		if isNewZone {
 			e.zone = t.Location()
 			e.zoneNote = wire.AppendNote(e.zoneNote[:0], timeNote+zoneOf(t))
 		}
-		e.b = append(e.b, e.zoneNote...)
+		if isNewZone || !e.compact {
+			e.b = append(e.b, e.zoneNote...)
+		}
 	}
 
 	seconds := t.Unix()
@@ -75,6 +78,9 @@ func (d *decoder) time() (time.Time, error) {
 	if zone, ok := bytes.CutPrefix(note, []byte(timeNote)); ok {
 		return d.inZone(t, zone)
 	}
+	if d.compact && d.zone != nil {
+		return t.In(d.zone), nil
+	}
 	if t.IsZero() {
 		return t.UTC(), nil
 	}
@@ -84,6 +90,7 @@ func (d *decoder) time() (time.Time, error) {
 // inZone is like the function inZone, but reuses the previous time's zone.
 func (d *decoder) inZone(t time.Time, text []byte) (time.Time, error) {
 	if string(text) == "UTC" {
+		d.zone = time.UTC
 		return t.UTC(), nil
 	}
 	if d.zone != nil && d.zone != time.UTC && bytes.Equal(text, d.zoneText) { // time.Local may be set to UTC
