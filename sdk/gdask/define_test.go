@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,6 +18,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
 // onEachKind runs a test with workers in this process, in their own processes, and of another program's class.
@@ -304,6 +306,33 @@ func TestResult_BelongsToTheProgram(t *testing.T) {
 				checkEqual(t, "metadata", value, descending(n))
 				clear(value)
 			}
+		}
+	}
+}
+
+var sortShared = gdask.Func[int]("sort-shared", func(xs []int) int {
+	var wg sync.WaitGroup
+	wg.Go(func() { slices.Sort(xs) })
+	wg.Wait()
+	return xs[0]
+})
+
+func TestFunc_ExplainsAWriteToALargeInput(t *testing.T) {
+	ctx := testContext(t, time.Minute)
+	stderr := newLineBuffer()
+	o := oneWorkerProcess()
+	o.Plugins.Output = io.Discard
+	c, err := gdask.NewClient(ctx, withProfile(o), gdask.ClientOptions{Stderr: stderr})
+	must(t, err)
+	defer c.Close()
+
+	must(t, errorOf(sortShared.Do(ctx, c, countDown.Submit(ctx, c, 100_000))))
+	stderr.wait(t, ctx, `function "sort-shared" modified a large argument`)
+
+	if sharedmemory.CanShare() {
+		_, err := sortShared.Do(ctx, c, descending(100_000))
+		if err == nil || !strings.Contains(err.Error(), "wrote to read-only memory") {
+			t.Errorf("got %v, want an explanation of the crash", err)
 		}
 	}
 }

@@ -60,17 +60,21 @@ func CopyFrame(frame []byte) []byte {
 }
 
 // CloneFrames returns the value with frames that the caller may modify without affecting o.
-func (o Opaque) CloneFrames() Opaque { return o.cloneFrames(func([]byte) bool { return true }) }
+func (o Opaque) CloneFrames() Opaque {
+	o.Frames = slices.Clone(o.Frames)
+	for i, f := range o.Frames {
+		o.Frames[i] = sharedmemory.Clone(f)
+	}
+	return o
+}
 
 // Unshare is like CloneFrames, for a value that nothing else in this process uses. It only
 // replaces the frames that are in shared memory.
-func (o Opaque) Unshare() Opaque { return o.cloneFrames(isShared) }
-
-func (o Opaque) cloneFrames(needed func(frame []byte) bool) Opaque {
+func (o Opaque) Unshare() Opaque {
 	o.Frames = slices.Clone(o.Frames)
 	for i, f := range o.Frames {
-		if needed(f) {
-			o.Frames[i] = sharedmemory.Clone(f)
+		if isShared(f) {
+			o.Frames[i] = sharedmemory.Take(f)
 		}
 	}
 	return o

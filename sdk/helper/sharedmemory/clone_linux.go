@@ -9,14 +9,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Clone returns a copy of b that the caller may modify. If b is shared memory, it becomes
-// read-only, and the kernel copies each page when it is first written. Reading copies nothing.
+// Clone returns a copy of b that the caller may modify. If b is read-only shared memory,
+// the kernel copies each page when it is first written. Reading copies nothing.
 //
 // The copy is not shared memory: its contents may differ from the file that backs it, so
 // [Open] refuses it, and it is copied again if it is sent.
-func Clone(b []byte) []byte {
+func Clone(b []byte) []byte { return clone(b, false) }
+
+// Take is like Clone, for memory that will not be written through b again. It also avoids
+// copying memory from [Allocate].
+func Take(b []byte) []byte { return clone(b, true) }
+
+func clone(b []byte, isFinal bool) []byte {
 	if len(b) >= smallest {
-		if private := process.mapCopyOnWrite(b); private != nil {
+		if private := process.mapCopyOnWrite(b, isFinal); private != nil {
 			return private
 		}
 	}
@@ -24,7 +30,7 @@ func Clone(b []byte) []byte {
 }
 
 // mapCopyOnWrite returns nil if b has to be copied instead.
-func (p *pool) mapCopyOnWrite(b []byte) []byte {
+func (p *pool) mapCopyOnWrite(b []byte, isFinal bool) []byte {
 	defer runtime.KeepAlive(b)
 
 	p.mu.Lock()
@@ -36,7 +42,7 @@ func (p *pool) mapCopyOnWrite(b []byte) []byte {
 	}
 
 	// Pages that have not been copied yet would show later writes to the source.
-	if source.own() && source.allow(false, source.pagesAround(b)) != nil {
+	if source.writable && !isFinal {
 		return nil
 	}
 

@@ -42,6 +42,9 @@ func Copy([]byte) ([]byte, error) { return nil, ErrUnsupported }
 // Clone calls slices.Clone.
 func Clone(b []byte) []byte { return slices.Clone(b) }
 
+// Take calls slices.Clone.
+func Take(b []byte) []byte { return slices.Clone(b) }
+
 // CopyPart returns ErrUnsupported.
 func CopyPart([]byte, int) ([]byte, error) { return nil, ErrUnsupported }
 

@@ -107,10 +107,24 @@ type WorkerDeath = wire.WorkerDeath
 
 // Error returns the scheduler's message, which names the task and the last worker.
 func (e *KilledWorkerError) Error() string {
-	if strings.Contains(e.Task.Message, e.Task.Key.Short()) {
-		return e.Task.Message
+	text := e.Task.Message
+	if !strings.Contains(text, e.Task.Key.Short()) {
+		text = e.Task.Error()
 	}
-	return e.Task.Error()
+
+	if slices.ContainsFunc(e.Attempts, wroteToReadOnlyMemory) {
+		text += "\nA goroutine wrote to read-only memory, probably a large argument; copy the argument first, " +
+			"or register the function with gdask.Define, which does that"
+	}
+	return text
+}
+
+// wroteToReadOnlyMemory recognizes the Go runtime's report of SEGV_ACCERR. A worker can only recover
+// from that fault in the task's own goroutine.
+func wroteToReadOnlyMemory(d WorkerDeath) bool {
+	return slices.ContainsFunc(d.LastLog, func(line string) bool {
+		return strings.Contains(line, "SIGSEGV: segmentation violation code=0x2")
+	})
 }
 
 // Unwrap returns e.Task.

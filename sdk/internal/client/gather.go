@@ -137,8 +137,7 @@ func (g *gatherState) ownOutcomes() []Outcome {
 			continue
 		}
 
-		// A worker in this process passes on the frames that it stores.
-		if seen[f.Key()] || g.c.ByReference() {
+		if seen[f.Key()] {
 			*value = value.CloneFrames()
 		} else {
 			*value = value.Unshare()

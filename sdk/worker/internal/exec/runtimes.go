@@ -120,6 +120,10 @@ func callFunction(ctx context.Context, r *Run) (any, error) {
 		return nil, err
 	}
 
+	if len(r.inputs) > 0 && !r.msg.Actor {
+		defer warnIfModified(f.Name(), args, sampleInputs(args))
+	}
+
 	value, err := f.Invoke(ctx, args)
 	if err == nil && !r.msg.Actor { // actors never leave this process
 		// Reject values that cannot leave this process even if their dependents end up
