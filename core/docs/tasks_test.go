@@ -17,8 +17,8 @@ import (
 
 var (
 	squareOf = gdask.Func[int]("tasks.square", func(x int) int { return x * x })
-	joinAll  = gdask.Func[string]("tasks.join", strings.Join)
-	upperOf  = gdask.Func[string]("tasks.upper", strings.ToUpper)
+	upperOf  = gdask.Define("tasks.upper", func(_ context.Context, s string) (string, error) { return strings.ToUpper(s), nil })
+	joinAll  = gdask.Define("tasks.join", func(_ context.Context, s []string) (string, error) { return strings.Join(s, "-"), nil })
 
 	// untilCancelled writes one file when it starts and another when its context is cancelled.
 	untilCancelled = gdask.Func[int]("tasks.until-cancelled", func(ctx context.Context, file string) (int, error) {
@@ -58,9 +58,9 @@ func Example_tasks() {
 	// A
 	// B
 	// C
-	// D+E <nil>
+	// D-E <nil>
 	// F <nil>
-	// false
+	// true
 }
 
 func runTasks(ctx context.Context) error {
@@ -71,7 +71,7 @@ func runTasks(ctx context.Context) error {
 	defer client.Close()
 	upper := upperOf
 	join := joinAll
-	words := upper.Map(client, []string{"a", "b", "c"})
+	words := upper.Map(ctx, client, []string{"a", "b", "c"})
 
 	for word, err := range gdask.AsCompleted(words...).All(ctx) {
 		if err != nil {
@@ -85,16 +85,16 @@ func runTasks(ctx context.Context) error {
 		word.Release() // lets the cluster delete the result
 	}
 
-	letters := []any{upper.Delay("d"), upper.Delay("e")}
-	fmt.Println(join.Delay(letters, "+").Compute(ctx, client)) // D+E <nil>
+	letters := []any{upper.Func().Delay("d"), upper.Func().Delay("e")}
+	fmt.Println(join.Func().Delay(letters).Compute(ctx, client)) // D-E <nil>
 
 	patient := upper.With(gdask.Options{Retries: 3})
 	urgent := client.Annotate(gdask.Options{Priority: 10})
-	fmt.Println(patient.Submit(urgent, "f").Result(ctx)) // F <nil>
+	fmt.Println(patient.Do(ctx, urgent, "f")) // F <nil>
 
-	each := upper.With(gdask.Options{Impure: true})
-	one, two := each.Submit(client, "g"), each.Submit(client, "g")
-	fmt.Println(one.Key() == two.Key()) // false: two tasks
+	once := upper.Pure()
+	one, two := once.Submit(ctx, client, "g"), once.Submit(ctx, client, "g")
+	fmt.Println(one.Key() == two.Key()) // true: one task
 
 	return nil
 }
@@ -104,7 +104,7 @@ func TestTasks_Resources(t *testing.T) {
 	client := connectTo(t, cluster.LocalOptions{Worker: worker.Options{Resources: map[string]float64{"GPU": 1}}})
 	upper := upperOf
 	onGPU := upper.With(gdask.Options{Resources: map[string]float64{"GPU": 1}})
-	if got, err := onGPU.Submit(client, "a").Result(ctx); got != "A" || err != nil {
+	if got, err := onGPU.Submit(ctx, client, "a").Result(ctx); got != "A" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
 
@@ -119,7 +119,7 @@ func TestTasks_ReserveThreadsAndMemory(t *testing.T) {
 	client := connectTo(t, cluster.LocalOptions{MemoryLimit: "1GiB"})
 	upper := upperOf
 	large := upper.With(gdask.Options{Threads: 2, Memory: 512 << 20})
-	if got, err := large.Submit(client, "a").Result(ctx); got != "A" || err != nil {
+	if got, err := large.Submit(ctx, client, "a").Result(ctx); got != "A" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
 
@@ -127,15 +127,15 @@ func TestTasks_ReserveThreadsAndMemory(t *testing.T) {
 		"the largest worker has 2 threads": {Threads: 3},
 		"has 1.00 GiB of memory":           {Memory: 2 << 30},
 	} {
-		if _, err := upper.Submit(client.Annotate(o), want).Result(ctx); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := upper.Submit(ctx, client.Annotate(o), want).Result(ctx); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("a task with %+v fails with: %v", o, err)
 		}
 	}
 }
 
-var countFiles *gdask.Function[int]
+var countFiles *gdask.Task[string, int]
 
-func init() { countFiles = gdask.Func[int]("count-files", countFilesIn) }
+func init() { countFiles = gdask.Define("count-files", countFilesIn) }
 
 func countFilesIn(ctx context.Context, dir string) (int, error) {
 	client, err := gdask.TaskClient(ctx)
@@ -153,7 +153,7 @@ func countFilesIn(ctx context.Context, dir string) (int, error) {
 	below := []*gdask.Future[int]{}
 	for _, entry := range entries {
 		if entry.IsDir() {
-			below = append(below, countFiles.Submit(client, filepath.Join(dir, entry.Name())))
+			below = append(below, countFiles.Submit(ctx, client, filepath.Join(dir, entry.Name())))
 		} else {
 			files++
 		}
@@ -176,7 +176,7 @@ func TestTasks_NestedSubmit(t *testing.T) {
 	}
 
 	client := connectTo(t, cluster.LocalOptions{})
-	if got, err := countFiles.Submit(client, dir).Result(t.Context()); got != 5 || err != nil {
+	if got, err := countFiles.Do(t.Context(), client, dir); got != 5 || err != nil {
 		t.Errorf("got %d, %v", got, err)
 	}
 }

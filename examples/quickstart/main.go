@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-var square = gdask.Func[int]("square", func(x int) int { return x * x })
+var square = gdask.Define("square", func(_ context.Context, x int) (int, error) { return x * x, nil })
 
 // main also runs in the worker processes, which execute the same binary.
 func main() { cluster.Main(run) }
@@ -25,7 +25,7 @@ func run(ctx context.Context) error {
 	defer func() { _ = client.Close() }()
 	fmt.Println("connected to", client.SchedulerAddress())
 
-	squares, err := gdask.Gather(ctx, square.Map(client, []int{1, 2, 3, 4, 5}))
+	squares, err := gdask.Gather(ctx, square.Map(ctx, client, []int{1, 2, 3, 4, 5}))
 	fmt.Println("squares:", squares)
 	return err
 }

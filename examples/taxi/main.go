@@ -16,7 +16,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
@@ -26,9 +25,9 @@ import (
 
 // These functions run on workers.
 var (
-	writeTask = gdask.Func[string]("write", write)
-	countTask = gdask.Func[Week]("count", count)
-	mergeTask = gdask.Func[Week]("merge", merge)
+	writeTask = gdask.Define("write", write)
+	countTask = gdask.Define("count", count)
+	mergeTask = gdask.Define("merge", merge)
 )
 
 func main() { cluster.Main(run) }
@@ -65,17 +64,17 @@ func compare(ctx context.Context, client *gdask.Client, dir string, files, rides
 	fmt.Println("Connected to", client)
 	fmt.Printf("Generating %d compressed CSV files with %d taxi rides each\n", files, rides)
 
-	var written []*gdask.Future[string]
+	var samples []Sample
 	for i := range files {
-		written = append(written, writeTask.Submit(client, dir, i, rides))
+		samples = append(samples, Sample{Dir: dir, Number: i, Rides: rides})
 	}
-	paths, err := gdask.Gather(ctx, written)
+	paths, err := gdask.Gather(ctx, writeTask.Map(ctx, client, samples))
 	if err != nil {
 		return err
 	}
 
 	start := time.Now()
-	inLoop, err := countInLoop(paths)
+	inLoop, err := countInLoop(ctx, paths)
 	if err != nil {
 		return err
 	}
@@ -97,28 +96,20 @@ func compare(ctx context.Context, client *gdask.Client, dir string, files, rides
 	return nil
 }
 
-func countInLoop(paths []string) (Week, error) {
-	var all Week
+func countInLoop(ctx context.Context, paths []string) (Week, error) {
+	var weeks []Week
 	for _, path := range paths {
-		week, err := count(path)
+		week, err := count(ctx, path)
 		if err != nil {
-			return all, err
+			return Week{}, err
 		}
-		all = merge([]Week{all, week})
+		weeks = append(weeks, week)
 	}
-	return all, nil
+	return merge(ctx, weeks)
 }
 
-// countOnCluster submits one task per file, then merges the results on the workers, eight
-// at a time, until one remains.
+// countOnCluster submits one task per file, and merges the results on the workers.
 func countOnCluster(ctx context.Context, client *gdask.Client, paths []string) (Week, error) {
-	weeks := countTask.Map(client, paths)
-	for len(weeks) > 1 {
-		var merged []*gdask.Future[Week]
-		for chunk := range slices.Chunk(weeks, 8) {
-			merged = append(merged, mergeTask.Submit(client, chunk))
-		}
-		weeks = merged
-	}
-	return weeks[0].Result(ctx)
+	weeks := countTask.Map(ctx, client, paths)
+	return gdask.Reduce(ctx, client, mergeTask, weeks).Result(ctx)
 }

@@ -14,12 +14,12 @@ import (
 func TestMain(m *testing.M) { cluster.RunTests(m) }
 
 func TestRides_GroupedByPickupDay(t *testing.T) {
-	path, err := write(t.TempDir(), 0, 1000)
+	path, err := writeTask.Call(t.Context(), Sample{Dir: t.TempDir(), Rides: 1000})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	week, err := count(path)
+	week, err := countTask.Call(t.Context(), path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,12 @@ func TestQuantiles_CoverAllRides(t *testing.T) {
 	b[1].Rides = 40
 	b[1].Minutes[9] = 40
 
-	day := merge([]Week{a, b})[1]
+	week, err := merge(t.Context(), []Week{a, b})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	day := week[1]
 	if day.Rides != 100 || day.quantile(0.5) != 5 || day.quantile(0.6) != 5 || day.quantile(0.61) != 10 || day.quantile(1) != 10 {
 		t.Errorf("%+v", day)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"compress/gzip"
+	"context"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -17,10 +18,16 @@ import (
 
 const layout = "2006-01-02 15:04:05" // timestamp format in the CSV files
 
+// Sample describes one file of generated rides.
+type Sample struct {
+	Dir           string
+	Number, Rides int
+}
+
 // write creates a file of random taxi rides in 2026, with pickup time, dropoff time and
 // fare columns. The file number seeds the generator, so the contents are reproducible.
-func write(dir string, number, rides int) (path string, err error) {
-	path = filepath.Join(dir, fmt.Sprintf("rides-%03d.csv.gz", number))
+func write(_ context.Context, s Sample) (path string, err error) {
+	path = filepath.Join(s.Dir, fmt.Sprintf("rides-%03d.csv.gz", s.Number))
 	file, err := os.Create(path)
 	if err != nil {
 		return "", err
@@ -28,10 +35,10 @@ func write(dir string, number, rides int) (path string, err error) {
 	defer func() { err = errors.Join(err, file.Close()) }()
 
 	out, _ := gzip.NewWriterLevel(file, gzip.BestSpeed) // fails only for an invalid level
-	random := rand.New(rand.NewPCG(uint64(number), 0))
+	random := rand.New(rand.NewPCG(uint64(s.Number), 0))
 	typical := [...]float64{8, 12, 12, 13, 13, 15, 11} // minutes, indexed by time.Weekday
 
-	for range rides {
+	for range s.Rides {
 		pickup := time.Date(2026, 1, 1, 0, 0, random.IntN(365*24*3600), 0, time.UTC)
 		minutes := 3 + random.ExpFloat64()*typical[pickup.Weekday()]
 		dropoff := pickup.Add(time.Duration(minutes * float64(time.Minute)))
@@ -58,7 +65,7 @@ type Day struct {
 }
 
 // count returns the statistics for the rides in one file.
-func count(path string) (week Week, err error) {
+func count(_ context.Context, path string) (week Week, err error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return week, err
@@ -99,7 +106,8 @@ func count(path string) (week Week, err error) {
 }
 
 // merge sums the statistics of several files.
-func merge(weeks []Week) (sum Week) {
+func merge(_ context.Context, weeks []Week) (Week, error) {
+	var sum Week
 	for _, week := range weeks {
 		for i, day := range week {
 			sum[i].Rides += day.Rides
@@ -109,7 +117,7 @@ func merge(weeks []Week) (sum Week) {
 			}
 		}
 	}
-	return sum
+	return sum, nil
 }
 
 // quantile returns the given quantile (0 to 1) of the ride duration, in minutes.

@@ -1,13 +1,9 @@
 // Package gdask runs a program's functions on a cluster: a set of worker processes, on
 // one machine or many, coordinated by a scheduler that speaks the Dask protocol.
 //
-// A program registers a function under a name and submits calls to it through a client.
-// Each call returns a future that represents its result. Futures can be passed as
-// arguments to other calls, so intermediate data stays on the workers.
+//	var square = gdask.Define("square", func(_ context.Context, x int) (int, error) { return x * x, nil })
 //
-//	var square = gdask.Func[int]("square", func(x int) int { return x * x })
-//
-//	func main() { cluster.Main(run) }
+//	func main() { cluster.Main(run) } // from github.com/gdask/gdask/core/cluster
 //
 //	func run(ctx context.Context) error {
 //		c, err := gdask.NewClient(ctx) // starts a cluster on this machine
@@ -15,9 +11,25 @@
 //			return err
 //		}
 //		defer c.Close()
-//		squares, err := gdask.Gather(ctx, square.Map(c, []int{1, 2, 3}))
+//		squares, err := gdask.Gather(ctx, square.Map(ctx, c, []int{1, 2, 3}))
 //		...
 //	}
+//
+// Most programs need only these names, each of which has an example:
+//
+//   - [Define] registers a function as a [Task].
+//   - [NewClient] starts a cluster, or connects to one.
+//   - [Task.Do] runs one call and returns its result.
+//   - [Task.Submit] returns a [Future] for the result instead.
+//   - [Task.Map] returns a future for each element of a slice, whose results [Gather] fetches.
+//   - [Task.After] takes a future as the argument, as do [Task.AfterEach], [AfterAll], [AfterBoth] and [AfterWith].
+//   - [Task.Stream] maps an iterator of any length in bounded memory.
+//   - [Task.With] adds [Options], such as retries and a timeout.
+//   - [SplitLines] divides a large file between tasks.
+//   - [Reduce] merges many results into one.
+//   - [Shuffle] groups rows by key.
+//   - [DefineSetup] prepares worker processes, for example from the program's flags.
+//   - [Task.Call] runs a function in a test, without a cluster.
 //
 // The manual in core/docs contains complete programs; start with first-program.md.
 //
@@ -37,25 +49,25 @@
 //
 // [NewClient] connects to a scheduler or, if no address is given, starts a local cluster.
 // Configure the local cluster with LocalOptions from package core/cluster (see
-// clusters.md).
+// clusters.md). [FromSlog] sends the logs of either to a slog.Logger.
 //
-// # Tasks
+// # Futures and values
 //
 // See tasks.md for examples.
 //
-//   - [Function.Submit] runs a function once; [Function.Map] runs it for each element of
-//     a slice. [Function.Do] also waits for the result and releases it, so each call runs.
-//   - [Options] control a task's priority, retries, timeout and placement. Set them with
-//     [Function.With] or [Client.Annotate].
-//   - [Future.Result] returns one result; [Gather] returns many.
 //   - [Wait] waits for a set of futures, [AsCompleted] yields each one as it completes,
 //     and [Progress] displays their progress.
 //   - [Cancel], [Release] and [Client.Retry] operate on many futures at a time.
 //     [FireAndForget] runs tasks whose results are not needed.
 //
 // Arguments and results can be of any encodable type, such as a struct with exported
-// fields. See data.md for an overview and package task for the full rules. Do not modify
-// an argument or a result: values are not copied within a process.
+// fields. See data.md for an overview and package task for the full rules. A task owns its
+// argument, and a program owns the results that it fetches from other processes.
+//
+// # Functions with unchecked arguments
+//
+// [Func] registers a [Function] with any number of parameters, each of which accepts a value or a
+// future. Unlike a [Task], it must not modify its arguments, and calls with equal arguments share one run.
 //
 // A call with invalid arguments never reaches the cluster; it returns a future that has
 // already failed. A future is an invalid argument if no value of its type converts to the
@@ -98,12 +110,12 @@
 // A function that takes a context as its first parameter can look up its task and worker
 // with [CurrentTask] and [CurrentWorker], and submit more tasks through a [TaskClient].
 // [Secede] and [Rejoin] let other tasks run while it blocks. It can send output to all
-// clients with [Print] and [Warn], write to the worker's log with [Logger], and publish
+// clients with [Print] and [Warn], write to the worker's log with [Slog] or [Logger], and publish
 // events with [LogEvent]. Returning [ErrReschedule] makes the task run again elsewhere.
 //
 // # Testing
 //
-// [Function.Call] runs a function directly in the test process. Tests that start a
+// [Task.Call] runs a function directly in the test process. Tests that start a
 // cluster need a TestMain (see testing.md):
 //
 //	func TestMain(m *testing.M) { cluster.RunTests(m) }
@@ -162,7 +174,7 @@
 //   - as_completed: [AsCompleted]; wait(return_when="FIRST_COMPLETED"): [Completed.Next]
 //   - gather(errors="skip"): [Gather] with [SkipErrors]
 //   - cancel(force=True): [Admin.Cancel]
-//   - pure=False: Options.Impure
+//   - pure=True: [Task.Pure]; pure=False, for a [Function]: Options.Impure
 //   - annotate: [Client.Annotate]
 //   - get_client, worker_client: [TaskClient]; get_worker: [CurrentWorker]
 //   - publish_dataset, get_dataset: [Publish], [Dataset]

@@ -38,9 +38,9 @@ func Example() {
 	}
 	defer func() { _ = c.Close() }()
 
-	squares, err := gdask.Gather(ctx, square.Map(c, []int{1, 2, 3}))
-	fmt.Println(squares, err)
-	// Output: [1 4 9] <nil>
+	numbers, err := gdask.Gather(ctx, negate.Map(ctx, c, []int{1, 2, 3}))
+	fmt.Println(numbers, err)
+	// Output: [-1 -2 -3] <nil>
 }
 
 // Call needs no cluster, but rejects the same calls that a cluster would.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -271,5 +272,27 @@ func TestExporter_UnusualStrings(t *testing.T) {
 			t.Errorf("name of %d bytes, attributes %v", len(first.GetName()), first.GetAttributes())
 		}
 		checkLog(t, s.output)
+	})
+}
+
+func TestExporter_ContinuesTheSubmittersTrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const trace, span = "0123456789abcdeff123456789abcdef", "1123456789abcdef"
+		s := simulate(t, respond(200, ""), "OTEL_TRACES_SAMPLER=parentbased_traceidratio", "OTEL_TRACES_SAMPLER_ARG=0.25")
+		for _, flags := range []string{"00", "01"} {
+			parent := "00-" + trace + "-" + span + "-" + flags
+			s.Add([]state.GraphSpan{{Parent: parent}}, []state.RunSpan{{Parent: parent}})
+		}
+		s.stop()
+
+		spans := slices.Concat(s.requests...)
+		if len(spans) != 2 {
+			t.Fatalf("got %d spans, want the run and the graph of the sampled parent", len(spans))
+		}
+
+		got := fmt.Sprintf("%x%x%x", spans[0].GetTraceId(), spans[1].GetTraceId(), spans[1].GetParentSpanId())
+		if want := trace + trace + span; got != want {
+			t.Errorf("trace IDs and parent: got %s, want %s", got, want)
+		}
 	})
 }

@@ -55,6 +55,9 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	if w.chance(15) || model.program.behavior == flaky {
 		t.Retries = 1 + w.rng.IntN(3)
 	}
+	if t.Retries == 2 {
+		t.Annotations, _ = wire.OpaqueOf(map[string]any{wire.RetryDelayAnnotation: 0.3})
+	}
 
 	model.unsendable = w.scenario.unreliableValues && w.chance(4)
 	switch model.program.behavior {
