@@ -31,13 +31,14 @@ func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
 	}
 
 	return &Key[T]{
-		split:  Func[[][]T](name+".split", func(rows []T, n int) [][]T { return splitRows(rows, n, key, hash) }),
+		split:  Func[[][]T](name+".split", func(rows []T, n int) ([][]T, error) { return splitRows(rows, n, key, hash) }),
 		piece:  Func[task.Rows[T]](name+".piece", func(pieces [][]T, i int) task.Rows[T] { return pieces[i] }),
 		concat: Func[[]T](name, func(pieces []task.Rows[T]) []T { return slices.Concat(pieces...) }),
 	}
 }
 
-func splitRows[T, K any](rows []T, n int, key func(T) K, hash keyhash.Func) [][]T {
+func splitRows[T, K any](rows []T, n int, key func(T) K, hash keyhash.Func) ([][]T, error) {
+	var h keyhash.Hash
 	var current K
 	reflected := reflect.ValueOf(&current).Elem()
 
@@ -46,7 +47,9 @@ func splitRows[T, K any](rows []T, n int, key func(T) K, hash keyhash.Func) [][]
 	counts := make([]int, n)
 	for i := range rows {
 		current = key(rows[i])
-		targets[i] = int32(hash(0, reflected) % uint64(n))
+		h.Sum = 0
+		hash(&h, reflected)
+		targets[i] = int32(h.Sum % uint64(n))
 		counts[targets[i]]++
 	}
 
@@ -57,7 +60,7 @@ func splitRows[T, K any](rows []T, n int, key func(T) K, hash keyhash.Func) [][]
 	for i, target := range targets {
 		pieces[target] = append(pieces[target], rows[i])
 	}
-	return pieces
+	return pieces, h.Err
 }
 
 // Shuffle redistributes rows into n partitions, so that all rows with the same key are in the

@@ -21,7 +21,9 @@ import (
 // of a few microseconds are efficient. It reads only a few chunks per thread ahead of the loop.
 //
 // An item that fails yields an [*ItemError], and the stream continues unless the loop breaks.
-// Any other error, such as that of ctx, is the last value. Breaking cancels the remaining calls.
+// Any other error, such as that of ctx or a panic in the sequence, is the last value. Breaking cancels
+// the remaining calls.
+//
 // Retries and Timeout apply to each item. If a worker is lost, or an item crashes it or
 // ignores its timeout, the other items of the chunk may run again.
 //
@@ -129,7 +131,7 @@ func (s *stream[A, R]) run(ctx context.Context, items iter.Seq[A], yield func(R,
 			continue
 		}
 		if s.ended && len(s.chunks) == 0 {
-			return nil
+			return s.source.panicked
 		}
 
 		select {

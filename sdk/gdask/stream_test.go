@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"iter"
+	"maps"
 	"math"
 	"os"
 	"slices"
@@ -136,7 +137,8 @@ func TestStreamUnordered_PassesASlowItem(t *testing.T) {
 	var got []int
 	for i, err := range act.StreamUnordered(ctx, c, steps(1000, map[int]step{0: slow})) {
 		must(t, err)
-		if got = append(got, i); len(got) == 500 {
+		got = append(got, i)
+		if len(got) == 500 {
 			must(t, os.WriteFile(slow.Runs+".go", nil, 0o600))
 		}
 	}
@@ -230,10 +232,8 @@ func TestStream_NamesTheItemThatCrashes(t *testing.T) {
 	}
 }
 
-func TestStream_PassesOnThePanicOfItsSource(t *testing.T) {
+func TestStream_ReportsThePanicOfItsSource(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
-	defer func() {
-		checkEqual(t, "the loop panicked", strings.Contains(fmt.Sprint(recover()), "no more input"), true)
-	}()
-	collect(t, itoa.Stream(ctx, c, func(func(int) bool) { panic("no more input") }))
+	results := maps.Collect(itoa.Stream(ctx, c, func(func(int) bool) { panic("no more input") }))
+	checkEqual(t, "the panic is reported", strings.Contains(fmt.Sprint(results), "no more input"), true)
 }

@@ -129,7 +129,8 @@ func (s *stream[A, R]) runChunk(ctx context.Context, ch *chunk[A, R]) {
 	}
 
 	if err != nil {
-		if ch.fatal = s.fatalError(ctx, err); ch.fatal != nil {
+		ch.fatal = s.fatalError(ctx, err)
+		if ch.fatal != nil {
 			return
 		}
 
@@ -143,7 +144,8 @@ func (s *stream[A, R]) runChunk(ctx context.Context, ch *chunk[A, R]) {
 		}
 	}
 
-	if o = s.options; o.Retries > 0 {
+	o = s.options
+	if o.Retries > 0 {
 		o.Retries--
 		o.RetryDelay *= 2
 		s.rerunItems(ctx, ch, o, s.options.RetryDelay, deservesRetry)
@@ -171,7 +173,8 @@ func (s *stream[A, R]) rerunItems(
 	if len(items) == 0 || ch.fatal != nil {
 		return
 	}
-	if ch.fatal = wait.Sleep(ctx, delay); ch.fatal != nil {
+	ch.fatal = wait.Sleep(ctx, delay)
+	if ch.fatal != nil {
 		return
 	}
 
@@ -180,7 +183,8 @@ func (s *stream[A, R]) rerunItems(
 
 	for n, i := range indexes {
 		ch.Values[i], ch.errs[i] = futures[n].Result(ctx)
-		if ch.fatal = s.fatalError(ctx, ch.errs[i]); ch.fatal != nil {
+		ch.fatal = s.fatalError(ctx, ch.errs[i])
+		if ch.fatal != nil {
 			return
 		}
 	}

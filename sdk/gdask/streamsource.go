@@ -24,7 +24,7 @@ type source[A any] struct {
 	size     int   // number of items that fill the buffer
 	full     bool  // the goroutine is waiting for taken
 	ended    bool  // no more items follow
-	panicked error // why the iterator did not return, if it did not
+	panicked error // why the iterator did not return, if it did not; set with ended
 }
 
 // readSource starts reading. The goroutine exits at the first item after ctx is done.
@@ -95,14 +95,11 @@ func (s *source[A]) signalReady() {
 }
 
 // take returns the buffered items, and sets the size of the next buffer. Unless partial is
-// set, it takes nothing from a buffer that is still filling. It passes on the iterator's panic.
+// set, it takes nothing from a buffer that is still filling.
 func (s *source[A]) take(nextSize int, partial bool) (items []A, ended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.panicked != nil {
-		panic(s.panicked)
-	}
 	if !s.full && !s.ended && !partial {
 		return nil, false
 	}

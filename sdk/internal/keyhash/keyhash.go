@@ -13,8 +13,14 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// A Func combines the hash h with that of the addressable value v. It panics if a marshaling method fails.
-type Func func(h uint64, v reflect.Value) uint64
+// A Hash accumulates the parts of a value. The zero value is ready to use.
+type Hash struct {
+	Sum uint64
+	Err error // from a marshaling method
+}
+
+// A Func adds the addressable value v to h.
+type Func func(h *Hash, v reflect.Value)
 
 // For returns the hash function for type t.
 func For(t reflect.Type) (Func, error) {
@@ -39,13 +45,13 @@ func For(t reflect.Type) (Func, error) {
 func forKind(t reflect.Type) (Func, error) {
 	switch zero := reflect.Zero(t); {
 	case zero.CanInt():
-		return func(h uint64, v reflect.Value) uint64 { return mix(h, uint64(v.Int())) }, nil
+		return func(h *Hash, v reflect.Value) { h.add(uint64(v.Int())) }, nil
 	case zero.CanUint():
-		return func(h uint64, v reflect.Value) uint64 { return mix(h, v.Uint()) }, nil
+		return func(h *Hash, v reflect.Value) { h.add(v.Uint()) }, nil
 	case zero.CanFloat(), t.Kind() == reflect.Bool:
 		return hashFloatOrBool, nil
 	case t.Kind() == reflect.String:
-		return func(h uint64, v reflect.Value) uint64 { return mix(h, xxhash.Sum64String(v.String())) }, nil
+		return func(h *Hash, v reflect.Value) { h.add(xxhash.Sum64String(v.String())) }, nil
 	case t.Kind() == reflect.Array:
 		return forArray(t)
 	case t.Kind() == reflect.Struct:
@@ -54,39 +60,40 @@ func forKind(t reflect.Type) (Func, error) {
 	return nil, fmt.Errorf("values of type %s cannot be compared across processes; use a number, a string or a struct of these", t)
 }
 
-func hashFloatOrBool(h uint64, v reflect.Value) uint64 {
+func hashFloatOrBool(h *Hash, v reflect.Value) {
 	switch {
 	case v.IsZero(): // also true for -0, which equals 0
-		return mix(h, 0)
+		h.add(0)
 	case v.CanFloat():
-		return mix(h, math.Float64bits(v.Float()))
+		h.add(math.Float64bits(v.Float()))
+	default:
+		h.add(1)
 	}
-	return mix(h, 1)
 }
 
-func hashTime(h uint64, v reflect.Value) uint64 {
+func hashTime(h *Hash, v reflect.Value) {
 	t := (*time.Time)(v.Addr().UnsafePointer()) // v may be an unexported field
-	return mix(mix(h, uint64(t.Unix())), uint64(t.Nanosecond()))
+	h.add(uint64(t.Unix()))
+	h.add(uint64(t.Nanosecond()))
 }
 
 func marshaled[M any](marshal func(M) ([]byte, error)) Func {
-	return func(h uint64, v reflect.Value) uint64 {
+	return func(h *Hash, v reflect.Value) {
 		marshaler, _ := reflect.TypeAssert[M](reflect.NewAt(v.Type(), v.Addr().UnsafePointer()))
 		data, err := marshal(marshaler)
 		if err != nil {
-			panic(fmt.Errorf("encode a key of type %s: %w", v.Type(), err))
+			h.Err = fmt.Errorf("encode a key of type %s: %w", v.Type(), err)
 		}
-		return mix(h, xxhash.Sum64(data))
+		h.add(xxhash.Sum64(data))
 	}
 }
 
 func forArray(t reflect.Type) (Func, error) {
 	elem, err := For(t.Elem())
-	return func(h uint64, v reflect.Value) uint64 {
+	return func(h *Hash, v reflect.Value) {
 		for i := range v.Len() {
-			h = elem(h, v.Index(i))
+			elem(h, v.Index(i))
 		}
-		return h
 	}, err
 }
 
@@ -99,18 +106,17 @@ func forStruct(t reflect.Type) (Func, error) {
 		}
 	}
 
-	return func(h uint64, v reflect.Value) uint64 {
+	return func(h *Hash, v reflect.Value) {
 		for i, field := range fields {
-			h = field(h, v.Field(i))
+			field(h, v.Field(i))
 		}
-		return h
 	}, nil
 }
 
-// mix spreads the bits of n, so that keys with a common factor do not share a partition.
-func mix(h, n uint64) uint64 {
+// add spreads the bits of n, so that keys with a common factor do not share a partition.
+func (h *Hash) add(n uint64) {
 	var both [16]byte
-	binary.LittleEndian.PutUint64(both[:], h)
+	binary.LittleEndian.PutUint64(both[:], h.Sum)
 	binary.LittleEndian.PutUint64(both[8:], n)
-	return xxhash.Sum64(both[:])
+	h.Sum = xxhash.Sum64(both[:])
 }

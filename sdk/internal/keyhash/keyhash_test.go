@@ -23,7 +23,11 @@ func TestFor_FollowsEquality(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	of := func(k key) uint64 { return hash(0, reflect.ValueOf(&k).Elem()) }
+	of := func(k key) uint64 {
+		var h Hash
+		hash(&h, reflect.ValueOf(&k).Elem())
+		return h.Sum
+	}
 
 	now := time.Now()
 	if of(key{at: now}) != of(key{at: now.UTC(), x: math.Copysign(0, -1)}) {
