@@ -25,7 +25,7 @@ func TestSquare_OnCluster(t *testing.T) {
 	}
 	defer client.Close()
 
-	got, err := gdask.Gather(t.Context(), square.Map(client, []int{1, 2, 3}))
+	got, err := gdask.Gather(t.Context(), square.Map(t.Context(), client, []int{1, 2, 3}))
 	if err != nil || !slices.Equal(got, []int{1, 4, 9}) {
 		t.Errorf("%v, %v", got, err)
 	}
