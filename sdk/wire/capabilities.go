@@ -14,4 +14,7 @@ const (
 
 	// EnforcesPythonBan means that the worker refuses Python code unless its scheduler allows it.
 	EnforcesPythonBan = "python-ban"
+
+	// Isolates means that the worker honors ComputeTask.Isolation.
+	Isolates = "isolate"
 )

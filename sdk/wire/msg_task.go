@@ -36,6 +36,9 @@ type ComputeTask struct {
 	// limit runs alone. Zero leaves the estimate to the worker. gdask only.
 	Memory int64 `msg:"gdask_memory,omitempty"`
 
+	// Isolation is set if the task must run alone. It is sent only with [Isolates]. gdask only.
+	Isolation *Isolation `msg:"gdask_isolation,omitempty"`
+
 	// Item is set if the task belongs to a batch. RunSpec is then the batch's template,
 	// which the worker fills in. gdask only.
 	Item *BatchItem `msg:"gdask_item,omitempty"`
@@ -372,4 +375,19 @@ type AcquireReplicas struct {
 type RemoveReplicas struct {
 	Keys       []Key  `msg:"keys"`
 	StimulusID string `msg:"stimulus_id"`
+}
+
+// Isolation asks a worker to run a task alone, because it may have crashed a process.
+type Isolation struct {
+	Seconds     float64 `msg:"seconds"`      // its turn: how long it waits for running tasks, and others for it
+	ProgramOnly bool    `msg:"program_only"` // only a program host died, so it need not wait for other programs
+}
+
+// Isolated (both directions, "gdask-isolated") names the run that a worker is about to start alone. The zero value
+// means that none is alone any longer. The worker starts no task until the scheduler has repeated the message.
+type Isolated struct {
+	Key           Key   `msg:"key"`
+	RunID         int64 `msg:"run_id"`
+	Seceded       bool  `msg:"seceded"`        // seceded tasks are still running
+	OtherPrograms bool  `msg:"other_programs"` // tasks of other programs are still running
 }

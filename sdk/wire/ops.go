@@ -55,6 +55,7 @@ var ops = map[string]func() Msg{
 	"heartbeat_worker":           func() Msg { return new(HeartbeatWorker) },
 	"get_data":                   func() Msg { return new(GetData) },
 	"gdask-started":              func() Msg { return new(TaskStarted) },
+	"gdask-isolated":             func() Msg { return new(Isolated) },
 	"gdask-outcome":              func() Msg { return new(Outcome) },
 	"gdask-outcomes-saved":       func() Msg { return new(OutcomesSaved) },
 	"gdask-resume-worker":        func() Msg { return new(ResumeWorker) },
@@ -101,6 +102,9 @@ func (z *TaskErred) EachOpaque(f func(*Opaque)) {
 
 // Op implements Msg.
 func (*TaskStarted) Op() string { return "gdask-started" }
+
+// Op implements Msg.
+func (*Isolated) Op() string { return "gdask-isolated" }
 
 // Op implements Msg.
 func (*Outcome) Op() string { return "gdask-outcome" }
