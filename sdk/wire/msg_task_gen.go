@@ -598,8 +598,8 @@ func (z *CapturedOutput) Msgsize() (s int) {
 func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(22)
-	var zb0001Mask uint32 /* 22 bits */
+	zb0001Len := uint32(23)
+	var zb0001Mask uint32 /* 23 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -621,29 +621,33 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x8000
 	}
-	if z.Item == nil {
+	if z.Isolation == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000
 	}
-	if z.Client == "" {
+	if z.Item == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.EarlierAttempts == 0 {
+	if z.Client == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40000
 	}
-	if z.Generation == 0 {
+	if z.EarlierAttempts == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x80000
 	}
-	if z.InputGenerations == nil {
+	if z.Generation == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x100000
 	}
-	if z.NextUses == nil {
+	if z.InputGenerations == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200000
+	}
+	if z.NextUses == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -744,6 +748,21 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendInt64(o, z.Memory)
 		}
 		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "gdask_isolation"
+			o = append(o, 0xaf, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x69, 0x73, 0x6f, 0x6c, 0x61, 0x74, 0x69, 0x6f, 0x6e)
+			if z.Isolation == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 2
+				// string "seconds"
+				o = append(o, 0x82, 0xa7, 0x73, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73)
+				o = msgp.AppendFloat64(o, z.Isolation.Seconds)
+				// string "program_only"
+				o = append(o, 0xac, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d, 0x5f, 0x6f, 0x6e, 0x6c, 0x79)
+				o = msgp.AppendBool(o, z.Isolation.ProgramOnly)
+			}
+		}
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "gdask_item"
 			o = append(o, 0xaa, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x69, 0x74, 0x65, 0x6d)
 			if z.Item == nil {
@@ -756,22 +775,22 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "gdask_client"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x63, 0x6c, 0x69, 0x65, 0x6e, 0x74)
 			o = msgp.AppendString(o, z.Client)
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
 			// string "gdask_earlier_attempts"
 			o = append(o, 0xb6, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72, 0x5f, 0x61, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74, 0x73)
 			o = msgp.AppendInt(o, z.EarlierAttempts)
 		}
-		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "gen"
 			o = append(o, 0xa3, 0x67, 0x65, 0x6e)
 			o = msgp.AppendInt64(o, z.Generation)
 		}
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "input_gens"
 			o = append(o, 0xaa, 0x69, 0x6e, 0x70, 0x75, 0x74, 0x5f, 0x67, 0x65, 0x6e, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.InputGenerations)))
@@ -779,7 +798,7 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendInt64(o, z.InputGenerations[za0002])
 			}
 		}
-		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
 			// string "next_uses"
 			o = append(o, 0xa9, 0x6e, 0x65, 0x78, 0x74, 0x5f, 0x75, 0x73, 0x65, 0x73)
 			if z.NextUses == nil {
@@ -937,6 +956,52 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Memory")
 				return
 			}
+		case "gdask_isolation":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Isolation = nil
+			} else {
+				if z.Isolation == nil {
+					z.Isolation = new(Isolation)
+				}
+				var zb0003 uint32
+				zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Isolation")
+					return
+				}
+				for zb0003 > 0 {
+					zb0003--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Isolation")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "seconds":
+						z.Isolation.Seconds, bts, err = readNumber(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Isolation", "Seconds")
+							return
+						}
+					case "program_only":
+						z.Isolation.ProgramOnly, bts, err = readBool(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Isolation", "ProgramOnly")
+							return
+						}
+					default:
+						bts, err = skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Isolation")
+							return
+						}
+					}
+				}
+			}
 		case "gdask_item":
 			if msgp.IsNil(bts) {
 				bts, err = msgp.ReadNilBytes(bts)
@@ -977,16 +1042,16 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				bts = bts[1:]
 				z.InputGenerations = nil
 			} else {
-				var zb0003 uint32
-				zb0003, bts, err = readListHeader(bts)
+				var zb0004 uint32
+				zb0004, bts, err = readListHeader(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "InputGenerations")
 					return
 				}
-				if z.InputGenerations != nil && cap(z.InputGenerations) >= int(zb0003) {
-					z.InputGenerations = (z.InputGenerations)[:zb0003]
+				if z.InputGenerations != nil && cap(z.InputGenerations) >= int(zb0004) {
+					z.InputGenerations = (z.InputGenerations)[:zb0004]
 				} else {
-					z.InputGenerations = make([]int64, zb0003)
+					z.InputGenerations = make([]int64, zb0004)
 				}
 				for za0002 := range z.InputGenerations {
 					z.InputGenerations[za0002], bts, err = readInt64(bts)
@@ -1007,14 +1072,14 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.NextUses == nil {
 					z.NextUses = new(NextUses)
 				}
-				var zb0004 uint32
-				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0005 uint32
+				zb0005, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "NextUses")
 					return
 				}
-				for zb0004 > 0 {
-					zb0004--
+				for zb0005 > 0 {
+					zb0005--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "NextUses")
@@ -1032,16 +1097,16 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 							bts = bts[1:]
 							z.NextUses.Inputs = nil
 						} else {
-							var zb0005 uint32
-							zb0005, bts, err = readListHeader(bts)
+							var zb0006 uint32
+							zb0006, bts, err = readListHeader(bts)
 							if err != nil {
 								err = msgp.WrapError(err, "NextUses", "Inputs")
 								return
 							}
-							if z.NextUses.Inputs != nil && cap(z.NextUses.Inputs) >= int(zb0005) {
-								z.NextUses.Inputs = (z.NextUses.Inputs)[:zb0005]
+							if z.NextUses.Inputs != nil && cap(z.NextUses.Inputs) >= int(zb0006) {
+								z.NextUses.Inputs = (z.NextUses.Inputs)[:zb0006]
 							} else {
-								z.NextUses.Inputs = make([]int64, zb0005)
+								z.NextUses.Inputs = make([]int64, zb0006)
 							}
 							for za0003 := range z.NextUses.Inputs {
 								z.NextUses.Inputs[za0003], bts, err = readInt64(bts)
@@ -1074,7 +1139,13 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ComputeTask) Msgsize() (s int) {
-	s = 3 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 9 + z.Priority.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 9 + z.RunSpec.Msgsize() + 22 + z.ResourceRestrictions.Msgsize() + 6 + msgp.BoolSize + 12 + z.Annotations.Msgsize() + 8 + z.SpanID.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 8 + msgp.Float64Size + 12 + msgp.ArrayHeaderSize + (len(z.InputSizes) * (msgp.Int64Size)) + 13 + msgp.Int64Size + 11
+	s = 3 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 9 + z.Priority.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 9 + z.RunSpec.Msgsize() + 22 + z.ResourceRestrictions.Msgsize() + 6 + msgp.BoolSize + 12 + z.Annotations.Msgsize() + 8 + z.SpanID.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 8 + msgp.Float64Size + 12 + msgp.ArrayHeaderSize + (len(z.InputSizes) * (msgp.Int64Size)) + 13 + msgp.Int64Size + 16
+	if z.Isolation == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 8 + msgp.Float64Size + 13 + msgp.BoolSize
+	}
+	s += 11
 	if z.Item == nil {
 		s += msgp.NilSize
 	} else {
@@ -1195,6 +1266,150 @@ func (z *FreeKeys) Msgsize() (s int) {
 		s += z.Keys[za0001].Msgsize()
 	}
 	s += 12 + msgp.StringPrefixSize + len(z.StimulusID) + 17 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Isolated) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 4
+	// string "key"
+	o = append(o, 0x84, 0xa3, 0x6b, 0x65, 0x79)
+	o, err = z.Key.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Key")
+		return
+	}
+	// string "run_id"
+	o = append(o, 0xa6, 0x72, 0x75, 0x6e, 0x5f, 0x69, 0x64)
+	o = msgp.AppendInt64(o, z.RunID)
+	// string "seceded"
+	o = append(o, 0xa7, 0x73, 0x65, 0x63, 0x65, 0x64, 0x65, 0x64)
+	o = msgp.AppendBool(o, z.Seceded)
+	// string "other_programs"
+	o = append(o, 0xae, 0x6f, 0x74, 0x68, 0x65, 0x72, 0x5f, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d, 0x73)
+	o = msgp.AppendBool(o, z.OtherPrograms)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Isolated) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "key":
+			bts, err = z.Key.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Key")
+				return
+			}
+		case "run_id":
+			z.RunID, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RunID")
+				return
+			}
+		case "seceded":
+			z.Seceded, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Seceded")
+				return
+			}
+		case "other_programs":
+			z.OtherPrograms, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OtherPrograms")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Isolated) Msgsize() (s int) {
+	s = 1 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 8 + msgp.BoolSize + 15 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z Isolation) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 2
+	// string "seconds"
+	o = append(o, 0x82, 0xa7, 0x73, 0x65, 0x63, 0x6f, 0x6e, 0x64, 0x73)
+	o = msgp.AppendFloat64(o, z.Seconds)
+	// string "program_only"
+	o = append(o, 0xac, 0x70, 0x72, 0x6f, 0x67, 0x72, 0x61, 0x6d, 0x5f, 0x6f, 0x6e, 0x6c, 0x79)
+	o = msgp.AppendBool(o, z.ProgramOnly)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Isolation) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "seconds":
+			z.Seconds, bts, err = readNumber(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Seconds")
+				return
+			}
+		case "program_only":
+			z.ProgramOnly, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ProgramOnly")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Isolation) Msgsize() (s int) {
+	s = 1 + 8 + msgp.Float64Size + 13 + msgp.BoolSize
 	return
 }
 
