@@ -24,6 +24,7 @@ func CapabilitiesOf(m *wire.RegisterWorker, from Origin) state.Capabilities {
 		ReportsEpoch:      slices.Contains(announced, wire.ReportsEpoch),
 		RunsBatches:       hasField(m, wire.WorkerRunsBatches),
 		RunsAlone:         hasField(m, "gdask_runs_alone"),
+		Isolates:          slices.Contains(announced, wire.Isolates),
 		WantsOrigins:      hasField(m, wire.WorkerWantsOrigins),
 		KeepsParts:        hasField(m, specparts.Capability),
 		Environments:      m.Environments,

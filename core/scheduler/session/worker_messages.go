@@ -24,6 +24,8 @@ func WorkerEvent(address string, m wire.Msg) state.Event {
 		return state.AddKeys{Worker: address, AddKeys: m}
 	case *wire.ValuesClaimed:
 		return state.ValuesClaimed{Worker: address, ValuesClaimed: m}
+	case *wire.Isolated:
+		return state.Isolated{Worker: address, Isolated: m}
 	case *wire.LongRunning:
 		return state.LongRunning{Worker: address, LongRunning: m}
 	case *wire.Reschedule:

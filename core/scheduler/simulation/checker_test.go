@@ -29,13 +29,14 @@ const (
 	guaranteeVariable      guarantee = "variable"
 	guaranteeBatch         guarantee = "batch"
 	guaranteeAdmission     guarantee = "admission"
+	guaranteeCrash         guarantee = "crash"
 	guaranteeCleanup       guarantee = "cleanup"
 )
 
 var guarantees = []guarantee{
 	guaranteeResult, guaranteeCompletion, guaranteeSingleRun, guaranteeNewLife, guaranteeCancel, guaranteeRetry,
 	guaranteeFireAndForget, guaranteeScatter, guaranteeDataset, guaranteeActor, guaranteeQueue, guaranteeLock,
-	guaranteeVariable, guaranteeBatch, guaranteeAdmission, guaranteeCleanup,
+	guaranteeVariable, guaranteeBatch, guaranteeAdmission, guaranteeCrash, guaranteeCleanup,
 }
 
 // A cost is what a fault may take from a program. No fault allows a wrong value, or a call that hangs.

@@ -31,6 +31,7 @@ var workloads = map[string]func(*user){
 	"variable": (*user).variable,
 	"batch":    (*user).batch,
 	"admit":    (*user).admit,
+	"crashing": (*user).crashing,
 }
 
 // A user repeats one workload in one client.

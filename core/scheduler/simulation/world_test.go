@@ -46,13 +46,14 @@ func init() {
 type world struct {
 	plan
 	*checker
-	network   *network
-	directory string // for spilled values, and the files next to the journals
-	diskDelay time.Duration
-	stopAt    time.Time
-	lastID    atomic.Int64
-	pending   sync.WaitGroup // workers that are starting or stopping
-	isRolling atomic.Bool    // a rolling restart is in progress
+	network         *network
+	directory       string // for spilled values, and the files next to the journals
+	diskDelay       time.Duration
+	stopAt          time.Time
+	lastID          atomic.Int64
+	pending         sync.WaitGroup // workers that are starting or stopping
+	isRolling       atomic.Bool    // a rolling restart is in progress
+	hasCrashingTask atomic.Bool    // the workload "crashing" has begun
 
 	// Only the goroutine that injects faults changes these.
 	scheduler        *scheduler.Scheduler

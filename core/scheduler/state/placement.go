@@ -460,6 +460,9 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 	msg.ResourceRestrictions = t.restrictions.resources
 	msg.Memory = t.memoryOn(w)
 	msg.NextUses = nextUses(t, w)
+	if p.isCrashSuspect(t, w) {
+		msg.Isolation = t.isolation()
+	}
 	if w.capabilities().Generations {
 		msg.Generation = t.generation
 	}

@@ -371,6 +371,12 @@ func (x *explainer) processing(t *task) {
 	if t.rare != nil && t.rare.suspect != nil && w.runsAlone() {
 		x.addLine("%v runs alone, because it may need all of the worker's memory", t.key)
 	}
+	if x.m.isCrashSuspect(t, w) {
+		x.addLine("%v runs alone, because it may have crashed a process; it waits up to %v for running tasks",
+			t.key, seconds(t.isolation().Seconds))
+	} else if slices.ContainsFunc(w.processing, func(o *task) bool { return x.m.isCrashSuspect(o, w) }) {
+		x.addLine("worker %s first runs the tasks that may have crashed a process, one at a time", w.address)
+	}
 	if t.suspicious > 0 {
 		x.addLine("%s died while processing %v; it fails after more than %d deaths (allowed-failures)",
 			units.Count(int(t.suspicious), "worker"), t.key, x.m.config.AllowedFailures)

@@ -126,6 +126,7 @@ type rareFields struct {
 	erredOn         []string         // addresses of the workers that keep its error until they are told to free it
 	deaths          []*failure.Death // deaths that it was blamed for, including excused ones
 	suspect         *record.Suspect  // set if it may have exhausted a worker's memory, and must run alone
+	turns           turns            // updated while it is suspected of crashes
 	heldFor         *worker          // lost worker whose exit report decides whether the task fails
 	lostReason      string           // why the task can never run, reported to its clients
 	unrunnableSince clock.Time       // when the task entered the no-worker state

@@ -118,6 +118,7 @@ func (m *Machine) erredReleased(t *task) {
 	t.suspicious = 0
 	t.rare.deaths = nil
 	t.rare.heldFor = nil
+	t.rare.turns = turns{}
 	m.clearSuspect(t)
 	m.setState(t, Released)
 

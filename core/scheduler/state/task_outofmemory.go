@@ -57,6 +57,11 @@ func (t *task) isAlone() bool {
 
 // recordRuns records what a lost worker is known to have been running.
 func (d *workerDeath) recordRuns(w *worker) {
+	if w.isolated.OtherPrograms { // it was alone only in its program host
+		w.isolated = wire.Isolated{}
+	}
+	d.isolated = w.isolated.Key
+
 	for _, t := range w.processing {
 		if t.isAlone() {
 			d.alone = t.key

@@ -242,6 +242,7 @@ func (e TaskFinished) apply(m *Machine) {
 
 	m.placement.recordProgress(w)
 	m.countOutcome(t, w, false)
+	m.endSuspicion(t, w)
 	m.recordFirstPythonTask(t, w)
 	m.recordRun(t, e.TaskFinished)
 	m.placement.charge(t, e.StartStops)
@@ -325,6 +326,8 @@ func (e Reschedule) apply(m *Machine) {
 			t.setCause(cause)
 			next = Erred
 		}
+
+		w.crowdedUntil = m.placement.lastRunID
 		m.programDied(t, w, death, next == Erred)
 	}
 

@@ -10,6 +10,7 @@ type Capabilities struct {
 	ReportsEpoch  bool // when it reconnects, it names its previous scheduler
 	RunsBatches   bool // it keeps a task's outcome until the scheduler has saved it; see wire.WorkerRunsBatches
 	RunsAlone     bool // it honors wire.ComputeTask.Memory, and reports StartedAlone
+	Isolates      bool // it runs a task alone after crashes; see wire.Isolation
 	WantsOrigins  bool // its class is told who submitted each task; see wire.WorkerWantsOrigins
 	KeepsParts    bool // it keeps the parts that run specs share; see package specparts
 

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"math"
 	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
@@ -23,7 +24,8 @@ type workerDeath struct {
 	wasFull       bool           // the tasks that it had reported as started left no room for others
 	blamedTasks   []blamedRun    // tasks whose blame a later report may change
 	running       []wire.Key     // tasks that had started, if the worker could tell; no others are blamed
-	alone         wire.Key       // the task that was running by itself, if any
+	alone         wire.Key       // the task that was running with all of the memory, if any
+	isolated      wire.Key       // the task that was running alone after earlier crashes, if any
 	seceded       []wire.Key     // tasks that were running outside the thread pool
 	event         *history.Event // nil if the exit was expected
 	prefixes      string         // prefixes of the tasks it was processing
@@ -42,6 +44,8 @@ func (d *workerDeath) mayBeCausedBy(k wire.Key) bool {
 		return slices.Contains(d.running, k)
 	case d.OutOfMemory && d.alone != "": // only these tasks were using its memory
 		return k == d.alone || slices.Contains(d.seceded, k)
+	case d.isolated != "": // the others were waiting
+		return k == d.isolated || slices.Contains(d.seceded, k)
 	}
 	return true
 }
@@ -115,6 +119,7 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected, rejoins bool) {
 	} else if t.item() != nil && !knowsStarts {
 		t.rare.retried++ // the command must be able to tell that it may have run before
 	}
+	w.crowdedUntil = math.MaxInt64
 
 	switch {
 	case cause == nil: // it runs again
@@ -144,11 +149,11 @@ func (m *Machine) blame(t *task, w *worker, death *failure.Death, alone bool) *f
 	t.prefix.suspicious++
 	rare := t.rareFields()
 	rare.deaths = append(rare.deaths, death)
-	return m.applyDeathPolicy(t, w, t.runID, alone)
+	return m.applyDeathPolicy(t, w, t.runID, alone, w.companyOf(t))
 }
 
 // applyDeathPolicy decides what follows for t from a death during the given run.
-func (m *Machine) applyDeathPolicy(t *task, w *worker, run int64, alone bool) *failure.Cause {
+func (m *Machine) applyDeathPolicy(t *task, w *worker, run int64, alone bool, c company) *failure.Cause {
 	rare := t.rare
 	allowed := m.config.AllowedFailures
 	defer m.journal.amend(t)
@@ -169,7 +174,8 @@ func (m *Machine) applyDeathPolicy(t *task, w *worker, run int64, alone bool) *f
 		}
 	}
 
-	if int(t.suspicious) <= allowed {
+	runsAgain := !outOfMemory && m.grantRunAlone(t, w, c)
+	if runsAgain || int(t.suspicious) <= allowed {
 		return nil
 	}
 	return failure.KilledWorker(t.key, rare.deaths, max(int(t.suspicious), len(rare.deaths)), allowed, w.address)
@@ -283,12 +289,12 @@ func (m *Machine) reviseBlame(w *worker) {
 		rare.deaths = slices.DeleteFunc(slices.Clone(rare.deaths), func(other *failure.Death) bool {
 			return other == &d.Death
 		})
-		t.suspicious--
+		t.suspicious = max(t.suspicious, 1) - 1 // it is 0 if the task has finished since
 
 		var cause *failure.Cause
 		if reevaluate && d.mayBeCausedBy(t.key) {
 			rare.deaths = append(rare.deaths, &d.Death)
-			cause = m.applyDeathPolicy(t, w, b.run, d.alone == t.key)
+			cause = m.applyDeathPolicy(t, w, b.run, d.alone == t.key, anyCompany)
 		} else {
 			t.prefix.cleared++
 			m.journal.amend(t)

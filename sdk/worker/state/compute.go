@@ -45,6 +45,9 @@ func (m *Machine) toWaiting(t *Task, msg *wire.ComputeTask) {
 	t.priority = Priority{3: m.sequence}
 	copy(t.priority[:3], msg.Priority)
 	t.nextUse = t.nextUseOfResult()
+	if msg.Isolation != nil {
+		m.addSuspect(t)
+	}
 
 	t.epoch++
 	t.missingInputs = 0
@@ -118,7 +121,7 @@ func (m *Machine) toReady(t *Task) {
 func (m *Machine) startTasks() {
 	for len(m.slots.rejoining) > 0 {
 		t := m.slots.rejoining[0]
-		if m.freeSlots() <= int(t.extraSlots) {
+		if m.freeSlots() <= int(t.extraSlots) || !m.isolationAllows(t) {
 			return
 		}
 		m.slots.rejoining = m.slots.rejoining[1:]
@@ -157,11 +160,11 @@ func (m *Machine) startTasks() {
 		if m.waitForLostInputs(t) {
 			continue
 		}
-		if m.awaitsWrite(t) {
+		if m.awaitsWrite(t) || !m.isolationAllows(t) {
 			return
 		}
 		if !m.admit(t) {
-			if !m.lookPast(t) {
+			if t.isolation() != nil || !m.lookPast(t) {
 				return
 			}
 			offerResources = offerResources && from == nil
@@ -233,9 +236,19 @@ func (m *Machine) takeSlot(t *Task) {
 	m.slots.executing++
 	m.slots.extra += int(t.extraSlots)
 	t.hasSlot = true
+
+	if m.isolation.announced.RunID != 0 {
+		m.isolation.holder = t
+		m.isolation.deadline = m.endOfTurn(t)
+	}
 }
 
 func (m *Machine) freeSlot(t *Task) {
+	if m.isolation.holder == t {
+		m.isolation.holder = nil
+		m.isolation.deadline = 0
+	}
+
 	if t.hasSlot {
 		m.slots.executing--
 		m.slots.extra -= int(t.extraSlots)

@@ -9,7 +9,7 @@ import (
 // An Event is an input to the machine. It is either a scheduler message
 // (*wire.ComputeTask, *wire.FreeKeys, *wire.AcquireReplicas, *wire.RemoveReplicas,
 // *wire.RefreshWhoHas, *wire.StealRequest, *wire.RemoveWorker, *wire.ClaimValues or
-// *wire.OutcomesSaved) or one of the following:
+// *wire.Isolated, *wire.OutcomesSaved) or one of the following:
 //
 //   - task events: *Done, *Revoked, *Secede, *Rejoin, *EndOverdue, SetPrefetch
 //   - transfer events: *Gathered, *PeerRetry, FindMissing, *StageData, *UpdateData, NotHeld

@@ -90,6 +90,7 @@ type Machine struct {
 	copies     copies
 	memory     memory
 	passing    passing
+	isolation  isolation
 	outcomes   outcomes
 	stats      Stats
 	log        ring.Ring[Transition]
@@ -281,6 +282,8 @@ func (m *Machine) Handle(e Event) error {
 	case *wire.RemoveWorker:
 		m.stimulus = cmp.Or(e.StimulusID, "remove-worker")
 		m.removePeer(e.Worker)
+	case *wire.Isolated:
+		m.isolation.unconfirmed = false
 	case *wire.OutcomesSaved:
 		m.outcomes.forget(e.Numbers)
 	default:

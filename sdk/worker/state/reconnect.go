@@ -32,7 +32,8 @@ type Clear struct{}
 func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 	m.listOutcomes()
 	m.out.Send = nil
-	m.dropStagedUntil(m.now) // their claims were lost with the stream, and their senders learn of that
+	m.isolation = isolation{} // its announcement was lost with the stream
+	m.dropStagedUntil(m.now)  // their claims were lost with the stream, and their senders learn of that
 
 	var unfinished []*Task
 	for t := range m.tasks.All() {
@@ -112,6 +113,7 @@ func (m *Machine) reset(keepStarted bool) {
 		t.replacement = item
 	}
 	m.copies.keysToLocate = nil
+	m.isolation = isolation{}
 }
 
 // clearAll handles Clear.

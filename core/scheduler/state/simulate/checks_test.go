@@ -484,5 +484,8 @@ func runsBefore(a, b []float64) bool {
 // recordRun records the priority and resources of a run assigned by the scheduler.
 func (n *worker) recordRun(m *wire.ComputeTask) {
 	n.priorities[m.RunID] = m.Priority
+	if m.Isolation != nil { // suspects are first
+		n.priorities[m.RunID] = []float64{-1e12, m.Isolation.Seconds}
+	}
 	n.runResources[m.RunID] = m.ResourceRestrictions
 }

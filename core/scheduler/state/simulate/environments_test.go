@@ -52,7 +52,7 @@ func (n *worker) announcePython(m *wire.RegisterWorker, extra map[string]any) {
 	m.Environments = true
 	m.Binding = n.reportedBinding()
 	if !n.released {
-		extra[wire.WorkerCapabilities] = []any{wire.ReportsEpoch, wire.DownloadsAhead}
+		extra[wire.WorkerCapabilities] = []any{wire.ReportsEpoch, wire.DownloadsAhead, wire.Isolates}
 	}
 }
 

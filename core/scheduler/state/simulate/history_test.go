@@ -209,6 +209,8 @@ func appendEvent(b []byte, e state.Event) []byte {
 		return on(e.Worker, e.TaskErred)
 	case state.TaskStarted:
 		return on(e.Worker, e.TaskStarted)
+	case state.Isolated:
+		return on(e.Worker, e.Isolated)
 	case state.LongRunning:
 		return on(e.Worker, e.LongRunning)
 	case state.Reschedule:

@@ -169,6 +169,7 @@ func (n *worker) flush() {
 		n.apply(workerstate.SetPrefetch{Tasks: n.world.rng.IntN(n.prefetch + 1)})
 	}
 
+	n.machine.SetNow(int64(n.world.now))
 	n.runWaiting()
 	n.machine.Schedule()
 	out := n.machine.Drain()
@@ -296,6 +297,7 @@ func (n *worker) registration() *wire.RegisterWorker {
 	if !n.released {
 		extra[wire.WorkerReportsStarts] = true
 		extra[wire.WorkerTracksGenerations] = true
+		extra[wire.WorkerCapabilities] = []any{wire.ReportsEpoch, wire.Isolates}
 	}
 	if !n.epoch.IsZero() {
 		extra["gdask_last_epoch"] = map[string]any{"cluster": n.epoch.Cluster, "number": n.epoch.Number}

@@ -3,6 +3,7 @@
 import ctypes
 import os
 import signal
+import threading
 
 import dask
 import dask.dataframe as dd
@@ -45,6 +46,25 @@ def test_crash_fails_only_its_task(client):
     assert [i for i, f in enumerate(futures) if f.status == "error"] == [300]
     with pytest.raises(KilledWorker, match="segmentation fault"):
         futures[300].result()
+
+
+def test_crash_spares_running_neighbors() -> None:
+    def work(i: int) -> int:
+        threading.Event().wait(0.1 if i == 0 else 0.5)
+        if i == 0:
+            os._exit(3)
+        return i
+
+    p = Process("gdask", BINARY, "--worker-class", "python", "--port", "0", "--n-workers", "1", "--threads-per-worker", "4",
+                "--memory-limit", "0", "--dashboard-address", "127.0.0.1:0")  # fmt: skip
+    try:
+        with Client(p.wait_for(r"tcp://127\.0\.0\.1:\d+"), timeout=START) as c:
+            futures = c.map(work, range(4))
+            with pytest.raises(KilledWorker, match="exit code 3"):
+                futures[0].result(timeout=LIMIT)
+            assert [f.result(timeout=LIMIT) for f in futures[1:]] == [1, 2, 3]
+    finally:
+        assert p.stop() == 0, p.text()
 
 
 def test_worker_memory_includes_python_process(client):

@@ -104,7 +104,7 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 		w.python.notify(msg)
 	case *wire.ComputeTask:
 		w.python.route(msg)
-	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas, *wire.OutcomesSaved, *wire.ClaimValues:
+	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas, *wire.OutcomesSaved, *wire.ClaimValues, *wire.Isolated:
 	default:
 		w.handleControlMessage(msg)
 		return
