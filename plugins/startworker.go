@@ -204,6 +204,9 @@ func (c *WorkerClasses) startProcess(
 		return w, err
 	})
 
+	// The scheduler limits the exits that a task can cause, so they are no sign of a broken worker.
+	hasDefaultLimit := processes.restartPolicy().MaxRestarts == 0
+
 	supervisor, err := supervise.Start(ctx, supervise.Settings{
 		Name:             fmt.Sprintf("plugin %q", plugin.Name),
 		Policy:           processes.restartPolicy(),
@@ -211,6 +214,7 @@ func (c *WorkerClasses) startProcess(
 		FrozenAfter:      c.frozenAfter,
 		Launch:           next.take,
 		Memory:           c.memoryWatcher(plugin, o),
+		WasExcused:       func() bool { return hasDefaultLimit && nanny != nil && nanny.TakeTaskBlamed() },
 		OnMemoryExceeded: func(e *supervise.ExitError) { report(e, true) },
 		OnExpectedExit:   func(e *supervise.ExitError) { report(e, true) },
 		OnExit: func(e *supervise.ExitError) {

@@ -82,9 +82,13 @@ func (n *Nanny) sendReport(ctx context.Context, e worker.ExitReport) error {
 		return err
 	}
 
-	_, err = c.CallRaw(m)
+	response, err := c.CallRaw(m)
+	n.taskBlamed.Store(err == nil && response.Text() == wire.ExitBlamedOnTask)
 	return err
 }
+
+// TakeTaskBlamed reports, once, whether the scheduler has blamed the last reported exit on a task.
+func (n *Nanny) TakeTaskBlamed() bool { return n.taskBlamed.Swap(false) }
 
 // awaitReports waits for pending reports to be sent.
 func (n *Nanny) awaitReports() {

@@ -88,6 +88,8 @@ type Nanny struct {
 	environ  map[string]string
 	exits    []worker.ExitReport // reports not yet sent
 	reported chan struct{}       // closed once all reports are sent; nil if none are pending
+
+	taskBlamed atomic.Bool // set from the scheduler's response to each exit report
 }
 
 var _ hook.Nanny = (*Nanny)(nil)

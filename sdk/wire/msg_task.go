@@ -391,3 +391,6 @@ type Isolated struct {
 	Seceded       bool  `msg:"seceded"`        // seceded tasks are still running
 	OtherPrograms bool  `msg:"other_programs"` // tasks of other programs are still running
 }
+
+// ExitBlamedOnTask is the response to "worker_exited" if the worker was running a suspected task alone.
+const ExitBlamedOnTask = "blamed-on-task"

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -119,4 +120,10 @@ func (m *Machine) endSuspicion(t *task, w *worker) {
 		t.rareFields().turns = turns{}
 		m.journal.amend(t)
 	}
+}
+
+// WasIsolating reports whether a worker that has exited was running a suspect alone. It may not have been removed yet.
+func (m *Machine) WasIsolating(address string) bool {
+	w := cmp.Or(m.workers.byAddress[address], m.workers.lostAt[address])
+	return w != nil && w.isolated.RunID != 0
 }

@@ -137,6 +137,10 @@ type restartDecision struct {
 
 // decideAndReport applies the restart policy to an unexpected exit, and reports the exit.
 func (s *Supervisor) decideAndReport(past *history, last exitRecord, exit *ExitError) restartDecision {
+	if s.settings.WasExcused != nil && s.settings.WasExcused() {
+		*past = history{}
+	}
+
 	restart, delay := past.decide(s.settings.Policy, last)
 	_, permanent := errors.AsType[*PermanentError](exit.Err)
 	exit.Restart = restart && !permanent

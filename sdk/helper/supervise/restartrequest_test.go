@@ -142,3 +142,19 @@ func TestRestart_ExitZero(t *testing.T) {
 		stop(t, s)
 	})
 }
+
+func TestRestart_ExcusedExitsDoNotCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeLauncher()
+		settings := n.settings()
+		settings.WasExcused = func() bool { return true }
+		s := n.start(t, settings)
+
+		for i := range 10 {
+			(<-n.launched).exitWith(1, "")
+			advance(time.Second)
+			checkState(t, s, Ready, i+2, i+1)
+		}
+		stop(t, s)
+	})
+}

@@ -73,6 +73,10 @@ type Settings struct {
 	// to stop the process gracefully, or with true to kill it.
 	Memory func(ctx context.Context, pid int, terminate func(kill bool))
 
+	// WasExcused, if set, is called at each unexpected exit, and must not block. If it reports that the previous exit
+	// was not the process's fault, the restart limit and the delay are reset.
+	WasExcused func() bool
+
 	// OnExit is called after every unexpected exit. OnExit, OnMemoryExceeded and
 	// OnExpectedExit must not block.
 	OnExit func(*ExitError)

@@ -112,7 +112,13 @@ func workerExited(c *request.Call) (any, error) {
 		FromJob:  true,
 	})
 
-	return "OK", nil
+	address := c.Text("address")
+	return request.Query(c, func(l *loop.Loop) string {
+		if l.Machine().WasIsolating(address) {
+			return wire.ExitBlamedOnTask
+		}
+		return "OK"
+	})
 }
 
 // setResources handles a worker's report that its resources have changed.

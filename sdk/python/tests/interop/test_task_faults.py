@@ -67,6 +67,20 @@ def test_crash_spares_running_neighbors() -> None:
         assert p.stop() == 0, p.text()
 
 
+def test_nanny_outlasts_crashing_tasks() -> None:
+    scheduler = Process("scheduler", BINARY, "scheduler", "--host", "127.0.0.1", "--port", "0", "--dashboard-address", "127.0.0.1:0")
+    address = scheduler.wait_for(r"tcp://127\.0\.0\.1:\d+")
+    worker = Process("worker", BINARY, "worker", address, "--worker-class", "python", "--nthreads", "4")
+    try:
+        with Client(address, timeout=START) as c:
+            for future in c.map(os._exit, [3, 4, 5]):
+                assert isinstance(future.exception(timeout=LIMIT), KilledWorker)
+            assert c.submit(abs, -1).result(timeout=LIMIT) == 1
+    finally:
+        worker.stop()
+        scheduler.stop()
+
+
 def test_worker_memory_includes_python_process(client):
     def take_memory():
         taken = np.ones(700_000_000, "u1")
