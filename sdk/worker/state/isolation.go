@@ -67,6 +67,10 @@ func (m *Machine) isolationAllows(t *Task) bool {
 // announcementFor describes a run of the suspect t that starts now. It returns the zero value if t would not be alone.
 func (m *Machine) announcementFor(t *Task) wire.Isolated {
 	alone := wire.Isolated{Key: t.Key, RunID: t.RunID}
+	if m.slots.executing+m.slots.longRunning == 0 { // the search visits every stored value
+		return alone
+	}
+
 	for other := range m.tasks.All() {
 		switch {
 		case other == t || !other.Running():

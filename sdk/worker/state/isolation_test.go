@@ -21,7 +21,9 @@ func confirm(t *testing.T, m *Machine, o Output, want wire.Isolated) {
 	if *got != want || len(o.Execute)+len(o.Rejoined) > 0 {
 		t.Fatalf("announced %+v, want %+v; output: %+v", got, want, o)
 	}
-	if o = apply(t, m, got); len(o.Execute)+len(o.Rejoined) != 1 {
+
+	o = apply(t, m, got)
+	if len(o.Execute)+len(o.Rejoined) != 1 {
 		t.Fatalf("%d tasks start and %d rejoin, want one in all", len(o.Execute), len(o.Rejoined))
 	}
 }
