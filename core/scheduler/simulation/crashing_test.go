@@ -45,7 +45,7 @@ func (w *world) crashWorker(p *process) bool {
 
 	w.pending.Go(func() { _ = victim.Stop(context.Background(), "worker-replaced") })
 	w.pending.Go(func() {
-		sleep(200 * time.Millisecond)
+		sleep(3 * time.Second) // meanwhile, its tasks move to the same workers
 		w.startWorker(4)
 	})
 	return true
@@ -61,10 +61,10 @@ func (u *user) crashing() {
 	bad := keep(u, crasher.Submit(u.client.Client, pick(u.rng, 0, u.duration())))
 	var ids []int
 	var healthy []*gdask.Future[int]
-	for range 12 {
+	for range 8 {
 		id := u.newID()
 		ids = append(ids, id)
-		healthy = append(healthy, keep(u, node.Submit(u.client.Client, id, 2*time.Second)))
+		healthy = append(healthy, keep(u, node.Submit(u.client.Client, id, 4*time.Second)))
 	}
 
 	_, err := bad.Result(u.ctx)

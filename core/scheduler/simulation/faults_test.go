@@ -312,7 +312,7 @@ func (w *world) rollingRestart(*rand.Rand, time.Duration) {
 		switch {
 		case err == nil:
 			sleep(workloadTime / 4) // starting workers takes most of a run's CPU time
-		case len(w.faults) == 1:
+		case len(w.faults) == 1 && !w.hasCrashingTask.Load():
 			w.fail(guaranteeCompletion, "", "the rolling restart failed without another fault: %v", err)
 		default:
 			sleep(restartTimeout) // the scheduler may still be restarting a worker
