@@ -19,7 +19,7 @@ func (e *SyntaxError) Error() string { return fmt.Sprintf("line %d is not valid"
 func init() { gdask.RegisterErrorType[*SyntaxError]("syntax") }
 
 var (
-	exactHalf = gdask.Func[int]("failures.half", func(n int) (int, error) {
+	exactHalf = gdask.Define("failures.half", func(_ context.Context, n int) (int, error) {
 		if n%2 != 0 {
 			return 0, fmt.Errorf("half of %d: the number is odd", n)
 		}
@@ -70,16 +70,16 @@ func runFailures(ctx context.Context) error {
 	}
 	defer client.Close()
 	half := exactHalf
-	seven := half.With(gdask.Options{Key: "half-of-7"}).Submit(client, 7)
+	seven := half.With(gdask.Options{Key: "half-of-7"}).Submit(ctx, client, 7)
 
-	halves := half.Map(client, []int{2, 3, 4})
+	halves := half.Map(ctx, client, []int{2, 3, 4})
 	fmt.Println(gdask.Gather(ctx, halves, gdask.SkipErrors)) // [1 2] <nil>
 
-	patient := half.With(gdask.Options{Retries: 3})
-	fmt.Println(patient.Submit(client, 8).Result(ctx)) // 4 <nil>
+	patient := half.With(gdask.Options{Retries: 3, RetryDelay: time.Second})
+	fmt.Println(patient.Do(ctx, client, 8)) // 4 <nil>
 
 	quick := half.With(gdask.Options{Timeout: time.Minute})
-	_, err = quick.Submit(client, 10).Result(ctx)
+	_, err = quick.Do(ctx, client, 10)
 	fmt.Println(errors.Is(err, context.DeadlineExceeded)) // true if the task timed out
 
 	fmt.Println(seven.RecreateError(ctx)) // half-of-7 half of 7: the number is odd
