@@ -46,6 +46,7 @@ type Client struct {
 	conn             Link       // set by each registration; nil while disconnected
 	host             string     // the host that its latest connection came from
 	disconnectedAt   clock.Time // start of its grace period; valid while conn is nil
+	missedGrace      bool       // its task's worker was paused during that period; set by expireClients
 	restored         bool       // restored from the previous scheduler and not yet reconnected
 	shutdownNotified bool       // set by ExpectDisconnects: it was told of the shutdown, so it will not reconnect
 	removed          bool       // set by removeClient, for those who still hold the pointer
@@ -203,6 +204,7 @@ func (s *Session) ClientDisconnected(c *Client, conn Link, closed bool) {
 	}
 
 	c.disconnectedAt = s.now
+	c.missedGrace = false
 	s.addClientEvent(c, status.ClientLost, lostConnection)
 
 	level := hclog.Warn

@@ -44,6 +44,9 @@ func (s *Session) clientGrace(c *Client) time.Duration {
 	if w := s.workers[c.taskWorker]; w != nil && w.Absent() {
 		grace = max(grace, s.config.WorkerGrace)
 	}
+	if c.missedGrace && s.workers[c.taskWorker] != nil {
+		grace += s.config.WorkerTTL
+	}
 	if s.holdsLocks(c) {
 		grace = max(grace, s.lockHolderGrace(c))
 	}
@@ -74,6 +77,8 @@ func (s *Session) expireClients() {
 	ttl := s.clientTTL()
 	isOverdue := func(c *Client) bool {
 		if c.conn == nil {
+			// A client cannot reconnect while it is paused, and its worker's heartbeat may precede it afterward.
+			c.missedGrace = c.missedGrace || s.isPausedWithWorker(c, s.config.ClientGrace)
 			return s.now.Sub(c.disconnectedAt) > s.clientGrace(c)
 		}
 		return c.GDask && ttl > 0 && s.Silence(c) > ttl && !s.isPausedWithWorker(c, ttl)

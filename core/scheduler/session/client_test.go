@@ -69,6 +69,27 @@ func TestClientTTL_WaitsForPausedWorker(t *testing.T) {
 	}
 }
 
+func TestClientGrace_WaitsForPausedWorker(t *testing.T) {
+	for _, pause := range []int{0, 60} {
+		h := newHarness(t, Config{ClientGrace: 30 * time.Second, WorkerTTL: 5 * time.Minute})
+		w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
+		conn := new(fakeConn)
+		c := h.AddClient(&wire.RegisterClient{Client: "c", Worker: w.Address}, Origin{GDask: true}, conn)
+		h.ClientDisconnected(c, conn, false)
+
+		for second := range 70 {
+			if second >= pause {
+				w.SetLastSeen(h.Now())
+			}
+			h.run(time.Second)
+		}
+
+		if isKept := h.clients["c"] != nil; isKept != (pause > 0) {
+			t.Errorf("after a pause of %d s, the client is kept: %v", pause, isKept)
+		}
+	}
+}
+
 func TestClientGrace_LongerAtNewAddress(t *testing.T) {
 	for address, want := range map[string]time.Duration{"": restoredGrace, "tcp://elsewhere:1": relocatedGrace} {
 		h := newHarness(t, Config{ClientGrace: time.Second})
