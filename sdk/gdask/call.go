@@ -22,7 +22,7 @@ import (
 // no [Setup] runs, and [CurrentTask], [TaskClient] and similar functions return errors.
 func (t *Task[A, R]) Call(ctx context.Context, arg A) (R, error) {
 	remote := trace.ContextWithRemoteSpanContext(withoutValues{ctx}, trace.SpanContextFromContext(ctx))
-	result, err := t.function(ctx).Call(remote, arg)
+	result, err := t.function(ctx).Call(remote, arg) //nolint:contextcheck // remote is derived from ctx
 	if err != nil {
 		return result, encodeError(err).decode(wire.StrKey(t.single.name))
 	}

@@ -34,6 +34,8 @@ func BenchmarkCodec(b *testing.B) {
 }
 
 func benchmarkCodec(b *testing.B, v any) {
+	b.Helper()
+
 	encoded, err := EncodeLarge(v)
 	if err != nil {
 		b.Fatal(err)

@@ -45,7 +45,7 @@ func isUnstable(k reflect.Value) bool {
 		return false
 	case k.Type() == timeType && k.CanInterface():
 		t, _ := reflect.TypeAssert[time.Time](k)
-		return t != t.Round(0) || !hasUniqueZone(t) //nolint:staticcheck // only == detects a monotonic reading
+		return t != t.Round(0) || !hasUniqueZone(t) // only == detects a monotonic reading
 	case hasCustomEncoding(k.Type()):
 		return k.CanInterface() && changesWhenDecoded(k)
 	case k.Kind() == reflect.Interface:
@@ -57,7 +57,7 @@ func isUnstable(k reflect.Value) bool {
 			}
 		}
 	case k.Kind() == reflect.Struct:
-		for i := range k.NumField() {
+		for i := range k.NumField() { //nolint:modernize // Fields allocates
 			if isUnstable(k.Field(i)) {
 				return true
 			}

@@ -67,7 +67,7 @@ func findReference(v reflect.Value, depth int, f func(reflect.Value) bool) bool 
 		}
 
 	case reflect.Struct:
-		for i := range v.NumField() {
+		for i := range v.NumField() { //nolint:modernize // Fields allocates
 			if findReference(v.Field(i), depth-1, f) {
 				return true
 			}

@@ -131,7 +131,7 @@ func (e *Exporter) waitForBatch(closing <-chan struct{}) {
 func (e *Exporter) flush(ctx context.Context, closing <-chan struct{}) bool {
 	remaining := e.queue.len()
 	for remaining > 0 {
-		spans := e.encoder.spans(e.queue.take())
+		spans := e.encoder.spans(e.queue.take()) //nolint:contextcheck // a context only carries a parsed header
 		remaining -= len(spans)
 
 		for len(spans) > 0 {

@@ -32,7 +32,7 @@ func sampleInputs(args []any) (sum uint32) {
 func sampleValue(sum uint32, v reflect.Value) uint32 {
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
+		for i := range v.NumField() { //nolint:modernize // Fields allocates
 			sum = sampleValue(sum, v.Field(i))
 		}
 	case reflect.Slice:
