@@ -45,7 +45,7 @@ func (s *Session) clientGrace(c *Client) time.Duration {
 		grace = max(grace, s.config.WorkerGrace)
 	}
 	if c.missedGrace && s.workers[c.taskWorker] != nil {
-		grace += s.config.WorkerTTL
+		grace += max(s.workerTTL(true), 0)
 	}
 	if s.holdsLocks(c) {
 		grace = max(grace, s.lockHolderGrace(c))

@@ -71,7 +71,7 @@ func TestClientTTL_WaitsForPausedWorker(t *testing.T) {
 
 func TestClientGrace_WaitsForPausedWorker(t *testing.T) {
 	for _, pause := range []int{0, 60} {
-		h := newHarness(t, Config{ClientGrace: 30 * time.Second, WorkerTTL: 5 * time.Minute})
+		h := newHarness(t, Config{ClientGrace: 30 * time.Second, GDaskWorkerTTL: 5 * time.Minute})
 		w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
 		conn := new(fakeConn)
 		c := h.AddClient(&wire.RegisterClient{Client: "c", Worker: w.Address}, Origin{GDask: true}, conn)
