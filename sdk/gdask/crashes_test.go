@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -78,3 +79,21 @@ func TestCrash_SparesWaitingParent(t *testing.T) {
 		}
 	})
 }
+
+func TestCrash_SparesOtherParents(t *testing.T) {
+	onCrashableClusters(t, func(t *testing.T, ctx context.Context, c *gdask.Client) {
+		crashing := actNested.Submit(ctx, c, step{Do: "exit"})
+		path := filepath.Join(t.TempDir(), "continue")
+		healthy := secedeUntil.Map(ctx, c, []string{path, path, path})
+
+		if err := crashing.Exception(ctx); !errors.As(err, new(*gdask.KilledWorkerError)) {
+			t.Errorf("got %v, want a KilledWorkerError", err)
+		}
+		must(t, os.WriteFile(path, nil, 0o600))
+		must(t, errorOf(gdask.Gather(ctx, healthy)))
+	})
+}
+
+var secedeUntil = gdask.Define("secede-until", func(ctx context.Context, path string) (bool, error) {
+	return true, errors.Join(gdask.Secede(ctx), fileAppears(ctx, path))
+})

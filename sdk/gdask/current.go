@@ -67,7 +67,11 @@ func TaskClient(ctx context.Context) (*Client, error) {
 	c.client = connection
 	c.parentTask = scope.Key()
 	c.useSetup([]byte(setupOf(ctx)))
-	c.afterClose = func() { _ = scope.Rejoin(ctx) }
+	currentSetup.addClients(ctx, 1)
+	c.afterClose = func() {
+		_ = scope.Rejoin(ctx)
+		currentSetup.addClients(ctx, -1)
+	}
 	return c, nil
 }
 

@@ -33,8 +33,9 @@ type Setup[V any] struct{ function *Function[any] }
 // fails, so does that task, and the next task tries again. [Run] does not trigger it.
 //
 // Runs of one executable on a shared cluster use the same processes. If their values differ,
-// their tasks take turns, and the function runs again at each change. They share no
-// results, except those of pure calls that [Function.Delay] created for another client than [DefaultClient].
+// their tasks take turns, and the function runs again at each change. A task fails instead of
+// waiting for one that has a [TaskClient] open. The runs share results only through Options.Key, and
+// through pure calls that [Function.Delay] created for another client than [DefaultClient].
 func DefineSetup[V any](name string, fn func(context.Context, V) error) *Setup[V] {
 	s := &Setup[V]{Func[any](name, fn)}
 	if s.function.err == nil {
@@ -91,6 +92,7 @@ type processSetup struct {
 	mu      sync.Mutex
 	call    string        // the setup that is in effect; "" while one runs, and after it has failed
 	tasks   int           // tasks that are running with it, or the one that is running it
+	clients int           // open clients of those tasks
 	changed chan struct{} // closed and replaced when a waiting task may continue
 }
 
@@ -130,14 +132,20 @@ func (p *processSetup) await(ctx context.Context, call string) (isReady bool, er
 	p.mu.Lock()
 	for p.call != call && p.tasks > 0 {
 		changed := p.changed
+		hasNestedTasks := p.call != "" && p.clients > 0
 		p.mu.Unlock()
+
+		// The other run's tasks may be waiting for this thread, or for a process that this run is using.
+		if hasNestedTasks {
+			return false, errSetupBusy
+		}
 
 		select {
 		case <-changed:
 		case <-ctx.Done():
 			return false, ctx.Err()
 		case <-time.After(setupTimeout):
-			return false, fmt.Errorf("gave up after %v: %w", setupTimeout, errSetupBusy)
+			return false, fmt.Errorf("a setup has not finished after %v, or %w", setupTimeout, errSetupBusy)
 		}
 		p.mu.Lock()
 	}
@@ -150,7 +158,7 @@ func (p *processSetup) await(ctx context.Context, call string) (isReady bool, er
 	return p.call == call, nil
 }
 
-var errSetupBusy = errors.New("the worker process is still being set up, or is running tasks of this program that have " +
+var errSetupBusy = errors.New("the worker process is running tasks of this program that have " +
 	"another setup value; give each run its own cluster, or pass the value as an argument")
 
 func (p *processSetup) leave() {
@@ -159,8 +167,22 @@ func (p *processSetup) leave() {
 
 	p.tasks--
 	if p.tasks == 0 {
+		p.clients = 0 // a task may have left one open
 		p.notify()
 	}
+}
+
+// addClients counts the clients that the task of ctx opens and closes.
+func (p *processSetup) addClients(ctx context.Context, n int) {
+	if setupOf(ctx) == "" {
+		return
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.clients = max(0, p.clients+n)
+	p.notify()
 }
 
 func (p *processSetup) notify() {

@@ -6,7 +6,9 @@ import (
 	"io/fs"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
@@ -37,12 +39,7 @@ var (
 
 func TestSetup_PrecedesEachClientsTasks(t *testing.T) {
 	onEachKind(t, func(t *testing.T, ctx context.Context, owner *gdask.Client) {
-		connect := func(name string) *gdask.Client {
-			c, err := gdask.NewClient(ctx, owner.Cluster(), regionSetup.With(name))
-			must(t, err)
-			t.Cleanup(func() { must(t, c.Close()) })
-			return c
-		}
+		connect := func(name string) *gdask.Client { return connectWithRegion(t, ctx, owner, name) }
 
 		_, err := readRegion.Do(ctx, connect("nowhere"), 0)
 		checkEqual(t, "the task has the setup's error", errors.Is(err, fs.ErrNotExist), true)
@@ -70,4 +67,34 @@ func TestSetup_RejectsLargeValues(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "the limit is 32") {
 		t.Errorf("got %v, want an error with the limit", err)
 	}
+}
+
+var actNested = gdask.Define("act-nested", func(ctx context.Context, s step) (int, error) {
+	c, err := gdask.TaskClient(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	return act.Do(ctx, c, s)
+})
+
+func TestSetup_DoesNotWaitForNestedTasks(t *testing.T) {
+	ctx := testContext(t, time.Minute)
+	owner := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 2})
+	blocked := countedStep(t, "await")
+	defer actNested.Submit(ctx, connectWithRegion(t, ctx, owner, "east"), blocked).Release()
+	waitForFile(t, ctx, blocked.Runs)
+
+	_, err := itoa.Do(ctx, connectWithRegion(t, ctx, owner, "west"), 0)
+	if err == nil || !strings.Contains(err.Error(), "another setup value") {
+		t.Errorf("got %v, want an error about the other setup", err)
+	}
+}
+
+func connectWithRegion(t *testing.T, ctx context.Context, owner *gdask.Client, name string) *gdask.Client {
+	t.Helper()
+	c, err := gdask.NewClient(ctx, owner.Cluster(), regionSetup.With(name))
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Close()) })
+	return c
 }

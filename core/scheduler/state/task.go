@@ -107,6 +107,8 @@ type rareFields struct {
 	graph       *tracedGraph // graph that submitted the task; nil unless Config.Trace is set
 	lineage     string       // who submitted it, for admission plugins; empty if there were none
 
+	suspectAncestors []wire.Key // tasks that submitted it, and because of which it runs alone; set by inheritSuspicion
+
 	lastPrincipal string // of the worker that it was last assigned to; set by addProcessing
 
 	// AddBatchTasks sets the first four of these. They are zero for any other task.

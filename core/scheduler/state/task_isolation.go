@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"math"
+	"slices"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -56,6 +57,11 @@ func (e Isolated) apply(m *Machine) {
 		previous.rareFields().turns.overran = true
 	}
 
+	w.isolatedAncestors = nil
+	if t := m.assignedTask(w, e.Key, e.RunID); t != nil && t.rare != nil {
+		w.isolatedAncestors = t.rare.suspectAncestors
+	}
+
 	w.isolated = *e.Isolated
 	m.output.sendToWorker(w, e.Isolated)
 }
@@ -63,7 +69,32 @@ func (e Isolated) apply(m *Machine) {
 // isCrashSuspect reports whether w must run t alone. A batch has its own rules for its tasks.
 func (s *shared) isCrashSuspect(t *task, w *worker) bool {
 	threshold := max(min(suspectAfter, s.config.AllowedFailures), 1)
-	return int(t.suspicious) >= threshold && w.capabilities().Isolates && t.item() == nil
+	isSuspect := int(t.suspicious) >= threshold || (t.rare != nil && t.rare.suspectAncestors != nil)
+	return isSuspect && w.capabilities().Isolates && t.item() == nil
+}
+
+// inheritSuspicion makes nested tasks run alone if their parent, which may be nil, has exceeded allowed-failures. They
+// cannot become suspects by themselves, since they are forgotten whenever they kill the parent's worker.
+func (m *Machine) inheritSuspicion(created []*task, parent *task) {
+	if parent == nil || parent.rare == nil || (!m.exceedsFailures(parent) && parent.rare.suspectAncestors == nil) {
+		return
+	}
+
+	ancestors := append(slices.Clip(parent.rare.suspectAncestors), parent.key)
+	for _, t := range created {
+		t.rareFields().suspectAncestors = ancestors
+	}
+}
+
+func (m *Machine) exceedsFailures(t *task) bool { return int(t.suspicious) > m.config.AllowedFailures }
+
+// isBystander reports whether t was only waiting for its own nested tasks while one of another task ran alone. The death
+// still counts against that task's ancestors, which limits how often it repeats.
+func (m *Machine) isBystander(t *task, w *worker) bool {
+	if w.isolated.RunID == 0 || w.isolatedAncestors == nil || t.key == w.isolated.Key {
+		return false
+	}
+	return t.is(flagSeceded) && m.exceedsFailures(t) && !slices.Contains(w.isolatedAncestors, t.key)
 }
 
 // isolation returns the request to run the suspect t alone.
@@ -118,6 +149,7 @@ func (m *Machine) endSuspicion(t *task, w *worker) {
 	if m.isCrashSuspect(t, w) {
 		t.suspicious = 0
 		t.rareFields().turns = turns{}
+		t.rare.suspectAncestors = nil
 		m.journal.amend(t)
 	}
 }

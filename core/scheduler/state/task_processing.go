@@ -320,7 +320,7 @@ func (e Reschedule) apply(m *Machine) {
 	next := Released
 
 	// The task's process died but the worker survived. That counts against the task like a worker's death.
-	if e.Death != nil {
+	if e.Death != nil && !m.isBystander(t, w) {
 		death := w.programDeath(e.Death)
 		if cause := m.blame(t, w, death, t.isAlone()); cause != nil {
 			t.setCause(cause)

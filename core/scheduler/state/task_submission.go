@@ -53,6 +53,7 @@ func (e UpdateGraph) apply(m *Machine) {
 	}
 
 	inheritOrigin(created, parent)
+	m.inheritSuspicion(created, parent)
 	m.journal.graph(record.Graph{
 		Client:        s.client,
 		Program:       programs.executable,

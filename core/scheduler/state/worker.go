@@ -155,15 +155,16 @@ type worker struct {
 	tasksRemovedAtLastCheck uint64         // value of tasksRemoved at the last watchdog check
 
 	// The worker's reports update these.
-	python           workerPython    // version, downloads and switches of its Python process
-	startedPython    bool            // that process is known to work; set at registration or by StartedRuntime
-	health           health          // outcomes of the batch tasks that it has run
-	aloneRun         int64           // ID of the latest run with no other task beside it; set by StartedAlone
-	isolated         wire.Isolated   // the suspect that it runs alone, if any; set by Isolated
-	crowdedUntil     int64           // ID of the last run that may have shared a death with a task that has been unassigned
-	interruptedRun   bool            // its shutdown has interrupted a batch's task; set by BatchShutdown
-	lastProgramDeath programDeath    // latest death of one of its program hosts, to recognize repeated reports
-	history          *history.Worker // its entry in the history, to which each run is added
+	python            workerPython    // version, downloads and switches of its Python process
+	startedPython     bool            // that process is known to work; set at registration or by StartedRuntime
+	health            health          // outcomes of the batch tasks that it has run
+	aloneRun          int64           // ID of the latest run with no other task beside it; set by StartedAlone
+	isolated          wire.Isolated   // the suspect that it runs alone, if any; set by Isolated
+	isolatedAncestors []wire.Key      // the suspectAncestors of that task
+	crowdedUntil      int64           // ID of the last run that may have shared a death with a task that has been unassigned
+	interruptedRun    bool            // its shutdown has interrupted a batch's task; set by BatchShutdown
+	lastProgramDeath  programDeath    // latest death of one of its program hosts, to recognize repeated reports
+	history           *history.Worker // its entry in the history, to which each run is added
 }
 
 // availability is a worker's position in workerIndex.available.

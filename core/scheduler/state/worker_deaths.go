@@ -111,7 +111,7 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected, rejoins bool) {
 	knowsStarts := expected && w.capabilities().ReportsStarts
 
 	var cause *failure.Cause
-	if d := w.death; !expected && !rejoins && !excused && d.mayBeCausedBy(t.key) {
+	if d := w.death; !expected && !rejoins && !excused && d.mayBeCausedBy(t.key) && !m.isBystander(t, w) {
 		if !d.OutOfMemory { // otherwise a later report changes nothing
 			d.blamedTasks = append(d.blamedTasks, blamedRun{t.key, t.runID})
 		}
