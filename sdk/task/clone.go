@@ -6,8 +6,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
-// Clone returns a deep copy of v, which the caller may modify. Futures, actors, errors and
-// the fields that encoding omits are not copied. v must pass [CheckValue].
+// Clone returns a deep copy of v, which the caller may modify. Futures, actors and errors are
+// not copied, and the fields that encoding omits are zero. v must pass [CheckValue].
 func Clone[T any](v T) (T, error) {
 	if !isMutable(reflect.TypeFor[T]()) {
 		return v, nil
@@ -39,15 +39,21 @@ func findMutable(t reflect.Type) bool {
 	return false
 }
 
-var mutableFields typeCache[[]int]
+// mutableField is a struct field that a clone must replace.
+type mutableField struct {
+	index   int
+	omitted bool
+}
 
-func findMutableFields(t reflect.Type) (indexes []int) {
+var mutableFields typeCache[[]mutableField]
+
+func findMutableFields(t reflect.Type) (fields []mutableField) {
 	for f := range t.Fields() {
-		if !isOmittedField(&f) && isMutable(f.Type) {
-			indexes = append(indexes, f.Index[0])
+		if omitted := isOmittedField(&f); f.Type.Size() > 0 && (omitted || isMutable(f.Type)) {
+			fields = append(fields, mutableField{index: f.Index[0], omitted: omitted})
 		}
 	}
-	return indexes
+	return fields
 }
 
 // unshare replaces everything that the settable value v points to with a copy.
@@ -82,8 +88,11 @@ func unshare(v reflect.Value) error {
 		return err
 	}
 
-	for _, i := range mutableFields.get(t, findMutableFields) {
-		if err := unshare(v.Field(i)); err != nil {
+	for _, f := range mutableFields.get(t, findMutableFields) {
+		field := v.Field(f.index)
+		if f.omitted { // it would otherwise depend on whether the value came from another process
+			reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().SetZero()
+		} else if err := unshare(field); err != nil {
 			return err
 		}
 	}

@@ -59,6 +59,19 @@ func TestClone_RandomValues(t *testing.T) {
 	}
 }
 
+func TestClone_ClearsOmittedFields(t *testing.T) {
+	type cached struct {
+		N     int
+		Hits  int         `msgpack:"-"`
+		cache map[int]int `msgpack:"-"`
+	}
+
+	got, err := Clone([]cached{{1, 2, map[int]int{3: 4}}})
+	if want := []cached{{N: 1}}; err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, %v, want %v", got, err, want)
+	}
+}
+
 func TestRows_RandomValues(t *testing.T) {
 	checkRows[string](t)
 	checkRows[struct{}](t)

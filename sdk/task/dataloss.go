@@ -44,13 +44,10 @@ func checkValue(v any, t reflect.Type, types bool) error {
 	}
 
 	rv := reflect.ValueOf(v)
-	reason := ""
-	if types && t != nil && t.Kind() == reflect.Interface {
+	finder := lossFinder{types: types}
+	reason := finder.inValue(rv, maxDepth)
+	if reason == "" && types && t != nil && t.Kind() == reflect.Interface {
 		reason = unknownType(rv.Type())
-	}
-	if reason == "" {
-		finder := lossFinder{types: types}
-		reason = finder.inValue(rv, maxDepth)
 	}
 	if reason != "" {
 		return &LostDataError{Type: rv.Type().String(), Why: reason}

@@ -118,6 +118,11 @@ func asSizer(v reflect.Value) (Sizer, bool) {
 
 // visit records the memory that v points to, and reports whether it is new.
 func (w *sizeWalk) visit(v reflect.Value, size int64) bool {
+	// Recording a short string costs more than the rest of a small value, and only matters if it is extrapolated.
+	if v.Kind() == reflect.String && size < 64 && w.sampling == 0 {
+		return true
+	}
+
 	before := len(w.seen)
 	w.seen[memoryBlock{v.Pointer(), size}] = true
 	return len(w.seen) > before
