@@ -33,6 +33,7 @@ func (c *Client) readBatch(n *connection) (current bool, err error) {
 
 	signal(n.received)
 	c.reportRejections(in.Msgs)
+	c.warnIfPermanentIgnored(in.Msgs)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

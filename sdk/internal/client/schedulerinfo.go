@@ -3,8 +3,10 @@ package client
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -13,6 +15,21 @@ import (
 type clusterInfo struct {
 	info Info
 	file string // scheduler file that the client read or wrote
+
+	retryWarning sync.Once
+}
+
+// warnIfPermanentIgnored warns once if the scheduler reports a permanent error without knowing what that is. The caller
+// must not hold c.mu.
+func (c *Client) warnIfPermanentIgnored(msgs []wire.Msg) {
+	for _, m := range msgs {
+		erred, ok := m.(*wire.TaskErred)
+		if ok && knownerrors.IsPermanent(erred.KnownErrors) && c.Info().RetriesImmediately {
+			c.cluster.retryWarning.Do(func() {
+				c.settings.Logger.Warn("this scheduler retries tasks even after a permanent error; upgrade it")
+			})
+		}
+	}
 }
 
 // Info is a summary of the cluster.
