@@ -10,6 +10,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
+	"runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,14 +25,16 @@ import (
 )
 
 type processUsage struct {
-	CPU    time.Duration
-	MaxRSS int64 // kilobytes on Linux
+	CPU      time.Duration
+	LiveHeap uint64 // bytes after the latest garbage collection
 }
 
 func ownUsage() processUsage {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
-	return processUsage{CPU: time.Duration(u.Utime.Nano() + u.Stime.Nano()), MaxRSS: u.Maxrss}
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	return processUsage{CPU: time.Duration(u.Utime.Nano() + u.Stime.Nano()), LiveHeap: live[0].Value.Uint64()}
 }
 
 var workerUsage = gdask.Func[processUsage]("usage", ownUsage)
@@ -49,10 +53,12 @@ func compareCPU(b *testing.B, plain func() int64, onCluster func(context.Context
 		sum := ownUsage()
 		for _, u := range workers {
 			sum.CPU += u.CPU
-			sum.MaxRSS += u.MaxRSS
+			sum.LiveHeap += u.LiveHeap
 		}
 		return sum
 	}
+
+	runtime.GC() // TestMain has read the executable
 
 	var plainCPU, clusterCPU time.Duration
 	for b.Loop() {
@@ -70,7 +76,7 @@ func compareCPU(b *testing.B, plain func() int64, onCluster func(context.Context
 
 	b.ReportMetric(plainCPU.Seconds()/float64(b.N), "plain-cpu-s")
 	b.ReportMetric(clusterCPU.Seconds()/plainCPU.Seconds(), "x-plain")
-	b.ReportMetric(float64(usage().MaxRSS)/1024, "peak-MiB")
+	b.ReportMetric(float64(usage().LiveHeap)/(1<<20), "live-MiB")
 }
 
 // onTwoGoroutines returns f(0) to f(n-1).
