@@ -101,12 +101,13 @@ func (l *workerLog) Accept(_ string, level hclog.Level, msg string, args ...any)
 		return
 	}
 
-	body, err := wire.OpaqueOf(map[string]any{
-		"level":   level.String(),
-		"text":    logs.Text(msg, args), // for workers that do not read the next two
-		"message": msg,
-		"fields":  string(logs.EncodeFields(args)),
-	})
+	fields := map[string]any{"level": level.String(), "text": logs.Text(msg, args)}
+	if len(args) > 0 { // earlier workers read only the text
+		fields["message"] = msg
+		fields["fields"] = string(logs.EncodeFields(args))
+	}
+
+	body, err := wire.OpaqueOf(fields)
 	if err != nil {
 		return
 	}
