@@ -22,17 +22,22 @@ HASH = re.compile("[0-9a-f]{8}|[0-9a-f]{32}")
 
 
 def current_frames() -> dict[int, Any]:
-    """Return the innermost frame of each thread.
+    """Return the innermost frame of each other thread.
 
     Python 3.11 can start a garbage collection in sys._current_frames, which has locked the list of threads. If the
     collection frees a threading.local, or lets another thread start or exit, the process deadlocks with the GIL held.
     """
     if sys.version_info[:2] != (3, 11) or not gc.isenabled():
-        return sys._current_frames()
+        frames = sys._current_frames()
+    else:
+        # No bytecode runs between these calls, so no task finds the collector disabled and later restores that.
+        _, found, _ = map(operator.call, (gc.disable, sys._current_frames, gc.enable))
+        frames = cast("dict[int, Any]", found)
 
-    # No bytecode runs between these calls, so no task finds the collector disabled and later restores that.
-    _, frames, _ = map(operator.call, (gc.disable, sys._current_frames, gc.enable))
-    return cast("dict[int, Any]", frames)
+    # This frame refers to the result. That cycle would leave every thread's variables to the collector, which
+    # in some Python versions crashes on a memoryview that has been exported.
+    del frames[threading.get_ident()]
+    return frames
 
 
 class Profile:
