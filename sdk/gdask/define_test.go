@@ -18,6 +18,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 )
 
@@ -78,6 +79,10 @@ var act = gdask.Define("act", func(ctx context.Context, s step) (int, error) {
 	case "fail twice":
 		if runsOf(s) <= 2 {
 			return 0, errUnregistered
+		}
+	case "lose scheduler once":
+		if runsOf(s) == 1 {
+			return 0, knownerrors.ErrSchedulerLost
 		}
 	case "give up":
 		return 0, fmt.Errorf("wrapped: %w", gdask.Permanent(fs.ErrExist))

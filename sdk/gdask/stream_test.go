@@ -237,3 +237,9 @@ func TestStream_ReportsThePanicOfItsSource(t *testing.T) {
 	results := maps.Collect(itoa.Stream(ctx, c, func(func(int) bool) { panic("no more input") }))
 	checkEqual(t, "the panic is reported", strings.Contains(fmt.Sprint(results), "no more input"), true)
 }
+
+func TestStream_RerunsAnInterruptedItem(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	items := steps(100, map[int]step{50: countedStep(t, "lose scheduler once")})
+	checkEqual(t, "results", collect(t, act.Stream(ctx, c, items)), sequence(100))
+}

@@ -150,12 +150,17 @@ func (s *stream[A, R]) runChunk(ctx context.Context, ch *chunk[A, R]) {
 		o.RetryDelay *= 2
 		s.rerunItems(ctx, ch, o, s.options.RetryDelay, deservesRetry)
 	}
-	s.rerunItems(ctx, ch, s.options, 0, func(err error) bool { return errors.Is(err, ErrReschedule) })
+	s.rerunItems(ctx, ch, s.options, 0, wasInterrupted)
+}
+
+// wasInterrupted reports whether a worker might rerun a task with this error, regardless of Retries.
+func wasInterrupted(err error) bool {
+	return errors.Is(err, ErrReschedule) || errors.Is(err, knownerrors.ErrSchedulerLost)
 }
 
 func deservesRetry(err error) bool {
 	_, killed := errors.AsType[*KilledWorkerError](err)
-	return !killed && !errors.Is(err, knownerrors.ErrPermanent) && !errors.Is(err, ErrReschedule)
+	return !killed && !errors.Is(err, knownerrors.ErrPermanent) && !wasInterrupted(err)
 }
 
 // rerunItems makes an ordinary call, after a delay, for each item whose error is selected.
