@@ -251,4 +251,5 @@ def test_output_resembling_logs_shown(client, command):
     lines = ["[DEBUG] bracket-line", '{"@timestamp": "now", "message": "json-line"}', "panic: panic-line", "last-line"]
     task(client, lambda: print(*lines, sep="\n", file=sys.stderr))
     command.wait_for("last-line")
-    assert all(f"worker 0: {line}" in command.text() for line in lines), command.text()
+    shown = [line[:-1] + ',"worker":"0"}' if line.startswith("{") else f"worker 0: {line}" for line in lines]
+    assert set(shown) <= set(command.lines), command.text()
