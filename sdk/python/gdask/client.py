@@ -142,8 +142,9 @@ class Client(following.Following, _Base, metaclass=abc.ABCMeta):
     def __init__(self, *args: Any, weight: float | None = None, send: str | bool | None = None, **options: Any) -> None:
         for part in _BASES:
             gdask_compat.usable(part)
-        if send is None:
-            send = getattr(args[0] if args else options.get("address"), "default_send", None)
+        address = args[0] if args else options.get("address")
+        if send is None and isinstance(getattr(address, "scheduler_address", None), str):  # an RPC proxy has every attribute
+            send = getattr(address, "default_send", None)
         self._send_mode = sending.resolve(send)
         self._inherits = send is None
         self._weight = weights.resolve(weight)

@@ -152,7 +152,8 @@ class Generations(distributed.Client):
             finish(state, type)
 
     def _handle_task_erred(self, key: Any = None, exception: Any = None, traceback: Any = None) -> None:
-        if state := self._reported_state(key):
+        # Queue.get and Variable.get call this without the exception, and then set it themselves.
+        if exception is not None and (state := self._reported_state(key)):
             state.set_error(exception, traceback)
 
     def _handle_lost_data(self, key: Any = None) -> None:
