@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/python/interpreter"
 )
 
-// describeInterpreter prints what gdask/programinfo.py would report, unless workers could not use
+// describeInterpreter prints what gdask/_clusters/programinfo.py would report, unless workers could not use
 // the interpreter. Its argument is the program's own entry in sys.path, or "".
 const describeInterpreter = `import importlib.util, json, os, subprocess
 if all(map(importlib.util.find_spec, ("dask", "distributed", "grpc"))):

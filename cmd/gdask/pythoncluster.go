@@ -30,7 +30,7 @@ type pythonClusterReply struct {
 	Security  security.Options `json:"security"`
 }
 
-// pythonClusterCommand is the process behind gdask.Cluster; see sdk/python/gdask/clusterprocess.py.
+// pythonClusterCommand is the process behind gdask.Cluster; see sdk/python/gdask/_clusters/clusterprocess.py.
 // Keywords that may contain secrets are passed in files, because other users can read arguments and
 // jobs inherit environment variables.
 func (a *app) pythonClusterCommand() *cobra.Command {
@@ -67,7 +67,7 @@ func (a *app) pythonClusterCommand() *cobra.Command {
 }
 
 // pythonOptionsCommand resolves the configuration for Python's cluster classes; see
-// sdk/python/gdask/configuration.py. The arguments name the keywords that the program has passed.
+// sdk/python/gdask/_clusters/configuration.py. The arguments name the keywords that the program has passed.
 func (a *app) pythonOptionsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:    "python-options [KEYWORD...]",

@@ -38,7 +38,7 @@ func (a *app) withSuggestedWorkers(
 }
 
 // pythonCountCommand tells Python's cluster classes how many workers to start; see
-// sdk/python/gdask/pythonworker.py.
+// sdk/python/gdask/_clusters/pythonworker.py.
 func (a *app) pythonCountCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:    "python-worker-count",

@@ -6,8 +6,8 @@ import sys
 import warnings
 
 import gdask
-from gdask import scheduleroptions
-from gdask.pythonworker import PythonWorker
+from gdask._clusters import scheduleroptions
+from gdask._clusters.pythonworker import PythonWorker
 
 
 def plan(cls, file):

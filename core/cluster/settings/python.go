@@ -12,7 +12,7 @@ import (
 )
 
 // PythonOptions tells Python's LocalCluster and SubprocessCluster what the configuration asks for;
-// see sdk/python/gdask/configuration.py. They run `gdask scheduler` and `gdask worker`, which apply
+// see sdk/python/gdask/_clusters/configuration.py. They run `gdask scheduler` and `gdask worker`, which apply
 // most keys themselves. The others would be hidden by the defaults that Dask computes.
 type PythonOptions struct {
 	Class           string   `json:"class"`

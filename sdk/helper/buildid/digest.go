@@ -54,6 +54,7 @@ func LinkerFlag(checkout fs.FS) (string, error) {
 // isCompiled reports whether a file of the SDK can be part of an executable, on any platform.
 func isCompiled(name string) bool {
 	isEmbedded, _ := path.Match("sdk/python/gdask*/*.py", name)
+	isSubpackage, _ := path.Match("sdk/python/gdask/_*/*.py", name)
 	isGo := path.Ext(name) == ".go" && !strings.HasSuffix(name, "_test.go")
-	return isEmbedded || isGo || path.Ext(name) == ".s"
+	return isEmbedded || isSubpackage || isGo || path.Ext(name) == ".s"
 }

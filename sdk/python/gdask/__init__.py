@@ -11,9 +11,11 @@ from __future__ import annotations
 
 import importlib
 import importlib.util
+import sys
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any
 
+from gdask._aliases import ALIASES, Importer
 from gdask.generated import SearchPath
 
 if TYPE_CHECKING:
@@ -39,6 +41,7 @@ if TYPE_CHECKING:
     # isort: on
 
 __path__ = SearchPath(__path__)
+sys.meta_path.append(Importer())
 
 # Maps each public name to the module that defines it. Modules are imported lazily for
 # two reasons: Dask reads its configuration at import time, so a program may need to set
@@ -75,6 +78,8 @@ def __getattr__(name: str) -> Any:
     elif name in _MODULES:
         with _importing_dask():
             value = getattr(importlib.import_module(_module_of(name)), name)
+    elif name in ALIASES and name.isidentifier():
+        value = importlib.import_module(f"{__name__}.{name}")
     elif _is_distributed_name(name):
         value = getattr(importlib.import_module("distributed"), name)
     else:
@@ -97,7 +102,8 @@ def _module_of(name: str) -> str:
         return _MODULES[name]
 
     import gdask_compat
-    from gdask import command, configuration
+    from gdask import command
+    from gdask._clusters import configuration
 
     if not gdask_compat.usable("cluster managers"):
         configuration.refuse_admission(f"{name} starts Dask's scheduler with this version of Dask; use `gdask run` instead")

@@ -14,21 +14,10 @@ import dask.config
 import distributed
 
 import gdask_compat
-from gdask import (
-    commandtasks,
-    configuration,
-    dashboardlink,
-    findscheduler,
-    following,
-    inprocess,
-    joblibbackend,
-    notices,
-    programinfo,
-    scopedrequests,
-    sending,
-    versions,
-)
-from gdask import weight as weights
+from gdask import commandtasks, notices
+from gdask._adapter import findscheduler, following, joblibbackend, scopedrequests, sending, versions
+from gdask._adapter import weight as weights
+from gdask._clusters import configuration, dashboardlink, inprocess, programinfo
 
 
 class Startup(distributed.Client):
@@ -86,8 +75,8 @@ class InProcessWorkers(scopedrequests.ScopedRequests):
 _BASES = {
     "client startup": ".client.Startup",
     "in-process workers": ".client.InProcessWorkers",
-    "reconnection": ".reconnect.ReconnectingClient",
-    "short calls": ".runtimetasks.RuntimeTasks",
+    "reconnection": "._adapter.reconnect.ReconnectingClient",
+    "short calls": "._adapter.runtimetasks.RuntimeTasks",
 }
 
 
@@ -264,7 +253,7 @@ class Client(following.Following, _Base, metaclass=abc.ABCMeta):
     def _submit_to_runtime(self, runtime: str, spec: Any, options: dict[str, Any]) -> Any:
         if problem := gdask_compat.problem("short calls"):
             raise RuntimeError(f"submit_runtime and submit_command do not support this version of Dask: {problem}")
-        from gdask import runtimetasks
+        from gdask._adapter import runtimetasks
 
         assert isinstance(self, runtimetasks.RuntimeTasks)
         return self._submit_spec(runtime, spec, options)

@@ -19,9 +19,10 @@ from distributed.security import Security
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import command, configuration
-from gdask.clusteroptions import ClusterOptions
-from gdask.clusterprocess import ClusterProcess, logger
+from gdask import command
+from gdask._clusters import configuration
+from gdask._clusters.clusteroptions import ClusterOptions
+from gdask._clusters.clusterprocess import ClusterProcess, logger
 from gdask.localcluster import ClusterWithScheduler
 
 _POLL_INTERVAL = 0.2  # seconds between checks for pools that have given up

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from gdask import coderoots, installedpackages, missedfiles, pathpatterns, projectcode
+from gdask._code import coderoots, installedpackages, missedfiles, pathpatterns, projectcode
 
 MODES = ("code", "environment")
 LAYER_SIZE = 256_000  # bytes of code per layer, so that an edit sends little
@@ -82,7 +82,7 @@ def _variable(name: str) -> str | None:
 def _doubts(code: projectcode.Code, installed: list[Path]) -> Iterator[str]:
     """Yield sentences about the files that are sent although they may be private, and those that tasks may miss."""
     own = Path(__file__).resolve().parent  # sent if gdask is an editable package
-    secret = [path for path, note in code.notes.items() if note.startswith(projectcode.SECRET) and path.parent != own]
+    secret = [path for path, note in code.notes.items() if note.startswith(projectcode.SECRET) and own not in path.parents]
     if secret:
         yield f"Sent because they are imported, although they may hold secrets: {_names(secret)}."
 

@@ -16,22 +16,12 @@ from distributed.deploy.spec import SpecCluster
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask import (
-    command,
-    commandline,
-    dashboardlink,
-    inprocess,
-    programinfo,
-    protocols,
-    pythonoptions,
-    reloading,
-    security,
-    sending,
-    workerchoice,
-)
-from gdask.clusterplan import ClusterPlan
-from gdask.configuration import Configuration
-from gdask.pythonworker import PythonWorker
+from gdask import command
+from gdask._adapter import sending
+from gdask._clusters import commandline, dashboardlink, inprocess, programinfo, protocols, pythonoptions, reloading, security, workerchoice
+from gdask._clusters.clusterplan import ClusterPlan
+from gdask._clusters.configuration import Configuration
+from gdask._clusters.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
 _KNOWN_CLASSES = (  # worker classes whose keyword arguments can be validated

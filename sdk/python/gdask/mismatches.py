@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from gdask import notices
 
 try:
-    from gdask import loadedcode
+    from gdask._code import loadedcode
     from gdask_compat import importedcode
 
     _tracker = importedcode.tracker()

@@ -47,7 +47,7 @@ def _replace_classes() -> None:
     if gdask_compat.usable("cluster managers"):
         from gdask import replacements
 
-        replacements.install()
+        replacements.install(is_patched)
 
 
 class _Finder(MetaPathFinder):

@@ -8,8 +8,8 @@ import threading
 from collections.abc import Callable
 
 from gdask import command
-from gdask.childprocess import ChildProcess
-from gdask.commandoutput import show
+from gdask._clusters.childprocess import ChildProcess
+from gdask._clusters.commandoutput import show
 
 START_TIMEOUT = 60  # seconds
 IDLE_TIME = 1  # seconds between checks of whether the program still uses the plugin

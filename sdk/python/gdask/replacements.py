@@ -11,39 +11,42 @@ from typing import Any
 import distributed
 from distributed.deploy import old_ssh, ssh, subprocess
 
-from gdask import command, sshcluster, workerchoice
+from gdask import command, sshcluster
+from gdask._clusters import workerchoice
+from gdask._clusters.pythonworker import PythonWorker, PythonWorkerWithoutMain
 from gdask.client import Client
 from gdask.localcluster import LocalCluster
-from gdask.patch import is_patched
-from gdask.pythonworker import PythonWorker, PythonWorkerWithoutMain
 from gdask.scheduler import Scheduler
 
 
 @functools.cache  # run only once: an assigned __new__ cannot be removed again
-def install() -> None:
+def install(is_patched: Callable[[], bool]) -> None:
     """Give each class a `__new__` that can return its gdask replacement.
 
     Many modules have already imported these classes by name, so the classes must be modified in
     place.
     """
-    _replace(distributed.Client, Client)
+    replace = functools.partial(_replace, is_patched)
+    replace(distributed.Client, Client)
     if command.is_windows():
         from gdask import windows
 
-        _replace(distributed.LocalCluster, windows.LocalCluster)
-        _replace(distributed.Scheduler, windows.Scheduler)
+        replace(distributed.LocalCluster, windows.LocalCluster)
+        replace(distributed.Scheduler, windows.Scheduler)
         return
 
-    _replace(distributed.LocalCluster, LocalCluster)
-    _replace(distributed.Scheduler, Scheduler, _warn_subclass)
-    _replace(subprocess.SubprocessScheduler, _subprocess_scheduler, _warn_subclass)
-    _replace(subprocess.SubprocessWorker, _subprocess_worker)
-    _replace(ssh.Scheduler, sshcluster.Scheduler, _warn_subclass)
-    _replace(ssh.Worker, sshcluster.Worker)
-    _replace(old_ssh.SSHCluster, _old_ssh_cluster)
+    replace(distributed.LocalCluster, LocalCluster)
+    replace(distributed.Scheduler, Scheduler, _warn_subclass)
+    replace(subprocess.SubprocessScheduler, _subprocess_scheduler, _warn_subclass)
+    replace(subprocess.SubprocessWorker, _subprocess_worker)
+    replace(ssh.Scheduler, sshcluster.Scheduler, _warn_subclass)
+    replace(ssh.Worker, sshcluster.Worker)
+    replace(old_ssh.SSHCluster, _old_ssh_cluster)
 
 
-def _replace(cls: type, replacement: Callable[..., object], for_subclass: Callable[[type], None] | None = None) -> None:
+def _replace(
+    is_patched: Callable[[], bool], cls: type, replacement: Callable[..., object], for_subclass: Callable[[type], None] | None = None,
+) -> None:
     """Make `cls(...)` return `replacement(...)` while Dask is patched.
 
     `for_subclass` is called whenever a subclass of `cls` is instantiated.

@@ -21,10 +21,11 @@ from distributed.protocol.pickle import dumps
 from distributed.security import Security
 
 import gdask_token  # noqa: F401  # for the Dask workers and nannies that cluster managers create in this process
-from gdask import command, daskconfig, jobqueue, programinfo, scheduleroptions, security
-from gdask.childprocess import ChildProcess
-from gdask.commandoutput import MESSAGE, NOTE, show
-from gdask.serverprocess import ServerProcess
+from gdask import command
+from gdask._clusters import daskconfig, jobqueue, programinfo, scheduleroptions, security
+from gdask._clusters.childprocess import ChildProcess
+from gdask._clusters.commandoutput import MESSAGE, NOTE, show
+from gdask._clusters.serverprocess import ServerProcess
 
 logger = logging.getLogger("distributed.scheduler")  # so that existing logging configuration applies
 

@@ -16,7 +16,8 @@ from distributed.deploy import ssh
 from distributed.deploy.spec import SpecCluster
 from distributed.security import Security
 
-from gdask import command, configuration, daskconfig, pythonworker, scheduleroptions, security, workerchoice
+from gdask import command
+from gdask._clusters import configuration, daskconfig, pythonworker, scheduleroptions, security, workerchoice
 from gdask.scheduler import ClosesWithCluster
 
 logger = logging.getLogger("distributed.deploy.ssh")  # so that existing logging configuration applies

@@ -12,10 +12,11 @@ from dask.utils import parse_bytes
 from distributed.deploy.utils import nprocesses_nthreads
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import command, configuration, subprocessworker, workerchoice
-from gdask.clusterplan import ClusterPlan
+from gdask import command
+from gdask._clusters import configuration, subprocessworker, workerchoice
+from gdask._clusters.clusterplan import ClusterPlan
+from gdask._clusters.pythonworker import PythonWorker, PythonWorkerWithoutMain
 from gdask.localcluster import ClusterWithScheduler
-from gdask.pythonworker import PythonWorker, PythonWorkerWithoutMain
 
 logger = logging.getLogger("distributed.deploy.subprocess")
 

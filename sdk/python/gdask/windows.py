@@ -11,7 +11,7 @@ from typing import Any
 
 import distributed
 
-from gdask import configuration, pythonoptions, scheduleroptions, workerchoice
+from gdask._clusters import configuration, pythonoptions, scheduleroptions, workerchoice
 from gdask.localcluster import client_of
 
 _DASK_KEYWORDS = {*inspect.signature(distributed.Nanny).parameters, *inspect.signature(distributed.Worker).parameters}

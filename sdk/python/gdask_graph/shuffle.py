@@ -53,5 +53,5 @@ def partition_workers(spec, workers: Sequence[str], others: Iterable[Mapping]) -
 
 
 def name(partition: object) -> str:
-    """Return the name under which the scheduler knows a partition. It matches gdask/shuffleplan.py."""
+    """Return the name under which the scheduler knows a partition. It matches gdask/_adapter/shuffleplan.py."""
     return json.dumps(partition, default=int)

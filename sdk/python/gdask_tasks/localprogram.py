@@ -117,7 +117,7 @@ class LocalProgram:
         self.report({"pid": os.getpid(), "address": welcome["worker"], "directory": welcome["local_directory"]})
 
     def report(self, fields: dict[str, Any]) -> None:
-        """Write the report that gdask/pythonworker.py reads."""
+        """Write the report that gdask/_clusters/pythonworker.py reads."""
         if "report" in self.files:
             os.pwrite(self.files["report"], json.dumps(fields).encode() + b"\n", 0)
         if self.postponed is None:  # otherwise the main module may turn out to be unguarded

@@ -119,7 +119,7 @@ def _client_of(worker: Any, cls: Any, timeout: float | None, prepare: Callable[[
 def salt_tokens() -> None:
     """Give a process that serves a sent environment the same tokens as the program that sent it."""
     if environment := os.environ.get("GDASK_PYTHON_WORKER_ENVIRONMENT"):
-        importlib.import_module(f"{_client_package()}.keysalt").add("worker", environment)
+        importlib.import_module(f"{_client_package()}._adapter.keysalt").add("worker", environment)
 
 
 def _client_class() -> Any:
@@ -142,6 +142,7 @@ def _is_installed(package: Path) -> bool:
 
         installed = Path(spec.origin).parent
         prefix = f"{BUNDLED}.".encode()
-        return all(file.read_bytes().replace(prefix, b"") == (installed / file.name).read_bytes() for file in package.glob("*.py"))
+        names = [file.relative_to(package) for file in package.rglob("*.py")]
+        return all((package / name).read_bytes().replace(prefix, b"") == (installed / name).read_bytes() for name in names)
     except (OSError, ValueError):
         return False

@@ -19,6 +19,13 @@ func TestInstallBundled_RenamesAllImports(t *testing.T) {
 		t.Fatalf("no modules were installed: %v", err)
 	}
 
+	nested, _ := filepath.Glob(filepath.Join(dir, bundledName, "gdask", "*", "*.py"))
+	sources, _ := filepath.Glob("../gdask/*/*.py")
+	if len(nested) != len(sources) {
+		t.Fatalf("installed %d modules of subpackages, want %d; see gdask/source.go", len(nested), len(sources))
+	}
+	paths = append(paths, nested...)
+
 	realName := regexp.MustCompile(`(?m)^\s*(from|import) gdask(_pickle)?\b.*`)
 	for _, path := range paths {
 		text, err := os.ReadFile(path)

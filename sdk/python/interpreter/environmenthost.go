@@ -17,7 +17,7 @@ import (
 )
 
 // clientPython is the part of a manifest that describes the client's Python. It is written by
-// gdask/installedpackages.py. Directories are relative to the unpacked packages.
+// gdask/_code/installedpackages.py. Directories are relative to the unpacked packages.
 type clientPython struct {
 	Version string `json:"version"` // such as 3.11; the only field for send="code"
 

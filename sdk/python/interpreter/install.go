@@ -194,16 +194,16 @@ func Install(dir, module string, packages map[string]fs.FS) (script string, err 
 
 // installPackage writes a package's modules to dir. If edit is not nil, it is applied to their source.
 func installPackage(dir string, source fs.FS, edit *strings.Replacer) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
+	return fs.WalkDir(source, ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir():
+			return os.MkdirAll(filepath.Join(dir, name), 0o700)
+		case filepath.Ext(name) != ".py":
+			return nil
+		}
 
-	names, err := fs.Glob(source, "*.py")
-	if err != nil {
-		return err
-	}
-
-	for _, name := range names {
 		text, err := fs.ReadFile(source, name)
 		if err != nil {
 			return err
@@ -211,11 +211,6 @@ func installPackage(dir string, source fs.FS, edit *strings.Replacer) error {
 		if edit != nil {
 			text = []byte(edit.Replace(string(text)))
 		}
-
-		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
-			return err
-		}
-	}
-
-	return nil
+		return os.WriteFile(filepath.Join(dir, name), text, 0o600)
+	})
 }

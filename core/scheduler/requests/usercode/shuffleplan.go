@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// positionBits is the base 2 logarithm of SCALE in gdask/shuffleplan.py.
+// positionBits is the base 2 logarithm of SCALE in gdask/_adapter/shuffleplan.py.
 const positionBits = 40
 
 // clientPlan is the description of a shuffle that gdask.Client adds to the header of the

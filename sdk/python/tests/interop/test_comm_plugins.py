@@ -89,7 +89,7 @@ def test_relayed_with_token(env, tmp_path):
 
 def test_run_with_certificates(env, tmp_path):
     run(env, tmp_path, """
-    from gdask.security import temporary
+    from gdask._clusters.security import temporary
 
     with gdask.Client() as client:
         assert client.submit(nested).result() == 32

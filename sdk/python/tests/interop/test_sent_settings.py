@@ -12,7 +12,8 @@ import pytest
 
 import gdask
 from conftest import ROOT, START, Process, reserve_port, start_scheduler, until
-from gdask import environment, projectcode
+from gdask import environment
+from gdask._code import projectcode
 
 BINARY = os.environ.get("GDASK_BIN", str(ROOT / "bin" / "gdask"))
 VALUE = "it's a $hidden\nvalue"

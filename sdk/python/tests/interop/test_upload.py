@@ -8,7 +8,7 @@ import pytest
 from distributed import Client
 
 from conftest import START, start_scheduler
-from gdask import progressbar, upload
+from gdask._code import progressbar, upload
 
 
 @pytest.fixture(scope="module")

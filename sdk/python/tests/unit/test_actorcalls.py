@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from distributed.core import PooledRPCCall
 
-from gdask import actorcalls, reconnect
+from gdask._adapter import actorcalls, reconnect
 
 WORKER = "tcp://worker:1"
 

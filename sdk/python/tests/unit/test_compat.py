@@ -208,8 +208,8 @@ def test_unknown_part_disabled() -> None:
 
 
 def test_untested_release_python_workers_opt_in(monkeypatch: pytest.MonkeyPatch) -> None:
-    from gdask.pythonworker import PythonWorker
-    from gdask.workerchoice import choose
+    from gdask._clusters.pythonworker import PythonWorker
+    from gdask._clusters.workerchoice import choose
 
     pretend(monkeypatch, "2099.1.0", {"python workers": ["distributed.a"]})
     with pytest.warns(UserWarning, match="2099.1.0"):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gdask import dashboardlink
+from gdask._clusters import dashboardlink
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gdask import projectcode
+from gdask._code import projectcode
 
 SO = EXTENSION_SUFFIXES[0]
 

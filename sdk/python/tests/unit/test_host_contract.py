@@ -11,8 +11,8 @@ import pytest
 from dask._task_spec import Task
 
 import gdask_program
-from gdask import programinfo
-from gdask.pythonworker import PythonWorker
+from gdask._clusters import programinfo
+from gdask._clusters.pythonworker import PythonWorker
 from gdask_pickle.runspecs import RunSpecs
 from gdask_plugin import parentprogram
 
@@ -90,7 +90,7 @@ def test_current_task_fields():
 
 @pytest.mark.parametrize(("source", "imported"), [("start()", False), ("if __name__ == '__main__': start()", True)])
 def test_plugin_imports_only_guarded_script(source, imported, tmp_path, monkeypatch):
-    from gdask import workerchoice
+    from gdask._clusters import workerchoice
 
     script = tmp_path / "script.py"
     script.write_text(source)

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from gdask import installedconda, installedpackages, installedpython
+from gdask._code import installedconda, installedpackages, installedpython
 
 SITE = installedpython.SITE
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="Windows packages are never sent")

@@ -13,7 +13,7 @@ from distributed.comm.tcp import TCP
 from distributed.protocol.core import dumps
 from tornado.iostream import IOStream
 
-from gdask import directtcp, ownedlock, stream
+from gdask._fast import directtcp, ownedlock, stream
 
 pytestmark = pytest.mark.skipif(not hasattr(select, "epoll"), reason="threads use the socket only on Linux")
 

@@ -8,7 +8,8 @@ import dask
 import pytest
 from dask._task_spec import Alias, List, Task, TaskRef
 
-from gdask import definitions, earlierkeys, graphs, loadedcode
+from gdask._adapter import earlierkeys, graphs
+from gdask._code import definitions, loadedcode
 
 SOURCE = """
 RATE = 2

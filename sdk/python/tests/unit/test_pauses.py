@@ -8,7 +8,7 @@ import pytest
 from distributed.comm import connect
 from distributed.core import ConnectionPool
 
-from gdask import pauses
+from gdask._adapter import pauses
 
 
 @pytest.mark.parametrize("listens", [True, False])

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from gdask import environment, pathpatterns, projectcode, secretfiles
+from gdask import environment
+from gdask._code import pathpatterns, projectcode, secretfiles
 
 PEM = "-----BEGIN PRIVATE KEY-----\nMIIE\n"
 

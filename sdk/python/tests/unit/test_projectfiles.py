@@ -7,7 +7,8 @@ import sysconfig
 
 import pytest
 
-from gdask import coderoots, environment
+from gdask import environment
+from gdask._code import coderoots
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from distributed.client import FutureCancelledError
 from distributed.comm import CommClosedError, listen
 from distributed.protocol import Serialized
 
-from gdask import reconnect
+from gdask._adapter import reconnect
 
 WAIT = 60  # seconds
 

@@ -11,7 +11,7 @@ import pytest
 from distributed.comm import CommClosedError, listen
 from distributed.protocol import Serialized
 
-from gdask import generations, reconnect, shortcalls, tasks
+from gdask._adapter import generations, reconnect, shortcalls, tasks
 from test_reconnect import WAIT, until
 
 TABLE = pathlib.Path(__file__).parents[3] / "internal" / "client" / "testdata" / "reconnection.json"

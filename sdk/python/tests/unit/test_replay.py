@@ -3,7 +3,7 @@
 import pytest
 from distributed.protocol import Serialized
 
-from gdask.sentmessages import OVERHEAD, SentMessages
+from gdask._session.outbox import OVERHEAD, SentMessages
 
 LIMIT = 100 * OVERHEAD
 

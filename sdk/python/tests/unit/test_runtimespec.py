@@ -9,9 +9,9 @@ import msgpack
 import numpy
 import pytest
 
-from gdask import runtimetasks
-from gdask.runtimespec import Spec, result_of
-from gdask.sentmessages import SentMessages
+from gdask._adapter import runtimetasks
+from gdask._adapter.runtimespec import Spec, result_of
+from gdask._session.outbox import SentMessages
 
 UTC = datetime.timezone.utc
 SCHEMA = {

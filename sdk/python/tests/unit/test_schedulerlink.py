@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from gdask.schedulerlink import Epoch, SchedulerLink, State
-from gdask.sentmessages import SentMessages
+from gdask._session.link import Epoch, SchedulerLink, State
+from gdask._session.outbox import SentMessages
 
 PLAIN, PROBING, ACTIVE, RESUMING, SUSPENDED = State.PLAIN, State.PROBING, State.ACTIVE, State.RESUMING, State.SUSPENDED
 

@@ -10,7 +10,8 @@ from dask.base import tokenize
 
 import gdask
 import gdask_compat
-from gdask import functions, keysalt, sending
+from gdask._adapter import keysalt, sending
+from gdask._fast import functions
 
 
 def test_option(monkeypatch):

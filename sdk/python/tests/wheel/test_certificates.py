@@ -14,7 +14,7 @@ import dask
 import pytest
 from distributed import Client, Security, Worker
 
-from gdask import security
+from gdask._clusters import security
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ from distributed.comm import Comm, CommClosedError, connect, listen
 from distributed.protocol import to_serialize
 
 from conftest import WAIT
-from gdask.directtcp import DirectTCP, take_over
-from gdask.stream import Stream
+from gdask._fast.directtcp import DirectTCP, take_over
+from gdask._fast.stream import Stream
 
 Test = Callable[[DirectTCP, Comm], Awaitable[None]]
 

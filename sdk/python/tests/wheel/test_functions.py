@@ -18,7 +18,7 @@ from dask.base import normalize_token, tokenize
 from dask.utils import funcname
 from distributed.protocol.pickle import dumps
 
-from gdask import functions
+from gdask._fast import functions
 
 LIBRARY = """
 SCALE = 1

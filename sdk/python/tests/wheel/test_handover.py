@@ -18,7 +18,8 @@ import pytest
 
 import gdask
 from conftest import TEST, until
-from gdask import command, daskconfig, programinfo, scheduleroptions, subprocessworker
+from gdask import command
+from gdask._clusters import daskconfig, programinfo, scheduleroptions, subprocessworker
 
 PROGRAM = """
 import gc, os, pathlib, sys, warnings
@@ -122,7 +123,7 @@ def test_find_bundled_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, r
 
 
 def test_frozen_program_uses_dask_workers_or_raises(monkeypatch: pytest.MonkeyPatch) -> None:
-    from gdask import workerchoice
+    from gdask._clusters import workerchoice
 
     monkeypatch.setattr(sys, "frozen", True, raising=False)
     assert workerchoice.choose(None, {}) is gdask.Nanny and not programinfo.interpreter()

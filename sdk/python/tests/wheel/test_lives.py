@@ -22,7 +22,8 @@ from distributed.client import FutureCancelledError
 import gdask
 from conftest import WAIT, until
 from faultproxy import FROM_SCHEDULER, REQUEST, TO_SCHEDULER, Proxy, Reset
-from gdask import command, reconnect
+from gdask import command
+from gdask._adapter import reconnect
 from lostschedulers import ENDING, Gate, Scheduler
 
 # A call that waits for a stream sends one of these messages, which must therefore not be held back.

@@ -13,7 +13,7 @@ from distributed.client import FutureCancelledError
 
 import gdask
 from conftest import WAIT, until
-from gdask import reconnect
+from gdask._adapter import reconnect
 from lostschedulers import Gate, Network, Scheduler, worker
 
 

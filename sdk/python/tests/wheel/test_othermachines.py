@@ -23,7 +23,7 @@ from distributed.comm import Comm, CommClosedError, core, listen, tcp
 import gdask
 import gdask_token
 from conftest import WAIT
-from gdask import security
+from gdask._clusters import security
 from gdask_token import peers, tokens
 
 Start = Callable[..., str]

@@ -17,7 +17,7 @@ from distributed.core import Status
 
 from conftest import WAIT, until
 from gdask import Client, LocalCluster, SubprocessCluster
-from gdask.pythonworker import PythonWorker
+from gdask._clusters.pythonworker import PythonWorker
 
 EMPTY: dict[str, Any] = {"n_workers": 0, "dashboard_address": None}
 

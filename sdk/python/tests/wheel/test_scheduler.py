@@ -21,7 +21,8 @@ from distributed.core import Status
 from distributed.diagnostics.plugin import SchedulerPlugin
 
 from conftest import WAIT, until
-from gdask import Client, LocalCluster, Scheduler, childprocess, scheduleroptions
+from gdask import Client, LocalCluster, Scheduler
+from gdask._clusters import childprocess, scheduleroptions
 
 EMPTY = {"n_workers": 0, "dashboard_address": ":0"}
 

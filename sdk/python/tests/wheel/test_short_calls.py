@@ -27,7 +27,7 @@ import pytest
 
 import gdask
 from conftest import until
-from gdask import functions
+from gdask._fast import functions
 from gdask_compat.crashsafequeues import Coordinator
 from gdask_pickle import size_of
 

@@ -25,7 +25,7 @@ import pytest
 import gdask
 from conftest import WAIT, until
 from faultproxy import FROM_SCHEDULER, REQUEST, STREAM, TO_SCHEDULER, Proxy, Reset
-from gdask import reconnect
+from gdask._adapter import reconnect
 from simulatedworkloads import WORKLOADS, User
 
 pytestmark = pytest.mark.usefixtures("background_policies")

@@ -9,7 +9,7 @@ from typing import Any
 
 from distributed.comm import CommClosedError
 
-from gdask import stream
+from gdask._fast import stream
 
 
 class Comm:

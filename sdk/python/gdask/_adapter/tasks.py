@@ -1,0 +1,176 @@
+"""Encode tasks in the workers' format, so that the scheduler does not need Python to read them."""
+
+from __future__ import annotations
+
+import math
+import operator
+import pickle
+from collections.abc import Callable, Collection, Mapping
+from typing import Any
+
+import msgpack
+from dask._task_spec import parse_input
+from dask.utils import format_bytes
+from distributed.protocol.serialize import Pickled, ToPickle
+from distributed.utils import thread_state  # type: ignore[attr-defined]
+
+from gdask._adapter import shuffleplan
+from gdask._adapter.futures import Future
+from gdask._adapter.graphs import Graph
+from gdask._fast import functions
+from gdask_pickle import size_of
+from gdask_pickle.runspecs import BARRIER_PREFIX, LARGE_TASK, RunSpecs
+from gdask_pickle.single import PLAIN, Call
+
+MAX_GRAPH_SIZE = 1 << 30  # bytes; the scheduler's limit for the part of a message that it decodes
+TASK_OVERHEAD = 100  # bytes per task in that part, apart from keys
+
+_PLAIN_OR_FUTURE = PLAIN | {Future}
+
+
+def _number(value: Any) -> float:
+    if not math.isfinite(number := float(value)):
+        raise ValueError(f"priorities and resources must be finite numbers, got {value!r}")
+    return number
+
+
+def _workers(value: Any) -> list[str]:
+    return [str(worker) for worker in (value if isinstance(value, (list, tuple, set, frozenset)) else [value])]
+
+
+# The task field and the converter for each annotation that the scheduler interprets.
+# Workers receive all annotations.
+FIELDS: dict[str, tuple[str, Callable[[Any], Any]]] = {
+    "priority": ("priority", _number),
+    "retries": ("retries", int),
+    "workers": ("workers", _workers),
+    "restrictions": ("workers", _workers),
+    "allow_other_workers": ("allow_other_workers", bool),
+    "loose_restrictions": ("allow_other_workers", bool),
+    "resources": ("resources", lambda resources: {str(name): _number(amount) for name, amount in resources.items()}),
+}
+
+
+def message(tasks: list[dict[str, Any]], keys: list[Any], fifo_timeout: Any = 0, **pickled: Any) -> dict[str, Any]:
+    """Return the message that submits encoded tasks. `pickled` holds optional fields of Dask's message."""
+    submitting = getattr(thread_state, "key", None)
+    result = {"op": "update-graph", "gdask_tasks": tasks, "keys": keys, "submitting_task": submitting, "fifo_timeout": fifo_timeout}
+    if pickled:
+        result.update((name, ToPickle(value)) for name, value in pickled.items() if value)
+    return result
+
+
+def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ...]) -> dict[str, Any] | None:
+    """Encode a call without options. Return None unless all arguments are futures or small, plain values."""
+    if not key.isascii() or not _PLAIN_OR_FUTURE.issuperset(map(type, args)):
+        return None
+
+    task: dict[str, Any] = {"key": key, "runtime": "python"}
+    if not PLAIN.issuperset(map(type, args)):
+        task["dependencies"] = list({arg.key for arg in args if type(arg) is Future})
+        args = tuple(map(parse_input, args))
+
+    data = pickle.dumps(Call(key, function.in_calls, args, {}), 5)
+    task["run_spec"] = Pickled({"pickled-obj": data, "compression": []}, [])
+    return task if len(data) <= LARGE_TASK else None
+
+
+def encode(
+    graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any], shares: bool = False, repeats: bool = False,
+) -> tuple[list[dict[str, Any]], int]:
+    """Return the encoded tasks of a graph, and the total size in bytes of the large ones.
+
+    `annotations` apply to all tasks, unless a layer overrides them. `shares` says that the scheduler
+    accepts run specs with shared parts, and `repeats` that those may have frames in common.
+    """
+    varying = bool(graph.annotations) or any(map(callable, annotations.values()))
+    common = _fields({} if varying else annotations)
+    specs = RunSpecs(graph.nodes, shares, repeats, functions.stateless_pickle)
+    tasks = []
+    large = 0
+
+    for (key, node), (header, buffers) in zip(graph.nodes.items(), specs):
+        if (size := size_of(header, buffers)) > LARGE_TASK:
+            large += size
+        if type(key) is str and key.startswith(BARRIER_PREFIX):
+            shuffleplan.add(header, node)
+
+        fields = _fields(_annotations_of(key, annotations, graph)) if varying else common
+        task = {"key": key, "run_spec": Pickled(header, buffers), **fields}
+        if dependencies := node.dependencies:
+            task["dependencies"] = list(dependencies)
+        if order := graph.order.get(key):
+            task["order"] = int(order)
+        if actors and key in actors:
+            task["actor"] = True
+        tasks.append(task)
+
+    _make_sendable(tasks)
+    return tasks, large
+
+
+def add_steps(graph: Graph, tasks: list[dict[str, Any]]) -> None:
+    """Name the calls that Dask has fused into a graph's encoded tasks, so that admission plugins see them."""
+    from gdask_compat import steps  # a worker plugin of an earlier release lacks it
+
+    for (key, node), task in zip(graph.nodes.items(), tasks):
+        if names := steps.other_names_of(node, key):
+            task["steps"] = names
+
+
+def fields_of(key: Any, annotations: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a single task with these annotations."""
+    return _fields(_annotations_of(key, annotations, Graph({})))
+
+
+def _annotations_of(key: Any, general: Mapping[str, Any], graph: Graph) -> dict[str, Any]:
+    found = {name: value(key) if callable(value) else value for name, value in general.items()}
+    found.update((name, values[key]) for name, values in graph.annotations.items() if values.get(key) is not None)
+    return found
+
+
+def _fields(annotations: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a task with these annotations."""
+    fields: dict[str, Any] = {"runtime": "python"}
+    if annotations:
+        fields["annotations"] = annotations
+    for name, value in annotations.items():
+        if name in FIELDS and value is not None:
+            field, convert = FIELDS[name]
+            fields[field] = convert(value)
+    return fields
+
+
+def check_keys(keys: list[Any]) -> None:
+    """Raise ValueError if a key cannot be sent, since a failure while sending would close the connection."""
+    if _encoded_size(keys) is None:
+        for key in keys:
+            _encodable_key(key)
+
+
+def _make_sendable(tasks: list[dict[str, Any]]) -> None:
+    size = _encoded_size([(task["key"], task.get("dependencies")) for task in tasks])
+    if size and (size := size + TASK_OVERHEAD * len(tasks)) > MAX_GRAPH_SIZE:
+        raise ValueError(
+            f"the graph's {len(tasks):,} tasks need about {format_bytes(size)} for keys and dependencies, and the limit is "
+            f"{format_bytes(MAX_GRAPH_SIZE)}; use larger chunks, or persist the graph in parts")
+
+    if size is None:
+        for task in tasks:
+            task["key"] = _encodable_key(task["key"])
+            task["dependencies"] = [_encodable_key(key) for key in task.get("dependencies", ())]
+
+
+def _encoded_size(value: Any) -> int | None:
+    try:
+        return len(msgpack.packb(value))
+    except (TypeError, ValueError, OverflowError):
+        return None
+
+
+def _encodable_key(key: Any) -> Any:
+    """Return an equal key without NumPy integers, or raise ValueError if the key cannot be sent."""
+    try:
+        return msgpack.unpackb(msgpack.packb(key, default=operator.index), use_list=False)
+    except (TypeError, ValueError, OverflowError) as error:
+        raise ValueError(f"invalid key {key!r}: use UTF-8 strings, 64-bit numbers, or tuples of those ({error})") from None

@@ -1,0 +1,1 @@
+"""The options and processes behind the cluster classes."""

@@ -1,0 +1,324 @@
+"""Workers of any gdask worker class for Dask's cluster managers."""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+import json
+import logging
+import os
+import weakref
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from importlib import metadata
+from types import SimpleNamespace
+from typing import Any, ClassVar
+
+from dask.system import CPU_COUNT
+from distributed.core import Status, rpc
+from distributed.deploy.spec import SpecCluster
+from distributed.worker_memory import parse_memory_limit
+
+from gdask import command
+from gdask._clusters import commandline, configuration, daskconfig, programinfo, pythonoptions, security
+from gdask._clusters.childprocess import ChildProcess
+from gdask._clusters.subprocessworker import ProcessWorker
+
+logger = logging.getLogger("distributed.nanny.memory")  # the logger Dask uses to warn about an excessive limit
+
+_REPORT = 1 << 14  # maximum report size in bytes: enough for a PID, an address and a path
+_ONLY_FOR_PYTHON = ("distributed.worker.preload-argv", "distributed.nanny.preload", "distributed.nanny.preload-argv")
+
+
+class PythonWorker(ProcessWorker):
+    """A Go worker with its nanny and a Python process that runs its tasks.
+
+    It accepts the keyword arguments of `distributed.Nanny` and has its commonly used attributes. As
+    in Dask, `address` is the nanny's address, and the program's main module is imported in the
+    process that runs tasks.
+
+    The worker class is `python`. For other classes, `workerchoice` creates subclasses.
+    """
+
+    worker_class: ClassVar[str] = "python"
+    runtimes: ClassVar[tuple[str, ...]] = ()  # empty if the class is known to start Python by itself, or is not installed
+    imports_main: ClassVar[bool] = True
+    is_configured: ClassVar[bool] = False  # gdask's configuration selects the class, so the command finds and checks it
+    overrides_config: ClassVar[bool] = False  # gdask's configuration has a worker-config for the class, below worker_config
+    unlisted: ClassVar[tuple[str, ...]] = ()  # the names for which `gdask plugin list` has no usable entry
+    suggests_workers: ClassVar[bool] = False
+    config_keys: ClassVar[Mapping[Any, str]] = {}  # class names by their key in worker_config; empty if it is not keyed by class
+
+    @classmethod
+    def runs_python(cls) -> bool:
+        """Return whether the worker class runs Python tasks."""
+        return not cls.runtimes or "python" in cls.runtimes
+
+    @classmethod
+    def check(cls, options: dict[str, Any]) -> None:
+        """Raise TypeError for keywords and settings that the worker class does not support."""
+        if cls.worker_class == "python":
+            found = pythonoptions.only_for_dask(options)
+        else:
+            for name in pythonoptions.unknown_keywords(options):
+                commandline.check_keyword(f"worker class {cls.worker_class}", name, pythonoptions.KEYWORDS | pythonoptions.NOT_FOR_PYTHON)
+            found = [*pythonoptions.values_for_dask(options), *(pythonoptions.settings_for_dask(options) if cls.runs_python() else ())]
+
+        if found:
+            raise TypeError(
+                f"the {cls.worker_class} worker class does not support {', '.join(found)}; omit it, "
+                'or pass worker_class="dask" to use Dask workers')
+        cls._config_variable(options)
+
+    @classmethod
+    def check_installed(cls, options: dict[str, Any]) -> None:
+        """Raise RuntimeError with the command's explanation if a class is missing, so that nothing has to start first."""
+        for name in cls.unlisted:
+            if metadata.entry_points(group="gdask.worker_classes", name=name):  # it may be only on this program's sys.path
+                continue
+
+            checked = configuration.ask(["config", "check", "--json", f"--worker-class={cls.worker_class}"], options) or {}
+            for mistake in checked.get("mistakes", ()):
+                if f'worker plugin "{name}"' in mistake["text"]:
+                    raise RuntimeError(mistake["text"].removeprefix("--worker-class: "))
+
+    @classmethod
+    def suggested_count(cls, options: dict[str, Any]) -> int | None:
+        """Return the number of workers that the class suggests for this machine. If asking fails, so does the first worker."""
+        if not cls.suggests_workers:
+            return None
+
+        flags = commandline.flags({"worker-class": cls.worker_class})
+        variables = dict(options.get("env") or {}) | cls._config_variable(options)
+        return configuration.ask(["python-worker-count", *flags], options | {"env": variables}) or None
+
+    @classmethod
+    def configs(cls, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        """Return each class's part of `worker_config`, by name."""
+        config = _as_dict(options.get("worker_config"), "worker_config")
+        if not cls.config_keys:
+            return {cls.worker_class: config}
+
+        configs: dict[str, dict[str, Any]] = {name: {} for name in cls.config_keys.values()}
+        for key, value in config.items():
+            if key not in cls.config_keys:
+                raise TypeError(f"with a list of worker classes, the keys of worker_config must be among {list(configs)}, got {key!r}")
+            configs[cls.config_keys[key]] |= _as_dict(value, f"worker_config[{key!r}]")
+        return configs
+
+    @classmethod
+    def _config_variable(cls, options: dict[str, Any]) -> dict[str, str]:
+        """Return the environment variables that hold `worker_config`. Other users could read it in an argument."""
+        configs = cls.configs(options)
+        variables: dict[str, Any] = {}
+        for name, config in configs.items():
+            if cls.is_configured:
+                variables |= {"GDASK_WORKER_CONFIG": config} if config else {}
+            elif "." not in name and ":" not in name:
+                variables |= {f"GDASK_PLUGINS__WORKER__{name.upper()}__CONFIG": config} if config else {}
+            elif len(configs) == 1:
+                variables["GDASK_PYTHON_CLASS_CONFIG"] = config  # also tells the command that the class exists
+            else:
+                variables.setdefault("GDASK_PYTHON_CLASS_CONFIGS", {})[name] = config
+
+        if cls.overrides_config and any(configs.values()):
+            variables["GDASK_WORKER_CONFIG"] = configs if len(configs) > 1 else configs[cls.worker_class]
+
+        try:  # YAML rejects surrogate pairs
+            return {name: json.dumps(value, default=as_json, ensure_ascii=False, allow_nan=False) for name, value in variables.items()}
+        except (TypeError, ValueError) as error:
+            raise TypeError(f"worker_config for worker class {cls.worker_class} cannot be sent as JSON: {error}") from None
+
+    def __init__(self, scheduler: str, name: Any = None, **options: Any) -> None:
+        self.check(options)
+        super().__init__(scheduler, name, **options)
+
+        self.scheduler_addr = scheduler
+        self.nthreads: int = options.get("nthreads") or CPU_COUNT
+        self.resources = options.get("resources")
+        self.env = {name: str(value) for name, value in (options.get("env") or {}).items()}
+        self.config = pythonoptions.config(options)
+        self.security = pythonoptions.security(options)
+        limit = parse_memory_limit(options.get("memory_limit", "auto"), self.nthreads, logger=logger)
+        self.memory_manager = SimpleNamespace(memory_limit=limit)
+        self._first_address: str | None = None
+
+        # Each new task process writes its identity to this file before the worker
+        # registers, so the file is never staler than the scheduler.
+        self._report = programinfo.unnamed_file()
+        weakref.finalize(self, os.close, self._report).atexit = False  # needed by clusters that close at exit
+
+    def __repr__(self) -> str:
+        return f"<PythonWorker: {self.worker_address}, threads: {self.nthreads}>"
+
+    def command(self) -> tuple[list[str], dict[str, str]]:
+        """Return the command line and environment variables for `gdask worker`."""
+        flags = pythonoptions.flags(self.options) | {
+            "worker-class": self.worker_class, "name": self.name, "nthreads": self.nthreads,
+            "memory-limit": self.memory_manager.memory_limit or 0,
+            "runtimes": ",".join(self.runtimes) if self.runs_python() else "",  # listing python starts it before the worker joins
+        }
+
+        variables = self.env | self._config_variable(self.options) | security.scheduler_environment(self.security)
+        if self.options.get("preload") and self.runs_python():  # Python runs the keyword's preloads only if the command has none
+            variables |= commandline.variables({"distributed.worker.preload": []})
+        variables |= programinfo.interpreter() | {
+            "GDASK_PYTHON_WORKER_MERGES_CONFIG": "1" if self.overrides_config else "",
+            "GDASK_PYTHON_WORKER_NUMBERED": "1" if isinstance(self.name, int) else "",
+        }
+        return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], variables
+
+    def _spawn(self, on_line: Callable[[str, int], None], on_exit: Callable[[int], None]) -> ChildProcess:
+        arguments, variables = self.command()
+        config = daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON if self.runs_python() else ())
+        config.warn(self._owner())
+        passed = {"stdout": 1, "stderr": 2, "report": self._report}
+        with programinfo.described(config.pickled, passed, self.imports_main, for_worker=True) as (description, files):
+            return ChildProcess(arguments, config.environment() | variables | description, on_line, on_exit, files)
+
+    async def _own_address(self, worker_address: str) -> str:
+        self._first_address = worker_address
+        if self.worker_class == "python":
+            return str((await self._request(worker_address, "identity"))["nanny"])
+        workers = (await self._request(self.scheduler, "identity"))["workers"]  # a plugin's worker may not answer that request
+        return str(workers.get(worker_address, {}).get("nanny") or worker_address)  # threadpool workers have no nanny
+
+    def _failure(self, status: int) -> Exception:
+        if script := self._read_report().get("unguarded"):
+            return programinfo.MissingGuardError(
+                f'each worker imports {script}, so move the code that starts the cluster under `if __name__ == "__main__":`')
+        message = str(super()._failure(status))
+        for variable in self._config_variable(self.options):  # the user has never seen its name
+            message = message.replace(variable, "worker_config")
+        return RuntimeError(message)
+
+    async def _request(self, address: str, operation: str, **arguments: Any) -> Any:
+        async with rpc(address, connection_args=self.security.get_connection_args("worker")) as server:
+            return await getattr(server, operation)(**arguments)
+
+    def _reported(self, name: str) -> Any:
+        """Return a field from the current task process's report, or None if the worker is not running."""
+        return self._read_report().get(name) if self.status == Status.running else None
+
+    def _read_report(self) -> dict[str, Any]:
+        with suppress(ValueError):  # no report yet
+            return dict(json.loads(os.pread(self._report, _REPORT, 0).partition(b"\n")[0]))
+        return {}
+
+    @property
+    def worker_address(self) -> str | None:
+        """The worker's address, which changes on every restart."""
+        if self.status != Status.running:
+            return None
+
+        # There is no current report if the class runs no Python, its wrapper has closed
+        # the file, or a nanny plugin has switched to a Dask worker.
+        address: str | None = self._reported("address")
+        if not (address and self.is_alive()) and (cluster := self._cluster()):
+            workers = cluster.scheduler_info["workers"]
+            return next((a for a, worker in workers.items() if worker["nanny"] == self.address), None if address else self._first_address)
+        return address or self._first_address
+
+    @property
+    def pid(self) -> int | None:
+        """The ID of the process that runs Python tasks."""
+        pid: int | None = self._reported("pid")
+        return pid
+
+    @property
+    def worker_dir(self) -> str | None:
+        """The worker's scratch directory."""
+        directory: str | None = self._reported("directory")
+        return directory
+
+    @property
+    def local_directory(self) -> str | None:
+        """The nanny's directory, which contains `worker_dir`."""
+        directory = self.worker_dir
+        return directory and os.path.dirname(directory)
+
+    def is_alive(self) -> bool:
+        """Return whether the task process is running, or the worker if that process is unknown."""
+        if (pid := self.pid) is None:
+            return bool(self.status == Status.running)
+        with suppress(OSError):
+            os.kill(pid, 0)
+            return True
+        return False
+
+    async def kill(self, timeout: float = 5, reason: str = "nanny-kill") -> None:
+        """Kill the worker. The nanny starts a new one."""
+        if self.status == Status.running:
+            await self._request(self._nanny(), "kill", timeout=timeout, reason=reason)
+
+    async def restart(self, timeout: float = 30, reason: str = "nanny-restart") -> Any:
+        """Restart the worker. Return "OK" once the new worker has registered, or "timed out"."""
+        if self.status != Status.running:
+            return "OK"  # as in Dask
+        return await self._request(self._nanny(), "restart", timeout=timeout, reason=reason)
+
+    def _nanny(self) -> str:
+        if self.address == self._first_address:
+            raise RuntimeError(f'{self.worker_class} workers have no nanny to restart them; use worker_class="subprocess"')
+        return str(self.address)
+
+    async def close(self, timeout: float = 5, reason: str = "nanny-close") -> None:
+        """Shut down the worker and its nanny.
+
+        As in Dask, the worker's results are lost. A cluster that is scaling down moves them first.
+        """
+        if cluster := self._former_cluster():
+            cluster.workers[self.name] = self  # the nanny is running, so the worker will be back
+            return
+
+        address = self.worker_address
+        if address is not None and self.is_alive():
+            self.status = Status.closing
+            # Without this request, the worker would try to hand its results to other
+            # workers, and log errors if those are shutting down too.
+            leaving: asyncio.Future[Any] = asyncio.ensure_future(self._terminate(address, reason))
+            await asyncio.wait([self._exited, leaving], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+            leaving.cancel()
+        await super().close()
+
+    def _former_cluster(self) -> SpecCluster | None:
+        """Return the cluster that considers this worker lost, if any.
+
+        Dask clusters check 15 seconds after a worker dies whether it is back. If it is starting
+        slowly or has just died again, they close it without starting a replacement.
+        """
+        for cluster in list(SpecCluster._instances):
+            running = self.status == Status.running and cluster.status == Status.running
+            if running and self in cluster._created and self.name in cluster.worker_spec.keys() - cluster.workers:
+                return cluster
+        return None
+
+    async def _terminate(self, address: str, reason: str) -> None:
+        with suppress(Exception):  # the worker is restarting or has exited, or these handlers are blocked
+            if self.address != address:
+                await self._request(str(self.address), "close_gracefully", reason=reason)
+            await self._request(address, "terminate", reason=reason)
+            await asyncio.shield(self._exited)
+
+
+class PythonWorkerWithoutMain(PythonWorker):
+    """A PythonWorker for SubprocessCluster, which does not require an `if __name__ == "__main__"` guard."""
+
+    imports_main = False
+
+
+def _as_dict(config: object, name: str) -> dict[str, Any]:
+    if not isinstance(config, Mapping | None):
+        raise TypeError(f"{name} must be a dict, got {type(config).__name__}")
+    return dict(config or {})
+
+
+def as_json(value: object) -> Any:
+    """Convert the other types that a worker class's configuration can have."""
+    if isinstance(value, enum.Enum):
+        return value.value
+    if isinstance(value, Mapping):
+        return dict(value)
+    if isinstance(value, os.PathLike):
+        return os.fsdecode(value)
+    raise TypeError(f"it contains a {type(value).__name__}; use strings, numbers, lists and dicts")

@@ -1,0 +1,1 @@
+"""Find, track and upload the code and packages that a program sends to its cluster."""

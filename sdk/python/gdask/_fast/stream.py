@@ -1,0 +1,157 @@
+"""The message stream from the client to the scheduler."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections import deque
+from typing import Any
+
+from distributed.comm.core import Comm, CommClosedError
+
+from gdask._fast.directtcp import DirectTCP, take_over
+from gdask._fast.ownedlock import OwnedLock
+
+logger = logging.getLogger(__name__)
+
+MAX_DELAY = 0.002  # maximum seconds to batch messages while no caller is blocked on them
+CLOSE_TIMEOUT = 5  # seconds to flush on close; the scheduler may be unresponsive
+RELEASE_DELAY = 0.01  # seconds to batch releases, which no caller waits for; Dask batches for as long
+
+
+class Stream:
+    """Send messages immediately, but batch those that are submitted in a tight loop.
+
+    This replaces distributed's BatchedSend, which delays each message by up to 10 ms. Any thread
+    may send.
+    """
+
+    def __init__(self, comm: Comm) -> None:
+        self.comm = comm = take_over(comm)
+        comm.allow_offload = False  # skip distributed's size check; large payloads are already pickled
+
+        self._unsent: deque[Any] = deque()
+        self._writing = OwnedLock()  # never waited on: the holder writes for all threads
+        self._loop = asyncio.get_running_loop()
+        self._next_batch = 0.0  # messages sent after this time are not batched
+        self._flush_at = math.inf  # time of the next scheduled flush
+        self._flush_next = False
+        self._broken = False  # a message was lost, so later ones must not be sent
+
+    def __repr__(self) -> str:
+        return f"<Stream to {self.comm.peer_address}: {len(self._unsent)} pending messages>"
+
+    def closed(self) -> bool:
+        """Return whether the connection is closed."""
+        return self._broken or bool(self.comm.closed())
+
+    def send(self, *messages: Any) -> None:
+        """Send messages now or with the next batch."""
+        if self.closed():
+            raise CommClosedError(f"{self.comm!r} is already closed")
+
+        try:
+            self._enqueue(messages)
+        except BaseException:  # Ctrl-C may have left messages, or _flush_at, without a timer
+            self._loop.call_soon_threadsafe(self._flush_on_timer)
+            raise
+
+    def _enqueue(self, messages: tuple[Any, ...]) -> None:
+        self._unsent.extend(messages)
+        now = self._loop.time()
+        if all(message["op"] == "client-releases-keys" for message in messages):
+            self._schedule_flush(now + RELEASE_DELAY)
+        elif self._flush_next or now >= self._next_batch:
+            self._flush_next = False
+            self.flush()
+        else:
+            self._schedule_flush(now + MAX_DELAY)
+
+    def flush_now(self) -> None:
+        """Flush now and after the next message: a caller is blocked, and will probably block again."""
+        self._flush_next = True
+        self.flush()
+
+    def _schedule_flush(self, deadline: float) -> None:
+        if deadline < self._flush_at:
+            self._flush_at = deadline
+            self._loop.call_soon_threadsafe(self._loop.call_at, deadline, self._flush_on_timer)
+
+    def _flush_on_timer(self) -> None:
+        self._flush_at = math.inf
+        self.flush()
+
+    def flush(self) -> None:
+        """Start sending the pending messages."""
+        owner = object()
+        try:
+            self._write_unsent(owner)
+        except BaseException as error:
+            if self._writing.is_held_by(owner):  # a partial message may have been sent
+                self._broken = True
+                self._writing.release(owner)
+                self._loop.call_soon_threadsafe(self._fail, error)
+            else:  # other threads may have left their messages to this one
+                self._loop.call_soon_threadsafe(self.flush)
+
+            if not isinstance(error, Exception):
+                raise
+
+    def _write_unsent(self, owner: object) -> None:
+        while self._unsent and self._writing.acquire(owner):
+            if self._broken:  # checked with the lock, since the previous holder sets it
+                self._writing.release(owner)
+                return
+
+            batch = [self._unsent.popleft() for _ in range(len(self._unsent))]
+            self._next_batch = self._loop.time() + MAX_DELAY
+            unwritten = self.comm.write_now(batch) if isinstance(self.comm, DirectTCP) else None
+            if unwritten != []:
+                self._loop.call_soon_threadsafe(self._start_write, owner, batch, unwritten)
+                return
+            self._writing.release(owner)
+
+    def _start_write(self, owner: object, batch: list[Any], unwritten: list[Any] | None) -> None:
+        self._writer = self._loop.create_task(self._write(owner, batch, unwritten))  # the loop holds only a weak reference
+
+    async def _write(self, owner: object, batch: list[Any], unwritten: list[Any] | None) -> None:
+        """Write what the sending thread could not: the remaining bytes, or else the whole batch."""
+        try:
+            if unwritten and isinstance(self.comm, DirectTCP):
+                await self.comm.write_rest(unwritten)
+            else:
+                await self.comm.write(batch, on_error="raise")
+        except Exception as error:
+            self._fail(error)
+        finally:
+            self._writing.release(owner)
+        self.flush()
+
+    def abort_threadsafe(self) -> None:
+        """Stop sending, and have the event loop close the connection."""
+        self._broken = True
+        self._loop.call_soon_threadsafe(self.abort)
+
+    def _fail(self, error: BaseException) -> None:
+        self._broken = True
+        if isinstance(error, (CommClosedError, OSError, KeyboardInterrupt)) or self.comm.closed():
+            logger.info("Connection to scheduler closed: %r", self.comm)
+        else:
+            logger.error("Failed to send a message to the scheduler", exc_info=error)
+        self.abort()
+
+    async def close(self, timeout: Any = None) -> None:
+        """Flush pending messages and close the connection."""
+        self.flush()
+        deadline = self._loop.time() + (CLOSE_TIMEOUT if timeout is None else timeout)
+        while self._writing.locked() and self._loop.time() < deadline:
+            await asyncio.sleep(0.001)
+        if self._writing.locked():
+            self.abort()
+        await self.comm.close()
+
+    def abort(self) -> None:
+        """Close the connection and discard pending messages."""
+        self._unsent.clear()
+        self.comm.abort()
