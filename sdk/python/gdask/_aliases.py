@@ -16,7 +16,7 @@ def _moved_to(package: str, modules: str) -> dict[str, str]:
 # Where each released module is now, or its parts if it was divided. A key with a dot is a name that has changed.
 ALIASES = {
     **_moved_to("_adapter", "actorcalls divisions earlierkeys findscheduler forks graphs joblibbackend keysalt pauses"),
-    **_moved_to("_adapter", "runtimespec shuffleplan versions"),
+    **_moved_to("_adapter", "runtimespec runtimetasks shuffleplan"),
     **_moved_to("_clusters", "childprocess clusteroptions clusterplan clusterprocess commandline commandoutput configuration"),
     **_moved_to("_clusters", "dashboardlink daskconfig inprocess jobqueue programinfo protocols pythonoptions pythonworker"),
     **_moved_to("_clusters", "reloading scheduleroptions security serverprocess subprocessworker workerchoice"),
@@ -35,7 +35,6 @@ ALIASES = {
     "loans": "_session.loans _fast.lending",
     "reconnect": "_session.session _session.ordering _adapter.connection _adapter.reconnect",
     "reconnect.ReconnectingClient": "client.Client",
-    "runtimetasks": "_adapter.runtimetasks",
     "schedulerlink": "_session.link",
     "scopedrequests": "_adapter.requests",
     "scopedrequests.ScopedRequests": "client.Client",
@@ -49,6 +48,7 @@ ALIASES = {
     "streamstart": "_adapter.registration",
     "tasks": "_adapter.tasks _fast.shortcalls",
     "thisprogram": "_clusters.programinfo",
+    "versions": "_adapter.startup",
     "weight": "_adapter.weight _adapter.registration",
     "workerclass": "_clusters.subprocessworker",
     "workershere": "_clusters.inprocess",

@@ -4,109 +4,55 @@ from __future__ import annotations
 
 import abc
 import functools
-import importlib
-import pickle
-import warnings
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from contextlib import suppress
+from typing import Any, TypeVar, cast
 
-import dask.config
 import distributed
+from dask.typing import no_default
 
 import gdask_compat
 from gdask import commandtasks, notices
-from gdask._adapter import findscheduler, following, joblibbackend, scopedrequests, sending, versions
+from gdask._adapter import joblibbackend, startup
 from gdask._adapter import weight as weights
-from gdask._clusters import configuration, dashboardlink, inprocess, programinfo
+from gdask._clusters import dashboardlink, programinfo
+from gdask._code import sendmode
+from gdask_compat.table import PARTS
+
+# The adapter's part of gdask_compat's table. A worker of an earlier release brings its own table.
+_PART = "client" if "client" in PARTS else "reconnection"
+
+if not gdask_compat.problem(_PART):
+    from gdask._adapter.adapter import Adapter
+
+_Method = TypeVar("_Method", bound=Callable[..., Any])
 
 
-class Startup(distributed.Client):
-    """A client that finds or starts a gdask cluster."""
+def _like(method: _Method) -> Callable[[Callable[..., Any]], _Method]:
+    """Give an override the signature and documentation of Dask's method, for help() and type checkers."""
+    return cast(Any, functools.wraps(method, assigned=("__doc__",)))  # type: ignore[no-any-return]
 
-    _worker: Any = None
 
-    async def _start(self, *args: Any, **options: Any) -> Any:
-        await findscheduler.complete(self)
-        await programinfo.report_to_run(self._start_arg)
-        if self.cluster is None and self.scheduler_file is None and self._start_arg is None:
-            if gdask_compat.usable("cluster managers"):
-                from gdask import LocalCluster
+class _NoAdapter:
+    """Stands in for the adapter and its parts if Dask lacks a name that they need. Every call goes to Dask's own method."""
 
-                # Unlike a plain await, this closes a cluster that fails to start, which frees its ports for the next attempt.
-                self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs).__aenter__()
-                findscheduler.use_certificates(self, self.cluster.security)
-            elif selected := configuration.class_for_dask(self._startup_kwargs):  # Dask would start its own workers
-                raise RuntimeError(f"Client() cannot start worker class {selected} with this version of Dask; use `gdask run` instead")
-            else:
-                configuration.refuse_admission("Client() starts Dask's scheduler with this version of Dask; use `gdask run` instead")
-
-        try:
-            await super()._start(*args, **options)
-        except (ValueError, RuntimeError):  # such as a comm plugin's; Dask would leave the client open, which delays the exit
-            await self._close()
-            raise
-        if self._worker is None:  # the scheduler may not know yet which Python this worker runs
-            await versions.check(self)
+    def __getattr__(self, name: str) -> _NoAdapter:
         return self
 
-
-class InProcessWorkers(scopedrequests.ScopedRequests):
-    """A client that shares objects with the workers that run in its process."""
-
-    async def _gather(self, futures: Any, errors: str = "raise", direct: bool | None = None, local_worker: Any = None) -> Any:
-        return await super()._gather(futures, errors=errors, direct=self._bypass_scheduler() or direct, local_worker=local_worker)
-
-    async def _scatter(self, data: Any, direct: bool | None = None, **options: Any) -> Any:  # type: ignore[override]
-        return await super()._scatter(data, direct=self._bypass_scheduler() or direct, **options)
-
-    def _call_scoped(self, call: Callable[..., Any], /, **fields: Any) -> Any:
-        message = fields.get("msg")
-        is_run = isinstance(message, dict) and message.get("op") == "run" and isinstance(message.get("kwargs"), bytes)
-        if is_run and self._bypass_scheduler():
-            call = functools.partial(inprocess.run_sharing_results, call)
-        return super()._call_scoped(call, **fields)
-
-    def _bypass_scheduler(self) -> bool:
-        return self.scheduler is not None and inprocess.belong_to(self.scheduler.address)
+    def __call__(self, dask_method: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        return dask_method(*args, **options)
 
 
-# The base classes of Client, by the part of gdask_compat's table that they need. The module of a
-# part that is off may fail to import. The names are relative, because workers rename this package.
-_BASES = {
-    "client startup": ".client.Startup",
-    "in-process workers": ".client.InProcessWorkers",
-    "reconnection": "._adapter.reconnect.ReconnectingClient",
-    "short calls": "._adapter.runtimetasks.RuntimeTasks",
-}
+def _speedups() -> Any:
+    with suppress(ImportError):
+        if gdask_compat.usable("short calls"):
+            from gdask._fast.shortcalls import ShortCalls
+
+            return ShortCalls
+    return None
 
 
-def _usable_bases() -> list[type]:
-    paths = (path.rpartition(".") for part, path in _BASES.items() if not gdask_compat.problem(part))
-    return [getattr(importlib.import_module(module, __package__), name) for module, _, name in paths]
-
-
-if TYPE_CHECKING:
-    _Base = distributed.Client
-else:
-    _Base = type("_Base", (*_usable_bases(), scopedrequests.ScopedRequests), {})
-
-
-# Keywords of LocalCluster that have no effect on what a task computes.
-_SIZES = frozenset({"dashboard_address", "memory_limit", "n_workers", "processes", "silence_logs", "threads_per_worker"})
-
-
-def _for_run(options: dict[str, Any]) -> dict[str, Any]:
-    """Return the options of a client without an address, minus those for a cluster that `gdask run` has already started."""
-    address = programinfo.run_invitation().get("address")
-    ignored = sorted(_SIZES & options.keys())
-    if not ignored or not address or address != dask.config.get("scheduler-address", None):
-        return options
-
-    warnings.warn(f"ignoring {', '.join(ignored)}, because the client uses the cluster of `gdask run`; use its flags instead", stacklevel=3)
-    return {name: value for name, value in options.items() if name not in _SIZES}
-
-
-class Client(following.Following, _Base, metaclass=abc.ABCMeta):
+class Client(distributed.Client, metaclass=abc.ABCMeta):
     """A drop-in `distributed.Client` that uses the extensions of the gdask scheduler.
 
     If no address is given, the client starts a `gdask.LocalCluster`, passes it any extra keyword
@@ -125,37 +71,56 @@ class Client(following.Following, _Base, metaclass=abc.ABCMeta):
     reloaded it. `send` defaults to `gdask.client.send` in Dask's configuration, or False, which sends nothing.
     """
 
-    _weight = 1.0
-    _worker: Any = None  # the distributed.Worker whose tasks use this client; see gdask_worker/taskclient.py
+    _gdask = cast("Adapter", _NoAdapter())
 
-    def __init__(self, *args: Any, weight: float | None = None, send: str | bool | None = None, **options: Any) -> None:
-        for part in _BASES:
-            gdask_compat.usable(part)
-        address = args[0] if args else options.get("address")
+    # A worker sets these on the client of its tasks; see gdask_worker/taskclient.py.
+    _worker: Any = None
+    _parent_task: Callable[[], Any] | None = None  # returns the key of the calling task or actor
+    _on_handover: Callable[[Client, dict[str, Any]], None] | None = None  # gets the messages that outlive the client
+
+    def __init__(
+        self,
+        address: Any = None,
+        loop: Any = None,
+        timeout: Any = no_default,
+        set_as_default: bool = True,
+        scheduler_file: Any = None,
+        security: Any = None,
+        asynchronous: bool = False,
+        name: str | None = None,
+        heartbeat_interval: Any = None,
+        serializers: Any = None,
+        deserializers: Any = None,
+        extensions: Mapping[str, Any] | None = None,
+        direct_to_workers: bool | None = None,
+        connection_limit: int = 512,
+        *,
+        weight: float | None = None,
+        send: str | bool | None = None,
+        **options: Any,
+    ) -> None:
         if send is None and isinstance(getattr(address, "scheduler_address", None), str):  # an RPC proxy has every attribute
             send = getattr(address, "default_send", None)
-        self._send_mode = sending.resolve(send)
-        self._inherits = send is None
-        self._weight = weights.resolve(weight)
-        if not args and options.get("address") is None:
-            options = _for_run(options)
+        mode = sendmode.resolve(send)
+        weight = weights.resolve(weight)
+        if address is None:
+            options = startup.for_run(options)
+        if extensions is not None:  # the default differs between Dask releases
+            options["extensions"] = extensions
+
+        if gdask_compat.usable(_PART):
+            self._gdask = Adapter(self, weight, mode, inherits=send is None, speedups=_speedups())
+        elif mode or weight != 1:
+            raise ImportError(f"send and weight do not work with this version of Dask: {gdask_compat.problem(_PART)}")
 
         try:
-            super().__init__(*args, **options)
+            super().__init__(
+                address, loop=loop, timeout=timeout, set_as_default=set_as_default, scheduler_file=scheduler_file, security=security,
+                asynchronous=asynchronous, name=name, heartbeat_interval=heartbeat_interval, serializers=serializers,
+                deserializers=deserializers, direct_to_workers=direct_to_workers, connection_limit=connection_limit, **options,
+            )  # fmt: skip
         except programinfo.MissingGuardError as error:
             raise error.with_traceback(None) from None  # only the script's own line is of interest
-
-    async def _ensure_connected(self, timeout: float | None = None) -> None:
-        has_sent = bool(self._sent_snapshots)
-        if not self._snapshot:
-            await self._choose_environment(timeout)
-
-        worker = (self._worker.contact_address or self._worker.address) if self._worker else ""
-        with weights.registering(self._weight, worker, self._environment):
-            await super()._ensure_connected(timeout=timeout)
-
-        if has_sent:
-            await self._offer_again()
 
     @classmethod
     def __subclasshook__(cls, other: type) -> Any:
@@ -171,7 +136,7 @@ class Client(following.Following, _Base, metaclass=abc.ABCMeta):
             if error.args != ("dashboard",):
                 raise
             return ""
-        return link and dashboardlink.with_key(link, self._scheduler_identity.get("gdask_dashboard", ""))
+        return link and dashboardlink.with_key(link, startup.dashboard_key(self))
 
     def _repr_html_(self) -> Any:
         return dashboardlink.without_missing(super()._repr_html_())
@@ -210,7 +175,7 @@ class Client(following.Following, _Base, metaclass=abc.ABCMeta):
             "workers": workers, "allow_other_workers": allow_other_workers, "resources": resources, "retries": retries,
             "user_priority": priority, "fifo_timeout": fifo_timeout, "key": key, "pure": pure, "timeout": timeout,
         }
-        return self._submit_to_runtime(runtime, spec, options)
+        return self._features().runtimes.submit(runtime, spec, options)
 
     def submit_command(
         self,
@@ -248,41 +213,112 @@ class Client(following.Following, _Base, metaclass=abc.ABCMeta):
             "user_priority": priority, "fifo_timeout": fifo_timeout, "key": key, "pure": False, "timeout": timeout,
             "prefix": commandtasks.key_prefix(spec["args"][0]),
         }
-        return self._submit_to_runtime("command", spec, options)
+        return self._features().runtimes.submit("command", spec, options)
 
-    def _submit_to_runtime(self, runtime: str, spec: Any, options: dict[str, Any]) -> Any:
-        if problem := gdask_compat.problem("short calls"):
-            raise RuntimeError(f"submit_runtime and submit_command do not support this version of Dask: {problem}")
-        from gdask._adapter import runtimetasks
+    def resend(self) -> None:
+        """Send the program's files again, for the tasks that it submits from now on.
 
-        assert isinstance(self, runtimetasks.RuntimeTasks)
-        return self._submit_spec(runtime, spec, options)
+        With `send`, a module is sent again when the program reloads it. This method is for edits that the program does not
+        load: data files, and modules that only tasks import.
+        """
+        self._features().code.resend()
+
+    def _features(self) -> Adapter:
+        if problem := gdask_compat.problem(_PART):
+            raise RuntimeError(f"this method does not support this version of Dask: {problem}")
+        return self._gdask
+
+    # Dask's public methods
+
+    @_like(distributed.Client.submit)
+    def submit(self, func: Any, *args: Any, **options: Any) -> Any:
+        return self._gdask.submissions.submit(super().submit, func, *args, **options)
+
+    @_like(distributed.Client.map)
+    def map(self, *args: Any, **options: Any) -> Any:
+        return self._gdask.submissions.map(super().map, *args, **options)
+
+    @_like(distributed.Client.persist)
+    def persist(self, *args: Any, **options: Any) -> Any:
+        return self._gdask.submissions.persist(super().persist, *args, **options)
+
+    @_like(distributed.Client.get)
+    def get(self, *args: Any, **options: Any) -> Any:
+        return self._gdask.speedups.get(super().get, *args, **options)
+
+    @_like(distributed.Client.run)
+    def run(self, *args: Any, **options: Any) -> Any:
+        return self._gdask.submissions.run(super().run, *args, **options)
+
+    @_like(distributed.Client.sync)
+    def sync(self, *args: Any, **options: Any) -> Any:
+        return self._gdask.submissions.sync(super().sync, *args, **options)
 
     def get_versions(self, check: bool = False, packages: Sequence[str] | None = None) -> Any:
         """Return the versions on the scheduler, the workers and this client. See `distributed.Client.get_versions`.
 
         With `check=True`, it also compares the modules and packages that this program has imported.
         """
-        return self.sync(versions.get, self, super().get_versions, check, packages)
+        return self.sync(self._gdask.code.get_versions, super().get_versions, check, packages)
 
     def ncores(self, workers: Any = None, **kwargs: Any) -> Any:
         """Return the number of threads of each worker. See `distributed.Client.nthreads`."""
         joblibbackend.report_errors()  # joblib loads its backend on demand, and calls this before it submits anything
         return self.nthreads(workers, **kwargs)
 
-    def _is_new_warning(self, text: str) -> bool:
-        comparison = getattr(self, "_comparison", None)  # it also gets them with results
-        return comparison is None or bool(comparison.is_new(text))
-
     def subscribe_topic(self, topic: str, handler: Callable[..., Any]) -> None:
         """Subscribe to a topic. See `distributed.Client.subscribe_topic`."""
 
         def unless_repeated(event: tuple[float, Any]) -> Any:
             message = event[1]  # each worker reports an unsupported Dask, usually the one that this process reported
-            repeated = isinstance(message, str) and message.startswith(gdask_compat.PREFIX) and not gdask_compat.is_new(message)
-            if isinstance(message, dict) and "gdask_environment" in message:  # a worker's warning about the files of an environment
-                is_own = (message["gdask_environment"] or sending.OWN) in self._bindings_so_far()
-                repeated = not is_own or not self._is_new_warning(pickle.loads(message["message"]))
-            return None if repeated else notices.in_cell(handler, event)
+            if isinstance(message, str) and message.startswith(gdask_compat.PREFIX) and not gdask_compat.is_new(message):
+                return None
+            return notices.in_cell(self._gdask.code.show_warning, handler, event)
 
         super().subscribe_topic(topic, unless_repeated if topic == "warn" else handler)
+
+    def close(self, timeout: Any = no_default) -> Any:
+        """Close this client, once the scheduler has confirmed fire-and-forget tasks or the timeout has passed."""
+        return self._gdask.close(super().close, timeout)
+
+    async def __aexit__(self, *exception: Any) -> None:
+        await self._gdask.exit(super().__aexit__, *exception)
+
+    # Dask's private methods, at which the adapter attaches
+
+    async def _start(self, *args: Any, **options: Any) -> Any:
+        start = functools.partial(startup.start, self, self._gdask.code.mode == "environment", super()._start)
+        return await self._gdask.start(start, *args, **options)
+
+    async def _ensure_connected(self, *args: Any, **options: Any) -> Any:
+        return await self._gdask.connect(super()._ensure_connected, *args, **options)
+
+    async def _reconnect(self, *args: Any, **options: Any) -> Any:
+        return await self._gdask.reconnect(super()._reconnect, *args, **options)
+
+    async def _close(self, *args: Any, **options: Any) -> Any:
+        return await self._gdask.stop(super()._close, *args, **options)
+
+    def _send_to_scheduler(self, *args: Any, **options: Any) -> Any:
+        return self._gdask.connection.send(super()._send_to_scheduler, *args, **options)
+
+    def _heartbeat(self, *args: Any, **options: Any) -> Any:
+        return self._gdask.connection.heartbeat(super()._heartbeat, *args, **options)
+
+    def _graph_to_futures(self, *args: Any, **options: Any) -> Any:
+        return self._gdask.submissions.submit_graph(super()._graph_to_futures, *args, **options)
+
+    async def _gather(self, *args: Any, **options: Any) -> Any:
+        return await self._gdask.submissions.gather(super()._gather, *args, **options)
+
+    async def _gather_remote(self, *args: Any, **options: Any) -> Any:
+        return await self._gdask.runtimes.fetch(super()._gather_remote, *args, **options)
+
+    async def _scatter(self, *args: Any, **options: Any) -> Any:
+        return await self._gdask.requests.scatter(super()._scatter, *args, **options)
+
+    async def _cancel(self, *args: Any, **options: Any) -> Any:
+        return await self._gdask.requests.cancel(super()._cancel, *args, **options)
+
+    async def _retry(self, *args: Any, **options: Any) -> Any:
+        return await self._gdask.requests.retry(super()._retry, *args, **options)

@@ -17,11 +17,11 @@ from distributed.utils import Log, Logs
 
 import gdask_compat
 from gdask import command
-from gdask._adapter import sending
 from gdask._clusters import commandline, dashboardlink, inprocess, programinfo, protocols, pythonoptions, reloading, security, workerchoice
 from gdask._clusters.clusterplan import ClusterPlan
 from gdask._clusters.configuration import Configuration
 from gdask._clusters.pythonworker import PythonWorker
+from gdask._code import sendmode
 from gdask.scheduler import Scheduler
 
 _KNOWN_CLASSES = (  # worker classes whose keyword arguments can be validated
@@ -160,7 +160,7 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
         given = inspect.signature(distributed.LocalCluster).bind(*arguments, **keywords).arguments
         given |= given.pop("worker_kwargs", {})
         self.default_send = given.pop("send", None)
-        sending.resolve(self.default_send)  # fails before anything has started
+        sendmode.resolve(self.default_send)  # fails before anything has started
         _check(given)
 
         plan = ClusterPlan(given)

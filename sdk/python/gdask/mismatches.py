@@ -12,9 +12,9 @@ import sys
 import traceback
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from importlib.machinery import ModuleSpec
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from gdask import notices
 
@@ -23,6 +23,7 @@ try:
     from gdask_compat import importedcode
 
     _tracker = importedcode.tracker()
+    TOPIC = importedcode.IMPORTS_TOPIC
     _AVAILABLE = True
 except ImportError:  # in a worker plugin of an earlier release, which brings its own gdask_compat
     _AVAILABLE = False
@@ -48,6 +49,14 @@ class Mismatch(NamedTuple):
     is_sent: bool = False  # the module or package was sent before it changed
 
 
+class Code(Protocol):
+    """What a client has sent."""
+
+    mode: str
+    environment: str
+    snapshot: Any
+
+
 class Comparison:
     """Compares the reports of a client's workers with this process."""
 
@@ -62,42 +71,32 @@ class Comparison:
         self._unreported: list[Mismatch] = []
         self._read: dict[str, Mapping[str, Any]] = {}  # the last message about each worker
         self._reused_at = -1  # changes of the tracker, at the last call of `reuse`
-        self._is_subscribed = False
         self._last_report: Any = None  # since the last subscription
         self._changes = -1  # of the tracker, at the last subscription
         self._files: dict[str, Any] = {}  # stamps of compared files that this process has not imported
         self._path: list[str] = []
         self._checks = 0  # of loadedcode, when those files were last checked
 
-    def subscribe(self, client: Any) -> bool:
-        """Ask for reports, and ask again if this program's code has changed. Return whether it did. Call this before submitting."""
-        if not _AVAILABLE or (self._changes == _tracker.changes and self._environment == client._environment and not self._files_changed()):
+    def renew(self, code: Code) -> bool:
+        """Start a new comparison if this program's code has changed, and return whether it has. Call this before submitting."""
+        if not _AVAILABLE or (self._changes == _tracker.changes and self._environment == code.environment and not self._files_changed()):
             return False
 
         self._changes = _tracker.changes
         self._last_report = None
         self._files = {}
         self._path = list(sys.path)
-        self._describe_client(client)
-        if client._worker is not None or client.status in ("closing", "closed"):
-            return False
-
-        if self._is_subscribed:  # subscribe_topic would log that it replaces the handler
-            client._send_to_scheduler({"op": "subscribe-topic", "topic": importedcode.IMPORTS_TOPIC, "client": client.id})
-        else:
-            client.subscribe_topic(importedcode.IMPORTS_TOPIC, self._receive)
-        self._is_subscribed = True
+        self._describe(code)
         return True
 
-    def _describe_client(self, client: Any) -> None:
-        snapshot = getattr(client, "_snapshot", None)
-        if self._environment != client._environment:  # it has what was edited
+    def _describe(self, code: Code) -> None:
+        if self._environment != code.environment:  # it has what was edited
             self._known = {key: mismatch for key, mismatch in self._known.items() if not mismatch.is_sent}
 
-        self._environment = client._environment
-        self._sends_code = bool(client._environment or snapshot)
-        self._sends_packages = sends_packages(client)
-        self._sent = snapshot.stamps if snapshot else ()
+        self._environment = code.environment
+        self._sends_code = bool(code.environment or code.snapshot)
+        self._sends_packages = code.mode == "environment"
+        self._sent = code.snapshot.stamps if code.snapshot else ()
 
     def _files_changed(self) -> bool:
         if self._checks == loadedcode.program.checks:
@@ -106,7 +105,8 @@ class Comparison:
         self._checks = loadedcode.program.checks
         return self._path != sys.path or any(loadedcode.stamp_of(path) != stamp for path, stamp in self._files.copy().items())
 
-    def _receive(self, event: tuple[float, Mapping[str, Any]]) -> None:
+    def receive(self, event: tuple[float, Mapping[str, Any]]) -> None:
+        """Keep a worker's report for the next comparison."""
         message = event[1]
         if "report" not in message:  # schedulers of earlier releases forward every worker's event as it is
             return
@@ -153,12 +153,12 @@ class Comparison:
                 new = self._compare(message["worker"], message["report"])
                 self._unreported += [mismatch for mismatch in new if mismatch.is_module or mismatch.name not in message["warned"]]
 
-    async def check(self, client: Any, versions: Mapping[str, Any]) -> None:
+    async def check(self, client: Any, code: Code, versions: Mapping[str, Any]) -> None:
         """Warn of the mismatches on all of a client's workers, except those that Dask has found in `versions`."""
         if not _AVAILABLE:
             return
 
-        self._describe_client(client)
+        self._describe(code)
         expression = _REPORT % sorted(_tracker.report()["packages"])
 
         # The scheduler would refuse a single request if one of its workers may not run Python code.
@@ -231,15 +231,6 @@ class Comparison:
                 self._files[spec.origin] = loadedcode.stamp_of(spec.origin)
                 yield name, importedcode.digest_of(spec)
 
-    @contextmanager
-    def explaining(self) -> Iterator[None]:
-        """Pass an error in a with block to `explain`."""
-        try:
-            yield
-        except Exception as error:
-            self.explain(error)
-            raise
-
     def explain(self, error: BaseException) -> None:
         """Add the known mismatches to an error that they may have caused."""
         if not (isinstance(error, ImportError) or _is_from_unpickling(error)):
@@ -269,11 +260,6 @@ def _is_from_unpickling(error: BaseException) -> bool:
     """Return whether an error occurred while a worker or this process unpickled something."""
     modules = (frame.f_globals.get("__name__") for frame, _ in traceback.walk_tb(error.__traceback__))
     return hasattr(error, "gdask_unpickling") or "distributed.protocol.pickle" in modules
-
-
-def sends_packages(client: Any) -> bool:
-    """Return whether a client's tasks run with its own packages and Python version, so that nothing can differ."""
-    return getattr(client, "_send_mode", None) == "environment"
 
 
 def _warn(mismatches: Collection[Mismatch], sends_code: bool) -> None:

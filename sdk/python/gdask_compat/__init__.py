@@ -23,10 +23,11 @@ from typing import Any
 
 from gdask_compat.installed import is_tested_code
 from gdask_compat.recorded import MODULES
-from gdask_compat.table import NEWEST, OLDEST, PARTS, entries, module_of, release_numbers
+from gdask_compat.table import NEWEST, OLDEST, PARTS, RENAMED, entries, module_of, release_numbers
 
 ACCEPT = "DASK_GDASK__ACCEPT_DASK"  # sets gdask.accept-dask in dask.config: the newest release to treat as tested
 PREFIX = "gdask does not fully support "  # begins every warning, so that clients recognize workers' warnings
+DISABLED = "gdask.speedups is false in Dask's configuration"  # a reason that needs no warning
 MAX_NAMED = 10  # changed definitions in a warning
 
 _reported: set[str] = set()
@@ -34,24 +35,30 @@ _reporting = threading.Lock()
 
 
 def usable(part: str) -> bool:
-    """Return whether a part works with the installed Dask. If not, warn of the reason, once per process."""
-    message = problem(part)
-    if message and not _imports_main() and is_new(message):
+    """Return whether a part is on. If its Dask code is not as tested, warn of that, once per process."""
+    reason = problem(part)
+    message = reason or _changes().get(part, "")
+    if message and message != DISABLED and not _imports_main() and is_new(message):
         warnings.warn(message, stacklevel=2)
-    return not message
+    return not reason
 
 
 def require(part: str, alternative: str) -> None:
     """Check a part that the user asked for. Raise ImportError on a mismatch, but only warn of changed code."""
-    if message := _mismatch(part):
+    if message := _mismatch(RENAMED.get(part, part)):
         raise ImportError(f"{message} {alternative}")
     usable(part)
 
 
 def problem(part: str) -> str:
     """Return why a part is off, or "" if it is usable. This never warns."""
+    part = RENAMED.get(part, part)
     if part not in PARTS:
         return f"{PREFIX}mixing versions of itself, so {part!r} is off; install the version of the package that `gdask version` prints"
+    if PARTS[part].essential:
+        return _mismatch(part)
+    if not _setting("speedups", True):
+        return DISABLED
     return _mismatch(part) or _changes().get(part, "")
 
 
@@ -71,7 +78,7 @@ def _imports_main() -> bool:
 @functools.cache
 def _changes() -> dict[str, str]:
     """Return the warning for each part whose Dask code has changed. It is the same for all, so that it appears once."""
-    if is_tested_code() or _is_within(_accepted()):
+    if is_tested_code() or _is_within(str(_setting("accept-dask", ""))):
         return {}
 
     from gdask_compat.comparison import changed_definitions
@@ -83,22 +90,25 @@ def _changes() -> dict[str, str]:
         others = f" and {len(names) - MAX_NAMED} more" * (len(names) > MAX_NAMED)
         reason = f"the code of {', '.join(names[:MAX_NAMED])}{others} has changed"
     else:
-        parts = [] if _is_within(NEWEST) else [name for name, part in PARTS.items() if not part.essential]
+        parts = [] if _is_within(NEWEST) else [name for name, part in PARTS.items() if part.replaces]
         reason = "its source files cannot be read for a comparison"
 
     release = max(_releases().values(), key=release_numbers)
-    accept = f", or set {ACCEPT}={release} to use the faster code anyway" * _is_within(release)
+    accept = f", or set {ACCEPT}={release} to treat this release as tested" * _is_within(release)
+    speedups = [part for part in parts if not PARTS[part].essential]
+    slower = f"Dask's own code is used instead of gdask's speedups, so {_effects(speedups)}. " * bool(speedups)
+    untested = "All features remain available, but gdask may not follow the change. " * (speedups != parts)
     message = (
-        f"{PREFIX}{_installed()}: it was tested with {OLDEST} to {NEWEST}, and {reason}. Dask's own code is used instead, "
-        f"so {_effects(parts)}. Upgrade gdask, or install dask=={NEWEST} and distributed=={NEWEST}{accept}."
+        f"{PREFIX}{_installed()}: it was tested with {OLDEST} to {NEWEST}, and {reason}. {slower}{untested}"
+        f"Upgrade gdask, or install dask=={NEWEST} and distributed=={NEWEST}{accept}."
     )
     return dict.fromkeys(parts, message)
 
 
-def _accepted() -> str:
+def _setting(name: str, default: Any) -> Any:
     import dask.config
 
-    return str(dask.config.get("gdask.accept-dask", ""))
+    return dask.config.get(f"gdask.{name}", default)
 
 
 def _is_within(newest: str) -> bool:
@@ -149,7 +159,8 @@ def _difference(owner: str, name: str, parameters: str | None) -> str:
     stars: dict[Any, str] = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
     actual = [stars.get(p.kind, "") + p.name for p in signature.parameters.values() if p.name != "self"]
     expected = [p.rstrip("?") for p in parameters.replace(",", " ").split() if not p.endswith("?") or p[:-1] in actual]
-    return "" if actual == expected else f"takes ({', '.join(actual)}) instead of ({', '.join(expected)})"
+    matches = set(expected[:-1]) <= set(actual) if expected[-1:] == ["..."] else actual == expected
+    return "" if matches else f"takes ({', '.join(actual)}) instead of ({', '.join(expected)})"
 
 
 def _is_tested_module(module: str) -> bool:

@@ -53,7 +53,7 @@ def compare(code: Code, overrides: Mapping[str, tuple[str, str]], fingerprints: 
     own = {
         name: code.unknown(dependencies_of(name, overrides), lambda symbol, fingerprint: (str(symbol), fingerprint) in known)
         for name, part in PARTS.items()
-        if not part.essential
+        if part.replaces
     }
 
     def changed(part: str) -> list[str]:

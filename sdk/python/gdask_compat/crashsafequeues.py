@@ -34,6 +34,8 @@ REFRESH = "semaphore_refresh_leases"
 CHANGES = frozenset(["queue_create", "queue_put", "queue_get", "variable_set", "event_set", "event_clear", "semaphore_close"])
 NUMBERED = frozenset([*CHANGES, *CLAIMS, *RELEASES])
 OPERATIONS = NUMBERED | {REFRESH, "queue_qsize", "variable_get", "event_wait", "event_is_set", "semaphore_register", "semaphore_value"}
+# A backlog on the stream must not delay these, or a lease could expire.
+UNORDERED = frozenset([*CLAIMS, REFRESH, "semaphore_register", "coordination_confirm", "coordination_epoch"])
 FALSE_ON_TIMEOUT = frozenset([*CLAIMS, "event_wait"])
 TIMED = FALSE_ON_TIMEOUT | {"queue_put", "queue_get", "variable_get"}  # the timeout of variable_set applies only to its future
 EPOCH_FIELDS = {"without_journal": True}  # a connection can also break while the scheduler keeps running
@@ -80,8 +82,8 @@ class Coordinator:
     """Send coordination requests, waiting out scheduler restarts. Must be used on the event loop of `rpc`.
 
     `is_open` reports whether the scheduler may still come back. `is_connected` returns False while
-    requests must be held back. `await_earlier_calls` takes the key that a request to a queue or variable
-    names, if any, and waits for the stream messages that the request must follow.
+    requests must be held back. `await_earlier_calls` takes the key that a request
+    stores, if any, and waits for the stream messages that the request must follow.
     """
 
     def __init__(
@@ -198,8 +200,7 @@ class Coordinator:
         failure: BaseException = CommClosedError("the client lost its connection and did not reconnect")
 
         while True:
-            # Locks are left out, so that a backlog on the stream cannot delay their renewal.
-            if self._await_earlier_calls and self._is_connected() and request.operation.startswith(("queue_", "variable_")):
+            if self._await_earlier_calls and self._is_connected() and request.operation not in UNORDERED:
                 await self._await_earlier_calls(request.fields.get("key"))
 
             slow = False

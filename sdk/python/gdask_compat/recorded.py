@@ -71,6 +71,10 @@ CHECKSUMS = {
 
 # The methods that each part overrides: those that it replaces, and those that it always calls.
 OVERRIDES = {
+    "client": ("""
+distributed.client:Future.release
+distributed.client:FutureState.wait
+""", """"""),
     "direct TCP": ("""
 distributed.comm.core:Comm.abort
 distributed.comm.core:Comm.close
@@ -81,51 +85,8 @@ distributed.comm.core:Comm.read
 distributed.comm.core:Comm.write
 """, """"""),
     "short calls": ("""
-distributed.client:Client._gather
-distributed.client:Client._graph_to_futures
-distributed.client:Client._handle_key_in_memory
-distributed.client:Client.submit
-distributed.client:Client.sync
-distributed.client:Future.release
 distributed.client:Future.result
-distributed.client:FutureState.wait
-""", """
-distributed.client:Client._ensure_connected
-distributed.client:Client._gather_remote
-distributed.client:Client._start
-distributed.client:Client.get
-distributed.client:Client.map
-distributed.client:Client.persist
-distributed.client:Client.run
-distributed.client:FutureState.cancel
-distributed.client:FutureState.finish
-distributed.client:FutureState.set_error
-"""),
-    "reconnection": ("""
-distributed.client:Client.__aexit__
-distributed.client:Client._cancel
-distributed.client:Client._handle_cancelled_keys
-distributed.client:Client._handle_key_in_memory
-distributed.client:Client._handle_lost_data
-distributed.client:Client._handle_retried_key
-distributed.client:Client._handle_task_erred
-distributed.client:Client._reconnect
-distributed.client:Client._retry
-distributed.client:Client._send_to_scheduler
-distributed.client:Client._send_to_scheduler_safe
-""", """
-distributed.client:Client._adjust_heartbeat_intervals
-distributed.client:Client._close
-distributed.client:Client._ensure_connected
-distributed.client:Client._handle_event
-distributed.client:Client._handle_restart
-distributed.client:Client._heartbeat
-distributed.client:Client._restart
-distributed.client:Client._scatter
-distributed.client:Client.close
-distributed.core:ConnectionPool.__call__
-distributed.core:PooledRPCCall.__getattr__
-"""),
+""", """"""),
     "python workers": ("""
 distributed.comm.core:Comm.abort
 distributed.comm.core:Comm.close
@@ -146,17 +107,7 @@ distributed.worker:Worker.set_resources
 distributed.worker:Worker.status
 distributed.worker:Worker.update_data
 """, """
-distributed.core:ConnectionPool.__call__
-distributed.core:ConnectionPool.reuse
-distributed.shuffle._worker_plugin:ShuffleWorkerPlugin.get_or_create_shuffle
-distributed.shuffle._worker_plugin:ShuffleWorkerPlugin.setup
-distributed.shuffle._worker_plugin:_ShuffleRunManager._refresh
-distributed.worker:Worker._get_client
-distributed.worker:Worker.handle_stimulus
-distributed.worker:Worker.plugin_add
-distributed.worker:Worker.plugin_remove
 distributed.worker:Worker.start_unsafe
-distributed.worker:Worker.upload_file
 """),
     "batched shards": ("""
 distributed.shuffle._core:ShuffleRun._write_to_comm
@@ -193,47 +144,22 @@ distributed.batched.BatchedSend.send 57644bf4d7 2025.4.0
 distributed.batched.BatchedSend.start bc066a563f 2025.4.0
 distributed.batched.logger 90a3d251ad 2025.4.0
 distributed.client.ALL_COMPLETED 88f7ad0f12 2025.4.0
-distributed.client.Client.__aexit__ 716620003a 2025.4.0
-distributed.client.Client.__aexit__ a88b0fb8b3 2026.6.0
-distributed.client.Client._adjust_heartbeat_intervals 420afba234 2025.4.0
 distributed.client.Client._cancel fd3cdfed01 2025.4.0
-distributed.client.Client._close f66cfb5c5c 2025.4.0
-distributed.client.Client._ensure_connected 6dd422f33f 2025.4.0
 distributed.client.Client._gather b1ac8b67f8 2025.4.0
 distributed.client.Client._gather bec704b30f 2026.6.0
-distributed.client.Client._gather_remote 7a03eec4f2 2025.4.0
 distributed.client.Client._graph_to_futures f79b0cc41e 2025.4.0
-distributed.client.Client._handle_cancelled_keys 48d7199fc1 2025.4.0
-distributed.client.Client._handle_event 5bbc08a2b9 2025.4.0
-distributed.client.Client._handle_key_in_memory 43619e7ee4 2025.4.0
-distributed.client.Client._handle_lost_data a2d05c9d58 2025.4.0
 distributed.client.Client._handle_report 7a5d7a84d4 2025.4.0
-distributed.client.Client._handle_restart 3cebbb24ac 2025.4.0
-distributed.client.Client._handle_retried_key 7a1ba5f865 2025.4.0
-distributed.client.Client._handle_task_erred db79a0103c 2025.4.0
-distributed.client.Client._heartbeat e4de759f57 2025.4.0
 distributed.client.Client._is_finalizing b0f07b6e19 2025.4.0
 distributed.client.Client._reconnect 959afb4a8c 2025.4.0
-distributed.client.Client._restart f0761a5958 2025.4.0
 distributed.client.Client._retry a2e506a0df 2025.4.0
-distributed.client.Client._scatter 07d61b06a2 2026.7.0
-distributed.client.Client._scatter 173f72c048 2025.4.0
-distributed.client.Client._scatter 2946d3263d 2026.6.0
 distributed.client.Client._send_to_scheduler 767d8922f2 2025.4.0
-distributed.client.Client._send_to_scheduler_safe bab267defe 2025.4.0
-distributed.client.Client._start ed34bc21bc 2025.4.0
-distributed.client.Client.close 6fabcb1076 2025.4.0
-distributed.client.Client.get f44f1e785e 2025.4.0
-distributed.client.Client.map 3788c8ff5f 2025.4.0
-distributed.client.Client.map f69d9ebbe2 2025.12.0
-distributed.client.Client.persist ae84f4294e 2025.4.0
-distributed.client.Client.run cfce8d88b7 2025.4.0
 distributed.client.Client.submit 01f29db4d7 2026.6.0
 distributed.client.Client.submit 536db95400 2025.5.0
 distributed.client.Client.submit a20ada66b5 2025.4.0
 distributed.client.FIRST_COMPLETED 4befdc1b63 2025.4.0
 distributed.client.Future._bind_late 16a9775d3a 2025.4.0
 distributed.client.Future._result 9322e02546 2025.4.0
+distributed.client.Future._verify_initialized 7344671db3 2025.4.0
 distributed.client.Future.cancelled 1e441ca9aa 2025.4.0
 distributed.client.Future.client bc77482e17 2025.4.0
 distributed.client.Future.release 2882d3f941 2025.4.0
@@ -279,21 +205,16 @@ distributed.comm.utils.OFFLOAD_THRESHOLD c93ba957ec 2025.4.0
 distributed.comm.utils.from_frames 1e8f60bdd9 2025.4.0
 distributed.comm.utils.logger 90a3d251ad 2025.4.0
 distributed.comm.utils.to_frames 7b6e6e1766 2025.4.0
-distributed.core.ConnectionPool.__call__ ac9ff6f1d9 2025.4.0
 distributed.core.ConnectionPool._connect c9ec46b199 2025.4.0
 distributed.core.ConnectionPool.active be48557515 2025.4.0
 distributed.core.ConnectionPool.collect 5ad80613fd 2025.4.0
 distributed.core.ConnectionPool.connect e08379935a 2025.4.0
 distributed.core.ConnectionPool.open 0d5d1eb43e 2025.4.0
-distributed.core.ConnectionPool.reuse 2637f495e9 2025.4.0
-distributed.core.PooledRPCCall.__getattr__ 2a409ca229 2026.6.0
-distributed.core.PooledRPCCall.__getattr__ 2cf80165f2 2025.4.0
 distributed.core.Server.address 37eadeb1c0 2025.4.0
 distributed.core.Server.digest_metric 0f615852e5 2025.4.0
 distributed.core.Server.listener 7078925be1 2025.4.0
 distributed.core.Server.port 28f9d6e94b 2025.4.0
 distributed.core.Server.status 5aa6a13fef 2025.4.0
-distributed.core.Server.upload_file 0e757e00e4 2025.4.0
 distributed.core.Status.closed 24d1383abb 2025.4.0
 distributed.core.Status.closing 58629f84da 2025.4.0
 distributed.core.Status.closing_gracefully dca71d13c7 2025.4.0
@@ -404,20 +325,14 @@ distributed.shuffle._shuffle.DataFrameShuffleSpec.pick_worker b6c54502e0 2025.4.
 distributed.shuffle._shuffle._get_worker_for_range_sharding 129a1df26c 2025.4.0
 distributed.shuffle._shuffle.split_by_partition c173b418b8 2025.4.0
 distributed.shuffle._shuffle.split_by_worker f7d8cde53f 2025.4.0
-distributed.shuffle._worker_plugin.ShuffleWorkerPlugin.get_or_create_shuffle 5f741849ea 2025.4.0
-distributed.shuffle._worker_plugin.ShuffleWorkerPlugin.setup c089bce9d5 2025.4.0
-distributed.shuffle._worker_plugin._ShuffleRunManager._refresh d61f4148b9 2025.4.0
 distributed.spans.CONTEXTS_WITH_SPAN_ID 6948164c77 2025.4.0
 distributed.threadpoolexecutor.rejoin 55df372112 2025.4.0
 distributed.threadpoolexecutor.secede aa71d4e4fb 2025.4.0
 distributed.threadpoolexecutor.threads_lock 22cfd0cae7 2025.4.0
 distributed.utils.All dd7e93f462 2025.4.0
 distributed.utils.Any e17d7d3842 2025.4.0
-distributed.utils.SyncMethodMixin.asynchronous 01a3e5d941 2025.4.0
-distributed.utils.SyncMethodMixin.sync b131f205d2 2025.4.0
 distributed.utils._offload_executor f27cce43f7 2025.4.0
 distributed.utils.empty_context 1c486b279c 2025.4.0
-distributed.utils.in_async_call 8e6b67b362 2025.4.0
 distributed.utils.iscoroutinefunction 48bc7697b3 2025.4.0
 distributed.utils.log_errors ced68a35ec 2025.4.0
 distributed.utils.offload ac619380ee 2025.4.0
@@ -431,7 +346,6 @@ distributed.variable.Variable._verify_running 11306bd432 2025.4.0
 distributed.variable.Variable.client 45e51eec6d 2025.4.0
 distributed.variable.Variable.delete 6d9cfcd1a9 2025.4.0
 distributed.worker.WORKER_ANY_RUNNING acfa12fd58 2025.4.0
-distributed.worker.Worker._get_client c9b1a17766 2025.4.0
 distributed.worker.Worker._register_with_scheduler 5cd82ecb31 2025.4.0
 distributed.worker.Worker._send_worker_status_change f9dbc453b6 2025.4.0
 distributed.worker.Worker._update_latency 01f7c5c79f 2025.4.0
@@ -443,11 +357,7 @@ distributed.worker.Worker.get_data 55ecd337ca 2025.4.0
 distributed.worker.Worker.get_metrics 7a0e8925c5 2025.4.0
 distributed.worker.Worker.get_profile_metadata 994c426b68 2025.4.0
 distributed.worker.Worker.handle_scheduler 5728f96baf 2025.4.0
-distributed.worker.Worker.handle_stimulus 9f74817f98 2025.4.0
 distributed.worker.Worker.log_event b902759ed7 2025.4.0
-distributed.worker.Worker.plugin_add 8694ce5ae9 2025.4.0
-distributed.worker.Worker.plugin_add 8d7bf86cf3 2026.6.0
-distributed.worker.Worker.plugin_remove 4a829f1f46 2025.4.0
 distributed.worker.Worker.set_resources 634126f079 2025.4.0
 distributed.worker.Worker.start_unsafe 67914646c2 2025.4.0
 distributed.worker.Worker.start_unsafe a5a160e92e 2026.6.0

@@ -6,14 +6,13 @@ module that distributed does not export. A module or class is followed by a colo
     name          must exist; for a class, it may be an attribute of the instances
     name(a, *b)   must also have exactly these parameters, apart from self
     name(a, b?)   has the parameter b in only some of the tested releases
+    name(a, ...)  must have the parameter a, and may have any others
 
-Behavior can change while a signature does not, so a part is also off if its Dask code differs from
-that of all tested releases. That code consists of the methods that the part overrides, the
-definitions in its `replaces`, and their helpers. Other names in the table are only called, so their
-code may change. Run `make fingerprints` after editing this file or overriding another method.
-
-To support a new release, add it to tests/unit/fingerprinting.py, raise NEWEST and run
-`make fingerprints`. Compare the definitions that it prints with gdask's code, and run the tests.
+Behavior can change while a signature does not, so the code that a part replaces is compared with the tested
+releases. It consists of the methods that the part overrides, the definitions in its `replaces`, and their helpers.
+If it has changed, a speedup is switched off, and an essential part stays on with a warning. Other names in the table
+are only called, so their code may change. Run `make fingerprints` after editing this file or overriding another
+method, and `make dask-upgrade` to support a new release.
 """
 
 from __future__ import annotations
@@ -27,12 +26,12 @@ OLDEST, NEWEST = "2025.4.0", "2026.11.0"  # the range of tested releases
 
 
 class Part(NamedTuple):
-    """A feature that is switched off as a whole."""
+    """Code that is switched off as a whole."""
 
     without: str  # what the user notices if it is off; clauses are separated by "; "
     names: str
     needs: tuple[str, ...] = ()  # other parts, without which this one is off too
-    essential: bool = False  # programs would break without it, so it stays on if its names match, whatever their code
+    essential: bool = False  # features need it, so it stays on as long as its names match; all other parts are speedups
     replaces: str = ""  # what it reimplements, bypasses or hooks into without overriding it; public, or listed in the table
 
 
@@ -41,30 +40,50 @@ PARTS = {
     "client startup": Part(
         "Client() starts Dask's own cluster, and ignores GDASK_SCHEDULER_ADDRESS and GDASK_SCHEDULER_FILE",
         """
-        distributed.client.Client: _start(timeout, **kwargs) _close(fast) _start_arg _startup_kwargs _asynchronous _scheduler_identity
+        distributed.client.Client: _start(...) _close(...) _start_arg _startup_kwargs _asynchronous _scheduler_identity
         """,
         essential=True,
     ),
-    "client weights": Part(
-        "clients cannot set a weight",
+    "client": Part(
+        "the client behaves like Dask's, so it cannot send code, submit commands or survive a lost connection",
         """
-        distributed.client: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
-        distributed.client.Client: _ensure_connected(timeout)
+        dask._expr: LLGExpr
+        dask._task_spec: GraphNode convert_legacy_graph
+        dask.tokenize: _tokenize
+        distributed.batched.BatchedSend: send abort
+        distributed.client: connect
+        distributed.client.Client: _ensure_connected(timeout, ...) _reconnect(...) _heartbeat(...) _send_to_scheduler(msg, ...)
+            _graph_to_futures(expr, keys, workers, allow_other_workers, internal_priority, user_priority, resources, retries,
+                fifo_timeout, actors, ...)
+            _gather(futures, errors, direct, ...) _gather_remote(...) _scatter(direct, ...) _cancel(reason, msg, force, ...) _retry(...)
+            _send_to_scheduler_safe _inc_ref _dec_ref _refcount_lock _stream_handlers _state_handlers _timeout _expand_key
+            _get_computation_code(nframes, ...) connection_args
+        distributed.client.Future: _state _cleared _generation
+        distributed.client.FutureState: __init__(key, ...) finish(...) cancel(reason, msg, ...) set_error(...) wait(timeout, ...)
+            lose retry done _event
+        distributed.comm.addressing: get_address_host_port
+        distributed.comm.core: CommClosedError connect
+        distributed.comm.core.Comm: remote_info abort closed
+        distributed.core: send_recv
+        distributed.core.ConnectionPool: remove(reason, ...) connect(timeout, ...) reuse connection_args occupied
+        distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers, ...) __getattr__
+        distributed.protocol.core: dumps
+        distributed.protocol.serialize: Pickled Serialized ToPickle serialize to_serialize
+        distributed.utils: thread_state wait_for
+        distributed.worker.Worker: _get_client(timeout, ...) _client _initialized_clients
+        distributed.worker_state_machine: RescheduleEvent
         """,
+        needs=("client startup",),
         essential=True,
-    ),
-    "sent environments": Part(
-        "clients cannot send code or environments",
-        """
-        dask.tokenize: _tokenize(*args, **kwargs)
+        replaces="""
+        distributed.client.Client: _cancel _graph_to_futures _reconnect _retry _send_to_scheduler
+        distributed.queues.Queue: close
+        distributed.variable.Variable: delete
         """,
-        essential=True,
     ),
     "in-process workers": Part(
         "workers with processes=False copy objects instead of sharing them",
         """
-        distributed.client.Client: _gather(futures, errors, direct, local_worker)
-            _scatter(data, workers, broadcast, direct, local_worker, timeout, hash)
         distributed.comm.core.Connector: connect(address, deserialize)
         distributed.comm.registry: get_backend(scheme)
         distributed.comm.registry.Backend: get_connector()
@@ -75,7 +94,6 @@ PARTS = {
     "direct TCP": Part(
         "each call has a higher latency",
         """
-        distributed.client.Client: _refcount_lock
         distributed.comm.core: CommClosedError
         distributed.comm.core.Comm: __init__(deserialize) read(deserializers) write(msg, serializers, on_error) close() abort() closed()
             local_address peer_address allow_offload local_info remote_info handshake_options
@@ -91,80 +109,40 @@ PARTS = {
         """,
     ),
     "short calls": Part(
-        "each call has a higher latency; the scheduler builds graphs and must be able to import their modules",
+        "each call has a higher latency",
         """
-        dask._expr: LLGExpr
-        dask._task_spec: GraphNode parse_input(obj) convert_legacy_graph(dsk, all_keys)
-        dask._task_spec.Task: __init__(key, func, *args, _data_producer, _dependencies?, **kwargs) data_producer
-        distributed.batched.BatchedSend: send(*msgs) close(timeout) abort() closed() comm please_stop
-        distributed.client.Client: _ensure_connected(timeout) _graph_to_futures(expr, keys, span_metadata, workers, allow_other_workers,
-                internal_priority, user_priority, resources, retries, fifo_timeout, actors) _handle_key_in_memory(key, type, workers)
-            _gather(futures, errors, direct, local_worker) _send_to_scheduler(msg) _dec_ref(key) _stream_handlers _expand_key(k)
-            _get_computation_code(stacklevel, nframes) _deserializers _gather_remote(direct, local_worker) connection_args
-            _scheduler_identity _handle_report() _start(timeout, **kwargs)
-        distributed.client.Future: __init__(key, client, state, _id) _verify_initialized() _client _state _cleared _generation
-        distributed.client.FutureState: __init__(key) finish(type) cancel(reason, msg) set_error(exception, traceback) wait(timeout) done()
-            _event
+        dask._task_spec: parse_input(obj)
+        dask._task_spec.Task: __init__(key, func, *args, _data_producer, _dependencies?, **kwargs)
+        distributed.batched.BatchedSend: comm please_stop
+        distributed.client.Client: _deserializers _handle_report()
+        distributed.client.Future: _client
         distributed.protocol.pickle: dumps(x, buffer_callback, protocol)
-        distributed.protocol.serialize: serialize to_serialize
-        distributed.protocol.serialize.Pickled: __init__(header, frames)
-        distributed.protocol.serialize.Serialized: __init__(header, frames)
-        distributed.protocol.serialize.ToPickle: __init__(data)
-        distributed.utils: ensure_memoryview nbytes thread_state wait_for
         distributed.utils_comm: pack_data(o, d, key_types) unpack_remotedata(o, byte_keys)
         """,
-        needs=("direct TCP",),
+        needs=("client", "direct TCP"),
         replaces="""
         dask._task_spec.Task: __init__ __getstate__ __setstate__
         distributed.batched: BatchedSend
         distributed.client: FutureState
-        distributed.client.Client: _handle_report
+        distributed.client.Client: submit _gather _handle_report
         distributed.protocol.pickle: dumps
         """,
     ),
     "shuffle plans": Part(
         "shuffles start later",
         """
+        distributed.protocol.pickle: dumps
         distributed.shuffle._core.P2PBarrierTask: spec
         distributed.shuffle._core.ShuffleRunSpec: __init__(spec, worker_for, span_id) run_id
         distributed.shuffle._core.ShuffleSpec: output_partitions pick_worker(partition, workers) create_new_run(worker_for, span_id)
         distributed.shuffle._rechunk.ArrayRechunkSpec: pick_worker(partition, workers)
         distributed.shuffle._shuffle.DataFrameShuffleSpec: pick_worker(partition, workers)
         """,
+        essential=True,
         replaces="""
         distributed.shuffle._core: ShuffleRunSpec ShuffleSpec
         distributed.shuffle._rechunk.ArrayRechunkSpec: pick_worker
         distributed.shuffle._shuffle.DataFrameShuffleSpec: pick_worker
-        """,
-    ),
-    "reconnection": Part(
-        "clients and workers do not survive a lost connection",
-        """
-        distributed.batched.BatchedSend: send(*msgs) abort() comm
-        distributed.client.Client: _send_to_scheduler(msg) _send_to_scheduler_safe(msg) _ensure_connected(timeout) _reconnect() _close(fast)
-            _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key) _retry(futures)
-            _handle_cancelled_keys(keys, reason, msg) _handle_event(topic, event) _stream_handlers _timeout connection_args
-            _scatter(data, workers, broadcast, direct, local_worker, timeout, hash) _handle_report()
-            _handle_key_in_memory(key, type, workers) _handle_task_erred(key, exception, traceback) _handle_lost_data(key)
-            _cancel(futures, reason, msg, force) _restart(timeout, wait_for_workers) _inc_ref(key) _dec_ref(key) _refcount_lock
-        distributed.client: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
-        distributed.client.FutureState: cancel(reason, msg) finish(type) set_error(exception, traceback) lose() retry()
-        distributed.comm: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
-        distributed.comm.addressing: get_address_host_port
-        distributed.comm.core: CommClosedError connect
-        distributed.comm.core.Comm: remote_info abort() closed()
-        distributed.core: Status send_recv(comm, reply, serializers, deserializers, **kwargs)
-        distributed.core.ConnectionPool: remove(addr, reason) connect(addr, timeout) reuse(addr, comm) connection_args occupied
-        distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)
-        distributed.protocol.core: dumps
-        distributed.protocol.pickle: loads
-        distributed.worker.Worker: _get_client(timeout) _client _initialized_clients
-        distributed.worker_state_machine: RescheduleEvent
-        """,
-        replaces="""
-        distributed.client.Client: _handle_report
-        distributed.queues.Queue: close
-        distributed.variable.Variable: delete
         """,
     ),
     "token authentication": Part(
@@ -189,7 +167,7 @@ PARTS = {
     "cluster managers": Part(
         "cluster managers start Dask's own scheduler and workers",
         """
-        distributed.client.Client: _instances _close(fast)
+        distributed.client.Client: _instances _close
         distributed.comm.addressing: get_address_host_port parse_host_port
         distributed.deploy.old_ssh: SSHCluster
         distributed.deploy.spec.ProcessInterface: _event_finished close() start() status
@@ -229,7 +207,7 @@ PARTS = {
     ),
     # Workers of the python class
     "python workers": Part(
-        "tasks take longer on Dask's workers than with the python worker class",
+        "clusters start Dask's workers, which are slower, and run neither sent code nor commands",
         """
         distributed.comm: get_address_host
         distributed.comm.addressing: get_address_host_port
@@ -266,6 +244,7 @@ PARTS = {
             _listen_address _get_client(timeout) _client _initialized_clients
         distributed.worker_state_machine: SecedeEvent TaskState
         """,
+        essential=True,
         replaces="""
         distributed.worker: get_worker secede
         distributed.worker.Worker: execute get_data
@@ -313,7 +292,7 @@ PARTS = {
         """,
     ),
     "worker reconnection": Part(
-        "clients and workers do not survive a lost connection",
+        "Dask's workers do not survive a lost connection",
         """
         distributed.batched.BatchedSend: __init__(interval, loop, serializers) start(comm)
         distributed.comm: connect
@@ -327,11 +306,15 @@ PARTS = {
         distributed.worker_state_machine.TaskState: get_nbytes()
         distributed.worker_state_machine.WorkerState: nthreads tasks total_resources
         """,
+        essential=True,
         replaces="""
         distributed.worker.Worker: handle_scheduler _register_with_scheduler
         """,
     ),
 }
+
+# The parts that the packages of earlier releases ask for under other names.
+RENAMED = dict.fromkeys(["client weights", "reconnection", "sent environments"], "client")
 
 # Public names that replaced code uses, but that gdask only calls too.
 ONLY_CALLED = """

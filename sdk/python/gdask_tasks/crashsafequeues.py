@@ -13,7 +13,7 @@ RESTART_TIMEOUT = 300  # seconds to wait for the next scheduler, as workers do b
 
 def wait_through_restarts(worker: Any) -> None:
     """Change the worker's scheduler RPC, which Lock and Semaphore use, and make a new client wait for a paused scheduler."""
-    if gdask_compat.problem("reconnection"):
+    if gdask_compat.problem("client"):
         return
     from gdask_compat.crashsafequeues import WaitingScheduler, is_stalled
 

@@ -138,7 +138,8 @@ class RunManager(_ShuffleRunManager):
         run.scheduler = RepeatingScheduler(self._plugin.worker.scheduler)
 
         if problem := gdask_compat.problem("batched shards"):
-            self._plugin.worker.log_event("warn", problem)  # for each run, because clients come and go
+            if problem != gdask_compat.DISABLED:
+                self._plugin.worker.log_event("warn", problem)  # for each run, because clients come and go
         else:
             from gdask_tasks.shards import speed_up
 

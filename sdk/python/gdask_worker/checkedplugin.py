@@ -11,7 +11,7 @@ from typing import Any
 
 from distributed import WorkerPlugin
 
-from gdask_compat import problem
+from gdask_compat import DISABLED, problem
 
 
 class CheckedPlugin(WorkerPlugin):
@@ -33,6 +33,6 @@ class CheckedPlugin(WorkerPlugin):
 
     def transition(self, *args: Any, **options: Any) -> None:
         """Warn with the first task. A cluster's workers usually start before its client connects."""
-        if self.warning:
+        if self.warning not in ("", DISABLED):
             self.worker.log_event("warn", self.warning)
             self.warning = ""

@@ -58,7 +58,7 @@ async def confirm(key: Any) -> Exception | None:
     for sender in (key, None):
         if handover := handovers.get(sender):
             client, message = handover
-            if not await client._wait_for_confirmation(message):
+            if not await client._gdask.connection.confirm_message(message):
                 error = ConnectionError(
                     f"task {key!r} cannot finish, because its client gave up on the scheduler before that had confirmed "
                     "fire-and-forget tasks or other changes; check that the scheduler is reachable, and submit the task again"

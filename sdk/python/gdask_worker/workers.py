@@ -141,7 +141,7 @@ class Workers:
                 return await super().close(*args, reason=reason, **kwargs)
 
             def _get_client(self, *args, **kwargs):
-                if not gdask_compat.problem("reconnection"):
+                if not gdask_compat.problem("client"):
                     taskclient.provide(self, *args, **kwargs)
                 return super()._get_client(*args, **kwargs)
 

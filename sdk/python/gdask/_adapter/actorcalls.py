@@ -29,11 +29,6 @@ async def _as_reply(call: Awaitable[Any], worker: str) -> Any:
         return {"status": "error", "exception": error}
 
 
-def is_repeatable(forwarded: Message) -> bool:
-    """Return whether a worker may get the message twice."""
-    return "gdask_lane" in forwarded or forwarded.get("op") in ("identity", "actor_attribute")
-
-
 class DirectPool(ConnectionPool):
     """The pool through which a client with `direct_to_workers` calls actors."""
 

@@ -24,6 +24,7 @@ class Connection(Protocol):
 
 
 connections: weakref.WeakSet[Connection] = weakref.WeakSet()  # abandoned in forked children
+clients: weakref.WeakSet[Any] = weakref.WeakSet()  # those that this process has started
 
 _inherited: list[distributed.Client] = []  # never freed, so that none of their cleanup code runs
 
@@ -50,13 +51,12 @@ def _after_fork() -> None:
     for connection in list(connections):
         connection.abandon()
 
-    for client in list(getattr(distributed.Client, "_instances", ())):
-        kind = type(client)
-        if any(base.__module__ == f"{__package__.rpartition('.')[0]}.client" for base in kind.__mro__) and not isinstance(client, InheritedClient):
-            _inherited.append(client)
-            client.generation += 1  # futures of an earlier generation release nothing
-            client._refcount_lock = threading.RLock()  # a thread of the parent may have held it
-            client.__class__ = type(kind.__name__, (InheritedClient, kind), {})
+    while clients:
+        client = clients.pop()
+        _inherited.append(client)
+        client.generation += 1  # futures of an earlier generation release nothing
+        client._refcount_lock = threading.RLock()  # a thread of the parent may have held it
+        client.__class__ = type(type(client).__name__, (InheritedClient, type(client)), {})
 
     if _inherited:
         for comm in list(getattr(Comm, "_instances", ())):

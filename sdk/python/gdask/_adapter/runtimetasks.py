@@ -8,7 +8,7 @@ import json
 import math
 import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,8 +20,9 @@ from dask.core import validate_key
 from dask.utils import parse_timedelta
 from distributed.protocol.serialize import Serialized
 
-from gdask._adapter import runtimespec, shortcalls, tasks
-from gdask._adapter.futures import State
+from gdask._adapter import runtimespec, tasks
+from gdask._adapter.submissions import Submissions, annotations_of
+from gdask._session.session import Session
 
 REQUEST_TIMEOUT = 10  # seconds for the scheduler to list its runtimes
 INTERVAL = 2  # seconds until a missing schema is requested again
@@ -44,34 +45,34 @@ class Runtimes:
         spec.check(self.schemas.get(spec.runtime))
 
 
-class RuntimeTasks(shortcalls.ShortCalls):
-    """A client that implements `gdask.Client.submit_runtime`."""
+class RuntimeTasks:
+    """Implements `gdask.Client.submit_runtime`."""
 
-    _runtimes: Runtimes | None = None  # None until the first call
+    def __init__(self, client: Any, session: Session, submissions: Submissions) -> None:
+        self._client = client
+        self._session = session
+        self._submissions = submissions
+        self._runtimes: Runtimes | None = None  # None until the first call
 
-    def _submit_spec(self, runtime: str, value: Any, options: dict[str, Any]) -> Any:
+    def submit(self, runtime: str, value: Any, options: dict[str, Any]) -> Any:
+        """Submit a spec, and return its future."""
+        status = self._client.status
         if not isinstance(runtime, str) or runtime in ("", "go", "python"):
             raise ValueError(f"runtime {runtime!r} does not take specs; name one that a worker class defines, or use submit for a function")
-        if not self._takes_tasks:
-            if self.status != "running":
-                raise RuntimeError(f"cannot submit to runtime {runtime}: the client is {self.status}; await it first if it is asynchronous")
+        if not self._session.capabilities.takes_tasks:
+            if status != "running":
+                raise RuntimeError(f"cannot submit to runtime {runtime}: the client is {status}; await it first if it is asynchronous")
             raise RuntimeError(
                 f"cannot submit to runtime {runtime}: the scheduler is Dask's or an early gdask's; run a current `gdask scheduler`")
 
         spec = runtimespec.Spec(runtime, value)
-        if self.status == "running":  # otherwise the client is reconnecting or closed
+        if status == "running":  # otherwise the client is reconnecting or closed
             self._check_spec(spec)
 
         task = _encode(spec, options)
         key = task["key"]
-        with self._refcount_lock:
-            self._runtimes = self._runtimes or Runtimes()
-            self._release_now()
-            self._end_if_cancelled(key)
-            if key not in self.futures:
-                self.futures[key] = state = State(key, self, self._latest_generation + 1)  # the next message's generation
-                state.has_spec = True
-            return self._send_tasks(tasks.message([task], [key], parse_timedelta(options["fifo_timeout"])))[key]
+        self._runtimes = self._runtimes or Runtimes()
+        return self._submissions.send_tasks(tasks.message([task], [key], parse_timedelta(options["fifo_timeout"])), has_spec=True)[key]
 
     def _check_spec(self, spec: runtimespec.Spec) -> None:
         """Check a spec against the cached runtimes, but refresh them before rejecting it."""
@@ -85,27 +86,26 @@ class RuntimeTasks(shortcalls.ShortCalls):
 
     def _fetch_runtimes(self) -> Runtimes:
         try:
-            if self.asynchronous:  # the caller occupies the client's event loop, and later tasks must not overtake this one
+            if self._client.asynchronous:  # the caller occupies the client's event loop, and later tasks must not overtake this one
                 with ThreadPoolExecutor(1) as thread:
                     reply = thread.submit(asyncio.run, asyncio.wait_for(self._request_runtimes(), REQUEST_TIMEOUT)).result()
             else:
-                scheduler: Any = self.scheduler
-                reply = self.sync(scheduler.runtimes, callback_timeout=REQUEST_TIMEOUT)
+                reply = self._client.sync(self._client.scheduler.runtimes, callback_timeout=REQUEST_TIMEOUT)
             schemas = {name: _parse_schema(entry["schema"]) for name, entry in reply["runtimes"].items()}
         except Exception:  # older schedulers do not have the request, and the worker checks the spec anyway
             return Runtimes(expires=time.monotonic() + BACKOFF)
         return Runtimes(schemas, reply["complete"], time.monotonic() + INTERVAL)
 
     async def _request_runtimes(self) -> Any:
-        assert self.scheduler is not None
-        async with distributed.rpc(self.scheduler.address, connection_args=self.connection_args) as scheduler:
+        async with distributed.rpc(self._client.scheduler.address, connection_args=self._client.connection_args) as scheduler:
             return await scheduler.runtimes()
 
-    async def _gather_remote(self, direct: bool, local_worker: bool) -> dict[str, Any]:
-        response = await super()._gather_remote(direct, local_worker)
+    async def fetch(self, dask_fetch: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        """Fetch results, and convert the results of specs."""
+        response = await dask_fetch(*args, **options)
         if self._runtimes and (data := response.get("data")):
             for key, value in data.items():
-                if getattr(self.futures.get(key), "has_spec", False):
+                if getattr(self._client.futures.get(key), "has_spec", False):
                     data[key] = runtimespec.result_of(value)
         return response
 
@@ -127,7 +127,7 @@ def _encode(spec: runtimespec.Spec, options: Mapping[str, Any]) -> dict[str, Any
     validate_key(key)
     tasks.check_keys([key])
 
-    task = {**tasks.fields_of(key, shortcalls.annotations_of(options)), "key": key, "runtime": spec.runtime}
+    task = {**tasks.fields_of(key, annotations_of(options)), "key": key, "runtime": spec.runtime}
 
     # The scheduler unwraps this frame, so workers receive plain msgpack.
     task["run_spec"] = Serialized({"serializer": "gdask", "type": "msgpack"}, [data])

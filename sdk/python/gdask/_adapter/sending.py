@@ -1,100 +1,107 @@
-"""A client that sends its code or environment to the cluster."""
+"""Run a client's tasks with the code that its program has loaded. Each version of the code is an environment."""
 
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import logging
 import os
+import pickle
+import sys
+import threading
+import uuid
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any
 
-import dask.config
 import distributed
+from distributed.core import ConnectionPool
 
-import gdask_compat
-from gdask import notices
-from gdask._adapter import keysalt
+from gdask import mismatches, notices
+from gdask._adapter import earlierkeys, keysalt
 from gdask._clusters import inprocess
+from gdask._code import loadedcode
+from gdask._code.sendmode import INHERITED
+from gdask._session.outbox import Message
+from gdask._session.session import Session
 
 logger = logging.getLogger("distributed.client")
 
-SETTING = "gdask.client.send"
 OWN = "own"  # the binding of the workers' own environment
-INHERITED = "GDASK_PYTHON_WORKER_ENVIRONMENT"  # set in a worker's Python process that serves a sent environment
+INSTALLERS = ("PipInstall-", "CondaInstall-")  # how the names of their plugins begin
 
-_PARTS = ("sent environments", "client startup", "client weights", "short calls", "reconnection")
 _DASK_WORKERS = (distributed.Nanny, distributed.Worker)
 
 
-def resolve(send: str | bool | None) -> str:
-    """Return what a new client sends: "code", "environment" or "". Raise an error if it cannot."""
-    name = "send"
-    is_in_task = _is_in_task()
-    if send is None and not is_in_task:
-        name = SETTING
-        send = dask.config.get(SETTING, None)
-    if send is None or send is False or send == "none":
-        return ""
+class SentCode:
+    """Uploads a client's environment before it registers, and another one after each edit."""
 
-    if send not in ("code", "environment"):
-        raise ValueError(f'{name} must be "code", "environment" or "none", got {send!r}')
-    if is_in_task:  # it would change the tokens of the worker's other tasks
-        raise ValueError(f"a task cannot use send={send!r}; remove it, since its clients use the environment in which it runs")
-    for part in _PARTS:
-        if problem := gdask_compat.problem(part):
-            raise ImportError(f"{name}={send!r} does not work with this version of Dask: {problem}")
-    return str(send)
+    def __init__(self, client: Any, session: Session, mode: str, inherits: bool) -> None:
+        self._client = client
+        self._session = session
+        self._inherits = inherits  # without a mode, it uses the environment of its task or cluster
+        self.mode = mode  # "code", "environment" or ""
 
+        self.environment = ""  # the ID of the environment in which its tasks run; empty for the workers' own Python
+        self.salt = ""  # of its keys: the ID of its first environment, and a random string after an edit
+        self.snapshot: Any = None  # what its tasks run, if it or its cluster has sent that
+        self.sent_snapshots: tuple[Any, ...] = ()  # all that it has sent itself, oldest first
+        self.earlier_keys = earlierkeys.EarlierKeys()
+        self.comparison = mismatches.Comparison()
 
-def _is_in_task() -> bool:
-    with suppress(ValueError):
-        return distributed.get_worker() is not None
-    return INHERITED in os.environ
+        self._following = threading.RLock()  # held while it moves to another environment
+        self._is_outdated = False  # the program has loaded something that the snapshot lacks
+        self._earlier_bindings: list[str] = []  # oldest first
+        self._loaded_checks = 0  # of loadedcode, when the resources were last checked
+        self._is_subscribed = False  # to the workers' reports of their imports
 
+    @property
+    def _address(self) -> str:
+        return str(self._client.scheduler.address)
 
-class Sending(distributed.Client):
-    """A client that uploads an environment before it registers, and salts its keys with the ID."""
+    def close(self) -> None:
+        """Stop following edits."""
+        loadedcode.program.listeners.discard(self)
+        keysalt.remove(self._client.id)
 
-    _send_mode = ""
-    _inherits = True  # in a task, it uses the task's environment
-    _environment = ""  # the ID of the environment in which its tasks run; empty for the workers' own Python
-    _salt = ""  # of its keys: the ID of its first environment, and a random string after an edit
-    _snapshot: Any = None  # what its tasks run, if it or its cluster has sent that
-    _sent_snapshots: tuple[Any, ...] = ()  # all that it has sent itself, oldest first
-    _worker: Any = None
-
-    async def _choose_environment(self, timeout: float | None) -> None:
-        of_cluster = getattr(getattr(self.cluster, "scheduler", None), "snapshot", None)
-        if self._send_mode:
+    async def choose_environment(self, timeout: float | None) -> None:
+        """Decide where the client's tasks run, before it registers, and send that environment if necessary."""
+        of_cluster = getattr(getattr(self._client.cluster, "scheduler", None), "snapshot", None)
+        if self.mode:
             try:
                 await self._send_environment(timeout)
             except BaseException:
-                await self._close()
+                await self._client._close()
                 raise
-        elif self._worker:
-            self._environment = self._salt = os.environ.get(INHERITED, "")
+        elif self._client._worker:
+            self.environment = self.salt = os.environ.get(INHERITED, "")
         elif self._inherits and of_cluster:  # it is the workers' own environment
-            self._snapshot = of_cluster
-        elif self._inherits and self.cluster is None and (inherited := os.environ.get(INHERITED)):
-            self._environment = self._salt = inherited if await self._scheduler_has(inherited, timeout) else ""
+            self.snapshot = of_cluster
+        elif self._inherits and self._client.cluster is None and (inherited := os.environ.get(INHERITED)):
+            self.environment = self.salt = inherited if await self._scheduler_has(inherited, timeout) else ""
             self._inherits = False  # a reconnection must not change the environment
+
+        if self.snapshot:
+            loadedcode.program.listeners.add(self)
+            keysalt.check_with(self._client.id, self._before_token)
+            for version in loadedcode.program.versions():  # a cluster's snapshot may be old
+                self._module_loading(version)
 
     async def _scheduler_has(self, environment: str, timeout: float | None) -> bool:
         """Return whether the scheduler has an environment. Its address cannot tell, since a scheduler has many."""
-        scheduler: Any = self.scheduler
         if not await self._scheduler_is_gdask(timeout):
             return False
 
         try:
-            reply = await asyncio.wait_for(self.rpc(scheduler.address).programs(), timeout)
+            reply = await asyncio.wait_for(self._client.rpc(self._address).programs(), timeout)
         except asyncio.TimeoutError:
-            raise OSError(f"scheduler {scheduler.address} has not listed its environments within {timeout} s") from None
+            raise OSError(f"scheduler {self._address} has not listed its environments within {timeout} s") from None
         return any(program["id"] == environment for program in reply["programs"] or ())
 
     async def _scheduler_is_gdask(self, timeout: float | None) -> bool:
-        scheduler: Any = self.scheduler
-        comm = await self.rpc.connect(scheduler.address, timeout=timeout)
-        self.rpc.reuse(scheduler.address, comm)
+        comm = await self._client.rpc.connect(self._address, timeout=timeout)
+        self._client.rpc.reuse(self._address, comm)
         return "gdask" in comm.remote_info
 
     async def _send_environment(self, timeout: float | None) -> None:
@@ -104,56 +111,203 @@ class Sending(distributed.Client):
 
         from gdask._code import snapshot, upload
 
-        first = await asyncio.to_thread(snapshot.Snapshot, self._send_mode)
+        first = await asyncio.to_thread(snapshot.Snapshot, self.mode)
         for message in first.warnings:
             notices.warn(message)
 
-        self._salt = await upload.send(self, first.spec)
-        self._use(self._salt, first)
-        keysalt.add(self.id, self._salt)
+        self.salt = await upload.send(self._client, first.spec)
+        self._use(self.salt, first)
+        keysalt.add(self._client.id, self.salt)
 
     def _use(self, environment: str, snapshot: Any) -> None:
         """Run later tasks in an environment that the scheduler has."""
-        if environment != self._environment:  # a reload may have failed, or changed nothing
-            self._sent_snapshots += (snapshot,)
-        self._environment = environment
-        self._snapshot = snapshot
-        self._send_mode = snapshot.mode
+        if environment != self.environment:  # a reload may have failed, or changed nothing
+            self.sent_snapshots += (snapshot,)
+        self.environment = environment
+        self.snapshot = snapshot
+        self.mode = snapshot.mode
 
     async def _needs_code(self, timeout: float | None) -> bool:
         """Return whether the workers lack this program's code. Raise RuntimeError if they cannot receive it."""
-        scheduler: Any = self.scheduler
-        worker = (getattr(self.cluster, "new_spec", None) or {}).get("cls")
-        if isinstance(self.cluster, distributed.LocalCluster) and isinstance(worker, type) and issubclass(worker, distributed.Worker):
+        cluster = self._client.cluster
+        worker = (getattr(cluster, "new_spec", None) or {}).get("cls")
+        if isinstance(cluster, distributed.LocalCluster) and isinstance(worker, type) and issubclass(worker, distributed.Worker):
             return False
 
-        problem = f"send={self._send_mode!r} does not work with the cluster at {scheduler.address}"
-        if inprocess.belong_to(scheduler.address) or (isinstance(worker, type) and issubclass(worker, _DASK_WORKERS)):
+        problem = f"send={self.mode!r} does not work with the cluster at {self._address}"
+        if inprocess.belong_to(self._address) or (isinstance(worker, type) and issubclass(worker, _DASK_WORKERS)):
             raise RuntimeError(f"{problem}, because it has Dask's workers; use gdask's, or pass send=False")
 
         if not await self._scheduler_is_gdask(timeout):  # before the slow packing
             raise RuntimeError(f"{problem}, because it has Dask's scheduler; use gdask's, or pass send=False")
         return True
 
-    async def _offer_again(self) -> None:
+    async def offer_again(self) -> None:
         """Send the same snapshots to a scheduler that may be new. The client holds its tasks until this returns."""
         from gdask._code import upload
 
         try:
-            for earlier in self._sent_snapshots[:-1]:  # tasks that are sent again may need them
+            for earlier in self.sent_snapshots[:-1]:  # tasks that are sent again may need them
                 with suppress(RuntimeError):  # then they fail with the reason
-                    await upload.send(self, earlier.spec)
-            await upload.send(self, self._sent_snapshots[-1].spec)
+                    await upload.send(self._client, earlier.spec)
+            await upload.send(self._client, self.sent_snapshots[-1].spec)
         except OSError:
-            if self.scheduler_comm is not None:
-                self.scheduler_comm.abort()  # so that the client reconnects, and tries again
+            if self._client.scheduler_comm is not None:
+                self._client.scheduler_comm.abort()  # so that the client reconnects, and tries again
         except RuntimeError as error:
             raise ImportError(str(error)) from None  # Dask's error for a rejected client, which is not retried
 
-    async def _scatter(self, *args: Any, **options: Any) -> Any:
-        with keysalt.using(self._salt):
-            return await super()._scatter(*args, **options)
+    # Edits
 
-    async def _close(self, *args: Any, **options: Any) -> None:
-        keysalt.remove(self.id)
-        await super()._close(*args, **options)
+    def _module_loading(self, version: loadedcode.Version) -> None:
+        if self.snapshot.lacks(version):
+            self._mark_outdated(version.name)
+
+    def _package_loading(self, metadata: str) -> None:
+        if self.snapshot.lacks_package(metadata):
+            self._mark_outdated("an installed package")
+
+    def _before_token(self) -> None:
+        # The next submission is too late: it may be the one that computes a dataframe's divisions, whose token must stay valid.
+        if self._session.capabilities.changes_environments:
+            self._check_settings()
+
+    def _check_settings(self) -> None:
+        if not self._is_outdated and self.snapshot.lacks_settings():
+            self._mark_outdated("an environment variable or the working directory")
+
+    def _mark_outdated(self, cause: str) -> None:
+        if self._session.link.connection and not self._session.capabilities.changes_environments:
+            notices.warn(f"{cause} has changed, but tasks still run the earlier code; create a new client, or upgrade the scheduler")
+            return
+
+        # Collections that are built from now on need new keys, and must not wait for the next submission to get them.
+        self.salt = uuid.uuid4().hex
+        keysalt.add(self._client.id, self.salt)
+        self._is_outdated = True
+
+        outbox = self._session.link.outbox
+        if actors := [str(key) for key in list(outbox.actors) if key in self._client.futures] if outbox else []:
+            notices.warn(
+                f"{cause} has changed, but actors keep running the earlier code, and their workers with them: {', '.join(actors[:5])}; "
+                "delete them and create them again")
+
+    def resend(self) -> None:
+        """Send the program's files again."""
+        if not self.snapshot:
+            raise ValueError('this client sends nothing; create it with send="code"')
+        self._mark_outdated("a file")
+        self.follow_edits()
+
+    def follow_edits(self) -> None:
+        """Move to an environment with what the program has loaded. Call this before submitting."""
+        loadedcode.program.poll()
+        if not self.snapshot:
+            return
+
+        self._check_settings()
+        if self._is_outdated:
+            with self._following:
+                self._move()
+
+        if self._loaded_checks != loadedcode.program.checks:
+            self._loaded_checks = loadedcode.program.checks
+            if edited := list(self.snapshot.edited_resources()):
+                notices.warn(f"Tasks do not see the change to {', '.join(edited[:5])}; to send it, call client.resend()")
+
+    def _move(self) -> None:
+        from gdask._code import snapshot
+
+        if not self._is_outdated:  # another thread has done it
+            return
+
+        salt = self.salt
+        current = snapshot.Snapshot(self.snapshot.mode, self.snapshot)
+        try:
+            environment, names = self._send_in_thread(current)
+        except OSError:
+            if self._client.asynchronous or self._client.status not in ("running", "connecting"):
+                raise
+            self._client.ncores()  # waits for a reconnection
+            environment, names = self._send_in_thread(current)
+
+        messages = [message for message in current.warnings if message not in self.snapshot.warnings]
+        self._earlier_bindings = self._bindings_so_far()
+        self.earlier_keys = earlierkeys.EarlierKeys(names, environment)
+        self._use(environment, current)
+        self._is_outdated = self.salt != salt  # another thread may have loaded something meanwhile
+
+        for message in messages:
+            notices.warn(message)
+
+    def _bindings_so_far(self) -> list[str]:
+        return list(dict.fromkeys([*self._earlier_bindings, self.environment or OWN]))
+
+    def _send_in_thread(self, current: Any) -> tuple[str, list[str]]:
+        """Send a snapshot, and return its ID and the names of earlier tasks. The caller may be the event loop, so this has its own."""
+        from gdask._code import upload
+
+        async def send() -> tuple[str, list[str]]:
+            pool = await ConnectionPool(connection_args=self._client.rpc.connection_args, timeout=self._client._timeout)
+            try:
+                environment = await upload.send(self._client, current.spec, pool)
+                fields = {"client": self._client.id, "environment": environment, "earlier": self._bindings_so_far()}
+                reply = await asyncio.wait_for(pool(self._address).change_environment(**fields), upload.REQUEST_TIMEOUT)
+            finally:
+                await pool.close()
+
+            if reply["status"] != "OK":
+                raise OSError(f"cannot send the program's code, because the client is not connected to {self._address}; try again")
+            return environment, reply["names"]
+
+        context = contextvars.copy_context()  # so that progress appears in the caller's cell
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(lambda: context.run(asyncio.run, send())).result()
+
+    # Requests and reports
+
+    async def scoped(self, fields: Message) -> Message:
+        """Extend a request that runs code, so that it reaches only the workers of the client's environment."""
+        if self.snapshot:
+            await asyncio.to_thread(notices.in_cell, self.follow_edits)
+        if self.mode == "environment" and str(fields.get("name")).startswith(INSTALLERS):
+            raise ValueError(
+                'PipInstall and CondaInstall cannot change the packages that send="environment" has sent; '
+                "install them in this program's environment, and create a new client"
+            )
+
+        if self.environment:  # without one, earlier releases would take the field for the ID of an executable
+            fields["gdask_program"] = f"python:{sys.version_info.major}.{sys.version_info.minor}:{self.environment}"
+        if self._session.capabilities.scopes_requests:  # Dask's scheduler rejects unknown fields
+            fields["gdask_client"] = self._client.id
+        return fields
+
+    def request_reports(self) -> bool:
+        """Ask what the workers have imported, if this program's code has changed. Return whether it did."""
+        client = self._client
+        if not self.comparison.renew(self) or client._worker is not None or client.status in ("closing", "closed"):
+            return False
+
+        if self._is_subscribed:  # subscribe_topic would log that it replaces the handler
+            client._send_to_scheduler({"op": "subscribe-topic", "topic": mismatches.TOPIC, "client": client.id})
+        else:
+            client.subscribe_topic(mismatches.TOPIC, self.comparison.receive)
+        self._is_subscribed = True
+        return True
+
+    def show_warning(self, show: Callable[[Any], Any], event: tuple[float, Any]) -> Any:
+        """Show a worker's warning, unless it is about another client's files, or has already arrived with a result."""
+        message = event[1]
+        if isinstance(message, dict) and "gdask_environment" in message:
+            is_own = (message["gdask_environment"] or OWN) in self._bindings_so_far()
+            if not is_own or not self.comparison.is_new(pickle.loads(message["message"])):
+                return None
+        return show(event)
+
+    async def get_versions(self, dask_get_versions: Callable[..., Any], check: bool, packages: Any) -> Any:
+        """Return the result of Dask's `get_versions`, and extend its check to everything that the program has imported."""
+        check = check and self.mode != "environment"  # then nothing can differ
+        result = await dask_get_versions(check, packages)
+        if check and self._session.capabilities.takes_tasks:
+            await self.comparison.check(self._client, self, result)
+        return result

@@ -4,28 +4,21 @@ from __future__ import annotations
 
 import math
 import operator
-import pickle
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 import msgpack
-from dask._task_spec import parse_input
 from dask.utils import format_bytes
 from distributed.protocol.serialize import Pickled, ToPickle
 from distributed.utils import thread_state  # type: ignore[attr-defined]
 
 from gdask._adapter import shuffleplan
-from gdask._adapter.futures import Future
 from gdask._adapter.graphs import Graph
-from gdask._fast import functions
 from gdask_pickle import size_of
 from gdask_pickle.runspecs import BARRIER_PREFIX, LARGE_TASK, RunSpecs
-from gdask_pickle.single import PLAIN, Call
 
 MAX_GRAPH_SIZE = 1 << 30  # bytes; the scheduler's limit for the part of a message that it decodes
 TASK_OVERHEAD = 100  # bytes per task in that part, apart from keys
-
-_PLAIN_OR_FUTURE = PLAIN | {Future}
 
 
 def _number(value: Any) -> float:
@@ -60,32 +53,18 @@ def message(tasks: list[dict[str, Any]], keys: list[Any], fifo_timeout: Any = 0,
     return result
 
 
-def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ...]) -> dict[str, Any] | None:
-    """Encode a call without options. Return None unless all arguments are futures or small, plain values."""
-    if not key.isascii() or not _PLAIN_OR_FUTURE.issuperset(map(type, args)):
-        return None
-
-    task: dict[str, Any] = {"key": key, "runtime": "python"}
-    if not PLAIN.issuperset(map(type, args)):
-        task["dependencies"] = list({arg.key for arg in args if type(arg) is Future})
-        args = tuple(map(parse_input, args))
-
-    data = pickle.dumps(Call(key, function.in_calls, args, {}), 5)
-    task["run_spec"] = Pickled({"pickled-obj": data, "compression": []}, [])
-    return task if len(data) <= LARGE_TASK else None
-
-
 def encode(
     graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any], shares: bool = False, repeats: bool = False,
+    cached: Callable[[Any], bytes | None] | None = None,
 ) -> tuple[list[dict[str, Any]], int]:
     """Return the encoded tasks of a graph, and the total size in bytes of the large ones.
 
     `annotations` apply to all tasks, unless a layer overrides them. `shares` says that the scheduler
-    accepts run specs with shared parts, and `repeats` that those may have frames in common.
+    accepts run specs with shared parts, and `repeats` that those may have frames in common. `cached` may know the pickle of a function.
     """
     varying = bool(graph.annotations) or any(map(callable, annotations.values()))
     common = _fields({} if varying else annotations)
-    specs = RunSpecs(graph.nodes, shares, repeats, functions.stateless_pickle)
+    specs = RunSpecs(graph.nodes, shares, repeats, cached)
     tasks = []
     large = 0
 

@@ -10,14 +10,14 @@ from typing import Any
 
 from distributed.comm.core import Comm, CommClosedError
 
+from gdask._adapter.lives import RELEASE_DELAY
 from gdask._fast.directtcp import DirectTCP, take_over
 from gdask._fast.ownedlock import OwnedLock
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("gdask.stream")
 
 MAX_DELAY = 0.002  # maximum seconds to batch messages while no caller is blocked on them
 CLOSE_TIMEOUT = 5  # seconds to flush on close; the scheduler may be unresponsive
-RELEASE_DELAY = 0.01  # seconds to batch releases, which no caller waits for; Dask batches for as long
 
 
 class Stream:

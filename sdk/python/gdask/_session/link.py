@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import NamedTuple
 
-from gdask._session.outbox import SentMessages
+from gdask._session.outbox import Outbox
 
 
 class State(Enum):
@@ -28,7 +28,7 @@ class Epoch(NamedTuple):
 class SchedulerLink:
     """Track a client's link to its scheduler across connections. This class performs no I/O.
 
-    Only the event loop may call the methods. Other threads may read `sent` and `holding`, and only
+    Only the event loop may call the methods. Other threads may read `outbox` and `holding`, and only
     while they have the client's send lock. The event loop must take that lock for `connected`,
     `resume_requested` and `resent`, so that new messages cannot overtake held ones. Any thread may
     reset `missed_heartbeats`.
@@ -37,7 +37,7 @@ class SchedulerLink:
     def __init__(self) -> None:
         self.state = State.PLAIN
         self.holding = False  # derived from state; stored because it is read for every message
-        self.sent: SentMessages | None = None  # None in state PLAIN
+        self.outbox: Outbox | None = None  # None in state PLAIN
         self.connection = 0  # number of the latest connection, starting at 1
         self.restarted_on: int | None = None  # last connection on which the scheduler announced a restart
         self.missed_heartbeats = 0
@@ -112,9 +112,9 @@ class SchedulerLink:
         if self.holding:
             self._enter(State.ACTIVE if self.state is State.SUSPENDED else State.PROBING)
 
-    def resume_requested(self, sent: SentMessages) -> None:
-        """Record messages in `sent`. After a reconnect, hold them until `resent` is called."""
-        self.sent = sent
+    def resume_requested(self, outbox: Outbox) -> None:
+        """Record messages in `outbox`. After a reconnect, hold them until `resent` is called."""
+        self.outbox = outbox
         self._enter(State.PROBING if self.state is State.PLAIN else State.RESUMING)
 
     def resume_acknowledged(self) -> bool:
@@ -136,7 +136,7 @@ class SchedulerLink:
 
     def resume_abandoned(self) -> None:
         """Stop recording messages and discard the recorded ones."""
-        self.sent = None
+        self.outbox = None
         self._enter(State.PLAIN)
 
     def heartbeat_sent(self) -> None:

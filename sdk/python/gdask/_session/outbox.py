@@ -33,7 +33,7 @@ class Graph:
         return {**self.message, "keys": list(self.keys.difference(without))}
 
 
-class SentMessages:
+class Outbox:
     """Number a client's messages and keep them for as long as they may need to be resent.
 
     Messages that were in flight when the connection broke are resent on the next connection. The
@@ -60,13 +60,13 @@ class SentMessages:
         self.topics: dict[str, Message] = {}
         self.markers: deque[Message] = deque(maxlen=MARKERS)  # requests to publish wait for these, also when they are repeated
 
-    def add(self, message: Message) -> Message:
-        """Record a message and return the version to send."""
+    def add(self, message: Message) -> None:
+        """Record a message."""
         operation = message["op"]
         size = OVERHEAD
         if operation in GRAPHS:
             size = data_size(message)
-            message = self._add_graph(message, size)
+            self._add_graph(message, size)
         elif operation in RELEASES:
             for key in message["keys"]:
                 if graph := self.wanted.pop(key, None):
@@ -88,9 +88,8 @@ class SentMessages:
 
         self.unconfirmed.append((message, size))
         self.unconfirmed_size += size
-        return message
 
-    def _add_graph(self, message: Message, size: int) -> Message:
+    def _add_graph(self, message: Message, size: int) -> None:
         actors = self._actors_of(message)
         for key in actors:
             self.actors[key] = key in self.wanted and self.actors.get(key, False)  # after a release, the key names a new actor
@@ -103,10 +102,10 @@ class SentMessages:
                     self.released.append((key, before))
 
         if all(self.wanted.get(key) for key in keys):
-            return message  # the scheduler keeps the existing tasks
+            return  # the scheduler keeps the existing tasks
         if self.size + size > self.limit or actors:  # a recreated actor would have lost its state
             self.wanted.update(dict.fromkeys(keys - self.wanted.keys()))
-            return message
+            return
 
         if isinstance(message, Loan):
             message.kept_for(keys)
@@ -118,7 +117,6 @@ class SentMessages:
             if before := self.wanted.get(key):
                 self.released.append((key, before))
             self.wanted[key] = graph
-        return message
 
     def _actors_of(self, message: Message) -> Collection[Key]:
         """Return the actors that a message defines. A graph can repeat the task of an actor without marking it as one."""

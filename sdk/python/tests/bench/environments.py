@@ -106,7 +106,7 @@ run(ALL)
 ours = shell.events.callbacks
 added = []
 for _ in range(20):
-    with_gdask = run("client._follow_edits()")  # what a submission does first
+    with_gdask = run("client._gdask.code.follow_edits()")  # what a submission does first
     shell.events.callbacks = hooks
     added.append(with_gdask - run("pass"))
     shell.events.callbacks = ours

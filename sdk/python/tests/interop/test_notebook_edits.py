@@ -149,7 +149,7 @@ def test_each_kind_of_edit_reaches_the_next_cell(notebook):
 
     notebook.edit("RATE = 3", "RATE = ")
     assert notebook.run(ALL).value == [60, 15, 3]
-    assert notebook.quietly("len(client._sent_snapshots)") == 5
+    assert notebook.quietly("len(client._gdask.code.sent_snapshots)") == 5
 
 
 def test_results_plugins_and_running_tasks_survive_an_edit(notebook):

@@ -43,7 +43,7 @@ def nested(x):
 def environment_of(address):
     import gdask
     with gdask.Client(address, set_as_default=False) as client:
-        return client._environment
+        return client._gdask.code.environment
 
 def sent_files():
     import pathlib
@@ -157,7 +157,7 @@ def test_nested_tasks_have_the_same_keys(first):
 
 
 def test_task_client_inherits_only_where_the_environment_is(first, address):
-    assert first(f"client.submit(utils.environment_of, {address!r}).result()") == first("client._environment")
+    assert first(f"client.submit(utils.environment_of, {address!r}).result()") == first("client._gdask.code.environment")
 
     other = start_scheduler("--dashboard-address", "none")
     try:

@@ -10,35 +10,21 @@ ROOT = pathlib.Path(__file__).parents[2]
 
 # The parts that are checked before a module is used. The first match applies.
 GUARDS = {
-    "gdask.client": ["client startup", "in-process workers", "client weights"],
-    "gdask.weight": ["client weights"],
-    "gdask.keysalt": ["sent environments"],
-    "gdask.sending": ["client startup", "in-process workers", "client weights", "reconnection"],
-    "gdask.following": ["client startup", "in-process workers", "client weights", "reconnection"],
-    "gdask.findscheduler": ["client startup"],
-    "gdask.scopedrequests": ["client startup"],
-    "gdask.versions": ["client startup"],
-    "gdask.inprocess": ["in-process workers"],
-    "gdask.directtcp": ["direct TCP"],
-    "gdask.stream": ["direct TCP"],
-    "gdask.forks": ["direct TCP"],
-    "gdask.generations": ["reconnection"],
-    "gdask.actorcalls": ["reconnection"],
-    "gdask.pauses": ["reconnection"],
-    "gdask.reconnect": ["reconnection"],
-    "gdask.protocols": ["token authentication"],
-    "gdask.shortcalls": ["short calls"],
-    "gdask.runtimetasks": ["short calls"],
-    "gdask.functions": ["short calls"],
-    "gdask.futures": ["short calls"],
-    "gdask.task*": ["short calls"],
-    "gdask.graphs": ["short calls"],
-    "gdask.shuffleplan": ["short calls", "shuffle plans"],
+    "gdask.client": ["client"],
+    "gdask._adapter.findscheduler": ["client startup"],
+    "gdask._adapter.startup": ["client startup"],
+    "gdask._adapter.shuffleplan": ["shuffle plans"],
+    "gdask._adapter.*": ["client"],
+    "gdask._fast.directtcp": ["direct TCP"],
+    "gdask._fast.stream": ["direct TCP"],
+    "gdask._fast.*": ["short calls"],
+    "gdask._clusters.inprocess": ["in-process workers"],
+    "gdask._clusters.protocols": ["token authentication"],
     "gdask.*": ["cluster managers"],
-    "gdask_compat.*": ["reconnection"],
+    "gdask_compat.*": ["client"],
     "gdask_graph.*": ["graph reader"],
     "gdask_pickle.*": ["graph reader"],
-    "gdask_tasks.crashsafequeues": ["reconnection"],
+    "gdask_tasks.crashsafequeues": ["client"],
     "gdask_tasks.shards": ["batched shards"],
     "gdask_tasks.*": ["python workers"],
     "gdask_token.commplugins": ["token authentication", "in-process workers"],
@@ -46,13 +32,13 @@ GUARDS = {
     "gdask_worker.returning": ["worker reconnection"],
     "gdask_worker.smallresults": ["small results"],
     "gdask_worker.unpickling": ["graph reader"],
-    "gdask_worker.workers": ["reconnection", "python workers"],
+    "gdask_worker.workers": ["client", "python workers"],
     "gdask_worker.*": ["python workers"],
 }
 SOURCES = {
-    f"{path.parent.name}.{path.stem}": ast.parse(path.read_text(encoding="utf-8"))
+    ".".join(path.relative_to(ROOT).with_suffix("").parts): ast.parse(path.read_text(encoding="utf-8"))
     for package in sorted({pattern.partition(".")[0] for pattern in GUARDS})
-    for path in sorted((ROOT / package).glob("*.py"))
+    for path in sorted((ROOT / package).rglob("*.py"))
 }
 
 

@@ -18,6 +18,7 @@ from gdask_compat import comparison
 from gdask_compat.table import NEWEST, OLDEST, PARTS
 from guards import ROOT, SOURCES, guards_of, is_dask
 
+SPEEDUPS = {"batched shards", "direct TCP", "short calls", "small results"}
 NOT_OF_DASK = {  # of the standard library, pandas, dask-jobqueue and gdask_program
     "_current_frames", "_exit", "_getframe", "_inheriting", "_run_exitfuncs", "_run_module_as_main", "_get_worker_security", "_job_kwargs",
     "_args_from_interpreter_flags", "_dask_task", "_concat_same_type", "_set_running_loop", "_data", "_mgr", "_is_owned",
@@ -146,7 +147,7 @@ def test_installed_release_enables_all_parts(monkeypatch: pytest.MonkeyPatch) ->
 @pytest.mark.parametrize("part", PARTS)
 def test_mismatch_disables_part(part: str) -> None:
     for owner, name, parameters in gdask_compat.entries(part):
-        for change in [rename] if parameters is None else [rename, add_parameter]:
+        for change in [rename] if parameters is None or parameters.endswith("...") else [rename, add_parameter]:
             with pytest.MonkeyPatch.context() as patch:
                 change(patch, gdask_compat.find(owner), name)
                 off, messages = check([part])
@@ -155,9 +156,9 @@ def test_mismatch_disables_part(part: str) -> None:
 
 
 def test_mismatch_in_two_parts_warns_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    add_parameter(monkeypatch, distributed.Client, "_ensure_connected")
+    rename(monkeypatch, distributed.Client, "_ensure_connected")
     off, (message,) = check(PARTS)
-    assert {"short calls", "reconnection"} <= off and all(PARTS[part].without in message for part in off)
+    assert {"short calls", "client"} <= off and all(PARTS[part].without in message for part in off)
 
 
 @pytest.mark.parametrize("package", [dask, distributed])
@@ -196,10 +197,36 @@ def test_without_source_version_number_decides(monkeypatch: pytest.MonkeyPatch) 
 def test_accepted_release_still_checked(changes: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(dask.config.config, "gdask", dask.config.collect_env({gdask_compat.ACCEPT: "2099.1.0"})["gdask"])
     pretend(monkeypatch, "2099.1.0", changes)
-    rename(monkeypatch, distributed.Client, "_reconnect")
-    assert check(PARTS)[0] == {"reconnection"}
+    rename(monkeypatch, distributed.Worker, "_register_with_scheduler")
+    assert check(PARTS)[0] == {"worker reconnection"}
     monkeypatch.setattr(distributed, "__version__", "2099.2.0")
     assert "short calls" in check(PARTS)[0]
+
+
+def test_client_needs_only_the_parameters_that_it_uses(monkeypatch: pytest.MonkeyPatch) -> None:
+    for owner, name, parameters in gdask_compat.entries("client"):
+        if parameters:
+            add_parameter(monkeypatch, gdask_compat.find(owner), name)
+    assert check(["client"]) == (set(), [])
+
+    monkeypatch.setattr(distributed.Client, "_ensure_connected", lambda self, deadline: None)
+    assert check(["client"])[0] == {"client"}
+
+
+def test_changed_code_disables_only_speedups(monkeypatch: pytest.MonkeyPatch) -> None:
+    pretend(monkeypatch, "2099.1.0", {part: ["distributed.a"] for part in PARTS})
+    off, (message,) = check(PARTS)
+    assert off == SPEEDUPS
+    assert "All features remain available" in message
+
+
+def test_setting_disables_speedups_silently() -> None:
+    with dask.config.set(dask.config.collect_env({"DASK_GDASK__SPEEDUPS": "false"})):
+        assert check(PARTS) == (SPEEDUPS, [])
+
+
+def test_released_part_names() -> None:
+    assert check(["client weights", "reconnection", "sent environments"]) == (set(), [])
 
 
 def test_unknown_part_disabled() -> None:
@@ -207,18 +234,20 @@ def test_unknown_part_disabled() -> None:
     assert off == {"a future part"} and "gdask version" in message
 
 
-def test_untested_release_python_workers_opt_in(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_python_workers_need_only_names(monkeypatch: pytest.MonkeyPatch) -> None:
     from gdask._clusters.pythonworker import PythonWorker
     from gdask._clusters.workerchoice import choose
 
     pretend(monkeypatch, "2099.1.0", {"python workers": ["distributed.a"]})
     with pytest.warns(UserWarning, match="2099.1.0"):
         assert choose("python", {}) is PythonWorker
-    assert choose(None, {}) is distributed.Nanny
+    assert choose(None, {}) is PythonWorker
     rename(monkeypatch, distributed.worker, "_worker_cvar")
     forget()
     with pytest.raises(ImportError, match='_worker_cvar is missing.*worker_class="dask"'):
         choose("python", {})
+    with pytest.warns(UserWarning, match="_worker_cvar is missing"):
+        assert choose(None, {}) is distributed.Nanny
 
 
 def test_cluster_managers_fall_back_on_mismatch(monkeypatch: pytest.MonkeyPatch) -> None:

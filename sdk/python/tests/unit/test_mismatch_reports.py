@@ -52,16 +52,13 @@ def test_modules_that_are_not_sent_are_compared(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.syspath_prepend(tmp_path / "a.zip")
 
-    handlers = {}
-    client = types.SimpleNamespace(_worker=None, status="running", subscribe_topic=handlers.__setitem__)
-    client._environment = "a"
-    client._snapshot = types.SimpleNamespace(stamps={str(tmp_path.resolve() / "was_sent.py")})
+    snapshot = types.SimpleNamespace(stamps={str(tmp_path.resolve() / "was_sent.py")})
     monkeypatch.setitem(sys.modules, "was_sent", importlib.import_module("was_sent"))
     comparison = mismatches.Comparison()
-    comparison.subscribe(client)
+    comparison.renew(types.SimpleNamespace(mode="code", environment="a", snapshot=snapshot))
 
     report = {"modules": {"was_sent": "other", "was_zipped": "other"}, "packages": {}}
-    handlers[importedcode.IMPORTS_TOPIC]((0, {"worker": "w", "report": report, "warned": []}))
+    comparison.receive((0, {"worker": "w", "report": report, "warned": []}))
     with pytest.warns(mismatches.MismatchWarning, match='was_zipped differs.*connect with send="environment"') as caught:
         comparison.report()
     assert "was_sent" not in str(caught[0].message)

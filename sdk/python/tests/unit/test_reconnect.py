@@ -16,7 +16,8 @@ from distributed.client import FutureCancelledError
 from distributed.comm import CommClosedError, listen
 from distributed.protocol import Serialized
 
-from gdask._adapter import reconnect
+import gdask
+from gdask._adapter import adapter, connection, reconnect
 
 WAIT = 60  # seconds
 
@@ -73,9 +74,10 @@ async def connected() -> AsyncIterator[tuple[SilentScheduler, Any]]:
     scheduler = SilentScheduler()
     async with listen("tcp://127.0.0.1:0", scheduler.serve, deserialize=False) as listener:
         listener.on_connection = functools.partial(listener.on_connection, handshake_overrides=scheduler.handshake)
-        async with reconnect.ReconnectingClient(listener.contact_address, asynchronous=True, timeout=WAIT, set_as_default=False) as client:
+        async with gdask.Client(listener.contact_address, asynchronous=True, timeout=WAIT, set_as_default=False) as client:
             client._periodic_callbacks["heartbeat"].stop()
-            await until(lambda: client._link.state.name == "ACTIVE" and len(scheduler.received) == 1 + len(client._event_handlers))
+            await until(lambda: client._gdask.session.link.state.name == "ACTIVE")
+            await until(lambda: len(scheduler.received) == 1 + len(client._event_handlers))
             yield scheduler, client
 
 
@@ -84,7 +86,8 @@ def with_client(test: Callable[[SilentScheduler, Any, SimpleNamespace], Awaitabl
 
     def run(monkeypatch: pytest.MonkeyPatch) -> None:
         clock = SimpleNamespace(now=1000.0, monotonic=lambda: clock.now)
-        monkeypatch.setattr(reconnect, "time", clock)
+        for module in (adapter, connection, reconnect):
+            monkeypatch.setattr(module, "time", clock)
 
         async def main() -> None:
             async with connected() as (scheduler, client):
@@ -106,17 +109,17 @@ def survives(client: Any, clock: SimpleNamespace, heartbeats: int, interval: flo
 @with_client
 async def test_heartbeat_detects_frozen_scheduler(_: Any, client: Any, clock: Any) -> None:
     assert survives(client, clock, 100, interval=0.1)
-    assert not survives(client, clock, reconnect.MISSED_HEARTBEATS)
-    await until(lambda: client._link.connection == 2)
+    assert not survives(client, clock, connection.MISSED_HEARTBEATS)
+    await until(lambda: client._gdask.session.link.connection == 2)
 
 
 @with_client
 async def test_heartbeat_reset_by_any_message(scheduler: SilentScheduler, client: Any, clock: Any) -> None:
     future = distributed.Future("x", client)
-    assert survives(client, clock, reconnect.MISSED_HEARTBEATS)
+    assert survives(client, clock, connection.MISSED_HEARTBEATS)
     await scheduler.stream.write([{"op": "key-in-memory", "key": "x"}])
     await until(future.done)
-    assert survives(client, clock, reconnect.MISSED_HEARTBEATS)
+    assert survives(client, clock, connection.MISSED_HEARTBEATS)
 
 
 @with_client
@@ -144,7 +147,7 @@ async def test_reconnect_timeout_excludes_blocked_loop(scheduler: SilentSchedule
 
     client._ensure_connected = blocked
     scheduler.stream.abort()
-    await until(lambda: client._link.connection == 2 or client.status == "closed")
+    await until(lambda: client._gdask.session.link.connection == 2 or client.status == "closed")
     assert client.status == "running"
 
 
@@ -176,7 +179,7 @@ async def test_resume_precedes_other_messages(_: Any, client: Any, clock: Any) -
     old, early = client.scheduler_comm, list[Any]()
     for new in (None, SimpleNamespace(send=early.append)):
         client.scheduler_comm = new
-        client._send({"op": "report-key", "key": "x"})  # by a thread that saw the old connection as running
+        client._gdask.connection._write({"op": "report-key", "key": "x"})  # by a thread that saw the old connection as running
     client.scheduler_comm = old
     assert not early
 
@@ -196,10 +199,10 @@ async def test_resume_resubmits_lost_graphs(scheduler: SilentScheduler, client: 
     client.futures["data"].finish()
     await until(lambda: "update-graph" in scheduler.operations())
     await scheduler.stream.write([{"op": "messages-confirmed", "received": count(scheduler), "needed": []}])
-    await until(lambda: not client._sent.unconfirmed)
+    await until(lambda: not client._gdask.session.link.outbox.unconfirmed)
     await scheduler.restart(known=True, received=1, unknown=[future.key, "data"])
     assert scheduler.operations() == ["resume-client", "update-graph"]
-    assert client._sent.confirmed == 1
+    assert client._gdask.session.link.outbox.confirmed == 1
     with pytest.raises(FutureCancelledError, match="(?s)lost-data.*scheduler restarted, and its journal lacks"):
         await data
 
@@ -232,7 +235,7 @@ async def test_resume_resends_only_new_actors(scheduler: SilentScheduler, client
     created.release()
     await until(lambda: "client-releases-keys" in scheduler.operations())
     await scheduler.stream.write([{"op": "messages-confirmed", "received": before + count(scheduler), "needed": []}])
-    await until(lambda: list(client._sent.actors) == [new.key])
+    await until(lambda: list(client._gdask.session.link.outbox.actors) == [new.key])
 
 
 @with_client
@@ -250,7 +253,7 @@ async def test_resume_skips_released_actor(scheduler: SilentScheduler, client: A
 async def test_resume_skips_repeated_actor_task(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     actor = await created_actor(scheduler, client)
     await scheduler.stream.write([{"op": "messages-confirmed", "received": count(scheduler), "needed": []}])
-    await until(lambda: not client._sent.unconfirmed)
+    await until(lambda: not client._gdask.session.link.outbox.unconfirmed)
 
     client._send_to_scheduler({"op": "update-graph", "keys": ["user"], "gdask_tasks": [task(actor.key), task("user")]})
     actor.release()
@@ -269,7 +272,7 @@ def task(key: str) -> dict[str, Any]:
 async def test_send_accepts_any_form_of_actors(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     client._send_to_scheduler({"op": "update-graph", "keys": ["x"], "actors": [{"x": True}]})
     await until(lambda: "update-graph" in scheduler.operations())
-    assert client._sent.actors == {"x": False}
+    assert client._gdask.session.link.outbox.actors == {"x": False}
 
 
 @with_client
@@ -288,11 +291,11 @@ async def test_reconnect_rejects_outdated_scheduler(scheduler: SilentScheduler, 
     scheduler.epoch["number"] = 1
     scheduler.received.clear()
     scheduler.stream.abort()
-    await until(lambda: client._outdated)
+    await until(lambda: client._gdask.registration._has_refused)
     assert client.status == "connecting"
     assert not scheduler.received
     scheduler.epoch["number"] = 3
-    await until(lambda: client._link.state.name == "ACTIVE")
+    await until(lambda: client._gdask.session.link.state.name == "ACTIVE")
 
 
 @with_client
@@ -323,7 +326,7 @@ async def test_close_stops_reconnecting(scheduler: SilentScheduler, client: Any,
     await closing
 
     assert client.status == "closed"
-    assert client._link.connection == 1
+    assert client._gdask.session.link.connection == 1
     await until(scheduler.stream.closed)
 
 

@@ -11,15 +11,13 @@ import pytest
 from distributed.comm import CommClosedError, listen
 from distributed.protocol import Serialized
 
-from gdask._adapter import generations, reconnect, shortcalls, tasks
+from gdask import Client
+from gdask._adapter import tasks
+from gdask._session import generations
 from test_reconnect import WAIT, until
 
 TABLE = pathlib.Path(__file__).parents[3] / "internal" / "client" / "testdata" / "reconnection.json"
 SCENARIOS = json.loads(TABLE.read_text())["scenarios"]
-
-
-class Client(reconnect.ReconnectingClient, shortcalls.ShortCalls):
-    """The parts of gdask.Client that need only a stream."""
 
 
 def key_of(name):
@@ -150,11 +148,11 @@ class Run:
         scheduler = self.scheduler
         match step.split():
             case ["submit", *names]:
-                futures = self.client._send_tasks(tasks.message(list(map(self.task, names)), list(map(key_of, names))))
+                futures = self.client._gdask.submissions.send_tasks(tasks.message(list(map(self.task, names)), list(map(key_of, names))))
                 self.futures.update((name, futures[key_of(name)]) for name in names)
             case ["release", name]:
                 self.futures.pop(name).release()
-                self.client._release_now()
+                self.client._gdask.lives.release_now()
             case ["cancel", name]:
                 await self.futures[name].cancel()
             case ["finish" | "fail" as verb, name]:
@@ -180,6 +178,7 @@ class Run:
     async def settle(self):
         """Wait until each side has handled the other's messages, and neither has more to say."""
         client = self.client
+        outbox = client._gdask.session.link.outbox
         while True:
             received = self.scheduler.received
             reached = asyncio.Event()
@@ -187,7 +186,7 @@ class Run:
             await self.scheduler.send({"op": "test-marker"})
             await reached.wait()
 
-            await until(lambda: not client._unsent and self.scheduler.received == client._sent.confirmed + len(client._sent.unconfirmed))
+            await until(lambda: not client._gdask.connection._queued and self.scheduler.received == outbox.confirmed + len(outbox.unconfirmed))
             if self.scheduler.received == received:
                 return
 

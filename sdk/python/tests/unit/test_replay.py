@@ -3,7 +3,7 @@
 import pytest
 from distributed.protocol import Serialized
 
-from gdask._session.outbox import OVERHEAD, SentMessages
+from gdask._session.outbox import OVERHEAD, Outbox
 
 LIMIT = 100 * OVERHEAD
 
@@ -15,7 +15,7 @@ def graph(key, definition, size=0):
 
 def replayed(messages, confirmed, redefined=()):
     """Return the definitions that an empty scheduler has after the replay. It keeps the first one of each life."""
-    sent = SentMessages(LIMIT)
+    sent = Outbox(LIMIT)
     sent.redefined.update(redefined)
     for message in messages:
         sent.add(message)

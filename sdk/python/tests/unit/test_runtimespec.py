@@ -11,7 +11,7 @@ import pytest
 
 from gdask._adapter import runtimetasks
 from gdask._adapter.runtimespec import Spec, result_of
-from gdask._session.outbox import SentMessages
+from gdask._session.outbox import Outbox
 
 UTC = datetime.timezone.utc
 SCHEMA = {
@@ -74,7 +74,7 @@ def test_result_conversion():
 
 def test_tasks_kept_for_replay():
     task = runtimetasks._encode(Spec("r", {"text": "a"}), {"key": "k", "timeout": None})
-    sent = SentMessages(1 << 20)
+    sent = Outbox(1 << 20)
     sent.add({"op": "update-graph", "gdask_tasks": [task], "keys": ["k"]})
     [message] = sent.replay((), 0)
     assert message["gdask_tasks"][0]["run_spec"].frames == [msgpack.packb({"text": "a"})]

@@ -7,13 +7,13 @@ from collections.abc import Callable
 import pytest
 
 from gdask._session.link import Epoch, SchedulerLink, State
-from gdask._session.outbox import SentMessages
+from gdask._session.outbox import Outbox
 
 PLAIN, PROBING, ACTIVE, RESUMING, SUSPENDED = State.PLAIN, State.PROBING, State.ACTIVE, State.RESUMING, State.SUSPENDED
 
 EVENTS: dict[str, Callable[[SchedulerLink], bool | None]] = {
     "connect": SchedulerLink.connected,
-    "request": lambda link: link.resume_requested(link.sent or SentMessages(limit=0)),
+    "request": lambda link: link.resume_requested(link.outbox or Outbox(limit=0)),
     "answer": SchedulerLink.resume_acknowledged,
     "resend-0": lambda link: link.resending(0),
     "resend-7": lambda link: link.resending(7),
@@ -60,7 +60,7 @@ def play(link: SchedulerLink, events: str) -> bool | None:
     for event in events.split():
         result = EVENTS[event](link)
         assert link.holding == (link.state in (RESUMING, SUSPENDED))
-        assert (link.sent is None) == (link.state is PLAIN)
+        assert (link.outbox is None) == (link.state is PLAIN)
     return result
 
 

@@ -10,28 +10,29 @@ from dask.base import tokenize
 
 import gdask
 import gdask_compat
-from gdask._adapter import keysalt, sending
+from gdask._adapter import keysalt
+from gdask._code import sendmode
 from gdask._fast import functions
 
 
 def test_option(monkeypatch):
-    assert sending.resolve(None) == ""
+    assert sendmode.resolve(None) == ""
     with dask.config.set({"gdask.client.send": "code"}):
-        assert [sending.resolve(send) for send in (None, "environment", False)] == ["code", "environment", ""]
+        assert [sendmode.resolve(send) for send in (None, "environment", False)] == ["code", "environment", ""]
         with monkeypatch.context() as patch:
-            patch.setenv(sending.INHERITED, "a")
-            assert sending.resolve(None) == ""
+            patch.setenv(sendmode.INHERITED, "a")
+            assert sendmode.resolve(None) == ""
             with pytest.raises(ValueError, match="a task cannot use"):
-                sending.resolve("code")
+                sendmode.resolve("code")
 
     with pytest.raises(ValueError, match="send must be .* got True"):
         gdask.Client(send=True)
     with dask.config.set({"gdask.client.send": "all"}), pytest.raises(ValueError, match="gdask.client.send must be .* got 'all'"):
         gdask.Client()
 
-    monkeypatch.setattr(gdask_compat, "problem", lambda part: "it changed" * (part == "short calls"))
-    with pytest.raises(ImportError, match="it changed"):
-        sending.resolve("code")
+    monkeypatch.setattr(gdask_compat, "problem", lambda part: "it changed" * (part == "client"))
+    with pytest.raises(ImportError, match="it changed"), pytest.warns(UserWarning, match="it changed"):
+        gdask.Client(send="code")
 
 
 def test_dask_cluster_cannot_receive_code():
@@ -39,7 +40,7 @@ def test_dask_cluster_cannot_receive_code():
         with pytest.raises(RuntimeError, match="Dask's scheduler"):
             gdask.Client(cluster.scheduler_address, send="code")
         with gdask.Client(cluster, send="code") as client:  # its workers are threads of this process
-            assert client._environment == ""
+            assert client._gdask.code.environment == ""
 
 
 def double(x):

@@ -74,7 +74,7 @@ def locked(name, path, number, seconds):
 
 def connection_of(client):
     """Return the number of a client's current connection, or None while it reconnects."""
-    return client._link.connection if client.status == "running" and not client._link.holding else None
+    return client._gdask.session.link.connection if client.status == "running" and not client._gdask.session.link.holding else None
 
 
 class User:

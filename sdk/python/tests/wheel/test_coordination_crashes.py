@@ -155,7 +155,7 @@ def test_request_follows_only_saved_messages(client: gdask.Client) -> None:
     """A message that is unconfirmed may be lost in a crash, and would then be sent again after the request."""
 
     def unconfirmed():
-        return {message["op"] for message, _ in list(client._sent.unconfirmed)}
+        return {message["op"] for message, _ in list(client._gdask.session.link.outbox.unconfirmed)}
 
     variable = Variable("saved", client)
     future = client.submit(abs, -1)

@@ -110,5 +110,5 @@ def test_large_graph_warning_ignores_small_tasks(client, recwarn):
 
 def test_computations_record_code(client):
     with dask.config.set({"distributed.diagnostics.computations.nframes": 1}):
-        [frame] = client._code()
+        [frame] = client._gdask.submissions._source_frames()
     assert "def test_computations_record_code" in frame.code

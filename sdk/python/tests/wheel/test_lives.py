@@ -23,7 +23,7 @@ import gdask
 from conftest import WAIT, until
 from faultproxy import FROM_SCHEDULER, REQUEST, TO_SCHEDULER, Proxy, Reset
 from gdask import command
-from gdask._adapter import reconnect
+from gdask._adapter import requests
 from lostschedulers import ENDING, Gate, Scheduler
 
 # A call that waits for a stream sends one of these messages, which must therefore not be held back.
@@ -394,7 +394,7 @@ def test_retry_discards_old_errors(client, proxy, tmp_path, retried):
 
 @pytest.mark.parametrize("direction", [TO_SCHEDULER, FROM_SCHEDULER], ids=["request", "response"])
 def test_result_repeats_broken_request(client, proxy, monkeypatch, direction):
-    monkeypatch.setattr(reconnect, "NOTICE_TIMEOUT", 0)
+    monkeypatch.setattr(requests, "NOTICE_TIMEOUT", 0)
     client._periodic_callbacks["scheduler-info"].stop()  # its request could take the reset
     future = client.submit(bytes, 300_000, pure=False)  # too large to arrive on the stream
     distributed.wait(future, timeout=WAIT)

@@ -13,7 +13,6 @@ from distributed.client import FutureCancelledError
 
 import gdask
 from conftest import WAIT, until
-from gdask._adapter import reconnect
 from lostschedulers import Gate, Network, Scheduler, worker
 
 
@@ -143,7 +142,7 @@ def test_heartbeat_detects_dead_connection(
 ) -> None:
     future = client.submit(gate.task(), 4)
     until(gate.run, what="the start of the task")
-    monkeypatch.setattr(reconnect, "MISSED_HEARTBEATS", 1)
+    monkeypatch.setattr("gdask._adapter.connection.MISSED_HEARTBEATS", 1)
     network.freeze()
     gate.open()
     until(lambda: client.status == "connecting", what="the loss of the connection")

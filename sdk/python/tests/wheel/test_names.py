@@ -28,7 +28,7 @@ def test_star_import_includes_distributed() -> None:
 def test_modules_not_shadowed_by_distributed() -> None:
     from gdask import diagnostics, security
 
-    assert (diagnostics.__name__, security.__name__) == ("distributed.diagnostics", "gdask.security")
+    assert (diagnostics.__name__, security.__name__) == ("distributed.diagnostics", "gdask._clusters.security")
     with pytest.raises(AttributeError, match="module 'gdask' has no attribute 'nothing'"):
         _ = gdask.nothing
 

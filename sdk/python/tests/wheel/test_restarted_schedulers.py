@@ -95,8 +95,8 @@ def test_restart_without_journal_recomputes(client: gdask.Client, scheduler: Sch
 
 def keeps_graphs_of(client: gdask.Client) -> int:
     """Return the number of tasks the client could recompute. It periodically checks which are no longer needed."""
-    client.loop.add_callback(client._send_confirmation_request)
-    return sum(len(graph.keys) for graph in list(client._sent.graphs))
+    client.loop.add_callback(client._heartbeat)
+    return sum(len(graph.keys) for graph in list(client._gdask.session.link.outbox.graphs))
 
 
 def test_restart_skips_released_results(client: gdask.Client, scheduler: Scheduler, gate: Gate) -> None:
@@ -228,15 +228,15 @@ async def _stop_heartbeats(client: gdask.Client) -> None:
 
 
 def test_large_arguments_released(client: gdask.Client, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert client._sent
-    monkeypatch.setattr(client._sent, "limit", 1_000_000)
+    assert client._gdask.session.link.outbox
+    monkeypatch.setattr(client._gdask.session.link.outbox, "limit", 1_000_000)
     changing = numpy.ones(10_000)
     small = client.submit(numpy.sum, changing)
     large = client.submit(numpy.sum, numpy.ones(1_000_000))
     assert client.gather([small, large]) == [10_000, 1_000_000]
     changing[:] = 2  # must not affect the value that was sent
     keeps_graphs_of(client)
-    until(lambda: client._sent and not client._sent.unconfirmed, what="the answer that all has arrived")
+    until(lambda: client._gdask.session.link.outbox and not client._gdask.session.link.outbox.unconfirmed, what="the answer that all has arrived")
     scheduler.lose_state()
     scheduler.start()
     assert client.submit(int, small).result(WAIT) == 10_000
@@ -255,7 +255,7 @@ def test_sweep_survives_restart(client: gdask.Client, scheduler: Scheduler, gate
         scores = pool.submit(dask.compute, *[score(fold, table, offset) for fold in folds for table in tables], scheduler=client)
         try:
             until(gate.run, what="the start of the first task")
-            [graph] = client._sent.graphs
+            [graph] = client._gdask.session.link.outbox.graphs
             frames = [frame for task in graph.message["gdask_tasks"] for frame in task["run_spec"].frames]
             assert sum(numpy.shares_memory(numpy.frombuffer(frame, "u1"), fold) for frame in frames for fold in folds) == 2
 
@@ -277,7 +277,7 @@ def test_computed_graph_copied_if_still_needed(client: gdask.Client) -> None:
     assert dask.compute(total, dask.delayed(abs)(-1), scheduler=client) == (200_000, 1)
 
     changing[:] = 2
-    resent = [task["run_spec"].frames for graph in client._sent.graphs if future.key in graph.keys for task in graph.message["gdask_tasks"]]
+    resent = [task["run_spec"].frames for graph in client._gdask.session.link.outbox.graphs if future.key in graph.keys for task in graph.message["gdask_tasks"]]
     assert {numpy.frombuffer(frames[0])[0] for frames in resent if frames} == {1}
 
 
@@ -286,7 +286,7 @@ def test_dask_scheduler_disables_resume() -> None:
         with gdask.Client(cluster.scheduler_address, timeout=WAIT) as client:
             future = client.submit(time.sleep, 0.01)
             assert future.result(WAIT) is None
-            assert client._sent is None
+            assert client._gdask.session.link.outbox is None
             client.scheduler_comm.abort()
             until(future.cancelled, what="the end of the future")
             until(lambda: client.status == "running", what="the next connection")

@@ -172,7 +172,7 @@ def test_sync_drops_arguments(client: gdask.Client, monkeypatch: pytest.MonkeyPa
 def test_release_ignores_stale_result(client: gdask.Client) -> None:
     client.submit(double, 1, key="reused", resources={"missing": 1}).release()
     future = client.submit(double, 2, key="reused", resources={"missing": 1})
-    client._handle_key_in_memory(key="reused", gdask_value=cloudpickle.dumps(2))
+    client._gdask.lives.handle_finished(key="reused", gdask_value=cloudpickle.dumps(2))
     assert not future._state.has_small_result()
 
 

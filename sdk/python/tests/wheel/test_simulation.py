@@ -25,7 +25,7 @@ import pytest
 import gdask
 from conftest import WAIT, until
 from faultproxy import FROM_SCHEDULER, REQUEST, STREAM, TO_SCHEDULER, Proxy, Reset
-from gdask._adapter import reconnect
+from gdask._adapter import requests
 from simulatedworkloads import WORKLOADS, User
 
 pytestmark = pytest.mark.usefixtures("background_policies")
@@ -222,7 +222,7 @@ def inspector(background_policies):
 
 @pytest.mark.parametrize("seed", chosen_seeds())
 def test_simulation(seed, inspector, tmp_path, monkeypatch):
-    monkeypatch.setattr(reconnect, "NOTICE_TIMEOUT", 0.1)  # each reset of a request would take longer than the rest of the seed
+    monkeypatch.setattr(requests, "NOTICE_TIMEOUT", 0.1)  # each reset of a request would take longer than the rest of the seed
     world = World(Plan.of(seed), inspector, tmp_path)
     try:
         world.run()

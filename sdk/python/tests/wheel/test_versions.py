@@ -12,7 +12,6 @@ from distributed.versions import VersionMismatchWarning
 
 import gdask
 from conftest import WAIT
-from gdask._adapter import versions
 
 
 def test_python_version_mismatch_rejected(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,114 @@
+"""Extend a client's registration, which takes no extra fields in Dask, and read the reply, which Dask discards."""
+
+from __future__ import annotations
+
+import contextvars
+import functools
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import distributed.client
+
+from gdask._adapter.weight import describe_program
+from gdask._session.capabilities import Capabilities
+from gdask._session.link import Epoch, SchedulerLink
+from gdask._session.outbox import Message
+
+logger = logging.getLogger("distributed.client")
+
+_current: contextvars.ContextVar[Registration | None] = contextvars.ContextVar("gdask_registration", default=None)
+
+
+class Registration:
+    """Takes part in the first exchange on each of a client's streams."""
+
+    def __init__(self, client: Any, link: SchedulerLink, weight: float) -> None:
+        self._client = client
+        self._link = link
+        self._weight = weight
+        self._environment = ""  # of the attempt in progress
+        self._capabilities: Capabilities | None = None  # set when that attempt gets its reply
+        self._has_refused = False  # the client has refused a scheduler since it last connected
+
+    async def connect(self, dask_connect: Callable[[], Awaitable[None]], environment: str) -> Capabilities | None:
+        """Have Dask open the stream. Return the scheduler's capabilities, or None if there is no new stream."""
+        _wrap_connect()
+        for arguments in (self._client.connection_args, self._client.rpc.connection_args):  # the scheduler need not start Python
+            arguments["handshake_overrides"] = {**arguments.get("handshake_overrides", {}), "gdask-sends-tasks": True}
+
+        self._environment = environment
+        self._capabilities = None
+        token = _current.set(self)
+        try:
+            await dask_connect()
+        finally:
+            _current.reset(token)
+        return self._capabilities
+
+    async def write(self, comm: Any, message: Message, *args: Any, **options: Any) -> Any:
+        """Write the first message, with gdask's fields."""
+        del comm.write
+        if "gdask" in comm.remote_info:
+            message = {**message, "gdask_process": describe_program(self._client.id)}
+            if self._weight != 1:
+                message["gdask_weight"] = self._weight
+            if worker := self._client._worker:  # the scheduler releases the client's futures as soon as it has lost the worker
+                message["gdask_worker"] = worker.contact_address or worker.address
+            if self._environment:
+                message["gdask_environment"] = self._environment
+        elif self._weight != 1:
+            logger.warning("The weight %g has no effect, because %s is a Dask scheduler", self._weight, comm.peer_address)
+        return await comm.write(message, *args, **options)
+
+    async def read(self, comm: Any, *args: Any, **options: Any) -> Any:
+        """Read the reply, and raise ConnectionError to refuse the scheduler."""
+        del comm.read
+        try:
+            messages = await comm.read(*args, **options)
+            identity = {}
+            if "gdask" in comm.remote_info:  # Dask has asked for the identity, but ignores a failure
+                identity = self._client._scheduler_identity or await self._client.scheduler.identity(n_workers=0)
+                self._check(messages[0])
+        except BaseException:  # Dask would leave the connection open
+            comm.abort()
+            raise
+
+        self._capabilities = Capabilities.read(comm.remote_info, identity, messages[0])
+        return messages
+
+    def _check(self, start: Message) -> None:
+        if self._link.connection > 0 and self._client.status in ("closing", "closed"):  # Dask would mark the client as running again
+            raise ConnectionError("the client was closed while it was reconnecting")
+
+        fields = start.get("gdask_epoch", {})
+        epoch = Epoch(fields.get("cluster", ""), fields.get("number", 0))
+        if self._link.stream_started(epoch, start.get("gdask_lost", "")):
+            self._has_refused = False
+            return
+
+        error = ConnectionError(
+            f"its epoch is {epoch.number}, but this client has seen {self._link.newest.number}: the scheduler has been replaced by a "
+            "later one; stop it, or start it with the current state directory"
+        )
+        if not self._has_refused:
+            address = self._client.scheduler.address
+            logger.warning("Refusing the outdated scheduler at %s, and still trying to reconnect: %s", address, error)
+        self._has_refused = True
+        raise error
+
+
+@functools.cache
+def _wrap_connect() -> None:
+    module: Any = distributed.client
+    connect = module.connect
+
+    @functools.wraps(connect)
+    async def connect_and_register(*args: Any, **options: Any) -> Any:
+        comm = await connect(*args, **options)
+        if registration := _current.get():
+            comm.write = functools.partial(registration.write, comm)
+            comm.read = functools.partial(registration.read, comm)
+        return comm
+
+    module.connect = connect_and_register

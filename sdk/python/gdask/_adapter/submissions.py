@@ -1,0 +1,300 @@
+"""Turn calls and collections into tasks on the client, so that the scheduler needs none of the program's code."""
+
+from __future__ import annotations
+
+import contextvars
+import functools
+import gc
+import inspect
+import os
+import warnings
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+import dask.config
+import distributed
+from dask.base import get_annotations, tokenize
+from dask.core import validate_key
+from dask.utils import format_bytes, funcname, parse_bytes
+from distributed.protocol.serialize import serialize, to_serialize
+
+from gdask import notices
+from gdask._adapter import graphs, keysalt, tasks
+from gdask._adapter.futures import Future, State
+from gdask._adapter.lives import Lives
+from gdask._adapter.sending import OWN, SentCode
+from gdask._adapter.speedups import Speedups
+from gdask._clusters import inprocess
+from gdask._session.outbox import frame_size
+from gdask._session.session import Session
+
+SUBMIT_OPTIONS = frozenset(inspect.signature(distributed.Client.submit).parameters)  # all other keywords go to the function
+OWN_FRAMES = 12  # an upper bound on this package's frames between the program and Dask
+
+_PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
+_bytes = functools.cache(parse_bytes)
+_is_persisting = contextvars.ContextVar("gdask_persisting", default=False)
+
+
+@contextmanager
+def _gc_paused() -> Iterator[None]:
+    """Pause the garbage collector, which would otherwise run repeatedly while thousands of futures are created."""
+    enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if enabled:
+            gc.enable()
+
+
+class Submissions:
+    """Submits a client's tasks and returns their results. With Dask's scheduler, it sends expressions, as Dask's client does."""
+
+    def __init__(self, client: Any, session: Session, lives: Lives, code: SentCode, speedups: Speedups) -> None:
+        self._client = client
+        self._session = session
+        self._lives = lives
+        self._code = code
+        self._speedups = speedups
+        self._has_new_policy = False
+
+    def note_new_policy(self, _event: Any) -> None:
+        """Record that a reload has added an admission policy, which the scheduler's identity shows only when it is next refreshed."""
+        self._has_new_policy = True
+
+    def submit(self, dask_submit: Callable[..., Any], func: Any, /, *args: Any, **options: Any) -> Any:
+        """Submit a function call."""
+        self._code.follow_edits()
+        if self._code.salt != keysalt.current():  # another client of this process has sent an environment
+            with keysalt.using(self._code.salt):
+                return self.submit(dask_submit, func, *args, **options)
+
+        self._lives.release_now()  # otherwise the call could get the result of an identical, released one
+        takes_tasks = self._session.capabilities.takes_tasks
+        if takes_tasks and (future := self._speedups.submit(func, args, options)):
+            return future
+
+        # Dask would choose the same key, but share its state without checking whether that life is over.
+        key = options.get("key")
+        is_pure = options.get("pure", True) and not options.get("actor") and not options.get("actors")
+        if takes_tasks and key is None and is_pure and callable(func):
+            keywords = {name: value for name, value in options.items() if name not in SUBMIT_OPTIONS}
+            key = self._speedups.key_of(func, args, keywords) or f"{funcname(func)}-{tokenize(func, keywords, *args)}"
+        key = options["key"] = self._code.earlier_keys.renamed(key)
+
+        if takes_tasks and isinstance(key, Hashable) and key in self._client.futures and callable(func):
+            if future := self.reuse(key):
+                return future
+        if not isinstance(key, Hashable) or key not in self._client.futures or self._lives.is_reusable(key):
+            return dask_submit(func, *args, **options)
+
+        with self._lives.hiding(key):  # it is or may be cancelled
+            return dask_submit(func, *args, **options)
+
+    def reuse(self, key: Any) -> Future | None:
+        """Return another future for a key, if the program still has one whose life continues."""
+        self._lives.release_lingering([key])
+        with self._client._refcount_lock:
+            if not self._lives.is_reusable(key):
+                return None
+
+            self._code.comparison.reuse()
+            if self._code.request_reports():  # the result may be from before a module was reloaded
+                self._client._send_to_scheduler({"op": "report-key", "key": key})
+            return self._lives.new_future(key)
+
+    def map(self, dask_map: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        """Submit a function call for each element."""
+        self._code.follow_edits()
+        with _gc_paused(), keysalt.using(self._code.salt):
+            return dask_map(*args, **options)
+
+    def persist(self, dask_persist: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        """Compute collections and keep their results on the workers."""
+        token = _is_persisting.set(True)
+        try:
+            return dask_persist(*args, **options)
+        finally:
+            _is_persisting.reset(token)
+
+    def submit_graph(self, dask_submit: Callable[..., Any], /, expr: Any, keys: Any, *args: Any, **options: Any) -> Any:
+        """Submit the tasks of an expression, and return the futures of `keys`. All of Dask's submissions arrive here."""
+        if not self._session.capabilities.takes_tasks:
+            return dask_submit(expr, keys, *args, **options)
+        if args:
+            options = inspect.signature(dask_submit).bind(expr, keys, *args, **options).arguments
+
+        keys = list(dict.fromkeys(keys))
+        annotations = annotations_of(options)
+        for key in keys:
+            validate_key(key)
+        tasks.check_keys(keys)
+        self._lives.release_lingering(keys)
+
+        actors = options.get("actors")
+        actors = () if actors is None or actors is False else set(keys if actors is True else self._client._expand_key(actors))
+
+        with _gc_paused():
+            try:  # this can take minutes, so it must not hold a lock that the event loop needs
+                graph = graphs.materialize(expr, keys, options.get("internal_priority"))
+            except Exception as error:
+                return self._fail_graph(expr, keys, error)
+
+            self._code.follow_edits()  # only now, since it may change the salt from which the expression derives its keys
+            graph, renamed = self._without_earlier_keys(graph, keys)
+            shares = self._session.capabilities.shared_parts
+            repeats = self._session.capabilities.repeated_frames
+            try:
+                encoded, large = tasks.encode(graph, annotations, actors, shares, repeats, self._speedups.pickle_of)
+                if self._has_new_policy or self._client._scheduler_identity.get("gdask_admission"):
+                    tasks.add_steps(graph, encoded)
+            except Exception as error:
+                return self._fail_graph(expr, keys, error)
+            if large > large_graph_threshold():
+                _warn_large_graph(expr)
+
+            wanted = [renamed.get(key, key) for key in keys] if renamed else keys
+            message = tasks.message(encoded, wanted, options.get("fifo_timeout", 0), code=self._source_frames(), annotations=annotations)
+            futures = self.send_tasks(self._speedups.lend(message, large))
+            return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
+
+    def _without_earlier_keys(self, graph: graphs.Graph, keys: list[Any]) -> tuple[graphs.Graph, dict[Any, Any]]:
+        """Rename the tasks whose keys the program has used with earlier code, and return their new keys."""
+        earlier = self._code.earlier_keys
+        if not earlier:
+            return graph, {}
+
+        # Dask identifies a persisted collection by its name, so it would mix up two versions of it.
+        reused = {key for key in keys if key in earlier and key in self._client.futures and key in graph.nodes and _is_persisting.get()}
+        if reused:
+            notices.warn(
+                "This collection was built and persisted before an edit, so it keeps the results of the earlier code; "
+                "to compute it with the current code, build it again")
+
+        graph, renamed = earlier.apply(graph, keys, reused)
+        self._lives.release_lingering([renamed[key] for key in keys if key in renamed])
+        return graph, renamed
+
+    def _fail_graph(self, expr: Any, keys: Collection[Any], error: Exception) -> dict[Any, Future]:
+        """Report an error as Dask does: raise it if the graph cannot be pickled, or else fail the futures."""
+        _pickled_size(expr)
+        with self._client._refcount_lock:
+            self._lives.release_now()
+            new = [key for key in keys if not self._lives.is_reusable(key)]
+            futures = self._lives.new_futures(keys, 0)
+            for key in new:
+                self._client.futures[key].set_error(error, error.__traceback__)
+        return futures
+
+    def _source_frames(self) -> tuple[Any, ...]:
+        """Return the source code of the program's innermost frames, for performance reports."""
+        if not (count := recorded_frames()):
+            return ()
+        frames = self._client._get_computation_code(nframes=count + OWN_FRAMES)
+        return tuple(frame for frame in frames if not frame.filename.startswith(_PACKAGE))[-count:]
+
+    def send_tasks(self, message: dict[str, Any], has_spec: bool = False) -> dict[Any, Future]:
+        """Send encoded tasks in a new generation, and return their futures."""
+        if self._client._parent_task is not None:
+            message["submitting_task"] = self._client._parent_task() or message["submitting_task"]
+
+        with self._client._refcount_lock:
+            self._lives.release_now()
+            self._code.request_reports()
+            if self._code.snapshot:  # the message may be sent again after an edit
+                message["gdask_binding"] = self._code.environment or OWN
+            generation = message["gdask_generation"] = self._session.generations.next()
+            futures = self._lives.new_futures(message["keys"], generation, has_spec)
+            self._client._send_to_scheduler(message)
+        return futures
+
+    # Results
+
+    def sync(self, dask_sync: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        """Run a coroutine function on the event loop, after sending pending releases."""
+        self._lives.release_now()
+        self._speedups.flush_now()
+
+        # The loop holds Dask's arguments until after the caller wakes up. Futures among them would
+        # outlive the call, and an identical next call would get their results.
+        if args:
+            args = (_bind_once(*args),)
+        if self._client.asynchronous or options.get("asynchronous"):
+            return dask_sync(*args, **options)
+
+        try:
+            return dask_sync(*args, **options)
+        finally:
+            self._code.comparison.report()
+
+    def run(self, dask_run: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        """Run a function on workers."""
+        for state in list(self._client.futures.values()):
+            if isinstance(state, State):
+                state.small_result = None  # the function may modify the value through worker.data
+
+        self._code.follow_edits()
+        if not self._code.snapshot and self._code.request_reports():  # the function may be from a module that was edited
+            self._code.comparison.reuse()
+        return dask_run(*args, **options)
+
+    async def gather(self, dask_gather: Callable[..., Any], /, futures: Any, errors: str = "raise", **options: Any) -> Any:
+        """Return the results of futures."""
+        if self._client.scheduler is not None and inprocess.belong_to(self._client.scheduler.address):
+            options["direct"] = True
+
+        try:
+            return await self._speedups.gather(dask_gather, futures, errors, **options)
+        except Exception as error:
+            self._code.comparison.explain(error)
+            raise
+        finally:
+            if self._client.asynchronous:
+                self._code.comparison.report()
+
+
+def annotations_of(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge the annotations from `dask.annotate` with the options of a call, which take precedence."""
+    if options.get("allow_other_workers") not in (True, False, None):
+        raise TypeError(f"allow_other_workers= must be True, False, or None, got {options['allow_other_workers']!r}")
+    given = {name: options.get(name) for name in ("workers", "retries", "allow_other_workers", "resources")}
+    if given["workers"] and not isinstance(given["workers"], (list, tuple, set)):
+        given["workers"] = [given["workers"]]
+    given["priority"] = options.get("user_priority")
+    return {**get_annotations(), **{name: value for name, value in given.items() if value}}
+
+
+def recorded_frames() -> int:
+    """Return how many of the program's frames a submission records for performance reports."""
+    return int(dask.config.get("distributed.diagnostics.computations.nframes"))
+
+
+def large_graph_threshold() -> int:
+    """Return the size in bytes above which a graph gets a warning."""
+    return _bytes(dask.config.get("distributed.admin.large-graph-warning-threshold"))
+
+
+def _pickled_size(expr: Any) -> int:
+    """Return the size of an expression as Dask's client sends it, or raise Dask's error if it cannot be pickled."""
+    _, frames = serialize(to_serialize(expr), on_error="raise")
+    return sum(map(frame_size, frames))
+
+
+def _warn_large_graph(expr: Any) -> None:
+    if (size := _pickled_size(expr)) > large_graph_threshold():
+        warnings.warn(  # starts like Dask's warning, so that existing filters match
+            f"Sending large graph of size {format_bytes(size)}. To avoid the delay, load the data in tasks or use Client.scatter. "
+            "The threshold is distributed.admin.large-graph-warning-threshold.",
+            stacklevel=2)
+
+
+def _bind_once(function: Any, *args: Any) -> Callable[..., Any]:
+    """Like `functools.partial`, but the result can be called only once, and then no longer refers to the arguments."""
+    calls = [functools.partial(function, *args)]
+
+    def call(**keywords: Any) -> Any:
+        return calls.pop()(**keywords)
+
+    return call
