@@ -141,7 +141,8 @@ test: ## run the fast Go tests, the Python unit tests and a Python job on a plug
 	  echo "The Go and Python tests passed."; \
 	else \
 	  $(MAKE) --no-print-directory test-go; \
-	  echo "The Go tests passed. SKIPPED the Python unit tests and the Python job: $$problem."; \
+	  echo "The Go tests passed."; \
+	  echo "skipped: the Python unit tests and the Python job: $$problem."; \
 	fi
 
 FAST_TESTS = $(filter-out $(call packages,$(AUXILIARY)),$(call packages,-f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(PKGS)))
@@ -496,6 +497,8 @@ interop-oldest: build $(OLDEST)/.ready ## run the most version-sensitive tests w
 
 ifneq ($(OLDEST_PYTHON),)
 	GDASK_PYTHON=$(OLDEST_PYTHON) $(GO) test -tags python -timeout 5m -run 'Conformance|ValuesArrive|ValuesGo|Errors|Failures|Thread' ./sdk/python/gdask_program
+else
+	@echo "skipped: the tests of program hosts, because OLDEST_PYTHON is not set"
 endif
 
 newest-go: ## test the code that depends on Go runtime internals with the release NEWEST_GO
