@@ -108,7 +108,7 @@ except-gate = $(if $(EXCEPT_GATE),$(1))
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK="$$CHECKOUT"/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate simulate-quick conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-streams bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable without-speedups
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate simulate-quick conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-streams bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable without-speedups dask-upgrade
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -524,6 +524,14 @@ wire-diff: venv ## show the protocol changes between the installed distributed r
 
 fingerprints: venv ## regenerate the fingerprints of the tested Dask releases, and print what each release changed
 	PYTHONPATH=sdk/python $(VENV)/bin/python sdk/python/tests/unit/fingerprinting.py $(call absolute,$(DASKRELEASES))
+
+UPGRADE_TESTS := wire-check lint-python test-python package-test-default interop without-speedups ecosystem
+
+# The release gets its own environments, so that a failure leaves the usual ones as they were.
+# The recipe avoids $(MAKE), which a dry run would execute.
+dask-upgrade: ## test the Dask release RELEASE, and raise the bound, pins and fingerprints to it if UPGRADE_TESTS pass
+	python3 .tools/dask_upgrade.py '$(RELEASE)' '$(UPGRADE_TESTS)' \
+	  make --no-print-directory VENV=$(BIN)/dask-upgrade/venv ECOSYSTEM=$(BIN)/dask-upgrade/ecosystem
 
 tools: $(TOOLS)/golangci-lint ## build the pinned tools (takes minutes the first time)
 
