@@ -42,7 +42,9 @@ FUZZTIME ?= 10s
 EVENTS  ?= 1000000
 TIME    ?= 10m
 CHAOSTIME ?= 60s
+# The URL or directory of a Git repository with distributed's release tags, and the suites of its tests to run.
 DASK_REPOSITORY ?= https://github.com/dask/distributed
+SUITES := $(if $(WORKERS),workers,scheduler client)
 # A Python interpreter of version gdaskprogram.OldestPython, with NumPy and pandas. If empty, its tests are skipped.
 OLDEST_PYTHON ?=
 # Interpreters that test the package in addition to python3, and the tests they run.
@@ -467,29 +469,36 @@ without-speedups: build plugins package-test-wheel venv ## check that the Python
 	SHARED=$(call absolute,$(VENV)) $(call package-test,python3,requirements.txt,$(FEATURES_PACKAGE))
 	$(INTEROP_TEST) $(FEATURES_INTEROP)
 
-dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the python class
+dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests with Dask's client and with gdask.Client; SUITES selects scheduler, client or workers
 	$(call dask-tests,check)
 
 dask-tests-quick: build $(DASKTESTS)/.ready ## run one in six of those tests
 	$(call dask-tests,check --quick)
 
-dask-tests-table: build $(DASKTESTS)/.ready ## run those tests and update results.txt
+dask-tests-table: build $(DASKTESTS)/.ready ## run those tests and update sdk/python/tests/upstream/results*.txt
 	$(call dask-tests,update)
 
 dask-tests-select: build $(DASKTESTS)/.ready ## determine which of those tests apply, by rerunning failures on Dask's scheduler
 	$(call dask-tests,select)
 
-dask-tests-reachable:
-	@if test -e $(DASKTESTS)/.ready || git -c http.lowSpeedLimit=1 -c http.lowSpeedTime=20 ls-remote -q $(DASK_REPOSITORY) HEAD >/dev/null 2>&1; \
-	then $(MAKE) dask-tests-quick && $(MAKE) dask-tests-quick WORKERS=1; else echo "skipped: $(DASK_REPOSITORY) is unreachable"; fi
+dask-tests-reachable: build
+	@if test -e $(DASKTESTS)/.ready || git -c http.lowSpeedLimit=1 -c http.lowSpeedTime=20 ls-remote -q "$(DASK_REPOSITORY)" HEAD >/dev/null 2>&1; then \
+	  status=0; \
+	  $(MAKE) --old-file=build dask-tests SUITES=client || status=1; \
+	  $(MAKE) --old-file=build dask-tests-quick SUITES='scheduler workers' || status=1; \
+	  exit $$status; \
+	else echo "skipped: distributed's tests, because $(DASK_REPOSITORY) is unreachable; set DASK_REPOSITORY to a local clone"; fi
 
-dask-tests = PYTHONPATH=sdk/python/tests $(DASKTESTS)/venv/bin/python -m upstream.run $(1) $(if $(WORKERS),--workers) --gdask $(COMMAND) --checkout $(call absolute,$(DASKTESTS))/distributed
+dask-tests = status=0; for suite in $(SUITES); do \
+	  PYTHONPATH=sdk/python/tests $(DASKTESTS)/venv/bin/python -m upstream.run $(1) --suite $$suite \
+	    --gdask $(COMMAND) --checkout $(call absolute,$(DASKTESTS))/distributed || status=1; \
+	done; exit $$status
 
 $(DASKTESTS)/.ready: sdk/python/tests/upstream/requirements.txt
 	rm -rf $(DASKTESTS)
 	python3 -m venv $(DASKTESTS)/venv
 	$(DASKTESTS)/venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
-	git -c advice.detachedHead=false clone --quiet --depth 1 --branch $$(sed -n 's/^distributed==//p' $<) $(DASK_REPOSITORY) $(DASKTESTS)/distributed
+	git -c advice.detachedHead=false clone --quiet --depth 1 --branch $$(sed -n 's/^distributed==//p' $<) "$(DASK_REPOSITORY)" $(DASKTESTS)/distributed
 	cp $(DASKTESTS)/venv/lib/python3*/site-packages/distributed/_version.py $(DASKTESTS)/distributed/distributed
 	touch $@
 

@@ -8,6 +8,7 @@ import tempfile
 import pytest
 
 from upstream import fastpython, table
+from upstream import run as harness
 
 
 @pytest.fixture(scope="module")
@@ -52,6 +53,16 @@ def test_table_keeps_failure_causes(tmp_path):
         "a.py::one": table.Result(), "a.py::two": table.Result("failed", "new", "it has no x"), "b.py::three": table.Result(),
     }
     assert "2 of 3 tests pass, 66.7 %" in file.read_text()
+
+
+@pytest.mark.parametrize("substituted", [True, False])
+def test_client_suite_requires_gdask_client(substituted, tmp_path, monkeypatch):
+    file = tmp_path / "results.txt"
+    file.write_text("passed a.py::one\n")
+    monkeypatch.setattr(harness.Runner, "run", lambda *_: {"a.py::one": table.Result(gdask_client=substituted)})
+    monkeypatch.setattr(harness, "reset_signals_in_children", lambda: None)
+    monkeypatch.setattr("sys.argv", ["run", "check", "--suite=client", "--gdask=gdask", "--checkout=.", f"--table={file}"])
+    assert harness.main() == (0 if substituted else 1)
 
 
 def test_results_use_last_run(tmp_path):

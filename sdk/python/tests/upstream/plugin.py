@@ -2,7 +2,8 @@
 
 A test applies if it starts a scheduler and also passes with Dask's scheduler in a subprocess. If
 DASK_TESTS_WORKERS is set, tests use workers of that gdask worker class, and a test applies if it
-starts such a worker and also passes with Dask workers.
+starts such a worker and also passes with Dask workers. If DASK_TESTS_CLIENT is set, every client
+in the process of a test is a gdask.Client.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ import distributed.utils
 import distributed.utils_test
 import pytest
 
-from upstream import applies, fastpython, outside, outsideworker, parallel
+from upstream import applies, fastpython, gdaskclient, outside, outsideworker, parallel
 
 distributed.utils_test.Scheduler = outside.Scheduler
 CONNECT = "distributed.comm.timeouts.connect"
@@ -34,6 +35,9 @@ def patient_config(**config):
 
 
 distributed.utils_test.config_for_cluster_tests = patient_config
+
+if os.environ.get("DASK_TESTS_CLIENT"):
+    gdaskclient.substitute()
 
 WORKERS = os.environ.get("DASK_TESTS_WORKERS")
 MOST_WORKERS = 10  # per test
@@ -86,6 +90,7 @@ def pytest_runtest_protocol(item, nextitem):
     # pytest interrupts a slow test with an exception, after which some tests hang in
     # their cleanup.
     faulthandler.dump_traceback_later(DEADLINE, exit=True)
+    gdaskclient.created = 0
     with tempfile.TemporaryDirectory(prefix="test", dir=ROOT, ignore_cleanup_errors=True) as directory:
         outside.processes.directory = pathlib.Path(directory)
         distributed.utils_test.run_scheduler = functools.partial(outside.run_scheduler, outside.processes.directory)
@@ -103,6 +108,7 @@ def pytest_runtest_makereport(item, call):
         if output and report.failed:
             report.sections.append(("schedulers", output))
     report.user_properties.append(("scheduler", any(outside.processes.directory.glob("worker*.pid" if WORKERS else "*.pid"))))
+    report.user_properties.append(("gdask_client", gdaskclient.created > 0))
     if call.excinfo and report.failed:
         report.user_properties.append(("inside", call.excinfo.errisinstance(outside.InsideError)))
         report.user_properties.append(("error", f"{call.excinfo.typename}: {call.excinfo.value}"[:500]))

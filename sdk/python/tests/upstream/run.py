@@ -4,14 +4,18 @@
     update  run the tests in the table and record the new results
     select  determine which tests apply and record their results
 
-With --workers, the tests use the python worker class, with one process per worker, and a separate
-results table.
+Each suite has its own table:
+
+    client     gdask.Client and Dask's workers
+    scheduler  Dask's client and Dask's workers
+    workers    Dask's client and the python worker class, with one process per worker
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import dataclasses
 import importlib.metadata
 import os
 import pathlib
@@ -26,7 +30,11 @@ sys.path.append(str(pathlib.Path(__file__).parents[3] / "helper" / "testing" / "
 from testprofile import reset_signals_in_children
 
 HERE = pathlib.Path(__file__).parent
-SCHEDULER_TABLE, WORKERS_TABLE = HERE / "results.txt", HERE / "results-workers.txt"
+SCHEDULER_TABLE = HERE / "results.txt"
+CLIENT_FILES = tuple(f"distributed/tests/test_{name}.py" for name in (
+    "actor", "as_completed", "client", "client_executor", "events", "locks", "multi_locks", "publish", "queues", "semaphore",
+    "variable", "worker_client",
+))
 QUICK = 6  # --quick runs every sixth test
 
 
@@ -46,15 +54,20 @@ def kill_schedulers(root: pathlib.Path) -> None:
             os.kill(int(file.read_text()), signal.SIGKILL)
 
 
+@dataclasses.dataclass
 class Runner:
     """Runs pytest with the upstream plugin.
 
     scheduler is the path of the gdask binary, or "dask". workers is a gdask worker class, or "" to
-    run Dask workers in the test process.
+    run Dask workers in the test process. package is the directory from which to import gdask.Client,
+    or None to use Dask's client.
     """
 
-    def __init__(self, scheduler: str, checkout: pathlib.Path, processes: int, workers: str = ""):
-        self.scheduler, self.checkout, self.processes, self.workers = scheduler, checkout, processes, workers
+    scheduler: str
+    checkout: pathlib.Path
+    processes: int
+    workers: str = ""
+    package: pathlib.Path | None = None
 
     def run(self, tests: list[str], processes: int | None = None, files: list[str] = ()) -> dict[str, table.Result]:
         """Run the given tests. If there are none, run all applicable tests in files (default: all files)."""
@@ -72,16 +85,21 @@ class Runner:
 
     def environment(self, root: pathlib.Path, tests: list[str]) -> dict[str, str]:
         path = [HERE.parent, self.checkout, *test_folders(self.checkout)]
+        if self.package:
+            path.append(self.package)
         home = str(root)
         (root / "selected").write_text("\n".join(tests))
         variables = {
             "PYTHONPATH": os.pathsep.join(map(str, path)), "HOME": home, "XDG_RUNTIME_DIR": home, "TMPDIR": home,
             "PYTHONDONTWRITEBYTECODE": "",  # compiling distributed takes longer than most tests
             "DASK_TESTS_ROOT": home, "DASK_TESTS_SCHEDULER": self.scheduler, "DASK_TESTS_WORKERS": self.workers,
+            "DASK_TESTS_CLIENT": "gdask" if self.package else "",
             "DASK_TESTS_FAILURES": str(self.checkout.parent / "failures.txt"),
             # Start worker processes by forking as well.
             "DASK_DISTRIBUTED__WORKER__MULTIPROCESSING_METHOD": "forkserver",
         }
+        if self.package:
+            variables["GDASK_BIN"] = self.scheduler  # for clients that start their own cluster
         if self.scheduler != "dask":
             with (root / "schema.json").open("wb") as schema:  # too large for an environment variable
                 subprocess.run([self.scheduler, "config", "schema"], check=True, stdout=schema, timeout=60)
@@ -123,6 +141,35 @@ def select_for_workers(o: argparse.Namespace) -> dict[str, table.Result]:
     return {t: r for t, r in results.items() if r.outcome == "passed" or t in compared and compared[t].outcome == "passed"}
 
 
+def select_for_client(o: argparse.Namespace) -> dict[str, table.Result]:
+    """Like select(), but for gdask.Client. A test applies if it passes with Dask's client, and creates one."""
+    files = tuple(o.tests or CLIENT_FILES)
+    tests = [t for t, r in table.read(SCHEDULER_TABLE).items() if r.outcome == "passed" and t.startswith(files)]
+    results = run_twice(runner_of(o), tests, set(tests))
+    return {t: r for t, r in results.items() if r.gdask_client or r.outcome == "failed"}
+
+
+# The table of each suite, its header, and the function that finds its tests.
+SUITES = {
+    "client": (HERE / "results-client.txt", table.HEAD_OF_CLIENT, select_for_client),
+    "scheduler": (SCHEDULER_TABLE, table.HEAD, select),
+    "workers": (HERE / "results-workers.txt", table.HEAD_OF_WORKERS, select_for_workers),
+}
+
+
+def runner_of(o: argparse.Namespace) -> Runner:
+    workers = "python" if o.suite == "workers" else ""
+    package = o.package.resolve() if o.suite == "client" else None
+    return Runner(str(o.gdask.resolve()), o.checkout.resolve(), o.processes, workers, package)
+
+
+def require_gdask_client(results: dict[str, table.Result]) -> None:
+    """Fail the tests that passed without a gdask.Client, since they say nothing about it."""
+    for test, result in results.items():
+        if result.outcome == "passed" and not result.gdask_client:
+            results[test] = table.Result("failed", "the test created no gdask.Client; see gdaskclient.py")
+
+
 def run_twice(runner: Runner, tests: list[str], expected: set[str]) -> dict[str, table.Result]:
     """Run the tests, then retry unexpected failures once, serially."""
     results = runner.run(tests)
@@ -140,26 +187,29 @@ def main() -> int:
     parser.add_argument("--gdask", type=pathlib.Path, required=True, help="path of the gdask binary")
     parser.add_argument("--checkout", type=pathlib.Path, required=True, help="path of the distributed repository")
     parser.add_argument("--table", type=pathlib.Path)
-    parser.add_argument("--workers", action="store_true", help="test the python worker class")
+    parser.add_argument("--suite", choices=SUITES, default="client")
+    parser.add_argument("--package", type=pathlib.Path, default=HERE.parents[1], help="directory that contains the gdask package")
     parser.add_argument("--quick", action="store_true", help=f"run only every {QUICK}th test")
     parser.add_argument("--processes", type=int, default=2 * (os.cpu_count() or 1), help="number of tests to run in parallel")
     parser.add_argument("tests", nargs="*", help="substrings of the test names to run; for select, the files to run")
     o = parser.parse_intermixed_args()
     reset_signals_in_children()  # distributed's tests stop their processes with SIGINT
-    o.table = o.table or (WORKERS_TABLE if o.workers else SCHEDULER_TABLE)
-    head = table.HEAD_OF_WORKERS if o.workers else table.HEAD
+    default_table, head, select_tests = SUITES[o.suite]
+    o.table = o.table or default_table
     known = table.read(o.table)
     release = importlib.metadata.version("distributed")
     if o.action == "select":
         others = {t: r for t, r in known.items() if o.tests and not t.startswith(tuple(o.tests))}
-        table.write(o.table, head, release, others | (select_for_workers if o.workers else select)(o))
+        table.write(o.table, head, release, others | select_tests(o))
         return 0
     tests = [t for t in sorted(known) if known[t].outcome != "unknown" and (not o.tests or any(text in t for text in o.tests))]
     tests = tests[::QUICK] if o.quick else tests
     if not tests:
         parser.error(f"{o.table} has no matching tests; run `make dask-tests-select` to find the applicable ones")
     passed = {t for t in tests if known[t].outcome == "passed"}
-    results = run_twice(Runner(str(o.gdask.resolve()), o.checkout.resolve(), o.processes, "python" if o.workers else ""), tests, passed)
+    results = run_twice(runner_of(o), tests, passed)
+    if o.suite == "client":
+        require_gdask_client(results)
     if o.action == "update":
         table.write(o.table, head, release, known | results)
         return 0

@@ -1,4 +1,4 @@
-"""The results table, `results.txt`, with one line for each applicable upstream test.
+"""The results tables, `results*.txt`, with one line for each applicable upstream test.
 
 The line for a failed test includes the error and a hand-written cause. Both are kept for as long as
 the test fails.
@@ -13,15 +13,20 @@ import pathlib
 import re
 
 HEAD = """\
-# distributed's own tests with gdask's scheduler, written by `make dask-tests-table`.
+# distributed's own tests with Dask's client and gdask's scheduler, written by `make dask-tests-table SUITES=scheduler`.
 # A test applies when it uses a cluster from outside (see applies.py) and passes there with gdask's or Dask's scheduler.
 # passed TEST, or: failed TEST | error | cause. The causes are written by hand, and kept.
 # unknown TEST: it may apply, but was not run yet. `make dask-tests-select` runs all of them.
 """
 HEAD_OF_WORKERS = """\
-# distributed's own tests with workers of the class python, written by `make dask-tests-table WORKERS=1`.
+# distributed's own tests with workers of the class python, written by `make dask-tests-table SUITES=workers`.
 # A test applies when it sees its workers as client.run does (see remote.py), and passes so with the class python or dask.
 # passed TEST, or: failed TEST | error | cause.
+"""
+HEAD_OF_CLIENT = """\
+# distributed's own tests with gdask.Client, gdask's scheduler and Dask's workers, written by `make dask-tests-table SUITES=client`.
+# A client, actor or coordination test applies when it creates a client, and passes with Dask's client (see results.txt).
+# passed TEST, or: failed TEST | error | cause. The causes are written by hand, and kept.
 """
 
 
@@ -32,6 +37,7 @@ class Result:
     cause: str = ""
     scheduler: bool = False  # whether the test started a scheduler
     inside: bool = False  # whether the test accessed state that clients cannot see
+    gdask_client: bool = False  # whether the test created a gdask.Client
 
 
 def read_results(file: pathlib.Path) -> dict[str, Result]:
@@ -46,6 +52,7 @@ def read_results(file: pathlib.Path) -> dict[str, Result]:
         result = found.setdefault(report["test"], Result())
         result.scheduler |= report.get("scheduler", False)
         result.inside |= report.get("inside", False)
+        result.gdask_client |= report.get("gdask_client", False)
         if report["outcome"] == "failed":
             result.outcome, result.error = "failed", result.error or one_line(report.get("error", "no error"))
         elif report["outcome"] == "skipped" and result.outcome == "passed":
