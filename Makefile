@@ -168,8 +168,13 @@ RACE_TEST = CGO_ENABLED=1 $(FAST_BUILD) GORACE=atexit_sleep_ms=0 $(GO_TEST) -rac
 race: ## run the tests of the scheduler, journal, client, engine and wire protocol with the race detector
 	$(RACE_TEST) $(IN_PROCESS)
 
+# These tests skip themselves, which go test does not print.
+REPORT_KUBERNETES = test -n "$${KUBERNETES_BIN:-}" || command -v kube-apiserver >/dev/null || \
+  echo "skipped: the Kubernetes tests, because KUBERNETES_BIN is not set"
+
 race-long: ## run the tests of the other concurrent packages, including the slow ones, with the race detector
 	$(RACE_TEST) $(call packages-except,$(SEQUENTIAL) $(IN_PROCESS) $(COMMANDS))
+	@$(REPORT_KUBERNETES)
 
 # $(call left-out,PACKAGE) is not empty if make test runs only some of its tests, or none.
 left-out = $(filter $(subst /...,%,$(AUXILIARY)),$(1))$(shell grep -ls 'testing.Short()' $(1)/*_test.go)
@@ -178,6 +183,7 @@ test-long: build ## run what test and the race targets leave out: slow tests of 
 	$(GO_TEST) -parallel 8 -timeout 20m $(foreach p,$(call packages,$(SEQUENTIAL) $(COMMANDS)),$(if $(call left-out,$(p)),$(p)))
 	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
+	@$(REPORT_KUBERNETES)
 
 COMPATIBLE_TEST = RELEASES=$(call absolute,$(RELEASES)) GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 40m ./core/compatibility
 
