@@ -37,6 +37,8 @@ class _NoAdapter:
     """Stands in for the adapter and its parts if Dask lacks a name that they need. Every call goes to Dask's own method."""
 
     def __getattr__(self, name: str) -> _NoAdapter:
+        if name.startswith("_"):  # abc and other tools probe class attributes
+            raise AttributeError(name)
         return self
 
     def __call__(self, dask_method: Callable[..., Any], /, *args: Any, **options: Any) -> Any:

@@ -119,7 +119,7 @@ PARTS = {
         distributed.protocol.pickle: dumps(x, buffer_callback, protocol)
         distributed.utils_comm: pack_data(o, d, key_types) unpack_remotedata(o, byte_keys)
         """,
-        needs=("client", "direct TCP"),
+        needs=("direct TCP", "client"),
         replaces="""
         dask._task_spec.Task: __init__ __getstate__ __setstate__
         distributed.batched: BatchedSend

@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+import dask.config
 from dask.typing import no_default
 from dask.utils import parse_timedelta
 from distributed.core import ConnectionPool, PooledRPCCall
@@ -64,18 +65,18 @@ class Adapter:
     def _install_handlers(self) -> None:
         lives = self.lives
         connection = self.connection
-        dask = self.client._stream_handlers
+        inherited = self.client._stream_handlers
         self.client._state_handlers.update(memory=lives.handle_finished, lost=lives.handle_lost, erred=lives.handle_erred)
         self.client._stream_handlers = _Handlers(self.session.link, {
-            **dask,
+            **inherited,
             "key-in-memory": lives.handle_finished,
             "task-erred": lives.handle_erred,
             "lost-data": lives.handle_lost,
             "task-retried": lives.handle_retried,
             "cancelled-keys": lives.handle_cancelled,
-            "restart": functools.partial(connection.handle_restart, dask["restart"]),
-            "event": functools.partial(connection.handle_event, dask["event"]),
-            "adjust-heartbeat-interval": functools.partial(connection.handle_heartbeat, dask["adjust-heartbeat-interval"]),
+            "restart": functools.partial(connection.handle_restart, inherited["restart"]),
+            "event": functools.partial(connection.handle_event, inherited["event"]),
+            "adjust-heartbeat-interval": functools.partial(connection.handle_heartbeat, inherited["adjust-heartbeat-interval"]),
             generations.OPERATION: connection.handle_generation,
             "client-resumed": connection.handle_resumed,
             "messages-confirmed": connection.handle_confirmation,
@@ -168,6 +169,9 @@ def _confirm_at_exit() -> None:
         if client._worker is None and client._gdask.connection.has_unconfirmed_changes() and not client.asynchronous:
             client._gdask.confirm_in_thread(client._timeout)
 
+
+if _hidden := dask.config.get("admin.traceback.shorten", None):  # Dask removes its own frames from the errors of tasks
+    dask.config.update_defaults({"admin": {"traceback": {"shorten": [*_hidden, r"gdask[\\/](client\.py|_adapter|_fast)"]}}})
 
 atexit.register(_confirm_at_exit)
 if threading.main_thread().is_alive():  # also run before thread pools shut down, since reconnecting needs one to resolve a host name

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection
 from typing import Any
 
 import distributed
-from dask.utils import parse_timedelta
+from dask.utils import parse_timedelta, shorten_traceback
 from distributed.utils_comm import pack_data, unpack_remotedata
 
 from gdask._adapter.futures import Future as PlainFuture
@@ -33,7 +33,9 @@ class Future(PlainFuture):
             pickled = state.small_result  # read once, because another thread may withdraw it
             if pickled is not None and state.status == "finished":
                 return pickle.loads(pickled)
-        return super().result(timeout)
+
+        with shorten_traceback():
+            return super().result(timeout)
 
 
 def _wait_in_thread(state: State, speedups: Any, timeout: float | None) -> bool:

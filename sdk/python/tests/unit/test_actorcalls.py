@@ -9,14 +9,18 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from distributed.core import PooledRPCCall
 
-from gdask._adapter import actorcalls, reconnect
+from gdask._adapter import actorcalls, requests
+from gdask._session.session import Session
 
 WORKER = "tcp://worker:1"
 
 
 def call_through_scheduler(monkeypatch: pytest.MonkeyPatch, send: AsyncMock) -> Any:
     monkeypatch.setattr(PooledRPCCall, "__getattr__", lambda *_: send)
-    scheduler = reconnect._Scheduler(Mock(_connected_after=AsyncMock(return_value=True)), Mock())
+    connection = Mock(session=Session(), wait_until=AsyncMock())
+    sender = requests.Requests(Mock(futures={}), connection, Mock(), Mock())
+    monkeypatch.setattr(sender, "_has_reconnected", AsyncMock(return_value=True))
+    scheduler = requests.SchedulerProxy(Mock(), sender, connection)
     return asyncio.run(scheduler.proxy(worker=WORKER, msg={"op": "actor_execute", "actor": "a"}))
 
 

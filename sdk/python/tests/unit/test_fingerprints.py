@@ -73,7 +73,7 @@ def test_replaced_names_exist_and_are_public_or_listed() -> None:
     code = comparison.code_of(installed.Files())
 
     for part in PARTS.values():
-        assert not (part.essential and part.replaces)
+        assert part.essential or part.replaces, "nothing would switch this speedup off"
         for path in comparison.paths_in(part.replaces):
             assert code.resolve(fingerprints.Symbol(*path.split(":"))), path
 
@@ -87,9 +87,9 @@ def test_replaced_names_exist_and_are_public_or_listed() -> None:
     ("distributed.client:Client.submit", {"short calls"}),  # overridden, and public
     ("distributed.client:Future._result", {"short calls"}),  # a helper of Future.result
     ("distributed.client:FutureState.lose", {"short calls"}),  # inherited by a subclass with more state
-    ("distributed.client:Client._ensure_connected", {"short calls", "reconnection"}),
+    ("distributed.client:Client._ensure_connected", {"short calls", "client"}),
     ("distributed.comm.tcp:_add_frames_header", {"direct TCP", "short calls"}),
-    ("distributed.queues:Queue.close", {"reconnection"}),  # patched
+    ("distributed.queues:Queue.close", {"short calls", "client"}),  # patched
     ("distributed.worker:_run_task_simple", {"python workers"}),  # a helper of a helper
     ("distributed.worker:Worker._register_with_scheduler", {"worker reconnection"}),
     ("distributed.shuffle._core:ShuffleRun.inputs_done", {"batched shards"}),  # calls an overridden method
@@ -97,10 +97,11 @@ def test_replaced_names_exist_and_are_public_or_listed() -> None:
     ("distributed.shuffle._shuffle:_get_worker_for_range_sharding", {"shuffle plans"}),
     ("distributed.client:Client._update_scheduler_info", set()),  # a helper of a method that gdask always calls
     ("distributed.client:Client._get_computation_code", set()),  # a helper that gdask's replacement calls too
+    ("distributed.client:Client.map", set()),
     ("distributed.client:Client.publish_dataset", set()),
     ("distributed.worker:Worker.close", set()),
 ])  # fmt: skip
-def test_changed_body_disables_its_parts(site: Path, path: str, parts: set[str]) -> None:
+def test_changed_body_affects_its_parts(site: Path, path: str, parts: set[str]) -> None:
     change_body(site, path)
     assert comparison.changed_definitions() == {part: [path.replace(":", ".")] for part in parts}
 

@@ -44,14 +44,6 @@ def test_gdask_tasks_has_no_import_cycle():
     graphlib.TopologicalSorter(graph).prepare()  # raises a CycleError that lists the modules
 
 
-@pytest.mark.parametrize(
-    ("alias", "name"),
-    [("classes", "customclass"), ("workerclass", "subprocessworker"), ("workershere", "inprocess"), ("thisprogram", "programinfo")],
-)
-def test_module_alias(alias, name):
-    assert importlib.import_module(f"gdask.{alias}") is importlib.import_module(f"gdask.{name}")
-
-
 @pytest.mark.parametrize("module", ["gdask", "gdask.classes", "gdask.customclass"])
 def test_worker_class_visible_to_hosts(module):
     script = f"""

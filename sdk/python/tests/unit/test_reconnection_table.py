@@ -179,6 +179,7 @@ class Run:
         """Wait until each side has handled the other's messages, and neither has more to say."""
         client = self.client
         outbox = client._gdask.session.link.outbox
+        queued = client._gdask.connection._queued
         while True:
             received = self.scheduler.received
             reached = asyncio.Event()
@@ -186,7 +187,7 @@ class Run:
             await self.scheduler.send({"op": "test-marker"})
             await reached.wait()
 
-            await until(lambda: not client._gdask.connection._queued and self.scheduler.received == outbox.confirmed + len(outbox.unconfirmed))
+            await until(lambda: not queued and self.scheduler.received == outbox.confirmed + len(outbox.unconfirmed))
             if self.scheduler.received == received:
                 return
 

@@ -14,6 +14,7 @@ import json
 import multiprocessing
 import os
 import pathlib
+import sys
 import tempfile
 
 import distributed.utils
@@ -91,6 +92,7 @@ def pytest_runtest_protocol(item, nextitem):
     # their cleanup.
     faulthandler.dump_traceback_later(DEADLINE, exit=True)
     gdaskclient.created = 0
+    sys.modules.pop("myfile", None)  # several tests upload their own version, which gdask.Client would report as a mismatch
     with tempfile.TemporaryDirectory(prefix="test", dir=ROOT, ignore_cleanup_errors=True) as directory:
         outside.processes.directory = pathlib.Path(directory)
         distributed.utils_test.run_scheduler = functools.partial(outside.run_scheduler, outside.processes.directory)

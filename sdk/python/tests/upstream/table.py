@@ -67,6 +67,7 @@ def read_results(file: pathlib.Path) -> dict[str, Result]:
 def one_line(error: str) -> str:
     """Condense an error to one line, removing the parts that vary between runs."""
     error = re.sub(r"0x[0-9a-f]{6,}|[0-9a-f]{8}-[0-9a-f-]{27}|[0-9a-f]{32}|(?<=:)\d{4,5}\b", "…", error)
+    error = re.sub(r"/\S+/(?=distributed/tests/)", "", error)  # the checkout's directory
     error = " ".join(re.sub(r"after [\d.]+s", "", error).split())
     return error.replace(" | ", " / ")[:160]
 

@@ -19,7 +19,7 @@ import pytest
 import gdask
 import gdask_compat
 from conftest import TEST, WAIT
-from gdask_compat.table import NEWEST, PARTS
+from gdask_compat.table import NEWEST
 
 PROGRAM = """
 import json, sys, warnings
@@ -34,11 +34,15 @@ if __name__ == "__main__":
             table = dd.from_pandas(pd.DataFrame({"key": range(1000), "x": 1}), npartitions=4)
             merged = table.merge(table.assign(y=2), on="key", shuffle_method="p2p", broadcast=False).compute()
             found = {"rows": len(merged), "result": client.submit(abs, -3).result(), "workers": type(client.cluster.workers[0]).__name__}
+            with Client(client.cluster, send="code") as sender:
+                import helper
+                found["sent"] = sender.submit(helper.rate).result()
+                found["command"] = sender.submit_command(["echo", "a"]).result()["stdout"].decode()
         with Client(processes=False, n_workers=2, threads_per_worker=1, dashboard_address=None) as client:
             found["in threads"] = sum(client.gather(client.map(abs, range(-10, 0))))
-    print(json.dumps(found | {"warnings": [str(w.message) for w in caught if "gdask" in str(w.message)]}))
+    print(json.dumps(found | {"warnings": [str(w.message) for w in caught if "gdask does not" in str(w.message)]}))
 """
-RIGHT = {"rows": 1000, "result": 3, "in threads": 55}
+RIGHT = {"rows": 1000, "result": 3, "in threads": 55, "sent": 7, "command": "a\n"}
 
 
 def run_with(directory: Path, changes: dict[str, str], processes: bool) -> tuple[dict[str, Any], list[str]]:
@@ -58,11 +62,14 @@ def run_with(directory: Path, changes: dict[str, str], processes: bool) -> tuple
 
 def run_program(directory: Path, processes: bool) -> tuple[dict[str, Any], list[str]]:
     """Run PROGRAM with the packages in a directory. Return its results and warnings."""
-    (directory / "program.py").write_text(PROGRAM)
+    project = directory.with_name(f"{directory.name}-project")
+    project.mkdir()
+    (project / "program.py").write_text(PROGRAM)
+    (project / "helper.py").write_text("def rate(): return 7")
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [str(directory), os.environ.get("PYTHONPATH")]))}
     environment["XDG_CACHE_HOME"] = str(directory / "cache")
     command = [sys.executable, "program.py", str(processes)]
-    done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=TEST - 10, check=False)
+    done = subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, timeout=TEST - 10, check=False)
     assert done.returncode == 0 and gdask_compat.PREFIX not in done.stderr, done.stderr
     found = json.loads(done.stdout)
     return found, found.pop("warnings")
@@ -77,7 +84,7 @@ def test_changed_methods_fall_back_with_warning(tmp_path: Path) -> None:
     }, processes=True)  # fmt: skip
     assert found == RIGHT | {"workers": "PythonWorker"}
     assert len(warnings) == 3, warnings
-    assert "FutureState.finish takes (type, worker) instead of (type). As a result, each call has a higher latency" in warnings[0]
+    assert re.search("FutureState.finish.* has changed.*each call has a higher latency", warnings[0])
     assert "ShuffleRun._flush_comm is missing. As a result, shuffles" in warnings[1]  # from python workers
     assert "FreeKeysEvent.__init__ is missing" in warnings[2]  # from Dask's workers
 
@@ -98,8 +105,18 @@ def test_changed_bodies_fall_back_with_one_warning(tmp_path: Path) -> None:
     assert len(warnings) == 1 and "ShuffleRun.inputs_done has changed" in warnings[0], warnings
 
 
+def test_features_survive_a_change_to_every_method(tmp_path: Path) -> None:
+    found, warnings = run_with(tmp_path, {
+        r"(?m)^    (async )?def \w+\(\s*self\b[^()]*\)( -> [^:\n]+)?:\n": r"\g<0>        unused = 0\n",
+        r"def (_ensure_connected|_reconnect|_gather|_cancel)\(self[^()*]*": r"\g<0>, added=None",
+    }, processes=True)  # fmt: skip
+    assert found == RIGHT | {"workers": "PythonWorker"}
+    assert ["All features remain available" in warning for warning in warnings] == [True], warnings
+
+
 @pytest.mark.parametrize(("earlier", "later", "changed"), [
-    ("2025.11.0", "2025.12.0", "distributed.client.Client.map"),
+    ("2025.11.0", "2025.12.0", None),  # changes Client.map
+    ("2026.3.0", "2026.6.0", "distributed.client.Client.submit"),  # and code that python workers replace
     ("2026.8.0", "2026.11.0", None),
 ])  # fmt: skip
 def test_real_release_as_unknown(earlier: str, later: str, changed: str | None, tmp_path: Path) -> None:
@@ -113,8 +130,7 @@ def test_real_release_as_unknown(earlier: str, later: str, changed: str | None, 
     found, warnings = run_program(tmp_path, processes=True)
 
     assert found == RIGHT | {"workers": "PythonWorker"}
-    assert [f"and the code of {changed} has changed" in warning for warning in warnings] == [True] * bool(changed), warnings
-    assert not any(PARTS["reconnection"].without in warning for warning in warnings)
+    assert [changed in warning for warning in warnings] == [True] * bool(changed), warnings
     assert list((tmp_path / "cache").rglob("dask-changes/*.json")), "the release was not treated as unknown"
 
 
@@ -124,7 +140,7 @@ def address() -> Iterator[str]:
         yield cluster.scheduler_address
 
 
-@pytest.mark.parametrize("part", ["client startup", "in-process workers", "reconnection", "short calls", "shuffle plans"])
+@pytest.mark.parametrize("part", ["client startup", "client", "short calls", "shuffle plans"])
 def test_client_with_part_disabled(part: str, address: str, monkeypatch: pytest.MonkeyPatch) -> None:
     import dask.array as da
 

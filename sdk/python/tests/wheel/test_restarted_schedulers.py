@@ -46,6 +46,10 @@ def gate(tmp_path: Path) -> Iterator[Gate]:
     g.open()
 
 
+def outbox_of(client):
+    return client._gdask.session.link.outbox
+
+
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
 def test_restart_preserves_state(
     client: gdask.Client, scheduler: Scheduler, gate: Gate, tmp_path: Path, how: signal.Signals
@@ -96,7 +100,7 @@ def test_restart_without_journal_recomputes(client: gdask.Client, scheduler: Sch
 def keeps_graphs_of(client: gdask.Client) -> int:
     """Return the number of tasks the client could recompute. It periodically checks which are no longer needed."""
     client.loop.add_callback(client._heartbeat)
-    return sum(len(graph.keys) for graph in list(client._gdask.session.link.outbox.graphs))
+    return sum(len(graph.keys) for graph in list(outbox_of(client).graphs))
 
 
 def test_restart_skips_released_results(client: gdask.Client, scheduler: Scheduler, gate: Gate) -> None:
@@ -228,15 +232,15 @@ async def _stop_heartbeats(client: gdask.Client) -> None:
 
 
 def test_large_arguments_released(client: gdask.Client, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert client._gdask.session.link.outbox
-    monkeypatch.setattr(client._gdask.session.link.outbox, "limit", 1_000_000)
+    assert outbox_of(client)
+    monkeypatch.setattr(outbox_of(client), "limit", 1_000_000)
     changing = numpy.ones(10_000)
     small = client.submit(numpy.sum, changing)
     large = client.submit(numpy.sum, numpy.ones(1_000_000))
     assert client.gather([small, large]) == [10_000, 1_000_000]
     changing[:] = 2  # must not affect the value that was sent
     keeps_graphs_of(client)
-    until(lambda: client._gdask.session.link.outbox and not client._gdask.session.link.outbox.unconfirmed, what="the answer that all has arrived")
+    until(lambda: outbox_of(client) and not outbox_of(client).unconfirmed, what="the answer that all has arrived")
     scheduler.lose_state()
     scheduler.start()
     assert client.submit(int, small).result(WAIT) == 10_000
@@ -255,7 +259,7 @@ def test_sweep_survives_restart(client: gdask.Client, scheduler: Scheduler, gate
         scores = pool.submit(dask.compute, *[score(fold, table, offset) for fold in folds for table in tables], scheduler=client)
         try:
             until(gate.run, what="the start of the first task")
-            [graph] = client._gdask.session.link.outbox.graphs
+            [graph] = outbox_of(client).graphs
             frames = [frame for task in graph.message["gdask_tasks"] for frame in task["run_spec"].frames]
             assert sum(numpy.shares_memory(numpy.frombuffer(frame, "u1"), fold) for frame in frames for fold in folds) == 2
 
@@ -277,7 +281,8 @@ def test_computed_graph_copied_if_still_needed(client: gdask.Client) -> None:
     assert dask.compute(total, dask.delayed(abs)(-1), scheduler=client) == (200_000, 1)
 
     changing[:] = 2
-    resent = [task["run_spec"].frames for graph in client._gdask.session.link.outbox.graphs if future.key in graph.keys for task in graph.message["gdask_tasks"]]
+    graphs = [graph for graph in outbox_of(client).graphs if future.key in graph.keys]
+    resent = [task["run_spec"].frames for graph in graphs for task in graph.message["gdask_tasks"]]
     assert {numpy.frombuffer(frames[0])[0] for frames in resent if frames} == {1}
 
 
@@ -286,7 +291,7 @@ def test_dask_scheduler_disables_resume() -> None:
         with gdask.Client(cluster.scheduler_address, timeout=WAIT) as client:
             future = client.submit(time.sleep, 0.01)
             assert future.result(WAIT) is None
-            assert client._gdask.session.link.outbox is None
+            assert outbox_of(client) is None
             client.scheduler_comm.abort()
             until(future.cancelled, what="the end of the future")
             until(lambda: client.status == "running", what="the next connection")

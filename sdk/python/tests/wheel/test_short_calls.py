@@ -173,7 +173,7 @@ def test_release_ignores_stale_result(client: gdask.Client) -> None:
     client.submit(double, 1, key="reused", resources={"missing": 1}).release()
     future = client.submit(double, 2, key="reused", resources={"missing": 1})
     client._gdask.lives.handle_finished(key="reused", gdask_value=cloudpickle.dumps(2))
-    assert not future._state.has_small_result()
+    assert future._state.small_result is None
 
 
 def test_submit_preserves_shared_objects(client: gdask.Client) -> None:

@@ -19,7 +19,7 @@ def test_python_version_mismatch_rejected(monkeypatch: pytest.MonkeyPatch) -> No
     with gdask.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=":0") as cluster:
         cluster.wait_for_workers(1, timeout=WAIT)
         with monkeypatch.context() as m:
-            m.setattr(versions, "sys", SimpleNamespace(version_info=SimpleNamespace(major=3, minor=99)))
+            m.setattr("gdask._adapter.startup.sys", SimpleNamespace(version_info=SimpleNamespace(major=3, minor=99)))
             with pytest.raises(ImportError, match=f"this program runs Python 3.99, but the workers .* run Python {here} and cannot"):
                 gdask.Client(cluster.scheduler_address)
         with gdask.Client(cluster) as client:

@@ -1,0 +1,42 @@
+"""Tests of what the session core decides about a submission whose connection breaks. They need no Dask and no scheduler."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from gdask._session.capabilities import Capabilities
+from gdask._session.session import ResumeReply, Session
+
+GDASK = Capabilities(is_gdask=True, repeats_generations=True)
+
+
+@pytest.mark.parametrize(("kept_graphs", "reply", "resent", "lost"), [
+    (10_000, ResumeReply(True, 2, ["held"], []), ["held"], set()),
+    (10_000, ResumeReply(True, 1, ["in flight", "held"], []), ["in flight", "held"], set()),
+    (10_000, ResumeReply(False, 0, ["confirmed", "in flight", "held"], []), ["confirmed", "in flight", "held"], set()),
+    (0, ResumeReply(False, 0, ["confirmed", "in flight", "held"], []), ["in flight", "held"], {"confirmed"}),
+], ids=["arrived", "never arrived", "state lost", "graph not kept"])  # fmt: skip
+def test_broken_connection(kept_graphs, reply, resent, lost):
+    session = Session()
+    lives = {}
+
+    def submit(key):
+        lives[key] = SimpleNamespace(status="pending", generation=session.generations.next())
+        return session.record({"op": "update-graph", "keys": [key], "gdask_generation": lives[key].generation}, is_connected=True)
+
+    session.connected(GDASK, lives, kept_graphs)
+    assert session.resumed(ResumeReply(False, 0, [], []), lives, [], lambda _: "") is None
+    assert submit("confirmed")
+    session.confirmed(1, [])
+    assert submit("in flight")
+
+    assert session.connection_lost(now=0)
+    assert submit("held") == ()
+    assert session.connected(GDASK, lives, kept_graphs) == {"op": "resume-client", "keys": list(lives)}
+
+    recovery = session.resumed(reply, lives, [], lambda _: "")
+    assert [message["keys"][0] for message in recovery.messages] == resent
+    assert recovery.lost == lost
+    assert bool(recovery.loss) != reply.known
+    assert session.has_pending_withdrawals(None)  # requests must follow the resent messages
+    assert submit("later")
