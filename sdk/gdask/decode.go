@@ -114,7 +114,7 @@ func (c *Client) callForMap(ctx context.Context, op string, fields []any, f func
 	return nil
 }
 
-// callWorkers broadcasts a request to all workers and calls f for each response.
+// callWorkers broadcasts a read-only request to all workers and calls f for each response.
 // Unresponsive workers are skipped.
 func (c *Client) callWorkers(ctx context.Context, op string, fields []any, f func(worker string, reply []byte)) error {
 	m, err := wire.NewRequest(op, fields...)
@@ -122,10 +122,16 @@ func (c *Client) callWorkers(ctx context.Context, op string, fields []any, f fun
 		return err
 	}
 
-	broadcast := []any{"msg", m.Map, "on_error", "ignore"}
-	return c.callForMap(ctx, "broadcast", broadcast, func(worker wire.Key, reply []byte) {
-		f(worker.String(), reply)
-	})
+	replies, err := c.client.CallRepeatable(ctx, "broadcast", "msg", m.Map, "on_error", "ignore")
+	if err != nil {
+		return err
+	}
+
+	err = eachEntry(replies.Raw, func(worker wire.Key, reply []byte) { f(worker.String(), reply) })
+	if err != nil {
+		return fmt.Errorf("gdask: invalid scheduler response to broadcast: %w", err)
+	}
+	return nil
 }
 
 // optionalField returns the request field for list, or no field if list is nil.

@@ -30,7 +30,7 @@ func (a Admin) Restart(ctx context.Context, o RestartOptions) error {
 	if o.Timeout <= 0 {
 		o.Timeout = defaultRestartTimeout
 	}
-	_, err := a.c.client.CallInOrder(ctx, "restart", "timeout", o.Timeout.Seconds(), "wait_for_workers", !o.NoWait,
+	_, err := a.c.client.Call(ctx, "restart", "timeout", o.Timeout.Seconds(), "wait_for_workers", !o.NoWait,
 		"client", a.c.ID(), "stimulus_id", "client-restart")
 	return err
 }

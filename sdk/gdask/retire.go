@@ -54,7 +54,12 @@ func (a Admin) RetireWorkers(ctx context.Context, o RetireOptions) (RetireReport
 		fields = append(fields, "timeout", fmt.Sprintf("%.3f s", o.Timeout.Seconds()))
 	}
 
-	reply, err := a.c.client.Call(ctx, "retire_workers", fields...)
+	call := a.c.client.CallRepeatable
+	if o.Workers == nil { // a second request would choose N more
+		call = a.c.client.Call
+	}
+
+	reply, err := call(ctx, "retire_workers", fields...)
 	if err != nil {
 		return RetireReport{}, err
 	}

@@ -79,7 +79,7 @@ func Run[R any](ctx context.Context, c *Client, f *Function[R], o RunOptions, ar
 		fields = append(fields, "workers", addresses)
 	}
 
-	replies, err := c.client.CallOnce(ctx, "broadcast", fields...)
+	replies, err := c.client.Call(ctx, "broadcast", fields...)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: run %q: %w", f.name, err)
 	}

@@ -1,7 +1,9 @@
 package requests
 
 import (
+	"encoding/json"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -73,6 +75,35 @@ func TestAdmission_CoversEveryOperation(t *testing.T) {
 		if isListed := slices.Contains(strings.Fields(addNothing), op); isListed == (admissionKinds[op] != "") {
 			t.Errorf("add %s to admissionKinds if it can add work or code, and otherwise to addNothing", op)
 		}
+	}
+}
+
+// fromWorkers lists the operations that only workers and their supervisors request.
+const fromWorkers = `
+add_keys batch_write_output gdask_link_healed heartbeat_worker missing_workers program_have register_nanny shuffle_barrier
+shuffle_get shuffle_get_or_create shuffle_restrict_task unregister worker_exited worker_runtime
+`
+
+func TestHandlers_HaveClientRules(t *testing.T) {
+	const path = "sdk/internal/client/testdata/operations.json"
+	data, err := os.ReadFile("../../../" + path)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var table struct{ Operations map[string]any }
+	if err := json.Unmarshal(data, &table); err != nil {
+		t.Fatal(err)
+	}
+
+	for op := range runRequests(t).handlers {
+		if isListed := slices.Contains(strings.Fields(fromWorkers), op); isListed == (table.Operations[op] != nil) {
+			t.Errorf("add %s to %s if clients request it, and otherwise to fromWorkers", op, path)
+		}
+		delete(table.Operations, op)
+	}
+	for op := range table.Operations {
+		t.Errorf("%s lists %s, which has no handler", path, op)
 	}
 }
 

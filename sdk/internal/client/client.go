@@ -176,7 +176,7 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 		dialled:  cmp.Or(s.InProcessAddress, address),
 		id:       newID(s.Name),
 		settings: s.withDefaults(),
-		link:     schedulerLink{newInterval: make(chan float64, 1), sessions: 1},
+		link:     schedulerLink{newInterval: make(chan float64, 1), sessions: 1, markers: map[string]wire.Msg{}},
 		keys:     newKeyStates(),
 		cluster:  clusterInfo{file: s.SchedulerFile},
 		refused:  refusedCalls{report: s.CallsRefused},

@@ -17,44 +17,29 @@ type Dataset struct {
 	Data wire.Opaque
 }
 
-// flushStream returns an ID that makes the scheduler delay a request until it has handled
-// every message that this client has sent so far. Call done when the request has returned.
-func (c *Client) flushStream() (uid string, done func(), err error) {
-	uid = randomName("flush")
+// callWithMarker is like Call, for a request that the scheduler delays until a marker with the same ID has arrived on
+// the stream. The ID identifies a repeated request, and the marker orders it on a scheduler that repeats no generations.
+// With others, Call waits for the marker first, since the scheduler's own wait would not outlast a pause.
+func (c *Client) callWithMarker(ctx context.Context, op string, fields ...any) error {
+	uid := randomName("flush")
 	m, err := wire.NewRequest("publish_flush_batched_send", "uid", uid)
 	if err != nil {
-		return "", nil, err
+		return err
+	}
+	if err := c.Err(); err != nil {
+		return err
 	}
 
 	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	if c.err != nil {
-		return "", nil, c.err
-	}
-
-	if c.link.markers == nil {
-		c.link.markers = map[string]wire.Msg{}
-	}
-
 	c.link.markers[uid] = m
 	c.send(m)
+	c.mu.Unlock()
 
-	done = func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.link.markers, uid)
-	}
-	return uid, done, nil
-}
+	_, err = c.Call(ctx, op, append(fields, "client", c.id, "uid", uid)...)
 
-// callAfterStream sends a request once its marker has arrived, since the scheduler's wait for it would not outlast a pause.
-func (c *Client) callAfterStream(ctx context.Context, op string, fields ...any) error {
-	if err := c.syncStream(ctx); err != nil {
-		return fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
-	}
-
-	_, err := c.Call(ctx, op, fields...)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.link.markers, uid)
 	return err
 }
 
@@ -62,14 +47,7 @@ func (c *Client) callAfterStream(ctx context.Context, op string, fields ...any) 
 // client closes. If the name is in use, Publish replaces the dataset if override is set
 // and returns [ErrExists] otherwise.
 func (c *Client) Publish(ctx context.Context, name string, d Dataset, override bool) error {
-	uid, done, err := c.flushStream()
-	if err != nil {
-		return err
-	}
-	defer done()
-
-	err = c.callAfterStream(ctx, "publish_put", "name", name, "keys", d.Keys, "data", d.Data,
-		"override", override, "client", c.id, "uid", uid)
+	err := c.callWithMarker(ctx, "publish_put", "name", name, "keys", d.Keys, "data", d.Data, "override", override)
 	err = withKnownError(err)
 	if errors.Is(err, ErrNotFound) {
 		// Like Dask, the scheduler reports a name that is in use as a KeyError.
@@ -80,13 +58,7 @@ func (c *Client) Publish(ctx context.Context, name string, d Dataset, override b
 
 // Unpublish removes a dataset.
 func (c *Client) Unpublish(ctx context.Context, name string) error {
-	uid, done, err := c.flushStream()
-	if err != nil {
-		return err
-	}
-	defer done()
-
-	return c.callAfterStream(ctx, "publish_delete", "name", name, "client", c.id, "uid", uid)
+	return c.callWithMarker(ctx, "publish_delete", "name", name)
 }
 
 // Datasets returns the sorted names of all datasets.

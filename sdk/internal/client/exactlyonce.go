@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -94,12 +93,6 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 		return wire.Opaque{}, context.Cause(ctx)
 	}
 
-	if r.followsStream() {
-		if err := c.awaitEarlierCalls(ctx); err != nil {
-			return r.result(ctx, wire.Opaque{}, err)
-		}
-	}
-
 	c.recordSharedTasks(r.op)
 	if !c.recognizesRepeats() {
 		o, err := c.sendWithoutID(ctx, r)
@@ -107,7 +100,7 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 	}
 
 	if needsID[r.op] {
-		if err := c.awaitFirstResume(ctx); err != nil {
+		if err := c.awaitStream(ctx, firstResume); err != nil {
 			return r.result(ctx, wire.Opaque{}, err)
 		}
 		r.id = c.lanes.take()
@@ -132,12 +125,6 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 	return r.result(ctx, o, err)
 }
 
-// followsStream reports whether r must not overtake the client's earlier messages. Locks may, so that a backlog on the
-// stream cannot delay their renewal.
-func (r *request) followsStream() bool {
-	return strings.HasPrefix(r.op, "queue_") || strings.HasPrefix(r.op, "variable_")
-}
-
 // result converts the outcome of r to what callers expect.
 func (r *request) result(ctx context.Context, o wire.Opaque, err error) (wire.Opaque, error) {
 	if err != nil {
@@ -158,15 +145,15 @@ func (c *Client) sendWithoutID(ctx context.Context, r *request) (wire.Opaque, er
 	confirms := r.op == "queue_get" && c.link.peer.GDask > 0
 	c.mu.Unlock()
 
-	call := c.pool.CallRaw
-	if nonIdempotentOps[r.op] {
-		call = c.pool.CallOnce
-	} else if confirms { // if the caller stops waiting, the scheduler reclaims the items
+	plain := operations[r.op]
+	call := c.senderFor(plain)
+	if confirms { // if the caller stops waiting or the connection breaks, the scheduler reclaims the items
+		plain.repeat = repeatAlways
 		call = c.pool.CallConfirmed
 		r.fields = append(r.fields, "confirm", true)
 	}
 
-	return c.repeat(ctx, nonIdempotentOps[r.op], func() (wire.Opaque, error) {
+	return c.deliver(ctx, plain, func() (wire.Opaque, error) {
 		return c.sendOnce(ctx, r, call)
 	})
 }
@@ -186,12 +173,8 @@ func (c *Client) sendWithRetry(ctx context.Context, r *request) (wire.Opaque, er
 			return wire.Opaque{}, err
 		}
 
-		// After a crash, the request would otherwise arrive before the messages that are being resent, and could refer to
-		// the earlier life of a key.
-		if r.followsStream() {
-			if err := c.awaitEarlierCalls(ctx); err != nil {
-				return wire.Opaque{}, err
-			}
+		if err := c.awaitStream(ctx, operations[r.op].follows); err != nil {
+			return wire.Opaque{}, err
 		}
 		if session != r.session {
 			r.session = session
@@ -256,9 +239,7 @@ func (c *Client) awaitSession(ctx context.Context, after int) (session int, err 
 
 // sendOnce sends r with the time that remains on ctx. The scheduler enforces the deadline
 // of a waiting request, so the client waits slightly longer for one, unless ctx is cancelled.
-func (c *Client) sendOnce(
-	ctx context.Context, r *request, call func(context.Context, string, wire.Msg) (wire.Opaque, error),
-) (wire.Opaque, error) {
+func (c *Client) sendOnce(ctx context.Context, r *request, call sender) (wire.Opaque, error) {
 	fields := append(slices.Clip(r.fields), "client", c.id)
 	if r.id.lane != "" {
 		fields = append(fields, "gdask_lane", r.id.lane, "gdask_number", r.id.number, "gdask_session", r.session)

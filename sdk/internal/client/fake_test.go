@@ -50,6 +50,9 @@ type fakeCall struct {
 	response chan any
 }
 
+// hangUp is a response that closes the request's connection instead.
+type hangUp struct{}
+
 // newFakeScheduler starts a scheduler in memory, for a test in a synctest bubble.
 func newFakeScheduler(t *testing.T) *fakeScheduler {
 	t.Helper()
@@ -123,7 +126,8 @@ func (f *fakeScheduler) serve(nc net.Conn) {
 
 		call := fakeCall{msg: in.Msgs[0], response: make(chan any, 1)}
 		f.calls <- call
-		if c.SendValue(<-call.response) != nil {
+		response := <-call.response
+		if response == (hangUp{}) || c.SendValue(response) != nil {
 			return
 		}
 	}

@@ -480,10 +480,14 @@ func isHolder(holders wire.KeyAddresses, address string) bool {
 	return false
 }
 
-// gatherViaScheduler asks the scheduler to fetch results from the workers.
+// gatherViaScheduler asks the scheduler to fetch results from the workers. Its callers repeat it themselves,
+// since the results may have moved meanwhile.
 func (c *Client) gatherViaScheduler(ctx context.Context, keys []wire.Key) (wire.DataMap, error) {
 	m, err := wire.NewRequest("gather", "keys", keys)
 	if err != nil {
+		return nil, err
+	}
+	if err := c.awaitStream(ctx, operations["gather"].follows); err != nil {
 		return nil, err
 	}
 

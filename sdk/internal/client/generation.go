@@ -1,8 +1,6 @@
 package client
 
 import (
-	"context"
-	"fmt"
 	"iter"
 	"math"
 
@@ -26,6 +24,7 @@ type generations struct {
 	lastCancel   int64 // sent after the latest cancellation, and again if the answer was lost
 	lastDeletion int64 // the first to follow the latest deletion of a variable or release of a queue
 	lastResent   int64 // the latest at the time of the last reconnect; a crashed scheduler may have lost what it had acknowledged
+	endsStream   bool  // no message has followed the one that sendGeneration sent last
 }
 
 func (g *generations) next() int64 {
@@ -83,54 +82,9 @@ func (c *Client) sendGeneration() int64 {
 	generation := c.generations.next()
 	if c.generations.areRepeated {
 		c.send(&wire.ClientGeneration{Generation: generation})
+		c.generations.endsStream = true
 	}
 	return generation
-}
-
-// CatchUp waits until the scheduler has handled all messages so far, and the client has handled all that
-// the scheduler sent until then. After a request, this makes the futures reflect it.
-func (c *Client) CatchUp(ctx context.Context) error { return c.awaitStream(ctx, false) }
-
-// syncStream is like CatchUp, and also waits for the journal. Requests use other connections, so this is what makes
-// them follow the stream. If the messages were only handled, a crash could lose them, the request could reach the
-// next scheduler before the client has noticed, and the messages would be sent again after it.
-func (c *Client) syncStream(ctx context.Context) error { return c.awaitStream(ctx, true) }
-
-func (c *Client) awaitStream(ctx context.Context, untilSaved bool) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	if c.link.sessions == 0 { // a read-only client has no stream
-		return nil
-	}
-
-	var generation int64
-	session := 0
-	for c.err == nil {
-		if session != c.link.sessions { // reports were lost with the connection, and have been requested again
-			session = c.link.sessions
-			generation = c.sendGeneration()
-			if untilSaved && c.savesGenerations() && c.link.current != nil {
-				c.link.current.sendCountRequest(&wire.ConfirmMessages{Urgent: true})
-			}
-		}
-		if c.isSaved(generation) || (!untilSaved && c.isAcknowledged(generation)) {
-			return nil
-		}
-
-		acknowledged := c.link.confirmed.Next()
-		c.mu.Unlock()
-		select {
-		case <-acknowledged:
-		case <-ctx.Done():
-		}
-		c.mu.Lock()
-
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-	}
-	return c.err
 }
 
 // sendDeletion sends a message that removes shared state, which later requests must not overtake.
@@ -142,50 +96,6 @@ func (c *Client) sendDeletion(op, name string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.generations.lastDeletion = c.generations.latest + 1
-	return nil
-}
-
-// awaitEarlierCalls keeps a request from overtaking the calls that return as soon as their message is queued.
-func (c *Client) awaitEarlierCalls(ctx context.Context) error {
-	c.mu.Lock()
-	isPending := !c.isSaved(max(c.generations.lastCancel, c.generations.lastDeletion, c.generations.lastResent))
-	c.mu.Unlock()
-
-	if !isPending {
-		return nil
-	}
-	return c.syncStream(ctx)
-}
-
-// awaitFirstResume keeps a request from overtaking the resume-client that Dial queued. If that were then lost with its
-// connection, the scheduler would report the client as unknown, and the client would give up a lock that it holds.
-func (c *Client) awaitFirstResume(ctx context.Context) error {
-	c.mu.Lock()
-	isPending := c.link.outbox.mode == undecided
-	c.mu.Unlock()
-
-	if !isPending {
-		return nil
-	}
-	return c.CatchUp(ctx)
-}
-
-// awaitSubmission keeps a request that names f's key from reaching an earlier life of that key. f may be nil.
-func (f *Future) awaitSubmission(ctx context.Context) error {
-	if f == nil {
-		return nil
-	}
-
-	f.c.mu.Lock()
-	isPending := !f.c.isSaved(f.state.generation)
-	f.c.mu.Unlock()
-
-	if !isPending {
-		return nil
-	}
-	if err := f.c.syncStream(ctx); err != nil {
-		return fmt.Errorf("client: the scheduler has not confirmed task %s: %w", f.Key(), err)
-	}
 	return nil
 }
 

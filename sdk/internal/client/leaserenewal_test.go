@@ -130,7 +130,7 @@ func TestCall_WaitsForPause(t *testing.T) {
 		lock, _, _ := newFakeScheduler(t).holdLock()
 		results := []error{&wire.HandshakeError{Err: errors.Join(context.DeadlineExceeded, net.ErrClosed)}, nil}
 
-		_, err := lock.held.c.repeat(t.Context(), true, func() (wire.Opaque, error) {
+		_, err := lock.held.c.deliver(t.Context(), rule{}, func() (wire.Opaque, error) {
 			err := results[0]
 			results = results[1:]
 			return wire.Opaque{}, err

@@ -91,12 +91,12 @@ func TestCall_RepeatsAfterConnectionTimeout(t *testing.T) {
 		c, _ := newFakeScheduler(t).dial(Settings{})
 		for op, want := range map[string]int{"set_metadata": 1 + maxDrops, "restart": 1, "run_function": 1} {
 			calls := 0
-			call := func(context.Context, string, wire.Msg) (wire.Opaque, error) {
+			call := func() (wire.Opaque, error) {
 				calls++
 				return wire.Opaque{}, &net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}
 			}
 
-			_, err := c.callUsing(t.Context(), nonIdempotentOps[op], call, op)
+			_, err := c.deliver(t.Context(), operations[op], call)
 			if err == nil || calls != want {
 				t.Errorf("%s was sent %d times, want %d: %v", op, calls, want, err)
 			}

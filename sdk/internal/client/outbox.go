@@ -127,6 +127,8 @@ func (o *outbox) countDurable() (n int) {
 // send sends messages immediately, or after the next reconnect if disconnected. The
 // caller must hold c.mu, which keeps the messages in order.
 func (c *Client) send(msgs ...wire.Msg) {
+	c.generations.endsStream = false
+
 	o := &c.link.outbox
 	conn := c.link.current
 	switch {

@@ -70,7 +70,7 @@ func (c *Client) uploadDetachedPrograms(ctx context.Context) error {
 	c.mu.Unlock()
 
 	for _, id := range programs {
-		_, err := c.repeat(ctx, false, func() (wire.Opaque, error) {
+		_, err := c.deliver(ctx, operations["program_offer"], func() (wire.Opaque, error) {
 			return wire.Opaque{}, c.programs.Leave(ctx, id)
 		})
 		if err != nil {

@@ -17,14 +17,24 @@ type Entry struct {
 	Value  wire.Opaque
 }
 
-func (e *Entry) field() (string, any, error) {
-	if e.Future == nil {
-		return "data", e.Value, nil
+// store sends a request that stores e in the named queue or variable.
+func (c *Client) store(ctx context.Context, op, name string, e Entry) error {
+	f := e.Future
+	if f == nil {
+		_, err := c.callAndWait(ctx, op, "name", name, "data", e.Value)
+		return err
 	}
-	if err := e.Future.SubmitError(); err != nil {
-		return "", nil, err
+	if err := f.SubmitError(); err != nil {
+		return err
 	}
-	return "key", e.Future.Key(), nil
+
+	// If the request overtook the submission, which may be another client's, it could store an earlier life of the key.
+	if err := f.c.awaitStream(ctx, operations[op].follows, f); err != nil {
+		return fmt.Errorf("client: the scheduler has not confirmed task %s: %w", f.Key(), err)
+	}
+
+	_, err := c.callAndWait(ctx, op, "name", name, "key", f.Key())
+	return err
 }
 
 // A Queue is a FIFO queue shared by all clients that use the same name.
@@ -97,16 +107,7 @@ func (q *Queue) Put(ctx context.Context, e Entry) error {
 }
 
 func (q *Queue) put(ctx context.Context, e Entry) error {
-	name, value, err := e.field()
-	if err != nil {
-		return err
-	}
-	if err := e.Future.awaitSubmission(ctx); err != nil {
-		return err
-	}
-
-	_, err = q.c.callAndWait(ctx, "queue_put", "name", q.name, name, value)
-	return err
+	return q.c.store(ctx, "queue_put", q.name, e)
 }
 
 // Get removes and returns the first item, blocking until one is available. No item is

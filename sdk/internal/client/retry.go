@@ -18,11 +18,13 @@ import (
 // scheduler is gone.
 const noticeTimeout = 2 * time.Second
 
-// repeat sends a request, and retries it if the scheduler exits and a new one resumes the
-// session. If once is set, it retries only if the old scheduler definitely did not handle
-// the request.
-func (c *Client) repeat(ctx context.Context, once bool, send func() (wire.Opaque, error)) (wire.Opaque, error) {
-	for {
+// deliver calls send after the messages that r follows, and again after a broken connection if r allows that.
+func (c *Client) deliver(ctx context.Context, r rule, send func() (wire.Opaque, error)) (wire.Opaque, error) {
+	for drops := 0; ; {
+		if err := c.awaitStream(ctx, r.follows); err != nil {
+			return wire.Opaque{}, err
+		}
+
 		c.mu.Lock()
 		session := c.link.sessions
 		c.mu.Unlock()
@@ -40,12 +42,22 @@ func (c *Client) repeat(ctx context.Context, once bool, send func() (wire.Opaque
 		if !notHandled && !isLost(err) {
 			return o, err
 		}
-		if !c.awaitNextSession(ctx, session) {
+
+		if c.awaitNextSession(ctx, session) {
+			mayBeHandled := !notHandled && !isNotSent(err) && !c.closedForRestart(session)
+			if mayBeHandled && r.repeat == repeatNever {
+				return o, err
+			}
+			continue
+		}
+
+		// A fault can break a request's connection, yet spare the session's.
+		isDropped := isLost(err) && ctx.Err() == nil && c.Err() == nil
+		if !isDropped || r.repeat != repeatAlways || drops == maxDrops {
 			return o, err
 		}
-		if once && !notHandled && !isNotSent(err) && !c.closedForRestart(session) {
-			return o, err
-		}
+		drops++
+		c.pool.Forget(c.dialled)
 	}
 }
 

@@ -23,42 +23,59 @@ func (c *Client) callForValue(ctx context.Context, op string, fields ...any) (an
 	return v, nil
 }
 
-// Call sends a request to the scheduler and returns the encoded response. The fields are
-// alternating names and values.
+// Call sends a request to the scheduler and returns the encoded response. The fields are alternating names and
+// values. The operation's rule decides how it is ordered and repeated. If Call fails because a connection broke,
+// the request may or may not have been handled.
 func (c *Client) Call(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
-	if nonIdempotentOps[op] {
-		return c.CallOnce(ctx, op, fields...)
-	}
-	return c.callUsing(ctx, false, c.pool.CallRaw, op, fields...)
+	return c.call(ctx, operations[op], op, fields)
 }
 
-// CallInOrder is like Call, for a request that changes futures. It follows all earlier submissions
-// and releases, and the futures reflect it when it returns.
-func (c *Client) CallInOrder(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
-	if err := c.syncStream(ctx); err != nil {
-		return wire.Opaque{}, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
-	}
-
-	o, err := c.Call(ctx, op, fields...)
-	if catchUpErr := c.CatchUp(ctx); err == nil && catchUpErr != nil {
-		err = fmt.Errorf("client: the scheduler accepted %s, but its reports did not arrive: %w", op, catchUpErr)
-	}
-	return o, err
+// CallRepeatable is like Call, for a request that is harmless to handle twice although others of its operation are not.
+func (c *Client) CallRepeatable(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
+	r := operations[op]
+	r.repeat = repeatAlways
+	return c.call(ctx, r, op, fields)
 }
 
-// CallOnce is like Call, for requests that must not be handled twice. If the connection
-// breaks before the response arrives, it returns an error, and the request may or may not
-// have been handled. The exception is a planned scheduler restart, after which the
-// request is sent to the new scheduler.
-func (c *Client) CallOnce(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
-	return c.callUsing(ctx, true, c.pool.CallOnce, op, fields...)
+func (c *Client) call(ctx context.Context, r rule, op string, fields []any) (wire.Opaque, error) {
+	m, err := wire.NewRequest(op, fields...)
+	if err != nil {
+		return wire.Opaque{}, err
+	}
+
+	// An idle connection may have broken unnoticed, which would fail a restart that the scheduler never saw.
+	if r.repeat == repeatAfterReconnect {
+		c.pool.Forget(c.dialled)
+	}
+
+	c.recordSharedTasks(op)
+	send := c.senderFor(r)
+	o, err := c.deliver(ctx, r, func() (wire.Opaque, error) { return send(ctx, c.dialled, m) })
+
+	var reportsErr error
+	if r.reports { // a request that failed may have changed futures too
+		reportsErr = c.awaitStream(ctx, reportsSoFar)
+	}
+
+	if err != nil {
+		return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
+	}
+	if reportsErr != nil {
+		return o, fmt.Errorf("client: the scheduler accepted %s, but its reports did not arrive: %w", op, reportsErr)
+	}
+	return encodeReference(o)
 }
 
-// nonIdempotentOps is the set of operations for which Call uses CallOnce.
-var nonIdempotentOps = map[string]bool{"queue_put": true, "queue_create": true, "run_function": true}
+// A sender makes one attempt at a request.
+type sender func(ctx context.Context, address string, m wire.Msg) (wire.Opaque, error)
 
-// stopsWorkers is the set of operations that would stop more workers if a scheduler handled them twice.
-var stopsWorkers = map[string]bool{"restart": true, "restart_workers": true, "retire_workers": true}
+// senderFor keeps the pool from repeating a request on its own, unless r allows that.
+func (c *Client) senderFor(r rule) sender {
+	if r.repeat == repeatAlways {
+		return c.pool.CallRaw
+	}
+	return c.pool.CallOnce
+}
 
 // sharesTasks is the set of operations that can make tasks outlive this client.
 var sharesTasks = map[string]bool{"publish_put": true, "queue_put": true, "variable_set": true}
@@ -69,35 +86,6 @@ func (c *Client) recordSharedTasks(op string) {
 		c.hasDetachedTasks = true
 		c.mu.Unlock()
 	}
-}
-
-func (c *Client) callUsing(
-	ctx context.Context, once bool, call func(context.Context, string, wire.Msg) (wire.Opaque, error),
-	op string, fields ...any,
-) (wire.Opaque, error) {
-	m, err := wire.NewRequest(op, fields...)
-	if err != nil {
-		return wire.Opaque{}, err
-	}
-
-	if err := c.awaitEarlierCalls(ctx); err != nil {
-		return wire.Opaque{}, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
-	}
-
-	c.recordSharedTasks(op)
-	send := func() (wire.Opaque, error) { return call(ctx, c.dialled, m) }
-	o, err := c.repeat(ctx, once, send)
-
-	// A fault can break a request's connection, yet spare the session's.
-	repeatable := !once && !stopsWorkers[op]
-	for drops := 0; repeatable && drops < maxDrops && isLost(err) && ctx.Err() == nil && c.Err() == nil; drops++ {
-		c.pool.Forget(c.dialled)
-		o, err = c.repeat(ctx, once, send)
-	}
-	if err != nil {
-		return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
-	}
-	return encodeReference(o)
 }
 
 // encodeReference encodes a response that was passed in-process as a Go value.

@@ -93,7 +93,15 @@ func (c *Client) adopt(ctx context.Context, futures []Future, keys []wire.Key) e
 	}
 	c.mu.Unlock()
 
-	return c.CatchUp(ctx)
+	return c.awaitStream(ctx, reportsSoFar)
+}
+
+// callBeforeAdopt sends one of a scatter's requests. It leaves the wait for reports to adopt, since the futures
+// ignore them until then.
+func (c *Client) callBeforeAdopt(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
+	r := operations[op]
+	r.reports = false
+	return c.call(ctx, r, op, fields)
 }
 
 // errValuesLost means that a worker no longer had values when the scheduler claimed them.
@@ -127,7 +135,8 @@ func (c *Client) distribute(ctx context.Context, items []Item, keys []wire.Key, 
 }
 
 func (c *Client) distributeOnce(ctx context.Context, items []Item, keys []wire.Key, workers []string, copies int) error {
-	if err := c.syncStream(ctx); err != nil { // earlier releases of the keys must come first
+	// Earlier releases of the keys must also precede the values that go directly to workers.
+	if err := c.awaitStream(ctx, wholeStream); err != nil {
 		return err
 	}
 
@@ -408,7 +417,7 @@ func (c *Client) sendToWorker(ctx context.Context, address string, m *wire.Updat
 	}
 
 	data, _ := body.Field("data")
-	_, err = c.Call(ctx, "scatter", "data", data, "workers", []string{address}, "client", c.id)
+	_, err = c.callBeforeAdopt(ctx, "scatter", "data", data, "workers", []string{address}, "client", c.id)
 
 	// The scheduler may block the operation, or accept smaller messages than workers do.
 	if err != nil && c.routes.Direct(ctx, address, route.Patient) {
@@ -453,7 +462,7 @@ func (c *Client) reportHolders(ctx context.Context, items []Item, holders map[st
 		fields = append(fields, "gdask_placement", placement)
 	}
 
-	reply, err := c.Call(ctx, "update_data", fields...)
+	reply, err := c.callBeforeAdopt(ctx, "update_data", fields...)
 	if status, _ := reply.Field("status"); err == nil && status.Text() == "partial-fail" {
 		return errValuesLost
 	}

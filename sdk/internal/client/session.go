@@ -19,7 +19,7 @@ type schedulerLink struct {
 	current     *connection // nil while disconnected, and until the session is resumed
 	latest      *connection // like current, but never nil
 	outbox      outbox
-	markers     map[string]wire.Msg // stream markers that requests are waiting for; see flushStream
+	markers     map[string]wire.Msg // stream markers that requests are waiting for; see callWithMarker
 	epoch       wire.Epoch          // epoch of the latest session
 	newest      wire.Epoch          // latest epoch that is not zero; used only by connect
 	loss        string              // why the scheduler may not know the keys of resumed futures

@@ -265,6 +265,6 @@ func (c *Client) isWantedLater(s *keyState) bool {
 // Retry reruns failed tasks, along with any dependencies that caused them to fail. When it returns,
 // their futures no longer have the old outcome.
 func (c *Client) Retry(ctx context.Context, keys []wire.Key) error {
-	_, err := c.CallInOrder(ctx, "retry", "keys", keys, "client", c.id)
+	_, err := c.Call(ctx, "retry", "keys", keys, "client", c.id)
 	return err
 }

@@ -22,16 +22,7 @@ func (v *Variable) Name() string { return v.name }
 
 // Set stores e in the variable.
 func (v *Variable) Set(ctx context.Context, e Entry) error {
-	name, value, err := e.field()
-	if err != nil {
-		return err
-	}
-	if err := e.Future.awaitSubmission(ctx); err != nil {
-		return err
-	}
-
-	_, err = v.c.callAndWait(ctx, "variable_set", "name", v.name, name, value)
-	return err
+	return v.c.store(ctx, "variable_set", v.name, e)
 }
 
 // Get returns the variable's value, blocking until it is set.
