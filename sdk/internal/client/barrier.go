@@ -59,7 +59,7 @@ func (c *Client) awaitStream(ctx context.Context, b barrier, submitted ...*Futur
 		if session != c.link.sessions { // reports were lost with the connection, and have been requested again
 			session = c.link.sessions
 			generation = c.sendGeneration()
-			if b.needsJournal() && c.savesGenerations() && c.link.current != nil {
+			if b.needsJournal() && c.link.savesGenerations && c.link.current != nil {
 				c.link.current.sendCountRequest(&wire.ConfirmMessages{Urgent: true})
 			}
 		}

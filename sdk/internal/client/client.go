@@ -211,13 +211,12 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 
 	c.link.current = conn
 	c.link.latest = conn
-	c.generations.areRepeated = conn.repeatsGenerations
 	c.lease.Renew(conn.lastAnswered, conn.leaseDuration())
-	c.link.peer = conn.conn.Peer()
+	c.link.capabilities = conn.capabilities
 	c.link.epoch = conn.epoch
 	c.byReference = conn.conn.ByReference() && c.settings.InProcessAddress == ""
 
-	if conn.confirms() {
+	if conn.confirms {
 		c.link.outbox.mode = undecided
 		conn.stream.Send(&wire.ResumeClient{})
 	}

@@ -46,7 +46,7 @@ func TestSubmit_NoGoFunctionsOnDaskScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dial(Settings{})
-		c.link.peer.GDask = 0
+		c.link.isGDask = false
 		futures := c.Submit(Graph{Tasks: tasks("x")})
 		if err := futures[0].Exception(t.Context()); !errors.Is(err, errPythonScheduler) {
 			t.Errorf("got %v", err)

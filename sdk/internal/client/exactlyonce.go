@@ -79,11 +79,11 @@ func (l *lanes) put(id requestID) {
 	l.free = append(l.free, id)
 }
 
-// recognizesRepeats reports whether requests get IDs. Earlier releases support them only with a journal.
+// recognizesRepeats reports whether requests get IDs.
 func (c *Client) recognizesRepeats() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.link.epoch.IsZero() || c.link.latest.lockGrace > 0
+	return c.link.recognizesRepeats
 }
 
 // perform sends r and returns its response. If ctx ends first, the scheduler gives back
@@ -142,7 +142,7 @@ func isFinalResponse(err error) bool {
 // sendWithoutID sends r to a scheduler that cannot recognize a repeated request.
 func (c *Client) sendWithoutID(ctx context.Context, r *request) (wire.Opaque, error) {
 	c.mu.Lock()
-	confirms := r.op == "queue_get" && c.link.peer.GDask > 0
+	confirms := r.op == "queue_get" && c.link.isGDask
 	c.mu.Unlock()
 
 	plain := operations[r.op]

@@ -17,7 +17,6 @@ const unsubmitted = math.MaxInt64
 
 // generations holds those numbers. Its fields are guarded by Client.mu.
 type generations struct {
-	areRepeated  bool  // by the latest scheduler; see wire.StreamStart
 	latest       int64 // given to the latest submission
 	acknowledged int64 // repeated by the scheduler; it moves back when a connection is lost
 	confirmed    int64 // the latest whose messages had all left the outbox at the last confirmation
@@ -35,7 +34,7 @@ func (g *generations) next() int64 {
 // isAcknowledged reports whether the scheduler's next message follows the given generation. With a scheduler
 // that repeats none, the client has to assume so. The caller must hold c.mu.
 func (c *Client) isAcknowledged(generation int64) bool {
-	if !c.generations.areRepeated {
+	if !c.link.repeatsGenerations {
 		return generation != unsubmitted
 	}
 	return generation <= c.generations.acknowledged
@@ -43,12 +42,7 @@ func (c *Client) isAcknowledged(generation int64) bool {
 
 // isSaved is like isAcknowledged, but also holds for the scheduler's successors. The caller must hold c.mu.
 func (c *Client) isSaved(generation int64) bool {
-	return c.isAcknowledged(generation) && (!c.savesGenerations() || generation <= c.generations.confirmed)
-}
-
-// savesGenerations reports whether the scheduler has a journal, and confirms what that holds. The caller must hold c.mu.
-func (c *Client) savesGenerations() bool {
-	return c.generations.areRepeated && !c.link.epoch.IsZero() && c.link.outbox.mode != never
+	return c.isAcknowledged(generation) && (!c.link.savesGenerations || generation <= c.generations.confirmed)
 }
 
 // reportedStates iterates over the states to which a report about k applies. The caller must hold c.mu.
@@ -80,7 +74,7 @@ func (c *Client) sendGeneration() int64 {
 	c.flushReleases()
 
 	generation := c.generations.next()
-	if c.generations.areRepeated {
+	if c.link.repeatsGenerations {
 		c.send(&wire.ClientGeneration{Generation: generation})
 		c.generations.endsStream = true
 	}

@@ -64,7 +64,7 @@ func (c *Client) recordProgram(id string) {
 func (c *Client) uploadDetachedPrograms(ctx context.Context) error {
 	c.mu.Lock()
 	programs := c.usedPrograms
-	if !c.hasDetachedTasks || c.err != nil || c.link.peer.GDask == 0 {
+	if !c.hasDetachedTasks || c.err != nil || !c.link.isGDask {
 		programs = nil
 	}
 	c.mu.Unlock()

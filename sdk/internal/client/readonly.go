@@ -38,7 +38,7 @@ func DialReadOnly(ctx context.Context, address string, s Settings) (*Client, err
 		return nil, fmt.Errorf("client: cannot connect to the scheduler at %s: %w", address, err)
 	}
 
-	c.link.peer = conn.Peer()
+	c.link.capabilities = readCapabilities(conn, &wire.StreamStart{})
 	_ = conn.Close() // it only verified the token; requests use the pool
 
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))

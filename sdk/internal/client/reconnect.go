@@ -145,7 +145,7 @@ func (c *Client) requestResume(n *connection) (resumed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if !n.confirms() {
+	if !n.confirms {
 		c.resume(n, never, nil)
 		return true
 	}
@@ -202,8 +202,7 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 
 	link.current = n
 	link.latest = n
-	c.generations.areRepeated = n.repeatsGenerations
-	link.peer = n.conn.Peer()
+	link.capabilities = n.capabilities
 	link.epoch = n.epoch
 	link.sessions++
 	link.changed.Notify()

@@ -86,7 +86,7 @@ func (c *Client) adopt(ctx context.Context, futures []Future, keys []wire.Key) e
 	}
 
 	c.send(&wire.ClientDesiresKeys{Keys: keys, Client: c.id})
-	if c.link.peer.GDask == 0 { // Dask's scheduler does not report unknown keys unasked
+	if !c.link.isGDask { // Dask's scheduler does not report unknown keys unasked
 		for _, k := range keys {
 			c.send(&wire.ReportKey{Key: k})
 		}

@@ -15,7 +15,8 @@ import (
 
 // schedulerLink tracks the client's connection to the scheduler across reconnects.
 type schedulerLink struct {
-	peer        wire.Peer
+	capabilities // of the latest scheduler
+
 	current     *connection // nil while disconnected, and until the session is resumed
 	latest      *connection // like current, but never nil
 	outbox      outbox
@@ -33,6 +34,8 @@ type schedulerLink struct {
 
 // connection is one connection to the scheduler.
 type connection struct {
+	capabilities
+
 	conn     *wire.Conn
 	stream   *wire.Stream
 	address  string
@@ -41,12 +44,9 @@ type connection struct {
 	failure  error         // error in the batch that resumed the session
 	received chan struct{} // capacity 1; signals traffic since the last heartbeat
 
-	lockGrace          time.Duration // see wire.StreamStart; 0 in process, where nothing can interrupt the connection
-	repeatsGenerations bool          // see wire.StreamStart
-	revokes            bool          // the scheduler waits until lock holders are cancelled
-	direct             bool          // no proxy is involved
-	paused             atomic.Bool   // closed because the scheduler was silent although its host was not
-	exited             atomic.Bool   // closed by the scheduler's exit
+	direct bool        // no proxy is involved
+	paused atomic.Bool // closed because the scheduler was silent although its host was not
+	exited atomic.Bool // closed by the scheduler's exit
 
 	// These are guarded by Client.mu. The times are those at which requests were sent; see requestCount.
 	revoked      bool
@@ -57,9 +57,6 @@ type connection struct {
 	ctx    context.Context // cancelled by close
 	cancel context.CancelFunc
 }
-
-// confirms reports whether the scheduler confirms messages; see [never].
-func (n *connection) confirms() bool { return n.conn.Peer().GDask > 0 && !n.conn.ByReference() }
 
 func (n *connection) close() {
 	n.cancel()
@@ -140,13 +137,11 @@ func (c *Client) register(n *connection) error {
 
 	n.epoch = start.Epoch
 	n.lost = start.Lost
-	n.repeatsGenerations = start.Generations
+	n.capabilities = readCapabilities(conn, start)
 	c.link.newest = cmp.Or(start.Epoch, c.link.newest)
 
 	n.lastAnswered = n.lastRequest
-	n.revokes = start.LockGrace > 0
-	if n.revokes && n.confirms() {
-		n.lockGrace = time.Duration(start.LockGrace * float64(time.Second))
+	if n.lockGrace > 0 {
 		n.direct = n.isDirect(start.Source)
 		tcpsocket.Monitor(conn.NetConn(), restartTimeout)
 	}
@@ -223,7 +218,7 @@ func (c *Client) fail(cause error) {
 	if n := c.link.outbox.countDurable(); n > 0 && !errors.Is(cause, errSessionClosed) {
 		c.link.abandoned = unconfirmedError(n, err)
 	}
-	if c.link.latest.revokes {
+	if c.link.revokes {
 		c.loseLocks(err.Error())
 	}
 	c.failLocked(err)

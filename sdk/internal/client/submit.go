@@ -41,7 +41,7 @@ func (c *Client) Submit(g Graph) []Future {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.link.peer.GDask == 0 {
+	if !c.link.isGDask {
 		return c.rejectGraph(&g, n)
 	}
 
