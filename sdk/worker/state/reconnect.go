@@ -37,12 +37,11 @@ func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 
 	var unfinished []*Task
 	for t := range m.tasks.All() {
-		if t.State == Memory {
-			held = append(held, wire.KeySize{Key: t.Key, Nbytes: t.Nbytes})
-		} else if t.started() || t.queued() { // the executor may have returned a task since Disconnect
+		if t.started() || t.queued() { // the executor may have returned a task since Disconnect
 			unfinished = append(unfinished, t)
-		} else if t.replacement != nil {
-			held = append(held, wire.KeySize{Key: t.Key, Nbytes: t.replacement.Nbytes})
+		} else if t.HoldsValue() {
+			_, nbytes := t.HeldValue()
+			held = append(held, wire.KeySize{Key: t.Key, Nbytes: nbytes})
 		}
 	}
 	sortTasks(unfinished)
@@ -85,7 +84,7 @@ func (m *Machine) reset(keepStarted bool) {
 	var all []*Task
 	scattered := map[*Task]*Item{}
 	for t := range m.tasks.All() {
-		if keepStarted && t.replacement != nil {
+		if keepStarted && t.isScatteredOver() {
 			scattered[t] = t.replacement
 		}
 

@@ -24,7 +24,7 @@ func (m *Machine) freeKeys(e *wire.FreeKeys) {
 // free-keys crosses the worker's add-keys, and the key is computed again meanwhile.
 func (m *Machine) reportNotHeld(keys NotHeld) {
 	for _, k := range keys {
-		if t := m.tasks.Get(k); t == nil || (t.State != Memory && t.replacement == nil) {
+		if t := m.tasks.Get(k); t == nil || !t.HoldsValue() {
 			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: "not-held"})
 		}
 	}
@@ -178,10 +178,10 @@ func (m *Machine) removeReplicas(e *wire.RemoveReplicas) {
 		case t.State == Memory:
 			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: e.StimulusID})
 			m.release(t)
-		case t.replacement != nil && t.State == Cancelled:
+		case t.isScatteredOver() && t.State == Cancelled:
 			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: k, StimulusID: e.StimulusID})
 			t.replacement = nil
-		case t.replacement != nil:
+		case t.isScatteredOver():
 			kept = append(kept, k)
 		case t.replicaWanted: // still fetched if a task needs it
 			t.replicaWanted = false

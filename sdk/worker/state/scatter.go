@@ -61,7 +61,7 @@ func (m *Machine) claim(e *wire.ClaimValues) {
 		}
 
 		// A repeated claim finds nothing staged, but the value is there.
-		if t.State != Memory && t.replacement == nil {
+		if !t.HoldsValue() {
 			reply.Missing = append(reply.Missing, k)
 			m.forget(t)
 		}
@@ -102,16 +102,31 @@ func (m *Machine) updateData(e *UpdateData) {
 	}
 }
 
+// isScatteredOver reports whether a value was scattered while a run of t has yet to return. The run keeps t out of
+// the Memory state, but the scheduler already counts the worker as a holder. So the value is served, reported and
+// released like any other, until handleDone chooses between it and the run's result.
+func (t *Task) isScatteredOver() bool { return t.replacement != nil }
+
 // Replacement returns the value that was scattered while a run of the same key has yet to return, or nil.
-// The scheduler already counts the worker as its holder.
 func (t *Task) Replacement() *Item { return t.replacement }
+
+// HoldsValue reports whether the worker is a holder of t's key.
+func (t *Task) HoldsValue() bool { return t.State == Memory || t.isScatteredOver() }
+
+// HeldValue returns the value for which HoldsValue is true, and its size.
+func (t *Task) HeldValue() (data any, nbytes int64) {
+	if t.isScatteredOver() {
+		return t.replacement.Data, t.replacement.Nbytes
+	}
+	return t.Data, t.Nbytes
+}
 
 func (m *Machine) storeScattered(t *Task, item *Item) {
 	if t.Actor { // the client scattered a handle to the actor
 		m.discardCopy(item)
 		return
 	}
-	if t.Running() { // handleDone chooses between this value and the result
+	if t.Running() {
 		t.replacement = item
 		return
 	}

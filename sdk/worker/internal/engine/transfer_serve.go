@@ -92,20 +92,15 @@ func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbyte
 
 	for _, k := range keys {
 		t := m.Task(k)
-		var data any
-		switch {
-		case t == nil:
-			continue
-		case t.State == state.Memory:
-			m.MarkUsed(t)
-			data = t.Data
-			nbytes += t.Nbytes
-		case t.Replacement() != nil:
-			data = t.Replacement().Data
-			nbytes += t.Replacement().Nbytes
-		default:
+		if t == nil || !t.HoldsValue() {
 			continue
 		}
+		if t.State == state.Memory {
+			m.MarkUsed(t)
+		}
+
+		data, size := t.HeldValue()
+		nbytes += size
 
 		// The reply is encoded outside the inbox. If the scheduler freed the key in between, the file or hosted value
 		// would be gone.
