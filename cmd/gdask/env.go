@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/security"
 )
@@ -38,8 +38,8 @@ func (a *app) envCommand() *cobra.Command {
 
 			// A shell evaluates the output, so paths must not be escaped for display.
 			for _, name := range slices.Sorted(maps.Keys(variables)) {
-				value := strings.ReplaceAll(variables[name], "'", `'\''`)
-				_, _ = fmt.Fprintf(textutil.RawWriter(a.out), "export %s='%s'\n", name, value)
+				value := shellquote.Quote(variables[name])
+				_, _ = fmt.Fprintf(textutil.RawWriter(a.out), "export %s=%s\n", name, value)
 			}
 			return nil
 		},

@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
@@ -226,7 +227,7 @@ func (in *installation) printInstalled(p installedPlugin) error {
 func (a *app) commandLine(rest string) string {
 	words := []string{"gdask"}
 	for _, file := range a.files {
-		words = append(words, "--config", skeleton.Quoted(file))
+		words = append(words, "--config", shellquote.Argument(file))
 	}
 	return strings.Join(append(words, rest), " ")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/secrets"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 )
 
 // Secret is a configuration value that only the plugin may see. It prints and marshals as
@@ -174,7 +175,7 @@ func spellings(value string) []string {
 		url.PathEscape(value),
 		strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value),
 		strings.ReplaceAll(value, `\`, `\\`),
-		strings.ReplaceAll(value, `'`, `'\''`),
+		shellquote.Escape(value),
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/clustermanager"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 )
 
 // submission is one sbatch invocation for a job array.
@@ -91,14 +92,14 @@ func (s submission) script() string {
 	for _, j := range s.jobs {
 		fmt.Fprintf(&b, "%d)", indexOf(j.ID, s.jobs[0].ID))
 		for _, name := range slices.Sorted(maps.Keys(j.Env)) {
-			b.WriteString(" export " + name + "=" + quote(j.Env[name]) + ";")
+			b.WriteString(" export " + name + "=" + shellquote.Argument(j.Env[name]) + ";")
 		}
 		b.WriteString(";\n")
 	}
 	b.WriteString("esac\n")
 
 	// With exec, the worker receives signals and sets the job's exit code.
-	b.WriteString("exec " + quoteAll(s.pool.Command) + "\n")
+	b.WriteString("exec " + shellquote.Join(s.pool.Command) + "\n")
 	return b.String()
 }
 
@@ -107,25 +108,5 @@ func (s submission) text() string {
 	names := slices.Sorted(maps.Keys(s.pool.Env))
 	return fmt.Sprintf("# environment variables (values may contain secrets): %s\n"+
 		"sbatch %s <<'SCRIPT'\n"+
-		"%sSCRIPT\n", strings.Join(names, ", "), quoteAll(s.arguments()), s.script())
-}
-
-// quote quotes a string as a single shell word.
-func quote(text string) string {
-	isPlain := func(r rune) bool {
-		return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') ||
-			strings.ContainsRune("-_=/.,:%+@", r)
-	}
-	if text != "" && !strings.ContainsFunc(text, func(r rune) bool { return !isPlain(r) }) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
-func quoteAll(words []string) string {
-	quoted := make([]string, len(words))
-	for i, w := range words {
-		quoted[i] = quote(w)
-	}
-	return strings.Join(quoted, " ")
+		"%sSCRIPT\n", strings.Join(names, ", "), shellquote.Join(s.arguments()), s.script())
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 )
 
 const (
@@ -82,12 +83,7 @@ type client struct {
 func (c client) command(host string) string {
 	port, name := destination(host)
 	words := slices.Concat([]string{"ssh"}, c.options, port, []string{name})
-	for i, w := range words {
-		if strings.ContainsAny(w, " '\"$~*") {
-			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(words, " ")
+	return shellquote.Join(words)
 }
 
 // addressURL matches a URL with an IPv6 address, which ssh does not accept.

@@ -9,6 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 )
 
 // Commands are sent as lines that a remote shell reads from the connection and evaluates.
@@ -94,5 +95,5 @@ var variableName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // quote quotes a string as a single shell word on one line. It relies on $newline
 // containing a line break.
 func quote(text string) string {
-	return "'" + strings.NewReplacer("'", `'\''`, "\n", `'"$newline"'`).Replace(text) + "'"
+	return strings.ReplaceAll(shellquote.Quote(text), "\n", `'"$newline"'`)
 }

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
@@ -129,7 +130,7 @@ func (m *Module) pythonClass() string {
 // Commands returns the commands that the user should run next.
 func (m *Module) Commands() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "cd %s\n", Quoted(m.Dir))
+	fmt.Fprintf(&b, "cd %s\n", shellquote.Argument(m.Dir))
 
 	if m.Python {
 		b.WriteString("pip install -e '.[test]'                 # once, in the environment that has gdask\n")
@@ -178,7 +179,7 @@ func (m *Module) moduleFiles() (map[string]string, error) {
 	return map[string]string{"go.mod": strings.Join(lines, "\n"), "go.sum": string(sum)}, nil
 }
 
-// Quoted quotes a path for go.mod and shells, if necessary.
+// Quoted quotes a path for go.mod, if necessary.
 func Quoted(path string) string {
 	if strings.ContainsAny(path, " \t'\"`(),") {
 		return strconv.Quote(path)

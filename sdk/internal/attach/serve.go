@@ -24,6 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/pluginprocess"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/internal/service"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/pluginhandshake/peercred"
@@ -119,7 +120,7 @@ func listen(dir string, description *pluginv1.DescribeResponse) (net.Listener, e
 	}
 
 	socket := filepath.Join(dir, "attach")
-	script := fmt.Sprintf("#!/bin/sh\n%s=%s exec %s \"$@\"\n", SocketEnv, quote(socket), quote(executable))
+	script := fmt.Sprintf("#!/bin/sh\n%s=%s exec %s \"$@\"\n", SocketEnv, shellquote.Quote(socket), shellquote.Quote(executable))
 	config := fmt.Sprintf("plugins: {%s: {%s: {checksum: \"sha256:%x\"}}}\n",
 		description.Kind, description.Name, sha256.Sum256([]byte(script)))
 
@@ -133,9 +134,6 @@ func listen(dir string, description *pluginv1.DescribeResponse) (net.Listener, e
 	}
 	return net.Listen("unix", socket) //nolint:noctx // Listen does not block
 }
-
-// quote quotes s as a single shell word.
-func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // serveSession serves one gdask process and then stops everything that it started. The
 // inherited set holds the names of the environment variables that this process was started

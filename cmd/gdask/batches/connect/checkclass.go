@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gdask/gdask/cmd/gdask/skeleton"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
@@ -59,7 +59,7 @@ func (s *Session) checkClass(ctx context.Context, l *link) error {
 // cluster starts for it. Whether Python can import a class is left to its workers.
 func (l *launch) checkInstalled(o cluster.LocalOptions) error {
 	if n := len(l.Files); n > 0 { // the lock file is next to the last one
-		o.Plugins.InstallCommand = "gdask --config " + skeleton.Quoted(l.Files[n-1].Path) + " plugin install"
+		o.Plugins.InstallCommand = "gdask --config " + shellquote.Argument(l.Files[n-1].Path) + " plugin install"
 	}
 
 	host, err := cluster.NewHost(o.Plugins) // it starts nothing that would have to be closed

@@ -5,7 +5,6 @@ package connect
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -13,6 +12,7 @@ import (
 	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
@@ -186,7 +186,7 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 	}
 
 	if f.file != "" {
-		s.hint = "--scheduler-file '" + strings.ReplaceAll(f.file, "'", `'\''`) + "'"
+		s.hint = "--scheduler-file " + shellquote.Quote(f.file)
 	}
 
 	s.chosen = true

@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
@@ -222,15 +223,12 @@ func quote(text string) string {
 
 	var b strings.Builder
 	for char := range strings.SplitSeq(text, "") {
-		switch {
-		case char == "'":
-			b.WriteString(`'\''`)
-		case char == "\n" || textutil.EscapeLine(char) == char:
-			b.WriteString(char)
-		default:
-			for _, c := range []byte(char) {
-				fmt.Fprintf(&b, `'"$(printf '\%03o')"'`, c)
-			}
+		if char == "\n" || textutil.EscapeLine(char) == char {
+			b.WriteString(shellquote.Escape(char))
+			continue
+		}
+		for _, c := range []byte(char) {
+			fmt.Fprintf(&b, `'"$(printf '\%03o')"'`, c)
 		}
 	}
 
