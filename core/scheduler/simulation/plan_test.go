@@ -22,6 +22,7 @@ type plan struct {
 // pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
 var pastFailures = map[string]plan{
 	"crashing task fails its neighbors":            {4, []string{"crashing"}, nil},
+	"crashing task and faults share the blame":     {821486, []string{"crashing"}, []string{"pause", "reboot", "reset", "vanish"}},
 	"reply to a registration is lost":              {1, []string{"batch"}, []string{"flaky-restart"}},
 	"dead worker still has the name":               {1, []string{"graph"}, []string{"reboot"}},
 	"worker registers four times in a row":         {49, []string{"batch"}, []string{"flaky-restart"}},

@@ -144,6 +144,32 @@ func (m *Machine) grantRunAlone(t *task, w *worker, c company) bool {
 	return true
 }
 
+// convict attributes t's deaths to it. The tasks that were beside it share those records.
+func (t *task) convict() {
+	for _, d := range t.rare.deaths {
+		if !d.OutOfMemory {
+			d.Culprit = t.prefix.name
+		}
+	}
+}
+
+// forgivenDeaths returns how many of the deaths that count against t were caused by another function. Calls of one
+// function do not excuse each other, since a map whose calls all crash would then kill twice as many workers.
+func (t *task) forgivenDeaths() (n int) {
+	if t.suspicious == math.MaxUint8 { // another death could not be counted
+		return 0
+	}
+
+	deaths := t.rare.deaths
+	first := max(len(deaths)-int(t.suspicious), 0) // endSuspicion has cleared the earlier ones
+	for _, d := range deaths[first:] {
+		if d.Culprit != "" && d.Culprit != t.prefix.name {
+			n++
+		}
+	}
+	return n
+}
+
 // endSuspicion is called when t has finished on w, which shows that it did not cause its deaths.
 func (m *Machine) endSuspicion(t *task, w *worker) {
 	if m.isCrashSuspect(t, w) {

@@ -68,6 +68,27 @@ func TestIsolation_FailsOnlyTaskThatRanAlone(t *testing.T) {
 	s.hasTurn("y", 0)
 }
 
+func TestIsolation_ForgivesDeathsCausedByAnotherFunction(t *testing.T) {
+	s := newScript(t)
+	s.joinIsolating()
+	s.submit("x-1 x-2 y", "x-1", "x-2", "y")
+	s.replaceIsolating()
+	s.replaceIsolating()
+
+	failsAfter := func(key string, deathsAlone int) {
+		t.Helper()
+		for range deathsAlone {
+			s.states(key + " processing")
+			s.isolate(key, wire.Isolated{})
+			s.replaceIsolating()
+		}
+		s.states(key + " erred")
+	}
+	failsAfter("x-1", 2)
+	failsAfter("x-2", 2)
+	failsAfter("y", 4)
+}
+
 func TestIsolation_NoAllowedFailures(t *testing.T) {
 	for name, die := range map[string]func(*script, string){
 		"worker": func(s *script, _ string) { s.replaceIsolating() },

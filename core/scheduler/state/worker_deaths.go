@@ -175,8 +175,12 @@ func (m *Machine) applyDeathPolicy(t *task, w *worker, run int64, alone bool, c 
 	}
 
 	runsAgain := !outOfMemory && m.grantRunAlone(t, w, c)
-	if runsAgain || int(t.suspicious) <= allowed {
+	if runsAgain || int(t.suspicious)-t.forgivenDeaths() <= allowed {
 		return nil
+	}
+
+	if c == noCompany && !outOfMemory {
+		t.convict()
 	}
 	return failure.KilledWorker(t.key, rare.deaths, max(int(t.suspicious), len(rare.deaths)), allowed, w.address)
 }

@@ -15,6 +15,7 @@ type Death struct {
 	ReportExpected bool   // a supervisor will report how the process exited
 	Reason         string // reason given by the supervisor or cluster manager, such as Frozen; may be empty
 	Disconnected   string // why the worker's connection closed
+	Culprit        string // prefix of a task that was present, and later failed by dying alone; not saved
 }
 
 // Exit reasons that are more specific than an exit code. Frozen is reported by
