@@ -1,20 +1,25 @@
-"""Patterns in Git's syntax: those that Git ignores, and the settings under [tool.gdask]."""
+"""Patterns in Git's syntax: those that Git ignores, and the settings under [tool.gdask].
+
+`gdask up --send` runs this module in a Python that may lack this package's dependencies, so each has a substitute.
+"""
 
 from __future__ import annotations
 
-import ast
+import fnmatch
+import importlib
 import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterable
+import sysconfig
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-_WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
-_PARTS = re.compile(r"\*\*/|\*\*$|\[[!^]?[^\]]+\]|\\?.")
-_STRING = r""" "(?:[^"\\\n]|\\.)*" | '[^'\n]*' """
+# Ends every glob and path. Otherwise pathspec also matches a directory's contents, and "!src" would undo "*.key" there.
+_END = "\0"
 
 
 class Pattern:
@@ -26,26 +31,47 @@ class Pattern:
         text = text.removeprefix("!")
         self.is_literal = not re.search(r"[*?\[]", text)
 
-        base_name = base.as_posix().rstrip("/") + "/"
+        self._base = base.as_posix().rstrip("/") + "/"
         self.is_anchored = "/" in text.rstrip("/")
-        anywhere = "" if self.is_anchored else "(?:.*/)?"
         name = text.removeprefix("./").strip("/")
-        self.prefix = base_name + re.split(r"[*?\[]", name)[0]  # all that is known of the directories that lead to a match
+        self.prefix = self._base + re.split(r"[*?\[]", name)[0]  # all that is known of the directories that lead to a match
 
-        end = "/" if text.endswith("/") else "/?"
-        if contents:
-            end = f"(?:{end}|/.*)"
-        self._regex = re.compile(re.escape(base_name) + anywhere + "".join(map(_translate, _PARTS.findall(name))) + end)
+        glob = name if self.is_anchored else "**/" + name
+        glob = re.sub(r"(?<=[^/])\*\*/", "*/**/", glob)  # "a**/b" spans directories too
+        glob = re.sub(r"(?<!\\)\[(?!.*\])", r"\\[", glob)  # pathspec would drop a pattern with an unclosed bracket
+        ends = ["/**/*" if contents or text.endswith("**") else "/"]
+        if not text.endswith("/"):
+            ends.append("")
+        elif glob.split("/")[-1] == "**":  # only the directories below
+            glob += "/*"
+        self._matches = _compile([glob + end + _END for end in ends])
 
     def matches(self, name: str) -> bool:
         """Return whether an absolute path matches. It has forward slashes, and ends with one if it is a directory."""
-        return self._regex.fullmatch(name) is not None
+        return name.startswith(self._base) and self._matches(name.removeprefix(self._base) + _END)
 
 
-def _translate(part: str) -> str:
-    if part.startswith("[") and len(part) > 1:
-        return re.sub(r"^\[!", "[^", part)
-    return _WILDCARDS.get(part) or re.escape(part[-1])
+def _compile(globs: list[str]) -> Callable[[str], bool]:
+    """Return a function that reports whether any of the globs matches a relative path."""
+    with suppress(ImportError):
+        from pathspec import GitIgnoreSpec
+
+        return GitIgnoreSpec.from_lines("/" + glob for glob in globs).match_file
+
+    plain = [re.sub(r"\\([*?\[])|\\(.)|\[\^", _for_fnmatch, glob).split("/") for glob in globs]
+    return lambda name: any(_fnmatch(name.split("/"), parts) for parts in plain)
+
+
+def _for_fnmatch(found: re.Match[str]) -> str:
+    return f"[{found[1]}]" if found[1] else found[2] or "[!"
+
+
+def _fnmatch(names: list[str], globs: list[str]) -> bool:
+    if not names or not globs:
+        return names == globs
+    if globs[0] == "**":
+        return _fnmatch(names, globs[1:]) or _fnmatch(names[1:], globs)
+    return fnmatch.fnmatchcase(names[0], globs[0]) and _fnmatch(names[1:], globs[1:])
 
 
 def match(patterns: list[Pattern], name: str) -> Pattern | None:
@@ -61,7 +87,7 @@ def ignored_in(directory: Path, file: str | Path = ".gitignore") -> list[Pattern
         try:
             if line and not line.startswith("#"):
                 patterns.append(Pattern(line, directory))
-        except re.error:  # Git skips an invalid pattern too
+        except (ValueError, re.error):  # Git skips an invalid pattern too
             continue
     return patterns
 
@@ -154,25 +180,18 @@ def tracked_in(project: Path) -> list[Path]:
 
 
 def _parse_table(text: str) -> Any:
-    if sys.version_info >= (3, 11):
-        import tomllib
-
-        return tomllib.loads(text).get("tool", {}).get("gdask", {})
-    return _parse_plain_table(text)
-
-
-def _parse_plain_table(text: str) -> dict[str, Any]:
-    """Parse the usual form of the table without tomllib, and refuse any other, since it might exclude something."""
-    text = re.sub(rf"(?x) ({_STRING}) | \#.*", lambda found: found[1] or "", text)
-    table = re.search(r"(?ms)^\s*\[tool\.gdask\]\s*$(.*?)(?=^\s*\[|\Z)", text)
-    body = table[1] if table else ""
-    assignment = re.compile(rf"(?x) ([\w-]+) \s*=\s* (\[ (?:{_STRING}|[\s,])* \] | true | false)")
-
-    other_form = re.search(r"""(?m)^\s*(\[\s*)?tool\s*\.\s*["']?gdask\b"""
-                           r"""|^\s*gdask(\.[\w-]+\s*=|\s*=\s*\{\s*(\w+clude|chdir|variables))""", text)
-    if assignment.sub("", body).strip() or (other_form and not table):
-        raise ValueError('on Python 3.10, write it as a [tool.gdask] table whose values are true, false or lists such as ["..."]')
-    return {key: ast.literal_eval(value if value[0] == "[" else value.title()) for key, value in assignment.findall(body)}
+    path = sys.path
+    wheels = sysconfig.get_config_var("WHEEL_PKG_DIR") or Path(sysconfig.get_path("stdlib"), "ensurepip", "_bundled")
+    for name in ("tomllib", "tomli", "pip._vendor.tomli"):
+        try:
+            if name.startswith("pip."):  # an environment without pip still has the wheel that would install it
+                sys.path = [*path, *map(str, Path(wheels).glob("pip-*.whl"))]
+            return importlib.import_module(name).loads(text).get("tool", {}).get("gdask", {})
+        except ImportError:
+            continue
+        finally:
+            sys.path = path
+    raise ValueError("Python 3.10 has no TOML parser; install the package tomli")
 
 
 def _read(file: Path) -> str:

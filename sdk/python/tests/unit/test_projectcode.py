@@ -155,18 +155,43 @@ def test_include_and_exclude(project):
         select(project)
 
 
-def test_settings_without_tomllib():
-    text = '[project]\nname = "gdask"\n[tool.gdask] # ours\nexclude = [\n  "a#[bc]", # why\n  \'d\',\n]\n[tool.other]\ninclude = ["x"]'
-    assert pathpatterns._parse_plain_table(text) == {"exclude": ["a#[bc]", "d"]}
-    assert pathpatterns._parse_plain_table('[tool.uv.sources]\ngdask = { path = "x" }') == {}
+def test_settings_without_dependencies(project):
+    write(project, {"pyproject.toml": '[tool]\ngdask.exclude = ["./a.py"]', ".gitignore": "b.*", "a.py": "", "b.py": ""})
+    script = """if True:
+        import sys
+        sys.modules.update(pathspec=None, tomllib=None, tomli=None)
+        sys.path.append(sys.argv[1])
+        from gdask._code import projectcode
+        print(*projectcode.select(["."], "main.py", []).files)
+    """
+    command = [sys.executable, "-I", "-c", script, Path(environment.__file__).parents[1]]
+    assert [Path(name).name for name in subprocess.check_output(command, cwd=project, text=True).split()] == ["main.py"]
 
-    flags = "[tool.gdask]\ninclude-tracked = true\nchdir = false"
-    assert pathpatterns._parse_plain_table(flags) == {"include-tracked": True, "chdir": False}
 
-    inline = "[tool]\ngdask = { chdir = true }"
-    for other in inline, '[tool]\ngdask.exclude = ["a"]', 'tool.gdask.exclude = ["a"]', '[tool.gdask]\nexclude = "a"':
-        with pytest.raises(ValueError, match="Python 3.10"):
-            pathpatterns._parse_plain_table(other)
+@pytest.fixture(params=["pathspec", "fnmatch"])
+def each_matcher(request, monkeypatch):
+    if request.param == "fnmatch":
+        monkeypatch.setitem(sys.modules, "pathspec", None)
+
+
+@pytest.mark.filterwarnings("error")
+def test_ignored_files_are_those_of_git(project, each_matcher):
+    files = {directory + name for directory in ("", "src/", "src/lib/", "lib/") for name in ("a.py", "b.py", "ab.py")}
+    write(project, dict.fromkeys(files, ""))
+    subprocess.run(["git", "init", "-q"], cwd=project, check=True)
+
+    for lines in (
+        "a.py", "/a.py", "a.py/", "lib/", "/lib", "src/*.py", "src/**", "src/**/", "**/", "**/lib/a.py", "src/**/b.py", "?.py", "[a-b].py",
+        "[!a].py", "[^a].py", r"\a.py", r"\*.py", "#a.py", "a* !ab.py", "a.py !src", "* !*/ !b.py", "src !src/a.py", "[z-c] [ b.py",
+    ):  # fmt: skip
+        write(project, {".gitignore": lines.replace(" ", "\n")})
+        ignored = subprocess.run(["git", "check-ignore", *files], cwd=project, capture_output=True, text=True, check=False).stdout
+        assert files - names(select(project)) == set(ignored.split()), lines
+
+
+def test_settings_match_more_than_git(each_matcher):
+    for text, name in ("./a", "a/b/c"), ("#a", "#a"), ("a ", "a "), ("a[", "a["), ("a/*", "a/b/c"), ("a**/d", "ab/c/d"):
+        assert pathpatterns.Pattern(text, Path("/project"), contents=True).matches(f"/project/{name}"), text
 
 
 def test_home_directory_is_not_walked(project):
