@@ -275,5 +275,5 @@ def _worker_class(given: dict[str, Any], configured: Configuration) -> type:
 def _keywords() -> set[str]:
     """Return the keyword arguments that LocalCluster accepts or forwards to its workers."""
     classes = [distributed.LocalCluster, *distributed.Nanny.__mro__, *distributed.Worker.__mro__]
-    signatures = [inspect.signature(cls) for cls in classes if inspect.isfunction(vars(cls).get("__init__"))]  # others are slow to inspect
+    signatures = [pythonoptions.signature(cls) for cls in classes if inspect.isfunction(vars(cls).get("__init__"))]  # others are slow
     return {name for signature in signatures for name in signature.parameters} | pythonoptions.KEYWORDS

@@ -179,8 +179,10 @@ def _section_at(config: Any, path: Path) -> Mapping[Any, Any]:
 
 
 def _get(config: Any, name: Any) -> Any:
-    if not isinstance(config, Mapping):
+    if config is _ABSENT or not isinstance(config, Mapping):
         return _ABSENT
+    if name in config:
+        return config[name]
     spellings = (name, name.replace("-", "_"), name.replace("_", "-")) if isinstance(name, str) else (name,)
     return next((config[spelling] for spelling in spellings if spelling in config), _ABSENT)
 

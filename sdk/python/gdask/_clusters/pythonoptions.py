@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import inspect
 import logging
 import os
@@ -33,6 +34,8 @@ NOT_FOR_PYTHON = frozenset({"dashboard", "dashboard_address", "preload_nanny", "
 _PROTOCOLS = ("tcp", "tls", "ws", "wss")
 _LISTS = ("plugins", "preload_nanny", "preload_nanny_argv", "services")  # an empty value is equivalent to the default
 
+signature = functools.cache(inspect.signature)  # it is slow, and a cluster asks for each keyword of each worker
+
 
 def only_for_dask(options: Mapping[str, Any]) -> list[str]:
     """Return the given keywords and configuration settings that only Dask workers support."""
@@ -46,7 +49,7 @@ def unknown_keywords(options: Mapping[str, Any]) -> list[str]:
 
 def _is_default(name: str, value: Any) -> bool:
     for cls in (distributed.Nanny, distributed.Worker):
-        if parameter := inspect.signature(cls).parameters.get(name):
+        if parameter := signature(cls).parameters.get(name):
             return value is None or value is parameter.default or (name in _LISTS and not value)
     return False
 
