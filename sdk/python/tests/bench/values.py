@@ -42,7 +42,7 @@ SCRIPT = """
 from {package} import Client
 
 if __name__ == "__main__":
-    with Client(n_workers=2, threads_per_worker=1) as client:
+    with Client(n_workers=2, threads_per_worker=1{keywords}) as client:
         assert client.submit(abs, -1).result() == 1
 """
 
@@ -147,13 +147,13 @@ def holder(package: str) -> Costs:
     return {"Seven workers fetch a 100 MB dict of arrays: peak memory of its holder (MB)": usage.peak / 1e6}
 
 
-def script(package: str) -> Costs:
+def script(package: str, dashboard: bool = True) -> Costs:
     # Adopt the processes that outlive the script, so that their CPU time counts too.
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory, "script.py")
-        path.write_text(SCRIPT.format(package=package))
+        path.write_text(SCRIPT.format(package=package, keywords="" if dashboard else ", dashboard_address=None"))
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
         start = time.perf_counter()
         subprocess.run([sys.executable, path], check=True)
@@ -161,7 +161,7 @@ def script(package: str) -> Costs:
 
     psutil.wait_procs(psutil.Process().children(), timeout=10)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    label = "Script with import, Client() of two workers, one result and close"
+    label = "Script with import, Client() of two workers, one result and close" + ("" if dashboard else ", without a dashboard")
     cpu = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
     return {f"{label}: wall time (s)": seconds, f"{label}: CPU time (s)": cpu}
 
@@ -172,6 +172,7 @@ ROWS: dict[str, tuple[Callable[[str], Costs], int]] = {
     "lookups": (lookups, 3),
     "holder": (holder, 3),
     "script": (script, 9),
+    "headless": (lambda package: script(package, dashboard=False), 9),
 }
 
 
@@ -198,7 +199,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("gdask", help="path of the gdask binary")
     parser.add_argument("rows", nargs="*", default=list(ROWS), help=", ".join(ROWS))
-    parser.add_argument("--repeats", type=int, help="runs per side (default: 9 for script, otherwise 3)")
+    parser.add_argument("--repeats", type=int, help="runs per side (default: 9 for script and headless, otherwise 3)")
     parser.add_argument("--side", choices=SIDES, help=argparse.SUPPRESS)
     options = parser.parse_args()
     for unknown in {*options.rows} - {*ROWS}:
