@@ -279,13 +279,20 @@ PARTS = {
         """,
     ),
     # Dask's workers
+    "import reports": Part(
+        "clients are not warned if Dask's workers have other code",
+        """
+        distributed.worker.Worker: batched_send(msg) batched_stream
+        """,
+        essential=True,
+    ),
     "small results": Part(
         "each call has a higher latency",
         """
         distributed.batched.BatchedSend: buffer interval next_deadline waker
-        distributed.worker.Worker: batched_send(msg) batched_stream
         distributed.worker_state_machine.WorkerState: actors ready
         """,
+        needs=("import reports",),
         replaces="""
         distributed.batched: BatchedSend
         distributed.worker.Worker: batched_send

@@ -25,11 +25,12 @@ class CheckedPlugin(WorkerPlugin):
 
     def setup(self, worker: Any) -> None:
         self.worker, self.warning = worker, problem(self.part)
+        if not self.warning:
+            self.change(worker)  # which may set a warning itself
         if self.warning:
             logging.getLogger("distributed.worker").info(self.warning)
         else:
             worker.plugins.pop(self.name, None)  # a plugin takes time at each transition of a task
-            self.change(worker)
 
     def transition(self, *args: Any, **options: Any) -> None:
         """Warn with the first task. A cluster's workers usually start before its client connects."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import pickle
 from typing import Any
 
+from gdask_compat import problem
 from gdask_compat.importedcode import IMPORTS_TOPIC, tracker
 from gdask_worker.checkedplugin import CheckedPlugin
 
@@ -39,12 +40,11 @@ class SmallResults(CheckedPlugin):
     It also reports what the worker has imported, which must precede the results that depend on it.
     """
 
-    name, part = "small-results", "small results"
+    name, part = "small-results", "import reports"
 
     def change(self, worker: Any) -> None:
         """Change what the worker does with a message for the scheduler."""
         send, state, stream = worker.batched_send, worker.state, worker.batched_stream
-        stream.interval = LONGEST_DELAY
         imports = tracker()
         reported: Any = None
 
@@ -55,20 +55,28 @@ class SmallResults(CheckedPlugin):
                 reported = imports.state(), worker.batched_stream
                 send({"op": "log-event", "topic": IMPORTS_TOPIC, "msg": imports.report()})
 
-        def send_with_result(message: dict[str, Any]) -> None:
+        def send_with_imports(message: dict[str, Any]) -> None:
             if message["op"] in ("task-finished", "task-erred"):
                 report_imports()
+            send(message)
+
+        def send_with_result(message: dict[str, Any]) -> None:
             if message["op"] == "task-finished" and message["nbytes"] <= LARGEST and not state.actors:
                 data = getattr(worker.data, "fast", worker.data)  # what is on disk stays there
                 value = data.get(message["key"], NOTHING)
                 if is_plain(value):
                     message["gdask_value"] = pickle.dumps(value, 5)
-            send(message)
+            send_with_imports(message)
             if len(state.ready) <= len(stream.buffer) or took_long(message):
                 stream.next_deadline = None
                 stream.waker.set()
 
-        worker.batched_send = send_with_result
+        self.warning = problem("small results")
+        if self.warning:
+            worker.batched_send = send_with_imports
+        else:
+            stream.interval = LONGEST_DELAY
+            worker.batched_send = send_with_result
 
 
 def took_long(message: dict[str, Any]) -> bool:

@@ -100,7 +100,7 @@ echo "$GOOS/$GOARCH" > "$2"
     requirements = [Requirement(text) for text in email.message_from_bytes(files["dist-info/METADATA"]).get_all("Requires-Dist")]
     for platform, more in (("win32", set()), ("linux", {"grpcio"}), ("darwin", {"grpcio"})):
         installed = {r.name for r in requirements if not r.marker or r.marker.evaluate({"sys_platform": platform, "extra": ""})}
-        assert installed == {"dask", "distributed"} | more
+        assert installed - {"tomli"} == {"dask", "distributed", "pathspec"} | more
 
 
 def test_pip_builds_from_repository_url(tmp_path: pathlib.Path) -> None:

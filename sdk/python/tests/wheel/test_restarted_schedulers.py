@@ -261,7 +261,8 @@ def test_sweep_survives_restart(client: gdask.Client, scheduler: Scheduler, gate
             until(gate.run, what="the start of the first task")
             [graph] = outbox_of(client).graphs
             frames = [frame for task in graph.message["gdask_tasks"] for frame in task["run_spec"].frames]
-            assert sum(numpy.shares_memory(numpy.frombuffer(frame, "u1"), fold) for frame in frames for fold in folds) == 2
+            lent = sum(numpy.shares_memory(numpy.frombuffer(frame, "u1"), fold) for frame in frames for fold in folds)
+            assert lent == (2 if dask.config.get("gdask.speedups", True) else 0)
 
             if keeps_journal:
                 scheduler.end()
