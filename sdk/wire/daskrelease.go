@@ -21,7 +21,7 @@ type DaskReleaseError struct {
 // Error returns a message with both versions and upgrade instructions.
 func (e *DaskReleaseError) Error() string {
 	return fmt.Sprintf("this %s has distributed %s, but this gdask cluster requires %s or newer; "+
-		"upgrade it, for example with `pip install --upgrade dask distributed`", e.Who, e.Release, OldestDask)
+		"run `pip install distributed==RELEASE` with a release that `gdask version` lists", e.Who, e.Release, OldestDask)
 }
 
 // CheckDaskRelease returns a *DaskReleaseError if the given release of distributed is too

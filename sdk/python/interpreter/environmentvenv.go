@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/program/environment"
 	gdasktasks "github.com/gdask/gdask/sdk/python/gdask_tasks"
 )
@@ -173,9 +174,9 @@ func (v venv) writePython(bin, finalBin string) error {
 
 	script := strings.Join([]string{
 		"#!/bin/sh",
-		"export " + librariesEnv + "=" + shellQuote(v.libraries),
+		"export " + librariesEnv + "=" + shellquote.Quote(v.libraries),
 		`export LD_LIBRARY_PATH="$` + librariesEnv + `${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}"`,
-		"exec " + shellQuote(filepath.Join(finalBin, "python-sent")) + ` "$@"`,
+		"exec " + shellquote.Quote(filepath.Join(finalBin, "python-sent")) + ` "$@"`,
 	}, "\n")
 	return os.WriteFile(filepath.Join(bin, "python"), []byte(script+"\n"), 0o755)
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskgraph "github.com/gdask/gdask/sdk/python/gdask_graph"
 	gdaskpickle "github.com/gdask/gdask/sdk/python/gdask_pickle"
@@ -84,21 +85,17 @@ func flagsOf(path string, env []string) []string {
 func launcherText(python found, sent map[string]*string) string {
 	var text strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(python.set)) {
-		text.WriteString("export " + name + "=" + shellQuote(python.set[name]) + "\n")
+		text.WriteString("export " + name + "=" + shellquote.Quote(python.set[name]) + "\n")
 	}
 
 	for name, value := range sent {
 		if value == nil {
 			text.WriteString("unset " + name + "\n")
 		} else {
-			text.WriteString("export " + name + "=" + shellQuote(*value) + "\n")
+			text.WriteString("export " + name + "=" + shellquote.Quote(*value) + "\n")
 		}
 	}
-	return text.String() + "exec " + shellQuote(python.path) + ` "$@"` + "\n"
-}
-
-func shellQuote(s string) string {
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	return text.String() + "exec " + shellquote.Quote(python.path) + ` "$@"` + "\n"
 }
 
 // variableName matches valid shell variable names.

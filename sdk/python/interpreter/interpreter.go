@@ -17,7 +17,9 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/helper/textutil"
+	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -117,7 +119,7 @@ func find(ctx context.Context, configured, key string, env []string, needsGRPC b
 
 		missing.Reasons = append(missing.Reasons, candidate+": "+err.Error())
 		if lacking, ok := errors.AsType[*lackingError](err); ok && missing.Install == "" {
-			missing.Install = lacking.python + " -m pip install " + strings.Join(lacking.packages, " ")
+			missing.Install = lacking.installCommand()
 		}
 	}
 
@@ -159,6 +161,18 @@ type lackingError struct {
 // Error implements error.
 func (e *lackingError) Error() string {
 	return e.python + " is missing " + strings.Join(e.packages, ", ")
+}
+
+// installCommand returns the command that installs the packages, with a tested Dask release.
+func (e *lackingError) installCommand() string {
+	words := []string{e.python, "-m", "pip", "install"}
+	for _, name := range e.packages {
+		if name == "dask" || name == "distributed" {
+			name += "<=" + gdaskcompat.NewestRelease()
+		}
+		words = append(words, name)
+	}
+	return shellquote.Join(words)
 }
 
 // check returns the interpreter that the named command starts, or an error if it is too

@@ -37,7 +37,8 @@ func TestInterpreter_MissingPythonOrPackages(t *testing.T) {
 	for python, parts := range map[string][]string{
 		old: {old, "distributed 2022.12.1", "2025.4.0 or newer"},
 		lacking: {lacking, "/true/python is missing dask, grpcio)",
-			"install the packages with: /true/python -m pip install dask grpcio, or", "plugins.graph.python.cmd", "GDASK_PYTHON"},
+			"install the packages with: /true/python -m pip install 'dask<=20", "' grpcio, or",
+			"plugins.graph.python.cmd", "GDASK_PYTHON"},
 		broken:             {broken, "exit status 1", "bad install"},
 		"no-such-python-9": {"no-such-python-9", "not found"},
 		ancient:            {"/usr/bin/python3 is Python 3.6.8", OldestPython + " or newer"},
