@@ -37,7 +37,7 @@ def fast() -> Iterator[None]:
         if "distributed" not in sys.modules:
             stack.enter_context(_without_collections())
             stack.enter_context(_with_libyaml())
-            if is_tested_code():
+            if is_tested_code() and os.environ.get("DASK_GDASK__SPEEDUPS", "").lower() not in ("false", "0"):  # dask.config is not loaded
                 stack.enter_context(_deferring())
         yield
 
