@@ -196,6 +196,37 @@ func TestRetire_AllWorkersMovesNoData(t *testing.T) {
 	})
 }
 
+func TestRetire_TellsUnregisteredWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const address = "tcp://127.0.0.1:9000"
+		s := start(t, nil)
+		check := func(worker string, want bool) {
+			t.Helper()
+			synctest.Wait()
+
+			leaves := []any{"workers", []string{address}, "close_workers", false, "remove", false, "report", true}
+			report, _ := mustRequest(t, s, "retire_workers", leaves...).(map[string]any)
+			if _, got := report["unregistered"]; got != want {
+				t.Errorf("%s gets the report %v; want unregistered: %t", worker, report, want)
+			}
+		}
+		check("another scheduler's worker", true)
+
+		newWorker(t, s, address, 1)
+		check("a registered worker", false)
+
+		mustRequest(t, s, "retire_workers", "workers", []string{address}, "close_workers", true)
+		check("a retired worker", false)
+
+		newWorker(t, s, address, 1)
+		s.RemoveWorker(address)
+		check("a lost worker at a retired one's address", true)
+
+		s.SkipRetirement()
+		check("a worker of a closing cluster", false)
+	})
+}
+
 func TestRetire_KeepsLastWorkerWithData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)

@@ -2,6 +2,7 @@ package loop
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/session"
@@ -25,6 +26,9 @@ func (l *Loop) CloseWorker(w *session.Worker, tell, remove bool) {
 		l.dismiss(w)
 	}
 
+	l.closedWorkers = append(l.closedWorkers, w.Address)
+	l.closedWorkers = l.closedWorkers[max(len(l.closedWorkers)-maxDismissed, 0):]
+
 	w.ExpectedExit = true
 	if tell {
 		l.session.SendToWorker(w, &wire.CloseWorker{Reason: "scheduler-retire"})
@@ -45,6 +49,16 @@ func (l *Loop) CloseWorker(w *session.Worker, tell, remove bool) {
 	default:
 		l.session.RemoveWorker(w, "retired")
 	}
+}
+
+// HasClosed reports whether this scheduler has retired or closed the latest worker at address, or is closing all workers.
+func (l *Loop) HasClosed(address string) bool {
+	return l.closing || slices.Contains(l.closedWorkers, address)
+}
+
+// forgetClosed keeps a new worker from being taken for a closed one that had the same address.
+func (l *Loop) forgetClosed(address string) {
+	l.closedWorkers = slices.DeleteFunc(l.closedWorkers, func(a string) bool { return a == address })
 }
 
 func (l *Loop) keepUntilExit(address string, st *wire.Stream) {

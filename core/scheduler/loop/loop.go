@@ -86,6 +86,7 @@ type Loop struct {
 type connections struct {
 	unsent        []*batchedSend
 	dismissed     []string                   // stream IDs; see dismiss
+	closedWorkers []string                   // addresses, from CloseWorker until a worker registers there again
 	retired       map[string]*wire.Stream    // Dask workers that were asked to exit but are still running, by address
 	clientReaders map[string]<-chan struct{} // by client; closed when its latest connection has been fully read
 

@@ -45,6 +45,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	admitted := l.admit(func() {
 		mayJoin := refusal == ""
 		if mayJoin {
+			l.forgetClosed(w.Address)
 			refusal = l.session.AddWorker(w)
 		} else {
 			l.Apply(state.WorkerNotAdmitted{Nanny: w.Nanny})

@@ -64,7 +64,11 @@ func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
 		return nil, err
 	}
 	if c.Bool("report", false) {
-		return message.NewResponse(message.OrderedMap{{"retired", r.retired}, {"kept", r.kept}}), nil
+		report := message.OrderedMap{{"retired", r.retired}, {"kept", r.kept}}
+		if r.unregistered {
+			report = append(report, message.Entry{"unregistered", true})
+		}
+		return message.NewResponse(report), nil
 	}
 
 	return message.NewResponse(r.retired), nil
@@ -159,6 +163,7 @@ type retirement struct {
 	workers       []*session.Worker
 	retired, kept message.OrderedMap // by address: the worker's identity, or the reason it was kept
 	keptNames     map[string]string  // kept, by name
+	unregistered  bool               // the worker that asked is neither registered nor already retired, so no data moved
 }
 
 // retire retires all workers in r concurrently and waits for them. On error, all workers
@@ -179,6 +184,9 @@ func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 
 	results, err := c.Loop.RunOperations(c.Ctx, func() (events []func(int64) state.Event) {
 		r.workers = c.Loop.Session().FindWorkers(r.names)
+
+		// A worker can ask before it notices that its scheduler has crashed, or has removed it as dead.
+		r.unregistered = r.workerLeaves && len(r.workers) == 0 && !slices.ContainsFunc(r.names, c.Loop.HasClosed)
 
 		for _, w := range r.workers {
 			events = append(events, func(id int64) state.Event {

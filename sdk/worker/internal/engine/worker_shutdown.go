@@ -229,7 +229,10 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 	// A gdask scheduler lists the workers that it did not retire, with the reasons.
 	kept, _ := reply.Field("kept")
 	reason, wasKept := kept.Field(w.address)
+	_, isUnregistered := reply.Field("unregistered")
 	switch {
+	case err == nil && isUnregistered: // the response came before the worker noticed that its stream had broken
+		return w.disconnectedError()
 	case err == nil && wasKept:
 		return fmt.Errorf("worker %s: failed to retire: %s", w.address, reason.Text())
 	case err == nil:

@@ -114,6 +114,36 @@ func TestDrain_RejectionStopsWorker(t *testing.T) {
 	})
 }
 
+func TestDrain_ReportsLossIfUnregistered(t *testing.T) {
+	for name, c := range map[string]struct{ unregistered, holdsData, wantLoss bool }{
+		"holding data":    {unregistered: true, holdsData: true, wantLoss: true},
+		"empty":           {unregistered: true},
+		"already retired": {holdsData: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newScheduler(t, memoryTransport(t))
+				w, ss := s.start(Settings{Execute: taskFuncs{}.run})
+				if c.holdsData {
+					ss.Send(compute("a"))
+					waitFinished(t, ss, "a")
+					synctest.Wait()
+				}
+
+				report := map[string]any{"retired": map[string]any{}, "kept": map[string]any{}}
+				if c.unregistered {
+					report["unregistered"] = true
+				}
+				s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return report } })
+
+				if err := w.Drain(t.Context()); (err != nil) != c.wantLoss {
+					t.Errorf("Drain returned %v; want an error: %t", err, c.wantLoss)
+				}
+			})
+		})
+	}
+}
+
 // A worker spends at most half of the timeout handing off its data.
 func TestStop_MeetsDeadline(t *testing.T) {
 	for name, holds := range map[string]bool{"holding data": true, "empty": false} {
