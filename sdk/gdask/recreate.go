@@ -56,12 +56,7 @@ func (f *Future[R]) RecreateError(ctx context.Context) (key string, err error) {
 
 // recreate runs the task with key k in the current process.
 func (c *Client) recreate(ctx context.Context, k wire.Key) (any, error) {
-	m, err := wire.NewRequest("get_runspec", "key", k)
-	if err != nil {
-		return nil, err
-	}
-
-	spec, err := c.client.Pool().CallRaw(ctx, c.client.Address(), m)
+	spec, err := c.client.Call(ctx, "get_runspec", "key", k)
 	if err != nil {
 		return nil, fmt.Errorf("gdask: fetch definition of task %s: %w", k, err)
 	}

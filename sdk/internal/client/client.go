@@ -266,9 +266,6 @@ func (c *Client) Address() string {
 // values are passed by reference instead of being encoded.
 func (c *Client) ByReference() bool { return c.byReference }
 
-// Pool returns the connection pool that the client uses for requests.
-func (c *Client) Pool() *wire.Pool { return c.pool }
-
 // Actors returns the Caller that makes actor calls on behalf of this client.
 func (c *Client) Actors() *actor.Caller { return c.actors }
 

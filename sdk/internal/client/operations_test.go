@@ -219,6 +219,25 @@ func TestCall_RepeatsByRule(t *testing.T) {
 	})
 }
 
+func TestCall_SurvivesBrokenIdleConnection(t *testing.T) {
+	eachOperation(t, func(r *ruleRun, op string, _ rule) {
+		r.call("echo")
+		if err := r.finish("echo"); err != nil {
+			r.t.Fatal(err)
+		}
+
+		r.f.mu.Lock()
+		idle := r.f.conns[len(r.f.conns)-1]
+		r.f.mu.Unlock()
+		_ = idle.Close()
+
+		r.call(op)
+		if err := r.finish(op); err != nil {
+			r.t.Error(err)
+		}
+	})
+}
+
 func TestCall_AwaitsReportsByRule(t *testing.T) {
 	eachOperation(t, func(r *ruleRun, op string, want rule) {
 		for _, response := range []any{true, map[string]any{"status": "uncaught-error", "text": "refused"}} {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -43,14 +44,16 @@ func (c *Client) call(ctx context.Context, r rule, op string, fields []any) (wir
 		return wire.Opaque{}, err
 	}
 
-	// An idle connection may have broken unnoticed, which would fail a restart that the scheduler never saw.
-	if r.repeat == repeatAfterReconnect {
-		c.pool.Forget(c.dialled)
-	}
-
 	c.recordSharedTasks(op)
 	send := c.senderFor(r)
-	o, err := c.deliver(ctx, r, func() (wire.Opaque, error) { return send(ctx, c.dialled, m) })
+	o, err := c.deliver(ctx, r, func() (wire.Opaque, error) {
+		// An idle connection may have broken unnoticed, which would fail a request that the scheduler never saw.
+		// Queues and actors cannot afford a connection per request, and do not take this path.
+		if r.repeat != repeatAlways {
+			c.pool.Forget(c.dialled)
+		}
+		return send(ctx, c.dialled, m)
+	})
 
 	var reportsErr error
 	if r.reports { // a request that failed may have changed futures too
@@ -98,6 +101,8 @@ func encodeReference(o wire.Opaque) (wire.Opaque, error) {
 	switch v := o.Ref.(type) {
 	case wire.Opaque:
 		return v, nil
+	case *task.Call: // task.DecodeCall accepts the reference, whose arguments may have no encoding
+		return o, nil
 	case msgp.Marshaler:
 		o, err = wire.BodyOpaque(v)
 	default:
