@@ -440,7 +440,7 @@ venv: $(VENV)/.ready ## create the Python environment for tests
 # make test installs only the packages that it needs.
 $(VENV)/.unit-ready: sdk/python/requirements.txt
 	python3 -m venv $(VENV)
-	$(VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -c $< distributed grpcio hatchling numpy pandas pyarrow pytest
+	$(VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -c $< distributed grpcio hatchling numpy pandas pathspec pyarrow pytest
 	.tools/compile-python.sh $(VENV)/bin/python
 	touch $@
 

@@ -73,6 +73,7 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
     reloaded it. `send` defaults to `gdask.client.send` in Dask's configuration, or False, which sends nothing.
     """
 
+    scheduler: Any = None  # the proxy for requests, once the client has an address
     _gdask = cast("Adapter", _NoAdapter())
 
     # A worker sets these on the client of its tasks; see gdask_worker/taskclient.py.

@@ -160,7 +160,7 @@ class Requests:
 
     # Calls that change futures
 
-    async def scatter(self, dask_scatter: Method, data: Any, /, *args: Any, **options: Any) -> Any:
+    async def scatter(self, dask_scatter: Method, /, data: Any, *args: Any, **options: Any) -> Any:
         """Scatter values, and do so again if a worker or the scheduler loses them on the way."""
         if isinstance(data, Iterator):
             data = list(data)
@@ -208,13 +208,13 @@ class Requests:
         return response
 
     async def cancel(
-        self, _dask_cancel: Method, futures: Any, /, reason: Any = None, msg: Any = None, force: bool = False, **_: Any
+        self, _dask_cancel: Method, /, futures: Any, reason: Any = None, msg: Any = None, force: bool = False, **_: Any
     ) -> None:
         """Cancel futures, and wait until their dependents are cancelled too."""
         self._lives.cancel(distributed.futures_of(futures), reason, msg, force)
         await self._connection.wait_for_stream(during_outage=False)
 
-    async def retry(self, dask_retry: Method, futures: Any, /, **options: Any) -> None:
+    async def retry(self, dask_retry: Method, /, futures: Any, **options: Any) -> None:
         """Retry tasks, without losing an outcome that arrives on the stream before the response does."""
         client = self._client
         if self._session.link.outbox is None:  # Dask's scheduler

@@ -240,13 +240,15 @@ class Submissions:
             self._code.comparison.reuse()
         return dask_run(*args, **options)
 
-    async def gather(self, dask_gather: Callable[..., Any], /, futures: Any, errors: str = "raise", **options: Any) -> Any:
+    async def gather(
+        self, dask_gather: Callable[..., Any], /, futures: Any, errors: str = "raise", direct: bool | None = None, **options: Any
+    ) -> Any:
         """Return the results of futures."""
         if self._client.scheduler is not None and inprocess.belong_to(self._client.scheduler.address):
-            options["direct"] = True
+            direct = True
 
         try:
-            return await self._speedups.gather(dask_gather, futures, errors, **options)
+            return await self._speedups.gather(dask_gather, futures, errors, direct=direct, **options)
         except Exception as error:
             self._code.comparison.explain(error)
             raise

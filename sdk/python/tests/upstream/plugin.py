@@ -17,6 +17,7 @@ import pathlib
 import sys
 import tempfile
 
+import dask.config
 import distributed.utils
 import distributed.utils_test
 import pytest
@@ -39,6 +40,8 @@ distributed.utils_test.config_for_cluster_tests = patient_config
 
 if os.environ.get("DASK_TESTS_CLIENT"):
     gdaskclient.substitute()
+    # Each test starts from this copy, which predates gdask's default for admin.traceback.shorten.
+    distributed.utils_test.original_config["admin"] = dask.config.get("admin")
 
 WORKERS = os.environ.get("DASK_TESTS_WORKERS")
 MOST_WORKERS = 10  # per test
