@@ -11,7 +11,7 @@ import importlib
 for name in """
     distributed.cli.dask_worker distributed.cli.dask_scheduler distributed.dashboard.scheduler distributed.shuffle
     dask.array dask.bag dask.dataframe pyarrow.parquet cryptography.x509 grpc pytest sklearn.ensemble ipykernel.kernelapp
-    gdask.client gdask.localcluster
+    gdask.client gdask._fast.shortcalls gdask.localcluster
 """.split():
     with contextlib.suppress(ImportError):  # not every environment has all of them
         importlib.import_module(name)

@@ -6,8 +6,9 @@ import abc
 import functools
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+import dask.config
 import distributed
 from dask.typing import no_default
 
@@ -16,14 +17,17 @@ from gdask import commandtasks, notices
 from gdask._adapter import joblibbackend, startup
 from gdask._adapter import weight as weights
 from gdask._clusters import dashboardlink, programinfo
-from gdask._code import sendmode
+from gdask._code import loadedcode, sendmode  # noqa: F401  # loadedcode must see the program's imports from now on
 from gdask_compat.table import PARTS
+
+if TYPE_CHECKING:
+    from gdask._adapter.adapter import Adapter
 
 # The adapter's part of gdask_compat's table. A worker of an earlier release brings its own table.
 _PART = "client" if "client" in PARTS else "reconnection"
 
-if not gdask_compat.problem(_PART):
-    from gdask._adapter.adapter import Adapter
+if _hidden := dask.config.get("admin.traceback.shorten", None):  # Dask removes its own frames from the errors of tasks
+    dask.config.update_defaults({"admin": {"traceback": {"shorten": [*_hidden, r"gdask[\\/](client\.py|_adapter|_fast)"]}}})
 
 _Method = TypeVar("_Method", bound=Callable[..., Any])
 
@@ -112,6 +116,8 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
             options["extensions"] = extensions
 
         if gdask_compat.usable(_PART):
+            from gdask._adapter.adapter import Adapter  # not earlier, since each local worker imports the program too
+
             self._gdask = Adapter(self, weight, mode, inherits=send is None, speedups=_speedups())
         elif mode or weight != 1:
             raise ImportError(f"send and weight do not work with this version of Dask: {gdask_compat.problem(_PART)}")

@@ -16,7 +16,6 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import dask.config
 from dask.typing import no_default
 from dask.utils import parse_timedelta
 from distributed.core import ConnectionPool, PooledRPCCall
@@ -169,9 +168,6 @@ def _confirm_at_exit() -> None:
         if client._worker is None and client._gdask.connection.has_unconfirmed_changes() and not client.asynchronous:
             client._gdask.confirm_in_thread(client._timeout)
 
-
-if _hidden := dask.config.get("admin.traceback.shorten", None):  # Dask removes its own frames from the errors of tasks
-    dask.config.update_defaults({"admin": {"traceback": {"shorten": [*_hidden, r"gdask[\\/](client\.py|_adapter|_fast)"]}}})
 
 atexit.register(_confirm_at_exit)
 if threading.main_thread().is_alive():  # also run before thread pools shut down, since reconnecting needs one to resolve a host name
