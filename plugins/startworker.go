@@ -204,7 +204,7 @@ func (c *WorkerClasses) startProcess(
 		return w, err
 	})
 
-	// The scheduler limits the exits that a task can cause, so they are no sign of a broken worker.
+	// The scheduler limits the exits that a task can cause, so they do not indicate a broken worker.
 	hasDefaultLimit := processes.restartPolicy().MaxRestarts == 0
 
 	supervisor, err := supervise.Start(ctx, supervise.Settings{

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// A caller's context travels in annotations rather than arguments, so that it does not change
+// A caller's context is sent in annotations rather than arguments, so that it does not change
 // the key of a pure call, and so that worker classes see only the argument that the program gave.
 const (
 	deadlineAnnotation   = "gdask_deadline" // in RFC 3339 format

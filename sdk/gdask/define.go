@@ -12,8 +12,8 @@ import (
 // A Task is a function from A to R that workers can run. Create one with [Define]. It is
 // safe for concurrent use by multiple goroutines.
 //
-// Each method takes a context, whose deadline and OpenTelemetry span context become those of
-// the function's context. Its other values do not travel. When the context is done, the calls
+// Each method takes a context, whose deadline and OpenTelemetry span context are passed to
+// the function's context. Its other values are not sent. When the context is done, the calls
 // that have not finished are cancelled.
 type Task[A, R any] struct {
 	single  *Function[R]              // runs one call

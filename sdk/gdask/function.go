@@ -106,7 +106,7 @@ func newFunction[R any](name string, fn any) *Function[R] {
 func (f *Function[R]) Name() string { return f.name }
 
 // With returns a copy of f that uses the given options. They replace all options of an
-// earlier With, whereas those of [Task.With] and [Client.Annotate] add up.
+// earlier With, whereas options from [Task.With] and [Client.Annotate] add up.
 func (f *Function[R]) With(o Options) *Function[R] {
 	clone := *f
 	clone.options = o

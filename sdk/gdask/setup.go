@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 )
 
-// The setup call travels with every task. A process therefore cannot run a task without it, however
+// The setup call is sent with every task. A process therefore cannot run a task without it, however
 // late it started, and nothing stays in a shared cluster that would configure the program's next run.
 const (
 	setupAnnotation = "gdask_setup"

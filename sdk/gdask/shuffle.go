@@ -13,7 +13,7 @@ import (
 
 // A Key selects the part of a row of type T by which [Shuffle] groups. Create one with [DefineKey].
 type Key[T any] struct {
-	// A worker transfers only whole results, so each piece of a split becomes a result of its own.
+	// A worker transfers only whole results, so each piece of a split becomes a separate result.
 	split  *Function[[][]T]
 	piece  *Function[task.Rows[T]]
 	concat *Function[[]T]

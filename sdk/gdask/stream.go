@@ -21,7 +21,7 @@ import (
 // of a few microseconds are efficient. It reads only a few chunks per thread ahead of the loop.
 //
 // An item that fails yields an [*ItemError], and the stream continues unless the loop breaks.
-// Any other error, such as that of ctx or a panic in the sequence, is the last value. Breaking cancels
+// Any other error, such as ctx's error or a panic in the sequence, is the last value. Breaking cancels
 // the remaining calls.
 //
 // Retries and Timeout apply to each item. If a worker is lost, or an item crashes it or

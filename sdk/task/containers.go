@@ -285,7 +285,7 @@ type decoder struct {
 	frames [][]byte
 	plain  bool // ignore type notes
 
-	compact bool // a time without a zone has that of the previous one; set by Rows
+	compact bool // a time without a zone has the previous time's zone; set by Rows
 
 	// inZone keeps the latest time's zone and its description.
 	zone     *time.Location

@@ -84,7 +84,7 @@ type encoder struct {
 	notes       bool // write notes for what msgpack cannot express; see package wire
 	types       bool // also write notes for the types of interface values
 	wholeFrame  bool // allow a top-level value in a frame even without largeFields
-	compact     bool // omit the zone of a time if it is that of the previous one; set by Rows
+	compact     bool // omit the zone of a time if it equals the previous time's; set by Rows
 
 	// encodeTime keeps the latest time's zone and its encoded note, since the next time usually has the same.
 	zone     *time.Location

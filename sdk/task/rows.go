@@ -10,7 +10,7 @@ import (
 )
 
 // Rows is a slice that is encoded by columns, which only the same program can read. It omits
-// field names and repeated time zones, which make up half of a typical table, and travels in
+// field names and repeated time zones, which make up half of a typical table, and is sent in
 // a frame, which processes on one machine share.
 type Rows[T any] []T
 

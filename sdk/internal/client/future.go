@@ -131,7 +131,7 @@ func ReleaseAll(fs []Future) {
 	}
 }
 
-// Abandon releases those of fs that are pending. Unless their keys have other futures, they then
+// Abandon releases the pending futures in fs. Unless their keys have other futures, they then
 // fail with err. Unlike a cancellation, this does not affect dependent tasks.
 func Abandon(fs []Future, err error) {
 	for i := range fs {

@@ -127,7 +127,7 @@ type gatherState struct {
 	unreadable error         // error for the last result that no worker could send
 }
 
-// ownOutcomes gives each value memory of its own, since large slices are decoded in place
+// ownOutcomes gives each value its own memory, since large slices are decoded in place
 // and the program may modify them.
 func (g *gatherState) ownOutcomes() []Outcome {
 	seen := map[wire.Key]bool{}
