@@ -171,8 +171,8 @@ ROWS: dict[str, tuple[Callable[[str], Costs], int]] = {
     "sweep": (sweep, 3),
     "lookups": (lookups, 3),
     "holder": (holder, 3),
-    "script": (script, 9),
-    "headless": (lambda package: script(package, dashboard=False), 9),
+    "script": (script, 15),
+    "headless": (lambda package: script(package, dashboard=False), 15),
 }
 
 
@@ -199,7 +199,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("gdask", help="path of the gdask binary")
     parser.add_argument("rows", nargs="*", default=list(ROWS), help=", ".join(ROWS))
-    parser.add_argument("--repeats", type=int, help="runs per side (default: 9 for script and headless, otherwise 3)")
+    parser.add_argument("--repeats", type=int, help="runs per side (default: 15 for script and headless, otherwise 3)")
     parser.add_argument("--side", choices=SIDES, help=argparse.SUPPRESS)
     options = parser.parse_args()
     for unknown in {*options.rows} - {*ROWS}:

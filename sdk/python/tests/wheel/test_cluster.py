@@ -15,9 +15,9 @@ import psutil
 import pytest
 
 import gdask
-import gdask.clusterprocess
 import sshserver
 from conftest import WAIT, until
+from gdask._clusters import clusterprocess
 
 SMALL = {"threads_per_worker": 1, "dashboard_address": None}
 
@@ -64,7 +64,7 @@ def test_ssh_cluster_from_start_to_close(ssh: dict[str, Any]) -> None:
 
 
 def test_job_failures_are_reported(ssh: dict[str, Any], caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(gdask.clusterprocess.logger, "handlers", [caplog.handler])
+    monkeypatch.setattr(clusterprocess.logger, "handlers", [caplog.handler])
     with gdask.Cluster("ssh", n_workers=0, **ssh | {"executable": "/no/such/gdask"}) as cluster:
         cluster.scale(1)
         with pytest.raises(RuntimeError, match="(?s)only 0 of 1 workers have joined.*/no/such/gdask"):
