@@ -17,13 +17,12 @@ from gdask_compat.installed import is_tested_code
 
 _FROZEN_BY_PYTHON = 1000  # Python 3.12 freezes a few hundred objects; more mean that the program has called gc.freeze
 _DEFAULTS = (os.path.join("dask", "dask.yaml"), os.path.join("distributed", "distributed.yaml"))
-_HUGE_PAGES = 4 << 20  # bytes from which NumPy allocates much faster than bytearray
 
-# The imports that can wait, by the module that has them. They take a quarter of the time, and many programs need none.
+# The imports that can wait, by the module that has them. NumPy cannot: unpickling imports its submodules in other
+# threads, and it fails to load if two threads import different parts of it concurrently.
 _DEFERRED = {
     "dask.widgets.widgets": ("jinja2", "jinja2.exceptions"),
     "distributed.preloading": ("click",),
-    "distributed.protocol.utils": ("numpy",),
     "distributed.versions": ("packaging.requirements",),
 }
 
@@ -42,8 +41,8 @@ def fast() -> Iterator[None]:
         yield
 
 
-def finish() -> None:
-    """Import what `fast` has deferred. Call this before running code that may count on Dask to have loaded NumPy."""
+def _finish() -> None:
+    """Import what `fast` has deferred. Names that are never called, such as exceptions, are resolved only here."""
     for stand_in in _stand_ins:
         with suppress(ImportError):  # Dask also works if an optional package is broken
             stand_in.resolve()
@@ -66,22 +65,12 @@ class _StandIn:
         return value
 
     def __getattr__(self, name: str) -> Any:
-        finish()
+        _finish()
         return getattr(self.resolve(), name)
 
     def __call__(self, *arguments: Any, **keywords: Any) -> Any:
-        finish()
+        _finish()
         return self.resolve()(*arguments, **keywords)
-
-
-class _NumPy(_StandIn):
-    """Dask imports NumPy only to allocate the buffers of incoming messages."""
-
-    def empty(self, shape: tuple[int], dtype: str) -> Any:
-        if shape[0] >= _HUGE_PAGES or "numpy" in sys.modules:
-            with suppress(ImportError):
-                return self.resolve().empty(shape, dtype)
-        return SimpleNamespace(data=memoryview(bytearray(shape[0])))
 
 
 class _Requirement(str):
@@ -106,7 +95,7 @@ def _deferring() -> Iterator[None]:
             return SimpleNamespace(Requirement=_Requirement)
         if fromlist:
             return SimpleNamespace(**{item: _StandIn(globals, name, item) for item in fromlist})
-        return _NumPy(globals, name) if name == "numpy" else _StandIn(globals, name)
+        return _StandIn(globals, name)
 
     builtins.__import__ = import_later
     try:
@@ -115,9 +104,6 @@ def _deferring() -> Iterator[None]:
         if builtins.__import__ is import_later:  # otherwise a library has wrapped it
             builtins.__import__ = original
 
-    # Dask's workers have threads, and its nannies set OMP_NUM_THREADS, so NumPy must be loaded by then. Both create a monitor.
-    if _stand_ins and (core := sys.modules.get("distributed.core")):
-        vars(core)["SystemMonitor"] = _StandIn(vars(core), "distributed.system_monitor", "SystemMonitor")
     if hasattr(versions := sys.modules.get("distributed.versions"), "version"):
         vars(versions)["version"] = _version
 

@@ -28,7 +28,7 @@ GO_ONLY = {"int": "int64", "uint": "uint64"}  # and what they are in Python
 
 def numpy_if_loaded() -> Any:
     """Return NumPy if the program uses it: no value can be an array otherwise."""
-    return sys.modules.get("numpy") and __import__("numpy")  # waits if another thread is still importing it
+    return sys.modules.get("numpy")
 
 
 def settle(v: Any) -> Any:

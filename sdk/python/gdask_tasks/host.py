@@ -20,7 +20,7 @@ from dask.base import annotate
 from dask.utils import typename
 from distributed.sizeof import safe_sizeof
 
-from gdask_compat import imports, steps
+from gdask_compat import steps
 from gdask_program import forks, tables
 from gdask_program.allocators import IdleRelease, collect_garbage
 from gdask_program.failures import text_of
@@ -166,9 +166,6 @@ class Process:
                 logging.getLogger(name).handlers.clear()
                 logging.getLogger(name).propagate = True
             log_to_worker(welcome.get("log_level") or "info")
-
-        if welcome["threads"] > 1:  # NumPy can fail to load if two threads import different parts of it concurrently
-            imports.finish()
 
         start_thread(self.watch_groups)
         start_thread(self.idle.watch)

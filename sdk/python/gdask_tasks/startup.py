@@ -15,7 +15,6 @@ import distributed.worker
 from distributed.core import error_message
 
 import gdask_token
-from gdask_compat import imports
 from gdask_program.failures import sendable
 from gdask_tasks import credentials, findclass, localprogram, mainthread, sentenvironment
 from gdask_worker.options import NUMBERED
@@ -42,7 +41,6 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
     worker.preloads = preload, preload_argv
 
     if has_preloads(preload):
-        imports.finish()  # with the tasks' sys.path, not the operator's
         try:
             with sentenvironment.operator_code():
                 response |= worker.get().registration()
@@ -76,7 +74,6 @@ def find_class(process: ClassHost, name: str, request: dict[str, Any]) -> tuple[
     if name in _found:
         return _found[name]
 
-    imports.finish()  # a class may configure the loaded libraries, as threadpoolctl does
     with stage(name, request, f"cannot be loaded by {sys.executable} on {socket.gethostname()}"):
         if process.program and localprogram.is_in_main(name):
             mainthread.call(process.program.import_postponed)

@@ -139,7 +139,7 @@ def _unwrapped(value: Any) -> Any:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
 
-    numpy = sys.modules.get("numpy") and __import__("numpy")  # waits if another thread is still importing it
+    numpy = sys.modules.get("numpy")
     if numpy and isinstance(value, (numpy.generic, numpy.ndarray)) and value.dtype.kind in "biufUO":  # times would become integers
         return value.tolist()
     return value

@@ -216,7 +216,7 @@ def _plain(value: Any) -> Any:
         return os.fsdecode(value)
     if isinstance(value, datetime.timedelta):
         return f"{value.total_seconds():f}s"
-    numpy = sys.modules.get("numpy") and __import__("numpy")  # waits if another thread is still importing it
+    numpy = sys.modules.get("numpy")
     if numpy and isinstance(value, (numpy.generic, numpy.ndarray)) and value.dtype.kind in "biuU":
         return value.tolist()
     if isinstance(value, numbers.Integral):

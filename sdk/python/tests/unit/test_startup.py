@@ -85,15 +85,13 @@ from importlib import metadata
 original = builtins.__import__
 from gdask import Client, LocalCluster
 from distributed import preloading, versions
-from distributed.protocol.utils import host_array
 
 assert builtins.__import__ is original
-host_array(3)[:] = b"abc"
-assert not {"numpy", "jinja2", "click", "packaging.requirements"} & sys.modules.keys()
+assert "numpy" in sys.modules  # before any thread can race to import it
+assert not {"jinja2", "click", "packaging.requirements"} & sys.modules.keys()
 
 assert versions.get_package_info(["tornado", "absent"]).items() >= {("tornado", metadata.version("tornado")), ("absent", None)}
 assert versions.BOKEH_REQUIREMENT.specifier.contains("3.9") and str(versions.BOKEH_REQUIREMENT).startswith("bokeh>=")
-assert type(host_array(1 << 23).obj).__name__ == "ndarray"
 
 from dask.widgets import get_template
 try:
@@ -105,38 +103,6 @@ except LookupError as error:
 
 def test_import_of_dask_defers_unused_packages():
     assert run(DEFERS) == ["TemplateNotFound", "True"]
-
-
-SERVER = """
-import asyncio, sys
-from gdask import Nanny
-
-async def create():
-    Nanny("tcp://127.0.0.1:1", local_directory=sys.argv[1])  # it is never started
-    print("numpy" in sys.modules)
-
-asyncio.run(create())
-"""
-
-
-def test_dask_server_finishes_imports(tmp_path):
-    assert run(SERVER, tmp_path) == ["True"]
-
-
-PARTIAL_NUMPY = """
-import sys, threading
-from gdask_program.values import numpy_if_loaded
-
-begun = threading.Event()
-sys.addaudithook(lambda event, arguments: event == "import" and arguments[0].startswith("numpy.") and begun.set())
-threading.Thread(target=__import__, args=["numpy"]).start()
-begun.wait()
-print(numpy_if_loaded().ndarray.__name__)
-"""
-
-
-def test_numpy_is_not_used_while_a_task_imports_it():
-    assert run(PARTIAL_NUMPY) == ["ndarray"]
 
 
 KEEPS_SETTINGS = """
