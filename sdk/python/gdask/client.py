@@ -184,7 +184,7 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
             "workers": workers, "allow_other_workers": allow_other_workers, "resources": resources, "retries": retries,
             "user_priority": priority, "fifo_timeout": fifo_timeout, "key": key, "pure": pure, "timeout": timeout,
         }
-        return self._features().runtimes.submit(runtime, spec, options)
+        return _adapter_of(self).runtimes.submit(runtime, spec, options)
 
     def submit_command(
         self,
@@ -222,7 +222,7 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
             "user_priority": priority, "fifo_timeout": fifo_timeout, "key": key, "pure": False, "timeout": timeout,
             "prefix": commandtasks.key_prefix(spec["args"][0]),
         }
-        return self._features().runtimes.submit("command", spec, options)
+        return _adapter_of(self).runtimes.submit("command", spec, options)
 
     def resend(self) -> None:
         """Send the program's files again, for the tasks that it submits from now on.
@@ -230,12 +230,7 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
         With `send`, a module is sent again when the program reloads it. This method is for edits that the program does not
         load: data files, and modules that only tasks import.
         """
-        self._features().code.resend()
-
-    def _features(self) -> Adapter:
-        if problem := gdask_compat.problem(_PART):
-            raise RuntimeError(f"this method does not support this version of Dask: {problem}")
-        return self._gdask
+        _adapter_of(self).code.resend()
 
     # Dask's public methods
 
@@ -270,14 +265,13 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
         """
         return self.sync(self._gdask.code.get_versions, super().get_versions, check, packages)
 
+    @_like(distributed.Client.ncores)
     def ncores(self, workers: Any = None, **kwargs: Any) -> Any:
-        """Return the number of threads of each worker. See `distributed.Client.nthreads`."""
         joblibbackend.report_errors()  # joblib loads its backend on demand, and calls this before it submits anything
         return self.nthreads(workers, **kwargs)
 
+    @_like(distributed.Client.subscribe_topic)
     def subscribe_topic(self, topic: str, handler: Callable[..., Any]) -> None:
-        """Subscribe to a topic. See `distributed.Client.subscribe_topic`."""
-
         def unless_repeated(event: tuple[float, Any]) -> Any:
             message = event[1]  # each worker reports an unsupported Dask, usually the one that this process reported
             if isinstance(message, str) and message.startswith(gdask_compat.PREFIX) and not gdask_compat.is_new(message):
@@ -331,3 +325,10 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
 
     async def _retry(self, *args: Any, **options: Any) -> Any:
         return await self._gdask.requests.retry(super()._retry, *args, **options)
+
+
+def _adapter_of(client: Client) -> Adapter:
+    """Return the adapter, for a method that Dask's client lacks."""
+    if problem := gdask_compat.problem(_PART):
+        raise RuntimeError(f"this method does not support this version of Dask: {problem}")
+    return client._gdask

@@ -14,7 +14,6 @@ import functools
 import importlib
 import inspect
 import multiprocessing
-import os
 import sys
 import threading
 import types
@@ -39,7 +38,7 @@ def usable(part: str) -> bool:
     """Return whether a part is on. If its Dask code is not as tested, warn of that, once per process."""
     reason = problem(part)
     message = reason or _changes().get(part, "")
-    if message and message != DISABLED and not _program_has_warned() and is_new(message):
+    if message and message != DISABLED and not _imports_main() and is_new(message):
         warnings.warn(message, stacklevel=2)
     return not reason
 
@@ -71,9 +70,9 @@ def is_new(message: str) -> bool:
     return new
 
 
-def _program_has_warned() -> bool:
-    """Return whether this is a worker process that a program has started with its own Python."""
-    return "GDASK_PYTHON_WORKER_PROGRAM" in os.environ or getattr(multiprocessing.current_process(), "_inheriting", False)
+def _imports_main() -> bool:
+    """Return whether this worker process is importing the main module of a program, which has already warned."""
+    return getattr(multiprocessing.current_process(), "_inheriting", False)
 
 
 @functools.cache

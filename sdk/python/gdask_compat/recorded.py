@@ -148,6 +148,7 @@ distributed.batched.logger 90a3d251ad 2025.4.0
 distributed.client.ALL_COMPLETED 88f7ad0f12 2025.4.0
 distributed.client.Client._cancel fd3cdfed01 2025.4.0
 distributed.client.Client._ensure_connected 6dd422f33f 2025.4.0
+distributed.client.Client._expand_key 1287a33ce7 2025.4.0
 distributed.client.Client._gather b1ac8b67f8 2025.4.0
 distributed.client.Client._gather bec704b30f 2026.6.0
 distributed.client.Client._graph_to_futures f79b0cc41e 2025.4.0

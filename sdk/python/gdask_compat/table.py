@@ -45,7 +45,7 @@ PARTS = {
         essential=True,
     ),
     "client": Part(
-        "the client behaves like Dask's, so it cannot send code, submit commands or survive a lost connection",
+        "the client behaves like Dask's, so it lacks gdask's guarantees, and cannot send code, submit commands or reconnect",
         """
         dask._expr: LLGExpr
         dask._task_spec: GraphNode convert_legacy_graph
@@ -56,8 +56,7 @@ PARTS = {
             _graph_to_futures(expr, keys, workers, allow_other_workers, internal_priority, user_priority, resources, retries,
                 fifo_timeout, actors, ...)
             _gather(futures, errors, direct, ...) _gather_remote(...) _scatter(direct, ...) _cancel(reason, msg, force, ...) _retry(...)
-            _send_to_scheduler_safe _inc_ref _dec_ref _refcount_lock _stream_handlers _state_handlers _timeout _expand_key
-            _get_computation_code(nframes, ...) connection_args
+            _send_to_scheduler_safe _inc_ref _dec_ref _refcount_lock _stream_handlers _state_handlers _timeout connection_args
         distributed.client.Future: _state _cleared _generation
         distributed.client.FutureState: __init__(key, ...) finish(...) cancel(reason, msg, ...) set_error(...) wait(timeout, ...)
             lose retry done _event
@@ -80,6 +79,13 @@ PARTS = {
         distributed.queues.Queue: close
         distributed.variable.Variable: delete
         """,
+    ),
+    "source frames": Part(
+        "performance reports lack the program's code",
+        """
+        distributed.client.Client: _get_computation_code(nframes, ...)
+        """,
+        essential=True,
     ),
     "in-process workers": Part(
         "workers with processes=False copy objects instead of sharing them",
@@ -225,7 +231,7 @@ PARTS = {
         distributed.protocol.pickle: dumps
         distributed.protocol.serialize: deserialize merge_and_deserialize msgpack_decode_default msgpack_encode_default serialize
             to_serialize
-        distributed.shuffle._worker_plugin.ShuffleWorkerPlugin: setup(worker) get_or_create_shuffle(shuffle_id) shuffle_runs
+        distributed.shuffle._worker_plugin.ShuffleWorkerPlugin: setup(worker) get_or_create_shuffle(shuffle_id, ...) shuffle_runs
             memory_limiter_comms memory_limiter_disk
         distributed.shuffle._worker_plugin._ShuffleRunManager: __init__(plugin) _refresh(shuffle_id, key) fail(shuffle_id, run_id, message)
             _active_runs _stale_run_ids _plugin
@@ -238,10 +244,10 @@ PARTS = {
         distributed.threadpoolexecutor.ThreadPoolExecutor: _adjust_thread_count() _threads _rejoin_list _rejoin_lock
         distributed.utils: get_ip import_term set_thread_state
         distributed.versions: get_versions
-        distributed.worker: _worker_cvar get_data_from_worker(rpc, keys, worker, who, serializers, deserializers) get_versions logger
-        distributed.worker.Worker: start_unsafe() batched_send(msg) handle_stimulus(*stims) update_data(data, stimulus_id)
-            set_resources(**resources) get_profile_metadata(start, stop) plugin_add(plugin, name, catch_errors) plugin_remove(name)
-            _listen_address _get_client(timeout) _client _initialized_clients
+        distributed.worker: _worker_cvar get_data_from_worker(rpc, keys, worker, who, serializers, deserializers, ...) get_versions logger
+        distributed.worker.Worker: start_unsafe() batched_send(...) handle_stimulus(*stims) update_data(data, ...)
+            set_resources(**resources) get_profile_metadata(start, stop) plugin_add(plugin, name, catch_errors, ...)
+            plugin_remove(name, ...) _listen_address _get_client(timeout, ...) _client _initialized_clients
         distributed.worker_state_machine: SecedeEvent TaskState
         """,
         essential=True,

@@ -56,7 +56,9 @@ def main() -> None:
 
     try:
         with gdask_compat.imports.fast():
-            gdask_compat.require("python workers", "To use Dask's workers, pass --worker-class=dask.")  # imports Dask, which is slow
+            # This imports Dask, which is slow. A program that has started this worker has already warned of changed code.
+            if gdask_compat.problem("python workers") or not program:
+                gdask_compat.require("python workers", "To use Dask's workers, pass --worker-class=dask.")
     except ImportError as e:
         sys.exit(str(e))
     from gdask_worker import taskclient

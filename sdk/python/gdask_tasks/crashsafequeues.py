@@ -20,11 +20,11 @@ def wait_through_restarts(worker: Any) -> None:
     worker.scheduler = WaitingScheduler(worker.scheduler, outages.note_lost_lock)
     get_client = worker._get_client
 
-    def get_client_with_retries(timeout: float | None = None) -> Any:
+    def get_client_with_retries(timeout: float | None = None, **options: Any) -> Any:
         deadline = time.monotonic() + RESTART_TIMEOUT
         while True:
             try:
-                return get_client(timeout)
+                return get_client(timeout, **options)
             except OSError as error:
                 unanswered = isinstance(error, TimeoutError) or is_stalled(error)  # without and with TLS
                 if not unanswered or time.monotonic() > deadline:

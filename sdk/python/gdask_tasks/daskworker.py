@@ -168,10 +168,10 @@ class Worker(distributed.Worker):
         else:
             self._status = status
 
-    def _get_client(self, timeout: float | None = None) -> distributed.Client:
+    def _get_client(self, timeout: float | None = None, **options: Any) -> distributed.Client:
         """Return the client for tasks, replacing one that gave up on the scheduler."""
         taskclient.provide(self, timeout, lambda client: self.links.adopt(client.rpc))
-        client = super()._get_client(timeout)
+        client = super()._get_client(timeout, **options)
         client._parent_task = parenttask.key  # type: ignore[attr-defined]
         if run := context_run.get():
             run.client = client
@@ -182,7 +182,7 @@ class Worker(distributed.Worker):
         if address != self.scheduler.address:
             self.scheduler.addr = address  # shared with the shuffle runs; the client follows it
 
-    def update_data(self, data: dict[Any, object], stimulus_id: str | None = None) -> dict[str, Any]:
+    def update_data(self, data: dict[Any, object], stimulus_id: str | None = None, **_: Any) -> dict[str, Any]:
         """Store data scattered by a task."""
         return {"nbytes": {key: self.process.scatter(key, value) for key, value in data.items()}, "status": "OK"}
 
@@ -221,7 +221,7 @@ class Worker(distributed.Worker):
         with suppress(RuntimeError):  # like Dask, drop the event while the scheduler is unreachable
             self.process.request("log-event", {"topic": topic if isinstance(topic, str) else list(topic), "msg": msg})
 
-    def batched_send(self, msg: dict[str, Any]) -> None:
+    def batched_send(self, msg: dict[str, Any], **_: Any) -> None:
         """Do nothing: the Go worker reports task and worker state to the scheduler."""
 
     def handle_stimulus(self, *stims: Any) -> None:
@@ -249,13 +249,13 @@ class Worker(distributed.Worker):
             forget_archive(path)
         return await super().upload_file(filename, data, load)
 
-    async def plugin_add(self, plugin: WorkerPlugin | bytes, name: str | None = None, catch_errors: bool = True) -> Any:
-        response = await super().plugin_add(plugin, name, catch_errors)
+    async def plugin_add(self, plugin: WorkerPlugin | bytes, name: str | None = None, catch_errors: bool = True, **options: Any) -> Any:
+        response = await super().plugin_add(plugin, name, catch_errors, **options)
         self.update_subscription()
         return response
 
-    async def plugin_remove(self, name: str) -> Any:
-        response = await super().plugin_remove(name)
+    async def plugin_remove(self, name: str, **options: Any) -> Any:
+        response = await super().plugin_remove(name, **options)
         self.update_subscription()
         return response
 

@@ -140,10 +140,10 @@ class Workers:
                     kwargs["nanny"] = False
                 return await super().close(*args, reason=reason, **kwargs)
 
-            def _get_client(self, *args, **kwargs):
+            def _get_client(self, timeout=None, **kwargs):
                 if not gdask_compat.problem("client"):
-                    taskclient.provide(self, *args, **kwargs)
-                return super()._get_client(*args, **kwargs)
+                    taskclient.provide(self, timeout)
+                return super()._get_client(timeout, **kwargs)
 
             async def execute(self, key, *args, **kwargs):
                 outcome = await super().execute(key, *args, **kwargs)

@@ -14,11 +14,12 @@ from typing import Any
 
 import dask.config
 import distributed
-from dask.base import get_annotations, tokenize
+from dask.base import get_annotations, is_dask_collection, tokenize
 from dask.core import validate_key
 from dask.utils import format_bytes, funcname, parse_bytes
 from distributed.protocol.serialize import serialize, to_serialize
 
+import gdask_compat
 from gdask import notices
 from gdask._adapter import graphs, keysalt, tasks
 from gdask._adapter.futures import Future, State
@@ -134,7 +135,7 @@ class Submissions:
         self._lives.release_lingering(keys)
 
         actors = options.get("actors")
-        actors = () if actors is None or actors is False else set(keys if actors is True else self._client._expand_key(actors))
+        actors = () if actors is None or actors is False else set(keys if actors is True else _keys_in(actors))
 
         with _gc_paused():
             try:  # this can take minutes, so it must not hold a lock that the event loop needs
@@ -190,7 +191,7 @@ class Submissions:
 
     def _source_frames(self) -> tuple[Any, ...]:
         """Return the source code of the program's innermost frames, for performance reports."""
-        if not (count := recorded_frames()):
+        if not (count := recorded_frames()) or not gdask_compat.usable("source frames"):
             return ()
         frames = self._client._get_computation_code(nframes=count + OWN_FRAMES)
         return tuple(frame for frame in frames if not frame.filename.startswith(_PACKAGE))[-count:]
@@ -266,6 +267,12 @@ def annotations_of(options: Mapping[str, Any]) -> dict[str, Any]:
         given["workers"] = [given["workers"]]
     given["priority"] = options.get("user_priority")
     return {**get_annotations(), **{name: value for name, value in given.items() if value}}
+
+
+def _keys_in(actors: Any) -> Iterator[Any]:
+    """Yield the keys in an `actors` option, which is a key, a collection, or a tuple of those."""
+    for item in actors if isinstance(actors, tuple) else [actors]:
+        yield from item.__dask_keys__() if is_dask_collection(item) else [item]
 
 
 def recorded_frames() -> int:

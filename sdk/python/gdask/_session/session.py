@@ -16,6 +16,10 @@ This is what happens to a submission whose connection breaks:
      so tasks may run twice. A future without a kept graph, such as a scattered value, is cancelled with the reason.
 
 A scheduler that cannot resume, such as Dask's, ends the session: futures are cancelled, as with Dask's client.
+
+A *life* is the state of a key's futures, from its submission until its release. A *generation* is a position in the
+client's stream, which the scheduler *acknowledges* when it has handled the messages up to there. They are *saved* once
+it has also confirmed them. An *epoch* identifies one of the successive schedulers that share a journal.
 """
 
 from __future__ import annotations
@@ -73,7 +77,10 @@ class Session:
     # While connected
 
     def record(self, message: Message, is_connected: bool) -> tuple[Message, ...] | None:
-        """Keep a message, and return what to send now. Return None if the scheduler cannot resume, so that nothing is kept."""
+        """Keep a message, and return what to send now, which is nothing during an outage.
+
+        Return None if the scheduler cannot resume. The caller then leaves the message to Dask.
+        """
         outbox = self.link.outbox  # read once: a lost connection can reset it without the send lock
         if outbox is None:
             return None

@@ -14,6 +14,7 @@ GUARDS = {
     "gdask._adapter.findscheduler": ["client startup"],
     "gdask._adapter.startup": ["client startup"],
     "gdask._adapter.shuffleplan": ["shuffle plans"],
+    "gdask._adapter.submissions": ["source frames", "client"],
     "gdask._adapter.*": ["client"],
     "gdask._fast.directtcp": ["direct TCP"],
     "gdask._fast.stream": ["direct TCP"],

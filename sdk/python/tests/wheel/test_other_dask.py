@@ -108,7 +108,7 @@ def test_changed_bodies_fall_back_with_one_warning(tmp_path: Path) -> None:
 def test_features_survive_a_change_to_every_method(tmp_path: Path) -> None:
     found, warnings = run_with(tmp_path, {
         r"(?m)^    (async )?def \w+\(\s*self\b[^()]*\)( -> [^:\n]+)?:\n": r"\g<0>        unused = 0\n",
-        r"def (_ensure_connected|_reconnect|_gather|_cancel)\(self[^()*]*": r"\g<0>, added=None",
+        r"def (_ensure_connected|_reconnect|_gather|_cancel|_get_client)\(self[^()*]*": r"\g<0>, added=None",
     }, processes=True)  # fmt: skip
     assert found == RIGHT | {"workers": "PythonWorker"}
     assert ["All features remain available" in warning for warning in warnings] == [True], warnings
