@@ -33,7 +33,7 @@ sys.path.insert(sys.path.index(str(first)), str(second))
 
 sys.modules["gdask"] = types.ModuleType("gdask")
 sys.modules["gdask"].__path__ = [str(source)]
-from gdask import installedpackages
+from gdask._code import installedpackages
 python, layers = installedpackages.describe("environment")
 layers.append({"name": "code", "role": "code", "files": [["0/mine.py", str(work / "mine.py")]]})
 print(json.dumps({"send": "environment", "python": python, "path": ["0"], "layers": layers}))
