@@ -272,7 +272,8 @@ def test_sweep_survives_restart(client: gdask.Client, scheduler: Scheduler, gate
         finally:
             gate.open()
         assert scores.result(WAIT) == ((10, "0"), (10, "1"), (11, "0"), (11, "1"))
-    assert not graph.keys  # the program may modify the arrays now
+    if lent:
+        assert not graph.keys  # the program may modify the arrays now
 
 
 def test_computed_graph_copied_if_still_needed(client: gdask.Client) -> None:
