@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/sdk/wire"
@@ -117,6 +118,53 @@ func TestVersions_MismatchWarning(t *testing.T) {
 		if other := greet(t, s, "old", packages(t, "2031.5.0", "3.12")).Warning; !strings.Contains(other,
 			"2031.5.0, but the scheduler's graph reader has 2026.1.0; older") {
 			t.Errorf("another version at the scheduler: %s", other)
+		}
+	})
+}
+
+// heldReader is a versionedReader that reports its versions once release is closed.
+type heldReader struct {
+	versionedReader
+	release chan struct{}
+}
+
+func (r *heldReader) PackageVersions(ctx context.Context, names []string) (map[string]string, error) {
+	select {
+	case <-r.release:
+		return r.versionedReader.PackageVersions(ctx, names)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func TestVersions_SlowPythonDelaysOnlyTheWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reader := &heldReader{release: make(chan struct{})}
+		s := start(t, func(o *Options) {
+			o.GraphReader = reader
+			o.ConnectTimeout = 200 * time.Millisecond
+		})
+
+		c := dial(t, s)
+		began := time.Now()
+		if err := c.Send(&wire.RegisterClient{Client: "other", Versions: packages(t, "2031.5.0", "3.12")}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Recv(); err != nil {
+			t.Fatal(err)
+		}
+		if waited := time.Since(began); waited >= s.options.ConnectTimeout {
+			t.Fatalf("the client waited for %v, but gives up after %v", waited, s.options.ConnectTimeout)
+		}
+
+		close(reader.release)
+		in, err := c.Recv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		event, ok := in.Msgs[0].(*wire.Event)
+		if !ok || event.Topic != "warn" || !strings.Contains(string(event.Event.Raw), "the scheduler's graph reader has 2026.1.0") {
+			t.Errorf("got %+v, want a warning about the graph reader's version", in.Msgs[0])
 		}
 	})
 }

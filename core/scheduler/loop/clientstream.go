@@ -73,12 +73,11 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	// A client that returns has been warned, and must not be delayed. One that sends code
 	// compares packages itself, once it is known which workers serve it.
 	if !r.returns && !m.Versions.IsNil() && m.Environment == "" {
-		start.Warning = l.warnVersions(c.Peer(), m.Versions, onWorkers)
-		// That can take seconds. If the scheduler has begun to restart since, it can no longer
-		// tell the client, so the client must keep waiting to connect.
-		if l.Do(l.ctx, func() {}) != nil {
+		warning, err := r.peer.warnVersions(m.Versions, onWorkers)
+		if err != nil { // a restarting scheduler can no longer tell the client, so the client must keep waiting to connect
 			return
 		}
+		start.Warning = warning
 	}
 
 	// Dask requires the first batch to contain exactly one message, so bypass the stream.

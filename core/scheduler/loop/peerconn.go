@@ -103,6 +103,7 @@ type clientConn struct {
 
 	imports        *importSubscription // nil unless it has subscribed to importsTopic
 	warnedPackages map[string]bool     // those that a table of versions has shown to differ on workers
+	awaitsVersions bool                // set if its versions were compared before the graph reader's were known
 }
 
 // clientConnOf returns nil if the client is disconnected.

@@ -20,8 +20,8 @@ type packageReporter interface {
 	PackageVersions(ctx context.Context, names []string) (map[string]string, error)
 }
 
-// packageVersionsTimeout is how long clients wait for the graph reader's versions, which
-// requires starting a Python process.
+// packageVersionsTimeout limits the query for the graph reader's versions, which starts a
+// Python process.
 const packageVersionsTimeout = 10 * time.Second
 
 // schedulerPackages holds the graph reader's Python package versions. They are queried
@@ -43,8 +43,6 @@ func (l *Loop) findPackageVersions(of wire.Opaque) {
 
 	l.packages.once.Do(func() {
 		l.background.Go(func() {
-			defer close(l.packages.known)
-
 			ctx, cancel := context.WithTimeout(l.ctx, packageVersionsTimeout)
 			defer cancel()
 
@@ -53,6 +51,8 @@ func (l *Loop) findPackageVersions(of wire.Opaque) {
 				l.log.Debug("failed to get graph reader package versions", "error", err)
 			}
 			l.packages.versions = versions
+			close(l.packages.known)
+			l.Post(l.warnLateVersions)
 		})
 	})
 }
@@ -161,19 +161,56 @@ func explainVersions(client, scheduler map[string]string, workers []wire.Opaque)
 }
 
 // warnVersions returns a warning if a client's Python package versions differ from the
-// scheduler's or the workers', or "" if they match. The scheduler's versions do not matter
-// to a client that sends tasks.
-func (l *Loop) warnVersions(peer wire.Peer, client wire.Opaque, workers []wire.Opaque) string {
-	onClient := wire.PackageVersions(client)
-	if len(onClient) == 0 {
-		return ""
+// scheduler's or the workers', or "" if they match. It must not be called on the loop.
+//
+// It can take seconds, and fails if the scheduler has begun to restart or close since.
+func (k *clientConn) warnVersions(client wire.Opaque, workers []wire.Opaque) (string, error) {
+	l := k.l
+	peer := k.conn.Peer()
+	if !peer.SendsTasks {
+		// Dask's client gives up after the connect timeout, which must not depend on how fast Python starts.
+		ctx, cancel := context.WithTimeout(l.ctx, l.options.ConnectTimeout/2)
+		defer cancel()
+		l.PackageVersions(ctx, client, nil)
 	}
 
 	var scheduler map[string]string
-	if !peer.SendsTasks {
-		scheduler = l.PackageVersions(l.ctx, client, nil)
+	if err := l.Do(l.ctx, func() { scheduler = k.schedulerVersions() }); err != nil {
+		return "", err
 	}
-	return describeMismatch(peer, onClient, scheduler, workers)
+	return describeMismatch(peer, wire.PackageVersions(client), scheduler, workers), nil
+}
+
+// schedulerVersions returns the graph reader's package versions, or nil for a client that sends tasks,
+// to which they do not matter. While they are unknown, it returns nil and leaves them to warnLateVersions.
+func (k *clientConn) schedulerVersions() map[string]string {
+	if k.conn.Peer().SendsTasks {
+		return nil
+	}
+
+	select {
+	case <-k.l.packages.known:
+		return k.l.packages.versions
+	default:
+		k.awaitsVersions = true
+		return nil
+	}
+}
+
+// warnLateVersions warns the clients that differ from the graph reader and connected before it reported its versions.
+func (l *Loop) warnLateVersions() {
+	for k := range l.clientConns() {
+		if !k.awaitsVersions {
+			continue
+		}
+
+		peer := k.conn.Peer()
+		onClient := wire.PackageVersions(k.client.Versions)
+		if describeMismatch(peer, onClient, l.packages.versions, nil) != "" { // it has been told about the workers
+			mismatch := describeMismatch(peer, onClient, l.packages.versions, l.workerVersions())
+			l.session.WarnOnce(k.client, mismatch, mismatch)
+		}
+	}
 }
 
 // StartedRuntime handles a runtime that started after its worker registered, and checks the
@@ -225,19 +262,9 @@ func (k *clientConn) warnWorkerVersions(w *session.Worker) {
 		return
 	}
 
-	peer := k.conn.Peer()
-	var scheduler map[string]string
-	select {
-	case <-l.packages.known:
-		if !peer.SendsTasks {
-			scheduler = l.packages.versions
-		}
-	default: // the loop must not wait for the graph reader
-	}
-
 	workers := l.workerVersions()
 	k.recordVersionMismatches(workers)
-	mismatch := describeMismatch(peer, wire.PackageVersions(k.client.Versions), scheduler, workers)
+	mismatch := describeMismatch(k.conn.Peer(), wire.PackageVersions(k.client.Versions), k.schedulerVersions(), workers)
 	l.session.WarnOnce(k.client, mismatch, mismatch)
 }
 
