@@ -92,7 +92,7 @@ def start(options: dict, directory: pathlib.Path) -> tuple[subprocess.Popen, pat
 def gdask_command(options: dict, base: pathlib.Path) -> list[str]:
     config = base / "config.json"
     # Dask's scheduler writes state dumps to any path that a client requests.
-    config.write_text(json.dumps(known_settings(options["config"]) | {"scheduler": {"dump-directory": tempfile.gettempdir()}}))
+    config.write_text(json.dumps(known_settings(options["config"]) | {"scheduler": {"dump-directory": os.environ["TMPDIR"]}}))
     host = options["host"]
     command = [
         os.environ["DASK_TESTS_SCHEDULER"], "scheduler", "--config", str(config), "--dashboard-address", "127.0.0.1:0",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import tempfile
 
 import distributed.utils
 import pytest
@@ -39,6 +40,7 @@ def fork(session, numbers: int) -> int:
     try:
         restart_threads()
         start_forkserver()
+        tempfile.tempdir = tempfile.mkdtemp(prefix="")  # several tests write and remove myfile.py there
         capture = session.config.pluginmanager.getplugin("capturemanager")
         capture.stop_global_capturing()  # the capture files would otherwise be shared
         capture.start_global_capturing()
