@@ -108,7 +108,7 @@ func (w *Worker) problems() (problems []Reason) {
 			"could not start the runtime %v", w.RuntimeProblem)
 	}
 	if w.OverdueFunctions != "" {
-		add("overdue-functions", "Make the functions return when their context is cancelled.",
+		add("overdue-functions", "Make Go functions return when their context is cancelled.",
 			"is still running functions that timed out: %v", w.OverdueFunctions)
 	}
 

@@ -17,4 +17,7 @@ const (
 
 	// Isolates means that the worker honors ComputeTask.Isolation.
 	Isolates = "isolate"
+
+	// ReportsAbandonedRuns means that the worker sends [AbandonedRuns] and handles [InterruptRuns].
+	ReportsAbandonedRuns = "abandoned-runs"
 )

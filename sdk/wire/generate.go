@@ -6,3 +6,4 @@ package wire
 //go:generate ./generate.sh msg_failure
 //go:generate ./generate.sh msg_data
 //go:generate ./generate.sh msg_generation
+//go:generate ./generate.sh msg_interrupt

@@ -77,6 +77,10 @@ func (t *Transfer) append(b []byte) []byte {
 // is only present while the problem lasts.
 const DiskProblem = "gdask_disk_problem"
 
+// BusyPythonTasks names the metric that accompanies [SilentPython] on Linux. It has one line with the [Key.Short] of each
+// Python task whose thread is using a CPU.
+const BusyPythonTasks = "gdask_busy_python_tasks"
+
 // OverdueFunctions names the metric that lists the tasks whose functions are still
 // running past their timeout. It is only present while there are such tasks.
 const OverdueFunctions = "gdask_overdue_functions"

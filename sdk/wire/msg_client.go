@@ -117,6 +117,9 @@ type TaskDef struct {
 type ClientReleasesKeys struct {
 	Keys   []Key  `msg:"keys"`
 	Client string `msg:"client"`
+
+	// Interrupt also stops the runs of the tasks that are no longer wanted. gdask only.
+	Interrupt bool `msg:"gdask_interrupt,omitempty"`
 }
 
 // ClientDesiresKeys (client to scheduler, "client-desires-keys") reports that the client
@@ -147,6 +150,9 @@ type CancelKeys struct {
 	Force  bool   `msg:"force"`
 	Reason string `msg:"reason"`
 	Msg    string `msg:"msg"`
+
+	// Interrupt also stops the runs of the tasks that are no longer wanted. gdask only.
+	Interrupt bool `msg:"gdask_interrupt,omitempty"`
 }
 
 // ReportKey (client to scheduler, "report-key") requests a key's current state.

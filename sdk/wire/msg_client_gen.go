@@ -61,26 +61,44 @@ func (z AdjustHeartbeatInterval) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *CancelKeys) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 4
-	// string "keys"
-	o = append(o, 0x84, 0xa4, 0x6b, 0x65, 0x79, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
-	for za0001 := range z.Keys {
-		o, err = z.Keys[za0001].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Keys", za0001)
-			return
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Interrupt == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "keys"
+		o = append(o, 0xa4, 0x6b, 0x65, 0x79, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
+		for za0001 := range z.Keys {
+			o, err = z.Keys[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Keys", za0001)
+				return
+			}
+		}
+		// string "force"
+		o = append(o, 0xa5, 0x66, 0x6f, 0x72, 0x63, 0x65)
+		o = msgp.AppendBool(o, z.Force)
+		// string "reason"
+		o = append(o, 0xa6, 0x72, 0x65, 0x61, 0x73, 0x6f, 0x6e)
+		o = msgp.AppendString(o, z.Reason)
+		// string "msg"
+		o = append(o, 0xa3, 0x6d, 0x73, 0x67)
+		o = msgp.AppendString(o, z.Msg)
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "gdask_interrupt"
+			o = append(o, 0xaf, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x69, 0x6e, 0x74, 0x65, 0x72, 0x72, 0x75, 0x70, 0x74)
+			o = msgp.AppendBool(o, z.Interrupt)
 		}
 	}
-	// string "force"
-	o = append(o, 0xa5, 0x66, 0x6f, 0x72, 0x63, 0x65)
-	o = msgp.AppendBool(o, z.Force)
-	// string "reason"
-	o = append(o, 0xa6, 0x72, 0x65, 0x61, 0x73, 0x6f, 0x6e)
-	o = msgp.AppendString(o, z.Reason)
-	// string "msg"
-	o = append(o, 0xa3, 0x6d, 0x73, 0x67)
-	o = msgp.AppendString(o, z.Msg)
 	return
 }
 
@@ -139,6 +157,12 @@ func (z *CancelKeys) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Msg")
 				return
 			}
+		case "gdask_interrupt":
+			z.Interrupt, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Interrupt")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -157,7 +181,7 @@ func (z *CancelKeys) Msgsize() (s int) {
 	for za0001 := range z.Keys {
 		s += z.Keys[za0001].Msgsize()
 	}
-	s += 6 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Reason) + 4 + msgp.StringPrefixSize + len(z.Msg)
+	s += 6 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Reason) + 4 + msgp.StringPrefixSize + len(z.Msg) + 16 + msgp.BoolSize
 	return
 }
 
@@ -358,20 +382,38 @@ func (z *ClientDesiresKeys) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *ClientReleasesKeys) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 2
-	// string "keys"
-	o = append(o, 0x82, 0xa4, 0x6b, 0x65, 0x79, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
-	for za0001 := range z.Keys {
-		o, err = z.Keys[za0001].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Keys", za0001)
-			return
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Interrupt == false {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "keys"
+		o = append(o, 0xa4, 0x6b, 0x65, 0x79, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
+		for za0001 := range z.Keys {
+			o, err = z.Keys[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Keys", za0001)
+				return
+			}
+		}
+		// string "client"
+		o = append(o, 0xa6, 0x63, 0x6c, 0x69, 0x65, 0x6e, 0x74)
+		o = msgp.AppendString(o, z.Client)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "gdask_interrupt"
+			o = append(o, 0xaf, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x69, 0x6e, 0x74, 0x65, 0x72, 0x72, 0x75, 0x70, 0x74)
+			o = msgp.AppendBool(o, z.Interrupt)
 		}
 	}
-	// string "client"
-	o = append(o, 0xa6, 0x63, 0x6c, 0x69, 0x65, 0x6e, 0x74)
-	o = msgp.AppendString(o, z.Client)
 	return
 }
 
@@ -418,6 +460,12 @@ func (z *ClientReleasesKeys) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Client")
 				return
 			}
+		case "gdask_interrupt":
+			z.Interrupt, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Interrupt")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -436,7 +484,7 @@ func (z *ClientReleasesKeys) Msgsize() (s int) {
 	for za0001 := range z.Keys {
 		s += z.Keys[za0001].Msgsize()
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.Client)
+	s += 7 + msgp.StringPrefixSize + len(z.Client) + 16 + msgp.BoolSize
 	return
 }
 

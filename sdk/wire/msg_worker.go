@@ -129,6 +129,9 @@ type RegisterWorkerReply struct {
 	// Generations reports that the scheduler accepts [WorkerTracksGenerations]. gdask only.
 	Generations bool `msg:"gdask_generations,omitempty"`
 
+	// AbandonedRuns reports that the scheduler accepts [ReportsAbandonedRuns]. gdask only.
+	AbandonedRuns bool `msg:"gdask_abandoned_runs,omitempty"`
+
 	// Received is the number of stream messages received, in response to ResumeWorker.
 	Received int64 `msg:"gdask_received,omitempty"`
 

@@ -1256,8 +1256,8 @@ func (z *RegisterWorker) Msgsize() (s int) {
 func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Message == "" {
 		zb0001Len--
@@ -1291,13 +1291,17 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Received == 0 {
+	if z.AbandonedRuns == false {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.HolderLastSeen == 0 {
+	if z.Received == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x2000
+	}
+	if z.HolderLastSeen == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1373,11 +1377,16 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.Generations)
 		}
 		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "gdask_abandoned_runs"
+			o = append(o, 0xb4, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x61, 0x62, 0x61, 0x6e, 0x64, 0x6f, 0x6e, 0x65, 0x64, 0x5f, 0x72, 0x75, 0x6e, 0x73)
+			o = msgp.AppendBool(o, z.AbandonedRuns)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "gdask_received"
 			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x63, 0x65, 0x69, 0x76, 0x65, 0x64)
 			o = msgp.AppendInt64(o, z.Received)
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "gdask_holder_last_seen"
 			o = append(o, 0xb6, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x68, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x5f, 0x6c, 0x61, 0x73, 0x74, 0x5f, 0x73, 0x65, 0x65, 0x6e)
 			o = msgp.AppendInt64(o, z.HolderLastSeen)
@@ -1498,6 +1507,12 @@ func (z *RegisterWorkerReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Generations")
 				return
 			}
+		case "gdask_abandoned_runs":
+			z.AbandonedRuns, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AbandonedRuns")
+				return
+			}
 		case "gdask_received":
 			z.Received, bts, err = readInt64(bts)
 			if err != nil {
@@ -1531,7 +1546,7 @@ func (z *RegisterWorkerReply) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
 		}
 	}
-	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize() + 12 + msgp.Float64Size + 18 + msgp.BoolSize + 15 + msgp.Int64Size + 23 + msgp.Int64Size
+	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize() + 12 + msgp.Float64Size + 18 + msgp.BoolSize + 21 + msgp.BoolSize + 15 + msgp.Int64Size + 23 + msgp.Int64Size
 	return
 }
 

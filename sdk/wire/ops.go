@@ -56,6 +56,8 @@ var ops = map[string]func() Msg{
 	"get_data":                   func() Msg { return new(GetData) },
 	"gdask-started":              func() Msg { return new(TaskStarted) },
 	"gdask-isolated":             func() Msg { return new(Isolated) },
+	"gdask-abandoned-runs":       func() Msg { return new(AbandonedRuns) },
+	"gdask-interrupt-runs":       func() Msg { return new(InterruptRuns) },
 	"gdask-outcome":              func() Msg { return new(Outcome) },
 	"gdask-outcomes-saved":       func() Msg { return new(OutcomesSaved) },
 	"gdask-resume-worker":        func() Msg { return new(ResumeWorker) },

@@ -151,6 +151,9 @@ func (s *Settings) stateKeys(k *config.Keys) {
 			return ""
 		})
 
+	k.Duration("scheduler.interrupt-grace", "how long an interrupted task may continue before its worker is replaced",
+		&o.InterruptGrace).Positive("")
+
 	const prefix = "distributed.scheduler."
 	k.Int(prefix+"allowed-failures", "number of workers that may die while running a task; one more fails the task",
 		&o.AllowedFailures).AtLeast(0)

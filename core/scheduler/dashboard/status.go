@@ -123,7 +123,7 @@ func (d *Dashboard) readStatus(now time.Time, steps []history.Step, prefixes int
 	s.Programs = m.ProgramLoads()
 
 	draft.diagnosis = diagnosis.Latest(m, now)
-	draft.before = d.loop.Session().BatchProblems()
+	draft.before = append(d.loop.Session().BatchProblems(), m.AbandonedRunReasons()...)
 	draft.after = d.loop.Session().UploadReasons()
 	return draft
 }

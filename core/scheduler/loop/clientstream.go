@@ -221,11 +221,11 @@ func (r *clientReader) handle(m wire.Msg) {
 	case *wire.UpdateGraph:
 		r.updateGraph(m)
 	case *wire.ClientReleasesKeys:
-		r.apply(state.ClientReleasesKeys{Client: r.clientIDOrSender(m.Client), Keys: m.Keys})
+		r.apply(state.ClientReleasesKeys{Client: r.clientIDOrSender(m.Client), Keys: m.Keys, Interrupt: m.Interrupt})
 	case *wire.ClientDesiresKeys:
 		r.apply(state.ClientDesiresKeys{Client: r.clientIDOrSender(m.Client), Keys: m.Keys})
 	case *wire.CancelKeys:
-		r.apply(state.CancelKeys{Client: r.id, Keys: m.Keys, Force: m.Force, Reason: m.Reason, Msg: m.Msg})
+		r.apply(state.CancelKeys{Client: r.id, Keys: m.Keys, Force: m.Force, Interrupt: m.Interrupt, Reason: m.Reason, Msg: m.Msg})
 	case *wire.ReportKey:
 		r.apply(state.ReportKey{Client: r.id, Key: m.Key})
 	case *wire.ClientGeneration:

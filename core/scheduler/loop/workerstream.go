@@ -151,6 +151,7 @@ func (l *Loop) registrationReply(w *session.Worker) *wire.RegisterWorkerReply {
 	}
 	if w.GDask {
 		reply.Generations = true
+		reply.AbandonedRuns = true
 		reply.Grace = max(l.options.WorkerGrace, 0).Seconds()
 	}
 	return reply

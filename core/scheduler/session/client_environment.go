@@ -38,7 +38,7 @@ func (s *Session) warnRunStateLost(address string) {
 		c.prepared = nil
 		s.recordClient(c)
 
-		text := fmt.Sprintf("Worker %s is being replaced to serve another Python environment, and others may follow. Whatever "+
+		text := fmt.Sprintf("Worker %s is being replaced to serve another Python environment or to stop a task. Whatever "+
 			"Client.run has set up there is lost. To have it restored on every worker, use Client.register_plugin instead.", address)
 		s.driver.Notify(ClientWarning{Client: c, Text: text})
 	}

@@ -25,6 +25,11 @@ func (s *Session) Flush() {
 	for _, wait := range out.EnvironmentWaits {
 		s.warnWaiting(wait)
 	}
+	for _, warning := range out.ClientWarnings {
+		if c := s.Client(warning.Client); c != nil {
+			s.WarnOnce(c, warning.Text, warning.Text)
+		}
+	}
 	for _, address := range out.SwitchingWorkers {
 		s.warnRunStateLost(address)
 	}

@@ -31,6 +31,8 @@ func CapabilitiesOf(m *wire.RegisterWorker, from Origin) state.Capabilities {
 		DownloadsAhead:    slices.Contains(announced, wire.DownloadsAhead),
 		ChecksRoom:        slices.Contains(announced, delivery.CheckRoomOp),
 		EnforcesPythonBan: slices.Contains(announced, wire.EnforcesPythonBan),
+
+		ReportsAbandonedRuns: slices.Contains(announced, wire.ReportsAbandonedRuns),
 	}
 }
 

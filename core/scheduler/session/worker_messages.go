@@ -26,6 +26,8 @@ func WorkerEvent(address string, m wire.Msg) state.Event {
 		return state.ValuesClaimed{Worker: address, ValuesClaimed: m}
 	case *wire.Isolated:
 		return state.Isolated{Worker: address, Isolated: m}
+	case *wire.AbandonedRuns:
+		return state.AbandonedRuns{Worker: address, AbandonedRuns: m}
 	case *wire.LongRunning:
 		return state.LongRunning{Worker: address, LongRunning: m}
 	case *wire.Reschedule:

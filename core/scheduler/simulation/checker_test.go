@@ -19,6 +19,7 @@ const (
 	guaranteeSingleRun     guarantee = "single-run"
 	guaranteeNewLife       guarantee = "new-life"
 	guaranteeCancel        guarantee = "cancel"
+	guaranteeBusyThread    guarantee = "busy-thread"
 	guaranteeRetry         guarantee = "retry"
 	guaranteeFireAndForget guarantee = "fire-and-forget"
 	guaranteeScatter       guarantee = "scatter"
@@ -34,7 +35,7 @@ const (
 )
 
 var guarantees = []guarantee{
-	guaranteeResult, guaranteeCompletion, guaranteeSingleRun, guaranteeNewLife, guaranteeCancel, guaranteeRetry,
+	guaranteeResult, guaranteeCompletion, guaranteeSingleRun, guaranteeNewLife, guaranteeCancel, guaranteeBusyThread, guaranteeRetry,
 	guaranteeFireAndForget, guaranteeScatter, guaranteeDataset, guaranteeActor, guaranteeQueue, guaranteeLock,
 	guaranteeVariable, guaranteeBatch, guaranteeAdmission, guaranteeCrash, guaranteeCleanup,
 }

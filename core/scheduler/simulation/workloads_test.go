@@ -32,6 +32,7 @@ var workloads = map[string]func(*user){
 	"batch":    (*user).batch,
 	"admit":    (*user).admit,
 	"crashing": (*user).crashing,
+	"runaway":  (*user).runaway,
 }
 
 // A user repeats one workload in one client.

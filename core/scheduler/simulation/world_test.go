@@ -53,7 +53,8 @@ type world struct {
 	lastID          atomic.Int64
 	pending         sync.WaitGroup // workers that are starting or stopping
 	isRolling       atomic.Bool    // a rolling restart is in progress
-	hasCrashingTask atomic.Bool    // the workload "crashing" has begun
+	runawayTask     atomic.Pointer[runawayTask]
+	hasCrashingTask atomic.Bool // the workload "crashing" has begun
 
 	// Only the goroutine that injects faults changes these.
 	scheduler        *scheduler.Scheduler

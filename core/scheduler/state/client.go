@@ -214,8 +214,9 @@ func (e ClientDesiresKeys) apply(m *Machine) {
 
 // ClientReleasesKeys reports that a client no longer wants the results of the given keys.
 type ClientReleasesKeys struct {
-	Client string
-	Keys   []wire.Key
+	Client    string
+	Keys      []wire.Key
+	Interrupt bool // as in CancelKeys
 }
 
 func (e ClientReleasesKeys) apply(m *Machine) {
@@ -229,6 +230,10 @@ func (e ClientReleasesKeys) apply(m *Machine) {
 		if t := m.tasks.Get(k); t != nil && c.removeWant(t) {
 			m.releaseIfUnneeded(t)
 		}
+	}
+
+	if e.Interrupt {
+		m.interrupt(e.Client, e.Keys)
 	}
 }
 

@@ -48,6 +48,9 @@ type Config struct {
 	// 1s. The effective interval is never shorter than the Tick interval.
 	WorkStealingInterval time.Duration
 
+	// InterruptGrace is how long an interrupted run may continue before its worker is replaced. The default is 5 seconds.
+	InterruptGrace time.Duration
+
 	// Watchdog is how long a task can go without progress before it is reported. The
 	// default is 5m; 0 disables the watchdog.
 	Watchdog      time.Duration
@@ -89,6 +92,7 @@ func DefaultConfig() Config {
 		PipelineBytes:        64 << 20,
 		WorkStealing:         true,
 		WorkStealingInterval: time.Second,
+		InterruptGrace:       5 * time.Second,
 		Watchdog:             5 * time.Minute,
 		MemoryManager: MemoryManagerConfig{
 			Start:          true,
@@ -128,6 +132,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.PipelineBytes <= 0 {
 		c.PipelineBytes = d.PipelineBytes
+	}
+	if c.InterruptGrace <= 0 {
+		c.InterruptGrace = d.InterruptGrace
 	}
 	if c.WorkStealingInterval <= 0 {
 		c.WorkStealingInterval = d.WorkStealingInterval

@@ -99,6 +99,8 @@ type currentEvent struct {
 	stimulus string     // stimulus ID of the event, propagated to outgoing messages
 	value    Event      // nil between events
 	count    uint64     // number of events so far
+
+	cancelled map[*worker][]wire.Key // collects the tasks that an interrupt takes from workers; otherwise nil
 }
 
 // outputBuffer accumulates the messages and log entries for the caller.
@@ -123,12 +125,13 @@ func New(c Config) *Machine {
 			groups:   map[string]*group{},
 		},
 		workers: workerIndex{
-			byAddress: map[string]*worker{},
-			byName:    map[string]*worker{},
-			departed:  map[string]*worker{},
-			sets:      workerSets{bySelector: map[selector]*workerSet{}},
-			version:   1,
-			bandwidth: c.Bandwidth,
+			byAddress:  map[string]*worker{},
+			byName:     map[string]*worker{},
+			abandoning: map[string]*worker{},
+			departed:   map[string]*worker{},
+			sets:       workerSets{bySelector: map[selector]*workerSet{}},
+			version:    1,
+			bandwidth:  c.Bandwidth,
 		},
 		links:       linkTable{byPair: map[[2]*worker]*peerLink{}, waits: map[*worker]transferWait{}},
 		transitions: transitionEngine{table: newTransitionTable()},
@@ -256,6 +259,7 @@ func (e Tick) apply(m *Machine) {
 	m.placement.checkNoWorkerTimeouts()
 	m.failHeldTasks()
 	m.checkStoppingRuns()
+	m.checkAbandonedRuns()
 	m.sendPendingErrors()
 	m.countConfirmedExits()
 	m.checkLinks()
@@ -327,6 +331,9 @@ type Output struct {
 
 	// Warnings describes client mistakes that the caller should log.
 	Warnings []string
+
+	// ClientWarnings tells clients that their tasks could not be interrupted.
+	ClientWarnings []ClientWarning
 
 	// BrokenLinks describes the links between workers that were found to be broken, for logging.
 	BrokenLinks []string

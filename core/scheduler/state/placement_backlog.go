@@ -192,7 +192,7 @@ func (c *backlogCheck) recallTask(t *task, thief *worker) {
 
 // waitingTasks returns the tasks that w could give up, leaving out those that its threads are probably running.
 func (w *worker) waitingTasks() (tasks []*task) {
-	unknown := w.nthreads // threads whose task is not known
+	unknown := w.nthreads - w.abandoned.threads // threads whose task is not known
 	for _, t := range w.processing {
 		switch {
 		case t.is(flagSeceded | flagStealing | flagShuffleOutput): // an output would only come back

@@ -120,10 +120,10 @@ func (rs *restrictions) hasResourcesLeft(w *worker) bool {
 	return true
 }
 
-// accepts reports whether w's resources, its reservation and a switch permit assigning t.
+// accepts reports whether w's resources, reservation, switch and abandoned runs permit assigning t.
 func (w *worker) accepts(t *task) bool {
 	return (len(t.restrictions.requested) == 0 || t.restrictions.hasResourcesLeft(w)) &&
-		(w.reservedFor == nil || w.canBackfill(t)) && !w.isCordonedFor(t)
+		(w.reservedFor == nil || w.canBackfill(t)) && !w.isCordonedFor(t) && t.restrictions.fitsBesideAbandoned(w)
 }
 
 // canBackfill reports whether t may go to w ahead of the task that has reserved it. That is harmless
@@ -234,7 +234,7 @@ func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best
 
 // mayBeReservedFor reports whether w could run the tasks once enough of its own have finished.
 func (w *worker) mayBeReservedFor(rs *restrictions) bool {
-	return w.acceptsTasks() && rs.prefers(w) && w.canDrainFor(rs)
+	return w.acceptsTasks() && rs.prefers(w) && w.canDrainFor(rs) && rs.fitsBesideAbandoned(w)
 }
 
 // setReservation replaces w's reservation. t may be nil.

@@ -94,7 +94,7 @@ func (e StealResponse) apply(m *Machine) {
 
 // canTake reports whether w is still able to take t.
 func (s *stealing) canTake(w *worker, t *task) bool {
-	if !w.acceptsTasks() || !t.restrictions.prefers(w) || !w.accepts(t) {
+	if !w.acceptsTasks() || !t.restrictions.prefers(w) || !w.accepts(t) || t.awaitsAbandoned(w) {
 		return false
 	}
 
@@ -542,7 +542,7 @@ func (s *stealing) check(m *Machine, report reportFunc) {
 		if m.tasks.Get(t.key) != t || t.processingOn != req.victim || !req.victim.isRegistered() {
 			report("task is not assigned to the victim", t.key)
 		}
-		if !t.is(flagStealing) || t.is(flagSeceded) || t.is(flagActor) || req.thief == req.victim {
+		if !t.is(flagStealing) || t.is(flagSeceded) || req.thief == req.victim {
 			report("task is being stolen but is not stealable", t.key)
 		}
 

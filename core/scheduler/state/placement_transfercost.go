@@ -236,7 +236,7 @@ func (p *placement) backlogSeconds(w *worker) float64 {
 		}
 	}
 
-	sum *= float64(len(w.processing)) / float64(len(sample))
+	sum *= float64(len(w.processing)) / float64(max(len(sample), 1))
 	return sum/float64(w.nthreads) + p.event.now.Sub(w.backlog.lastProgress).Seconds()
 }
 

@@ -190,7 +190,7 @@ func (ix *shuffleIndex) workersFor(rs *restrictions, outputs []*task, isEligible
 		case slices.ContainsFunc(outputs, func(t *task) bool { return !t.restrictions.selects(w) }):
 		case w.python.switching != nil || w.drain.predecessor != nil: // a shuffle would prevent its switch
 			draining = append(draining, w.address)
-		case ix.event.now < w.drain.postponedUntil:
+		case ix.event.now < w.drain.postponedUntil, w.isOccupied(), slices.ContainsFunc(w.abandoned.runs, ix.isStuck):
 			draining = append(draining, w.address)
 		case rs.names(w):
 			named = append(named, w.address)

@@ -47,6 +47,10 @@ type environmentSwitch struct {
 	wasSent     bool         // the worker has been asked to switch
 	refused     bool         // the worker has refused the environment, so a failure is not the worker's fault
 	takesNested bool         // set by each plan: no other worker would run the tasks that the worker's tasks submit
+
+	// replaceIfStuck sets these.
+	stopsRuns bool // it is needed to end stuck runs, whatever the plan says
+	frozen    bool // one of those holds the GIL
 }
 
 // environmentDownload is the latest download that a worker was asked for.
@@ -159,7 +163,7 @@ func (p *placement) longestTask(w *worker) time.Duration {
 // requestSwitchIfIdle requests the switch once its worker has nothing left to do.
 func (m *Machine) requestSwitchIfIdle(s *environmentSwitch) {
 	w := s.worker
-	if len(w.processing) > 0 || m.placement.servesRequest(w) {
+	if w.hasTasksToFinish() || (m.placement.servesRequest(w) && !s.frozen) {
 		return
 	}
 

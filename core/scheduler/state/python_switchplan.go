@@ -77,6 +77,7 @@ func (m *Machine) reconcileEnvironments() bool {
 
 		switch {
 		case s.requested(): // too late to change
+		case s != nil && to == nil && s.stopsRuns:
 		case s == nil && to != nil:
 			m.cordon(w, to)
 		case s != nil && to == nil: // the demand has gone

@@ -143,11 +143,11 @@ func (w *worker) describeObstacle(obstacle string) string {
 // checkEnvironments runs on each tick. It applies the timeouts of switches and refusals, and warns of long waits.
 func (m *Machine) checkEnvironments() {
 	ix := &m.placement.environments
+	m.expireSwitches()
 	if !ix.anySent() {
 		return
 	}
 
-	m.expireSwitches()
 	m.expireRefusals()
 	m.forgetEnvironments()
 	ix.changed = true

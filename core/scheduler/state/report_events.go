@@ -42,6 +42,16 @@ func (m *Machine) addBindingEvent(w *worker) {
 }
 
 func (m *Machine) addSwitchEvent(s *environmentSwitch) {
+	w := s.worker
+	if i := slices.IndexFunc(w.abandoned.runs, m.isStuck); i >= 0 {
+		text := fmt.Sprintf("worker %s is being replaced because task %s did not stop", w.registration.Name, w.abandoned.runs[i].Key.Short())
+		if s.frozen {
+			text += "; it holds the GIL, so the worker's other tasks and results are computed again"
+		}
+		m.addWorkerEvent(w, status.WorkerSwitching, text)
+		return
+	}
+
 	m.addWorkerEvent(s.worker, status.WorkerSwitching, fmt.Sprintf("worker %s is switching from %s to %s",
 		s.worker.registration.Name, DescribeEnvironment(s.from), DescribeEnvironment(s.to.id)))
 }

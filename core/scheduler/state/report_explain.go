@@ -37,6 +37,10 @@ const (
 // outcome. The task is explained first, followed by the dependencies it is waiting for.
 func (m *Machine) Explain(k wire.Key) []string {
 	x := explainer{m: m, seen: map[*task]bool{}}
+	x.abandoned(func(_ *worker, r abandonedRun) bool {
+		return r.Key.String() == k.String() || r.Key.Prefix() == k.String()
+	})
+
 	t := m.tasks.Get(k)
 	if t == nil {
 		x.unknown(k)
@@ -268,6 +272,7 @@ func (x *explainer) queued(t *task) {
 	x.addLine("%v is queued%s%s: its dependencies are in memory, but all eligible workers are busy (%d)",
 		t.key, x.enteredText(t), after, len(allowed))
 	x.programs(t, allowed)
+	x.abandoned(func(w *worker, r abandonedRun) bool { return r.Key != t.key && t.restrictions.prefers(w) })
 
 	if withoutResources > 0 {
 		x.addLine("%d of these workers could take %v, but the resources it requires are in use by other tasks: %s",
@@ -345,6 +350,7 @@ func (x *explainer) processing(t *task) {
 		x.programs(t, []*worker{w})
 	}
 
+	x.abandoned(func(on *worker, r abandonedRun) bool { return r.Key != t.key && on == w })
 	x.brokenLinks(w)
 	if holder := t.silentHolder(); holder != nil && holder != w {
 		x.addLine("an input of %v is on %s, where a task has held the GIL for %s",

@@ -16,6 +16,7 @@ type CancelKeys struct {
 	Client      string
 	Keys        []wire.Key
 	Force       bool
+	Interrupt   bool // also stop the runs of the tasks that are no longer wanted
 	Reason, Msg string
 }
 
@@ -58,6 +59,9 @@ func (e CancelKeys) apply(m *Machine) {
 	}
 
 	m.addCancellation(c, example, unfinished)
+	if e.Interrupt {
+		m.interrupt(e.Client, e.Keys)
+	}
 }
 
 // cancelWants drops c's reference to t, or every client's if e.Force is set, and notifies

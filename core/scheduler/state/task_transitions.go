@@ -398,6 +398,7 @@ func (m *Machine) processingReleased(t *task) {
 	if w.isRegistered() {
 		m.freeKey(w, t.key)
 		m.probeCancelledRun(w, t)
+		m.noteCancelled(t, w)
 	}
 	m.toReleased(t)
 }

@@ -69,6 +69,8 @@ type workerIndex struct {
 	managed       bool              // the cluster starts workers without pools; set by ManagedWorkers
 	standby       standbyState      // whether Python tasks are left to dedicated Python workers
 
+	abandoning map[string]*worker // those that have reported abandoned runs, by address; pruned by ticks
+
 	failing  []*worker // those with a long streak of failures, as of the last updateRests
 	newRests []Rest    // first rests that have begun since the caller last called TakeNewRests
 }
@@ -157,6 +159,7 @@ type worker struct {
 	// The worker's reports update these.
 	python            workerPython    // version, downloads and switches of its Python process
 	startedPython     bool            // that process is known to work; set at registration or by StartedRuntime
+	abandoned         abandonedRuns   // runs that continue without a task
 	health            health          // outcomes of the batch tasks that it has run
 	aloneRun          int64           // ID of the latest run with no other task beside it; set by StartedAlone
 	isolated          wire.Isolated   // the suspect that it runs alone, if any; set by Isolated
@@ -296,9 +299,9 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	return w
 }
 
-// usedSlots returns the number of slots that tasks occupy.
+// usedSlots returns the number of slots that tasks and abandoned runs occupy.
 func (w *worker) usedSlots() int {
-	return len(w.processing) + w.extraSlots - w.seceded - len(w.stalled)
+	return len(w.processing) + w.extraSlots + w.abandoned.threads - w.seceded - len(w.stalled)
 }
 
 // compareSlotsPerThread orders workers by their used slots per thread, least busy first.
@@ -325,7 +328,7 @@ func (p *placement) availabilityOf(w *worker) int8 {
 	case !w.acceptsTasks():
 	case n < min(w.slots, w.nthreads):
 		return withIdleThread
-	case w.backlog.overdue: // its threads are stuck, so another task would only wait
+	case w.backlog.overdue, w.isOccupied(): // its threads are stuck, so another task would only wait
 	case n < w.openSlots():
 		return withFreeSlot
 	case p.hasPipelineRoom(w): // short tasks may exceed its slots

@@ -14,6 +14,8 @@ type Capabilities struct {
 	WantsOrigins  bool // its class is told who submitted each task; see wire.WorkerWantsOrigins
 	KeepsParts    bool // it keeps the parts that run specs share; see package specparts
 
+	ReportsAbandonedRuns bool // it also interrupts them; see wire.AbandonedRuns
+
 	Environments      bool // its Python can serve a client's environment; otherwise it is bound to wire.OwnEnvironment
 	DownloadsAhead    bool // it can download an environment while it serves another; see wire.DownloadEnvironment
 	ChecksRoom        bool // it can tell whether its host has room for an environment; see delivery.CheckRoomOp

@@ -323,7 +323,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 
 	// A worker that is replaced for a leak stays paused, so its waiting tasks would never finish.
 	staysPaused := r.Replaced && r.worker.isShortOfMemory()
-	runsTasks := len(r.worker.processing) > 0 && !r.AbandonsWork && !staysPaused
+	runsTasks := r.worker.hasTasksToFinish() && !r.AbandonsWork && !staysPaused
 	busy := copying > 0 || runsTasks || (r.KeepsShuffles && q.shuffles.includes(r.worker))
 
 	if mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait {
@@ -351,10 +351,11 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 	room := op.replicaBudget()
 	r.incomplete = false
 	q.budget -= len(r.worker.hasWhat)
+	isGivenUp := r.givenUp()
 
 	for _, t := range slices.Backward(r.worker.hasWhat) { // dropping a replica removes it from hasWhat
 		switch {
-		case t.is(flagActor): // cannot be copied
+		case t.is(flagActor), isGivenUp(t): // cannot be copied
 		case q.replicas.hasEnough(t):
 			if r.dropsCopied() && q.replicas.canDrop(t, r.worker) {
 				q.replicas.drop(t, r.worker)
@@ -477,8 +478,9 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 	}
 
 	var unsaved []wire.Key
+	isGivenUp := r.givenUp()
 	for _, t := range r.worker.hasWhat {
-		if !t.is(flagActor) && t.activeReplicas() == 0 {
+		if !t.is(flagActor) && t.activeReplicas() == 0 && !isGivenUp(t) {
 			unsaved = append(unsaved, t.key)
 		}
 	}
@@ -496,7 +498,7 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 		return
 	}
 
-	if n := len(r.worker.processing); n > 0 && r.worker.drain.replacement == replacedForSwitch {
+	if n := len(r.worker.processing); r.worker.hasTasksToFinish() && r.worker.drain.replacement == replacedForSwitch {
 		r.keepWorker(q, op, OperationResult{Status: OperationTimeout, Reason: fmt.Sprintf("it is still running %d tasks", n)})
 		return
 	}

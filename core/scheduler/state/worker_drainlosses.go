@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// This file decides what a drain with Retire.Restarts may give up.
+// This file decides what a drain with Retire.Restarts, or of a frozen process, may give up.
 
 // mustKeep returns the unsaved results that the drain may not lose. It modifies its argument.
 func (r *retireOperation) mustKeep(q *operationQueue, unsaved []wire.Key) []wire.Key {
@@ -31,9 +31,28 @@ func (t *task) survivesDrains(known map[*task]bool) bool {
 		return survives
 	}
 
-	canRunAgain := t.hasRunSpec() && !t.is(flagActor) && !t.is(flagLostDependencies)
 	isLost := func(e edge) bool { return !e.task.survivesDrains(known) }
-	known[t] = canRunAgain && !slices.ContainsFunc(t.dependencies, isLost)
+	known[t] = t.canRunAgain() && !slices.ContainsFunc(t.dependencies, isLost)
+	return known[t]
+}
+
+func (t *task) canRunAgain() bool { return t.hasRunSpec() && !t.is(flagActor|flagLostDependencies) }
+
+// givenUp returns a test for the results that the drain does not try to copy, because a stuck run holds the GIL.
+func (r *retireOperation) givenUp() func(*task) bool {
+	known := map[*task]bool{}
+	return func(t *task) bool { return r.worker.python.switching.isFrozen() && t.canBeRecomputed(known) }
+}
+
+// canBeRecomputed reports whether t can run again, provided that the results in memory are saved or recomputed too. It
+// keeps its answers in known, since results share dependencies.
+func (t *task) canBeRecomputed(known map[*task]bool) bool {
+	if can, ok := known[t]; ok {
+		return can
+	}
+
+	isLost := func(e edge) bool { return e.task.state != Memory && !e.task.canBeRecomputed(known) }
+	known[t] = t.canRunAgain() && !slices.ContainsFunc(t.dependencies, isLost)
 	return known[t]
 }
 

@@ -220,6 +220,10 @@ func (m *Machine) handleRevoked(k wire.Key) {
 
 // finishRun frees the slot and resources of a finished run.
 func (m *Machine) finishRun(t *Task) {
+	if len(m.abandoned.runs) > 0 {
+		m.abandoned.remove(func(r *abandonedRun) bool { return r.task == t })
+	}
+
 	t.Run = nil
 	t.offered = false
 	t.freed = false

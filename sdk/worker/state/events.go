@@ -9,7 +9,7 @@ import (
 // An Event is an input to the machine. It is either a scheduler message
 // (*wire.ComputeTask, *wire.FreeKeys, *wire.AcquireReplicas, *wire.RemoveReplicas,
 // *wire.RefreshWhoHas, *wire.StealRequest, *wire.RemoveWorker, *wire.ClaimValues or
-// *wire.Isolated, *wire.OutcomesSaved) or one of the following:
+// *wire.Isolated, *wire.InterruptRuns, *wire.OutcomesSaved) or one of the following:
 //
 //   - task events: *Done, *Revoked, *Secede, *Rejoin, *EndOverdue, SetPrefetch
 //   - transfer events: *Gathered, *PeerRetry, FindMissing, *StageData, *UpdateData, NotHeld
@@ -171,6 +171,7 @@ type SetPrefetch struct{ Tasks int }
 type Output struct {
 	Execute     []*Task    // tasks to run, in order
 	Cancel      []wire.Key // running tasks whose contexts must be cancelled
+	Interrupt   []wire.Key // cancelled tasks whose functions must be stopped
 	Rejoined    []wire.Key // tasks that have reacquired a slot
 	Abandon     []string   // peers whose earlier Gather should be cancelled; it still needs a Gathered event
 	Gather      []Gather
@@ -185,7 +186,7 @@ type Output struct {
 
 // Empty reports whether o contains no instructions.
 func (o *Output) Empty() bool {
-	count := len(o.Execute) + len(o.Cancel) + len(o.Rejoined) + len(o.Gather) + len(o.Send) +
+	count := len(o.Execute) + len(o.Cancel) + len(o.Interrupt) + len(o.Rejoined) + len(o.Gather) + len(o.Send) +
 		len(o.Timers) + len(o.Spill) + len(o.DropFiles) + len(o.EndedActors) + len(o.FreedValues) + len(o.Abandon)
 	return count == 0 && o.Memory == MemoryOrders{}
 }

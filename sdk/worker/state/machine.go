@@ -92,6 +92,7 @@ type Machine struct {
 	passing    passing
 	isolation  isolation
 	outcomes   outcomes
+	abandoned  abandonedRuns
 	stats      Stats
 	log        ring.Ring[Transition]
 	slabs      slabs
@@ -227,6 +228,7 @@ func (o *Output) reset() {
 	*o = Output{
 		Execute:     o.Execute[:0],
 		Cancel:      o.Cancel[:0],
+		Interrupt:   o.Interrupt[:0],
 		Rejoined:    o.Rejoined[:0],
 		Gather:      o.Gather[:0],
 		Send:        o.Send[:0],
@@ -282,6 +284,8 @@ func (m *Machine) Handle(e Event) error {
 	case *wire.RemoveWorker:
 		m.stimulus = cmp.Or(e.StimulusID, "remove-worker")
 		m.removePeer(e.Worker)
+	case *wire.InterruptRuns:
+		m.interrupt(e.Keys)
 	case *wire.Isolated:
 		m.isolation.unconfirmed = false
 	case *wire.OutcomesSaved:
@@ -305,7 +309,9 @@ func (m *Machine) handleOther(e Event) error {
 		m.stimulus = "rejoin"
 		m.rejoin(e.Key)
 	case *EndOverdue:
-		m.endOverdue(e.Function)
+		m.endOverdue(e)
+	case reportAbandoned:
+		m.abandoned.hasTimer = false
 	case *UpdateData:
 		m.stimulus = "update-data"
 		m.updateData(e)
@@ -373,6 +379,7 @@ func (m *Machine) Schedule() {
 
 	m.startTasks()
 	m.startCopies()
+	m.sendAbandoned()
 
 	if len(m.copies.keysToLocate) > 0 {
 		m.out.Send = append(m.out.Send, &wire.RequestRefreshWhoHas{Keys: m.copies.keysToLocate})

@@ -13,6 +13,9 @@ import (
 // The task is no longer tied to the function. It can run again, even on this worker,
 // while the old function is still running.
 type Overdue struct {
+	// Interrupted is set if the timeout has interrupted the function, as it does in Python.
+	Interrupted bool
+
 	hasSlot       bool
 	extraSlots    int32
 	usedResources wire.Resources
@@ -20,7 +23,10 @@ type Overdue struct {
 
 // EndOverdue reports that an overdue function has returned or that the worker has stopped
 // waiting for it. Its slot and resources are freed.
-type EndOverdue struct{ Function *Overdue }
+type EndOverdue struct {
+	Function  *Overdue
+	Continues bool // the function has not returned
+}
 
 // keepSlot transfers a run's slot and resources to its overdue function.
 func (m *Machine) keepSlot(t *Task, o *Overdue) {
@@ -30,9 +36,23 @@ func (m *Machine) keepSlot(t *Task, o *Overdue) {
 	t.hasSlot = false
 	t.usedResources = nil
 	m.slots.overdue = append(m.slots.overdue, o)
+
+	r := m.abandonedRunOf(t)
+	r.task = nil
+	r.overdue = o
+	r.interrupted = r.interrupted || o.Interrupted
+
+	// This precedes the task's failure, or the scheduler could send the retry to the occupied thread.
+	r.isDue = true
+	m.sendAbandoned()
 }
 
-func (m *Machine) endOverdue(o *Overdue) {
+func (m *Machine) endOverdue(e *EndOverdue) {
+	o := e.Function
+	if !e.Continues {
+		m.abandoned.remove(func(r *abandonedRun) bool { return r.overdue == o })
+	}
+
 	i := slices.Index(m.slots.overdue, o)
 	if i < 0 {
 		return // the worker had already stopped waiting for it
@@ -44,4 +64,6 @@ func (m *Machine) endOverdue(o *Overdue) {
 		m.slots.extra -= int(o.extraSlots)
 	}
 	m.addFreeResources(o.usedResources)
+	o.hasSlot = false
+	o.usedResources = nil
 }

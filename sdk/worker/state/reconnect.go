@@ -32,8 +32,9 @@ type Clear struct{}
 func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 	m.listOutcomes()
 	m.out.Send = nil
-	m.isolation = isolation{} // its announcement was lost with the stream
-	m.dropStagedUntil(m.now)  // their claims were lost with the stream, and their senders learn of that
+	m.SetReportAbandoned(false) // until the new scheduler has accepted such reports
+	m.isolation = isolation{}   // its announcement was lost with the stream
+	m.dropStagedUntil(m.now)    // their claims were lost with the stream, and their senders learn of that
 
 	var unfinished []*Task
 	for t := range m.tasks.All() {

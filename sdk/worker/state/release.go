@@ -53,6 +53,7 @@ func (m *Machine) cancel(t *Task) {
 
 	switch t.State {
 	case Executing, LongRunning:
+		m.abandonedRunOf(t)
 		m.dropInputs(t)
 		t.previous = t.State
 		t.foreign = t.offered

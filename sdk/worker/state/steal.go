@@ -9,6 +9,9 @@ func (m *Machine) handleStealRequest(e *wire.StealRequest) {
 		response.State = t.State.String()
 		if t.queued() {
 			m.release(t)
+		} else if t.awaitsAbandonedRun() {
+			response.State = Waiting.String()
+			m.cancel(t)
 		}
 	}
 	m.out.Send = append(m.out.Send, response)

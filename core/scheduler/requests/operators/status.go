@@ -69,6 +69,7 @@ func readIdentity(s *request.Scheduler, limit int) func() message.OrderedMap {
 		{"gdask_shared_parts", true},
 		{"gdask_repeated_frames", true},
 		{"gdask_changes_environments", true},
+		{"gdask_interrupts", true},
 		{wire.SchedulerDelaysRetries, true},
 		{"gdask_admission", s.Loop.Admitter().IsActive()},
 	}

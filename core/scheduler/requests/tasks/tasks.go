@@ -25,6 +25,7 @@ var taskHandlers = request.Handlers{
 	"get_runspec":      runSpec,
 	"get_error_cause":  request.WithKeys(errorCause),
 	"get_story":        story,
+	"interrupt":        request.WithKeys(interrupt),
 	"retry":            request.WithKeys(retry),
 	"set_restrictions": setRestrictions,
 }

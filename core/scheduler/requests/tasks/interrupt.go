@@ -1,0 +1,45 @@
+package tasks
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// interrupt stops the tasks that are given by key, displayed key or prefix, and responds with their keys. With the field
+// "cancelled", it stops only abandoned runs, by default all.
+func interrupt(c *request.Call, names []wire.Key) (any, error) {
+	onlyAbandoned := c.Bool("cancelled", false)
+	keys, err := request.Query(c, func(l *loop.Loop) []wire.Key { return l.Machine().Interruptible(onlyAbandoned) })
+	if err != nil {
+		return nil, err
+	}
+
+	named := map[string]bool{}
+	for _, name := range names {
+		named[name.String()] = true
+	}
+	if len(names) > 0 || !onlyAbandoned { // off the loop, since there may be a million keys
+		keys = slices.DeleteFunc(keys, func(k wire.Key) bool { return !named[k.String()] && !named[k.Short()] && !named[k.Prefix()] })
+	}
+
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
+	if len(keys) > 0 {
+		c.RecordChange(status.Cancelled, fmt.Sprintf("interrupted %s (e.g. %s)", units.Count(len(keys), "task"), keys[0].Prefix()))
+		err = c.Commit(func(l *loop.Loop) { l.Apply(state.InterruptTasks{Keys: keys, OnlyAbandoned: onlyAbandoned}) })
+	}
+
+	stopped := message.KeyMap{}
+	for _, k := range keys {
+		stopped = append(stopped, message.KeyEntry{k, true})
+	}
+	return message.NewResponse(stopped), err
+}

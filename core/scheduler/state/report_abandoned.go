@@ -1,0 +1,59 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// AbandonedRunReasons describes the runs that continue although their tasks were cancelled or have timed out.
+func (m *Machine) AbandonedRunReasons() []status.Reason {
+	return m.describeAbandoned(func(*worker, abandonedRun) bool { return true })
+}
+
+// describeAbandoned describes the first few runs that match.
+func (m *Machine) describeAbandoned(matches func(*worker, abandonedRun) bool) (reasons []status.Reason) {
+	for _, address := range slices.Sorted(maps.Keys(m.workers.abandoning)) {
+		w := m.workers.abandoning[address]
+		for _, r := range w.abandoned.runs {
+			if w.isRegistered() && len(reasons) < maxExplainedWorkers && matches(w, r) {
+				reasons = append(reasons, m.reasonFor(w, r))
+			}
+		}
+	}
+	return reasons
+}
+
+func (m *Machine) reasonFor(w *worker, r abandonedRun) status.Reason {
+	event := "was cancelled"
+	if r.TimedOut {
+		event = "timed out"
+	} else if r.Interrupted {
+		event = "was interrupted"
+	}
+
+	elapsed := units.FormatDuration(m.event.now.Sub(r.since).Round(time.Second))
+	reason := status.NewReason("abandoned-run", status.Slow, "task %v %v %v ago, and is still running on worker %v",
+		r.Key.Short(), event, elapsed, status.WorkerPart(w.registration.Name, w.address))
+
+	obstacle := m.obstacleToStopping(w)
+	switch {
+	case !r.Interrupted:
+		return reason.WithAdvice("Stop it with `gdask interrupt --cancelled`.")
+	case m.isStuck(r) && obstacle != "":
+		reason.Level = status.Problem
+		return reason.WithAdvice(fmt.Sprintf("The worker stays because %s.", obstacle))
+	}
+	return reason.WithAdvice("Unless it stops, the worker is replaced once its other tasks have finished.")
+}
+
+// abandoned explains the abandoned runs that match.
+func (x *explainer) abandoned(matches func(*worker, abandonedRun) bool) {
+	for _, reason := range x.m.describeAbandoned(matches) {
+		x.addLine("%s. %s", reason.Text, reason.Advice)
+	}
+}

@@ -1,0 +1,34 @@
+package wire
+
+// This file defines the messages about abandoned runs: those that continue although their task was cancelled or has
+// timed out. All are gdask only, and need the capability [ReportsAbandonedRuns].
+
+// AbandonedRuns (worker to scheduler, "gdask-abandoned-runs") lists a worker's abandoned runs, oldest first. It
+// replaces the previous list.
+type AbandonedRuns struct {
+	Runs []AbandonedRun `msg:"runs"`
+}
+
+// AbandonedRun is an entry in [AbandonedRuns].
+type AbandonedRun struct {
+	Key       Key       `msg:"key"`
+	Threads   int       `msg:"threads"`             // that it occupies; 0 if it has seceded
+	Resources Resources `msg:"resources,omitempty"` // that it holds
+	Seconds   float64   `msg:"seconds"`             // since it was interrupted, or else abandoned
+	TimedOut  bool      `msg:"timed_out,omitempty"`
+
+	// Interrupted means that it was told to stop. If it does not, only replacing the worker ends it.
+	Interrupted bool `msg:"interrupted,omitempty"`
+}
+
+// InterruptRuns (scheduler to worker, "gdask-interrupt-runs") stops the abandoned runs of keys. It has no effect on a
+// run whose result is wanted, so it follows the [FreeKeys] that cancels a task.
+type InterruptRuns struct {
+	Keys []Key `msg:"keys"`
+}
+
+// Op implements Msg.
+func (*AbandonedRuns) Op() string { return "gdask-abandoned-runs" }
+
+// Op implements Msg.
+func (*InterruptRuns) Op() string { return "gdask-interrupt-runs" }

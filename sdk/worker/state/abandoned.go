@@ -1,0 +1,140 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A run is abandoned if it continues although its task was cancelled or has timed out. The scheduler has then forgotten
+// it, and would take its thread for free, so the worker reports such runs until they end.
+
+// abandonedReportDelay leaves out the many cancelled runs that end by themselves.
+const abandonedReportDelay = 100 * time.Millisecond
+
+// abandonedRuns tracks the runs that have been abandoned and have not ended.
+type abandonedRuns struct {
+	runs       []*abandonedRun
+	isReported bool                // the scheduler understands the reports; set by SetReportAbandoned
+	reported   []wire.AbandonedRun // what it was last told
+	hasTimer   bool                // a reportAbandoned event is pending
+}
+
+type abandonedRun struct {
+	key         wire.Key
+	task        *Task    // the cancelled task; nil once the run has timed out
+	overdue     *Overdue // set instead of task
+	since       int64    // when it was interrupted, or else abandoned
+	interrupted bool
+	isCommand   bool // cancelling it kills its processes, so it needs no interrupt
+	isDue       bool // it has outlasted abandonedReportDelay
+}
+
+// reportAbandoned is the event that ends abandonedReportDelay.
+type reportAbandoned struct{}
+
+// SetReportAbandoned controls whether the machine sends [wire.AbandonedRuns]. It must be called for each new stream.
+func (m *Machine) SetReportAbandoned(on bool) {
+	m.abandoned.isReported = on
+	m.abandoned.reported = nil
+}
+
+// HasInterruptedRuns reports whether a run continues although it was told to stop.
+func (m *Machine) HasInterruptedRuns() bool {
+	return slices.ContainsFunc(m.abandoned.runs, func(r *abandonedRun) bool { return r.interrupted })
+}
+
+// abandonedRunOf returns the entry for the current run of t, adding it if necessary.
+func (m *Machine) abandonedRunOf(t *Task) *abandonedRun {
+	if t.State == Cancelled || t.State == Resumed {
+		i := slices.IndexFunc(m.abandoned.runs, func(r *abandonedRun) bool { return r.task == t })
+		return m.abandoned.runs[i]
+	}
+
+	r := &abandonedRun{key: t.Key, task: t, since: m.now, isCommand: t.Msg.Runtime == "command"}
+	m.abandoned.runs = append(m.abandoned.runs, r)
+	return r
+}
+
+func (a *abandonedRuns) remove(hasEnded func(*abandonedRun) bool) {
+	a.runs = slices.DeleteFunc(a.runs, hasEnded)
+}
+
+// isWantedAgain reports whether the task was assigned again, and will take the result of this run.
+func (r *abandonedRun) isWantedAgain() bool {
+	t := r.task
+	return t != nil && t.State == Resumed && t.next == Waiting && !t.foreign
+}
+
+// awaitsAbandonedRun reports whether t was assigned again, and cannot start until its previous run has ended.
+func (t *Task) awaitsAbandonedRun() bool {
+	return t.State == Resumed && t.Running() && t.next == Waiting && t.foreign && t.replacement == nil && t.Msg.Item == nil
+}
+
+// interrupt handles [wire.InterruptRuns].
+func (m *Machine) interrupt(keys []wire.Key) {
+	for _, r := range m.abandoned.runs {
+		if r.interrupted || r.isCommand || r.isWantedAgain() || !slices.Contains(keys, r.key) {
+			continue
+		}
+
+		r.interrupted = true
+		r.since = m.now
+		if r.task != nil {
+			r.task.foreign = true // a function that catches the interrupt may return a partial result
+			m.out.Interrupt = append(m.out.Interrupt, r.key)
+		}
+	}
+}
+
+// sendAbandoned tells the scheduler of any change in the abandoned runs.
+func (m *Machine) sendAbandoned() {
+	a := &m.abandoned
+	if !a.isReported || len(a.runs)+len(a.reported) == 0 {
+		return
+	}
+
+	var runs []wire.AbandonedRun
+	for _, r := range a.runs {
+		delay := abandonedReportDelay - time.Duration(m.now-r.since)
+		r.isDue = r.isDue || delay <= 0
+
+		switch {
+		case r.isWantedAgain():
+		case r.isDue:
+			runs = append(runs, r.describe(m.now))
+		case !a.hasTimer:
+			a.hasTimer = true
+			m.out.Timers = append(m.out.Timers, Timer{After: delay, Event: reportAbandoned{}})
+		}
+	}
+
+	isSame := func(x, y wire.AbandonedRun) bool {
+		return x.Key == y.Key && x.Threads == y.Threads && len(x.Resources) == len(y.Resources) &&
+			x.TimedOut == y.TimedOut && x.Interrupted == y.Interrupted && x.Seconds >= y.Seconds
+	}
+	if !slices.EqualFunc(runs, a.reported, isSame) {
+		a.reported = runs
+		m.out.Send = append(m.out.Send, &wire.AbandonedRuns{Runs: runs})
+	}
+}
+
+func (r *abandonedRun) describe(now int64) wire.AbandonedRun {
+	held := r.overdue
+	if t := r.task; t != nil {
+		held = &Overdue{hasSlot: t.hasSlot, extraSlots: t.extraSlots, usedResources: t.usedResources}
+	}
+
+	run := wire.AbandonedRun{
+		Key:         r.key,
+		Resources:   held.usedResources,
+		Seconds:     time.Duration(now - r.since).Seconds(),
+		TimedOut:    r.overdue != nil,
+		Interrupted: r.interrupted,
+	}
+	if held.hasSlot {
+		run.Threads = 1 + int(held.extraSlots)
+	}
+	return run
+}
