@@ -32,11 +32,11 @@ from distributed.worker_state_machine import SecedeEvent
 from tornado.ioloop import IOLoop, PeriodicCallback
 
 from gdask_program import forks
-from gdask_tasks import mainthread, parenttask
+from gdask_tasks import mainthread, parenttask, stopping
 from gdask_tasks.crashsafequeues import wait_through_restarts
 from gdask_tasks.credentials import options_of
 from gdask_tasks.peerlinks import Links
-from gdask_tasks.run import context_run
+from gdask_tasks.run import Run, context_run
 from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.transitions import Transitions, wants_transitions
 from gdask_tasks.views import Data, ExecutorThreads, FreeResources, Running, TaskStates, Transformed
@@ -228,7 +228,7 @@ class Worker(distributed.Worker):
         """Handle state machine events, except SecedeEvent, which the Go worker already knows about."""
         super().handle_stimulus(*(s for s in stims if not isinstance(s, SecedeEvent)))
 
-    def execute_in(self, name: str, key: Any, task: Any, inputs: dict[Any, Any]) -> Any:
+    def execute_in(self, name: str, run: Run, task: Any, inputs: dict[Any, Any]) -> Any:
         """Run a task in the named executor and return its result."""
         if name not in self.executors:
             raise ValueError(f"Invalid executor {name!r}; expected one of: {sorted(self.executors)}")
@@ -237,8 +237,8 @@ class Worker(distributed.Worker):
             return executor.submit(task, inputs).result()
 
         def call() -> Any:
-            with set_thread_state(key=key, execution_state=self.execution_state):
-                return forks.call(task, inputs)
+            with set_thread_state(key=run.key, execution_state=self.execution_state):
+                return forks.call(stopping.call, run, task, inputs)
 
         return executor.submit(contextvars.copy_context().run, call).result()
 

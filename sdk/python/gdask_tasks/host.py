@@ -30,11 +30,12 @@ from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 from gdask_worker import unpickling
 
-from . import codeidentity, comparing, importreports, mainthread, memory, messages, shardstore, spilling, taskworker
+from . import codeidentity, comparing, importreports, mainthread, memory, messages, shardstore, spilling, stopping, taskworker
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .movable import is_movable
 from .profiles import Profile, call_stacks
+from .progressfile import dump_stacks_on_signal
 from .run import Run
 from .slices import Slices
 from .taskthread import TaskThread
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
 LOST_WORKER_GRACE = 2.0  # seconds to let running tasks finish after the worker exits
 
 LIST_STEPS = "list-steps"  # its body is a task
+RUN_STACK = "run-stack"
 FORWARDED = ("forward", "plugin-add", "plugin-remove")  # requests whose body is a Dask protocol message
 
 COMPARISONS = {"encodes": comparing.encodes, "matches": comparing.matches}  # requests whose body is an encoded value
@@ -135,7 +137,7 @@ class Process:
         self.control = self.connect({
             "connection": "control", "version": VERSION, "oldest_version": VERSION, "pid": os.getpid(), "language": "python",
             "functions": [{"name": "dask", "signature": "any function from a Dask client"}], "max_runs": 0,
-            "operations": [*self.operations, *FORWARDED, *COMPARISONS, LIST_STEPS],
+            "operations": [*self.operations, *FORWARDED, *COMPARISONS, LIST_STEPS, RUN_STACK],
         })
         message = self.control.receive()
         if message is None:
@@ -167,6 +169,7 @@ class Process:
                 logging.getLogger(name).propagate = True
             log_to_worker(welcome.get("log_level") or "info")
 
+        dump_stacks_on_signal(welcome["local_directory"])
         start_thread(self.watch_groups)
         start_thread(self.idle.watch)
         if welcome.get("profile_interval"):
@@ -197,6 +200,8 @@ class Process:
             self.receive(value, message["frames"])
         for cancel in message.get("cancel") or ():
             self.cancel(cancel["run"])
+            if cancel["cause"] == "interrupt":
+                stopping.interrupt(cancel["run"], self.find_run)
 
         if message.get("no_files"):
             connection.paused_until = time.monotonic() + SENDING_TIME
@@ -236,9 +241,12 @@ class Process:
         shardstore.release_memory()
         collect_garbage(request)
 
+    def find_run(self, run: int) -> Run | None:
+        return next((running for running in list(self.running.values()) if running.id == run), None)
+
     def cancel(self, run: int) -> None:
-        """Keep a run from starting. As in Dask, running tasks are not interrupted."""
-        if any(running.id == run for running in list(self.running.values())):
+        """Keep a run from starting. As in Dask, this lets a running task finish."""
+        if self.find_run(run):
             return
         with self.cancelling:
             self.cancelled[run] = None
@@ -276,6 +284,8 @@ class Process:
                 body = is_untouched or COMPARISONS[request["op"]](self.values.get_handle(request["run"]), parts)
             elif request["op"] == LIST_STEPS:
                 body = steps.names_of(messages.load_value(request["body"], frames))
+            elif request["op"] == RUN_STACK:
+                body = stopping.stack_of(self.find_run(request["run"]))
             elif request["op"] in self.operations:
                 body = self.operations[request["op"]](request.get("body"))
             else:
@@ -310,7 +320,7 @@ class Process:
         deadline = time.monotonic() + grace
         if self.user_classes is not None:
             self.user_classes.close(grace)  # the worker has already asked for this, unless it failed to start or was killed
-        while self.running and time.monotonic() < deadline:
+        while stopping.may_finish(self.running) and time.monotonic() < deadline:
             time.sleep(0.01)
         taskworker.stop(self, max(0.1, deadline - time.monotonic()))
 
@@ -441,23 +451,23 @@ class Process:
 
         annotations = run.annotations if run._message.get("annotations") else None
         execute: Any = self.execute_in_span if annotations and "span" in annotations else self.execute
-        return functools.partial(execute, task, inputs, annotations)
+        return functools.partial(execute, run, task, inputs, annotations)
 
-    def execute_in_span(self, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any]) -> Any:
+    def execute_in_span(self, run: Run, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any]) -> Any:
         with annotate(span=annotations["span"]):  # tasks submitted by this one join its span
-            return self.execute(task, inputs, annotations)
+            return self.execute(run, task, inputs, annotations)
 
-    def execute(self, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any] | None) -> Any:
+    def execute(self, run: Run, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any] | None) -> Any:
         if getattr(task, "is_coro", False):
             taskworker.ensure_worker()
-            return asyncio.run_coroutine_threadsafe(self.execute_async(task, inputs), self.event_loop()).result()
+            return asyncio.run_coroutine_threadsafe(self.execute_async(run, task, inputs), self.event_loop()).result()
         if annotations and annotations.get("executor", "default") != "default":
-            return taskworker.execute(annotations["executor"], task, inputs)
-        return task(inputs)
+            return taskworker.execute(annotations["executor"], run, task, inputs)
+        return stopping.call(run, task, inputs)
 
-    async def execute_async(self, task: Any, inputs: dict[Any, Any]) -> Any:
+    async def execute_async(self, run: Run, task: Any, inputs: dict[Any, Any]) -> Any:
         try:
-            return await task(inputs)
+            return await stopping.call_async(run, task, inputs)
         except Exception as e:
             if self.is_forked():  # the event loop would keep the exception, and the child would exit with code 0
                 forks.exit_with(e)

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import faulthandler
 import mmap
 import os
+import sys
 import tempfile
+import threading
+from contextlib import suppress
 from typing import Any
 
 import msgpack
@@ -19,9 +23,19 @@ SIZE = 32768
 NO_TASK = msgpack.packb(None)
 UNKNOWN = b"\xc1"  # invalid in msgpack; makes the worker suspect all of its tasks
 
+STACK_SIGNAL = 60  # a real-time signal
+
+
+def dump_stacks_on_signal(local_directory: str) -> None:
+    """Let the worker ask a thread for its stack, without the GIL."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            file = os.open(os.path.join(local_directory, "python", "stack"), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+            faulthandler.register(STACK_SIGNAL, file, all_threads=False)
+
 
 class ProgressFile:
-    """The progress file of one thread. It is memory-mapped so that writes need no system call."""
+    """The progress file of the calling thread. It is memory-mapped so that writes need no system call."""
 
     def __init__(self, local_directory: str) -> None:
         self.pack = msgpack.Packer(unicode_errors="surrogateescape").pack
@@ -31,7 +45,7 @@ class ProgressFile:
         try:
             directory = os.path.join(local_directory, "python", "running")
             os.makedirs(directory, exist_ok=True)
-            descriptor, path = tempfile.mkstemp(dir=directory)
+            descriptor, path = tempfile.mkstemp(prefix=f"{threading.get_native_id()}-", dir=directory)
             with open(descriptor, "r+b") as f:
                 f.write(bytes(KEY_AT).ljust(SIZE, NO_TASK))  # on a full disk, writing to a sparse page would crash the process
                 f.flush()

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 from . import messages
 
 if TYPE_CHECKING:
+    from asyncio import Task
+
     from .contract import RunSpec
 
 # The run whose context the caller has. It propagates to other threads when a task copies its context.
@@ -50,7 +52,10 @@ class SecedeHooks:
 class Run:
     """One execution of a task."""
 
-    __slots__ = ("id", "key", "start", "seceded", "secede_hooks", "thread", "unreadable", "client", "hidden_error", "_message", "_frames")
+    __slots__ = (
+        "id", "key", "start", "seceded", "secede_hooks", "thread", "unreadable", "client", "hidden_error", "caller", "is_interrupted",
+        "_message", "_frames",
+    )
 
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
 
@@ -63,6 +68,8 @@ class Run:
         self.secede_hooks: Sequence[SecedeHooks] = ()  # of the worker classes, outermost first
         self.client: Any = None  # set by get_client
         self.hidden_error: Exception | None = None  # why the run must not succeed even if its function returns
+        self.caller: int | Task[Any] | None = None  # the thread or asyncio task that is in its function; set by stopping.call
+        self.is_interrupted = False  # the exception that stops it has been raised
         self._message = message
         self._frames = frames
 

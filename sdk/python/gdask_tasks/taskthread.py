@@ -69,12 +69,12 @@ class TaskThread:
         self.sending = threading.Lock()
         self.short_prefixes: set[Any] = set()  # task prefixes whose last run on this thread was short
         self.memory_target = process.welcome.get("memory_target") or math.inf
-        self.progress = ProgressFile(process.welcome["local_directory"])
         self.pack = msgpack.Packer(unicode_errors="surrogatepass").pack  # not thread-safe
 
     def serve(self) -> None:
         """Handle messages until the worker closes the connection."""
         threading.current_thread().name = f"{self.process.welcome['name']}-Dask-Default-Threads-{threading.get_native_id()}"
+        self.progress = ProgressFile(self.process.welcome["local_directory"])
         self.connection = self.connect()
         while self.handle_next():
             pass

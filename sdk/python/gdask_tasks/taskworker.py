@@ -186,9 +186,9 @@ def ensure_worker() -> None:
     _worker.get()
 
 
-def execute(executor: str, task: Any, inputs: dict[Any, Any]) -> Any:
+def execute(executor: str, run: Run, task: Any, inputs: dict[Any, Any]) -> Any:
     """Run a task in the executor named by its annotation."""
-    return _worker.get().execute_in(executor, thread_state.key, task, inputs)
+    return _worker.get().execute_in(executor, run, task, inputs)
 
 
 def lazy_worker() -> LazyWorker:

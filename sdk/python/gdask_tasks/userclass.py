@@ -20,14 +20,14 @@ from gdask import classconfig
 from gdask.classes import WorkerClass, WorkerInfo
 from gdask_program.logs import WorkerFormat, level_number
 
-from . import classtasks, findclass, mainthread
+from . import classtasks, findclass, mainthread, stopping
 from .processapi import ProcessAPI
 
 if TYPE_CHECKING:
     from .localprogram import LocalProgram
     from .run import Run
 
-TEARDOWN_GRACE = 1.0  # seconds that teardown waits for running tasks, which cannot be interrupted
+TEARDOWN_GRACE = 1.0  # seconds that teardown waits for running tasks
 
 instances: dict[str, WorkerClass] = {}  # those that are set up, by name and outermost first; see sdk/python/CONTRACT.md
 
@@ -104,7 +104,7 @@ class UserClasses:
 
     def teardown(self) -> None:
         deadline = time.monotonic() + TEARDOWN_GRACE
-        while (self.process.running or self.calls) and time.monotonic() < deadline:
+        while (stopping.may_finish(self.process.running) or self.calls) and time.monotonic() < deadline:
             time.sleep(0.01)
 
         for instance in reversed(list(instances.values())):

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
@@ -133,7 +134,25 @@ func (p *pythonProcess) addMetrics(m *wire.Metrics) {
 		maps.Copy(extra, m.Extra)
 		m.Extra = extra
 	}
-	addText(m, wire.SilentPython, p.unresponsiveForLocked(time.Now()))
+
+	silence := p.unresponsiveForLocked(time.Now())
+	addText(m, wire.SilentPython, silence)
+	if silence == "" {
+		return
+	}
+
+	var busy strings.Builder
+	for _, k := range p.w.programs.BusyKeys(PythonHost, filepath.Join(p.w.directory.Path(), runningDirectory)) {
+		busy.WriteString(k.Short() + "\n")
+	}
+	addText(m, wire.BusyPythonTasks, busy.String())
+}
+
+// isUnresponsive reports whether a task has been holding the GIL.
+func (p *pythonProcess) isUnresponsive() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.pingSentAt.IsZero() && time.Since(p.pingSentAt) >= unresponsiveAfter
 }
 
 // unresponsiveAfter is how long Python can be unresponsive before its lock leases are at risk.

@@ -161,6 +161,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 	}
 
 	w.session.schedulerClaimsValues.Store(reply.Generations)
+	w.session.reportsAbandonedRuns.Store(reply.AbandonedRuns)
 	if reply.Warning != "" {
 		w.logs.Warn("received warning from scheduler", "warning", reply.Warning)
 	}
@@ -222,7 +223,7 @@ func (w *Worker) registration() *wire.RegisterWorker {
 
 // capabilities returns the value of [wire.WorkerCapabilities].
 func (w *Worker) capabilities() []any {
-	names := []any{wire.ReportsEpoch, wire.DownloadsAhead, wire.Isolates, delivery.CheckRoomOp}
+	names := []any{wire.ReportsEpoch, wire.DownloadsAhead, wire.Isolates, wire.ReportsAbandonedRuns, delivery.CheckRoomOp}
 	if w.python.isEnabled() && w.python.startReason() == wire.PythonOnDemand { // see checkAllowed
 		names = append(names, wire.EnforcesPythonBan)
 	}

@@ -104,6 +104,7 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 		w.python.notify(msg)
 	case *wire.ComputeTask:
 		w.python.route(msg)
+	case *wire.InterruptRuns:
 	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas, *wire.OutcomesSaved, *wire.ClaimValues, *wire.Isolated:
 	default:
 		w.handleControlMessage(msg)
@@ -203,6 +204,12 @@ func (w *Worker) updateRuns(s *taskState, out *state.Output) {
 	for _, k := range out.Cancel {
 		if r := runOf(s, k); r != nil {
 			r.Cancel(context.Canceled)
+		}
+	}
+
+	for _, k := range out.Interrupt {
+		if r := runOf(s, k); r != nil {
+			r.Interrupt()
 		}
 	}
 

@@ -104,6 +104,11 @@ func (w *Worker) startLeaving(reason error) {
 
 // close shuts down the worker's components in order. It is called only by startLeaving.
 func (w *Worker) close(reason error) {
+	// A run that has ignored an interrupt ends only with its process.
+	isStuck := false
+	w.inbox.Do(func(s *taskState) { isStuck = s.machine.HasInterruptedRuns() })
+	isFrozen := isStuck && w.python.isUnresponsive()
+
 	tasksFinished := w.executor.Close(context.Canceled)
 	w.awaitSavedOutcomes(tasksFinished)
 	w.closePlugins()
@@ -122,8 +127,13 @@ func (w *Worker) close(reason error) {
 	_ = w.pool.Close()
 	w.dashboard.close()
 
+	if isFrozen {
+		w.programs.Close(w.ctx) // which is cancelled, so this kills them
+	}
 	w.closePrograms()
-	<-tasksFinished
+	if !isStuck || !w.settings.OwnProcess {
+		<-tasksFinished
+	}
 	w.wg.Wait()
 	w.actors.Close()
 	w.settings.Process.remove(w)

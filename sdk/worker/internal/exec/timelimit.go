@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/sdk/internal/awake"
@@ -30,11 +31,12 @@ const (
 )
 
 // timeLimit enforces a run's timeout in three stages. First it cancels the function's
-// context. If the function does not return, it fails the task. Finally it frees the slot,
+// context, or interrupts it in Python. If the function does not return, it fails the task. Finally it frees the slot,
 // even though the function may still be running. Time for which the worker is suspended does not count.
 type timeLimit struct {
 	run     *Run
 	timeout time.Duration
+	stack   atomic.Pointer[Stack] // of a Python function at its timeout; set before it is interrupted
 
 	mu        sync.Mutex
 	deadline  time.Time      // before any suspension; zero if a program host enforces the deadline
@@ -59,12 +61,18 @@ func (r *Run) startTimeLimit(start time.Time) {
 }
 
 // AwaitProgramHost fails the task unless its program host reports an outcome in time. The
-// program host is responsible for cancelling the function's context. AwaitProgramHost
+// program host is responsible for cancelling a Go function's context. AwaitProgramHost
 // does nothing if the task has no timeout or the run already has a time limit.
 func (r *Run) AwaitProgramHost() {
-	if r.msg.Timeout > 0 && r.limit == nil {
-		l := &timeLimit{run: r, timeout: seconds(r.msg.Timeout)}
-		r.limit = l
+	if r.msg.Timeout <= 0 || r.limit != nil {
+		return
+	}
+
+	l := &timeLimit{run: r, timeout: seconds(r.msg.Timeout)}
+	r.limit = l
+	if r.interrupter() != nil {
+		l.after(l.timeout, l.cancelContext)
+	} else {
 		l.after(l.timeout+returnGracePeriod, l.failTask)
 	}
 }
@@ -81,7 +89,12 @@ func (l *timeLimit) after(d time.Duration, next func()) {
 }
 
 func (l *timeLimit) cancelContext() {
+	if i := l.run.interrupter(); i != nil {
+		l.stack.Store(new(i.Stack()))
+	}
+
 	l.run.Cancel(context.DeadlineExceeded)
+	l.run.Interrupt()
 	if !l.run.executor.settings.AwaitFunctions {
 		l.after(returnGracePeriod, l.failTask)
 	}
@@ -110,7 +123,7 @@ func (l *timeLimit) failTask() {
 	}
 
 	now := time.Now()
-	l.overdue = &state.Overdue{}
+	l.overdue = &state.Overdue{Interrupted: r.interrupter() != nil}
 	r.overdueSince.Store(now.UnixNano())
 	r.executor.finished.Add(1)
 	r.executor.failed.Add(1)
@@ -127,6 +140,9 @@ func (l *timeLimit) failTask() {
 	r.executor.settings.Post(done)
 
 	keepSlotFor := min(max(l.timeout, minSlotHold), maxSlotHold)
+	if l.overdue.Interrupted { // its worker is replaced by then, unless that is impossible
+		keepSlotFor = maxSlotHold
+	}
 	l.timer = awake.AfterFunc(keepSlotFor, l.releaseSlot)
 }
 
@@ -162,7 +178,7 @@ func (l *timeLimit) releaseSlot() {
 	}
 
 	e := l.run.executor
-	e.settings.Post(&state.EndOverdue{Function: l.overdue})
+	e.settings.Post(&state.EndOverdue{Function: l.overdue, Continues: true})
 	if !l.run.seceded.Swap(true) {
 		e.addSlot()
 	}
@@ -183,7 +199,7 @@ func (l *timeLimit) finish() (overdue bool) {
 
 func (l *timeLimit) passed() bool {
 	at, ok := l.getDeadline()
-	return ok && !time.Now().Before(at)
+	return (ok && !time.Now().Before(at)) || l.stack.Load() != nil
 }
 
 func (l *timeLimit) getDeadline() (at time.Time, ok bool) {

@@ -1,12 +1,14 @@
 package exec
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
@@ -18,6 +20,7 @@ type timeoutError struct {
 	key     wire.Key
 	timeout float64 // in seconds
 	cause   error   // error returned by the function, or nil
+	stack   Stack   // where a Python function was
 }
 
 // legacyTimeoutText matches the start of a timeout error from a program host that sends no knownerrors.TaskTimeout:
@@ -28,7 +31,12 @@ var legacyTimeoutText = lazyregexp.New(`^timeout of \S+ s (exceeded|passed)(: |$
 // function's own error, or nil. Its methods are user code that may panic, so they are not
 // called until setResult can recover.
 func (r *Run) TimeoutError(cause error) error {
-	return &timeoutError{key: r.key, timeout: r.msg.Timeout, cause: cause}
+	e := &timeoutError{key: r.key, timeout: r.msg.Timeout, cause: cause}
+	if r.limit != nil && r.limit.stack.Load() != nil {
+		e.stack = *r.limit.stack.Load()
+		e.cause = nil // only a consequence of the interrupt
+	}
+	return e
 }
 
 func (e *timeoutError) Error() string {
@@ -61,10 +69,24 @@ func (e *timeoutError) Unwrap() []error {
 // timeout too, rather than the exception that the function eventually raised.
 func failureOf(err error) *state.Failure {
 	f := NewFailure(err.Error(), err)
-	if _, timedOut := errors.AsType[*timeoutError](err); timedOut {
+	if e, timedOut := errors.AsType[*timeoutError](err); timedOut {
 		f.KnownErrors = knownerrors.Join(knownerrors.Encode(context.DeadlineExceeded), f.KnownErrors)
-		f.Exception = wire.StringOpaque(f.Text)
-		f.Traceback = wire.Opaque{}
+		f.Exception = wire.BytesOpaque(e.pickle(f.Text))
+		f.Traceback = e.stack.Pickled
+		f.TracebackText = cmp.Or(e.stack.Text, f.TracebackText)
 	}
 	return f
+}
+
+// timeoutException is a Python expression for the exception. Dask's own client may lack the gdask package.
+const timeoutException = `getattr(__import__("sys").modules.get("gdask"), "TaskTimeoutError", TimeoutError)(text)`
+
+func (e *timeoutError) pickle(text string) []byte {
+	if e.stack.Text != "" && e.stack.Pickled.IsZero() {
+		text += " in:\n" + e.stack.Text
+	}
+
+	names := pickle.Dict(map[string]pickle.Value{"text": pickle.Text(text)})
+	attributes := map[string]pickle.Value{"stack": pickle.Text(e.stack.Text)}
+	return pickle.Call("builtins", "eval", pickle.Text(timeoutException), names).WithAttributes(attributes).Bytes()
 }
