@@ -37,7 +37,7 @@ func (p *Program) Commands() []*cobra.Command {
 	return []*cobra.Command{
 		p.statusCommand(), p.topCommand(), p.workersCommand(), p.historyCommand(), p.errorsCommand(), p.logsCommand(),
 		p.scaleCommand(), p.adaptCommand(), p.retireCommand(), p.reloadCommand(), p.restartCommand(), p.stopCommand(),
-		p.explainCommand(), p.profileCommand(), p.dumpCommand(), p.reportCommand(), p.uploadsCommand(),
+		p.explainCommand(), p.interruptCommand(), p.profileCommand(), p.dumpCommand(), p.reportCommand(), p.uploadsCommand(),
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 // Unlisted commands come last.
 var commandOrder = strings.Fields(`run scheduler worker ssh
 	submit batches wait output retry cancel
-	status workers explain logs profile report dump scale adapt retire restart programs env stop
+	status workers explain interrupt logs profile report dump scale adapt retire restart programs env stop
 	plugin config version completion bench chaos`)
 
 const commandsIntro = `Without a command, gdask starts a cluster on this machine. To see a command's section of this page, run it with ` + "`--help`" + `.

@@ -26,6 +26,7 @@ var operations = rulesByName([]operationGroup{
 	// These change futures.
 	{rule{follows: wholeStream, repeat: repeatAlways, reports: true}, "retry scatter update_data"},
 	{rule{follows: wholeStream, repeat: repeatAfterReconnect, reports: true}, "restart"},
+	{rule{follows: wholeStream, repeat: repeatNever, reports: true}, "interrupt"},
 
 	// A dataset refers to submitted tasks.
 	{rule{follows: wholeStream, repeat: repeatAlways}, "publish_delete publish_put"},

@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from gdask.scheduler import Scheduler as Scheduler
     from gdask.sshcluster import SSHCluster as SSHCluster
     from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
+    from gdask.taskoptions import TaskTimeoutError as TaskTimeoutError, with_options as with_options
     # isort: on
 
 __path__ = SearchPath(__path__)
@@ -57,14 +58,16 @@ _MODULES = {
     "Scheduler": "gdask.scheduler",
     "SubprocessCluster": "gdask.subprocesscluster",
     "Task": "gdask.customclass",
+    "TaskTimeoutError": "gdask.taskoptions",
     "WorkerClass": "gdask.customclass",
     "WorkerInfo": "gdask.customclass",
     "current_task": "gdask.customclass",
     "get_worker_class": "gdask.customclass",
     "patch_dask": "gdask.patch",
     "unpatch_dask": "gdask.patch",
+    "with_options": "gdask.taskoptions",
 }
-_WITHOUT_DASK = ("gdask.admission", "gdask.commandtasks", "gdask.customclass", "gdask.patch")
+_WITHOUT_DASK = ("gdask.admission", "gdask.commandtasks", "gdask.customclass", "gdask.patch", "gdask.taskoptions")
 
 
 def __getattr__(name: str) -> Any:

@@ -248,7 +248,7 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
 
     @_like(distributed.Client.get)
     def get(self, *args: Any, **options: Any) -> Any:
-        return self._gdask.speedups.get(super().get, *args, **options)
+        return self._gdask.submissions.get(super().get, *args, **options)
 
     @_like(distributed.Client.run)
     def run(self, *args: Any, **options: Any) -> Any:
@@ -257,6 +257,20 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
     @_like(distributed.Client.sync)
     def sync(self, *args: Any, **options: Any) -> Any:
         return self._gdask.submissions.sync(super().sync, *args, **options)
+
+    def cancel(
+        self, futures: Any, asynchronous: Any = None, force: bool = False, reason: Any = None, msg: Any = None, *, interrupt: bool = False
+    ) -> Any:
+        """Cancel futures and their dependents. See `distributed.Client.cancel`.
+
+        A running task finishes, unless `interrupt` is true and no other client wants it. It then gets an exception, so that
+        its finally blocks run. If it continues for `scheduler.interrupt-grace`, its worker is replaced.
+        """
+        if interrupt and _adapter_of(self).session.capabilities.interrupts:
+            return self.sync(self._cancel, futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg, interrupt=True)
+        if interrupt:
+            notices.warn("This scheduler cannot interrupt tasks, so running ones will finish; use a current gdask scheduler")
+        return super().cancel(futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg)
 
     def get_versions(self, check: bool = False, packages: Sequence[str] | None = None) -> Any:
         """Return the versions on the scheduler, the workers and this client. See `distributed.Client.get_versions`.

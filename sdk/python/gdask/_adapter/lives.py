@@ -109,7 +109,7 @@ class Lives:
 
     # Cancelling
 
-    def cancel(self, futures: Iterable[Any], reason: Any, msg: Any, force: bool) -> None:
+    def cancel(self, futures: Iterable[Any], reason: Any, msg: Any, force: bool, interrupt: bool = False) -> None:
         """Cancel futures, except those that are cancelled already and whose keys have been submitted again."""
         states = self._client.futures
 
@@ -118,12 +118,28 @@ class Lives:
 
         with self._client._refcount_lock:
             keys = {future.key for future in futures if not has_later_life(future)}
-            self._client._send_to_scheduler({"op": "cancel-keys", "keys": list(keys), "force": force, "reason": reason, "msg": msg})
-            for key in keys:
-                if state := states.get(key):
-                    self._end(key)
-                    state.cancel(reason=reason, msg=msg)
-            self._generations.last_cancel = self.send_generation()
+            message = {"op": "cancel-keys", "keys": list(keys), "force": force, "reason": reason, "msg": msg}
+            self._withdraw(message | {"gdask_interrupt": True} if interrupt else message, reason, msg)
+
+    def interrupt_unshared(self, keys: Iterable[Key]) -> None:
+        """Release the keys that have only one future, and stop the tasks that are then no longer wanted."""
+        client = self._client
+        with client._refcount_lock:
+            self.release_now()
+            unshared = [key for key in keys if client.refcount.get(key) == 1]
+            if unshared and client.status in ("running", "connecting"):
+                self._withdraw({"op": "client-releases-keys", "keys": unshared, "client": client.id, "gdask_interrupt": True}, None, None)
+        self._speedups.flush_now()
+
+    def _withdraw(self, message: dict[str, Any], reason: Any, msg: Any) -> None:
+        """Send a message that ends the lives of its keys. The caller must hold the lock."""
+        keys = list(message["keys"])
+        self._client._send_to_scheduler(message)
+        for key in keys:
+            if state := self._client.futures.get(key):
+                self._end(key)
+                state.cancel(reason=reason, msg=msg)
+        self._generations.last_cancel = self.send_generation()
 
     def end_if_cancelled(self, key: Key) -> None:
         """Forget a cancelled state, so that the key's next future gets a new one."""

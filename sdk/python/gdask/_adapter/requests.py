@@ -208,10 +208,10 @@ class Requests:
         return response
 
     async def cancel(
-        self, _dask_cancel: Method, /, futures: Any, reason: Any = None, msg: Any = None, force: bool = False, **_: Any
+        self, _dask_cancel: Method, /, futures: Any, reason: Any = None, msg: Any = None, force: bool = False, **options: Any
     ) -> None:
         """Cancel futures, and wait until their dependents are cancelled too."""
-        self._lives.cancel(distributed.futures_of(futures), reason, msg, force)
+        self._lives.cancel(distributed.futures_of(futures), reason, msg, force, options.get("interrupt", False))
         await self._connection.wait_for_stream(during_outage=False)
 
     async def retry(self, dask_retry: Method, /, futures: Any, **options: Any) -> None:

@@ -20,8 +20,8 @@ from dask.utils import format_bytes, funcname, parse_bytes
 from distributed.protocol.serialize import serialize, to_serialize
 
 import gdask_compat
-from gdask import notices
-from gdask._adapter import graphs, keysalt, tasks
+from gdask import notices, taskoptions
+from gdask._adapter import graphs, interrupts, keysalt, tasks
 from gdask._adapter.futures import Future, State
 from gdask._adapter.lives import Lives
 from gdask._adapter.sending import OWN, SentCode
@@ -31,7 +31,7 @@ from gdask._session.outbox import frame_size
 from gdask._session.session import Session
 
 SUBMIT_OPTIONS = frozenset(inspect.signature(distributed.Client.submit).parameters)  # all other keywords go to the function
-OWN_FRAMES = 12  # an upper bound on this package's frames between the program and Dask
+OWN_FRAMES = 13  # an upper bound on this package's frames between the program and Dask
 
 _PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
 _bytes = functools.cache(parse_bytes)
@@ -67,6 +67,7 @@ class Submissions:
 
     def submit(self, dask_submit: Callable[..., Any], func: Any, /, *args: Any, **options: Any) -> Any:
         """Submit a function call."""
+        taskoptions.notice(func)
         self._code.follow_edits()
         if self._code.salt != keysalt.current():  # another client of this process has sent an environment
             with keysalt.using(self._code.salt):
@@ -108,6 +109,7 @@ class Submissions:
 
     def map(self, dask_map: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Submit a function call for each element."""
+        taskoptions.notice(args[0] if args else options.get("func"))
         self._code.follow_edits()
         with _gc_paused(), keysalt.using(self._code.salt):
             return dask_map(*args, **options)
@@ -123,6 +125,8 @@ class Submissions:
     def submit_graph(self, dask_submit: Callable[..., Any], /, expr: Any, keys: Any, *args: Any, **options: Any) -> Any:
         """Submit the tasks of an expression, and return the futures of `keys`. All of Dask's submissions arrive here."""
         if not self._session.capabilities.takes_tasks:
+            if taskoptions.in_use:
+                warnings.warn("gdask.with_options has no effect on this scheduler; use a current gdask scheduler", stacklevel=1)
             return dask_submit(expr, keys, *args, **options)
         if args:
             options = inspect.signature(dask_submit).bind(expr, keys, *args, **options).arguments
@@ -159,6 +163,7 @@ class Submissions:
             wanted = [renamed.get(key, key) for key in keys] if renamed else keys
             message = tasks.message(encoded, wanted, options.get("fifo_timeout", 0), code=self._source_frames(), annotations=annotations)
             futures = self.send_tasks(self._speedups.lend(message, large))
+            interrupts.note_submitted(wanted)
             return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
 
     def _without_earlier_keys(self, graph: graphs.Graph, keys: list[Any]) -> tuple[graphs.Graph, dict[Any, Any]]:
@@ -227,6 +232,10 @@ class Submissions:
 
         try:
             return dask_sync(*args, **options)
+        except KeyboardInterrupt:
+            if self._session.capabilities.interrupts:
+                interrupts.after_ctrl_c(self._lives)
+            raise
         finally:
             self._code.comparison.report()
 
@@ -240,6 +249,11 @@ class Submissions:
         if not self._code.snapshot and self._code.request_reports():  # the function may be from a module that was edited
             self._code.comparison.reuse()
         return dask_run(*args, **options)
+
+    def get(self, dask_get: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        """Compute a graph."""
+        with interrupts.computing():
+            return self._speedups.get(dask_get, *args, **options)
 
     async def gather(
         self, dask_gather: Callable[..., Any], /, futures: Any, errors: str = "raise", direct: bool | None = None, **options: Any

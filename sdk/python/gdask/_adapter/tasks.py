@@ -12,6 +12,7 @@ from dask.utils import format_bytes
 from distributed.protocol.serialize import Pickled, ToPickle
 from distributed.utils import thread_state  # type: ignore[attr-defined]
 
+from gdask import taskoptions
 from gdask._adapter import shuffleplan
 from gdask._adapter.graphs import Graph
 from gdask_pickle import size_of
@@ -65,6 +66,7 @@ def encode(
     varying = bool(graph.annotations) or any(map(callable, annotations.values()))
     common = _fields({} if varying else annotations)
     specs = RunSpecs(graph.nodes, shares, repeats, cached)
+    search = taskoptions.Search() if taskoptions.in_use else None
     tasks = []
     large = 0
 
@@ -82,6 +84,8 @@ def encode(
             task["order"] = int(order)
         if actors and key in actors:
             task["actor"] = True
+        if search:
+            search.add_fields(node, task)
         tasks.append(task)
 
     _make_sendable(tasks)

@@ -11,6 +11,7 @@ from dask._task_spec import Task, parse_input
 from dask.base import get_annotations
 from distributed.protocol.serialize import Pickled
 
+from gdask import taskoptions
 from gdask._adapter import graphs, submissions, tasks
 from gdask._adapter.adapter import Adapter
 from gdask._adapter.speedups import Speedups
@@ -70,7 +71,8 @@ class ShortCalls(Speedups):
         if key in self._client.futures and (future := self._adapter.submissions.reuse(key)):
             return future
 
-        task = (not options and encode_plain_call(key, function, args)) or _encode_call(key, func, args, options)
+        has_task_options = taskoptions.in_use and taskoptions.Search().functions_in(func)
+        task = (not options and not has_task_options and encode_plain_call(key, function, args)) or _encode_call(key, func, args, options)
         if task is None:  # Dask's path reports the error or the warning, and need not hash the arguments again
             options["key"] = key
             return None

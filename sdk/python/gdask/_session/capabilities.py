@@ -16,6 +16,7 @@ class Capabilities(NamedTuple):
     repeats_generations: bool = False
     scopes_requests: bool = False  # a request may name its client
     changes_environments: bool = False  # a client may move to another environment after an edit
+    interrupts: bool = False  # a cancellation or release may stop running tasks
 
     @classmethod
     def read(cls, handshake: Mapping[str, Any], identity: Mapping[str, Any], stream_start: Mapping[str, Any]) -> Capabilities:
@@ -28,4 +29,5 @@ class Capabilities(NamedTuple):
             repeats_generations=bool(stream_start.get("gdask_generations")),
             scopes_requests="gdask_cluster" in identity,
             changes_environments="gdask_changes_environments" in identity,
+            interrupts="gdask_interrupts" in identity,
         )

@@ -24,6 +24,7 @@ class Rule(NamedTuple):
 
 _OPERATIONS = {
     Rule("stream", "reconnect", reports=True): "restart",
+    Rule("stream", "never", reports=True): "interrupt",
     Rule("stream", "always"): "publish_delete publish_put",
     Rule("stream", "always", reports=True): "retry scatter update_data",
     Rule("nothing", "always"): """

@@ -1,0 +1,93 @@
+"""Tasks that do not end by themselves. Each records its progress as files in a directory."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import re
+import socket
+import subprocess
+import sys
+import time
+import uuid
+
+import gdask
+
+
+class Passing(gdask.WorkerClass):
+    def execute(self, task):
+        return task.run()
+
+
+@contextlib.contextmanager
+def recorded(directory):
+    try:
+        (directory / f"started-{os.getpid()}-{uuid.uuid4().hex}").touch()
+        yield
+    finally:
+        (directory / "cleaned").touch()
+
+
+def loop(directory):
+    with recorded(directory):
+        while not (directory / "finish").exists():
+            sum(range(1000))
+
+
+def printing(directory):
+    with recorded(directory):
+        while True:
+            print(end="x", flush=True)
+
+
+def logs(directory):
+    logger = logging.Logger("endless")
+    logger.addHandler(logging.FileHandler(os.devnull))
+    with recorded(directory):
+        while True:
+            logger.error("again")
+
+
+async def coroutine(directory):
+    with recorded(directory):
+        await asyncio.Event().wait()
+
+
+def partial_result(directory):
+    with contextlib.suppress(BaseException):
+        loop(directory)
+    return "partial"
+
+
+def blocked(directory):
+    ours, _theirs = socket.socketpair()
+    with recorded(directory):
+        ours.recv(1)
+
+
+def child(directory):
+    process = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"])
+    (directory / "child").write_text(str(process.pid))
+    with recorded(directory):
+        process.wait()
+
+
+def backtracking(directory):
+    with recorded(directory):
+        re.match(r"(a+)+$", "a" * 100 + "b")
+
+
+def neighbor(directory):
+    with recorded(directory):
+        while not (directory / "finish").exists():
+            time.sleep(0.01)
+    return os.getpid()
+
+
+def unique():
+    return {uuid.uuid4()}
+
+
+class Counter:
+    def value(self):
+        return 1
