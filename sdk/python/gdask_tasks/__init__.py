@@ -10,6 +10,7 @@ The main modules import only those below them:
     host.py         the Process, which handles the worker's messages and holds the values
     values.py       those values, each of which is one object; arrived.py decodes them, and comparing.py detects changes
     taskthread.py   the threads that run tasks
+    rebinding.py    moves the process to an edited version of the sent code
     importreports.py  tells clients which modules and packages their tasks ran with
     codeidentity.py  hashes the code that a task can reach, for worker classes that cache results
     forwarding.py   the Dask operations that the Go worker does not implement

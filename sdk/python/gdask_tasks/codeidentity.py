@@ -28,6 +28,8 @@ _DOTTED_NAME = re.compile(r"[\w.:]{1,255}")
 _IGNORED = re.compile(r"__\w+__|sitecustomize|usercustomize")
 _OWN_PACKAGES = {name for name in importedcode.NEVER_COMPARED if name.startswith("gdask")}
 
+hashed_files: set[str] = set()  # a running task must import these as they were, or its result would be cached for other code
+
 
 class UnknownCodeError(Exception):
     """The files do not describe the code that this process has loaded."""
@@ -125,6 +127,7 @@ class _Search:
     def _add(self, name: str, spec: ModuleSpec, recorded: importedcode.Imported | None) -> None:
         loader: Any = spec.loader
         origin = spec.origin or ""
+        hashed_files.add(origin)
         content = loader.get_data(origin)
         digest = importedcode.digest_of(spec)
 

@@ -30,7 +30,7 @@ from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 from gdask_worker import unpickling
 
-from . import codeidentity, comparing, importreports, mainthread, memory, messages, shardstore, spilling, stopping, taskworker
+from . import codeidentity, comparing, importreports, mainthread, memory, messages, rebinding, shardstore, spilling, stopping, taskworker
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .movable import is_movable
@@ -83,6 +83,7 @@ class Process:
             "profile": lambda request: self.profile.answer(request or {}),
             "collect-garbage": self.release_memory,
             "identify-code": lambda request: codeidentity.identify(request["names"] or ()),
+            "rebind": lambda request: rebinding.rebind(self, self.imports, request),
             "write-value": self.write_value,
             "transitions": lambda changes: taskworker.transitions(self, changes),
         }
@@ -90,7 +91,7 @@ class Process:
         self.request_ids = itertools.count(1)
         self.pending_replies: dict[int, concurrent.futures.Future[Any]] = {}
         self.pid = os.getpid()
-        self.imports = importreports.Reporter(self)
+        self.imports: importreports.Reporter = importreports.Reporter(self)
 
     # API for tasks, documented in processapi.py
 

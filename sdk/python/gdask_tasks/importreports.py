@@ -69,6 +69,11 @@ class Reporter:
         if self._tracker.state() != self._state and not self._process.is_forked():
             self._report()
 
+    def environment_changed(self) -> None:
+        """Watch the new environment's files, and name it in a report after the next task."""
+        self._watches[-1].trees.add(sentenvironment.root)
+        self._state = None
+
     def _report(self) -> None:
         with self._sending, suppress(RuntimeError, OSError):  # the worker has exited
             self._tracker.scan()

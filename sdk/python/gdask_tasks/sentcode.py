@@ -29,15 +29,23 @@ class Finder:
     def __init__(self) -> None:
         self.directories: list[str] = []
         self.names: set[str] = set()  # of the top-level modules that may be in them
+        self.searched: set[str] = set()  # all modules that the process has tried to import
         self.is_paused = False
         self._own_hooks = list(sys.meta_path)  # the worker's; that of an editable package may start a build when it is asked
         self._searches: set[tuple[int, str]] = set()  # in progress, by thread and module
+
+    def read_directories(self) -> None:
+        """Use the directories that the environment variable lists."""
+        self.directories = [directory for directory in os.environ.get(CODE, "").split(os.pathsep) if os.path.isdir(directory)]
+        names = {name.partition(".")[0] for directory in self.directories for name in os.listdir(directory)}
+        self.names = names - sys.stdlib_module_names - {"__main__", "sitecustomize"}
 
     def holds(self, path: str) -> bool:
         """Return whether a path is in the sent code."""
         return any(f"{path}{os.sep}".startswith(directory + os.sep) for directory in self.directories)
 
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: Any = None) -> ModuleSpec | None:
+        self.searched.add(name)
         if self.is_paused or name.partition(".")[0] not in self.names:
             return None
 
@@ -160,10 +168,7 @@ def install() -> Finder:
     os.environ.setdefault(EXECUTABLE, sys.executable)
     os.environ.setdefault(WORKER_DIRECTORY, os.path.realpath("."))
 
-    finder.directories = [directory for directory in os.environ.get(CODE, "").split(os.pathsep) if os.path.isdir(directory)]
-    names = {name.partition(".")[0] for directory in finder.directories for name in os.listdir(directory)}
-    finder.names = names - sys.stdlib_module_names - {"__main__", "sitecustomize"}
-
+    finder.read_directories()
     sys.path[:] = [*finder.directories, *(entry for entry in sys.path if entry not in finder.directories)]
     finder.forget_shadowed(list(sys.modules))  # a .pth file may have imported some
     return finder

@@ -16,6 +16,7 @@ root = ""  # the code directory in the host's cache, also if the environment is 
 copy = ""  # this process's copy of it, if that has the working directory
 
 _finder: sentcode.Finder | None = None  # None without sent code
+_roots: set[str] = set()  # every value that root has had, also with links resolved
 _own_path: list[str] = []  # the worker's PYTHONPATH, which the environment may hide
 _checked: set[str] = set()  # the modules that foreign_modules has seen
 
@@ -45,6 +46,7 @@ def apply() -> None:
 
     root = settings.get("root", "")
     if root:
+        _roots.update((root, os.path.realpath(root)))
         _prepend("PATH", os.path.join(root, ".gdask", "bin"), os.defpath)
     if root and "_gdask_startup" not in sys.modules:  # that module comes with sent packages, and does the same
         _prepend("PYTHONPATH", os.path.join(root, ".gdask", "site"))
@@ -124,6 +126,71 @@ def foreign_modules(uploads: str) -> dict[str, str]:
         if is_added or (sent and sent.has_location):
             foreign[name] = file
     return foreign
+
+
+def relative(path: str) -> str:
+    """Return a path relative to the sent files or their copy, or "" if it is elsewhere."""
+    for tree in filter(None, (copy, *_roots)):
+        if path.startswith(tree + os.sep):
+            return os.path.relpath(path, tree)
+    return ""
+
+
+def loaded_files() -> dict[str, str]:
+    """Return the names of the loaded sent modules, by relative path."""
+    files = {relative(str(_attributes(name).get("__file__"))): name for name in sys.modules.copy()}
+    files.pop("", None)
+    return files
+
+
+def searched_module(path: str) -> str:
+    """Return the module at a relative path if the process has tried to import it, even in vain, or else ""."""
+    assert _finder is not None
+    stem = os.path.normpath(path.removesuffix(".py").removesuffix("__init__"))
+    for directory in filter(None, (relative(os.path.abspath(entry) + os.sep) for entry in sys.path)):
+        name = os.path.relpath(stem, directory).replace(os.sep, ".")
+        if name in _finder.searched or name in sys.modules:
+            return name
+    return ""
+
+
+def move_to(new_root: str, changed: list[str]) -> None:
+    """Make later imports and subprocesses use another version of the code. The caller must hold the import lock."""
+    global root
+    assert _finder is not None
+
+    def moved(path: Any) -> Any:
+        if isinstance(path, str):
+            for earlier in _roots:
+                if path.startswith(earlier):
+                    return new_root + path.removeprefix(earlier)
+        return path
+
+    for variable in os.environ.keys() & {sentcode.CODE, "PATH", "PYTHONPATH"}:
+        os.environ[variable] = os.pathsep.join(map(moved, os.environ[variable].split(os.pathsep)))
+    sys.path[:] = map(moved, sys.path)
+    _finder.read_directories()
+
+    for name, module in sys.modules.copy().items():
+        attributes = _attributes(name)
+        file = attributes.get("__file__")
+        if moved(file) is not file:
+            object.__getattribute__(module, "__dict__")["__file__"] = moved(file)
+
+        # In place, since an import that is waiting for the lock already has its parent's list.
+        locations = attributes.get("__path__")
+        if type(locations).__name__ == "_NamespacePath":
+            locations = vars(locations)["_path"]
+        if isinstance(locations, list):
+            locations[:] = map(moved, locations)
+
+    if copy:
+        from . import sentfiles
+
+        sentfiles.update_copy(copy, new_root, changed)
+
+    root = new_root
+    _roots.update((root, os.path.realpath(root)))
 
 
 def _attributes(module: str) -> dict[str, Any]:

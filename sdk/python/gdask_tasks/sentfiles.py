@@ -27,6 +27,8 @@ SEARCH_SHARE = 0.003  # of one core's time that searching for written files may 
 SEARCH_CREDIT = 2.0  # seconds whose unused share is saved, so that a few tasks in a row each get a search
 SEARCH_OVERHEAD = 0.0002  # seconds that switching threads adds to a search
 
+_updated: set[str] = set()  # the files that update_copy has replaced, whose ctime is therefore recent
+
 
 def enter_copy(root: str, directory: str, copies: str) -> str:
     """Copy the sent files, change to a directory in the copy, and return the copy's path."""
@@ -49,6 +51,25 @@ def enter_copy(root: str, directory: str, copies: str) -> str:
     atexit.register(_release_own, copy, os.getpid())
     start_thread(_release_abandoned, prefix, copy)
     return copy
+
+
+def update_copy(copy: str, root: str, changed: list[str]) -> None:
+    """Make some files in a copy match another version of the sent files."""
+    staged = os.path.join(copy, ".gdask")  # written_file skips this name, and would report a file that is half copied
+    for path in changed:
+        source = os.path.join(root, path)
+        target = os.path.join(copy, path)
+        if os.path.isfile(source):
+            _updated.add(target)
+            _copy_writable(source, staged)
+            os.renames(staged, target)
+        elif os.path.isfile(target):
+            os.remove(target)
+
+
+def was_written(path: str) -> bool:
+    """Return whether a task has created or modified a file in a copy."""
+    return os.path.isfile(path) and os.stat(path).st_mtime > UNPACKED_BEFORE
 
 
 def _copy_writable(source: str, target: str) -> None:
@@ -99,7 +120,10 @@ def written_file(tree: str) -> str | None:
                 continue
             if entry.is_dir(follow_symlinks=False):
                 pending.append(entry.path)
-            elif (status := entry.stat(follow_symlinks=False)).st_mtime > UNPACKED_BEFORE or status.st_ctime_ns > copied:
+                continue
+
+            status = entry.stat(follow_symlinks=False)
+            if status.st_mtime > UNPACKED_BEFORE or (status.st_ctime_ns > copied and entry.path not in _updated):
                 return entry.path
     return None
 
@@ -108,7 +132,7 @@ class Watch:
     """Searches a tree for written files after tasks, in its own thread, until it finds one."""
 
     def __init__(self, tree: str, patience: float, found: Callable[[str], None]) -> None:
-        self._tree = tree
+        self.trees = {tree}  # the owner may add later versions of it
         self._patience = patience  # seconds that a result waits for the search
         self._found = found
         self._is_due = False  # a task has finished since the last search began
@@ -141,7 +165,7 @@ class Watch:
 
             start = time.thread_time()
             with suppress(OSError):  # a running task has removed something, and will ask for another search
-                path = written_file(self._tree)
+                path = next(filter(None, map(written_file, self.trees.copy())), None)
             if path is not None:
                 self._found(path)
             self._searched.set()

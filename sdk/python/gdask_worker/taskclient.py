@@ -116,10 +116,15 @@ def _client_of(worker: Any, cls: Any, timeout: float | None, prepare: Callable[[
     return client
 
 
-def salt_tokens() -> None:
-    """Give a process that serves a sent environment the same tokens as the program that sent it."""
+def salt_tokens(of_task: Callable[[], str] | None = None) -> None:
+    """Give a process that serves a sent environment the same tokens as the program that sent it.
+
+    `of_task` returns the salt of a calling task that started in another environment, or "".
+    """
     if environment := os.environ.get("GDASK_PYTHON_WORKER_ENVIRONMENT"):
-        importlib.import_module(f"{_client_package()}._adapter.keysalt").add("worker", environment)
+        keysalt: Any = importlib.import_module(f"{_client_package()}._adapter.keysalt")
+        keysalt.task_salt = of_task
+        keysalt.add("worker", environment)
 
 
 def _client_class() -> Any:

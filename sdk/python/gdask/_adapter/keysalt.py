@@ -23,15 +23,20 @@ _checks: dict[str, weakref.WeakMethod[Callable[[], None]]] = {}  # by owner
 _process_salt = ""
 _call_salt: contextvars.ContextVar[str] = contextvars.ContextVar("gdask_salt")
 
+task_salt: Callable[[], str] | None = None  # set by a worker that changes its salt; returns the calling task's earlier one, or ""
+
 
 def current() -> str:
     """Return the salt in effect, or "" if tokens are Dask's."""
-    return _call_salt.get(_process_salt)
+    salt = _process_salt  # read first, because a worker changes it after task_salt
+    if task_salt is not None:
+        salt = task_salt() or salt
+    return _call_salt.get(salt)
 
 
 def apply(token: str) -> str:
     """Return the salted form of one of Dask's tokens."""
-    if salt := _call_salt.get(_process_salt):
+    if salt := current():
         return hashlib.md5(f"{salt}{token}".encode(), usedforsecurity=False).hexdigest()
     return token
 
@@ -39,8 +44,8 @@ def apply(token: str) -> str:
 def add(owner: str, salt: str) -> None:
     """Salt this process's tokens until `remove` is called. An owner that has a salt keeps its rank.
 
-    A worker must do this before its first task and never again: a bag's groupby assigns elements to
-    partitions by their tokens, so all tasks of an environment must compute the same ones.
+    A worker must do this before its first task, and running tasks must keep their salt: a bag's groupby assigns
+    elements to partitions by their tokens, so all tasks of an environment must compute the same ones.
     """
     _wrap_tokenize()
     _wrap_bag_range()

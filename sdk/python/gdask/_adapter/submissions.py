@@ -209,7 +209,7 @@ class Submissions:
         with self._client._refcount_lock:
             self._lives.release_now()
             self._code.request_reports()
-            if self._code.snapshot:  # the message may be sent again after an edit
+            if self._code.snapshot or self._code.environment:  # after an edit, the scheduler may know the client by another one
                 message["gdask_binding"] = self._code.environment or OWN
             generation = message["gdask_generation"] = self._session.generations.next()
             futures = self._lives.new_futures(message["keys"], generation, has_spec)
