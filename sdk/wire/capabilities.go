@@ -12,6 +12,9 @@ const (
 	// DownloadsAhead means that the worker handles [DownloadEnvironment].
 	DownloadsAhead = "download-ahead"
 
+	// Rebinds means that the worker handles [RebindEnvironment].
+	Rebinds = "rebind"
+
 	// EnforcesPythonBan means that the worker refuses Python code unless its scheduler allows it.
 	EnforcesPythonBan = "python-ban"
 

@@ -75,6 +75,13 @@ type DownloadEnvironment struct {
 	ID string `msg:"id"`
 }
 
+// RebindEnvironment (scheduler to worker, "gdask-rebind-environment") asks a worker to serve another version of its
+// client's code in the same process. It is repeated until the worker reports the new binding or declines. gdask only.
+type RebindEnvironment struct {
+	ID      string `msg:"id"`
+	Running KeySet `msg:"running"` // the worker's Python tasks, all of which must have started
+}
+
 // SwitchEnvironment (scheduler to worker, "gdask-switch-environment") asks a worker to have its
 // nanny replace it with one that is bound to another environment. gdask only.
 type SwitchEnvironment struct {

@@ -650,6 +650,71 @@ func (z *LogEvent) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *RebindEnvironment) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 2
+	// string "id"
+	o = append(o, 0x82, 0xa2, 0x69, 0x64)
+	o = msgp.AppendString(o, z.ID)
+	// string "running"
+	o = append(o, 0xa7, 0x72, 0x75, 0x6e, 0x6e, 0x69, 0x6e, 0x67)
+	o, err = z.Running.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Running")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *RebindEnvironment) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "id":
+			z.ID, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "running":
+			bts, err = z.Running.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Running")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *RebindEnvironment) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 8 + z.Running.Msgsize()
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields

@@ -66,6 +66,7 @@ var ops = map[string]func() Msg{
 	"gdask-claimed":              func() Msg { return new(ValuesClaimed) },
 	"gdask-generation":           func() Msg { return new(ClientGeneration) },
 	"gdask-download-environment": func() Msg { return new(DownloadEnvironment) },
+	"gdask-rebind-environment":   func() Msg { return new(RebindEnvironment) },
 	"gdask-switch-environment":   func() Msg { return new(SwitchEnvironment) },
 }
 
@@ -279,6 +280,9 @@ func (*StreamReceived) Op() string { return "gdask-received" }
 
 // Op implements Msg.
 func (*DownloadEnvironment) Op() string { return "gdask-download-environment" }
+
+// Op implements Msg.
+func (*RebindEnvironment) Op() string { return "gdask-rebind-environment" }
 
 // Op implements Msg.
 func (*SwitchEnvironment) Op() string { return "gdask-switch-environment" }

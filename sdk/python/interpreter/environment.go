@@ -26,6 +26,10 @@ type Environment struct {
 	Version  string   // the client's Python version, such as "3.11"
 	Path     []string // absolute code directories, for the front of sys.path
 	Isolated bool     // whether the worker's own packages are hidden
+	Root     string   // the directory that has all the code
+
+	// Setup is equal for environments that differ only in the files under Root.
+	Setup string
 
 	id        string
 	settings  taskSettings
@@ -80,6 +84,8 @@ func openManifest(ctx context.Context, manifest *environment.Manifest, env []str
 		return nil, err
 	}
 
+	e.Root = code
+	e.Setup = fmt.Sprint(manifest.Description, manifest.LayersOf(environment.Package, environment.Interpreter))
 	e.settings = taskSettings{Root: code, Directory: manifest.Directory, Variables: len(manifest.Variables) > 0}
 	for _, entry := range manifest.Path {
 		e.Path = append(e.Path, filepath.Join(code, entry))

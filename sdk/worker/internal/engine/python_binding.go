@@ -77,9 +77,11 @@ func (p *pythonProcess) route(m *wire.ComputeTask) {
 		program = defaultPythonProgram
 	}
 
+	// A rebinding stores ready before it ends, so in the other order this could miss both.
+	isRebinding := p.rebinding.Load() != nil
 	ready := p.ready.Load()
 	isCompatible := ready != nil && (program == ready.program || (program == defaultPythonProgram && ready.environment == ""))
-	if !isCompatible {
+	if isRebinding || !isCompatible {
 		m.Program = program
 	}
 }
@@ -108,6 +110,12 @@ func (p *pythonProcess) bind(ctx context.Context, program string) error {
 	binding := ""
 	if isSpecific {
 		binding = required.Binding()
+	}
+
+	if rebinding := p.rebinding.Load(); rebinding != nil && isSpecific {
+		if err := rebinding.wait(ctx); err != nil {
+			return err
+		}
 	}
 
 	err := p.startIn(ctx, binding)
@@ -163,7 +171,7 @@ type withdrawnError struct{ error }
 
 func (e *withdrawnError) Unwrap() []error { return []error{e.error, task.ErrReschedule} }
 
-// A pythonAttempt is one start of the process.
+// A pythonAttempt is one start or rebinding of the process.
 type pythonAttempt struct {
 	done chan struct{} // closed when the start has succeeded or failed
 	err  error         // valid once done is closed

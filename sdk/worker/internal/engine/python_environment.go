@@ -28,6 +28,8 @@ type SentEnvironment struct {
 	Version   string   // of the client's Python, such as "3.13"
 	Path      []string // directories of the client's code
 	Isolated  bool     // the worker's packages are hidden
+	Root      string   // the directory that has all the code
+	Setup     string   // equal for environments that differ only in the files under Root
 	Command   PythonCommand
 	Variables func(env []string) []string // adapts the process's environment variables
 	Close     func() error
@@ -42,12 +44,20 @@ func (p *pythonProcess) openEnvironment(ctx context.Context, id string) (*SentEn
 	return open(ctx, p.w.newFetcher(), id, p.w.taskEnvironment())
 }
 
-// closeEnvironment lets the host's cache evict the environment of a process that has exited.
+// closeEnvironment lets the host's cache evict the environments of a process that has exited.
 func (p *pythonProcess) closeEnvironment() {
 	sent := p.clientEnvironment.Swap(nil)
 	if sent != nil {
 		p.release(sent)
 	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for _, later := range p.rebound {
+		p.release(later)
+	}
+	p.rebound = nil
 }
 
 // release closes a client's environment, and logs any error.

@@ -83,6 +83,7 @@ type pythonProcess struct {
 	exit                atomic.Pointer[parent.ExitError] // set by recordExit when the process dies
 	observesTransitions atomic.Bool                      // the process has reported that a plugin observes task transitions
 	switching           atomic.Bool                      // beginSwitch is asking the nanny for a successor in another environment
+	rebinding           atomic.Pointer[pythonAttempt]    // set by beginRebind until the process has responded
 	downloads           sync.Map                         // IDs of the environments that beginDownload is fetching
 
 	// allowedOnDemand says whether the most recent scheduler lets clients start the process. Each registration sets it.
@@ -94,8 +95,12 @@ type pythonProcess struct {
 	mu sync.Mutex // guards the fields below
 
 	// bound is the environment that the process serves or will serve, or "" if that is open. The nanny or the first
-	// start sets it, and a failed start clears it.
+	// start sets it, rebind changes it, and a failed start clears it.
 	bound string
+
+	// rebound holds the environments that rebind has moved the process to, by ID. Like clientEnvironment, they stay open
+	// until it exits, since modules may remember their paths.
+	rebound map[string]*SentEnvironment
 
 	// unbind sets one of these after a failed start.
 	ownEnvironmentErr error         // why the process cannot start in the worker's own environment

@@ -223,7 +223,7 @@ func (w *Worker) registration() *wire.RegisterWorker {
 
 // capabilities returns the value of [wire.WorkerCapabilities].
 func (w *Worker) capabilities() []any {
-	names := []any{wire.ReportsEpoch, wire.DownloadsAhead, wire.Isolates, wire.ReportsAbandonedRuns, delivery.CheckRoomOp}
+	names := []any{wire.ReportsEpoch, wire.DownloadsAhead, wire.Rebinds, wire.Isolates, wire.ReportsAbandonedRuns, delivery.CheckRoomOp}
 	if w.python.isEnabled() && w.python.startReason() == wire.PythonOnDemand { // see checkAllowed
 		names = append(names, wire.EnforcesPythonBan)
 	}

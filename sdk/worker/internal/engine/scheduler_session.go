@@ -168,6 +168,8 @@ func (w *Worker) handleControlMessage(msg wire.Msg) {
 		w.handleStatusRequest(msg.Status)
 	case *wire.DownloadEnvironment:
 		w.python.beginDownload(msg.ID)
+	case *wire.RebindEnvironment:
+		w.python.beginRebind(msg)
 	case *wire.SwitchEnvironment:
 		w.python.beginSwitch(msg.Binding)
 	case *wire.CloseStream: // the connection is about to close
