@@ -19,3 +19,10 @@ func (l *Loop) IsHeld(address string) bool {
 	w := l.session.Worker(address)
 	return w != nil && workerConnOf(w).out.held
 }
+
+// WorkerRebound gives a running Python process the plugins of its new environment, and wakes the requests that wait for
+// it. It must be called on the loop, in the turn that changed the binding, so that no task overtakes the plugins.
+func (l *Loop) WorkerRebound(w *session.Worker) {
+	l.requests.SyncPlugins(w, false)
+	l.peersChanged.Notify()
+}

@@ -1,6 +1,7 @@
 package uploads
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"slices"
@@ -121,6 +122,31 @@ func (c *Catalog) ForgetEnvironment(address, id string) {
 		if id != "" && u.Environment == id {
 			c.SetInstalled(address, u.ID, NotInstalled)
 		}
+	}
+}
+
+// Rebind records that a worker has taken its plugins from other sent environments to this one. Those that the
+// environment lacks, or has with other content, become stale.
+func (c *Catalog) Rebind(address, environment string) {
+	versions := c.recipientAt(address).versions
+	byKey := func(a, b ID) int { return strings.Compare(a.key(), b.key()) }
+
+	for _, from := range slices.SortedFunc(maps.Keys(versions), byKey) {
+		if from.Environment == "" || from.Environment == environment {
+			continue
+		}
+
+		to := from
+		to.Environment = environment
+		installed := slices.IndexFunc(c.uploads, func(u *Upload) bool { return u.ID == from && u.Version() == versions[from] })
+		wanted := slices.IndexFunc(c.uploads, func(u *Upload) bool { return u.ID == to })
+
+		version := int64(Unconfirmed)
+		if installed >= 0 && wanted >= 0 && bytes.Equal(c.uploads[installed].Plugin.Plugin, c.uploads[wanted].Plugin.Plugin) {
+			version = c.uploads[wanted].Version()
+		}
+		c.SetInstalled(address, to, version)
+		c.SetInstalled(address, from, NotInstalled)
 	}
 }
 

@@ -162,6 +162,12 @@ func (w *Workers) SyncPlugins(worker *session.Worker, registered bool) {
 			return isInReply && isAssigned(id)
 		})
 	}
+
+	// A worker may also have been rebound while it was disconnected.
+	if binding, _ := worker.Binding(); worker.StartedPython() && binding != "" && binding != wire.OwnEnvironment {
+		s.Loop.Session().Uploads().Rebind(worker.Address, binding)
+	}
+
 	if w.syncing[worker] || (w.nannyPlugins.nextStep(s, worker) == nil && w.plugins.nextStep(s, worker) == nil) {
 		return
 	}
