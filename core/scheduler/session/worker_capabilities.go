@@ -29,6 +29,7 @@ func CapabilitiesOf(m *wire.RegisterWorker, from Origin) state.Capabilities {
 		KeepsParts:        hasField(m, specparts.Capability),
 		Environments:      m.Environments,
 		DownloadsAhead:    slices.Contains(announced, wire.DownloadsAhead),
+		Rebinds:           slices.Contains(announced, wire.Rebinds),
 		ChecksRoom:        slices.Contains(announced, delivery.CheckRoomOp),
 		EnforcesPythonBan: slices.Contains(announced, wire.EnforcesPythonBan),
 

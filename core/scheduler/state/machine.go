@@ -30,7 +30,7 @@
 //   - generation: one life of a key, from its definition until it is forgotten or retried
 //   - link: the network path from one worker to another
 //   - grant: a worker's permission to fetch a large result from another host
-//   - binding: the Python environment that a worker serves. A switch replaces the worker to change it.
+//   - binding: the Python environment that a worker serves. A switch rebinds or replaces the worker to change it.
 //
 // # Prefetching
 //

@@ -21,6 +21,14 @@ func (m *Machine) moveClient(c *client, to wire.PythonProgram) {
 	ix.get(c.python.Binding()).leftBy = c.id
 	ix.get(to.Binding()).leftBy = ""
 	ix.changed = true
+
+	// A task's client only follows its worker.
+	if !c.inTask {
+		ix.edits++
+		ix.get(to.Binding()).edit = ix.edits
+		ix.get(to.Binding()).editor = c.id
+		ix.get(c.python.Binding()).editor = c.id
+	}
 }
 
 // followers returns the workers that should follow a client now, with their new environments.
@@ -52,7 +60,7 @@ func (m *Machine) followers() map[*worker]*environment {
 	for _, w := range m.workers.list {
 		to := targets[w.registration.Binding]
 		isFree := w.acceptsTasks() && len(w.processing) == 0 && !w.python.switching.requested()
-		if to != nil && isFree && m.obstacleTo(w) == "" && to.refusals[w.lineageID()] == "" && !m.isDownloadStuck(w, to) {
+		if to != nil && isFree && m.obstacleTo(w, to) == "" && to.refusals[w.lineageID()] == "" && !m.isDownloadStuck(w, to) {
 			followers[w] = to
 		}
 	}

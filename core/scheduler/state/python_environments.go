@@ -14,14 +14,16 @@ import (
 // A worker's Python process serves one environment, its binding: the worker's own, or one that a
 // client sent. An unbound worker suits any environment, and its first Python task binds it. The
 // worker has the last word, and returns the tasks that do not suit it; see ReportBinding. To serve
-// another environment, it must be replaced; see python_switches.go.
+// another environment, it must be rebound or replaced; see python_switches.go.
 
 // environmentIndex holds the environments that are in use, and the switches between them.
 type environmentIndex struct {
-	byID     map[string]*environment // added by get, and removed by a tick once nothing uses them
-	requests map[int64]*restrictions // needs of the unfinished RequestEnvironment events, by ID
-	switches []*environmentSwitch    // in progress, oldest first
-	changed  bool                    // reconcileEnvironments must run at the end of the event
+	byID        map[string]*environment // added by get, and removed by a tick once nothing uses them
+	requests    map[int64]*restrictions // needs of the unfinished RequestEnvironment events, by ID
+	switches    []*environmentSwitch    // in progress, oldest first
+	holderWaits []holderWait            // added when a fetch fails, and removed by a tick
+	edits       int                     // how often clients have moved to another environment
+	changed     bool                    // reconcileEnvironments must run at the end of the event
 }
 
 // environment is a set of code and packages in which Python tasks run.
@@ -31,6 +33,8 @@ type environment struct {
 	refusals     map[string]string // why workers cannot use it, by lineageID; kept while it has users
 	refusedSince clock.Time        // since when it has had refusals and no worker
 	leftBy       string            // the latest client that moved from it to another environment; see python_edits.go
+	editor       string            // the latest client that moved to or from it
+	edit         int               // environmentIndex.edits after the latest move to it; newer code has a higher number
 	evicted      bool              // it has lost a worker to a switch
 	waitingSince clock.Time        // since when some of its tasks have had no worker; zero if all have one
 	lastWarning  clock.Time        // when its clients were last told why
@@ -46,6 +50,7 @@ type workerPython struct {
 	hasRun        bool                // it has finished a task under its binding
 	lastUsed      clock.Time          // when a Python task or request last left it
 	download      environmentDownload // the latest environment that it was asked to download
+	rebind        rebinding           // the attempts to switch it without a replacement
 	switching     *environmentSwitch  // from its cordon until its successor has taken over; nil otherwise
 	askedFor      string              // binding of a requested switch that the worker may still make, even if it has timed out
 	switchHistory                     // passed on if the same process registers again
@@ -210,6 +215,7 @@ type ReportBinding struct {
 	Worker, Binding  string
 	Refused, Refusal string // an environment that the worker cannot use, and why
 	Downloaded       string // an environment that the worker was asked to download, and now has
+	Declined         string // an environment that the worker cannot rebind to; Refusal says why
 	SwitchFailure    string // why the worker has not been replaced as it was asked to
 }
 
@@ -239,6 +245,13 @@ func (e ReportBinding) apply(m *Machine) {
 		*d = environmentDownload{}
 	}
 
+	if e.Declined != "" {
+		w.python.rebind.decline(e.Declined, cmp.Or(e.Refusal, "no reason given"))
+	}
+	if s := w.python.switching; s != nil && !s.requested() && s.from != e.Binding && s.to.id == e.Binding { // it was rebound
+		m.placement.environments.endSwitch(s)
+	}
+
 	if s := w.python.switching; s != nil && s.to.id == e.Refused {
 		s.refused = true
 	}
@@ -257,7 +270,7 @@ func (m *Machine) pythonChanged(w *worker) {
 	for _, t := range w.processing {
 		if t.restrictions.fitsPython(w) {
 			m.placement.bind(w, t.restrictions.environment)
-		} else {
+		} else if !w.python.rebind.keeps(t) {
 			m.transitions.recommend(t, Released)
 		}
 	}
@@ -482,6 +495,9 @@ func (m *Machine) hasClients(id string) bool {
 func (ix *environmentIndex) check(m *Machine, report reportFunc) {
 	for _, w := range m.workers.list {
 		for _, t := range w.processing {
+			if w.python.rebind.keeps(t) {
+				continue
+			}
 			if rs := t.restrictions; rs.environment != nil && (!rs.fitsPython(w) || w.registration.Binding == "") {
 				report("assigned to "+w.address+", which is not bound to its environment", t.key)
 			}

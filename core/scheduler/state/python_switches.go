@@ -17,6 +17,8 @@ import (
 //  1. The worker downloads the environment, while it keeps working.
 //  2. It is cordoned: it gets no new tasks, except those that its running tasks wait for.
 //  3. Once it is idle, it is asked to have its nanny replace it. That drains it; see worker_drain.go.
+//
+// After an edit, the last step is often unnecessary; see python_rebinding.go.
 
 const (
 	// minCordonTime is how long a worker's first cordon may last. Its tasks may be waiting for others
@@ -270,6 +272,8 @@ func (m *Machine) expireSwitches() {
 		case now.Before(s.deadline):
 		case s.requested():
 			m.failSwitch(w, fmt.Sprintf("it was not replaced within %v; it may be frozen, or still downloading", switchTimeout))
+		case m.ignoresRebind(s):
+			w.python.rebind.decline(s.to.id, "its Python process is not responding")
 		default: // the cordon lasted too long
 			w.python.slowCordons++
 			w.python.nextCordon = now.Add(now.Sub(s.since))

@@ -95,8 +95,14 @@ func (m *Machine) reconcileEnvironments() bool {
 	}
 
 	for _, s := range ix.switches {
-		if !s.requested() {
-			s.takesNested = !staying[s.from]
+		if s.requested() {
+			continue
+		}
+
+		s.takesNested = !staying[s.from]
+		if s.to.id != s.from && m.mayRebind(s.worker, s.to) {
+			m.requestRebindIfReady(s)
+		} else {
 			m.requestSwitchIfIdle(s)
 		}
 	}
@@ -122,6 +128,12 @@ func (p *switchPlan) build() {
 	for _, w := range p.workers.list {
 		if to := followers[w]; to != nil {
 			p.addSwitch(w, to, demands)
+		}
+	}
+
+	for _, wait := range p.placement.environments.holderWaits {
+		if wait.task.processingOn == wait.assigned && p.targets[wait.holder] == nil && p.mayRebindFor(wait.holder, wait.task) {
+			p.addSwitch(wait.holder, wait.task.restrictions.environment, demands)
 		}
 	}
 
@@ -326,7 +338,7 @@ func (p *switchPlan) findCandidates(d *demand) []*worker {
 	candidates := []*worker{}
 	costs := map[*worker]*switchCost{}
 	for w := range p.workers.selected(d.restrictions) {
-		if w.acceptsTasks() && !d.allows(w) && d.allowsAfterSwitch(w) && p.obstacleTo(w) == "" {
+		if w.acceptsTasks() && !d.allows(w) && d.allowsAfterSwitch(w) && p.obstacleTo(w, d.environment) == "" {
 			candidates = append(candidates, w)
 			costs[w] = new(p.costOf(w, d.environment))
 		}
@@ -342,13 +354,24 @@ func (p *switchPlan) findCandidates(d *demand) []*worker {
 func (p *switchPlan) costOf(w *worker, to *environment) switchCost {
 	isOpenEnded := func(t *task) bool { return t.is(flagSeceded) || t.item() != nil }
 
+	hasTasks := len(w.processing) > 0
+	needsBinding := slices.ContainsFunc(w.processing, (*task).usesPython)
+	slow := slices.ContainsFunc(w.processing, isOpenEnded) || p.placement.longestTask(w) > minBindingTime
+
+	// Rebinding waits only for a free thread and for the tasks of later edits, but an idle worker is still better.
+	if p.mayRebind(w, to) {
+		slow = hasTasks
+		needsBinding = slices.ContainsFunc(w.processing, to.predates)
+		hasTasks = needsBinding || w.usedSlots() >= w.nthreads
+	}
+
 	return switchCost{
 		stuck:    p.isDownloadStuck(w, to),
-		hasTasks: len(w.processing) > 0,
+		hasTasks: hasTasks,
 		notBegun: w.python.switching == nil && w.python.download.id != to.id,
 		inUse: p.event.now.Sub(w.python.lastUsed) < p.graceOf(w.registration.Binding) ||
-			slices.ContainsFunc(w.processing, (*task).usesPython) || p.placement.servesRequest(w) || p.hasTasksFor(w),
-		slow:    slices.ContainsFunc(w.processing, isOpenEnded) || p.placement.longestTask(w) > minBindingTime,
+			needsBinding || p.placement.servesRequest(w) || p.hasTasksFor(w),
+		slow:    slow,
 		count:   p.counts[w.registration.Binding],
 		boundAt: w.python.boundAt,
 	}
@@ -383,7 +406,11 @@ func (p *switchPlan) mayPreempt(d *demand, w *worker, cost *switchCost) bool {
 	now := p.event.now
 
 	// A binding that is in use gets a minimum time, or two environments would spend most of theirs on switching.
-	if cost.inUse && now.Sub(w.python.boundAt) < minBindingTime {
+	minimum := minBindingTime
+	if p.mayRebind(w, d.environment) && d.environment.edit > p.placement.environments.byID[w.registration.Binding].edit {
+		minimum = minRebindingTime
+	}
+	if cost.inUse && now.Sub(w.python.boundAt) < minimum {
 		return false
 	}
 
@@ -415,9 +442,11 @@ func (p *switchPlan) mayPreempt(d *demand, w *worker, cost *switchCost) bool {
 	return !cost.inUse || aboveShare
 }
 
-// obstacleTo returns what keeps a worker from switching whatever the demand is, or "".
-func (m *Machine) obstacleTo(w *worker) string {
+// obstacleTo returns what keeps a worker from switching to an environment whatever the demand is, or "".
+func (m *Machine) obstacleTo(w *worker, to *environment) string {
 	switch {
+	case m.mayRebind(w, to):
+		return ""
 	case w.registration.Nanny == "" || !w.capabilities().Environments:
 		return WaitNoNanny
 	case w.actors > 0:

@@ -15,13 +15,14 @@ import (
 const (
 	WaitSwitching    = "switching"
 	WaitBusy         = "turn"
+	WaitEdit         = "edit"
 	WaitShuffle      = "shuffle"
 	WaitFailedSwitch = "failed-switch"
 	WaitActors       = "actors"
 	WaitNoNanny      = "no-nanny"
 )
 
-var obstacles = []string{WaitSwitching, WaitBusy, WaitShuffle, WaitFailedSwitch, WaitActors, WaitNoNanny}
+var obstacles = []string{WaitSwitching, WaitBusy, WaitEdit, WaitShuffle, WaitFailedSwitch, WaitActors, WaitNoNanny}
 
 // Clients are warned when an obstacle has lasted for blockedWarningTime, or a wait for busy workers for busyWarningTime.
 const blockedWarningTime, busyWarningTime = 5 * time.Second, 4 * minBindingTime
@@ -98,6 +99,9 @@ func (m *Machine) explainWait(rs *restrictions) (obstacle, reason string) {
 		if s.requested() {
 			return WaitSwitching, fmt.Sprintf("worker %s is switching to %s", s.worker.registration.Name, wanted)
 		}
+		if reason := m.explainEditWait(s.worker, s.to); reason != "" {
+			return WaitEdit, reason
+		}
 		return WaitSwitching, fmt.Sprintf("worker %s will switch to %s once its running tasks have finished",
 			s.worker.registration.Name, wanted)
 	}
@@ -112,7 +116,7 @@ func (m *Machine) explainWait(rs *restrictions) (obstacle, reason string) {
 			return WaitSwitching, fmt.Sprintf("worker %s is downloading %s", w.registration.Name, wanted)
 		}
 
-		found := cmp.Or(m.obstacleTo(w), WaitBusy)
+		found := cmp.Or(m.obstacleTo(w, rs.environment), WaitBusy)
 		if example == nil || slices.Index(obstacles, found) < slices.Index(obstacles, obstacle) {
 			example = w
 			obstacle = found
@@ -122,7 +126,19 @@ func (m *Machine) explainWait(rs *restrictions) (obstacle, reason string) {
 	if example == nil { // the only candidate is being switched to a third environment
 		return WaitBusy, "the workers serve other environments, and " + wanted + " is waiting for its turn; add workers to run both at once"
 	}
-	return obstacle, fmt.Sprintf("no worker serves %s, and worker %s %s", wanted, example.registration.Name, example.describeObstacle(obstacle))
+
+	switch reason := m.explainEditWait(example, rs.environment); {
+	case reason != "" && obstacle == WaitBusy:
+		return WaitEdit, reason
+	case reason != "" && obstacle == WaitActors:
+		return WaitActors, reason
+	}
+
+	name := example.registration.Name
+	if declined := example.python.rebind.declined[rs.environment.id]; declined != "" {
+		name += ", which needs a restart (" + declined + "),"
+	}
+	return obstacle, fmt.Sprintf("no worker serves %s, and worker %s %s", wanted, name, example.describeObstacle(obstacle))
 }
 
 // describeObstacle completes a sentence that begins with w's name.
@@ -149,6 +165,7 @@ func (m *Machine) checkEnvironments() {
 	}
 
 	m.expireRefusals()
+	m.endHolderWaits()
 	m.forgetEnvironments()
 	ix.changed = true
 

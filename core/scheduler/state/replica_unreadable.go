@@ -264,6 +264,9 @@ func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 			m.transitions.recommend(d, Released)
 			continue
 		}
+		if m.awaitHolder(d, t) {
+			continue
+		}
 
 		m.taskFailed(d, w, failure.InputUnreadable(d.key, t.key, w.address, d.holderRejectionReason(t), e))
 		m.freeKey(w, d.key) // the task is still waiting on w

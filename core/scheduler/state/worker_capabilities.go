@@ -18,6 +18,7 @@ type Capabilities struct {
 
 	Environments      bool // its Python can serve a client's environment; otherwise it is bound to wire.OwnEnvironment
 	DownloadsAhead    bool // it can download an environment while it serves another; see wire.DownloadEnvironment
+	Rebinds           bool // its process can move to another version of the sent code; see wire.RebindEnvironment
 	ChecksRoom        bool // it can tell whether its host has room for an environment; see delivery.CheckRoomOp
 	EnforcesPythonBan bool // it refuses Python code itself if the scheduler's reply says so
 }

@@ -55,14 +55,20 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	err := c.Change(func(l *loop.Loop) {
 		if c.Has("binding") {
 			l.Session().Uploads().ForgetEnvironment(address, c.Text("refused"))
+			before, _ := l.Machine().Binding(address)
 			l.Apply(state.ReportBinding{
 				Worker:        address,
 				Binding:       c.Text("binding"),
 				Refused:       c.Text("refused"),
 				Refusal:       c.Text("reason"),
 				Downloaded:    c.Text("downloaded"),
+				Declined:      c.Text("declined"),
 				SwitchFailure: c.Text("switch_failed"),
 			})
+
+			if worker := l.Session().Worker(address); worker != nil && worker.StartedPython() && before != c.Text("binding") {
+				l.WorkerRebound(worker)
+			}
 		}
 
 		switch worker := l.Session().Worker(address); {

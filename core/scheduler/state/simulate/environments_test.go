@@ -3,6 +3,7 @@ package simulate
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -52,7 +53,7 @@ func (n *worker) announcePython(m *wire.RegisterWorker, extra map[string]any) {
 	m.Environments = true
 	m.Binding = n.reportedBinding()
 	if !n.released {
-		extra[wire.WorkerCapabilities] = []any{wire.ReportsEpoch, wire.DownloadsAhead, wire.Isolates}
+		extra[wire.WorkerCapabilities] = []any{wire.ReportsEpoch, wire.DownloadsAhead, wire.Rebinds, wire.Isolates}
 	}
 }
 
@@ -129,6 +130,25 @@ func (n *worker) download(id string, then func()) {
 		n.nanny.downloadEnds[id] = w.now + took
 	}
 	w.after(max(n.nanny.downloadEnds[id]-w.now, 0), func() { n.post(then) })
+}
+
+// rebind handles wire.RebindEnvironment for an edit of a module that no task imports.
+func (n *worker) rebind(m *wire.RebindEnvironment) {
+	for _, key := range m.Running {
+		if !slices.ContainsFunc(n.executor.running, func(r *taskRun) bool { return r.model.key == key }) {
+			return
+		}
+	}
+
+	n.process.binding = m.ID
+	n.reportBinding(state.ReportBinding{})
+}
+
+// edit moves c to another version of its code.
+func (c *client) edit(environment string) {
+	s := c.world.scheduler
+	c.environment = environment
+	s.do(c.id+" edits", func() { s.session.MoveClient(s.clients[c.id].registered, environment) })
 }
 
 // checkCordons verifies that workers keep working while they download.

@@ -51,6 +51,40 @@ func TestSwitching_SubmitAndWaitLoopsTakeTurns(t *testing.T) {
 	}
 }
 
+func TestSwitching_VersionsShareProcesses(t *testing.T) {
+	for _, workers := range []int{1, 4} {
+		w := newScriptedWorld(t, workers, 2)
+		client := w.connect("first")
+		long := client.submitScripted(scriptedTask{duration: 3 * time.Minute})
+		w.run(time.Second)
+
+		var queued []*future
+		for range 1000 {
+			queued = append(queued, client.submitScripted(scriptedTask{duration: 100 * time.Millisecond}))
+		}
+
+		for i := range 3 {
+			w.run(5 * time.Second)
+			client.edit(environmentName(i + 1))
+			if took := w.latency(client, time.Minute); took > time.Second {
+				t.Errorf("%d workers: edit %d took %v", workers, i, took)
+			}
+		}
+
+		for _, f := range queued {
+			w.runUntil(time.Minute, f.isDone)
+		}
+		if w.now > 2*time.Minute {
+			t.Errorf("%d workers: the earlier tasks took until %v", workers, w.now)
+		}
+
+		w.runUntil(3*time.Minute+5*time.Second-w.now, long.isDone)
+		if !long.isDone() || w.stats.Switches > 0 {
+			t.Errorf("%d workers: %d were replaced; the long task finished in time: %t", workers, w.stats.Switches, long.isDone())
+		}
+	}
+}
+
 func TestSwitching_EditIsServedPromptly(t *testing.T) {
 	for _, workers := range []int{1, 4} {
 		w := newScriptedWorld(t, workers, 1)

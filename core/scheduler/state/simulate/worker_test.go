@@ -412,6 +412,9 @@ func (n *worker) read(m wire.Msg) {
 	case *wire.DownloadEnvironment:
 		n.download(m.ID, func() { n.reportBinding(state.ReportBinding{Downloaded: m.ID}) })
 		return
+	case *wire.RebindEnvironment:
+		n.rebind(m)
+		return
 	case *wire.SwitchEnvironment:
 		n.beginSwitch(m.Binding)
 		return

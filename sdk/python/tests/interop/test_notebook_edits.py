@@ -183,6 +183,131 @@ gdask.Event("started").wait();""")
     assert lost.value == "EUR" and "register_plugin" in lost.printed
 
 
+HOLD = """
+import os, pathlib, sqlite3, subprocess, sys, time, warnings
+from dask.base import tokenize
+here = pathlib.Path.cwd()
+
+def hold():
+    token = tokenize(1)
+    with open(here / ".started", "a") as file:
+        file.write("x")
+    while not (here / ".finish").exists():
+        time.sleep(0.01)
+    return token == tokenize(1)
+
+def call(function, *args):
+    return client.submit(function, *args, pure=False).result()
+
+pid = call(os.getpid)
+held = client.submit(hold, key=("hold-on", 0))
+while not (here / ".started").exists():
+    time.sleep(0.01)
+"""
+FINISH = "(here / '.finish').touch()\nheld.result(), (here / '.started').read_text()"
+
+
+@pytest.mark.parametrize("send", ["code", "environment"])
+def test_edit_of_an_unused_module_keeps_the_process(notebook, send):
+    notebook.start(local(send=send))
+    notebook.run(HOLD)
+    notebook.run("""
+client.register_plugin(pricing.Currency())
+client.run(lambda: os.environ.update(CURRENCY="set up once"))
+connection = client.submit(sqlite3.connect, ":memory:", check_same_thread=False)
+model = client.submit(pricing.Model, actor=True).result()
+call(lambda: gdask.get_client().id);""")
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    assert notebook.run("call(lambda c: c.execute('select 1').fetchone(), connection)").value == (1,)
+    notebook.edit("'b'", "'c'", "plots.py")
+    assert notebook.run("list(client.run(pricing.currency).values())").value == ["set up once"]
+
+    assert notebook.quietly("""
+def nested():
+    with gdask.worker_client() as inner:
+        return inner.submit(lambda: __import__("plots").TITLE).result()
+call(nested)""") == "c"
+    assert notebook.quietly("call(os.getpid) == pid, model.predict(10).result()") == (True, 9)
+    assert notebook.quietly(FINISH) == (True, "x")
+
+    # A bag's groupby needs the same tokens on all workers of an environment.
+    assert notebook.run("token = call(tokenize, 1)\nclient.restart()\ncall(tokenize, 1) == token").value
+
+
+def test_task_follows_an_unpicklable_input_to_a_kept_process(notebook):
+    notebook.start(local(workers=2, send="code"))
+    notebook.run(HOLD)
+    notebook.run("""
+busy = [worker for worker, keys in client.processing().items() if keys]
+connection = client.submit(sqlite3.connect, ":memory:", check_same_thread=False, workers=busy)
+gdask.wait(connection);""")
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    assert notebook.quietly("call(lambda c: (c.execute('select 1').fetchone(), plots.TITLE), connection)") == ((1,), "b")
+    assert notebook.quietly(FINISH) == (True, "x")
+
+
+def test_kept_process_finds_the_new_files_everywhere(notebook):
+    notebook.write("pyproject.toml", "[tool.gdask]\nchdir = true\n")
+    for name in ("shop/__init__.py", "shop/tax.py", "shop/gone.py", "space/tax.py"):
+        notebook.write(name, "RATE = 1")
+    notebook.start(local(send="code"))
+    notebook.run(f"{HOLD}\ncall(lambda: exec('import shop, space'))")
+
+    for name in ("shop/tax.py", "space/tax.py", "added/tax.py"):
+        notebook.write(name, "RATE = 2")
+    (notebook.directory / "shop" / "gone.py").unlink()
+
+    assert notebook.quietly("""
+def look():
+    rates = [importlib.import_module(f"{name}.tax").RATE for name in ("shop", "space", "added")]
+    child = subprocess.check_output([sys.executable, "-c", "import shop.tax; print(shop.tax.RATE)"], cwd="/")
+    return rates, int(child), open("shop/tax.py").read(), importlib.util.find_spec("shop.gone"), os.getpid() == pid
+client.resend()
+call(look)""") == ([2, 2, 2], 2, "RATE = 2", None, True)
+    assert notebook.quietly(FINISH) == (True, "x")
+
+
+def test_earlier_tasks_start_with_their_version_in_a_kept_process(notebook):
+    notebook.start(local(send="code"))
+    notebook.run(f"{HOLD}\nearlier = client.submit(lambda _: (plots.TITLE, os.getpid() == pid), held)")
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    assert notebook.quietly("client.register_plugin(pricing.Currency())\ncall(os.getpid) == pid")
+    assert notebook.quietly(f"{FINISH}\nearlier.result()") == ("a", True)
+    assert notebook.quietly("call(lambda: (plots.TITLE, pricing.currency()))") == ("b", "EUR")
+
+
+@pytest.mark.parametrize("use", [
+    "importlib.util.find_spec('added')",
+    "importlib.import_module('runner') and None",
+    "setattr(sys, 'child', subprocess.Popen('cat', stdin=subprocess.PIPE))",
+])  # fmt: skip
+def test_process_that_may_have_used_a_file_is_replaced(notebook, use):
+    notebook.write("runner.py", "SCRIPT = __file__.replace('runner.py', 'added.py')")
+    notebook.start(local(send="code"))
+    notebook.run(f"{HOLD}\n{FINISH}\ncall(lambda: {use})")
+
+    notebook.write("added.py", "")
+    assert notebook.quietly("client.resend()\ncall(os.getpid) != pid")
+
+
+def test_wait_for_a_restart_names_the_module_and_the_task(notebook):
+    notebook.start(local(send="code"))
+    notebook.run(f"{HOLD}\ncall(pricing.price, 1)")
+
+    notebook.edit("RATE = 2", "RATE = 3")
+    warning = notebook.run("""
+with warnings.catch_warnings(record=True) as warned:
+    waiting = client.submit(pricing.price, 10)
+    while not warned:
+        time.sleep(0.01)
+str(warned[0].message)""").value
+    assert "module pricing" in warning and "hold-" in warning
+    assert notebook.run(f"{FINISH}\nwaiting.result()").value == 30
+
+
 INDEXED = """
 import os, dask.dataframe as dd, numpy as np, pandas as pd
 table = pd.DataFrame({"x": np.random.default_rng(0).permutation(6000)})
