@@ -309,6 +309,11 @@ const outputTopic = "gdask-output:"
 // tasks. The scheduler does not store these events.
 func OutputTopic(program string) string { return outputTopic + program }
 
+// TaskOutputTopic is the topic on which workers publish what a Python task has printed. The
+// scheduler sends each event to the client of the task in its "key" field, on another topic.
+// No client subscribes to this one, so schedulers of earlier releases discard its events.
+const TaskOutputTopic = outputTopic + "tasks"
+
 // OutputShownEnv is the environment variable that holds the address of a scheduler whose
 // cluster already prints task output to this program's terminal. The program's clients
 // use it to avoid printing the same lines twice.

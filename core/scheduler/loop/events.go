@@ -17,6 +17,10 @@ import (
 // sent but not recorded.
 func (l *Loop) RecordEvent(topic string, msg wire.Opaque) {
 	e := Event{l.session.Now(), msg}
+	if topic == wire.TaskOutputTopic {
+		l.sendTaskOutput(e)
+		return
+	}
 	if wire.IsOutputTopic(topic) {
 		l.sendEvent(topic, e)
 		return
@@ -40,6 +44,30 @@ func (l *Loop) sendEvent(topic string, e Event) {
 		if c := l.session.Client(id); c != nil && c.Link() != nil && clientConnOf(c).canReceiveEvents() {
 			l.session.SendToClient(id, &wire.Event{Topic: topic, Event: e.Encode()})
 		}
+	}
+}
+
+// ownOutputTopic is the topic on which a client receives what its own Python tasks print.
+var ownOutputTopic = wire.OutputTopic("own")
+
+// sendTaskOutput sends an event of wire.TaskOutputTopic to the client of its task, if that has subscribed.
+func (l *Loop) sendTaskOutput(e Event) {
+	field, _ := e.Message.Field("key")
+	key, _, err := wire.ParseKey(field.Raw)
+	if err != nil {
+		return
+	}
+
+	for _, id := range l.Machine().OutputClients(key) {
+		c := l.session.Client(id)
+		if c == nil || c.Link() == nil {
+			continue
+		}
+
+		if slices.Contains(l.topics.subscribers[ownOutputTopic], id) && clientConnOf(c).canReceiveEvents() {
+			l.session.SendToClient(id, &wire.Event{Topic: ownOutputTopic, Event: e.Encode()})
+		}
+		return
 	}
 }
 

@@ -72,6 +72,11 @@ class Scheduler(ClosesWithCluster, ssh.Scheduler):
         self.log = asyncio.create_task(_log(self))
         await ssh.Process.start(self)
 
+    @property
+    def shows_output(self) -> bool:
+        """Whether this program's log has what the cluster's tasks print."""
+        return logger.isEnabledFor(logging.INFO)
+
 
 class Worker(ssh.Worker):
     """A worker on a remote machine that uses its cluster's certificates."""

@@ -19,6 +19,7 @@ The main modules import only those below them:
     userclass.py    the instances of those classes; classtasks.py passes every task through them
     taskworker.py   the worker API that tasks see, such as distributed.get_worker, and the hooks around each task
     daskworker.py   the distributed.Worker behind that API
+    output.py       sends what tasks print to their clients
     processapi.py   the part of the Process that these modules use
     run.py          one execution of a task
 """
@@ -64,10 +65,11 @@ def main() -> None:
         sys.exit(str(e))
     from gdask_worker import taskclient
 
-    from . import host
+    from . import host, output
 
     taskclient.salt_tokens()
 
     global process
     process = host.Process(path, token, program)
+    output.capture(process)
     process.serve()

@@ -23,7 +23,7 @@ from distributed.protocol.serialize import msgpack_encode_default
 from distributed.utils import set_thread_state
 
 import gdask_program
-from gdask_tasks import mainthread, outages, semaphores, sentenvironment
+from gdask_tasks import mainthread, outages, output, semaphores, sentenvironment
 from gdask_tasks.run import Run, context_run
 from gdask_tasks.seceding import ThreadState
 from gdask_worker import changes, taskclient
@@ -164,6 +164,8 @@ def end(process: ProcessAPI, run: Run) -> None:
     """Undo the effects of `begin`, in the same thread. Wait until the task's fire-and-forget submissions are safe."""
     context_run.set(None)
     del thread_state.key, thread_state.start_time, thread_state.execution_state
+    if output.printing and run.key in output.printing:
+        output.finish(process, run.key)
 
     handovers = taskclient.handovers
     if handovers and (run.key in handovers or None in handovers) and (error := _worker.get().wait_for(taskclient.confirm(run.key))):

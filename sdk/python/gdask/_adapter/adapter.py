@@ -20,7 +20,7 @@ from dask.typing import no_default
 from dask.utils import parse_timedelta
 from distributed.core import ConnectionPool, PooledRPCCall
 
-from gdask._adapter import actorcalls, forks, reconnect
+from gdask._adapter import actorcalls, forks, reconnect, taskoutput
 from gdask._adapter.connection import Connection
 from gdask._adapter.lives import Lives
 from gdask._adapter.registration import Registration
@@ -59,6 +59,7 @@ class Adapter:
         self.connection.is_reading = True
         if self.session.capabilities.takes_tasks:
             self.client.subscribe_topic("gdask-admission", self.submissions.note_new_policy)
+            taskoutput.subscribe(self.client)
         return started
 
     def _install_handlers(self) -> None:

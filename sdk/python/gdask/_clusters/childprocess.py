@@ -88,6 +88,11 @@ class ChildProcess:
         self._on_exit(status)
 
 
+def pids() -> set[int]:
+    """Return the IDs of the processes whose output this one reads."""
+    return {process.pid for process in list(_running)}
+
+
 def _close_inherited_lifelines() -> None:
     """Close the lifelines in a forked child, which may outlive its parent."""
     for process in list(_running):

@@ -229,6 +229,8 @@ func (w *Worker) handleProgramRequest(ctx context.Context, program string, r *pr
 	case opImports:
 		w.reportImports(r.Body)
 		return wire.Opaque{}, nil
+	case opOutput:
+		return wire.Opaque{}, w.sendTaskOutput(r.Body)
 	case opHold:
 		if program == PythonHost {
 			return wire.Opaque{}, w.holdInPython(r.Body)

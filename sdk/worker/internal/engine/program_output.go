@@ -3,6 +3,7 @@ package engine
 import (
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/printer"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -19,6 +21,11 @@ type hostedOutput struct {
 	printer   *printer.Printer // writes all output to stderr
 	title     string           // prefix for each line on stderr
 	toClients outputLimit
+
+	// Short output of Python tasks has its own limit, so that a task that prints in a loop does
+	// not silence the tasks of other clients.
+	shortPython outputLimit
+	longPython  outputLimit
 }
 
 func newHostedOutput(w *Worker) *hostedOutput {
@@ -80,11 +87,54 @@ func (w *Worker) printHosted(program string, lines []string) {
 		if !first {
 			return
 		}
-		notice := fmt.Sprintf("gdask: task output on worker %s exceeds %s per second; "+
-			"the rest appears only on the worker's terminal", w.name, units.FormatBytes(maxOutput))
-		lines = []string{notice}
+		lines = []string{w.outputLimitNotice()}
 	}
 
 	// While disconnected from the scheduler, the lines appear only on stderr.
 	_ = w.LogEvent(wire.OutputTopic(program), map[string]any{"worker": w.name, "lines": lines})
+}
+
+func (w *Worker) outputLimitNotice() string {
+	return fmt.Sprintf("gdask: task output on worker %s exceeds %s per second; "+
+		"the rest appears only on the worker's terminal", w.name, units.FormatBytes(maxOutput))
+}
+
+// opOutput carries lines that a Python task has printed. See sdk/programhost/CONTRACT.md.
+const opOutput = "output"
+
+// maxShortOutput is the size in bytes up to which the text of an opOutput request counts as short.
+const maxShortOutput = 4 << 10
+
+// sendTaskOutput handles opOutput. The process has also written the lines to its own streams.
+func (w *Worker) sendTaskOutput(body wire.Opaque) error {
+	if !w.isGDaskScheduler() { // Dask's would store the events
+		return nil
+	}
+
+	key, _ := body.Field("key")
+	source, _ := body.Field("source")
+	printed, _ := body.Field("text")
+	limit := &w.output.longPython
+	if len(printed.Raw) <= maxShortOutput {
+		limit = &w.output.shortPython
+	}
+
+	var text []byte
+	now := time.Now()
+	for line := range strings.Lines(printed.Text()) {
+		shown := textutil.AppendPrinted(nil, "worker "+w.name+": ", line)
+		ok, first := limit.add(len(shown), now)
+		if !ok {
+			if first {
+				text = fmt.Appendln(text, w.outputLimitNotice())
+			}
+			break
+		}
+		text = append(text, shown...)
+	}
+
+	if len(text) == 0 {
+		return nil
+	}
+	return w.LogEvent(wire.TaskOutputTopic, map[string]any{"key": key, "source": source, "text": string(text)})
 }
