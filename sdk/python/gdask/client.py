@@ -292,7 +292,7 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
                 return None
             return notices.in_cell(self._gdask.code.show_warning, handler, event)
 
-        super().subscribe_topic(topic, unless_repeated if topic == "warn" else handler)
+        super().subscribe_topic(topic, unless_repeated if topic == "warn" else functools.partial(notices.in_cell, handler))
 
     def close(self, timeout: Any = no_default) -> Any:
         """Close this client, once the scheduler has confirmed fire-and-forget tasks or the timeout has passed."""
