@@ -106,6 +106,14 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	l.Logger.Log(level, msg, args...)
 }
 
+// Retain adds a line to the retained ones only. It is for events that another process logs,
+// possibly to the same terminal.
+func (l *Logger) Retain(level hclog.Level, text string) {
+	l.recent.mu.Lock()
+	defer l.recent.mu.Unlock()
+	l.recent.lines.Add(Line{Time: time.Now(), Logger: l.recent.name, Level: pythonLevel(level), Text: text})
+}
+
 // Info logs a message at info level.
 func (l *Logger) Info(msg string, args ...any) { l.Log(hclog.Info, msg, args...) }
 

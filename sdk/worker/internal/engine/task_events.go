@@ -145,6 +145,7 @@ func (w *Worker) afterBatch(s *taskState) {
 	}
 
 	w.updateRuns(s, out)
+	w.retainFailures(out.Send)
 	out.Send = w.appendStartedAlone(out.Send, out.Execute)
 
 	if stream := w.outgoingStream(); stream == nil {
