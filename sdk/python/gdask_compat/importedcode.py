@@ -103,7 +103,7 @@ class Tracker:
             if name not in self.modules and name.partition(".")[0] not in self._skipped:
                 with suppress(Exception):  # sys.modules can hold anything
                     spec = object.__getattribute__(sys.modules[name], "__spec__")  # getattr would load a lazy module
-                    if not installed and f"-packages{os.sep}" in spec.origin:
+                    if not installed and not {"site-packages", "dist-packages"}.isdisjoint(spec.origin.split(os.sep)):
                         continue
                     if spec.name == name:
                         self._record(spec, is_importing=False)

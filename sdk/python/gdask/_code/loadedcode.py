@@ -12,16 +12,17 @@ import sys
 import threading
 import time
 import weakref
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from importlib.machinery import ModuleSpec
+from pathlib import Path
 from typing import Any, Protocol
 
 import psutil
 
 from gdask import notices
-from gdask._code import copies, definitions
+from gdask._code import coderoots, copies, definitions
 
 try:
     from gdask_compat import importedcode
@@ -90,11 +91,13 @@ class LoadedCode:
         self._importing: dict[str, list[tuple[ModuleSpec, Version]]] = {}  # imports whose outcome the next check finds out
         self._missed: set[str] = set()  # modules that were imported before they were recorded
         self._unknown: set[str] = set()  # those of them whose files had changed by then
+        self._sent: set[str] = set()  # the real paths of the files of all snapshots
         self._edits: dict[str, dict[str, int]] = {}  # when each global of a module was last edited
         self._started = psutil.Process().create_time() - 1  # the kernel reports it in whole seconds
         self._next_check = math.inf
 
         if hasattr(_tracker, "listeners"):
+            coderoots.is_installed(Path())  # its first call imports modules, which must not happen in the import hook
             self._missed.update(_tracker.modules)
             _tracker.listeners.append(self._recorded)
             self.check()
@@ -147,6 +150,13 @@ class LoadedCode:
             self.checks += 1
             self._next_check = 0.0 if self._importing else time.monotonic() + (time.monotonic() - start) / CHECK_SHARE
 
+    def follow(self, sent: Collection[str]) -> None:
+        """Track the modules among the real paths of sent files, wherever they are and whenever they were imported."""
+        with self._lock:
+            self._sent.update(sent)
+            _tracker.scan()
+            self._missed.update(_tracker.modules.copy())
+
     def versions(self) -> list[Version]:
         """Return what the program has loaded, as far as that is known."""
         with self._lock:
@@ -174,10 +184,7 @@ class LoadedCode:
         """Handle a module that the tracker has seen. This runs under an import lock, so it must not wait for a check."""
         if not is_importing:
             self._missed.add(spec.name)
-        elif distribution:
-            for listener in list(self.listeners):
-                listener._package_loading(distribution.metadata)
-        elif file := _own_file(spec):
+        elif file := self._own_file(spec, distribution):
             version = Version.read(spec.name, file)
             previous = self._modules.get(spec.name)
             if previous and previous.loaded.source != version.source and spec.cached:
@@ -186,7 +193,19 @@ class LoadedCode:
 
             self._importing[spec.name] = [*self._importing.get(spec.name, ()), (spec, version)]
             self._announce(version)
+        elif distribution:
+            for listener in list(self.listeners):
+                listener._package_loading(distribution.metadata)
         self._next_check = 0.0
+
+    def _own_file(self, spec: ModuleSpec, distribution: importedcode.Distribution | None) -> str:
+        """Return the real path of a module's source if it was sent, or if a later snapshot may send it. Otherwise return ""."""
+        origin = spec.origin or ""
+        if not origin.endswith(".py") or not os.path.isfile(origin):
+            return ""
+
+        file = os.path.realpath(origin)
+        return file if file in self._sent or not (distribution or coderoots.is_installed(Path(file))) else ""
 
     def _announce(self, version: Version) -> None:
         for listener in list(self.listeners):
@@ -218,8 +237,10 @@ class LoadedCode:
 
     def _adopt_missed(self, name: str) -> None:
         spec = _globals(name).get("__spec__")
-        file = _own_file(spec) if isinstance(spec, ModuleSpec) else ""
-        if not file or name in self._modules or _tracker.modules[name].distribution:
+        if name in self._modules or name in self._importing or not isinstance(spec, ModuleSpec):
+            return
+        file = self._own_file(spec, _tracker.modules[name].distribution)
+        if not file:
             return
 
         version = Version.read(name, file)
@@ -240,12 +261,6 @@ class LoadedCode:
         self._modules[version.name] = _Module(version, objects, version, imported_at or version.read_at)
         self._unknown.discard(version.name)
         _tracker.set_digest(version.name, importedcode.digest_of_source(version.source))
-
-
-def _own_file(spec: ModuleSpec) -> str:
-    """Return the real path of a module's source, or "" if it has none or is installed."""
-    origin = spec.origin or ""
-    return os.path.realpath(origin) if origin.endswith(".py") and f"-packages{os.sep}" not in origin and os.path.isfile(origin) else ""
 
 
 def _globals(name: str) -> dict[str, Any]:

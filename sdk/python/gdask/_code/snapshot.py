@@ -21,7 +21,6 @@ class Snapshot:
     def __init__(self, mode: str, earlier: Snapshot | None = None) -> None:
         """Describe the program. Installed packages take long, so they are taken from `earlier` unless some have changed."""
         self.mode = mode
-        self.sources = {version.file: version for version in loadedcode.program.versions()}
         self.packages = _installed() if mode == "environment" else set()
 
         if earlier and earlier.packages == self.packages:
@@ -33,6 +32,9 @@ class Snapshot:
 
         files = [entry for layer in self.spec["layers"] if layer["role"] == "code" for entry in layer["files"]]
         self.stamps = {source: loadedcode.stamp_of(source) for _, source in files}  # by real path
+        loadedcode.program.follow(self.stamps)
+        self.sources = {version.file: version for version in loadedcode.program.versions()}
+
         self._resources = {source: stamp for source, stamp in self.stamps.items() if not source.endswith(".py")}
         for project in (pathpatterns.project_of(Path.cwd()) or Path.cwd(), *code.bases):  # each has settings, or may get them
             self._resources[str(project / "pyproject.toml")] = loadedcode.stamp_of(str(project / "pyproject.toml"))
