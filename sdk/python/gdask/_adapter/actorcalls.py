@@ -14,6 +14,7 @@ from typing import Any
 
 from distributed.core import ConnectionPool
 
+from gdask._code import tracebacks
 from gdask._session.outbox import Key, Message
 
 MAX_KNOWN_ACTORS = 2**16
@@ -22,11 +23,15 @@ MAX_KNOWN_ACTORS = 2**16
 async def _as_reply(call: Awaitable[Any], worker: str) -> Any:
     """Return a failure as the method's error, since Dask never completes the future of a call that raises."""
     try:
-        return await call
+        reply = await call
     except OSError as error:
         return {"status": "error", "exception": OSError(f"Unable to contact Actor's worker {worker}: {error}")}
     except Exception as error:
         return {"status": "error", "exception": error}
+
+    if isinstance(reply, dict):
+        tracebacks.localize_error(reply.get("exception"))
+    return reply
 
 
 class DirectPool(ConnectionPool):

@@ -45,15 +45,26 @@ def _bound_by(node: ast.AST) -> Iterator[str]:
 
 def identity(value: Any, module: str) -> int:
     """Return a number that changes when a global of a module is replaced, or its functions are given new code."""
-    found = [value]
+    found = _with_parts([value], module)
+
+    # A value's address may be reused once it is gone, so those that have a cheap hash add it.
+    return hash(tuple((id(part), hash(part) if type(part) in (types.CodeType, int, float, str) else 0) for part in found))
+
+
+def code_of(module: str, values: dict[str, Any]) -> Iterator[types.CodeType]:
+    """Yield the code of the functions and methods among a module's globals, and of the functions nested in them."""
+    for part in _with_parts(list(values.values()), module):
+        if type(part) is types.FunctionType and part.__globals__ is values:
+            yield from _code_in(part.__code__)
+
+
+def _with_parts(found: list[Any], module: str) -> list[Any]:
     seen = set()
     for part in found:  # grows during the loop
         if id(part) not in seen:
             seen.add(id(part))
             found += _parts(part, module)
-
-    # A value's address may be reused once it is gone, so those that have a cheap hash add it.
-    return hash(tuple((id(part), hash(part) if type(part) in (types.CodeType, int, float, str) else 0) for part in found))
+    return found
 
 
 def _parts(value: Any, module: str) -> list[Any]:

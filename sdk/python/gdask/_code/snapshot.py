@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from gdask import environment
-from gdask._code import loadedcode, pathpatterns, projectcode
+from gdask._code import loadedcode, pathpatterns, projectcode, tracebacks
 from gdask_compat import importedcode
 
 
@@ -30,6 +30,7 @@ class Snapshot:
         else:
             self.spec, code = environment.describe_quietly(mode)
 
+        tracebacks.remember(self.spec)
         files = [entry for layer in self.spec["layers"] if layer["role"] == "code" for entry in layer["files"]]
         self.stamps = {source: loadedcode.stamp_of(source) for _, source in files}  # by real path
         loadedcode.program.follow(self.stamps)
