@@ -12,6 +12,7 @@ from typing import Any
 
 from gdask._adapter.futures import Future, State
 from gdask._adapter.speedups import Speedups
+from gdask._code import tracebacks
 from gdask._session.generations import OPERATION, generation_of
 from gdask._session.outbox import Key
 from gdask._session.session import Recovery, Session
@@ -282,6 +283,8 @@ class Lives:
         """Mark a task as failed. Queue.get and Variable.get call this without the exception, and then set it themselves."""
         if exception is not None and (state := self._reported_state(key)):
             state.set_error(exception, traceback)
+            state.traceback = tracebacks.localize(state.traceback)
+            tracebacks.localize_error(state.exception)
             self._comparison.explain(state.exception)
 
     def handle_lost(self, key: Key, **_: Any) -> None:

@@ -27,6 +27,7 @@ from gdask._adapter.lives import Lives
 from gdask._adapter.sending import OWN, SentCode
 from gdask._adapter.speedups import Speedups
 from gdask._clusters import inprocess
+from gdask._code import tracebacks
 from gdask._session.outbox import frame_size
 from gdask._session.session import Session
 
@@ -248,7 +249,12 @@ class Submissions:
         self._code.follow_edits()
         if not self._code.snapshot and self._code.request_reports():  # the function may be from a module that was edited
             self._code.comparison.reuse()
-        return dask_run(*args, **options)
+
+        try:
+            return dask_run(*args, **options)
+        except Exception as error:
+            tracebacks.localize_error(error)
+            raise
 
     def get(self, dask_get: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Compute a graph."""
