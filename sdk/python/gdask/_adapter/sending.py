@@ -9,6 +9,7 @@ import os
 import pickle
 import sys
 import threading
+import time
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -30,6 +31,11 @@ logger = logging.getLogger("distributed.client")
 
 OWN = "own"  # the binding of the workers' own environment
 INSTALLERS = ("PipInstall-", "CondaInstall-")  # how the names of their plugins begin
+
+# Looking for assignments takes a share of the time. Unused time is saved, so that a few submissions in a row each get a search.
+SEARCH_SHARE = 0.005
+SEARCH_CREDIT = 5.0  # seconds
+SEARCH_OVERHEAD = 0.001  # seconds that are added to each search, which limits their number in a loop
 
 _DASK_WORKERS = (distributed.Nanny, distributed.Worker)
 
@@ -54,6 +60,8 @@ class SentCode:
         self._is_outdated = False  # the program has loaded something that the snapshot lacks
         self._earlier_bindings: list[str] = []  # oldest first
         self._loaded_checks = 0  # of loadedcode, when the resources were last checked
+        self._assignments: dict[str, Any] = {}  # that it has warned of
+        self._next_search = 0.0  # for assignments
         self._is_subscribed = False  # to the workers' reports of their imports
 
     @property
@@ -214,6 +222,19 @@ class SentCode:
             self._loaded_checks = loadedcode.program.checks
             if edited := list(self.snapshot.edited_resources()):
                 notices.warn(f"Tasks do not see the change to {', '.join(edited[:5])}; to send it, call client.resend()")
+
+        if time.monotonic() >= self._next_search:
+            self._warn_of_assignments()
+
+    def _warn_of_assignments(self) -> None:
+        start = time.thread_time()
+        names = loadedcode.program.assigned(self.snapshot.stamps, self._assignments)
+        cost = time.thread_time() - start + SEARCH_OVERHEAD
+        self._next_search = max(self._next_search, time.monotonic() - SEARCH_CREDIT) + cost / SEARCH_SHARE
+        if names:
+            notices.warn(
+                f"Tasks do not see the assignment to {', '.join(names[:5])}, because workers import modules from their files; "
+                "pass the value as an argument, or edit the file and reload it")
 
     def _move(self) -> None:
         from gdask._code import snapshot

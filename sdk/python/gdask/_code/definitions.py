@@ -31,6 +31,12 @@ def changed_names(old: bytes, new: bytes) -> set[str]:
     return {name for text in before.keys() ^ after.keys() for name in _bound_by(statements[text])}
 
 
+def bindings(source: bytes, name: str) -> list[ast.stmt]:
+    """Return the top-level statements that bind a global name."""
+    tree = parse(source)
+    return [node for node in tree.body if name in _bound_by(node)] if tree else []
+
+
 def _bound_by(node: ast.AST) -> Iterator[str]:
     if isinstance(node, _DEFINITIONS):
         yield node.name

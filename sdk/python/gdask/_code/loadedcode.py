@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import os
+import re
 import sys
 import threading
 import time
@@ -22,7 +23,7 @@ from typing import Any, Protocol
 import psutil
 
 from gdask import notices
-from gdask._code import coderoots, copies, definitions
+from gdask._code import assignments, coderoots, copies, definitions
 
 try:
     from gdask_compat import importedcode
@@ -32,6 +33,8 @@ except ImportError:  # in a worker plugin of an earlier release, which brings it
     _tracker = None
 
 CHECK_SHARE = 0.002  # of the time that submitting may spend on looking for edited files
+
+_GDASK = re.compile(r"gdask\b|gdask_")  # its modules are sent if it is an editable package
 
 Stamp = tuple[int, int]
 
@@ -69,6 +72,7 @@ class _Module:
     objects: dict[str, int]  # the identity of each global, soon after the load
     on_disk: Version  # as of the last check
     imported_at: int  # on the clock of `read_at`; %autoreload may have changed its functions since
+    globals: assignments.Globals  # as `loaded` has defined them
     edited: set[str] = field(default_factory=set)  # the names that `on_disk` defines differently
 
 
@@ -180,6 +184,23 @@ class LoadedCode:
                 if names and user != edited and (found := copies.outdated(user, module.loaded.source, edited, names)):
                     yield user, edited, found
 
+    def assigned(self, sent: Collection[str], reported: dict[str, Any]) -> list[str]:
+        """Return the globals of sent modules that the program has assigned since they were last `reported`, and add them to that."""
+        found = []
+        with self._lock:
+            modules = {name: module for name, module in self._modules.items() if module.loaded.file in sent and not _GDASK.match(name)}
+            for name, module in modules.items():
+                if name in self._importing or name in self._unknown or name not in sys.modules:
+                    continue
+
+                for variable, mark in module.globals.changed():
+                    dotted = f"{name}.{variable}"
+                    sources = (other.loaded.source for other in modules.values())
+                    if reported.get(dotted) != mark and module.globals.is_setting(variable, sources):
+                        reported[dotted] = mark
+                        found.append(dotted)
+        return found
+
     def _recorded(self, spec: ModuleSpec, distribution: importedcode.Distribution | None, is_importing: bool) -> None:
         """Handle a module that the tracker has seen. This runs under an import lock, so it must not wait for a check."""
         if not is_importing:
@@ -258,7 +279,8 @@ class LoadedCode:
             self._edits.setdefault(version.name, {}).update(dict.fromkeys(edited, time.monotonic_ns() if imported_at else version.read_at))
 
         objects = _objects(version.name, list(_globals(version.name)))
-        self._modules[version.name] = _Module(version, objects, version, imported_at or version.read_at)
+        values = assignments.Globals(_globals(version.name), version.source)
+        self._modules[version.name] = _Module(version, objects, version, imported_at or version.read_at, values)
         self._unknown.discard(version.name)
         _tracker.set_digest(version.name, importedcode.digest_of_source(version.source))
 
