@@ -1,6 +1,7 @@
 package workers
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -35,7 +36,7 @@ func (w *Workers) changeEnvironment(c *request.Call) (any, error) {
 		}
 
 		// The plugins come first, since workers start to switch as soon as the client has moved.
-		w.copyPlugins(l.Session(), client, id)
+		w.copyPlugins(l.Session(), client, cmp.Or(c.Text("plugins_of"), client.Python.Environment), id)
 		w.removeCopies(l, client, earlier, id)
 		l.Session().MoveClient(client, id)
 
@@ -46,9 +47,9 @@ func (w *Workers) changeEnvironment(c *request.Call) (any, error) {
 	return message.NewResponse(message.OrderedMap{{"status", status}, {"names", names}}), err
 }
 
-// copyPlugins gives an environment the plugins and files of a client's current one.
-func (w *Workers) copyPlugins(s *session.Session, client *session.Client, to string) {
-	from := client.Python.Environment
+// copyPlugins gives an environment the plugins and files of another: the client's current one, or
+// that of the client that it succeeds in its process.
+func (w *Workers) copyPlugins(s *session.Session, client *session.Client, from, to string) {
 	if from == to {
 		return
 	}

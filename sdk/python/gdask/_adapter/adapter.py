@@ -60,6 +60,7 @@ class Adapter:
         if self.session.capabilities.takes_tasks:
             self.client.subscribe_topic("gdask-admission", self.submissions.note_new_policy)
             taskoutput.subscribe(self.client)
+            await self.code.inherit_plugins()
         return started
 
     def _install_handlers(self) -> None:

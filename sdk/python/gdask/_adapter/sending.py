@@ -39,6 +39,8 @@ SEARCH_OVERHEAD = 0.001  # seconds that are added to each search, which limits t
 
 _DASK_WORKERS = (distributed.Nanny, distributed.Worker)
 
+_last_sent: dict[tuple[str, str], tuple[str, set[str]]] = {}  # the environment and its files, by scheduler address and mode
+
 
 class SentCode:
     """Uploads a client's environment before it registers, and another one after each edit."""
@@ -59,6 +61,7 @@ class SentCode:
         self._following = threading.RLock()  # held while it moves to another environment
         self._is_outdated = False  # the program has loaded something that the snapshot lacks
         self._earlier_bindings: list[str] = []  # oldest first
+        self._predecessor = ""  # the environment of the previous client, if only edits separate it from this one's first
         self._loaded_checks = 0  # of loadedcode, when the resources were last checked
         self._assignments: dict[str, Any] = {}  # that it has warned of
         self._next_search = 0.0  # for assignments
@@ -124,6 +127,11 @@ class SentCode:
             notices.warn(message)
 
         self.salt = await upload.send(self._client, first.spec)
+        previous, files = _last_sent.get((self._address, self.mode), ("", set()))
+        is_same_project = not any(map(os.path.exists, files - first.stamps.keys()))
+        if is_same_project and previous != self.salt:
+            self._predecessor = previous
+
         self._use(self.salt, first)
         keysalt.add(self._client.id, self.salt)
 
@@ -134,6 +142,13 @@ class SentCode:
         self.environment = environment
         self.snapshot = snapshot
         self.mode = snapshot.mode
+        _last_sent[self._address, self.mode] = environment, set(snapshot.stamps)
+
+    async def inherit_plugins(self) -> None:
+        """Copy the plugins of this process's previous client, which a new one would share if there had been no edit."""
+        if self._predecessor and self._session.capabilities.changes_environments:
+            fields = {"client": self._client.id, "environment": self.environment, "earlier": [], "plugins_of": self._predecessor}
+            await self._client.rpc(self._address).change_environment(**fields)
 
     async def _needs_code(self, timeout: float | None) -> bool:
         """Return whether the workers lack this program's code. Raise RuntimeError if they cannot receive it."""
