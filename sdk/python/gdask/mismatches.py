@@ -70,6 +70,7 @@ class Comparison:
         self._worker_warnings: dict[str, bool] = {}  # about sent files, and whether each has been shown
         self._unreported: list[Mismatch] = []
         self._read: dict[str, Mapping[str, Any]] = {}  # the last message about each worker
+        self._cells = notices.cells  # at the last submission
         self._reused_at = -1  # changes of the tracker, at the last call of `reuse`
         self._last_report: Any = None  # since the last subscription
         self._changes = -1  # of the tracker, at the last subscription
@@ -79,6 +80,8 @@ class Comparison:
 
     def renew(self, code: Code) -> bool:
         """Start a new comparison if this program's code has changed, and return whether it has. Call this before submitting."""
+        if self._cells != notices.cells:
+            self._start_cell()
         if not _AVAILABLE or (self._changes == _tracker.changes and self._environment == code.environment and not self._files_changed()):
             return False
 
@@ -88,6 +91,19 @@ class Comparison:
         self._path = list(sys.path)
         self._describe(code)
         return True
+
+    def _start_cell(self) -> None:
+        """Compare differing modules again, because rerunning a cell erases its warning but not the cause."""
+        self._cells = notices.cells
+        others = {key: mismatch for key, mismatch in self._known.items() if not mismatch.is_module}
+        if len(others) < len(self._known):
+            self._known = others
+            self._changes = -1
+            self._reused_at = -1
+
+    def forget_workers(self) -> None:
+        """Discard the reports of workers that may have been replaced."""
+        self._read = {}
 
     def _describe(self, code: Code) -> None:
         if self._environment != code.environment:  # it has what was edited
@@ -110,12 +126,16 @@ class Comparison:
         message = event[1]
         if "report" not in message:  # schedulers of earlier releases forward every worker's event as it is
             return
+        if self._last_report is None:
+            self.forget_workers()
         if message["report"] != self._last_report:  # most workers are alike
             self._last_report = message["report"]
             self._unread.append(message)
 
     def reuse(self) -> None:
         """Note that a submission gets an existing result. It is available before any new report, so the earlier ones must do."""
+        if self._cells != notices.cells:
+            self._start_cell()
         if _AVAILABLE and self._reused_at != _tracker.changes:
             self._reused_at = _tracker.changes
             self._unread.extendleft(self._read.copy().values())

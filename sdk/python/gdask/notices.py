@@ -12,6 +12,7 @@ _LIBRARIES = ("gdask", "gdask_compat", "distributed", "dask", "importlib", "cont
 
 T = TypeVar("T")
 
+cells = 0  # the number of notebook cells that have started
 _cell: contextvars.Context | None = None
 
 
@@ -25,7 +26,8 @@ def warn(message: str, category: type[Warning] = UserWarning) -> None:
 
 def start_cell() -> None:
     """Remember the context of the running cell, by which Jupyter decides where output appears."""
-    global _cell
+    global _cell, cells
+    cells += 1
     _cell = contextvars.copy_context()
 
 

@@ -75,7 +75,7 @@ class Adapter:
             "lost-data": lives.handle_lost,
             "task-retried": lives.handle_retried,
             "cancelled-keys": lives.handle_cancelled,
-            "restart": functools.partial(connection.handle_restart, inherited["restart"]),
+            "restart": functools.partial(self._handle_restart, inherited["restart"]),
             "event": functools.partial(connection.handle_event, inherited["event"]),
             "adjust-heartbeat-interval": functools.partial(connection.handle_heartbeat, inherited["adjust-heartbeat-interval"]),
             generations.OPERATION: connection.handle_generation,
@@ -84,6 +84,10 @@ class Adapter:
             "scheduler-restarts": self.session.link.restart_announced,
             "close-stream": self.session.link.shutdown_announced,
         })  # fmt: skip
+
+    def _handle_restart(self, *args: Any, **fields: Any) -> None:
+        self.code.comparison.forget_workers()
+        self.connection.handle_restart(*args, **fields)
 
     async def connect(self, dask_connect: Method, /, timeout: float | None = None, **options: Any) -> None:
         """Open the stream to the scheduler, at the start or after a lost connection."""
