@@ -274,7 +274,7 @@ class Submissions:
             self._code.comparison.explain(error)
             raise
         finally:
-            if self._client.asynchronous:
+            if self._client._asynchronous:  # `asynchronous` is true for any client on its event loop
                 self._code.comparison.report()
 
 
