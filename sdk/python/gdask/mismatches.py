@@ -30,6 +30,11 @@ except ImportError:  # in a worker plugin of an earlier release, which brings it
 
 MAX_LISTED = 20  # modules or packages in one message
 
+RENAMED = (
+    "If an edit has renamed or removed this class or function, values from before the edit cannot be read. "
+    "Compute them again, or keep the old name in its module, as in `Old = New`."
+)
+
 # An expression for Client.run that needs no gdask package, and no bytecode of a particular Python version.
 _REPORT = """next((finder.report() for finder in __import__("sys").meta_path if hasattr(finder, "gdask_tracker")), {}), {
     other.name: other.version for name in %r for other in list(__import__("importlib.metadata").metadata.distributions(name=name))[:1]}"""
@@ -257,10 +262,13 @@ class Comparison:
             return
 
         self._compare_unread()
-        if not self._known:
+        if self._known:
+            note = "This may be the cause: " + _describe(list(self._known.values()), self._sends_code)
+        elif self._sends_code and isinstance(error, AttributeError) and "module '" in str(error):
+            note = RENAMED
+        else:
             return
 
-        note = "This may be the cause: " + _describe(list(self._known.values()), self._sends_code)
         with suppress(Exception):  # a frozen dataclass, for example
             notes = list(getattr(error, "__notes__", ()))
             if note not in notes:
