@@ -35,7 +35,8 @@ INSTALLERS = ("PipInstall-", "CondaInstall-")  # how the names of their plugins 
 # Looking for assignments takes a share of the time. Unused time is saved, so that a few submissions in a row each get a search.
 SEARCH_SHARE = 0.005
 SEARCH_CREDIT = 5.0  # seconds
-SEARCH_OVERHEAD = 0.001  # seconds that are added to each search, which limits their number in a loop
+SEARCH_OVERHEAD = 0.0002  # seconds that are added to each search, which limits their number in a loop
+MAX_SEARCH_COST = 0.01  # seconds; a longer search has parsed modules, which later ones do not repeat
 
 _DASK_WORKERS = (distributed.Nanny, distributed.Worker)
 
@@ -65,6 +66,7 @@ class SentCode:
         self._loaded_checks = 0  # of loadedcode, when the resources were last checked
         self._assignments: dict[str, Any] = {}  # that it has warned of
         self._next_search = 0.0  # for assignments
+        self._searched_cell = 0  # each notebook cell starts with the full credit
         self._is_subscribed = False  # to the workers' reports of their imports
 
     @property
@@ -238,13 +240,17 @@ class SentCode:
             if edited := list(self.snapshot.edited_resources()):
                 notices.warn(f"Tasks do not see the change to {', '.join(edited[:5])}; to send it, call client.resend()")
 
-        if time.monotonic() >= self._next_search:
+        if time.monotonic() >= self._next_search or self._searched_cell != notices.cells:
             self._warn_of_assignments()
 
     def _warn_of_assignments(self) -> None:
+        if self._searched_cell != notices.cells:
+            self._searched_cell = notices.cells
+            self._next_search = 0.0
+
         start = time.thread_time()
         names = loadedcode.program.assigned(self.snapshot.stamps, self._assignments)
-        cost = time.thread_time() - start + SEARCH_OVERHEAD
+        cost = min(time.thread_time() - start + SEARCH_OVERHEAD, MAX_SEARCH_COST)
         self._next_search = max(self._next_search, time.monotonic() - SEARCH_CREDIT) + cost / SEARCH_SHARE
         if names:
             notices.warn(
