@@ -381,9 +381,14 @@ def test_without_send_each_edit_is_reported_with_its_result(notebook):
         assert cell.value == 20 and cell.printed.count("MismatchWarning") == 1
         assert "module pricing differs" in cell.printed and 'send="code"' in cell.printed
 
+    for code in ("client.submit(pricing.price, 10).result()", "import dask\ndask.delayed(pricing.price)(10).compute()"):
+        printed = notebook.run(code).printed
+        assert printed.count("MismatchWarning") == 1 and "asyncio" not in printed
+
     notebook.edit("x + 1", "x + 5")
     assert "module pricing differs" in notebook.run("client.run(pricing.fee, 10);").printed
     assert notebook.quietly("client.restart()\nclient.submit(pricing.price, 10).result()") == 30
+    notebook.quietly("client.run(pricing.fee, 10);")
 
 
 def test_client_created_after_autoreload_does_not_warn(notebook):
