@@ -17,6 +17,7 @@ from contextlib import suppress
 from types import FrameType
 from typing import Any
 
+import dask.config
 import psutil
 
 from gdask_program.failures import sendable
@@ -42,6 +43,9 @@ _incomplete: dict[Any, str] = {}  # the start of each task's current line
 
 def capture(process: ProcessAPI) -> None:
     """Start copying. The streams remain the same objects, because libraries keep them and check their type."""
+    if not dask.config.get("gdask.task-output", True):
+        return
+
     stream: Any
     for stream in (sys.stdout, sys.stderr):
         with suppress(AttributeError):  # a local program's main module may have replaced it with anything
