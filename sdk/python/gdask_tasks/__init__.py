@@ -20,6 +20,7 @@ The main modules import only those below them:
     taskworker.py   the worker API that tasks see, such as distributed.get_worker, and the hooks around each task
     daskworker.py   the distributed.Worker behind that API
     output.py       sends what tasks print to their clients
+    stopping.py     interrupts a running task
     processapi.py   the part of the Process that these modules use
     run.py          one execution of a task
 """

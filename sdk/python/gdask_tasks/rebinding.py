@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 import distributed
 import psutil
 
+from gdask_program import profile
 from gdask_program.host import exit_now
 from gdask_worker import taskclient
 
@@ -29,6 +30,7 @@ ENVIRONMENT = "GDASK_PYTHON_WORKER_ENVIRONMENT"
 
 # Code that lists or runs Python files without importing them may remember where the earlier version is.
 _USES_FILES = re.compile(rb"""\.py["']|sys\.path|pkgutil""")
+_IMPORT = re.compile(rb"(?:from +\S+ +)?import(?:\w* *\([^)]*|.*)")  # a statement, or a call such as import_module
 
 _started_in: dict[int, str] = {}  # the environments of the runs that were in progress at the last rebinding, by run
 
@@ -40,7 +42,7 @@ def rebind(process: ProcessAPI, imports: Reporter, request: dict[str, Any]) -> d
     _imp.acquire_lock()  # every search for a module takes this lock, so none can come between the check and the move
     try:
         is_busy = _is_busy(process, request["running"] or ())  # first, or an import could finish between the two checks
-        if reason := _find_obstacle(changed):
+        if reason := _find_obstacle(changed) or _find_later_import(process, changed):
             return {"declined": reason}
         if is_busy:
             return {"later": True}
@@ -109,6 +111,31 @@ def _find_obstacle(changed: list[str]) -> str:
     return ""
 
 
+def _find_later_import(process: ProcessAPI, changed: list[str]) -> str:
+    """Return why a running task or an actor, which must keep its version, may yet import a changed module, or ""."""
+    runs = list(process.running.values())
+    if not runs and not process.values.actors:
+        return ""
+
+    root = sentenvironment.root
+    sources = {path: Path(root, path).read_bytes() for path in _paths_in(root) if path.endswith(".py")}
+    imported = {path: set(re.findall(rb"\w+", b" ".join(_IMPORT.findall(source)))) for path, source in sources.items()}
+
+    # Actors and inputs can lead to any loaded module.
+    has_objects = process.values.actors or any(run._message.get("inputs") for run in runs)
+    loaded = sentenvironment.loaded_files() if has_objects else {}
+
+    for edited in changed:
+        leading = [edited]
+        for path in leading:  # grows during the loop
+            name = os.path.basename(os.path.normpath(path.removesuffix(".py").removesuffix("__init__"))).encode()
+            word = re.compile(rb"%b\b(?<!\w%b)" % (re.escape(name), re.escape(name)))
+            if path in loaded or any(word.search(frame) for run in runs for frame in run._frames[1:]):
+                return f"a task or actor may still import {os.path.basename(edited)}"
+            leading += [other for other, names in imported.items() if name in names and other not in leading]
+    return ""
+
+
 def _is_busy(process: ProcessAPI, assigned: tuple[Any, ...]) -> bool:
     """Return whether some task still needs the current version in order to start."""
     running = {run.key for run in list(process.running.values())}
@@ -120,17 +147,13 @@ def _is_busy(process: ProcessAPI, assigned: tuple[Any, ...]) -> bool:
     if running and any(future.status == "pending" for future in futures):
         return True
 
-    for thread, top in sys._current_frames().items():
-        functions = [frame.f_code for frame, _ in traceback.walk_stack(top)]
+    # Unpickling imports a task's modules, and is complete only when its function is called.
+    if any(run.caller is None for run in list(process.running.values())):
+        return True
 
-        # A module that has been found may not be in sys.modules yet.
-        if any(code.co_filename == "<frozen importlib._bootstrap>" for code in functions):
-            return True
-
-        # Unpickling imports a task's modules. Only then does its thread call Process.execute or UserClasses.execute.
-        if thread in process.running and not any(code.co_name == "execute" for code in functions):
-            return True
-    return False
+    # A module that has been found may not be in sys.modules yet.
+    frames = (frame for top in profile.current_frames().values() for frame, _ in traceback.walk_stack(top))
+    return any(frame.f_code.co_filename == "<frozen importlib._bootstrap>" for frame in frames)
 
 
 def _task_clients() -> list[Any]:

@@ -214,7 +214,7 @@ class SentCode:
         outbox = self._session.link.outbox
         if actors := [str(key) for key in list(outbox.actors) if key in self._client.futures] if outbox else []:
             notices.warn(
-                f"{cause} has changed, but actors keep running the earlier code, and their workers with them: {', '.join(actors[:5])}; "
+                f"{cause} has changed, but actors keep running the earlier code: {', '.join(actors[:5])}; "
                 "delete them and create them again")
 
     def resend(self) -> None:

@@ -293,6 +293,20 @@ def test_process_that_may_have_used_a_file_is_replaced(notebook, use):
     assert notebook.quietly("client.resend()\ncall(os.getpid) != pid")
 
 
+def test_running_task_imports_its_own_version_later(notebook):
+    notebook.write("report.py", "from plots import TITLE")
+    notebook.start(local(send="code"))
+    notebook.run(HOLD.replace("return token == tokenize(1)", "import report; return report.TITLE"))
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    notebook.run("""
+with warnings.catch_warnings(record=True) as warned:
+    waiting = client.submit(abs, -1)
+    while not warned and not waiting.done():
+        time.sleep(0.01)""")
+    assert notebook.run(FINISH).value == ("a", "x")
+
+
 def test_wait_for_a_restart_names_the_module_and_the_task(notebook):
     notebook.start(local(send="code"))
     notebook.run(f"{HOLD}\ncall(pricing.price, 1)")
