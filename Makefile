@@ -110,7 +110,7 @@ except-gate = $(if $(EXCEPT_GATE),$(1))
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK="$$CHECKOUT"/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate simulate-quick conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-streams bench-targets compare compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable without-speedups dask-upgrade
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate simulate-quick conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-scale bench-streams bench-targets compare compare-stopping compare-classes compare-client compare-environments compare-network compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci ci-full release-check download race-long test-long compatible-quick interop-quick network-test-quick package-test-quick package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable without-speedups dask-upgrade
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -375,6 +375,9 @@ compare-workloads: build venv ## compare large DataFrame and array jobs on Dask,
 compare-values: build venv ## compare the cost of shared values and of a short script on Dask and gdask (Linux); ROWS selects
 	$(VENV)/bin/python sdk/python/tests/bench/values.py $(COMMAND) $(ROWS)
 
+compare-stopping: build venv ## measure how long an interrupt takes to free a thread, and check that it hits no other task
+	GDASK_BIN=$(COMMAND) PYTHONPATH=sdk/python $(VENV)/bin/python sdk/python/tests/bench/stopping.py
+
 compare-classes: build plugins venv ## compare short Python tasks under custom worker classes and the python class
 	$(VENV)/bin/python sdk/python/tests/bench/classes.py $(COMMAND)
 
@@ -468,7 +471,7 @@ INTEROP_TEST = GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) timeout 4500 $(P
 
 # The tests of guarantees, edits and commands.
 FEATURES_PACKAGE := $(patsubst %,sdk/python/tests/wheel/test_%.py,lives lost_connections restarted_schedulers coordination_crashes handover mismatches)
-FEATURES_INTEROP := $(patsubst %,sdk/python/tests/interop/test_%.py,notebook_edits sent_code sent_settings command_tasks scoped_requests)
+FEATURES_INTEROP := $(patsubst %,sdk/python/tests/interop/test_%.py,notebook_edits sent_code sent_settings stopping command_tasks scoped_requests)
 
 without-speedups: export DASK_GDASK__SPEEDUPS := false
 without-speedups: build plugins package-test-wheel venv ## check that the Python client's features work with its speedups off

@@ -22,6 +22,9 @@ type Reason struct {
 // to their Python environment.
 const WaitingForEnvironment = "waiting-for-environment"
 
+// AbandonedRun is the code of the [Reason] that names a task that still runs after it was cancelled or timed out.
+const AbandonedRun = "abandoned-run"
+
 // Level is the severity of a Reason.
 type Level string
 

@@ -126,6 +126,8 @@ func (v *clusterView) text(width int) string {
 		switch {
 		case r.Code == status.DisabledUploads || (r.Code == status.WaitingForEnvironment && r.Level != status.Problem):
 			warnings = append(warnings, r.Text)
+		case r.Code == status.AbandonedRun:
+			warnings = append(warnings, r.Text+". "+r.Advice)
 		case r.Level == status.Slow || r.Level == status.Note:
 			bottlenecks = append(bottlenecks, r.Text)
 		}

@@ -243,7 +243,7 @@ sections:
   features:
     - name: '`cancel`'
       status: differs
-      note: Cancels the context of a running Go function. Use `Admin.Cancel` for `force=True`.
+      note: Cancels the context of a running Go function. Use `Admin.Cancel` for `force=True`. In Python, `interrupt=True` [stops a running task](stopping.md).
       tests: TestEndToEnd sdk/worker/internal/engine.TestTask_CancelReachesContext test_interop.py::test_cancel_and_release
     - name: '`retry`'
       status: same

@@ -37,7 +37,7 @@ func (m *Machine) reasonFor(w *worker, r abandonedRun) status.Reason {
 	}
 
 	elapsed := units.FormatDuration(m.event.now.Sub(r.since).Round(time.Second))
-	reason := status.NewReason("abandoned-run", status.Slow, "task %v %v %v ago, and is still running on worker %v",
+	reason := status.NewReason(status.AbandonedRun, status.Slow, "task %v %v %v ago, and is still running on worker %v",
 		r.Key.Short(), event, elapsed, status.WorkerPart(w.registration.Name, w.address))
 
 	obstacle := m.obstacleToStopping(w)
@@ -45,7 +45,6 @@ func (m *Machine) reasonFor(w *worker, r abandonedRun) status.Reason {
 	case !r.Interrupted:
 		return reason.WithAdvice("Stop it with `gdask interrupt --cancelled`.")
 	case m.isStuck(r) && obstacle != "":
-		reason.Level = status.Problem
 		return reason.WithAdvice(fmt.Sprintf("The worker stays because %s.", obstacle))
 	}
 	return reason.WithAdvice("Unless it stops, the worker is replaced once its other tasks have finished.")

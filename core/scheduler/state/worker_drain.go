@@ -365,9 +365,10 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 		case room == 0: // a later check requests it
 			copying++
 			r.incomplete = true
-		// Try the successor, then any running worker, and as a last resort a paused one.
+		// Try the successor, then any running worker, and as a last resort a paused one. Those may be waiting for
+		// another result of a frozen process, and fetch only one batch at a time from each peer.
 		case q.replicas.requestFrom(r.worker.drain.successor, t, op),
-			q.replicas.requestUpTo(q.replicas.allRecipients(), t, 1, op) > 0,
+			!r.worker.python.switching.isFrozen() && q.replicas.requestUpTo(q.replicas.allRecipients(), t, 1, op) > 0,
 			r.Leaves && q.replicas.requestPaused(t, op):
 			copying++
 			room--

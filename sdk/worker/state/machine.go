@@ -309,7 +309,9 @@ func (m *Machine) handleOther(e Event) error {
 		m.stimulus = "rejoin"
 		m.rejoin(e.Key)
 	case *EndOverdue:
-		m.endOverdue(e)
+		m.endOverdue(e.Function)
+	case *ReleaseOverdue:
+		m.releaseOverdue(e.Function)
 	case reportAbandoned:
 		m.abandoned.hasTimer = false
 	case *UpdateData:

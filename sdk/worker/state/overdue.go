@@ -21,12 +21,11 @@ type Overdue struct {
 	usedResources wire.Resources
 }
 
-// EndOverdue reports that an overdue function has returned or that the worker has stopped
-// waiting for it. Its slot and resources are freed.
-type EndOverdue struct {
-	Function  *Overdue
-	Continues bool // the function has not returned
-}
+// EndOverdue reports that an overdue function has returned. Its slot and resources are freed.
+type EndOverdue struct{ Function *Overdue }
+
+// ReleaseOverdue frees the slot and resources of an overdue function that has not returned.
+type ReleaseOverdue struct{ Function *Overdue }
 
 // keepSlot transfers a run's slot and resources to its overdue function.
 func (m *Machine) keepSlot(t *Task, o *Overdue) {
@@ -47,12 +46,12 @@ func (m *Machine) keepSlot(t *Task, o *Overdue) {
 	m.sendAbandoned()
 }
 
-func (m *Machine) endOverdue(e *EndOverdue) {
-	o := e.Function
-	if !e.Continues {
-		m.abandoned.remove(func(r *abandonedRun) bool { return r.overdue == o })
-	}
+func (m *Machine) endOverdue(o *Overdue) {
+	m.abandoned.remove(func(r *abandonedRun) bool { return r.overdue == o })
+	m.releaseOverdue(o)
+}
 
+func (m *Machine) releaseOverdue(o *Overdue) {
 	i := slices.Index(m.slots.overdue, o)
 	if i < 0 {
 		return // the worker had already stopped waiting for it

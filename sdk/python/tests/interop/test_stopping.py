@@ -234,7 +234,7 @@ class TestReplacement:
         for pid in (*starts(tmp_path), int((tmp_path / "child").read_text())):
             until(lambda: has_exited(pid), what="the process to exit")  # noqa: B023
         assert client.submit(repr, kept, workers=["two"]).result(START) == value
-        assert not json.loads(cluster.command("status", "--json"))["exits"]["latest"]
+        assert not json.loads(cluster.command("status", "--json"))["unexpected_exits"]["latest"]
 
     def test_waits_for_an_actor(self, client, tmp_path):
         future = client.submit(jobs.Counter, actor=True, workers=["one"])
@@ -272,4 +272,4 @@ class TestReplacement:
         assert frame.a.sum().compute() == 4950
         assert client.submit(len, scattered).result(START) == 2
         until(lambda: has_exited(*starts(tmp_path)), what="the process to exit")
-        assert not json.loads(cluster.command("status", "--json"))["exits"]["latest"]
+        assert not json.loads(cluster.command("status", "--json"))["unexpected_exits"]["latest"]

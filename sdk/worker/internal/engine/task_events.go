@@ -202,15 +202,16 @@ func (w *Worker) afterBatch(s *taskState) {
 
 // updateRuns cancels runs, grants slots to rejoining runs, and submits new ones.
 func (w *Worker) updateRuns(s *taskState, out *state.Output) {
-	for _, k := range out.Cancel {
-		if r := runOf(s, k); r != nil {
-			r.Cancel(context.Canceled)
-		}
-	}
-
+	// An interrupt includes the cancellation. Python would wait for the GIL once for each of two messages.
 	for _, k := range out.Interrupt {
 		if r := runOf(s, k); r != nil {
 			r.Interrupt()
+		}
+	}
+
+	for _, k := range out.Cancel {
+		if r := runOf(s, k); r != nil {
+			r.Cancel(context.Canceled)
 		}
 	}
 

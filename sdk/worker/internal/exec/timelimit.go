@@ -178,7 +178,7 @@ func (l *timeLimit) releaseSlot() {
 	}
 
 	e := l.run.executor
-	e.settings.Post(&state.EndOverdue{Function: l.overdue, Continues: true})
+	e.settings.Post(&state.ReleaseOverdue{Function: l.overdue})
 	if !l.run.seceded.Swap(true) {
 		e.addSlot()
 	}

@@ -1,0 +1,122 @@
+package state
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// abandoning returns a script whose only worker w has a number of threads, and whose client a submits Python tasks.
+func abandoning(t *testing.T, threads int) *script {
+	w := unbound("w")
+	w.NThreads = threads
+	w.Resources = wire.Resources{"GPU": 1}
+	w.Capabilities.ReportsAbandonedRuns = true
+
+	s := newScript(t)
+	s.do(w)
+	s.senders("a")
+	return s
+}
+
+func (s *script) abandon(runs ...wire.AbandonedRun) {
+	s.do(AbandonedRuns{Worker: "w", AbandonedRuns: &wire.AbandonedRuns{Runs: runs}})
+}
+
+func (s *script) expectReplacement(want bool) {
+	s.t.Helper()
+	s.wait(time.Second)
+	if s.m.IsSwitching("w") != want {
+		s.t.Fatalf("the worker is being replaced: %t, want %t", !want, want)
+	}
+}
+
+var (
+	cancelledRun = wire.AbandonedRun{Key: wire.StrKey("cancelled"), Threads: 1, Resources: wire.Resources{"GPU": 1}}
+	stuckRun     = wire.AbandonedRun{Key: wire.StrKey("stuck"), Threads: 1, Interrupted: true, Seconds: 5}
+)
+
+func TestAbandoned_KeepsItsThread(t *testing.T) {
+	s := abandoning(t, 1)
+	s.abandon(cancelledRun)
+	s.submitAs("a", "next", "next")
+	s.states("next queued")
+
+	s.abandon()
+	s.states("next processing")
+}
+
+func TestAbandoned_KeepsItsResources(t *testing.T) {
+	s := abandoning(t, 2)
+	s.abandon(cancelledRun)
+
+	g := graph("next", "next")
+	g.Tasks[0].Resources = wire.Resources{"GPU": 1}
+	s.do(g)
+	s.states("next queued")
+
+	s.abandon()
+	s.states("next processing")
+}
+
+func TestAbandoned_WaitingTaskMovesWithoutStealing(t *testing.T) {
+	s := abandoning(t, 1)
+	s.m.config.WorkStealing = false
+	s.submitAs("a", "next", "next")
+	s.do(unbound("idle"))
+
+	s.abandon(cancelledRun)
+	s.yields("w", "next", "ready")
+	if got := s.where("next"); got != "idle" {
+		t.Errorf("the task is on %q", got)
+	}
+}
+
+func TestStuck_RunThatEndsLiftsTheCordon(t *testing.T) {
+	s := abandoning(t, 3)
+	s.submitAs("a", "neighbor", "neighbor")
+	s.abandon(stuckRun)
+	s.submitAs("a", "next", "next")
+	s.states("next queued")
+
+	s.abandon()
+	s.states("next processing")
+	s.expectReplacement(false)
+}
+
+func TestStuck_PlainCancellationMayFinish(t *testing.T) {
+	s := abandoning(t, 2)
+	s.abandon(cancelledRun, stuckRun)
+	s.expectReplacement(false)
+
+	s.abandon(stuckRun)
+	s.expectReplacement(true)
+}
+
+func TestStuck_NeighborThatHoldsTheGILMayFinish(t *testing.T) {
+	s := abandoning(t, 2)
+	s.submitAs("a", "neighbor", "neighbor")
+	s.abandon(stuckRun)
+
+	for _, busy := range []string{"neighbor", "stuck"} {
+		s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{Extra: map[string]any{wire.SilentPython: "9s", wire.BusyPythonTasks: busy + "\n"}}})
+		s.expectReplacement(busy == "stuck")
+	}
+}
+
+func TestStuck_FrozenWorkerKeepsWhatCannotBeRecomputed(t *testing.T) {
+	s := abandoning(t, 1)
+	s.submitAs("a", "result", "result")
+	s.finish("w", "result")
+	s.scatter("a", "w", "scattered")
+	s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{Extra: map[string]any{wire.SilentPython: "9s"}}})
+	s.abandon(stuckRun)
+
+	s.m.Apply(s.now, Retire{ID: 1, Address: "w", Replaced: true, Binding: "a", Timeout: time.Minute})
+	result := s.m.Drain().OperationResults[0]
+	if result.Status != OperationNoRecipients || !slices.Equal(result.Keys, []wire.Key{wire.StrKey("scattered")}) {
+		t.Errorf("the drain ended with %+v", result)
+	}
+}

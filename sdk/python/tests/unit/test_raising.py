@@ -1,0 +1,86 @@
+"""Tests of where the exception that stops a task may be raised."""
+
+import itertools
+import random
+import sys
+import threading
+import time
+
+import pytest
+from dask.utils import SerializableLock
+
+import gdask
+from gdask_program.host import Cancelled
+from gdask_tasks import stopping
+from gdask_tasks.run import Run
+
+IDS = itertools.count(1)
+
+SHARED = """
+def update(state):
+    state.append("half")
+    for _ in range(20):
+        pass
+    state.pop()
+"""
+
+
+@pytest.fixture(autouse=True)
+def frequent_switches():
+    previous = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    yield
+    sys.setswitchinterval(previous)
+    stopping.requested.clear()
+
+
+def test_exception_spares_other_tasks_shared_code_and_locks():
+    shared = {"__name__": "gdask_tasks.example"}
+    exec(SHARED, shared)
+    lock = SerializableLock()
+    state = []
+    current = [Run({"id": next(IDS), "key": "first"}, [], None)]
+    done = threading.Event()
+
+    def task(steps):
+        for _ in range(steps):
+            with lock:
+                shared["update"](state)
+            sum(range(50))
+
+    def interrupt():
+        while not done.is_set():
+            run = current[0]
+            if run.id % 2:
+                stopping.interrupt(run.id, {run.id: run}.get)
+            time.sleep(1e-5)
+
+    thread = threading.Thread(target=interrupt)
+    thread.start()
+    rng = random.Random(1)
+    raised = 0
+    try:
+        while raised < 100:
+            run = current[0] = Run({"id": next(IDS), "key": "next"}, [], None)
+            try:
+                stopping.call(run, task, rng.choice([1, 10, 1000]))
+            except Cancelled:
+                assert run.id % 2
+                raised += run.is_interrupted
+            assert not state and not lock.locked()
+    finally:
+        done.set()
+        thread.join()
+
+
+def test_request_may_precede_its_run():
+    run = Run({"id": next(IDS), "key": "late"}, [], None)
+    stopping.interrupt(run.id, {}.get)
+    with pytest.raises(Cancelled):
+        stopping.call(run, pytest.fail, "the function was called")
+
+
+@pytest.mark.parametrize("options", [{"timeout": 0}, {"timeout": "soon"}, {"threads": 1.5}, {"memory": "lots"}, {"memory": -1}])
+def test_invalid_options_are_rejected(options):
+    with pytest.raises(ValueError, match=f"invalid {next(iter(options))}"):
+        gdask.with_options(abs, **options)
