@@ -61,7 +61,7 @@ var keyGroups = []keyGroup{
 	{"Failures, restarts and idle clusters",
 		"See [Handle errors](failures.md) and [Restart and upgrade a scheduler](restarts.md).",
 		`distributed.scheduler.allowed-failures distributed.scheduler.worker-ttl cluster.death-timeout
-		scheduler.worker-grace scheduler.client-grace
+		scheduler.worker-grace scheduler.client-grace scheduler.interrupt-grace
 		scheduler.state-directory scheduler.journal scheduler.journal-name
 		scheduler.start-empty scheduler.batch-directory
 		distributed.scheduler.idle-timeout scheduler.watchdog

@@ -289,6 +289,9 @@ func (e Tick) apply(m *Machine) {
 		for _, w := range m.workers.list {
 			m.fetchFailedInputs(w)
 			w.peers.fetches = slices.DeleteFunc(w.peers.fetches, m.isFetchOver) // a key keeps its whole graph message alive
+			if !m.mayHaveAbandonedRuns(w) {
+				w.abandoned.interrupters = nil
+			}
 		}
 	}
 	m.records.running = runningCache{} // likewise

@@ -48,6 +48,7 @@ func (m *Machine) Interruptible(onlyAbandoned bool) (keys []wire.Key) {
 // interrupt completes the releases that the event has recommended, and stops the runs that they cancel. It also stops the
 // runs of keys that were cancelled earlier.
 func (m *Machine) interrupt(client string, keys []wire.Key) {
+	// An unfinished task can have such a run too, if its key was submitted again.
 	earlier := slices.DeleteFunc(slices.Clone(keys), func(k wire.Key) bool {
 		t := m.tasks.Get(k)
 		return t != nil && t.state.active() && len(m.workers.abandoning) == 0
@@ -59,7 +60,6 @@ func (m *Machine) interrupt(client string, keys []wire.Key) {
 	m.event.cancelled = nil
 
 	for _, w := range m.workers.list {
-		a := &w.abandoned
 		runs := cancelled[w]
 		if !w.capabilities().ReportsAbandonedRuns {
 			if len(runs) > 0 {
@@ -69,7 +69,7 @@ func (m *Machine) interrupt(client string, keys []wire.Key) {
 			continue
 		}
 
-		if len(a.runs) > 0 || (!a.lastCancel.IsZero() && m.event.now.Sub(a.lastCancel) < maxReportDelay) {
+		if m.mayHaveAbandonedRuns(w) {
 			runs = append(runs, earlier...)
 		}
 		if len(runs) > 0 {
@@ -77,6 +77,11 @@ func (m *Machine) interrupt(client string, keys []wire.Key) {
 			m.noteInterrupter(w, client, runs)
 		}
 	}
+}
+
+func (m *Machine) mayHaveAbandonedRuns(w *worker) bool {
+	a := &w.abandoned
+	return len(a.runs) > 0 || (!a.lastCancel.IsZero() && m.event.now.Sub(a.lastCancel) < maxReportDelay)
 }
 
 // noteCancelled records that t was taken from w, where it may be running.

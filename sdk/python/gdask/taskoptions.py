@@ -46,6 +46,8 @@ def with_options(
     `timeout` limits each attempt, which is then interrupted and raises `gdask.TaskTimeoutError`. `threads` and `memory`
     are reserved on the worker while the task runs. The options need `gdask.Client`, and have no effect on a direct call.
     """
+    from dask.utils import funcname
+
     if not callable(function):
         raise TypeError(f"with_options needs a function, got {type(function).__name__}; wrap the function that the tasks call")
     if hasattr(type(function), "__dask_graph__"):
@@ -59,6 +61,7 @@ def with_options(
         return await function(*args, **keywords)
 
     wrapper = functools.wraps(function, updated=())(call_async if inspect.iscoroutinefunction(function) else call)
+    wrapper.__name__ = funcname(function)  # keys start with it, and a partial has none
     setattr(wrapper, _ATTRIBUTE, _own_options(function) | _parse(timeout, threads, memory))
     notice(wrapper)
     return cast(_Function, wrapper)

@@ -6,7 +6,6 @@ import _imp
 import filecmp
 import os
 import re
-import sys
 import traceback
 from collections.abc import Iterator
 from pathlib import Path

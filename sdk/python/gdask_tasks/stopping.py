@@ -36,8 +36,8 @@ MIN_DELAY, MAX_DELAY = 0.0005, 0.02  # seconds between attempts
 MAX_FRAMES = 100  # in a reported stack; pickling a traceback is recursive
 
 # An exception must not pass through these. It could leave a connection half written, a module half imported or a lock held.
-SHARED_PACKAGES = frozenset("distributed importlib gdask gdask_compat gdask_program gdask_tasks gdask_token gdask_worker".split())
-LOCK_METHODS = frozenset("__enter__ __exit__ __del__ acquire release _acquireLock _releaseLock _acquire_restore _release_save".split())
+SHARED_PACKAGES = {"distributed", "importlib", "gdask", "gdask_bundled", "gdask_compat", "gdask_program", "gdask_tasks", "gdask_worker"}
+LOCK_METHODS = {"__enter__", "__exit__", "__del__", "acquire", "release", "_acquireLock", "_releaseLock", "_acquire_restore"}
 
 # Python looks for a pending exception as part of these instructions.
 CHECKING = frozenset(code for name, code in opcode.opmap.items() if any(word in name for word in ("CALL", "JUMP", "RESUME")))

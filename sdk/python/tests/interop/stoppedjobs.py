@@ -41,7 +41,8 @@ def printing(directory):
 
 
 def logs(directory):
-    logger = logging.Logger("endless")
+    logger = logging.getLogger("endless")
+    logger.propagate = False
     logger.addHandler(logging.FileHandler(os.devnull))
     with recorded(directory):
         while True:

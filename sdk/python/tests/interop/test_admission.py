@@ -15,7 +15,7 @@ import distributed
 import pytest
 
 import gdask
-from conftest import ROOT, START, Process, start_scheduler
+from conftest import ROOT, START, Process, start_scheduler, until
 
 BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 
@@ -93,8 +93,13 @@ def test_changes_take_effect(client):
     names = client.map(lambda _: distributed.get_worker().name, range(8), key="pinned", workers=["a"])
     assert client.gather(names) == ["b"] * 8
 
-    with pytest.raises(Exception, match=r"timeout of 0\.1 s exceeded"):
-        client.submit(lambda: threading.Event().wait(), key=f"endless-{uuid.uuid4()}").result(START)
+    def endless():
+        while True:
+            threading.Event().wait(0.01)
+
+    with pytest.raises(gdask.TaskTimeoutError, match=r"timeout of 0\.1 s exceeded"):
+        client.submit(endless, key=f"endless-{uuid.uuid4()}", workers=["b"]).result(START)
+    until(lambda: "endless" not in str(client.call_stack()), what="the function to stop")
 
 
 def test_fused_steps_are_seen(client):

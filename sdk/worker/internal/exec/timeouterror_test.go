@@ -25,7 +25,7 @@ func TestTimeout_ReportedOnce(t *testing.T) {
 		{fmt.Errorf("worker class: %w", r.TimeoutError(nil)), "worker class: timeout of 1.5 s exceeded"},
 	} {
 		f := failureOf(r.TimeoutError(c.cause))
-		if f.Text != c.want || f.Exception.Text() != c.want {
+		if f.Text != c.want || !strings.Contains(f.Exception.Text(), "V"+c.want+"\n") {
 			t.Errorf("cause %v: got %q and exception %q, want %q", c.cause, f.Text, f.Exception.Text(), c.want)
 		}
 		if known := errors.Join(knownerrors.Decode(f.KnownErrors)...); !errors.Is(known, context.DeadlineExceeded) {

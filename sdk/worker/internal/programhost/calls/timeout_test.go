@@ -65,7 +65,7 @@ func TestTimeout_SilentHost(t *testing.T) {
 				}
 
 				f.submit("next")
-				if e, ok := f.next(t)[0].(*state.EndOverdue); !ok {
+				if e, ok := f.next(t)[0].(*state.ReleaseOverdue); !ok {
 					t.Errorf("the slot is not given away, but %+v", e)
 				}
 				if d, ok := f.next(t)[0].(*state.Done); !ok || d.Key != wire.StrKey("next") {

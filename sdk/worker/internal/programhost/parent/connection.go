@@ -14,7 +14,7 @@ import (
 )
 
 // A Connection is a work connection to a program host. It is used by one caller at a
-// time; only Cancel may be called concurrently.
+// time; only Cancel and Stack may be called concurrently.
 type Connection struct {
 	programHost *programHost
 	conn        *wire.Conn
