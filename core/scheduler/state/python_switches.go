@@ -251,8 +251,11 @@ func (m *Machine) failSwitch(w *worker, reason string) {
 	h.nextAttempt = m.event.now.Add(switchBackoff.Delay(h.failures))
 	h.heldResults = len(w.hasWhat) > 0
 
-	m.output.Warnings = append(m.output.Warnings,
-		fmt.Sprintf("worker %s could not switch to another Python environment: %s", w.registration.Name, reason))
+	purpose := "switch to another Python environment"
+	if s != nil && s.stopsRuns {
+		purpose = "be replaced to stop a task"
+	}
+	m.output.Warnings = append(m.output.Warnings, fmt.Sprintf("worker %s could not %s: %s", w.registration.Name, purpose, reason))
 }
 
 // backsOff reports whether w has failed to switch too recently to try again.

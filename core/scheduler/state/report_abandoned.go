@@ -46,6 +46,10 @@ func (m *Machine) reasonFor(w *worker, r abandonedRun) status.Reason {
 		return reason.WithAdvice("Stop it with `gdask interrupt --cancelled`.")
 	case m.isStuck(r) && obstacle != "":
 		return reason.WithAdvice(fmt.Sprintf("The worker stays because %s.", obstacle))
+	case m.isStuck(r) && w.python.failure != "":
+		return reason.WithAdvice(fmt.Sprintf("The worker is being replaced again. Last time, %s.", w.describeFailedReplacement()))
+	case w.isFrozen():
+		return reason.WithAdvice("It holds the GIL, so the worker will be replaced, and its results computed again.")
 	}
 	return reason.WithAdvice("Unless it stops, the worker is replaced once its other tasks have finished.")
 }
@@ -53,6 +57,8 @@ func (m *Machine) reasonFor(w *worker, r abandonedRun) status.Reason {
 // abandoned explains the abandoned runs that match.
 func (x *explainer) abandoned(matches func(*worker, abandonedRun) bool) {
 	for _, reason := range x.m.describeAbandoned(matches) {
-		x.addLine("%s. %s", reason.Text, reason.Advice)
+		if line := reason.Text + ". " + reason.Advice; !slices.Contains(x.lines, line) {
+			x.addLine("%s", line)
+		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // This file writes the cluster's events, such as a worker's joining or death, to the history.
@@ -62,7 +63,7 @@ func (m *Machine) addStatusEvent(w *worker, next string) {
 	switch {
 	case next == statusPaused:
 		reason := "memory usage is " + digits.Bytes(w.memory().Process)
-		if w.silentPython {
+		if w.metrics.ExtraText(wire.SilentPython) != "" {
 			reason = "a task is holding the GIL"
 		}
 		m.addWorkerEvent(w, status.WorkerPaused, fmt.Sprintf("worker %s paused: %s", w.registration.Name, reason))

@@ -100,7 +100,7 @@ func (x *explainer) unknown(k wire.Key) {
 	}
 
 	wasRejected := x.rejectedKey(k) || x.rejectedGraph(k.Prefix()) || x.rejectedGraph(k.String())
-	if x.function(history.PrefixName(k.String())) || wasRejected {
+	if x.function(history.PrefixName(k.String())) || wasRejected || len(x.lines) > 0 {
 		return
 	}
 
@@ -346,7 +346,7 @@ func (x *explainer) processing(t *task) {
 			units.Count(len(w.processing)-w.seceded-1, "other task"), units.Count(w.nthreads, "thread"))
 	}
 
-	if !x.executing(t, w) && !t.is(flagSeceded) && w.usedSlots() > w.nthreads {
+	if !t.awaitsAbandoned(w) && !x.executing(t, w) && !t.is(flagSeceded) && w.usedSlots() > w.nthreads {
 		x.programs(t, []*worker{w})
 	}
 

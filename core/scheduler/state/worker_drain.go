@@ -506,11 +506,13 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 	r.succeed(q, op)
 }
 
+const holdsOnlyReplicas = "it holds results with no other replica"
+
 // keepsResults returns the outcome of a retirement in which closing the worker would lose
 // results.
 func keepsResults(status string, keys []wire.Key, reason string) OperationResult {
 	return OperationResult{Status: status, Keys: keys, Reason: fmt.Sprintf(
-		"it holds results with no other replica (%d in total, such as %v), and %s", len(keys), keys[0], reason)}
+		"%s (%d in total, such as %v), and %s", holdsOnlyReplicas, len(keys), keys[0], reason)}
 }
 
 // keepWorker finishes the retirement and restores the worker's previous status.

@@ -33,6 +33,7 @@ T = TypeVar("T")
 
 MAX_REQUESTED = 10_000  # limit on remembered requests, which can arrive before their run or after its end
 MIN_DELAY, MAX_DELAY = 0.0005, 0.02  # seconds between attempts
+UNWINDING_TIME = 1.0  # seconds
 MAX_FRAMES = 100  # in a reported stack; pickling a traceback is recursive
 
 # An exception must not pass through these. It could leave a connection half written, a module half imported or a lock held.
@@ -93,7 +94,7 @@ def interrupt(run_id: int, find: Callable[[int], Run | None]) -> None:
         del requested[next(iter(requested))]
 
     run = find(run_id)
-    if run is not None and not _try_to_stop(run):
+    if run is not None and (run.client is not None or not _try_to_stop(run)):
         start_thread(_keep_trying, run)
 
 
@@ -103,10 +104,19 @@ def may_finish(running: dict[int, Run]) -> bool:
 
 
 def _keep_trying(run: Run) -> None:
+    # A task that waits for nested tasks fails when those are cancelled. The exception must not cut its cleanup short.
+    if _interrupt_nested(run):
+        time.sleep(UNWINDING_TIME)
+
     delay = MIN_DELAY
     while not _try_to_stop(run):
         time.sleep(delay)
         delay = min(delay * 1.1, MAX_DELAY)
+
+
+def _interrupt_nested(run: Run) -> bool:
+    adapter = vars(run.client).get("_gdask") if run.client is not None else None
+    return bool(adapter and adapter.session.capabilities.interrupts and adapter.lives.interrupt_nested(run.key))
 
 
 def _try_to_stop(run: Run) -> bool:

@@ -18,7 +18,7 @@ class State(FutureState):
     Any thread may mark the task as done.
     """
 
-    __slots__ = ("_callbacks", "_flush", "futures", "generation", "has_spec", "small_result")
+    __slots__ = ("_callbacks", "_flush", "futures", "generation", "has_spec", "parent", "small_result")
 
     def __init__(self, key: Any, flush: Callable[[], None], generation: int, has_spec: bool) -> None:
         super().__init__(key)
@@ -28,6 +28,7 @@ class State(FutureState):
         self._event: Any = asyncio.Event()
         self.small_result: bytes | None = None  # kept pickled so that each caller gets a separate copy
         self.has_spec = has_spec  # the task was submitted with submit_runtime
+        self.parent: Any = None  # the key of the task that has submitted it, unless it was submitted again
         self._callbacks: list[Callable[[State], None]] = []
 
     def finish(self, *args: Any, **options: Any) -> None:

@@ -104,6 +104,8 @@ class Lives:
         """Return another future for a key's current life. The caller must hold the lock."""
         future = self._speedups.future_class(key, self._client)
         if isinstance(state := future._state, State):
+            if self._client._parent_task is not None:
+                state.parent = None if state.futures else self._client._parent_task()
             state.futures += 1
             future.counted_in = state
         return future
@@ -131,6 +133,14 @@ class Lives:
             if unshared and client.status in ("running", "connecting"):
                 self._withdraw({"op": "client-releases-keys", "keys": unshared, "client": client.id, "gdask_interrupt": True}, None, None)
         self._speedups.flush_now()
+
+    def interrupt_nested(self, parent: Key) -> bool:
+        """Stop the unfinished tasks that a task has submitted and that nobody else wants. Return whether it had any."""
+        with self._client._refcount_lock:
+            states = list(self._client.futures.items())
+            keys = [key for key, state in states if getattr(state, "parent", None) == parent and not state.done()]
+            self.interrupt_unshared(keys)
+        return bool(keys)
 
     def _withdraw(self, message: dict[str, Any], reason: Any, msg: Any) -> None:
         """Send a message that ends the lives of its keys. The caller must hold the lock."""

@@ -11,6 +11,7 @@ from typing import Any
 import tblib  # type: ignore[import-untyped]
 
 from gdask._code import definitions
+from gdask.taskoptions import TaskTimeoutError
 
 # A path in a host's cache or in a working copy; see sdk/program/directory.go and sdk/python/interpreter/environmentsettings.go.
 _COPY = re.compile(r".*/(?:unpacked\.\d+|working-directories)/(.+)")
@@ -32,6 +33,10 @@ def localize_error(error: BaseException | None) -> None:
         if isinstance(error, BaseException) and id(error) not in seen:
             seen.add(id(error))
             BaseException.with_traceback(error, localize(error.__traceback__))  # a frozen dataclass would refuse an assignment
+            if isinstance(error, TaskTimeoutError) and hasattr(error, "stack"):
+                error.stack = _localize_text(error.stack)
+                error.args = (_localize_text(str(error)),)
+
             pending += [error.__cause__, error.__context__]
             if sys.version_info >= (3, 11) and isinstance(error, BaseExceptionGroup):  # noqa: F821
                 pending += error.exceptions
@@ -58,7 +63,14 @@ def _own_file(entry: TracebackType) -> str:
     file = entry.tb_frame.f_code.co_filename
     if file == "<dynamic-code>":  # cloudpickle's name for all code that it pickles by value
         return _defining_file(entry.tb_frame.f_globals, entry.tb_frame.f_code.co_name, entry.tb_lineno)
+    return _original_of(file)
 
+
+def _localize_text(stack: str) -> str:
+    return re.sub(r'(?<=File ")[^"]+', lambda file: _original_of(file[0]) or file[0], stack)
+
+
+def _original_of(file: str) -> str:
     name = match[1] if (match := _COPY.fullmatch(file)) else ""
     while name and name not in _originals:
         name = name.partition("/")[2]

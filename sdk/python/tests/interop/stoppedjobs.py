@@ -11,6 +11,8 @@ import sys
 import time
 import uuid
 
+import dask
+
 import gdask
 
 
@@ -52,6 +54,21 @@ def logs(directory):
 async def coroutine(directory):
     with recorded(directory):
         await asyncio.Event().wait()
+
+
+def parent(directory):
+    try:
+        with gdask.worker_client() as client:
+            client.submit(loop, directory).result()
+    finally:
+        (directory / "parent").touch()
+
+
+def computing_parent(directory):
+    try:
+        dask.delayed(loop)(directory).compute()
+    finally:
+        (directory / "parent").touch()
 
 
 def partial_result(directory):

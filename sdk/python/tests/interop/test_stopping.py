@@ -103,6 +103,11 @@ class TestException:
         until((tmp_path / "cleaned").exists, what="the finally block")
         assert [client.submit(os.getpid, workers=[worker], pure=False).result(START)] == starts(tmp_path)
 
+    @pytest.mark.parametrize("function", [jobs.parent, jobs.computing_parent])
+    def test_interrupt_stops_nested_tasks(self, client, tmp_path, function):
+        start(client, function, tmp_path, "two").cancel(interrupt=True)
+        until(lambda: (tmp_path / "cleaned").exists() and (tmp_path / "parent").exists(), what="both finally blocks")
+
     def test_interrupt_reaches_a_named_executor(self, client, tmp_path):
         with dask.annotate(executor="offload"):
             start(client, jobs.loop, tmp_path, "one").cancel(interrupt=True)
@@ -269,6 +274,8 @@ class TestReplacement:
             client.submit(gdask.with_options(jobs.backtracking, timeout=1), tmp_path, workers=["two"]).result(START)
         assert "in backtracking" in str(raised.value) or sys.platform != "linux"
 
+        # Its time does not count while it cannot start.
+        assert client.submit(gdask.with_options(abs, timeout=3), -1, workers=["two"]).result(START) == 1
         assert frame.a.sum().compute() == 4950
         assert client.submit(len, scattered).result(START) == 2
         until(lambda: has_exited(*starts(tmp_path)), what="the process to exit")

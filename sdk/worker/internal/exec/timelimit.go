@@ -244,6 +244,21 @@ func (r *Run) PauseTimeLimit() {
 	}
 }
 
+// ResetTimeLimit is like PauseTimeLimit, but also gives back the time so far. It is for a function that could not start.
+func (r *Run) ResetTimeLimit() {
+	l := r.limit
+	if l == nil {
+		return
+	}
+	r.PauseTimeLimit()
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.remaining > 0 {
+		l.remaining = l.timeout
+	}
+}
+
 // ResumeTimeLimit restarts the clock after PauseTimeLimit.
 func (r *Run) ResumeTimeLimit() {
 	l := r.limit

@@ -265,6 +265,8 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 		o.notStarted = !c.isCancelled()
 		if !o.notStarted {
 			o.err = context.Canceled
+		} else if c.run.Runtime() == exec.RuntimePython {
+			c.run.ResetTimeLimit() // another task had its thread or the GIL
 		}
 	default:
 		o.err = &functionError{failure: result.Failure, ctxErr: c.run.Context().Err()}

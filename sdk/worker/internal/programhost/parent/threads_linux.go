@@ -14,6 +14,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -66,7 +67,7 @@ func (c *Connection) dumpStack(run uint64) string {
 		return ""
 	}
 
-	time.Sleep(dumpTime) // nothing marks the end of a dump
+	_ = wait.Sleep(c.programHost.ctx, dumpTime) // nothing marks the end of a dump
 	dump, _ := os.ReadFile(path)
 
 	var calls []string
