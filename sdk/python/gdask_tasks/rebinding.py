@@ -122,14 +122,18 @@ def _find_later_import(process: ProcessAPI, changed: list[str]) -> str:
 
     # Actors and inputs can lead to any loaded module.
     has_objects = process.values.actors or any(run._message.get("inputs") for run in runs)
-    loaded = sentenvironment.loaded_files() if has_objects else {}
+    loaded = sentenvironment.loaded_files()
+
+    def is_named(word: bytes) -> bool:
+        pattern = re.compile(rb"%b\b(?<!\w%b)" % (re.escape(word), re.escape(word)))
+        return any(pattern.search(frame) for run in runs for frame in run._frames[1:])
 
     for edited in changed:
         leading = [edited]
         for path in leading:  # grows during the loop
             name = os.path.basename(os.path.normpath(path.removesuffix(".py").removesuffix("__init__"))).encode()
-            word = re.compile(rb"%b\b(?<!\w%b)" % (re.escape(name), re.escape(name)))
-            if path in loaded or any(word.search(frame) for run in runs for frame in run._frames[1:]):
+            is_script = path not in loaded and is_named(name + b".py")  # its functions name it, but are pickled by value
+            if (has_objects and path in loaded) or (is_named(name) and not is_script):
                 return f"a task or actor may still import {os.path.basename(edited)}"
             leading += [other for other, names in imported.items() if name in names and other not in leading]
     return ""

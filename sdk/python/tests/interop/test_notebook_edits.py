@@ -209,8 +209,9 @@ FINISH = "(here / '.finish').touch()\nheld.result(), (here / '.started').read_te
 
 @pytest.mark.parametrize("send", ["code", "environment"])
 def test_edit_of_an_unused_module_keeps_the_process(notebook, send):
+    notebook.write("script.py", "import plots")
     notebook.start(local(send=send))
-    notebook.run(HOLD)
+    notebook.run(HOLD.replace("token = tokenize(1)", "token, file = tokenize(1), 'script.py'"))
     notebook.run("""
 client.register_plugin(pricing.Currency())
 client.run(lambda: os.environ.update(CURRENCY="set up once"))
