@@ -44,7 +44,7 @@ def identify(names: Iterable[str]) -> str:
     tracker.scan()
 
     search = _Search(tracker)
-    search.run(_words_in(names) | _words_of_script())
+    search.run(words_in(names) | _words_of_script())
     search.check_reloads()
 
     identity = sys.version, platform.machine(), _packages(tracker), sorted(search.digests.items())
@@ -141,7 +141,7 @@ class _Search:
             raise UnknownCodeError(f"{spec.cached} may be outdated, and should be deleted")
 
         self.digests[name] = hashlib.sha256(content).hexdigest()
-        self._words[name] = _words_of_source(content) if digest else frozenset()
+        self._words[name] = words_of_source(content) if digest else frozenset()
 
 
 def _is_standard(spec: ModuleSpec) -> bool:
@@ -178,7 +178,8 @@ def _children(path: list[str]) -> set[str]:
     return names
 
 
-def _words_in(names: Iterable[str]) -> frozenset[str]:
+def words_in(names: Iterable[str]) -> frozenset[str]:
+    """Return the parts of the strings that look like dotted names."""
     words = (word for name in names if _DOTTED_NAME.fullmatch(name) for word in re.split("[.:]", name))
     return frozenset(filter(str.isidentifier, words))
 
@@ -191,11 +192,11 @@ def _words_of_script() -> frozenset[str]:
         return frozenset()
 
     with open(path, "rb") as source:
-        return _words_of_source(source.read())
+        return words_of_source(source.read())
 
 
 @functools.lru_cache(4096)
-def _words_of_source(source: bytes) -> frozenset[str]:
+def words_of_source(source: bytes) -> frozenset[str]:
     """Return the names that a module imports anywhere, or may pass to importlib."""
     names = []
     with suppress(SyntaxError):  # it cannot be imported either
@@ -206,4 +207,4 @@ def _words_of_source(source: bytes) -> frozenset[str]:
                 names.append(node.module or "")
             elif isinstance(node, ast.Constant) and isinstance(node.value, str):
                 names.append(node.value)
-    return _words_in(names)
+    return words_in(names)

@@ -29,7 +29,7 @@ ENVIRONMENT = "GDASK_PYTHON_WORKER_ENVIRONMENT"
 
 # Code that lists or runs Python files without importing them may remember where the earlier version is.
 _USES_FILES = re.compile(rb"""\.py["']|sys\.path|pkgutil""")
-_IMPORT = re.compile(rb"(?:from +\S+ +)?import(?:\w* *\([^)]*|.*)")  # a statement, or a call such as import_module
+_PICKLED_STRING = re.compile(rb"(?s)\x8c(.)([ -~]+)")  # SHORT_BINUNICODE and its length
 
 _started_in: dict[int, str] = {}  # the environments of the runs that were in progress at the last rebinding, by run
 
@@ -99,8 +99,7 @@ def _find_obstacle(changed: list[str]) -> str:
 
     for path, module in loaded.items():
         source = Path(sentenvironment.root, path)
-        is_own = module.partition(".")[0].partition("_")[0] == "gdask"  # it is sent if it is an editable package
-        if not is_own and source.suffix == ".py" and source.exists() and _USES_FILES.search(source.read_bytes()):
+        if not _is_own(module) and source.suffix == ".py" and source.exists() and _USES_FILES.search(source.read_bytes()):
             return f"module {module} may use Python files by path"
 
     # A pool of processes would run later tasks' functions with the earlier code.
@@ -116,27 +115,33 @@ def _find_later_import(process: ProcessAPI, changed: list[str]) -> str:
     if not runs and not process.values.actors:
         return ""
 
-    root = sentenvironment.root
-    sources = {path: Path(root, path).read_bytes() for path in _paths_in(root) if path.endswith(".py")}
-    imported = {path: set(re.findall(rb"\w+", b" ".join(_IMPORT.findall(source)))) for path, source in sources.items()}
+    matches = (match for run in runs for frame in run._frames[1:] for match in _PICKLED_STRING.finditer(frame))
+    strings = {match[2].decode() for match in matches if len(match[2]) == ord(match[1])}
+    words = set(codeidentity.words_in(strings))
 
     # Actors and inputs can lead to any loaded module.
-    has_objects = process.values.actors or any(run._message.get("inputs") for run in runs)
     loaded = sentenvironment.loaded_files()
+    if process.values.actors or any(run._message.get("inputs") for run in runs):
+        words |= codeidentity.words_in(loaded.values())
 
-    def is_named(word: bytes) -> bool:
-        pattern = re.compile(rb"%b\b(?<!\w%b)" % (re.escape(word), re.escape(word)))
-        return any(pattern.search(frame) for run in runs for frame in run._frames[1:])
+    # A script's functions name its file, but are pickled by value.
+    scripts = set(map(os.path.basename, strings))
+    sources = (path for path in _paths_in(sentenvironment.root) if path.endswith(".py"))
+    modules = sentenvironment.modules_at(path for path in sources if path in loaded or os.path.basename(path) not in scripts)
+    remaining = {(path, name) for path, name in modules if not _is_own(name)}
 
-    for edited in changed:
-        leading = [edited]
-        for path in leading:  # grows during the loop
-            name = os.path.basename(os.path.normpath(path.removesuffix(".py").removesuffix("__init__"))).encode()
-            is_script = path not in loaded and is_named(name + b".py")  # its functions name it, but are pickled by value
-            if (has_objects and path in loaded) or (is_named(name) and not is_script):
-                return f"a task or actor may still import {os.path.basename(edited)}"
-            leading += [other for other, names in imported.items() if name in names and other not in leading]
+    while reached := {(path, name) for path, name in remaining if words.issuperset(name.split("."))}:
+        remaining -= reached
+        for path, name in reached:
+            if path in changed:
+                return f"a task or actor may still import module {name}"
+            words |= codeidentity.words_of_source(Path(sentenvironment.root, path).read_bytes())
     return ""
+
+
+def _is_own(module: str) -> bool:
+    """Return whether a module belongs to gdask, which is sent if it is an editable package."""
+    return module.partition(".")[0].partition("_")[0] == "gdask"
 
 
 def _is_busy(process: ProcessAPI, assigned: tuple[Any, ...]) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from importlib.machinery import PathFinder
 from typing import Any
@@ -146,12 +146,16 @@ def loaded_files() -> dict[str, str]:
 def searched_module(path: str) -> str:
     """Return the module at a relative path if the process has tried to import it, even in vain, or else ""."""
     assert _finder is not None
-    stem = os.path.normpath(path.removesuffix(".py").removesuffix("__init__"))
-    for directory in filter(None, (relative(os.path.abspath(entry) + os.sep) for entry in sys.path)):
-        name = os.path.relpath(stem, directory).replace(os.sep, ".")
-        if name in _finder.searched or name in sys.modules:
-            return name
-    return ""
+    return next((name for _, name in modules_at([path]) if name in _finder.searched or name in sys.modules), "")
+
+
+def modules_at(paths: Iterable[str]) -> Iterator[tuple[str, str]]:
+    """Yield each relative path with each name under which it can be imported."""
+    directories = list(filter(None, (relative(os.path.abspath(entry) + os.sep) for entry in sys.path)))
+    for path in paths:
+        stem = os.path.normpath(path.removesuffix(".py").removesuffix("__init__"))
+        for directory in directories:
+            yield path, os.path.relpath(stem, directory).replace(os.sep, ".")
 
 
 def move_to(new_root: str, changed: list[str]) -> None:
