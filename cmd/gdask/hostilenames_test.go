@@ -176,7 +176,7 @@ func (h *hostileCluster) calls(t *testing.T) []hostileCall {
 		{"output", at("1", "--failed"), true}, {"cancel", at("3", "4"), false}, {"cancel", at(hostile), true},
 		{"delete", at(hostile), true},
 		{"scale", at(hostile + "=1"), true}, {"adapt", at(hostile + "=0:1"), true},
-		{"reload", at(), false},
+		{"reload", at(), false}, {"interrupt", at(hostile + "?"), true},
 		{"restart", at("nobody"), true}, {"retire", at("nobody"), true}, {"retire", at(hostile), false}, {"stop", at(), false},
 	}
 }

@@ -205,6 +205,20 @@ class TestException:
         assert too_large.key != plain.key
         until(lambda: "TiB of memory" in cluster.command("explain", too_large.key), what="the explanation")
 
+    def test_example_in_the_manual(self, client):
+        def train(data):
+            return data + 1
+
+        data, parts, frame = 1, [2, 3], dd.from_pandas(pd.Series([4]), 1)
+        limited = gdask.with_options(train, timeout="10m", threads=2, memory="1GB")
+
+        future = client.submit(limited, data, retries=2)
+        futures = client.map(limited, parts)
+        trained = frame.map_partitions(limited).compute()
+        model = dask.delayed(limited)(data).compute()
+
+        assert (future.result(START), client.gather(futures), list(trained), model) == (2, [3, 4], [5], 2)
+
     def test_interrupts_hit_no_other_task(self, client):
         def add(n, count):
             return n + sum(1 for _ in range(count))
