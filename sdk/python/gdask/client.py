@@ -267,7 +267,8 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
         its finally blocks run. If it continues for `scheduler.interrupt-grace`, its worker is replaced.
         """
         if interrupt and _adapter_of(self).session.capabilities.interrupts:
-            return self.sync(self._cancel, futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg, interrupt=True)
+            cancel = functools.partial(self._gdask.requests.cancel, super()._cancel)
+            return self.sync(cancel, futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg, interrupt=True)
         if interrupt:
             notices.warn("This scheduler cannot interrupt tasks, so running ones will finish; use a current gdask scheduler")
         return super().cancel(futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg)

@@ -77,7 +77,8 @@ def test_import_loads_few_modules() -> None:
     loaded = "print(*{m.partition('.')[0] for m in sys.modules})"
     ours = set(run("-c", f"import sys; from gdask import Client, LocalCluster, SubprocessCluster; {loaded}").split())
     dasks = set(run("-c", f"import sys, distributed, distributed.deploy; {loaded}").split())
-    assert {m for m in ours - dasks if m not in sys.stdlib_module_names} == {"gdask", "gdask_compat", "gdask_token"}
+    standard = sys.stdlib_module_names | {m for m in ours if m.startswith("_sysconfigdata")}  # its name depends on the platform
+    assert ours - dasks - standard == {"gdask", "gdask_compat", "gdask_token"}
 
 
 @pytest.fixture
