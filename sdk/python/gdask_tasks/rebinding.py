@@ -7,7 +7,6 @@ import filecmp
 import os
 import re
 import traceback
-from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -18,8 +17,7 @@ from gdask_program import profile
 from gdask_program.host import exit_now
 from gdask_worker import taskclient
 
-from . import codeidentity, sentenvironment, sentfiles
-from .run import context_run
+from . import codeidentity, earlierruns, sentenvironment, sentfiles
 
 if TYPE_CHECKING:
     from .importreports import Reporter
@@ -29,9 +27,6 @@ ENVIRONMENT = "GDASK_PYTHON_WORKER_ENVIRONMENT"
 
 # Code that lists or runs Python files without importing them may remember where the earlier version is.
 _USES_FILES = re.compile(rb"""\.py["']|sys\.path|pkgutil""")
-_PICKLED_STRING = re.compile(rb"(?s)\x8c(.)([ -~]+)")  # SHORT_BINUNICODE and its length
-
-_started_in: dict[int, str] = {}  # the environments of the runs that were in progress at the last rebinding, by run
 
 
 def rebind(process: ProcessAPI, imports: Reporter, request: dict[str, Any]) -> dict[str, Any]:
@@ -41,14 +36,15 @@ def rebind(process: ProcessAPI, imports: Reporter, request: dict[str, Any]) -> d
     _imp.acquire_lock()  # every search for a module takes this lock, so none can come between the check and the move
     try:
         is_busy = _is_busy(process, request["running"] or ())  # first, or an import could finish between the two checks
-        if reason := _find_obstacle(changed) or _find_later_import(process, changed):
+        if reason := _find_obstacle(changed) or earlierruns.find_obstacle(process, changed):
             return {"declined": reason}
         if is_busy:
             return {"later": True}
 
         try:
+            earlierruns.record(process, os.environ[ENVIRONMENT], changed)
             sentenvironment.move_to(request["root"], changed)
-            _change_identity(process, request["environment"])
+            _change_identity(request["environment"])
             imports.environment_changed()
         except Exception as e:  # tasks would get a mixture of both versions
             exit_now(f"failed to move to the edited code: {e!r}")
@@ -59,8 +55,8 @@ def rebind(process: ProcessAPI, imports: Reporter, request: dict[str, Any]) -> d
 
 def _changed_paths(old: str, new: str) -> list[str]:
     """Return the relative paths of what was added, removed or edited, parents first. Directories end with a separator."""
-    before = set(_paths_in(old))
-    after = set(_paths_in(new))
+    before = set(sentenvironment.paths_in(old))
+    after = set(sentenvironment.paths_in(new))
     changed = before ^ after
 
     for path in before & after:
@@ -69,16 +65,6 @@ def _changed_paths(old: str, new: str) -> list[str]:
         if not is_same:
             changed.add(path)
     return sorted(changed)
-
-
-def _paths_in(root: str, directory: str = "") -> Iterator[str]:
-    for entry in list(os.scandir(os.path.join(root, directory))):
-        path = directory + entry.name
-        if not entry.is_dir(follow_symlinks=False):
-            yield path
-        elif entry.name != "__pycache__":
-            yield path + os.sep
-            yield from _paths_in(root, path + os.sep)
 
 
 def _find_obstacle(changed: list[str]) -> str:
@@ -99,7 +85,7 @@ def _find_obstacle(changed: list[str]) -> str:
 
     for path, module in loaded.items():
         source = Path(sentenvironment.root, path)
-        if not _is_own(module) and source.suffix == ".py" and source.exists() and _USES_FILES.search(source.read_bytes()):
+        if not sentenvironment.is_own(module) and source.suffix == ".py" and source.exists() and _USES_FILES.search(source.read_bytes()):
             return f"module {module} may use Python files by path"
 
     # A pool of processes would run later tasks' functions with the earlier code.
@@ -107,41 +93,6 @@ def _find_obstacle(changed: list[str]) -> str:
         if child.status() != psutil.STATUS_ZOMBIE and "resource_tracker" not in " ".join(child.cmdline()):
             return f"its subprocess {child.pid} may have imported the earlier code"
     return ""
-
-
-def _find_later_import(process: ProcessAPI, changed: list[str]) -> str:
-    """Return why a running task or an actor, which must keep its version, may yet import a changed module, or ""."""
-    runs = list(process.running.values())
-    if not runs and not process.values.actors:
-        return ""
-
-    matches = (match for run in runs for frame in run._frames[1:] for match in _PICKLED_STRING.finditer(frame))
-    strings = {match[2].decode() for match in matches if len(match[2]) == ord(match[1])}
-    words = set(codeidentity.words_in(strings))
-
-    # Actors and inputs can lead to any loaded module.
-    loaded = sentenvironment.loaded_files()
-    if process.values.actors or any(run._message.get("inputs") for run in runs):
-        words |= codeidentity.words_in(loaded.values())
-
-    # A script's functions name its file, but are pickled by value.
-    scripts = set(map(os.path.basename, strings))
-    sources = (path for path in _paths_in(sentenvironment.root) if path.endswith(".py"))
-    modules = sentenvironment.modules_at(path for path in sources if path in loaded or os.path.basename(path) not in scripts)
-    remaining = {(path, name) for path, name in modules if not _is_own(name)}
-
-    while reached := {(path, name) for path, name in remaining if words.issuperset(name.split("."))}:
-        remaining -= reached
-        for path, name in reached:
-            if path in changed:
-                return f"a task or actor may still import module {name}"
-            words |= codeidentity.words_of_source(Path(sentenvironment.root, path).read_bytes())
-    return ""
-
-
-def _is_own(module: str) -> bool:
-    """Return whether a module belongs to gdask, which is sent if it is an editable package."""
-    return module.partition(".")[0].partition("_")[0] == "gdask"
 
 
 def _is_busy(process: ProcessAPI, assigned: tuple[Any, ...]) -> bool:
@@ -170,19 +121,11 @@ def _task_clients() -> list[Any]:
     return [client for client in clients if client._gdask.code.environment == os.environ[ENVIRONMENT]]
 
 
-def _change_identity(process: ProcessAPI, environment: str) -> None:
+def _change_identity(environment: str) -> None:
     """Give later tasks the tokens of an environment, and send nested tasks to it."""
-    global _started_in
-    _started_in = {run.id: _started_in.get(run.id, os.environ[ENVIRONMENT]) for run in list(process.running.values())}
-
     for client in _task_clients():
         client._gdask.code.environment = environment
         client._gdask.code.salt = environment
 
     os.environ[ENVIRONMENT] = environment
-    taskclient.salt_tokens(_earlier_salt)
-
-
-def _earlier_salt() -> str:
-    run = context_run.get()
-    return _started_in.get(run.id, "") if run else ""
+    taskclient.salt_tokens(earlierruns.environment)

@@ -13,7 +13,7 @@ from importlib.machinery import ModuleSpec, PathFinder
 
 TYPE_CHECKING = False  # importing typing would slow down every start
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
     from typing import Any
 
 CODE = "GDASK_PYTHON_WORKER_CODE"
@@ -31,6 +31,7 @@ class Finder:
         self.names: set[str] = set()  # of the top-level modules that may be in them
         self.searched: set[str] = set()  # all modules that the process has tried to import
         self.is_paused = False
+        self.watch: Callable[[str, ModuleSpec | None], None] | None = None  # see sentenvironment.watch_imports
         self._own_hooks = list(sys.meta_path)  # the worker's; that of an editable package may start a build when it is asked
         self._searches: set[tuple[int, str]] = set()  # in progress, by thread and module
 
@@ -46,6 +47,12 @@ class Finder:
 
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: Any = None) -> ModuleSpec | None:
         self.searched.add(name)
+        spec = self._find(name, path, target)
+        if self.watch:
+            self.watch(name, spec)
+        return spec
+
+    def _find(self, name: str, path: Sequence[str] | None, target: Any) -> ModuleSpec | None:
         if self.is_paused or name.partition(".")[0] not in self.names:
             return None
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import os
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from importlib.machinery import PathFinder
+from importlib.machinery import ModuleSpec, PathFinder
 from typing import Any
 
 from . import sentcode
@@ -134,6 +134,33 @@ def relative(path: str) -> str:
         if path.startswith(tree + os.sep):
             return os.path.relpath(path, tree)
     return ""
+
+
+def paths_in(root: str, directory: str = "") -> Iterator[str]:
+    """Yield the relative paths in a version of the code. Directories end with a separator."""
+    for entry in list(os.scandir(os.path.join(root, directory))):
+        path = directory + entry.name
+        if not entry.is_dir(follow_symlinks=False):
+            yield path
+        elif entry.name != "__pycache__":
+            yield path + os.sep
+            yield from paths_in(root, path + os.sep)
+
+
+def is_own(module: str) -> bool:
+    """Return whether a module belongs to gdask, which is sent if it is an editable package."""
+    return module.partition(".")[0].partition("_")[0] == "gdask"
+
+
+def may_be_sent(module: str) -> bool:
+    """Return whether the sent code has a module's top-level name."""
+    return _finder is not None and module.partition(".")[0] in _finder.names
+
+
+def watch_imports(watch: Callable[[str, ModuleSpec | None], None]) -> None:
+    """Call a function with each module that is searched for, and its spec if it was sent."""
+    assert _finder is not None
+    _finder.watch = watch
 
 
 def loaded_files() -> dict[str, str]:

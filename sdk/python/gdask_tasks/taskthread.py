@@ -209,7 +209,8 @@ class TaskThread:
             taskworker.finished(run, result, value)
         except BaseException as e:  # includes SystemExit, which must only fail the task
             importreports.explain(e, process.welcome["worker"])
-            result = results.describe_error(run.id, Reschedule() if outages.caused(e, run) else e, start)
+            runs_again = isinstance(run.hidden_error, Reschedule) or outages.caused(e, run)
+            result = results.describe_error(run.id, Reschedule() if runs_again else e, start)
             if "failure" in result and hasattr(run, "unreadable"):
                 result["failure"]["input"] = run.unreadable
             taskworker.finished(run, result, e)

@@ -294,10 +294,16 @@ def test_process_that_may_have_used_a_file_is_replaced(notebook, use):
     assert notebook.quietly("client.resend()\ncall(os.getpid) != pid")
 
 
-def test_running_task_imports_its_own_version_later(notebook):
+@pytest.mark.parametrize("ending", [
+    "import report; return report.TITLE",
+    "return importlib.import_module('PLOTS'.lower()).TITLE",
+    "return subprocess.check_output([sys.executable, '-c', 'import plots; print(end=plots.TITLE)'], text=True)",
+    "return gdask.get_client().submit(lambda: __import__('PLOTS'.lower()).TITLE).result()",
+], ids=["statement", "computed", "subprocess", "nested"])  # fmt: skip
+def test_running_task_imports_its_own_version_later(notebook, ending):
     notebook.write("report.py", "from plots import TITLE")
     notebook.start(local(send="code"))
-    notebook.run(HOLD.replace("return token == tokenize(1)", "import report; return report.TITLE"))
+    notebook.run(HOLD.replace("return token == tokenize(1)", ending))
 
     notebook.edit("'a'", "'b'", "plots.py")
     notebook.run("""
@@ -306,6 +312,36 @@ with warnings.catch_warnings(record=True) as warned:
     while not warned and not waiting.done():
         time.sleep(0.01)""")
     assert notebook.run(FINISH).value == ("a", "x")
+
+
+@pytest.mark.parametrize("meanwhile", ["None", "__import__('report').TITLE"])
+def test_task_that_reaches_an_edit_through_a_library_runs_again(notebook, meanwhile):
+    notebook.write("report.py", "from plots import TITLE")
+    notebook.start(local(send="code"))
+    notebook.run(HOLD.replace("return token == tokenize(1)", "import pickle; return {'a': 1}[pickle.loads(b'creport\\nTITLE\\n.')]"))
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    assert notebook.quietly(f"call(lambda: {meanwhile})\ncall(os.getpid) == pid")
+    assert notebook.run(FINISH).value == (1, "xx")
+
+
+def test_actor_of_a_notebook_imports_its_own_version_later(notebook):
+    notebook.start(local(send="code"))
+    notebook.run("""
+import time, warnings
+class Titles:
+    def get(self):
+        import plots
+        return plots.TITLE
+titles = client.submit(Titles, actor=True).result()""")
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    assert notebook.run("""
+with warnings.catch_warnings(record=True) as warned:
+    waiting = client.submit(abs, -1)
+    while not waiting.done() and not any("module plots" in str(w.message) for w in warned):
+        time.sleep(0.01)
+titles.get().result()""").value == "a"
 
 
 def test_wait_for_a_restart_names_the_module_and_the_task(notebook):
