@@ -135,5 +135,6 @@ func (s *stealing) moveFromAbandoned(w *worker) {
 		}
 		s.placement.updateExpectedTime(t)
 		s.request(t, thief, t.expected.seconds(), t.expected.seconds())
+		s.inFlight[t].leavesAbandoned = true
 	}
 }

@@ -35,6 +35,7 @@ type steal struct {
 	id                          string  // stimulus ID, which the response repeats
 	victim, thief               *worker // a nil thief means the task goes back through placement
 	victimSeconds, thiefSeconds float64 // occupancy that the victim loses and the thief gains
+	leavesAbandoned             bool    // the task was waiting for an abandoned run, the only reason to move an actor
 }
 
 // Worker task states in which the victim gives up the task.
@@ -542,7 +543,7 @@ func (s *stealing) check(m *Machine, report reportFunc) {
 		if m.tasks.Get(t.key) != t || t.processingOn != req.victim || !req.victim.isRegistered() {
 			report("task is not assigned to the victim", t.key)
 		}
-		if !t.is(flagStealing) || t.is(flagSeceded) || req.thief == req.victim {
+		if !t.is(flagStealing) || t.is(flagSeceded) || (t.is(flagActor) && !req.leavesAbandoned) || req.thief == req.victim {
 			report("task is being stolen but is not stealable", t.key)
 		}
 

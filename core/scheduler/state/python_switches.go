@@ -50,6 +50,8 @@ type environmentSwitch struct {
 	refused     bool         // the worker has refused the environment, so a failure is not the worker's fault
 	takesNested bool         // set by each plan: no other worker would run the tasks that the worker's tasks submit
 
+	unsaved string // why its drain could not move some results; set by the drain
+
 	// replaceIfStuck sets these.
 	stopsRuns bool // it is needed to end stuck runs, whatever the plan says
 	frozen    bool // one of those holds the GIL
@@ -254,6 +256,9 @@ func (m *Machine) failSwitch(w *worker, reason string) {
 	purpose := "switch to another Python environment"
 	if s != nil && s.stopsRuns {
 		purpose = "be replaced to stop a task"
+		if s.unsaved != "" { // the reason has it too, but wrapped in the errors of the nanny and the worker
+			h.failure = s.unsaved + "; release them"
+		}
 	}
 	m.output.Warnings = append(m.output.Warnings, fmt.Sprintf("worker %s could not %s: %s", w.registration.Name, purpose, reason))
 }

@@ -47,7 +47,7 @@ func (m *Machine) reasonFor(w *worker, r abandonedRun) status.Reason {
 	case m.isStuck(r) && obstacle != "":
 		return reason.WithAdvice(fmt.Sprintf("The worker stays because %s.", obstacle))
 	case m.isStuck(r) && w.python.failure != "":
-		return reason.WithAdvice(fmt.Sprintf("The worker is being replaced again. Last time, %s.", w.describeFailedReplacement()))
+		return reason.WithAdvice(fmt.Sprintf("The worker is being replaced again. The last attempt failed: %s.", w.python.failure))
 	case w.isFrozen():
 		return reason.WithAdvice("It holds the GIL, so the worker will be replaced, and its results computed again.")
 	}

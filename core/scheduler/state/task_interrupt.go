@@ -27,7 +27,7 @@ func (e InterruptTasks) apply(m *Machine) {
 	m.interrupt("", e.Keys)
 }
 
-// Interruptible returns the keys of the abandoned runs, and optionally those of the unfinished tasks outside of batches.
+// Interruptible returns the keys of the abandoned runs, and optionally of the unfinished tasks outside of batches.
 func (m *Machine) Interruptible(onlyAbandoned bool) (keys []wire.Key) {
 	for _, w := range m.workers.list {
 		for _, r := range w.abandoned.runs {

@@ -506,19 +506,20 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 	r.succeed(q, op)
 }
 
-const holdsOnlyReplicas = "it holds results with no other replica"
-
 // keepsResults returns the outcome of a retirement in which closing the worker would lose
 // results.
 func keepsResults(status string, keys []wire.Key, reason string) OperationResult {
 	return OperationResult{Status: status, Keys: keys, Reason: fmt.Sprintf(
-		"%s (%d in total, such as %v), and %s", holdsOnlyReplicas, len(keys), keys[0], reason)}
+		"it holds results with no other replica (%d in total, such as %v), and %s", len(keys), keys[0], reason)}
 }
 
 // keepWorker finishes the retirement and restores the worker's previous status.
 func (r *retireOperation) keepWorker(q *operationQueue, op *operation, result OperationResult) {
 	result.Copied = r.copied
 	r.finish(q, op, result)
+	if s := r.worker.python.switching; s != nil && len(result.Keys) > 0 {
+		s.unsaved = result.Reason
+	}
 
 	// Another drain may still be running, and a replacement ends only with CancelReplacement.
 	if r.worker.drain.operations == 0 && !r.Replaced {

@@ -15,45 +15,35 @@ func (r *retireOperation) mustKeep(q *operationQueue, unsaved []wire.Key) []wire
 		return unsaved
 	}
 
-	known := map[*task]bool{}
-	unsaved = slices.DeleteFunc(unsaved, func(k wire.Key) bool { return q.tasks.Get(k).survivesDrains(known) })
-	q.budget -= len(known)
+	search := recomputation{isAvailable: func(t *task) bool { return t.activeReplicas() > 0 }, known: map[*task]bool{}}
+	unsaved = slices.DeleteFunc(unsaved, func(k wire.Key) bool { return search.canObtain(q.tasks.Get(k)) })
+	q.budget -= len(search.known)
 	return unsaved
 }
 
-// survivesDrains reports whether t's result is on a worker that stays, or can be recomputed from such results. It keeps
-// its answers in known, since results share dependencies.
-func (t *task) survivesDrains(known map[*task]bool) bool {
-	if t.activeReplicas() > 0 {
-		return true
-	}
-	if survives, ok := known[t]; ok {
-		return survives
-	}
-
-	isLost := func(e edge) bool { return !e.task.survivesDrains(known) }
-	known[t] = t.canRunAgain() && !slices.ContainsFunc(t.dependencies, isLost)
-	return known[t]
-}
-
-func (t *task) canRunAgain() bool { return t.hasRunSpec() && !t.is(flagActor|flagLostDependencies) }
-
-// givenUp returns a test for the results that the drain does not try to copy, because a stuck run holds the GIL.
+// givenUp returns a test for the results that the drain does not try to copy, because a stuck run holds the GIL. Inputs
+// in memory count as available, since the drain either saves them or finds that they can be recomputed too.
 func (r *retireOperation) givenUp() func(*task) bool {
-	known := map[*task]bool{}
-	return func(t *task) bool { return r.worker.python.switching.isFrozen() && t.canBeRecomputed(known) }
+	search := recomputation{isAvailable: func(t *task) bool { return t.state == Memory }, known: map[*task]bool{}}
+	return func(t *task) bool { return r.worker.python.switching.isFrozen() && search.canRecompute(t) }
 }
 
-// canBeRecomputed reports whether t can run again, provided that the results in memory are saved or recomputed too. It
-// keeps its answers in known, since results share dependencies.
-func (t *task) canBeRecomputed(known map[*task]bool) bool {
-	if can, ok := known[t]; ok {
+// recomputation finds the results that can be computed again from the available ones.
+type recomputation struct {
+	isAvailable func(*task) bool
+	known       map[*task]bool // answers of canRecompute, since results share dependencies
+}
+
+func (r recomputation) canObtain(t *task) bool { return r.isAvailable(t) || r.canRecompute(t) }
+
+func (r recomputation) canRecompute(t *task) bool {
+	if can, ok := r.known[t]; ok {
 		return can
 	}
 
-	isLost := func(e edge) bool { return e.task.state != Memory && !e.task.canBeRecomputed(known) }
-	known[t] = t.canRunAgain() && !slices.ContainsFunc(t.dependencies, isLost)
-	return known[t]
+	isLost := func(e edge) bool { return !r.canObtain(e.task) }
+	r.known[t] = t.hasRunSpec() && !t.is(flagActor|flagLostDependencies) && !slices.ContainsFunc(t.dependencies, isLost)
+	return r.known[t]
 }
 
 // remainingWork returns what w would take with it if it exited now.

@@ -103,17 +103,9 @@ func (m *Machine) obstacleToStopping(w *worker) string {
 	case m.shuffles.includes(w) && !w.isOccupied() && !w.isFrozen(): // otherwise the shuffle could never finish
 		return "replacing it would restart a shuffle; wait for that to finish"
 	case w.backsOff(m.event.now):
-		return w.describeFailedReplacement()
+		return "it could not be replaced: " + w.python.failure
 	}
 	return ""
-}
-
-func (w *worker) describeFailedReplacement() string {
-	// The drain's reason comes back wrapped in the errors of the nanny and the worker.
-	if _, reason, ok := strings.Cut(w.python.failure, holdsOnlyReplicas); ok {
-		return holdsOnlyReplicas + reason + "; release them"
-	}
-	return "it could not be replaced: " + w.python.failure
 }
 
 // warnOfStuckRuns tells the clients that asked to stop w's runs why they continue.

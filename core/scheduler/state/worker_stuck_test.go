@@ -74,6 +74,20 @@ func TestAbandoned_WaitingTaskMovesWithoutStealing(t *testing.T) {
 	}
 }
 
+func TestAbandoned_UnstartedActorMoves(t *testing.T) {
+	s := abandoning(t, 1)
+	g := graph("actor", "actor")
+	g.Tasks[0].Actor = true
+	s.do(g)
+	s.do(unbound("idle"))
+
+	s.abandon(cancelledRun)
+	s.yields("w", "actor", "ready")
+	if got := s.where("actor"); got != "idle" {
+		t.Errorf("the actor is on %q", got)
+	}
+}
+
 func TestStuck_RunThatEndsLiftsTheCordon(t *testing.T) {
 	s := abandoning(t, 3)
 	s.submitAs("a", "neighbor", "neighbor")
