@@ -15,6 +15,7 @@ import threading
 import time
 import traceback
 from collections.abc import Awaitable, Callable
+from concurrent.futures import CancelledError
 from functools import partial
 from operator import methodcaller
 from types import FrameType, TracebackType
@@ -26,6 +27,7 @@ from gdask_program import profile
 from gdask_program.failures import sendable
 from gdask_program.host import Cancelled, start_thread
 
+from .outages import chain_of
 from .results import task_frames
 from .run import Run, context_run
 
@@ -33,7 +35,6 @@ T = TypeVar("T")
 
 MAX_REQUESTED = 10_000  # limit on remembered requests, which can arrive before their run or after its end
 MIN_DELAY, MAX_DELAY = 0.0005, 0.02  # seconds between attempts
-UNWINDING_TIME = 1.0  # seconds
 MAX_FRAMES = 100  # in a reported stack; pickling a traceback is recursive
 
 # An exception must not pass through these. It could leave a connection half written, a module half imported or a lock held.
@@ -104,9 +105,8 @@ def may_finish(running: dict[int, Run]) -> bool:
 
 
 def _keep_trying(run: Run) -> None:
-    # A task that waits for nested tasks fails when those are cancelled. The exception must not cut its cleanup short.
-    if _interrupt_nested(run):
-        time.sleep(UNWINDING_TIME)
+    if not isinstance(run.caller, asyncio.Task):
+        _interrupt_nested(run)
 
     delay = MIN_DELAY
     while not _try_to_stop(run):
@@ -114,9 +114,28 @@ def _keep_trying(run: Run) -> None:
         delay = min(delay * 1.1, MAX_DELAY)
 
 
-def _interrupt_nested(run: Run) -> bool:
+def _cancel_coroutine(run: Run, task: asyncio.Task[Any]) -> None:
+    """Runs on the task's event loop, so that the task wakes up only once."""
+    task.cancel()
+    _interrupt_nested(run)
+
+
+def _interrupt_nested(run: Run) -> None:
     adapter = vars(run.client).get("_gdask") if run.client is not None else None
-    return bool(adapter and adapter.session.capabilities.interrupts and adapter.lives.interrupt_nested(run.key))
+    if adapter and adapter.session.capabilities.interrupts:
+        adapter.lives.interrupt_nested(run.key)
+
+
+def _handles_cancellation(thread: int) -> bool:
+    """Return whether a thread is cleaning up because a nested task was cancelled. A second exception would cut that short."""
+    steps = gc.disable, sys._current_exceptions, gc.enable if gc.isenabled() else gc.disable  # see profile.current_frames
+    exceptions: Any
+    _, exceptions, _ = map(methodcaller("__call__"), steps)
+
+    error = exceptions.get(thread)
+    if isinstance(error, tuple):  # before Python 3.12
+        error = error[1]
+    return any(isinstance(cause, CancelledError) for cause in chain_of(error))
 
 
 def _try_to_stop(run: Run) -> bool:
@@ -127,11 +146,11 @@ def _try_to_stop(run: Run) -> bool:
             return True
 
         if isinstance(caller, asyncio.Task):
-            caller.get_loop().call_soon_threadsafe(caller.cancel)
+            caller.get_loop().call_soon_threadsafe(_cancel_coroutine, run, caller)
             run.is_interrupted = True
         elif frame := profile.current_frames().get(caller):
             position = frame.f_lasti
-            run.is_interrupted = _is_safe(frame, position) and _raise_at(caller, frame, position)
+            run.is_interrupted = _is_safe(frame, position) and not _handles_cancellation(caller) and _raise_at(caller, frame, position)
         return run.is_interrupted
 
 
@@ -141,7 +160,7 @@ def check(frame: FrameType) -> None:
     Other threads would find a loop that mostly prints only while it is in here, since that is when it releases the GIL.
     """
     run = context_run.get()
-    if run is not None and run.id in requested:
+    if run is not None and run.id in requested and not _handles_cancellation(threading.get_ident()):
         with _raising:
             if run.caller == threading.get_ident() and not run.is_interrupted and _is_safe(frame, frame.f_lasti):
                 run.is_interrupted = True

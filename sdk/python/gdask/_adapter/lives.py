@@ -134,13 +134,12 @@ class Lives:
                 self._withdraw({"op": "client-releases-keys", "keys": unshared, "client": client.id, "gdask_interrupt": True}, None, None)
         self._speedups.flush_now()
 
-    def interrupt_nested(self, parent: Key) -> bool:
-        """Stop the unfinished tasks that a task has submitted and that nobody else wants. Return whether it had any."""
+    def interrupt_nested(self, parent: Key) -> None:
+        """Stop the unfinished tasks that a task has submitted and that nobody else wants."""
         with self._client._refcount_lock:
             states = list(self._client.futures.items())
             keys = [key for key, state in states if getattr(state, "parent", None) == parent and not state.done()]
             self.interrupt_unshared(keys)
-        return bool(keys)
 
     def _withdraw(self, message: dict[str, Any], reason: Any, msg: Any) -> None:
         """Send a message that ends the lives of its keys. The caller must hold the lock."""

@@ -71,6 +71,23 @@ def computing_parent(directory):
         (directory / "parent").touch()
 
 
+def slow_parent(directory):
+    try:
+        parent(directory)
+    finally:
+        for _ in range(150):  # each round is a chance for a second exception
+            time.sleep(0.01)
+        (directory / "complete").touch()
+
+
+async def awaiting_parent(directory):
+    try:
+        await gdask.get_client().submit(loop, directory)
+    finally:
+        await asyncio.sleep(0.1)
+        (directory / "parent").touch()
+
+
 def partial_result(directory):
     with contextlib.suppress(BaseException):
         loop(directory)
