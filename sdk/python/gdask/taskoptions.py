@@ -53,15 +53,25 @@ def with_options(
     if hasattr(type(function), "__dask_graph__"):
         raise TypeError("with_options needs a plain function; write dask.delayed(gdask.with_options(function, ...))")
 
+    name = funcname(function)
+
     # These use no global names, so that workers can unpickle them without this package.
+    def check() -> None:
+        import sys
+
+        if missedoptions := sys.modules.get("gdask_tasks.missedoptions"):
+            missedoptions.check(name)
+
     def call(*args: Any, **keywords: Any) -> Any:
+        check()
         return function(*args, **keywords)
 
     async def call_async(*args: Any, **keywords: Any) -> Any:
+        check()
         return await function(*args, **keywords)
 
     wrapper = functools.wraps(function, updated=())(call_async if inspect.iscoroutinefunction(function) else call)
-    wrapper.__name__ = funcname(function)  # keys start with it, and a partial has none
+    wrapper.__name__ = name  # keys start with it, and a partial has none
     setattr(wrapper, _ATTRIBUTE, _own_options(function) | _parse(timeout, threads, memory))
     notice(wrapper)
     return cast(_Function, wrapper)
@@ -120,6 +130,7 @@ class Search:
     def add_fields(self, node: Any, task: dict[str, Any]) -> None:
         """Add the options of a node's functions to its encoded task. Fused functions run one after another."""
         for options in map(_own_options, self.functions_in(node)):
+            task["annotations"] = {**task.get("annotations", {}), "gdask-options": True}  # see gdask_tasks/missedoptions.py
             if "timeout" in options:
                 task["timeout"] = task.get("timeout", 0.0) + options["timeout"]
 

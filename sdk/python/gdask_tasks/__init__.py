@@ -11,6 +11,7 @@ The main modules import only those below them:
     values.py       those values, each of which is one object; arrived.py decodes them, and comparing.py detects changes
     taskthread.py   the threads that run tasks
     rebinding.py    moves the process to an edited version of the sent code
+    earlierruns.py  keeps those edits from the tasks that were already running
     importreports.py  tells clients which modules and packages their tasks ran with
     codeidentity.py  hashes the code that a task can reach, for worker classes that cache results
     forwarding.py   the Dask operations that the Go worker does not implement
@@ -19,6 +20,7 @@ The main modules import only those below them:
     userclass.py    the instances of those classes; classtasks.py passes every task through them
     taskworker.py   the worker API that tasks see, such as distributed.get_worker, and the hooks around each task
     daskworker.py   the distributed.Worker behind that API
+    missedoptions.py  warns of a task that lacks its function's options
     output.py       sends what tasks print to their clients
     stopping.py     interrupts a running task
     processapi.py   the part of the Process that these modules use
@@ -66,7 +68,7 @@ def main() -> None:
         sys.exit(str(e))
     from gdask_worker import taskclient
 
-    from . import host, output
+    from . import host, missedoptions, output  # noqa: F401 (functions look for missedoptions in sys.modules)
 
     taskclient.salt_tokens()
 

@@ -4,18 +4,21 @@ import json
 import os
 import pathlib
 import random
+import re
 import signal
 import subprocess
 import sys
 import threading
 import time
 import traceback
+import types
 import warnings
 
 import dask
 import dask.array as da
 import dask.bag as db
 import dask.dataframe as dd
+import distributed
 import pandas as pd
 import psutil
 import pytest
@@ -103,10 +106,16 @@ class TestException:
         until((tmp_path / "cleaned").exists, what="the finally block")
         assert [client.submit(os.getpid, workers=[worker], pure=False).result(START)] == starts(tmp_path)
 
-    @pytest.mark.parametrize("function", [jobs.parent, jobs.computing_parent])
+    @pytest.mark.parametrize("function", [jobs.parent, jobs.computing_parent, jobs.awaiting_parent])
     def test_interrupt_stops_nested_tasks(self, client, tmp_path, function):
         start(client, function, tmp_path, "two").cancel(interrupt=True)
         until(lambda: (tmp_path / "cleaned").exists() and (tmp_path / "parent").exists(), what="both finally blocks")
+
+    def test_parent_finishes_its_cleanup(self, client, tmp_path):
+        future = start(client, jobs.slow_parent, tmp_path, "two")
+        until(lambda: "in result" in str(client.call_stack([future])), what="the parent to wait")
+        future.cancel(interrupt=True)
+        until((tmp_path / "complete").exists, what="the end of the finally block")
 
     def test_interrupt_reaches_a_named_executor(self, client, tmp_path):
         with dask.annotate(executor="offload"):
@@ -205,6 +214,20 @@ class TestException:
         assert too_large.key != plain.key
         until(lambda: "TiB of memory" in cluster.command("explain", too_large.key), what="the explanation")
 
+    def test_options_that_miss_their_task_cause_a_warning(self, cluster, client):
+        hidden = types.SimpleNamespace(function=gdask.with_options(hex, threads=1))
+        with warnings.catch_warnings(record=True) as warned, distributed.Client(cluster.address, set_as_default=False) as plain:
+            warnings.simplefilter("always")
+            client.submit(gdask.with_options(bin, threads=1), 1, workers=["two"]).result(START)
+            client.submit(lambda: hidden.function(1), workers=["two"]).result(START)
+            plain.submit(gdask.with_options(oct, threads=1), 1, workers=["two"]).result(START)
+
+            def named():
+                return {name for w in warned for name in re.findall(r"has called (\w+) without", str(w.message))}
+
+            until(lambda: named() >= {"hex", "oct"}, what="both warnings")
+            assert "bin" not in named()
+
     def test_example_in_the_manual(self, client):
         def train(data):
             return data + 1
@@ -273,7 +296,7 @@ class TestReplacement:
         with warnings.catch_warnings(record=True) as warned:
             warnings.simplefilter("always")
             self.interrupt_in_call(client, start(client, jobs.blocked, tmp_path, "two"), "recv")
-            until(lambda: any(lock.key in str(w.message) for w in warned), what="the warning")
+            until(lambda: any(re.search(f"{lock.key}.*release them", str(w.message)) for w in warned), what="the warning")
         assert [client.submit(lambda _: os.getpid(), lock, workers=["two"]).result(START)] == starts(tmp_path)
 
         lock.cancel()
