@@ -96,8 +96,9 @@ def _send(process: ProcessAPI, finished: Any = None) -> None:
         if finished in _incomplete:
             by_key[finished].append("")
 
-        for key, texts in by_key.items():
-            *lines, rest = map(_as_displayed, "".join([_incomplete.pop(key, ""), *texts])[:MAX_TEXT].split("\n"))
+        for key, pieces in by_key.items():
+            text = _incomplete.pop(key, "") + "".join(pieces)
+            *lines, rest = map(_as_displayed, text[:MAX_TEXT].split("\n"))
             if rest and (key == finished or len(rest) > MAX_LINE):
                 lines.append(rest)
             elif rest:

@@ -67,7 +67,7 @@ func (r *abandonedRun) isWantedAgain() bool {
 	return t != nil && t.State == Resumed && t.next == Waiting && !t.foreign
 }
 
-// awaitsAbandonedRun reports whether t was assigned again, and cannot start until its previous run has ended.
+// awaitsAbandonedRun reports whether t was assigned again, and cannot start until its previous run ends.
 func (t *Task) awaitsAbandonedRun() bool {
 	return t.State == Resumed && t.Running() && t.next == Waiting && t.foreign && t.replacement == nil && t.Msg.Item == nil
 }

@@ -48,7 +48,7 @@ func (w *Workers) changeEnvironment(c *request.Call) (any, error) {
 }
 
 // copyPlugins gives an environment the plugins and files of another: the client's current one, or
-// that of the client that it succeeds in its process.
+// the one that the previous client in its process used.
 func (w *Workers) copyPlugins(s *session.Session, client *session.Client, from, to string) {
 	if from == to {
 		return

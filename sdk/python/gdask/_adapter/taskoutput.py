@@ -17,7 +17,7 @@ SETTING = "gdask.task-output"
 
 
 def subscribe(client: Any) -> None:
-    """Ask for the output of a client's tasks. That of nested tasks goes to the client of the outermost one."""
+    """Ask for the output of a client's tasks. Nested tasks' output goes to the client of the outermost one."""
     shown_by_run = os.environ.get("GDASK_OUTPUT_SHOWN") == client.scheduler.address
     shown_by_cluster = getattr(getattr(client.cluster, "scheduler", None), "shows_output", False) is True  # a proxy has every attribute
     if client._worker is None and not shown_by_run and not shown_by_cluster and dask.config.get(SETTING, True):

@@ -16,7 +16,7 @@ from gdask.taskoptions import TaskTimeoutError
 # A path in a host's cache or in a working copy; see sdk/program/directory.go and sdk/python/interpreter/environmentsettings.go.
 _COPY = re.compile(r".*/(?:unpacked\.\d+|working-directories)/(.+)")
 
-_originals: dict[str, str] = {}  # by name in an environment; it keeps those of earlier environments, whose tasks may fail later
+_originals: dict[str, str] = {}  # by name in an environment; earlier environments stay, since their tasks may fail later
 
 
 def remember(spec: dict[str, Any]) -> None:
