@@ -25,7 +25,7 @@ const silence = 5 * time.Minute
 func TestPages_Commands(t *testing.T) {
 	pages := readPages(t)
 	r := newReader(t)
-	r.download(t)
+	r.fillCaches(t)
 
 	for _, file := range slices.Sorted(maps.Keys(pages)) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -63,8 +63,9 @@ func newReader(t *testing.T) *reader {
 	return r
 }
 
-// download fills the module cache, since pages run without network access.
-func (r *reader) download(t *testing.T) {
+// fillCaches downloads modules, since pages run without network access. It also compiles the SDK, so that
+// the first page does not do that under a deadline.
+func (r *reader) fillCaches(t *testing.T) {
 	t.Helper()
 
 	dir := t.TempDir()
@@ -77,6 +78,8 @@ import (
 	_ "github.com/gdask/gdask/sdk"
 	_ "github.com/gdask/gdask/sdk/conformance"
 )
+
+func main() {}
 `
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
@@ -87,6 +90,7 @@ import (
 		go mod init example.com/program
 		go mod edit -replace "github.com/gdask/gdask=$GDASKROOT"
 		go mod tidy
+		go build
 		for module in "$GDASKROOT"/go.mod "$GDASKROOT"/examples/*/go.mod; do
 			go -C "$(dirname "$module")" mod download
 		done`, dir)
