@@ -176,7 +176,8 @@ def run_twice(runner: Runner, tests: list[str], expected: set[str]) -> dict[str,
     for test in tests:
         results.setdefault(test, table.Result("failed", "the test was not run"))
     if again := [t for t, r in results.items() if r.outcome == "failed" and t in expected]:
-        print("Retrying tests that failed unexpectedly:", *again, sep="\n  ", flush=True)
+        failures = [f"{test}: {results[test].error}" for test in again]
+        print("Retrying tests that failed unexpectedly:", *failures, sep="\n  ", flush=True)
         results |= runner.run(again, processes=1)
     return results
 
