@@ -105,11 +105,16 @@ def may_finish(running: dict[int, Run]) -> bool:
 
 
 def _keep_trying(run: Run) -> None:
-    if not isinstance(run.caller, asyncio.Task):
-        _interrupt_nested(run)
-
     delay = MIN_DELAY
-    while not _try_to_stop(run):
+    while True:
+        # A task that was in a call to the cluster may have submitted more since the last attempt. Its cleanup is allowed to.
+        if isinstance(thread := run.caller, int) and (client := run.client) is not None:
+            with client._refcount_lock:
+                if not run.is_interrupted and not _handles_cancellation(thread):
+                    _interrupt_nested(run)
+
+        if _try_to_stop(run):
+            return
         time.sleep(delay)
         delay = min(delay * 1.1, MAX_DELAY)
 

@@ -71,6 +71,15 @@ def computing_parent(directory):
         (directory / "parent").touch()
 
 
+def retrying_parent(directory):
+    try:
+        with contextlib.suppress(gdask.CancelledError):
+            dask.delayed(loop)(directory).compute()
+        dask.delayed(loop)(directory).compute()
+    finally:
+        (directory / "parent").touch()
+
+
 def slow_parent(directory):
     try:
         parent(directory)

@@ -106,7 +106,7 @@ class TestException:
         until((tmp_path / "cleaned").exists, what="the finally block")
         assert [client.submit(os.getpid, workers=[worker], pure=False).result(START)] == starts(tmp_path)
 
-    @pytest.mark.parametrize("function", [jobs.parent, jobs.computing_parent, jobs.awaiting_parent])
+    @pytest.mark.parametrize("function", [jobs.parent, jobs.computing_parent, jobs.awaiting_parent, jobs.retrying_parent])
     def test_interrupt_stops_nested_tasks(self, client, tmp_path, function):
         start(client, function, tmp_path, "two").cancel(interrupt=True)
         until(lambda: (tmp_path / "cleaned").exists() and (tmp_path / "parent").exists(), what="both finally blocks")
