@@ -105,14 +105,14 @@ def may_finish(running: dict[int, Run]) -> bool:
 
 
 def _keep_trying(run: Run) -> None:
+    def is_before_cleanup() -> bool:
+        thread = run.caller
+        return isinstance(thread, int) and not run.is_interrupted and not _handles_cancellation(thread)
+
     delay = MIN_DELAY
     while True:
         # A task that was in a call to the cluster may have submitted more since the last attempt. Its cleanup is allowed to.
-        if isinstance(thread := run.caller, int) and (client := run.client) is not None:
-            with client._refcount_lock:
-                if not run.is_interrupted and not _handles_cancellation(thread):
-                    _interrupt_nested(run)
-
+        _interrupt_nested(run, is_before_cleanup)
         if _try_to_stop(run):
             return
         time.sleep(delay)
@@ -125,10 +125,10 @@ def _cancel_coroutine(run: Run, task: asyncio.Task[Any]) -> None:
     _interrupt_nested(run)
 
 
-def _interrupt_nested(run: Run) -> None:
+def _interrupt_nested(run: Run, condition: Callable[[], bool] = lambda: True) -> None:
     adapter = vars(run.client).get("_gdask") if run.client is not None else None
     if adapter and adapter.session.capabilities.interrupts:
-        adapter.lives.interrupt_nested(run.key)
+        adapter.lives.interrupt_nested(run.key, condition)
 
 
 def _handles_cancellation(thread: int) -> bool:

@@ -134,9 +134,12 @@ class Lives:
                 self._withdraw({"op": "client-releases-keys", "keys": unshared, "client": client.id, "gdask_interrupt": True}, None, None)
         self._speedups.flush_now()
 
-    def interrupt_nested(self, parent: Key) -> None:
-        """Stop the unfinished tasks that a task has submitted and that nobody else wants."""
-        with self._client._refcount_lock:
+    def interrupt_nested(self, parent: Key, condition: Callable[[], bool]) -> None:
+        """Stop the unfinished tasks that a task has submitted and that nobody else wants, if a condition holds."""
+        with self._client._refcount_lock:  # keeps the task from submitting after the check
+            if not condition():
+                return
+
             states = list(self._client.futures.items())
             keys = [key for key, state in states if getattr(state, "parent", None) == parent and not state.done()]
             self.interrupt_unshared(keys)
