@@ -2,7 +2,7 @@
 
 A process has only one version of each module. So it does not move while their code can lead to a changed one. That is a
 prediction, which a library can defeat by importing a name from a file. Imports are therefore watched afterward, and a task that
-does reach an edit runs again with its own version.
+does reach an edit runs again with its own version. An actor cannot, so it causes a warning.
 """
 
 from __future__ import annotations
@@ -10,15 +10,19 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from importlib.machinery import ModuleSpec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import distributed
 from distributed.exceptions import Reschedule
 from distributed.protocol import pickle as dask_pickle
 
-from . import codeidentity, sentenvironment
+from gdask_program.host import start_thread
+
+from . import codeidentity, parenttask, sentenvironment
 from .run import context_run
 
 if TYPE_CHECKING:
@@ -26,13 +30,16 @@ if TYPE_CHECKING:
 
 _PICKLED_STRING = re.compile(rb"(?s)\x8c(.)([ -~]+)")  # SHORT_BINUNICODE and its length
 
-# The standard library's ways to run code without naming it.
-_RUNS_ANY_CODE = re.compile(rb"(?m)\b(?:importlib|__import__|runpy|subprocess)\b|(?:^|\bos\.)(?:system|popen)\b|^exec$|\bexec\(")
+_RUNS_ANY_CODE = re.compile(
+    rb"(?m)\b(?:importlib|__import__|runpy)\b|^exec$|\bexec\("  # without naming it
+    rb"|\b(?:subprocess|multiprocessing|joblib|get_client|worker_client)\b|(?:^|\bos\.)(?:system|popen)\b"  # where it is not watched
+    rb"|\bThread\b|PoolExecutor\b"
+)
 
 
 @dataclass
 class _Version:
-    """The code with which a run started."""
+    """The code with which a run or an actor started."""
 
     environment: str
     changed: set[str] = field(default_factory=set)  # relative paths, in all edits since
@@ -40,6 +47,7 @@ class _Version:
 
 
 _versions: dict[int, _Version] = {}  # of the runs that were in progress at the last move, by ID
+_actors: dict[Any, _Version] = {}  # the same for actors, by key
 
 
 def find_obstacle(process: ProcessAPI, changed: list[str]) -> str:
@@ -94,14 +102,19 @@ def _find_route(strings: set[str], changed: set[str]) -> str:
 
 
 def record(process: ProcessAPI, environment: str, changed: list[str]) -> None:
-    """Remember the runs in progress, as the process leaves an environment."""
-    global _versions
-    versions = {}
-    for run in list(process.running.values()):
-        earlier = _versions.get(run.id, _Version(environment))
-        versions[run.id] = _Version(earlier.environment, earlier.changed.union(changed))
+    """Remember the runs in progress and the actors, as the process leaves an environment."""
+    global _versions, _actors
 
-    _versions = versions
+    def after_edit(known: _Version | None) -> _Version:
+        earlier = known or _Version(environment)
+        return _Version(earlier.environment, earlier.changed.union(changed))
+
+    runs = list(process.running.values())
+    actors = [run.key for run in runs if run.is_actor]
+    actors += filter(None, map(process.values.keys_of.get, list(process.values.actors)))
+
+    _versions = {run.id: after_edit(_versions.get(run.id)) for run in runs}
+    _actors = {key: after_edit(_actors.get(key)) for key in actors}
     sentenvironment.watch_imports(_watch)
 
 
@@ -129,14 +142,29 @@ class _WatchedSpec(ModuleSpec):
 
 def _check(module: str) -> None:
     """End the calling task if it is importing code that has changed since it started."""
-    run = context_run.get()
-    version = _versions.get(run.id) if run else None
-    if run is None or version is None or module in version.unaffected:
-        return
+    if run := context_run.get():
+        if _reaches_edit(_versions.get(run.id), module):
+            run.hidden_error = Reschedule()  # Python or the task may ignore the exception
+            raise run.hidden_error
+    elif _reaches_edit(_actors.get(key := parenttask.key()), module):
+        _actors.pop(key, None)
+        text = f"actor {key} has imported edited code through module {module}, and now mixes two versions; create it again"
+        start_thread(_warn, distributed.get_worker(), text)  # the caller may hold the import lock
+
+
+def _warn(worker: Any, text: str) -> None:
+    with suppress(RuntimeError, OSError):  # the scheduler is unreachable
+        worker.log_event("warn", {"message": dask_pickle.dumps(text)})
+
+
+def _reaches_edit(version: _Version | None, module: str) -> bool:
+    if version is None or module in version.unaffected:
+        return False
 
     # Most imports are of libraries, which are not worth listing the sent files for.
     is_sent = sentenvironment.may_be_sent(module) or any(name == module for _, name in sentenvironment.modules_at(version.changed))
     if is_sent and _find_route({module}, version.changed):
-        run.hidden_error = Reschedule()  # Python or the task may ignore the exception
-        raise run.hidden_error
+        return True
+
     version.unaffected.add(module)
+    return False

@@ -299,7 +299,8 @@ def test_process_that_may_have_used_a_file_is_replaced(notebook, use):
     "return importlib.import_module('PLOTS'.lower()).TITLE",
     "return subprocess.check_output([sys.executable, '-c', 'import plots; print(end=plots.TITLE)'], text=True)",
     "return gdask.get_client().submit(lambda: __import__('PLOTS'.lower()).TITLE).result()",
-], ids=["statement", "computed", "subprocess", "nested"])  # fmt: skip
+    "import concurrent.futures as f, pickle; return f.ThreadPoolExecutor().submit(pickle.loads, b'cplots\\nTITLE\\n.').result()",
+], ids=["statement", "computed", "subprocess", "nested", "thread"])  # fmt: skip
 def test_running_task_imports_its_own_version_later(notebook, ending):
     notebook.write("report.py", "from plots import TITLE")
     notebook.start(local(send="code"))
@@ -342,6 +343,25 @@ with warnings.catch_warnings(record=True) as warned:
     while not waiting.done() and not any("module plots" in str(w.message) for w in warned):
         time.sleep(0.01)
 titles.get().result()""").value == "a"
+
+
+def test_actor_that_reaches_an_edit_through_a_library_is_reported(notebook):
+    notebook.start(local(send="code"))
+    notebook.run("""
+import pickle, time, warnings
+class Loader:
+    def load(self, data):
+        return pickle.loads(data)
+loader = client.submit(Loader, actor=True).result()""")
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    notebook.run("client.submit(abs, -1).result()")
+    assert "edited code through module plots" in notebook.run(r"""
+with warnings.catch_warnings(record=True) as warned:
+    loader.load(b"cplots\nTITLE\n.").result()
+    while not warned:
+        time.sleep(0.01)
+str(warned[0].message)""").value
 
 
 def test_wait_for_a_restart_names_the_module_and_the_task(notebook):
