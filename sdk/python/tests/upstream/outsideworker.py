@@ -132,9 +132,11 @@ class Process:
             return
         with suppress(OSError, asyncio.TimeoutError, AttributeError):
             async with self._rpc(self._nanny) as nanny:
+                identity = await nanny.identity()
+                if identity["type"] != "Nanny":
+                    raise ConnectionError("the process is exiting, and another test's server has taken its port")
                 await nanny.close_gracefully()
-                address = (await nanny.identity())["worker"]
-            async with self._rpc(address) as worker:
+            async with self._rpc(identity["worker"]) as worker:
                 await worker.terminate(reply=False)
             await asyncio.wait_for(self.finished(), outside.STOP)
         self._process.kill()
