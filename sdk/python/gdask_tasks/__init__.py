@@ -11,6 +11,7 @@ The main modules import only those below them:
     values.py       those values, each of which is one object; arrived.py decodes them, and comparing.py detects changes
     taskthread.py   the threads that run tasks
     rebinding.py    moves the process to an edited version of the sent code
+    editroutes.py   predicts whether running tasks need the earlier version
     earlierruns.py  keeps those edits from the tasks that were already running
     importreports.py  tells clients which modules and packages their tasks ran with
     codeidentity.py  hashes the code that a task can reach, for worker classes that cache results

@@ -32,7 +32,7 @@ from distributed.worker_state_machine import SecedeEvent
 from tornado.ioloop import IOLoop, PeriodicCallback
 
 from gdask_program import forks
-from gdask_tasks import mainthread, parenttask, stopping
+from gdask_tasks import earlierruns, mainthread, parenttask, stopping
 from gdask_tasks.crashsafequeues import wait_through_restarts
 from gdask_tasks.credentials import options_of
 from gdask_tasks.peerlinks import Links
@@ -85,7 +85,7 @@ class Worker(distributed.Worker):
             resources=dict(worker["resources"] or {}), local_directory=directory, needs_workdir=False, lifetime=0,
             security=options_of(process.welcome).security(), preload=preload, preload_argv=preload_argv,
         )  # fmt: skip
-        parenttask.follow_actors(self)
+        parenttask.follow_actors(self, lambda actor: earlierruns.method_finished(self.process, actor))
         self.id = worker["id"]
         self._listen_address = worker["listen_address"]
         self.transitions = Transitions(self.plugins.values())
@@ -172,7 +172,7 @@ class Worker(distributed.Worker):
         """Return the client for tasks, replacing one that gave up on the scheduler."""
         taskclient.provide(self, timeout, lambda client: self.links.adopt(client.rpc))
         client = super()._get_client(timeout, **options)
-        client._parent_task = parenttask.key  # type: ignore[attr-defined]
+        client._parent_task = earlierruns.submitting_task  # type: ignore[attr-defined]
         if run := context_run.get():
             run.client = client
         return client

@@ -1,40 +1,32 @@
 """Keep edits from the tasks and actors that were running when this process moved to the edited code.
 
-A process has only one version of each module. So it does not move while their code can lead to a changed one. That is a
-prediction, which a library can defeat by importing a name from a file. Imports are therefore watched afterward, and a task that
-does reach an edit runs again with its own version. An actor cannot, so it causes a warning.
+A process has only one version of each module, so every import of sent code is watched afterward. A task that reaches an edit,
+or submits tasks, runs again with its own version. An actor cannot, and other threads and processes may be working for anyone.
+Their uses cause a warning with the next result of each task or actor that may be affected.
 """
 
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Iterable
+import pickle
+import sys
+import tempfile
+import threading
+import traceback
 from contextlib import suppress
 from dataclasses import dataclass, field
 from importlib.machinery import ModuleSpec
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import distributed
 from distributed.exceptions import Reschedule
-from distributed.protocol import pickle as dask_pickle
 
-from gdask_program.host import start_thread
-
-from . import codeidentity, parenttask, sentenvironment
-from .run import context_run
+from . import editroutes, parenttask, sentcode, sentenvironment
+from .run import Run, context_run
 
 if TYPE_CHECKING:
     from .processapi import ProcessAPI
 
-_PICKLED_STRING = re.compile(rb"(?s)\x8c(.)([ -~]+)")  # SHORT_BINUNICODE and its length
-
-_RUNS_ANY_CODE = re.compile(
-    rb"(?m)\b(?:importlib|__import__|runpy)\b|^exec$|\bexec\("  # without naming it
-    rb"|\b(?:subprocess|multiprocessing|joblib|get_client|worker_client)\b|(?:^|\bos\.)(?:system|popen)\b"  # where it is not watched
-    rb"|\bThread\b|PoolExecutor\b"
-)
+NESTED = "nested tasks"  # stands for all modules, since those tasks get the edited code
 
 
 @dataclass
@@ -43,71 +35,24 @@ class _Version:
 
     environment: str
     changed: set[str] = field(default_factory=set)  # relative paths, in all edits since
-    unaffected: set[str] = field(default_factory=set)  # modules that are known not to lead to those
+    suspects: set[str] = field(default_factory=set)  # modules that may have been imported for it since
+    unaffected: set[str] = field(default_factory=set)  # modules that are known not to lead to a changed one
 
 
 _versions: dict[int, _Version] = {}  # of the runs that were in progress at the last move, by ID
 _actors: dict[Any, _Version] = {}  # the same for actors, by key
-
-
-def find_obstacle(process: ProcessAPI, changed: list[str]) -> str:
-    """Return how a running task or an actor may yet reach a changed module, or ""."""
-    runs = list(process.running.values())
-    if not runs and not process.values.actors:
-        return ""
-
-    pickles = [frame for run in runs for frame in run._frames[1:]]
-    try:
-        pickles += [dask_pickle.dumps(type(process.values.by_handle.get(handle))) for handle in list(process.values.actors)]
-    except Exception as e:
-        return f"the code of an actor cannot be examined: {e!r}"
-
-    strings = _strings_in(pickles)
-    if match := _RUNS_ANY_CODE.search("\n".join(strings).encode()):
-        return f"a task or actor may run any module through {match[0].decode()}"
-
-    # Actors and inputs can lead to any loaded module.
-    if process.values.actors or any(run._message.get("inputs") for run in runs):
-        strings.update(sentenvironment.loaded_files().values())
-    return _find_route(strings, set(changed))
-
-
-def _strings_in(pickles: Iterable[Any]) -> set[str]:
-    matches = (match for data in pickles for match in _PICKLED_STRING.finditer(data))
-    return {match[2].decode() for match in matches if len(match[2]) == ord(match[1])}
-
-
-def _find_route(strings: set[str], changed: set[str]) -> str:
-    """Return how the modules that some strings name can lead to a changed one, or ""."""
-    words = set(codeidentity.words_in(strings))
-    loaded = sentenvironment.loaded_files()
-
-    # A script's functions name its file, but are pickled by value.
-    scripts = set(map(os.path.basename, strings))
-    sources = (path for path in changed.union(sentenvironment.paths_in(sentenvironment.root)) if path.endswith(".py"))
-    modules = sentenvironment.modules_at(path for path in sources if path in loaded or os.path.basename(path) not in scripts)
-    remaining = {(path, name) for path, name in modules if not sentenvironment.is_own(name)}
-
-    while reached := {(path, name) for path, name in remaining if words.issuperset(name.split("."))}:
-        remaining -= reached
-        for path, name in reached:
-            if path in changed:
-                return f"a task or actor may still import module {name}"
-
-            source = Path(sentenvironment.root, path).read_bytes()
-            if _RUNS_ANY_CODE.search(source):
-                return f"a task or actor may run any module through module {name}"
-            words |= codeidentity.words_of_source(source)
-    return ""
+_pid = os.getpid()
 
 
 def record(process: ProcessAPI, environment: str, changed: list[str]) -> None:
     """Remember the runs in progress and the actors, as the process leaves an environment."""
     global _versions, _actors
+    imported = _imports_of_subprocesses()
 
-    def after_edit(known: _Version | None) -> _Version:
-        earlier = known or _Version(environment)
-        return _Version(earlier.environment, earlier.changed.union(changed))
+    def after_edit(earlier: _Version | None) -> _Version:
+        if earlier is None:
+            return _Version(environment, set(changed))
+        return _Version(earlier.environment, earlier.changed.union(changed), earlier.suspects | imported)
 
     runs = list(process.running.values())
     actors = [run.key for run in runs if run.is_actor]
@@ -117,12 +62,27 @@ def record(process: ProcessAPI, environment: str, changed: list[str]) -> None:
     _actors = {key: after_edit(_actors.get(key)) for key in actors}
     sentenvironment.watch_imports(_watch)
 
+    os.environ.pop(sentcode.IMPORTS, None)
+    if runs or actors:
+        os.environ[sentcode.IMPORTS] = tempfile.mkdtemp(prefix=".imports-", dir=process.welcome["local_directory"])
+
+
+def _imports_of_subprocesses() -> set[str]:
+    directory = os.environ.get(sentcode.IMPORTS, "")
+    return set(os.listdir(directory)) if os.path.isdir(directory) else set()
+
 
 def environment() -> str:
     """Return the environment in which the calling task started if the process has moved since, or else ""."""
     run = context_run.get()
     version = _versions.get(run.id) if run else None
     return version.environment if version else ""
+
+
+def submitting_task() -> Any:
+    """Return the key of the caller's task or actor, which is about to submit tasks."""
+    _check(NESTED)
+    return parenttask.key()
 
 
 def _watch(name: str, spec: ModuleSpec | None) -> None:
@@ -141,29 +101,74 @@ class _WatchedSpec(ModuleSpec):
 
 
 def _check(module: str) -> None:
-    """End the calling task if it is importing code that has changed since it started."""
-    if run := context_run.get():
+    """End the calling task if it is using code that has changed since it started, or note who else may be."""
+    if not _versions and not _actors:
+        return
+
+    if os.getpid() != _pid:
+        sentcode.note_import(module)
+    elif run := context_run.get():
         if _reaches_edit(_versions.get(run.id), module):
             run.hidden_error = Reschedule()  # Python or the task may ignore the exception
             raise run.hidden_error
-    elif _reaches_edit(_actors.get(key := parenttask.key()), module):
-        _actors.pop(key, None)
-        text = f"actor {key} has imported edited code through module {module}, and now mixes two versions; create it again"
-        start_thread(_warn, distributed.get_worker(), text)  # the caller may hold the import lock
+    elif key := parenttask.key():
+        if version := _actors.get(key):
+            version.suspects.add(module)
+    elif not _is_thread_of_worker():
+        for version in (*_versions.values(), *_actors.values()):
+            version.suspects.add(module)
 
 
-def _warn(worker: Any, text: str) -> None:
+def _is_thread_of_worker() -> bool:
+    """Return whether the calling thread serves requests, such as client.run, rather than some task's code."""
+    modules = [str(frame.f_globals.get("__name__")) for frame, _ in traceback.walk_stack(sys._getframe())]
+    outermost = next(name for name in reversed(modules) if name.partition(".")[0] not in sys.stdlib_module_names)
+    if outermost in (__name__, sentcode.__name__):  # the import hook is all that is not from the standard library
+        return False
+
+    is_server = sentenvironment.is_own(outermost) or outermost.startswith(("distributed.", "tornado."))
+    return is_server or threading.current_thread() is threading.main_thread()
+
+
+def run_finished(process: ProcessAPI, run: Run) -> None:
+    """Warn if a run may have used edited code. Call this before sending its result."""
+    if version := _versions.pop(run.id, None):
+        if not run.hidden_error:
+            _report(process, version, f"task {run.key}", "submit it again")
+    elif _actors:
+        _actors.pop(run.key, None)  # a new actor has taken the key
+
+
+def method_finished(process: ProcessAPI, actor: Any) -> None:
+    """Like `run_finished`, for a method of an actor."""
+    version = _actors.get(actor)
+    if version and _report(process, version, f"actor {actor}", "create it again"):
+        _actors.pop(actor, None)
+
+
+def _report(process: ProcessAPI, version: _Version, subject: str, advice: str) -> bool:
+    """Warn about the first suspect that leads to an edit, and return whether there is one."""
+    suspects = sorted(version.suspects | _imports_of_subprocesses())
+    module = next((name for name in suspects if _reaches_edit(version, name)), None)
+    if module is None:
+        return False
+
+    route = module if module == NESTED else f"module {module}"
+    text = f"{subject} started before an edit, and its worker has since run edited code through {route}; if that was for it, {advice}"
     with suppress(RuntimeError, OSError):  # the scheduler is unreachable
-        worker.log_event("warn", {"message": dask_pickle.dumps(text)})
+        process.request("log-event", {"topic": "warn", "msg": {"message": pickle.dumps(text)}})
+    return True
 
 
 def _reaches_edit(version: _Version | None, module: str) -> bool:
     if version is None or module in version.unaffected:
         return False
+    if module == NESTED or module in map(os.path.basename, version.changed):  # a subprocess also notes its script
+        return True
 
     # Most imports are of libraries, which are not worth listing the sent files for.
     is_sent = sentenvironment.may_be_sent(module) or any(name == module for _, name in sentenvironment.modules_at(version.changed))
-    if is_sent and _find_route({module}, version.changed):
+    if is_sent and editroutes.find_route({module}, version.changed):
         return True
 
     version.unaffected.add(module)

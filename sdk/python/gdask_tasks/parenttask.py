@@ -20,14 +20,16 @@ def key() -> Any:
     return _actor.get() or (run.key if run else None)
 
 
-def follow_actors(worker: Any) -> None:
-    """Make `key` work in the methods of a worker's actors."""
+def follow_actors(worker: Any, finished: Callable[[Any], None]) -> None:
+    """Make `key` work in the methods of a worker's actors, and call `finished` with the actor's key after each."""
     execute = worker.handlers["actor_execute"]
     submit = worker.executors["actor"].submit
 
     async def execute_as(actor: Any = None, **fields: Any) -> Any:
         _actor.set(actor)  # each request has its own context
-        return await execute(actor=actor, **fields)
+        reply = await execute(actor=actor, **fields)
+        finished(actor)
+        return reply
 
     def call_as(actor: Any, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         _actor.set(actor)  # a copy of the whole context would hide what earlier methods have set in this thread

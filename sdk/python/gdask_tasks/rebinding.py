@@ -17,7 +17,7 @@ from gdask_program import profile
 from gdask_program.host import exit_now
 from gdask_worker import taskclient
 
-from . import codeidentity, earlierruns, sentenvironment, sentfiles
+from . import codeidentity, earlierruns, editroutes, sentenvironment, sentfiles
 
 if TYPE_CHECKING:
     from .importreports import Reporter
@@ -36,7 +36,7 @@ def rebind(process: ProcessAPI, imports: Reporter, request: dict[str, Any]) -> d
     _imp.acquire_lock()  # every search for a module takes this lock, so none can come between the check and the move
     try:
         is_busy = _is_busy(process, request["running"] or ())  # first, or an import could finish between the two checks
-        if reason := _find_obstacle(changed) or earlierruns.find_obstacle(process, changed):
+        if reason := _find_obstacle(changed) or editroutes.find_obstacle(process, changed):
             return {"declined": reason}
         if is_busy:
             return {"later": True}

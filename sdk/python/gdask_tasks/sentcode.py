@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 CODE = "GDASK_PYTHON_WORKER_CODE"
 EXECUTABLE = "GDASK_PYTHON_WORKER_EXECUTABLE"
+IMPORTS = "GDASK_PYTHON_WORKER_IMPORTS"
 WORKER_DIRECTORY = "GDASK_PYTHON_WORKER_DIRECTORY"
 
 
@@ -50,6 +51,8 @@ class Finder:
         spec = self._find(name, path, target)
         if self.watch:
             self.watch(name, spec)
+        elif spec:
+            note_import(name)
         return spec
 
     def _find(self, name: str, path: Sequence[str] | None, target: Any) -> ModuleSpec | None:
@@ -117,6 +120,15 @@ class Finder:
         return spec is not None and (spec.origin is None or spec.origin != getattr(sys.modules[name], "__file__", None))
 
 
+def note_import(name: str) -> None:
+    """Tell the process that runs tasks which module its subprocess uses, if it wants to know; see earlierruns.py."""
+    if directory := os.environ.get(IMPORTS):
+        try:
+            open(os.path.join(directory, name), "w").close()
+        except OSError:
+            return  # that process has ended
+
+
 def _has_modules(directory: str) -> bool:
     return any(name.endswith((".py", ".so")) for _, _, names in os.walk(directory) for name in names)
 
@@ -174,6 +186,9 @@ def install() -> Finder:
 
     os.environ.setdefault(EXECUTABLE, sys.executable)
     os.environ.setdefault(WORKER_DIRECTORY, os.path.realpath("."))
+
+    for script in (word for word in sys.orig_argv if word.endswith(".py")):
+        note_import(os.path.basename(script))
 
     finder.read_directories()
     sys.path[:] = [*finder.directories, *(entry for entry in sys.path if entry not in finder.directories)]

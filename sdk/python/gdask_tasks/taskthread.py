@@ -15,7 +15,7 @@ from distributed.exceptions import Reschedule
 from gdask_program import forks
 from gdask_program.frames import FILES_LOST
 
-from . import importreports, messages, outages, results, taskworker
+from . import earlierruns, importreports, messages, outages, results, taskworker
 from .processapi import ProcessAPI
 from .progressfile import ProgressFile
 from .run import Run
@@ -199,6 +199,7 @@ class TaskThread:
                 taskworker.end(process, run)
                 del process.running[ident]
                 process.imports.task_finished()
+                earlierruns.run_finished(process, run)
 
             if run.hidden_error:
                 raise run.hidden_error

@@ -229,6 +229,7 @@ def nested():
     with gdask.worker_client() as inner:
         return inner.submit(lambda: __import__("plots").TITLE).result()
 call(nested)""") == "c"
+    assert notebook.quietly("list(client.run(lambda: plots.TITLE).values())") == ["c"]
     assert notebook.quietly("call(os.getpid) == pid, model.predict(10).result()") == (True, 9)
     assert notebook.quietly(FINISH) == (True, "x")
 
@@ -267,7 +268,7 @@ def look():
     return rates, int(child), open("shop/tax.py").read(), importlib.util.find_spec("shop.gone"), os.getpid() == pid
 client.resend()
 call(look)""") == ([2, 2, 2], 2, "RATE = 2", None, True)
-    assert notebook.quietly(FINISH) == (True, "x")
+    assert notebook.run(FINISH).value == (True, "x")
 
 
 def test_earlier_tasks_start_with_their_version_in_a_kept_process(notebook):
@@ -324,6 +325,41 @@ def test_task_that_reaches_an_edit_through_a_library_runs_again(notebook, meanwh
     notebook.edit("'a'", "'b'", "plots.py")
     assert notebook.quietly(f"call(lambda: {meanwhile})\ncall(os.getpid) == pid")
     assert notebook.run(FINISH).value == (1, "xx")
+
+
+@pytest.mark.parametrize("scheduler", [None, "threads"])
+def test_task_that_computes_a_collection_runs_again_with_its_version(notebook, scheduler):
+    notebook.start(local(send="code"))
+    ending = rf"import dask, pickle; return dask.delayed(pickle.loads)(b'cplots\nTITLE\n.').compute(scheduler={scheduler!r})"
+    notebook.run(HOLD.replace("return token == tokenize(1)", ending))
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    assert notebook.quietly("call(os.getpid) == pid")
+    assert notebook.run(FINISH).value == ("a", "xx")
+
+
+IN_PROCESS = "dask.config.set({b'multiprocessing.context'.decode(): %r}); dask.delayed(pickle.loads)(data).compute(scheduler='processes')"
+
+
+@pytest.mark.parametrize("load", [
+    "loop = asyncio.new_event_loop(); loop.run_until_complete(loop.run_in_executor(None, pickle.loads, data))",
+    IN_PROCESS % "spawn",
+    IN_PROCESS % "fork",
+], ids=["thread", "spawn", "fork"])  # fmt: skip
+def test_edit_in_the_pool_of_a_library_is_reported(notebook, load):
+    notebook.start(local(send="code"))
+    ending = rf"import asyncio, dask, pickle; data = b'cplots\nTITLE\n.'; {load}"
+    notebook.run(HOLD.replace("return token == tokenize(1)", ending))
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    assert notebook.quietly("call(os.getpid) == pid")
+    warning = notebook.run("""
+with warnings.catch_warnings(record=True) as warned:
+    (here / ".finish").touch()
+    while not warned:
+        time.sleep(0.01)
+str(warned[0].message)""").value
+    assert "hold-on" in warning and "edited code through module plots" in warning
 
 
 def test_actor_of_a_notebook_imports_its_own_version_later(notebook):
