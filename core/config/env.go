@@ -67,15 +67,12 @@ func keyForVariable(name, prefix string) string {
 }
 
 // pathOf returns the key path that an environment variable sets, and the key if it
-// exists. Names are canonicalized unless they are user-defined.
+// exists. Names are canonicalized unless they are inside a mapping.
 func (n *node) pathOf(variable string, fromDask bool) (path []string, key *Key) {
 	words := strings.Split(variable, "__")
 	for i, word := range words {
 		if n == nil || n.key == nil || !n.key.mapping {
-			name := strings.ToLower(word)
-			if n == nil || n.named == nil {
-				name = canonical(name)
-			}
+			name := canonical(strings.ToLower(word))
 			path = append(path, name)
 
 			if n != nil {
