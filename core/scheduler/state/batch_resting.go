@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -13,6 +14,9 @@ import (
 // A node that has lost a mount fails commands at once, so it would take most of a batch. A worker therefore rests
 // if its failures are too many to be chance, going by the other workers of its pool group. A resting worker gets no
 // tasks of batches that another could run; see placement_avoidance.go. After a rest, its next outcome decides.
+//
+// Hosts are judged in the same way, so that their other workers, and later ones, need not fail too. Workers keep their
+// own health, because a broken GPU affects only one.
 
 const (
 	minFailureStreak = 5    // failures in a row below which no worker rests
@@ -25,8 +29,10 @@ const (
 	firstRest, maxRest = 30 * time.Second, 30 * time.Minute // doubles while the failures continue
 )
 
-// health is what the outcomes of batches' tasks say about a worker.
+// health is what the outcomes of batches' tasks say about a worker, or about a host within one pool group.
 type health struct {
+	peers              healthPeers
+	failedAt           Location // of lastFailure
 	outcomes, failures int
 	streak             int            // failures since the last success
 	lastFailure        wire.BatchTask // the latest of those
@@ -48,18 +54,64 @@ func (r Rest) String() string {
 		r.Worker, r.Host, r.Failures)
 }
 
-func (w *worker) rest() Rest {
-	return Rest{Location: w.location(), Failures: w.health.streak, LastFailure: w.health.lastFailure}
+// healthPeers identifies the workers or hosts that are compared with each other.
+type healthPeers struct {
+	group    string
+	areHosts bool
 }
 
-// Rests returns the workers that have rested, and have not succeeded since.
+type hostInGroup struct{ host, group string }
+
+func (w *worker) hostInGroup() hostInGroup {
+	return hostInGroup{host: w.location().Host, group: w.group}
+}
+
+// healthOf returns the health of w and that of its host.
+func (ix *workerIndex) healthOf(w *worker) [2]*health {
+	host := ix.hosts[w.hostInGroup()]
+	if host == nil {
+		if ix.hosts == nil {
+			ix.hosts = map[hostInGroup]*health{}
+		}
+		host = &health{peers: healthPeers{group: w.group, areHosts: true}}
+		ix.hosts[w.hostInGroup()] = host
+	}
+
+	w.health.peers.group = w.group
+	return [2]*health{&w.health, host}
+}
+
+func (ix *workerIndex) isResting(w *worker) bool {
+	host := ix.hosts[w.hostInGroup()]
+	return w.health.resting || (host != nil && host.resting)
+}
+
+// addRest adds h's rest to a list, unless that has the same one for its worker or host.
+func (h *health) addRest(rests []Rest) []Rest {
+	if slices.ContainsFunc(rests, func(r Rest) bool { return r.Location == h.failedAt }) {
+		return rests
+	}
+	return append(rests, Rest{Location: h.failedAt, Failures: h.streak, LastFailure: h.lastFailure})
+}
+
+// Rests returns the workers that have rested, and have not succeeded since. A host appears as its last worker to fail.
 func (m *Machine) Rests() (all []Rest) {
-	for _, w := range m.workers.failing {
-		if w.health.resting || w.health.onTrial {
-			all = append(all, w.rest())
+	for _, h := range m.workers.failing {
+		if h.resting || h.onTrial {
+			all = h.addRest(all)
 		}
 	}
 	return all
+}
+
+// HostProblem returns the first [WorkerPool.HostProblem] of a pool group, or "".
+func (m *Machine) HostProblem(group string) string {
+	for _, p := range m.workers.pools {
+		if p.Group == group && p.HostProblem != "" {
+			return p.HostProblem
+		}
+	}
+	return ""
 }
 
 // TakeNewRests returns the workers that have begun their first rest since the previous call.
@@ -75,34 +127,40 @@ func (m *Machine) countOutcome(t *task, w *worker, failed bool) {
 		return
 	}
 
-	h := &w.health
-	h.outcomes++
-	if !failed {
-		h.streak = 0
-		h.rests = 0
-		h.onTrial = false
-		return
-	}
-
-	h.failures++
-	h.streak++
-	h.lastFailure = t.item().Task
-	for _, pool := range m.workers.pools {
-		if t.rare.batchRetries && w.inPool && pool.Name == w.poolName {
+	ix := &m.workers
+	for _, pool := range ix.pools {
+		if failed && t.rare.batchRetries && w.inPool && pool.Name == w.poolName {
 			m.expectRetry(pool, w)
 		}
 	}
 
-	if h.streak == minFailureStreak && !slices.Contains(m.workers.failing, w) {
-		m.workers.failing = append(m.workers.failing, w)
-	}
-	if h.streak == minFailureStreak || h.onTrial { // by the next tick, hundreds of tasks could have failed
+	isUrgent := false // by the next tick, hundreds of tasks could have failed
+	for _, h := range ix.healthOf(w) {
+		wasOnTrial := h.onTrial
 		h.onTrial = false
+		h.outcomes++
+		if !failed {
+			h.streak = 0
+			h.rests = 0
+			continue
+		}
+
+		h.failures++
+		h.streak++
+		h.lastFailure = t.item().Task
+		h.failedAt = w.location()
+		if h.streak == minFailureStreak && !slices.Contains(ix.failing, h) {
+			ix.failing = append(ix.failing, h)
+		}
+		isUrgent = isUrgent || wasOnTrial || h.streak == minFailureStreak
+	}
+
+	if isUrgent {
 		m.updateRests()
 	}
 }
 
-// groupHealth sums up the workers of a pool group that have had tasks of batches.
+// groupHealth sums up the workers or hosts of a pool group that have had tasks of batches.
 type groupHealth struct {
 	succeeding, failing int // workers, by their latest outcome; one that is still on its first task counts as succeeding
 	outcomes, failures  int // of the workers without a long streak
@@ -114,15 +172,27 @@ func (g groupHealth) blames(streak int) bool {
 	return streak >= minFailureStreak && g.succeeding >= g.failing && math.Pow(rate, float64(streak)) < maxChance
 }
 
-func (ix *workerIndex) healthByGroup() map[string]groupHealth {
-	groups := map[string]groupHealth{}
+// healthByGroup also returns the health of all connected workers and their hosts, and whether each is working on batches.
+func (ix *workerIndex) healthByGroup() (groups map[healthPeers]groupHealth, present map[*health]bool) {
+	var all []*health
+	present = map[*health]bool{}
 	for _, w := range ix.list {
-		g := groups[w.group]
-		h := &w.health
+		isWorking := w.acceptsTasks() && (w.health.outcomes > 0 || (len(w.processing) > 0 && w.processing[0].item() != nil))
+		for _, h := range ix.healthOf(w) {
+			if _, seen := present[h]; !seen {
+				all = append(all, h)
+			}
+			present[h] = present[h] || isWorking
+		}
+	}
+
+	groups = map[healthPeers]groupHealth{}
+	for _, h := range all {
+		g := groups[h.peers]
 		switch {
 		case h.streak > 0:
 			g.failing++
-		case w.acceptsTasks() && (h.outcomes > 0 || (len(w.processing) > 0 && w.processing[0].item() != nil)):
+		case present[h]:
 			g.succeeding++
 		}
 
@@ -130,25 +200,27 @@ func (ix *workerIndex) healthByGroup() map[string]groupHealth {
 			g.outcomes += h.outcomes
 			g.failures += h.failures
 		}
-		groups[w.group] = g
+		groups[h.peers] = g
 	}
-	return groups
+	return groups, present
 }
 
-// updateRests starts and ends rests. It is also called on every tick.
+// updateRests starts and ends rests, and forgets the hosts that have left. It is also called on every tick.
 func (m *Machine) updateRests() {
 	ix := &m.workers
-	if len(ix.failing) == 0 {
+	if len(ix.failing) == 0 && len(ix.hosts) <= 2*len(ix.list) {
 		return
 	}
 
-	groups := ix.healthByGroup()
-	changed := false
-	for _, w := range ix.failing {
-		h := &w.health
-		wasResting := h.resting
+	// A pool releases a resting host's idle workers, and must not get their replacements there.
+	groups, present := ix.healthByGroup()
+	isGone := func(h *health) bool {
+		_, ok := present[h]
+		return !ok && (!h.peers.areHosts || !h.resting)
+	}
 
-		switch blamed := w.isRegistered() && groups[w.group].blames(h.streak); {
+	for _, h := range ix.failing {
+		switch blamed := !isGone(h) && groups[h.peers].blames(h.streak); {
 		case !blamed:
 			h.resting = false
 			h.onTrial = false
@@ -160,13 +232,20 @@ func (m *Machine) updateRests() {
 			h.restEnd = m.event.now.Add(min(firstRest<<min(h.rests, 10), maxRest))
 			h.rests++
 			if h.rests == 1 {
-				ix.newRests = append(ix.newRests, w.rest())
+				ix.newRests = h.addRest(ix.newRests)
 			}
 		}
-		changed = changed || h.resting != wasResting
 	}
 
-	ix.failing = slices.DeleteFunc(ix.failing, func(w *worker) bool { return !w.isRegistered() || w.health.streak < minFailureStreak })
+	ix.failing = slices.DeleteFunc(ix.failing, func(h *health) bool { return isGone(h) || h.streak < minFailureStreak })
+	maps.DeleteFunc(ix.hosts, func(_ hostInGroup, h *health) bool { return isGone(h) })
+
+	changed := false
+	for _, w := range ix.list {
+		resting := ix.isResting(w)
+		changed = changed || resting != w.resting
+		w.resting = resting
+	}
 	if changed {
 		m.placement.workersChanged()
 	}

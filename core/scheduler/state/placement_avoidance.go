@@ -44,7 +44,7 @@ func (a *avoidance) isRetry() bool { return a.failedAt.Worker != "" }
 
 // risk ranks w by how likely the tasks are to fail on it. 0 means that nothing speaks against it.
 func (rs *restrictions) risk(w *worker) (risk int) {
-	if w.health.resting && rs.isBatch() {
+	if w.resting && rs.isBatch() {
 		risk += 4
 	}
 	if !rs.avoid.isRetry() {
@@ -64,7 +64,7 @@ func (rs *restrictions) risk(w *worker) (risk int) {
 // prefers reports whether w is allowed and not avoided. It is for choosing among workers. Whether a task
 // can run at all, as with inputs that only one worker can read, depends on allows alone.
 func (rs *restrictions) prefers(w *worker) bool {
-	return rs.allows(w) && ((!w.health.resting && !rs.avoid.isRetry()) || rs.risk(w) <= rs.avoid.tolerated)
+	return rs.allows(w) && ((!w.resting && !rs.avoid.isRetry()) || rs.risk(w) <= rs.avoid.tolerated)
 }
 
 // mayAvoid reports whether rs.avoid.tolerated matters.

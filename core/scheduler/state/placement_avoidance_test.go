@@ -173,3 +173,24 @@ func TestRest_ExpectsTheOthersFailureRate(t *testing.T) {
 		t.Error("with half of all tasks failing, 10 in a row are chance, and 25 are not")
 	}
 }
+
+func TestRest_CoversLaterWorkersOfHost(t *testing.T) {
+	s := newScript(t)
+	s.joinOn("b", "good")
+	s.addCommand("long", Location{})
+	s.joinOn("a", "first")
+	s.failNext("first", minFailureStreak-1)
+	s.leave("first")
+
+	s.joinOn("a", "second")
+	s.addCommand("x", Location{})
+	s.fail("second", "x")
+	s.leave("second")
+	s.wait(time.Second)
+
+	s.joinOn("a", "third")
+	s.addCommand("y", Location{})
+	s.wantOn("y", "")
+	s.wait(firstRest)
+	s.wantOn("y", "third")
+}

@@ -64,6 +64,9 @@ type WorkerPool struct {
 	WaitReason string
 	Paused     bool
 
+	// HostProblem names the hosts on which workers fail to start, while some run on others.
+	HostProblem string
+
 	// Revivals is the latest PoolLoad.Revivals that the pool has acted on.
 	Revivals int
 }

@@ -71,8 +71,9 @@ type workerIndex struct {
 
 	abandoning map[string]*worker // those that have reported abandoned runs, by address; pruned by ticks
 
-	failing  []*worker // those with a long streak of failures, as of the last updateRests
-	newRests []Rest    // first rests that have begun since the caller last called TakeNewRests
+	hosts    map[hostInGroup]*health // added by healthOf, and removed by updateRests
+	failing  []*health               // of the workers and hosts with a long streak of failures, as of the last updateRests
+	newRests []Rest                  // first rests that have begun since the caller last called TakeNewRests
 }
 
 // worker is the scheduler's state for one registration of a worker. A process that registers again gets a new one.
@@ -161,6 +162,7 @@ type worker struct {
 	startedPython     bool            // that process is known to work; set at registration or by StartedRuntime
 	abandoned         abandonedRuns   // runs that continue without a task
 	health            health          // outcomes of the batch tasks that it has run
+	resting           bool            // it or its host rests; set when it joins, and by updateRests
 	aloneRun          int64           // ID of the latest run with no other task beside it; set by StartedAlone
 	isolated          wire.Isolated   // the suspect that it runs alone, if any; set by Isolated
 	isolatedAncestors []wire.Key      // the suspectAncestors of that task

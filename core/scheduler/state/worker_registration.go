@@ -118,6 +118,7 @@ func (e AddWorker) apply(m *Machine) {
 	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
 
 	m.workers.addToPool(w)
+	w.resting = m.workers.isResting(w)
 	m.workerJoined(w)
 	m.pythonWorkerJoined(w)
 	m.addJoinEvent(w)
