@@ -181,6 +181,7 @@ func (p *workerPool) describe() state.WorkerPool {
 	description := p.spec().initialDescription(p.spec().worker.Scheduler)
 	description.Maximum = snapshot.Target
 	description.WaitReason = snapshot.WaitReason
+	description.HostProblem = snapshot.HostProblem
 	description.Paused = snapshot.Paused
 	description.Revivals = snapshot.Revivals
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler/programs"
@@ -56,11 +57,20 @@ type jobOptions struct {
 	// Settings that can be resolved only on the job's machine.
 	AllCores   bool // use one thread per core
 	AutoMemory bool // limit memory in proportion to the thread count
+
+	PerNode int       `json:",omitempty"` // workers that each node of an allocation has once its pool has grown
+	Share   nodeShare `json:",omitzero"`  // set by takeJob
 }
 
 // jobOptionsOf returns the job options for a pool.
 func jobOptionsOf(s *poolSettings, o *LocalOptions) jobOptions {
+	perNode := 0
+	if s.Manager == slurm.AllocationName && s.Adapt != nil {
+		perNode = s.Adapt.Maximum / max(slurm.AllocatedNodes(os.Getenv), 1)
+	}
+
 	return jobOptions{
+		PerNode:     perNode,
 		Class:       s.WorkerClass,
 		Worker:      s.worker,
 		AllCores:    s.allCores,
@@ -69,17 +79,6 @@ func jobOptionsOf(s *poolSettings, o *LocalOptions) jobOptions {
 		Plugins:     o.Plugins,
 		LogLevel:    o.Logger.GetLevel().String(),
 	}
-}
-
-// fitMachine resolves the thread count and memory limit for the job's machine.
-func (o *jobOptions) fitMachine(m machine.Capacity) (err error) {
-	if o.AllCores {
-		o.Worker.NThreads = m.Cores
-	}
-	if o.AutoMemory {
-		o.Worker.MemoryLimit, _, err = machine.MemoryLimitByThreads("auto", 1, o.Worker.NThreads, m)
-	}
-	return err
 }
 
 // pool builds the job description that is passed to the cluster manager. id and name
@@ -141,12 +140,13 @@ func runJob() error {
 func takeJob() (run func(ctx context.Context) error, err error) {
 	text := os.Getenv(jobOptionsEnv)
 	name := os.Getenv(jobWorkerEnv)
+	share := os.Getenv(process.JobShareEnv)
 	origin := command.ParseOrigin(os.Getenv(command.OriginEnv))
 	line, err := lifeline.Open(os.Getenv(process.LifelineEnv))
 	isChild := os.Getenv(process.LifelineEnv) != ""
 	process.CloseExecutable()
 
-	for _, variable := range []string{jobOptionsEnv, jobWorkerEnv, command.OriginEnv, process.LifelineEnv} {
+	for _, variable := range []string{jobOptionsEnv, jobWorkerEnv, process.JobShareEnv, command.OriginEnv, process.LifelineEnv} {
 		err = errors.Join(err, os.Unsetenv(variable))
 	}
 
@@ -154,6 +154,11 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 	err = errors.Join(err, parseErr)
 	if err != nil {
 		return nil, fmt.Errorf("worker %s: invalid job options in %s: %w", name, jobOptionsEnv, err)
+	}
+
+	var s nodeShare
+	if _, err := fmt.Sscanf(share, "%d/%d", &s.Index, &s.Count); err == nil && s.Index >= 0 && s.Index < s.Count {
+		o.Share = nodeShare{Index: s.Index, Count: max(s.Count, o.PerNode)}
 	}
 
 	o.Worker.Name = name
@@ -192,7 +197,7 @@ func parseJobOptions(text string) (o jobOptions, err error) {
 // run runs the worker until it exits or ctx is done. In the latter case the worker first
 // transfers its results to other workers.
 func (o jobOptions) run(ctx context.Context) (err error) {
-	if err := o.fitMachine(machine.LocalCapacity()); err != nil {
+	if err := errors.Join(o.fitMachine(machine.LocalCapacity()), o.takeGPUs()); err != nil {
 		return err
 	}
 

@@ -109,27 +109,30 @@ func (c *LocalCluster) progress() progress { return progressOf(c.allPools()) }
 func progressOf(pools []*workerPool) (total progress) {
 	for _, p := range pools {
 		snapshot := p.snapshot()
-		total.target += snapshot.Target
-		total.queued += snapshot.InQueue
+		total.add(p, &snapshot)
+	}
+	return total
+}
 
-		for _, w := range snapshot.Workers {
-			switch w.State {
-			case scaling.Running:
-				total.running++
-				continue
-			case scaling.Retiring, scaling.Closing:
-				total.stopping++
-			case scaling.Queued, scaling.Starting:
-			}
-			total.other++
-		}
+func (total *progress) add(p *workerPool, snapshot *pool.State) {
+	total.target += snapshot.Target
+	total.queued += snapshot.InQueue
 
-		if total.err == nil {
-			total.err = p.failure(&snapshot)
+	for _, w := range snapshot.Workers {
+		switch w.State {
+		case scaling.Running:
+			total.running++
+			continue
+		case scaling.Retiring, scaling.Closing:
+			total.stopping++
+		case scaling.Queued, scaling.Starting:
 		}
+		total.other++
 	}
 
-	return total
+	if total.err == nil {
+		total.err = p.failure(snapshot)
+	}
 }
 
 // failure returns the reason the pool cannot reach its target, or nil if it still can.

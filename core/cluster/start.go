@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/comm"
@@ -185,13 +186,16 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 		recovering := slices.ContainsFunc(pools, func(p *workerPool) bool { return p.snapshot().Recovering })
 		newPools := slices.DeleteFunc(slices.Clone(pools), func(p *workerPool) bool { return p.spec().hasAdoptedJobs() })
 
-		s := progressOf(newPools)
+		s, hostProblems := startProgress(newPools)
 		switch {
 		case s.err != nil:
 			return s.err
 		case ctx.Err() != nil: // even if the last worker just became ready
 			return fmt.Errorf("%d of %d workers are ready: %w", s.running, s.target, context.Cause(ctx))
 		case s.running+s.queued >= s.target && !recovering:
+			for _, problem := range hostProblems {
+				c.log.Warn(problem)
+			}
 			return nil
 		}
 
@@ -202,6 +206,21 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 			return fmt.Errorf("the scheduler was shut down when %d of %d workers were ready", s.running, s.target)
 		}
 	}
+}
+
+// startProgress is like progressOf, but does without the broken nodes of an allocation, which no other node can replace.
+func startProgress(pools []*workerPool) (total progress, hostProblems []string) {
+	for _, p := range pools {
+		s := p.snapshot()
+		if p.spec().Manager == slurm.AllocationName && s.StartsElsewhere {
+			s.StartProblem = ""
+		} else if p.spec().Manager == slurm.AllocationName && s.HostProblem != "" {
+			hostProblems = append(hostProblems, s.HostProblem)
+			continue
+		}
+		total.add(p, &s)
+	}
+	return total, hostProblems
 }
 
 // startReasons returns the known reasons why workers have not joined yet, for example

@@ -35,6 +35,9 @@ type Batch struct {
 	// but are not among the tasks above.
 	Dropped int `json:"dropped,omitempty"`
 
+	// KilledLeftovers counts the finished tasks whose commands left processes behind that were killed.
+	KilledLeftovers int `json:"killed_leftovers,omitempty"`
+
 	// Stopping counts the cancelled or queued tasks whose last run may not be over yet.
 	Stopping int `json:"stopping,omitempty"`
 

@@ -96,6 +96,9 @@ type BatchTask struct {
 	Serial int    `msg:"serial"`
 }
 
+// KilledLeftovers is the part of a command's warning by which batches count such tasks. It is stored, so it must not change.
+const KilledLeftovers = "killed background processes"
+
 // BatchItem holds what distinguishes a task from the others in its batch.
 type BatchItem struct {
 	Task    BatchTask `msg:"task"`

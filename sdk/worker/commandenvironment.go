@@ -8,10 +8,12 @@ import (
 	"os"
 	osexec "os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
 )
@@ -45,7 +47,7 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		taskEnv["GDASK_ITEM"] = strings.Join(item.Fields, ",")
 		taskEnv["GDASK_ATTEMPT"] = strconv.Itoa(item.Attempt)
 
-		// The client sets the other variables of a job array.
+		// The client sets the other variables of a job array. Batches of earlier releases have no ID.
 		if cmd.Env["SLURM_ARRAY_TASK_COUNT"] != "" {
 			taskEnv["SLURM_ARRAY_JOB_ID"] = cmp.Or(cmd.Env["SLURM_ARRAY_JOB_ID"], taskEnv["GDASK_BATCH"])
 
@@ -59,6 +61,10 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		return nil, err
 	}
 
+	if cmd.Env["ENVIRONMENT"] == "BATCH" && cmd.Env["SLURM_JOB_NAME"] != "" {
+		completeJobScript(cmd)
+	}
+
 	release, err = c.assignGPUs(ctx, run, cmd)
 	if err != nil {
 		return nil, err
@@ -69,6 +75,22 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		return nil, err
 	}
 	return release, nil
+}
+
+// completeJobScript adds what sbatch says about the node to a command of gdask submit --sbatch-header. It removes the
+// requests of the worker's job that contradict the script's, since srun would refuse to have both.
+func completeJobScript(cmd *command.Command) {
+	hasMemory := cmd.Env["SLURM_MEM_PER_NODE"]+cmd.Env["SLURM_MEM_PER_CPU"] != ""
+	cmd.Environment = slices.DeleteFunc(cmd.Environment, func(entry string) bool {
+		name, _, _ := strings.Cut(entry, "=")
+		return cmd.Env[name] == "" && (name == "SLURM_TRES_PER_TASK" || (hasMemory && strings.HasPrefix(name, "SLURM_MEM_PER_")))
+	})
+
+	host, _ := os.Hostname()
+	cmd.Environment = process.WithDefaults(cmd.Environment, map[string]string{
+		"HOSTNAME": host, "SLURMD_NODENAME": host, "SLURM_JOB_NODELIST": host, "SLURM_NODELIST": host,
+		"SLURM_PROCID": "0", "SLURM_LOCALID": "0", "SLURM_NODEID": "0", "TMPDIR": "/tmp",
+	})
 }
 
 // wrap applies the class's ProgramCommand.

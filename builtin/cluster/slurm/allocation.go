@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,18 +43,6 @@ func UnusedNodesWarning(getenv func(name string) string) string {
 	return ""
 }
 
-// HasEnded reports whether another job of this user is known to be over. It is false outside Slurm's jobs.
-func HasEnded(ctx context.Context, getenv func(name string) string, job string) bool {
-	own := getenv("SLURM_JOB_ID")
-	if own == "" || job == "" {
-		return false
-	}
-
-	out, err := run(ctx, new(config).queryEnvironment(""), "squeue", "--noheader", "--all", "--format=%A", "--user="+strconv.Itoa(os.Getuid()))
-	jobs := strings.Fields(out)
-	return err == nil && slices.Contains(jobs, own) && !slices.Contains(jobs, job)
-}
-
 // allocationConfig is the schema of plugins.cluster.slurm-allocation.config.
 type allocationConfig struct {
 	Options    []string `json:"options" doc:"additional srun options, such as --gres=gpu:4; they override the options that gdask sets"`
@@ -74,7 +63,8 @@ type allocation struct {
 // step is the srun process of one worker.
 type step struct {
 	*clustermanager.Process
-	pool, node string
+	pool, job, node string
+	share           int // its index among the steps of its pool on its node
 }
 
 var (
@@ -112,7 +102,7 @@ func (a *allocation) nodes(ctx context.Context) ([]string, error) {
 	return strings.Fields(out), err
 }
 
-// Submit implements clustermanager.Manager. Each worker goes to the node that has the fewest of its pool.
+// Submit implements clustermanager.Manager.
 func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs []clustermanager.Job) error {
 	nodes, err := a.nodes(ctx)
 	if err != nil {
@@ -135,25 +125,25 @@ func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs 
 		return err
 	}
 
-	a.submitting.Lock()
-	defer a.submitting.Unlock()
-
-	a.steps = slices.DeleteFunc(a.steps, func(s *step) bool { return s.Status().State == clustermanager.Ended })
-	workers := map[string]int{}
-	for _, s := range a.steps {
-		if s.pool == pool.ID {
-			workers[s.node]++
+	wrappers := ""
+	if len(nodes) > 1 {
+		if wrappers, err = installWrapper(); err != nil {
+			_, _ = fmt.Fprintf(a.output, "gdask: warning: the tasks' own srun needs --nodelist=$SLURMD_NODENAME: %v\n", err)
 		}
 	}
 
+	a.submitting.Lock()
+	defer a.submitting.Unlock()
+
+	planned, shares := a.place(pool.ID, jobs, nodes)
 	return a.Start(pool.ID, jobs, func(j clustermanager.Job) (s *step, err error) {
-		s = &step{pool: pool.ID}
-		s.node = slices.MinFunc(nodes, func(x, y string) int { return workers[x] - workers[y] })
-		if s.Process, err = clustermanager.StartLauncher(a.throughSrun(pool, s.node, gpus[s.node]), j, a.output); err != nil {
+		s = planned[j.ID]
+		launcher := a.throughSrun(pool, s.node, gpus[s.node], wrappers)
+		launcher.Env[process.JobShareEnv] = fmt.Sprintf("%d/%d", s.share, slices.Max(shares[s.node])+1)
+		if s.Process, err = clustermanager.StartLauncher(launcher, j, a.output); err != nil {
 			return nil, err
 		}
 
-		workers[s.node]++
 		a.steps = append(a.steps, s)
 		go func() { // Close waits for the process
 			<-s.Done()
@@ -163,17 +153,48 @@ func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs 
 	})
 }
 
+// place puts each job on the node that has the fewest of its pool. It returns their steps, and the shares of each node
+// that are then taken. A broken node gets its worker's replacement too, because the others are full.
+func (a *allocation) place(pool string, jobs []clustermanager.Job, nodes []string) (steps map[string]*step, shares map[string][]int) {
+	steps = map[string]*step{}
+	shares = map[string][]int{}
+
+	a.steps = slices.DeleteFunc(a.steps, func(s *step) bool { return s.Status().State == clustermanager.Ended })
+	for _, s := range a.steps {
+		if s.pool == pool {
+			steps[s.job] = s
+			shares[s.node] = append(shares[s.node], s.share)
+		}
+	}
+
+	for _, j := range jobs {
+		if steps[j.ID] != nil { // the submission is repeated
+			continue
+		}
+
+		s := &step{pool: pool, job: j.ID}
+		s.node = slices.MinFunc(nodes, func(x, y string) int { return len(shares[x]) - len(shares[y]) })
+		for slices.Contains(shares[s.node], s.share) {
+			s.share++
+		}
+		steps[j.ID] = s
+		shares[s.node] = append(shares[s.node], s.share)
+	}
+	return steps, shares
+}
+
 // stopAtEndOfInput runs a worker, and asks it to stop once srun's input is closed. Slurm's own signals reach its tasks too.
 const stopAtEndOfInput = `exec 3<&0; (read -r _ <&3; kill $$) >/dev/null 2>&1 & exec "$@" </dev/null 3<&-`
 
 // throughSrun returns the pool with a command that runs its own as a step. If gpus is 0, it requests none explicitly.
-func (a *allocation) throughSrun(pool clustermanager.Pool, node string, gpus int) clustermanager.Pool {
-	// srun would take this job's variables, such as SLURM_NTASKS, as options, and pass this machine's on.
+func (a *allocation) throughSrun(pool clustermanager.Pool, node string, gpus int, wrappers string) clustermanager.Pool {
+	hidden, env := stepEnvironment(os.Environ(), wrappers)
+	maps.Copy(env, pool.Env)
+	pool.Env = env
+
 	command := []string{"/usr/bin/env", "-u", process.LifelineEnv}
-	for _, entry := range os.Environ() {
-		if name, _, _ := strings.Cut(entry, "="); isLocalVariable(name) || name == "SRUN_CPUS_PER_TASK" {
-			command = append(command, "-u", name)
-		}
+	for _, name := range hidden {
+		command = append(command, "-u", name)
 	}
 
 	command = append(command, "srun", "--jobid="+a.job, "--job-name=gdask-worker", "--nodelist="+node, "--nodes=1", "--ntasks=1",
@@ -187,14 +208,9 @@ func (a *allocation) throughSrun(pool clustermanager.Pool, node string, gpus int
 	for _, o := range a.config.Options {
 		command = append(command, optionWords(o)...)
 	}
-	pool.Command = slices.Concat(command, []string{"/bin/sh", "-c", stopAtEndOfInput, "sh"}, pool.Command)
 
-	env := map[string]string{}
-	for _, entry := range jobEnvironment(os.Environ(), pool.Env) {
-		name, value, _ := strings.Cut(entry, "=")
-		env[name] = value
-	}
-	pool.Env = env
+	script := fmt.Sprintf(`eval "$%s"; unset %[1]s; %s`, setupEnv, stopAtEndOfInput)
+	pool.Command = slices.Concat(command, []string{"/bin/sh", "-c", script, "sh"}, pool.Command)
 	return pool
 }
 

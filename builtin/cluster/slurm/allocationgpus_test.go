@@ -46,7 +46,7 @@ JobId=7 ArrayJobId=7 ArrayTaskId=2
 			t.Errorf("%+v: got %v, %v", c, gpus, err)
 		}
 
-		command := a.throughSrun(clustermanager.Pool{}, "a", gpus["a"]).Command
+		command := a.throughSrun(clustermanager.Pool{}, "a", gpus["a"], "").Command
 		if slices.Contains(command, "--gpus=3") != (len(gpus) > 0) {
 			t.Errorf("%+v: got %q", c, command)
 		}

@@ -65,6 +65,12 @@ var shortNames = map[byte]string{
 	'x': "exclude",
 	'J': "job-name",
 	'W': "wait",
+	'N': "nodes",
+	'D': "chdir",
+	'i': "input",
+	'w': "nodelist",
+	'd': "dependency",
+	'L': "licenses",
 }
 
 // booleanShortOptions lists the short options that take no value and can be combined with others

@@ -98,6 +98,11 @@ func (s submission) script() string {
 	}
 	b.WriteString("esac\n")
 
+	// Slurm sends SIGTERM to the worker too, and the prologue's cleanup must wait for it.
+	if len(s.settings.Prologue) > 0 {
+		b.WriteString(`if [ "$(trap -p EXIT)" ]; then trap : TERM; ` + shellquote.Join(s.pool.Command) + "; exit; fi\n")
+	}
+
 	// With exec, the worker receives signals and sets the job's exit code.
 	b.WriteString("exec " + shellquote.Join(s.pool.Command) + "\n")
 	return b.String()

@@ -77,6 +77,7 @@ module load cuda
 case ${SLURM_ARRAY_TASK_ID:-0} in
 0) export WORKER=gpu-0;;
 esac
+if [ "$(trap -p EXIT)" ]; then trap : TERM; '/opt/my gdask' worker tcp://10.0.0.1:8786; exit; fi
 exec '/opt/my gdask' worker tcp://10.0.0.1:8786
 SCRIPT
 `

@@ -29,7 +29,8 @@ type failures struct {
 
 // noteJoin records that the pool's workers can start. It ends a pause, since jobs on a broken node can fail
 // several times before those on healthy nodes have joined.
-func (p *Pool) noteJoin() {
+func (p *Pool) noteJoin(w *worker) {
+	delete(p.badHosts, w.job.Host)
 	if p.failure.paused {
 		p.failure.text = ""
 	}
@@ -53,6 +54,7 @@ func (p *Pool) countFailure(w *worker, reason string) {
 	failure := &p.failure
 	if w.joined.IsZero() { // a broken node is always free, so it would get the replacement too
 		failure.host = w.job.Host
+		p.noteBadHost(w.job.Host, reason)
 	}
 	if failure.paused || (failure.count > 0 && w.attempt <= failure.attempt) {
 		return
@@ -154,6 +156,7 @@ func (p *Pool) clearFailure() {
 		p.failure.text = ""
 		p.failure.summary = ""
 		p.failure.host = ""
+		p.badHosts = nil
 	}
 }
 

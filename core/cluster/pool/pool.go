@@ -167,6 +167,7 @@ type Pool struct {
 
 	hasRun           bool // a worker has joined, in this process or an earlier one
 	failure          failures
+	badHosts         map[string]string // why the latest worker failed to start, for the hosts on which none has joined since
 	rejection        rejections
 	revivals         int
 	scaleDownProblem string // why scale-down is blocked; "" if it is not

@@ -144,7 +144,7 @@ func (p *Pool) updateMember(w *worker) {
 	case ok && m.Ready && (!p.settings.Supervised || !w.started.IsZero()):
 		if w.joined.IsZero() {
 			w.joined = p.now
-			p.noteJoin()
+			p.noteJoin(w)
 			if !w.outdated {
 				p.rollout.proven = true
 				p.rollout.failures = 0
@@ -198,6 +198,11 @@ type State struct {
 	// BackingOff is like Rejected, for workers that keep failing in a pool that has had some.
 	BackingOff bool
 
+	// HostProblem names the hosts on which workers fail to start, while some run on others. StartsElsewhere means
+	// that there are such hosts, and that workers are still starting on others.
+	HostProblem     string
+	StartsElsewhere bool
+
 	// HasRun means that a worker has joined. The caller stores it for [Restore].
 	HasRun bool
 
@@ -246,6 +251,7 @@ func (p *Pool) State() State {
 		s.Workers = append(s.Workers, v)
 	}
 
+	p.describeBadHosts(&s)
 	return s
 }
 

@@ -19,6 +19,7 @@ const OriginEnv = "GDASK_JOB_ORIGIN"
 // The rest was added by its job, prologue, configuration or class, and overrides the submitter's context.
 type Origin struct {
 	Kind       OriginKind           `json:"kind,omitempty"`
+	IsStep     bool                 `json:"step,omitempty"` // its job is the one that the cluster runs in
 	Inherited  Fingerprint          `json:"inherited,omitempty"`
 	Limits     processlimits.Limits `json:"limits,omitempty"`     // of the process that submitted the job
 	Configured []string             `json:"configured,omitempty"` // variables that the configuration sets
@@ -99,7 +100,8 @@ func checksum(text string) uint32 { return crc32.ChecksumIEEE([]byte(text)) }
 // variables returns the submitter's variables, with the changes that turned the inherited ones into the worker's.
 func (o Origin) variables(s Submitter, worker map[string]string) map[string]string {
 	all := maps.Clone(s.Variables)
-	inSession := o.Kind == FromCluster && s.sharesSession(worker)
+	inJob := worker["SLURM_JOB_ID"] != "" && worker["SLURM_JOB_ID"] == s.Session["SLURM_JOB_ID"]
+	inSession := (o.Kind == FromCluster && s.sharesSession(worker)) || (o.IsStep && inJob)
 	if inSession {
 		maps.Copy(all, s.Session)
 	}
@@ -110,12 +112,15 @@ func (o Origin) variables(s Submitter, worker map[string]string) map[string]stri
 		}
 	}
 
+	// The index of the worker's job is the task's only if that job has submitted the batch, or resumes it.
+	sharesIndex := s.Session["SLURM_ARRAY_TASK_ID"] != "" && (inJob || o.IsStep || o.Kind == FromCluster)
+
 	for name, value := range worker {
 		_, submitted := all[name]
 		fallback, hasDefault := o.Defaults[name]
 
 		switch {
-		case ownVariable().MatchString(name), strings.HasPrefix(name, "SLURM_ARRAY_"): // the worker's index is not the task's
+		case ownVariable().MatchString(name), strings.HasPrefix(name, "SLURM_ARRAY_") && !sharesIndex:
 		case slices.Contains(o.Configured, name):
 			all[name] = value
 		case hasDefault && value == fallback:

@@ -18,6 +18,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/internal/childexit"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 const bufferSize = 64 << 10
@@ -127,7 +128,7 @@ func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, grac
 
 	c.Report.PeakMemory = p.peakMemory
 	if len(killed) > 0 {
-		c.Warn("killed background processes that outlived the command (" + listNames(killed) +
+		c.Warn(wire.KilledLeftovers + " that outlived the command (" + listNames(killed) +
 			`); have the script "wait" for them, or give them longer with --grace-period`)
 	}
 }

@@ -17,7 +17,7 @@ import (
 // A Submitter is the context of the process that submitted a batch. It is encoded in wire.BatchItem.Environment.
 type Submitter struct {
 	Variables map[string]string // valid anywhere
-	Session   map[string]string // valid only on Host, and in the same job
+	Session   map[string]string // valid only in the same job, and on Host or that job's other nodes
 	Host      string            // "" if the submitter's release recorded only Variables
 	Limits    processlimits.Limits
 }

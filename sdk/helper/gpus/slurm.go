@@ -20,9 +20,18 @@ func Allocated() []string {
 	return devices
 }
 
+// NodeEnv lists all of a job's devices on the node, for a worker that sees only its share of them. Commands do not inherit it.
+const NodeEnv = "_GDASK_NODE_GPUS"
+
 // OfJob returns the devices of this process's Slurm job, given its environment. Unless Slurm hides the other jobs'
 // devices, nvidia-smi lists those too.
 func OfJob(environ []string) []string {
+	for _, entry := range environ {
+		if all, ok := strings.CutPrefix(entry, NodeEnv+"="); ok {
+			return strings.Split(all, ",")
+		}
+	}
+
 	_, variable := Listed(environ)
 	devices := Visible(environ)
 	allocated := Allocated()

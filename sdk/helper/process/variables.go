@@ -34,6 +34,9 @@ const (
 	// JobWorkerEnv holds the name of the job's worker.
 	JobWorkerEnv = "GDASK_JOB_WORKER"
 
+	// JobShareEnv is set by a cluster manager whose jobs divide a machine. The first of three gets 0/3.
+	JobShareEnv = "GDASK_JOB_SHARE"
+
 	// LifelineEnv holds the number of a file descriptor that reaches EOF when the parent
 	// exits. See package lifeline.
 	LifelineEnv = "GDASK_LIFELINE"
@@ -56,7 +59,7 @@ const NannyDirectoryEnv = "GDASK_NANNY_DIRECTORY"
 func isStartVariable(name string) bool {
 	names := []string{
 		"GDASK_TOKEN", // components receive the cluster token through their options
-		PluginEnv, PluginNameEnv, RunDirEnv, ProgramSocketEnv, ProgramTokenEnv, JobOptionsEnv, JobWorkerEnv,
+		PluginEnv, PluginNameEnv, RunDirEnv, ProgramSocketEnv, ProgramTokenEnv, JobOptionsEnv, JobWorkerEnv, JobShareEnv,
 		LifelineEnv, DescendantEnv, ExecFDEnv,
 	}
 	return strings.HasPrefix(name, "PLUGIN_") || slices.Contains(names, name)

@@ -1,0 +1,61 @@
+package slurm
+
+import (
+	"cmp"
+	"strings"
+	"unicode"
+)
+
+// A Directive is an option in the #SBATCH lines of a script.
+type Directive struct{ Name, Value string } // the name is the long one, if it is known
+
+// ParseHeader returns the directives before a script's first command, where sbatch stops reading them.
+func ParseHeader(script string) (all []Directive) {
+	for line := range strings.Lines(script) {
+		if text := strings.TrimSpace(line); text != "" && text[0] != '#' {
+			break
+		}
+
+		rest, ok := strings.CutPrefix(line, "#SBATCH")
+		for words := splitDirective(rest); ok && len(words) > 0; words = words[1:] {
+			name, value, _ := strings.Cut(strings.TrimPrefix(words[0], "--"), "=")
+			if len(name) > 1 && name[0] == '-' {
+				name = cmp.Or(shortNames[name[1]], name[1:2])
+				value = words[0][2:]
+			}
+			if value == "" && len(words) > 1 && !strings.HasPrefix(words[1], "-") {
+				words = words[1:]
+				value = words[0]
+			}
+			all = append(all, Directive{Name: fullName(name), Value: value})
+		}
+	}
+	return all
+}
+
+// splitDirective splits a line into words. sbatch knows quotes and comments, but expands nothing.
+func splitDirective(line string) (words []string) {
+	var word []rune
+	var quote rune
+	for _, c := range line + "\n" {
+		switch {
+		case c == quote:
+			quote = 0
+		case quote == 0 && (c == '"' || c == '\''):
+			quote = c
+		case c != '\n' && (quote != 0 || (c != '#' && !unicode.IsSpace(c))):
+			word = append(word, c)
+		case word != nil:
+			words = append(words, string(word))
+			word = nil
+		}
+
+		if c == '#' && quote == 0 {
+			break
+		}
+	}
+	return words
+}
+
+// Mebibytes returns the value of a memory option, or 0 if it is invalid.
+func (d Directive) Mebibytes() int { return parseMebibytes(d.Value) }

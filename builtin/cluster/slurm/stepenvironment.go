@@ -1,0 +1,89 @@
+package slurm
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/processlimits"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
+	"github.com/gdask/gdask/sdk/helper/userdirs"
+)
+
+// setupEnv holds the commands that a worker's step runs first. On the command line, other users could read them.
+const setupEnv = "_GDASK_STEP_SETUP"
+
+// stepEnvironment returns the variables to hide from a worker's srun, and those to add. srun would take the job's
+// requests, such as SLURM_GPUS_PER_TASK, as options for the step, so the step gets them back once it has started.
+// wrappers is the result of installWrapper, or "".
+func stepEnvironment(job []string, wrappers string) (hidden []string, added map[string]string) {
+	var setup strings.Builder
+	inherited := command.NewFingerprint(process.WithDefaults(job, map[string]string{"TMPDIR": "/tmp"})) // Slurm's default
+
+	for _, entry := range job {
+		name, value, _ := strings.Cut(entry, "=")
+		isOption := (strings.HasPrefix(name, "SLURM") && isLocalVariable(name)) || name == "SRUN_CPUS_PER_TASK"
+		if !isOption || strings.ContainsAny(name, "-. ") { // a shell cannot set such a name
+			continue
+		}
+
+		hidden = append(hidden, name)
+		delete(inherited, name)
+		if !strings.HasPrefix(name, "SLURM_JOB_") {
+			fmt.Fprintf(&setup, `[ "${%s+set}" ] || `, name)
+		}
+		fmt.Fprintf(&setup, "export %s=%s\n", name, shellquote.Quote(value))
+	}
+
+	if wrappers != "" {
+		fmt.Fprintf(&setup, `export SLURM_GDASK_JOB="$SLURM_JOB_ID" PATH=%s:"$PATH"`, shellquote.Quote(wrappers))
+	}
+
+	origin := command.Origin{Kind: command.FromJob, IsStep: true, Inherited: inherited, Limits: processlimits.Current()}
+	return hidden, origin.AddTo(map[string]string{setupEnv: setup.String()})
+}
+
+// srunWrapper makes a task's node the default for its steps, which Slurm would all put on the job's first node. No
+// variable does that: SLURM_HOSTFILE would also override --nodes, and apply to the jobs that the task submits.
+const srunWrapper = `#!/bin/sh
+set -f
+IFS=:
+for dir in ${PATH##*"${0%/*}":}; do
+	[ -x "$dir/srun" ] && [ ! "$dir/srun" -ef "$0" ] && break
+	dir=/usr/bin
+done
+[ "$SLURM_GDASK_JOB" = "$SLURM_JOB_ID" ] && [ -z "$SLURM_HOSTFILE" ] || exec "$dir/srun" "$@"
+
+for word; do
+	case $word in
+	-[wxr]* | --nodelist* | --exclude* | --relative* | --jobid* | --het-group*) exec "$dir/srun" "$@" ;;
+	-* | [0-9]*) ;;
+	*) break ;;
+	esac
+done
+
+unset SLURM_JOB_NUM_NODES SLURM_NTASKS_PER_NODE
+exec "$dir/srun" --nodelist="$SLURMD_NODENAME" "$@"
+`
+
+// installWrapper returns a directory that has srunWrapper, in the cache that the nodes share.
+func installWrapper() (string, error) {
+	dir, err := userdirs.Cache("slurm-steps-v1")
+	if err != nil {
+		return "", err
+	}
+
+	path := filepath.Join(dir, "srun")
+	if _, err := os.Stat(path); err == nil { // on a network file system, replacing it would break those that are running
+		return dir, nil
+	}
+
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", err
+	}
+	return dir, fsutil.WriteAtomic(path, fsutil.WriteOptions{Mode: 0o700}, fsutil.Content(srunWrapper))
+}
