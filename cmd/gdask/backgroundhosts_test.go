@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -30,7 +31,8 @@ func (s *loginSession) run(verb string, args ...string) result {
 	s.t.Helper()
 	return spawnChanged(s.t, func(cmd *exec.Cmd) {
 		cmd.Dir = s.home
-		cmd.Env = append(cmd.Env, "HOME="+s.home, s.variable)
+		cmd.Env = append(cmd.Env, "HOME="+s.home)
+		cmd.Env = append(cmd.Env, strings.Fields(s.variable)...)
 	}, append([]string{verb, "background"}, args...)...).result(s.t)
 }
 
@@ -40,7 +42,7 @@ func TestBackgroundCluster_OnePerJob(t *testing.T) {
 	u := newBackgroundUser(t)
 	first := u.job("101")
 	second := u.job("102")
-	first.run("submit", "--wait", "--", "printenv", "SLURM_JOB_ID").wantOut(t, exitOK, "101\n", "part of job 101")
+	first.run("submit", "--wait", "--", "printenv", "SLURM_JOB_ID").wantOut(t, exitOK, "101\n")
 	second.run("submit", "--wait", "--", "printenv", "SLURM_JOB_ID").wantOut(t, exitOK, "102\n")
 
 	second.run("stop").want(t, exitOK)
@@ -136,4 +138,33 @@ func TestSubmit_NameFromAnotherHostBesideCluster(t *testing.T) {
 	cluster.out.await(t, "Scheduler at:", cluster.done)
 
 	spawnChanged(t, inJob, "submit", "--name=elsewhere", "--", "true").result(t).want(t, exitFailed, "on login1")
+}
+
+func TestBackgroundCluster_ArrayJobsHaveTheirOwnBatches(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	for _, c := range []struct{ job, index, owner string }{{"601", "1", "601"}, {"602", "2", "602"}, {"603", "1", "601"}} {
+		s := u.session("SLURM_JOB_ID="+c.job+" SLURM_ARRAY_TASK_ID="+c.index, filepath.Base(u.state)+"@"+c.owner)
+		s.run("submit", "--name=part", "--wait", "--", "printenv", "SLURM_JOB_ID").wantOut(t, exitOK, c.owner+"\n")
+	}
+}
+
+func TestSubmit_ArrayIDIsUniqueAndStable(t *testing.T) {
+	t.Parallel()
+
+	submit := func(job *loginSession, array string) string {
+		r := job.run("submit", "--name=ids", "--array="+array, "--wait", "--", "printenv", "SLURM_JOB_ID", "SLURM_ARRAY_JOB_ID")
+		r.want(t, exitOK, "701\n", "all tasks have this job's SLURM_JOB_ID")
+		return r.out
+	}
+
+	job := newBackgroundUser(t).job("701")
+	first := submit(job, "1")
+	if extended := submit(job, "1-2"); extended != first+first {
+		t.Errorf("got %q, and then %q", first, extended)
+	}
+	if other := submit(newBackgroundUser(t).job("701"), "1"); other == first {
+		t.Errorf("two clusters have %q", first)
+	}
 }

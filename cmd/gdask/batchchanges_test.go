@@ -141,7 +141,7 @@ func TestSubmit_CorrectedListStaysCorrected(t *testing.T) {
 
 	train("a,10\nb,2\n").want(t, operate.ExitTasksFailed, "1 failed")
 	train("a,1\nb,2\n").wantOut(t, exitOK, "1\n2\n", "dropped 1 task")
-	u.run("retry", "grid", "--wait").want(t, exitOK, "2 done, 1 dropped")
+	u.run("retry", "grid", "--wait").want(t, exitOK, "2 done, 1 dropped", "--keep-missing")
 	u.run("output", "grid").wantOut(t, exitOK, "2\n1\n")
 	u.run("output", "grid", "1").wantOut(t, exitOK, "10\n")
 	merge().wantOut(t, exitOK, "1\n2\n")
@@ -149,6 +149,8 @@ func TestSubmit_CorrectedListStaysCorrected(t *testing.T) {
 	train("a,1\nb,2\nc,3\n").want(t, exitOK)
 	u.run("wait", "merge").want(t, operate.ExitTasksFailed, "started before the latest tasks")
 	u.run("batches").want(t, exitOK, "outdated")
+	u.run("wait", "merge", "--keep-outdated").want(t, exitOK)
+	u.run("submit", "--name=merge", "--after=grid", "--keep-outdated", "--wait", "--", "sh", "-c", "cat *.result").wantOut(t, exitOK, "1\n2\n")
 	merge().wantOut(t, exitOK, "1\n2\n3\n", "runs again")
 
 	train("c,3\n", "--keep-missing").want(t, operate.ExitTasksFailed, "3 done, 1 failed")
@@ -195,4 +197,14 @@ func TestSubmit_RetriesLeaveBrokenWorker(t *testing.T) {
 	writeIn(t, dir, "go", "")
 	c.run(t, dir, "wait", "1").want(t, exitOK, "20 done", "warning: worker broken on ")
 	cluster.close(t)
+}
+
+func TestSubmit_CountsKilledLeftovers(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	u.run("submit", "--wait", "--grace-period=1ms", "--shell=sh", "--", "[ {} = a ] || { sleep 600 & }", ":::", "a", "b").
+		want(t, exitOK, "2 done, 1 with leftover processes killed", "--grace-period")
+	u.stop()
+	u.run("wait", "1", "--json").want(t, exitOK, `"killed_leftovers": 1`)
 }

@@ -124,10 +124,10 @@ func TestSubmit_ArrayScript(t *testing.T) {
 	c := batchCluster{cluster.waitForOutput(t, "Scheduler at:")}
 
 	dir := t.TempDir()
-	script := writeIn(t, dir, "job.sh", "#!/bin/sh\n#SBATCH --mem=1G\necho ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID "+
+	script := writeIn(t, dir, "job.sh", "#!/bin/sh\n#SBATCH --mem=1G\necho ${#SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID "+
 		"$SLURM_ARRAY_TASK_COUNT $SLURM_ARRAY_TASK_MIN-$SLURM_ARRAY_TASK_MAX:$SLURM_ARRAY_TASK_STEP\n")
 	r := c.run(t, dir, "submit", "--array=4-8:3", "--wait", "--", script)
-	r.wantOut(t, exitOK, "1_4 2 4-7:3\n1_7 2 4-7:3\n", "#SBATCH lines are ignored")
+	r.wantOut(t, exitOK, "10_4 2 4-7:3\n10_7 2 4-7:3\n", "#SBATCH lines are ignored")
 
 	cluster.close(t)
 }

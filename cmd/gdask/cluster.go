@@ -61,7 +61,7 @@ func (a *app) clusterCommand() *cobra.Command {
 
 // runInBackground runs the background cluster of `gdask submit`, whose files are in dir.
 func (a *app) runInBackground(ctx context.Context, dir string) error {
-	run := func(s *settings.Settings, groups *cluster.Groups, started func(*cluster.LocalCluster) error) error {
+	run := func(ctx context.Context, s *settings.Settings, groups *cluster.Groups, started func(*cluster.LocalCluster) error) error {
 		if err := a.use(s); err != nil {
 			return err
 		}

@@ -28,6 +28,14 @@ func TestSlurm_ShowsPendingWorkers(t *testing.T) {
 // inAllocation runs a Bash script in a job of three nodes, in which gdask is a function.
 func inAllocation(t *testing.T, script string) result {
 	t.Helper()
+	env, job := jobScript(t, script)
+	r, _ := runInProject(t, env, "salloc --quiet --nodes=3 --ntasks=6 bash "+job)
+	return r
+}
+
+// jobScript returns the environment and the file for such a script.
+func jobScript(t *testing.T, script string) (env []string, path string) {
+	t.Helper()
 
 	self, err := os.Executable()
 	if err != nil {
@@ -35,14 +43,11 @@ func inAllocation(t *testing.T, script string) result {
 	}
 
 	home := t.TempDir()
-	env := environ(t, commandEnv+"=1", "SELF="+self, "HOME="+home, "GDASK_CLUSTER__HOST=127.0.0.1", "SLURM_CONF="+os.Getenv("SLURM_CONF"))
-	job := writeIn(t, home, "job.sh", `#!/bin/bash
+	env = environ(t, commandEnv+"=1", "SELF="+self, "HOME="+home, "GDASK_CLUSTER__HOST=127.0.0.1", "SLURM_CONF="+os.Getenv("SLURM_CONF"))
+	return env, writeIn(t, home, "job.sh", `#!/bin/bash
 gdask() { "$SELF" "$@"; }
-trap 'gdask stop background >/dev/null 2>&1' EXIT
+trap 'gdask stop background >/dev/null 2>&1; find "$HOME" -name cluster.lock -exec flock -w 60 {} true ";"' EXIT
 `+script)
-
-	r, _ := runInProject(t, env, "salloc --quiet --nodes=3 --ntasks=6 bash "+job)
-	return r
 }
 
 func TestSlurm_FillsAllocation(t *testing.T) {

@@ -3,6 +3,7 @@
 package batches
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,11 +48,15 @@ type command struct {
 	json    bool
 	timeout time.Duration
 
+	keepOutdated bool // only some commands have the flag
+
 	address   string
 	session   *connect.Session // nil until open succeeds
 	watched   []batch.Summary  // the batches that the command waits for
 	warned    map[int64]string // the latest warning that was printed, by batch
 	unprinted []batch.Span     // the tasks to print after the printer's current range
+
+	warnedOfHosts bool
 }
 
 func newCommand(p *operate.Program, cmd *cobra.Command, mayStart bool) *command {
@@ -95,6 +100,22 @@ func (c *command) setBatchHandler(
 		}
 		return found, cobra.ShellCompDirectiveNoFileComp
 	}
+}
+
+// manager returns the cluster manager that the flags or the configuration name, or "".
+func (c *command) manager() string {
+	if name, _ := c.flagSet.GetString("cluster"); name != "" {
+		return name
+	}
+	if _, err := c.Security(c.flagSet); err != nil { // loads the configuration; open reports the error
+		return ""
+	}
+
+	o := c.Settings().Options
+	if len(o.Pools) > 0 {
+		return cmp.Or(o.Pools[0].Manager, o.Manager)
+	}
+	return o.Manager
 }
 
 func (c *command) configuredShell() (string, error) {

@@ -32,6 +32,7 @@ func listCommand(p *operate.Program) *cobra.Command {
 	}
 
 	c := newCommand(p, cmd, false)
+	c.addKeepOutdated()
 	failed := cmd.Flags().Bool("failed", false, "list only the failed tasks of the batch")
 	noTasks := cmd.Flags().Bool("no-tasks", false, "do not list tasks, even for one batch")
 	c.setBatchHandler(cmd, 0, math.MaxInt, math.MaxInt, "", read, func(ctx context.Context, args []string) error {
@@ -106,6 +107,7 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 
 	rows := [][]string{{"BATCH", "NAME", "STATE", "DONE", "FAILED", "RUNNING", "LEFT"}}
 	for _, b := range all {
+		c.acceptOutdated(&b)
 		state := stateOf(&b)
 		switch b.State {
 		case status.BatchWaiting:

@@ -88,6 +88,10 @@ func (c *retrier) retry(ctx context.Context, args []string) error {
 		c.notef("warning: the change does not reach the %s already running", tasks(b.Running))
 	}
 
+	if b.Dropped > 0 {
+		c.notef("this leaves out %s dropped from the batch; to include those, submit it again with --keep-missing first", tasks(b.Dropped))
+	}
+
 	message := title(b) + " has no failed or cancelled tasks"
 	if r.Changed > 0 {
 		message = title(b) + ": " + tasks(r.Changed) + " queued again"

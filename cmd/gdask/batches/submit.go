@@ -44,7 +44,8 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 			"  {}        the item                 {/}       its base name\n" +
 			"  {.}       without its extension    {/.}      its base name without the extension\n" +
 			"  {#}       its position, from 1     {COLUMN}  a column of --csv\n\n" +
-			"Several ::: lists give all combinations, as {1}, {2} and so on; :::+ pairs a list with the previous one.\n\n" +
+			"Several ::: lists give all combinations, as {1}, {2} and so on; :::+ pairs a list with the previous one.\n" +
+			"--colsep numbers its columns in the same way.\n\n" +
 			"With --wait, the tasks' stdout and stderr are printed in the order of the items, and the exit code\n" +
 			"is the same as for `gdask wait`, or 1 if output is missing. With --wait and --json, only the summary\n" +
 			"is printed; use `gdask output --json` for the output.",
@@ -60,6 +61,7 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 		"drop all tasks of this --name whose items are missing from the list, not only the failed and cancelled ones")
 	cmd.Flags().BoolVar(&s.keepMissing, "keep-missing", false, "keep all tasks of this --name whose items are missing from the list")
 	cmd.Flags().BoolVar(&s.tagged, "tag", false, "with --wait, "+tagUsage)
+	s.addKeepOutdated()
 	s.flags.AddTo(cmd.Flags())
 	cmd.Flags().VarPF(helpFlag{}, "help", "h", "help for submit, or for the runtime of --runtime").NoOptDefVal = "true"
 	cmd.Flags().SetInterspersed(false) // flags after the command's name are the command's
@@ -166,7 +168,7 @@ func (s *submission) schema(ctx context.Context) (schema []byte, err error) {
 }
 
 func (s *submission) define(ctx context.Context, args []string) (d *define.Definition, err error) {
-	in := define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: s.environ, Shell: s.configuredShell}
+	in := define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: s.environ, Shell: s.configuredShell, Manager: s.manager}
 	if info, err := os.Stdin.Stat(); err == nil {
 		in.Piped = info.Mode().IsRegular() || info.Mode()&os.ModeNamedPipe != 0
 	}
@@ -207,6 +209,12 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 		d.Request.Needs = append(d.Request.Needs, "--rerun")
 	}
 
+	if s.keepOutdated {
+		d.Request.KeepOutdated = true
+		d.Request.Needs = append(d.Request.Needs, batch.KeepOutdatedFlag)
+	}
+
+	s.cluster.AddSbatch(d.Sbatch)
 	if err := s.setMissing(&d.Request); err != nil {
 		return err
 	}
@@ -226,6 +234,7 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	s.acceptOutdated(&r.Batch)
 	s.announce(&r)
 
 	switch b := &r.Batch; {
@@ -282,7 +291,7 @@ func (s *submission) printOutput(ctx context.Context, b *batch.Summary, p *print
 func (s *submission) announce(r *batch.Submitted) {
 	switch b := &r.Batch; {
 	case r.Restarted:
-		s.notef("%s runs again, because a batch of its --after has changed: %s", title(b), tasks(b.Tasks))
+		s.notef("%s runs again, because a batch of its --after has changed: %s; --keep-outdated prevents that", title(b), tasks(b.Tasks))
 	case r.Added > 0:
 		s.notef("%s already exists; %s added for new items, and finished tasks do not run again: %s",
 			title(b), tasks(r.Added), counts(b))
@@ -301,6 +310,10 @@ func (s *submission) announce(r *batch.Submitted) {
 
 	if r.Resumed && r.Batch.Version > 0 {
 		s.explainResume(r)
+	}
+	if job := s.session.Job(); job != "" && !s.wait && !r.Batch.Settled() {
+		s.notef("warning: the tasks stop when job %s ends, so the job must wait for them; add --wait, or end its script with: %s",
+			job, s.suggest("wait", &r.Batch))
 	}
 	if r.Temporary && !s.wait {
 		s.notef("warning: the batch is lost when this cluster stops; to keep it, use `gdask submit background`, " +

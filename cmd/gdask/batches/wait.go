@@ -37,6 +37,7 @@ func waitCommand(p *operate.Program) *cobra.Command {
 	}
 
 	c := newCommand(p, cmd, false)
+	c.addKeepOutdated()
 	c.setBatchHandler(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) (err error) {
 		if c.watched, err = c.find(ctx, args); err != nil {
 			return err
@@ -223,6 +224,7 @@ func (c *command) reportBlocked(b *batch.Summary) {
 // result returns a batch's exit code if it is settled, and optionally its failures, which a
 // batch of one task needs for its exit code.
 func (c *command) result(ctx context.Context, b *batch.Summary, withFailures bool) (resultJSON, error) {
+	c.acceptOutdated(b)
 	r := resultJSON{batchJSON: newBatchJSON(b)}
 	found := causes{}
 	if !b.Settled() {
@@ -260,6 +262,17 @@ func stateOf(b *batch.Summary) string {
 	return b.State
 }
 
+func (c *command) addKeepOutdated() {
+	c.flagSet.BoolVar(&c.keepOutdated, "keep-outdated", false, "treat a finished batch as done, even if its --after batches have changed since")
+}
+
+// acceptOutdated applies --keep-outdated.
+func (c *command) acceptOutdated(b *batch.Summary) {
+	if c.keepOutdated {
+		b.Outdated = nil
+	}
+}
+
 // summary describes a settled batch.
 func (c *command) summary(b *batch.Summary, failures []*cause) string {
 	lines := textutil.SafeSprintf("%s: %s\n", title(b), counts(b)) + formatCauses(failures)
@@ -288,13 +301,18 @@ func retryFlags(failures []*cause) (flags string) {
 func (c *command) noteCaveats(b *batch.Summary) {
 	c.noteWarning(c.notef, b)
 	if len(b.Outdated) > 0 {
-		c.notef("warning: %s started before the latest tasks of batch %d (--after); to run it again: %s --all",
+		c.notef("warning: %s started before the latest tasks of batch %d (--after); to run it again: %s --all; "+
+			"to accept it as done, add --keep-outdated",
 			title(b), b.Outdated[0], c.suggest("retry", b))
 	}
 }
 
 // noteWarning prints the first of b's warnings while it runs, and the latest once it has settled.
 func (c *command) noteWarning(notef func(format string, args ...any), b *batch.Summary) {
+	if b.HostProblem != "" && !c.warnedOfHosts {
+		notef("warning: %s; for details, run `gdask status`", b.HostProblem)
+		c.warnedOfHosts = true
+	}
 	if noted := c.warned[b.Number]; b.Warning != "" && b.Warning != noted && (noted == "" || b.Settled()) {
 		notef("warning: %s; `%s` shows the tasks", b.Warning, c.suggest("batches", b))
 		c.warned[b.Number] = b.Warning
@@ -315,5 +333,6 @@ func counts(b *batch.Summary) string {
 	add(b.Running, batch.Running)
 	add(b.Tasks-b.Done-b.Failed-b.Cancelled-b.Running, batch.Queued)
 	add(b.Dropped, batch.Dropped)
+	add(b.KilledLeftovers, "with leftover processes killed")
 	return strings.Join(list, ", ")
 }

@@ -38,6 +38,7 @@ type Query struct {
 	json        bool
 	longRunning bool // long-running command; the timeout applies to each request
 	others      bool // whether the command takes arguments other than the address
+	stops       bool // whether the command shuts the cluster down
 }
 
 // AddTo adds the query flags to cmd.
@@ -186,6 +187,15 @@ func (q *Query) findScheduler(ctx context.Context, target string, o security.Opt
 	if err != nil {
 		return "", o, err
 	}
+
+	// Every job's cluster is called background, so that name chooses none of them.
+	address, file := schedulerfile.FromEnvironment(q.program.Getenv)
+	isGuess := target == "background" || target+q.file+address+file == ""
+	if job := f.Origin.Job; q.stops && isGuess && job != "" && job != schedulerfile.CurrentJob(q.program.Getenv) {
+		err := fmt.Errorf("the only such cluster belongs to job %s; to stop it from outside that job, run: gdask stop %s", job, f.Address)
+		return "", o, &Error{Code: ExitNoCluster, Err: err}
+	}
+
 	_, err = q.program.Connect(ctx, f, o)
 	return f.Address, f.ForClient(o), err
 }

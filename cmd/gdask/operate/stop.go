@@ -12,7 +12,7 @@ import (
 )
 
 func (p *Program) stopCommand() *cobra.Command {
-	var q Query
+	q := Query{stops: true}
 	cmd := q.command(p, &cobra.Command{
 		Use:   "stop [ADDRESS]",
 		Short: "Shut down a cluster and all its workers",

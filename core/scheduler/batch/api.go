@@ -14,13 +14,19 @@ import (
 
 // Version is the version of these requests. The first schedulers report none, and ignore the
 // fields that they do not know.
-const Version = 3
+const Version = 4
 
 // DropMissingFlag is the feature that version 3 added.
 const DropMissingFlag = "--drop-missing"
 
+// KeepOutdatedFlag is the feature that version 4 added.
+const KeepOutdatedFlag = "--keep-outdated"
+
 // VersionFor returns the first Version that has the features in SubmitRequest.Needs.
 func VersionFor(needs []string) int {
+	if slices.Contains(needs, KeepOutdatedFlag) {
+		return 4
+	}
 	if slices.Contains(needs, DropMissingFlag) {
 		return 3
 	}
@@ -73,6 +79,9 @@ type SubmitRequest struct {
 	// Rerun replaces a finished batch of the same name, instead of resuming it.
 	Rerun bool
 
+	// KeepOutdated resumes a finished batch even if the batches before it have changed.
+	KeepOutdated bool
+
 	// Needs names the features, such as "--rerun", that a scheduler of an earlier [Version] would
 	// ignore. A client does not send the request to such a scheduler.
 	Needs []string
@@ -114,6 +123,7 @@ type Summary struct {
 	Identity      map[string]string `json:"-"`
 	Directory     string            `json:"-"` // see SubmitRequest; may be unknown
 	Warning       string            `json:"-"` // the latest from a task
+	HostProblem   string            `json:"-"` // see state.WorkerPool
 	TaskDirectory string            `json:"-"` // see SubmitRequest
 	Outdated      []int64           `json:"-"` // the --after batches that got more work after this one had started
 }

@@ -26,6 +26,7 @@ type batch struct {
 	workers      names[location]
 	causes       names[cause]
 	done, failed int     // without the dropped tasks, like cancelledCount
+	killed       int     // see status.Batch.KilledLeftovers
 	seconds      float64 // total duration of the tasks that are done
 	failedBefore int     // failed tasks that do not count toward MaxFailures
 	outputEnd    int64
@@ -228,8 +229,16 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 
 // count adds a task to the counts for its state, or takes it out if sign is -1.
 func (b *batch) count(index, sign int) {
-	switch t := b.task(index); {
-	case b.dropped.contains(index):
+	if b.dropped.contains(index) {
+		return
+	}
+
+	t := b.task(index)
+	if t.state != pending && strings.Contains(b.causes.get(t.cause).warning, wire.KilledLeftovers) {
+		b.killed += sign
+	}
+
+	switch {
 	case t.state == done:
 		b.done += sign
 		b.seconds += float64(sign) * float64(t.seconds)
@@ -244,6 +253,7 @@ func (b *batch) count(index, sign int) {
 func (b *batch) recount() {
 	b.done = 0
 	b.failed = 0
+	b.killed = 0
 	b.seconds = 0
 	b.droppedCount = CountTasks(b.dropped)
 

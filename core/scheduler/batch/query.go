@@ -173,6 +173,8 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 		Running:     len(runs),
 		Submitted:   b.Submitted,
 		SecondsLeft: b.secondsLeft(runs),
+
+		KilledLeftovers: b.killed,
 	}
 
 	for _, p := range b.awaits {

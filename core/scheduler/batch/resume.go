@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // resubmit resumes the tasks of the submitted items, and adds the missing ones.
@@ -84,7 +86,7 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 // that gains items while they only gained some too is taken to process one item at a time, and keeps its results.
 func (m *Machine) isStale(b *batch, r *SubmitRequest, gainsItems bool) (after []int64, stale bool) {
 	after, err := m.findDependencies(b, r.After)
-	if err != nil || b.checkFinished() != nil { // they may have expired
+	if err != nil || b.checkFinished() != nil || r.KeepOutdated { // they may have expired
 		return nil, false
 	}
 
@@ -149,7 +151,7 @@ func (m *Machine) extend(b *batch, r *SubmitRequest, items *ItemList) error {
 	b.prefix = prefixOf(&b.Batch, items.Count)
 
 	b.Items = items.Items
-	b.Spec = r.Spec
+	b.Spec = keepJobID(b.Spec, r.Spec)
 	b.Directory = r.Directory
 	b.TaskDirectory = r.TaskDirectory
 	b.ColumnNames = r.ColumnNames
@@ -161,6 +163,25 @@ func (m *Machine) extend(b *batch, r *SubmitRequest, items *ItemList) error {
 	m.awaitDependencies(b)
 	m.reopenDependents(b, false)
 	return nil
+}
+
+// ArrayIDEnv is the variable in which the spec of an array has the random number that stands for its Slurm job.
+const ArrayIDEnv = "SLURM_ARRAY_JOB_ID"
+
+// jobID returns the value of [ArrayIDEnv] in a spec, or "".
+func jobID(spec []byte) string {
+	env, _ := wire.Opaque{Raw: spec}.Field("env")
+	id, _ := env.Field(ArrayIDEnv)
+	return id.Text()
+}
+
+// keepJobID returns spec with the job ID of the batch that it extends, after which tasks have named their files.
+func keepJobID(old, spec []byte) []byte {
+	kept := jobID(old)
+	if id := jobID(spec); id != "" && len(id) == len(kept) { // so the encoding stays valid
+		return bytes.ReplaceAll(spec, []byte(id), []byte(kept))
+	}
+	return spec
 }
 
 func (m *Machine) setEnvironment(b *batch, data []byte) {

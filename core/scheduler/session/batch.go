@@ -315,10 +315,11 @@ func (s *Session) BatchProblems() (problems []status.Reason) {
 	return append(problems, s.batches.machine.Problems()...)
 }
 
-// AddStoreProblem tells the unsettled batches that they may be waiting for the disk.
-func (s *Session) AddStoreProblem(all []batch.Summary) {
+// AddProblems tells batches about the hosts that they lack, and the unsettled ones that they may be waiting for the disk.
+func (s *Session) AddProblems(all []batch.Summary) {
 	for i := range all {
 		b := &all[i]
+		b.HostProblem = s.machine.HostProblem(b.Options.Request.Group)
 		if problem := s.batches.store.Problem(); problem != "" && b.Reason == "" && !b.Settled() {
 			b.Reason = "its results are not being saved: " + problem
 		}

@@ -248,8 +248,7 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 	for wait.Sleep(waitCtx, 2*time.Millisecond) == nil {
 		if c := s.readStartupInfo(); c != nil {
 			_, _ = fmt.Fprintln(s.flags.program.Err, announcement, c.Description)
-			if job := c.Origin.Job; job != "" {
-				s.notef("the cluster is part of job %s, so wait for its batches before the job ends", job)
+			if c.Origin.Job != "" {
 				s.removeExpiredJobs(ctx)
 			}
 

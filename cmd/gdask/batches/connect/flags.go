@@ -91,6 +91,9 @@ func (f *Flags) backgroundFlag() string {
 	return ""
 }
 
+// AddSbatch adds options for the workers' jobs, which --sbatch overrides.
+func (f *Flags) AddSbatch(options []string) { f.sbatch = slices.Concat(options, f.sbatch) }
+
 // sbatchOptions returns the values of --sbatch. An empty one only removes the batch's stored options.
 func (f *Flags) sbatchOptions() []string {
 	return slices.DeleteFunc(slices.Clone(f.sbatch), func(option string) bool { return option == "" })
@@ -127,7 +130,7 @@ func (f *Flags) applyTo(r *record.BatchRequest, from origin) {
 	r.WorkerClass = choose("worker-class", f.class, from.WorkerClass)
 
 	r.Sbatch = f.sbatchOptions()
-	if from.isOwn && !f.flags.Changed("sbatch") {
+	if from.isOwn && len(f.sbatch) == 0 {
 		r.Sbatch = from.Sbatch
 	}
 }

@@ -1,11 +1,13 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -70,13 +72,40 @@ func (s *Session) lookElsewhere(ctx context.Context, r *request, failure error) 
 		}
 	}
 
+	// Projects and the jobs of an array can all have a batch of one name. The caller's own is better than the latest.
+	here, _ := os.Getwd() // may have been removed
+	best := ""
 	for _, dir := range dirs {
-		if found, _ := listStored(ctx, dir, r.batches); len(found) > 0 {
-			s.useDirectory(dir)
-			return true
+		found, _ := listStored(ctx, dir, r.batches)
+		if len(found) == 0 {
+			continue
+		}
+
+		best = cmp.Or(best, dir)
+		if !batch.AreUnrelated(here, found[0].Directory) && s.matchesArrayIndex(dir) {
+			best = dir
+			break
 		}
 	}
-	return false
+
+	if best != "" {
+		s.useDirectory(best)
+	}
+	return best != ""
+}
+
+// arrayIndex returns the index of the job in its array, or "".
+func arrayIndex(getenv func(string) string) string { return getenv("SLURM_ARRAY_TASK_ID") }
+
+// matchesArrayIndex reports false if this job is part of an array, and dir was started with another index or none.
+func (s *Session) matchesArrayIndex(dir string) bool {
+	index := arrayIndex(s.flags.program.Getenv)
+	if index == "" {
+		return true
+	}
+
+	saved, err := readLaunch(dir)
+	return err == nil && arrayIndex(saved.getenv) == index
 }
 
 func hasLaunchFile(dir string) bool {
@@ -117,6 +146,14 @@ func (s *Session) openElsewhere(ctx context.Context, r *request, refusal error) 
 func (s *Session) namePath(r *request) string {
 	digest := sha256.Sum256([]byte(r.name + "/" + r.directory))
 	return filepath.Join(filepath.Dir(s.ownDir), namesDirectory, fmt.Sprintf("%x", digest[:16]))
+}
+
+// linkPaths returns the links to the jobs that last submitted r: one with this job's array index, if it has any, and any job.
+func (s *Session) linkPaths(r *request) []string {
+	if index := arrayIndex(s.flags.program.Getenv); index != "" {
+		return []string{s.namePath(r) + "." + url.PathEscape(index), s.namePath(r)}
+	}
+	return []string{s.namePath(r)}
 }
 
 // lockDirectory selects and locks the cluster to which r adds tasks.
@@ -161,9 +198,13 @@ func (s *Session) findName(ctx context.Context, r *request) error {
 		return nil
 	}
 
-	dirs := s.otherDirectories(false)
-	if target, err := os.Readlink(s.namePath(r)); err == nil && filepath.Base(target) != filepath.Base(s.dir) {
-		dirs = append(dirs, filepath.Join(filepath.Dir(s.dir), filepath.Base(target)))
+	dirs := slices.DeleteFunc(s.otherDirectories(false), func(dir string) bool { return !s.matchesArrayIndex(dir) })
+	for i, path := range s.linkPaths(r) {
+		target, err := os.Readlink(path)
+		dir := filepath.Join(filepath.Dir(s.dir), filepath.Base(target))
+		if err == nil && dir != s.dir && (i == 0 || s.matchesArrayIndex(dir)) { // earlier releases wrote only the last link
+			dirs = append(dirs, dir)
+		}
 	}
 
 	names := []string{r.name}
@@ -201,8 +242,13 @@ func (s *Session) rememberDirectory(r *request) error {
 		return nil
 	}
 
-	_ = os.Remove(s.namePath(r)) // may not exist
-	return os.Symlink(filepath.Join("..", filepath.Base(s.dir)), s.namePath(r))
+	for _, path := range s.linkPaths(r) {
+		_ = os.Remove(path) // may not exist
+		if err := os.Symlink(filepath.Join("..", filepath.Base(s.dir)), path); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // otherHosts returns a remark for errors if the user has other background clusters.

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
@@ -52,7 +53,7 @@ func allowedCPUs() string {
 // with the given settings and groups, and call ready once it has started.
 func ServeInBackground(
 	ctx context.Context, dir string,
-	run func(s *settings.Settings, groups *cluster.Groups, ready func(*cluster.LocalCluster) error) error,
+	run func(ctx context.Context, s *settings.Settings, groups *cluster.Groups, ready func(*cluster.LocalCluster) error) error,
 ) error {
 	lockCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -87,13 +88,18 @@ func ServeInBackground(
 			rotateLog(filepath.Join(dir, logFile))
 		}
 	})
+	watcher.Go(func() {
+		if slurm.AwaitEnd(watchCtx) {
+			stop() // like Slurm's signal, this leaves the batches for a later job
+		}
+	})
 	defer watcher.Wait()
 	defer stop()
 
 	path := filepath.Join(dir, startedFile)
 	defer func() { _ = os.Remove(path) }() // the next launch removes it too
 
-	return run(s, l.groups(dir), func(c *cluster.LocalCluster) error {
+	return run(watchCtx, s, l.groups(dir), func(c *cluster.LocalCluster) error {
 		f := cmp.Or(schedulerfile.Find(c.SchedulerAddress()),
 			&schedulerfile.File{Address: c.SchedulerAddress(), Security: c.Security()})
 		watcher.Go(func() { l.expireGroups(watchCtx, dir, c) })

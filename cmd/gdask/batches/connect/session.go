@@ -70,6 +70,17 @@ func (s *Session) Hint() string {
 	return s.hint
 }
 
+// Job returns the job with which the background cluster ends, or "" if there is none or the session uses another cluster.
+func (s *Session) Job() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.locate != nil {
+		return ""
+	}
+	return s.origin().Job
+}
+
 // Close closes the connections. The cluster keeps running.
 func (s *Session) Close() error {
 	s.mu.Lock()

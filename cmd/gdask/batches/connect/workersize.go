@@ -90,6 +90,10 @@ func (l *launch) setNeeds(ctx context.Context, configured cluster.LocalOptions, 
 			return usagef("a task needs %s, but this Slurm job has %d per node; request them with --gpus-per-node",
 				units.Count(count, "GPU"), l.Needs.GPUs)
 		}
+
+		nodes := max(slurm.AllocatedNodes(l.getenv), 1)
+		perNode := max((configured.Pools[0].Workers+nodes-1)/nodes, 1)
+		l.Needs.GPUs = max(l.Needs.GPUs/perNode, count)
 	}
 
 	// A plugin's class may declare GPUs itself, which a number for its pool would override.

@@ -38,8 +38,11 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 
 	env := f.variables(d, p, in.Environ)
 	scripts, indirect, unread := f.readScripts(p, in)
+	for name, value := range d.jobVariables {
+		d.addImplicit(env, name, value)
+	}
 	d.addArrayVariables(p, env, p.command+scripts, in)
-	d.addJobID(p, env, p.command+scripts+indirect, unread)
+	d.addJobID(p, env, p.command+scripts+indirect, unread, in)
 
 	var argv []any
 	if f.shell.isSet() {
@@ -79,7 +82,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	spec := map[string]any{"args": argv, "dir": specValue(dir), "env": env}
 	files := map[string]placeholder.Template{}
 	for stream, name := range map[string]string{"stdin": f.stdin, "stdout": f.stdout, "stderr": f.stderr} {
-		d.identify("--"+stream, name)
+		d.identify("--"+stream, strings.ReplaceAll(name, d.jobID, "%A"))
 		if name == "-" {
 			return usagef("--%s must name a file, because tasks are not connected to this terminal", stream)
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
@@ -33,6 +34,28 @@ type Input struct {
 
 	// Shell returns the shell that the configuration names for a plain --shell, or "". It may be nil.
 	Shell func() (string, error)
+
+	// Manager returns the cluster manager that the flags or the configuration name, or "". It may be nil.
+	Manager func() string
+}
+
+func (in Input) manager() string {
+	if in.Manager == nil {
+		return ""
+	}
+	return in.Manager()
+}
+
+// staysInJob reports whether the submitter is in a Slurm job, in which the tasks run too.
+func (in Input) staysInJob() bool {
+	return in.getenv("SLURM_JOB_ID") != "" && in.manager() != slurm.Name
+}
+
+func (in Input) userName() string {
+	if account, err := user.Current(); err == nil {
+		return account.Username
+	}
+	return in.getenv("USER")
 }
 
 func (in Input) path(name string) string {
@@ -70,25 +93,35 @@ type Definition struct {
 	Request  batch.SubmitRequest
 	Tasks    int
 	Warnings []string // likely mistakes, to show to the user
+	Sbatch   []string // options for the workers' jobs, from --sbatch-header
 
 	items    *items
 	showDir  bool
 	implicit []string // variables that a dry run omits, because the user did not set them
+
+	jobID        string            // stands for a Slurm job array; see newJobID
+	jobVariables map[string]string // from --sbatch-header
 }
 
 // Define reads the items and defines the batch. args are the arguments after "--".
-func (f *Flags) Define(args []string, in Input) (*Definition, error) {
-	if err := f.check(); err != nil {
-		return nil, err
-	}
-
-	d := &Definition{showDir: f.dir != "", Request: batch.SubmitRequest{
+func (f *Flags) Define(args []string, in Input) (d *Definition, err error) {
+	d = &Definition{jobID: newJobID(), Request: batch.SubmitRequest{
 		ID:       rand.Text(),
 		Name:     f.name,
 		Runtime:  f.Runtime,
 		After:    f.after,
 		Identity: map[string]string{},
 	}}
+	if f.header {
+		if args, err = f.applyHeader(d, args, in); err != nil {
+			return nil, err
+		}
+	}
+	if err := f.check(); err != nil {
+		return nil, err
+	}
+
+	d.showDir = f.dir != ""
 	if err := f.options(&d.Request.Options); err != nil {
 		return nil, err
 	}
@@ -96,8 +129,10 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 		return nil, err
 	}
 
-	var err error
 	args, d.items, err = f.readCommand(args, in)
+	if err == nil && f.set.Changed("colsep") {
+		err = d.items.splitColumns(f.colsep)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +171,7 @@ func (f *Flags) defineSpec(d *Definition, args []string, in Input) error {
 	}
 	f.checkItems(d, p)
 
-	d.Warnings = p.warnings
+	d.Warnings = append(d.Warnings, p.warnings...)
 	d.identify("runtime", f.Runtime)
 	if p.replace != "" {
 		d.identify("--replace", p.replace)
@@ -161,6 +196,7 @@ func (d *Definition) ignoresRows() bool {
 func (f *Flags) check() error {
 	names := []string{
 		"array", "each-line", "csv", "name", "runtime", "dir", "stdin", "stdout", "stderr", "env", "shell", "after", "grace-period",
+		"sbatch-header",
 	}
 
 	var sources []string
@@ -181,6 +217,8 @@ func (f *Flags) check() error {
 	case len(sources) > 1:
 		return usagef("--%s and --%s cannot be combined; for several values per task, use --csv alone",
 			sources[0], sources[1])
+	case f.skipOptions != nil && !f.header:
+		return usagef("--skip-sbatch requires --sbatch-header")
 	case f.null && f.eachLine == "":
 		return usagef("--null requires --each-line")
 	case f.Runtime == "go" || f.Runtime == "python":

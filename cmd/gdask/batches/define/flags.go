@@ -30,14 +30,14 @@ type Flags struct {
 	Runtime string
 	DryRun  bool
 
-	set                        *pflag.FlagSet
-	name, array, eachLine, csv string
-	dir, stdin, stdout, stderr string
-	replace, gracePeriod       string
-	null                       bool
-	shell                      shellFlag
-	env, after                 []string
-	options                    func(*batch.Options) error
+	set                          *pflag.FlagSet
+	name, array, eachLine, csv   string
+	dir, stdin, stdout, stderr   string
+	replace, gracePeriod, colsep string
+	null, header                 bool
+	shell                        shellFlag
+	env, after, skipOptions      []string
+	options                      func(*batch.Options) error
 }
 
 // AddTo adds the flags to set. It must be called before Define.
@@ -46,9 +46,13 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 	set.StringVar(&f.array, "array", "", "run a task for each number in these `ranges`, such as 1-100, 0-100:5 or 1,5,7-9")
 	set.StringVar(&f.eachLine, "each-line", "", "run a task for each line of this `file`; - is standard input")
 	set.BoolVarP(&f.null, "null", "0", false, "the items of --each-line end with NUL, as from find -print0")
+	set.StringVarP(&f.colsep, "colsep", "C", "", "split each item into the columns {1}, {2} and so on at this regular `expression`")
 	set.StringVar(&f.csv, "csv", "",
 		"run a task for each row of this `file`, whose first row names the columns; - is standard input")
 	set.StringVarP(&f.replace, "replace", "I", "", "use this `text` as the placeholder for the item, and leave {} unchanged")
+
+	set.BoolVar(&f.header, "sbatch-header", false, "take the batch's settings from the script's #SBATCH lines, and set sbatch's variables")
+	set.StringSliceVar(&f.skipOptions, "skip-sbatch", nil, "`names` of #SBATCH options to leave out, such as mail-type,mail-user")
 
 	set.StringVar(&f.name, "name", "", "`name` of the batch; submitting the same batch again resumes it")
 	set.StringSliceVar(&f.after, "after", nil, "start when this `batch` has succeeded (repeatable)")

@@ -51,6 +51,7 @@ func (p *parser) addLiteralBraces(text string, bare bool) {
 	found := anyBraces().FindString(text)
 	switch {
 	case p.command == "" || (p.replace != "" && found == "{}"):
+	case strings.ContainsAny(found, " $;\"") && !strings.HasPrefix(found, "{="): // a program, as for awk or jq
 	case p.Columns+len(p.Ranges) > 0:
 		p.literal = append(p.literal, found)
 	case itemBraces().MatchString(text) && (bare || p.piped) && !takesBraces().MatchString(p.command):
@@ -71,6 +72,9 @@ func (p *parser) warnOfLiteralBraces() {
 	}
 
 	placeholders := "{}, {.}, {/}, {/.}, {//}"
+	if p.literal[0] == "{1}" && p.Columns == 1 {
+		others += " (for columns, add --colsep)"
+	}
 	if len(p.names) > 1 || (len(p.names) == 1 && !p.isNumbered()) {
 		placeholders = "{" + strings.Join(p.names, "}, {") + "}"
 	}
@@ -187,7 +191,7 @@ func FlagRemedy(name string) string {
 		"bar eta progress":                     "use --wait, which shows the progress",
 		"r no-run-if-empty q quote will-cite":  "omit it: that is the default",
 		"n N L X m max-args max-lines xargs":   "each task gets one item, as {}; for several values, use --csv",
-		"C colsep header":                      "use --csv FILE, with a first row that names the columns, and {COLUMN}",
+		"header":                               "use --csv FILE, with a first row that names the columns, and {COLUMN}",
 		"a arg-file d delimiter":               "use --each-line FILE, with -0 if the items end with NUL",
 		"P max-procs":                          "use -j",
 		"link xapply":                          "pair the lists with :::+",

@@ -35,7 +35,7 @@ func TestDefine_Habits(t *testing.T) {
 		{"a", lines, "grep -E a{1} {}", "warning: …\ngrep -E a{1} a"},
 		{"", "", "rm {1}.tmp ::: a b :::+ c", "usage: …same length"},
 		{"", "--shell=sh", "e ::: $(x) :::", "usage: …empty"},
-		{"", "", "e ::: a", "warning: the items after ::: are appended…\ne a"},
+		{"", "", "e ::: a", "e a"},
 		{"a", lines, "e {%.fq} {lr} {}", "warning: {%.fq} is left unchanged, like other braces; the placeholders are {}, {.}, {/}, {/.}, {//} and {#}\n" +
 			"e '{%.fq}' {lr} a"},
 		{"a", lines + "-I @", "e {} @", "e {} a"},
@@ -57,7 +57,7 @@ func TestDefine_Habits(t *testing.T) {
 		{"a\n#b", lines, "e {}", "warning: standard input, line 2 starts with #…"},
 		{"a\nb", "--csv -", "e {}", "warning: the first row…"},
 		{"job.sh\nb", "--csv -", "e {}", "warning: the first row…"},
-		{"", "--array 1", "bash job.sh", "warning: #SBATCH lines are ignored (--mem=4G)…\nbash job.sh"},
+		{"", "--array 1", "bash job.sh", "warning: #SBATCH lines are ignored; to apply them, add --sbatch-header…\nbash job.sh"},
 		{"", "", "bash job.sh", "warning: …SLURM_ARRAY_TASK_ID is not set"},
 		{"", "", "./job.sh", "warning: ./job.sh has Bash syntax…"},
 		{"", "", "sbatch job.sh", "sbatch job.sh"},

@@ -3,13 +3,16 @@ package define
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 )
@@ -20,9 +23,8 @@ const (
 )
 
 var (
-	fileWord  = lazyregexp.New(`[^\s;&|<>()'"]+`)
-	directive = lazyregexp.New(`(?m)^#SBATCH[ \t]+[^#\r\n]*`)
-	comment   = lazyregexp.New(`(?m)^\s*#.*`)
+	fileWord = lazyregexp.New(`[^\s;&|<>()'"]+`)
+	comment  = lazyregexp.New(`(?m)^\s*#.*`)
 
 	scriptName  = lazyregexp.New(`[\w$~{}./-]*\.(sh|bash|env|py|R|pl|jl)\b|\./[\w./-]+`)
 	sourcedFile = lazyregexp.New(`(?m)(?:^|[;&]|\bthen)\s*(?:source|\.) +((?:\$\([^)]*\)|[^\s;&|<>()])+)`)
@@ -55,7 +57,7 @@ func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread strin
 		}
 	}
 
-	if len(p.Ranges) == 0 {
+	if len(p.Ranges) == 0 && !f.header {
 		return direct, "", ""
 	}
 
@@ -129,17 +131,16 @@ func readScript(path string) []byte {
 }
 
 // addArrayVariables gives the tasks of --array the variables of a Slurm job array, unless env has
-// them. text is the command and its scripts. Workers add SLURM_ARRAY_JOB_ID.
+// them. text is the command and its scripts.
 func (d *Definition) addArrayVariables(p *parser, env map[string]any, text string, in Input) {
 	submitsJob := strings.Contains(d.Request.Command, "sbatch ")
-	if lines := directive().FindAllString(text, -1); lines != nil && !submitsJob {
-		options := strings.Fields(strings.ReplaceAll(strings.Join(lines, " "), "#SBATCH", ""))
-		p.warnf("#SBATCH lines are ignored (%s); use flags such as --array, --threads, --memory, --time-limit, "+
-			"--gpus, --partition and --stdout, or --sbatch for the others", strings.Join(options, " "))
+	if strings.Contains(text, "\n#SBATCH") && !submitsJob && d.jobVariables == nil && d.Request.ID != "" { // a retry has no ID
+		p.warnf("#SBATCH lines are ignored; to apply them, add --sbatch-header")
 	}
 
 	if len(p.Ranges) == 0 {
-		if strings.Contains(text, "SLURM_ARRAY_TASK_ID") && env["SLURM_ARRAY_TASK_ID"] == nil && !submitsJob {
+		hasIndex := env["SLURM_ARRAY_TASK_ID"] != nil || (in.getenv("SLURM_ARRAY_TASK_ID") != "" && in.staysInJob())
+		if strings.Contains(text, "SLURM_ARRAY_TASK_ID") && !hasIndex && !submitsJob {
 			p.warnf("SLURM_ARRAY_TASK_ID is not set; use --array, or --env 'SLURM_ARRAY_TASK_ID={#}'")
 		}
 		return
@@ -152,6 +153,7 @@ func (d *Definition) addArrayVariables(p *parser, env map[string]any, text strin
 	}
 
 	variables := map[string]any{
+		batch.ArrayIDEnv:         d.jobID,
 		"SLURM_ARRAY_TASK_ID":    placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Field: 1}}},
 		"SLURM_ARRAY_TASK_COUNT": fmt.Sprint(p.Count),
 		"SLURM_ARRAY_TASK_MIN":   fmt.Sprint(lowest),
@@ -163,37 +165,56 @@ func (d *Definition) addArrayVariables(p *parser, env map[string]any, text strin
 	}
 
 	for name, value := range variables {
-		if env[name] == nil {
-			env[name] = value
-			d.implicit = append(d.implicit, name)
-		}
+		d.addImplicit(env, name, value)
 	}
 }
 
-// addJobID gives each task of --array its own SLURM_JOB_ID, after which scripts name their scratch directories. Under
-// sbatch it has one, but here tasks share a job or have none. text is the command and its scripts. The variable is
-// set only if they name it, since other programs take it as a sign of a real job.
-func (d *Definition) addJobID(p *parser, env map[string]any, text, unread string) {
-	names := slices.DeleteFunc(jobIDName().FindAllString(text, -1), func(name string) bool { return env[name] != nil })
-	if len(p.Ranges) > 0 && len(names) == 0 && unread != "" && env["SLURM_JOB_ID"] == nil {
-		p.warnf("SLURM_JOB_ID is not unique, in case %s uses it: tasks share that of their worker's job, or have none; "+
-			"name files after ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID instead", unread)
-	}
-	if len(p.Ranges) == 0 || len(names) == 0 {
-		return
-	}
-
-	if use := needsRealJob().FindString(comment().ReplaceAllString(text, "")); use != "" {
-		p.warnf("%s is not unique: tasks share that of their worker's job, or have none. It is unchanged because of %q; "+
-			"name files after ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID instead", names[0], use)
-		return
-	}
-	p.warnf("each task gets its own %s, which is not that of a Slurm job", names[0])
-
-	// Ten digits or more exceed any real ID, and the random ones keep concurrent batches apart.
-	prefix := fmt.Sprint(900_000_000 + rand.IntN(100_000_000))
-	for _, name := range names {
-		env[name] = placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: prefix}, {}}}
+// addImplicit sets a variable unless --env does.
+func (d *Definition) addImplicit(env map[string]any, name string, value any) {
+	if env[name] == nil {
+		env[name] = value
 		d.implicit = append(d.implicit, name)
+	}
+}
+
+// newJobID returns a number above Slurm's job IDs, which scripts can still use as a 32-bit seed. It is random, since
+// the batches of all clusters may share a scratch directory.
+func newJobID() string {
+	const lowest = 1_000_000_000
+	return strconv.Itoa(lowest + rand.IntN(math.MaxInt32-lowest))
+}
+
+// addJobID gives each task that would be a job under sbatch its own SLURM_JOB_ID, after which scripts name their scratch
+// directories. text is the command and its scripts. Without --sbatch-header, the variable is set only if they name it,
+// since other programs take it as a sign of a real job.
+func (d *Definition) addJobID(p *parser, env map[string]any, text, unread string, in Input) {
+	hasHeader := d.jobVariables != nil
+	if len(p.Ranges) == 0 && !hasHeader {
+		return
+	}
+
+	const advice = "name files after ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID instead"
+	names := slices.DeleteFunc(jobIDName().FindAllString(text, -1), func(name string) bool { return env[name] != nil })
+	use := needsRealJob().FindString(comment().ReplaceAllString(text, ""))
+
+	switch inJob := in.staysInJob(); {
+	case inJob && len(names) > 0:
+		p.warnf("all tasks have this job's %s; if each needs its own, add --env %[1]s=${%[1]s}000{#}", names[0])
+	case use != "" && len(names) > 0:
+		p.warnf("%s is not unique: tasks share that of their worker's job, or have none. It is unchanged because of %q; "+advice, names[0], use)
+	case inJob:
+	case hasHeader && use == "":
+		d.inventJobID(env, "SLURM_JOB_ID", "SLURM_JOBID")
+	case len(names) > 0:
+		p.warnf("each task gets its own %s, which is not that of a Slurm job", names[0])
+		d.inventJobID(env, names...)
+	case unread != "" && env["SLURM_JOB_ID"] == nil:
+		p.warnf("SLURM_JOB_ID is not unique, in case %s uses it: tasks share that of their worker's job, or have none; "+advice, unread)
+	}
+}
+
+func (d *Definition) inventJobID(env map[string]any, names ...string) {
+	for _, name := range names {
+		d.addImplicit(env, name, placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: d.jobID}, {}}})
 	}
 }

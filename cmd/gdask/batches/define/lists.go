@@ -1,6 +1,7 @@
 package define
 
 import (
+	"cmp"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -142,21 +143,26 @@ func appendCombinations(rows []byte, prefix string, lists [][]string) []byte {
 
 // appendItems adds placeholders for the lists to a command that would not get their items, as GNU parallel does.
 func (f *Flags) appendItems(p *parser, args []string) []string {
-	text := strings.Join(slices.Concat(args, f.env, []string{f.stdin, f.dir}), " ")
-	if !p.isNumbered() || strings.Contains(text, "GDASK_ITEM") || !isConstant(p.probe().parse(text)) {
+	if !p.isNumbered() {
 		return args
 	}
 
-	p.warnf("the items after ::: are appended to the command; write {} where they belong, or pass ::: on by adding --array 1")
-
-	args = slices.Clone(args)
+	var columns []string
 	for _, name := range p.names {
-		args = append(args, "{"+name+"}")
+		columns = append(columns, "{"+name+"}")
 	}
-	return args
+	if i := slices.Index(args, cmp.Or(f.replace, "{}")); i >= 0 && f.colsep != "" {
+		return slices.Concat(args[:i], columns, args[i+1:])
+	}
+
+	text := strings.Join(slices.Concat(args, f.env, []string{f.stdin, f.dir}), " ")
+	if strings.Contains(text, "GDASK_ITEM") || !isConstant(p.probe().parse(text)) {
+		return args
+	}
+	return slices.Concat(args, columns)
 }
 
-// isNumbered reports whether the columns are lists after :::. A CSV header cannot have only numbers.
+// isNumbered reports whether the columns come from ::: or --colsep. A CSV header cannot have only numbers.
 func (it *items) isNumbered() bool {
 	return len(it.names) > 0 && strings.Trim(strings.Join(it.names, ""), "0123456789") == ""
 }

@@ -38,7 +38,7 @@ func (f *Flags) Redefine(b *batch.Definition, args []string, in Input) (warnings
 		return nil, err
 	}
 
-	d := &Definition{Request: batch.SubmitRequest{
+	d := &Definition{jobID: newJobID(), Request: batch.SubmitRequest{
 		Runtime:  b.Runtime,
 		Command:  quoteAll(args),
 		Items:    b.Items,
@@ -145,6 +145,10 @@ func (f *Flags) keepOmitted(d *Definition, b *batch.Definition, hasCommand bool)
 
 	env, _ := spec["env"].(map[string]any)
 	oldEnv, _ := old["env"].(map[string]any)
+	if oldEnv[batch.ArrayIDEnv] == nil && slices.Contains(d.implicit, batch.ArrayIDEnv) { // an earlier release's batch keeps its number
+		delete(env, batch.ArrayIDEnv)
+	}
+
 	keepsUserVariable := false
 	for name, value := range oldEnv {
 		isImplicit := slices.Contains(d.implicit, name)

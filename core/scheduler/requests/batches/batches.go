@@ -456,7 +456,7 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 			}
 
 			found, err := m.List(l.Machine(), r.Batches)
-			l.Session().AddStoreProblem(found)
+			l.Session().AddProblems(found)
 			return found, err
 		})
 		if settled && err == nil {

@@ -1,0 +1,24 @@
+package define
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestDefine_Colsep(t *testing.T) {
+	for _, c := range []struct{ input, separator, command, want string }{
+		{"a.x\tb\r\nc.y\td", `\t`, "e {2} {1.}", "e b a\ne d c"},
+		{" a , b c,", ",", "e", "e a 'b c' ''"},
+		{"a   b", `\s+`, "e {} z", "e a b z"},
+		{"a,b\nc", ",", "e {1}-{2}", "warning: standard input, line 2 has 1 of 2 columns…\ne a-b\ne c-"},
+		{"", ",", "e {1} {2}", ""},
+		{"a|b", "|", "e", "usage: …regular expression"},
+		{"a", "(", "e", "usage: invalid --colsep…"},
+	} {
+		expect(t, c, outcome(define(c.input, "--each-line - --colsep "+c.separator, strings.Fields(c.command)...)), c.want)
+	}
+
+	expect(t, "lists", outcome(define("", "-C ,", "e", "{3}{2}", ":::", "a,b", ":::", "c")), "e cb")
+	expect(t, "array", outcome(define("", "-C , --array 1", "e")), "usage: --colsep requires…")
+	expect(t, "awk", outcome(define("", "", "awk", "{s += $1} END {print s}", ":::", "a")), "awk '{s += $1} END {print s}' a")
+}

@@ -1,0 +1,206 @@
+package define
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/builtin/cluster/slurm"
+	"github.com/gdask/gdask/sdk/helper/units"
+)
+
+// placementOptions only say where or when a job runs, so they can apply to the workers' jobs.
+var placementOptions = strings.Fields("partition account qos constraint prefer reservation nodelist exclude exclusive clusters " +
+	"licenses tmp hint threads-per-core nice comment wckey gres gres-flags")
+
+// defaultOptions describe what every task gets anyway.
+var defaultOptions = strings.Fields("nodes=1 nodes=1-1 ntasks=1 ntasks-per-node=1 export=all requeue= open-mode=truncate mail-type=none")
+
+// header is the translation of a script's #SBATCH lines.
+type header struct {
+	options   map[string]string // by long name; the last one counts
+	flags     map[string]string // of gdask submit
+	placement []string          // options for sbatch
+}
+
+// applyHeader implements --sbatch-header. It sets the flags that the command line omits, and returns the command.
+func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, error) {
+	i := slices.IndexFunc(args, func(arg string) bool { return slurm.ParseHeader(string(readScript(in.path(arg)))) != nil })
+	if i < 0 {
+		return nil, usagef("--sbatch-header: the command names no script of at most %d KiB that starts with #SBATCH lines; "+
+			"write it as in: gdask submit --sbatch-header -- job.sh", maxScriptBytes>>10)
+	}
+
+	script := string(readScript(in.path(args[i])))
+	h := &header{options: map[string]string{"job-name": filepath.Base(args[i])}, flags: map[string]string{}}
+	for _, o := range slurm.ParseHeader(script) {
+		if !slices.Contains(f.skipOptions, o.Name) {
+			h.options[o.Name] = o.Value
+		}
+	}
+
+	var refused, names []string
+	for _, name := range slices.Sorted(maps.Keys(h.options)) {
+		if !f.translate(h, name, d.jobID, in) {
+			refused = append(refused, strings.TrimSuffix("--"+name+"="+h.options[name], "="))
+			names = append(names, name)
+		}
+	}
+	if refused != nil {
+		return nil, usagef("%s has #SBATCH options that a batch cannot honor: %s; to run without them, add --skip-sbatch=%s",
+			args[i], strings.Join(refused, " "), strings.Join(names, ","))
+	}
+
+	if err := f.setFlags(d, h, in); err != nil {
+		return nil, err
+	}
+	d.jobVariables = f.jobVariables(h, in)
+
+	// Like sbatch, this needs neither ./ nor permission to execute. The path is absolute because of --chdir.
+	args = slices.Clone(args)
+	args[i] = filepath.Clean(in.path(args[i]))
+	if first, _, _ := strings.Cut(script, "\n"); i == 0 && strings.HasPrefix(first, "#!") {
+		args = append(strings.Fields(first[2:]), args...)
+	}
+	return args, nil
+}
+
+// translate adds an option to h.flags or h.placement, and reports whether a batch can honor it.
+func (f *Flags) translate(h *header, name, jobID string, in Input) (ok bool) {
+	value := h.options[name]
+	if name == "gres" && strings.HasPrefix(value+":", "gpu:") && !strings.Contains(value, ",") {
+		name = "gpus"
+		value = cmp.Or(strings.TrimPrefix(value[3:], ":"), "1")
+	}
+
+	switch name {
+	case "job-name": // --name would keep the script from running a second time
+	case "array":
+		if f.array == "" {
+			h.flags["array"], h.flags["limit"], _ = strings.Cut(value, "%")
+		}
+	case "cpus-per-task":
+		h.flags["threads"] = value
+	case "chdir":
+		h.flags["dir"] = value
+	case "time":
+		limit, valid := units.ParseSlurmTime(value)
+		h.flags["time-limit"] = (limit + time.Minute - 1).Truncate(time.Minute).String() // Slurm rounds up too
+		return valid
+	case "mem", "mem-per-cpu":
+		size := slurm.Directive{Value: value}.Mebibytes()
+		if name == "mem-per-cpu" {
+			size *= f.threadsWith(h)
+		}
+		h.flags["memory"] = fmt.Sprint(size, "MiB")
+		return size > 0
+	case "gpus", "gpus-per-node", "gpus-per-task":
+		h.flags["gpus"] = value[strings.LastIndexByte(value, ':')+1:]
+		if strings.Contains(value, ":") {
+			h.placement = append(h.placement, "--gres=gpu:"+value)
+		}
+	case "input", "output", "error":
+		flag := map[string]string{"input": "stdin", "output": "stdout", "error": "stderr"}[name]
+		h.flags[flag], ok = f.fileName(h, value, jobID, in)
+		return ok || f.set.Changed(flag)
+	default:
+		if !slices.Contains(placementOptions, name) || (name == "gres" && strings.Contains(value, "gpu")) {
+			return slices.Contains(defaultOptions, name+"="+strings.ToLower(value))
+		}
+		if !f.set.Changed(name) {
+			h.placement = append(h.placement, strings.TrimSuffix("--"+name+"="+value, "="))
+		}
+	}
+	return true
+}
+
+func (f *Flags) threadsWith(h *header) int {
+	text := h.options["cpus-per-task"]
+	if f.set.Changed("threads") {
+		text = f.set.Lookup("threads").Value.String()
+	}
+	n, _ := strconv.Atoi(text) // setFlags reports an invalid one
+	return max(n, 1)
+}
+
+// fileName turns one of sbatch's file name patterns into placeholders, if it can.
+func (f *Flags) fileName(h *header, pattern, jobID string, in Input) (name string, ok bool) {
+	pairs := []string{"%%", "\x00", "%x", h.options["job-name"], "%u", in.userName(), "%j", jobID + "{#}", "%J", jobID + "{#}", "%A", jobID}
+	if f.array+h.options["array"] != "" {
+		pairs = append(pairs, "%a", cmp.Or(f.replace, "{}"))
+	}
+
+	name = strings.NewReplacer(pairs...).Replace(pattern)
+	return strings.ReplaceAll(name, "\x00", "%"), !strings.ContainsAny(name, `%\`)
+}
+
+// setFlags applies h. As with sbatch, the command line takes precedence.
+func (f *Flags) setFlags(d *Definition, h *header, in Input) error {
+	if h.options["output"] != "" && h.options["error"] == "" {
+		h.flags["stderr"] = cmp.Or(f.stdout, h.flags["stdout"])
+	}
+	if f.set.Changed("jobs") {
+		delete(h.flags, "limit")
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(h.flags)) {
+		if value := h.flags[name]; value != "" && !f.set.Changed(name) {
+			if err := f.set.Set(name, value); err != nil {
+				return usagef("--sbatch-header: %w", err)
+			}
+		}
+	}
+
+	switch options := strings.Join(h.placement, " "); {
+	case options == "":
+	case in.manager() == slurm.Name:
+		d.Sbatch = h.placement
+	case in.manager() == "":
+		return usagef("the #SBATCH options %s need --cluster slurm; to run elsewhere without them, name another --cluster, such as local, "+
+			"or use --skip-sbatch", options)
+	default:
+		d.Warnings = append(d.Warnings, fmt.Sprintf("the #SBATCH options %s do not apply to --cluster %s", options, in.manager()))
+	}
+	return nil
+}
+
+// jobVariables returns what sbatch would tell the script about its request. Workers add what depends on the node.
+func (f *Flags) jobVariables(h *header, in Input) map[string]string {
+	host, _ := os.Hostname() // omitted if unknown
+	threads := strconv.Itoa(f.threadsWith(h))
+	variables := map[string]string{
+		"ENVIRONMENT":             "BATCH",
+		"SLURM_JOB_NAME":          h.options["job-name"],
+		"SLURM_JOB_USER":          in.userName(),
+		"SLURM_SUBMIT_DIR":        in.Dir,
+		"SLURM_SUBMIT_HOST":       host,
+		"SLURM_CPUS_PER_TASK":     threads,
+		"SLURM_CPUS_ON_NODE":      threads,
+		"SLURM_JOB_CPUS_PER_NODE": threads,
+	}
+	for name := range strings.FieldsSeq("NTASKS NPROCS NNODES JOB_NUM_NODES TASKS_PER_NODE") {
+		variables["SLURM_"+name] = "1"
+	}
+	for name := range strings.FieldsSeq("ntasks-per-node gpus gpus-per-node gpus-per-task") {
+		variables["SLURM_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))] = h.options[name]
+	}
+	if f.set.Changed("gpus") {
+		variables["SLURM_GPUS_ON_NODE"] = f.set.Lookup("gpus").Value.String()
+	}
+
+	memory, _ := units.ParseBytes(f.set.Lookup("memory").Value.String()) // may be empty
+	if h.options["mem-per-cpu"] != "" {
+		variables["SLURM_MEM_PER_CPU"] = fmt.Sprint(int(memory>>20) / f.threadsWith(h))
+	} else if memory > 0 {
+		variables["SLURM_MEM_PER_NODE"] = fmt.Sprint(memory >> 20)
+	}
+
+	maps.DeleteFunc(variables, func(_, value string) bool { return value == "" })
+	return variables
+}

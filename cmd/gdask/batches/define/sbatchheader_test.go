@@ -1,0 +1,59 @@
+//go:build unix
+
+package define
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+)
+
+func defineHeader(t *testing.T, dir, header, flags, manager string) (*Definition, error) {
+	t.Helper()
+	script := "#!/bin/bash -l\n\n#SBATCH " + header + "\ntool\n#SBATCH --too-late\n"
+	if err := os.WriteFile(filepath.Join(dir, "job.sh"), []byte(script), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return defineIn(Input{Dir: dir, Manager: func() string { return manager }}, "--sbatch-header "+flags, "job.sh", "x")
+}
+
+func TestHeader_TranslatesOrRefuses(t *testing.T) {
+	dir := t.TempDir()
+	for _, c := range []struct{ header, flags, manager, want string }{
+		{header: `-a 3 -J "my fit" -o %x.%a%% # -e other`, want: "RUN >'my fit.3%' 2>&1"},
+		{header: "--array 1-9 --out=o%a --error e%a -i in", flags: "--array 5", want: "RUN <in >o5 2>e5"},
+		{header: "-N1 -n 1 --export=ALL -D sub", want: "(cd " + dir + "/sub && RUN)"},
+		{header: "-n 4 --mail-type=END -o %N", want: "usage: …--mail-type=END --ntasks=4 --output=%N; " +
+			"to run without them, add --skip-sbatch=mail-type,ntasks,output"},
+		{header: "--mail-type=END -o %N", flags: "--skip-sbatch=mail-type --stdout=o", want: "RUN >o 2>&1"},
+		{header: "--mem=0 -t soon", want: "usage: …--mem=0 --time=soon"},
+		{header: "-p long", want: "usage: the #SBATCH options --partition=long need --cluster slurm…"},
+		{header: "-p long", manager: "local", want: "warning: the #SBATCH options --partition=long do not apply to --cluster local\nRUN"},
+	} {
+		got := outcome(defineHeader(t, dir, c.header, c.flags, c.manager))
+		expect(t, c.header, strings.ReplaceAll(got, "/bin/bash -l "+dir+"/job.sh x", "RUN"), c.want)
+	}
+}
+
+func TestHeader_SetsOptions(t *testing.T) {
+	const header = "-a 1-9%2 -c2 --mem-per-cpu=1G -t 1:30 --gres=gpu:a100:2 --exclusive -q long -o %A_%a"
+	dir := t.TempDir()
+	d, err := defineHeader(t, dir, header, "--threads 3", "slurm")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	o := d.Request.Options
+	if d.Tasks != 9 || o.Limit != 2 || o.Threads != 3 || o.Memory != 3<<30 || o.TimeLimit != 2*time.Minute || o.Request.GPUs != 2 {
+		t.Errorf("got %d tasks with %+v", d.Tasks, o)
+	}
+	expect(t, "sbatch", strings.Join(d.Sbatch, " "), "--exclusive --gres=gpu:a100:2 --qos=long")
+
+	again, _ := defineHeader(t, dir, header, "", "slurm")
+	if !reflect.DeepEqual(again.Request.Identity, d.Request.Identity) {
+		t.Error("the same script would not resume its batch")
+	}
+}
