@@ -157,6 +157,7 @@ export interface Batch {
   cancelled: number;
   running: number;
   dropped?: number;
+  killed_leftovers?: number;
   stopping?: number;
   submitted: string;
   finished: string;
