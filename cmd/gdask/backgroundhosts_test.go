@@ -148,6 +148,14 @@ func TestBackgroundCluster_ArrayJobsHaveTheirOwnBatches(t *testing.T) {
 		s := u.session("SLURM_JOB_ID="+c.job+" SLURM_ARRAY_TASK_ID="+c.index, filepath.Base(u.state)+"@"+c.owner)
 		s.run("submit", "--name=part", "--wait", "--", "printenv", "SLURM_JOB_ID").wantOut(t, exitOK, c.owner+"\n")
 	}
+
+	// Earlier releases wrote no link for the index.
+	links, _ := filepath.Glob(filepath.Join(filepath.Dir(u.state), ".names", "*.1"))
+	if len(links) != 1 || os.Remove(links[0]) != nil {
+		t.Fatalf("cannot remove %q", links)
+	}
+	s := u.session("SLURM_JOB_ID=604 SLURM_ARRAY_TASK_ID=1", filepath.Base(u.state)+"@601")
+	s.run("submit", "--name=part", "--wait", "--", "printenv", "SLURM_JOB_ID").wantOut(t, exitOK, "601\n")
 }
 
 func TestSubmit_ArrayIDIsUniqueAndStable(t *testing.T) {

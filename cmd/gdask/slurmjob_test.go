@@ -122,3 +122,11 @@ advice=$(gdask stop background 2>&1) || ${advice##*run: }`)
 	r, _ := runInProject(t, env, "bash "+job)
 	r.want(t, exitOK, "stopped background")
 }
+
+func TestAllocation_TemporaryDirectoryFollowsSubmitter(t *testing.T) {
+	slurmtest.Start(t, 3)
+
+	inAllocation(t, `unset TMPDIR
+gdask submit --cluster slurm-allocation --wait -- printenv TMPDIR
+TMPDIR=/var/tmp gdask submit --cluster slurm-allocation --wait -- printenv TMPDIR`).wantOut(t, exitOK, "/tmp\n/var/tmp\n")
+}

@@ -299,6 +299,9 @@ func choose(running []*schedulerfile.File, name string) (*schedulerfile.File, er
 			found = append(found, f)
 		}
 		list.WriteString("\n  " + strings.TrimSpace(f.Cluster+" "+f.Address))
+		if f.Origin.Job != "" {
+			list.WriteString(" (job " + f.Origin.Job + ")")
+		}
 	}
 
 	switch {

@@ -123,6 +123,7 @@ type Summary struct {
 	Identity      map[string]string `json:"-"`
 	Directory     string            `json:"-"` // see SubmitRequest; may be unknown
 	Warning       string            `json:"-"` // the latest from a task
+	ArrayIndex    string            `json:"-"` // of the Slurm job that submitted it, if that is part of an array
 	HostProblem   string            `json:"-"` // see state.WorkerPool
 	TaskDirectory string            `json:"-"` // see SubmitRequest
 	Outdated      []int64           `json:"-"` // the --after batches that got more work after this one had started

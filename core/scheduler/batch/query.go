@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -152,9 +153,17 @@ func (m *Machine) summarize(s Scheduler, batches []*batch) []Summary {
 			Outdated:      m.changedDependencies(b, map[*batch]bool{}),
 			Warning:       b.warning,
 			TaskDirectory: b.TaskDirectory,
+			ArrayIndex:    b.arrayIndex(),
 		}
 	}
 	return all
+}
+
+// arrayIndex reads one entry of command.EncodeSubmitter's format. Decoding all would slow down a list of thousands of batches.
+func (b *batch) arrayIndex() string {
+	_, rest, _ := bytes.Cut(b.environment, []byte("=session=SLURM_ARRAY_TASK_ID="))
+	index, _, _ := bytes.Cut(rest, []byte{0})
+	return string(index)
 }
 
 func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {

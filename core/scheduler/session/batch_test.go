@@ -112,7 +112,7 @@ func (h *batchHarness) assign(extra map[string]any) (*Worker, *wire.ComputeTask)
 
 func (h *batchHarness) summary() batch.Summary {
 	all := must(h.Batches().List(h.machine, nil))
-	h.AddStoreProblem(all)
+	h.AddProblems(all)
 	return all[0]
 }
 

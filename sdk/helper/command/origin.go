@@ -128,6 +128,8 @@ func (o Origin) variables(s Submitter, worker map[string]string) map[string]stri
 			all[name] = o.replay(name, value, all[name])
 		case !submitted && !inSession && o.passesOn(name, worker):
 			all[name] = value
+		case !submitted && o.IsStep && name == "TMPDIR": // Slurm gives every step one
+			all[name] = value
 		}
 	}
 	return all

@@ -82,7 +82,7 @@ func (s *Session) lookElsewhere(ctx context.Context, r *request, failure error) 
 		}
 
 		best = cmp.Or(best, dir)
-		if !batch.AreUnrelated(here, found[0].Directory) && s.matchesArrayIndex(dir) {
+		if !batch.AreUnrelated(here, found[0].Directory) && s.matchesArrayIndex(&found[0]) {
 			best = dir
 			break
 		}
@@ -94,18 +94,12 @@ func (s *Session) lookElsewhere(ctx context.Context, r *request, failure error) 
 	return best != ""
 }
 
-// arrayIndex returns the index of the job in its array, or "".
-func arrayIndex(getenv func(string) string) string { return getenv("SLURM_ARRAY_TASK_ID") }
+// arrayIndex returns the index of this job in its array, or "".
+func (s *Session) arrayIndex() string { return s.flags.program.Getenv("SLURM_ARRAY_TASK_ID") }
 
-// matchesArrayIndex reports false if this job is part of an array, and dir was started with another index or none.
-func (s *Session) matchesArrayIndex(dir string) bool {
-	index := arrayIndex(s.flags.program.Getenv)
-	if index == "" {
-		return true
-	}
-
-	saved, err := readLaunch(dir)
-	return err == nil && arrayIndex(saved.getenv) == index
+// matchesArrayIndex reports false if this job is part of an array, and b was submitted with another index or none.
+func (s *Session) matchesArrayIndex(b *batch.Summary) bool {
+	return s.arrayIndex() == "" || s.arrayIndex() == b.ArrayIndex
 }
 
 func hasLaunchFile(dir string) bool {
@@ -149,8 +143,9 @@ func (s *Session) namePath(r *request) string {
 }
 
 // linkPaths returns the links to the jobs that last submitted r: one with this job's array index, if it has any, and any job.
+// Earlier releases wrote only the latter.
 func (s *Session) linkPaths(r *request) []string {
-	if index := arrayIndex(s.flags.program.Getenv); index != "" {
+	if index := s.arrayIndex(); index != "" {
 		return []string{s.namePath(r) + "." + url.PathEscape(index), s.namePath(r)}
 	}
 	return []string{s.namePath(r)}
@@ -198,12 +193,10 @@ func (s *Session) findName(ctx context.Context, r *request) error {
 		return nil
 	}
 
-	dirs := slices.DeleteFunc(s.otherDirectories(false), func(dir string) bool { return !s.matchesArrayIndex(dir) })
-	for i, path := range s.linkPaths(r) {
-		target, err := os.Readlink(path)
-		dir := filepath.Join(filepath.Dir(s.dir), filepath.Base(target))
-		if err == nil && dir != s.dir && (i == 0 || s.matchesArrayIndex(dir)) { // earlier releases wrote only the last link
-			dirs = append(dirs, dir)
+	dirs := s.otherDirectories(false)
+	for _, path := range s.linkPaths(r) {
+		if target, err := os.Readlink(path); err == nil && filepath.Base(target) != filepath.Base(s.dir) {
+			dirs = append(dirs, filepath.Join(filepath.Dir(s.dir), filepath.Base(target)))
 		}
 	}
 
@@ -215,7 +208,7 @@ func (s *Session) findName(ctx context.Context, r *request) error {
 			return fmt.Errorf("cannot tell whether batch %s was already submitted %s: %w; "+
 				"move %s aside if you no longer need its batches", r.name, where, err, dir)
 		}
-		if len(found) == 0 {
+		if len(found) == 0 || !s.matchesArrayIndex(&found[0]) {
 			continue
 		}
 

@@ -155,6 +155,8 @@ func describe(pools []scaling.Pool, idle time.Duration) string {
 		case p.Target > 0 && cluster.StartsHere(p.Manager):
 			parts = append(parts, "with "+units.Count(p.Target*p.Threads, "thread"))
 			continue
+		case a == nil && p.Manager == slurm.AllocationName:
+			size = units.Count(p.Target, "worker")
 		case a != nil && a.Maximum > 0:
 			size = fmt.Sprintf("%d to %s", a.Minimum, units.Count(a.Maximum, "job"))
 		case a != nil:

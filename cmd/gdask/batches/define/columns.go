@@ -29,8 +29,12 @@ func (it *items) splitColumns(expression string) error {
 	}
 
 	all := batch.Items{Columns: 1}
+	widest := 1
 	for index := 1; index <= it.Count; index++ {
-		all.Columns = max(all.Columns, len(split(index)))
+		if n := len(split(index)); n > all.Columns {
+			all.Columns = n
+			widest = index
+		}
 	}
 
 	hasWarned := false
@@ -38,8 +42,8 @@ func (it *items) splitColumns(expression string) error {
 		values := split(index)
 		if len(values) < all.Columns && !hasWarned {
 			hasWarned = true
-			it.warnings = append(it.warnings, fmt.Sprintf("%s has %d of %d columns, so the others are empty arguments; "+
-				`to split at any run of blanks, use --colsep '\s+'`, it.locate(index), len(values), all.Columns))
+			it.warnings = append(it.warnings, fmt.Sprintf("%s has %d of %d columns, so the others are empty arguments; compare it with %s",
+				it.locate(index), len(values), all.Columns, it.locate(widest)))
 		}
 
 		for _, value := range append(values, make([]string, all.Columns-len(values))...) {

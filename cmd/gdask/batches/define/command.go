@@ -52,7 +52,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 		argv = f.shellCommand(d, s, in, env, scripts)
 		argv = append(argv, s.rewrite(env))
 	} else {
-		d.Request.Label = filepath.Base(args[0])
+		d.Request.Label = filepath.Base(cmp.Or(d.script, args[0]))
 		if strings.ContainsAny(args[0], " \t\n=") {
 			d.Request.Label = "command" // it may be a whole command line, and read-only users see the label
 		}
@@ -93,6 +93,9 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	}
 
 	if err := checkFiles(p.items, dir, files); err != nil {
+		if f.header {
+			err = fmt.Errorf("%w, or %%a to the script's --output and --error", err)
+		}
 		return &UsageError{err}
 	}
 

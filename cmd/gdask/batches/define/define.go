@@ -101,6 +101,7 @@ type Definition struct {
 
 	jobID        string            // stands for a Slurm job array; see newJobID
 	jobVariables map[string]string // from --sbatch-header
+	script       string            // that has the header
 }
 
 // Define reads the items and defines the batch. args are the arguments after "--".

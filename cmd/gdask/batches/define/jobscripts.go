@@ -202,8 +202,7 @@ func (d *Definition) addJobID(p *parser, env map[string]any, text, unread string
 		p.warnf("all tasks have this job's %s; if each needs its own, add --env %[1]s=${%[1]s}000{#}", names[0])
 	case use != "" && len(names) > 0:
 		p.warnf("%s is not unique: tasks share that of their worker's job, or have none. It is unchanged because of %q; "+advice, names[0], use)
-	case inJob:
-	case hasHeader && use == "":
+	case hasHeader && use == "" && !inJob:
 		d.inventJobID(env, "SLURM_JOB_ID", "SLURM_JOBID")
 	case len(names) > 0:
 		p.warnf("each task gets its own %s, which is not that of a Slurm job", names[0])

@@ -53,6 +53,9 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 		}
 	}
 	if refused != nil {
+		if slices.Contains(names, "output") || slices.Contains(names, "error") {
+			refused = append(refused, "(file names can have only %A, %a, %j, %u and %x; --stdout and --stderr replace them)")
+		}
 		return nil, usagef("%s has #SBATCH options that a batch cannot honor: %s; to run without them, add --skip-sbatch=%s",
 			args[i], strings.Join(refused, " "), strings.Join(names, ","))
 	}
@@ -60,6 +63,7 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 	if err := f.setFlags(d, h, in); err != nil {
 		return nil, err
 	}
+	d.script = args[i]
 	d.jobVariables = f.jobVariables(h, in)
 
 	// Like sbatch, this needs neither ./ nor permission to execute. The path is absolute because of --chdir.

@@ -26,7 +26,8 @@ func TestHeader_TranslatesOrRefuses(t *testing.T) {
 		{header: `-a 3 -J "my fit" -o %x.%a%% # -e other`, want: "RUN >'my fit.3%' 2>&1"},
 		{header: "--array 1-9 --out=o%a --error e%a -i in", flags: "--array 5", want: "RUN <in >o5 2>e5"},
 		{header: "-N1 -n 1 --export=ALL -D sub", want: "(cd " + dir + "/sub && RUN)"},
-		{header: "-n 4 --mail-type=END -o %N", want: "usage: …--mail-type=END --ntasks=4 --output=%N; " +
+		{header: "-n 4 --mail-type=END -o %N", want: "usage: …--mail-type=END --ntasks=4 --output=%N " +
+			"(file names can have only %A, %a, %j, %u and %x; --stdout and --stderr replace them); " +
 			"to run without them, add --skip-sbatch=mail-type,ntasks,output"},
 		{header: "--mail-type=END -o %N", flags: "--skip-sbatch=mail-type --stdout=o", want: "RUN >o 2>&1"},
 		{header: "--mem=0 -t soon", want: "usage: …--mem=0 --time=soon"},
