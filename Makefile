@@ -66,7 +66,7 @@ SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/sta
 # These packages test concurrent code within one process.
 IN_PROCESS := ./core/scheduler ./core/scheduler/loop ./core/scheduler/journal ./sdk/internal/client ./sdk/worker/internal/engine ./sdk/wire
 # These packages test through child processes, which are the test binary again. The race detector would instrument all of them.
-COMMANDS := ./cmd/gdask $(addprefix ./cmd/gdask/,bench chaos install) ./core/cluster/settings ./core/docs ./sdk/conformance/...
+COMMANDS := ./cmd/gdask $(addprefix ./cmd/gdask/,bench chaos install) ./core/cluster/settings ./core/doctest ./sdk/conformance/...
 SIMULATION := ./core/scheduler/simulation
 # make test leaves out the examples, the simulation and the tools for developers, each of which links most of gdask.
 AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/... $(SIMULATION)
@@ -181,7 +181,7 @@ left-out = $(filter $(subst /...,%,$(AUXILIARY)),$(1))$(shell grep -ls 'testing.
 
 test-long: build ## run what test and the race targets leave out: slow tests of the command and of sequential packages, memory tests, and a tiny bench-scale
 	$(GO_TEST) -parallel 8 -timeout 20m $(foreach p,$(call packages,$(SEQUENTIAL) $(COMMANDS)),$(if $(call left-out,$(p)),$(p)))
-	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
+	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/doctest ./sdk/helper/sharedmemory
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 	@$(REPORT_KUBERNETES)
 
@@ -199,8 +199,8 @@ compatible-lists: venv ## record the commit RELEASED as a release that make comp
 	$(COMPATIBLE_TEST) -run '^TestReleased' -released $(RELEASED)
 
 manual: build venv ## run the commands in README.md and core/docs, and check their output
-	GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) $(GO) test -tags manual -vet=off -count=1 -timeout 40m -parallel 2 ./core/docs \
-	  -run '^($(shell grep -l '^//go:build manual' core/docs/*_test.go | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd'|' -))$$'
+	GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) $(GO) test -tags manual -vet=off -count=1 -timeout 40m -parallel 2 ./core/doctest \
+	  -run '^($(shell grep -l '^//go:build manual' core/doctest/*_test.go | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd'|' -))$$'
 
 pages: ## regenerate the reference pages in core/docs: keys, commands and features
 	$(GO) test ./cmd/gdask -count=1 -run TestGeneratedPages -write-pages
@@ -360,7 +360,7 @@ bench-scale: build $(if $(filter none,$(DASK_SIZES)),,venv) ## measure a schedul
 # $(call option,NAME,VALUE) is a flag, unless the value is empty.
 option = $(if $(2),-$(1) '$(2)')
 
-compare: build venv ## compare Go tasks on gdask with Python tasks on Dask (see core/docs/performance.md)
+compare: build venv ## compare Go tasks on gdask with Python tasks on Dask (see core/docs/reference/performance.md)
 	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(COMMAND)
 
 compare-client: build venv ## compare short calls through gdask.Client and through Dask's client; RAY=PYTHON adds Ray

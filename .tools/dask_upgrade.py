@@ -20,8 +20,8 @@ FINGERPRINTING = Path("sdk/python/tests/unit/fingerprinting.py")
 PINNED = [
     TABLE,
     Path("cmd/gdask/version.go"),
-    Path("core/docs/kubernetes.md"),
-    Path("core/docs/platforms.md"),
+    Path("core/docs/operate/kubernetes.md"),
+    Path("core/docs/reference/platforms.md"),
     Path("core/scheduler/dashboard/ui/tests/jupyterlab-requirements.txt"),
     Path("examples/worker-python/gdask-plugin-worker-warm"),
     Path("sdk/python/pyproject.toml"),

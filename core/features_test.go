@@ -13,7 +13,7 @@ import (
 )
 
 // featuresFile is the feature comparison of gdask and Dask.
-const featuresFile = "core/docs/testdata/dask-features.yaml"
+const featuresFile = "cmd/gdask/pages/dask-features.yaml"
 
 // keywords lists the arguments of Dask's LocalCluster. Each must be documented.
 var keywords = strings.Fields(`

@@ -225,7 +225,7 @@ var architecturePath = regexp.MustCompile("`((?:core|plugins|sdk|builtin|cmd|exa
 // core/ARCHITECTURE.md and its companion pages exists.
 func TestArchitecture_ReferencesExist(t *testing.T) {
 	var paths [][]string
-	for _, page := range []string{"core/ARCHITECTURE.md", "core/CONTRIBUTING.md", "core/DESIGN.md", "core/docs/protocol-extensions.md"} {
+	for _, page := range []string{"core/ARCHITECTURE.md", "core/CONTRIBUTING.md", "core/DESIGN.md", "sdk/wire/EXTENSIONS.md"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

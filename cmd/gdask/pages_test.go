@@ -26,7 +26,7 @@ func TestGeneratedPages(t *testing.T) {
 			return pages.Keys(keys, settings.ClusterFlagKeys())
 		},
 		"dask-features.md": func() (string, error) {
-			text, err := os.ReadFile(filepath.Join(checkout(t), "core", "docs", "testdata", "dask-features.yaml"))
+			text, err := os.ReadFile(filepath.Join(checkout(t), "cmd", "gdask", "pages", "dask-features.yaml"))
 			if err != nil {
 				return "", err
 			}
@@ -45,7 +45,7 @@ func TestGeneratedPages(t *testing.T) {
 			continue // the page includes gdask chaos
 		}
 
-		file := filepath.Join(checkout(t), "core", "docs", name)
+		file := filepath.Join(checkout(t), "core", "docs", "reference", name)
 		if *writePages {
 			if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 				t.Error(err)
@@ -54,7 +54,7 @@ func TestGeneratedPages(t *testing.T) {
 		}
 
 		if now, err := os.ReadFile(file); err != nil || string(now) != text {
-			t.Errorf("core/docs/%s is not what the program says now (%v); run make pages", name, err)
+			t.Errorf("core/docs/reference/%s is not what the program says now (%v); run make pages", name, err)
 		}
 	}
 }

@@ -45,8 +45,8 @@ func firstProgram(t *testing.T) (dir string) {
 
 func TestManual_OldestPython(t *testing.T) {
 	for page, release := range map[string]string{
-		"python-functions.md": gdaskprogram.OldestPython,
-		"dask.md":             interpreter.OldestPython,
+		"use/python-functions.md": gdaskprogram.OldestPython,
+		"start/dask.md":           interpreter.OldestPython,
 	} {
 		text, err := os.ReadFile(filepath.Join(checkout(t), "core", "docs", page))
 		if err != nil {

@@ -2,7 +2,7 @@ package config
 
 import "fmt"
 
-// The limits on one source of configuration. They are documented in core/docs/limits.md.
+// The limits on one source of configuration. They are documented in core/docs/reference/limits.md.
 const (
 	maxFileSize = 1 << 20
 

@@ -1,5 +1,5 @@
 // Quickstart starts a local cluster, runs a function on it, and prints the results. See
-// core/docs/first-program.md for a walkthrough. Run it from this directory:
+// core/docs/start/first-program.md for a walkthrough. Run it from this directory:
 //
 //	go run .
 package main

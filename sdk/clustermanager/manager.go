@@ -12,7 +12,7 @@
 //
 // Jobs then receive the token or certificates that they need to connect.
 //
-// For a step-by-step guide, see core/docs/write-a-cluster-manager.md.
+// For a step-by-step guide, see core/docs/plugins/write-a-cluster-manager.md.
 package clustermanager
 
 import (

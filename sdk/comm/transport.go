@@ -3,7 +3,7 @@
 // transports keyed by scheme. Code outside a transport must not assume TCP, since a
 // connection can be any net.Conn.
 //
-// See core/docs/write-a-protocol.md for a tutorial that goes from an empty directory to a
+// See core/docs/plugins/write-a-protocol.md for a tutorial that goes from an empty directory to a
 // cluster running your own protocol.
 package comm
 

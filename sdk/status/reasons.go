@@ -8,7 +8,7 @@ import (
 // Reason is a single finding: a bottleneck, or a note on where time or memory is going.
 type Reason struct {
 	// Code is a machine-readable identifier such as "slow-worker". The codes are listed
-	// in core/docs/dashboard.md.
+	// in core/docs/operate/dashboard.md.
 	Code  string `json:"code"`
 	Level Level  `json:"level"`
 	Text  string `json:"text"` // human-readable sentence

@@ -27,5 +27,5 @@
 // the child process, and Execute receives a [HostedValue] that refers to it.
 //
 // Package workertest runs tasks in tests, without a cluster. For a step-by-step tutorial,
-// see core/docs/write-a-worker-class.md.
+// see core/docs/plugins/write-a-worker-class.md.
 package worker

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
-// Features is the content of core/docs/testdata/dask-features.yaml.
+// Features is the content of cmd/gdask/pages/dask-features.yaml.
 type Features struct {
 	Differences []string // the most important differences
 	Sections    []FeatureSection
@@ -69,7 +69,7 @@ client, scheduler, workers and clusters, using Dask's terminology.
 
 A feature is **supported** if it works as in Dask, **differs** if its behavior or API is different, **missing** if gdask
 does not have it, and **gdask only** if Dask does not have it. The sections on clusters map Dask's cluster API to the Go API
-and the command line. For the cluster classes in the Python package, see [Use gdask from Python](dask.md).`
+and the command line. For the cluster classes in the Python package, see [Use gdask from Python](../start/dask.md).`
 
 // FeaturesPage returns the page that lists the differences from Dask.
 func FeaturesPage(f Features) string {

@@ -26,14 +26,14 @@ var keyGroups = []keyGroup{
 		`cluster.n-workers cluster.threads-per-worker cluster.memory-limit worker-class worker-config worker-secrets
 		cluster.runtimes cluster.processes cluster.manager distributed.worker.resources cluster.name
 		cluster.local-directory temporary-directory distributed.worker.lifetime`},
-	{"Adaptive scaling", "See [Start and scale a cluster](clusters.md).",
+	{"Adaptive scaling", "See [Start and scale a cluster](../operate/clusters.md).",
 		`cluster.adapt.minimum cluster.adapt.maximum cluster.adapt.minimum-cores cluster.adapt.maximum-cores
 		cluster.adapt.minimum-memory cluster.adapt.maximum-memory cluster.adapt.target-duration
 		cluster.adapt.interval cluster.adapt.wait-count cluster.adapt distributed.adaptive`},
 	{"Worker pools", "NAME is a pool name of your choice. `pools.NAME.adapt` accepts the same keys as `cluster.adapt`.",
 		`pools.NAME.n-workers pools.NAME.threads-per-worker pools.NAME.memory-limit pools.NAME.worker-class
 		pools.NAME.resources pools.NAME.adapt pools`},
-	{"Memory and spilling", "See [Manage worker memory](memory.md).",
+	{"Memory and spilling", "See [Manage worker memory](../use/memory.md).",
 		`distributed.worker.memory.target distributed.worker.memory.spill distributed.worker.memory.pause
 		distributed.worker.memory.terminate distributed.worker.memory.max-spill
 		distributed.worker.memory.spill-compression distributed.worker.memory cluster.shared-memory
@@ -41,7 +41,7 @@ var keyGroups = []keyGroup{
 	{"Addresses and protocols", "",
 		`cluster.host cluster.interface cluster.scheduler-port cluster.contact-address protocol distributed.comm.default-scheme
 		distributed.comm.timeouts websocket-headers`},
-	{"Authentication and encryption", "See [Secure a cluster](security.md).",
+	{"Authentication and encryption", "See [Secure a cluster](../operate/security.md).",
 		`token token-file allow-unauthenticated security distributed.comm.tls.ca-file distributed.comm.tls.scheduler
 		distributed.comm.tls.worker distributed.comm.tls.client distributed.comm
 		distributed.scheduler.blocked-handlers distributed.worker.blocked-handlers
@@ -49,7 +49,7 @@ var keyGroups = []keyGroup{
 	{"Dashboard", "",
 		`cluster.dashboard-address cluster.worker-dashboard-address distributed.scheduler.http distributed.dashboard
 		cluster.dashboard-hosts cluster.dashboard-frame-origins cluster.dashboard-allow-other-users distributed.scheduler.dashboard`},
-	{"Logs, traces and profiles", "See [Monitor and inspect a cluster](operating.md).",
+	{"Logs, traces and profiles", "See [Monitor and inspect a cluster](../operate/operating.md).",
 		`log-level log-format log-file scheduler.otlp-endpoint plugins.hide-output distributed.admin
 		distributed.diagnostics distributed.worker.profile scheduler.dump-directory`},
 	{"Task scheduling", "",
@@ -59,7 +59,7 @@ var keyGroups = []keyGroup{
 		distributed.scheduler.default-data-size distributed.scheduler.bandwidth
 		distributed.scheduler.active-memory-manager`},
 	{"Failures, restarts and idle clusters",
-		"See [Handle errors](failures.md) and [Restart and upgrade a scheduler](restarts.md).",
+		"See [Handle errors](../use/failures.md) and [Restart and upgrade a scheduler](../operate/restarts.md).",
 		`distributed.scheduler.allowed-failures distributed.scheduler.worker-ttl cluster.death-timeout
 		scheduler.worker-grace scheduler.client-grace scheduler.interrupt-grace
 		scheduler.state-directory scheduler.journal scheduler.journal-name
@@ -70,22 +70,22 @@ var keyGroups = []keyGroup{
 		`distributed.worker.preload distributed.worker.preload-argv distributed.scheduler.preload
 		distributed.scheduler.preload-argv distributed.nanny`},
 	{"Client programs", "Workers run your program's functions in a copy of the program.", "programs"},
-	{"Batches", "See [Run commands in batches](batches.md).", "submit"},
-	{"SSH", "For `cluster.manager: ssh`. See [Run workers on other machines](other-machines.md#ssh).",
+	{"Batches", "See [Run commands in batches](../start/batches.md).", "submit"},
+	{"SSH", "For `cluster.manager: ssh`. See [Run workers on other machines](../operate/other-machines.md#ssh).",
 		"plugins.cluster.ssh.config.hosts plugins.cluster.ssh"},
-	{"Slurm", "For `cluster.manager: slurm` and `slurm-allocation`. See [Run workers on other machines](other-machines.md#slurm).",
+	{"Slurm", "For `cluster.manager: slurm` and `slurm-allocation`. See [Run workers on other machines](../operate/other-machines.md#slurm).",
 		"plugins.cluster.slurm plugins.cluster.slurm-allocation"},
-	{"Kubernetes", "For `cluster.manager: kubernetes`. See [Run gdask on Kubernetes](kubernetes.md).",
+	{"Kubernetes", "For `cluster.manager: kubernetes`. See [Run gdask on Kubernetes](../operate/kubernetes.md).",
 		"plugins.cluster.kubernetes.config.image plugins.cluster.kubernetes"},
-	{"Admission", "See [Write an admission plugin](write-an-admission-plugin.md).", "admission plugins.admission"},
+	{"Admission", "See [Write an admission plugin](../plugins/write-an-admission-plugin.md).", "admission plugins.admission"},
 	{"Plugins",
-		"KIND is `worker`, `comm`, `cluster` or `admission`, and NAME is the plugin's name. See [Install and manage plugins](plugins.md).",
+		"KIND is `worker`, `comm`, `cluster` or `admission`, and NAME is the plugin's name. See [Install and manage plugins](../plugins/plugins.md).",
 		`plugins.dirs plugins.KIND.NAME.config plugins.KIND.NAME.config-file plugins.KIND.NAME.version
 		plugins.KIND.NAME.checksum plugins.KIND plugins`},
 	{"Deprecated keys", "These keys still work, but print a warning that names the replacement.", "cluster"},
 }
 
-const keysIntro = `See [Configure gdask](configuration.md) for where to set keys and how to write values. Each entry below lists a key's
+const keysIntro = `See [Configure gdask](../operate/configuration.md) for where to set keys and how to write values. Each entry below lists a key's
 description, type, default, flag and environment variable. ` + "`gdask config print`" + ` prints the current value of every key on your machine,
 and ` + "`gdask config schema`" + ` prints a JSON Schema for editors.
 

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Layout of a batch's output file; see core/docs/journal-format.md.
+// Layout of a batch's output file; see core/scheduler/journal/FORMAT.md.
 const (
 	OutputVersionLine = "gdask output 1\n"
 	OutputHeaderSize  = 32

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 )
 
-// The format is described in core/docs/journal-format.md.
+// The format is described in core/scheduler/journal/FORMAT.md.
 const (
 	formatVersion = 2
 	versionPrefix = "gdask journal "

@@ -1,6 +1,6 @@
 // Package journal stores the scheduler's records in a directory, so that the next
 // scheduler can continue after a crash or a planned restart. The format is described in
-// core/docs/journal-format.md.
+// core/scheduler/journal/FORMAT.md.
 //
 // Callers only touch a queue in memory. One goroutine, the [writer], takes records from it
 // and supervises the I/O, which runs on other goroutines because it may hang.

@@ -1,4 +1,4 @@
-// Package simulation checks the promises of core/docs/guarantees.md against the real system: a scheduler with
+// Package simulation checks the promises of core/docs/reference/guarantees.md against the real system: a scheduler with
 // its journals, worker engines and Go clients, all in one [testing/synctest] bubble. Only the network and the
 // journals' disks are simulated, and time passes only while everything waits.
 //

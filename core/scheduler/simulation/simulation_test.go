@@ -112,7 +112,7 @@ func TestSimulation_RestartsWorkers(t *testing.T) {
 
 // TestGuarantees_MatchManual checks that the page and the checker name the same guarantees.
 func TestGuarantees_MatchManual(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guarantees.md")
+	page, err := os.ReadFile("../../docs/reference/guarantees.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-"""Worker classes written in Python. See core/docs/write-a-python-worker-class.md.
+"""Worker classes written in Python. See core/docs/plugins/write-a-python-worker-class.md.
 
 This module is imported by workers and by `gdask config check`, so it must not import Dask eagerly.
 """

@@ -1,5 +1,5 @@
 // Package store keeps batches and their output in a directory. The format is described in
-// core/docs/journal-format.md.
+// core/scheduler/journal/FORMAT.md.
 package store
 
 import (

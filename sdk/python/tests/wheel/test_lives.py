@@ -1,6 +1,6 @@
 """Tests that the lives of a key stay apart, and that a call has taken effect when it returns.
 
-See core/docs/guarantees.md. The clients and workers reach the scheduler through proxies, which hold back a stream
+See core/docs/reference/guarantees.md. The clients and workers reach the scheduler through proxies, which hold back a stream
 where a test needs a request to overtake it.
 """
 

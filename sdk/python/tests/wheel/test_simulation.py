@@ -1,4 +1,4 @@
-"""Hold gdask.Client to core/docs/guarantees.md, on a real cluster whose client connections are delayed and reset.
+"""Hold gdask.Client to core/docs/reference/guarantees.md, on a real cluster whose client connections are delayed and reset.
 
 A seed chooses the workloads, delays and resets. Threads and processes are scheduled by the operating system, so
 a seed that has failed may need several runs to fail again. To search other seeds:

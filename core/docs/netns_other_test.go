@@ -1,8 +1,0 @@
-//go:build manual && unix && !linux
-
-package docs
-
-import "testing"
-
-// useOwnNetwork is supported only on Linux.
-func useOwnNetwork(*testing.T) bool { return false }
