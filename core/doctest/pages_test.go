@@ -36,7 +36,7 @@ func otherPages(t *testing.T) []string {
 			if err == nil && d.IsDir() && (path == docs || d.Name() == "node_modules" || d.Name()[0] == '.') {
 				return fs.SkipDir
 			}
-			if filepath.Ext(path) == ".md" {
+			if filepath.Ext(path) == ".md" && path != root+"/sdk/programhost/CONTRACT.md" { // its blocks have comments for another test
 				files = append(files, path)
 			}
 			return err
