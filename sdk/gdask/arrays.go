@@ -6,6 +6,11 @@ import "github.com/gdask/gdask/sdk/task"
 // Python receives it as a numpy.ndarray, whereas a slice becomes a list. As a parameter
 // or result type, it accepts Python arrays in any memory layout, provided that T can
 // represent their elements exactly.
+//
+// The elements must be booleans, integers, float32 or float64. Masked arrays and other
+// element types are rejected; convert them with astype, or return a [Table]. A NumPy array
+// can also be decoded as nested slices of rows, or as one flat slice. With the dask worker
+// class, a plain slice becomes a tuple instead of a list.
 type Array[T task.Element] = task.Array[T]
 
 // ArrayOf returns an Array backed by data, without copying. If shape is omitted, the
@@ -47,4 +52,7 @@ func ArrayOf[T task.Element](data []T, shape ...int) Array[T] {
 //		}
 //		return ipc.NewReaderFromMessageReader(&messages{all})
 //	}
+//
+// With the dask worker class, Go cannot read Arrow arrays or deeply nested tables. Return a
+// top-level pyarrow.Table instead.
 type Table = task.Table

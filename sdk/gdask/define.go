@@ -15,6 +15,11 @@ import (
 // Each method takes a context, whose deadline and OpenTelemetry span context are passed to
 // the function's context. Its other values are not sent. When the context is done, the calls
 // that have not finished are cancelled.
+//
+// The deadline is compared with the worker's clock, and no attempt starts after it. Calls
+// that are pure or have a Key get no deadline, because several callers may share them. To
+// pass on a request's W3C trace headers without an OpenTelemetry SDK, use
+// TraceContext.Extract from go.opentelemetry.io/otel/propagation. Baggage is not sent.
 type Task[A, R any] struct {
 	single  *Function[R]              // runs one call
 	chunked *Function[chunkResult[R]] // runs several items of a stream
@@ -75,6 +80,9 @@ func (t *Task[A, R]) With(o Options) *Task[A, R] {
 // Pure returns a copy of t whose calls with equal arguments share one task, which runs only
 // once while any future for it exists. Since such a task can have several callers, it gets
 // the deadline of none. Streams run every item regardless.
+//
+// After the program changes, the same call is a different task, so it never returns a
+// result of the old code.
 func (t *Task[A, R]) Pure() *Task[A, R] {
 	clone := *t
 	clone.pure = true
@@ -95,6 +103,8 @@ func isDeclaredPure(key wire.Key) bool {
 // ReadOnly returns a copy of t whose function promises not to modify its argument, which is
 // then not copied. Use it if many calls read the same large table. A function that breaks
 // the promise fails, or corrupts the input of other tasks.
+//
+// The worker warns if it notices a modification, but it only samples large slices.
 func (t *Task[A, R]) ReadOnly() *Task[A, R] {
 	clone := *t
 	clone.readOnly = true

@@ -43,6 +43,8 @@ type Function[R any] struct {
 // The function must not modify its arguments. Large arguments are mapped from memory
 // shared by the processes on a machine, and writing to them fails the task. If the write
 // happens in a goroutine that the function started, it crashes the process.
+//
+// Unlike with [Define], the caller's deadline and trace do not reach the task.
 func Func[R any](name string, fn any) *Function[R] {
 	f := newFunction[R](name, fn)
 	if f.err == nil {

@@ -38,11 +38,16 @@ type Options struct {
 	Priority float64
 
 	// Retries is the number of times a failed task is retried, unless its error is [Permanent].
+	//
+	// A retry runs on another worker if one is free or soon will be. If every attempt fails,
+	// the future returns the last error. [ErrReschedule] does not use up a retry.
 	Retries int
 
 	// RetryDelay is how long the first retry waits, without occupying a worker. The delay doubles
 	// with each retry, up to ten minutes, and may be exceeded by a quarter of a second. Zero retries
 	// immediately.
+	//
+	// A scheduler restart ends the wait.
 	RetryDelay time.Duration
 
 	// Workers restricts the task to workers with the given addresses, names or hosts. If
@@ -62,6 +67,9 @@ type Options struct {
 
 	// Memory is the number of bytes of its worker's memory limit that the task reserves while
 	// running. It limits how many tasks run concurrently, and is not enforced.
+	//
+	// Stored results do not count against reservations. If the worker has no limit, the bytes
+	// are reserved from the machine's memory.
 	Memory int64
 
 	// Timeout limits how long each attempt of the task may run; every retry gets the full
@@ -77,6 +85,8 @@ type Options struct {
 	// grace period equal to the timeout, clamped to between one second and one minute.
 	// They are then given to other tasks, even if the function is still running. "gdask
 	// status" lists such functions.
+	//
+	// The timeout does not advance while the worker is suspended, as by "scontrol suspend".
 	Timeout time.Duration
 
 	// Annotations holds named values that the task can read with [CurrentTask] and that

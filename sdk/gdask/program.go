@@ -96,6 +96,8 @@ type PythonOptions struct {
 	// files, and directories, which are included recursively. Workers receive the program
 	// as a single file, so it must read data with a call such as
 	// pkgutil.get_data(__name__, "rates.csv").
+	//
+	// With an embed.FS, also list these paths in the embed directive.
 	Include []string
 
 	// Interpreter is the path of the Python interpreter on the workers. It defaults to
@@ -136,6 +138,17 @@ type PythonOptions struct {
 // the process frozen and kills it after five minutes, or after about 20 seconds if it
 // uses no CPU time. Most libraries release the GIL. Python functions cannot be actors and
 // cannot submit tasks.
+//
+// If a function is still running shortly after its timeout, the worker kills its process.
+//
+// A time.Time is passed as a timezone-aware datetime, and a time.Duration as an int of
+// nanoseconds. A [Table] is passed as a pyarrow.Table, or as a pandas.DataFrame if the
+// parameter has that annotation. A struct's field names become dict keys, unless a field
+// has a tag such as msgpack:"name". Go cannot read results that are sets, DataFrames or
+// naive datetimes.
+//
+// What a function prints appears in the terminal, prefixed with the worker's name. Its log
+// messages go to the worker's log.
 func PythonProgram(file string, o PythonOptions) *Program {
 	return &Program{sync.OnceValues(func() (string, error) {
 		content, err := o.executable(file)

@@ -31,6 +31,23 @@ type ScatterOptions struct {
 // Scatter distributes values round-robin to workers and returns a future for each. If no
 // worker is running, Scatter waits for one. Scattered values cannot be recomputed, so a
 // value is lost if every worker that holds it is lost.
+//
+// The future of a lost value fails with a [*CancelledError].
+//
+// Without Scatter, a client uploads an argument once per task, and warns if a graph's
+// arguments exceed 10 MB. The scheduler sends a repeated argument of a few kilobytes or
+// more to each gdask worker about once, but to Dask workers with every task. A map whose
+// keys are not strings is also sent every time, because its encoding differs between calls.
+//
+// Hosts pass values of 256 KiB or more on to each other, and one worker fetches a value for
+// its whole host. Each host sends it to at most three others, unless
+// ReplicateOptions.BranchingFactor is larger. If a transfer fails or is silent for 10
+// seconds, a gdask worker tries another holder. These transfers have a CRC-32C checksum
+// between gdask workers, and are repeated after a mismatch. Transfers to and from clients
+// have no checksum. The same rules apply to results that many hosts need.
+//
+// A broadcast returns once every worker has the value or has been removed. Removal takes
+// about 30 seconds for a lost host, and worker-ttl for a frozen one.
 func Scatter[T any](ctx context.Context, c *Client, values []T, o ScatterOptions) ([]*Future[T], error) {
 	items := make([]client.Item, len(values))
 	for i := range values {

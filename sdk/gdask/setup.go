@@ -36,6 +36,9 @@ type Setup[V any] struct{ function *Function[any] }
 // their tasks take turns, and the function runs again at each change. A task fails instead of
 // waiting for one that has a [TaskClient] open. The runs share results only through Options.Key, and
 // through pure calls that [Function.Delay] created for another client than [DefaultClient].
+//
+// A task also fails after waiting five minutes for its turn. Actor methods do not wait, and
+// see the latest setup.
 func DefineSetup[V any](name string, fn func(context.Context, V) error) *Setup[V] {
 	s := &Setup[V]{Func[any](name, fn)}
 	if s.function.err == nil {

@@ -29,6 +29,11 @@ import (
 //
 // The sequence runs in another goroutine, and has returned when the loop ends. The exception is
 // a sequence that is blocked, for example on a channel, which stops at its next item.
+//
+// A chunk holds about 25 ms of work and at most about 1 MiB. Stream reads up to four chunks
+// per thread ahead, and sends items from a slow source as they arrive. Worker classes,
+// admission plugins and the dashboard see one task per chunk, whose function is NAME.chunk.
+// This task succeeds even if some of its items fail.
 func (t *Task[A, R]) Stream(ctx context.Context, c *Client, items iter.Seq[A]) iter.Seq2[R, error] {
 	return t.stream(ctx, c, items, true)
 }

@@ -11,6 +11,9 @@ import (
 // A Variable is a value shared by all Go and Python clients and tasks that use the same
 // name. It holds a future if T is a *Future. It persists until Delete is called, even
 // after all clients have closed.
+//
+// To update a variable based on its current value, hold a [Lock] while reading and writing
+// it.
 type Variable[T any] struct {
 	c *Client
 	v *client.Variable

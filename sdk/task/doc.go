@@ -50,6 +50,15 @@
 // Decoding fails if two keys of a map become equal. Keys that do not stay equal (==) between
 // processes, such as times in a loaded zone, cause one warning per process and map type.
 //
+// The == operator compares a time's Location pointer and monotonic clock reading, and neither
+// can be sent. Use t.UTC(), Unix seconds or a string as the key. A worker does not spill a map
+// whose keys would change.
+//
+// # Numbers
+//
+// A number is converted to a parameter's type if that type can represent it exactly. For
+// example, 3.0 is a valid int argument, but 3.5 fails the task.
+//
 // # Times
 //
 // A time keeps its time zone but loses its monotonic clock reading. A time in time.Local
