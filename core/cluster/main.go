@@ -18,6 +18,17 @@
 // [LocalOptions].Manager selects how workers are started: "local" or "subprocess" on this
 // machine; "ssh", "slurm" or "kubernetes" on other machines; or a plugin for any other
 // system. To write such a plugin, see package clustermanager.
+//
+// # Restarts
+//
+// With [LocalOptions].Scheduler.StateDirectory, a cluster continues after a crash or
+// [LocalCluster.Suspend]. To keep generated certificates, use security.KeptTemporary. With the unix
+// protocol, specify the socket's path. A changed worker count or adaptive range takes precedence over
+// the saved size. The jobs of a cluster manager plugin are adopted if the plugin can list them.
+//
+// If a running cluster has the same state directory, name and port, a second cluster waits 3 seconds
+// for it to stop. It then logs a warning and keeps its journal in the subdirectory cluster-2, and so
+// on. Each start continues the first of these clusters that is suspended.
 package cluster
 
 import (

@@ -49,6 +49,9 @@ type LocalOptions struct {
 	// machine's memory, "0" for no limit, a fraction of the machine's memory such as
 	// "0.5", or a size such as "2GiB". It must be at least 64 MiB. With an even share,
 	// workers added later get a smaller limit, and existing workers keep theirs.
+	//
+	// When a pool shrinks, the idle workers with the smallest limits retire first. A small worker that is
+	// busy may therefore remain.
 	MemoryLimit string
 
 	// Manager is the cluster manager that starts the workers: "local" (the default),
@@ -80,6 +83,10 @@ type LocalOptions struct {
 	// their own: [SendCode] for the modules of the project in the working directory, or
 	// [SendEnvironment] for the installed packages too, and the interpreter if needed. By
 	// default nothing is sent.
+	//
+	// The snapshot is taken once, from the interpreter that local workers would use. Its transfer has no
+	// time limit. SendEnvironment requires the same operating system and architecture. If a host cannot use
+	// the snapshot, its jobs fail with the reason.
 	Send string
 
 	// Host is the host name or IP address that the scheduler listens on. It may include a

@@ -23,6 +23,23 @@ const (
 // ReadOnlyToken returns the read-only token that belongs to a cluster token. It lets its
 // holder view a cluster's status, history, logs and dashboard, and change nothing. The
 // cluster token cannot be computed from it. A read-only token is returned unchanged.
+//
+// The read-only token applies to all clusters that share the cluster token. It allows:
+//
+//   - The commands status, top, workers, history, errors, explain and logs, and listing programs.
+//   - The matching Admin methods, and SchedulerInfo, Processing, HasWhat, WhoHas, NThreads and
+//     NBytesByPrefix.
+//   - The built-in dashboard pages, except for profiles, call stacks and worker dashboards.
+//
+// Everything else is refused, and workers and nannies do not accept the token. Readers see the names
+// and progress of batches, but not their commands, items, environments or output.
+//
+// The token restricts any client that presents it, even a client with other credentials. Such a client
+// can still connect without it.
+//
+// On tls://, a reader needs no certificate, because the scheduler proves that it knows the token.
+// Another reader could forge that proof, so give readers the CA file too. With wss:// and TLS-based
+// comm plugins, readers can use only the dashboard.
 func ReadOnlyToken(token string) string {
 	if IsReadOnlyToken(token) {
 		return token

@@ -3,6 +3,17 @@ package status
 import "time"
 
 // History is a scheduler's record of activity. With a journal, it continues across restarts.
+//
+// A crash can lose its last two seconds. Thread activity, individual runs and restart counts are reset
+// by a restart.
+//
+// It keeps totals for 2,000 task prefixes, and for 50,000 combinations of prefix and worker. It keeps
+// 1,440 active minutes, or fewer if each has more than 34 prefixes. Thread activity has a resolution of
+// one second for at least the last 15 minutes.
+//
+// Each cluster change records who requested it. Go clients report their program, user and host; other
+// clients are identified by their client ID. The scheduler adds whatever it can verify: the user for a
+// connection from its own machine, the name in the client's certificate, or the remote address.
 type History struct {
 	Since   time.Time     `json:"since"`
 	Kinds   []KindHistory `json:"kinds"`   // task prefixes, by compute time, descending
@@ -104,6 +115,8 @@ type Errors struct {
 
 // ErrorGroup holds the failures of one task prefix whose messages are identical except
 // for words that contain digits. Exit codes and signal numbers must be equal.
+//
+// Only the first line of each message is compared. Failed attempts that were retried are included.
 type ErrorGroup struct {
 	Kind      string    `json:"kind"`
 	Count     int64     `json:"count"`   // number of failed attempts

@@ -1,5 +1,27 @@
 // Package status defines the snapshot of a cluster's state that is shown on the dashboard
 // and to operators.
+//
+// The status, the dashboard and /metrics name at most 2,000 task prefixes, preferring those with
+// the most tasks and then the most recent ones, and combine the rest as (others).
+//
+// # Control characters
+//
+// Keys, errors and the names of workers, clients and plugins can contain any characters. Commands,
+// progress bars, logs and the dashboard show control characters, line separators, bidirectional
+// controls and invalid UTF-8 as escapes such as \x1b, \u202e and \xff. Other non-ASCII text is
+// unchanged.
+//
+//   - Tables and progress bars: a newline in a name is shown as \n.
+//   - Logs, tracebacks and error messages: lines after the first are indented.
+//   - --json and JSON logs: \u escapes that decode to the original text; invalid UTF-8 becomes U+FFFD.
+//   - /metrics: a label value with such characters is quoted like a Go string, so different names
+//     remain different series.
+//   - What tasks print: tabs and colors are kept, a carriage return starts a new line, and other
+//     controls are escaped.
+//   - gdask logs --output: the process's lines have no prefix, and colors are escaped too.
+//
+// gdask does not change output that bypasses it. This applies to tasks in your own process or on a
+// Python program's LocalCluster, to Dask's client, and to the program under gdask run.
 package status
 
 import (

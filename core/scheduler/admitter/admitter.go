@@ -2,6 +2,24 @@
 //
 // It runs on the goroutine that has read a request, before anything reaches the loop. So the loop never waits
 // for a plugin, one connection's messages keep their order, and the journal has only what was admitted, as it was changed.
+//
+// # What a plugin sees
+//
+// Each request is summarized:
+//
+//   - Tasks: their prefixes, annotations, settings and counts, without code or data.
+//   - Batches: the command, without items or environment variables.
+//   - Actors: their creation, but not their method calls.
+//   - run, run_on_scheduler and graphs that Dask's client has pickled: only the request, before
+//     anything is unpickled.
+//   - Uploads and Dask plugins: their name and size.
+//   - Programs and Python environments: the offer of a new one.
+//   - Scattered values: their count and size.
+//   - Workers that join: the name, classes and resources that they claim.
+//
+// A request separates what the scheduler has verified, such as a certificate's name or a local account,
+// from what the peer claims, such as its client name and annotations. Everyone who uses the token looks
+// the same. Code that has been admitted to the scheduler's own Python is not asked about again.
 package admitter
 
 import (

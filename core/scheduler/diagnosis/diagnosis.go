@@ -1,6 +1,25 @@
 // Package diagnosis explains a cluster's bottlenecks in plain sentences. It only reads
 // the scheduler's state machine, so every finding can be tested against a simulated
 // cluster.
+//
+// # Thresholds
+//
+// Idle time is reported once it reaches 25% of thread time, and transfers once they reach 15%. Both are
+// also reported if they reach twice their threshold in the last 15 seconds. Pauses between programs or
+// notebook cells, and the wait for workers after a scheduler restart, do not count as thread time.
+//
+// # Slow workers
+//
+// A worker is slow if it takes at least 1.5 times as long as the others, and the difference is
+// statistically significant. Each of the last 5,000 runs is compared with the runs of the same prefix
+// and program that started just before and after it on other workers. The last 90 and 20 seconds are
+// also examined separately, to find a worker that has become slow or has recovered. A worker's first
+// runs of a prefix are left out, since they may include imports. If larger inputs or results, tasks
+// pinned to the worker or a higher thread count may explain the difference, the finding is the note
+// uneven-tasks.
+//
+// gdask infers why a worker is slow from its memory use and its CPU time. A worker needs at least five
+// recorded runs to be found slow.
 package diagnosis
 
 import (

@@ -18,4 +18,8 @@
 // A seed fixes all random choices and delays, but not the order of goroutines or maps, so a failure may need
 // several runs to recur. The simulation has no Python, plugins or program hosts. Workers have a nanny only
 // in plans with rolling restarts, and it restarts them only when the scheduler asks.
+//
+// To search new seeds, run "make simulate TIME=10m". A failure prints the shortest plan that still
+// shows it. For Python, test_simulation.py runs the same workloads on a real cluster, through a proxy
+// that delays and resets connections.
 package simulation

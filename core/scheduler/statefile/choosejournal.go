@@ -60,7 +60,7 @@ func Reserve(ctx context.Context, q Query) (e Entry, release func(), err error) 
 }
 
 // Choose returns the entry that a scheduler continues, or else a new one. It changes nothing.
-// The rules are in core/docs/operate/restarts.md.
+// The rules are in core/scheduler/journal/FORMAT.md.
 func Choose(q Query) (Entry, error) {
 	directory, err := Directory(q.Base)
 	if err != nil {

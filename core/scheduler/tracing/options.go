@@ -5,6 +5,64 @@
 // message types. It avoids the OpenTelemetry SDK and its exporter, which import gRPC, report
 // problems through process-wide handlers that belong to the embedding program, and count a
 // sign-in page as a successful export.
+//
+// A graph's span lasts until none of its tasks are left to run. It has a child span for each attempt,
+// which in turn has spans for transfers and disk reads. Tasks that are submitted at different times
+// belong to different graphs.
+//
+// # Environment variables
+//
+// Each OTEL_EXPORTER_OTLP_* variable has an OTEL_EXPORTER_OTLP_TRACES_* form that takes precedence.
+// Times are in milliseconds, and a timeout of 0 means no limit. An empty variable counts as unset. An
+// invalid or unsupported value is ignored with a warning, except that an unusable endpoint, certificate
+// or key disables tracing.
+//
+//   - OTEL_EXPORTER_OTLP_ENDPOINT: base URL, to which /v1/traces is added; the TRACES form is the full
+//     URL.
+//   - OTEL_EXPORTER_OTLP_PROTOCOL (default http/protobuf): grpc disables tracing, unless
+//     scheduler.otlp-endpoint is set.
+//   - OTEL_EXPORTER_OTLP_HEADERS: request headers, percent-encoded, such as a=1,b=x%20y.
+//   - OTEL_EXPORTER_OTLP_COMPRESSION (default none): gzip or none.
+//   - OTEL_EXPORTER_OTLP_TIMEOUT (default 10000): timeout of one request.
+//   - OTEL_EXPORTER_OTLP_CERTIFICATE (default system CAs): PEM file with the CAs to trust.
+//   - OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE, OTEL_EXPORTER_OTLP_CLIENT_KEY: PEM files for mutual TLS,
+//     reloaded for each connection.
+//   - OTEL_SDK_DISABLED (default false): true disables tracing.
+//   - OTEL_TRACES_EXPORTER: none or another exporter disables tracing; otlp makes http://localhost:4318
+//     the default endpoint.
+//   - OTEL_TRACES_SAMPLER (default parentbased_always_on): always_on, always_off or traceidratio, with
+//     or without parentbased_; jaeger_remote and xray are not supported.
+//   - OTEL_TRACES_SAMPLER_ARG (default 1): fraction of graphs that traceidratio exports, each with all
+//     its spans.
+//   - OTEL_SERVICE_NAME (default gdask): the service.name resource attribute.
+//   - OTEL_RESOURCE_ATTRIBUTES: resource attributes, in the same format as headers.
+//   - OTEL_BSP_SCHEDULE_DELAY (default 1000): how long spans wait for a batch to fill.
+//   - OTEL_BSP_MAX_EXPORT_BATCH_SIZE (default 2000): spans per request; a request also holds at most 3
+//     MiB of spans.
+//   - OTEL_BSP_MAX_QUEUE_SIZE (default 50000): queued spans of tasks, and separately of graphs.
+//   - OTEL_BSP_EXPORT_TIMEOUT (default 300000): timeout of one batch, including retries.
+//   - OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT, OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT: characters per span
+//     attribute; no string exceeds 4096 bytes.
+//   - OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT, OTEL_ATTRIBUTE_COUNT_LIMIT (default 128): attributes per span.
+//
+// The OTEL_BSP_* defaults differ from the OpenTelemetry SDKs' defaults, which would drop most spans of
+// a large graph.
+//
+// # When the collector fails
+//
+// Exporting never blocks tasks: when the queue is full, new spans are dropped. On shutdown, the
+// scheduler spends at most 2 seconds sending the remaining spans. It handles responses as follows:
+//
+//   - 429, 502, 503, 504, a connection error or a timeout: retries after 1 second, doubling up to 30
+//     seconds, with jitter.
+//   - One of these statuses with Retry-After: sends nothing for at least that long, up to 1 hour.
+//   - Partial success: logs the collector's message and does not retry.
+//   - 307 or 308 to the same origin, or to HTTPS on the same host: follows the redirect.
+//   - Any other redirect or error, a refused certificate, an HTML page or a body over 4 MiB: drops the
+//     batch.
+//
+// Each kind of failure is logged at most once a minute and on shutdown, with the collector's message
+// and the number of dropped spans. Header values and URL credentials are redacted.
 package tracing
 
 import (

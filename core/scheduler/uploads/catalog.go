@@ -4,6 +4,10 @@
 // The journal cannot tell whether the workers and programs that it lists are still alive.
 // So each restart disables all uploads and records who could return, and the first peer that does
 // enables them. Uploads of a session from which no peer returns stay stored until a user decides.
+//
+// An unfinished batch, fire-and-forget task or shared future also enables its session's uploads. New
+// peers wait up to 3 seconds for the decision, and recovered tasks wait for their program. Enabling an
+// upload retries the restored datasets that have failed.
 package uploads
 
 import (
