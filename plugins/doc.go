@@ -32,4 +32,44 @@
 //
 // Package nanny handles the scheduler's requests for such a worker, such as restart.
 // Package graphplugin runs the Python graph reader.
+//
+// # Which files are accepted
+//
+// A plugin must meet these requirements:
+//
+//   - No other user can modify the file or its parent directories. On Linux, only the file is
+//     checked if the plugin has a checksum.
+//   - The name that it reports matches its file name.
+//   - No built-in plugin has that name, unless the override key is set.
+//   - It is built for this platform, and shares a version of the plugin contract with gdask.
+//
+// If a file is not executable or others can modify it, gdask uses a copy from a later directory,
+// with a warning. A checksum key in the configuration takes precedence over the lock file. To
+// replace a running plugin by hand, use install or mv, because cp fails with "Text file busy".
+//
+// # Downloads
+//
+// "gdask plugin install" unpacks .zip, .tar, .tar.gz, .tar.bz2, .gz and .bz2 files. Downloads honor
+// HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
+//
+// A URL's user name, password, fragment and query are never printed or locked. The exceptions are
+// the query parameters that select a file: ref, ref_type, at, job, version, versionId, generation,
+// os, arch, alt=media, raw, inline, download and dl. Percent-encode any /, ?, #, @ or % in a
+// password. Passwords can also come from ~/.netrc or the file that NETRC names, whose default entry
+// is ignored.
+//
+// If a lock file contains credentials, gdask uses them and warns. To remove them, install the full
+// URL again. Revoke them if the file was shared.
+//
+// # Other machines and platforms
+//
+// A job downloads the cluster's worker plugins into ~/.cache/gdask/programs, regardless of
+// programs.senders. It runs a local file with another checksum only if the plugin is not pinned,
+// and the cluster has no file that can run on the job's machine. Comm plugins are not downloaded,
+// but must still match the cluster's pinned checksum.
+//
+// The lock file holds one checksum for each platform. Builds for other platforms are kept in
+// subdirectories such as linux_arm64, and installing from Go source rebuilds them all. If the lock
+// file has several plugins, the name of a file passed with --platform must contain
+// gdask-plugin-KIND-NAME.
 package plugins

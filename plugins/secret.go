@@ -9,6 +9,9 @@ import (
 // Secret is a value for a plugin's Config that only the plugin may see. It prints and
 // marshals as "<redacted>", and gdask removes it from the plugin's errors and output. Its
 // source is read once, in the process that starts the cluster.
+//
+// A reload reads the secrets in a configuration file again. A job gets only the secrets of its
+// worker classes and of comm plugins, and never in its arguments.
 type Secret = configjson.Secret
 
 // NewSecret returns a secret with the given value.

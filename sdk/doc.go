@@ -17,7 +17,7 @@
 //
 // Run "gdask plugin new announced" to generate a module for it. For guides to writing and
 // publishing each kind of plugin, see write-a-worker-class.md, write-a-protocol.md,
-// write-a-cluster-manager.md and write-an-admission-plugin.md in core/docs. The interfaces to
+// write-a-cluster-manager.md and write-an-admission-plugin.md in core/docs/plugins. The interfaces to
 // implement are in packages [worker], [comm], [clustermanager] and [admission].
 //
 // The lifecycle of a worker plugin is:

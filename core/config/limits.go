@@ -2,7 +2,7 @@ package config
 
 import "fmt"
 
-// The limits on one source of configuration. They are documented in core/docs/reference/limits.md.
+// The limits on one source of configuration. The package comment lists them for users.
 const (
 	maxFileSize = 1 << 20
 

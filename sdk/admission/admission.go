@@ -11,6 +11,13 @@
 //		}
 //		return nil
 //	}
+//
+// # Selecting plugins in a program
+//
+// Go's cluster.Local and cluster.Subprocess take names in LocalOptions.Admission, and settings in
+// Plugins.Admission. With cluster.Local, a program can also put its own [Plugin] in
+// Scheduler.Admission. Python's SSHCluster and dask-jobqueue take scheduler_options={"admission":
+// ["quota"]}, or read the admission key on the scheduler's machine.
 package admission
 
 import (
@@ -36,6 +43,16 @@ type Func func(ctx context.Context, r *Request) error
 func (f Func) Admit(ctx context.Context, r *Request) error { return f(ctx, r) }
 
 // Error is a rejection, as the user gets it.
+//
+// Unavailable is set if the plugin failed, in which case the user can try again. Python raises
+// gdask.AdmissionError, or a plain RuntimeError if gdask is not imported. With Dask's own client,
+// joblib.Parallel only shows a warning and waits forever.
+//
+// A program may never read a future, so each distinct rejection also appears once in a Go client's
+// log, or as a Python warning. The history records a repeated rejection once a minute.
+//
+// A rejected future has no task, so it cannot be retried or shared. Submit the call again instead.
+// In Go and with Dask's own client, release the rejected future first.
 type Error = wire.AdmissionError
 
 // Reject returns the error with which a plugin rejects a request. The user sees the reason, so it should say what to do.

@@ -32,6 +32,10 @@ const (
 const MaxGroups = 1000
 
 // Request describes something that is about to take effect. It has no task's code, data or environment.
+//
+// For a batch, Count includes the tasks that have finished. Even the program in Command can be a
+// placeholder, and a script appears as an argument of its shell. Retrying a future causes no
+// request, because its task was already admitted.
 type Request struct {
 	Kind      RequestKind
 	Operation string // the name in the protocol, such as "register_nanny_plugin"
@@ -52,6 +56,20 @@ type Request struct {
 }
 
 // Parent is what the scheduler has recorded about a task that submits a graph.
+//
+// A graph names only its parent's key. The scheduler accepts the key only on a connection with the
+// identity of that task's worker: the same certificate name, or else local account, or else host.
+// After a restart, any worker that has not returned yet counts as the task's worker.
+//
+// These requests have no Parent:
+//
+//   - A task's requests other than graphs, such as [Scatter] and [Run].
+//   - Graphs from a command, from a Python thread that a task starts, or from gdask.NewClient
+//     instead of gdask.TaskClient.
+//   - Graphs whose parent the scheduler has forgotten. After a restart, that includes a batch's
+//     task until its worker returns.
+//   - On Dask's workers, graphs from coroutines and actors, and graphs sent with a client
+//     certificate whose name is not the worker's.
 type Parent struct {
 	// Sender submitted the task or, if another task did, its first ancestor. It is nil if the scheduler
 	// had no admission plugins when the task or an ancestor was submitted.
@@ -104,6 +122,10 @@ type Claimed struct {
 }
 
 // A Group stands for the tasks of a graph that have the same prefix, steps, annotations and settings.
+//
+// Prefixes and steps come from task keys. They do not name a function that is passed to
+// groupby(...).apply, Series.apply or joblib, submitted with key=, or called by another function.
+// The prefix of a batch is its name, or else its program.
 type Group struct {
 	Prefix  string // such as "train" for the key "train-5c3f"
 	Runtime string // such as "go", "python" or "command"
@@ -122,6 +144,9 @@ type Group struct {
 }
 
 // Settings are what a plugin can change.
+//
+// Reserved threads and memory are the resources "gdask-threads" and "gdask-memory", so add to
+// Resources instead of replacing it. Dask's own workers cannot enforce TimeLimit.
 type Settings struct {
 	// Priority is higher for tasks that run first. If a graph would have over MaxGroups groups, those that differ only
 	// in priority are merged and have the highest. Lowering it then caps their priorities, and raising it shifts them.

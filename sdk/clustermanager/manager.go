@@ -30,6 +30,16 @@ import (
 // A manager may also implement [Checker], [Renderer], [LogReader], [Watcher],
 // [OutputPrinter] and [Closer]. If one of those methods returns errors.ErrUnsupported,
 // gdask treats it as not implemented.
+//
+// If List returns an error, gdask makes no changes. If gdask is killed, the plugin process exits,
+// and workers exit once they time out trying to reach the scheduler.
+//
+// If List cannot find the earlier jobs after a restart from a journal, gdask keeps the workers that
+// reconnect within five seconds and replaces the rest. An unlisted job that was still queued is not
+// cancelled. Its worker exits if its name is taken.
+//
+// The conformance suite's jobs run a shell script instead of a worker, and must run on the local
+// machine.
 type Manager interface {
 	// Submit starts jobs or queues them in a batch system, without waiting for their
 	// workers.

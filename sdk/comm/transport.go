@@ -5,6 +5,30 @@
 //
 // See core/docs/plugins/write-a-protocol.md for a tutorial that goes from an empty directory to a
 // cluster running your own protocol.
+//
+// # Plugin processes
+//
+// On each machine, a user's programs share one process for the same plugin and settings. gdask
+// starts it on demand, and restarts it after a crash or for a reload. New connections can be
+// refused during the restart, but connections that were handed over stay open. Over UDP, a client
+// notices a crash only when its heartbeats time out, so the scheduler keeps its futures for at
+// least 90 seconds.
+//
+// Python cannot use a protocol that is linked into a Go program. For tcp, tls, ws and wss, it uses
+// Dask's implementation even if a plugin replaces them.
+//
+// # Message limits
+//
+// gdask rejects a message that exceeds one of these limits:
+//
+//   - Before authentication: 64 KiB in 16 frames, or 1 MiB on a Dask worker's TCP port.
+//   - After authentication: 64 GiB in 67,108,864 frames, and 1 GiB without its large values.
+//   - Nesting depth: 544 levels.
+//   - With a Dask peer over ws or wss: 1,048,576 frames of up to 10 GB each.
+//   - The response to a WebSocket upgrade, or a request or response on a plugin's socket: 1 MiB.
+//
+// After authentication, gdask reserves up to 256 MiB for a frame before its bytes arrive, and the
+// rest once that is full.
 package comm
 
 import (

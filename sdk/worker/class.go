@@ -89,12 +89,21 @@ func Capabilities(names ...string) ClassOption {
 }
 
 // Functions sets the Go functions that workers can run. By default there are none.
+//
+// Add functions to a task.NewRegistry with Register. Unlike a [Runtime], they keep their Go types,
+// but only Go programs can call them. A program declares one like this:
+//
+//	var devices = gdask.FuncOf[[]string](gdask.WorkerProgram, "devices")
 func Functions(reg *task.Registry) ClassOption { return func(o *classOptions) { o.registry = reg } }
 
 // OneCallPerThread limits concurrent calls to [Executor.Execute] to the worker's thread
 // count, even for short tasks that run in a program host. Use it when Execute needs a
 // per-thread resource, such as a GPU. It makes short tasks several times slower, at about
 // 0.1 ms each.
+//
+// Without this option, Execute gets up to 64 concurrent calls per thread if earlier tasks with the
+// same prefix were short. These tasks stay on the worker even if they turn out to be slow, so long
+// tasks should have their own function or key prefix.
 func OneCallPerThread() ClassOption { return func(o *classOptions) { o.oneCall = true } }
 
 // StartProgramsFirst has the worker start a task's program before it calls [Executor.Execute], so
@@ -129,6 +138,10 @@ func Logger(l hclog.Logger) ClassOption { return func(o *classOptions) { o.logge
 // are run with [Task.Run]. Because build is also called to validate configurations, it
 // must not open or start anything; implement [Setup] and [Teardown] for that. It can
 // report an invalid field with sdk.FieldErrorf.
+//
+// Fields can be strings, numbers, slices, maps or structs. An sdk.Bytes field accepts values such
+// as "64KiB", and a time.Duration field accepts values such as "1m30s". A Go program that starts a
+// cluster sets them in Plugins.Classes[name].Config of its cluster.LocalOptions.
 func New[C any](name string, build func(cfg *C) (Executor, error), options ...ClassOption) *Class {
 	if build == nil {
 		build = func(*C) (Executor, error) { return nil, nil }

@@ -28,6 +28,12 @@ import (
 //
 // A panic in Execute fails the task. A panic in Pause is logged. A panic in Teardown
 // becomes the worker's exit error.
+//
+// Execute is called once for each run of a task, even if its function cannot be loaded. Calls of
+// actor methods are not tasks, and bypass the class.
+//
+// What a class prints goes to the cluster's terminal, with secrets redacted. The last 1,000 lines
+// also appear in "gdask logs" and on the dashboard, unless plugins.hide-output is set.
 type Executor interface {
 	// Execute runs one task, typically by calling [Task.Run]. The context is done when
 	// the task is cancelled, the task times out, or the worker stops. A task that times

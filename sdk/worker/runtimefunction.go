@@ -34,6 +34,41 @@ import (
 // may run more than once, for example if its result is lost with its worker.
 //
 // If the name or fn is invalid, the class does not start; see [Class.Err].
+//
+// To test fn without a cluster, run a workertest.Task with Runtime and Spec.
+//
+// # Specs and results
+//
+// Values are converted as follows:
+//
+//	Go                    Python                            In a field of type any
+//	bool, string, []byte  bool, str, bytes                  the same
+//	integers              int of up to 64 bits              int, or uint64 if larger
+//	floats                float                             float64
+//	slice                 list; in a spec also tuple        []any
+//	struct, map           dict; in a spec also a dataclass  map[string]any, or map[any]any
+//	time.Time             datetime with a time zone         time.Time
+//	time.Duration         "1m30s"; in a spec also timedelta string
+//	nil pointer           None                              nil
+//
+// A value that does not fit is an error, such as 1.5 for an integer or None for a string. Use a
+// pointer for a value that may be null. A Go function that takes the result as an argument follows
+// its usual rules instead, under which null becomes the zero value.
+//
+// Python receives times in UTC, to the microsecond. A Python task that feeds a spec must return a
+// time as an RFC 3339 string, because Go cannot read a pickled datetime. Only the client that
+// submitted a task converts its result. Other Python clients and Dask's workers see tuples instead
+// of lists.
+//
+// # Batches
+//
+// In a batch, the result is appended to [Task.Stdout] as one line of JSON, unless it is nil and fn
+// wrote output. Bytes are base64 strings, and times are RFC 3339 strings in UTC. The floats that
+// JSON lacks are "NaN", "Infinity" and "-Infinity".
+//
+// An error is appended to [Task.Stderr], and failures are grouped by its first line. To report an
+// exit code other than 1, return a *command.Error from sdk/helper/command. Read-only users can see
+// its Status, but not its Detail.
 func Runtime(name string, fn any) ClassOption {
 	return func(o *classOptions) {
 		f, err := newRuntimeFunction(name, fn)

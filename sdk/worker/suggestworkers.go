@@ -11,6 +11,9 @@ const CapabilitySuggestsWorkers = "suggests-workers"
 // SuggestWorkers is implemented by executors that know how many workers a host should have,
 // such as one per GPU. Local clusters and "gdask worker" ask unless the user sets the number.
 // If several classes suggest one, the smallest applies.
+//
+// The number also becomes the maximum of an adaptive pool that has none. SSH hosts, batch systems
+// and the pools that "gdask submit" starts do not ask.
 type SuggestWorkers interface {
 	// SuggestWorkers returns the number, or 0 for the default. It is called on an executor that
 	// is never set up. [InfoFrom] provides the tasks' environment. An error fails the start.

@@ -195,6 +195,13 @@ func (t Task) Pure() bool { return sourceOf(t.run).CheckPure() == nil }
 // classes defined in __main__. Dask tasks with several inputs are pickled in set order,
 // so set PYTHONHASHSEED for the process that expands the graph: the program if it uses
 // gdask.Client, and otherwise the scheduler.
+//
+// Similar Python tasks with large arguments are pickled as a group, so their fingerprints can
+// differ in another graph.
+//
+// A cache should not store the result of a cancelled task, which may be partial. If users select
+// tasks by prefix, cache a task only if they selected all of its [Task.Steps]. Give a class a new
+// [Version] when its behavior changes, so that other classes do not reuse its earlier results.
 func (t Task) Fingerprint() (string, error) {
 	fingerprint, err := t.fingerprint()
 	if err != nil {
@@ -269,6 +276,34 @@ func (t Task) with(assigned map[string]string) Task {
 // ignore; to stop the task, also cancel the context passed to Run. A task may finish without
 // rejoining, as Python tasks usually do. Neither function is called concurrently or after Run
 // returns, and seceded must not block.
+//
+// This body of an Execute method holds a token only while the task has a thread:
+//
+//	held := false
+//	acquire := func() error {
+//		select {
+//		case l.tokens <- struct{}{}:
+//			held = true
+//			return nil
+//		case <-ctx.Done():
+//			return ctx.Err()
+//		}
+//	}
+//	release := func() {
+//		if held { // a task may finish without rejoining
+//			held = false
+//			<-l.tokens
+//		}
+//	}
+//
+//	if err := acquire(); err != nil {
+//		return worker.Result{}, err
+//	}
+//	defer release()
+//	return t.OnSecede(release, acquire).Run(ctx)
+//
+// For a limit across the cluster, open gdask.TaskClient in Execute and use its locks or semaphores.
+// Close the client before Run, because the task has no thread while the client is open.
 func (t Task) OnSecede(seceded func(), rejoined func() error) Task {
 	t.onSecede = &secedeFuncs{seceded: seceded, rejoined: rejoined}
 	return t
