@@ -33,7 +33,8 @@ func scratchCheckout(t *testing.T, name string) string {
 		t.Fatal(err)
 	}
 
-	for _, file := range []string{"Makefile", ".tools/examples.work", "core/compatibility/testdata/released.txt"} {
+	included, _ := filepath.Glob(".tools/*.mk") // the pattern is valid
+	for _, file := range append(included, "Makefile", ".tools/examples.work", "core/compatibility/testdata/released.txt") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
