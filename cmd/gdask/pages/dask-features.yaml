@@ -2,6 +2,7 @@
 #
 # status is one of: same, differs, missing, "only in gdask", or "fault of Dask" (a Dask bug that gdask does not have).
 # note is required unless the status is same or "only in gdask". Write it as complete sentences.
+# python: true puts a feature on the page. The sections on clusters map Dask's API to the Go API and the command line.
 # tests lists Go tests as directory.Function (just Function for sdk/gdask) and Python tests as file::function.
 # core/features_test.go checks that every listed test exists.
 
@@ -10,13 +11,9 @@ differences:
 - By default, only your user on the same machine can connect. Others need a [token or certificate](../operate/security.md).
 - Python tasks run on [Go workers with a Python subprocess](../use/python-workers.md), or on Dask workers.
 - Clients and workers from [unsupported Dask releases](../start/dask.md) are rejected.
-- A Go program [registers its functions](../start/first-program.md) at startup, and the whole executable is sent to the workers.
-- Go values are encoded as MessagePack instead of pickled. A value that [would lose data](../use/data.md) is rejected.
 - '[Scaling down](../operate/clusters.md) preserves all results, and every cluster type replaces dead workers.'
 - Programs continue after a [scheduler crash or restart](../operate/restarts.md). Programs that use Dask's client lose their futures.
-- Go programs keep their futures after a lost connection. Dask cancels them.
 - When a task kills its workers, the error reports [how each worker died](../use/failures.md) and its last log lines.
-- A Go task that no worker can run fails with the reason. A Python task waits, as in Dask.
 - A task that is waiting for a [resource](../use/tasks.md) never blocks other tasks.
 - Replicas created by `replicate` and `scatter(broadcast=True)` are kept. Dask eventually drops them.
 - '[Locks, queues and semaphores](../use/shared-state.md) serve waiters in FIFO order; see [locks](guarantees.md#locks).'
@@ -47,6 +44,7 @@ sections:
       status: same
       tests: core/scheduler.TestHeartbeats sdk/internal/client.TestReconnect_SilentScheduler
     - name: Lost connections
+      python: true
       status: differs
       note: Go clients and `gdask.Client` keep their futures and resend in-flight messages if they reconnect within 30 s (`scheduler.client-grace`). Dask's client cancels its futures.
       tests: TestReconnect_ClientResumes TestReconnect_FailureFailsFutures sdk/internal/client.TestResume_ResendsInOrderExactlyOnce test_lost_connections.py::test_reconnect_resumes_waiters
@@ -120,6 +118,7 @@ sections:
       note: The warning names the largest argument.
       tests: TestGraphs_LargeWarns
     - name: Cyclic graphs
+      python: true
       status: differs
       note: The graph is rejected with an error that lists the keys in the cycle.
       tests: core/scheduler/state.TestUpdateGraph_CancelsUnrunnableTasks core/scheduler/state.TestUpdateGraph_WarnsOfChangedDependencies
@@ -213,6 +212,7 @@ sections:
 - section: Coordination primitives and actors
   features:
     - name: '`Queue`'
+      python: true
       status: differs
       note: Waiters are served in FIFO order. In Go, lists are not converted to tuples. With a journal, a request that is interrupted takes effect exactly once. Without one, an item may be delivered twice; Dask loses the item.
       tests: ExampleQueue TestCoordination core/scheduler/coord.TestQueue_Fairness core/scheduler.TestQueue_Futures TestQueue_CancelledGetLosesNoItem test_coordination.py::test_queue_of_values
@@ -220,6 +220,7 @@ sections:
       status: same
       tests: TestCoordination core/scheduler/coord.TestVariable test_coordination.py::test_variable
     - name: '`Lock`'
+      python: true
       status: differs
       note: The lock does not expire while the Go program that holds it is alive, or while a Python holder is too busy to respond.
       tests: ExampleLock TestCoordination TestKilledWorker_ReleasesLock core/scheduler/coord.TestLease_LivesWithHolder core/scheduler/coord.TestLease_SilentHostDoesNotExpire test_coordination.py::test_lock_released_on_worker_death
@@ -231,6 +232,7 @@ sections:
       status: same
       tests: ExampleNewEvent TestCoordination core/scheduler/coord.TestEvent test_coordination.py::test_event
     - name: '`MultiLock`'
+      python: true
       status: differs
       note: The lock is released if its holder dies.
       tests: TestCoordination core/scheduler/coord.TestMultiLock test_coordination.py::test_multi_lock
@@ -255,6 +257,7 @@ sections:
       status: same
       tests: ExampleAdmin_RestartWorkers TestRestartWorkers_KillsFrozen core/scheduler.TestRestartWorkers_ResultPerWorker test_lifecycle.py::test_restart_workers_by_name_and_address
     - name: '`retire_workers`'
+      python: true
       status: differs
       note: If a worker cannot retire because no other worker can take its results, gdask reports the worker and the reason.
       tests: TestRetire_KeepsResults core/scheduler/state.TestRetire_BlockedByUncopyableData test_data.py::test_retire_workers_preserves_data
@@ -267,14 +270,17 @@ sections:
       note: Python functions run in the scheduler's Python subprocess, with a read-only copy of the scheduler state.
       tests: TestRun_WorkersNanniesAndScheduler test_scheduler_plugins.py::test_run_on_scheduler_reads_state test_scheduler_plugins.py::test_run_on_scheduler_reads_limits_and_processing
     - name: '`upload_file`'
+      python: true
       status: differs
       note: The scheduler keeps the file for its Python subprocess, which imports it if it ever starts.
       tests: TestUploadFile_CurrentAndLaterWorkers test_operations.py::test_upload_file_reaches_workers_and_graph_reader
     - name: '`register_plugin`, `unregister_*`'
+      python: true
       status: differs
       note: Go plugins are registered functions. Python scheduler plugins run in the scheduler's Python subprocess. They can add `handlers` and `stream_handlers`, but not dashboard pages.
       tests: TestWorkerPlugins TestSchedulerPlugins TestNannyPlugin_RestartsWorker test_interop.py::test_worker_plugins test_interop.py::test_nanny_plugins test_scheduler_plugins.py::test_plugin_receives_events test_scheduler_plugins.py::test_plugin_handles_requests
     - name: '`get_versions`'
+      python: true
       status: differs
       note: Python clients do not see Go workers in the result, because Go workers have no packages to compare. `gdask.Client` needs no Python on the scheduler, so its `scheduler` entry repeats the versions of a worker or client, unless `packages` is given.
       tests: TestOperations test_interop.py::test_versions test_operations.py::test_logs_and_versions test_operations.py::test_operations_with_go_worker
@@ -319,6 +325,7 @@ sections:
       note: A single profile covers both Go and Python workers.
       tests: TestProfile_TaskFunctions core/scheduler.TestProfile_MergesWorkers test_measurements.py::test_profile_workers
     - name: '`benchmark_hardware`'
+      python: true
       status: differs
       note: Measures only Python workers.
       tests: test_measurements.py::test_benchmark_hardware
@@ -351,6 +358,7 @@ sections:
       status: same
       tests: core/scheduler/state.TestQuery_GroupsAndPrefixes sdk/wire.TestKey_Names
     - name: Ordering by priority, then by submission time
+      python: true
       status: differs
       note: Programs of equal priority [share threads by weight](../use/tasks.md#share-a-cluster-between-programs), and a small graph does not wait for a large one.
       tests: core/scheduler/state.TestShares_Weights core/scheduler/state.TestShares_SmallGraphLatency core/scheduler/state.TestPriority_SentToWorkers core/scheduler/state.TestPriority_GraphOrder
@@ -371,6 +379,7 @@ sections:
       status: same
       tests: core/scheduler.TestGraph_ReadInOrderWithoutBlocking core/scheduler.TestGraph_UnreadableFailsKeys test_reader.py::test_graph_unreadable_error
     - name: Root ("root-ish") tasks
+      python: true
       status: differs
       note: gdask does not detect root tasks by name. Any task is queued if no thread is free.
       tests: core/scheduler/state.TestQueue_EqualShares
@@ -391,6 +400,7 @@ sections:
       status: same
       tests: core/scheduler/state.TestPlacement_PrefersIdleWorkers core/scheduler/state.TestPlacement_SpreadsOverManyWorkers
     - name: Dependencies that a worker cannot deserialize, such as Go values in Python
+      python: true
       status: differs
       note: The task runs on the worker that holds the dependency, or fails with the error if it cannot run there. In Dask, it waits indefinitely.
       tests: core/scheduler/state.TestUnreadableInput_FailsTasks core/scheduler/state.TestUnreadableInput_RunsWhereReadable core/scheduler/state.TestUnreadableInput_SparesOtherInputs test_unreadable.py::test_unreadable_values_fail_only_dependents
@@ -404,6 +414,7 @@ sections:
       status: same
       tests: core/scheduler/state.TestQuery_IdleAndSaturated
     - name: Co-assignment of neighboring tasks
+      python: true
       status: differs
       note: 'Also applies to queued tasks. Dask co-assigns tasks only with `worker-saturation: inf`.'
       tests: core/scheduler/state.TestNeighbors_Colocated
@@ -441,6 +452,7 @@ sections:
       note: Tasks use large spilled values directly from their files, without copying. File-backed pages are not counted, so a worker reports slightly less memory than `top`.
       tests: sdk/worker/state.TestSpill_UntilProcessFits sdk/worker/internal/engine.TestSpill_OnProcessMemory sdk/worker/internal/engine.TestMemory_ThrottlesUnmanagedWarning sdk/worker/internal/engine.TestMappedFile_StaysOnDiskAfterRead
     - name: '`pause` threshold'
+      python: true
       status: differs
       note: Before a worker pauses, it releases free memory, spills, and holds back tasks that would not fit. It resumes slightly below the threshold.
       tests: sdk/worker/state.TestPause_AfterIneffectiveGC sdk/worker/internal/engine.TestPause_UnderMemoryPressure sdk/worker/state.TestHeadroom_PeakBetweenSamples
@@ -494,6 +506,7 @@ sections:
       status: same
       tests: TestFrozenWorker_Replaced core/scheduler.TestWorkerTTL_RemovesOnlySilentWorker core/scheduler.TestWorkerTTL_NannyReplacesWorker test_busy_workers.py::test_worker_ttl_replaces_unresponsive_worker
     - name: Workers too busy to respond
+      python: true
       status: same
       note: They stay in the cluster. A worker is replaced immediately only if the operating system has suspended it for 30 s.
       tests: test_busy_workers.py::test_unresponsive_worker_keeps_results sdk/helper/supervise.TestFrozen_IgnoresResumedProcess
@@ -545,6 +558,7 @@ sections:
       status: same
       tests: core/scheduler/state.TestCheck_DetectsCorruption
     - name: '`admin.tick.*`'
+      python: true
       status: differs
       note: Scheduler load is reported in metrics. There is no warning for slow ticks.
       tests: core/scheduler/loop.TestLoad_ReportsBusyTime core/scheduler/loop.TestTicks_RecentLongestTurn sdk/worker/internal/engine.TestTicks_LongestInterval
@@ -565,6 +579,7 @@ sections:
       note: Messages never wait for a batching timer.
       tests: sdk/wire.TestStream_CoalescesWrites
     - name: '`admin.system-monitor.*`'
+      python: true
       status: differs
       note: Heartbeats and metrics report current values. No history is kept.
       tests: sdk/worker/internal/engine.TestHostRates_FollowCounters sdk/worker/internal/engine.TestDashboard_HealthAndMetrics
@@ -572,6 +587,7 @@ sections:
 - section: Plugins and preloads
   features:
     - name: '`SchedulerPlugin`'
+      python: true
       status: differs
       note: Hooks are called in order, and [only `update_graph` delays tasks](../start/dask.md#dask-plugins-and-preloads). Their errors are logged.
       tests: TestSchedulerPlugins TestSchedulerPlugins_AllEvents core/scheduler/loop.TestPlugins_HangDoesNotBlock core/scheduler.TestPlugins_InstalledOnConnectedWorkers
@@ -587,6 +603,7 @@ sections:
       note: A preload can be an executable, a registered function or a Python module. Modules run in the scheduler's Python subprocess.
       tests: test_graph_reader.py::test_preloads_run_in_each_reader test_graph_reader.py::test_preload_import_error
     - name: Scheduler extensions and services
+      python: true
       status: differs
       note: They run in the scheduler's Python subprocess, with [some limits](../use/dask-libraries.md#scheduler-extensions). Add them from a plugin, a preload or `run_on_scheduler`.
       tests: test_scheduler_plugins.py::test_extension_keeps_state test_scheduler_plugins.py::test_shutdown_stops_extensions_and_services
@@ -631,6 +648,7 @@ sections:
       note: The task stream is also on the status page. It is recorded even when no page is open, and includes failed attempts.
       tests: core/scheduler.TestDashboard_TaskStream core/scheduler.TestLivePages_PushUntilClose
     - name: '`/graph`, `/groups`'
+      python: true
       status: differs
       note: Both open a graph of task prefixes. Individual tasks are shown in lists.
       tests: core/scheduler.TestDashboard_AllPages
@@ -651,9 +669,11 @@ sections:
       status: same
       tests: core/scheduler.TestProfile_Page
     - name: '`/eventstream`'
+      python: true
       status: missing
       note: Scheduler plugins and event topics provide the same events.
     - name: JupyterLab extension, `/individual-plots.json`, `/individual-…`
+      python: true
       status: differs
       note: There are no network, disk, GPU or system [panels](../operate/dashboard.md#show-panels-in-jupyterlab). Only allowed origins can frame panels.
       tests: core/scheduler/dashboard.TestPanels_AllHaveViews core/scheduler/dashboard.TestPanels_FrameOrigins
@@ -704,6 +724,7 @@ sections:
       status: same
       tests: sdk/worker/internal/engine.TestRegister_DescribesWorker
     - name: Lost scheduler connection
+      python: true
       status: differs
       note: Workers reconnect and keep their results.
       tests: TestReconnect_WorkerKeepsResults sdk/worker/internal/engine.TestReconnect_KeepsData
@@ -724,6 +745,7 @@ sections:
       note: A preload is a Python module, an executable or a registered function. For the `python` and `dask` worker classes, it cannot be an executable.
       tests: test_worker_class.py::test_preloads_run_before_registration TestPreloads sdk/hook.TestPreload_LogsFailures
     - name: '`local_directory`'
+      python: true
       status: differs
       note: Each worker creates its own directory under `gdask-<uid>` in this directory.
       tests: sdk/worker/internal/localdir.TestLocalDir_RemovesAbandoned sdk/helper/lockeddir.TestCleanup_ConcurrentCreate
@@ -798,6 +820,7 @@ sections:
       status: only in gdask
       tests: sdk/worker/workertest.TestRun_EmulatesProgramHost TestDebugger_AttachesToPlugin
     - name: Dependencies that no worker can send
+      python: true
       status: differs
       note: The dependent tasks fail. In Dask, they wait.
       tests: sdk/worker/state.TestTransitions_MatchDask sdk/worker/state.TestFetch_UnsendableInputFailsTask sdk/worker/internal/engine.TestTransfer_UnsendableInput
@@ -853,6 +876,7 @@ sections:
       note: Shown in `gdask status`, `gdask workers`, the dashboard's worker list and metrics.
       tests: core/cluster.TestStatus_RestartCounts core/scheduler/state.TestWorkerExits_CountRestarts core/scheduler/state.TestWorkerExits_ReconnectIsNotRestart
     - name: Workers that crash repeatedly
+      python: true
       status: differs
       note: The nanny backs off between restarts and gives up after a limit.
       tests: sdk/helper/supervise.TestRestart_Backoff sdk/helper/supervise.TestRestart_TooManyExits
@@ -863,6 +887,7 @@ sections:
       status: same
       tests: TestNannyEnvironment plugins/nanny.TestPlugins_SetEnvironmentAndRestart
     - name: Worker configuration
+      python: true
       status: differs
       note: A worker receives its options at startup and does not read configuration files.
       tests: sdk/proto/gdask/worker/v1.TestStartOptions_RoundTrip core/cluster/settings.TestDefaults_MatchComponents TestTuning_ReachesWorkers sdk/worker/internal/engine.TestSettings_Tuning
@@ -910,6 +935,7 @@ sections:
       note: Also holds a token. Each cluster component receives only its own keys.
       tests: sdk/security.TestTLS_InvalidOptions sdk/security.TestTLS_KeysPerRole core/cluster/settings.TestKeys_Certificates
     - name: '`security=True`, `Security.temporary()`'
+      python: true
       status: same
       note: Generates an ECDSA key and a certificate for each role, valid for 30 days.
       tests: TestEncryption_NoPlaintext cmd/gdask.TestCertificates_TemporaryFoundBySameUser
@@ -917,6 +943,7 @@ sections:
       status: only in gdask
       tests: sdk/security.TestTLS_ReloadsCertificates
     - name: '`require-encryption`'
+      python: true
       status: differs
       note: Also applies to WebSocket connections.
       tests: sdk/comm.TestEncryption_RequiredRejectsPlaintext core/cluster/settings.TestEncryption_DefaultsToTLS
@@ -1277,6 +1304,7 @@ sections:
       status: same
       tests: core/cluster.TestClose_LogsWait core/cluster.TestClose_NoBlameWithoutTasks
     - name: Workers retired by a client
+      python: true
       status: differs
       note: The cluster lowers its target and does not replace them.
       tests: core/cluster/pool.TestPool_ClientRetirementLowersTarget
@@ -1311,6 +1339,7 @@ sections:
       note: Includes the reason for each decision, which `gdask explain` prints.
       tests: core/cluster/adaptive.TestAdaptive_ReportsChangedReasons
     - name: '`scale` after `adapt`'
+      python: true
       status: differs
       note: Calling `scale` disables adaptive scaling.
       tests: core/cluster.TestAdapt_WithScale

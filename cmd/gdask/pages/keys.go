@@ -25,7 +25,7 @@ var keyGroups = []keyGroup{
 	{"Worker count, class and size", "",
 		`cluster.n-workers cluster.threads-per-worker cluster.memory-limit worker-class worker-config worker-secrets
 		cluster.runtimes cluster.processes cluster.manager distributed.worker.resources cluster.name
-		cluster.local-directory temporary-directory distributed.worker.lifetime`},
+		cluster.send cluster.local-directory temporary-directory distributed.worker.lifetime`},
 	{"Adaptive scaling", "See [Start and scale a cluster](../operate/clusters.md).",
 		`cluster.adapt.minimum cluster.adapt.maximum cluster.adapt.minimum-cores cluster.adapt.maximum-cores
 		cluster.adapt.minimum-memory cluster.adapt.maximum-memory cluster.adapt.target-duration
@@ -82,7 +82,8 @@ var keyGroups = []keyGroup{
 		"KIND is `worker`, `comm`, `cluster` or `admission`, and NAME is the plugin's name. See [Install and manage plugins](../plugins/plugins.md).",
 		`plugins.dirs plugins.KIND.NAME.config plugins.KIND.NAME.config-file plugins.KIND.NAME.version
 		plugins.KIND.NAME.checksum plugins.KIND plugins`},
-	{"Deprecated keys", "These keys still work, but print a warning that names the replacement.", "cluster"},
+	{"Deprecated keys", "These keys still work, but print a warning that names the replacement.",
+		"cluster.dashboard cluster.diagnostics-port cluster.ip cluster.start"},
 }
 
 const keysIntro = `See [Configure gdask](../operate/configuration.md) for where to set keys and how to write values. Each entry below lists a key's

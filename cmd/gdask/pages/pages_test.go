@@ -59,7 +59,7 @@ func TestKeys_RequireSection(t *testing.T) {
 	}
 }
 
-func TestFeatures_DifferencesFirst(t *testing.T) {
+func TestFeatures_OnlyThoseOfPython(t *testing.T) {
 	// A raw string cannot contain backquotes, so ~ stands in for them.
 	f, err := ReadFeatures([]byte(strings.ReplaceAll(`
 differences: [one]
@@ -67,13 +67,11 @@ sections:
 - section: Tasks
   features:
     - {name: "~a~", status: same, tests: TestA}
-    - {name: b, status: only in gdask, tests: TestB}
-    - {name: c, status: differs, note: x|y, tests: TestC}
-    - {name: "~d~, ~e~", status: same, tests: TestD}
-    - {name: f, status: same, tests: TestF}
-    - {name: "~g~", status: same, note: also, tests: TestG}
-    - {name: h, status: missing, note: why}
-    - {name: i, status: fault of Dask, note: fixed, tests: TestI}
+    - {name: "~c~", status: differs, note: how, python: true}
+    - {name: h, status: missing, note: why, python: true}
+- section: Go
+  features:
+    - {name: loop, status: missing, note: why}
 `, "~", "`")))
 	if err != nil {
 		t.Fatal(err)
@@ -85,15 +83,8 @@ sections:
 
 ## Tasks
 
-| Feature | Status | Notes |
-| --- | --- | --- |
-| c | differs | x\|y |
-| i | differs | fixed |
-| h | missing | why |
-| b | gdask only |  |
-| f | supported |  |
-| ~g~ | supported | also |
-| ~a~, ~d~, ~e~ | supported |  |
+- **~c~.** how
+- **h is missing.** why
 `, "~", "`")
 
 	if got := FeaturesPage(f); !strings.HasSuffix(got, want) {

@@ -5,8 +5,9 @@ from typing import Any
 _CREATE = 'getattr(__import__("sys").modules.get("gdask"), "AdmissionError", RuntimeError)(text)'
 
 
+# Its counterpart in Go is in sdk/wire/admissionerror.go.
 class AdmissionError(RuntimeError):
-    """An admission plugin has rejected a task, one of its dependencies or a request. See sdk/wire/admissionerror.go."""
+    """An admission plugin has rejected a task, one of its dependencies or a request."""
 
     plugin: str
     reason: str

@@ -25,8 +25,9 @@ _MAX_DEPTH = 100  # of the objects in a task that are searched
 in_use = False  # whether this process has seen a function with options; until then, no task is searched
 
 
+# Its counterpart in Go is in sdk/worker/internal/exec/timeouterror.go.
 class TaskTimeoutError(TimeoutError):
-    """A task has exceeded its timeout. See sdk/worker/internal/exec/timeouterror.go."""
+    """A task has exceeded its timeout."""
 
     stack: str  # where a Python task was at that moment, if known
 
