@@ -21,7 +21,7 @@ progress() {
   [ "$end" = $'\n' ] || printf '\033[K' >&2
 }
 
-echo "Building gdask, examples/taxi and the plugin examples/worker-minimal. The first build takes about two minutes on two cores."
+echo "Building gdask, examples/taxi and the plugin examples/worker-minimal. The first build takes two to seven minutes on two cores."
 # The compiler is a quarter faster if it collects garbage only when its heap gets large.
 GOGC=off GOMEMLIMIT=600MiB "${GO:-go}" build -v -ldflags "${LDFLAGS:-}" -o bin/ ./cmd/gdask ./examples/taxi ./examples/worker-minimal 2>&1 | progress
 export GDASK_PLUGIN_PATH=$PWD/bin/demo # takes precedence over plugins that the user has installed

@@ -15,12 +15,12 @@ fail() { echo "${0##*/}: $*" >&2; exit 1; }
 
 as_user gdask version | grep -q '^commit: [0-9a-f]\{40\} from [-0-9: ]* UTC$' || fail "gdask version does not print the commit: $(as_user gdask version)"
 as_user gdask config check examples/cluster.yaml
-for page in README.md CHANGELOG.md docs/*.md; do
+for page in README.md CHANGELOG.md examples/README.md docs/README.md docs/*/*.md; do
   while IFS= read -r link; do
     [ -e "$(dirname "$page")/$link" ] || fail "broken link in $page: $link"
   done < <(grep -oE '\]\(([a-z./-]+\.md|\.\./[^)#]+)' "$page" | cut -c3-)
 done
-[ "$(grep -c '](docs/.*\.md)' README.md)" -gt 20 ] || fail "README.md does not link to the manual"
+grep -q '](docs/README.md)' README.md || fail "README.md does not link to the manual"
 # Run tasks on a cluster and verify their results.
 as_user gdask chaos --duration 1s --tasks 50 --workers 2 --faults "retire worker" >"$home/chaos" 2>&1 || fail "cluster failed to run tasks: $(cat "$home/chaos")"
 

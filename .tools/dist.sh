@@ -48,13 +48,16 @@ common=$work/common
 mkdir -p "$common/docs" "$common/completions" "$common/modules/$module/@v"
 cp -R "$work/source/LICENSE" "$work/source/examples" "$common"
 sed 's|](core/docs/|](docs/|g' "$work/source/CHANGELOG.md" >"$common/CHANGELOG.md"
-{ cat "$work/source/.tools/dist-README.md" && sed -n '/^|.*](core\/docs\//s|core/docs/|docs/|p' "$work/source/README.md"; } >"$common/README.md"
+cp "$work/source/.tools/dist-README.md" "$common/README.md"
+sed 's|](\.\./core/docs/|](../docs/|g' "$work/source/examples/README.md" >"$common/examples/README.md"
 # Protocol definitions for plugins and programs written in other languages.
 git -C "$work/source" ls-files -z 'sdk/*.proto' 'sdk/*/CONTRACT.md' | "$tar" -C "$work/source" --null -T - -cf - | "$tar" -C "$common" -xf -
-cp -R "$work/source/core/docs/pictures" "$common/docs"
-for page in "$work"/source/core/docs/*.md; do # links to files that are not in the archive become plain text
-  sed -E 's#\]\(\.\./\.\./(examples/|sdk/[a-z]+/CONTRACT)#](archive:\1#g; s/\[([^][]*)\]\(\.\.[^)]*\)/\1/g; s#\]\(archive:#](../#g' \
-    "$page" >"$common/docs/${page##*/}"
+cp -R "$work"/source/core/docs/* "$common/docs"
+sed -E 's#\]\(\.\./\.\./examples/#](archive:#g; s/\[([^][]*)\]\(\.\.[^)]*\)/\1/g; s#\]\(archive:#](../examples/#g' \
+  "$work/source/core/docs/README.md" >"$common/docs/README.md"
+for page in "$work"/source/core/docs/*/*.md; do # links to files that are not in the archive become plain text
+  sed -E -e 's#\]\((\.\./){3}(examples/|CHANGELOG|sdk/[a-z]+/CONTRACT)#](archive:\2#g' \
+    -e 's#\[([^][]*)\]\(\.\./\.\.[^)]*\)#\1#g; s#\]\(archive:#](../../#g' "$page" >"$common/docs/${page#"$work"/source/core/docs/}"
 done
 rm -r "$common"/examples/worker-python/*_test.go # these tests need the full source tree
 cp "$work/source/go.mod" "$work/source/go.sum" "$common/examples"

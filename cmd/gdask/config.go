@@ -42,7 +42,7 @@ func (a *app) configCommand() *cobra.Command {
 		Long: "Check the configuration for errors that would prevent `gdask` from starting. This covers the given\n" +
 			"files, the --config files, the default locations and environment variables. Each plugin is run\n" +
 			"briefly to validate its own section, even if it is not in use yet; nothing else is started.\n" +
-			"Plugins that are missing or do not match plugins.lock are reported as notes.",
+			"A plugin that is missing or does not match plugins.lock is an error if the configuration uses it.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.files = append(a.files, args...)
 			return a.checkConfig(cmd, asJSON)

@@ -1,7 +1,7 @@
 //go:build linux
 
 // Command scalebench measures what a scheduler process costs with up to 10,000 simulated workers.
-// It is run by `make bench-scale`, and is not distributed. core/docs/reference/performance.md describes the method.
+// It is run by `make bench-scale`, and is not distributed. core/BENCHMARKS.md describes the method.
 package main
 
 import (

@@ -2,7 +2,7 @@
 // certificates, and token authentication for peers that connect without TLS.
 //
 // TLS throughput is bounded by Go's AES implementation, at about 4 GB/s per core at each
-// end. For a comparison with plain TCP, see core/docs/reference/performance.md.
+// end. For a comparison with plain TCP, see core/BENCHMARKS.md.
 package security
 
 import "fmt"

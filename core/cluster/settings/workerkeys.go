@@ -10,7 +10,7 @@ func (s *Settings) workerKeys(k *config.Keys) {
 	o := &s.Options.Worker
 	k.Duration("cluster.death-timeout", "how long workers keep their results and wait for a lost scheduler to return, for "+
 		"example during an upgrade, before exiting with an error; if not set, 5m, or 1m for workers started by a "+
-		"cluster manager", &o.DeathTimeout).Default(nil).Positive("")
+		"cluster manager without a journal", &o.DeathTimeout).Default(nil).Positive("")
 
 	config.Var(k, "cluster.shared-memory",
 		"share large values between processes on the same machine through shared memory; "+

@@ -1,5 +1,13 @@
 // Package connect finds the cluster for the batch commands, starts one in the background
 // if necessary, and keeps reaching it across restarts.
+//
+// Each request for workers has its own pools, named batches-HASH after the first. A prologue or worker class makes the
+// submitter's directory and environment part of the request, so the prologue runs in that environment. Other clusters
+// run it in their own, and repeat its changes on the submitter's; see command.Origin.
+//
+// --sbatch overrides the configuration, and so do the sizes that a task needs. Flags enlarge a configuration's only pool;
+// with several pools, they fill in only unset keys. A configured adapt or n-workers is exceeded only for requests that
+// differ in more than size. If --time-limit is about the partition's maximum, tasks start only in fresh jobs.
 package connect
 
 import (
