@@ -35,7 +35,7 @@ func TestData_RejectedValueNamesField(t *testing.T) {
 		fmt.Println(lost.Type, lost.Why)
 	}
 
-	const want = "cannot send a docs_test.account to another process: field balance of docs_test.account is not exported"
+	const want = "cannot send a doctest_test.account to another process: field balance of doctest_test.account is not exported"
 	if lost == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("the error is %v", err)
 	}
