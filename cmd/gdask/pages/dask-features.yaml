@@ -10,9 +10,9 @@
 differences:
 - By default, only your user on the same machine can connect. Others need a [token or certificate](../operate/security.md).
 - Python tasks run on [Go workers with a Python subprocess](../use/python-workers.md), or on Dask workers.
-- Clients and workers from [unsupported Dask releases](../start/dask.md) are rejected.
+- Clients and workers from before the [oldest supported Dask release](../start/dask.md) are rejected.
 - '[Scaling down](../operate/clusters.md) preserves all results, and every cluster type replaces dead workers.'
-- Programs continue after a [scheduler crash or restart](../operate/restarts.md). Programs that use Dask's client lose their futures.
+- Programs continue after a [restart with a journal](../operate/restarts.md). Programs that use Dask's client lose their futures.
 - When a task kills its workers, the error reports [how each worker died](../use/failures.md) and its last log lines.
 - A task that is waiting for a [resource](../use/tasks.md) never blocks other tasks.
 - Replicas created by `replicate` and `scatter(broadcast=True)` are kept. Dask eventually drops them.
