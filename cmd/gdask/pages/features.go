@@ -46,7 +46,7 @@ func ReadFeatures(text []byte) (f Features, err error) {
 }
 
 const featuresIntro = `This page lists what a Python program may notice when it moves from Dask to gdask. For the keywords of the cluster
-classes, see [Use gdask from Python](../start/dask.md). The [complete comparison](../../../cmd/gdask/pages/dask-features.yaml)
+classes, see [Use gdask from Python](../start/dask.md). The complete [comparison](../../../cmd/gdask/pages/dask-features.yaml)
 also lists the features that work as in Dask, their Go equivalents and their tests.`
 
 // FeaturesPage returns the page that lists the differences from Dask.
