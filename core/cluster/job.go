@@ -13,7 +13,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler/programs"
@@ -58,19 +57,14 @@ type jobOptions struct {
 	AllCores   bool // use one thread per core
 	AutoMemory bool // limit memory in proportion to the thread count
 
-	PerNode int       `json:",omitempty"` // workers that each node of an allocation has once its pool has grown
+	PerNode float64   `json:",omitempty"` // see workersPerNode
 	Share   nodeShare `json:",omitzero"`  // set by takeJob
 }
 
 // jobOptionsOf returns the job options for a pool.
 func jobOptionsOf(s *poolSettings, o *LocalOptions) jobOptions {
-	perNode := 0
-	if s.Manager == slurm.AllocationName && s.Adapt != nil {
-		perNode = s.Adapt.Maximum / max(slurm.AllocatedNodes(os.Getenv), 1)
-	}
-
 	return jobOptions{
-		PerNode:     perNode,
+		PerNode:     workersPerNode(s),
 		Class:       s.WorkerClass,
 		Worker:      s.worker,
 		AllCores:    s.allCores,
@@ -158,7 +152,7 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 
 	var s nodeShare
 	if _, err := fmt.Sscanf(share, "%d/%d", &s.Index, &s.Count); err == nil && s.Index >= 0 && s.Index < s.Count {
-		o.Share = nodeShare{Index: s.Index, Count: max(s.Count, o.PerNode)}
+		o.Share = s.within(o.PerNode)
 	}
 
 	o.Worker.Name = name

@@ -32,3 +32,11 @@ func TestNodeShare_DividesGPUs(t *testing.T) {
 		}
 	}
 }
+
+func TestNodeShare_FollowsPoolSize(t *testing.T) {
+	for perNode, want := range map[float64]nodeShare{0: {1, 2}, 1: {0, 1}, 1.5: {1, 2}, 4: {1, 4}} {
+		if got := (nodeShare{1, 2}).within(perNode); got != want {
+			t.Errorf("%v per node: got %v, want %v", perNode, got, want)
+		}
+	}
+}

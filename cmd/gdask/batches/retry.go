@@ -75,6 +75,9 @@ func (c *retrier) retry(ctx context.Context, args []string) error {
 	}
 
 	c.warn(&r)
+	if !c.wait {
+		c.warnOfJobEnd(&r.Batch)
+	}
 	if b.Failed > 0 || c.all {
 		c.noteStoredEnvironment(&r)
 	}

@@ -311,13 +311,20 @@ func (s *submission) announce(r *batch.Submitted) {
 	if r.Resumed && r.Batch.Version > 0 {
 		s.explainResume(r)
 	}
-	if job := s.session.Job(); job != "" && !s.wait && !r.Batch.Settled() {
-		s.notef("warning: the tasks stop when job %s ends, so the job must wait for them; add --wait, or end its script with: %s",
-			job, s.suggest("wait", &r.Batch))
+	if !s.wait {
+		s.warnOfJobEnd(&r.Batch)
 	}
 	if r.Temporary && !s.wait {
 		s.notef("warning: the batch is lost when this cluster stops; to keep it, use `gdask submit background`, " +
 			"or start the cluster with --state-directory")
+	}
+}
+
+// warnOfJobEnd is for a command that leaves tasks running.
+func (c *command) warnOfJobEnd(b *batch.Summary) {
+	if job := c.session.Job(); job != "" && !b.Settled() {
+		c.notef("warning: the tasks stop when job %s ends, so the job must wait for them; add --wait, or end its script with: %s",
+			job, c.suggest("wait", b))
 	}
 }
 

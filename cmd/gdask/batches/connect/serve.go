@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -88,11 +89,6 @@ func ServeInBackground(
 			rotateLog(filepath.Join(dir, logFile))
 		}
 	})
-	watcher.Go(func() {
-		if slurm.AwaitEnd(watchCtx) {
-			stop() // like Slurm's signal, this leaves the batches for a later job
-		}
-	})
 	defer watcher.Wait()
 	defer stop()
 
@@ -103,6 +99,11 @@ func ServeInBackground(
 		f := cmp.Or(schedulerfile.Find(c.SchedulerAddress()),
 			&schedulerfile.File{Address: c.SchedulerAddress(), Security: c.Security()})
 		watcher.Go(func() { l.expireGroups(watchCtx, dir, c) })
+		watcher.Go(func() {
+			if slurm.AwaitEnd(watchCtx) && !slices.ContainsFunc(c.Pools(), outlivesJob) {
+				stop() // like Slurm's signal, this leaves the batches for a later job
+			}
+		})
 
 		description := describe(c.Pools(), s.Options.Scheduler.IdleTimeout)
 		content := startupInfo{File: *f, Pid: os.Getpid(), Description: description, CPUs: allowedCPUs(), KnowsSbatch: true}
@@ -115,6 +116,11 @@ func ServeInBackground(
 		})
 		return errors.Join(saveErr, writeErr)
 	})
+}
+
+// outlivesJob reports whether a pool has workers outside the cluster's own job, as when an salloc shell has submitted jobs.
+func outlivesJob(p scaling.Pool) bool {
+	return p.Target > 0 && !cluster.StartsHere(p.Manager) && p.Manager != slurm.AllocationName
 }
 
 // expireGroups removes the requests of expired batches from time to time.

@@ -159,6 +159,10 @@ func (f *Flags) appendItems(p *parser, args []string) []string {
 	if strings.Contains(text, "GDASK_ITEM") || !isConstant(p.probe().parse(text)) {
 		return args
 	}
+
+	if args[0] == "echo" || args[0] == "printf" { // one release printed ::: as text
+		p.warnf("the items after ::: are appended to the command; write {} where they belong, or pass ::: on by adding --array 1")
+	}
 	return slices.Concat(args, columns)
 }
 
