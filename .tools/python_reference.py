@@ -11,7 +11,8 @@ INTRODUCTION = """<!-- Generated from docstrings by `make pages`. Do not edit. -
 # Python reference
 
 This page covers the names that the package `gdask` adds or replaces. Every other name comes from
-[`dask.distributed`](https://distributed.dask.org/en/stable/api.html). For an introduction, see [Use gdask from Python](../start/dask.md)."""
+[`dask.distributed`](https://distributed.dask.org/en/stable/api.html).
+For an introduction, see [Use gdask from Python](../start/dask.md)."""
 
 Definition = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 
