@@ -84,24 +84,31 @@ type option struct{ name, value string }
 // "--mem 4G", -c4, "-c 4", or -Hc4, which yields two options.
 func parseOption(text string) []option {
 	words := append(optionWords(text), "")
-	if long, ok := strings.CutPrefix(words[0], "--"); ok {
-		name, value, _ := strings.Cut(long, "=")
-		value = cmp.Or(value, words[1])
-		if fullName(name) == tresCPUPattern && !strings.Contains(strings.ToLower(value), "cpu") {
-			return nil
+	options, _ := parseWord(words[0], words[1])
+	return options
+}
+
+// parseWord returns the options in one argument of sbatch, and whether the last one takes its value from the next argument.
+func parseWord(word, next string) (options []option, usesNext bool) {
+	letters, isShort := strings.CutPrefix(word, "-")
+	if !isShort || strings.HasPrefix(letters, "-") {
+		name, value, _ := strings.Cut(strings.TrimPrefix(word, "--"), "=")
+		o := option{name: fullName(name), value: cmp.Or(value, next)}
+		if o.name == tresCPUPattern && !strings.Contains(strings.ToLower(o.value), "cpu") {
+			o.name = "tres-per-task"
 		}
-		return []option{{name: fullName(name), value: value}}
+		return []option{o}, value == "" && next != ""
 	}
 
-	var options []option
-	for letters := strings.TrimPrefix(words[0], "-"); letters != ""; letters = letters[1:] {
-		name := shortNames[letters[0]]
+	for ; letters != ""; letters = letters[1:] {
+		name := cmp.Or(shortNames[letters[0]], letters[:1])
 		if !strings.Contains(booleanShortOptions, letters[:1]) {
-			return append(options, option{name: name, value: cmp.Or(letters[1:], words[1])})
+			value := letters[1:]
+			return append(options, option{name: name, value: cmp.Or(value, next)}), value == "" && next != ""
 		}
 		options = append(options, option{name: name})
 	}
-	return options
+	return options, false
 }
 
 // fullName expands an abbreviated option name, as in --part=main. sbatch itself rejects
@@ -149,20 +156,8 @@ func (k optionKind) lastOption(options []option) (option, bool) {
 // allOptions returns the user's options, including #SBATCH directives in the prologue.
 func (s *jobSettings) allOptions() []option {
 	var options []option
-	for line := range strings.Lines(strings.Join(s.Prologue, "\n")) {
-		line = strings.TrimSpace(line)
-		if line != "" && line[0] != '#' {
-			break // sbatch stops reading directives here
-		}
-
-		directive, ok := strings.CutPrefix(line, "#SBATCH ")
-		if !ok {
-			continue
-		}
-
-		for _, o := range strings.Split(" "+directive, " -")[1:] {
-			options = append(options, parseOption("-"+o)...)
-		}
+	for _, d := range ParseHeader(strings.Join(s.Prologue, "\n")) {
+		options = append(options, option{name: d.Name, value: d.Value})
 	}
 
 	for _, o := range s.Options {

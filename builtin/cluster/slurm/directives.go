@@ -1,7 +1,6 @@
 package slurm
 
 import (
-	"cmp"
 	"strings"
 	"unicode"
 )
@@ -17,17 +16,24 @@ func ParseHeader(script string) (all []Directive) {
 		}
 
 		rest, ok := strings.CutPrefix(line, "#SBATCH")
-		for words := splitDirective(rest); ok && len(words) > 0; words = words[1:] {
-			name, value, _ := strings.Cut(strings.TrimPrefix(words[0], "--"), "=")
-			if len(name) > 1 && name[0] == '-' {
-				name = cmp.Or(shortNames[name[1]], name[1:2])
-				value = words[0][2:]
-			}
-			if value == "" && len(words) > 1 && !strings.HasPrefix(words[1], "-") {
-				words = words[1:]
+		if !ok {
+			continue
+		}
+
+		for words := splitDirective(rest); len(words) > 0; {
+			word, value := words[0], ""
+			words = words[1:]
+			if len(words) > 0 && !strings.HasPrefix(words[0], "-") {
 				value = words[0]
 			}
-			all = append(all, Directive{Name: fullName(name), Value: value})
+
+			options, usesValue := parseWord(word, value)
+			if usesValue {
+				words = words[1:]
+			}
+			for _, o := range options {
+				all = append(all, Directive{Name: o.name, Value: o.value})
+			}
 		}
 	}
 	return all
