@@ -22,6 +22,15 @@ var placementOptions = strings.Fields("partition account qos constraint prefer r
 // defaultOptions describe what every task gets anyway.
 var defaultOptions = strings.Fields("nodes=1 nodes=1-1 ntasks=1 ntasks-per-node=1 export=all requeue= open-mode=truncate mail-type=none")
 
+// optionVariables are the environment variables with which sbatch overrides a script's options, without their prefix SBATCH_.
+var optionVariables = map[string]string{
+	"account": "ACCOUNT", "array": "ARRAY_INX", "clusters": "CLUSTERS", "constraint": "CONSTRAINT", "error": "ERROR",
+	"export": "EXPORT", "gpus": "GPUS", "gpus-per-node": "GPUS_PER_NODE", "gpus-per-task": "GPUS_PER_TASK", "gres": "GRES",
+	"gres-flags": "GRES_FLAGS", "hint": "HINT", "input": "INPUT", "job-name": "JOB_NAME", "mem": "MEM_PER_NODE",
+	"mem-per-cpu": "MEM_PER_CPU", "open-mode": "OPEN_MODE", "output": "OUTPUT", "partition": "PARTITION", "qos": "QOS",
+	"reservation": "RESERVATION", "threads-per-core": "THREADS_PER_CORE", "time": "TIMELIMIT", "wckey": "WCKEY",
+}
+
 // header is the translation of a script's #SBATCH lines.
 type header struct {
 	options   map[string]string // by long name; the last one counts
@@ -42,6 +51,11 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 	for _, o := range slurm.ParseHeader(script) {
 		if !slices.Contains(f.skipOptions, o.Name) {
 			h.options[o.Name] = o.Value
+		}
+	}
+	for name, variable := range optionVariables {
+		if value := in.getenv("SBATCH_" + variable); value != "" && h.options[name] != "" {
+			h.options[name] = value
 		}
 	}
 

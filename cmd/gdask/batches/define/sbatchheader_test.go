@@ -58,3 +58,22 @@ func TestHeader_SetsOptions(t *testing.T) {
 		t.Error("the same script would not resume its batch")
 	}
 }
+
+func TestHeader_YieldsToVariablesAndFlags(t *testing.T) {
+	dir := t.TempDir()
+	script := "#!/bin/sh\n#SBATCH -p short -q low -t 5 --array 1-9\ntool\n"
+	if err := os.WriteFile(filepath.Join(dir, "job.sh"), []byte(script), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	environ := []string{"SBATCH_PARTITION=long", "SBATCH_TIMELIMIT=60", "SBATCH_ARRAY_INX=1-4"}
+	d, err := defineIn(Input{Dir: dir, Environ: environ, Manager: func() string { return "slurm" }}, "--sbatch-header --array=1-2", "job.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	expect(t, "sbatch", strings.Join(d.Sbatch, " "), "--partition=long --qos=low")
+	if limit := d.Request.Options.TimeLimit; limit != time.Hour || d.Tasks != 2 {
+		t.Errorf("got %d tasks with a time limit of %v, want 2 with an hour", d.Tasks, limit)
+	}
+}
