@@ -176,3 +176,17 @@ func TestSubmit_ArrayIDIsUniqueAndStable(t *testing.T) {
 		t.Errorf("two clusters have %q", first)
 	}
 }
+
+func TestBackgroundCluster_ArrayJobIsToldHowToContinueABatch(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	submit := func(variables, owner string) result {
+		s := u.session(variables, filepath.Base(u.state)+"@"+owner)
+		return s.run("submit", "--name=chain", "--wait", "--", "printenv", "SLURM_JOB_ID")
+	}
+
+	submit("SLURM_JOB_ID=611 SLURM_ARRAY_TASK_ID=1", "611").wantOut(t, exitOK, "611\n")
+	submit("SLURM_JOB_ID=612 SLURM_ARRAY_TASK_ID=2", "612").wantOut(t, exitOK, "612\n", "in job 611", "env -u SLURM_ARRAY_TASK_ID")
+	submit("SLURM_JOB_ID=613", "612").wantOut(t, exitOK, "612\n", "already exists")
+}

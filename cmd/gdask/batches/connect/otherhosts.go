@@ -201,6 +201,7 @@ func (s *Session) findName(ctx context.Context, r *request) error {
 	}
 
 	names := []string{r.name}
+	sibling := "" // where a job with another array index submitted the batch
 	for _, dir := range dirs {
 		where := describeOrigin(originOf(dir))
 		found, err := listStored(ctx, dir, names)
@@ -208,21 +209,32 @@ func (s *Session) findName(ctx context.Context, r *request) error {
 			return fmt.Errorf("cannot tell whether batch %s was already submitted %s: %w; "+
 				"move %s aside if you no longer need its batches", r.name, where, err, dir)
 		}
-		if len(found) == 0 || !s.matchesArrayIndex(&found[0]) {
+		if len(found) == 0 {
 			continue
 		}
-
 		if own, err := listStored(ctx, s.dir, names); err != nil || len(own) > 0 {
 			return err
 		}
-		if found[0].Identity["directory"] == r.directory {
+
+		sameDirectory := found[0].Identity["directory"] == r.directory
+		sameIndex := s.matchesArrayIndex(&found[0])
+		switch {
+		case sameDirectory && sameIndex:
 			s.useDirectory(dir)
 			return nil
+		case sameDirectory:
+			sibling = where
+		case sameIndex:
+			s.notef("warning: a batch named %s was submitted %s too, from another directory; this one is separate",
+				r.name, where)
 		}
-		s.notef("warning: a batch named %s was submitted %s too, from another directory; this one is separate",
-			r.name, where)
 	}
 
+	// The jobs of an array usually do separate work, but with %1 they can also be a chain that continues one batch.
+	if sibling != "" {
+		s.notef("each job of an array has its own batch %s; to continue the one submitted %s instead, "+
+			"run `env -u SLURM_ARRAY_TASK_ID gdask submit`", r.name, sibling)
+	}
 	return nil
 }
 
