@@ -184,16 +184,17 @@ func newJobID() string {
 	return strconv.Itoa(lowest + rand.IntN(math.MaxInt32-lowest))
 }
 
-// addJobID gives each task that would be a job under sbatch its own SLURM_JOB_ID, after which scripts name their scratch
-// directories. text is the command and its scripts. Without --sbatch-header, the variable is set only if they name it,
-// since other programs take it as a sign of a real job.
+// addJobID gives each task its own SLURM_JOB_ID where sbatch would, because scripts use it to name scratch directories.
+// Tasks that run in the submitter's job keep its ID. text is the command and its scripts. Without --sbatch-header, the
+// variable is set only if text mentions it, since other programs take it to mean that they are in a real job.
 func (d *Definition) addJobID(p *parser, env map[string]any, text, unread string, in Input) {
 	hasHeader := d.jobVariables != nil
 	if len(p.Ranges) == 0 && !hasHeader {
 		return
 	}
 
-	const advice = "name files after ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID instead"
+	const shared = "tasks share the ID of their worker's job, or have none; " +
+		"for unique file names, use ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"
 	names := slices.DeleteFunc(jobIDName().FindAllString(text, -1), func(name string) bool { return env[name] != nil })
 	use := needsRealJob().FindString(comment().ReplaceAllString(text, ""))
 
@@ -201,14 +202,14 @@ func (d *Definition) addJobID(p *parser, env map[string]any, text, unread string
 	case inJob && len(names) > 0:
 		p.warnf("all tasks have this job's %s; if each needs its own, add --env %[1]s=${%[1]s}000{#}", names[0])
 	case use != "" && len(names) > 0:
-		p.warnf("%s is not unique: tasks share that of their worker's job, or have none. It is unchanged because of %q; "+advice, names[0], use)
+		p.warnf("%s is not unique, because %q may need a real job: "+shared, names[0], use)
 	case hasHeader && use == "" && !inJob:
 		d.inventJobID(env, "SLURM_JOB_ID", "SLURM_JOBID")
 	case len(names) > 0:
-		p.warnf("each task gets its own %s, which is not that of a Slurm job", names[0])
+		p.warnf("each task gets its own %s, but Slurm has no job with that ID", names[0])
 		d.inventJobID(env, names...)
 	case unread != "" && env["SLURM_JOB_ID"] == nil:
-		p.warnf("SLURM_JOB_ID is not unique, in case %s uses it: tasks share that of their worker's job, or have none; "+advice, unread)
+		p.warnf("SLURM_JOB_ID is not unique, which matters if %s uses it: "+shared, unread)
 	}
 }
 

@@ -23,11 +23,11 @@ func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 		{job: "# no srun here\n" + scratch, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
 		{job: `. "$(dirname "$0")/lib.sh"`, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
 		{job: `source $SLURM_SUBMIT_DIR/lib.sh`, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
-		{job: "cd lib; source other.sh", warning: "SLURM_JOB_ID is not unique, in case other.sh…"},
-		{job: "cd steps; python fit.py", warning: "SLURM_JOB_ID is not unique, in case fit.py…"},
+		{job: "cd lib; source other.sh", warning: "SLURM_JOB_ID is not unique, which matters if other.sh …"},
+		{job: "cd steps; python fit.py", warning: "SLURM_JOB_ID is not unique, which matters if fit.py …"},
 		{job: "# replaces old.sh\ntool ./results"},
 		{job: "source /no/such/modules.sh"},
-		{job: scratch + "srun tool", warning: `SLURM_JOB_ID is not unique…"srun"`},
+		{job: scratch + "srun tool", warning: `SLURM_JOB_ID is not unique, because "srun"…`},
 		{job: `[ -n "$SLURM_JOB_ID" ] && module load x`, warning: "SLURM_JOB_ID is not unique…"},
 		{job: scratch, flags: "--env SLURM_JOB_ID=7", ids: 1},
 		{job: "tool"},
@@ -67,5 +67,5 @@ func TestDefine_JobIDOfUnreadCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expect(t, "warnings", strings.Join(d.Warnings, "\n"), "SLURM_JOB_ID is not unique, in case ./job.sh…")
+	expect(t, "warnings", strings.Join(d.Warnings, "\n"), "SLURM_JOB_ID is not unique, which matters if ./job.sh …")
 }

@@ -160,7 +160,8 @@ func (f *Flags) appendItems(p *parser, args []string) []string {
 		return args
 	}
 
-	if args[0] == "echo" || args[0] == "printf" { // one release printed ::: as text
+	// An earlier release passed ::: to the program. Most programs failed on it, but these succeeded with other output.
+	if args[0] == "echo" || args[0] == "printf" {
 		p.warnf("the items after ::: are appended to the command; write {} where they belong, or pass ::: on by adding --array 1")
 	}
 	return slices.Concat(args, columns)
