@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import pickle
+import shutil
 import sys
 import tempfile
 import threading
@@ -37,39 +38,53 @@ class _Version:
     changed: set[str] = field(default_factory=set)  # relative paths, in all edits since
     suspects: set[str] = field(default_factory=set)  # modules that may have been imported for it since
     unaffected: set[str] = field(default_factory=set)  # modules that are known not to lead to a changed one
+    reports: list[str] = field(default_factory=list)  # a directory per edit since, where later subprocesses note their imports
 
 
 _versions: dict[int, _Version] = {}  # of the runs that were in progress at the last move, by ID
 _actors: dict[Any, _Version] = {}  # the same for actors, by key
+_reports: set[str] = set()  # the directories of all versions; each edit removes those that none needs
 _pid = os.getpid()
 
 
 def record(process: ProcessAPI, environment: str, changed: list[str]) -> None:
     """Remember the runs in progress and the actors, as the process leaves an environment."""
     global _versions, _actors
-    imported = _imports_of_subprocesses()
-
-    def after_edit(earlier: _Version | None) -> _Version:
-        if earlier is None:
-            return _Version(environment, set(changed))
-        return _Version(earlier.environment, earlier.changed.union(changed), earlier.suspects | imported)
-
     runs = list(process.running.values())
     actors = [run.key for run in runs if run.is_actor]
     actors += filter(None, map(process.values.keys_of.get, list(process.values.actors)))
+
+    reports = []
+    os.environ.pop(sentcode.IMPORTS, None)
+    if runs or actors:
+        reports.append(tempfile.mkdtemp(prefix=".imports-", dir=process.welcome["local_directory"]))
+        os.environ[sentcode.IMPORTS] = reports[0]
+
+    def after_edit(earlier: _Version | None) -> _Version:
+        earlier = earlier or _Version(environment)
+        return _Version(earlier.environment, earlier.changed.union(changed), set(earlier.suspects), reports=earlier.reports + reports)
 
     _versions = {run.id: after_edit(_versions.get(run.id)) for run in runs}
     _actors = {key: after_edit(_actors.get(key)) for key in actors}
     sentenvironment.watch_imports(_watch)
 
-    os.environ.pop(sentcode.IMPORTS, None)
-    if runs or actors:
-        os.environ[sentcode.IMPORTS] = tempfile.mkdtemp(prefix=".imports-", dir=process.welcome["local_directory"])
+    _reports.update(reports)
+    _remove_unused_reports()
 
 
-def _imports_of_subprocesses() -> set[str]:
-    directory = os.environ.get(sentcode.IMPORTS, "")
-    return set(os.listdir(directory)) if os.path.isdir(directory) else set()
+def _remove_unused_reports() -> None:
+    versions = [*_versions.values(), *_actors.values()]
+    for directory in _reports.difference(*(version.reports for version in versions)):
+        _reports.remove(directory)
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def _imports_of_subprocesses(version: _Version) -> set[str]:
+    modules: set[str] = set()
+    for directory in version.reports:
+        with suppress(OSError):  # a task may have cleaned the worker's directory
+            modules.update(os.listdir(directory))
+    return modules
 
 
 def environment() -> str:
@@ -148,7 +163,7 @@ def method_finished(process: ProcessAPI, actor: Any) -> None:
 
 def _report(process: ProcessAPI, version: _Version, subject: str, advice: str) -> bool:
     """Warn about the first suspect that leads to an edit, and return whether there is one."""
-    suspects = sorted(version.suspects | _imports_of_subprocesses())
+    suspects = sorted(version.suspects | _imports_of_subprocesses(version))
     module = next((name for name in suspects if _reaches_edit(version, name)), None)
     if module is None:
         return False

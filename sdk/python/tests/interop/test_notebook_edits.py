@@ -362,6 +362,20 @@ str(warned[0].message)""").value
     assert "hold-on" in warning and "edited code through module plots" in warning
 
 
+def test_imports_of_subprocesses_are_recorded_only_while_an_earlier_task_runs(notebook):
+    notebook.start(local(send="code"))
+    notebook.run(HOLD)
+
+    notebook.edit("'a'", "'b'", "plots.py")
+    notebook.run("reports = pathlib.Path(call(lambda: os.environ['GDASK_PYTHON_WORKER_IMPORTS']))")
+    notebook.edit("'b'", "'c'", "plots.py")
+    assert notebook.quietly("call(os.getpid) == pid, reports.exists()") == (True, True)
+
+    notebook.run(FINISH)
+    notebook.edit("'c'", "'d'", "plots.py")
+    assert notebook.quietly("call(os.getpid) == pid, list(reports.parent.glob('.imports-*'))") == (True, [])
+
+
 def test_actor_of_a_notebook_imports_its_own_version_later(notebook):
     notebook.start(local(send="code"))
     notebook.run("""
