@@ -37,6 +37,9 @@ func Commands(root *cobra.Command, exitCodes string) string {
 
 	c := commandsPage{page: newPage("Command reference"), root: root, shared: sharedFlags(root)}
 	c.paragraph(commandsIntro)
+	if submit, _, err := root.Find([]string{"submit"}); err == nil {
+		c.submit = submit
+	}
 
 	commands := slices.DeleteFunc(root.Commands(), func(c *cobra.Command) bool {
 		return !c.IsAvailableCommand() || c.Name() == "help"
@@ -77,6 +80,7 @@ func commandRank(c *cobra.Command) int {
 type commandsPage struct {
 	*page
 	root   *cobra.Command
+	submit *cobra.Command
 	shared []*pflag.Flag // flags common to the commands that operate a cluster
 }
 
@@ -84,7 +88,7 @@ type commandsPage struct {
 func (c commandsPage) table(commands []*cobra.Command, groups []*cobra.Group) {
 	c.WriteString("\n| Command | Description |\n| --- | --- |\n")
 	row := func(command *cobra.Command, text string) {
-		c.WriteString("| [" + code(command.CommandPath()) + "](#" + anchor(command.CommandPath()) + ") | " + text + " |\n")
+		c.WriteString("| " + link(command) + " | " + text + " |\n")
 	}
 	row(c.root, "Start a cluster on this machine")
 
@@ -130,15 +134,21 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 		c.block("text", unindent(command.Example))
 	}
 
-	var specific, rootFlags []*pflag.Flag
+	// The batch commands repeat many flags of submit, and the others those of gdask itself.
+	model := c.root
+	if c.submit != nil && command != c.submit && command.GroupID == c.submit.GroupID {
+		model = c.submit
+	}
+
+	var specific, repeated []*pflag.Flag
 	flags := command.LocalFlags()
 	flags.SortFlags = false
 
 	flags.VisitAll(func(f *pflag.Flag) {
 		switch {
 		case f.Hidden || f.Deprecated != "" || f.Name == "help" || f.Name == "version" || c.root.PersistentFlags().Lookup(f.Name) != nil:
-		case command != c.root && sameFlag(f, c.root.LocalFlags().Lookup(f.Name)):
-			rootFlags = append(rootFlags, f)
+		case command != model && sameFlag(f, model.LocalFlags().Lookup(f.Name)):
+			repeated = append(repeated, f)
 		case operates && slices.ContainsFunc(c.shared, func(s *pflag.Flag) bool { return sameFlag(f, s) }):
 		default:
 			specific = append(specific, f)
@@ -148,14 +158,18 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 	c.flags(specific)
 	if command.Name() == "run" {
 		c.paragraph("This command also accepts all [`gdask`](#gdask) flags.")
-	} else if len(rootFlags) > 0 {
-		c.paragraph("Flags shared with [`gdask`](#gdask): " + names(rootFlags) + ".")
+	} else if len(repeated) > 0 {
+		c.paragraph("Flags shared with " + link(model) + ": " + names(repeated) + ".")
 	}
 
 	missing := slices.DeleteFunc(slices.Clone(c.shared), func(f *pflag.Flag) bool { return flags.Lookup(f.Name) != nil })
 	if operates && len(missing) > 0 {
 		c.paragraph("This command does not accept " + names(missing) + ".")
 	}
+}
+
+func link(command *cobra.Command) string {
+	return "[" + code(command.CommandPath()) + "](#" + anchor(command.CommandPath()) + ")"
 }
 
 func names(flags []*pflag.Flag) string {

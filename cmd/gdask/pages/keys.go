@@ -165,7 +165,7 @@ func (p *page) key(k config.Description, flag string, known map[string]bool) {
 }
 
 // codePattern matches possible key names and other literals that users type.
-var codePattern = lazyregexp.New(`""|--[a-z-]+(?:=[a-z0-9:]+)?|G?DASK_[A-Z_]+|[a-z][a-z-]*(?:\.[a-z-]+)+|[a-z]+-[a-z-]+`)
+var codePattern = lazyregexp.New(`""|--[a-z-]+(?:=-{0,2}[a-z0-9:]+)*|G?DASK_[A-Z_]+|[a-z][a-z-]*(?:\.[a-z-]+)+|[a-z]+-[a-z-]+`)
 
 // withCode formats key names and other literals in text as code, leaving existing code
 // spans unchanged.
