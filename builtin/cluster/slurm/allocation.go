@@ -65,6 +65,9 @@ type step struct {
 	*clustermanager.Process
 	pool, job, node string
 	share           int // its index among the steps of its pool on its node
+
+	checkNode sync.Once // List runs it after srun has exited
+	lostNode  bool      // the result: the job no longer has the node
 }
 
 var (
@@ -95,9 +98,14 @@ func (a *allocation) nodes(ctx context.Context) ([]string, error) {
 			"run this inside sbatch or salloc, or choose the cluster manager slurm to submit jobs")
 	}
 
+	return a.expand(ctx, list)
+}
+
+// expand returns the nodes of a list such as node[1-3].
+func (a *allocation) expand(ctx context.Context, list string) ([]string, error) {
 	out, err := run(ctx, a.slurm.queryEnvironment(""), "scontrol", "show", "hostnames", list)
 	if err == nil && strings.TrimSpace(out) == "" {
-		err = fmt.Errorf("scontrol finds no nodes in SLURM_JOB_NODELIST (%s)", list)
+		err = fmt.Errorf("scontrol finds no nodes in the job's node list (%s)", list)
 	}
 	return strings.Fields(out), err
 }
