@@ -39,6 +39,32 @@ sed -n 's/^PATH=[^:]*://p' task | grep -cxF "$PATH"`)
 	r.wantOut(t, exitOK, "PATH SLURM_SRUN_COMM_PORT SLURM_STEPID SLURM_STEP_ID SLURM_STEP_LAUNCHER_PORT\n1\n")
 }
 
+func TestAllocation_TasksAndTheirStepsKeepEveryVariable(t *testing.T) {
+	slurmtest.Start(t, 2)
+
+	inJob(t, "--nodes=2", `module() { echo "$@" $(printenv my.option dir); }
+export -f module
+export dir=kept
+env my.option=1 "$SELF" submit --cluster slurm-allocation --wait -- \
+  bash -c 'module task; set -eu; export SHELLOPTS; srun --overlap -n1 bash -c "module step /bin/bas[h]"'
+env my.option=2 "$SELF" run --cluster slurm-allocation --no-dashboard -- "$SELF" submit --wait -- bash -c 'module run'`).
+		wantOut(t, exitOK, "task 1 kept\nstep /bin/bash 1 kept\nrun 2 kept\n")
+}
+
+func TestAllocation_NamesNodeThatGoesDown(t *testing.T) {
+	slurmtest.Start(t, 3)
+
+	r := inJob(t, "--nodes=3 --ntasks-per-node=2 --no-kill", `
+gdask submit --cluster slurm-allocation --wait --timeout 1m --array 1-3 --threads 2 --shell=bash -- '
+  touch $SLURMD_NODENAME.on
+  until [ $(ls *.on | wc -l) = 3 ]; do sleep 0.1; done
+  if mkdir down 2>/dev/null; then scontrol update nodename=node2 state=down reason=test; fi
+  until grep -q "continuing without" log; do sleep 0.1; done
+  echo {}' 2>log
+cat log >&2`)
+	r.wantOut(t, exitOK, "1\n2\n3\n", "continuing without node2", "node was lost")
+}
+
 func TestAllocation_StepsStayOnTheirNode(t *testing.T) {
 	slurmtest.Start(t, 3)
 

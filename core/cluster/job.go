@@ -145,7 +145,7 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 	}
 
 	o, parseErr := parseJobOptions(text)
-	err = errors.Join(err, parseErr)
+	err = errors.Join(err, parseErr, restoreVariables())
 	if err != nil {
 		return nil, fmt.Errorf("worker %s: invalid job options in %s: %w", name, jobOptionsEnv, err)
 	}
@@ -179,6 +179,17 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 		}
 		return nil
 	}, nil
+}
+
+// restoreVariables sets the variables that the cluster manager has passed under other names.
+func restoreVariables() (err error) {
+	for _, entry := range os.Environ() {
+		if carrier, variable, _ := strings.Cut(entry, "="); strings.HasPrefix(carrier, process.JobVariablePrefix) {
+			name, value, _ := strings.Cut(variable, "=")
+			err = errors.Join(err, os.Unsetenv(carrier), os.Setenv(name, value))
+		}
+	}
+	return err
 }
 
 func parseJobOptions(text string) (o jobOptions, err error) {

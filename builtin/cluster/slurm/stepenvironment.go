@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/processlimits"
 	"github.com/gdask/gdask/sdk/helper/shellquote"
@@ -17,6 +19,8 @@ import (
 // setupEnv holds the commands that a worker's step runs first. On the command line, other users could read them.
 const setupEnv = "_GDASK_STEP_SETUP"
 
+var shellName = lazyregexp.New(`^[A-Za-z_]\w*$`)
+
 // stepEnvironment returns the variables to hide from a worker's srun, and those to add. srun would take the job's
 // requests, such as SLURM_GPUS_PER_TASK, as options for the step, so the step gets them back once it has started.
 // wrappers is the result of installWrapper, or "".
@@ -24,10 +28,16 @@ func stepEnvironment(job []string, wrappers string) (hidden []string, added map[
 	var setup strings.Builder
 	inherited := command.NewFingerprint(process.WithDefaults(job, map[string]string{"TMPDIR": "/tmp"})) // Slurm's default
 
-	for _, entry := range job {
+	added = map[string]string{}
+	for i, entry := range job {
 		name, value, _ := strings.Cut(entry, "=")
+		if name != "" && !shellName().MatchString(name) { // the step's shell may drop it
+			added[process.JobVariablePrefix+strconv.Itoa(i)] = entry
+			continue
+		}
+
 		isOption := (strings.HasPrefix(name, "SLURM") && isLocalVariable(name)) || name == "SRUN_CPUS_PER_TASK"
-		if !isOption || strings.ContainsAny(name, "-. ") { // a shell cannot set such a name
+		if !isOption {
 			continue
 		}
 
@@ -44,35 +54,47 @@ func stepEnvironment(job []string, wrappers string) (hidden []string, added map[
 	}
 
 	origin := command.Origin{Kind: command.FromJob, IsStep: true, Inherited: inherited, Limits: processlimits.Current()}
-	return hidden, origin.AddTo(map[string]string{setupEnv: setup.String()})
+	added[setupEnv] = setup.String()
+	return hidden, origin.AddTo(added)
 }
 
 // srunWrapper makes a task's node the default for its steps, which Slurm would all put on the job's first node. No
 // variable does that: SLURM_HOSTFILE would also override --nodes, and apply to the jobs that the task submits.
-const srunWrapper = `#!/bin/sh
-set -f
-IFS=:
-for dir in ${PATH##*"${0%/*}":}; do
-	[ -x "$dir/srun" ] && [ ! "$dir/srun" -ef "$0" ] && break
-	dir=/usr/bin
+//
+// Other shells than Bash would drop exported functions. Bash imports and exports the caller's options if SHELLOPTS is
+// exported, so the script changes none, and works under set -eu. Its variables have a prefix, since
+// an assignment to one that the task has exported would reach the step.
+const srunWrapper = `#!/bin/bash
+gdask_dirs=${PATH##*"${0%/*}":}:
+gdask_dir=/usr/bin
+while [ -n "$gdask_dirs" ]; do
+	if [ -x "${gdask_dirs%%:*}/srun" ] && [ ! "${gdask_dirs%%:*}/srun" -ef "$0" ]; then
+		gdask_dir=${gdask_dirs%%:*}
+		break
+	fi
+	gdask_dirs=${gdask_dirs#*:}
 done
-[ "$SLURM_GDASK_JOB" = "$SLURM_JOB_ID" ] && [ -z "$SLURM_HOSTFILE" ] || exec "$dir/srun" "$@"
+[ "${SLURM_GDASK_JOB-}" = "${SLURM_JOB_ID-}" ] && [ -z "${SLURM_HOSTFILE-}" ] || exec "$gdask_dir/srun" "$@"
 
-for word; do
-	case $word in
-	-[wxr]* | --nodelist* | --exclude* | --relative* | --jobid* | --het-group*) exec "$dir/srun" "$@" ;;
+for gdask_word; do
+	case $gdask_word in
+	-[wxr]* | --nodelist* | --exclude* | --relative* | --jobid* | --het-group*) exec "$gdask_dir/srun" "$@" ;;
 	-* | [0-9]*) ;;
 	*) break ;;
 	esac
 done
 
 unset SLURM_JOB_NUM_NODES SLURM_NTASKS_PER_NODE
-exec "$dir/srun" --nodelist="$SLURMD_NODENAME" "$@"
+exec "$gdask_dir/srun" --nodelist="$SLURMD_NODENAME" "$@"
 `
 
 // installWrapper returns a directory that has srunWrapper, in the cache that the nodes share.
 func installWrapper() (string, error) {
-	dir, err := userdirs.Cache("slurm-steps-v1")
+	if _, err := os.Stat("/bin/bash"); err != nil {
+		return "", err
+	}
+
+	dir, err := userdirs.Cache("slurm-steps-v2")
 	if err != nil {
 		return "", err
 	}

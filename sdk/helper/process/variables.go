@@ -37,6 +37,10 @@ const (
 	// JobShareEnv is set by a cluster manager whose jobs divide a machine. The first of three gets 0/3.
 	JobShareEnv = "GDASK_JOB_SHARE"
 
+	// JobVariablePrefix starts the names of variables that hold NAME=VALUE, for a job to set. They get past a shell that
+	// drops the names that it cannot use, such as those of exported Bash functions.
+	JobVariablePrefix = "GDASK_JOB_VARIABLE_"
+
 	// LifelineEnv holds the number of a file descriptor that reaches EOF when the parent
 	// exits. See package lifeline.
 	LifelineEnv = "GDASK_LIFELINE"
