@@ -110,7 +110,7 @@ func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 		}
 		if e.Name == m.Name {
 			_, _ = fmt.Fprintf(a.err, "gdask: plugin %s already exists: %s\n"+
-				"Remove it before you install the new one, or choose another name.\n", m.Name, e.Path)
+				"The new one may replace it or conflict with it. To keep both, choose another name.\n", m.Name, e.Path)
 		}
 	}
 
