@@ -85,6 +85,16 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 	return c, nil
 }
 
+// ExecutableOf returns the path of a class's executable, or "" if the class is built in, in a Python package or missing.
+// Unlike Resolve, it never starts Python.
+func (c *WorkerClasses) ExecutableOf(class string) string {
+	executables := c.catalog
+	executables.FindInPython = nil
+
+	e, _ := executables.Resolve(class) // the entry is empty after an error
+	return e.Path
+}
+
 // CommPlugins returns the comm plugins from the settings, or nil if there are none.
 func (c *WorkerClasses) CommPlugins() *CommPlugins { return c.settings.CommPlugins }
 

@@ -220,3 +220,31 @@ func TestStatus_FindsProtocolInPluginDir(t *testing.T) {
 		t.Errorf("the plugin was not started:\n%s", r.err)
 	}
 }
+
+func TestSubmit_UsesClassThatWasInstalledAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a background cluster")
+	}
+
+	p := newProject(t, "{worker-class: mark, plugins: {dirs: [plugins]}, cluster: {n-workers: 1}}")
+	background := newBackgroundUser(t) // its cleanup waits for the cluster's process to exit
+	p.env = append(p.env, "HOME="+background.home)
+	submit := func() { p.start("submit", "background", "--wait", "--", "true").result(t).want(t, exitOK) }
+	submit()
+
+	marker := p.marker + ".rebuilt"
+	rebuilt := p.script("gdask-plugin-worker-mark", fmt.Sprintf("%s= %s='%s'", commandEnv, markEnv, marker))
+	if err := os.Rename(rebuilt, filepath.Join(p.plugins, "gdask-plugin-worker-mark")); err != nil {
+		t.Fatal(err)
+	}
+
+	submit()
+	if err := os.Remove(marker); err != nil {
+		t.Fatalf("the new build did not set up a worker: %v", err)
+	}
+
+	submit()
+	if _, err := os.Stat(marker); err == nil {
+		t.Error("an unchanged class got new workers")
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -79,6 +80,29 @@ func (l *launch) checkInstalled(o cluster.LocalOptions) error {
 		}
 	}
 	return nil
+}
+
+// classBuilds identifies the executables of the custom worker classes that o selects. Workers keep running the file
+// that they started from, so a class that was installed again needs new ones.
+func classBuilds(o cluster.LocalOptions) (builds []string) {
+	isCustom := func(p cluster.PoolOptions) bool { return cluster.HasCustomClass(p.WorkerClass) }
+	if err := o.ResolvePools(); err != nil || !slices.ContainsFunc(o.Pools, isCustom) {
+		return nil
+	}
+
+	host, err := cluster.NewHost(o.Plugins) // it starts nothing that would have to be closed
+	if err != nil {
+		return nil // checkInstalled reports it
+	}
+
+	for _, p := range o.Pools {
+		for _, name := range plugins.SplitClasses(p.WorkerClass) {
+			if info, err := os.Stat(host.ExecutableOf(name)); err == nil {
+				builds = append(builds, fmt.Sprint(name, " ", info.Size(), " ", info.ModTime().UnixNano()))
+			}
+		}
+	}
+	return builds
 }
 
 // mayReport reports whether a worker of the selected class may register with the reported one.

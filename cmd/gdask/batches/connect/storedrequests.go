@@ -65,8 +65,8 @@ func isSessionVariable(entry string) bool {
 }
 
 // nameGroup sets l.Group and l.Sharing from everything that makes a difference to the workers. Commands bring their
-// own environment, so the fewer variables count, the more batches can share workers.
-func (l *launch) nameGroup() {
+// own environment, so the fewer variables count, the more batches can share workers. builds is the result of classBuilds.
+func (l *launch) nameGroup(builds []string) {
 	values := maps.Clone(l.Values)
 	maps.DeleteFunc(values, func(key, _ string) bool {
 		isIrrelevant := !l.Remote && (hasAnyPrefix(key, hostKeys) || key == "temporary-directory")
@@ -102,7 +102,7 @@ func (l *launch) nameGroup() {
 
 	l.Plain = !l.Remote && directory == "" && len(variables) == 0 && len(l.Needs.Devices) == 0
 	digest := func(parts ...any) string { return state.GroupName(sha256.Sum256(fmt.Appendf(nil, "%#v", parts))) }
-	l.Group = digest(text, variables, directory, l.Threads, l.Memory, l.Needs)
+	l.Group = digest(text+strings.Join(builds, ","), variables, directory, l.Threads, l.Memory, l.Needs)
 	if l.Needs.Jobs > 0 { // -j has a separate maximum
 		return
 	}
