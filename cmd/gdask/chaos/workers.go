@@ -84,7 +84,13 @@ func (w *workerCommands) runOnce(ctx context.Context, s *slot) (err error) {
 
 	cmd := w.command(s, listen, contact)
 
+	// stop sets the flag and then signals each slot's command under this lock, so it misses no command that starts.
 	s.mu.Lock()
+	if w.stopping.Load() {
+		s.mu.Unlock()
+		return nil
+	}
+
 	err = cmd.Start()
 	if err == nil {
 		s.cmd = cmd
@@ -144,27 +150,23 @@ func (w *workerCommands) proxies() []*proxy {
 	return out
 }
 
-// stop interrupts all commands and waits for them. If ctx is done first, it kills them
+// stop asks all commands to exit and waits for them. If ctx is done first, it kills them
 // and returns an error.
 func (w *workerCommands) stop(ctx context.Context) error {
 	w.stopping.Store(true)
 
-	exited := wait.Done(&w.wg)
-	for {
-		w.forEach(func(p *os.Process) { _ = p.Signal(syscall.SIGINT) })
+	// Signal only once: a second signal makes a slow worker exit without removing its files. SIGINT could be
+	// lost, since a command that is still starting ignores it if this process runs in a shell's background.
+	w.forEach(func(p *os.Process) { _ = p.Signal(syscall.SIGTERM) })
 
-		t := time.NewTimer(time.Second) // resend in case a command was just starting
-		select {
-		case <-exited:
-			t.Stop()
-			return nil
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
-			w.forEach(func(p *os.Process) { _ = p.Kill() })
-			<-exited
-			return fmt.Errorf("worker commands did not exit after an interrupt: %w", context.Cause(ctx))
-		}
+	exited := wait.Done(&w.wg)
+	select {
+	case <-exited:
+		return nil
+	case <-ctx.Done():
+		w.forEach(func(p *os.Process) { _ = p.Kill() })
+		<-exited
+		return fmt.Errorf("worker commands did not exit after SIGTERM: %w", context.Cause(ctx))
 	}
 }
 
