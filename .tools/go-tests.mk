@@ -52,8 +52,15 @@ race-long: ## run the tests of the other concurrent packages, including the slow
 # $(call left-out,PACKAGE) is not empty if make test runs only some of its tests, or none.
 left-out = $(filter $(subst /...,%,$(AUXILIARY)),$(1))$(shell grep -ls 'testing.Short()' $(1)/*_test.go)
 
+LONG_PACKAGES = $(foreach p,$(call packages,$(SEQUENTIAL) $(COMMANDS)),$(if $(call left-out,$(p)),$(p)))
+
+# The command's tests of Slurm jobs and reloads run one at a time, for minutes, so they get their own run.
+SLOW_COMMAND_TESTS := ^Test(Allocation|Slurm|Reload)_
+
 test-long: build ## run what test and the race targets leave out: slow tests of the command and of sequential packages, memory tests, and a tiny bench-scale
-	$(GO_TEST) -parallel 8 -timeout 20m $(foreach p,$(call packages,$(SEQUENTIAL) $(COMMANDS)),$(if $(call left-out,$(p)),$(p)))
+	$(GO_TEST) -parallel 8 -timeout 20m $(filter-out ./cmd/gdask,$(LONG_PACKAGES))
+	$(GO_TEST) -parallel 8 -timeout 20m -skip '$(SLOW_COMMAND_TESTS)' ./cmd/gdask
+	$(GO_TEST) -parallel 8 -timeout 20m -run '$(SLOW_COMMAND_TESTS)' ./cmd/gdask
 	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/doctest ./sdk/helper/sharedmemory
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 	@$(REPORT_KUBERNETES)
