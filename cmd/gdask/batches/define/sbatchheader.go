@@ -47,17 +47,15 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 	}
 
 	script := string(readScript(in.path(args[i])))
-	h := &header{options: map[string]string{"job-name": filepath.Base(args[i])}, flags: map[string]string{}}
+	h := &header{options: map[string]string{}, flags: map[string]string{}}
 	for _, o := range slurm.ParseHeader(script) {
-		if !slices.Contains(f.skipOptions, o.Name) {
-			h.options[o.Name] = o.Value
-		}
+		h.options[o.Name] = o.Value
 	}
-	for name, variable := range optionVariables {
-		if value := in.getenv("SBATCH_" + variable); value != "" && h.options[name] != "" {
-			h.options[name] = value
-		}
+	h.applyVariables(in)
+	for _, name := range f.skipOptions {
+		delete(h.options, name)
 	}
+	h.options["job-name"] = cmp.Or(h.options["job-name"], filepath.Base(args[i]))
 
 	var refused, names []string
 	for _, name := range slices.Sorted(maps.Keys(h.options)) {
@@ -70,8 +68,8 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 		if slices.Contains(names, "output") || slices.Contains(names, "error") {
 			refused = append(refused, "(file names can have only %A, %a, %j, %u and %x; --stdout and --stderr replace them)")
 		}
-		return nil, usagef("%s has #SBATCH options that a batch cannot honor: %s; to run without them, add --skip-sbatch=%s",
-			args[i], strings.Join(refused, " "), strings.Join(names, ","))
+		return nil, usagef("%s has #SBATCH options or SBATCH_* variables that a batch cannot honor: %s; "+
+			"to run without them, add --skip-sbatch=%s", args[i], strings.Join(refused, " "), strings.Join(names, ","))
 	}
 
 	if err := f.setFlags(d, h, in); err != nil {
@@ -87,6 +85,17 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 		args = append(strings.Fields(first[2:]), args...)
 	}
 	return args, nil
+}
+
+// applyVariables adds the options that SBATCH_* variables set. As with sbatch, they override the script's, except that
+// the script decides whether memory is per node or per CPU.
+func (h *header) applyVariables(in Input) {
+	excluded := map[string]bool{"mem": h.options["mem-per-cpu"] != "", "mem-per-cpu": h.options["mem"] != ""}
+	for name, variable := range optionVariables {
+		if value := in.getenv("SBATCH_" + variable); value != "" && !excluded[name] {
+			h.options[name] = value
+		}
+	}
 }
 
 // translate adds an option to h.flags or h.placement, and reports whether a batch can honor it.

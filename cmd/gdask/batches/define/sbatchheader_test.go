@@ -77,3 +77,25 @@ func TestHeader_YieldsToVariablesAndFlags(t *testing.T) {
 		t.Errorf("got %d tasks with a time limit of %v, want 2 with an hour", d.Tasks, limit)
 	}
 }
+
+func TestHeader_TakesOptionsThatOnlyVariablesSet(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "job.sh"), []byte("#!/bin/sh\n#SBATCH --mem 1G\ntool\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	environ := []string{"SBATCH_ARRAY_INX=1-4", "SBATCH_TIMELIMIT=60", "SBATCH_MEM_PER_CPU=5G", "SBATCH_EXPORT=NONE"}
+	in := Input{Dir: dir, Environ: environ, Manager: func() string { return "slurm" }}
+	if _, err := defineIn(in, "--sbatch-header", "job.sh"); err == nil || !strings.Contains(err.Error(), "--skip-sbatch=export") {
+		t.Errorf("got %v, want SBATCH_EXPORT to be refused", err)
+	}
+
+	d, err := defineIn(in, "--sbatch-header --skip-sbatch=export", "job.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if limit := d.Request.Options.TimeLimit; limit != time.Hour || d.Tasks != 4 {
+		t.Errorf("got %d tasks with a time limit of %v, want 4 with an hour", d.Tasks, limit)
+	}
+	expect(t, "memory", d.jobVariables["SLURM_MEM_PER_NODE"], "1024")
+}
