@@ -134,7 +134,7 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 		c.block("text", unindent(command.Example))
 	}
 
-	// The batch commands repeat many flags of submit, and the others those of gdask itself.
+	// Many flags are already described elsewhere: under submit for a batch command, and under gdask itself for the others.
 	model := c.root
 	if c.submit != nil && command != c.submit && command.GroupID == c.submit.GroupID {
 		model = c.submit

@@ -37,8 +37,8 @@ const (
 	// JobShareEnv is set by a cluster manager whose jobs divide a machine. The first of three gets 0/3.
 	JobShareEnv = "GDASK_JOB_SHARE"
 
-	// JobVariablePrefix starts the names of variables that hold NAME=VALUE, for a job to set. They get past a shell that
-	// drops the names that it cannot use, such as those of exported Bash functions.
+	// JobVariablePrefix starts the name of a variable whose value is NAME=VALUE, which the job then sets. Some shells drop
+	// variables with unusual names, such as exported Bash functions, so those are passed to the job in this form.
 	JobVariablePrefix = "GDASK_JOB_VARIABLE_"
 
 	// LifelineEnv holds the number of a file descriptor that reaches EOF when the parent
