@@ -113,7 +113,7 @@ func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config
 		env = process.WithOverrides(env, map[string]string{classConfigEnv: string(config)})
 	}
 
-	out, err := interpreter.Ask(ctx, "", interpreter.WorkerKey, env, probeScript, name)
+	out, err := interpreter.AskIn(ctx, c.settings.Directory, "", interpreter.WorkerKey, env, probeScript, name)
 	if err != nil {
 		return p, err
 	}

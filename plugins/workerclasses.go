@@ -85,14 +85,13 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 	return c, nil
 }
 
-// ExecutableOf returns the path of a class's executable, or "" if the class is built in, in a Python package or missing.
-// Unlike Resolve, it never starts Python.
-func (c *WorkerClasses) ExecutableOf(class string) string {
-	executables := c.catalog
-	executables.FindInPython = nil
-
-	e, _ := executables.Resolve(class) // the entry is empty after an error
-	return e.Path
+// PathOf returns the path of a class's executable or Python module, or "" if the class is built in or cannot be loaded.
+func (c *WorkerClasses) PathOf(class string) string {
+	e, err := c.catalog.Resolve(class)
+	if err != nil {
+		return ""
+	}
+	return sourcePath(e)
 }
 
 // CommPlugins returns the comm plugins from the settings, or nil if there are none.

@@ -239,8 +239,13 @@ const end = "\nprint(\"\\n" + Marker + "\")\n"
 
 // Output runs a short script with the given interpreter and returns its output.
 func Output(ctx context.Context, python string, env []string, script string, args ...string) (string, error) {
+	return outputIn(ctx, "", python, env, script, args)
+}
+
+func outputIn(ctx context.Context, dir, python string, env []string, script string, args []string) (string, error) {
 	args = append([]string{"-c", prelude + script + end}, args...)
 	cmd := exec.CommandContext(ctx, python, args...)
+	cmd.Dir = dir
 	cmd.Env = env
 	cmd.WaitDelay = time.Second
 	var stderr strings.Builder
@@ -266,6 +271,11 @@ func Output(ctx context.Context, python string, env []string, script string, arg
 // Ask runs a short script with the interpreter chosen by [Find] and returns its output. It
 // does not require grpcio.
 func Ask(ctx context.Context, configured, key string, env []string, script string, args ...string) (string, error) {
+	return AskIn(ctx, "", configured, key, env, script, args...)
+}
+
+// AskIn is like [Ask], but runs the script in dir, unless that is empty.
+func AskIn(ctx context.Context, dir, configured, key string, env []string, script string, args ...string) (string, error) {
 	python, err := find(ctx, configured, key, env, false)
 	if err != nil {
 		return "", err
@@ -279,7 +289,7 @@ func Ask(ctx context.Context, configured, key string, env []string, script strin
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
-	out, err := Output(ctx, python.path, env, useProgramPath+script, args...)
+	out, err := outputIn(ctx, dir, python.path, env, useProgramPath+script, args)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", python.path, err)
 	}

@@ -82,14 +82,16 @@ func (l *launch) checkInstalled(o cluster.LocalOptions) error {
 	return nil
 }
 
-// classBuilds identifies the executables of the custom worker classes that o selects. Workers keep running the file
-// that they started from, so a class that was installed again needs new ones.
-func classBuilds(o cluster.LocalOptions) (builds []string) {
+// classBuilds identifies the files of the custom worker classes that o selects. Workers keep running the code
+// that they started with, so a class that was edited or installed again needs new ones.
+func (l *launch) classBuilds(o cluster.LocalOptions) (builds []string) {
 	isCustom := func(p cluster.PoolOptions) bool { return cluster.HasCustomClass(p.WorkerClass) }
 	if err := o.ResolvePools(); err != nil || !slices.ContainsFunc(o.Pools, isCustom) {
 		return nil
 	}
 
+	o.Plugins.Directory = l.Directory // a retry may run elsewhere
+	o.Plugins.Environ = l.Environ
 	host, err := cluster.NewHost(o.Plugins) // it starts nothing that would have to be closed
 	if err != nil {
 		return nil // checkInstalled reports it
@@ -97,7 +99,7 @@ func classBuilds(o cluster.LocalOptions) (builds []string) {
 
 	for _, p := range o.Pools {
 		for _, name := range plugins.SplitClasses(p.WorkerClass) {
-			if info, err := os.Stat(host.ExecutableOf(name)); err == nil {
+			if info, err := os.Stat(host.PathOf(name)); err == nil {
 				builds = append(builds, fmt.Sprint(name, " ", info.Size(), " ", info.ModTime().UnixNano()))
 			}
 		}

@@ -144,7 +144,7 @@ func (s *Session) wanted(ctx context.Context, r *request, from origin) (*launch,
 	if err := l.setNeeds(ctx, loaded.Options, r.options); err != nil {
 		return nil, loaded.Explain(err)
 	}
-	l.nameGroup(classBuilds(loaded.Options))
+	l.nameGroup(l.classBuilds(loaded.Options))
 	l.warnings = loaded.Warnings()
 
 	request.Manager = l.Manager
