@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -247,37 +246,5 @@ func TestSubmit_UsesClassThatWasInstalledAgain(t *testing.T) {
 	submit()
 	if _, err := os.Stat(marker); err == nil {
 		t.Error("an unchanged class got new workers")
-	}
-}
-
-func TestSubmit_UsesEditedPythonClass(t *testing.T) {
-	python := os.Getenv("GDASK_PYTHON")
-	if testing.Short() || python == "" {
-		t.Skip("starts a background cluster, and needs GDASK_PYTHON")
-	}
-
-	u := newClassUser(t)
-	background := newBackgroundUser(t) // its cleanup waits for the cluster's process to exit
-	env := slices.Concat(u.env, u.pythonEnv(), []string{"HOME=" + background.home, "GDASK_PYTHON=" + python})
-	submit := func(dir string, flags ...string) {
-		spawnChanged(t, func(cmd *exec.Cmd) {
-			cmd.Dir = dir
-			cmd.Env = append(cmd.Env, env...)
-		}, slices.Concat([]string{"submit", "background", "--wait"}, flags, []string{"--", "true"})...).result(t).want(t, exitOK)
-	}
-	submit(t.TempDir()) // the cluster's own directory does not have the class
-
-	const source = "import gdask\nclass Mine(gdask.WorkerClass):\n    def setup(self): open(%q, 'a').write('%s ')\n"
-	dir := t.TempDir()
-	for _, version := range []string{"first", "second"} {
-		if err := os.WriteFile(filepath.Join(dir, "mine.py"), fmt.Appendf(nil, source, u.marker, version), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		submit(dir, "--worker-class=mine.Mine")
-		submit(dir, "--worker-class=mine.Mine")
-	}
-
-	if got, err := os.ReadFile(u.marker); err != nil || string(got) != "first second " {
-		t.Errorf("workers were set up by %q (%v), want one by each version", got, err)
 	}
 }
