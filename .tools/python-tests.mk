@@ -6,6 +6,8 @@ OLDEST_PYTHON ?=
 PACKAGE_OLDEST_PYTHON ?=
 PACKAGE_NEWEST_PYTHON ?=
 PACKAGE_TESTS ?= test_package.py test_daskpage.py
+# Interpreters of the supported versions other than python3's, for the tests that depend on bytecode.
+OTHER_PYTHONS ?=
 
 test-python: $(VENV)/.unit-ready ## run only the Python part of make test
 	$(FAST_BUILD) $(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/test/ ./cmd/gdask
@@ -33,6 +35,15 @@ package-test-newest: package-test-wheel
 	$(if $(PACKAGE_NEWEST_PYTHON),$(call package-test,$(PACKAGE_NEWEST_PYTHON),requirements.txt,$(addprefix sdk/python/tests/wheel/,$(PACKAGE_TESTS))),@echo "skipped: PACKAGE_NEWEST_PYTHON is not set")
 
 package-test = GDASK_TESTED_RELEASE='$(VERSION)' .tools/package-test.sh $(1) $(BIN)/wheel/*.whl sdk/python/$(2) $(3)
+
+versions-test: venv ## run the tests that depend on Python's bytecode, with python3 and each of OTHER_PYTHONS
+	PYTHONPATH=sdk/python $(PYTEST) sdk/python/tests/versions
+	$(if $(OTHER_PYTHONS),,@echo "skipped: other versions of Python, because OTHER_PYTHONS is not set")
+	for python in $(OTHER_PYTHONS); do \
+	  environment=$(VERSIONS)/$$($$python -c 'import platform; print(platform.python_version())'); \
+	  $$python -m venv $$environment; \
+	  $$environment/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -c sdk/python/requirements.txt distributed pytest; \
+	  PYTHONPATH=sdk/python $$environment/bin/python -m pytest -q -p no:cacheprovider sdk/python/tests/versions; done
 
 ecosystem: package-test-wheel $(ECOSYSTEM)/.ready ## test the wheel with xarray, joblib, XGBoost, LightGBM, Optuna, Prefect and Snakemake
 	$(ECOSYSTEM)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --force-reinstall $(BIN)/wheel/*.whl
@@ -101,4 +112,4 @@ else
 endif
 
 .PHONY: test-python package-test package-test-wheel package-test-default package-test-quick package-test-oldest package-test-newest \
-  ecosystem venv golden interop interop-quick without-speedups interop-oldest
+  versions-test ecosystem venv golden interop interop-quick without-speedups interop-oldest

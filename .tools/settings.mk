@@ -9,6 +9,7 @@ VENV       := .venv
 OLDEST     := .venv-oldest
 ECOSYSTEM  := .venv-ecosystem
 JUPYTERLAB := .venv-jupyterlab
+VERSIONS   := .venv-versions
 DASKTESTS  := .dask-tests
 # The environment that make compare-environments sends.
 SENT := .venv-sent
@@ -17,7 +18,7 @@ RELEASES := $(BIN)/released
 # Where the Dask releases that make fingerprints reads are downloaded.
 DASKRELEASES := $(BIN)/dask-releases
 
-$(foreach name,BIN TOOLS WHEELS VENV OLDEST ECOSYSTEM JUPYTERLAB DASKTESTS SENT RELEASES DASKRELEASES, \
+$(foreach name,BIN TOOLS WHEELS VENV OLDEST ECOSYSTEM JUPYTERLAB VERSIONS DASKTESTS SENT RELEASES DASKRELEASES, \
   $(if $(filter-out 1,$(words $($(name))) $(words x$($(name))x)),$(error $(name) must be a path without spaces, got "$($(name))")))
 $(if $(findstring :,$(CURDIR)),$(error search paths cannot contain the colon in "$(CURDIR)"; move the checkout))
 

@@ -23,7 +23,7 @@ The main modules import only those below them:
     daskworker.py   the distributed.Worker behind that API
     missedoptions.py  warns of a task that lacks its function's options
     output.py       sends what tasks print to their clients
-    stopping.py     interrupts a running task
+    stopping.py     interrupts a running task; safepoints.py says where, and tracing.py gets its thread to do it
     processapi.py   the part of the Process that these modules use
     run.py          one execution of a task
 """

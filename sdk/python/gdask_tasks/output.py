@@ -23,7 +23,7 @@ import psutil
 from gdask_program.failures import sendable
 from gdask_program.host import start_thread
 
-from . import parenttask, stopping
+from . import parenttask
 from .processapi import ProcessAPI
 
 INTERVAL = 0.05  # seconds for which lines are batched
@@ -61,9 +61,6 @@ def finish(process: ProcessAPI, key: Any) -> None:
 
 
 def _write(process: ProcessAPI, write: Callable[[str], int], text: str) -> int:
-    if stopping.requested and (caller := sys._getframe().f_back):
-        stopping.check(caller)
-
     count = write(text)
     key = parenttask.key()
     if key is not None and not process.is_forked() and not _is_forwarded(sys._getframe().f_back):

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from asyncio import Task
 
     from .contract import RunSpec
+    from .tracing import Thread
 
 # The run whose context the caller has. It propagates to other threads when a task copies its context.
 context_run: ContextVar[Run | None] = ContextVar("context_run", default=None)
@@ -54,7 +55,7 @@ class Run:
 
     __slots__ = (
         "id", "key", "start", "seceded", "secede_hooks", "thread", "unreadable", "client", "hidden_error", "caller", "is_interrupted",
-        "_message", "_frames",
+        "courtesy_ends", "_message", "_frames",
     )
 
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
@@ -68,8 +69,9 @@ class Run:
         self.secede_hooks: Sequence[SecedeHooks] = ()  # of the worker classes, outermost first
         self.client: Any = None  # set by get_client
         self.hidden_error: Exception | None = None  # why the run must not succeed even if its function returns
-        self.caller: int | Task[Any] | None = None  # the thread or asyncio task that is in its function; set by stopping.call
+        self.caller: Thread | Task[Any] | None = None  # the thread or asyncio task that is in its function; set by stopping.call
         self.is_interrupted = False  # the exception that stops it has been raised
+        self.courtesy_ends = 0.0  # monotonic time; set when that exception first waits for stopping.COURTESY
         self._message = message
         self._frames = frames
 
