@@ -273,6 +273,10 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
             notices.warn("This scheduler cannot interrupt tasks, so running ones will finish; use a current gdask scheduler")
         return super().cancel(futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg)
 
+    def interrupt_leftovers(self) -> None:
+        """Interrupt the tasks that this client's `compute` calls have left running after Ctrl-C, unless they are wanted again."""
+        _adapter_of(self).submissions.interrupts.interrupt_leftovers()
+
     def get_versions(self, check: bool = False, packages: Sequence[str] | None = None) -> Any:
         """Return the versions on the scheduler, the workers and this client. See `distributed.Client.get_versions`.
 

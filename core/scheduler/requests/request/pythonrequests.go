@@ -19,7 +19,7 @@ func (t Target) NeedsPython(m wire.Msg) bool {
 		return !hasField(m, hook.GoField)
 	case "actor_attribute", "actor_execute", "call_stack", "dump_state", "echo", "free_keys", "gather", "get_data", "get_logs", "get_story",
 		"identity", "keys", "ping", "profile", "terminate", "update_data", "versions", wire.WorkerPage, wire.LiveOutputOp,
-		delivery.CheckRoomOp:
+		wire.RunningOp, delivery.CheckRoomOp:
 		return false
 	}
 	return !t.nanny // workers pass every operation that they do not know to Python

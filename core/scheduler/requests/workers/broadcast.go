@@ -23,7 +23,7 @@ var broadcastHandlers = request.Handlers{
 }
 
 // diagnostics are the operations that do not wait for absent workers.
-var diagnostics = []string{"call_stack", "dump_state", "get_logs", "get_story", "identity", "profile", "versions"}
+var diagnostics = []string{"call_stack", "dump_state", "get_logs", "get_story", "identity", "profile", "versions", wire.RunningOp}
 
 // broadcast sends a message to multiple workers and returns their responses.
 func broadcast(c *request.Call) (any, error) {

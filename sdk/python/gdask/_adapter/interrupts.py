@@ -1,38 +1,98 @@
-"""Stop the running tasks of a `compute` after Ctrl-C."""
+"""Handle Ctrl-C during `compute`: say which of its tasks are still running, or interrupt them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+import shlex
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any
 
 import dask.config
+from dask.utils import key_split
 
+from gdask import notices
 from gdask._adapter.lives import Lives
 
-# The keys that the caller's `compute` has submitted. Nothing else refers to their futures.
-_computing: ContextVar[list[Any] | None] = ContextVar("gdask_computing", default=None)
+COUNT_TIMEOUT = 1  # seconds for which Ctrl-C waits for the workers' lists of running tasks
 
 
-@contextmanager
-def computing() -> Iterator[None]:
-    """Remember the keys that the caller submits in a with block."""
-    token = _computing.set([])
-    try:
-        yield
-    finally:
-        _computing.reset(token)
+@dataclass
+class Computation:
+    """What a `compute` has submitted."""
+
+    wanted: Collection[Any] = ()  # nothing else refers to these keys' futures
+    keys: Collection[Any] = ()  # of all tasks, unless they have been interrupted
 
 
-def note_submitted(keys: list[Any]) -> None:
-    """Record the keys of a submission."""
-    if (submitted := _computing.get()) is not None:
-        submitted[:] = keys
+_computing: ContextVar[Computation | None] = ContextVar("gdask_computing", default=None)
 
 
-def after_ctrl_c(lives: Lives) -> None:
-    """Stop the tasks of the caller's `compute`, if any. This must precede Dask's release of their futures."""
-    keys = _computing.get()
-    if keys and dask.config.get("gdask.client.interrupt-on-ctrl-c", True):
-        lives.interrupt_unshared(keys)
+class Interrupts:
+    """One client's reaction to Ctrl-C."""
+
+    def __init__(self, client: Any, lives: Lives) -> None:
+        self._client = client
+        self._lives = lives
+        self._leftovers: set[Any] = set()  # the keys of the tasks that Ctrl-C has left running
+
+    @contextmanager
+    def computing(self) -> Iterator[None]:
+        """Watch a with block that submits a graph and waits for it. Dask releases its futures when Ctrl-C ends that wait."""
+        computation = Computation()
+        token = _computing.set(computation)
+        try:
+            yield
+        except KeyboardInterrupt:
+            if computation.keys:
+                self._report_running(computation.keys)
+            raise
+        finally:
+            _computing.reset(token)
+
+    def note_submitted(self, wanted: Collection[Any], keys: Collection[Any]) -> None:
+        """Record a submission."""
+        if computation := _computing.get():
+            computation.wanted = wanted
+            computation.keys = list(keys)
+
+    def after_ctrl_c(self) -> None:
+        """Interrupt the caller's `compute`, if so configured. This must precede Dask's release of its futures."""
+        computation = _computing.get()
+        if computation and computation.keys and dask.config.get("gdask.client.interrupt-on-ctrl-c", False):
+            computation.keys = ()
+            self._lives.interrupt_unshared(computation.wanted)
+
+    def interrupt_leftovers(self) -> None:
+        """Stop the tasks that Ctrl-C has left running."""
+        leftovers, self._leftovers = self._leftovers, set()
+        self._lives.interrupt_released(leftovers)
+
+    def _report_running(self, keys: Collection[Any]) -> None:
+        running = self._running()
+        if running is None:
+            self._leftovers.update(keys)
+            count, names = "any tasks that are still running", ""
+        elif running := running.intersection(keys):
+            self._leftovers.update(running)
+            count = "1 task that is still running" if len(running) == 1 else f"{len(running)} tasks that are still running"
+            names = " " + shlex.join(sorted(set(map(key_split, running))))
+        else:
+            return
+
+        with suppress(UserWarning):  # a filter must not turn KeyboardInterrupt into another exception
+            notices.warn(
+                f"Ctrl-C cancelled the computation, but {count} will finish, unless the cluster is closed. To interrupt running tasks, "
+                f"call client.interrupt_leftovers(), or run: gdask interrupt {self._client.scheduler.address} --cancelled{names}")
+
+    def _running(self) -> set[Any] | None:
+        """Return the keys of all running tasks, or None if some workers do not say."""
+        client = self._client
+        try:
+            replies = client.sync(client.scheduler.broadcast, msg={"op": "gdask_running"}, callback_timeout=COUNT_TIMEOUT)
+        except Exception:
+            return None
+
+        # Dask workers, and those of earlier releases, reply with None.
+        return None if None in replies.values() else set().union(*replies.values())

@@ -126,10 +126,17 @@ class Lives:
 
     def interrupt_unshared(self, keys: Iterable[Key]) -> None:
         """Release the keys that have only one future, and stop the tasks that are then no longer wanted."""
+        self._interrupt(keys, futures=1)
+
+    def interrupt_released(self, keys: Iterable[Key]) -> None:
+        """Stop the tasks that continue although they have been released, and that nobody has submitted again."""
+        self._interrupt(keys, futures=0)
+
+    def _interrupt(self, keys: Iterable[Key], futures: int) -> None:
         client = self._client
         with client._refcount_lock:
             self.release_now()
-            unshared = [key for key in keys if client.refcount.get(key) == 1]
+            unshared = [key for key in keys if client.refcount.get(key, 0) == futures]
             if unshared and client.status in ("running", "connecting"):
                 self._withdraw({"op": "client-releases-keys", "keys": unshared, "client": client.id, "gdask_interrupt": True}, None, None)
         self._speedups.flush_now()

@@ -21,8 +21,9 @@ from distributed.protocol.serialize import serialize, to_serialize
 
 import gdask_compat
 from gdask import notices, taskoptions
-from gdask._adapter import graphs, interrupts, keysalt, tasks
+from gdask._adapter import graphs, keysalt, tasks
 from gdask._adapter.futures import Future, State
+from gdask._adapter.interrupts import Interrupts
 from gdask._adapter.lives import Lives
 from gdask._adapter.sending import OWN, SentCode
 from gdask._adapter.speedups import Speedups
@@ -58,6 +59,7 @@ class Submissions:
         self._client = client
         self._session = session
         self._lives = lives
+        self.interrupts = Interrupts(client, lives)
         self._code = code
         self._speedups = speedups
         self._has_new_policy = False
@@ -164,7 +166,7 @@ class Submissions:
             wanted = [renamed.get(key, key) for key in keys] if renamed else keys
             message = tasks.message(encoded, wanted, options.get("fifo_timeout", 0), code=self._source_frames(), annotations=annotations)
             futures = self.send_tasks(self._speedups.lend(message, large))
-            interrupts.note_submitted(wanted)
+            self.interrupts.note_submitted(wanted, graph.nodes)
             return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
 
     def _without_earlier_keys(self, graph: graphs.Graph, keys: list[Any]) -> tuple[graphs.Graph, dict[Any, Any]]:
@@ -235,7 +237,7 @@ class Submissions:
             return dask_sync(*args, **options)
         except KeyboardInterrupt:
             if self._session.capabilities.interrupts:
-                interrupts.after_ctrl_c(self._lives)
+                self.interrupts.after_ctrl_c()
             raise
         finally:
             self._code.comparison.report()
@@ -258,7 +260,7 @@ class Submissions:
 
     def get(self, dask_get: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Compute a graph."""
-        with interrupts.computing():
+        with self.interrupts.computing():
             return self._speedups.get(dask_get, *args, **options)
 
     async def gather(

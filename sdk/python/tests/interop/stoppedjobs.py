@@ -128,6 +128,29 @@ def neighbor(directory):
     return os.getpid()
 
 
+def finisher(directory):
+    neighbor(directory)
+    (directory / f"finished-{uuid.uuid4().hex}").touch()
+
+
+def late_parent(directory):
+    neighbor(directory)
+    with gdask.worker_client() as client:
+        return client.submit(os.getpid, workers=[gdask.get_worker().address], pure=False).result()
+
+
+spoiled = []
+
+
+def spoil(directory):
+    spoiled.append(True)
+    loop(directory)
+
+
+def is_spoiled(_):
+    return bool(spoiled)
+
+
 def unique():
     return {uuid.uuid4()}
 

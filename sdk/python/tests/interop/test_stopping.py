@@ -33,8 +33,8 @@ BINARY = pathlib.Path(os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask"))
 class Cluster:
     """Worker "one" has one thread and no class. Worker "two" has two threads and both classes."""
 
-    def __init__(self, grace):
-        self.processes = [start_scheduler(GDASK_SCHEDULER__INTERRUPT_GRACE=grace)]
+    def __init__(self, grace, replace):
+        self.processes = [start_scheduler(GDASK_SCHEDULER__INTERRUPT_GRACE=grace, GDASK_SCHEDULER__REPLACE_AFTER_INTERRUPT=replace)]
         self.address = self.processes[0].address
         classes = ["--worker-class=mycustom,stoppedjobs.Passing", f"--plugin-dir={BINARY.parent / 'plugins'}"]
         path = os.pathsep.join([str(pathlib.Path(__file__).parent), str(ROOT / "sdk" / "python")])
@@ -52,7 +52,7 @@ class Cluster:
 
 @pytest.fixture(scope="class")
 def cluster(request):
-    started = Cluster(request.cls.grace)
+    started = Cluster(request.cls.grace, getattr(request.cls, "replace", "false"))
     yield started
     for process in reversed(started.processes):
         process.stop()
@@ -84,16 +84,26 @@ def has_exited(pid):
         return True
 
 
-def press_ctrl_c_in(compute, directory):
+def press_ctrl_c_in(compute, directory, running=1):
+    """Return the texts of the warnings."""
+
     def press():
-        until(lambda: starts(directory), what="the task to start")
+        until(lambda: len(starts(directory)) >= running, what="the tasks to start")
         signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
 
     previous = signal.signal(signal.SIGINT, signal.default_int_handler)
     threading.Thread(target=press, daemon=True).start()
-    with pytest.raises(KeyboardInterrupt):
+    with warnings.catch_warnings(record=True) as warned, pytest.raises(KeyboardInterrupt):
+        warnings.simplefilter("always")
         compute()
     signal.signal(signal.SIGINT, previous)
+    return [str(w.message) for w in warned if "Ctrl-C" in str(w.message)]
+
+
+@pytest.fixture
+def interrupt_on_ctrl_c():
+    with dask.config.set({"gdask.client.interrupt-on-ctrl-c": True}):
+        yield
 
 
 class TestException:
@@ -156,10 +166,51 @@ class TestException:
             (tmp_path / "finish").touch()
             assert [theirs.result(START)] == starts(tmp_path)
 
-    def test_ctrl_c_stops_dependencies(self, client, tmp_path):
-        press_ctrl_c_in(dask.delayed(str)(dask.delayed(jobs.loop)(tmp_path)).compute, tmp_path)
+    def test_ctrl_c_lets_running_tasks_finish(self, cluster, client, tmp_path):
+        other = start(client, jobs.neighbor, tmp_path / "other", "one")
+        parts = [dask.delayed(jobs.finisher)(tmp_path, dask_key_name=("write-1f", i)) for i in range(10)]
+        [warning] = press_ctrl_c_in(dask.delayed(len)(parts).compute, tmp_path, running=2)
+        assert "2 tasks that are still running" in warning
+
+        until(lambda: "was cancelled" in cluster.command("explain", "write"), what="the runs to be reported")
+        (tmp_path / "finish").touch()
+        until(lambda: len(list(tmp_path.glob("finished-*"))) == 2, what="both tasks to finish")
+        (tmp_path / "other" / "finish").touch()
+        other.result(START)
+        assert len(starts(tmp_path)) == 2
+
+    @pytest.mark.parametrize("how", ["call", "command"])
+    def test_ctrl_c_says_how_to_interrupt(self, cluster, client, tmp_path, how):
+        other = start(client, jobs.neighbor, tmp_path / "other", "two")
+        other.cancel()
+        [warning] = press_ctrl_c_in(dask.delayed(str)(dask.delayed(jobs.loop)(tmp_path)).compute, tmp_path)
+        assert "1 task that is still running" in warning
+
+        if how == "call":
+            exec(re.search(r"call (\S+),", warning)[1])
+        else:
+            until(lambda: "was cancelled" in cluster.command("explain", "loop"), what="the run to be reported")
+            subprocess.run([BINARY, *warning.partition("run: gdask ")[2].split()], timeout=START, check=True)
         until((tmp_path / "cleaned").exists, what="the finally block")
 
+        assert not (tmp_path / "other" / "cleaned").exists()
+        (tmp_path / "other" / "finish").touch()
+
+    def test_leftover_that_is_wanted_again_is_spared(self, client, tmp_path):
+        graph = {"again": (jobs.neighbor, tmp_path)}
+        press_ctrl_c_in(lambda: client.get(graph, "again"), tmp_path)
+        future = client.get(graph, "again", sync=False)
+        client.interrupt_leftovers()
+        client.nthreads()
+        (tmp_path / "finish").touch()
+        assert future.result(START) in starts(tmp_path)
+
+    @pytest.mark.usefixtures("interrupt_on_ctrl_c")
+    def test_ctrl_c_stops_dependencies(self, client, tmp_path):
+        assert not press_ctrl_c_in(dask.delayed(str)(dask.delayed(jobs.loop)(tmp_path)).compute, tmp_path)
+        until((tmp_path / "cleaned").exists, what="the finally block")
+
+    @pytest.mark.usefixtures("interrupt_on_ctrl_c")
     def test_ctrl_c_spares_what_the_program_holds(self, client, tmp_path):
         graph = {"held": (jobs.neighbor, tmp_path)}
         held = client.get(graph, "held", sync=False)
@@ -169,12 +220,6 @@ class TestException:
         until((other / "cleaned").exists, what="the finally block")
         (tmp_path / "finish").touch()
         assert [held.result(START)] == starts(tmp_path)
-
-    def test_ctrl_c_can_be_turned_off(self, cluster, client, tmp_path):
-        with dask.config.set({"gdask.client.interrupt-on-ctrl-c": False}):
-            press_ctrl_c_in(dask.delayed(jobs.neighbor)(tmp_path).compute, tmp_path)
-        until(lambda: "was cancelled" in cluster.command("explain", "neighbor"), what="the run to be reported")
-        (tmp_path / "finish").touch()
 
     @pytest.mark.parametrize("worker", ["one", "two"])
     @pytest.mark.parametrize("function", [jobs.loop, jobs.coroutine, jobs.partial_result])
@@ -307,8 +352,12 @@ class TestReplacement:
         scattered = client.scatter({"scattered": {1, 2}}, workers=["two"])["scattered"]
         gdask.wait(frame)
 
-        with pytest.raises(gdask.TaskTimeoutError) as raised:
-            client.submit(gdask.with_options(jobs.backtracking, timeout=1), tmp_path, workers=["two"]).result(START)
+        with warnings.catch_warnings(record=True) as warned:
+            warnings.simplefilter("always")
+            with pytest.raises(gdask.TaskTimeoutError) as raised:
+                client.submit(gdask.with_options(jobs.backtracking, timeout=1), tmp_path, workers=["two"]).result(START)
+            until(lambda: any("held the GIL" in str(w.message) for w in warned), what="the warning")
+        assert any(re.search("were discarded.*frompandas", str(w.message)) for w in warned)
         assert "in backtracking" in str(raised.value) or sys.platform != "linux"
 
         # Its time does not count while it cannot start.
@@ -317,3 +366,34 @@ class TestReplacement:
         assert client.submit(len, scattered).result(START) == 2
         until(lambda: has_exited(*starts(tmp_path)), what="the process to exit")
         assert not json.loads(cluster.command("status", "--json"))["unexpected_exits"]["latest"]
+
+
+class TestReplaceAfterInterrupt:
+    grace = "1h"
+    replace = "true"
+
+    @pytest.mark.parametrize("worker", ["one", "two"])
+    def test_waiting_tasks_get_a_new_process(self, client, tmp_path, worker):
+        kept = client.submit(jobs.unique, workers=[worker], pure=False)
+        value = client.submit(str, kept, workers=[worker]).result(START)
+        running = [start(client, jobs.spoil, tmp_path / str(i), worker) for i in range(1 if worker == "one" else 2)]
+        waiting = client.map(jobs.is_spoiled, range(4), workers=[worker], pure=False)
+
+        client.cancel(running, interrupt=True)
+        assert client.gather(waiting) == [False] * 4
+        assert (tmp_path / "0" / "cleaned").exists()
+        assert client.submit(repr, kept, workers=[worker]).result(START) == value
+
+    def test_retry_after_a_timeout_gets_a_new_process(self, client, tmp_path):
+        future = client.submit(gdask.with_options(jobs.spoil, timeout=1), tmp_path, workers=["one"], retries=1)
+        assert isinstance(future.exception(START), gdask.TaskTimeoutError)
+        assert len(set(starts(tmp_path))) == 2
+
+    def test_neighbor_finishes_with_its_nested_task(self, client, tmp_path):
+        neighbor = start(client, jobs.late_parent, tmp_path / "neighbor", "two")
+        start(client, jobs.spoil, tmp_path, "two").cancel(interrupt=True)
+        until((tmp_path / "cleaned").exists, what="the finally block")
+
+        (tmp_path / "neighbor" / "finish").touch()
+        assert [neighbor.result(START)] == starts(tmp_path)
+        assert not client.submit(jobs.is_spoiled, 0, workers=["two"], pure=False).result(START)

@@ -40,6 +40,7 @@ var routes = map[string]route{
 	"terminate":     routeToGo,
 	wire.WorkerPage: routeToGo,
 
+	wire.RunningOp:       routeToGo,
 	wire.LiveOutputOp:    routeToGo,
 	delivery.CheckRoomOp: routeToGo,
 

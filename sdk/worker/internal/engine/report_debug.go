@@ -73,6 +73,18 @@ func storyRows(transitions []state.Transition) []any {
 	return rows
 }
 
+// runningKeys handles wire.RunningOp. Unlike call_stack, it needs no response from a process whose GIL may be held.
+func (w *Worker) runningKeys() (keys wire.KeySet) {
+	w.inbox.Do(func(s *taskState) {
+		s.machine.Each(func(t *state.Task) {
+			if t.Running() {
+				keys = append(keys, t.Key)
+			}
+		})
+	})
+	return keys
+}
+
 // callStacks returns the call stacks of tasks running in this process and in program hosts.
 func (w *Worker) callStacks(request wire.Opaque) (any, error) {
 	local, err := exec.HandleCallStack(request, w.executor)

@@ -140,6 +140,8 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 		return versions(), nil
 	case "keys":
 		return wire.KeySet(w.Keys()), nil
+	case wire.RunningOp:
+		return w.runningKeys(), nil
 	case "free_keys":
 		return w.freeKeys(request)
 	case "gather":
