@@ -3,10 +3,17 @@ package wire
 // This file defines the messages about abandoned runs: those that continue although their task was cancelled or has
 // timed out. All are gdask only, and need the capability [ReportsAbandonedRuns].
 
+// RunningOp is the request for the keys of a worker's running tasks, including cancelled ones.
+const RunningOp = "gdask_running"
+
 // AbandonedRuns (worker to scheduler, "gdask-abandoned-runs") lists a worker's abandoned runs, oldest first. It
 // replaces the previous list.
 type AbandonedRuns struct {
 	Runs []AbandonedRun `msg:"runs"`
+
+	// TaintedBy is the first task that was interrupted in the worker's Python process, if the registration reply has
+	// ReplacesInterrupted. The worker then returns its Python tasks, except nested ones, until it is replaced.
+	TaintedBy Key `msg:"tainted_by,omitempty"`
 }
 
 // AbandonedRun is an entry in [AbandonedRuns].

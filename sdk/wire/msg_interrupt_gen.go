@@ -135,14 +135,30 @@ func (z *AbandonedRun) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *AbandonedRuns) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 1
-	// string "runs"
-	o = append(o, 0x81, 0xa4, 0x72, 0x75, 0x6e, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Runs)))
-	for za0001 := range z.Runs {
-		o, err = z.Runs[za0001].MarshalMsg(o)
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "runs"
+		o = append(o, 0xa4, 0x72, 0x75, 0x6e, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Runs)))
+		for za0001 := range z.Runs {
+			o, err = z.Runs[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Runs", za0001)
+				return
+			}
+		}
+		// string "tainted_by"
+		o = append(o, 0xaa, 0x74, 0x61, 0x69, 0x6e, 0x74, 0x65, 0x64, 0x5f, 0x62, 0x79)
+		o, err = z.TaintedBy.MarshalMsg(o)
 		if err != nil {
-			err = msgp.WrapError(err, "Runs", za0001)
+			err = msgp.WrapError(err, "TaintedBy")
 			return
 		}
 	}
@@ -186,6 +202,12 @@ func (z *AbandonedRuns) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "tainted_by":
+			bts, err = z.TaintedBy.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "TaintedBy")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -204,6 +226,7 @@ func (z *AbandonedRuns) Msgsize() (s int) {
 	for za0001 := range z.Runs {
 		s += z.Runs[za0001].Msgsize()
 	}
+	s += 11 + z.TaintedBy.Msgsize()
 	return
 }
 

@@ -139,6 +139,9 @@ type RegisterWorkerReply struct {
 	// AbandonedRuns reports that the scheduler accepts [ReportsAbandonedRuns]. gdask only.
 	AbandonedRuns bool `msg:"gdask_abandoned_runs,omitempty"`
 
+	// ReplacesInterrupted asks the worker to report [AbandonedRuns.TaintedBy]. gdask only.
+	ReplacesInterrupted bool `msg:"gdask_replaces_interrupted,omitempty"`
+
 	// Received is the number of stream messages received, in response to ResumeWorker.
 	Received int64 `msg:"gdask_received,omitempty"`
 

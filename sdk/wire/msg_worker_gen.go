@@ -1321,8 +1321,8 @@ func (z *RegisterWorker) Msgsize() (s int) {
 func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(15)
-	var zb0001Mask uint16 /* 15 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Message == "" {
 		zb0001Len--
@@ -1360,16 +1360,20 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Received == 0 {
+	if z.ReplacesInterrupted == false {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.HolderLastSeen == 0 {
+	if z.Received == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
+	if z.HolderLastSeen == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -1447,11 +1451,16 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.AbandonedRuns)
 		}
 		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "gdask_replaces_interrupted"
+			o = append(o, 0xba, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x73, 0x5f, 0x69, 0x6e, 0x74, 0x65, 0x72, 0x72, 0x75, 0x70, 0x74, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.ReplacesInterrupted)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "gdask_received"
 			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x63, 0x65, 0x69, 0x76, 0x65, 0x64)
 			o = msgp.AppendInt64(o, z.Received)
 		}
-		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "gdask_holder_last_seen"
 			o = append(o, 0xb6, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x68, 0x6f, 0x6c, 0x64, 0x65, 0x72, 0x5f, 0x6c, 0x61, 0x73, 0x74, 0x5f, 0x73, 0x65, 0x65, 0x6e)
 			o = msgp.AppendInt64(o, z.HolderLastSeen)
@@ -1578,6 +1587,12 @@ func (z *RegisterWorkerReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "AbandonedRuns")
 				return
 			}
+		case "gdask_replaces_interrupted":
+			z.ReplacesInterrupted, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ReplacesInterrupted")
+				return
+			}
 		case "gdask_received":
 			z.Received, bts, err = readInt64(bts)
 			if err != nil {
@@ -1604,14 +1619,14 @@ func (z *RegisterWorkerReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *RegisterWorkerReply) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Status) + 5 + msgp.Float64Size + 19 + msgp.Float64Size + 15 + z.WorkerPlugins.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Message) + 8 + msgp.StringPrefixSize + len(z.Warning) + 6 + msgp.StringPrefixSize + len(z.Error) + 22 + msgp.MapHeaderSize
+	s = 3 + 7 + msgp.StringPrefixSize + len(z.Status) + 5 + msgp.Float64Size + 19 + msgp.Float64Size + 15 + z.WorkerPlugins.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Message) + 8 + msgp.StringPrefixSize + len(z.Warning) + 6 + msgp.StringPrefixSize + len(z.Error) + 22 + msgp.MapHeaderSize
 	if z.PluginPrograms != nil {
 		for za0001, za0002 := range z.PluginPrograms {
 			_ = za0002
 			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
 		}
 	}
-	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize() + 12 + msgp.Float64Size + 18 + msgp.BoolSize + 21 + msgp.BoolSize + 15 + msgp.Int64Size + 23 + msgp.Int64Size
+	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize() + 12 + msgp.Float64Size + 18 + msgp.BoolSize + 21 + msgp.BoolSize + 27 + msgp.BoolSize + 15 + msgp.Int64Size + 23 + msgp.Int64Size
 	return
 }
 

@@ -61,7 +61,7 @@ var keyGroups = []keyGroup{
 	{"Failures, restarts and idle clusters",
 		"See [Handle errors](../use/failures.md) and [Restart and upgrade a scheduler](../operate/restarts.md).",
 		`distributed.scheduler.allowed-failures distributed.scheduler.worker-ttl cluster.death-timeout
-		scheduler.worker-grace scheduler.client-grace scheduler.interrupt-grace
+		scheduler.worker-grace scheduler.client-grace scheduler.interrupt-grace scheduler.replace-after-interrupt
 		scheduler.state-directory scheduler.journal scheduler.journal-name
 		scheduler.start-empty scheduler.batch-directory
 		distributed.scheduler.idle-timeout scheduler.watchdog

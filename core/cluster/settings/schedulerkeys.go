@@ -153,6 +153,8 @@ func (s *Settings) stateKeys(k *config.Keys) {
 
 	k.Duration("scheduler.interrupt-grace", "how long an interrupted task may continue before its worker is replaced",
 		&o.InterruptGrace).Positive("")
+	k.Bool("scheduler.replace-after-interrupt", "replace a worker after a Python task on it was interrupted or has timed out",
+		&o.ReplaceAfterInterrupt)
 
 	const prefix = "distributed.scheduler."
 	k.Int(prefix+"allowed-failures", "number of workers that may die while running a task; one more fails the task",

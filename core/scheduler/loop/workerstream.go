@@ -152,6 +152,7 @@ func (l *Loop) registrationReply(w *session.Worker) *wire.RegisterWorkerReply {
 	if w.GDask {
 		reply.Generations = true
 		reply.AbandonedRuns = true
+		reply.ReplacesInterrupted = l.options.State.ReplaceAfterInterrupt
 		reply.Grace = max(l.options.WorkerGrace, 0).Seconds()
 	}
 	return reply

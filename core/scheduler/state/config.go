@@ -51,6 +51,9 @@ type Config struct {
 	// InterruptGrace is how long an interrupted run may continue before its worker is replaced. The default is 5 seconds.
 	InterruptGrace time.Duration
 
+	// ReplaceAfterInterrupt replaces a worker whenever one of its Python tasks was interrupted or has timed out.
+	ReplaceAfterInterrupt bool
+
 	// Watchdog is how long a task can go without progress before it is reported. The
 	// default is 5m; 0 disables the watchdog.
 	Watchdog      time.Duration

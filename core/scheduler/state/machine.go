@@ -335,7 +335,7 @@ type Output struct {
 	// Warnings describes client mistakes that the caller should log.
 	Warnings []string
 
-	// ClientWarnings tells clients that their tasks could not be interrupted.
+	// ClientWarnings tells clients that their tasks could not be interrupted, or what that has cost.
 	ClientWarnings []ClientWarning
 
 	// BrokenLinks describes the links between workers that were found to be broken, for logging.

@@ -17,6 +17,7 @@ type abandonedRuns struct {
 	runs      []abandonedRun
 	threads   int            // that they occupy together
 	resources wire.Resources // that they hold together
+	taintedBy wire.Key       // the interrupted task, if Config.ReplaceAfterInterrupt applies to the worker
 
 	lastCancel   clock.Time    // when a task was last taken from the worker, whose run may not be reported yet
 	interrupters []interrupter // the latest, who are told if a run cannot be stopped
@@ -40,6 +41,7 @@ func (e AbandonedRuns) apply(m *Machine) {
 	}
 
 	a := &w.abandoned
+	a.taintedBy = e.TaintedBy
 	a.runs = nil
 	a.threads = 0
 	a.resources = wire.Resources{}
@@ -51,7 +53,7 @@ func (e AbandonedRuns) apply(m *Machine) {
 		}
 	}
 
-	if len(a.runs) > 0 {
+	if len(a.runs) > 0 || w.isTainted() {
 		m.workers.abandoning[w.address] = w
 	}
 	m.placement.recordProgress(w)
@@ -65,7 +67,7 @@ func (e AbandonedRuns) apply(m *Machine) {
 func (m *Machine) checkAbandonedRuns() {
 	for _, address := range slices.Sorted(maps.Keys(m.workers.abandoning)) {
 		w := m.workers.abandoning[address]
-		if w.isRegistered() && len(w.abandoned.runs) > 0 {
+		if w.isRegistered() && (len(w.abandoned.runs) > 0 || w.isTainted()) {
 			m.checkAbandonedOn(w)
 		} else {
 			delete(m.workers.abandoning, address)

@@ -167,7 +167,7 @@ func (p *placement) longestTask(w *worker) time.Duration {
 // requestSwitchIfIdle requests the switch once its worker has nothing left to do.
 func (m *Machine) requestSwitchIfIdle(s *environmentSwitch) {
 	w := s.worker
-	if w.hasTasksToFinish() || (m.placement.servesRequest(w) && !s.frozen) {
+	if w.hasTasksToFinish() || (m.placement.servesRequest(w) && !s.frozen) || m.awaitsAbandonedRuns(s) {
 		return
 	}
 

@@ -354,9 +354,10 @@ func (p *switchPlan) findCandidates(d *demand) []*worker {
 func (p *switchPlan) costOf(w *worker, to *environment) switchCost {
 	isOpenEnded := func(t *task) bool { return t.is(flagSeceded) || t.item() != nil }
 
-	hasTasks := len(w.processing) > 0
+	hasRuns := slices.ContainsFunc(w.abandoned.runs, p.mayFinish)
+	hasTasks := hasRuns || len(w.processing) > 0
 	needsBinding := slices.ContainsFunc(w.processing, (*task).usesPython)
-	slow := slices.ContainsFunc(w.processing, isOpenEnded) || p.placement.longestTask(w) > minBindingTime
+	slow := hasRuns || slices.ContainsFunc(w.processing, isOpenEnded) || p.placement.longestTask(w) > minBindingTime
 
 	// Rebinding waits only for a free thread and for the tasks of later edits, but an idle worker is still better.
 	if p.mayRebind(w, to) {

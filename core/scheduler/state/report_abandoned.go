@@ -19,6 +19,9 @@ func (m *Machine) AbandonedRunReasons() []status.Reason {
 func (m *Machine) describeAbandoned(matches func(*worker, abandonedRun) bool) (reasons []status.Reason) {
 	for _, address := range slices.Sorted(maps.Keys(m.workers.abandoning)) {
 		w := m.workers.abandoning[address]
+		if w.isTainted() && w.isRegistered() && len(reasons) < maxExplainedWorkers && matches(w, abandonedRun{}) {
+			reasons = append(reasons, m.reasonForTaint(w))
+		}
 		for _, r := range w.abandoned.runs {
 			if w.isRegistered() && len(reasons) < maxExplainedWorkers && matches(w, r) {
 				reasons = append(reasons, m.reasonFor(w, r))
@@ -26,6 +29,15 @@ func (m *Machine) describeAbandoned(matches func(*worker, abandonedRun) bool) (r
 		}
 	}
 	return reasons
+}
+
+func (m *Machine) reasonForTaint(w *worker) status.Reason {
+	reason := status.NewReason(status.AbandonedRun, status.Slow, "worker %v takes no more tasks, because task %v was interrupted there",
+		status.WorkerPart(w.registration.Name, w.address), w.abandoned.taintedBy.Short())
+	if obstacle := m.obstacleToStopping(w); obstacle != "" {
+		return reason.WithAdvice(fmt.Sprintf("The worker stays because %s.", obstacle))
+	}
+	return reason.WithAdvice("It is replaced once its other tasks have finished.")
 }
 
 func (m *Machine) reasonFor(w *worker, r abandonedRun) status.Reason {

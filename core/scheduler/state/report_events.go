@@ -53,6 +53,12 @@ func (m *Machine) addSwitchEvent(s *environmentSwitch) {
 		return
 	}
 
+	if w.isTainted() {
+		m.addWorkerEvent(w, status.WorkerSwitching,
+			fmt.Sprintf("worker %s is being replaced because task %s was interrupted", w.registration.Name, w.abandoned.taintedBy.Short()))
+		return
+	}
+
 	m.addWorkerEvent(s.worker, status.WorkerSwitching, fmt.Sprintf("worker %s is switching from %s to %s",
 		s.worker.registration.Name, DescribeEnvironment(s.from), DescribeEnvironment(s.to.id)))
 }

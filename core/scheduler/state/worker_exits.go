@@ -61,7 +61,7 @@ func (m *Machine) recordWorkerExit(w *worker, expected bool, reason string) {
 
 	if w.drain.replacement == replacedForSwitch && expected {
 		w.death.Disconnected = "it was replaced to serve another Python environment"
-		if slices.ContainsFunc(w.abandoned.runs, func(r abandonedRun) bool { return r.Interrupted }) {
+		if w.isTainted() || slices.ContainsFunc(w.abandoned.runs, func(r abandonedRun) bool { return r.Interrupted }) {
 			w.death.Disconnected = "it was replaced to stop a task"
 		}
 	} else if w.drain.replacement == replacedForLeak && expected && !w.death.IsHostFailure() {

@@ -250,6 +250,9 @@ func (e RemoveWorker) apply(m *Machine) {
 		e.Reason = "it was stopped"
 	}
 
+	if w.python.switching.isFrozen() && !e.rejoins {
+		m.warnOfDiscarded(w)
+	}
 	m.placement.environments.switchingWorkerLeft(w)
 	m.recordWorkerExit(w, expected, e.Reason)
 	m.replicas.cancelAll(slices.Clone(w.incoming))

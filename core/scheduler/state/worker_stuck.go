@@ -15,6 +15,19 @@ import (
 //
 // A stuck run that holds the GIL has frozen its process: no other Python task can finish, and no result can leave. The
 // switch then gives up whatever can be computed again.
+//
+// With Config.ReplaceAfterInterrupt, any interrupt taints its worker, which is replaced in the same way. It starts no more
+// Python tasks, so it stays cordoned even while it cannot be replaced.
+
+func (w *worker) isTainted() bool { return w.abandoned.taintedBy != "" }
+
+// mayFinish reports whether a replacement must wait for r, because nobody has asked to stop it, or it may be cleaning up.
+func (s *shared) mayFinish(r abandonedRun) bool {
+	if r.Interrupted {
+		return !s.isStuck(r)
+	}
+	return !r.TimedOut
+}
 
 // isStuck reports whether r has ignored an interrupt for too long.
 func (s *shared) isStuck(r abandonedRun) bool {
@@ -52,12 +65,12 @@ func (m *Machine) replaceIfStuck(w *worker) {
 	}
 
 	isStuck := slices.ContainsFunc(w.abandoned.runs, m.isStuck)
-	if obstacle := m.obstacleToStopping(w); isStuck && obstacle != "" {
-		m.warnOfStuckRuns(w)
-		isStuck = false
+	obstacle := m.obstacleToStopping(w)
+	if obstacle != "" {
+		m.warnOfObstacle(w, obstacle)
 	}
 
-	if !isStuck || m.awaitsNeighbors(w) {
+	if !w.isTainted() && (!isStuck || obstacle != "" || m.awaitsNeighbors(w)) {
 		if s != nil && s.stopsRuns {
 			m.placement.environments.endSwitch(s)
 			m.placement.workersChanged()
@@ -71,7 +84,7 @@ func (m *Machine) replaceIfStuck(w *worker) {
 	}
 	s.stopsRuns = true
 	s.takesNested = true
-	s.frozen = w.isFrozen()
+	s.frozen = isStuck && w.isFrozen()
 	m.requestSwitchIfIdle(s)
 }
 
@@ -82,8 +95,7 @@ func (m *Machine) awaitsNeighbors(w *worker) bool {
 	}
 
 	// A cancellation without an interrupt lets a run finish.
-	mayFinish := func(r abandonedRun) bool { return !r.Interrupted && !r.TimedOut }
-	if slices.ContainsFunc(w.abandoned.runs, mayFinish) {
+	if slices.ContainsFunc(w.abandoned.runs, func(r abandonedRun) bool { return !r.Interrupted && m.mayFinish(r) }) {
 		return true
 	}
 
@@ -100,7 +112,7 @@ func (m *Machine) obstacleToStopping(w *worker) string {
 		return "it has no nanny that could replace it; restart its process"
 	case w.actors > 0:
 		return "replacing it would lose its actors; release their futures"
-	case m.shuffles.includes(w) && !w.isOccupied() && !w.isFrozen(): // otherwise the shuffle could never finish
+	case m.shuffles.includes(w) && !w.isOccupied() && !w.isFrozen() && !w.isTainted(): // otherwise the shuffle could never finish
 		return "replacing it would restart a shuffle; wait for that to finish"
 	case w.backsOff(m.event.now):
 		return "it could not be replaced: " + w.python.failure
@@ -108,19 +120,21 @@ func (m *Machine) obstacleToStopping(w *worker) string {
 	return ""
 }
 
-// warnOfStuckRuns tells the clients that asked to stop w's runs why they continue.
-func (m *Machine) warnOfStuckRuns(w *worker) {
-	for _, r := range w.abandoned.runs {
-		if !m.isStuck(r) {
-			continue
-		}
-
-		text := fmt.Sprintf("task %s did not stop and is still running on worker %s, because %s",
-			r.Key.Short(), w.registration.Name, m.obstacleToStopping(w))
-		for _, i := range w.abandoned.interrupters {
-			if slices.Contains(i.keys, r.Key) {
-				m.warnClient(i.client, text)
-			}
-		}
+// awaitsAbandonedRuns reports whether a switch must wait for runs that the scheduler has forgotten, and if so says why.
+func (m *Machine) awaitsAbandonedRuns(s *environmentSwitch) bool {
+	w := s.worker
+	if w.isTainted() && m.obstacleToStopping(w) != "" {
+		return true
 	}
+
+	i := slices.IndexFunc(w.abandoned.runs, m.mayFinish)
+	if i < 0 || s.frozen {
+		return false
+	}
+
+	if r := w.abandoned.runs[i]; !r.Interrupted {
+		m.warnPythonClients(s.to, fmt.Sprintf("worker %s must be replaced to run your tasks, but first lets the cancelled task %s finish; "+
+			"to stop that, run `gdask interrupt --cancelled %s`", w.registration.Name, r.Key.Short(), r.Key.Prefix()))
+	}
+	return true
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -132,5 +133,92 @@ func TestStuck_FrozenWorkerKeepsWhatCannotBeRecomputed(t *testing.T) {
 	result := s.m.Drain().OperationResults[0]
 	if result.Status != OperationNoRecipients || !slices.Equal(result.Keys, []wire.Key{wire.StrKey("scattered")}) {
 		t.Errorf("the drain ended with %+v", result)
+	}
+}
+
+// warningsOf applies an event, and returns its warnings by client.
+func (s *script) warningsOf(e Event) map[string]string {
+	s.m.Apply(s.now, e)
+	texts := map[string]string{}
+	for _, warning := range s.m.Drain().ClientWarnings {
+		texts[warning.Client] += warning.Text
+	}
+	return texts
+}
+
+func TestStuck_OwnersLearnWhatWasDiscarded(t *testing.T) {
+	s := abandoning(t, 2)
+	s.senders("b")
+	s.submitAs("a", "held", "held")
+	s.finish("w", "held")
+	s.submitAs("a", "total", "input", "slow", "total<-input,slow")
+	s.finish("w", "input")
+
+	s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{Extra: map[string]any{wire.SilentPython: "9s"}}})
+	s.abandon(stuckRun)
+	s.expectReplacement(true)
+
+	texts := s.warningsOf(RemoveWorker{Address: "w", Expected: true})
+	if len(texts) != 1 || !strings.HasSuffix(texts["a"], ": held, input") {
+		t.Errorf("the warnings are %q", texts)
+	}
+}
+
+func TestSwitch_LetsCancelledRunFinish(t *testing.T) {
+	s := abandoning(t, 2)
+	s.submitAs("a", "first", "first")
+	s.finish("w", "first")
+	s.abandon(cancelledRun)
+
+	s.senders("b")
+	s.submitAs("b", "other", "other")
+	s.now = s.now.Add(time.Hour)
+	if texts := s.warningsOf(Tick{}); len(texts) != 1 || !strings.Contains(texts["b"], "gdask interrupt --cancelled cancelled") {
+		t.Errorf("the warnings are %q", texts)
+	}
+	s.expectReplacement(false)
+
+	s.abandon()
+	s.expectReplacement(true)
+}
+
+func (s *script) taint(runs ...wire.AbandonedRun) {
+	s.do(AbandonedRuns{Worker: "w", AbandonedRuns: &wire.AbandonedRuns{Runs: runs, TaintedBy: wire.StrKey("load")}})
+}
+
+func TestTainted_IsReplacedOnceItsRunsHaveFinished(t *testing.T) {
+	s := abandoning(t, 3)
+	s.submitAs("a", "neighbor", "neighbor")
+	s.taint(wire.AbandonedRun{Key: wire.StrKey("load"), Threads: 1, Interrupted: true})
+	s.submitAs("a", "next", "next")
+	s.finish("w", "neighbor")
+	s.expectReplacement(false) // its finally blocks are still running
+
+	s.taint(cancelledRun)
+	s.wait(time.Minute)
+	s.expectReplacement(false)
+	s.states("next queued")
+
+	s.taint()
+	s.expectReplacement(true)
+}
+
+func TestTainted_KeepsItsActorsButTakesNoTasks(t *testing.T) {
+	s := abandoning(t, 1)
+	g := graph("actor", "actor")
+	g.Client = "a"
+	g.Tasks[0].Actor = true
+	s.do(g)
+	s.finish("w", "actor")
+
+	s.taint()
+	s.submitAs("a", "next", "next")
+	s.expectReplacement(false)
+	s.states("next queued")
+	if texts := s.warningsOf(Tick{}); !strings.Contains(texts["a"], "would lose its actors") {
+		t.Errorf("the warnings are %q", texts)
+	}
+	if reasons := s.m.AbandonedRunReasons(); len(reasons) != 1 || !strings.Contains(reasons[0].Advice, "would lose its actors") {
+		t.Errorf("the reasons are %+v", reasons)
 	}
 }

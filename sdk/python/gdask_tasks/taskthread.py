@@ -209,6 +209,8 @@ class TaskThread:
                 process.keep(run, value)
             taskworker.finished(run, result, value)
         except BaseException as e:  # includes SystemExit, which must only fail the task
+            if run.is_interrupted:
+                self.return_unstarted()  # the worker may not want them to run in this process anymore
             importreports.explain(e, process.welcome["worker"])
             runs_again = isinstance(run.hidden_error, Reschedule) or outages.caused(e, run)
             result = results.describe_error(run.id, Reschedule() if runs_again else e, start)

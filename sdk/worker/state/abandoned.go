@@ -19,6 +19,11 @@ type abandonedRuns struct {
 	isReported bool                // the scheduler understands the reports; set by SetReportAbandoned
 	reported   []wire.AbandonedRun // what it was last told
 	hasTimer   bool                // a reportAbandoned event is pending
+
+	// An interrupt can leave the state of Python modules half changed.
+	firstInterrupted wire.Key // set by the first Interrupted event
+	isReplaced       bool     // the scheduler replaces such a worker; set by SetReplaceInterrupted
+	reportedTaint    wire.Key // what it was last told
 }
 
 type abandonedRun struct {
@@ -34,10 +39,38 @@ type abandonedRun struct {
 // reportAbandoned is the event that ends abandonedReportDelay.
 type reportAbandoned struct{}
 
+// Interrupted reports that a Python function is about to get an exception, because of a timeout or Output.Interrupt.
+type Interrupted struct{ Key wire.Key }
+
+// SetReplaceInterrupted controls whether [Interrupted] takes the worker out of service.
+func (m *Machine) SetReplaceInterrupted(on bool) { m.abandoned.isReplaced = on }
+
+// TaintedBy returns the task whose interrupt has taken the worker out of service, or "".
+func (m *Machine) TaintedBy() wire.Key {
+	if !m.abandoned.isReplaced {
+		return ""
+	}
+	return m.abandoned.firstInterrupted
+}
+
+// returnIfTainted gives a ready task back to the scheduler if it must not run in this process, and reports whether it did.
+// The scheduler cannot prevent this, since the task may have been waiting for the interrupted one's thread. Nested tasks
+// still run, or the tasks that wait for them could not finish, and the worker could not be replaced.
+func (m *Machine) returnIfTainted(t *Task) bool {
+	if m.TaintedBy() == "" || t.Msg.Runtime != "python" || t.priority[1] < 0 {
+		return false
+	}
+
+	m.out.Send = append(m.out.Send, &wire.Reschedule{Key: t.Key})
+	m.release(t)
+	return true
+}
+
 // SetReportAbandoned controls whether the machine sends [wire.AbandonedRuns]. It must be called for each new stream.
 func (m *Machine) SetReportAbandoned(on bool) {
 	m.abandoned.isReported = on
 	m.abandoned.reported = nil
+	m.abandoned.reportedTaint = ""
 }
 
 // HasInterruptedRuns reports whether a run continues although it was told to stop.
@@ -91,14 +124,15 @@ func (m *Machine) interrupt(keys []wire.Key) {
 // sendAbandoned tells the scheduler of any change in the abandoned runs.
 func (m *Machine) sendAbandoned() {
 	a := &m.abandoned
-	if !a.isReported || len(a.runs)+len(a.reported) == 0 {
+	isNewlyTainted := m.TaintedBy() != a.reportedTaint
+	if !a.isReported || (len(a.runs)+len(a.reported) == 0 && !isNewlyTainted) {
 		return
 	}
 
 	var runs []wire.AbandonedRun
 	for _, r := range a.runs {
 		delay := abandonedReportDelay - time.Duration(m.now-r.since)
-		r.isDue = r.isDue || delay <= 0
+		r.isDue = r.isDue || delay <= 0 || isNewlyTainted // the replacement must wait for it
 
 		switch {
 		case r.isWantedAgain():
@@ -114,9 +148,10 @@ func (m *Machine) sendAbandoned() {
 		return x.Key == y.Key && x.Threads == y.Threads && len(x.Resources) == len(y.Resources) &&
 			x.TimedOut == y.TimedOut && x.Interrupted == y.Interrupted && x.Seconds >= y.Seconds
 	}
-	if !slices.EqualFunc(runs, a.reported, isSame) {
+	if isNewlyTainted || !slices.EqualFunc(runs, a.reported, isSame) {
 		a.reported = runs
-		m.out.Send = append(m.out.Send, &wire.AbandonedRuns{Runs: runs})
+		a.reportedTaint = m.TaintedBy()
+		m.out.Send = append(m.out.Send, &wire.AbandonedRuns{Runs: runs, TaintedBy: a.reportedTaint})
 	}
 }
 

@@ -157,7 +157,7 @@ func (m *Machine) startTasks() {
 		if reportStart && free <= 0 { // a prefetched task would start unnoticed
 			return
 		}
-		if m.waitForLostInputs(t) {
+		if m.returnIfTainted(t) || m.waitForLostInputs(t) {
 			continue
 		}
 		if m.awaitsWrite(t) || !m.isolationAllows(t) {

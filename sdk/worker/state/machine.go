@@ -312,6 +312,9 @@ func (m *Machine) handleOther(e Event) error {
 		m.endOverdue(e.Function)
 	case *ReleaseOverdue:
 		m.releaseOverdue(e.Function)
+	case Interrupted:
+		m.abandoned.firstInterrupted = cmp.Or(m.abandoned.firstInterrupted, e.Key)
+		m.sendAbandoned() // ahead of the task's failure, or the scheduler could send the retry here
 	case reportAbandoned:
 		m.abandoned.hasTimer = false
 	case *UpdateData:

@@ -162,6 +162,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 
 	w.session.schedulerClaimsValues.Store(reply.Generations)
 	w.session.reportsAbandonedRuns.Store(reply.AbandonedRuns)
+	w.session.replacesInterrupted.Store(reply.ReplacesInterrupted)
 	if reply.Warning != "" {
 		w.logs.Warn("received warning from scheduler", "warning", reply.Warning)
 	}

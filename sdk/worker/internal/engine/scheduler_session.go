@@ -32,6 +32,7 @@ type session struct {
 	grace                 atomic.Int64               // nanoseconds for which the scheduler keeps this worker after losing contact
 	schedulerClaimsValues atomic.Bool                // scattered values stay invisible until the scheduler claims them
 	reportsAbandonedRuns  atomic.Bool                // the scheduler understands wire.AbandonedRuns
+	replacesInterrupted   atomic.Bool                // it replaces a worker after an interrupt
 
 	// parts holds the pieces of run specs that the scheduler sends only once per stream. It is kept with the resumable
 	// stream, and only the goroutine that reads that stream uses its contents.
@@ -77,6 +78,7 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 	w.inbox.Do(func(s *taskState) {
 		s.machine.SetReportFreedKeys(c.Peer().GDask == 0)
 		s.machine.SetReportAbandoned(w.session.reportsAbandonedRuns.Load())
+		s.machine.SetReplaceInterrupted(w.session.replacesInterrupted.Load())
 		w.enterEpoch(s, epoch)
 		if w.leaving.Load() { // failures caused by the shutdown are not the tasks' fault
 			s.unsent = s.machine.UnlistedOutcomes()

@@ -58,6 +58,11 @@ func (w *Worker) handle(s *taskState, event any) {
 	case *state.Revoked:
 		s.prefetch.AddReturned()
 		w.apply(s, e)
+	case state.Interrupted:
+		w.apply(s, e)
+		if s.machine.TaintedBy() != "" {
+			w.revoke(s, executingKeys(s.machine)...) // runs that were submitted ahead would start when this one ends
+		}
 	case *state.Done:
 		s.prefetch.Add(e.Stop - e.Start)
 

@@ -1,6 +1,9 @@
 package exec
 
-import "github.com/gdask/gdask/sdk/wire"
+import (
+	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/state"
+)
 
 // An Interrupter is a [RemoteCall] that can stop a Python function, which has no context that it could observe.
 type Interrupter interface {
@@ -28,6 +31,7 @@ func (r *Run) interrupter() Interrupter {
 // Interrupt stops a cancelled run, if its runtime needs more than the cancellation.
 func (r *Run) Interrupt() {
 	if i := r.interrupter(); i != nil {
+		r.executor.settings.Post(state.Interrupted{Key: r.key})
 		i.Interrupt()
 	}
 }
