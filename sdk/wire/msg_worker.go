@@ -145,8 +145,9 @@ type RegisterWorkerReply struct {
 	// Received is the number of stream messages received, in response to ResumeWorker.
 	Received int64 `msg:"gdask_received,omitempty"`
 
-	// HolderLastSeen is set if the worker was rejected because another has its name or address. It is the time of
-	// that one's last message, in Unix nanoseconds, so a change between two attempts proves it alive. gdask only.
+	// HolderLastSeen is set if the worker was rejected because another has its name or address, and may be dead. The
+	// worker tries again for as long as the value stays the same. Earlier releases send the time of the holder's last
+	// message. gdask only.
 	HolderLastSeen int64 `msg:"gdask_holder_last_seen,omitempty"`
 }
 

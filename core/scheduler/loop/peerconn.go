@@ -69,7 +69,8 @@ type workerConn struct {
 	resumptions chan resumption
 	attempt     int64 // of the latest resumption
 
-	lastRejected string // server ID of the last worker that was rejected for having this one's name or address
+	// probes has an entry for each worker that waits for this one's name or address: whether this one has answered since.
+	probes map[string]bool
 
 	hasLoader bool          // see guardedHeader
 	imports   *importReport // nil until the worker sends one

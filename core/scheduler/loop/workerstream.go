@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/admitter"
@@ -23,6 +24,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	k := &workerConn{peerConn: peerConn{l: l, conn: c}, byRef: c.ByReference(), closed: make(chan struct{})}
 	k.sharesMemory = c.SharesMemory()
 	k.resumptions = make(chan resumption)
+	k.probes = map[string]bool{}
 	defer close(k.closed)
 	k.ctx, k.cancel = context.WithCancelCause(l.ctx)
 	defer k.cancel(nil)
@@ -104,18 +106,31 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	l.Post(func() { l.session.RemoveWorker(w, disconnectReason(nil)) })
 }
 
-// describeHolder lets a rejected worker find out whether the one with its name or address is alive. It reports whether
-// the worker has asked before.
+// holderProbe begins the stimulus ID of a steal request that only asks for a sign of life. Every worker answers it.
+const holderProbe = "probe-holder-"
+
+// describeHolder lets a rejected worker wait until the one with its name or address is known to be alive. Only the answer
+// to a probe shows that: if a host reboots, its last messages can be handled after its next worker has been rejected.
+// describeHolder reports whether the worker has asked before.
 func (l *Loop) describeHolder(rejected *session.Worker, reply *wire.RegisterWorkerReply) (isRepeated bool) {
 	holder := l.session.Holder(rejected)
 	if holder == nil || !rejected.GDask {
 		return false
 	}
-	reply.HolderLastSeen = holder.LastSeen().UnixNano()
 
-	k := workerConnOf(holder)
-	isRepeated = k.lastRejected != "" && k.lastRejected == rejected.Registration.ServerID
-	k.lastRejected = rejected.Registration.ServerID
+	probes := workerConnOf(holder).probes
+	id := holderProbe + rejected.Registration.ServerID
+	isAnswered, isRepeated := probes[id]
+	if isAnswered {
+		delete(probes, id)
+		return true
+	}
+
+	if !isRepeated {
+		probes[id] = false
+		l.session.SendToWorker(holder, &wire.StealRequest{Key: wire.StrKey(id), StimulusID: id})
+	}
+	reply.HolderLastSeen = 1 // a worker gives up if this changes
 	return isRepeated
 }
 
@@ -205,6 +220,10 @@ func (l *Loop) readWorker(w *session.Worker, st *wire.Stream) error {
 // workerItem converts a worker message into a loop item. The item is empty if no action
 // is needed.
 func (l *Loop) workerItem(w *session.Worker, m wire.Msg) item {
+	if r, ok := m.(*wire.StealResponse); ok && strings.HasPrefix(r.StimulusID, holderProbe) {
+		return item{from: w, fn: func() { workerConnOf(w).probes[r.StimulusID] = true }}
+	}
+
 	it := item{from: w, ev: session.WorkerEvent(w.Address, m)}
 	if it.ev != nil {
 		return it

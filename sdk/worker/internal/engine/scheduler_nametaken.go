@@ -8,7 +8,7 @@ import (
 )
 
 // A host that loses power closes no connection, so its worker is still registered when the next one starts. The new worker
-// keeps trying until the holder of its name or address sends a message, or the scheduler has removed it.
+// keeps trying until the scheduler has found the holder of its name or address to be alive, or has removed it.
 
 // holderWaitMargin is added to the scheduler's grace period. It covers a TCP timeout, or a large cluster's heartbeat.
 const holderWaitMargin = 45 * time.Second
