@@ -75,6 +75,32 @@ type WorkerGone struct{ Host string }
 // ConnClosed reports that a connection used for requests has closed.
 type ConnClosed struct{ Owner Owner }
 
+// SendersGone reports that the processes behind some unnamed owners are gone.
+type SendersGone struct {
+	Latest     []Caller // of each owner's latest request, newest first
+	EndsLeases bool     // otherwise they expire soon, unless they are refreshed after all
+}
+
+func (e SendersGone) apply(m *Machine) {
+	// If one owner's lock or items were released first, they could pass to another that is gone too.
+	for _, c := range e.Latest {
+		m.failWaits([]Ticket{c.Ticket})
+	}
+
+	for _, c := range e.Latest {
+		for h := range m.holdings[c.Owner] {
+			if s, ok := h.(*semaphore); ok && e.EndsLeases {
+				s.tieLeases(c.Owner)
+			}
+		}
+		m.releaseAll(c.Owner)
+
+		if r := m.receipts[c.Request.Lane]; r != nil && r.ticket == c.Ticket {
+			r.returnItems(m)
+		}
+	}
+}
+
 func (e ClientGone) apply(m *Machine) {
 	m.releaseAll(Owner{Client: e.Client})
 	m.handleSessionClosed(e.Host)
@@ -138,6 +164,9 @@ func (m *Machine) releaseAll(o Owner) {
 		h.ownerLost(m, o)
 	}
 }
+
+// Owns reports whether o holds or waits for anything.
+func (m *Machine) Owns(o Owner) bool { return len(m.holdings[o]) > 0 }
 
 // HoldsLocks reports whether a client holds a lease or a multi-lock.
 func (m *Machine) HoldsLocks(client string) bool {

@@ -252,6 +252,15 @@ func (s *semaphore) shortenLeases(m *Machine, o Owner) {
 	}
 }
 
+// tieLeases makes an owner's leases end with it, instead of expiring.
+func (s *semaphore) tieLeases(o Owner) {
+	for _, l := range s.leases {
+		if l.owner == o {
+			l.until = 0
+		}
+	}
+}
+
 func (e SemaphoreRelease) apply(m *Machine) {
 	id := lockID{e.Name, e.Lease}
 	s := m.semaphores[e.Name]

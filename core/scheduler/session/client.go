@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -30,6 +31,7 @@ type Client struct {
 	kind       clientKind  // on whose behalf it connects
 	taskWorker string      // if the client was created inside a task, the worker running that task
 	weight     float64     // its share of the threads, relative to other clients
+	joined     time.Time   // when it first registered; zero if it was restored
 
 	// Python is the version and environment of its Python tasks. It is zero for a Go client. Each registration and MoveClient set it.
 	Python        wire.PythonProgram
@@ -145,6 +147,7 @@ func (s *Session) AddClient(m *wire.RegisterClient, from Origin, conn Link) *Cli
 
 	c := &Client{ID: m.Client, GDask: from.GDask, Versions: m.Versions, taskWorker: m.Worker, conn: conn, host: from.Host}
 	c.kind = kindOf(c.ID, c.taskWorker)
+	c.joined = s.wall
 	c.SetLastSeen(s.wall)
 	c.received = s.savedMessageCounts[c.ID]
 	delete(s.savedMessageCounts, c.ID)
@@ -259,6 +262,7 @@ func (s *Session) removeClient(c *Client, reason string) {
 		gone.Host = "" // the host's closed connections may belong to the absent peer
 	}
 	s.Coordinate(gone)
+	s.peerRemoved(c.host, nil)
 
 	s.driver.Notify(ClientRemoved{c})
 	s.log(c.logLevel(), "client removed", "client", c.ID, "reason", reason)

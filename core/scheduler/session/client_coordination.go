@@ -22,6 +22,8 @@ type coordination struct {
 	lastTicket    coord.Ticket  // the latest that SubmitRequest issued
 	awaitingTasks []taskRequest // deferred by SubmitRequest; FinishTurn applies those whose task has arrived
 
+	pooledConns map[coord.Owner]*pooledConn // from SubmitRequest until they can no longer own anything
+
 	absentHosts map[string]coord.Absence // hosts with a peer in its grace period, as of the last tick
 	address     string                   // this scheduler's own address; set by Recover
 	unsynced    int                      // events whose records are not yet synced; replies say whether there are any
@@ -122,6 +124,7 @@ type CoordinationRequest struct {
 	Make    func(coord.Caller) coord.Event // builds the state machine event
 	Key     wire.Key                       // task that must be known first, if any
 	Timeout time.Duration                  // negative means no timeout
+	Worker  string                         // server ID of the worker whose task sent it, if it says so
 }
 
 // SubmitRequest applies a request, or defers it until its task is known. The response is
@@ -130,6 +133,9 @@ func (s *Session) SubmitRequest(caller coord.Caller, r CoordinationRequest, repl
 	s.coordination.lastTicket++
 	caller.Ticket = s.coordination.lastTicket
 	s.coordination.waiting[caller.Ticket] = reply
+	if o := caller.Owner; o.Client == "" && (o.Host != "" || r.Worker != "") {
+		s.coordination.pooledConns[o] = &pooledConn{latest: caller, sentAt: s.wall, worker: r.Worker}
+	}
 
 	e := r.Make(caller)
 	if _, known := s.machine.State(r.Key); r.Key != "" && !known {

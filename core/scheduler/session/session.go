@@ -123,8 +123,12 @@ func New(now time.Time, c Config, d Driver) *Session {
 		absent:          map[string]*Worker{},
 		clients:         map[string]*Client{},
 		startingNannies: map[string]startingNanny{},
-		coordination:    coordination{machine: coord.New(c.Coord), waiting: map[coord.Ticket]func(coord.Reply){}},
-		idleTimer:       idleTimer{limit: c.IdleTimeout},
+		coordination: coordination{
+			machine:     coord.New(c.Coord),
+			waiting:     map[coord.Ticket]func(coord.Reply){},
+			pooledConns: map[coord.Owner]*pooledConn{},
+		},
+		idleTimer: idleTimer{limit: c.IdleTimeout},
 	}
 	s.machine.UseClock(&s.clock)
 	s.BeginTurn(now)

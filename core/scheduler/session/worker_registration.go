@@ -186,6 +186,7 @@ func (s *Session) DetachWorker(w *Worker, reason string) {
 		removal.Reason = cmp.Or(w.Departure, w.ttlViolation)
 	}
 	s.Apply(removal)
+	s.peerRemoved(w.host, w)
 	s.removeTaskClients(w)
 	s.Coordinate(coord.WorkerGone{Host: w.host})
 

@@ -93,6 +93,7 @@ class Coordinator:
         is_connected: Callable[[], bool] = lambda: True,
         await_earlier_calls: Callable[[Any], Awaitable[None]] | None = None,
     ) -> None:
+        self.worker_id = ""  # set in a worker, so that the scheduler releases what its tasks hold once it is lost
         self._rpc = rpc
         self._is_open = is_open
         self._is_connected = is_connected
@@ -268,6 +269,8 @@ class Coordinator:
 
     async def _call(self, comm: Comm, operation: str, fields: Fields) -> Any:
         message = {"serializers": self._rpc.serializers, "deserializers": self._rpc.deserializers, **fields}
+        if self.worker_id:
+            message["gdask_worker_id"] = self.worker_id
         return await send_recv(comm=comm, op=operation, **message)
 
     def _start_watching(self) -> None:
@@ -300,9 +303,12 @@ class Coordinator:
 class WaitingScheduler(PooledRPCCall):
     """A scheduler RPC proxy for tasks, whose coordination requests survive a scheduler restart."""
 
-    def __init__(self, scheduler: PooledRPCCall, on_lost_lock: Callable[[Exception], None] = lambda error: None) -> None:
+    def __init__(
+        self, scheduler: PooledRPCCall, on_lost_lock: Callable[[Exception], None] = lambda error: None, worker_id: str = ""
+    ) -> None:
         super().__init__(scheduler.addr, scheduler.pool, scheduler.serializers, scheduler.deserializers)
         self._coordinator = Coordinator(self)
+        self._coordinator.worker_id = worker_id
         self._on_lost_lock = on_lost_lock
 
     def __getattr__(self, operation: str) -> Any:

@@ -17,7 +17,7 @@ def wait_through_restarts(worker: Any) -> None:
         return
     from gdask_compat.crashsafequeues import WaitingScheduler, is_stalled
 
-    worker.scheduler = WaitingScheduler(worker.scheduler, outages.note_lost_lock)
+    worker.scheduler = WaitingScheduler(worker.scheduler, outages.note_lost_lock, worker.id)
     get_client = worker._get_client
 
     def get_client_with_retries(timeout: float | None = None, **options: Any) -> Any:

@@ -30,6 +30,7 @@ func submit(c *request.Call, r session.CoordinationRequest) (reply coord.Reply, 
 	ch := make(chan coord.Reply, 1)
 	caller := coord.Caller{Owner: c.Conn.Owner, NoWait: r.Timeout == 0, Request: requestID(c)}
 	caller.Owner.Client = c.Text("client")
+	r.Worker = c.Text("gdask_worker_id")
 
 	connection := int(c.Float("gdask_session", 0))
 	unknown := false

@@ -57,7 +57,7 @@ func (s *Scheduler) Finish(c *Conn) {
 		<-c.next
 	}
 	if c.MayOwn {
-		s.CoordinateAsync(coord.ConnClosed{Owner: c.Owner})
+		s.Loop.Post(func() { s.Loop.Session().ConnClosed(c.Owner) })
 	}
 }
 

@@ -54,6 +54,8 @@ class SchedulerProxy(PooledRPCCall):
         if "await_earlier_calls" in inspect.signature(coordination.Coordinator).parameters:  # not in workers of earlier releases
             callbacks["await_earlier_calls"] = requests.follow_withdrawals
         self._coordinator = coordination.Coordinator(self, **callbacks)
+        if client._worker:
+            self._coordinator.worker_id = client._worker.id
         self.proxy = actorcalls.Proxy(self.__getattr__("proxy"))
 
     def __getattr__(self, operation: str) -> Any:
