@@ -12,6 +12,7 @@
 //	nanny_test.go      imitates a nanny, for rolling restarts
 //	workloads_test.go  uses futures, and sharedstate_test.go everything else
 //	tasks_test.go      has the functions that they run
+//	pooled_test.go     sends requests as Dask's client does
 //	checker_test.go    names the guarantees, and decides whether an error breaks one
 //	history_test.go    records what happened, for the report of a failure
 //

@@ -34,6 +34,7 @@ var faults = map[string]fault{
 	"kill":            {inject: (*world).kill, isLoss: true},
 	"vanish":          {inject: (*world).vanish, isLoss: true},
 	"reboot":          {inject: (*world).reboot, isLoss: true},
+	"late-reboot":     {inject: (*world).lateReboot, isLoss: true},
 	"long-cut":        {inject: (*world).longCut, isLoss: true},
 }
 
@@ -263,6 +264,25 @@ func (w *world) reboot(rng *rand.Rand, d time.Duration) {
 	} else {
 		w.network.strand(rng, old.process, maxOutage)
 	}
+	w.powerCycle(old, host, port, d)
+}
+
+// lateReboot is a reboot whose host's last messages reach the scheduler after the next worker has asked for the name.
+func (w *world) lateReboot(rng *rand.Rand, d time.Duration) {
+	old := w.takeWorker(rng, "reboot, with late messages,")
+	if old == nil {
+		return
+	}
+	w.allow(lossNoticed, lostValues, lostActors, repeatedRuns)
+
+	const lastMoments = time.Second // long enough for a heartbeat
+	old.process.holdBack(lastMoments + bootTime + d + between(rng, 0, 2*time.Second))
+	sleep(lastMoments)
+	w.powerCycle(old, old.process.host, pick(rng, 9000, 7000+w.newID()), d)
+}
+
+// powerCycle kills a worker, and starts one with its name on a host, or on a new one if that is "".
+func (w *world) powerCycle(old *runningWorker, host string, port int, d time.Duration) {
 	old.process.kill()
 	old.nanny.stop()
 

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -119,6 +120,7 @@ type process struct {
 	dials       map[string]int // number of connections to each address
 	frozenUntil time.Time      // it reads and writes nothing until then, but its kernel answers
 	flakyUntil  time.Time      // until then, some of its writes reset their connection instead of arriving
+	lateUntil   time.Time      // if set, its writes arrive after that, and the ends of its connections later still
 }
 
 // newProcess adds a process to a host, or to a new one if that is "".
@@ -172,6 +174,13 @@ func (p *process) makeFlaky(d time.Duration) {
 	p.network.mu.Lock()
 	defer p.network.mu.Unlock()
 	p.flakyUntil = time.Now().Add(d)
+}
+
+// holdBack delays everything that the process still sends, like a busy receiver or a congested link.
+func (p *process) holdBack(d time.Duration) {
+	p.network.mu.Lock()
+	defer p.network.mu.Unlock()
+	p.lateUntil = time.Now().Add(d)
 }
 
 // remainsFrozen returns for how long.
@@ -289,6 +298,8 @@ type conn struct {
 	deadline time.Time
 	broken   bool // nothing more will arrive
 	closed   bool
+
+	retransmits bool // set by restartTimeout
 }
 
 // A segment is the data of one write, or the end of the connection.
@@ -313,6 +324,10 @@ func (c *conn) send(s segment) time.Time {
 
 	_, healed := n.outage(c.process.host, to.process.host)
 	s.at = later(time.Now(), later(healed, c.process.frozenUntil)).Add(delay)
+	s.at = later(s.at, c.process.lateUntil)
+	if s.err != nil && !c.process.lateUntil.IsZero() {
+		s.at = s.at.Add(between(c.rng, 0, maxOutage))
+	}
 	if last := len(to.incoming) - 1; last >= 0 {
 		s.at = later(s.at, to.incoming[last].at)
 	}
@@ -338,11 +353,27 @@ func (c *conn) Write(b []byte) (int, error) {
 		c.reset(c.rng)
 	}
 
+	c.restartTimeout()
+
 	data := slices.Clone(b)
 	if arrival := c.send(segment{data: data}); !arrival.IsZero() {
 		n.history.add(entry{text: c.name, message: data, arrival: arrival})
 	}
 	return len(b), nil
+}
+
+// restartTimeout delays the failure of an idle connection to a vanished host. The kernel stops its keepalive probes
+// once there is data to retransmit, and counts from the first write.
+func (c *conn) restartTimeout() {
+	if !c.broken || c.retransmits || !c.peer.process.isDead.Load() {
+		return
+	}
+
+	end := &c.incoming[len(c.incoming)-1]
+	if errors.Is(end.err, syscall.ETIMEDOUT) {
+		c.retransmits = true
+		end.at = time.Now().Add(tcpTimeout)
+	}
 }
 
 func (c *conn) Read(b []byte) (int, error) {

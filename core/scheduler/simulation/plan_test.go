@@ -60,6 +60,9 @@ var pastFailures = map[string]plan{
 	"value is retried while its report is lost":    {125, []string{"scatter", "retry"}, []string{"reset"}},
 	"crash soon after a delayed actor's creation":  {5164, []string{"actor"}, []string{"crash"}},
 	"scheduler stops before an actor's first call": {204, []string{"actor"}, []string{"restart"}},
+	"multi-lock passes to a vanished host":         {4, []string{"pooled"}, []string{"vanish"}},
+	"multi-lock's holder is rebooted":              {8, []string{"pooled"}, []string{"reboot"}},
+	"late message of the name's dead holder":       {3, []string{"once"}, []string{"late-reboot"}},
 }
 
 func planOf(seed uint64) plan {

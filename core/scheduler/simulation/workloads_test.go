@@ -27,6 +27,7 @@ var workloads = map[string]func(*user){
 	"actor":    (*user).actor,
 	"pipeline": (*user).pipeline,
 	"lock":     (*user).lock,
+	"pooled":   (*user).pooledLock,
 	"queue":    (*user).putOrGet,
 	"variable": (*user).variable,
 	"batch":    (*user).batch,

@@ -54,7 +54,8 @@ type world struct {
 	pending         sync.WaitGroup // workers that are starting or stopping
 	isRolling       atomic.Bool    // a rolling restart is in progress
 	runawayTask     atomic.Pointer[runawayTask]
-	hasCrashingTask atomic.Bool // the workload "crashing" has begun
+	hasCrashingTask atomic.Bool  // the workload "crashing" has begun
+	schedulers      atomic.Int64 // how many have started
 
 	// Only the goroutine that injects faults changes these.
 	scheduler        *scheduler.Scheduler
@@ -214,6 +215,7 @@ func (w *world) startScheduler() {
 	if err := w.scheduler.Start(context.Background()); err != nil {
 		panic(fmt.Sprint(w.plan, ": ", err))
 	}
+	w.schedulers.Add(1)
 }
 
 // A worker keeps two large values in memory, and spills the others. Its limit is far above the test's own memory.
