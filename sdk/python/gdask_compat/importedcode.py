@@ -24,7 +24,7 @@ EDITED = "edited"  # replaces the hash of a module whose file has changed since 
 # Small distributions are hashed too, since one may be a copy of the project that a client is editing.
 SMALL_RECORD = 64 << 10  # bytes
 
-NEVER_COMPARED = sys.stdlib_module_names | {
+NEVER_COMPARED = {
     "sitecustomize", "usercustomize", "_distutils_hack", "_virtualenv", "gdask", "gdask_autoload", "gdask_bundled", "gdask_compat",
     "gdask_graph", "gdask_pickle", "gdask_plugin", "gdask_program", "gdask_tasks", "gdask_token", "gdask_worker",
 }  # fmt: skip
@@ -122,7 +122,8 @@ class Tracker:
     def _record(self, spec: ModuleSpec, is_importing: bool) -> None:
         if not spec.has_location or not spec.name.isprintable() or spec.name.startswith("__"):  # __main__, or an editable package's hook
             return
-        if os.path.dirname(spec.origin or "") == os.path.dirname(os.__file__):  # sys.stdlib_module_names lacks _sysconfigdata_*
+        if is_standard(spec.origin or ""):
+            self._skipped.add(spec.name)
             return
 
         parent = self.modules.get(spec.name.rpartition(".")[0])
@@ -164,6 +165,12 @@ def tracker() -> Tracker:
     finders.insert(0, started)
     started.scan(installed=False)
     return started
+
+
+def is_standard(origin: str) -> bool:
+    """Return whether a spec's origin is in the standard library. A name cannot tell, since a project may have a wave.py."""
+    library = os.path.dirname(os.__file__) + os.sep
+    return origin in ("built-in", "frozen") or (origin.startswith(library) and f"-packages{os.sep}" not in origin.removeprefix(library))
 
 
 def digest_of(spec: ModuleSpec) -> str:

@@ -22,11 +22,11 @@ from typing import Any
 
 from gdask_compat import importedcode
 
+from . import sentcode
+
 _STARTED = time.time()
-_STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
 _DOTTED_NAME = re.compile(r"[\w.:]{1,255}")
 _IGNORED = re.compile(r"__\w+__|sitecustomize|usercustomize")
-_OWN_PACKAGES = {name for name in importedcode.NEVER_COMPARED if name.startswith("gdask")}
 
 hashed_files: set[str] = set()  # a running task must import these as they were, or its result would be cached for other code
 
@@ -77,7 +77,7 @@ class _Search:
             known = len(self._visited)
             words = words.union(*self._words.values())
 
-            for word in words - _OWN_PACKAGES:
+            for word in words - sentcode.OWN_PACKAGES:
                 self._visit(word, None)
             for package, path in list(self._namespaces.items()):
                 for child in words & _children(path):
@@ -102,7 +102,7 @@ class _Search:
             return
 
         spec = self._find(name, path)
-        if spec is None or _is_standard(spec):
+        if spec is None or importedcode.is_standard(spec.origin or ""):
             return
 
         locations = list(spec.submodule_search_locations or ())
@@ -142,11 +142,6 @@ class _Search:
 
         self.digests[name] = hashlib.sha256(content).hexdigest()
         self._words[name] = words_of_source(content) if digest else frozenset()
-
-
-def _is_standard(spec: ModuleSpec) -> bool:
-    origin = spec.origin or ""
-    return origin in ("built-in", "frozen") or (origin.startswith(_STANDARD_LIBRARY) and f"-packages{os.sep}" not in origin)
 
 
 def _is_source(name: str, spec: ModuleSpec) -> bool:

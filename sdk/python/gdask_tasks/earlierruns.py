@@ -136,8 +136,9 @@ def _check(module: str) -> None:
 
 def _is_thread_of_worker() -> bool:
     """Return whether the calling thread serves requests, such as client.run, rather than some task's code."""
-    modules = [str(frame.f_globals.get("__name__")) for frame, _ in traceback.walk_stack(sys._getframe())]
-    outermost = next(name for name in reversed(modules) if name.partition(".")[0] not in sys.stdlib_module_names)
+    scopes = [frame.f_globals for frame, _ in traceback.walk_stack(sys._getframe())]
+    others = [scope for scope in scopes if not sentcode.is_standard(str(getattr(scope.get("__spec__"), "origin", None)))]
+    outermost = str(others[-1].get("__name__"))
     if outermost in (__name__, sentcode.__name__):  # the import hook is all that is not from the standard library
         return False
 

@@ -6,6 +6,7 @@ from a .pth file. So they all find the same code, and this file can import only 
 
 from __future__ import annotations
 
+import _imp
 import os
 import sys
 from _thread import get_ident
@@ -20,6 +21,11 @@ CODE = "GDASK_PYTHON_WORKER_CODE"
 EXECUTABLE = "GDASK_PYTHON_WORKER_EXECUTABLE"
 IMPORTS = "GDASK_PYTHON_WORKER_IMPORTS"
 WORKER_DIRECTORY = "GDASK_PYTHON_WORKER_DIRECTORY"
+
+OWN_PACKAGES = {
+    "gdask", "gdask_autoload", "gdask_bundled", "gdask_compat", "gdask_graph", "gdask_pickle", "gdask_plugin", "gdask_program",
+    "gdask_tasks", "gdask_token", "gdask_worker",
+}  # fmt: skip
 
 
 class Finder:
@@ -40,7 +46,8 @@ class Finder:
         """Use the directories that the environment variable lists."""
         self.directories = [directory for directory in os.environ.get(CODE, "").split(os.pathsep) if os.path.isdir(directory)]
         names = {name.partition(".")[0] for directory in self.directories for name in os.listdir(directory)}
-        self.names = names - sys.stdlib_module_names - {"__main__", "sitecustomize"}
+        in_interpreter = {name for name in names if name.isidentifier() and (_imp.is_builtin(name) or _imp.is_frozen(name))}
+        self.names = names - in_interpreter - {"__main__", "sitecustomize"}  # Python never loads those from a directory
 
     def holds(self, path: str) -> bool:
         """Return whether a path is in the sent code."""
@@ -113,7 +120,7 @@ class Finder:
                 del sys.modules[name]
 
     def _is_shadowed(self, name: str) -> bool:
-        if name.partition("_")[0] == "gdask":  # a worker class must keep its base class
+        if name in OWN_PACKAGES:  # a worker class must keep its base class
             return False
 
         spec = self._search(name, sys.path)
@@ -129,13 +136,19 @@ def note_import(name: str) -> None:
             return  # that process has ended
 
 
+def is_standard(origin: str) -> bool:
+    """Return whether a spec's origin is in the standard library. This copies the rule in gdask_compat/importedcode.py."""
+    library = os.path.dirname(os.__file__) + os.sep
+    return origin in ("built-in", "frozen") or (origin.startswith(library) and f"-packages{os.sep}" not in origin.removeprefix(library))
+
+
 def _has_modules(directory: str) -> bool:
     return any(name.endswith((".py", ".so")) for _, _, names in os.walk(directory) for name in names)
 
 
 def _is_library(spec: ModuleSpec) -> bool:
     """Return whether the client has a module too, as far as the worker can tell: it was sent, or installed by a package manager."""
-    if "_gdask_startup" in sys.modules:  # all packages are the client's
+    if is_standard(str(spec.origin)) or "_gdask_startup" in sys.modules:  # with that module, all packages are the client's
         return True
 
     import re
@@ -192,7 +205,10 @@ def install() -> Finder:
 
     finder.read_directories()
     sys.path[:] = [*finder.directories, *(entry for entry in sys.path if entry not in finder.directories)]
-    finder.forget_shadowed(list(sys.modules))  # a .pth file may have imported some
+
+    # A .pth file may have imported some. Those from the standard library stay, as they did when the client's Python started.
+    loaded = (name for name in list(sys.modules) if name.partition(".")[0] in finder.names)
+    finder.forget_shadowed(name for name in loaded if not is_standard(str(getattr(sys.modules[name], "__file__", None))))
     return finder
 
 
@@ -205,7 +221,7 @@ def _run_as_sitecustomize() -> None:
             __import__(__name__)
     finally:
         sys.modules.setdefault(__name__, this)
-        if hasattr(sys, "stdlib_module_names"):  # a task may run a tool that has an older Python
+        if hasattr(sys, "orig_argv"):  # a task may run a tool that has an older Python
             install()
 
 

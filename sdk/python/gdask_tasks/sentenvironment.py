@@ -111,7 +111,7 @@ def foreign_modules(uploads: str) -> dict[str, str]:
     for name in sys.modules.copy().keys() - _checked:
         _checked.add(name)
         parts = str(name).split(".")
-        if parts[0] not in _finder.names or parts[0].partition("_")[0] == "gdask":
+        if parts[0] not in _finder.names or is_own(parts[0]):
             continue
 
         attributes = _attributes(name)
@@ -149,7 +149,7 @@ def paths_in(root: str, directory: str = "") -> Iterator[str]:
 
 def is_own(module: str) -> bool:
     """Return whether a module belongs to gdask, which is sent if it is an editable package."""
-    return module.partition(".")[0].partition("_")[0] == "gdask"
+    return module.partition(".")[0] in sentcode.OWN_PACKAGES
 
 
 def may_be_sent(module: str) -> bool:

@@ -88,7 +88,7 @@ class Distribution:
                 self._candidates[".".join(words[:i])].add(word)
 
         # Asking for distutils makes setuptools import it.
-        for name in sorted(self._candidates[""] - sys.stdlib_module_names - {"distutils", "__main__"}):
+        for name in sorted(self._candidates[""] - {"distutils", "__main__"}):
             try:
                 self._visit(name, None, None, is_outermost=True)
             except Exception as error:  # a hook may rebuild its package, and fail

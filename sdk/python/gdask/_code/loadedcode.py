@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 import os
-import re
 import sys
 import threading
 import time
@@ -33,8 +32,6 @@ except ImportError:  # in a worker plugin of an earlier release, which brings it
     _tracker = None
 
 CHECK_SHARE = 0.002  # of the time that submitting may spend on looking for edited files
-
-_GDASK = re.compile(r"gdask\b|gdask_")  # its modules are sent if it is an editable package
 
 Stamp = tuple[int, int]
 
@@ -188,7 +185,7 @@ class LoadedCode:
         """Return the globals of sent modules that the program has assigned since they were last `reported`, and add them to that."""
         found = []
         with self._lock:
-            modules = {name: module for name, module in self._modules.items() if module.loaded.file in sent and not _GDASK.match(name)}
+            modules = {name: module for name, module in self._modules.items() if module.loaded.file in sent}
             for name, module in modules.items():
                 if name in self._importing or name in self._unknown or name not in sys.modules:
                     continue

@@ -285,7 +285,7 @@ class _Selection:
             self.other_entries = 0
             if _EMBEDDED.fullmatch(entry.name) or (is_gdask and entry.name not in ("gdask", "gdask_pickle")):
                 self.code.left_out[entry] = "part of gdask, which workers have"
-            elif entry.name in installed or (place.is_importable and _is_hidden(entry, earlier)):
+            elif entry.name in installed or (place.is_importable and (_is_hidden(entry, earlier) or self._is_preempted(entry))):
                 self.code.left_out[entry] = "an installed package has this name"
             elif is_shared and os.path.isdir(entry) and not self._is_wanted(entry):
                 self.code.left_out[entry] = "in a home or system directory, and not imported"
@@ -293,6 +293,12 @@ class _Selection:
                 self._add_metadata(entry, f"{name}/{entry.name}")  # `setup.py develop` installs no other
             else:
                 self._add(entry, f"{name}/{entry.name}", place)
+
+    def _is_preempted(self, entry: Path) -> bool:
+        """Return whether the program has loaded a library under a module's name, as it can before it extends sys.path."""
+        name = entry.name.removesuffix(".py")
+        file = self.modules.get(name, "")
+        return bool(file) and coderoots.is_installed(Path(file).resolve()) and _module_in(entry.parent, name) == entry
 
     def _add_metadata(self, directory: Path, name: str) -> None:
         """Add what packages need to look up their own version, and workers to recreate their console scripts."""

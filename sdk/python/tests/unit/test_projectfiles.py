@@ -56,6 +56,12 @@ def test_secrets_are_named_but_not_suggested(describe):
     assert not describe('exclude = ["/.env", "db.ini"]')[2]
 
 
+def test_module_is_not_sent_if_the_program_has_loaded_a_library_instead(describe, monkeypatch):
+    monkeypatch.setattr(coderoots, "loaded_files", lambda: {"re": re.__file__, "subprocess": subprocess.__file__})
+    sent = describe(files={"src/subprocess.py": "", "src/wave.py": "", "src/re/rules.py": ""})[1]
+    assert sent == {"src/pkg/__init__.py", "src/wave.py", "src/re/rules.py"}
+
+
 def test_include_tracked(describe, tmp_path):
     tracked = {"my-data/a.csv": "", "src/pkg/a.mo": "", **{f"many/{i}.csv": "" for i in range(201)}}
     others = {"large.csv": " " * 1_000_001, "db.ini": "password = hunter22", ".env": ""}

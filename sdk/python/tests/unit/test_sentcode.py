@@ -61,6 +61,22 @@ def test_directories_do_not_hide_libraries(run):
     assert run("import library.util, data, json; print(library.util.OWNER, data.OWNER, json.dumps(1))") == ["own", "own", "1"]
 
 
+def test_origin_decides_what_is_sent_code(run, tmp_path):
+    for name in ("colorsys", "gdask_demo", "keyword", "stat", "errno"):
+        (tmp_path / "sent" / f"{name}.py").write_text("OWNER = 'sent'")
+    for name in ("colorsys", "gdask_demo"):
+        (tmp_path / "deployed" / f"{name}.py").write_text("OWNER = 'deployed'")
+
+    script = """
+import sys
+del sys.modules["stat"]
+import colorsys, gdask_demo, keyword, stat, errno
+print(*(getattr(module, "OWNER", "python") for module in (colorsys, gdask_demo, keyword, stat, errno)))
+"""
+    frozen = "python" if sys.version_info >= (3, 11) else "sent"
+    assert run(script, "import keyword, hook, colorsys, gdask_demo") == ["sent", "sent", "python", frozen, "python"]
+
+
 def test_task_can_put_another_directory_first(run):
     assert run("import sys; sys.path.insert(0, '../other'); import pkg; print(pkg.OWNER)") == ["other"]
     assert run("import os; os.chdir('../other'); import pkg; print(pkg.OWNER)") == ["other"]

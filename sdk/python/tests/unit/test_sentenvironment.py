@@ -35,7 +35,8 @@ def test_operator_and_client_each_get_their_module(sent):
     assert (operators.OWNER, __import__("shared_name").OWNER) == ("operator", "client")
 
 
-def test_gdask_is_loaded_only_once(sent):
+def test_gdask_is_loaded_only_once(sent, monkeypatch):
+    monkeypatch.setattr("gdask_tasks.sentcode.OWN_PACKAGES", {"gdask_base"})
     with sentenvironment.operator_code():
         base = __import__("gdask_base")
 
