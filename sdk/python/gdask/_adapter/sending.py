@@ -36,7 +36,7 @@ INSTALLERS = ("PipInstall-", "CondaInstall-")  # how the names of their plugins 
 SEARCH_SHARE = 0.005
 SEARCH_CREDIT = 5.0  # seconds
 SEARCH_OVERHEAD = 0.0002  # seconds that are added to each search, which limits their number in a loop
-MAX_SEARCH_COST = 0.01  # seconds; a longer search has parsed modules, which later ones do not repeat
+MAX_SEARCH_COST = 0.01  # seconds; a longer search may have parsed modules, so it counts in full only if the previous one was as long
 
 _DASK_WORKERS = (distributed.Nanny, distributed.Worker)
 
@@ -66,6 +66,7 @@ class SentCode:
         self._loaded_checks = 0  # of loadedcode, when the resources were last checked
         self._assignments: dict[str, Any] = {}  # that it has warned of
         self._next_search = 0.0  # for assignments
+        self._search_time = 0.0  # of the previous search
         self._searched_cell = 0  # each notebook cell starts with the full credit
         self._is_subscribed = False  # to the workers' reports of their imports
 
@@ -250,7 +251,9 @@ class SentCode:
 
         start = time.thread_time()
         names = loadedcode.program.assigned(self.snapshot.stamps, self._assignments)
-        cost = min(time.thread_time() - start + SEARCH_OVERHEAD, MAX_SEARCH_COST)
+        spent = time.thread_time() - start + SEARCH_OVERHEAD
+        cost = min(spent, max(self._search_time, MAX_SEARCH_COST))
+        self._search_time = spent
         self._next_search = max(self._next_search, time.monotonic() - SEARCH_CREDIT) + cost / SEARCH_SHARE
         if names:
             notices.warn(

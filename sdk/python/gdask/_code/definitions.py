@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import inspect
 import types
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -32,9 +32,10 @@ def changed_names(old: bytes, new: bytes) -> set[str]:
 
 
 def bindings(source: bytes, name: str) -> list[ast.stmt]:
-    """Return the top-level statements that bind a global name."""
-    tree = parse(source)
-    return [node for node in tree.body if name in _bound_by(node)] if tree else []
+    """Return the statements that bind a global name, or a dotted one in the body of a class."""
+    owner, _, name = name.rpartition(".")
+    scopes: Sequence[ast.AST | None] = bindings(source, owner) if owner else [parse(source)]
+    return [node for scope in scopes if isinstance(scope, (ast.Module, ast.ClassDef)) for node in scope.body if name in _bound_by(node)]
 
 
 def _bound_by(node: ast.AST) -> Iterator[str]:

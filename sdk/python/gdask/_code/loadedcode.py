@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from importlib.machinery import ModuleSpec
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, ClassVar, Protocol
 
 import psutil
 
@@ -71,6 +71,19 @@ class _Module:
     imported_at: int  # on the clock of `read_at`; %autoreload may have changed its functions since
     globals: assignments.Globals  # as `loaded` has defined them
     edited: set[str] = field(default_factory=set)  # the names that `on_disk` defines differently
+
+
+class _FirstImport(ModuleSpec):
+    """Marks a module's state before the program can assign to it. Python clears this attribute when the import has finished."""
+
+    marks: ClassVar[dict[str, assignments.Marks]] = {}  # by module, until it is adopted or loaded again
+
+    def __setattr__(self, attribute: str, value: Any) -> None:
+        super().__setattr__(attribute, value)
+        if attribute == "_initializing" and not value:
+            with suppress(Exception):  # an import must never fail because of this hook
+                self.marks[self.name] = assignments.marks_of(_globals(self.name))
+            self.__class__ = ModuleSpec  # type: ignore[assignment]
 
 
 class Listener(Protocol):
@@ -182,17 +195,17 @@ class LoadedCode:
                     yield user, edited, found
 
     def assigned(self, sent: Collection[str], reported: dict[str, Any]) -> list[str]:
-        """Return the globals of sent modules that the program has assigned since they were last `reported`, and add them to that."""
+        """Return the names in sent modules that the program has assigned since they were last `reported`, and add them to that."""
         found = []
         with self._lock:
             modules = {name: module for name, module in self._modules.items() if module.loaded.file in sent}
+            sources = [module.loaded.source for module in modules.values()]
             for name, module in modules.items():
                 if name in self._importing or name in self._unknown or name not in sys.modules:
                     continue
 
                 for variable, mark in module.globals.changed():
                     dotted = f"{name}.{variable}"
-                    sources = (other.loaded.source for other in modules.values())
                     if reported.get(dotted) != mark and module.globals.is_setting(variable, sources):
                         reported[dotted] = mark
                         found.append(dotted)
@@ -208,6 +221,10 @@ class LoadedCode:
             if previous and previous.loaded.source != version.source and spec.cached:
                 with suppress(OSError):  # Python would run it after an edit within the same second that keeps the size
                     os.remove(spec.cached)
+
+            _FirstImport.marks.pop(spec.name, None)
+            if type(spec) is ModuleSpec and spec.name not in sys.modules:
+                spec.__class__ = _FirstImport
 
             self._importing[spec.name] = [*self._importing.get(spec.name, ()), (spec, version)]
             self._announce(version)
@@ -276,7 +293,7 @@ class LoadedCode:
             self._edits.setdefault(version.name, {}).update(dict.fromkeys(edited, time.monotonic_ns() if imported_at else version.read_at))
 
         objects = _objects(version.name, list(_globals(version.name)))
-        values = assignments.Globals(_globals(version.name), version.source)
+        values = assignments.Globals(_globals(version.name), version.source, _FirstImport.marks.pop(version.name, None))
         self._modules[version.name] = _Module(version, objects, version, imported_at or version.read_at, values)
         self._unknown.discard(version.name)
         _tracker.set_digest(version.name, importedcode.digest_of_source(version.source))

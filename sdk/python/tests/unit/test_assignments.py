@@ -1,8 +1,11 @@
 """Tests of which changes to a module's globals count as assignments that workers lack."""
 
+import importlib
+import sys
+
 import pytest
 
-from gdask._code import assignments
+from gdask._code import assignments, loadedcode
 
 SOURCE = b'''
 import os
@@ -44,3 +47,142 @@ def test_settings_differ_from_state(before, after, want):
 
     sources = [SOURCE, b"def connect(self):\n    self.RATE = pricing.shared = 1"]
     assert [name for name, _ in watched.changed() if watched.is_setting(name, sources)] == want
+
+
+FILTERS = """
+import collections, dataclasses, enum, functools, logging, types, typing
+
+class Settings:
+    threshold = 2
+    columns = ["a"]
+    _loaded = None
+
+    class Limits:
+        rows = 10
+
+    def keep(self, x, strict=False):
+        self.threshold = 3
+
+    @classmethod
+    def load(cls):
+        cls._loaded = object()
+
+class Strict(Settings):
+    threshold = 7
+
+class Model:
+    def __init__(
+        self, rate,
+    ):
+        self.rate = rate
+
+        self.inner = types.SimpleNamespace(depth=1)
+        self.itself = self
+        self._scale = 1
+        self.calls = 0
+
+    @property
+    def scale(self):
+        return self._scale
+
+    @scale.setter
+    def scale(self, value):
+        self._scale = value
+
+    @functools.cached_property
+    def weights(self):
+        self.calls += 1
+        self.last: int = 1
+        return [1]
+
+@dataclasses.dataclass(slots=True)
+class Options:
+    size: int = 1
+
+class Access(enum.Flag):
+    READ = 1
+    WRITE = 2
+
+class Point(typing.NamedTuple):
+    x: int = 0
+
+def keep(x, limit=2, *, strict=False):
+    pass
+
+def reset():
+    global current
+    current = Model(5)
+
+model = Model(1)
+current = Model(2)
+options = Options()
+logger = logging.getLogger("filters")
+"""
+
+
+@pytest.fixture
+def load(tmp_path, monkeypatch):
+    """Return a function that imports a module, and returns it with a function that lists the assignments to it."""
+    monkeypatch.syspath_prepend(tmp_path)
+    names = []
+
+    def load(name="filters"):
+        file = tmp_path.resolve() / f"{name}.py"
+        file.write_text(FILTERS)
+        names.append(name)
+        reported = {}
+        return importlib.import_module(name), lambda: loadedcode.program.check() or loadedcode.program.assigned([str(file)], reported)
+
+    yield load
+    for name in names:
+        del sys.modules[name]
+
+
+@pytest.mark.parametrize(("statement", "want"), [
+    ("Settings.threshold = 7", ["Settings.threshold"]),
+    ("Settings.columns = ['b']", ["Settings.columns"]),
+    ("Settings.Limits.rows = 1", ["Settings.Limits.rows"]),
+    ("Strict.columns = []", ["Strict.columns"]),
+    ("del Strict.threshold", ["Strict.threshold"]),
+    ("Settings.keep = lambda self, x: True", ["Settings.keep"]),
+    ("Model.__init__ = lambda self, rate: None", ["Model.__init__"]),
+    ("Settings.keep.__defaults__ = (True,)", ["Settings.keep"]),
+    ("keep.__kwdefaults__['strict'] = True", ["keep"]),
+    ("model.rate = 2; model.inner.depth = 2", ["model.rate", "model.inner.depth"]),
+    ("model.scale = 2", ["model._scale"]),
+    ("options.size = 2", ["options.size"]),
+    ("model = Model(3)", ["model"]),
+    ("del keep", ["keep"]),
+    ("Settings.load(); model.weights; reset()", []),
+    ("import copy; copy.copy(model); ~Access.READ; Access(3); Settings.__annotations__; logger.setLevel(10)", []),
+])  # fmt: skip
+def test_assignment_right_after_the_import(load, statement, want):
+    module, assigned = load()
+    exec(statement, vars(module))
+    assert assigned() == [f"filters.{name}" for name in want]
+    assert assigned() == []
+    assert type(module.__spec__) is importlib.machinery.ModuleSpec
+
+
+def test_reload_is_no_assignment(load):
+    module, assigned = load()
+    importlib.reload(module)
+    assert assigned() == []
+
+
+@pytest.mark.parametrize("name", ["colorsys", "gdask_demo"])
+def test_module_is_watched_whatever_its_name(load, monkeypatch, name):
+    monkeypatch.delitem(sys.modules, name, raising=False)
+    module, assigned = load(name)
+    module.Settings.threshold = 3
+    assert assigned() == [f"{name}.Settings.threshold"]
+
+
+@pytest.mark.parametrize(("statement", "want"), [
+    ("", []),
+    ("Settings.threshold = 7; Settings.Limits.rows = None", ["Settings.threshold", "Settings.Limits.rows"]),
+])  # fmt: skip
+def test_class_constant_assigned_before_gdask_was_imported(statement, want):
+    values = {"__name__": __name__}
+    exec(FILTERS + statement, values)
+    assert [name for name, _ in assignments.Globals(values, FILTERS.encode()).changed()] == want
