@@ -3,6 +3,7 @@ package session
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // MoveClient changes the environment of a client's later tasks and requests.
@@ -15,8 +16,8 @@ func (s *Session) MoveClient(c *Client, environment string) {
 }
 
 // RecordRun notes that a client is calling a function on workers, which may leave state in their Python processes.
-// Dask's client does not identify its requests, so an empty ID stands for each one on the host.
-func (s *Session) RecordRun(id, host string, addresses []string) {
+// It warns the client of the names in missed. Dask's client does not identify its requests, so an empty ID stands for each one on the host.
+func (s *Session) RecordRun(id, host string, addresses, missed []string) {
 	mayBeCaller := func(c *Client) bool {
 		isDask := c.Program == "" && c.pythonProgram != "" && c.IsProgram()
 		return c.ID == id || (id == "" && isDask && c.host == host)
@@ -27,6 +28,13 @@ func (s *Session) RecordRun(id, host string, addresses []string) {
 		if len(all) > len(c.prepared) {
 			c.prepared = slices.DeleteFunc(all, func(address string) bool { return s.workers[address] == nil })
 			s.recordClient(c)
+		}
+
+		if len(missed) > 0 {
+			text := fmt.Sprintf("Client.run skips workers that cannot switch to this program's Python environment now: %s. They may "+
+				"run its tasks later, without what the function sets up. To set up every worker, use Client.register_plugin instead.",
+				strings.Join(missed, ", "))
+			s.driver.Notify(ClientWarning{Client: c, Text: text})
 		}
 	}
 }

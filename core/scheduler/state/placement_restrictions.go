@@ -69,6 +69,7 @@ type restrictions struct {
 	environment    *environment // in which they run; nil for other tasks
 	pythonVersion  string       // their client's Python version; empty if any will do
 	needsDedicated bool         // they must wait for a dedicated Python worker; updated by each evaluation
+	claim          Claim        // set only for a RequestEnvironment
 	unservedSince  clock.Time   // since when no worker has served them; set by findDemands, and zero if one does
 	shortSince     clock.Time   // likewise, since when they could have used more threads
 }

@@ -369,6 +369,7 @@ type RequestEnvironment struct {
 	ID      int64 // chosen by the caller
 	Program wire.PythonProgram
 	Workers []string // addresses, names or hosts; empty selects all
+	Claim   Claim
 }
 
 func (e RequestEnvironment) apply(m *Machine) {
@@ -380,6 +381,7 @@ func (e RequestEnvironment) apply(m *Machine) {
 	rs.setNeeds(nil)
 	p.environments.use(rs)
 	rs.needsDedicated = len(e.Workers) == 0 && p.workers.needsDedicated(rs)
+	rs.claim = e.Claim
 	p.environments.requests[e.ID] = rs
 
 	for _, w := range p.workers.list {
@@ -420,7 +422,7 @@ func (m *Machine) EnvironmentRequest(id int64) (workers []string, reason string,
 		return nil, "the request has finished", true
 	}
 
-	if m.awaitsFollowers(rs.environment) {
+	if m.awaitsFollowers(rs.environment) || m.awaitsClaimed(rs) {
 		return nil, "the workers are switching to " + DescribeEnvironment(rs.environment.id), false
 	}
 

@@ -11,9 +11,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Workers switch for tasks that are waiting, and after their client's edits (python_edits.go). Idle bindings go first. A busy binding lasts at
-// least minBindingTime, and then yields to tasks that have no worker, or to an environment with at least
-// two workers fewer. The plan is made from scratch each time, so a cordon ends with its reason.
+// Workers switch for tasks that are waiting, after their client's edits (python_edits.go), and for requests to all
+// workers (python_claims.go). Idle bindings go first. A busy binding lasts at least minBindingTime, and then yields to
+// tasks that have no worker, or to an environment with at least two workers fewer. The plan is made from scratch each
+// time, so a cordon ends with its reason.
 
 const (
 	// minBindingTime is how long a busy binding is kept. A switch and its imports take seconds.
@@ -136,6 +137,8 @@ func (p *switchPlan) build() {
 			p.addSwitch(wait.holder, wait.task.restrictions.environment, demands)
 		}
 	}
+
+	p.addClaims(demands)
 
 	isMet := func(d *demand) bool { return d.threads <= 0 }
 	demands = slices.DeleteFunc(demands, isMet)

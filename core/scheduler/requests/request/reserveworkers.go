@@ -17,7 +17,7 @@ const (
 	// the turns of several others.
 	switchTimeout = 5 * time.Minute
 
-	// switchWarningTime is how long it waits before its client is told why.
+	// switchWarningTime is how long it waits before its client is told why, and for the tasks of the workers that it claims.
 	switchWarningTime = 10 * time.Second
 )
 
@@ -32,10 +32,10 @@ type Reservation struct {
 }
 
 // Reserve binds the unbound workers among names to a program's environment. If it then has none, Reserve
-// waits for one to switch. Unless it fails, the caller must call Release.
-func (c *Call) Reserve(program wire.PythonProgram, names []string) (*Reservation, error) {
+// waits for one to switch. It also waits for those that it claims. Unless it fails, the caller must call Release.
+func (c *Call) Reserve(program wire.PythonProgram, names []string, claim state.Claim) (*Reservation, error) {
 	r := &Reservation{call: c}
-	r.request = state.RequestEnvironment{ID: c.lastReservation.Add(1), Program: program, Workers: names}
+	r.request = state.RequestEnvironment{ID: c.lastReservation.Add(1), Program: program, Workers: names, Claim: claim}
 
 	if err := r.acquire(); err != nil {
 		r.Release()
@@ -49,6 +49,12 @@ func (r *Reservation) Release() {
 	if r != nil {
 		r.call.Loop.Push(state.FinishEnvironmentRequest{ID: r.request.ID})
 	}
+}
+
+// Missed returns the names of the workers that may serve the environment later, apart from those at some addresses. It
+// must be called on the loop.
+func (r *Reservation) Missed(reached []string) []string {
+	return r.call.Loop.Machine().MissedWorkers(r.request.ID, reached)
 }
 
 func (r *Reservation) acquire() error {
@@ -109,15 +115,19 @@ func (r *Reservation) awaitSwitch() error {
 		return c.awaitPeers(ctx, r.check) == nil
 	}
 
-	if !waitFor(switchWarningTime) {
+	// The wait has steps, because a claim can end without a change to any worker.
+	for waited := switchWarningTime; !waitFor(switchWarningTime) && waited < switchTimeout; waited += switchWarningTime {
+		r.request.Claim = min(r.request.Claim, state.ClaimIdle) // a task may run for hours
+
 		_ = c.Change(func(l *loop.Loop) { // fails only if the request is over
+			l.Apply(r.request)
 			if client := l.Session().Client(c.Text(ClientField)); client != nil && !r.check(l.Session()) {
 				l.Session().WarnOnce(client, "request environment", "This client's request is waiting for a worker: "+r.reason)
 			}
 		})
-		waitFor(switchTimeout - switchWarningTime)
 	}
 
+	r.request.Claim = state.ClaimNone
 	return c.Change(func(l *loop.Loop) {
 		l.Apply(r.request) // binds the workers that have joined meanwhile
 		r.check(l.Session())

@@ -6,6 +6,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -14,6 +15,7 @@ import (
 type scope struct {
 	applies     bool
 	program     wire.PythonProgram
+	claim       state.Claim          // ClaimNone unless a program is calling a function on all workers
 	reservation *request.Reservation // nil unless the message runs code on workers
 }
 
@@ -36,15 +38,23 @@ func newScope(c *request.Call, m *wire.UnknownMsg) (s scope, err error) {
 	}
 
 	_, err = c.TargetsFromFields(func(names []string, _ bool) (_ []request.Target, err error) {
-		s.reservation, err = c.Reserve(s.program, names)
+		if names == nil && isProgramRun(c, m) {
+			s.claim = state.ClaimBusy
+		}
+		s.reservation, err = c.Reserve(s.program, names, s.claim)
 		return nil, err
 	})
 	return s, err
 }
 
-// recordRun lets the session warn the caller when a switch erases what its function has set up on the targets.
+// isProgramRun reports whether a message comes from Client.run outside of a task.
+func isProgramRun(c *request.Call, m *wire.UnknownMsg) bool {
+	return m.Name == "run" && c.Conn != nil && !c.Conn.FromPython
+}
+
+// recordRun lets the session warn the caller of workers that lack what its function sets up, now or after a switch.
 func (s scope) recordRun(c *request.Call, m *wire.UnknownMsg, targets []request.Target) error {
-	if s.reservation == nil || m.Name != "run" || c.Conn == nil || c.Conn.FromPython {
+	if s.reservation == nil || !isProgramRun(c, m) {
 		return nil
 	}
 
@@ -53,7 +63,11 @@ func (s scope) recordRun(c *request.Call, m *wire.UnknownMsg, targets []request.
 		addresses[i] = t.Address
 	}
 	return c.Change(func(l *loop.Loop) {
-		l.Session().RecordRun(c.Text(request.ClientField), comm.PeerHost(c.Conn.NetConn()), addresses)
+		var missed []string
+		if s.claim != state.ClaimNone {
+			missed = s.reservation.Missed(addresses)
+		}
+		l.Session().RecordRun(c.Text(request.ClientField), comm.PeerHost(c.Conn.NetConn()), addresses, missed)
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/pickle"
@@ -183,7 +184,7 @@ func (p *plugins) register(c *request.Call) (any, error) {
 		return nil, err
 	}
 	if !gdask && !p.nannies && !forwardsLogs(name) {
-		reservation, err := c.Reserve(program, nil)
+		reservation, err := c.Reserve(program, nil, state.ClaimNone)
 		if err != nil {
 			return nil, err
 		}

@@ -207,6 +207,25 @@ while not (here / ".started").exists():
 FINISH = "(here / '.finish').touch()\nheld.result(), (here / '.started').read_text()"
 
 
+def test_run_reaches_all_workers_or_names_the_others(notebook):
+    titles = "list(client.run(lambda: __import__('plots').TITLE).values())"
+    notebook.start(local(workers=2, send="code"))
+    assert notebook.quietly("len(client.run(abs, 1))") == 2
+
+    notebook.run(HOLD)
+    notebook.edit("'a'", "'b'", "plots.py")
+    assert notebook.quietly(titles) == ["b", "b"]
+
+    # Both workers have imported the module now, so they need a restart, which the task holds up.
+    notebook.edit("'b'", "'c'", "plots.py")
+    cell = notebook.run("reached = client.run(lambda: plots.TITLE)\nclient.submit(abs, 1).result()\n[*reached.values()]")
+    assert cell.value == ["c"] and "Client.run skips" in cell.printed and "register_plugin" in cell.printed
+    assert notebook.quietly("client.run(abs, 1, workers=list(reached))\nclient.submit(abs, 2).result()") == 2
+
+    assert notebook.run(FINISH).value == (True, "x")
+    assert notebook.run(titles).value == ["c", "c"]
+
+
 @pytest.mark.parametrize("send", ["code", "environment"])
 def test_edit_of_an_unused_module_keeps_the_process(notebook, send):
     notebook.write("script.py", "import plots")
