@@ -19,6 +19,7 @@ type pooledConn struct {
 	sentAt time.Time    // when that request arrived
 	worker string       // the server ID that it named, if any
 	closed bool         // set by ConnClosed
+	orphan bool         // set by peerRemoved once no possible sender remains
 }
 
 // ConnClosed reports that a connection on which coordination requests arrived has closed.
@@ -32,7 +33,7 @@ func (s *Session) ConnClosed(o coord.Owner) {
 	c.closed = true
 
 	// After a restart, a task's request can arrive, and its connection break, before its worker has registered.
-	if !s.machine.AwaitsWorkers() && !s.mayHaveSender(c) {
+	if c.orphan || (s.machine.CountAwaited() == 0 && !s.mayHaveSender(c)) {
 		s.releaseSenders(coord.SendersGone{Latest: []coord.Caller{c.latest}})
 	} else if !s.coordination.machine.Owns(o) {
 		delete(s.coordination.pooledConns, o)
@@ -52,7 +53,12 @@ func (s *Session) peerRemoved(host string, w *Worker) {
 		if c.worker != "" {
 			isRelated = w != nil && w.Registration.ServerID == c.worker
 		}
-		if isRelated && (c.closed || isLost) && !s.mayHaveSender(c) {
+		if !isRelated || s.mayHaveSender(c) {
+			continue
+		}
+
+		c.orphan = true
+		if c.closed || isLost {
 			gone = append(gone, c.latest)
 		}
 	}

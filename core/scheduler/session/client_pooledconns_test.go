@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -204,6 +205,22 @@ func TestPooledConn_WorkerThatRegistersAgainKeepsLock(t *testing.T) {
 	}
 }
 
+func TestPooledConn_WorkerExitsWhileOthersAreAwaited(t *testing.T) {
+	saved := new(record.State)
+	saved.Apply(record.Workers.Put("tcp://slow:1", record.Worker{Name: "slow"}))
+	h := newHarness(t, withGrace)
+	h.Recover(wire.Epoch{Cluster: "a", Number: 2}, Saved{State: saved})
+	w := h.joinFrom("h", "worker")
+	holder, next := h.pooledConn(1, "h", "worker"), h.pooledConn(2, "elsewhere", "")
+	holder.multiLock("a")
+	next.multiLock("b")
+
+	h.RemoveWorker(w, "connection closed")
+	h.run(10 * time.Second)
+	holder.close()
+	next.expect("ok")
+}
+
 func TestPooledConn_LostWorkerTakesNoItems(t *testing.T) {
 	h := newHarness(t, withGrace)
 	w := h.joinFrom("h", "worker")
@@ -249,5 +266,39 @@ func TestPooledConn_LostWorkerWaitsForNothing(t *testing.T) {
 	h.giveUp(w)
 	for _, p := range conns {
 		p.expect("cancelled")
+	}
+}
+
+// The process of a Dask client can outlive its session, and refreshes its lease once it has reconnected.
+func TestPooledConn_ClientThatReconnectsKeepsLease(t *testing.T) {
+	h := newHarness(t, withGrace)
+	program := h.connectPython("h", &wire.RegisterClient{Client: "program"})
+	holder, next := h.pooledConn(1, "h", ""), h.pooledConn(2, "elsewhere", "")
+	holder.lease("a")
+	next.lease("b")
+
+	holder.close()
+	h.ClientDisconnected(program, program.Link(), false)
+	next.expect("waits")
+}
+
+func TestPooledConn_RequestOvertakesWorkerAfterRestart(t *testing.T) {
+	const address = "tcp://slow:1"
+	saved := new(record.State)
+	saved.Apply(record.Workers.Put(address, record.Worker{Name: "slow"}))
+	saved.Apply(record.Clients.Put("task", record.Client{TaskWorker: address, Host: "h", Resumes: true}))
+
+	for _, named := range []string{"slow", ""} {
+		h := newHarness(t, withGrace)
+		h.Recover(wire.Epoch{Cluster: "a", Number: 2}, Saved{State: saved})
+		neighbor := h.joinFrom("h", "neighbor")
+		holder, next := h.pooledConn(1, "h", named), h.pooledConn(2, "elsewhere", "")
+		holder.multiLock("a")
+		next.multiLock("b")
+
+		h.giveUp(neighbor)
+		h.run(10 * time.Second)
+		holder.close()
+		next.expect("waits")
 	}
 }
