@@ -1,0 +1,66 @@
+package state
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func interruptOf(k int) *wire.InterruptRuns { return &wire.InterruptRuns{Keys: []wire.Key{key(k)}} }
+
+func cancelOf(k int) *wire.FreeKeys { return &wire.FreeKeys{Keys: []wire.Key{key(k)}} }
+
+func TestInterruptRuns_StopsOnlyNamedAbandonedRuns(t *testing.T) {
+	command := task(1, 0)
+	command.Runtime = "command"
+
+	for name, c := range map[string]struct {
+		before []Event
+		stops  bool
+	}{
+		"cancelled":           {[]Event{task(1, 0), cancelOf(1)}, true},
+		"cancelled again":     {[]Event{task(1, 0), cancelOf(1), task(1, 0), cancelOf(1)}, true},
+		"never cancelled":     {[]Event{task(1, 0)}, false},
+		"wanted again":        {[]Event{task(1, 0), cancelOf(1), task(1, 0)}, false},
+		"another key":         {[]Event{task(2, 0), cancelOf(2)}, false},
+		"already interrupted": {[]Event{task(1, 0), cancelOf(1), interruptOf(1)}, false},
+		"command":             {[]Event{command, cancelOf(1)}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := New(Config{NThreads: 1})
+			apply(t, m, c.before...)
+
+			var want []wire.Key
+			if c.stops {
+				want = []wire.Key{key(1)}
+			}
+			if got := apply(t, m, interruptOf(1)).Interrupt; !slices.Equal(got, want) {
+				t.Errorf("interrupted %v, want %v", got, want)
+			}
+		})
+	}
+}
+
+func TestInterruptRuns_RunThatIsWantedAgainKeepsItsResult(t *testing.T) {
+	m := New(Config{NThreads: 1})
+	apply(t, m, task(1, 0), cancelOf(1), task(1, 0), interruptOf(1))
+	if m.HasInterruptedRuns() {
+		t.Error("the run counts as interrupted")
+	}
+
+	o := apply(t, m, &Done{Key: key(1), Data: 7, Nbytes: 8})
+	if finished := sent[*wire.TaskFinished](t, o); finished.Key != key(1) || len(o.Execute) > 0 {
+		t.Errorf("reported %+v and started %v, want the first run's result", finished, o.Execute)
+	}
+}
+
+// The function may have caught the interrupt and returned a partial result.
+func TestInterruptRuns_ResultOfInterruptedRunIsDiscarded(t *testing.T) {
+	m := New(Config{NThreads: 1})
+	apply(t, m, task(1, 0), cancelOf(1), interruptOf(1), task(1, 0))
+
+	if o := apply(t, m, &Done{Key: key(1), Data: 7, Nbytes: 8}); len(o.Execute) != 1 || state(m, 1) != Executing {
+		t.Errorf("the task is %s and started %v, want a new run", state(m, 1), o.Execute)
+	}
+}
