@@ -40,3 +40,31 @@ def test_broken_connection(kept_graphs, reply, resent, lost):
     assert bool(recovery.loss) != reply.known
     assert session.has_pending_withdrawals(None)  # requests must follow the resent messages
     assert submit("later")
+
+
+@pytest.mark.parametrize(("status", "is_submitted_again", "lost"), [
+    ("pending", False, {"x"}),
+    ("pending", True, set()),
+    ("error", False, set()),
+], ids=["not submitted again", "submitted again", "failed"])  # fmt: skip
+def test_key_that_the_scheduler_has_lost(status, is_submitted_again, lost):
+    session = Session()
+    lives = {}
+
+    def submission():
+        lives["x"] = SimpleNamespace(status="pending", generation=session.generations.next())
+        return {"op": "update-graph", "keys": ["x"], "gdask_generation": lives["x"].generation}
+
+    session.connected(GDASK, lives, kept_graphs=0)
+    session.resumed(ResumeReply(False, 0, [], []), lives, [], lambda _: "")
+    session.record(submission(), is_connected=True)
+    session.confirmed(1, [])
+    lives["x"].status = status
+
+    assert session.connection_lost(now=0)
+    assert session.connected(GDASK, lives, kept_graphs=0)["keys"] == ["x"]
+
+    # The reply is about the earlier life, since the new submission has not been sent or even recorded.
+    queued = [submission()] if is_submitted_again else []
+    recovery = session.resumed(ResumeReply(False, 0, ["x"], []), lives, queued, lambda _: "")
+    assert recovery.lost == lost
