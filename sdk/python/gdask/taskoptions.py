@@ -21,6 +21,10 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 _ATTRIBUTE = "gdask_options"
 _CREATE = 'getattr(__import__("sys").modules.get("gdask"), "TaskTimeoutError", TimeoutError)(text)'
 _MAX_DEPTH = 100  # of the objects in a task that are searched
+_WHOLE_TASK = (
+    "the timeout covers the whole task, including all items of a partition and any steps that Dask fused with the function; "
+    "raise it, use smaller partitions, or persist the function's input"
+)
 
 in_use = False  # whether this process has seen a function with options; until then, no task is searched
 
@@ -107,6 +111,17 @@ def notice(function: Any) -> None:
         in_use = True
 
 
+def _calls_of(node: Any) -> list[Any]:
+    """Return the functions that a node calls directly, including those that compute its arguments."""
+    from dask.task_spec import Task
+
+    if not isinstance(node, Task):
+        return []
+
+    own = [node.func] if type(node) is Task else []  # its subclasses only build containers
+    return own + [function for argument in (*node.args, *node.kwargs.values()) for function in _calls_of(argument)]
+
+
 class Search:
     """Finds the functions with options in the tasks of one graph, which must be kept alive meanwhile."""
 
@@ -130,10 +145,13 @@ class Search:
 
     def add_fields(self, node: Any, task: dict[str, Any]) -> None:
         """Add the options of a node's functions to its encoded task. Fused functions run one after another."""
-        for options in map(_own_options, self.functions_in(node)):
+        functions = self.functions_in(node)
+        for options in map(_own_options, functions):
             task["annotations"] = {**task.get("annotations", {}), "gdask-options": True}  # see gdask_tasks/missedoptions.py
             if "timeout" in options:
                 task["timeout"] = task.get("timeout", 0.0) + options["timeout"]
+                if list(map(id, _calls_of(node))) != list(map(id, functions)):
+                    task["annotations"]["gdask-timeout-note"] = _WHOLE_TASK  # the worker adds it to the error
 
             for name in options.keys() & {"threads", "memory"}:
                 resources = task.get("resources", {})  # other tasks may share this dict

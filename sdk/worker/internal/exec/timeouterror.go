@@ -15,10 +15,14 @@ import (
 
 var errStillRunning = errors.New("the function ignored cancellation and is still running")
 
+// timeoutNoteAnnotation is set by sdk/python/gdask/taskoptions.py.
+const timeoutNoteAnnotation = "gdask-timeout-note"
+
 // timeoutError is the error for a run that exceeded its timeout.
 type timeoutError struct {
 	key     wire.Key
 	timeout float64 // in seconds
+	note    string  // the client's explanation of what the timeout covers; usually empty
 	cause   error   // error returned by the function, or nil
 	stack   Stack   // where a Python function was
 }
@@ -32,6 +36,9 @@ var legacyTimeoutText = lazyregexp.New(`^timeout of \S+ s (exceeded|passed)(: |$
 // called until setResult can recover.
 func (r *Run) TimeoutError(cause error) error {
 	e := &timeoutError{key: r.key, timeout: r.msg.Timeout, cause: cause}
+	if note, ok := r.msg.Annotations.Field(timeoutNoteAnnotation); ok {
+		e.note = note.Text()
+	}
 	if r.limit != nil && r.limit.stack.Load() != nil {
 		e.stack = *r.limit.stack.Load()
 		e.cause = nil // only a consequence of the interrupt
@@ -41,6 +48,9 @@ func (r *Run) TimeoutError(cause error) error {
 
 func (e *timeoutError) Error() string {
 	message := fmt.Sprintf("timeout of %v s exceeded", e.timeout)
+	if e.note != "" {
+		message += " (" + e.note + ")"
+	}
 	if e.cause == nil {
 		return message
 	}

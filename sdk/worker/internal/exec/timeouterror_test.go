@@ -58,3 +58,18 @@ func TestTimeoutError_CauseFromAnotherProcess(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeoutError_IncludesClientNote(t *testing.T) {
+	annotations, err := wire.OpaqueOf(map[string]any{"gdask-timeout-note": "it covers more"})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	r := &Run{msg: &wire.ComputeTask{Timeout: 1, Annotations: annotations}}
+	const want = "timeout of 1 s exceeded (it covers more)"
+	for _, cause := range []error{nil, r.TimeoutError(nil)} {
+		if f := failureOf(r.TimeoutError(cause)); f.Text != want || !strings.Contains(f.Exception.Text(), want) {
+			t.Errorf("cause %v: got %q and exception %q, want %q", cause, f.Text, f.Exception.Text(), want)
+		}
+	}
+}
