@@ -325,3 +325,23 @@ func TestTuning_ReachesWorkers(t *testing.T) {
 		})
 	}
 }
+
+func TestReservation_TooLargeWarnsWaitingClient(t *testing.T) {
+	ctx := testContext(t, 90*time.Second)
+	machine := state.DefaultConfig()
+	machine.FailFast = false
+	machine.FailFastGrace = 0
+
+	o := cluster.LocalOptions{WorkerClass: worker.Threadpool, Workers: 1, Threads: 2}
+	o.Scheduler.State = &machine
+	o.Scheduler.DashboardAddress = "none"
+
+	stderr := newLineBuffer()
+	c, err := gdask.NewClient(ctx, withProfile(o), gdask.ClientOptions{Stderr: stderr})
+	must(t, err)
+	defer c.Close()
+
+	future := pid.With(gdask.Options{Threads: 4}).Submit(c, 1)
+	defer future.Release()
+	stderr.wait(t, ctx, "they require 4 threads, but the largest worker has 2 threads; reserve less")
+}

@@ -328,6 +328,21 @@ func (p *placement) retryUnrunnable() {
 	})
 }
 
+// warnOfNewShortages warns the clients of no-worker tasks that were placed before their shortage was known, such as
+// before any worker had joined.
+func (p *placement) warnOfNewShortages() {
+	isNew := false
+	for rs := range p.unrunnableRestrictions {
+		p.placeable(rs)
+		isNew = isNew || (rs.shortage != "" && rs.shortage != rs.knownShortage)
+		rs.knownShortage = rs.shortage
+	}
+
+	if isNew {
+		p.unrunnable.each(p.warnIfUnsupported)
+	}
+}
+
 // checkNoWorkerTimeouts fails tasks that have been in the no-worker state for longer than
 // NoWorkersTimeout.
 func (p *placement) checkNoWorkerTimeouts() {
@@ -506,6 +521,7 @@ func (p *placement) evaluate() {
 	p.wakeAllQueues()
 	p.moveReservations()
 	p.retryUnrunnable()
+	p.warnOfNewShortages()
 	p.checkQueuesWithoutWorker()
 }
 

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -335,10 +336,35 @@ func describeReserved(name string, n float64) string {
 	return ""
 }
 
-// describeShortage names the most that any of the workers has, for the first reserved resource of which
-// that is too little. It returns "" if there is none.
+// findShortage returns a warning if the tasks will wait because no worker or pool has their resources, and otherwise "".
+// Workers that were started together join one after another, so the grace period applies. Batches have their own report.
+func (p *placement) findShortage(rs *restrictions) string {
+	mayGrow := rs.placeableLater || p.event.now.Sub(p.workers.lastJoin) < p.config.FailFastGrace
+	if len(rs.resources) == 0 || mayGrow || rs.isBatch() || p.failsFast(rs, false) {
+		return ""
+	}
+
+	// Pools count too, since an adaptive one starts no worker that is too small.
+	workers := slices.Clone(p.workers.list)
+	for _, pool := range p.workers.pools {
+		if pool.Maximum > 0 {
+			workers = append(workers, pool.next)
+		}
+	}
+
+	workers = slices.DeleteFunc(workers, func(w *worker) bool { return !rs.fitsGroup(w) || (!rs.loose && !rs.names(w)) })
+	if len(workers) == 0 || slices.ContainsFunc(workers, rs.hasResources) {
+		return ""
+	}
+	return fmt.Sprintf("This client's tasks are waiting for a worker: they require %s, but %s; reserve less, or start a matching worker",
+		rs.describeRequirements(), cmp.Or(rs.describeShortage(workers), "no worker has the required resources"))
+}
+
+// describeShortage names the most that any of the workers has, for the first resource of which that is too little.
+// It returns "" if there is none. A user's resource counts only if some worker has it.
 func (rs *restrictions) describeShortage(workers []*worker) string {
-	for _, r := range []string{wire.ThreadsResource, wire.MemoryResource, SecondsResource} {
+	reserved := []string{wire.ThreadsResource, wire.MemoryResource, SecondsResource}
+	for _, r := range slices.Concat(reserved, slices.Sorted(maps.Keys(userResources(rs.resources)))) {
 		most := 0.0
 		for _, w := range workers {
 			most = max(most, w.offers(r))
@@ -346,6 +372,10 @@ func (rs *restrictions) describeShortage(workers []*worker) string {
 
 		switch {
 		case len(workers) == 0 || most >= rs.requested[r]:
+		case !slices.Contains(reserved, r):
+			if most > 0 {
+				return fmt.Sprintf("the largest worker has %s = %g", r, most)
+			}
 		case r != SecondsResource && !slices.ContainsFunc(workers, func(w *worker) bool {
 			return w.registration.ReservableMemory > 0
 		}):

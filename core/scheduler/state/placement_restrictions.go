@@ -55,11 +55,13 @@ type restrictions struct {
 	placeableLater bool           // a stopped, lost or not yet started worker could run them
 	mayGetWorker   bool           // a worker could run them after a switch of its Python environment
 	support        runtimeSupport // whether their runtime is what keeps them from running
+	shortage       string         // the warning for their clients if every worker is too small; usually empty
 	anyPlatform    bool           // no otherwise eligible running worker matches platforms
 
 	platforms     []string   // platforms that the program was built for; nil until ProgramPlatforms reports them
 	avoid         avoidance  // workers on which the tasks are likely to fail
 	noWorkerSince clock.Time // when an evaluation first found no worker for the queued tasks; zero if one exists
+	knownShortage string     // shortage at the latest evaluation that found no-worker tasks
 
 	// Searches in a large cluster leave these hints for the next one.
 	failedSearch failedSearch // the last search that found no worker with room
@@ -263,6 +265,7 @@ func (p *placement) placeable(rs *restrictions) (now, later bool) {
 				rs.support = runtimeSupport{problem: rejection, rejected: true}
 			}
 		}
+		rs.shortage = p.findShortage(rs)
 	}
 	return rs.placeableNow, rs.placeableLater
 }

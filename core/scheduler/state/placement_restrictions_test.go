@@ -153,7 +153,7 @@ func TestUnsatisfiable_FailsWithReason(t *testing.T) {
 		"runtime": {"python", taskDef("x"), []string{"no worker can run task x, which requires the runtime go",
 			"0 of 1 workers support the runtime go (they support python)"}},
 		"worker":    {"go", restricted("x", "nobody"), []string{"requires the worker or host nobody: no such worker is connected"}},
-		"resources": {"go", needing("x", 2), []string{"resource GPU >= 2", "no worker has the required resources"}},
+		"resources": {"go", needing("x", 2), []string{"resource GPU >= 2", "the largest worker has GPU = 1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)

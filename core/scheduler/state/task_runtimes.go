@@ -238,10 +238,13 @@ type UnsupportedTasks struct {
 	Problem         string // what the cluster supports instead, and the fix
 }
 
-// warnIfUnsupported reports the client of a waiting task if the task's runtime is the
+// warnIfUnsupported reports the client of a waiting task if the task's runtime or resources are the
 // obstacle and the task is not about to fail.
 func (p *placement) warnIfUnsupported(t *task) {
 	rs := t.restrictions
+	if rs.shortage != "" && rs.checkedVersion == p.workers.version {
+		p.output.ClientWarnings = append(p.output.ClientWarnings, ClientWarning{submitterOf(t), rs.shortage})
+	}
 	if rs.support.problem == "" || rs.checkedVersion != p.workers.version || p.failsUnsatisfiable(rs, false) {
 		return
 	}
