@@ -48,6 +48,7 @@ func Define[A, R any](name string, fn func(context.Context, A) (R, error)) *Task
 
 	if t.single.err == nil {
 		t.chunked = Func[chunkResult[R]](name+".chunk", chunkFunction(fn))
+		t.chunked.chunk = true
 	}
 	return t
 }

@@ -23,6 +23,7 @@ type Function[R any] struct {
 	err     error
 	options Options
 	actor   bool // whether the result is an actor, which stays on its worker
+	chunk   bool // whether Define made it for streams
 
 	ctx context.Context // set by Task for one submission, which ends with it; usually nil
 }

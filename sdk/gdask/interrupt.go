@@ -7,7 +7,8 @@ import (
 )
 
 // Interrupt cancels unfinished tasks and their dependents for all clients, and stops those that are running. Each argument
-// is a future, a key or a function name. It returns the keys that matched, without waiting for their runs to end.
+// is a future, a key or a function name, which includes the function's streams and shuffles. It returns the keys that
+// matched, without waiting for their runs to end.
 //
 // A Python function gets an exception, and a Go function's context is cancelled. If a function still runs after
 // scheduler.interrupt-grace, its worker is replaced.

@@ -344,6 +344,10 @@ func (f *Function[R]) key(call *task.Call, setup string) (wire.Key, error) {
 		return wire.StrKey(f.options.Key), nil
 	}
 	if f.options.Impure || f.actor {
+		// The scheduler recognizes a stream's chunks by their keys, so a user's function of such a name gets a key like Map's.
+		if !f.chunk && strings.HasSuffix(f.name, ".chunk") {
+			return f.countedKeys()(), nil
+		}
 		return wire.StrKey(f.name + "-" + randomString()), nil
 	}
 
