@@ -32,6 +32,15 @@ func IsRelative(c net.Conn) bool {
 	return err == nil && stat.Parent == os.Getpid()
 }
 
+// Pid returns the peer's process ID in this process's PID namespace, or 0 if it is unknown.
+func Pid(c net.Conn) int {
+	peer, err := credentials(c)
+	if err != nil {
+		return 0
+	}
+	return int(peer.Pid)
+}
+
 func credentials(c net.Conn) (peer *unix.Ucred, err error) {
 	err = control(c, func(fd int) (err error) {
 		peer, err = unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pathlib
+import re
 import sys
 
 import dask
@@ -47,6 +48,17 @@ def test_bubblewrap() -> None:
         assert client.submit(nested).result() == 1
         assert len(client.submit(os.urandom, 20_000_000).result()) == 20_000_000
         assert len(dask.datasets.timeseries(freq="1h").shuffle("id").compute()) == 720
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux identifies the process behind a prefix")
+def test_stack_of_task_in_pid_namespace() -> None:
+    def hold_the_gil() -> None:
+        re.match(r"(a+)+$", "a" * 60 + "b")
+
+    config = {"prefix": [*BUBBLEWRAP[:-1], "--unshare-pid", "--proc", "/proc", "--"]}
+    with gdask.LocalCluster(n_workers=1, worker_class="wrap", worker_config=config, **OPTIONS) as cluster, gdask.Client(cluster) as client:
+        client.submit(lambda: None).result()  # imports count toward the timeout
+        assert "hold_the_gil" in client.submit(gdask.with_options(hold_the_gil, timeout=1)).exception().stack
 
 
 def test_python_class_runs_inside_and_reads_resources(modules: pathlib.Path) -> None:

@@ -180,7 +180,7 @@ func (c *Connection) Kill(cause error) bool {
 
 	if singleRun {
 		h.logger.Warn("killing program; the next task will restart it",
-			"program", h.name, "pid", h.process.Pid(), "cause", cause)
+			"program", h.name, "pid", h.Pid(), "cause", cause)
 		h.kill(process.ReasonShutdown, cause)
 	}
 	return singleRun

@@ -116,10 +116,17 @@ func isTransient(startErr error) bool {
 // describeExit returns an ExitError for the process, which must have been reaped.
 func (h *programHost) describeExit() *ExitError {
 	exit := h.process.Exit()
+
+	// Shells and sandboxes report their child's signal as 128 plus its number, and nothing else can see the child's status.
+	if signal := exit.Code - 128; h.taskPid != h.process.Pid() && signal > 0 && signal < 32 {
+		exit.Code = -1
+		exit.Signal = syscall.Signal(signal).String()
+	}
+
 	e := &ExitError{
 		Program: h.program.id,
 		Name:    h.name,
-		Pid:     h.process.Pid(),
+		Pid:     h.taskPid,
 		Reason:  exit.Reason(),
 		Code:    exit.Code,
 		Signal:  exit.Signal,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -296,6 +297,11 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 		fmt.Println(arg)
 	case "hold": // allocate n MB
 		h.held = bytes.Repeat([]byte{1}, n<<20)
+	case "subprocess": // start one that holds n MB
+		child := exec.Command("sh", "-c", `held=$(head -c "$0"M /dev/zero | tr '\0' x); echo; sleep 3600; : "$held"`, arg)
+		ready, _ := child.StdoutPipe()
+		_ = child.Start()
+		_, _ = ready.Read(make([]byte, 1))
 	case "ask": // send a request to the worker
 		h.send(h.control, &programhost.ToWorker{Request: &programhost.Request{ID: 7, Op: arg, Run: run.ID}})
 		a := <-h.responses

@@ -95,12 +95,14 @@ func (p *Programs) measure() map[*programHost]Usage {
 	m.measured = now
 
 	for _, h := range programHosts {
-		pid := h.process.Pid()
-		u := usageOf(pid)
-		for _, member := range m.groups[pid] {
-			if member != pid {
-				u = u.plus(usageOf(member))
-			}
+		// A prefix may have moved the tasks to another group. The groups may be older than the processes.
+		members := []int{h.process.Pid(), h.taskPid}
+		members = slices.Concat(members, m.groups[h.process.Pid()], m.groups[h.taskGroup])
+		slices.Sort(members)
+
+		u := Usage{}
+		for _, member := range slices.Compact(members) {
+			u = u.plus(usageOf(member))
 		}
 
 		u.CPU = max(u.CPU, last[h].CPU) // group members may have exited
@@ -134,16 +136,14 @@ func usageOf(pid int) Usage {
 	return Usage{Memory: memory, CPU: cpu.Seconds()}
 }
 
-// pid returns the program host's process ID, or 0 if it has not started.
+// pid returns the ID of the process that runs the tasks, or 0 if it has not started.
 func (h *programHost) pid() int {
 	select {
 	case <-h.ready:
-		if h.process != nil {
-			return h.process.Pid()
-		}
+		return h.taskPid
 	default:
+		return 0
 	}
-	return 0
 }
 
 // LimitMemory divides limit, the combined heap budget, between the program hosts and the

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/procfs"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/programhost"
@@ -38,6 +39,8 @@ type programHost struct {
 	gone      chan struct{}    // closed when the process has exited
 	exit      error            // *ExitError or start error; set before gone is closed
 	process   *process.Process // set before ready is closed; nil if none was started
+	taskPid   int              // process that runs the tasks, which a prefix may have forked; set before ready is closed
+	taskGroup int              // its process group; set with taskPid
 	started   time.Time
 	name      string // display name of the program
 	logger    hclog.Logger
@@ -236,6 +239,10 @@ func (h *programHost) welcome(first hello) error {
 			m.OldestVersion, m.Version, programhost.OldestVersion, programhost.Version)
 	}
 
+	h.taskPid = cmp.Or(senderOf(first), h.process.Pid())
+	stat, _ := procfs.Process(h.taskPid).Stat()
+	h.taskGroup = cmp.Or(stat.Group, h.process.Pid())
+
 	h.gathers.Store(m.MaxRuns == 0 && slices.Contains(m.Operations, programhost.OpGather))
 	h.hashes.Store(slices.Contains(m.Operations, exec.OpHashCall))
 	h.writes.Store(slices.Contains(m.Operations, opWriteValue))
@@ -344,8 +351,9 @@ func (h *programHost) killWhenFrozen() {
 
 var _ supervise.Process = (*programHost)(nil)
 
-// Pid implements supervise.Process.
-func (h *programHost) Pid() int { return h.process.Pid() }
+// Pid implements supervise.Process. It returns the process to watch. Signals and waits concern the started process
+// and its group.
+func (h *programHost) Pid() int { return h.taskPid }
 
 // Done implements supervise.Process.
 func (h *programHost) Done() <-chan struct{} { return h.process.Exited() }

@@ -2,6 +2,7 @@ package parent
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,11 +15,13 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/peeruid"
+	"github.com/gdask/gdask/sdk/helper/procfs"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// This file inspects the threads of a Python process that cannot respond, because a task holds the GIL.
+// This file finds the process that runs the tasks, and inspects its threads while it cannot respond because a task holds the GIL.
 
 // stackSignal makes the thread that receives it append its stack to stackFile; see gdask_tasks/progressfile.py.
 const (
@@ -30,19 +33,49 @@ const (
 // dumping is held while a stack file is in use.
 var dumping sync.Mutex
 
-// threadOf returns the ID of the thread that writes a progress file, or 0.
-func threadOf(progressFile string) int {
+// senderOf returns the process that sent a hello, or 0 if that is unknown. A peer that knows itself by another ID than
+// the hello's is a proxy.
+func senderOf(first hello) int {
+	pid := peeruid.Pid(first.conn.NetConn())
+	if ownID(pid) != first.message.Pid {
+		return 0
+	}
+	return pid
+}
+
+// ownID returns the ID that a process or thread has in its own PID namespace.
+func ownID(id int) int {
+	status, _ := procfs.Process(id).Status()
+	ids := status.Field("NSpid") // outermost namespace first
+	own, _ := strconv.Atoi(ids[strings.LastIndexByte(ids, '\t')+1:])
+	return cmp.Or(own, id)
+}
+
+// threads maps the IDs by which a process knows its threads to their IDs in the worker's PID namespace.
+type threads map[int]int
+
+func threadsOf(pid int) threads {
+	all := threads{}
+	for _, id := range procfs.Process(pid).ThreadIDs() {
+		all[ownID(id)] = id
+	}
+	return all
+}
+
+// writerOf returns the ID of the thread that writes a progress file, or 0.
+func (t threads) writerOf(progressFile string) int {
 	prefix, _, _ := strings.Cut(filepath.Base(progressFile), "-")
 	id, _ := strconv.Atoi(prefix)
-	return id
+	return t[id]
 }
 
 // BusyKeys is like [RunningKeys], but returns only the tasks whose threads are using a CPU.
 func (p *Programs) BusyKeys(program, directory string) (keys []wire.Key) {
 	files, _ := os.ReadDir(directory)
 	for _, h := range p.programHosts(program) {
+		all := threadsOf(h.pid())
 		for _, f := range files {
-			stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/stat", h.Pid(), threadOf(f.Name())))
+			stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/stat", h.pid(), all.writerOf(f.Name())))
 			thread, _ := readProgress(filepath.Join(directory, f.Name()))
 			if key, _, err := wire.ParseKey(thread.key); err == nil && !msgp.IsNil(thread.key) && bytes.Contains(stat, []byte(") R ")) {
 				keys = append(keys, key)
@@ -63,7 +96,8 @@ func (c *Connection) dumpStack(run uint64) string {
 
 	// The file exists only if the process handles the signal, which would otherwise kill it.
 	path := filepath.Join(c.progressFile, stackFile)
-	if os.Truncate(path, 0) != nil || syscall.Tgkill(c.programHost.Pid(), threadOf(c.progressFile), stackSignal) != nil {
+	pid := c.programHost.Pid()
+	if os.Truncate(path, 0) != nil || syscall.Tgkill(pid, threadsOf(pid).writerOf(c.progressFile), stackSignal) != nil {
 		return ""
 	}
 

@@ -8,3 +8,5 @@ import "github.com/gdask/gdask/sdk/wire"
 func (*Programs) BusyKeys(_, _ string) []wire.Key { return nil }
 
 func (*Connection) dumpStack(uint64) string { return "" }
+
+func senderOf(hello) int { return 0 }
