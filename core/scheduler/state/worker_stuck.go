@@ -60,11 +60,19 @@ func (s *environmentSwitch) isFrozen() bool { return s != nil && s.frozen }
 // replaceIfStuck begins, continues or abandons the replacement of a worker with abandoned runs.
 func (m *Machine) replaceIfStuck(w *worker) {
 	s := w.python.switching
+	isStuck := slices.ContainsFunc(w.abandoned.runs, m.isStuck)
+
+	// The drain may have begun before the GIL was known to be held. The copies that it has requested would never arrive.
+	if s.requested() && !s.frozen && isStuck && w.isFrozen() {
+		s.frozen = true
+		m.replicas.cancelWhere(func(p *pendingReplica) bool { return slices.Contains(m.operations.retirements[w.address], p.operation) })
+		m.operations.scheduleRetirementCheck(w)
+	}
+
 	if s.requested() || !w.isStaying() || m.recovery != nil { // during a recovery, its actors are not known yet
 		return
 	}
 
-	isStuck := slices.ContainsFunc(w.abandoned.runs, m.isStuck)
 	obstacle := m.obstacleToStopping(w)
 	if obstacle != "" {
 		m.warnOfObstacle(w, obstacle)

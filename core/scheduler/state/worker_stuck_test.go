@@ -222,3 +222,21 @@ func TestTainted_KeepsItsActorsButTakesNoTasks(t *testing.T) {
 		t.Errorf("the reasons are %+v", reasons)
 	}
 }
+
+func TestStuck_DrainNoticesThatTheProcessIsFrozen(t *testing.T) {
+	s := abandoning(t, 1)
+	s.submitAs("a", "result", "result")
+	s.finish("w", "result")
+	s.do(unbound("peer"))
+	s.abandon(stuckRun)
+	s.do(Retire{ID: 1, Address: "w", Replaced: true, Binding: "a", Timeout: time.Hour})
+
+	s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{Extra: map[string]any{wire.SilentPython: "9s"}}})
+	if len(s.ends) > 0 {
+		t.Fatalf("the drain ended early: %q", s.ends)
+	}
+	s.wait(time.Second)
+	if !slices.Equal(s.ends, []string{"1 " + OperationOK}) {
+		t.Errorf("the drain ended with %q", s.ends)
+	}
+}
