@@ -21,7 +21,8 @@ const (
 // claims reports whether w should switch for a request.
 func (m *Machine) claims(request *restrictions, w *worker) bool {
 	to := request.environment
-	if request.claim == ClaimNone || (request.claim == ClaimIdle && len(w.processing) > 0) {
+	isBusy := len(w.processing) > 0 || slices.ContainsFunc(w.abandoned.runs, m.mayFinish)
+	if request.claim == ClaimNone || (request.claim == ClaimIdle && isBusy) {
 		return false
 	}
 
