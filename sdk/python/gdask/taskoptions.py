@@ -113,7 +113,7 @@ def notice(function: Any) -> None:
 
 def _calls_of(node: Any) -> list[Any]:
     """Return the functions that a node calls directly, including those that compute its arguments."""
-    from dask.task_spec import Task
+    from dask._task_spec import Task
 
     if not isinstance(node, Task):
         return []

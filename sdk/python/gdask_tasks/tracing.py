@@ -79,10 +79,11 @@ else:
     _get_state = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyThreadState_Get", ctypes.pythonapi))
     _set_trace = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.c_void_p, _TraceFunction, ctypes.c_void_p)(("_PyEval_SetTrace", ctypes.pythonapi))
 
-    @_TraceFunction
     def _start_tracing(*_: object) -> int:
         sys.settrace(lambda *_: None)
         return 0
+
+    _start_tracing_in_c = _TraceFunction(_start_tracing)
 
     class Thread:
         """A thread that can be traced. Callers of its methods must exclude each other, also across threads."""
@@ -110,7 +111,7 @@ else:
 
             if not self.is_traced:
                 self.is_traced = True
-                _set_trace(self.state, _start_tracing, None)
+                _set_trace(self.state, _start_tracing_in_c, None)
 
         def stop_tracing(self) -> None:
             """Undo `trace`. Only this thread may call it."""

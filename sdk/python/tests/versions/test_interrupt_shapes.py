@@ -337,7 +337,8 @@ def test_starting_thread_is_not_hit():
 
 
 def test_logging_stays_unlocked(tmp_path):
-    logger = logging.Logger("endless")
+    logger = logging.getLogger("endless")
+    logger.propagate = False
     logger.addHandler(logging.FileHandler(tmp_path / "log"))
 
     def task(started):
@@ -409,7 +410,7 @@ def test_blocked_thread_does_not_slow_down_others(monkeypatch):
 
     def task():
         for _ in range(10_000):
-            int()
+            abs(1)
 
     blocked = tracing.Thread()
     blocked.id = -1
