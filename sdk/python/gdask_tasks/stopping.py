@@ -152,6 +152,7 @@ def _raise_if_safe(run: Run, innermost: FrameType) -> None:
         if time.monotonic() < run.courtesy_ends:
             return
 
+    _interrupt_nested(run)  # it may have submitted more since `_follow` last looked
     run.is_interrupted = True
     raise Cancelled
 

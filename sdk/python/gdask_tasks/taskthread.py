@@ -15,7 +15,7 @@ from distributed.exceptions import Reschedule
 from gdask_program import forks
 from gdask_program.frames import FILES_LOST
 
-from . import earlierruns, importreports, messages, outages, results, taskworker
+from . import earlierruns, importreports, messages, outages, results, stopping, taskworker
 from .processapi import ProcessAPI
 from .progressfile import ProgressFile
 from .run import Run
@@ -209,7 +209,7 @@ class TaskThread:
                 process.keep(run, value)
             taskworker.finished(run, result, value)
         except BaseException as e:  # includes SystemExit, which must only fail the task
-            if run.is_interrupted:
+            if run.id in stopping.requested:
                 self.return_unstarted()  # the worker may not want them to run in this process anymore
             importreports.explain(e, process.welcome["worker"])
             runs_again = isinstance(run.hidden_error, Reschedule) or outages.caused(e, run)
