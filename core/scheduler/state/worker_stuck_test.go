@@ -153,6 +153,10 @@ func TestStuck_OwnersLearnWhatWasDiscarded(t *testing.T) {
 	s.finish("w", "held")
 	s.submitAs("a", "total", "input", "slow", "total<-input,slow")
 	s.finish("w", "input")
+	s.submitAs("a", "copied", "copied")
+	s.finish("w", "copied")
+	s.do(unbound("peer"))
+	s.replica("peer", "copied")
 
 	s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{Extra: map[string]any{wire.SilentPython: "9s"}}})
 	s.abandon(stuckRun)

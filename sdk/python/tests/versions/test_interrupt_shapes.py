@@ -290,8 +290,10 @@ def test_no_statement_starts_after_a_blocking_call():
         waiting.set()
         lock.acquire()
         done.append("opened the output")
-        with contextlib.nullcontext():
-            pass
+        try:
+            spin()
+        finally:
+            done.append("closed it")
 
     lock.acquire()
     stop_when(waiting, run, task, then=lambda: (until_traced(run), lock.release()))
@@ -457,3 +459,20 @@ def test_cleanup_matches_the_source(module):
         found.update(safepoints._Function(code).finally_lines())
         executable.update(line for _, _, line in code.co_lines())
     assert found == expected & executable
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="only sys.monitoring affects other threads")
+def test_function_stays_traced_for_another_thread():
+    def task():
+        abs(1)
+
+    points = []
+    ours, other = tracing.current.thread, tracing.Thread()
+    other.id = -1
+    for thread in ours, other:
+        thread.trace([types.SimpleNamespace(f_code=task.__code__)], points.append)
+
+    other.stop_tracing()
+    task()
+    ours.stop_tracing()
+    assert points
