@@ -58,7 +58,7 @@ func (m *Machine) latestVersion(binding string) string {
 	return ""
 }
 
-// addClaims adds the switches that requests claim to the plan. The oldest request goes first.
+// addClaims adds the switches that requests claim to the plan. The oldest request takes precedence.
 func (p *switchPlan) addClaims(demands []*demand) {
 	requests := p.placement.environments.requests
 	for _, id := range slices.Sorted(maps.Keys(requests)) {

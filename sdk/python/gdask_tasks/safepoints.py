@@ -65,7 +65,7 @@ class _Function:
         self.jumps = {i: index[jump.argval] for i, jump in enumerate(self.instructions) if jump.opcode in _JUMPS}
         self.statements = list(self._split())
 
-        # The first instruction of each try or with block, and that of its handler.
+        # The handler of each try or with block, by the block's first instruction.
         self.blocks: dict[int, int] = {}
         if sys.version_info < (3, 11):
             self.blocks = {i + 1: handler for i, handler in self.jumps.items() if self.names[i].startswith("SETUP_")}

@@ -50,7 +50,7 @@ SHARED_PACKAGES = {
 LOCK_METHODS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__del__", "acquire", "release"}
 
 requested: dict[int, None] = {}  # IDs of the runs that must stop, oldest first
-_stopping: dict[int, Run] = {}  # those of them that are inside `call`, by thread ID
+_stopping: dict[int, Run] = {}  # the ones that are inside `call`, by thread ID
 _arming = threading.Lock()  # held from finding a run inside `call` until its thread is traced
 
 
