@@ -47,7 +47,7 @@ SHARED_PACKAGES = {
     "distributed", "importlib", "logging", "threading",
     "gdask", "gdask_bundled", "gdask_compat", "gdask_program", "gdask_tasks", "gdask_worker",
 }
-LOCK_METHODS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__del__", "acquire", "release"}
+LOCK_METHODS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context", "__del__", "acquire", "release"}
 
 requested: dict[int, None] = {}  # IDs of the runs that must stop, oldest first
 _stopping: dict[int, Run] = {}  # the ones that are inside `call`, by thread ID

@@ -74,13 +74,13 @@ if sys.version_info >= (3, 12):
 
 else:
     # Only a C function can be made another thread's trace function, and one from ctypes cannot raise an exception. So it
-    # only calls sys.settrace, which enables the trace functions of that thread's frames.
+    # only calls sys.settrace in that thread.
     _TraceFunction = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_int, ctypes.c_void_p)
     _get_state = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyThreadState_Get", ctypes.pythonapi))
     _set_trace = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.c_void_p, _TraceFunction, ctypes.c_void_p)(("_PyEval_SetTrace", ctypes.pythonapi))
 
     def _start_tracing(*_: object) -> int:
-        sys.settrace(lambda *_: None)
+        sys.settrace(current.thread.on_event)
         return 0
 
     _start_tracing_in_c = _TraceFunction(_start_tracing)
@@ -90,31 +90,39 @@ else:
 
         def __init__(self) -> None:
             self.id = threading.get_ident()
+            self.codes: dict[int, CodeType] = {}  # the traced functions, by identity
             self.state = _get_state()  # valid until the thread exits
             self.is_traced = False  # Python ends the tracing when the callback raises an exception
 
         def trace(self, frames: list[FrameType], callback: Callback) -> None:
-            """Trace some of this thread's frames, in addition to earlier ones."""
-
-            def on_event(frame: FrameType, event: str, _: object) -> Any:
-                if event == "opcode" and frame.f_lasti in layout_of(frame.f_code).points:
-                    try:
-                        callback(frame)
-                    except BaseException:
-                        self.is_traced = False
-                        raise
-                return on_event
-
+            """Trace the functions of some of this thread's frames, in addition to earlier ones."""
+            self.callback = callback
             for frame in frames:
+                self.codes[id(frame.f_code)] = frame.f_code
                 frame.f_trace_opcodes = True
-                frame.f_trace = on_event
+                frame.f_trace = self.on_event
 
             if not self.is_traced:
                 self.is_traced = True
                 _set_trace(self.state, _start_tracing_in_c, None)
 
+        def on_event(self, frame: FrameType, event: str, _: object) -> Any:
+            if id(frame.f_code) not in self.codes or self.id != threading.get_ident():  # a generator can move to another thread
+                return None
+
+            if event == "call":  # if a C function has the loop, each round is a new frame
+                frame.f_trace_opcodes = True
+            elif event == "opcode" and frame.f_lasti in layout_of(frame.f_code).points:
+                try:
+                    self.callback(frame)
+                except BaseException:
+                    self.is_traced = False
+                    raise
+            return self.on_event
+
         def stop_tracing(self) -> None:
             """Undo `trace`. Only this thread may call it."""
+            self.codes = {}
             if self.is_traced:
                 self.is_traced = False
                 sys.settrace(None)

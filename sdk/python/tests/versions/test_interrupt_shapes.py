@@ -39,6 +39,7 @@ GUARDS = [
     "with (\n    Guard(N),\n    Aliased(-N),\n):\n    BODY",
     "with generated(N):\n    BODY",
     "with locks[N]:\n    BODY",
+    "with contextlib.ExitStack() as stack:\n    stack.enter_context(locks[N])\n    BODY",
     "with contextlib.suppress(KeyError), Guard(N):\n    BODY\n    fail()",
     "try:\n    fail()\nexcept KeyError as error:\n    BODY",
 ]
@@ -69,6 +70,7 @@ ENDLESS = [
     "[i for i in count() if i < 0]",
     "sum(i for i in count())",
     "max(map(lambda i: -i, count()))",
+    "list(map(lambda i: time.sleep(0.002), count()))",
     "with Guard(N): recurse(100)",
 ]
 
