@@ -363,7 +363,9 @@ func (m *Machine) successorJoined(s *environmentSwitch, w *worker) {
 		ix.endSwitch(s)
 	}
 
-	if r := &w.registration; r.Binding != s.to.id && r.Refused != s.to.id {
+	// Any new process ends a stuck run, also one that Client.restart has started without the environment.
+	needsBinding := !s.stopsRuns || s.to.id != s.from
+	if r := &w.registration; needsBinding && r.Binding != s.to.id && r.Refused != s.to.id {
 		w.python.failures = old.python.failures
 		m.failSwitch(w, "it started again without "+DescribeEnvironment(s.to.id))
 	}

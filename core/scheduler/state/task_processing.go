@@ -240,6 +240,10 @@ func (e TaskFinished) apply(m *Machine) {
 		return
 	}
 
+	if w.isTainted() && t.usesPython() {
+		m.warnOfTaintedResult(t, w)
+	}
+
 	m.placement.recordProgress(w)
 	m.countOutcome(t, w, false)
 	m.endSuspicion(t, w)

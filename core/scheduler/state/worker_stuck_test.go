@@ -207,6 +207,34 @@ func TestTainted_IsReplacedOnceItsRunsHaveFinished(t *testing.T) {
 	s.expectReplacement(true)
 }
 
+func TestTainted_NeighborsOwnerIsWarned(t *testing.T) {
+	s := abandoning(t, 2)
+	s.submitAs("a", "predict", "predict")
+	s.taint()
+
+	finished := &wire.TaskFinished{Key: wire.StrKey("predict"), RunID: s.run("w", "predict").RunID}
+	if texts := s.warningsOf(TaskFinished{Worker: "w", TaskFinished: finished}); !strings.Contains(texts["a"], "a predict task") {
+		t.Errorf("the warnings are %q", texts)
+	}
+}
+
+func TestTainted_SuccessorNeedsNoEnvironment(t *testing.T) {
+	s := abandoning(t, 1)
+	s.submitAs("a", "first", "first")
+	s.finish("w", "first")
+	s.taint()
+	s.expectReplacement(true)
+	s.do(RemoveWorker{Address: "w", Expected: true})
+
+	restarted := unbound("w")
+	restarted.Address = "next"
+	restarted.ServerID = "next"
+	s.m.Apply(s.now, restarted)
+	if warnings := s.m.Drain().Warnings; len(warnings) > 0 || s.m.IsReplacingWorker() {
+		t.Errorf("the switch has not succeeded: %q", warnings)
+	}
+}
+
 func TestTainted_KeepsItsActorsButTakesNoTasks(t *testing.T) {
 	s := abandoning(t, 1)
 	g := graph("actor", "actor")

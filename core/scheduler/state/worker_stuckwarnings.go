@@ -34,6 +34,14 @@ func (m *Machine) warnOfObstacle(w *worker, obstacle string) {
 	}
 }
 
+// warnOfTaintedResult tells the owner of a task that has outlasted an interrupt in its process. Discarding the result
+// instead would repeat its side effects, and with frequent timeouts, a long task would never finish.
+func (m *Machine) warnOfTaintedResult(t *task, w *worker) {
+	m.warnClient(submitterOf(t), fmt.Sprintf("a %s task was running on worker %s when task %s was interrupted there, so its result "+
+		"may depend on half-changed state in modules; to rule that out, give each worker one thread",
+		t.key.Prefix(), w.registration.Name, w.abandoned.taintedBy.Short()))
+}
+
 // warnPythonClients warns the Python programs that use an environment, or all of them if it is nil.
 func (m *Machine) warnPythonClients(e *environment, text string) {
 	for _, id := range slices.Sorted(maps.Keys(m.clients.byID)) {
