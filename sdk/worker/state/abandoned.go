@@ -73,6 +73,13 @@ func (m *Machine) SetReportAbandoned(on bool) {
 	m.abandoned.reportedTaint = ""
 }
 
+// ReportAbandonedNow skips the delay of the next report, for a caller who is about to act on those runs.
+func (m *Machine) ReportAbandonedNow() {
+	for _, r := range m.abandoned.runs {
+		r.isDue = true
+	}
+}
+
 // HasInterruptedRuns reports whether a run continues although it was told to stop.
 func (m *Machine) HasInterruptedRuns() bool {
 	return slices.ContainsFunc(m.abandoned.runs, func(r *abandonedRun) bool { return r.interrupted })

@@ -64,3 +64,14 @@ func TestInterruptRuns_ResultOfInterruptedRunIsDiscarded(t *testing.T) {
 		t.Errorf("the task is %s and started %v, want a new run", state(m, 1), o.Execute)
 	}
 }
+
+func TestReportAbandonedNow_SkipsTheDelay(t *testing.T) {
+	m := New(Config{NThreads: 1})
+	m.SetReportAbandoned(true)
+	apply(t, m, task(1, 0), cancelOf(1))
+
+	m.ReportAbandonedNow()
+	if report := sent[*wire.AbandonedRuns](t, apply(t, m, Unpause{})); len(report.Runs) != 1 {
+		t.Errorf("the report is %+v", report)
+	}
+}

@@ -76,6 +76,7 @@ func storyRows(transitions []state.Transition) []any {
 // runningKeys handles wire.RunningOp. Unlike call_stack, it needs no response from a process whose GIL may be held.
 func (w *Worker) runningKeys() (keys wire.KeySet) {
 	w.inbox.Do(func(s *taskState) {
+		s.machine.ReportAbandonedNow() // `gdask interrupt --cancelled` finds only reported runs
 		s.machine.Each(func(t *state.Task) {
 			if t.Running() {
 				keys = append(keys, t.Key)
