@@ -120,6 +120,7 @@ class Adapter:
 
     def close(self, dask_close: Callable[[Any], Any], timeout: Any) -> Any:
         """Close the client, once the scheduler has confirmed the changes that outlive it."""
+        self.code.finish_search()
         if not self.connection.has_unconfirmed_changes():
             return dask_close(timeout)
 

@@ -67,6 +67,7 @@ class SentCode:
         self._assignments: dict[str, Any] = {}  # that it has warned of
         self._next_search = 0.0  # for assignments
         self._search_time = 0.0  # of the previous search
+        self._has_skipped_search = False  # since the previous one
         self._searched_cell = 0  # each notebook cell starts with the full credit
         self._is_subscribed = False  # to the workers' reports of their imports
 
@@ -243,8 +244,16 @@ class SentCode:
 
         if time.monotonic() >= self._next_search or self._searched_cell != notices.cells:
             self._warn_of_assignments()
+        else:
+            self._has_skipped_search = True
+
+    def finish_search(self) -> None:
+        """Look for the assignments that the last submissions had no time to look for."""
+        if self._has_skipped_search:
+            self._warn_of_assignments()
 
     def _warn_of_assignments(self) -> None:
+        self._has_skipped_search = False
         if self._searched_cell != notices.cells:
             self._searched_cell = notices.cells
             self._next_search = 0.0

@@ -135,6 +135,18 @@ def test_assignment_warns_once(notebook):
     assert notebook.quietly("pricing.RATE = 2\nclient.submit(pricing.price, 1).result()") == 2
 
 
+def test_skipped_search_for_assignments_happens_at_close(notebook, address):
+    cell = notebook.run(f"""
+with gdask.Client({address!r}, send="code", set_as_default=False) as busy:
+    busy.submit(pricing.price, 1).result()
+    busy._gdask.code._next_search = float("inf")  # as after many submissions
+    pricing.RATE = 400
+    busy.submit(pricing.price, 2).result()
+pricing.RATE = 2
+""")
+    assert "assignment to pricing.RATE" in cell.printed
+
+
 def test_renamed_class_is_explained(notebook):
     notebook.run("stored = client.submit(cleaning.Reader)\ngdask.wait(stored);")
     notebook.edit("Reader", "Parser", "cleaning.py")
