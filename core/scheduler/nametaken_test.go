@@ -16,7 +16,7 @@ func TestRegisterWorker_WaitsForProofOfHolder(t *testing.T) {
 
 		// ask returns what tells a worker to wait, for as long as it is present and unchanged.
 		ask := func(serverID string) any {
-			time.Sleep(time.Second)
+			<-time.After(time.Second) // on the fake clock, so that each message has another time
 			_, reply := register(t, s, &wire.RegisterWorker{
 				Address:  "tcp://127.0.0.1:1002",
 				Name:     wire.StringOpaque("name of " + address),

@@ -105,6 +105,7 @@ def test_call_fails_when_peer_is_removed() -> None:
 def test_new_client_waits_for_paused_scheduler() -> None:
     client = Mock()
     worker = SimpleNamespace(scheduler=ConnectionPool()("tcp://scheduler:1"), _get_client=Mock(side_effect=[TimeoutError, client]))
+    worker.id = "Worker-1"
     crashsafequeues.wait_through_restarts(worker)
     assert worker._get_client() is client
 
