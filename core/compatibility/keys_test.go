@@ -102,7 +102,8 @@ func accepted(t *testing.T, binary string, paths []string, value string) map[str
 
 		out, err := tryRun(t.Context(), "", privateEnv(t), binary, "--config", file, "config", "print")
 		if err == nil {
-			return valuesOf(t, out, paths)
+			// Relative paths are resolved against the file's directory, which differs between runs.
+			return valuesOf(t, []byte(strings.ReplaceAll(string(out), filepath.Dir(file), "DIRECTORY")), paths)
 		}
 
 		before := len(paths)
