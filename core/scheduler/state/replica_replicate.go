@@ -160,10 +160,10 @@ func (r *replicateOperation) check(q *operationQueue, op *operation) {
 	r.requestMore(q, op)
 }
 
-// followRegistrations replaces the absent recipients that have returned by registering again.
+// followRegistrations replaces the recipients whose address has registered again, since missingReplicas counts those.
 func (r *replicateOperation) followRegistrations(q *operationQueue) {
 	for i, old := range r.recipients {
-		if w := q.workers.byAddress[old.address]; old.contact == Lost && w != nil {
+		if w := q.workers.byAddress[old.address]; !old.isRegistered() && w != nil {
 			r.recipients[i] = w
 			r.isRecipient[w] = true
 		}
