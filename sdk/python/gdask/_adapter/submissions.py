@@ -165,8 +165,8 @@ class Submissions:
 
             wanted = [renamed.get(key, key) for key in keys] if renamed else keys
             message = tasks.message(encoded, wanted, options.get("fifo_timeout", 0), code=self._source_frames(), annotations=annotations)
+            self.interrupts.note_submitted(wanted, graph.nodes)  # first, since a task can start before send_tasks returns
             futures = self.send_tasks(self._speedups.lend(message, large))
-            self.interrupts.note_submitted(wanted, graph.nodes)
             return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
 
     def _without_earlier_keys(self, graph: graphs.Graph, keys: list[Any]) -> tuple[graphs.Graph, dict[Any, Any]]:

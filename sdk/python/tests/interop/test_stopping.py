@@ -86,10 +86,12 @@ def has_exited(pid):
 
 def press_ctrl_c_in(compute, directory, running=1):
     """Return the texts of the warnings."""
+    main = threading.main_thread().ident
 
     def press():
         until(lambda: len(starts(directory)) >= running, what="the tasks to start")
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        until(lambda: "in gather" in "".join(traceback.format_stack(sys._current_frames()[main])), what="the call to wait")
+        signal.pthread_kill(main, signal.SIGINT)
 
     previous = signal.signal(signal.SIGINT, signal.default_int_handler)
     threading.Thread(target=press, daemon=True).start()
