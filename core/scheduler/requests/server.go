@@ -12,6 +12,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -203,6 +204,7 @@ func (s *Server) ServeConn(nc net.Conn) {
 	settings.AdmitsReaders = true
 	settings.RefusesRuntimeUpdates = s.scheduler.Options.Programs.Senders == options.Nobody
 
+	opened := time.Now()
 	c, err := wire.AcceptConn(s.scheduler.Lifetime, nc, settings)
 	if err != nil {
 		logRefusal(s.scheduler.Log, settings.Access, nc.RemoteAddr(), err)
@@ -215,6 +217,7 @@ func (s *Server) ServeConn(nc net.Conn) {
 	}
 
 	r := s.scheduler.NewConn(c)
+	r.Opened = opened
 	defer s.scheduler.Finish(r)
 
 	var worker string // whose heartbeats the connection carries

@@ -125,6 +125,7 @@ type CoordinationRequest struct {
 	Key     wire.Key                       // task that must be known first, if any
 	Timeout time.Duration                  // negative means no timeout
 	Worker  string                         // server ID of the worker whose task sent it, if it says so
+	Opened  time.Time                      // when its connection was accepted
 }
 
 // SubmitRequest applies a request, or defers it until its task is known. The response is
@@ -134,7 +135,7 @@ func (s *Session) SubmitRequest(caller coord.Caller, r CoordinationRequest, repl
 	caller.Ticket = s.coordination.lastTicket
 	s.coordination.waiting[caller.Ticket] = reply
 	if o := caller.Owner; o.Client == "" && (o.Host != "" || r.Worker != "") {
-		s.coordination.pooledConns[o] = &pooledConn{latest: caller, sentAt: s.wall, worker: r.Worker}
+		s.coordination.pooledConns[o] = &pooledConn{latest: caller, sentAt: s.wall, opened: r.Opened, worker: r.Worker}
 	}
 
 	e := r.Make(caller)

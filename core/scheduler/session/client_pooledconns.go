@@ -17,6 +17,7 @@ import (
 type pooledConn struct {
 	latest coord.Caller // of the latest request, which is the only one that can be waiting
 	sentAt time.Time    // when that request arrived
+	opened time.Time    // when the scheduler accepted the connection
 	worker string       // the server ID that it named, if any
 	closed bool         // set by ConnClosed
 	orphan bool         // set by peerRemoved once no possible sender remains
@@ -71,17 +72,17 @@ func (s *Session) mayHaveSender(c *pooledConn) bool {
 		return slices.ContainsFunc(s.sortedWorkers, func(w *Worker) bool { return w.Registration.ServerID == c.worker })
 	}
 
-	wasThere := func(host string, joined time.Time) bool {
-		return host == c.latest.Owner.Host && !joined.After(c.sentAt)
-	}
+	// A client uses its connections before it registers, but a worker runs no task until it has. So the successor on a
+	// rebooted host is not mistaken for the sender of a request that arrives late.
+	host := c.latest.Owner.Host
 	for _, client := range s.clients {
 		// A task's client can stay registered after its worker. It still counts while that worker registers again.
 		mayBeRunning := client.kind != taskClient || s.workers[client.taskWorker] != nil || s.machine.Awaits(client.taskWorker)
-		if !client.GDask && mayBeRunning && wasThere(client.host, client.joined) {
+		if !client.GDask && mayBeRunning && client.host == host && !client.joined.After(c.sentAt) {
 			return true
 		}
 	}
-	return slices.ContainsFunc(s.sortedWorkers, func(w *Worker) bool { return wasThere(w.host, w.Joined) })
+	return slices.ContainsFunc(s.sortedWorkers, func(w *Worker) bool { return w.host == host && !w.Joined.After(c.opened) })
 }
 
 // releaseSenders forgets connections, and releases what they own.

@@ -15,11 +15,12 @@ type pooled struct {
 	h      *harness
 	caller coord.Caller
 	worker string
+	opened time.Time
 	reply  *coord.Reply // to the latest request; nil while it waits
 }
 
 func (h *harness) pooledConn(id uint64, host, worker string) *pooled {
-	return &pooled{h: h, caller: coord.Caller{Owner: coord.Owner{Conn: id, Host: host}}, worker: worker}
+	return &pooled{h: h, caller: coord.Caller{Owner: coord.Owner{Conn: id, Host: host}}, worker: worker, opened: h.Now()}
 }
 
 func (p *pooled) send(event func(coord.Caller) coord.Event) {
@@ -29,6 +30,7 @@ func (p *pooled) send(event func(coord.Caller) coord.Event) {
 func (p *pooled) submit(r CoordinationRequest) {
 	p.reply = nil
 	r.Worker = p.worker
+	r.Opened = p.opened
 	p.h.SubmitRequest(p.caller, r, func(reply coord.Reply) { p.reply = &reply })
 }
 
@@ -152,6 +154,32 @@ func TestPooledConn_LastSenderOfHostIsGivenUp(t *testing.T) {
 		h.giveUp(second)
 		next.expect("ok")
 	})
+}
+
+func TestPooledConn_RequestArrivesAfterSuccessorHasJoined(t *testing.T) {
+	h := newHarness(t, withGrace)
+	dead := h.joinFrom("h", "dead")
+	late, next := h.pooledConn(1, "h", ""), h.pooledConn(2, "elsewhere", "")
+	h.giveUp(dead)
+	h.run(time.Second)
+	h.joinFrom("h", "successor")
+
+	late.multiLock("a")
+	next.multiLock("b")
+	late.close()
+	next.expect("ok")
+}
+
+func TestPooledConn_ClientOpensConnectionBeforeItRegisters(t *testing.T) {
+	h := newHarness(t, withGrace)
+	holder, next := h.pooledConn(1, "h", ""), h.pooledConn(2, "elsewhere", "")
+	h.run(time.Second)
+	h.connectPython("h", &wire.RegisterClient{Client: "program"})
+
+	holder.multiLock("a")
+	next.multiLock("b")
+	holder.close()
+	next.expect("waits")
 }
 
 func TestPooledConn_ProgramOutlivesWorkerOnItsHost(t *testing.T) {

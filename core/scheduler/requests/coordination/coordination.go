@@ -31,6 +31,7 @@ func submit(c *request.Call, r session.CoordinationRequest) (reply coord.Reply, 
 	caller := coord.Caller{Owner: c.Conn.Owner, NoWait: r.Timeout == 0, Request: requestID(c)}
 	caller.Owner.Client = c.Text("client")
 	r.Worker = c.Text("gdask_worker_id")
+	r.Opened = c.Conn.Opened
 
 	connection := int(c.Float("gdask_session", 0))
 	unknown := false

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/admitter"
 	"github.com/gdask/gdask/core/scheduler/coord"
@@ -15,6 +16,7 @@ import (
 type Conn struct {
 	*wire.Conn
 	Owner         coord.Owner    // identifies the sender for locks and leases
+	Opened        time.Time      // when it was accepted, which can be long before its handshake ends
 	MayOwn        bool           // a request may have acquired a lock or lease for Owner
 	FromPython    bool           // used by Python code running in the scheduler
 	ReplyExpected bool           // the caller is waiting for a response to the current request
