@@ -64,6 +64,8 @@ var pastFailures = map[string]plan{
 	"multi-lock's holder is rebooted":               {8, []string{"pooled"}, []string{"reboot"}},
 	"late message of the name's dead holder":        {3, []string{"once"}, []string{"late-reboot"}},
 	"broadcast to a worker whose address is reused": {1798928575246, []string{"scatter"}, []string{"late-reboot"}},
+	"lock request arrives after the next worker":    {1798929000084, []string{"pooled", "spill"}, []string{"late-reboot"}},
+	"next worker is asked for the dead one's value": {1798929000133, []string{"dataset", "variable", "once"}, []string{"late-reboot"}},
 }
 
 func planOf(seed uint64) plan {

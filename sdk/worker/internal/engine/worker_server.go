@@ -28,7 +28,11 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	case *wire.GetData:
 		// Count first and check afterward, so that concurrent requests cannot all pass the limit.
 		sending := w.transfers.sending.Add(1)
-		if sending > w.maxSending(isSameHost(c)) {
+
+		// Until the worker has joined, a request is meant for a predecessor at its address. An empty reply would say that
+		// the values are missing, while the scheduler still lists them.
+		hasJoined := w.session.conn.Load() != nil
+		if !hasJoined || sending > w.maxSending(isSameHost(c)) {
 			w.transfers.sending.Add(-1)
 			reply = &wire.GetDataReply{Status: "busy"}
 			break
