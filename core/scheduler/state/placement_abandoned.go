@@ -20,6 +20,7 @@ type abandonedRuns struct {
 	taintedBy wire.Key       // the interrupted task, if Config.ReplaceAfterInterrupt applies to the worker
 
 	lastCancel   clock.Time    // when a task was last taken from the worker, whose run may not be reported yet
+	cutOff       clock.Time    // when a switch stops waiting for the runs; zero until one waits, and after a run was added
 	interrupters []interrupter // the latest, who are told if a run cannot be stopped
 }
 
@@ -41,6 +42,13 @@ func (e AbandonedRuns) apply(m *Machine) {
 	}
 
 	a := &w.abandoned
+	isNew := func(r wire.AbandonedRun) bool {
+		return !slices.ContainsFunc(a.runs, func(old abandonedRun) bool { return old.Key == r.Key })
+	}
+	if slices.ContainsFunc(e.Runs, isNew) {
+		a.cutOff = 0
+	}
+
 	a.taintedBy = e.TaintedBy
 	a.runs = nil
 	a.threads = 0

@@ -2,9 +2,9 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -18,6 +18,9 @@ import (
 //
 // With Config.ReplaceAfterInterrupt, any interrupt taints its worker, which is replaced in the same way. It starts no more
 // Python tasks, so it stays cordoned even while it cannot be replaced.
+
+// cancelledRunGrace is how long a switch of environments waits for runs that were cancelled without an interrupt.
+const cancelledRunGrace = time.Minute
 
 func (w *worker) isTainted() bool { return w.abandoned.taintedBy != "" }
 
@@ -140,9 +143,15 @@ func (m *Machine) awaitsAbandonedRuns(s *environmentSwitch) bool {
 		return false
 	}
 
-	if r := w.abandoned.runs[i]; !r.Interrupted {
-		m.warnPythonClients(s.to, fmt.Sprintf("worker %s must be replaced to run your tasks, but first lets the cancelled task %s finish; "+
-			"to stop that, run `gdask interrupt --cancelled %s`", w.registration.Name, r.Key.Short(), r.Key.Prefix()))
+	if s.stopsRuns || w.abandoned.runs[i].Interrupted {
+		return true
 	}
-	return true
+
+	// A cancelled run may never end, and no other worker may be able to take the waiting tasks.
+	if w.abandoned.cutOff == 0 {
+		w.abandoned.cutOff = m.event.now.Add(cancelledRunGrace)
+	}
+	waits := m.event.now.Before(w.abandoned.cutOff)
+	m.warnOfCancelledRuns(s, waits)
+	return waits
 }

@@ -186,6 +186,35 @@ func TestSwitch_LetsCancelledRunFinish(t *testing.T) {
 	s.expectReplacement(true)
 }
 
+func TestSwitch_CutsOffEndlessCancelledRun(t *testing.T) {
+	s := abandoning(t, 2)
+	s.submitAs("a", "first", "first")
+	s.finish("w", "first")
+	s.abandon(cancelledRun)
+
+	s.senders("b")
+	s.submitAs("b", "other", "other")
+	for range 30 {
+		s.expectReplacement(false)
+	}
+
+	// A new run gets the whole time, but a repeated report of it does not.
+	start := s.now
+	var texts map[string]string
+	for !s.m.IsSwitching("w") && s.now.Sub(start) < time.Hour {
+		s.abandon(wire.AbandonedRun{Key: wire.StrKey("later"), Threads: 1})
+		s.now = s.now.Add(time.Second)
+		texts = s.warningsOf(Tick{})
+	}
+
+	if waited := s.now.Sub(start); waited < cancelledRunGrace || waited > cancelledRunGrace+5*time.Second {
+		t.Errorf("the switch waited for %v", waited)
+	}
+	if !strings.Contains(texts["a"], "later is cut off") || texts["a"] != texts["b"] {
+		t.Errorf("the warnings are %q", texts)
+	}
+}
+
 func (s *script) taint(runs ...wire.AbandonedRun) {
 	s.do(AbandonedRuns{Worker: "w", AbandonedRuns: &wire.AbandonedRuns{Runs: runs, TaintedBy: wire.StrKey("load")}})
 }

@@ -42,6 +42,22 @@ func (m *Machine) warnOfTaintedResult(t *task, w *worker) {
 		t.key.Prefix(), w.registration.Name, w.abandoned.taintedBy.Short()))
 }
 
+// warnOfCancelledRuns says that a switch of environments waits for its worker's cancelled runs, or cuts them off.
+func (m *Machine) warnOfCancelledRuns(s *environmentSwitch, waits bool) {
+	w := s.worker
+	for _, r := range w.abandoned.runs {
+		switch {
+		case r.Interrupted || r.TimedOut:
+		case waits:
+			m.warnPythonClients(s.to, fmt.Sprintf("worker %s must be replaced to run your tasks, but first gives the cancelled task %s "+
+				"a minute to finish; to stop it now, run `gdask interrupt --cancelled %s`", w.registration.Name, r.Key.Short(), r.Key.Prefix()))
+		default: // the scheduler has forgotten whose task it was
+			m.warnPythonClients(nil, fmt.Sprintf("the cancelled task %s is cut off, since worker %s is replaced for an edit or another "+
+				"environment; any file that it was writing is incomplete", r.Key.Short(), w.registration.Name))
+		}
+	}
+}
+
 // warnPythonClients warns the Python programs that use an environment, or all of them if it is nil.
 func (m *Machine) warnPythonClients(e *environment, text string) {
 	for _, id := range slices.Sorted(maps.Keys(m.clients.byID)) {
