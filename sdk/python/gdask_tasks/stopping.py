@@ -118,7 +118,7 @@ def _follow(run: Run, thread: tracing.Thread) -> None:
     delay = MIN_DELAY
     while run.caller is thread:
         # A task that was in a call to the cluster may have submitted more since the last look. Its cleanup is allowed to.
-        _interrupt_nested(run, lambda: run.caller is thread and not run.is_interrupted and not _handles_cancellation(thread.id))
+        _interrupt_nested(run, lambda: run.caller is thread and not run.is_interrupted and not _is_finishing(thread))
 
         with _arming:
             if run.caller is not thread:
@@ -129,6 +129,12 @@ def _follow(run: Run, thread: tracing.Thread) -> None:
 
         time.sleep(delay)
         delay = min(delay * 1.1, MAX_DELAY)
+
+
+def _is_finishing(thread: tracing.Thread) -> bool:
+    """Return whether another thread is cleaning up, which may involve tasks of its own."""
+    frames = _frames_in_call(profile.current_frames().get(thread.id))
+    return _handles_cancellation(thread.id) or any(frame.f_lasti in layout_of(frame.f_code).cleanup for frame in frames)
 
 
 def _frames_to_trace(thread: tracing.Thread) -> list[FrameType]:

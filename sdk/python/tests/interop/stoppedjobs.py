@@ -89,6 +89,15 @@ def slow_parent(directory):
         (directory / "complete").touch()
 
 
+def cleanup_that_submits(directory):
+    try:
+        return os.getpid()
+    finally:
+        neighbor(directory)
+        gdask.get_client().submit(time.sleep, 0.2, pure=False).result()
+        (directory / "complete").touch()
+
+
 async def awaiting_parent(directory):
     try:
         await gdask.get_client().submit(loop, directory)
