@@ -72,19 +72,19 @@ class Interrupts:
     def _report_running(self, keys: Collection[Any]) -> None:
         running = self._running()
         if running is None:
-            self._leftovers.update(keys)
-            count, names = "any tasks that are still running", ""
+            running = set(keys)
+            count = "any tasks that are still running"
         elif running := running.intersection(keys):
-            self._leftovers.update(running)
             count = "1 task that is still running" if len(running) == 1 else f"{len(running)} tasks that are still running"
-            names = " " + shlex.join(sorted(set(map(key_split, running))))
         else:
             return
 
+        self._leftovers.update(running)
+        names = shlex.join(sorted(set(map(key_split, running))))  # without names, the command would reach other users' tasks
         with suppress(UserWarning):  # a filter must not turn KeyboardInterrupt into another exception
             notices.warn(
                 f"Ctrl-C cancelled the computation, but {count} will finish, unless the cluster is closed. To interrupt running tasks, "
-                f"call client.interrupt_leftovers(), or run: gdask interrupt {self._client.scheduler.address} --cancelled{names}")
+                f"call client.interrupt_leftovers(), or run: gdask interrupt {self._client.scheduler.address} --cancelled {names}")
 
     def _running(self) -> set[Any] | None:
         """Return the keys of all running tasks, or None if some workers do not say."""

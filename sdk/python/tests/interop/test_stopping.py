@@ -129,6 +129,12 @@ class TestException:
         future.cancel(interrupt=True)
         until((tmp_path / "complete").exists, what="the end of the finally block")
 
+    def test_cleanup_in_progress_may_submit_tasks(self, client, tmp_path):
+        start(client, jobs.cleanup_that_submits, tmp_path, "two").cancel(interrupt=True)
+        until(lambda: any(client.run(lambda: "_follow" in str(sys._current_frames()), workers=["two"]).values()), what="the interrupt")
+        (tmp_path / "finish").touch()
+        until((tmp_path / "complete").exists, what="the end of the finally block")
+
     def test_interrupt_reaches_a_named_executor(self, client, tmp_path):
         with dask.annotate(executor="offload"):
             start(client, jobs.loop, tmp_path, "one").cancel(interrupt=True)
@@ -197,6 +203,13 @@ class TestException:
 
         assert not (tmp_path / "other" / "cleaned").exists()
         (tmp_path / "other" / "finish").touch()
+
+    def test_ctrl_c_without_a_count_names_its_own_tasks(self, client, tmp_path, monkeypatch):
+        monkeypatch.setattr("gdask._adapter.interrupts.COUNT_TIMEOUT", 1e-9)
+        [warning] = press_ctrl_c_in(dask.delayed(str)(dask.delayed(jobs.loop)(tmp_path)).compute, tmp_path)
+        client.interrupt_leftovers()
+        until((tmp_path / "cleaned").exists, what="the finally block")
+        assert "any tasks" in warning and warning.endswith("--cancelled loop str")
 
     def test_leftover_that_is_wanted_again_is_spared(self, client, tmp_path):
         graph = {"again": (jobs.neighbor, tmp_path)}
