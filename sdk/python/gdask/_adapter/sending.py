@@ -250,7 +250,8 @@ class SentCode:
     def finish_search(self) -> None:
         """Look for the assignments that the last submissions had no time to look for."""
         if self._has_skipped_search:
-            self._warn_of_assignments()
+            with suppress(UserWarning):  # a filter that raises it must not keep the client from closing
+                self._warn_of_assignments()
 
     def _warn_of_assignments(self) -> None:
         self._has_skipped_search = False

@@ -147,6 +147,20 @@ pricing.RATE = 2
     assert "assignment to pricing.RATE" in cell.printed
 
 
+def test_close_survives_a_warning_filter(notebook, address):
+    assert notebook.run(f"""
+import warnings
+with warnings.catch_warnings(), gdask.Client({address!r}, send="code", set_as_default=False) as busy:
+    busy.submit(pricing.price, 1).result()
+    busy._gdask.code._next_search = float("inf")
+    pricing.RATE = 500
+    busy.submit(pricing.price, 2).result()
+    warnings.simplefilter("error", UserWarning)
+pricing.RATE = 2
+busy.status
+""").value == "closed"
+
+
 def test_renamed_class_is_explained(notebook):
     notebook.run("stored = client.submit(cleaning.Reader)\ngdask.wait(stored);")
     notebook.edit("Reader", "Parser", "cleaning.py")
