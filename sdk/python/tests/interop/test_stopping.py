@@ -205,7 +205,7 @@ class TestException:
         (tmp_path / "other" / "finish").touch()
 
     def test_ctrl_c_without_a_count_names_its_own_tasks(self, client, tmp_path, monkeypatch):
-        monkeypatch.setattr("gdask._adapter.interrupts.COUNT_TIMEOUT", 1e-9)
+        monkeypatch.setattr("gdask._adapter.interrupts.Interrupts._running", lambda _: None)  # as with Dask's workers
         [warning] = press_ctrl_c_in(dask.delayed(str)(dask.delayed(jobs.loop)(tmp_path)).compute, tmp_path)
         client.interrupt_leftovers()
         until((tmp_path / "cleaned").exists, what="the finally block")
