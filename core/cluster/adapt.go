@@ -26,25 +26,25 @@ const shortageInterval = time.Second
 //
 // Workers are added as soon as the load requires them, but removed only after they have
 // been idle for some time. Workers with the fewest results to transfer are removed first.
-func (c *LocalCluster) Adapt(name string, o *scaling.Adaptive) error {
-	if err := c.adapt(name, o); err != nil {
+func (a *agent) Adapt(name string, o *scaling.Adaptive) error {
+	if err := a.adapt(name, o); err != nil {
 		return err
 	}
 
-	c.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: ownProgram, Text: workers.DescribeAdapt(name, o)})
-	return c.journal.sync(c.ctx)
+	a.scheduler.RecordChange(state.Changed{Type: status.Scaled, By: ownProgram, Text: workers.DescribeAdapt(name, o)})
+	return a.journal.sync(a.ctx)
 }
 
-func (c *LocalCluster) adapt(name string, o *scaling.Adaptive) error {
-	p, pools, err := c.findPool("adapt", name)
+func (a *agent) adapt(name string, o *scaling.Adaptive) error {
+	p, pools, err := a.findPool("adapt", name)
 	if err != nil {
 		return err
 	}
 	if err := p.adapt(o); err != nil {
-		return fmt.Errorf("cluster %s: %w", c.options.Name, err)
+		return fmt.Errorf("cluster %s: %w", a.options.Name, err)
 	}
 
-	defer c.triggerLoadCheck()
+	defer a.triggerLoadCheck()
 	if o == nil {
 		return nil
 	}
@@ -93,18 +93,18 @@ func (p *workerPool) scaleManually(e pool.Scale) {
 }
 
 // triggerLoadCheck triggers an immediate load check.
-func (c *LocalCluster) triggerLoadCheck() {
+func (a *agent) triggerLoadCheck() {
 	select {
-	case c.poolsChanged <- struct{}{}:
+	case a.poolsChanged <- struct{}{}:
 	default: // a check is already pending
 	}
 }
 
 // runAutoscaler scales the adaptive pools. Whenever pools or workers change, it also reports
 // to the scheduler which workers may still start.
-func (c *LocalCluster) runAutoscaler() {
+func (a *agent) runAutoscaler() {
 	for {
-		next := c.scaleByLoad()
+		next := a.scaleByLoad()
 		timer := time.NewTimer(time.Until(next))
 		if next.IsZero() {
 			timer.Stop() // no pool needs another check
@@ -112,9 +112,9 @@ func (c *LocalCluster) runAutoscaler() {
 
 		select {
 		case <-timer.C:
-		case <-c.poolsChanged:
+		case <-a.poolsChanged:
 			timer.Stop()
-		case <-c.ctx.Done():
+		case <-a.ctx.Done():
 			timer.Stop()
 			return
 		}
@@ -123,15 +123,20 @@ func (c *LocalCluster) runAutoscaler() {
 
 // scaleByLoad makes any scaling decisions that are due. It returns the time of the next
 // one, or the zero time if there is none.
-func (c *LocalCluster) scaleByLoad() (next time.Time) {
-	ctx, cancel := context.WithTimeout(c.ctx, loadTimeout)
+func (a *agent) scaleByLoad() (next time.Time) {
+	ctx, cancel := context.WithTimeout(a.ctx, loadTimeout)
 	defer cancel()
 
 	// Otherwise an outdated list could replace the one that a new group has just declared.
-	c.loadCheck.Lock()
-	defer c.loadCheck.Unlock()
+	a.loadCheck.Lock()
+	defer a.loadCheck.Unlock()
 
-	pools := c.allPools()
+	pools := a.allPools()
+	if len(pools) == 0 { // the scheduler must keep expecting the pools that have yet to start
+		_ = a.declarePools(ctx) // the first pool triggers another check
+		return time.Time{}
+	}
+
 	described := make([]state.WorkerPool, len(pools))
 	for i, p := range pools {
 		described[i] = p.describe()
@@ -140,11 +145,11 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 		}
 	}
 
-	loads, err := c.scheduler.PoolLoads(ctx, described)
-	if err != nil && c.ctx.Err() == nil {
-		c.log.Warn("failed to get load from scheduler, keeping current worker count", "error", err)
+	loads, err := a.scheduler.PoolLoads(ctx, described)
+	if err != nil && a.ctx.Err() == nil {
+		a.log.Warn("failed to get load from scheduler, keeping current worker count", "error", err)
 	}
-	if err == nil && c.groups != nil {
+	if err == nil && a.groups != nil {
 		shareJobs(pools, described, loads)
 	}
 

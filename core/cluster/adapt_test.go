@@ -140,7 +140,7 @@ func testAutoscaling(ctx context.Context, t *testing.T, c *LocalCluster, client 
 func TestAdapt_WithScale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := newFake(t, 2)
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 		defer func() {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/requests/usercode"
 	"github.com/gdask/gdask/plugins"
@@ -25,27 +27,26 @@ import (
 // configuration and leaves nothing running. It does not check whether the addresses are
 // already in use.
 func Check(ctx context.Context, o LocalOptions) error {
-	c, err := prepare(o, false) //nolint:contextcheck // requests carry their own contexts
+	set, err := unappliedPlugins(o) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return err
 	}
-	defer c.cancel()
 
-	classes := c.classes.(*plugins.WorkerClasses) // set by prepare
-	managers := c.managers.(*plugins.ClusterManagers)
+	classes := set.classes.(*plugins.WorkerClasses)
+	managers := set.managers.(*plugins.ClusterManagers)
 
 	var errs []error
 	check := func(option field.Name, err error) { errs = append(errs, classConfigErrors(option, err)...) }
-	errs = append(errs, c.checkAddresses()...)
-	errs = append(errs, c.checkMachine(ctx)...)
-	errs = append(errs, c.checkPreloads(ctx)...)
+	errs = append(errs, set.checkAddresses()...)
+	errs = append(errs, set.checkMachine(ctx)...)
+	errs = append(errs, set.checkPreloads(ctx)...)
 
-	settings := c.options.Plugins
+	settings := set.options.Plugins
 	inUse := map[string]bool{}
-	for i, err := range c.resolveClasses(ctx) {
-		s := &c.settings[i]
+	for i, err := range set.resolveClasses(ctx) {
+		s := &set.pools[i]
 		if err == nil {
-			err = c.checkClass(ctx, s)
+			err = set.checkClass(ctx, s)
 		}
 
 		errs = append(errs, err)
@@ -72,12 +73,12 @@ func Check(ctx context.Context, o LocalOptions) error {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(settings.Admission)) {
-		check(field.Name("Plugins.Admission["+name+"]"), c.admission.Validate(ctx, name))
+		check(field.Name("Plugins.Admission["+name+"]"), set.admission.Validate(ctx, name))
 	}
 
 	for _, name := range o.Admission {
 		if _, configured := settings.Admission[name]; !configured {
-			check("Admission", c.admission.Validate(ctx, name))
+			check("Admission", set.admission.Validate(ctx, name))
 		}
 	}
 
@@ -90,24 +91,38 @@ func Check(ctx context.Context, o LocalOptions) error {
 		return repeated
 	})
 
-	errs = append(errs, c.closeClasses(ctx), managers.Close(ctx), c.admission.Close(ctx))
+	errs = append(errs, set.close(ctx))
 	return errors.Join(errs...)
 }
 
+// unappliedPlugins returns the plugins of a plan that is only checked. It validates the scheduler's options too.
+func unappliedPlugins(o LocalOptions) (*pluginSet, error) {
+	p, err := newPlan(o, machine.LocalCapacity())
+	if err := cmp.Or(err, p.checkProgram()); err != nil {
+		return nil, err
+	}
+
+	set, err := newPluginSet(p, nil, p.options.newLog(), nil)
+	if err == nil {
+		_, err = set.newScheduler()
+	}
+	return set, err
+}
+
 // checkClass asks a pool's class to validate the configuration that its workers get.
-func (c *LocalCluster) checkClass(ctx context.Context, s *poolSettings) error {
+func (set *pluginSet) checkClass(ctx context.Context, s *poolSettings) error {
 	option := s.field("WorkerClass")
-	if _, configured := c.options.Plugins.Classes[s.WorkerClass]; configured && !s.overridesClass() {
+	if _, configured := set.options.Plugins.Classes[s.WorkerClass]; configured && !s.overridesClass() {
 		option = classOption(s.WorkerClass)
 	}
 
-	err := c.classesOf(s).(*plugins.WorkerClasses).Validate(ctx, s.WorkerClass)
+	err := s.classes.(*plugins.WorkerClasses).Validate(ctx, s.WorkerClass)
 	if err == nil && s.onThisMachine() && s.hasDefaultClass() && slices.Contains(s.Runtimes, pythonRuntime) {
-		option = s.runtimesOption(c.options.Worker.Runtimes)
-		_, err = c.options.runPythonScript(ctx, "")
+		option = s.runtimesOption(set.options.Worker.Runtimes)
+		_, err = set.options.runPythonScript(ctx, "")
 	}
 
-	err = s.attribute(err, c.options.Plugins)
+	err = s.attribute(err, set.options.Plugins)
 	err = errors.Join(splitErrors(err)...) // each class of a list joins its own errors
 	return errors.Join(classConfigErrors(option, err)...)
 }
@@ -142,11 +157,11 @@ func classConfigErrors(option field.Name, err error) []error {
 }
 
 // checkPreloads reports preloads that are missing from this program or machine.
-func (c *LocalCluster) checkPreloads(ctx context.Context) (errs []error) {
-	if err := usercode.CheckPreloads(&c.options.Scheduler); err != nil {
+func (set *pluginSet) checkPreloads(ctx context.Context) (errs []error) {
+	if err := usercode.CheckPreloads(&set.options.Scheduler); err != nil {
 		errs = append(errs, field.Within("Scheduler", err))
 	}
-	if err := c.withProgramPython().CheckPreloads(ctx); err != nil {
+	if err := set.withProgramPython().CheckPreloads(ctx); err != nil {
 		errs = append(errs, splitErrors(err)...)
 	}
 	return errs
@@ -154,8 +169,8 @@ func (c *LocalCluster) checkPreloads(ctx context.Context) (errs []error) {
 
 // checkMachine reports addresses that do not belong to this machine and directories that
 // cannot be created.
-func (c *LocalCluster) checkMachine(ctx context.Context) []error {
-	o := &c.options
+func (set *pluginSet) checkMachine(ctx context.Context) []error {
+	o := &set.options
 	var errs []error
 	checkHost := func(option field.Name, address string) {
 		host, _, err := net.SplitHostPort(address)
@@ -182,14 +197,14 @@ func (c *LocalCluster) checkMachine(ctx context.Context) []error {
 		checkHost("Scheduler.DashboardAddress", address)
 	}
 
-	if !slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.onThisMachine() }) {
+	if !slices.ContainsFunc(set.pools, func(s poolSettings) bool { return s.onThisMachine() }) {
 		return errs // all workers are remote
 	}
 
 	checkHost("Worker.DashboardAddress", o.Worker.DashboardAddress)
 
 	workers := 0
-	for _, s := range c.settings {
+	for _, s := range set.pools {
 		workers += s.Workers
 	}
 	if _, port, err := net.SplitHostPort(o.Worker.DashboardAddress); err == nil && port != "0" && workers > 1 {
@@ -231,16 +246,16 @@ func checkDirectory(path string) error {
 }
 
 // checkAddresses reports listen addresses with unsupported protocols or missing certificates.
-func (c *LocalCluster) checkAddresses() []error {
-	o := &c.options
-	set, err := o.Scheduler.Transports.WithSecurity(o.Security, security.Scheduler)
+func (set *pluginSet) checkAddresses() []error {
+	o := &set.options
+	transports, err := o.Scheduler.Transports.WithSecurity(o.Security, security.Scheduler)
 	if err != nil {
 		return []error{err}
 	}
 
 	var errs []error
 	for _, address := range o.Scheduler.Listen {
-		if err := set.Check(address); err != nil {
+		if err := transports.Check(address); err != nil {
 			errs = append(errs, field.Errorf("%s: %w", field.Name("Scheduler.Listen"), err))
 		}
 
@@ -268,23 +283,23 @@ func (c *LocalCluster) checkAddresses() []error {
 
 // checkClassConfigs returns the mistakes in the classes' configuration that workers would find only
 // later, in a job or after scaling up. Workers that start here and now report their own.
-func (c *LocalCluster) checkClassConfigs(ctx context.Context) error {
+func (set *pluginSet) checkClassConfigs(ctx context.Context) error {
 	var mistakes []error
 	seen := map[string]bool{} // pools may share a class
 
-	for i := range c.settings {
-		s := &c.settings[i]
-		_, canValidate := c.classesOf(s).(*plugins.WorkerClasses)
+	for i := range set.pools {
+		s := &set.pools[i]
+		_, canValidate := s.classes.(*plugins.WorkerClasses)
 		if !canValidate || !HasCustomClass(s.WorkerClass) || (s.isLocal() && s.Workers > 0) {
 			continue
 		}
 
-		classes := s.withOverrides(c.options.Plugins).Classes
+		classes := s.withOverrides(set.options.Plugins).Classes
 		hasConfig := slices.ContainsFunc(plugins.SplitClasses(s.WorkerClass), func(name string) bool {
 			return len(classes[name].Config) > 0
 		})
 
-		for _, err := range splitErrors(c.checkClass(ctx, s)) {
+		for _, err := range splitErrors(set.checkClass(ctx, s)) {
 			if err == nil || seen[err.Error()] {
 				continue
 			}
@@ -293,7 +308,7 @@ func (c *LocalCluster) checkClassConfigs(ctx context.Context) error {
 			if isConfigMistake(err, hasConfig) {
 				mistakes = append(mistakes, err)
 			} else { // the workers' machines may have a plugin or a device that this one lacks
-				c.log.Info("cannot check worker class on this machine", "class", s.WorkerClass, "error", err)
+				set.log.Info("cannot check worker class on this machine", "class", s.WorkerClass, "error", err)
 			}
 		}
 	}

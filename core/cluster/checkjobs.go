@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/field"
 )
@@ -13,19 +12,18 @@ import (
 // CheckJobs asks each pool's cluster manager whether its backend would accept the pool's
 // jobs, without starting any. Warnings from the managers are returned in notes.
 func CheckJobs(ctx context.Context, o LocalOptions) (notes []error, err error) {
-	c, err := prepare(o, false) //nolint:contextcheck // requests carry their own contexts
+	set, err := unappliedPlugins(o) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return nil, err
 	}
-	defer c.cancel()
 
 	var errs []error
-	for _, s := range c.settings {
+	for _, s := range set.pools {
 		if s.isLocal() {
 			continue
 		}
 
-		err := c.checkJobs(ctx, &s)
+		err := set.checkJobs(ctx, &s)
 		if err == nil {
 			continue
 		}
@@ -39,13 +37,12 @@ func CheckJobs(ctx context.Context, o LocalOptions) (notes []error, err error) {
 		}
 	}
 
-	errs = append(errs, c.classes.(*plugins.WorkerClasses).Close(ctx))
-	errs = append(errs, c.managers.(*plugins.ClusterManagers).Close(ctx))
+	errs = append(errs, set.close(ctx))
 	return notes, errors.Join(errs...)
 }
 
-func (c *LocalCluster) checkJobs(ctx context.Context, s *poolSettings) error {
-	m, err := c.managers.Manager(ctx, s.Manager)
+func (set *pluginSet) checkJobs(ctx context.Context, s *poolSettings) error {
+	m, err := set.managers.Manager(ctx, s.Manager)
 	if err != nil {
 		return err
 	}
@@ -55,8 +52,8 @@ func (c *LocalCluster) checkJobs(ctx context.Context, s *poolSettings) error {
 		return nil
 	}
 
-	s.worker.Scheduler = c.options.Scheduler.Listen[0]
-	o := jobOptionsOf(s, s.forJobs(c.options))
+	s.worker.Scheduler = set.options.Scheduler.Listen[0]
+	o := jobOptionsOf(s, s.forJobs(set.options))
 	jobs, err := o.pool("gdask-check", s.Name, s.TimeLimit)
 	if err != nil {
 		return err

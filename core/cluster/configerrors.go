@@ -32,8 +32,8 @@ func (m *localManager) startFailed(class string, err error) error {
 
 // refusedConfig returns the error from a plugin that rejected its configuration, or nil.
 // The error names the invalid options.
-func (c *LocalCluster) refusedConfig() error {
-	for _, p := range c.allPools() {
+func (a *agent) refusedConfig() error {
+	for _, p := range a.allPools() {
 		m, ok := p.manager.(*localManager)
 		if !ok {
 			continue
@@ -45,7 +45,7 @@ func (c *LocalCluster) refusedConfig() error {
 
 		if startErr, ok := errors.AsType[*process.StartError](err); ok && p.spec().overridesClass() {
 			attributed := *startErr
-			attributed.Err = p.spec().attribute(configErrors(startErr), c.options.Plugins)
+			attributed.Err = p.spec().attribute(configErrors(startErr), p.spec().owner.options.Plugins)
 			return &attributed
 		}
 		if err != nil {

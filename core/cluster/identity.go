@@ -39,10 +39,12 @@ func (o *LocalOptions) hasJournal() bool {
 	return o.Scheduler.StateDirectory != "" && !o.Scheduler.DisableJournal
 }
 
-// restoreIdentity replaces a random name and an automatic port with those of the previous
-// cluster in the state directory, and selects its journal. o has its defaults, and givenName is the user's name for
-// the cluster, if any.
-func (o *LocalOptions) restoreIdentity(givenName string) error {
+// chooseIdentity names the cluster, unless the user has. With a journal, it takes the name and the automatic port of
+// the previous cluster in the state directory, and selects its journal. o has its defaults.
+func (o *LocalOptions) chooseIdentity() error {
+	givenName := o.Name
+	o.Name = cmp.Or(givenName, randomID())
+
 	listen := o.Scheduler.Listen[0]
 	prefix, anyPort := strings.CutSuffix(listen, ":0")
 	if !o.hasJournal() {

@@ -21,8 +21,8 @@ func TestKeepIdentity_ReadsVersion1(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	o := LocalOptions{Name: "new", Scheduler: scheduler.Options{StateDirectory: state, Listen: []string{"tls://127.0.0.1:0"}}}
-	if err := o.restoreIdentity(""); err != nil {
+	o := LocalOptions{Scheduler: scheduler.Options{StateDirectory: state, Listen: []string{"tls://127.0.0.1:0"}}}
+	if err := o.chooseIdentity(); err != nil {
 		t.Fatal(err)
 	}
 

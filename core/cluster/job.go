@@ -215,7 +215,7 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
-		err = errors.Join(err, classes.Close(ctx), python.close())
+		err = errors.Join(err, classes.Close(ctx), python.close(ctx))
 	}()
 
 	w, err := o.start(ctx, classes, python)
@@ -259,7 +259,7 @@ func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Re
 		return nil, nil
 	}
 
-	owner := c.LocalCluster
+	owner := c.currentRevision().pluginSet
 	classes, _ := owner.classes.(*plugins.WorkerClasses)
 	for _, p := range c.allPools() {
 		if p.spec().Name == state.PoolOf(m.Worker) {
@@ -270,8 +270,8 @@ func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Re
 		}
 	}
 
-	for i := range owner.settings {
-		s := &owner.settings[i]
+	for i := range owner.pools {
+		s := &owner.pools[i]
 		if classes != nil && !s.isLocal() && slices.Contains(plugins.SplitClasses(s.WorkerClass), m.Class) {
 			return classes.PluginForJob(m)
 		}

@@ -256,23 +256,23 @@ func (j *poolJournal) abandonLostWorkers(mayAddAddress bool) {
 
 // removePreviousPools cancels the jobs of the pools that no pool has taken over. A pool
 // stays in the journal until that has succeeded.
-func (c *LocalCluster) removePreviousPools() {
-	if c.journal == nil {
+func (a *agent) removePreviousPools() {
+	if a.journal == nil {
 		return
 	}
 
-	previous := c.journal.previous
-	c.journal.previous = nil // a group that starts later must not take them over
+	previous := a.journal.previous
+	a.journal.previous = nil // a group that starts later must not take them over
 
 	for _, old := range previous {
-		c.wg.Go(func() {
-			err := c.cancelPreviousJobs(&old)
+		a.wg.Go(func() {
+			err := a.cancelPreviousJobs(&old)
 			if err == nil {
-				c.journal.write(&old, nil)
+				a.journal.write(&old, nil)
 				return
 			}
-			if c.ctx.Err() == nil {
-				c.log.Warn("failed to cancel the jobs of a pool from before the restart; "+
+			if a.ctx.Err() == nil {
+				a.log.Warn("failed to cancel the jobs of a pool from before the restart; "+
 					"cancel the jobs with this ID in their names",
 					"pool", old.Name, "manager", old.Manager, "id", old.id, "error", err)
 			}
@@ -280,19 +280,19 @@ func (c *LocalCluster) removePreviousPools() {
 	}
 }
 
-func (c *LocalCluster) cancelPreviousJobs(old *savedPool) error {
-	if StartsHere(old.Manager) || (c.groups != nil && len(old.jobs) == 0) {
+func (a *agent) cancelPreviousJobs(old *savedPool) error {
+	if StartsHere(old.Manager) || (a.groups != nil && len(old.jobs) == 0) {
 		return nil
 	}
 
-	c.log.Warn("cancelling the jobs of a pool from before the restart, "+
+	a.log.Warn("cancelling the jobs of a pool from before the restart, "+
 		"because its name, its manager or the scheduler's address has changed, or what is sent to its workers",
 		"pool", old.Name, "manager", old.Manager, "jobs", len(old.jobs))
 
-	ctx, cancel := context.WithTimeoutCause(c.ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
+	ctx, cancel := context.WithTimeoutCause(a.ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))
 	defer cancel()
 
-	m, err := c.managers.Manager(ctx, old.Manager)
+	m, err := a.base.managers.Manager(ctx, old.Manager)
 	if err != nil {
 		return err
 	}
@@ -316,7 +316,7 @@ func (c *LocalCluster) cancelPreviousJobs(old *savedPool) error {
 		return m.Cancel(ctx, old.id, ids, closeTimeout)
 	}
 
-	defer c.journal.apply(state.WorkersGone{Names: old.workerNames()})
+	defer a.journal.apply(state.WorkersGone{Names: old.workerNames()})
 
 	return within(ctx, func() error {
 		if err := cancelJobs(clustermanager.Queued, clustermanager.Starting); err != nil {

@@ -15,9 +15,11 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
+	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/schedulertest"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -217,6 +219,20 @@ func (h *fakeWorkers) Printed(worker string, _ int) []string { return []string{"
 
 func (h *fakeWorkers) Close(context.Context) error { return nil }
 
+// withDefaults returns the parts of the options' plan.
+func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSettings, error) {
+	p, err := newPlan(o, m)
+	return p.options, p.pools, err
+}
+
+// newCluster returns an unstarted cluster with the given components.
+func newCluster(o LocalOptions, pools []poolSettings, s schedulerServer, classes workerClasses) *LocalCluster {
+	admission, _ := plugins.NewAdmissionPlugins(plugins.Settings{Logger: o.Logger})
+	set := &pluginSet{plan: plan{o, pools}, classes: classes, admission: admission, python: new(workersPython), log: o.newLog()}
+	set.ownPools()
+	return &LocalCluster{newAgent(set, s)}
+}
+
 // fakeCluster returns an unstarted cluster of n fake workers.
 func fakeCluster(n int, s *fakeScheduler, classes workerClasses) *LocalCluster {
 	o := LocalOptions{Name: "foo", Logger: hclog.NewNullLogger()}
@@ -243,7 +259,7 @@ func TestLocalCluster_Lifecycle(t *testing.T) {
 		t.Error(got)
 	}
 
-	if err := c.start(ctx); err != nil {
+	if err := c.start(ctx, func() {}); err != nil {
 		t.Fatal(err)
 	}
 	if got := c.String(); got != "LocalCluster(foo, 'fake://1', workers=2, threads=4, memory=2.00 GiB)" {
@@ -289,7 +305,7 @@ func TestStart_CleansUpOnFailure(t *testing.T) {
 	c, s, workers := newFake(t, 3)
 	workers.fail["1"] = errors.New("no luck")
 
-	err := c.start(t.Context())
+	err := c.start(t.Context(), func() {})
 	if err == nil || !strings.Contains(err.Error(), "worker 1 failed to start: class x: no luck") {
 		t.Fatalf("start: %v", err)
 	}
@@ -310,7 +326,7 @@ func TestStart_CleansUpOnFailure(t *testing.T) {
 func TestLocalCluster_ReplacesCrashedWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, workers := newFake(t, 2)
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 
@@ -333,7 +349,7 @@ func TestLocalCluster_ReplacesCrashedWorker(t *testing.T) {
 func TestLocalCluster_RemovesStoppedWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, workers := newFake(t, 2)
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 
@@ -350,7 +366,7 @@ func TestLocalCluster_RemovesStoppedWorker(t *testing.T) {
 
 func TestWaitForWorkers_ContextDone(t *testing.T) {
 	c, _, workers := newFake(t, 1)
-	if err := c.start(t.Context()); err != nil {
+	if err := c.start(t.Context(), func() {}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -378,7 +394,7 @@ func TestWaitForWorkers_ContextDone(t *testing.T) {
 func TestStart_PortInUse(t *testing.T) {
 	c, s, _ := newFake(t, 1)
 	s.fail = errors.New("port busy")
-	if err := c.start(t.Context()); err == nil || !strings.Contains(err.Error(), "port busy") {
+	if err := c.start(t.Context(), func() {}); err == nil || !strings.Contains(err.Error(), "port busy") {
 		t.Errorf("start: %v", err)
 	}
 }
@@ -404,7 +420,7 @@ func TestClose_DuringStart(t *testing.T) {
 	s := &fakeScheduler{workers: workers.fakeWorkers}
 	c := fakeCluster(2, s, workers)
 	started := make(chan error, 1)
-	go func() { started <- c.start(context.Background()) }()
+	go func() { started <- c.start(context.Background(), func() {}) }()
 
 	<-workers.startTime
 	if err := c.Close(); err != nil {

@@ -78,7 +78,7 @@ func checkJobs(t *testing.T, m *localManager, done, running int) {
 func TestClose_PromptAfterRepeatedScaling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := newFake(t, 2)
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 

@@ -44,8 +44,8 @@ func totalMemoryLimit(pools []poolSettings) (total int64) {
 // exceeds available, the cluster still starts, but the operating system may kill workers.
 func (o LocalOptions) MemoryLimits() (workers, available int64, err error) {
 	m := machine.LocalCapacity()
-	_, pools, err := o.withDefaults(m)
-	return totalMemoryLimit(pools), m.Memory, err
+	p, err := newPlan(o, m)
+	return totalMemoryLimit(p.pools), m.Memory, err
 }
 
 // memoryLimit returns the limit for newly started workers. An even share of the machine's
@@ -60,8 +60,8 @@ func (p *workerPool) memoryLimit(spec *poolSpec) int64 {
 }
 
 // localWorkerCount returns the target number of workers on this machine.
-func (c *LocalCluster) localWorkerCount() (n int) {
-	for _, p := range c.allPools() {
+func (a *agent) localWorkerCount() (n int) {
+	for _, p := range a.allPools() {
 		if p.spec().onThisMachine() {
 			n += p.snapshot().Target
 		}

@@ -24,7 +24,7 @@ func startFake(t *testing.T, o LocalOptions) (*LocalCluster, *fakeWorkers) {
 
 	workers := newFakeWorkers()
 	c := newCluster(o, pools, &fakeScheduler{workers: workers}, workers)
-	if err := c.start(t.Context()); err != nil {
+	if err := c.start(t.Context(), func() {}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -132,7 +133,7 @@ func TestOptions_Deprecated(t *testing.T) {
 func TestOptions_ClusterName(t *testing.T) {
 	for given, want := range map[string]string{"": `^[0-9a-f]{8}$`, "mine": "^mine$"} {
 		o, _, err := LocalOptions{Name: given}.withDefaults(machine.Capacity{Cores: 2})
-		if err != nil || !regexp.MustCompile(want).MatchString(o.Name) {
+		if errors.Join(err, o.chooseIdentity()) != nil || !regexp.MustCompile(want).MatchString(o.Name) {
 			t.Errorf("%q: %q, %v", given, o.Name, err)
 		}
 	}

@@ -30,25 +30,25 @@ const (
 
 // resolveClasses completes each pool's settings with what only its worker class can tell.
 // It returns one error per pool, which is nil if the pool can start.
-func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
-	errs := make([]error, len(c.settings))
-	hasPythonPool := slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.isForPython() })
+func (set *pluginSet) resolveClasses(ctx context.Context) []error {
+	errs := make([]error, len(set.pools))
+	hasPythonPool := slices.ContainsFunc(set.pools, func(s poolSettings) bool { return s.isForPython() })
 
 	// Python tasks carry their code, so they must not get around a ban on programs.
-	pythonIsOptIn := hasPythonPool || c.options.Scheduler.Programs.Senders == options.Nobody
+	pythonIsOptIn := hasPythonPool || set.options.Scheduler.Programs.Senders == options.Nobody
 
 	var resolving sync.WaitGroup
-	for i := range c.settings {
-		resolving.Go(func() { errs[i] = c.resolveClass(ctx, &c.settings[i], pythonIsOptIn) })
+	for i := range set.pools {
+		resolving.Go(func() { errs[i] = set.resolveClass(ctx, &set.pools[i], pythonIsOptIn) })
 	}
 	resolving.Wait()
 
-	c.assignPreloads()
+	set.assignPreloads()
 	return errs
 }
 
-func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, pythonIsOptIn bool) error {
-	settings := c.options.Plugins
+func (set *pluginSet) resolveClass(ctx context.Context, s *poolSettings, pythonIsOptIn bool) error {
+	settings := set.options.Plugins
 	merged := s.withOverrides(settings).Classes
 	managerConfig := settings.Managers[s.Manager].Config
 	configs := []map[string]any{managerConfig}
@@ -72,36 +72,40 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 
 	s.redactor = configjson.NewRedactor(configs...)
 	if s.overridesClass() {
-		if s.classes, err = c.newClasses(&s.PoolOptions); err != nil {
+		own := s.withOverrides(set.settings)
+		own.Scripts = settings.Scripts // the defaults depend on the configuration
+		overridden, err := set.newClasses(own)
+		if err != nil {
 			return err
 		}
+		s.classes = overridden
 	}
 
-	description, err := c.classesOf(s).DescribeClass(ctx, s.WorkerClass)
+	description, err := s.classes.DescribeClass(ctx, s.WorkerClass)
 	s.describeErr = err
 	s.suggestsWorkers = slices.Contains(description.Capabilities, worker.CapabilitySuggestsWorkers)
-	leavesPython := pythonIsOptIn && len(s.Runtimes) == 0 && !c.hasPythonClass(s)
+	leavesPython := pythonIsOptIn && len(s.Runtimes) == 0 && !set.hasPythonClass(s)
 	switch {
 	case err != nil && (ctx.Err() != nil || (s.Version != "" && s.onThisMachine())):
 		return errors.Join(classConfigErrors(s.field("WorkerClass"), s.attribute(err, settings))...)
 	case err != nil: // its workers report the error, unless their hosts have the class
-		c.log.Debug("cannot describe worker class", "class", s.WorkerClass, "error", err)
+		set.log.Debug("cannot describe worker class", "class", s.WorkerClass, "error", err)
 		if leavesPython && !s.onThisMachine() {
 			s.worker.Runtimes = []string{goRuntime}
-			c.log.Warn("worker class cannot be described on this machine, so the pool runs only Go functions; "+
+			set.log.Warn("worker class cannot be described on this machine, so the pool runs only Go functions; "+
 				"set the pool's runtimes to choose others", "pool", s.Name, "class", s.WorkerClass)
 		}
 		return nil
 	}
 
-	if err := c.checkBuiltinVersions(ctx, s, classes); err != nil {
+	if err := set.checkBuiltinVersions(ctx, s, classes); err != nil {
 		return err
 	}
 	if len(description.Runtimes) == 0 { // optional for plugins that do not use the SDK
 		return nil
 	}
 
-	if err := s.checkRuntimes(description, c.options.Worker.Runtimes); err != nil {
+	if err := s.checkRuntimes(description, set.options.Worker.Runtimes); err != nil {
 		return err
 	}
 
@@ -110,13 +114,13 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 }
 
 // checkBuiltinVersions rejects a version for a built-in class. Plugins are checked when they are described.
-func (c *LocalCluster) checkBuiltinVersions(ctx context.Context, s *poolSettings, classes []poolClass) error {
+func (set *pluginSet) checkBuiltinVersions(ctx context.Context, s *poolSettings, classes []poolClass) error {
 	for _, class := range classes {
 		if class.version == "" {
 			continue
 		}
 
-		d, err := c.classesOf(s).DescribeClass(ctx, class.name)
+		d, err := s.classes.DescribeClass(ctx, class.name)
 		if err == nil && !catalog.HasVersion(d.Version, class.version) {
 			return field.Errorf("%s is %s, but the built-in class %s is part of gdask and has no other versions; remove it",
 				s.field("Version"), s.Version, class.name)
@@ -126,13 +130,13 @@ func (c *LocalCluster) checkBuiltinVersions(ctx context.Context, s *poolSettings
 }
 
 // hasPythonClass reports whether one of the pool's classes is python, dask or written in Python.
-func (c *LocalCluster) hasPythonClass(s *poolSettings) bool {
+func (set *pluginSet) hasPythonClass(s *poolSettings) bool {
 	if strings.ContainsAny(s.WorkerClass, ".:") { // an import path, which need not be valid on this machine
 		return true
 	}
 
 	return slices.ContainsFunc(plugins.SplitClasses(s.WorkerClass), func(name string) bool {
-		e, err := c.classesOf(s).Resolve(name)
+		e, err := s.classes.Resolve(name)
 		return err == nil && e.Builtin && (e.Python != nil || name == worker.Python || name == worker.Dask)
 	})
 }
@@ -249,33 +253,19 @@ func (s *poolSettings) initialDescription(address string) state.WorkerPool {
 
 // declarePools tells the scheduler which workers to expect, so that it knows from the
 // first task on whether anything can run it.
-func (c *LocalCluster) declarePools(ctx context.Context) error {
-	_, err := c.scheduler.PoolLoads(ctx, c.describedPools())
+func (a *agent) declarePools(ctx context.Context) error {
+	_, err := a.scheduler.PoolLoads(ctx, a.describedPools())
 	return err
 }
 
-func (c *LocalCluster) describedPools() []state.WorkerPool {
-	pools := make([]state.WorkerPool, len(c.settings))
-	for i := range c.settings {
-		pools[i] = c.settings[i].initialDescription(c.scheduler.Address())
-		if c.options.hasJournal() { // it may have been scaled before the restart
+func (a *agent) describedPools() []state.WorkerPool {
+	planned := a.currentRevision().pools
+	pools := make([]state.WorkerPool, len(planned))
+	for i := range planned {
+		pools[i] = planned[i].initialDescription(a.scheduler.Address())
+		if a.options.hasJournal() { // it may have been scaled before the restart
 			pools[i].Maximum = max(pools[i].Maximum, 1)
 		}
 	}
 	return pools
-}
-
-// closeClasses closes the worker classes of the cluster and of its pools.
-func (c *LocalCluster) closeClasses(ctx context.Context) error {
-	errs := make([]error, len(c.settings))
-	var closing sync.WaitGroup
-	for i, s := range c.settings {
-		if s.classes != nil {
-			closing.Go(func() { errs[i] = s.classes.Close(ctx) })
-		}
-	}
-
-	err := c.classes.Close(ctx)
-	closing.Wait()
-	return errors.Join(append(errs, err)...)
 }

@@ -68,8 +68,9 @@ func startDescribed(t *testing.T, o LocalOptions) (settings []poolSettings, decl
 		workers := newFakeWorkers()
 		s := &poolRecorder{fakeScheduler: &fakeScheduler{workers: workers}}
 		c := newCluster(o, settings, s, describedWorkers{workers})
-		c.managers = &fakeManager{}
-		err = errors.Join(c.start(t.Context()), c.Close())
+		c.base.managers = &fakeManager{}
+		err = errors.Join(c.start(t.Context(), func() {}), c.Close())
+		settings = c.base.pools
 		declared = s.pools
 	})
 

@@ -25,7 +25,7 @@ type poolIdentity struct {
 
 // host returns the classes that start the pool's workers, or nil if a test has substituted a fake.
 func (s *poolSettings) host() *plugins.WorkerClasses {
-	host, _ := s.owner.classesOf(s).(*plugins.WorkerClasses)
+	host, _ := s.classes.(*plugins.WorkerClasses)
 	return host
 }
 

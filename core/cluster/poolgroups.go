@@ -44,15 +44,14 @@ type Group struct {
 	Explain func(error) error // rewrites errors that name the options
 }
 
-// poolGroups runs the groups of a cluster. Each is a LocalCluster with its own pools, worker classes
-// and managers, and with the scheduler and journal of the parent, which also scales the pools.
+// poolGroups adds the pools of a plan to the agent for as long as batches need them.
 type poolGroups struct {
 	*Groups
-	parent    *LocalCluster
+	agent     *agent
 	scheduler *scheduler.Scheduler
 
 	lock     chan struct{} // guards the fields below; held during startup, and while a group starts or stops
-	running  map[string]*LocalCluster
+	running  map[string]*pluginSet
 	usedAt   map[string]time.Time
 	failedAt map[string]time.Time
 	order    []string        // the running groups, oldest first
@@ -60,13 +59,13 @@ type poolGroups struct {
 	latest   string          // the group of the latest submit
 }
 
-func newPoolGroups(c *LocalCluster, groups *Groups) *poolGroups {
+func newPoolGroups(a *agent, groups *Groups, s *scheduler.Scheduler) *poolGroups {
 	g := &poolGroups{
 		Groups:    groups,
-		parent:    c,
-		scheduler: c.scheduler.(*scheduler.Scheduler),
+		agent:     a,
+		scheduler: s,
 		lock:      make(chan struct{}, 1),
-		running:   map[string]*LocalCluster{},
+		running:   map[string]*pluginSet{},
 		usedAt:    map[string]time.Time{},
 		failedAt:  map[string]time.Time{},
 	}
@@ -98,18 +97,18 @@ func (c clientPools) StartGroup(ctx context.Context, name string) error {
 		}
 
 		g.latest = name
-		if g.needed, err = g.scheduler.BatchGroups(ctx); err == nil {
-			g.needed[name] = true
-			g.publishPools()
+		if g.needed, err = g.scheduler.BatchGroups(ctx); err != nil {
+			return err
 		}
-		return err
+		g.needed[name] = true
+		return g.apply(ctx)
 	})
 }
 
 // BatchGroups returns the groups of all stored batches, and for each whether a batch needs it now.
 // The cluster must use [Groups].
-func (c *LocalCluster) BatchGroups(ctx context.Context) (map[string]bool, error) {
-	return c.groups.scheduler.BatchGroups(ctx)
+func (a *agent) BatchGroups(ctx context.Context) (map[string]bool, error) {
+	return a.groups.scheduler.BatchGroups(ctx)
 }
 
 func (g *poolGroups) withLock(ctx context.Context, fn func() error) error {
@@ -124,7 +123,7 @@ func (g *poolGroups) withLock(ctx context.Context, fn func() error) error {
 
 // restore starts the groups that have work, or jobs from before a restart.
 func (g *poolGroups) restore(ctx context.Context) error {
-	if j := g.parent.journal; j != nil {
+	if j := g.agent.journal; j != nil {
 		previous := slices.Clone(j.previous)
 
 		// Until the default group has started, its workers look like ones that were added by hand.
@@ -150,7 +149,7 @@ func (g *poolGroups) run() {
 	<-g.lock
 	defer func() { g.lock <- struct{}{} }()
 
-	ctx := g.parent.ctx
+	ctx := g.agent.ctx
 	for wait.Sleep(ctx, groupCheckInterval) == nil {
 		_ = g.withLock(ctx, func() error { return g.reconcile(ctx) }) // fails only during shutdown
 	}
@@ -176,8 +175,7 @@ func (g *poolGroups) reconcile(ctx context.Context) error {
 	}
 
 	g.needed = needed
-	g.publishPools()
-	return nil
+	return g.apply(ctx)
 }
 
 func (g *poolGroups) useOrReport(ctx context.Context, name string) {
@@ -188,7 +186,7 @@ func (g *poolGroups) useOrReport(ctx context.Context, name string) {
 	if err := g.use(ctx, name); err != nil && ctx.Err() == nil {
 		g.failedAt[name] = time.Now()
 		g.scheduler.SetGroupProblem(name, fmt.Sprintf("%v; trying again every %v", err, groupRetryDelay))
-		g.parent.log.Warn("failed to start the pools of a batch", "group", name, "error", err)
+		g.agent.log.Warn("failed to start the pools of a batch", "group", name, "error", err)
 	}
 }
 
@@ -216,98 +214,89 @@ func (g *poolGroups) start(ctx context.Context, name string, config Group) error
 	ctx, cancel := config.Options.WithStartTimeout(ctx, groupStartTimeout)
 	defer cancel()
 
-	config.Options.Plugins.Group = name
-	group, err := g.assemble(config.Options)
+	p, err := g.plan(name, config)
 	if err != nil {
 		return err
 	}
-	g.running[name] = group
+	set, err := newPluginSet(p, nil, g.agent.log, g.agent.workerExited)
+	if err != nil {
+		return err
+	}
+
+	g.agent.keep(set)
+	g.running[name] = set
 	g.order = append(g.order, name)
 
-	if err := errors.Join(group.resolveClasses(ctx)...); err != nil {
+	if err := errors.Join(set.resolveClasses(ctx)...); err != nil {
 		return err
 	}
-	if err := group.checkClassConfigs(ctx); err != nil {
+	if err := set.checkClassConfigs(ctx); err != nil {
 		return err
 	}
 
-	isRemote := false
-	for i := range group.settings {
-		s := &group.settings[i]
+	var listener string
+	if hasRemotePools(set) {
+		if listener, err = g.listenForJobs(ctx, set.options.Scheduler.Listen[0]); err != nil {
+			return fmt.Errorf("listen for jobs: %w; set cluster.host or cluster.interface", err)
+		}
+	}
+
+	// The checks above refer to the pools by their configured names.
+	for i := range set.pools {
+		s := &set.pools[i]
 		s.group = name
+		s.listener = listener
 		s.sharing = config.Sharing
 		if name != g.Default {
 			s.prefix = cmp.Or(name, "earlier")
 			s.Name = strings.Trim(s.prefix+"-"+s.Name, "-")
 		}
-
-		s.joinFamily(g.parent.allPools()) //nolint:contextcheck // pools have their own context
-		isRemote = isRemote || !s.onThisMachine()
+		s.joinFamily(g.agent.allPools()) //nolint:contextcheck // pools have their own context
 	}
 
-	if isRemote {
-		if group.options.ContactAddress, err = g.listenForJobs(ctx, group.options.Scheduler.Listen[0]); err != nil {
-			return fmt.Errorf("listen for jobs: %w; set cluster.host or cluster.interface", err)
-		}
+	err = g.apply(ctx)
+	if err == nil && !hasRemotePools(set) {
+		err = g.agent.awaitStart(ctx, name)
 	}
 
-	err = group.startPools(ctx, group.settings)
-	g.publishPools()
-	if err == nil && !isRemote {
-		err = group.awaitStart(ctx)
-	}
-
-	g.parent.scaleByLoad() //nolint:contextcheck // the scheduler must know the pools before it accepts the batch
+	g.agent.scaleByLoad() //nolint:contextcheck // the scheduler must know the pools before it accepts the batch
 	return err
 }
 
-// assemble creates a group without starting it.
-func (g *poolGroups) assemble(o LocalOptions) (*LocalCluster, error) {
+func hasRemotePools(set *pluginSet) bool {
+	return slices.ContainsFunc(set.pools, func(s poolSettings) bool { return !s.onThisMachine() })
+}
+
+// plan returns a group's plan, which has the agent's options for all that concerns the scheduler.
+func (g *poolGroups) plan(name string, config Group) (plan, error) {
+	o := config.Options
 	if err := o.RejectSend("batches run in the directory and environment that they were submitted from"); err != nil {
-		return nil, err
+		return plan{}, err
 	}
 
-	c := g.parent
-	o.Name = c.options.Name
-	o.Logger = c.options.Logger
-	o.Security = c.options.Security
-	o.Plugins.Output = c.options.Plugins.Output
-	o.Plugins.Protocols = c.options.Plugins.Protocols
-	o.Scheduler.Transports = c.options.Scheduler.Transports
-	o.Scheduler.Programs = c.options.Scheduler.Programs
-
-	o, pools, err := o.withDefaults(machine.LocalCapacity())
-	if err != nil {
-		return nil, err
-	}
-
-	settings, err := o.pluginSettings()
-	if err != nil {
-		return nil, err
-	}
-
-	group, err := assemble(o, pools, settings, g.scheduler)
-	if err != nil {
-		return nil, err
-	}
-
-	group.isGroup = true
-	group.journal = c.journal
-	group.log = c.log
-	group.changed = c.changed
-	return group, nil
+	own := g.agent.options
+	o.Logger = own.Logger
+	o.Security = own.Security
+	o.Admission = nil
+	o.Plugins.Admission = nil
+	o.Plugins.Group = name
+	o.Plugins.Output = own.Plugins.Output
+	o.Plugins.Protocols = own.Plugins.Protocols
+	o.Scheduler.Transports = own.Scheduler.Transports
+	o.Scheduler.Programs = own.Scheduler.Programs
+	return newPlan(o, machine.LocalCapacity())
 }
 
 // listenForJobs makes the scheduler reachable at the host of the address wanted, and returns the
 // address for jobs. It uses the scheduler's port, which stays the same after a restart.
 func (g *poolGroups) listenForJobs(ctx context.Context, wanted string) (string, error) {
-	o := &g.parent.options
+	o := g.agent.options
 	ownHost, _, ownErr := comm.SplitHostPort(o.Scheduler.Listen[0], 0)
 	host, _, wantedErr := comm.SplitHostPort(wanted, 0)
 	isDefault := net.ParseIP(host).IsUnspecified()
 	hasHosts := ownErr == nil && wantedErr == nil
 	if !hasHosts || o.ContactAddress != "" || host == ownHost || (isDefault && !comm.IsLoopback(o.Scheduler.Listen[0])) {
-		return g.parent.contactAddress(), nil
+		return g.agent.contactAddress(), nil
 	}
 
 	if isDefault { // the wildcard would collide with the loopback listener
@@ -328,12 +317,12 @@ func (g *poolGroups) listenForJobs(ctx context.Context, wanted string) (string, 
 	return comm.Join(scheme, hostPort), err
 }
 
-// publishPools passes the pools of all groups to the parent. A name without a group selects the first
+// apply gives the agent the pools of the running groups. A name without a group selects the first
 // pool that matches, so those in use come first, and remote ones before local ones.
-func (g *poolGroups) publishPools() {
+func (g *poolGroups) apply(ctx context.Context) error {
 	rank := func(name string) int {
 		switch {
-		case g.needed[name] && g.running[name].options.ContactAddress != "":
+		case g.needed[name] && hasRemotePools(g.running[name]):
 			return 0
 		case g.needed[name]:
 			return 1
@@ -343,46 +332,28 @@ func (g *poolGroups) publishPools() {
 		return 3
 	}
 
-	var pools []*workerPool
+	var pools []poolSettings
 	for _, name := range slices.SortedStableFunc(slices.Values(g.order), func(a, b string) int { return rank(a) - rank(b) }) {
-		pools = append(pools, g.running[name].allPools()...)
+		pools = append(pools, g.running[name].pools...)
 	}
-
-	c := g.parent
-	if slices.Equal(pools, c.allPools()) {
-		return
-	}
-
-	c.mu.Lock()
-	c.pools = pools
-	c.mu.Unlock()
-	c.poolsReplaced.Notify()
+	return g.agent.applyPools(ctx, pools)
 }
 
 // stop stops a group's workers and removes it, if it exists.
 func (g *poolGroups) stop(ctx context.Context, name string) {
-	group := g.running[name]
-	if group == nil {
+	set := g.running[name]
+	if set == nil {
 		return
 	}
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 
-	// Jobs that could not be cancelled stay in the journal, for the next process.
-	workersErr := group.stopWorkers(ctx, group.allPools())
-	if workersErr == nil && group.journal != nil {
-		for _, p := range group.allPools() {
-			group.journal.write(&p.saved, nil)
-		}
-	}
-
 	delete(g.running, name)
 	delete(g.usedAt, name)
 	g.order = slices.DeleteFunc(g.order, func(other string) bool { return other == name })
-	g.publishPools()
 
-	if err := errors.Join(workersErr, group.closePlugins(ctx)); err != nil {
-		g.parent.log.Warn("failed to stop the pools of finished batches", "group", name, "error", err)
+	if err := errors.Join(g.apply(ctx), g.agent.release(ctx, set)); err != nil {
+		g.agent.log.Warn("failed to stop the pools of finished batches", "group", name, "error", err)
 	}
 }

@@ -28,7 +28,7 @@ type poolSettings struct {
 	PoolOptions
 	poolIdentity
 
-	owner        *LocalCluster       // the cluster, group or revision whose options and classes it has; set by newCluster
+	owner        *pluginSet          // whose options and plugins it has; nil in a plan
 	worker       worker.StartOptions // per-worker options, except name and scheduler address
 	sharedMemory int64               // bytes split evenly among local workers; 0 with an explicit limit
 	maximum      int                 // number of workers that fit in this machine's memory; 0 if unknown
@@ -38,18 +38,19 @@ type poolSettings struct {
 	// Set for the pools of Groups.
 	group       string
 	prefix      string // of Name
+	listener    string // the scheduler's address for their jobs
 	sharing     Sharing
 	sharedAdapt *scaling.Adaptive // replaces the configured size; see joinFamily
 
 	// Set by resolveClasses.
-	classes  workerClasses       // nil unless the pool has its own settings for its class
+	classes  workerClasses       // the owner's, unless the pool has its own settings for its class
 	runtimes map[string]string   // see state.WorkerPool
 	redactor configjson.Redactor // for text from the pool's manager
 
 	describeErr     error // why the class cannot be described on this machine; set by resolveClasses
 	suggestsWorkers bool  // the class has worker.CapabilitySuggestsWorkers; set by resolveClasses
 
-	environment string // ID of the Python environment that the workers receive, or ""; set by startPools
+	environment string // ID of the Python environment that the workers receive, or ""; set by connectPool
 
 	// Set by poolJournal.takeOver.
 	id       string     // see clustermanager.Pool

@@ -65,14 +65,6 @@ func (s *PoolOptions) forJobs(o LocalOptions) *LocalOptions {
 	return &o
 }
 
-// classesOf returns the worker classes that start a pool's workers.
-func (c *LocalCluster) classesOf(s *poolSettings) workerClasses {
-	if s.classes != nil {
-		return s.classes
-	}
-	return c.classes
-}
-
 // checkSecrets reports the secrets in a plugin's configuration that cannot be read.
 func checkSecrets(option field.Name, config map[string]any) error {
 	return launch.ConfigError(option+".Config", config, configjson.CheckSecrets(config))

@@ -16,8 +16,8 @@ import (
 )
 
 // Pools returns the state of all pools.
-func (c *LocalCluster) Pools() []scaling.Pool {
-	pools := c.allPools()
+func (a *agent) Pools() []scaling.Pool {
+	pools := a.allPools()
 	out := make([]scaling.Pool, len(pools))
 	for i, p := range pools {
 		s := p.snapshot()
@@ -42,10 +42,10 @@ func (c *LocalCluster) Pools() []scaling.Pool {
 // PlannedPools returns the pools with which a cluster with these options would start.
 func (o LocalOptions) PlannedPools() ([]scaling.Pool, error) {
 	o.Logger = hclog.NewNullLogger()
-	_, settings, err := o.withDefaults(machine.LocalCapacity())
+	p, err := newPlan(o, machine.LocalCapacity())
 
-	pools := make([]scaling.Pool, len(settings))
-	for i, s := range settings {
+	pools := make([]scaling.Pool, len(p.pools))
+	for i, s := range p.pools {
 		pools[i] = scaling.Pool{
 			Name:        s.Name,
 			Manager:     s.Manager,
@@ -61,7 +61,7 @@ func (o LocalOptions) PlannedPools() ([]scaling.Pool, error) {
 
 // Workers returns the workers that have joined and are not closing, ordered by pool and
 // worker number.
-func (c *LocalCluster) Workers() []scaling.Worker { return joinedWorkers(c.Pools()) }
+func (a *agent) Workers() []scaling.Worker { return joinedWorkers(a.Pools()) }
 
 // defaultLogLines is the default number of lines that JobLogs returns.
 const defaultLogLines = 100
@@ -69,12 +69,12 @@ const defaultLogLines = 100
 // JobLogs returns the last lines of output from a worker's job, oldest first, even if the
 // worker never joined the scheduler. If lines is 0, it returns up to 100. If the cluster
 // manager has no output for the job, JobLogs falls back to the worker's own log.
-func (c *LocalCluster) JobLogs(ctx context.Context, name string, lines int) ([]string, error) {
+func (a *agent) JobLogs(ctx context.Context, name string, lines int) ([]string, error) {
 	if lines <= 0 {
 		lines = defaultLogLines
 	}
 
-	for _, p := range c.allPools() {
+	for _, p := range a.allPools() {
 		job, address := p.jobOf(name)
 		if job == "" {
 			continue
@@ -85,34 +85,34 @@ func (c *LocalCluster) JobLogs(ctx context.Context, name string, lines int) ([]s
 			return printed, err
 		}
 
-		logged := slices.Clone(c.scheduler.WorkerLogs(ctx)[address])
+		logged := slices.Clone(a.scheduler.WorkerLogs(ctx)[address])
 		slices.Reverse(logged)
 		return p.spec().redactor.Lines(logged[max(0, len(logged)-lines):]), nil
 	}
 
-	return nil, fmt.Errorf("cluster %s has no worker %s; run \"gdask workers\" to list workers", c.options.Name, name)
+	return nil, fmt.Errorf("cluster %s has no worker %s; run \"gdask workers\" to list workers", a.options.Name, name)
 }
 
-func (c *LocalCluster) allPools() []*workerPool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.pools
+func (a *agent) allPools() []*workerPool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.pools
 }
 
 // runningPools returns all pools, or an error if the cluster is closed.
-func (c *LocalCluster) runningPools(verb string) ([]*workerPool, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (a *agent) runningPools(verb string) ([]*workerPool, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	if len(c.pools) == 0 || (c.status != running && c.status != starting) {
-		return nil, fmt.Errorf("cluster %s: cannot %s: cluster is %s", c.options.Name, verb, c.status)
+	if len(a.pools) == 0 || (a.status != running && a.status != starting) {
+		return nil, fmt.Errorf("cluster %s: cannot %s: cluster is %s", a.options.Name, verb, a.status)
 	}
-	return c.pools, nil
+	return a.pools, nil
 }
 
 // findPool returns the named pool and the list of all pools.
-func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*workerPool, err error) {
-	all, err = c.runningPools(verb)
+func (a *agent) findPool(verb, name string) (found *workerPool, all []*workerPool, err error) {
+	all, err = a.runningPools(verb)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -125,9 +125,9 @@ func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*wo
 
 	if len(all) == 1 && all[0].spec().Name == "" {
 		return nil, nil, fmt.Errorf("cluster %s has no pool %q: all workers are in a single unnamed pool",
-			c.options.Name, name)
+			a.options.Name, name)
 	}
-	return nil, nil, fmt.Errorf("cluster %s has no pool %q; available pools: %s", c.options.Name, name, poolNames(all))
+	return nil, nil, fmt.Errorf("cluster %s has no pool %q; available pools: %s", a.options.Name, name, poolNames(all))
 }
 
 func poolNames(pools []*workerPool) string {
@@ -139,7 +139,7 @@ func poolNames(pools []*workerPool) string {
 }
 
 // clientPools exposes the pools to clients through the scheduler.
-type clientPools struct{ *LocalCluster }
+type clientPools struct{ *agent }
 
 // Scale is like ScaleTo, but leaves the history entry to the scheduler, which knows the
 // requester.

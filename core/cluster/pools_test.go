@@ -78,14 +78,14 @@ func twoPools(n int, m *fakeManager) *LocalCluster {
 			worker:      worker.StartOptions{NThreads: 2},
 		},
 	}, &fakeScheduler{workers: workers}, workers)
-	c.managers = m
+	c.base.managers = m
 	return c
 }
 
 func TestPools_StartSkipsQueueWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := twoPools(3, &fakeManager{})
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 
@@ -103,7 +103,7 @@ func TestPools_FrozenManager(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &fakeManager{frozen: make(chan struct{})}
 		c := twoPools(0, m)
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 
@@ -149,7 +149,7 @@ func testJobExit(t *testing.T, cause clustermanager.Cause, removed []string) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &fakeManager{}
 		c := twoPools(1, m)
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 

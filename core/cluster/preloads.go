@@ -126,13 +126,13 @@ func offersPython(s poolSettings) bool {
 
 // assignPreloads removes the Python preloads from local pools without Python if another
 // pool runs them, because all pools share one list.
-func (c *LocalCluster) assignPreloads() {
-	if !slices.ContainsFunc(c.settings, offersPython) {
+func (set *pluginSet) assignPreloads() {
+	if !slices.ContainsFunc(set.pools, offersPython) {
 		return
 	}
 
-	for i := range c.settings {
-		s := &c.settings[i]
+	for i := range set.pools {
+		s := &set.pools[i]
 		if s.onThisMachine() && s.hasDefaultClass() && !offersPython(*s) {
 			names := slices.Clone(s.worker.Preload.Names)
 			s.worker.Preload.Names = slices.DeleteFunc(names, func(name string) bool { return !isGoPreload(name) })

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"reflect"
 	"slices"
@@ -20,38 +21,34 @@ type ProgramCluster struct {
 
 	// Observer is the ID of a client that runs no tasks, or "". Set it before calling any method.
 	Observer string
-
-	// Guarded by changing.
-	waiting bool  // no worker has been started
-	problem error // why they could not start with the expected Python
 }
 
 // LocalForProgram is like [Local]. expected is nil if nothing is known about the program's Python.
 func LocalForProgram(ctx context.Context, o LocalOptions, expected *interpreter.Program) (*ProgramCluster, error) {
-	p := &ProgramCluster{}
-	c, err := startLocal(ctx, o, func(c *LocalCluster) {
-		c.useProgram(expected)
-		c.delaysWorkers = func(ctx context.Context) bool {
-			if c.options.Send == "" {
-				p.problem = c.checkPython(ctx)
-			}
-			p.waiting = c.options.Send != "" || p.problem != nil
-			return p.waiting
-		}
-	})
+	c, err := startLocal(ctx, o, nil, workersPython{isReported: true, program: expected})
 	if err != nil {
 		return nil, err
 	}
+	return &ProgramCluster{LocalCluster: c}, nil
+}
 
-	p.LocalCluster = c
-	return p, nil
+// poolsWithKnownPython returns the set's pools, or none if they must wait for a program to report its Python.
+func (set *pluginSet) poolsWithKnownPython(ctx context.Context) []poolSettings {
+	python := set.python
+	if python.isReported && set.options.Send == "" {
+		python.problem = set.checkPython(ctx)
+	}
+	if python.isReported && (set.options.Send != "" || python.problem != nil) {
+		return nil
+	}
+	return set.pools
 }
 
 // checkPython returns an error if a pool on this machine cannot start, but might with another Python.
-func (c *LocalCluster) checkPython(ctx context.Context) error {
+func (set *pluginSet) checkPython(ctx context.Context) error {
 	needsPython := false
-	for i := range c.settings {
-		s := &c.settings[i]
+	for i := range set.pools {
+		s := &set.pools[i]
 		if !s.onThisMachine() {
 			continue
 		}
@@ -60,7 +57,7 @@ func (c *LocalCluster) checkPython(ctx context.Context) error {
 			if !catalog.IsDotted(name) {
 				continue
 			}
-			if _, err := c.classesOf(s).Resolve(name); err != nil {
+			if _, err := s.classes.Resolve(name); err != nil {
 				return err
 			}
 		}
@@ -68,15 +65,15 @@ func (c *LocalCluster) checkPython(ctx context.Context) error {
 		needsPython = needsPython || s.isForPython() || slices.Contains(s.Runtimes, pythonRuntime)
 	}
 
-	o := c.withProgramPython()
+	o := set.withProgramPython()
 	runsPythonHere := func(s poolSettings) bool { return s.onThisMachine() && offersPython(s) }
-	if slices.ContainsFunc(c.settings, runsPythonHere) {
+	if slices.ContainsFunc(set.pools, runsPythonHere) {
 		if err := o.checkWorkerPreloads(ctx, true); err != nil {
-			return c.explainStart(ctx, err)
+			return cmp.Or(append(set.checkPreloads(ctx), err)...) // the first names the option
 		}
 	}
 
-	if !needsPython || c.python.program != nil {
+	if !needsPython || set.python.program != nil {
 		return nil
 	}
 	_, err := o.runPythonScript(ctx, "")
@@ -88,8 +85,10 @@ func (c *LocalCluster) checkPython(ctx context.Context) error {
 // the workers are in use, because replacing them would lose results.
 func (p *ProgramCluster) UsePython(ctx context.Context, program *interpreter.Program, spec []byte) error {
 	return p.change(ctx, func(ctx context.Context) error {
-		if p.waiting {
-			p.useProgram(program)
+		python := p.base.python
+		if p.isWaiting() {
+			python.program = program
+			p.applyPython()
 			return p.stopWaiting(ctx, spec)
 		}
 
@@ -98,15 +97,16 @@ func (p *ProgramCluster) UsePython(ctx context.Context, program *interpreter.Pro
 			return err
 		}
 
-		sameProgram := reflect.DeepEqual(program, p.python.program)
-		previous := p.python.sentID
-		p.useProgram(program)
+		sameProgram := reflect.DeepEqual(program, python.program)
+		previous := python.sentID
+		python.program = program
+		p.applyPython()
 		if err := p.sendEnvironment(ctx, spec); err != nil {
 			return err
 		}
 
-		return p.replacePools(ctx, func(s *poolSettings) bool {
-			return p.python.sentID != previous || (s.onThisMachine() && !sameProgram)
+		return p.replacePools(ctx, func(s poolSettings) bool {
+			return python.sentID != previous || (s.onThisMachine() && !sameProgram)
 		})
 	})
 }
@@ -117,8 +117,8 @@ func (p *ProgramCluster) UsePython(ctx context.Context, program *interpreter.Pro
 func (p *ProgramCluster) StartForAnyClient(ctx context.Context) error {
 	for {
 		p.changing.Lock()
-		waiting := p.waiting
-		problem := p.problem
+		waiting := p.isWaiting()
+		problem := p.base.python.problem
 		p.changing.Unlock()
 		if !waiting {
 			return nil
@@ -139,18 +139,19 @@ func (p *ProgramCluster) StartForAnyClient(ctx context.Context) error {
 	}
 
 	return p.change(ctx, func(ctx context.Context) error {
-		if !p.waiting {
+		if !p.isWaiting() {
 			return nil
 		}
 		return p.stopWaiting(ctx, nil)
 	})
 }
 
+// isWaiting reports whether the pools have yet to start. If that has failed, the next client tries again.
+func (p *ProgramCluster) isWaiting() bool { return len(p.allPools()) == 0 }
+
 func (p *ProgramCluster) stopWaiting(ctx context.Context, spec []byte) error {
-	p.problem = nil
-	err := p.startWorkers(ctx, spec)
-	p.waiting = len(p.allPools()) == 0 // the next client tries again
-	return p.explainStart(ctx, err)
+	p.base.python.problem = nil
+	return p.explainStart(ctx, p.startWorkers(ctx, p.currentRevision().pools, spec))
 }
 
 // usage returns the scheduler's usage without the observer.
@@ -160,36 +161,25 @@ func (p *ProgramCluster) usage(ctx context.Context) (scheduler.Usage, <-chan str
 	return u, changed, err
 }
 
-// replacePools stops the workers of the matching pools, and starts as many again.
-func (p *ProgramCluster) replacePools(ctx context.Context, matches func(*poolSettings) bool) error {
-	var old []*workerPool
-	var settings []poolSettings
-	for _, pool := range p.allPools() {
-		s := pool.spec().poolSettings
-		if !matches(&s) {
-			continue
-		}
-
-		s.previous = &savedPool{}
-		s.previous.Size = sizeOf(pool.snapshot().Target, pool.adaptive())
-		s.previous.Configured = sizeOf(s.Workers, s.Adapt)
-		old = append(old, pool)
-		settings = append(settings, s)
-	}
-
-	if len(old) == 0 {
+// replacePools stops the matching pools, and starts them again with the sizes that they have now.
+func (p *ProgramCluster) replacePools(ctx context.Context, matches func(poolSettings) bool) error {
+	all := p.runningSettings()
+	if !slices.ContainsFunc(all, matches) {
 		return nil
 	}
 
-	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
-	defer cancel()
-	if err := p.stopWorkers(stopCtx, old); err != nil {
-		return err
+	for i, pool := range p.allPools() {
+		s := &all[i]
+		s.previous = &savedPool{}
+		s.previous.Size = sizeOf(pool.snapshot().Target, pool.adaptive())
+		s.previous.Configured = sizeOf(s.Workers, s.Adapt)
 	}
 
-	if err := p.startPools(ctx, settings); err != nil {
+	if err := p.applyPools(ctx, slices.DeleteFunc(slices.Clone(all), matches)); err != nil {
 		return err
 	}
-	p.poolsReplaced.Notify()
-	return p.explainStart(ctx, p.awaitStart(ctx))
+	if err := p.applyPools(ctx, all); err != nil {
+		return err
+	}
+	return p.explainStart(ctx, p.awaitStart(ctx, ""))
 }

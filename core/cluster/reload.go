@@ -25,8 +25,8 @@ var errSuperseded = errors.New("a later reload has taken its place; `gdask statu
 
 // Reload reads the configuration files and the installed plugins again, and waits until the processes that differ
 // have been replaced. It behaves like gdask.Admin.Reload. If the options have no Source, only plugins can change.
-func (c *LocalCluster) Reload(ctx context.Context, o status.ReloadOptions) (*status.Reload, error) {
-	report, err := c.reloader.StartReload(ctx, o, func(text string) { c.reloader.record(ownProgram, text) })
+func (a *agent) Reload(ctx context.Context, o status.ReloadOptions) (*status.Reload, error) {
+	report, err := a.reloader.StartReload(ctx, o, func(text string) { a.reloader.record(ownProgram, text) })
 	for err == nil {
 		if o.Progress != nil {
 			o.Progress(report)
@@ -37,7 +37,7 @@ func (c *LocalCluster) Reload(ctx context.Context, o status.ReloadOptions) (*sta
 		if report.State != status.ReloadRunning {
 			break
 		}
-		report, err = c.reloader.AwaitReload(ctx, report.ID)
+		report, err = a.reloader.AwaitReload(ctx, report.ID)
 	}
 	return report, err
 }
@@ -48,40 +48,43 @@ func ServeReloads(
 	s *scheduler.Scheduler, o LocalOptions, classes *plugins.WorkerClasses, policies *plugins.AdmissionPlugins,
 ) (stop func(context.Context) error) {
 	o.shareSecurity()
-	o.Scheduler.Admission = policies.Stages()
+	o.Scheduler.Admission = nil // a reload may replace all of them
 
-	c := newCluster(o, nil, s, classes)
-	c.admission = policies
-	c.isStandalone = true
-	c.status = running
-	c.enableReloads()
+	base := &pluginSet{
+		plan:      plan{options: o},
+		classes:   classes,
+		admission: policies,
+		protocols: classes.CommPlugins(),
+		python:    new(workersPython),
+		log:       o.newLog(),
+	}
+	a := newAgent(base, s)
+	a.status = running
+	a.enableReloads()
 
 	return func(ctx context.Context) error {
-		c.beginClosing()
-		c.cancel()
-		c.wg.Wait()
-		return c.reloader.close(ctx)
+		a.beginClosing()
+		a.cancel()
+		a.wg.Wait()
+		return a.release(ctx, a.pluginSets()[1:]...) // the caller closes the first
 	}
 }
 
-// reloader moves a cluster from one revision to the next. This file has the life of a reload, reloadplan.go compares
+// reloader moves an agent from one revision to the next. This file has the life of a reload, reloadplan.go compares
 // a revision with what runs, and reloadpools.go and reloadplugins.go replace the processes.
 type reloader struct {
-	cluster   *LocalCluster
+	*agent
 	scheduler *scheduler.Scheduler
-	first     *revision
 
 	// These belong to the reload in progress. The next one starts only when that has returned.
 	started     []policy            // policies with a process, including those that a rollback would need
 	affected    []*workerPool       // those that have had a rollout since the last commit
 	sizesBefore map[string]poolSize // of the pools that have been resized since the last commit, by name
 
-	mu        sync.Mutex
-	current   *revision            // what a failed reload returns to; set by commit
-	revisions []*revision          // those after the first that may still have processes
-	policies  []policy             // the scheduler consults these; set by usePolicies
-	protocols *plugins.CommPlugins // from the revision that has started the comm plugin
-	runs      []*reloadRun         // oldest first; only the last can be running
+	progressMu sync.Mutex
+	policies   []policy             // the scheduler consults these; set by usePolicies
+	protocols  *plugins.CommPlugins // from the revision that has started the comm plugin
+	runs       []*reloadRun         // oldest first; only the last can be running
 }
 
 // reloadRun is one reload.
@@ -90,40 +93,37 @@ type reloadRun struct {
 	options status.ReloadOptions
 	cancel  context.CancelCauseFunc
 	done    chan struct{}
-	report  status.Reload // guarded by reloader.mu
+	report  status.Reload // guarded by reloader.progressMu
 }
 
 // enableReloads is called once the scheduler and its plugins have started.
-func (c *LocalCluster) enableReloads() {
-	s, isReal := c.scheduler.(*scheduler.Scheduler)
-	classes, hasPlugins := c.classes.(*plugins.WorkerClasses)
-	if !isReal || !hasPlugins { // fakes in tests
+func (a *agent) enableReloads() {
+	s, isReal := a.scheduler.(*scheduler.Scheduler)
+	if !isReal { // a fake in tests
 		return
 	}
 
-	first := &revision{LocalCluster: c, protocols: classes.CommPlugins(), committed: true}
+	first := a.currentRevision()
 	first.consulted = first.policies()
-	c.reloader = &reloader{
-		cluster:     c,
+	a.reloader = &reloader{
+		agent:       a,
 		scheduler:   s,
-		first:       first,
-		current:     first,
 		started:     first.policies(),
 		policies:    first.policies(),
 		protocols:   first.protocols,
 		sizesBefore: map[string]poolSize{},
 	}
 
-	for i := range c.settings {
-		c.settings[i].identify(c.ctx, first.protocols, c.reloader.protocolName())
+	for i := range first.pools {
+		first.pools[i].identify(a.ctx, first.protocols, a.reloader.protocolName())
 	}
-	s.SetReloader(c.reloader)
+	s.SetReloader(a.reloader)
 }
 
 // StartReload implements options.Reloader.
 func (r *reloader) StartReload(ctx context.Context, o status.ReloadOptions, record func(string)) (report *status.Reload, err error) {
-	err = r.cluster.change(ctx, func(ctx context.Context) error {
-		report, err = r.start(ctx, o, record)
+	err = r.change(ctx, func(ctx context.Context) error {
+		report, err = r.begin(ctx, o, record)
 		return err
 	})
 	if err == nil {
@@ -136,12 +136,12 @@ func (r *reloader) StartReload(ctx context.Context, o status.ReloadOptions, reco
 	return nil, fmt.Errorf("nothing was reloaded: %w", err)
 }
 
-func (r *reloader) start(ctx context.Context, o status.ReloadOptions, record func(string)) (*status.Reload, error) {
-	switch c := r.cluster; {
-	case c.groups != nil:
+func (r *reloader) begin(ctx context.Context, o status.ReloadOptions, record func(string)) (*status.Reload, error) {
+	switch {
+	case r.groups != nil:
 		return nil, errors.New("the background cluster gives each batch the workers that it was submitted with; " +
 			"submit it again, or to change the cluster's own plugins, run `gdask stop` first")
-	case !c.isStandalone && len(c.allPools()) == 0:
+	case len(r.allPools()) == 0 && len(r.base.pools) > 0:
 		return nil, errors.New("the cluster's workers are waiting for its program to connect; try again then")
 	}
 
@@ -149,12 +149,12 @@ func (r *reloader) start(ctx context.Context, o status.ReloadOptions, record fun
 		r.hold(true)
 	}
 
-	next, err := r.readRevision(ctx, r.currentRevision())
+	next, err := r.readRevision(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	report := r.plan(ctx, next)
+	report := r.compare(ctx, next)
 	if o.DryRun {
 		return &report, next.close(ctx)
 	}
@@ -177,13 +177,13 @@ func (r *reloader) start(ctx context.Context, o status.ReloadOptions, record fun
 	runCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	run := &reloadRun{target: next, options: o, cancel: cancel, done: make(chan struct{}), report: report}
 
-	r.mu.Lock()
-	r.revisions = append(r.revisions, next)
+	r.keep(next.pluginSet)
+	r.progressMu.Lock()
 	r.runs = append(r.runs[max(0, len(r.runs)-maxKeptReloads):], run)
-	r.mu.Unlock()
+	r.progressMu.Unlock()
 
-	r.cluster.wg.Go(func() {
-		defer context.AfterFunc(r.cluster.ctx, func() { cancel(nil) })() //nolint:contextcheck // only closing the cluster aborts it
+	r.wg.Go(func() {
+		defer context.AfterFunc(r.ctx, func() { cancel(nil) })() //nolint:contextcheck // only closing the cluster aborts it
 		r.finish(run, r.run(runCtx, run))
 	})
 	return &report, nil
@@ -248,11 +248,11 @@ func (r *reloader) commit(ctx context.Context, v *revision) {
 	clear(r.sizesBefore)
 	err := errors.Join(r.removeEmptyPools(ctx, v), r.stopUnusedPolicies(ctx))
 
-	used := map[*LocalCluster]bool{v.LocalCluster: true}
+	used := map[*pluginSet]bool{r.base: true, v.pluginSet: true}
 	for _, p := range r.started {
-		used[p.owner.LocalCluster] = true
+		used[p.owner] = true
 	}
-	for _, p := range r.cluster.allPools() {
+	for _, p := range r.allPools() {
 		used[p.spec().owner] = true
 		for _, w := range p.submittedWorkers() {
 			used[p.specOf(w.job).owner] = true
@@ -261,16 +261,12 @@ func (r *reloader) commit(ctx context.Context, v *revision) {
 
 	r.mu.Lock()
 	r.current = v
-	isUsed := func(v *revision) bool { return used[v.LocalCluster] || v.protocols == r.protocols }
-	unused := slices.DeleteFunc(slices.Clone(r.revisions), isUsed)
-	r.revisions = slices.DeleteFunc(r.revisions, func(v *revision) bool { return !isUsed(v) })
 	r.mu.Unlock()
 
-	for _, old := range unused {
-		err = errors.Join(err, old.close(ctx))
-	}
+	unused := slices.DeleteFunc(r.pluginSets(), func(set *pluginSet) bool { return used[set] || set.protocols == r.protocols })
+	err = errors.Join(err, r.release(ctx, unused...))
 	if err != nil {
-		r.cluster.log.Warn("failed to release an earlier configuration", "error", err)
+		r.log.Warn("failed to release an earlier configuration", "error", err)
 	}
 }
 
@@ -278,8 +274,8 @@ func (r *reloader) finish(run *reloadRun, err error) {
 	defer close(run.done)
 	run.cancel(nil)
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.progressMu.Lock()
+	defer r.progressMu.Unlock()
 
 	if err == nil {
 		run.report.State = status.ReloadDone
@@ -297,9 +293,9 @@ func (r *reloader) finish(run *reloadRun, err error) {
 
 // AwaitReload implements options.Reloader.
 func (r *reloader) AwaitReload(ctx context.Context, id string) (*status.Reload, error) {
-	r.mu.Lock()
+	r.progressMu.Lock()
 	runs := r.runs
-	r.mu.Unlock()
+	r.progressMu.Unlock()
 
 	i := slices.IndexFunc(runs, func(run *reloadRun) bool { return run.report.ID == id })
 	if i < 0 {
@@ -315,9 +311,9 @@ func (r *reloader) AwaitReload(ctx context.Context, id string) (*status.Reload, 
 }
 
 func (r *reloader) reportOf(ctx context.Context, run *reloadRun) *status.Reload {
-	r.mu.Lock()
+	r.progressMu.Lock()
 	report := run.report
-	r.mu.Unlock()
+	r.progressMu.Unlock()
 
 	if report.State == status.ReloadRunning {
 		report.Waiting = r.waitingFor(ctx)
@@ -327,8 +323,8 @@ func (r *reloader) reportOf(ctx context.Context, run *reloadRun) *status.Reload 
 
 // running returns the reload in progress, or nil.
 func (r *reloader) running() *reloadRun {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.progressMu.Lock()
+	defer r.progressMu.Unlock()
 
 	if n := len(r.runs); n > 0 && r.runs[n-1].report.State == status.ReloadRunning {
 		return r.runs[n-1]
@@ -336,28 +332,11 @@ func (r *reloader) running() *reloadRun {
 	return nil
 }
 
-func (r *reloader) currentRevision() *revision {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.current
-}
-
-// laterRevisions returns the revisions after the first. r may be nil.
-func (r *reloader) laterRevisions() []*revision {
-	if r == nil {
-		return nil
-	}
-
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.revisions)
-}
-
 // hold applies to all revisions from the start of a reload until one succeeds. Otherwise a worker that crashes or is
 // added meanwhile would start the new version with the old settings, even after that version has failed.
 func (r *reloader) hold(isHeld bool) {
-	for _, v := range append(r.laterRevisions(), r.first) {
-		v.hold(isHeld)
+	for _, set := range r.pluginSets() {
+		set.hold(isHeld)
 	}
 }
 
@@ -379,12 +358,4 @@ func describeReload(report *status.Reload) string {
 		text += " of " + strings.Join(subjects, ", ")
 	}
 	return strings.Join(append([]string{text}, report.Steps...), "; ")
-}
-
-// close stops the plugins of the later revisions. r may be nil.
-func (r *reloader) close(ctx context.Context) (err error) {
-	for _, v := range r.laterRevisions() {
-		err = errors.Join(err, v.close(ctx))
-	}
-	return err
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// plan compares a validated revision with what runs.
-func (r *reloader) plan(ctx context.Context, next *revision) status.Reload {
+// compare returns what it takes to get from what runs to a validated revision.
+func (r *reloader) compare(ctx context.Context, next *revision) status.Reload {
 	return status.Reload{
 		State:     status.ReloadPlanned,
 		Files:     append([]string{}, next.options.files()...),
@@ -45,7 +45,7 @@ func (r *reloader) Configuration(ctx context.Context) *status.Configuration {
 	if name := r.protocolName(); name != "" {
 		addPlugin(pluginhandshake.KindComm, name, protocols.Started("", name))
 	}
-	if r.cluster.groups != nil { // it cannot be reloaded
+	if r.groups != nil { // it cannot be reloaded
 		return c
 	}
 
@@ -58,14 +58,14 @@ func (r *reloader) Configuration(ctx context.Context) *status.Configuration {
 		}
 	}
 
-	for _, p := range r.cluster.allPools() {
+	for _, p := range r.allPools() {
 		installed := p.spec().installed()
 		c.Outdated = append(c.Outdated, p.outdatedWorkers(&installed)...)
 	}
 
-	r.mu.Lock()
+	r.progressMu.Lock()
 	runs := r.runs
-	r.mu.Unlock()
+	r.progressMu.Unlock()
 	if len(runs) > 0 {
 		c.Reload = r.reportOf(ctx, runs[len(runs)-1])
 	}
@@ -82,8 +82,8 @@ func (s *poolSettings) installed() poolIdentity {
 }
 
 func (r *reloader) runningPlugins() ([]policy, *plugins.CommPlugins) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.progressMu.Lock()
+	defer r.progressMu.Unlock()
 	return r.policies, r.protocols
 }
 
@@ -109,8 +109,8 @@ func (r *reloader) fileChanges(v *revision) []status.Change {
 		add("comm plugin "+name, protocols.Started("", name), v.protocols.Installed(name))
 	}
 
-	for _, p := range r.cluster.allPools() {
-		s := v.poolSettingsOf(p.spec().Name)
+	for _, p := range r.allPools() {
+		s := v.poolNamed(p.spec().Name)
 		if s == nil {
 			continue
 		}
@@ -152,9 +152,9 @@ func (r *reloader) pluginSteps(next *revision) []string {
 }
 
 func (r *reloader) poolSteps(next *revision) (steps []string) {
-	for i := range next.settings {
-		s := &next.settings[i]
-		size := sizeChange(r.currentRevision().poolSettingsOf(s.Name), s)
+	for i := range next.pools {
+		s := &next.pools[i]
+		size := sizeChange(r.currentRevision().poolNamed(s.Name), s)
 		if size != nil && size.adapt != nil {
 			steps = append(steps, fmt.Sprintf("scale %s adaptively", poolTitle(s.Name)))
 		} else if size != nil {
@@ -162,8 +162,8 @@ func (r *reloader) poolSteps(next *revision) (steps []string) {
 		}
 	}
 
-	for _, p := range r.cluster.allPools() {
-		s := next.poolSettingsOf(p.spec().Name)
+	for _, p := range r.allPools() {
+		s := next.poolNamed(p.spec().Name)
 		if s == nil {
 			steps = append(steps, "remove "+poolTitle(p.spec().Name))
 		} else if names := p.outdatedWorkers(&s.poolIdentity); names != nil {
@@ -184,7 +184,7 @@ func poolTitle(name string) string {
 func (r *reloader) unmanagedWorkers(ctx context.Context) []string {
 	connected, _, _ := r.scheduler.Workers(ctx) // it fails only during shutdown
 	managed := map[string]bool{}
-	for _, w := range remainingWorkers(r.cluster.allPools()) {
+	for _, w := range remainingWorkers(r.allPools()) {
 		managed[w.Name] = true
 	}
 
@@ -204,7 +204,7 @@ func (r *reloader) digestOf(v *revision, o status.ReloadOptions) string {
 	for _, p := range v.policies() {
 		parts = append(parts, p.digest())
 	}
-	for _, s := range v.settings {
+	for _, s := range v.pools {
 		parts = append(parts, s.Name, s.Workers, s.Adapt, s.digest())
 	}
 	return digestOf(parts...)

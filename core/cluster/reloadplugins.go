@@ -29,13 +29,13 @@ const (
 // policy is one admission plugin of a revision.
 type policy struct {
 	admission.Stage
-	owner *revision
+	owner *pluginSet
 	index int // in the owner's stages
 }
 
 func (v *revision) policies() (policies []policy) {
 	for i, stage := range v.admission.Stages() {
-		policies = append(policies, policy{Stage: stage, owner: v, index: i})
+		policies = append(policies, policy{Stage: stage, owner: v.pluginSet, index: i})
 	}
 	return policies
 }
@@ -67,14 +67,13 @@ func (r *reloader) usePolicies(ctx context.Context, v *revision) error {
 	}
 
 	// The program's own stages precede the plugins.
-	first := &r.first.options
-	stages := slices.Clone(first.Scheduler.Admission[:len(first.Scheduler.Admission)-len(first.Admission)])
+	stages := slices.Clone(r.options.Scheduler.Admission)
 	for _, p := range v.consulted {
 		stages = append(stages, p.Stage)
 	}
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.progressMu.Lock()
+	defer r.progressMu.Unlock()
 
 	if !slices.Equal(r.policies, v.consulted) {
 		r.policies = v.consulted
@@ -95,7 +94,7 @@ func (r *reloader) stopUnusedPolicies(ctx context.Context) (err error) {
 
 // protocolName returns the scheduler's protocol if the cluster runs a plugin for it, and otherwise "".
 func (r *reloader) protocolName() string {
-	if name := comm.SchemeName(r.scheduler.Address()); r.first.protocols.Runs(name) {
+	if name := comm.SchemeName(r.scheduler.Address()); r.base.protocols.Runs(name) {
 		return name
 	}
 	return ""
@@ -116,7 +115,7 @@ func (r *reloader) useProtocol(ctx context.Context, v *revision, o status.Reload
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), protocolTimeout)
 	defer cancel()
-	defer context.AfterFunc(r.cluster.ctx, cancel)() //nolint:contextcheck // closing the cluster aborts it
+	defer context.AfterFunc(r.ctx, cancel)() //nolint:contextcheck // closing the cluster aborts it
 
 	name := r.protocolName()
 	redactor := configjson.NewRedactor(v.options.Plugins.Protocols[name].Config)
@@ -127,16 +126,16 @@ func (r *reloader) useProtocol(ctx context.Context, v *revision, o status.Reload
 		}
 	}
 
-	if err := r.first.protocols.Replace(ctx, name, v.protocols); err != nil {
+	if err := r.base.protocols.Replace(ctx, name, v.protocols); err != nil {
 		return fmt.Errorf("comm plugin %s could not be replaced: %w", name, err)
 	}
 	if err := r.probeScheduler(ctx); err != nil {
 		err = fmt.Errorf("the new comm plugin %s did not reach the scheduler within %v: %w", name, probeTimeout, redactor.Error(err))
-		return errors.Join(err, r.first.protocols.Replace(ctx, name, previous))
+		return errors.Join(err, r.base.protocols.Replace(ctx, name, previous))
 	}
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.progressMu.Lock()
+	defer r.progressMu.Unlock()
 	r.protocols = v.protocols
 	return nil
 }
@@ -147,10 +146,10 @@ func (r *reloader) probeScheduler(ctx context.Context) error {
 	defer cancel()
 
 	role := security.Worker
-	if r.cluster.isStandalone { // it may have only its own certificate
+	if len(r.base.pools) == 0 { // a scheduler without pools may have only its own certificate
 		role = security.Scheduler
 	}
-	transports, err := r.first.protocols.Transports().WithSecurity(r.first.options.Security, role)
+	transports, err := r.base.protocols.Transports().WithSecurity(r.options.Security, role)
 	if err != nil {
 		return err
 	}

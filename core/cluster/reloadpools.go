@@ -19,33 +19,21 @@ type poolSize struct {
 	adapt   *scaling.Adaptive
 }
 
-// poolNamed returns the running pool with the given name, or nil.
-func (r *reloader) poolNamed(name string) *workerPool {
-	for _, p := range r.cluster.allPools() {
-		if p.spec().Name == name {
-			return p
-		}
-	}
-	return nil
-}
-
 // beginRollouts has each pool start its jobs from a revision, and waits until all have proven that it starts.
 func (r *reloader) beginRollouts(ctx context.Context, v *revision, o status.ReloadOptions) error {
-	c := r.cluster
-	for _, s := range v.settings {
-		if r.poolNamed(s.Name) != nil {
-			continue
+	pools := r.runningSettings()
+	for _, s := range v.pools {
+		if r.poolNamed(s.Name) == nil {
+			s.Workers = 0 // it grows like any other, in finishRollouts
+			s.Adapt = nil
+			pools = append(pools, s)
 		}
-
-		s.Workers = 0 // it grows like any other, in finishRollouts
-		s.Adapt = nil
-		if err := c.startPools(ctx, []poolSettings{s}); err != nil {
-			return err
-		}
-		c.poolsReplaced.Notify()
+	}
+	if err := r.applyPools(ctx, pools); err != nil {
+		return err
 	}
 
-	for _, p := range c.allPools() {
+	for _, p := range r.allPools() {
 		if err := r.beginRollout(ctx, p, v, o); err != nil {
 			return err
 		}
@@ -55,31 +43,25 @@ func (r *reloader) beginRollouts(ctx context.Context, v *revision, o status.Relo
 
 func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision, o status.ReloadOptions) error {
 	spec := p.spec()
-	wanted := v.poolSettingsOf(spec.Name)
+	wanted := v.poolNamed(spec.Name)
 	if wanted != nil {
 		s := *wanted
 		s.id = spec.id
 		s.previous = spec.previous
-		r.cluster.connectPool(&s)
+		r.connectPool(&s)
 
-		_, describe, err := r.cluster.managerOf(ctx, &s)
+		_, describe, err := r.managerOf(ctx, &s)
 		if err != nil {
 			return err
 		}
 		spec = newPoolSpec(s, describe)
 	}
 
-	// A rollback undoes only what has not been committed.
-	failed := map[*LocalCluster]bool{}
-	for _, other := range r.laterRevisions() {
-		failed[other.LocalCluster] = !other.committed
-	}
-
 	// A class that suggests a number of workers has a device for each, and none for one more.
 	e := pool.Reload{Settings: spec.machineSettings, Force: o.Force, NoSurge: o.NoSurge || spec.suggestsWorkers}
 	workers := p.submittedWorkers()
 	for _, w := range workers {
-		isUntouched := v.committed && (w.spec == nil || !failed[w.spec.owner])
+		isUntouched := v.committed && (w.spec == nil || w.spec.owner.committed) // a rollback undoes only the rest
 		if wanted == nil || isUntouched || w.matches(w.name, &spec.poolIdentity) {
 			e.Current = append(e.Current, w.job)
 		}
@@ -87,7 +69,7 @@ func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision,
 
 	// A pool that stays as it is takes no part, or its troubles would hold up a change of a policy or another pool.
 	previous := p.currentSpec.Swap(spec)
-	hasSameSize := sizeChange(r.currentRevision().poolSettingsOf(spec.Name), wanted) == nil
+	hasSameSize := sizeChange(r.currentRevision().poolNamed(spec.Name), wanted) == nil
 	hasSameJobs := previous.digest() == spec.digest() && previous.machineSettings == spec.machineSettings
 	if !slices.Contains(r.affected, p) {
 		if hasSameSize && hasSameJobs && len(e.Current) == len(workers) {
@@ -97,7 +79,7 @@ func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision,
 	}
 
 	p.apply(e) //nolint:contextcheck // the calls are bound to the pool's lifetime
-	r.cluster.triggerLoadCheck()
+	r.triggerLoadCheck()
 	return nil
 }
 
@@ -108,7 +90,7 @@ func (r *reloader) finishRollouts(ctx context.Context, v *revision) error {
 	sizes := map[*workerPool]*poolSize{}
 	for _, p := range r.affected {
 		name := p.spec().Name
-		size := sizeChange(r.currentRevision().poolSettingsOf(name), v.poolSettingsOf(name))
+		size := sizeChange(r.currentRevision().poolNamed(name), v.poolNamed(name))
 
 		before, wasResized := r.sizesBefore[name]
 		if size == nil && wasResized {
@@ -133,7 +115,7 @@ func (r *reloader) finishRollouts(ctx context.Context, v *revision) error {
 			}
 		}
 
-		r.cluster.triggerLoadCheck()
+		r.triggerLoadCheck()
 		if err := r.awaitRollouts(ctx, pools, pool.RolloutDone); err != nil {
 			return err
 		}
@@ -185,7 +167,7 @@ func (p *workerPool) proceed(size *poolSize) error {
 // and batch queues can take days; waitingFor says what is holding it up.
 func (r *reloader) awaitRollouts(ctx context.Context, pools []*workerPool, phase pool.RolloutPhase) error {
 	for {
-		changed := r.cluster.changed.Next()
+		changed := r.changed.Next()
 		isReached := true
 		for _, p := range pools {
 			rollout := p.snapshot().Rollout
@@ -240,8 +222,8 @@ func (r *reloader) keptWorkers() string {
 // waitingFor describes each worker that is on its way in or out.
 func (r *reloader) waitingFor(ctx context.Context) []string {
 	waiting := []string{}
-	tasks := r.cluster.assignedTasks(ctx)
-	for _, p := range r.cluster.allPools() {
+	tasks := r.assignedTasks(ctx)
+	for _, p := range r.allPools() {
 		s := p.snapshot()
 		for _, w := range s.Workers {
 			var text string
@@ -268,24 +250,10 @@ func (r *reloader) waitingFor(ctx context.Context) []string {
 }
 
 // removeEmptyPools closes the pools that a revision lacks, unless they have had to keep a worker.
-func (r *reloader) removeEmptyPools(ctx context.Context, v *revision) (err error) {
-	c := r.cluster
-	for _, p := range c.allPools() {
-		if v.poolSettingsOf(p.spec().Name) != nil || len(p.snapshot().Workers) > 0 {
-			continue
-		}
-
-		c.mu.Lock()
-		c.pools = slices.DeleteFunc(slices.Clone(c.pools), func(other *workerPool) bool { return other == p })
-		c.mu.Unlock()
-		c.poolsReplaced.Notify()
-
-		err = errors.Join(err, c.stopWorkers(ctx, []*workerPool{p}))
-		if c.journal != nil {
-			c.journal.write(&p.saved, nil)
-		}
-	}
-	return err
+func (r *reloader) removeEmptyPools(ctx context.Context, v *revision) error {
+	return r.applyPools(ctx, slices.DeleteFunc(r.runningSettings(), func(s poolSettings) bool {
+		return v.poolNamed(s.Name) == nil && len(r.poolNamed(s.Name).snapshot().Workers) == 0
+	}))
 }
 
 // startDrain performs a pool's action. The caller must hold p.mu.

@@ -34,7 +34,7 @@ func TestRemoteWorkers_Requirements(t *testing.T) {
 		c.scheduler.(*fakeScheduler).address = address
 		c.options.Security = owner
 
-		_, describe, err := c.managerOf(t.Context(), &c.settings[1])
+		_, describe, err := c.managerOf(t.Context(), &c.base.pools[1])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,10 +64,9 @@ func TestRemoteWorkers_TokenForAddedListener(t *testing.T) {
 	c := twoPools(1, &fakeManager{})
 	c.scheduler.(*fakeScheduler).address = "tcp://127.0.0.1:1"
 	c.options.Security = security.Options{TokenFile: filepath.Join(t.TempDir(), "gdask", "token")}
-	c.options.ContactAddress = "tcp://10.0.0.1:1"
-	c.isGroup = true
 
-	s := &c.settings[1]
+	s := &c.base.pools[1]
+	s.listener = "tcp://10.0.0.1:1"
 	if err := c.addTokenToJobs(s); err != nil || s.worker.Security.Token == "" {
 		t.Errorf("jobs get the token %q, %v", s.worker.Security.Token, err)
 	}
@@ -125,10 +124,10 @@ func TestManager_LogsJobChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := twoPools(1, nil)
 		printed := new(testoutput.Buffer)
-		c.managers = strictManager{&fakeManager{}}
+		c.base.managers = strictManager{&fakeManager{}}
 		c.log.Logger = hclog.New(&hclog.LoggerOptions{Output: printed, Level: hclog.Debug})
 
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 

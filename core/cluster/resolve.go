@@ -2,9 +2,6 @@ package cluster
 
 import (
 	"cmp"
-	"crypto/rand"
-	"encoding/hex"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -13,8 +10,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/gdask/gdask/builtin/cluster/slurm"
-	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
@@ -24,46 +19,6 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/worker"
 )
-
-// withDefaults returns the options with all defaults applied, and the settings for each
-// pool. Some defaults depend on the machine.
-func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSettings, error) {
-	o.Logger = o.logger()
-
-	deprecatedErr := o.ReplaceDeprecated(func(_ field.Name, advice error) { o.Logger.Warn("option " + advice.Error()) })
-	o.shareSecurity()
-
-	pools, poolsErr := o.pools()
-	isInProcess := !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.isInProcess() })
-	blockedErr := o.checkBlocked()
-
-	// Choosing this manager must be all that it takes. A token or certificates protect the address.
-	usesAllocation := slices.ContainsFunc(pools, func(p PoolOptions) bool { return p.Manager == slurm.AllocationName })
-	if usesAllocation && o.Host+o.Interface == "" && len(o.Scheduler.Listen) == 0 {
-		o.Host = "0.0.0.0"
-	}
-
-	addressErr := o.setAddress(isInProcess)
-	if err := errors.Join(deprecatedErr, blockedErr, poolsErr, addressErr); err != nil {
-		return o, nil, err
-	}
-	if err := errors.Join(o.checkReachable(isInProcess), o.checkContact(pools), o.checkSend()); err != nil {
-		return o, nil, err
-	}
-
-	if o.Name == "" {
-		var b [4]byte
-		_, _ = rand.Read(b[:]) // never fails
-		o.Name = hex.EncodeToString(b[:])
-	}
-
-	if err := o.checkMemory(); err != nil {
-		return o, nil, err
-	}
-
-	settings, err := o.poolSettings(pools, worker.StartOptions{Options: o.Worker}, m)
-	return o, settings, err
-}
 
 func (o *LocalOptions) checkMemory() error {
 	if memory := o.Worker.Memory; memory != nil {

@@ -23,49 +23,49 @@ import (
 // workers before it exits. If no other worker can take them, it keeps running and Settled
 // returns an error. Scaling to 0 stops all workers and discards their results, which are
 // recomputed once workers are available again.
-func (c *LocalCluster) Scale(n int) error {
+func (a *agent) Scale(n int) error {
 	if n < 0 {
-		return fmt.Errorf("cluster %s: cannot scale to %d workers: count must not be negative", c.options.Name, n)
+		return fmt.Errorf("cluster %s: cannot scale to %d workers: count must not be negative", a.options.Name, n)
 	}
 
-	pools, err := c.runningPools("scale")
+	pools, err := a.runningPools("scale")
 	if err != nil {
 		return err
 	}
 	if len(pools) > 1 {
 		return fmt.Errorf("cluster %s has multiple pools (%s); use ScaleTo to scale one by name",
-			c.options.Name, poolNames(pools))
+			a.options.Name, poolNames(pools))
 	}
-	return c.ScaleTo(pools[0].spec().Name, scaling.Target{Workers: n})
+	return a.ScaleTo(pools[0].spec().Name, scaling.Target{Workers: n})
 }
 
 // ScaleTo is like Scale but sets the target of the named pool. In a cluster without named
 // pools, name is "". It disables adaptive scaling for the pool.
-func (c *LocalCluster) ScaleTo(name string, target scaling.Target) error {
-	if err := c.scaleTo(name, target); err != nil {
+func (a *agent) ScaleTo(name string, target scaling.Target) error {
+	if err := a.scaleTo(name, target); err != nil {
 		return err
 	}
 
-	c.scheduler.RecordChange(state.Changed{
+	a.scheduler.RecordChange(state.Changed{
 		Type: status.Scaled,
 		By:   ownProgram,
 		Text: workers.DescribeScale(name, target),
 	})
-	return c.journal.sync(c.ctx)
+	return a.journal.sync(a.ctx)
 }
 
 // ownProgram identifies direct callers of the cluster's methods in the history.
 const ownProgram = "the program running the cluster"
 
-func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
-	p, pools, err := c.findPool("scale", name)
+func (a *agent) scaleTo(name string, target scaling.Target) error {
+	p, pools, err := a.findPool("scale", name)
 	if err != nil {
 		return err
 	}
 
 	n, err := p.spec().size().Workers(target)
 	if err != nil {
-		return fmt.Errorf("cluster %s: %w", c.options.Name, err)
+		return fmt.Errorf("cluster %s: %w", a.options.Name, err)
 	}
 
 	othersEmpty := !slices.ContainsFunc(pools, func(o *workerPool) bool { return o != p && o.snapshot().Target > 0 })
@@ -75,23 +75,23 @@ func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 		Reason:      fmt.Sprintf("manually scaled to %d", n),
 	})
 
-	defer c.triggerLoadCheck()
+	defer a.triggerLoadCheck()
 	return p.scaleFamily(name, pools)
 }
 
 // WaitForWorkers blocks until at least n workers have joined. It returns an error if the
 // cluster shuts down, workers fail to start, or ctx is done.
-func (c *LocalCluster) WaitForWorkers(ctx context.Context, n int) error {
+func (a *agent) WaitForWorkers(ctx context.Context, n int) error {
 	if n < 1 {
-		return fmt.Errorf("cluster %s: cannot wait for %d workers: count must be at least 1", c.options.Name, n)
+		return fmt.Errorf("cluster %s: cannot wait for %d workers: count must be at least 1", a.options.Name, n)
 	}
-	return c.waitUntil(ctx, func(s progress) (bool, int) { return s.running >= n, n })
+	return a.waitUntil(ctx, func(s progress) (bool, int) { return s.running >= n, n })
 }
 
 // Settled blocks until every pool has reached its target size. It returns the same errors
 // as WaitForWorkers.
-func (c *LocalCluster) Settled(ctx context.Context) error {
-	return c.waitUntil(ctx, func(s progress) (bool, int) { return s.running == s.target && s.other == 0, s.target })
+func (a *agent) Settled(ctx context.Context) error {
+	return a.waitUntil(ctx, func(s progress) (bool, int) { return s.running == s.target && s.other == 0, s.target })
 }
 
 // progress compares a cluster's workers with its target.
@@ -104,7 +104,7 @@ type progress struct {
 	err      error // why the target cannot be reached
 }
 
-func (c *LocalCluster) progress() progress { return progressOf(c.allPools()) }
+func (a *agent) progress() progress { return progressOf(a.allPools()) }
 
 func progressOf(pools []*workerPool) (total progress) {
 	for _, p := range pools {
@@ -153,20 +153,20 @@ func (p *workerPool) failure(s *pool.State) error {
 
 // waitUntil blocks until done returns true. done also returns the expected worker count,
 // for the error message.
-func (c *LocalCluster) waitUntil(ctx context.Context, done func(progress) (bool, int)) error {
+func (a *agent) waitUntil(ctx context.Context, done func(progress) (bool, int)) error {
 	start := time.Now()
 	for {
-		changed := c.changed.Next()
-		status := c.Status()
-		s := c.progress()
+		changed := a.changed.Next()
+		status := a.Status()
+		s := a.progress()
 		ok, want := done(s)
 		switch {
 		case ok:
 			return nil
 		case status != running && status != starting:
-			return fmt.Errorf("cluster %s: cannot wait for workers: cluster is %s", c.options.Name, status)
+			return fmt.Errorf("cluster %s: cannot wait for workers: cluster is %s", a.options.Name, status)
 		case s.err != nil && s.stopping == 0:
-			return fmt.Errorf("cluster %s: %w", c.options.Name, s.err)
+			return fmt.Errorf("cluster %s: %w", a.options.Name, s.err)
 		}
 
 		select {

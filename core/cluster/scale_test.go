@@ -15,7 +15,7 @@ import (
 
 func TestScale_RetiresBeforeStopping(t *testing.T) {
 	c, s, workers := newFake(t, 4)
-	if err := c.start(t.Context()); err != nil {
+	if err := c.start(t.Context(), func() {}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -77,7 +77,7 @@ func TestScale_RetiresBeforeStopping(t *testing.T) {
 
 func TestScale_UpCancelsRetirement(t *testing.T) {
 	c, s, workers := newFake(t, 2)
-	if err := c.start(t.Context()); err != nil {
+	if err := c.start(t.Context(), func() {}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -112,7 +112,7 @@ func TestScale_UpCancelsRetirement(t *testing.T) {
 func TestScale_DeathDuringFailedRetirement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s, workers := newFake(t, 3)
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 
@@ -144,7 +144,7 @@ func TestStart_Cancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 
 	cancel()
-	if err := c.start(ctx); !errors.Is(err, context.Canceled) {
+	if err := c.start(ctx, func() {}); !errors.Is(err, context.Canceled) {
 		t.Errorf("start: %v", err)
 	}
 	if err := c.Close(); err != nil {
@@ -159,7 +159,7 @@ func TestStart_SchedulerShutsDown(t *testing.T) {
 		s.done = make(chan struct{})
 		close(s.done)
 
-		err := errors.Join(c.start(t.Context()), c.Close())
+		err := errors.Join(c.start(t.Context(), func() {}), c.Close())
 		if err == nil || !strings.Contains(err.Error(), "shut down when 0 of 2") {
 			t.Errorf("start: %v", err)
 		}
@@ -171,7 +171,7 @@ func TestStart_LogsWait(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c, _, workers := newFake(t, 2)
 			workers.slow = starting
-			if err := errors.Join(c.start(t.Context()), c.Close()); err != nil {
+			if err := errors.Join(c.start(t.Context(), func() {}), c.Close()); err != nil {
 				t.Fatal(err)
 			}
 			if got := strings.Count(strings.Join(c.Logs()["Cluster"], "\n"), "waiting for workers to start"); got != want {
@@ -192,7 +192,7 @@ func TestStart_LogsWaitReason(t *testing.T) {
 		{State: scaling.Queued, Reason: "no image"},
 	}}}}
 
-	if got := c.startReasons(); !slices.Equal(got, []string{"a gets a copy", "no image"}) {
+	if got := startReasons(c.allPools()); !slices.Equal(got, []string{"a gets a copy", "no image"}) {
 		t.Errorf("the reasons are %q", got)
 	}
 }
@@ -204,7 +204,7 @@ func TestClose_LogsWait(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, s, workers := newFake(t, 2)
-			if err := c.start(t.Context()); err != nil {
+			if err := c.start(t.Context(), func() {}); err != nil {
 				t.Fatal(err)
 			}
 			s.tasks = map[string][]string{"fake://w0": {"sum"}, "fake://w1": {"count-1", "count-2"}}
@@ -236,7 +236,7 @@ func TestClose_LogsWait(t *testing.T) {
 func TestClose_NoBlameWithoutTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, workers := newFake(t, 1)
-		if err := c.start(t.Context()); err != nil {
+		if err := c.start(t.Context(), func() {}); err != nil {
 			t.Fatal(err)
 		}
 		workers.all[0].ending = 2 * slowStopThreshold

@@ -49,24 +49,24 @@ func (o LocalOptions) PluginWarnings() []error {
 // checkInstalled returns an error if workers are about to start on this machine without their
 // class, or with a build that fails its checksum. A pool that starts empty only gets a warning,
 // since the class may be installed in time.
-func (c *LocalCluster) checkInstalled() error {
-	for i := range c.settings {
-		s := &c.settings[i]
+func (set *pluginSet) checkInstalled(pools []poolSettings) error {
+	for i := range pools {
+		s := &pools[i]
 		if s.describeErr == nil || !s.onThisMachine() {
 			continue
 		}
 
 		if start, ok := errors.AsType[*process.StartError](s.describeErr); ok && start.Reason == process.ReasonChecksum && s.Workers > 0 {
-			return field.Errorf("%s: %w", c.classField(s), s.describeErr)
+			return field.Errorf("%s: %w", set.classField(s), s.describeErr)
 		}
 
 		for _, name := range plugins.SplitClasses(s.WorkerClass) {
-			_, err := c.classesOf(s).Resolve(name)
+			_, err := s.classes.Resolve(name)
 			if err != nil && s.Workers > 0 {
-				return field.Errorf("%s: %w", c.classField(s), err)
+				return field.Errorf("%s: %w", set.classField(s), err)
 			}
 			if err != nil {
-				c.log.Warn("workers will fail to start", "error", err)
+				set.log.Warn("workers will fail to start", "error", err)
 			}
 		}
 	}
@@ -74,8 +74,8 @@ func (c *LocalCluster) checkInstalled() error {
 }
 
 // classField returns the option that selects a pool's class.
-func (c *LocalCluster) classField(s *poolSettings) field.Name {
-	if s.WorkerClass == WorkerClass(c.options.WorkerClass) {
+func (set *pluginSet) classField(s *poolSettings) field.Name {
+	if s.WorkerClass == WorkerClass(set.options.WorkerClass) {
 		return "WorkerClass"
 	}
 	return s.field("WorkerClass")
@@ -91,8 +91,8 @@ type PluginInfo struct {
 
 // Plugins returns the cluster's worker classes, comm protocol, cluster managers and admission
 // plugins, as they are installed on this machine. It may run each briefly to learn its version.
-func (c *LocalCluster) Plugins(ctx context.Context) []PluginInfo {
-	current := c.reloader.currentRevision()
+func (a *agent) Plugins(ctx context.Context) []PluginInfo {
+	current := a.currentRevision()
 	var all []PluginInfo
 	add := func(p PluginInfo) {
 		if !slices.Contains(all, p) {
@@ -100,18 +100,18 @@ func (c *LocalCluster) Plugins(ctx context.Context) []PluginInfo {
 		}
 	}
 
-	for i := range current.settings {
-		s := &current.settings[i]
+	for i := range current.pools {
+		s := &current.pools[i]
 		for _, name := range plugins.SplitClasses(s.WorkerClass) {
 			add(pluginInfo(ctx, s.host(), pluginhandshake.KindWorker, name))
 		}
 	}
 
-	add(pluginInfo(ctx, current.protocols, pluginhandshake.KindComm, comm.SchemeName(c.scheduler.Address())))
+	add(pluginInfo(ctx, current.protocols, pluginhandshake.KindComm, comm.SchemeName(a.scheduler.Address())))
 
-	for _, s := range current.settings {
+	for _, s := range current.pools {
 		if !s.isLocal() {
-			add(pluginInfo(ctx, c.managers.(*plugins.ClusterManagers), pluginhandshake.KindCluster, s.Manager))
+			add(pluginInfo(ctx, current.managers.(*plugins.ClusterManagers), pluginhandshake.KindCluster, s.Manager))
 		}
 	}
 	for _, name := range current.options.Admission {

@@ -26,7 +26,10 @@ import (
 // workersPython is the own Python of the workers that this process starts, as far as their settings
 // do not determine it.
 type workersPython struct {
-	program *interpreter.Program     // nil unless the cluster is for one program
+	isReported bool  // the cluster is for one program, which is going to report its Python
+	problem    error // why the workers cannot start before that; set by poolsWithKnownPython
+
+	program *interpreter.Program     // what is known of that Python, or nil
 	sentID  string                   // the environment that [LocalOptions].Send has sent, or ""
 	sent    *interpreter.Environment // that environment; nil unless this process starts workers
 	opened  []*interpreter.Environment
@@ -63,34 +66,26 @@ func (p *workersPython) open(ctx context.Context, fetcher *delivery.Fetcher, id 
 }
 
 // close allows the environments to be evicted. Their workers must have exited.
-func (p *workersPython) close() (err error) {
+func (p *workersPython) close(context.Context) (err error) {
 	for _, e := range p.opened {
 		err = errors.Join(err, e.Close())
 	}
 	return err
 }
 
-// useProgram makes new workers on this machine use the program's Python.
-func (c *LocalCluster) useProgram(program *interpreter.Program) {
-	c.python.program = program
-	c.applyPython()
-}
-
-func (c *LocalCluster) applyPython() {
-	c.python.applyTo(c.classes)
-	for i := range c.settings {
-		c.python.applyTo(c.settings[i].classes)
-	}
-
-	for _, v := range c.reloader.laterRevisions() {
-		v.usePythonOf(c)
+// applyPython must follow each change of the workers' Python.
+func (a *agent) applyPython() {
+	for _, set := range a.pluginSets() {
+		for _, classes := range set.allClasses() {
+			set.python.applyTo(classes)
+		}
 	}
 }
 
 // withProgramPython returns the options, changed so that their checks use the program's Python.
-func (c *LocalCluster) withProgramPython() *LocalOptions {
-	o := c.options
-	o.Plugins.Environ = c.python.program.Variables(o.pythonEnviron())
+func (set *pluginSet) withProgramPython() *LocalOptions {
+	o := set.options
+	o.Plugins.Environ = set.python.program.Variables(o.pythonEnviron())
 	return &o
 }
 
@@ -120,19 +115,19 @@ func (o *LocalOptions) RejectSend(reason string) error {
 
 // sendEnvironment takes the snapshot for [LocalOptions].Send and gives it to the scheduler, from
 // which jobs fetch it. spec describes it, or is nil if no program has.
-func (c *LocalCluster) sendEnvironment(ctx context.Context, spec []byte) error {
-	if c.options.Send == "" {
+func (a *agent) sendEnvironment(ctx context.Context, spec []byte) error {
+	if a.options.Send == "" {
 		return nil
 	}
 
 	cancelWarning := logs.WhenSlow(slowStartThreshold, func() {
-		c.log.Warn("still packing the Python that the cluster sends; unchanged files are packed only once")
+		a.log.Warn("still packing the Python that the cluster sends; unchanged files are packed only once")
 	})
 	defer cancelWarning()
 
-	packed, err := c.packEnvironment(ctx, spec)
-	if err == nil && packed.ID != c.python.sentID {
-		err = c.deliverEnvironment(ctx, packed)
+	packed, err := a.currentRevision().packEnvironment(ctx, spec)
+	if err == nil && packed.ID != a.base.python.sentID {
+		err = a.deliverEnvironment(ctx, packed)
 	}
 	if err != nil {
 		return field.Errorf("%s: %w", field.Name("Send"), err)
@@ -140,49 +135,49 @@ func (c *LocalCluster) sendEnvironment(ctx context.Context, spec []byte) error {
 	return nil
 }
 
-func (c *LocalCluster) packEnvironment(ctx context.Context, text []byte) (_ *environment.Packed, err error) {
-	program := c.python.program
-	env := c.options.pythonEnviron()
+func (set *pluginSet) packEnvironment(ctx context.Context, text []byte) (_ *environment.Packed, err error) {
+	program := set.python.program
+	env := set.options.pythonEnviron()
 	path := os.Getenv(interpreter.SpecEnv)
 
 	var warnings []string
 	switch {
 	case text != nil && !program.IsOverruled(env):
-	case path != "" && c.delaysWorkers == nil:
+	case path != "" && !set.python.isReported:
 		text, err = os.ReadFile(path)
 	default:
-		text, warnings, err = interpreter.Describe(ctx, c.options.Send, program, env)
+		text, warnings, err = interpreter.Describe(ctx, set.options.Send, program, env)
 	}
 	if err != nil {
 		return nil, err
 	}
 
 	for _, warning := range warnings {
-		c.log.Warn(strings.TrimPrefix(warning, "warning: "))
+		set.log.Warn(strings.TrimPrefix(warning, "warning: "))
 	}
 
 	var spec environment.Spec
 	if err := json.Unmarshal(text, &spec); err != nil {
 		return nil, fmt.Errorf("invalid description of what to send: %w", err)
 	}
-	if spec.Send != c.options.Send {
-		return nil, fmt.Errorf("%s describes %q instead of %q; unset %s", path, spec.Send, c.options.Send, interpreter.SpecEnv)
+	if spec.Send != set.options.Send {
+		return nil, fmt.Errorf("%s describes %q instead of %q; unset %s", path, spec.Send, set.options.Send, interpreter.SpecEnv)
 	}
-	if err := c.checkTaskSettings(&spec); err != nil {
+	if err := set.checkTaskSettings(&spec); err != nil {
 		return nil, err
 	}
-	return environment.Pack(ctx, c.options.Scheduler.Programs.Store, &spec, nil)
+	return environment.Pack(ctx, set.options.Scheduler.Programs.Store, &spec, nil)
 }
 
 // checkTaskSettings returns an error if a pool might ignore the spec's working directory or variables. A worker
 // never reads the manifest of its own Python, so Dask's workers and plugins of earlier releases could not refuse it.
-func (c *LocalCluster) checkTaskSettings(spec *environment.Spec) error {
+func (set *pluginSet) checkTaskSettings(spec *environment.Spec) error {
 	if spec.Directory == "" && len(spec.Variables) == 0 {
 		return nil
 	}
 
 	builtIn := []string{worker.Subprocess, worker.Threadpool, worker.Python}
-	for _, s := range c.settings {
+	for _, s := range set.pools {
 		for _, class := range plugins.SplitClasses(s.WorkerClass) {
 			if s.mayRunPython() && !slices.Contains(builtIn, class) && !strings.ContainsAny(class, ".:") {
 				return fmt.Errorf("chdir and variables under [tool.gdask] in pyproject.toml cannot be applied to the worker class %q; "+
@@ -193,10 +188,11 @@ func (c *LocalCluster) checkTaskSettings(spec *environment.Spec) error {
 	return nil
 }
 
-func (c *LocalCluster) deliverEnvironment(ctx context.Context, packed *environment.Packed) error {
-	o := worker.StartOptions{Options: c.options.Worker}
-	o.Scheduler = c.scheduler.InProcessAddress()
-	fetcher, closeFetcher, err := c.classes.(*plugins.WorkerClasses).NewFetcher(o)
+func (a *agent) deliverEnvironment(ctx context.Context, packed *environment.Packed) error {
+	set := a.currentRevision()
+	o := worker.StartOptions{Options: set.options.Worker}
+	o.Scheduler = a.scheduler.InProcessAddress()
+	fetcher, closeFetcher, err := set.classes.(*plugins.WorkerClasses).NewFetcher(o)
 	if err != nil {
 		return err
 	}
@@ -204,22 +200,22 @@ func (c *LocalCluster) deliverEnvironment(ctx context.Context, packed *environme
 
 	sender := &delivery.Sender{
 		Call:   fetcher.Call,
-		Store:  c.options.Scheduler.Programs.Store,
-		Report: func(text string) { c.log.Info(text) },
+		Store:  a.options.Scheduler.Programs.Store,
+		Report: func(text string) { a.log.Info(text) },
 	}
 	if err := sender.SendBaseEnvironment(ctx, packed.ID); err != nil {
 		return err
 	}
 
-	if slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.isLocal() && s.mayRunPython() }) {
-		if err := c.python.open(ctx, fetcher, packed.ID, c.options.pythonEnviron()); err != nil {
+	if slices.ContainsFunc(set.pools, func(s poolSettings) bool { return s.isLocal() && s.mayRunPython() }) {
+		if err := a.base.python.open(ctx, fetcher, packed.ID, set.options.pythonEnviron()); err != nil {
 			return err
 		}
-		c.applyPython()
+		a.applyPython()
 	}
 
-	c.python.sentID = packed.ID
-	c.log.Info("sending Python to the workers", "send", c.options.Send, "project", packed.Manifest.Name, "id", packed.ID)
+	a.base.python.sentID = packed.ID
+	a.log.Info("sending Python to the workers", "send", a.options.Send, "project", packed.Manifest.Name, "id", packed.ID)
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 func TestCheckTaskSettings_RefusesClassesThatMayIgnoreThem(t *testing.T) {
 	classes := map[string]bool{"subprocess": false, "python": false, "my.Class": false, "dask": true, "my.Class,audit": true}
 	for class, isRefused := range classes {
-		c := &LocalCluster{settings: []poolSettings{{PoolOptions: PoolOptions{WorkerClass: class}}}}
+		c := &pluginSet{plan: plan{pools: []poolSettings{{PoolOptions: PoolOptions{WorkerClass: class}}}}}
 		if err := c.checkTaskSettings(&environment.Spec{}); err != nil {
 			t.Errorf("%s without settings: %v", class, err)
 		}

@@ -3,30 +3,23 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gdask/gdask/builtin/cluster/slurm"
+	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
-	"github.com/gdask/gdask/sdk/clustermanager"
-	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/logs"
+	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/worker"
 )
-
-// jobDeathTimeout is the default time that a job's worker keeps trying to reach its
-// scheduler. If the cluster is killed, nothing else cancels its batch jobs, and they
-// would hold on to resources that others need. A cluster with a journal can come back, so
-// its workers wait for worker.DefaultDeathTimeout.
-const jobDeathTimeout = time.Minute
 
 // slowStartThreshold is how long to wait before logging that workers have not started yet.
 const slowStartThreshold = 10 * time.Second
@@ -34,155 +27,201 @@ const slowStartThreshold = 10 * time.Second
 // maxReasons is the maximum number of reasons in that log message.
 const maxReasons = 3
 
-// start starts the scheduler and then all workers concurrently, and waits until they are
-// ready. If anything fails, it shuts everything down and returns the first error.
-func (c *LocalCluster) start(ctx context.Context) error {
-	if c.options.Worker.Tuning.NoSharedMemory {
+// startLocal starts a cluster in this process. Unless groups is nil, they replace the pools in o.
+func startLocal(ctx context.Context, o LocalOptions, groups *Groups, python workersPython) (*LocalCluster, error) {
+	releaseStartLock := o.acquireStartLock(ctx)
+	defer releaseStartLock()
+
+	if groups != nil {
+		o.Send = "" // each group reports it
+	}
+
+	p, err := newPlan(o, machine.LocalCapacity())
+	if err := cmp.Or(err, p.checkProgram()); err != nil {
+		return nil, err
+	}
+	if err := p.options.chooseStateDirectory(); err != nil {
+		return nil, err
+	}
+	if err := p.options.chooseIdentity(); err != nil {
+		return nil, err
+	}
+
+	if groups != nil {
+		p.pools = nil
+	}
+	p.warnOfUnusedNodes()
+
+	var a *agent
+	set, err := newPluginSet(p, nil, p.options.newLog(), func(e worker.ExitReport) { a.workerExited(e) })
+	if err != nil {
+		return nil, err
+	}
+	server, err := set.newScheduler() //nolint:contextcheck // requests carry their own contexts
+	if err != nil {
+		return nil, err
+	}
+
+	a = newAgent(set, server)
+	*set.python = python
+	a.applyPython()
+	if groups != nil {
+		a.groups = newPoolGroups(a, groups, server)
+	}
+	if mainCalled.Load() { // Main cancels the program's context on hangup
+		a.releaseOutput = process.HangUpWithoutReader()
+	}
+
+	if err := a.start(ctx, releaseStartLock); err != nil {
+		return nil, err
+	}
+	return &LocalCluster{a}, nil
+}
+
+// start applies the first plan, and waits until its workers are ready. If anything fails, it shuts everything down.
+func (a *agent) start(ctx context.Context, releaseStartLock func()) error {
+	if a.options.Worker.Tuning.NoSharedMemory {
 		sharedmemory.Disable()
 	}
 
-	c.mu.Lock()
-	c.status = starting
-	c.wg.Add(1) // make Close wait for startup
-	c.mu.Unlock()
+	a.mu.Lock()
+	a.status = starting
+	a.wg.Add(1) // make Close wait for startup
+	a.mu.Unlock()
 
-	err := c.startSchedulerAndWorkers(ctx)
-	c.wg.Done()
+	err := a.startInOrder(ctx, releaseStartLock)
+	a.wg.Done()
 	if err == nil {
 		return nil
 	}
 
-	if causes := c.checkMachine(ctx); len(causes) > 0 && ctx.Err() == nil {
+	if causes := a.base.checkMachine(ctx); len(causes) > 0 && ctx.Err() == nil {
 		err = causes[0] // unlike the component's error, this one names the option
 	} else {
-		err = c.explainStart(ctx, err)
+		err = a.explainStart(ctx, err)
 	}
 
-	err = fmt.Errorf("cluster %s failed to start: %w", c.options.Name, err)
-	if c.beginClosing() {
+	err = fmt.Errorf("cluster %s failed to start: %w", a.options.Name, err)
+	if a.beginClosing() {
 		// Keep what an earlier process left for the next attempt, and report the original error.
-		suspend := c.journal != nil && c.journal.resumed
-		_ = c.shutDown(context.WithoutCancel(ctx), failed, suspend)
+		suspend := a.journal != nil && a.journal.resumed
+		_ = a.shutDown(context.WithoutCancel(ctx), failed, suspend)
 	}
 	return err
 }
 
-// explainStart replaces a component's error with one that names the option at fault, if there is one.
-func (c *LocalCluster) explainStart(ctx context.Context, err error) error {
-	if err == nil {
-		return nil
-	}
-	if causes := c.checkPreloads(ctx); len(causes) > 0 && ctx.Err() == nil {
-		return causes[0]
-	}
-	return cmp.Or(c.refusedConfig(), err)
-}
-
-// startSchedulerAndWorkers implements start. It fails if the cluster is closed in the meantime.
-func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
+// startInOrder checks the plugins, and then starts the policies, the scheduler and the pools. It fails if the cluster is
+// closed in the meantime.
+func (a *agent) startInOrder(ctx context.Context, releaseStartLock func()) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.ctx, cancel)() //nolint:contextcheck // closing the cluster also aborts startup
+	defer context.AfterFunc(a.ctx, cancel)() //nolint:contextcheck // closing the cluster also aborts startup
 
-	if err := errors.Join(c.resolveClasses(ctx)...); err != nil {
+	set := a.base
+	if err := errors.Join(set.resolveClasses(ctx)...); err != nil {
 		return err
 	}
 
-	// Workers that wait for a program's Python may find their class there.
-	delaysWorkers := c.delaysWorkers != nil && c.delaysWorkers(ctx)
-	if !delaysWorkers {
-		if err := c.checkInstalled(); err != nil {
-			return err
-		}
-	}
-
-	if err := c.checkClassConfigs(ctx); err != nil {
+	pools := set.poolsWithKnownPython(ctx)
+	if err := set.checkInstalled(pools); err != nil {
 		return err
 	}
-	if err := c.applySuggestedWorkers(ctx); err != nil {
+	if err := set.checkClassConfigs(ctx); err != nil {
+		return err
+	}
+	if err := set.applySuggestedWorkers(ctx); err != nil {
 		return err
 	}
 
-	if c.admission != nil {
-		if err := c.admission.Start(ctx); err != nil {
-			return err
-		}
+	if err := set.admission.Start(ctx); err != nil {
+		return err
 	}
 
 	// Set the pools first: the scheduler recovers them as it starts, and jobs may connect immediately.
-	c.scheduler.SetPools(clientPools{c})
-	if err := c.scheduler.Start(ctx); err != nil {
+	a.scheduler.SetPools(clientPools{a})
+	if err := a.scheduler.Start(ctx); err != nil {
 		return field.Within("Scheduler", err)
 	}
-	c.releaseStartLock()
-	c.enableReloads()
+	releaseStartLock()
+	a.enableReloads()
 
-	if err := c.declarePools(ctx); err != nil {
+	if err := a.declarePools(ctx); err != nil {
 		return err
 	}
 
-	c.publish(ctx)
-	c.journal.abandonLostWorkers(c.groups != nil)
+	a.publish(ctx)
+	a.journal.abandonLostWorkers(a.groups != nil)
 
-	if !delaysWorkers {
-		if err := c.startWorkers(ctx, nil); err != nil {
+	a.wg.Go(a.watchWorkers)
+	a.wg.Go(a.runAutoscaler)
+	if err := a.startWorkers(ctx, pools, nil); err != nil {
+		return err
+	}
+	if a.groups != nil {
+		if err := a.groups.restore(ctx); err != nil {
 			return err
 		}
 	}
 
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	a.mu.Lock()
+	defer a.mu.Unlock()
 
-	if c.status != starting {
+	if a.status != starting {
 		return errors.New("cluster was closed during startup")
 	}
 
-	c.status = running
-	c.removePreviousPools() //nolint:contextcheck // it outlives startup
-	if c.groups != nil {
-		c.wg.Go(c.groups.run)
+	a.status = running
+	a.removePreviousPools() //nolint:contextcheck // it outlives startup
+	if a.groups != nil {
+		a.wg.Go(a.groups.run)
 	}
 	return nil
 }
 
-// startWorkers starts the pools and waits for their workers. See sendEnvironment for spec.
-func (c *LocalCluster) startWorkers(ctx context.Context, spec []byte) error {
-	if err := c.sendEnvironment(ctx, spec); err != nil {
+// startWorkers starts the first pools and waits for their workers. See sendEnvironment for spec.
+func (a *agent) startWorkers(ctx context.Context, pools []poolSettings, spec []byte) error {
+	if len(pools) == 0 {
+		return nil
+	}
+
+	if err := a.sendEnvironment(ctx, spec); err != nil {
 		return err
 	}
-	if err := c.startPools(ctx, c.settings); err != nil {
+	if err := a.applyPools(ctx, pools); err != nil {
 		return err
 	}
-
-	c.wg.Go(c.watchWorkers)
-	c.wg.Go(c.runAutoscaler)
-
-	cancelWarning := logs.WhenSlow(slowStartThreshold, func() {
-		if slices.ContainsFunc(c.allPools(), func(p *workerPool) bool { return p.snapshot().StartProblem != "" }) {
-			return // already logged
-		}
-		if reasons := c.startReasons(); len(reasons) > 0 {
-			c.log.Warn("waiting for workers to start", "reasons", reasons)
-			return
-		}
-
-		c.log.Warn("waiting for workers to start; worker class setup may be slow", "class", c.classNames())
-	})
-	defer cancelWarning()
-
-	if c.groups != nil {
-		return c.groups.restore(ctx)
-	}
-	return c.awaitStart(ctx)
+	return a.awaitStart(ctx, "")
 }
 
-// awaitStart blocks until every worker is either ready or queued in a batch system. A pool
+// warnOfUnusedNodes warns if a job with several nodes leaves its workers on the first, without having been told to.
+func (p *plan) warnOfUnusedNodes() {
+	startsHere := func(s poolSettings) bool { return s.isLocal() && (s.Workers > 0 || s.Adapt != nil) }
+	isLocalByDefault := p.options.Manager == "" && len(p.pools) == 1 && startsHere(p.pools[0])
+	if warning := slurm.UnusedNodesWarning(os.Getenv); warning != "" && isLocalByDefault {
+		p.options.Logger.Warn(warning)
+	}
+}
+
+// explainStart replaces a component's error with one that names the option at fault, if there is one.
+func (a *agent) explainStart(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	if causes := a.currentRevision().checkPreloads(ctx); len(causes) > 0 && ctx.Err() == nil {
+		return causes[0]
+	}
+	return cmp.Or(a.refusedConfig(), err)
+}
+
+// awaitStart blocks until every worker of a group is either ready or queued in a batch system. A pool
 // that adopted jobs only delays the start while their workers reconnect: its problems must
 // not take down the work in progress.
-func (c *LocalCluster) awaitStart(ctx context.Context) error {
+func (a *agent) awaitStart(ctx context.Context, group string) error {
+	pools := slices.DeleteFunc(slices.Clone(a.allPools()), func(p *workerPool) bool { return p.spec().group != group })
+	defer logs.WhenSlow(slowStartThreshold, func() { a.warnOfSlowStart(pools) })()
+
 	for {
-		changed := c.changed.Next()
-		pools := c.allPools()
+		changed := a.changed.Next()
 		recovering := slices.ContainsFunc(pools, func(p *workerPool) bool { return p.snapshot().Recovering })
 		newPools := slices.DeleteFunc(slices.Clone(pools), func(p *workerPool) bool { return p.spec().hasAdoptedJobs() })
 
@@ -194,7 +233,7 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 			return fmt.Errorf("%d of %d workers are ready: %w", s.running, s.target, context.Cause(ctx))
 		case s.running+s.queued >= s.target && !recovering:
 			for _, problem := range hostProblems {
-				c.log.Warn(problem)
+				a.log.Warn(problem)
 			}
 			return nil
 		}
@@ -202,7 +241,7 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-		case <-c.scheduler.Done():
+		case <-a.scheduler.Done():
 			return fmt.Errorf("the scheduler was shut down when %d of %d workers were ready", s.running, s.target)
 		}
 	}
@@ -223,178 +262,47 @@ func startProgress(pools []*workerPool) (total progress, hostProblems []string) 
 	return total, hostProblems
 }
 
+func (a *agent) warnOfSlowStart(pools []*workerPool) {
+	var classes []string
+	for _, p := range pools {
+		if p.snapshot().StartProblem != "" {
+			return // already logged
+		}
+		if !slices.Contains(classes, p.spec().WorkerClass) {
+			classes = append(classes, p.spec().WorkerClass)
+		}
+	}
+
+	if reasons := startReasons(pools); len(reasons) > 0 {
+		a.log.Warn("waiting for workers to start", "reasons", reasons)
+		return
+	}
+	a.log.Warn("waiting for workers to start; worker class setup may be slow", "class", strings.Join(classes, ", "))
+}
+
 // startReasons returns the known reasons why workers have not joined yet, for example
 // that the program is being copied to their host.
-func (c *LocalCluster) startReasons() (reasons []string) {
-	for _, p := range c.allPools() {
-		for _, w := range p.snapshot().Workers {
-			if w.State != scaling.Running && w.Reason != "" && !slices.Contains(reasons, w.Reason) {
-				reasons = append(reasons, w.Reason)
-			}
+func startReasons(pools []*workerPool) (reasons []string) {
+	for _, w := range remainingWorkers(pools) {
+		if w.State != scaling.Running && w.Reason != "" && !slices.Contains(reasons, w.Reason) {
+			reasons = append(reasons, w.Reason)
 		}
 	}
 	return reasons[:min(len(reasons), maxReasons)]
 }
 
-// classNames lists the worker classes of all pools.
-func (c *LocalCluster) classNames() string {
-	var names []string
-	for _, s := range c.settings {
-		if !slices.Contains(names, s.WorkerClass) {
-			names = append(names, s.WorkerClass)
-		}
-	}
-	return strings.Join(names, ", ")
-}
-
 // publish makes the cluster discoverable by the user's other processes, which would
 // otherwise need to be given its token or certificates.
-func (c *LocalCluster) publish(ctx context.Context) {
-	s, ok := c.scheduler.(*scheduler.Scheduler)
+func (a *agent) publish(ctx context.Context) {
+	s, ok := a.scheduler.(*scheduler.Scheduler)
 	if !ok {
 		return // fake scheduler in tests
 	}
 
-	withdraw, err := Publish(ctx, s, c.options.Security)
+	withdraw, err := Publish(ctx, s, a.options.Security)
 	if err != nil {
-		c.log.Debug("failed to publish cluster token and certificates", "error", err)
+		a.log.Debug("failed to publish cluster token and certificates", "error", err)
 		return
 	}
-	c.withdraw = withdraw
-}
-
-// startPools requests the initial workers for pools. They replace stopped pools of the same names.
-func (c *LocalCluster) startPools(ctx context.Context, settings []poolSettings) error {
-	var pools []*workerPool
-	for _, s := range settings {
-		c.connectPool(&s)
-		c.journal.takeOver(&s)
-		m, describe, err := c.managerOf(ctx, &s)
-		if err != nil {
-			return err
-		}
-
-		jobs, err := describe(s.worker.MemoryLimit)
-		if err != nil {
-			return err
-		}
-		pools = append(pools, c.newWorkerPool(s, m, jobs, describe))
-	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock() // no request may reach a pool before its first event
-
-	c.pools = slices.Clone(c.pools) // callers of allPools may still have the slice
-	for _, p := range pools {
-		i := slices.IndexFunc(c.pools, func(old *workerPool) bool { return old.spec().Name == p.spec().Name })
-		if i < 0 {
-			c.pools = append(c.pools, p)
-		} else {
-			c.pools[i] = p
-		}
-	}
-
-	for _, p := range pools {
-		if err := p.start(); err != nil { //nolint:contextcheck // the pool outlives startup
-			return err
-		}
-	}
-
-	return nil
-}
-
-// connectPool tells a pool's workers where the scheduler is, and what they receive from it.
-func (c *LocalCluster) connectPool(s *poolSettings) {
-	if s.mayRunPython() {
-		s.environment = c.python.sentID
-	}
-
-	s.worker.Scheduler = c.scheduler.Address()
-	if !s.onThisMachine() {
-		s.worker.Scheduler = c.contactAddress()
-	}
-}
-
-// contactAddress returns the address that jobs on other machines connect to.
-func (c *LocalCluster) contactAddress() string {
-	return cmp.Or(c.options.ContactAddress, c.scheduler.Address())
-}
-
-// managerOf returns a pool's cluster manager and a function that describes the pool's jobs.
-func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clustermanager.Manager, describeJobs, error) {
-	if s.isLocal() {
-		describe := func(memoryLimit int64) (clustermanager.Pool, error) {
-			return clustermanager.Pool{Name: s.Name, Memory: memoryLimit}, nil
-		}
-		return newLocalManager(s.owner.classesOf(s), s.WorkerClass, s.worker), describe, nil
-	}
-
-	m, err := c.managers.Manager(ctx, s.Manager)
-	if err != nil {
-		return nil, nil, field.Errorf("%s: %w", s.field("Manager"), err)
-	}
-
-	if !s.onThisMachine() {
-		if err := c.addTokenToJobs(s); err != nil {
-			return nil, nil, err
-		}
-	}
-
-	id := s.id
-	o := jobOptionsOf(s, s.forJobs(s.owner.options))
-	if s.onThisMachine() {
-		o.Program = c.python.program
-	}
-	if c.journal != nil {
-		o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, worker.DefaultDeathTimeout)
-	}
-	if o.Worker.DeathTimeout == 0 {
-		o.Worker.DeathTimeout = jobDeathTimeout
-		o.Worker.PauseTimeout = worker.DefaultDeathTimeout // a paused cluster can come back too
-	}
-
-	describe := func(memoryLimit int64) (clustermanager.Pool, error) {
-		o := o
-		o.Worker.MemoryLimit = memoryLimit
-		return o.pool(id, s.configuredName(), s.TimeLimit)
-	}
-	return m, describe, nil
-}
-
-// addTokenToJobs adds the token to a pool's jobs, because remote machines may not
-// have the user's token file. It logs a warning if the scheduler listens on loopback, the
-// default, where remote workers cannot reach it.
-func (c *LocalCluster) addTokenToJobs(s *poolSettings) (err error) {
-	address := c.scheduler.Address()
-	if c.isGroup { // it may have a separate listener
-		address = c.contactAddress()
-	}
-
-	if comm.IsLoopback(address) {
-		c.log.Warn("only workers on this machine can connect to the scheduler; "+
-			"to allow remote workers, set the scheduler's host, for example to 0.0.0.0",
-			"manager", s.Manager, "scheduler", address)
-		return nil
-	}
-
-	o := c.options.Security
-	if !scheduler.NeedsToken(c.options.Scheduler.Transports, o, address) {
-		return nil
-	}
-	if o.Token == "" {
-		s.worker.Security.Token, err = o.ReadOrCreateToken()
-	}
-	return err
-}
-
-// newPoolID returns a pool ID that is unique across clusters. The ID is visible to users,
-// for example in job names.
-func newPoolID(name string) string {
-	var b [4]byte
-	_, _ = rand.Read(b[:]) // never fails
-	id := "gdask-" + hex.EncodeToString(b[:])
-	if name != "" {
-		id += "-" + name
-	}
-	return id
+	a.withdraw = withdraw
 }

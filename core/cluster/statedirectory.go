@@ -46,7 +46,7 @@ func (o *LocalOptions) acquireStartLock(ctx context.Context) (end func()) {
 // chooseStateDirectory lets several clusters run from one configuration, if it leaves the
 // address open. The first uses the state directory, and the others its subdirectories
 // cluster-2, cluster-3 and so on. Continuing a suspended cluster takes precedence.
-func (o *LocalOptions) chooseStateDirectory(givenName string) error {
+func (o *LocalOptions) chooseStateDirectory() error {
 	listen := o.Scheduler.Listen[0]
 	automatic := strings.HasSuffix(listen, ":0") || strings.HasSuffix(listen, "://")
 	if !o.hasJournal() || !automatic || o.Scheduler.JournalName != "" {
@@ -65,7 +65,7 @@ func (o *LocalOptions) chooseStateDirectory(givenName string) error {
 			candidate = filepath.Join(configured, "cluster-"+strconv.Itoa(n))
 		}
 
-		saved, _, err := readIdentity(candidate, givenName, listen)
+		saved, _, err := readIdentity(candidate, o.Name, listen)
 		if err != nil {
 			return err
 		}

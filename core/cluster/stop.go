@@ -22,27 +22,98 @@ const (
 	killTimeout = 5 * time.Second
 )
 
+// beginClosing marks the cluster as closing. It returns false if shutdown has already started.
+func (a *agent) beginClosing() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.status == closing || a.status == closed || a.status == failed {
+		return false
+	}
+	a.status = closing
+	return true
+}
+
+func (a *agent) stop(suspend bool) error {
+	if a.beginClosing() {
+		return a.shutDown(context.Background(), closed, suspend)
+	}
+	<-a.done
+	return a.closeErr
+}
+
+// shutDown stops all components within closeTimeout and then sets the cluster's status.
+func (a *agent) shutDown(ctx context.Context, finalStatus string, suspend bool) error {
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+	defer cancel()
+
+	a.cancel()
+	a.wg.Wait()
+
+	var withdrawErr error
+	if a.withdraw != nil {
+		withdrawErr = a.withdraw()
+	}
+
+	if a.journal != nil {
+		a.journal.stopped.Store(true)
+	}
+
+	stopComponents := a.endSession
+	if suspend {
+		stopComponents = a.suspendSession
+	}
+
+	stopErr := stopComponents(ctx)
+	pluginsErr := a.release(ctx, a.pluginSets()...)
+	err := errors.Join(withdrawErr, stopErr, pluginsErr)
+
+	a.mu.Lock()
+	onClose := a.onClose
+	a.mu.Unlock()
+	for _, release := range onClose {
+		err = errors.Join(err, release(ctx))
+	}
+
+	if err != nil {
+		err = fmt.Errorf("cluster %s: close: %w", a.options.Name, err)
+	}
+
+	a.mu.Lock()
+	a.status = finalStatus
+	a.closeErr = err
+	a.mu.Unlock()
+
+	a.changed.Notify()
+	if a.releaseOutput != nil {
+		a.releaseOutput()
+	}
+
+	close(a.done)
+	return err
+}
+
 // endSession stops all workers and then the scheduler.
-func (c *LocalCluster) endSession(ctx context.Context) error {
-	c.scheduler.SkipRetirement()
-	workersErr := c.stopWorkers(ctx, c.allPools())
-	schedulerErr := c.scheduler.Close(ctx)
+func (a *agent) endSession(ctx context.Context) error {
+	a.scheduler.SkipRetirement()
+	workersErr := a.stopWorkers(ctx, a.allPools())
+	schedulerErr := a.scheduler.Close(ctx)
 	return errors.Join(workersErr, schedulerErr)
 }
 
 // suspendSession leaves the journal and the jobs on other machines to the next process. The
 // scheduler stops first, so that the exit of the local workers changes nothing in the journal.
-func (c *LocalCluster) suspendSession(ctx context.Context) error {
+func (a *agent) suspendSession(ctx context.Context) error {
 	select {
-	case <-c.scheduler.Done(): // a client's request to shut down came first
-		if err := c.scheduler.Close(ctx); err == nil {
-			return c.endSession(ctx)
+	case <-a.scheduler.Done(): // a client's request to shut down came first
+		if err := a.scheduler.Close(ctx); err == nil {
+			return a.endSession(ctx)
 		}
 	default:
 	}
 
 	var localPools []*workerPool
-	for _, p := range c.allPools() {
+	for _, p := range a.allPools() {
 		if p.spec().onThisMachine() {
 			localPools = append(localPools, p)
 		} else {
@@ -50,16 +121,16 @@ func (c *LocalCluster) suspendSession(ctx context.Context) error {
 		}
 	}
 
-	deathTimeout := cmp.Or(c.options.Worker.DeathTimeout, worker.DefaultDeathTimeout)
-	schedulerErr := c.scheduler.Suspend(ctx, deathTimeout)
-	workersErr := c.stopWorkers(ctx, localPools)
+	deathTimeout := cmp.Or(a.options.Worker.DeathTimeout, worker.DefaultDeathTimeout)
+	schedulerErr := a.scheduler.Suspend(ctx, deathTimeout)
+	workersErr := a.stopWorkers(ctx, localPools)
 	return errors.Join(schedulerErr, workersErr)
 }
 
 // stopWorkers stops the workers of the pools concurrently, and waits for them and for the
 // pools' goroutines.
-func (c *LocalCluster) stopWorkers(ctx context.Context, pools []*workerPool) error {
-	tasks := c.assignedTasks(ctx) // fetch first: the scheduler forgets workers once they leave
+func (a *agent) stopWorkers(ctx context.Context, pools []*workerPool) error {
+	tasks := a.assignedTasks(ctx) // fetch first: the scheduler forgets workers once they leave
 	for _, p := range pools {
 		p.apply(pool.Close{Grace: closeTimeout - killTimeout}) //nolint:contextcheck // the calls are bound to the pool's lifetime
 	}
@@ -72,7 +143,7 @@ func (c *LocalCluster) stopWorkers(ctx context.Context, pools []*workerPool) err
 	defer cancel()
 
 	for waitCtx.Err() == nil {
-		changed := c.changed.Next()
+		changed := a.changed.Next()
 		remaining := remainingWorkers(pools)
 		if len(remaining) == 0 {
 			break
@@ -81,7 +152,7 @@ func (c *LocalCluster) stopWorkers(ctx context.Context, pools []*workerPool) err
 		select {
 		case <-changed:
 		case <-slow.C:
-			c.logSlowWorkers(ctx, remaining, tasks)
+			a.logSlowWorkers(ctx, remaining, tasks)
 		case <-waitCtx.Done():
 		}
 	}
@@ -123,15 +194,15 @@ func reportRemainingWorkers(pools []*workerPool) error {
 
 // assignedTasks returns each worker's tasks, keyed by worker address. It returns nil if
 // the scheduler does not respond within slowStopThreshold.
-func (c *LocalCluster) assignedTasks(ctx context.Context) map[string][]string {
+func (a *agent) assignedTasks(ctx context.Context) map[string][]string {
 	ctx, cancel := context.WithTimeout(ctx, slowStopThreshold)
 	defer cancel()
-	return c.scheduler.Assigned(ctx)
+	return a.scheduler.Assigned(ctx)
 }
 
 // logSlowWorkers logs the workers that have not exited and the tasks they had when
 // shutdown started. A task that ignores its context prevents its worker from exiting.
-func (c *LocalCluster) logSlowWorkers(ctx context.Context, workers []scaling.Worker, tasks map[string][]string) {
+func (a *agent) logSlowWorkers(ctx context.Context, workers []scaling.Worker, tasks map[string][]string) {
 	message := "waiting for workers to exit"
 	var slow []string
 	for _, w := range workers {
@@ -147,26 +218,5 @@ func (c *LocalCluster) logSlowWorkers(ctx context.Context, workers []scaling.Wor
 	if end, ok := ctx.Deadline(); ok {
 		args = append(args, "at-most", time.Until(end).Round(time.Second))
 	}
-	c.log.Warn(message, args...)
-}
-
-// closePlugins closes the plugins of the cluster and its groups.
-func (c *LocalCluster) closePlugins(ctx context.Context) error {
-	var errs []error
-	if c.groups != nil {
-		for _, group := range c.groups.running {
-			errs = append(errs, group.closePlugins(ctx))
-		}
-	}
-
-	errs = append(errs, c.reloader.close(ctx))
-	errs = append(errs, c.closeClasses(ctx))
-	errs = append(errs, c.python.close())
-	if c.admission != nil {
-		errs = append(errs, c.admission.Close(ctx))
-	}
-	if c.managers != nil {
-		errs = append(errs, within(ctx, func() error { return c.managers.Close(ctx) }))
-	}
-	return errors.Join(errs...)
+	a.log.Warn(message, args...)
 }

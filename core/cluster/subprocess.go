@@ -83,17 +83,17 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 	}
 
 	o.Manager = cmp.Or(o.Manager, subprocessManagerName)
-	resolved, _, err := o.withDefaults(machine.LocalCapacity())
+	p, err := newPlan(o, machine.LocalCapacity())
 	if err != nil {
 		return nil, err
 	}
-	if err := resolved.restoreIdentity(o.Name); err != nil {
+	if err := p.options.chooseIdentity(); err != nil {
 		return nil, err
 	}
-	o.Name = resolved.Name
+	o.Name = p.options.Name
 
 	c := &SubprocessCluster{
-		options:     resolved,
+		options:     p.options,
 		frozenAfter: frozenAfter,
 		transports:  set,
 		status:      starting,

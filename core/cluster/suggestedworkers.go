@@ -11,23 +11,23 @@ import (
 
 // applySuggestedWorkers lets classes choose the size of the pools on this machine for which the
 // user set none. The suggestion for an adaptive pool becomes its maximum.
-func (c *LocalCluster) applySuggestedWorkers(ctx context.Context) error {
-	pools, err := c.options.pools()
+func (set *pluginSet) applySuggestedWorkers(ctx context.Context) error {
+	pools, err := set.options.pools()
 	if err != nil {
 		return err
 	}
 
 	changed := false
-	for i := range c.settings {
-		s := &c.settings[i]
-		classes, ok := c.classesOf(s).(*plugins.WorkerClasses)
+	for i := range set.pools {
+		s := &set.pools[i]
+		classes, ok := s.classes.(*plugins.WorkerClasses)
 		if !ok || !s.suggestsWorkers || !s.onThisMachine() || pools[i].hasSize() {
 			continue
 		}
 
 		n, err := classes.SuggestWorkers(ctx, s.WorkerClass)
 		if err != nil {
-			return errors.Join(classConfigErrors(s.field("WorkerClass"), s.attribute(err, c.options.Plugins))...)
+			return errors.Join(classConfigErrors(s.field("WorkerClass"), s.attribute(err, set.options.Plugins))...)
 		}
 		if n > 0 {
 			pools[i].setSize(n)
@@ -39,9 +39,9 @@ func (c *LocalCluster) applySuggestedWorkers(ctx context.Context) error {
 	}
 
 	// The pools share the machine's memory, so all limits change.
-	resized, err := c.options.poolSettings(pools, worker.StartOptions{}, machine.LocalCapacity())
+	resized, err := set.options.poolSettings(pools, worker.StartOptions{}, machine.LocalCapacity())
 	for i, r := range resized {
-		s := &c.settings[i]
+		s := &set.pools[i]
 		s.Workers = r.Workers
 		s.Threads = r.Threads
 		s.Adapt = r.Adapt

@@ -56,7 +56,7 @@ type workerPool struct {
 	wg     sync.WaitGroup // the pool's goroutines
 	wakeCh chan struct{}  // signals that the machine's wake time changed; capacity 1
 
-	awaitsFamily bool // see shareJobs; guarded by LocalCluster.loadCheck
+	awaitsFamily bool // see shareJobs; guarded by agent.loadCheck
 
 	scaling      sync.Mutex // held during each scaling decision; guards the next two fields
 	controller   *adaptive.Controller
@@ -103,7 +103,7 @@ func newPoolSpec(s poolSettings, describe describeJobs) *poolSpec {
 
 func (p *workerPool) spec() *poolSpec { return p.currentSpec.Load() }
 
-func (c *LocalCluster) newWorkerPool(
+func (a *agent) newWorkerPool(
 	s poolSettings, m clustermanager.Manager, jobs clustermanager.Pool, describe describeJobs,
 ) *workerPool {
 	spec := newPoolSpec(s, describe)
@@ -112,11 +112,11 @@ func (c *LocalCluster) newWorkerPool(
 		drains:           map[string]context.CancelFunc{},
 		manager:          m,
 		jobs:             jobs,
-		scheduler:        c.scheduler,
-		journal:          c.journal,
-		log:              c.log,
-		changed:          c.changed.Notify,
-		localWorkerCount: c.localWorkerCount,
+		scheduler:        a.scheduler,
+		journal:          a.journal,
+		log:              a.log,
+		changed:          a.changed.Notify,
+		localWorkerCount: a.localWorkerCount,
 		wakeCh:           make(chan struct{}, 1),
 		machine:          pool.New(spec.machineSettings),
 		controller:       adaptive.New(s.limits()),
@@ -289,7 +289,7 @@ func (p *workerPool) startAction(a pool.Action, spec *poolSpec) {
 
 		p.call(managerTimeout, func(ctx context.Context) error {
 			if m, ok := p.manager.(*localManager); ok { // a job's description cannot carry classes
-				m.use(localTemplate{classes: spec.owner.classesOf(&spec.poolSettings), class: spec.WorkerClass, options: spec.worker})
+				m.use(localTemplate{classes: spec.classes, class: spec.WorkerClass, options: spec.worker})
 			}
 
 			described, err := spec.describeJobs(p.memoryLimit(spec))
