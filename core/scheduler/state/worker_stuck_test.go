@@ -186,6 +186,18 @@ func TestSwitch_LetsCancelledRunFinish(t *testing.T) {
 	s.expectReplacement(true)
 }
 
+func TestSwitch_DoesNotWaitForTimedOutRun(t *testing.T) {
+	s := abandoning(t, 2)
+	s.submitAs("a", "first", "first")
+	s.finish("w", "first")
+	s.abandon(wire.AbandonedRun{Key: wire.StrKey("late"), Threads: 1, TimedOut: true})
+
+	s.senders("b")
+	s.submitAs("b", "other", "other")
+	s.wait(time.Hour)
+	s.expectReplacement(true)
+}
+
 func TestSwitch_CutsOffEndlessCancelledRun(t *testing.T) {
 	s := abandoning(t, 2)
 	s.submitAs("a", "first", "first")
