@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/plugins/workerplugin"
+	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
@@ -48,10 +50,8 @@ func (c *WorkerClasses) StartWorker(
 		return nil, err
 	}
 
-	if c.settings.Transports != nil { // activate the comm plugin so that the child process can find it
-		if _, _, err := c.settings.Transports.Lookup(o.Scheduler); err != nil {
-			return nil, err
-		}
+	if err := c.activateProtocols(ctx, o); err != nil {
+		return nil, err
 	}
 
 	if c.needsProgramID(plugin) {
@@ -328,4 +328,23 @@ func (c *WorkerClasses) reportExit(n *workerNanny, class string, e *supervise.Ex
 	} else if n != nil {
 		n.ReportExit(report)
 	}
+}
+
+// activateProtocols prepares the comm plugins of a worker, whose process can only join those that this one runs.
+func (c *WorkerClasses) activateProtocols(ctx context.Context, o worker.StartOptions) error {
+	if c.settings.Transports == nil {
+		return nil
+	}
+
+	// The nanny starts the scheduler's plugin by listening with it, but nothing here uses that of the worker's peers.
+	_, _, err := c.settings.Transports.Lookup(o.Scheduler)
+	if err != nil || !strings.Contains(o.ListenAddress, "://") {
+		return err
+	}
+
+	transport, _, err := c.settings.Transports.Lookup(o.ListenAddress)
+	if plugin, ok := transport.(*pluginsocket.Transport); ok && err == nil {
+		_, err = plugin.Info(ctx)
+	}
+	return err
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -219,6 +220,37 @@ func TestStatus_FindsProtocolInPluginDir(t *testing.T) {
 	if !strings.Contains(r.err, "the protocol in the project ran") {
 		t.Errorf("the plugin was not started:\n%s", r.err)
 	}
+}
+
+// installProtocol gives the project the comm plugin label.
+func (p *project) installProtocol() {
+	const name = "gdask-plugin-comm-label"
+	script := p.script(name, fmt.Sprintf("%s= %s='comm 1.0.0 %s'", commandEnv, labelEnv, p.t.TempDir()))
+	if err := os.Rename(script, filepath.Join(p.plugins, name)); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+func TestStatus_StartsProtocolWithItsSettings(t *testing.T) {
+	for _, section := range []string{"config: {text: closed}", "secrets: {text: {env: LABEL_TEXT}}"} {
+		p := newProject(t, "plugins: {dirs: [plugins], comm: {label: {"+section+"}}}")
+		p.env = append(p.env, "LABEL_TEXT=closed")
+		p.installProtocol()
+		p.start("status", "label://127.0.0.1:1").result(t).want(t, operate.ExitNoCluster, "the label says")
+	}
+}
+
+func TestWorker_ListensWithItsOwnProtocol(t *testing.T) {
+	p := newProject(t, "plugins: {dirs: [plugins]}")
+	p.installProtocol()
+
+	file := filepath.Join(t.TempDir(), "scheduler.json")
+	scheduler := p.start("scheduler", "--port=0", "--scheduler-file", file)
+	scheduler.out.await(t, "Scheduler at: tcp://", scheduler.done)
+
+	p.serve("Worker at: label://", "worker", "--scheduler-file", file, "--protocol=label", "--nthreads=1")
+	scheduler.signal(t, os.Interrupt)
+	scheduler.expectExit(t, exitOK)
 }
 
 func TestSubmit_UsesClassThatWasInstalledAgain(t *testing.T) {

@@ -77,7 +77,11 @@ func (l *label) Listen(ctx context.Context, address string) (net.Listener, error
 }
 
 // Dial wraps the connection, so that it ends with this process.
-func (*label) Dial(ctx context.Context, address string) (net.Conn, error) {
+func (l *label) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if l.Text == "closed" {
+		return nil, errors.New("the label says closed")
+	}
+
 	c, err := comm.TCP().Dial(ctx, address)
 	if err != nil {
 		return nil, err

@@ -39,6 +39,7 @@ func (a *app) workerCommand() *cobra.Command {
 		Args: arguments(0, 1, "a scheduler address"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.hasWorkers = cmd.Flags().Changed("nworkers")
+			o.hasProtocol = cmd.Flags().Changed("protocol")
 
 			s, err := a.load(cmd.Flags(), settings.WorkerFlagKeys())
 			if err != nil {

@@ -20,6 +20,7 @@ import (
 type workerCommandFlags struct {
 	workers         string // a number or "auto"; -1 is one per core, -2 is one fewer
 	hasWorkers      bool   // whether the user set workers
+	hasProtocol     bool   // --protocol was passed
 	threads         int
 	name            string
 	file            string

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/hashicorp/go-hclog"
@@ -10,6 +11,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/machine"
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -158,6 +160,13 @@ func (o *workerCommandFlags) startOptions(
 func (o *workerCommandFlags) listenAddress(s *settings.Settings, scheduler, port string) (string, error) {
 	if o.listen != "" {
 		return o.listen, nil
+	}
+
+	// Without an address, the worker would choose one with the scheduler's protocol.
+	protocol := comm.SchemeName(s.Options.Protocol)
+	if builtin, err := cluster.Transports(); err == nil && o.hasProtocol && !slices.Contains(builtin.Schemes(), protocol) &&
+		protocol != comm.SchemeName(scheduler) {
+		port = cmp.Or(port, "0")
 	}
 
 	address, err := s.Options.WorkerAddress(scheduler, port)

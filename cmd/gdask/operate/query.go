@@ -14,7 +14,6 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config/flagvalue"
-	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
@@ -200,18 +199,18 @@ func (q *Query) findScheduler(ctx context.Context, target string, o security.Opt
 	return f.Address, f.ForClient(o), err
 }
 
-// Transports returns the comm plugin for address if the user has named plugin directories, which a
-// client does not search. If there is none, the client's own lookup reports that.
+// Transports returns the comm plugin for address, with the directories, settings and secrets of the configuration, which
+// a client does not read. If there is none, the client's own lookup reports that.
 func (p *Program) Transports(address string) []comm.Transport {
 	scheme, _ := comm.Split(address, comm.DefaultScheme)
 	builtin, err := cluster.Transports()
 	s := p.Settings()
-	if err != nil || s == nil || len(s.Options.Plugins.Dirs) == 0 || slices.Contains(builtin.Schemes(), scheme) {
+	if err != nil || s == nil || slices.Contains(builtin.Schemes(), scheme) {
 		return nil
 	}
 
 	// As for any client, the plugin's process is the cluster's, or else exits with this one.
-	host, err := cluster.NewHost(plugins.Settings{Dirs: s.Options.Plugins.Dirs, LockFile: s.Options.Plugins.LockFile})
+	host, err := cluster.NewHost(s.Options.Plugins)
 	if err != nil {
 		return nil
 	}
