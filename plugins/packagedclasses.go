@@ -96,12 +96,14 @@ type probeResult struct {
 	Class     *struct {
 		catalog.PythonClass
 		Problems [][2]string // field and message
+		Used     string      // the file of its top-level module
+		Hidden   string      // a different module of that name in Settings.ModuleDirs
 	}
 }
 
 // probeScript runs findclass.py. It exits abruptly because an imported module may have
 // started threads.
-var probeScript = gdasktasks.FindClass + fmt.Sprintf("\nprobe(sys.argv[1])\nprint(%q, flush=True)\nos._exit(0)",
+var probeScript = gdasktasks.FindClass + fmt.Sprintf("\nprobe(sys.argv[1], sys.argv[2:])\nprint(%q, flush=True)\nos._exit(0)",
 	"\n"+interpreter.Marker)
 
 // probe asks the workers' interpreter about the named class, or only for the installed
@@ -113,7 +115,8 @@ func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config
 		env = process.WithOverrides(env, map[string]string{classConfigEnv: string(config)})
 	}
 
-	out, err := interpreter.AskIn(ctx, c.settings.Directory, "", interpreter.WorkerKey, env, probeScript, name)
+	args := append([]string{name}, c.settings.ModuleDirs...)
+	out, err := interpreter.AskIn(ctx, c.settings.Directory, "", interpreter.WorkerKey, env, probeScript, args...)
 	if err != nil {
 		return p, err
 	}
@@ -183,6 +186,11 @@ func (c *WorkerClasses) describeInPython(ctx context.Context, name string) (cata
 	}
 
 	result.Class.Target = target
+	if result.Class.Hidden != "" {
+		c.settings.Logger.Warn("worker class does not come from the module next to the configuration file; "+
+			"to use that one, start from its directory or add it to PYTHONPATH",
+			"class", name, "used", result.Class.Used, "ignored", result.Class.Hidden)
+	}
 
 	switch s := c.classes[name]; {
 	case s.Checksum != "" || len(s.Args) > 0:
@@ -284,6 +292,9 @@ func (c *WorkerClasses) withPythonClasses(entries []catalog.Entry, spec launch.S
 
 		if e.Name != spec.Name { // otherwise spec has them already
 			spec.Env = c.withClassVariables(e.Name, spec.Env)
+		}
+		if e.Python.Directory != "" {
+			spec.Env = withModulePath(spec.Env, e.Python.Directory)
 		}
 	}
 

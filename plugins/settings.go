@@ -27,6 +27,10 @@ type Settings struct {
 	// directories of installed plugins.
 	Dirs []string
 
+	// ModuleDirs lists where a Python class is looked for if Python does not find its module, such as
+	// the directories of the configuration files.
+	ModuleDirs []string `json:",omitempty"`
+
 	// Strict rejects external plugins that have no checksum.
 	Strict bool
 

@@ -8,7 +8,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
 func TestSubmit_UsesEditedPythonClass(t *testing.T) {
@@ -35,5 +38,39 @@ func TestSubmit_UsesEditedPythonClass(t *testing.T) {
 
 	if got, err := os.ReadFile(u.marker); err != nil || string(got) != "first second " {
 		t.Errorf("workers were set up by %q (%v), want one by each version", got, err)
+	}
+}
+
+func TestPythonClass_IsFoundNextToItsFile(t *testing.T) {
+	const source = "import gdask\nclass Mine(gdask.WorkerClass):\n    def setup(self): open(%q, 'a').write('%s ')\n"
+	p := newProject(t, "{worker-class: mine.Mine, cluster: {n-workers: 1, runtimes: [python]}}")
+	production := writeIn(t, p.dir, "mine.py", fmt.Sprintf(source, p.marker, "production"))
+	copied := writeIn(t, testdirs.Resolved(t), "mine.py", fmt.Sprintf(source, p.marker, "production"))
+	draft := writeIn(t, testdirs.Resolved(t), "mine.py", fmt.Sprintf(source, p.marker, "draft"))
+
+	for _, c := range []struct {
+		directory, used string
+		warns           bool
+	}{
+		{t.TempDir(), production, false},
+		{filepath.Dir(copied), copied, false},
+		{filepath.Dir(draft), draft, true},
+	} {
+		cluster := spawnChanged(t, func(cmd *exec.Cmd) {
+			cmd.Dir = c.directory
+			cmd.Env = slices.Concat(cmd.Env, p.env, p.pythonEnv(), []string{"GDASK_PYTHON=" + os.Getenv("GDASK_PYTHON")})
+		}, p.flags...)
+		cluster.out.await(t, "Interrupt", cluster.done)
+		cluster.signal(t, os.Interrupt)
+
+		r := cluster.result(t)
+		r.want(t, exitOK, "Python class mine.Mine in "+c.used)
+		if namesBoth := strings.Contains(r.err, production) && strings.Contains(r.err, c.used); namesBoth != c.warns {
+			t.Errorf("with %s, it printed: %s", c.used, r.err)
+		}
+	}
+
+	if got, err := os.ReadFile(p.marker); err != nil || string(got) != "production production draft " {
+		t.Errorf("workers were set up by %q (%v)", got, err)
 	}
 }

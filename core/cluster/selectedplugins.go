@@ -135,6 +135,9 @@ func pluginInfo(ctx context.Context, finder pluginFinder, kind, name string) Plu
 	case e.Python != nil:
 		info.Version = e.Python.Version
 		info.Source = cmp.Or(e.Path, "Python class "+e.Python.Target)
+		if e.Path == "" && e.Python.File != "" {
+			info.Source += " in " + e.Python.File
+		}
 	case e.Builtin:
 		info.Source = "built in"
 	default:

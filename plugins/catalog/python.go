@@ -18,7 +18,7 @@ type PythonClass struct {
 	// gdask.WorkerClass.
 	Dask string
 
-	// Directory is the working directory, if Dask needs it to import the class.
+	// Directory must be added to the module path for a worker to import the class, unless it is "".
 	Directory string
 }
 

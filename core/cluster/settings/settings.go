@@ -18,6 +18,7 @@ import (
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
@@ -141,7 +142,25 @@ func load(sources config.Sources) (s *Settings, err error) {
 	// Continue after errors, so that the user sees all of them in one run.
 	lockErr := s.setLockFile(sources)
 	completeErr := s.complete()
+	s.setModuleDirs(sources)
 	return s, s.Explain(errors.Join(err, lockErr, completeErr))
+}
+
+// setModuleDirs lets a file name the Python classes next to it. Later files take precedence.
+func (s *Settings) setModuleDirs(sources config.Sources) {
+	classes := plugins.SplitClasses(s.Options.WorkerClass)
+	for _, p := range s.Options.Pools {
+		classes = append(classes, plugins.SplitClasses(p.WorkerClass)...)
+	}
+	if !slices.ContainsFunc(classes, catalog.IsDotted) {
+		return
+	}
+
+	for _, file := range slices.Backward(sources.OwnFiles()) {
+		if dir, err := filepath.Abs(filepath.Dir(file)); err == nil {
+			s.Options.Plugins.ModuleDirs = append(s.Options.Plugins.ModuleDirs, dir)
+		}
+	}
 }
 
 // setLockFile sets the lock file path: next to the last configuration file that the user

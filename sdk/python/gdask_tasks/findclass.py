@@ -4,11 +4,14 @@ gdask also runs this file by itself to describe classes (see plugins/packagedcla
 not import the rest of this package.
 """
 
+import filecmp
 import importlib.machinery
+import importlib.util
 import json
 import os
 import sys
 import traceback
+from collections.abc import Sequence
 from importlib import metadata
 from typing import Any
 
@@ -87,6 +90,34 @@ def is_gdask_class(cls: type) -> bool:
     return issubclass(cls, getattr(sys.modules.get("gdask.classes"), "WorkerClass", ()))
 
 
+def search_last(module: str, directories: Sequence[str]) -> dict[str, str]:
+    """Let `find` import a top-level module from one of the directories, unless it is found anyway. Return what to report."""
+    finder = importlib.machinery.PathFinder
+    directory = next((d for d in directories if finder.find_spec(module, [d])), None)
+    if directory is None:
+        return {}
+
+    usual = importlib.util.find_spec(module) or finder.find_spec(module, [os.getcwd()])
+    beside = finder.find_spec(module, [directory])
+    if usual is None or (beside and beside.origin and not usual.origin):  # as in Python, a mere directory hides no module
+        sys.path.append(directory)
+        return {"directory": directory}
+
+    files = [spec.origin for spec in (usual, beside) if spec and spec.origin and os.path.isfile(spec.origin)]
+    return {"used": files[0], "hidden": files[1]} if len(files) == 2 and _differ(files[0], files[1]) else {}
+
+
+def _differ(first: str, second: str) -> bool:
+    """Return whether two modules differ in their code. A package's __init__.py stands for all of its files."""
+    if os.path.basename(first) != "__init__.py" or os.path.basename(second) != "__init__.py":
+        return not filecmp.cmp(first, second, shallow=False)
+
+    root, other = os.path.dirname(first), os.path.dirname(second)
+    names = [os.path.relpath(os.path.join(parent, name), other) for parent, _, names in os.walk(other) for name in names]
+    _, different, missing = filecmp.cmpfiles(root, other, [name for name in names if name.endswith(".py")], shallow=False)
+    return bool(different or missing)
+
+
 def describe(name: str, config: str | None) -> dict[str, Any]:
     """Describe a class, and check its JSON configuration if there is one."""
     path = list(sys.path)
@@ -115,7 +146,7 @@ def describe(name: str, config: str | None) -> dict[str, Any]:
     return {"version": version, "file": file, "dask": f"{cls.__module__}.{cls.__qualname__}", "directory": directory}
 
 
-def probe(name: str) -> None:
+def probe(name: str, directories: Sequence[str] = ()) -> None:
     """Print the installed classes as JSON, with a description of the named one if it exists."""
     config = os.environ.pop("GDASK_PYTHON_CLASS_CONFIG", None)
     sys.stdout.flush()
@@ -125,7 +156,8 @@ def probe(name: str) -> None:
     response: dict[str, Any] = {"python": sys.executable, "installed": [] if is_dotted(name) else entry_points()}
     if is_dotted(name) or any(e["name"] == name for e in response["installed"]):
         try:
-            response["class"] = describe(name, config)
+            location = search_last(name.partition(".")[0], directories) if is_dotted(name) else {}
+            response["class"] = describe(name, config) | location
         except BaseException as e:  # includes SystemExit
             response["error"] = explain(e)
 
