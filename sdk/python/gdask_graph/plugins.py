@@ -77,7 +77,8 @@ class Plugins(dict):
             methods.append("transition")
         if "transition" not in methods:
             self.latest.clear()
-        self.scheduler.calls.ask("plugin_methods", plugins=len(self), methods=methods, removed=removed)
+        services = self.scheduler.added_ports()
+        self.scheduler.calls.ask("plugin_methods", plugins=len(self), methods=methods, removed=removed, services=services)
 
     async def handle(self, method: str, **fields):
         """Pass an event to all plugins that have a method for it."""

@@ -275,6 +275,11 @@ class Scheduler:
         own = {name: Service(port) for name, port in self.snapshot.summary["services"].items()}
         return state.Watched(self.plugins.report, own)
 
+    def added_ports(self) -> dict[str, int]:
+        """Return the ports of the services that user code has added, for the scheduler's identity."""
+        added = {name: getattr(service, "port", None) for name, service in self.services.items() if not isinstance(service, Service)}
+        return {name: port for name, port in added.items() if isinstance(name, str) and isinstance(port, int)}
+
     def start_periodic_callbacks(self) -> None:
         for callback in self.periodic_callbacks.values():
             if not callback.is_running():

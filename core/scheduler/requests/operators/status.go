@@ -92,10 +92,19 @@ func queryIdentity(c *request.Call, limit int) (message.OrderedMap, error) {
 
 // services returns the ports of the scheduler's other servers.
 func services(s *request.Scheduler) message.OrderedMap {
+	ports := message.OrderedMap{}
 	if port := s.Dashboard.Port(); port > 0 {
-		return message.OrderedMap{{"dashboard", port}}
+		ports = append(ports, message.Entry{"dashboard", port})
 	}
-	return message.OrderedMap{}
+
+	if added := s.AddedServices.Load(); added != nil {
+		_ = added.Each(func(name string, port wire.Opaque) { // an invalid report lists nothing
+			if ports.Get(name) == nil {
+				ports = append(ports, message.Entry{name, &port})
+			}
+		})
+	}
+	return ports
 }
 
 // IdentityJSON returns the JSON contents of a scheduler file: the address, ID, services

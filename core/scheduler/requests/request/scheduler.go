@@ -31,6 +31,9 @@ type Scheduler struct {
 	Background *sync.WaitGroup // goroutines that the scheduler waits for on close
 	Dashboard  *dashboard.Dashboard
 
+	// AddedServices maps the services in the Python subprocess to their ports. Each report of that process replaces it.
+	AddedServices atomic.Pointer[wire.Opaque]
+
 	pools      atomic.Pointer[options.Pools]
 	reloader   atomic.Pointer[options.Reloader]
 	actorCalls actorcall.Sender

@@ -104,13 +104,15 @@ func (u *Code) pluginHandlers() request.Handlers {
 }
 
 // changeMethods is called by the Python process when its plugins change, with their
-// number and the methods they override. They receive all events that occur after the
+// number, the methods they override and the ports of added services. They receive all events that occur after the
 // response.
 func (u *Code) changeMethods(c *request.Call) (any, error) {
 	names, err := c.Texts("methods")
 	if err != nil {
 		return nil, err
 	}
+
+	u.AddedServices.Store(&wire.Opaque{Raw: slices.Clone(c.Raw("services"))})
 
 	if name := c.Text("removed"); name != "" {
 		u.process.ForgetPlugin(name)
