@@ -3,9 +3,12 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,13 +78,33 @@ func (a *app) pythonOptionsCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, keywords []string) error {
+			a.snapshot = new(a.sources().Snapshot())
 			s, err := a.load(cmd.Flags(), settings.ClusterFlagKeys())
-			return json.NewEncoder(textutil.RawWriter(a.out)).Encode(s.ForPython(keywords, err))
+
+			options := s.ForPython(cmd.Context(), keywords, err)
+			options.Snapshot = a.snapshot
+			return json.NewEncoder(textutil.RawWriter(a.out)).Encode(options)
 		},
 	}
 
 	addClusterFlags(cmd.Flags(), new(string))
 	return cmd
+}
+
+// snapshotEnv has the descriptor of a file with the snapshot that `gdask python-options` has printed. With it, all workers
+// of a Python program's cluster load the same configuration, whenever they start.
+const snapshotEnv = "GDASK_PYTHON_WORKER_SNAPSHOT"
+
+// takeSnapshot reads the file of snapshotEnv, if there is one, and hides it from the command's children.
+func (a *app) takeSnapshot() error {
+	descriptor, err := strconv.ParseUint(a.getenv(snapshotEnv), 10, 31)
+	if err != nil {
+		return nil //nolint:nilerr // it is not set
+	}
+
+	a.environ = slices.DeleteFunc(slices.Clone(a.environ), func(e string) bool { return strings.HasPrefix(e, snapshotEnv+"=") })
+	file := os.NewFile(uintptr(descriptor), "snapshot of the configuration")
+	return errors.Join(json.NewDecoder(file).Decode(&a.snapshot), file.Close(), os.Unsetenv(snapshotEnv))
 }
 
 // useKeywords applies the command's files to the settings that are loaded later.

@@ -30,7 +30,9 @@ type app struct {
 	environ []string
 	files   []string // --config
 
-	keywords string // file with the settings of a Python program; see pythoncluster.go
+	// These come from a Python program; see pythoncluster.go.
+	keywords string           // file with its settings
+	snapshot *config.Snapshot // replaces the configuration files; may be nil
 
 	// out receives command output, and err diagnostics. Both escape everything unsafe but
 	// newlines and tabs, so print names with [textutil.SafeFprintf] or [operate.Table].
@@ -56,6 +58,9 @@ func (a *app) getenv(name string) string {
 // sources returns the sources of the configuration, other than flags.
 func (a *app) sources() config.Sources {
 	sources := config.FromEnvironment(a.environ).WithFiles(a.files...)
+	if a.snapshot != nil {
+		sources = sources.WithSnapshot(*a.snapshot)
+	}
 	sources.Overrides = a.keywords
 	return sources
 }

@@ -40,6 +40,9 @@ func (a *app) workerCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.hasWorkers = cmd.Flags().Changed("nworkers")
 			o.hasProtocol = cmd.Flags().Changed("protocol")
+			if err := a.takeSnapshot(); err != nil {
+				return err
+			}
 
 			s, err := a.load(cmd.Flags(), settings.WorkerFlagKeys())
 			if err != nil {

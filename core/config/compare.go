@@ -52,5 +52,5 @@ func (l *loader) keep(earlier *Loaded, keys []string) {
 
 // OwnFiles returns the paths of gdask's own configuration files, in the order in which they are read.
 func (s Sources) OwnFiles() []string {
-	return slices.Concat(configFiles(s.SystemDir), configFiles(s.UserDir), s.Files)
+	return slices.Concat(s.unnamedFiles(), s.Files)
 }

@@ -29,6 +29,9 @@ type Sources struct {
 	// Files lists the files specified by the user, which must exist.
 	Files []string
 
+	// defaultFiles replaces the files in SystemDir and UserDir, unless it is nil; set by WithSnapshot.
+	defaultFiles []string
+
 	// Overrides is a file that takes precedence over the environment, or "".
 	Overrides string
 

@@ -18,10 +18,10 @@ def plan(cls, file):
 
     found = {"Warnings": " ".join(str(warning.message) for warning in caught), "Name": cluster.name, "Workers": len(cluster.worker_spec)}
     options = cluster.scheduler_spec["options"]
-    if isinstance(cluster, gdask.Cluster):
+    if cluster._pools:
         return found | {"Cluster": {"Args": options["options"].flags}}
 
-    if adapt := cluster._adapt_options:
+    if adapt := cluster._gdask_plan.configured.adapt:
         found["Adapt"] = adapt | {name: int(adapt[name] * 1e9) for name in ("interval", "target_duration")}
 
     options = gdask.Scheduler(**options).options

@@ -2,10 +2,12 @@ package settings
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/core/machine"
 	dashboard "github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/comm"
@@ -28,6 +30,15 @@ type PythonOptions struct {
 
 	// PoolKeys are set, and apply only if Go starts the workers, as it does for gdask.Cluster.
 	PoolKeys []string `json:"pool_keys,omitempty"`
+
+	// PythonPools names the pools that can run Python tasks.
+	PythonPools []string `json:"python_pools,omitempty"`
+
+	// Overrides has values, by key, that replace those of the files; see pythonworker.go.
+	Overrides map[string]any `json:"overrides,omitempty"`
+
+	// Snapshot has the files that all of this was resolved from. The command sets it.
+	Snapshot *config.Snapshot `json:"snapshot,omitempty"`
 
 	// ManagerKeys are set, and do not apply to Dask's own cluster managers, such as SSHCluster.
 	ManagerKeys []string `json:"manager_keys,omitempty"`
@@ -76,16 +87,17 @@ var (
 
 // ForPython returns the options for a program that has passed the named keyword arguments. loadErr
 // is the error from [Load].
-func (s *Settings) ForPython(given []string, loadErr error) PythonOptions {
+func (s *Settings) ForPython(ctx context.Context, given []string, loadErr error) PythonOptions {
 	p := pythonResolver{Settings: s, given: given, result: PythonOptions{
 		Class:     cluster.WorkerClass(s.Options.WorkerClass),
 		Admission: strings.Join(s.Options.Admission, ","),
 		Keywords:  map[string]any{},
+		Overrides: map[string]any{},
 	}}
 
 	err := loadErr
 	if err == nil {
-		err = p.resolve()
+		err = p.resolve(ctx)
 	}
 	if err != nil {
 		p.result.Problem = s.Explain(err).Error()
@@ -105,6 +117,8 @@ func (p *pythonResolver) sets(keys ...string) bool {
 	return len(excludeKeys(p.dropped, p.ownKeys(keys...))) > 0
 }
 
+func (p *pythonResolver) hasPools() bool { return p.sets("pools") }
+
 // passes reports whether the program has passed any of the keywords.
 func (p *pythonResolver) passes(keywords ...string) bool {
 	return slices.ContainsFunc(keywords, func(name string) bool { return slices.Contains(p.given, name) })
@@ -117,14 +131,20 @@ func (p *pythonResolver) ignore(group Unsupported) {
 	}
 }
 
-func (p *pythonResolver) resolve() error {
+func (p *pythonResolver) resolve(ctx context.Context) error {
 	o := &p.Options
 	switch {
 	case p.HasRemoteWorkers():
 		p.ignore(withoutOtherMachines)
 	case p.passes("n_workers") && o.Send == "":
 		p.ignore(withFixedNumber)
-	case len(o.Pools) > 0 || o.Send != "":
+	case len(o.Pools) > 0:
+		p.result.PythonPools = p.pythonPools(ctx)
+	}
+	if !p.passes("config") {
+		p.keepPythonWorker()
+	}
+	if !p.HasRemoteWorkers() && (p.hasPools() || o.Send != "") {
 		p.result.PoolKeys = p.ownKeys("pools", "cluster.adapt", "cluster.send")
 	}
 	if p.sets("cluster.contact-address") {

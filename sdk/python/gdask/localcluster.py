@@ -5,131 +5,22 @@ from __future__ import annotations
 import functools
 import inspect
 import warnings
-from contextlib import suppress
-from typing import Any, cast
+from typing import Any
 
-import dask.config
 import distributed
 from dask.system import CPU_COUNT
-from distributed.core import Status
-from distributed.deploy.spec import SpecCluster
-from distributed.utils import Log, Logs
 
 import gdask_compat
 from gdask import command
-from gdask._clusters import commandline, dashboardlink, inprocess, programinfo, protocols, pythonoptions, reloading, security, workerchoice
+from gdask._clusters import commandline, inprocess, programinfo, protocols, pythonoptions, security, workerchoice
+from gdask._clusters.base import ClusterWithScheduler
 from gdask._clusters.clusterplan import ClusterPlan
 from gdask._clusters.configuration import Configuration
 from gdask._clusters.pythonworker import PythonWorker
 from gdask._code import sendmode
-from gdask.scheduler import Scheduler
 
 _KNOWN_CLASSES = (  # worker classes whose keyword arguments can be validated
     None, "python", "dask", "Nanny", "Worker", "distributed.Nanny", "distributed.Worker", distributed.Nanny, distributed.Worker)
-
-
-def _has_string_names(worker: type) -> bool:
-    """Return whether workers register with strings as their names. Only a Python process turns them into numbers."""
-    return issubclass(worker, PythonWorker) and not worker.runs_python()
-
-
-def client_of(cluster: SpecCluster) -> distributed.Client:
-    """Return the current client if it is connected to the cluster, or else a new `gdask.Client`."""
-    from gdask.client import Client
-
-    with suppress(ValueError):  # no current client
-        current: distributed.Client = distributed.Client.current()
-        if current.cluster == cluster:
-            return current
-    return Client(cluster)
-
-
-class _ConfiguredAdaptive(distributed.Adaptive):
-    """The adaptive scaling that gdask's configuration asks for. It bypasses the cluster's `scale`, which stops it."""
-
-    async def scale_up(self, n: Any) -> None:
-        SpecCluster.scale(cast(SpecCluster, self.cluster), n)
-
-
-class ClusterWithScheduler(SpecCluster):
-    """A SpecCluster that runs a gdask scheduler.
-
-    Use it as the second base class. It then follows the Dask cluster manager in the method
-    resolution order, and receives the scheduler spec that the manager built.
-    """
-
-    _adapt_options: dict[str, Any] | None = None  # from the configuration; a subclass sets it before the cluster starts
-    _configured_adaptive: distributed.Adaptive | None = None
-    _spreads_over_pools = False  # set by _start_pools, for programs that call scale without knowing of pools
-
-    def __init__(self, scheduler: dict[str, Any], workers: dict[Any, Any], worker: dict[str, Any], **options: Any) -> None:
-        if _has_string_names(worker["cls"]):
-            workers = {str(name): spec for name, spec in workers.items()}
-        super().__init__(scheduler={**scheduler, "cls": Scheduler}, workers=workers, worker=worker, **options)
-
-    async def _start(self) -> None:
-        await super()._start()
-        if self._adapt_options and self._configured_adaptive is None:
-            self._configured_adaptive = self.adapt(_ConfiguredAdaptive, **self._adapt_options)
-
-    def scale(self, n: int = 0, memory: Any = None, cores: int | None = None) -> Any:
-        """Set the number of workers, as in Dask. This ends any adaptive scaling that the configuration has started."""
-        if self._configured_adaptive is not None:
-            self._configured_adaptive.stop()
-        return super().scale(n, memory, cores)
-
-    def _start_pools(self, keywords: dict[str, Any]) -> None:
-        """Start as a `gdask.Cluster`, so that the configuration's pools run in the same code as under the gdask command.
-
-        Only the constructor can tell that this is needed. The object gains a base class instead of being replaced,
-        which keeps `isinstance` and the methods of a program's subclass working.
-        """
-        from gdask.cluster import Cluster
-
-        own = type(self)
-        self.__class__ = type(own.__name__, (own, Cluster), {"__module__": own.__module__})
-        self.processes = True
-        self._spreads_over_pools = True
-        assert isinstance(self, Cluster)
-        Cluster.__init__(self, **keywords)
-
-    def _new_worker_name(self, worker_number: int) -> int | str:
-        return str(worker_number) if _has_string_names(self.new_spec["cls"]) else worker_number
-
-    @property
-    def _cluster_class_name(self) -> str:
-        """The class name shown before the cluster name in the repr. Dask would repeat the cluster name."""
-        return type(self).__name__
-
-    @property
-    def dashboard_link(self) -> str:
-        """The URL of the dashboard, or "" if there is none."""
-        own = dask.config.get("distributed.dashboard.link") != "{scheme}://{host}:{port}/status"
-        if not self.scheduler:
-            return str(super().dashboard_link)
-        printed = str(self.scheduler.dashboard_link)
-        return dashboardlink.with_key(str(super().dashboard_link), printed) if own else printed
-
-    def get_client(self) -> distributed.Client:
-        """Return the current client if it is connected to this cluster, or else a new client."""
-        return client_of(self)
-
-    def reload(self, *, dry_run: bool = False, force: bool = False, surge: bool = True) -> Any:
-        """Read the configuration files and installed plugins again, and replace what differs, like ``gdask reload``.
-
-        Running tasks finish first. Returns the report that ``--json`` prints. If the new configuration is invalid or does
-        not start, the cluster keeps the previous one, and this raises an exception.
-        """
-        if self.status != Status.running:
-            raise RuntimeError(f"cannot reload cluster {self.name}, which is {self.status.name}")
-        return self.sync(reloading.reload, self.scheduler_comm, {"dry_run": dry_run, "force": force, "no_surge": not surge})
-
-    async def _get_logs(self, cluster: bool = True, scheduler: bool = True, workers: Any = True) -> Logs:
-        runs = self.scheduler is not None and self.scheduler.status == Status.running
-        logs: Logs = await super()._get_logs(cluster, scheduler and runs, workers if runs else False)
-        if scheduler and self.scheduler is not None and not runs:  # return what it logged before it exited
-            logs["Scheduler"] = Log("\n".join(line for _, line in self.scheduler.get_logs()))
-        return logs
 
 
 class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
@@ -148,7 +39,7 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
     class.
 
     `config` is the path of a gdask configuration file. Keyword arguments take precedence over it, and keys that
-    cannot apply cause a warning. If it has pools, the cluster works like a `gdask.Cluster`.
+    cannot apply cause a warning. The files are read once, until `reload` is called.
 
     `send` is the default of the cluster's clients; see `gdask.Client`. `admission` names the scheduler's
     admission plugins; by default, gdask's configuration selects them.
@@ -163,11 +54,11 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
         sendmode.resolve(self.default_send)  # fails before anything has started
         _check(given)
 
-        plan = ClusterPlan(given)
+        plan = self._gdask_plan = ClusterPlan(given)
         if plan.for_pools is not None:
+            self.processes = True
             self._start_pools(plan.for_pools)
             return
-        self._adapt_options = plan.configured.adapt
 
         try:
             super().__init__(**_for_dask(given | plan.defaults, plan))

@@ -17,6 +17,7 @@ from distributed import versions
 from distributed.comm.addressing import get_address_host_port
 from distributed.core import Status, rpc
 from distributed.deploy.spec import ProcessInterface, SpecCluster
+from distributed.node import ServerNode
 from distributed.protocol.pickle import dumps
 from distributed.security import Security
 
@@ -93,6 +94,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         try:
             await self._started
             await self._announce_workers()
+            await self._start_services()
             await self._add_plugins()
         except BaseException:
             self.process.stop()
@@ -122,6 +124,25 @@ class Scheduler(ClosesWithCluster, ServerProcess):
                 await scheduler.managed_workers()
         except Exception:  # an earlier release, or a blocked handler; such tasks then wait with a warning
             logger.debug("the scheduler did not accept managed_workers", exc_info=True)
+
+    async def _start_services(self) -> None:
+        """Start those of the `services` keyword argument in the scheduler's Python subprocess."""
+        if not (services := self.options.get("services")):
+            return
+
+        def start(dask_scheduler: Any) -> list[str]:  # nested, so that the subprocess need not import this package
+            dask_scheduler.service_specs = services
+            with warnings.catch_warnings(record=True) as failures:
+                warnings.simplefilter("always", UserWarning)
+                ServerNode.start_services(dask_scheduler, dask_scheduler.ip)
+            return [str(failure.message) for failure in failures]
+
+        async with rpc(self.address, connection_args=self.security.get_connection_args("client")) as scheduler:
+            reply = await scheduler.run_function(function=dumps(start), args=dumps(()), kwargs=dumps({}), wait=True)
+        if reply["status"] == "error":
+            raise RuntimeError(f"the scheduler's services could not start: {reply['exception_text']}")
+        for message in reply["result"]:
+            warnings.warn(message, stacklevel=1)
 
     async def _add_plugins(self) -> None:
         """Register the plugins passed in the `plugins` keyword argument."""

@@ -14,9 +14,9 @@ from distributed.worker_memory import parse_memory_limit
 
 from gdask import command
 from gdask._clusters import configuration, subprocessworker, workerchoice
+from gdask._clusters.base import ClusterWithScheduler
 from gdask._clusters.clusterplan import ClusterPlan
 from gdask._clusters.pythonworker import PythonWorker, PythonWorkerWithoutMain
-from gdask.localcluster import ClusterWithScheduler
 
 logger = logging.getLogger("distributed.deploy.subprocess")
 
@@ -102,11 +102,10 @@ class SubprocessCluster(ClusterWithScheduler):
         }
 
         given = {name: value for name, value in arguments.items() if not isinstance(value, (_DefaultInt, _DefaultStr))}
-        plan = ClusterPlan(given | options | kwargs)
+        plan = self._gdask_plan = ClusterPlan(given | options | kwargs)
         if plan.for_pools is not None:
             self._start_pools(plan.for_pools)
             return
-        self._adapt_options = plan.configured.adapt
 
         def configured(*names: str) -> dict[str, Any]:
             return {name: plan.defaults[name] for name in names if name in plan.defaults}

@@ -41,7 +41,7 @@ _DASK_CLASSES: dict[Any, str] = {distributed.Nanny: "dask", "distributed.Nanny":
 class ClusterOptions:
     """The flags, configuration keys and worker environment for `gdask python-cluster`. The command validates the values."""
 
-    def __init__(self, manager: str | None, keywords: Mapping[str, Any]) -> None:
+    def __init__(self, manager: str | None, keywords: Mapping[str, Any], overrides: Mapping[str, Any] | None = None) -> None:
         if not isinstance(manager, str | None):
             raise TypeError(f'the first argument must be the name of a cluster manager, such as "ssh", got {manager!r}')
 
@@ -62,10 +62,10 @@ class ClusterOptions:
 
         flags = {flag: self._given.get(name) for name, flag in _FLAGS.items()}
         self.flags = commandline.flags(flags | {"security": self.security if isinstance(self.security, bool) else None})
-        self.keys = _json(self._keys())
+        self.keys = _json(self._keys(overrides or {}))
         self.variables = _json({name: str(value) for name, value in self._given.get("env", {}).items()})
 
-    def _keys(self) -> dict[str, Any]:
+    def _keys(self, overrides: Mapping[str, Any]) -> dict[str, Any]:
         values = {key: self._given[name] for name, key in _KEYS.items() if name in self._given}
         if self._manager_config:
             values[f"plugins.cluster.{self.manager}.config"] = self._manager_config
@@ -74,7 +74,7 @@ class ClusterOptions:
                 values[variable.removeprefix("GDASK_").lower().replace("__", ".")] = value
 
         nested: dict[str, Any] = {}
-        dask.config.set(values, config=nested)
+        dask.config.set({**overrides, **values}, config=nested)
         return nested
 
     def error(self, message: str) -> Exception:

@@ -25,6 +25,8 @@ class ClusterPlan:
     def __init__(self, keywords: Mapping[str, Any]) -> None:
         given = {name: value for name, value in keywords.items() if value is not None or name in _NONE_IS_A_VALUE}
         names = {*given, "protocol"} if "://" in (given.get("host") or given.get("ip") or "") else set(given)
+        if "config" not in configuration.paths(given):  # a mapping is Dask configuration
+            names.discard("config")
         variables = _variables(given)
         self.configured = configuration.Configuration(given | {"env": {**given.get("env", {}), **variables}}, sorted(names))
 
@@ -34,6 +36,7 @@ class ClusterPlan:
             self.for_workers["env"] = {**given.get("env", {}), "GDASK_SECURITY": "false"}
 
         self._for_scheduler = {**self.for_workers, "env": variables} if self.for_workers else {}
+        self._snapshot = self.configured.snapshot
         self._admission = {"admission": given["admission"]} if "admission" in given else {}
 
         self.defaults = {name: value for name, value in self.configured.keywords.items() if name not in names}
@@ -45,6 +48,16 @@ class ClusterPlan:
         shared = self.configured.warnings if self.for_pools is None else []  # gdask.Cluster shows them itself
         for message in self.configured.ignored + shared:
             configuration.warn(message)
+
+    def for_worker(self, options: Mapping[str, Any]) -> tuple[dict[str, Any] | None, dict[str, str]]:
+        """Return the snapshot of the files and the environment variables for a worker, unless the program has given it other files."""
+        if configuration.paths(options).get("config") != self.for_workers.get("config"):
+            return None, {}
+        return self._snapshot, commandline.variables({"cluster.runtimes": self.configured.overrides.get("cluster.runtimes")})
+
+    def renew_snapshot(self) -> None:
+        """Read the files again, for the workers that start from now on."""
+        self._snapshot = configuration.Configuration(self.for_workers).snapshot
 
     def _for_pools(self, given: Mapping[str, Any]) -> dict[str, Any] | None:
         """Return the keywords for `gdask.Cluster`. If it would reject them, they take precedence over the pools."""

@@ -53,6 +53,9 @@ class ClusterProcess(Scheduler):
                 for message in self._warnings:
                     configuration.warn(message)
 
+    def _pids(self) -> dict[str | None, int | None]:
+        return {}  # asking would start Python on every worker
+
     def _describe_environment(self) -> dict[str, str]:
         """Return the environment variable that tells the command which files to send."""
         if self._cluster_options.send not in ("code", "environment"):  # the command reports other values

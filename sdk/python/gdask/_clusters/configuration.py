@@ -59,6 +59,9 @@ class Configuration:
         self.keywords: dict[str, Any] = reply.get("keywords", {})
         self.adapt = {name: value for name, value in reply.get("adapt", {}).items() if value}  # a limit of 0 is none
         self.pool_keys: list[str] = reply.get("pool_keys", [])
+        self.python_pools: list[str] = reply.get("python_pools", [])
+        self.overrides: dict[str, Any] = reply.get("overrides", {})
+        self.snapshot: dict[str, Any] | None = reply.get("snapshot")
         self.manager_keys: list[str] = reply.get("manager_keys", [])
         self.worker_keys: list[str] = reply.get("worker_keys", [])
         self.ignored: list[str] = reply.get("ignored", [])

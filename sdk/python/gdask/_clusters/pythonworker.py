@@ -7,6 +7,7 @@ import enum
 import json
 import logging
 import os
+import tempfile
 import weakref
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -173,8 +174,17 @@ class PythonWorker(ProcessWorker):
         config = daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON if self.runs_python() else ())
         config.warn(self._owner())
         passed = {"stdout": 1, "stderr": 2, "report": self._report}
+        plan = getattr(self._owner(), "_gdask_plan", None)
+        snapshot, overrides = plan.for_worker(self.options) if plan else (None, {})
+
         with programinfo.described(config.pickled, passed, self.imports_main, for_worker=True) as (description, files):
-            return ChildProcess(arguments, config.environment() | variables | description, on_line, on_exit, files)
+            with tempfile.TemporaryFile("w+") as file:  # it may have secrets, and be too large for a variable
+                if snapshot:
+                    json.dump(snapshot, file)
+                    file.seek(0)
+                    files.append(file.fileno())
+                    description["GDASK_PYTHON_WORKER_SNAPSHOT"] = str(file.fileno())
+                return ChildProcess(arguments, config.environment() | overrides | variables | description, on_line, on_exit, files)
 
     async def _own_address(self, worker_address: str) -> str:
         self._first_address = worker_address

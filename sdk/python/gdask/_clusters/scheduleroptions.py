@@ -25,7 +25,6 @@ _KEYS = {"allowed_failures", "blocked_handlers", "validate", "worker_ttl"}
 _UNSUPPORTED = {
     "extensions": "register a SchedulerPlugin with the client",
     "jupyter": "start `jupyter server` separately",
-    "services": "register a SchedulerPlugin with the client",
     "transition_counter_max": "remove the argument",
 }
 
@@ -38,7 +37,7 @@ _IGNORED = {
 _ADDRESS = {"host", "port", "protocol", "dashboard", "dashboard_address", "http_prefix", "service_kwargs", "security"}
 
 # Keywords that are applied from Python once the scheduler is running.
-_AFTER_START = {"contact_address", "plugins"}
+_AFTER_START = {"contact_address", "plugins", "services"}
 
 _KNOWN = _FLAGS | _KEYS | set(_UNSUPPORTED) | _IGNORED | _ADDRESS | _AFTER_START | {"env"}
 

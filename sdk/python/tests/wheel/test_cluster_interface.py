@@ -1,0 +1,138 @@
+"""A cluster offers the same methods whether or not its file has pools, and whatever happens to that file."""
+
+import os
+import socket
+
+import distributed
+import pytest
+from tornado.httpserver import HTTPServer
+from tornado.web import Application, RequestHandler
+
+import gdask
+from conftest import WAIT, until
+
+FILES = {"without pools": "cluster: {n-workers: 2}", "with pools": "pools: {small: {n-workers: 1}, large: {n-workers: 1}}"}
+
+
+@pytest.fixture
+def file(tmp_path, monkeypatch):
+    monkeypatch.setenv("GDASK_CLUSTER__DASHBOARD_ADDRESS", "none")
+    monkeypatch.setenv("GDASK_CLUSTER__THREADS_PER_WORKER", "1")
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "user"))
+
+    def write(text, name="cluster.yaml"):
+        path = tmp_path / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        return path
+
+    return write
+
+
+def on_each_worker(client, function, *arguments):
+    return [client.submit(function, *arguments, workers=[address], pure=False).result(WAIT) for address in client.nthreads()]
+
+
+@pytest.mark.parametrize("kind", FILES)
+def test_workers_and_scaling(kind, file):
+    with gdask.LocalCluster(config=file(FILES[kind])) as cluster, gdask.Client(cluster) as client:
+        assert type(cluster) is gdask.LocalCluster
+        workers = [cluster.workers[0], cluster.workers[1]]
+        assert {worker.worker_address: worker.pid for worker in workers} == client.run(os.getpid)
+        assert 1 in cluster.workers and 2 not in cluster.workers and cluster.workers.get(1).name == workers[1].name
+        assert all(worker.is_alive() and worker.nthreads == 1 and os.path.isdir(worker.worker_dir) for worker in workers)
+
+        before = workers[0].pid
+        assert cluster.sync(workers[0].restart) == "OK"
+        until(lambda: len(cluster.workers) == 2 and before not in client.run(os.getpid).values(), what="the restart")
+
+        cluster.sync(cluster.scale_down, [workers[1].name])
+        until(lambda: list(cluster.workers) == [workers[0].name], what="the worker to retire")
+
+        adaptive = cluster.adapt(minimum=2, maximum=4, interval="50ms")
+        cluster.wait_for_workers(2, timeout=WAIT)
+        adaptive.stop()
+        assert (adaptive.minimum, adaptive.maximum) == (2, 4)
+        if kind == "with pools":
+            assert '"adaptive":{' not in client.sync(client.scheduler.pools)
+
+        with pytest.raises(Exception, match="no pool"):
+            cluster.scale(1, pool="other")
+
+
+def test_pools_accept_an_adaptive_class(file):
+    class Mine(distributed.Adaptive):
+        async def target(self):
+            return 1
+
+    with gdask.LocalCluster(config=file(FILES["with pools"])) as cluster:
+        assert isinstance(cluster.adapt(Mine, interval="50ms", wait_count=1), Mine)
+        until(lambda: len(cluster.workers) == 1, what="a worker to retire")
+
+
+def test_python_pool_gets_the_only_worker(file):
+    with gdask.LocalCluster(config=file("pools: {a: {n-workers: 1, runtimes: [go]}, b: {n-workers: 1}}")) as cluster:
+        cluster.scale(1)
+        until(lambda: len(cluster.workers) == 1, what="a worker to retire")
+        assert list(cluster.workers) == ["b-0"]
+
+
+@pytest.mark.parametrize("cls", [gdask.LocalCluster, gdask.SubprocessCluster])
+def test_later_workers_ignore_edits(cls, file):
+    text = "{cluster: {n-workers: 1}, distributed: {nanny: {environ: {MODEL: %s}}}}"
+    named = file(text % "approved")
+    with cls(config=named) as cluster, gdask.Client(cluster) as client:
+        named.unlink()
+        file("distributed: {worker: {resources: {ADDED: 1}}}", "user/gdask/added.yaml")
+        cluster.scale(2)
+        cluster.wait_for_workers(2, timeout=WAIT)
+        assert on_each_worker(client, os.getenv, "MODEL") == ["approved"] * 2
+        assert not any(worker["resources"] for worker in client.scheduler_info()["workers"].values())
+        assert on_each_worker(client, os.getenv, "GDASK_PYTHON_WORKER_SNAPSHOT") == [None] * 2
+
+        file(text % "reloaded")
+        with pytest.warns(match="leaves these workers alone"):
+            cluster.reload()
+        cluster.scale(3)
+        cluster.wait_for_workers(3, timeout=WAIT)
+        assert sorted(on_each_worker(client, os.getenv, "MODEL")) == ["approved", "approved", "reloaded"]
+
+
+@pytest.mark.parametrize(("text", "key"), [
+    ('cluster: {adapt: "0:2"}', "cluster.adapt"),
+    ("cluster: {runtimes: [go], n-workers: 1}", "cluster.runtimes"),
+    ('pools: {a: {adapt: "0:2"}}', "pools.a.adapt"),
+])
+def test_unnamed_file_leaves_a_python_worker(text, key, file):
+    file(text, "user/gdask/cluster.yaml")
+    with pytest.warns(match=f"{key}.*no Python worker"), gdask.Client() as client:
+        assert list(client.run(os.getpid).values()) == [client.submit(os.getpid).result(WAIT)]
+
+
+def test_services(tmp_path):
+    class Greeter:
+        def __init__(self, scheduler, io_loop, greeting):
+            class Handler(RequestHandler):
+                def get(self):
+                    self.write(f"{greeting} from {scheduler.address}")
+
+            self.server = HTTPServer(Application([("/", Handler)]))
+
+        def listen(self, address):
+            listener = socket.create_server(address)
+            listener.setblocking(False)
+            self.server.add_socket(listener)
+            self.port = listener.getsockname()[1]
+
+        def stop(self):
+            (tmp_path / "stopped").touch()
+
+    services = {"greeter": (Greeter, {"greeting": "hello"}), ("broken", 0): object}
+    with pytest.warns(match="Could not launch service 'broken'"):
+        cluster = gdask.LocalCluster(n_workers=0, dashboard_address=None, services=services)
+
+    with cluster, socket.create_connection(("127.0.0.1", cluster.scheduler.services["greeter"].port), WAIT) as connection:
+        assert list(cluster.scheduler_info["services"]) == ["greeter"]
+        connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        assert f"hello from {cluster.scheduler_address}".encode() in connection.makefile("rb").read()
+    assert (tmp_path / "stopped").exists()
