@@ -69,9 +69,13 @@ def describe(node: Definition, module: str) -> Iterator[str]:
 
     if listed := "\n".join(attributes(node, source_of(module).splitlines())):
         yield listed
+    yield from methods(node, node.name)
+
+
+def methods(node: ast.ClassDef, owner: str) -> Iterator[str]:
     for item in node.body:
         if isinstance(item, Definition) and not item.name.startswith("_") and (text := markdown(item)):
-            yield f"**`{node.name}.{item.name}{signature(item)}`**: {text}"
+            yield f"**`{owner}.{item.name}{signature(item)}`**: {text}"
 
 
 def page() -> Iterator[str]:
@@ -84,6 +88,12 @@ def page() -> Iterator[str]:
         if not documented:
             raise SystemExit(f"{module}.{name} is public, but has no docstring; add one")
         yield from describe(documented[0], module)
+
+    yield "## Methods of clusters"
+    yield "`Cluster`, `LocalCluster` and `SubprocessCluster` have these methods and properties."
+    for node in statements("gdask._clusters.base"):
+        if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
+            yield from methods(node, "cluster")
 
 
 if __name__ == "__main__":

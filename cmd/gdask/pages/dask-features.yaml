@@ -605,7 +605,7 @@ sections:
     - name: Scheduler extensions and services
       python: true
       status: differs
-      note: They run in the scheduler's Python subprocess, with [some limits](../use/dask-libraries.md#scheduler-extensions). Add them from a plugin, a preload or `run_on_scheduler`.
+      note: They run in the scheduler's Python subprocess, with [some limits](../use/dask-libraries.md#scheduler-extensions). Add them from a plugin, a preload or `run_on_scheduler`, or pass `services`.
       tests: test_scheduler_plugins.py::test_extension_keeps_state test_scheduler_plugins.py::test_shutdown_stops_extensions_and_services
     - name: Custom worker metrics
       status: same

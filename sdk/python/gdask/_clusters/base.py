@@ -150,7 +150,11 @@ class ClusterWithScheduler(SpecCluster):
         return self._pools.retire(workers) if self._pools else super().scale_down(workers)
 
     def adapt(self, *arguments: Any, pool: str | None = None, **keywords: Any) -> Any:
-        """Scale with the workload, until the result's `stop` is called. The arguments are those of Dask's clusters, and `pool`."""
+        """Scale with the workload, until the result's `stop` is called. The arguments are `pool` and those of Dask's clusters.
+
+        They include `minimum` and `maximum`, their variants such as `maximum_cores` and `maximum_memory`, `interval`,
+        `target_duration` and `wait_count`.
+        """
         if self._pools:
             options = inspect.signature(super().adapt).bind(*arguments, **keywords).arguments
             options |= options.pop("kwargs", {})
