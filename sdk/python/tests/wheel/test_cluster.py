@@ -53,7 +53,7 @@ def test_ssh_cluster_from_start_to_close(ssh: dict[str, Any]) -> None:
 
         cluster.adapt(minimum=2, maximum=2, interval="50ms")
         cluster.wait_for_workers(2, WAIT)
-        until(lambda: all(worker.get("address") for worker in cluster.sync(cluster._pools)[0]["workers"]), what="the pool to see the join")
+        until(lambda: not cluster.sync(cluster._pools._not_joined), what="the pool to see the join")
         logs = cluster.get_logs()
         assert set(logs) == {"Cluster", "Scheduler", *cluster.scheduler_info["workers"]} and "joined" in logs["Cluster"]
 
