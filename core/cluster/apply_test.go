@@ -40,3 +40,25 @@ func TestApplyPools_AddsRemovesAndOrders(t *testing.T) {
 		}
 	})
 }
+
+func TestApplyPools_GroupsDoNotShrinkEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, workers := newFake(t, 2)
+		c.base.pools[0].sharedMemory = 2 << 30
+		if err := c.start(t.Context(), func() {}); err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = c.Close() }()
+
+		other := c.base.pools[0]
+		other.Name = "other"
+		other.group = "other"
+		err := c.applyPools(t.Context(), append(c.runningSettings(), other))
+		synctest.Wait()
+
+		isSmaller := func(w *fakeWorker) bool { return w.memory != 1<<30 }
+		if err != nil || len(workers.all) != 4 || slices.ContainsFunc(workers.all, isSmaller) {
+			t.Errorf("the workers are %+v, %v", c.Workers(), err)
+		}
+	})
+}

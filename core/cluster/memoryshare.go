@@ -55,14 +55,15 @@ func (p *workerPool) memoryLimit(spec *poolSpec) int64 {
 	if spec.sharedMemory == 0 {
 		return limit
 	}
-	share := spec.sharedMemory / int64(max(p.localWorkerCount(), 1))
+	share := spec.sharedMemory / int64(max(p.localWorkerCount(spec.group), 1))
 	return min(limit, max(share, machine.MinMemoryLimit))
 }
 
-// localWorkerCount returns the target number of workers on this machine.
-func (a *agent) localWorkerCount() (n int) {
+// localWorkerCount returns the target number of a group's workers on this machine. Other groups do not count,
+// since a worker keeps its limit after they have gone.
+func (a *agent) localWorkerCount(group string) (n int) {
 	for _, p := range a.allPools() {
-		if p.spec().onThisMachine() {
+		if p.spec().onThisMachine() && p.spec().group == group {
 			n += p.snapshot().Target
 		}
 	}

@@ -49,7 +49,7 @@ type workerPool struct {
 	log       *logs.Logger
 	changed   func() // notifies the cluster of state changes
 
-	localWorkerCount func() int // target number of workers on this machine
+	localWorkerCount func(group string) int // target number of workers on this machine
 
 	ctx    context.Context // cancelled once all workers have exited
 	cancel context.CancelFunc
