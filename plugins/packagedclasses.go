@@ -256,21 +256,25 @@ func (c *WorkerClasses) withPythonClass(plugin catalog.Entry, spec launch.Spec) 
 	}
 	spec.Config = config
 
-	if class.Directory != "" {
-		spec.Env = withModulePath(spec.Env, class.Directory)
-	}
-
+	spec.Env = withAppended(spec.Env, modulePathEnv, class.Directory)
+	spec.Env = withAppended(spec.Env, classPathEnv, class.ModuleDir)
 	return c.withScript(worker.Dask, spec)
 }
 
-const modulePathEnv = "PYTHONPATH"
+const (
+	modulePathEnv = "PYTHONPATH"
+	classPathEnv  = "GDASK_PYTHON_WORKER_CLASS_PATH" // searched last, so that it cannot hide the modules of tasks
+)
 
-// withModulePath appends directories to Python's module path.
-func withModulePath(env []string, directories string) []string {
+// withAppended appends directories, if there are any, to a variable that lists them.
+func withAppended(env []string, variable, directories string) []string {
+	if directories == "" {
+		return env
+	}
+
 	const separator = string(os.PathListSeparator)
-	inherited := environment(env).get(modulePathEnv)
-	path := strings.TrimPrefix(inherited+separator+directories, separator)
-	return process.WithOverrides(env, map[string]string{modulePathEnv: path})
+	path := strings.TrimPrefix(environment(env).get(variable)+separator+directories, separator)
+	return process.WithOverrides(env, map[string]string{variable: path})
 }
 
 // withPythonClasses makes the spec of a built-in engine serve subclasses of gdask.WorkerClass,
@@ -293,9 +297,7 @@ func (c *WorkerClasses) withPythonClasses(entries []catalog.Entry, spec launch.S
 		if e.Name != spec.Name { // otherwise spec has them already
 			spec.Env = c.withClassVariables(e.Name, spec.Env)
 		}
-		if e.Python.Directory != "" {
-			spec.Env = withModulePath(spec.Env, e.Python.Directory)
-		}
+		spec.Env = withAppended(spec.Env, classPathEnv, e.Python.ModuleDir)
 	}
 
 	served := classes[0]
@@ -322,7 +324,7 @@ func (c *WorkerClasses) withClassVariables(class string, env []string) []string 
 		switch _, isOverridden := c.settings.Nanny.Env[name]; {
 		case isOverridden:
 		case name == modulePathEnv:
-			env = withModulePath(env, value)
+			env = withAppended(env, name, value)
 		default:
 			env = process.WithOverrides(env, map[string]string{name: value})
 		}

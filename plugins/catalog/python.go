@@ -18,8 +18,11 @@ type PythonClass struct {
 	// gdask.WorkerClass.
 	Dask string
 
-	// Directory must be added to the module path for a worker to import the class, unless it is "".
+	// Directory is the working directory, if Dask needs it to import the class.
 	Directory string
+
+	// ModuleDir is the entry of the settings' ModuleDirs that has the class, if no other place does.
+	ModuleDir string
 }
 
 // DottedPattern matches the import paths of Python classes, such as package.Class.

@@ -16,6 +16,7 @@ from importlib import metadata
 from typing import Any
 
 GROUP = "gdask.worker_classes"
+CLASS_PATH = "GDASK_PYTHON_WORKER_CLASS_PATH"  # directories with classes that no other place has
 
 
 class ClassError(Exception):
@@ -38,8 +39,9 @@ def is_dotted(name: str) -> bool:
 def find(name: str) -> tuple[Any, str]:
     """Import a class, and return it with its version."""
     if is_dotted(name):
-        if os.getcwd() not in sys.path:
-            sys.path.append(os.getcwd())  # last, so that it cannot shadow the modules that Dask imports later
+        for directory in filter(None, [os.getcwd(), *os.environ.get(CLASS_PATH, "").split(os.pathsep)]):
+            if directory not in sys.path:
+                sys.path.append(directory)  # last, so that it cannot shadow the modules that Dask imports later
         cls = import_class(name)
         version = getattr(sys.modules.get(name.partition(".")[0]), "__version__", None)
         return cls, version if isinstance(version, str) else "0.0.0"
@@ -100,8 +102,8 @@ def search_last(module: str, directories: Sequence[str]) -> dict[str, str]:
     usual = importlib.util.find_spec(module) or finder.find_spec(module, [os.getcwd()])
     beside = finder.find_spec(module, [directory])
     if usual is None or (beside and beside.origin and not usual.origin):  # as in Python, a mere directory hides no module
-        sys.path.append(directory)
-        return {"directory": directory}
+        os.environ[CLASS_PATH] = directory
+        return {"moduleDir": directory}
 
     files = [spec.origin for spec in (usual, beside) if spec and spec.origin and os.path.isfile(spec.origin)]
     return {"used": files[0], "hidden": files[1]} if len(files) == 2 and _differ(files[0], files[1]) else {}

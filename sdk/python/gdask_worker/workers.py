@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import os
 import queue
+import sys
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Any
@@ -106,6 +108,7 @@ class Workers:
         if token := request.token():
             gdask_token.remember(request.scheduler, token)
         workers = self
+        sys.path += filter(None, os.environ.get("GDASK_PYTHON_WORKER_CLASS_PATH", "").split(os.pathsep))  # see findclass.py
         base: Any = self.changes.worker or (import_term(config["class"]) if "class" in config else distributed.Worker)
 
         class Worker(base):
