@@ -142,7 +142,7 @@ func (p *pythonResolver) resolve(ctx context.Context) error {
 		p.result.PythonPools = p.pythonPools(ctx)
 	}
 	if !p.passes("config") {
-		p.keepPythonWorker()
+		p.keepPythonWorker(ctx)
 	}
 	if !p.HasRemoteWorkers() && (p.hasPools() || o.Send != "") {
 		p.result.PoolKeys = p.ownKeys("pools", "cluster.adapt", "cluster.send")

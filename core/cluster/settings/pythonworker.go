@@ -22,12 +22,15 @@ const (
 )
 
 // keepPythonWorker sets aside the keys that would leave the program without a Python worker.
-func (p *pythonResolver) keepPythonWorker() {
+func (p *pythonResolver) keepPythonWorker(ctx context.Context) {
 	o := &p.Options
 	switch {
 	case !p.hasPools():
 	case len(p.result.PythonPools) > 0:
 		p.keepPythonPool()
+		return
+	case !p.allowsPython(ctx, o.WorkerClass): // the class may be a sandbox, so no worker may do without it
+		p.warn("%s runs no Python tasks, so this program's will wait; pass worker_class to use another", field.Name("worker-class"))
 		return
 	case o.Send != "": // only the command can send, and it starts the file's pools
 		p.result.Overrides["pools.for-python"] = map[string]any{"n-workers": 1, "adapt": false, "runtimes": pythonRuntime}
@@ -38,7 +41,7 @@ func (p *pythonResolver) keepPythonWorker() {
 		o.Pools = nil
 	}
 
-	if len(o.Worker.Runtimes) > 0 && !slices.Contains(o.Worker.Runtimes, pythonRuntime) {
+	if len(o.Worker.Runtimes) > 0 && !slices.Contains(o.Worker.Runtimes, pythonRuntime) && p.allowsPython(ctx, o.WorkerClass) {
 		o.Worker.Runtimes = append(o.Worker.Runtimes, pythonRuntime)
 		p.result.Overrides["cluster.runtimes"] = o.Worker.Runtimes
 		p.warn("adding python to %s, because %s", field.Name("cluster.runtimes"), needsWorker)

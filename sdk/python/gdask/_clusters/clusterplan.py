@@ -28,7 +28,8 @@ class ClusterPlan:
         if "config" not in configuration.paths(given):  # a mapping is Dask configuration
             names.discard("config")
         variables = _variables(given)
-        self.configured = configuration.Configuration(given | {"env": {**given.get("env", {}), **variables}}, sorted(names))
+        self._sources = {**configuration.paths(given), "env": {**given.get("env", {}), **variables}}
+        self.configured = configuration.Configuration(self._sources, sorted(names))
 
         self.for_pools = self._for_pools(given) if self.configured.pool_keys else None
         self.for_workers = configuration.paths(given)
@@ -57,7 +58,7 @@ class ClusterPlan:
 
     def renew_snapshot(self) -> None:
         """Read the files again, for the workers that start from now on."""
-        self._snapshot = configuration.Configuration(self.for_workers).snapshot
+        self._snapshot = configuration.Configuration(self._sources).snapshot
 
     def _for_pools(self, given: Mapping[str, Any]) -> dict[str, Any] | None:
         """Return the keywords for `gdask.Cluster`. If it would reject them, they take precedence over the pools."""

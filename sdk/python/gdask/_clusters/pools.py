@@ -49,8 +49,7 @@ class Pools:
 
     def retire(self, names: Iterable[Any]) -> Any:
         """Retire workers, which lowers the targets of their pools."""
-        workers = self.workers()
-        addresses = [workers[name].address for name in names if name in workers]
+        addresses = [worker.address for worker in map(self.workers().get, names) if worker]
         return self._call(self._request, "retire_workers", workers=addresses, close_workers=True)
 
     def adapt(self, pool: str | None, options: dict[str, Any]) -> PoolAdaptive:

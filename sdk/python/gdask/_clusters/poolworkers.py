@@ -77,19 +77,15 @@ class Workers(dict[Any, PoolWorker]):
     """Workers by name. A number selects one by its position among the sorted names, since Dask's workers are named so."""
 
     def __missing__(self, key: Any) -> PoolWorker:
-        if not self._is_position(key):
+        if not (isinstance(key, int) and 0 <= key < len(self)):
             raise KeyError(key)
         return self[sorted(self, key=_pool_and_number)[key]]
 
-    def __contains__(self, key: object) -> bool:
-        return super().__contains__(key) or self._is_position(key)
-
     def get(self, key: Any, default: Any = None) -> Any:
-        """Like `dict.get`, which would not look for positions."""
-        return self[key] if key in self else default  # noqa: SIM401
-
-    def _is_position(self, key: object) -> bool:
-        return isinstance(key, int) and 0 <= key < len(self)
+        """Like `dict.get`, but also for positions. `in` ignores them: SpecCluster closes a worker if a lost one's name is in here."""
+        with suppress(KeyError):
+            return self[key]
+        return default
 
 
 def _pool_and_number(name: object) -> tuple[str, int, str]:

@@ -39,7 +39,7 @@ def test_workers_and_scaling(kind, file):
         assert type(cluster) is gdask.LocalCluster
         workers = [cluster.workers[0], cluster.workers[1]]
         assert {worker.worker_address: worker.pid for worker in workers} == client.run(os.getpid)
-        assert 1 in cluster.workers and 2 not in cluster.workers and cluster.workers.get(1).name == workers[1].name
+        assert cluster.workers.get(2) is None and cluster.workers.get(1).name == workers[1].name
         assert all(worker.is_alive() and worker.nthreads == 1 and os.path.isdir(worker.worker_dir) for worker in workers)
 
         before = workers[0].pid
@@ -96,6 +96,22 @@ def test_later_workers_ignore_edits(cls, file):
         cluster.scale(3)
         cluster.wait_for_workers(3, timeout=WAIT)
         assert sorted(on_each_worker(client, os.getenv, "MODEL")) == ["approved", "approved", "reloaded"]
+
+
+def test_reload_keeps_a_file_from_the_environment(file):
+    named = file("distributed: {nanny: {environ: {MODEL: named}}}")
+    with gdask.LocalCluster(n_workers=0, env={"GDASK_CONFIG": named}) as cluster, gdask.Client(cluster) as client:
+        cluster.reload()
+        cluster.scale(1)
+        assert client.submit(os.getenv, "MODEL").result(WAIT) == "named"
+
+
+@pytest.mark.parametrize("base", ["gdask.WorkerClass", "distributed.Worker"])
+def test_class_next_to_the_file_hides_no_module(base, file):
+    file(f"import distributed, gdask\nclass Mine({base}): pass", "project/mine.py")
+    file("raise RuntimeError('it hides the standard library')", "project/colorsys.py")
+    with gdask.Client(config=file("worker-class: mine.Mine", "project/cluster.yaml"), n_workers=1) as client:
+        assert client.submit(lambda: __import__("colorsys").ONE_THIRD > 0 and "mine" in __import__("sys").modules).result(WAIT)
 
 
 @pytest.mark.parametrize(("text", "key"), [
