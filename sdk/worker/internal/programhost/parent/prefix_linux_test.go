@@ -104,10 +104,19 @@ func TestPrefix_WithoutOneAnExitCodeIsNoSignal(t *testing.T) {
 }
 
 func TestPrefix_ChildMemoryCountsOnce(t *testing.T) {
-	behindEachPrefix(t, Settings{}, func(t *testing.T, p *Programs, c *Connection, _ int) {
+	behindEachPrefix(t, Settings{}, func(t *testing.T, p *Programs, c *Connection, pid int) {
 		do(t, c, prepare(t, c, "hold 64"))
-		if got := p.Usage().Memory; got < 64<<20 || got >= 128<<20 {
-			t.Errorf("measured %d MiB, want a little more than 64", got>>20)
+
+		// The race detector multiplies what the child holds, so the limit comes from the kernel.
+		var size, resident int64
+		text, readErr := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
+		if _, err := fmt.Sscan(string(text), &size, &resident); err != nil {
+			t.Fatal(readErr, err)
+		}
+		resident *= int64(os.Getpagesize())
+
+		if got := p.Usage().Memory; got < 64<<20 || got >= resident+32<<20 {
+			t.Errorf("measured %d MiB, but the child has %d", got>>20, resident>>20)
 		}
 	})
 }
