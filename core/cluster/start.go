@@ -40,7 +40,7 @@ func startLocal(ctx context.Context, o LocalOptions, groups *Groups, python work
 	if err := cmp.Or(err, p.checkProgram()); err != nil {
 		return nil, err
 	}
-	if err := p.options.chooseStateDirectory(); err != nil {
+	if err := p.options.chooseStateDirectory(ctx); err != nil {
 		return nil, err
 	}
 	if err := p.options.chooseIdentity(); err != nil {

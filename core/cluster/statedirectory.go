@@ -46,7 +46,7 @@ func (o *LocalOptions) acquireStartLock(ctx context.Context) (end func()) {
 // chooseStateDirectory lets several clusters run from one configuration, if it leaves the
 // address open. The first uses the state directory, and the others its subdirectories
 // cluster-2, cluster-3 and so on. Continuing a suspended cluster takes precedence.
-func (o *LocalOptions) chooseStateDirectory() error {
+func (o *LocalOptions) chooseStateDirectory(ctx context.Context) error {
 	listen := o.Scheduler.Listen[0]
 	automatic := strings.HasSuffix(listen, ":0") || strings.HasSuffix(listen, "://")
 	if !o.hasJournal() || !automatic || o.Scheduler.JournalName != "" {
@@ -54,7 +54,7 @@ func (o *LocalOptions) chooseStateDirectory() error {
 	}
 
 	configured := o.Scheduler.StateDirectory
-	handoverCtx, cancel := context.WithTimeout(context.Background(), handoverTimeout)
+	handoverCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handoverTimeout) // a shorter wait would choose another
 	defer cancel()
 
 	// Choose the first directory with a journal that is not in use, or else the first without a journal.
