@@ -159,8 +159,8 @@ class ClusterWithScheduler(SpecCluster):
             options = inspect.signature(super().adapt).bind(*arguments, **keywords).arguments
             options |= options.pop("kwargs", {})
             if options.keys() <= ADAPT_OPTIONS:  # the others take Dask's Adaptive
-                with suppress(AttributeError):  # there has been none
-                    self._adaptive.stop()
+                if previous := getattr(self, "_adaptive", None):
+                    previous.stop()
                 return self._pools.adapt(pool, options)
             if pool is not None:
                 raise TypeError(f"pool cannot be combined with {', '.join(options.keys() - ADAPT_OPTIONS)}; remove one of them")
