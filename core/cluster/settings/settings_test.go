@@ -96,6 +96,7 @@ func TestKeys_CoverAllOptions(t *testing.T) {
 		"Plugins.Managers":               "made of the keys below plugins.cluster",
 		"Plugins.Admission":              "made of the keys below plugins.admission",
 		"Plugins.LockFile":               "beside the configuration file",
+		"Plugins.ModuleDirs":             "the directories of the configuration files",
 		"Plugins.Checksums":              "copied from the lock file, for jobs",
 		"Plugins.InstallCommand":         "for errors, with the flags of the command",
 		"Plugins.Nanny.Env":              "for programs in Go: users have variables",
