@@ -91,7 +91,7 @@ def page() -> Iterator[str]:
 
     yield "## Methods of clusters"
     yield "`Cluster`, `LocalCluster` and `SubprocessCluster` have these methods and properties."
-    for node in statements("gdask._clusters.base"):
+    for node in statements("gdask._clusterbase"):
         if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
             yield from methods(node, "cluster")
 

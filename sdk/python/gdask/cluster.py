@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from gdask import command
-from gdask._clusters.base import ClusterWithScheduler
+from gdask._clusterbase import ClusterWithScheduler
 
 
 class Cluster(ClusterWithScheduler):

@@ -12,8 +12,8 @@ from dask.system import CPU_COUNT
 
 import gdask_compat
 from gdask import command
+from gdask._clusterbase import ClusterWithScheduler
 from gdask._clusters import commandline, inprocess, programinfo, protocols, pythonoptions, security, workerchoice
-from gdask._clusters.base import ClusterWithScheduler
 from gdask._clusters.clusterplan import ClusterPlan
 from gdask._clusters.configuration import Configuration
 from gdask._clusters.pythonworker import PythonWorker

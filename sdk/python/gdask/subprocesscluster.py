@@ -13,8 +13,8 @@ from distributed.deploy.utils import nprocesses_nthreads
 from distributed.worker_memory import parse_memory_limit
 
 from gdask import command
+from gdask._clusterbase import ClusterWithScheduler
 from gdask._clusters import configuration, subprocessworker, workerchoice
-from gdask._clusters.base import ClusterWithScheduler
 from gdask._clusters.clusterplan import ClusterPlan
 from gdask._clusters.pythonworker import PythonWorker, PythonWorkerWithoutMain
 

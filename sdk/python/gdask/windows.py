@@ -11,8 +11,8 @@ from typing import Any
 
 import distributed
 
+from gdask._clusterbase import client_of
 from gdask._clusters import configuration, pythonoptions, scheduleroptions, workerchoice
-from gdask._clusters.base import client_of
 
 _DASK_KEYWORDS = {*inspect.signature(distributed.Nanny).parameters, *inspect.signature(distributed.Worker).parameters}
 _DASK_CLASSES = {"Nanny": "distributed.Nanny", "Worker": "distributed.Worker", "dask": None}  # None is Dask's default

@@ -182,6 +182,7 @@ PARTS = {
         distributed.deploy.ssh: Process Scheduler Worker old_cluster_kwargs
         distributed.deploy.subprocess: SubprocessScheduler SubprocessWorker
         distributed.deploy.utils: nprocesses_nthreads
+        distributed.node.ServerNode: start_services
         distributed.utils: Log Logs ensure_ip get_ip_interface import_term silence_logging_cmgr
         distributed.worker_memory: parse_memory_limit
         """,

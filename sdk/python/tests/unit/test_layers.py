@@ -27,7 +27,7 @@ def within(name, *packages):
     ("gdask._fast", ["gdask.client"]),
     ("gdask._adapter", ["gdask.client", "gdask._fast"]),
     ("gdask._session", ["gdask._adapter", "gdask._fast"]),
-    ("gdask.client", ["gdask.localcluster", "gdask.replacements"]),
+    ("gdask.client", ["gdask._clusterbase", "gdask.replacements"]),
 ])  # fmt: skip
 def test_only_higher_parts_import(part, users):
     importers = {module for module, names in IMPORTS.items() if any(within(name, part) for name in names)}
@@ -38,7 +38,6 @@ def test_only_higher_parts_import(part, users):
 def test_no_import_cycle():
     graph = {module: {other for other in MODULES if any(within(name, other) for name in IMPORTS[module])} for module in MODULES}
     assert "gdask.replacements" in graph["gdask.patch"]
-    graph["gdask.localcluster"].discard("gdask.cluster")  # with pools, a LocalCluster becomes a Cluster at run time
     graphlib.TopologicalSorter(graph).prepare()  # raises a CycleError that lists the modules
 
 
