@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/procfs"
 	"github.com/gdask/gdask/sdk/helper/sysusage"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/programhost"
@@ -116,6 +117,16 @@ func (p *Programs) measure() map[*programHost]Usage {
 	}
 
 	return m.programHosts
+}
+
+// ownGroup returns the process group of the tasks if it was created for them, or else that of the started process.
+// A prefix may ask a server to fork the tasks, and the server's group also holds the tasks of other workers.
+func ownGroup(tasks, started int) int {
+	stat, _ := procfs.Process(tasks).Stat()
+	if stat.Group == tasks || slices.Contains(procfs.Process(started).Descendants(), stat.Group) {
+		return stat.Group
+	}
+	return started
 }
 
 // idleID returns a number that changes with every run, or 0 while a run is in progress.

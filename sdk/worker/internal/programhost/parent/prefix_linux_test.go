@@ -134,6 +134,27 @@ func TestPrefix_SubprocessMemoryCounts(t *testing.T) {
 	})
 }
 
+func TestPrefix_GroupOfForkServerDoesNotCount(t *testing.T) {
+	start := func(ownsGroup bool) int {
+		cmd := exec.CommandContext(t.Context(), "sleep", "3600")
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: ownsGroup}
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = cmd.Wait() })
+		return cmd.Process.Pid
+	}
+
+	// This process stands for the server.
+	launcher, sharing, leading := start(true), start(false), start(true)
+	if got := ownGroup(sharing, launcher); got != launcher {
+		t.Errorf("a fork in the server's group counts group %d, want the launcher's, %d", got, launcher)
+	}
+	if got := ownGroup(leading, launcher); got != leading {
+		t.Errorf("a fork that leads a group counts group %d, want %d", got, leading)
+	}
+}
+
 func TestPrefix_ThreadIsFoundByItsOwnID(t *testing.T) {
 	behindEachPrefix(t, Settings{}, func(t *testing.T, _ *Programs, c *Connection, pid int) {
 		own := do(t, c, prepare(t, c, "pid"))[0]

@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/procfs"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/programhost"
@@ -40,7 +39,7 @@ type programHost struct {
 	exit      error            // *ExitError or start error; set before gone is closed
 	process   *process.Process // set before ready is closed; nil if none was started
 	taskPid   int              // process that runs the tasks, which a prefix may have forked; set before ready is closed
-	taskGroup int              // its process group; set with taskPid
+	taskGroup int              // process group whose usage counts as the tasks'; set with taskPid
 	started   time.Time
 	name      string // display name of the program
 	logger    hclog.Logger
@@ -240,8 +239,7 @@ func (h *programHost) welcome(first hello) error {
 	}
 
 	h.taskPid = cmp.Or(senderOf(first), h.process.Pid())
-	stat, _ := procfs.Process(h.taskPid).Stat()
-	h.taskGroup = cmp.Or(stat.Group, h.process.Pid())
+	h.taskGroup = ownGroup(h.taskPid, h.process.Pid())
 
 	h.gathers.Store(m.MaxRuns == 0 && slices.Contains(m.Operations, programhost.OpGather))
 	h.hashes.Store(slices.Contains(m.Operations, exec.OpHashCall))
