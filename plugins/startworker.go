@@ -336,7 +336,7 @@ func (c *WorkerClasses) activateProtocols(ctx context.Context, o worker.StartOpt
 		return nil
 	}
 
-	// The nanny starts the scheduler's plugin by listening with it, but nothing here uses that of the worker's peers.
+	// The nanny starts the scheduler's plugin by listening with it, but nothing here uses the plugin for the worker's peers.
 	_, _, err := c.settings.Transports.Lookup(o.Scheduler)
 	if err != nil || !strings.Contains(o.ListenAddress, "://") {
 		return err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/builtin/cluster/ssh"
 	"github.com/gdask/gdask/cmd/gdask/service"
@@ -37,12 +38,12 @@ type pythonClusterReply struct {
 // Keywords that may contain secrets are passed in files, because other users can read arguments and
 // jobs inherit environment variables.
 func (a *app) pythonClusterCommand() *cobra.Command {
-	var pidFile string
+	var pidFile, planned string
 	cmd := &cobra.Command{
-		Use:    "python-cluster KEYS VARIABLES",
+		Use:    "python-cluster {KEYS VARIABLES | --planned JSON}",
 		Short:  "Run a cluster until the Python program that started it exits",
 		Hidden: true,
-		Args:   arguments(2, 2, "a configuration file and a JSON file with the workers' environment variables"),
+		Args:   arguments(0, 2, "a configuration file and a JSON file with the workers' environment variables"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, stop, err := service.CancelOnParentExitWithin(cmd.Context(), orphanedClusterTimeout)
 			if err != nil {
@@ -50,11 +51,12 @@ func (a *app) pythonClusterCommand() *cobra.Command {
 			}
 			defer stop()
 
-			if err := a.useKeywords(args[0], args[1]); err != nil {
-				return err
+			var s *settings.Settings
+			if len(args) == 2 {
+				s, err = a.loadWithKeywords(cmd.Flags(), args[0], args[1])
+			} else {
+				s, err = a.loadPlanned(cmd.Flags(), planned)
 			}
-
-			s, err := a.loadCluster(cmd.Flags(), settings.WithoutJournal, settings.WithoutHiddenOutput)
 			if err != nil {
 				return err
 			}
@@ -66,6 +68,7 @@ func (a *app) pythonClusterCommand() *cobra.Command {
 	}
 
 	addClusterFlags(cmd.Flags(), &pidFile)
+	cmd.Flags().StringVar(&planned, "planned", "", "the workers that LocalCluster has chosen, as `JSON`")
 	return cmd
 }
 
@@ -107,16 +110,16 @@ func (a *app) takeSnapshot() error {
 	return errors.Join(json.NewDecoder(file).Decode(&a.snapshot), file.Close(), os.Unsetenv(snapshotEnv))
 }
 
-// useKeywords applies the command's files to the settings that are loaded later.
-func (a *app) useKeywords(keysFile, variablesFile string) error {
+// loadWithKeywords loads the configuration with the files of gdask.Cluster.
+func (a *app) loadWithKeywords(f *pflag.FlagSet, keysFile, variablesFile string) (*settings.Settings, error) {
 	text, err := os.ReadFile(variablesFile)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	var variables map[string]string
 	if err := json.Unmarshal(text, &variables); err != nil {
-		return fmt.Errorf("invalid environment variables in %s: %w", variablesFile, err)
+		return nil, fmt.Errorf("invalid environment variables in %s: %w", variablesFile, err)
 	}
 
 	a.keywords = keysFile
@@ -125,7 +128,7 @@ func (a *app) useKeywords(keysFile, variablesFile string) error {
 		setRemoteDefaults(&s.Options)
 		return nil
 	}
-	return nil
+	return a.loadCluster(f, settings.WithoutJournal, settings.WithoutHiddenOutput)
 }
 
 // setRemoteDefaults lets workers on other machines connect, and starts one on each SSH host, as

@@ -25,8 +25,8 @@ const (
 	failed   = "failed" // closed after failing to start
 )
 
-// The agent owns a scheduler, its journal and its pools. start.go applies the first plan, reload.go the later ones, and
-// poolgroups.go those of batches. Only applyPools adds or removes a pool.
+// The agent owns a scheduler, its journal and its pools. start.go applies the first plan, and reload.go the later ones.
+// poolgroups.go adds the pools of batches. Only applyPools adds or removes a pool.
 type agent struct {
 	base      *pluginSet    // the first, which runs the comm plugin and the cluster managers
 	options   *LocalOptions // the first plan's, for what only a restart changes
@@ -102,7 +102,7 @@ func newAgent(base *pluginSet, s schedulerServer) *agent {
 	return a
 }
 
-// newLog returns the log of the cluster itself, as opposed to those of its scheduler and workers.
+// newLog returns the cluster's log. Its scheduler and workers have separate logs.
 func (o *LocalOptions) newLog() *logs.Logger {
 	return logs.New(o.Logger, "gdask.cluster", logs.DefaultLength, nil)
 }

@@ -46,8 +46,8 @@ func newPlan(o LocalOptions, m machine.Capacity) (plan, error) {
 	return plan{options: o, pools: settings}, err
 }
 
-// revise returns the plan with those of the options that a reload can change. The others belong to the scheduler, and
-// some of them were generated.
+// revise returns the plan with next's values for the options that a reload can change.
+// The others belong to the scheduler, and some of them were generated.
 func (p *plan) revise(next *LocalOptions, m machine.Capacity) (plan, error) {
 	o := p.options
 	o.Source = next.Source

@@ -48,7 +48,7 @@ type clusterManagers interface {
 	Close(ctx context.Context) error
 }
 
-// newPluginSet starts nothing. If the plan revises that of base, the set shares what a reload cannot replace: the cluster
+// newPluginSet starts nothing. If the plan revises base's plan, the set shares what a reload cannot replace: the cluster
 // managers, the workers' Python and the connections. onExit may be nil if no worker is going to start.
 func newPluginSet(p plan, base *pluginSet, log *logs.Logger, onExit func(worker.ExitReport)) (*pluginSet, error) {
 	settings := p.options.Plugins
@@ -124,7 +124,7 @@ func (set *pluginSet) newClasses(settings plugins.Settings) (workerClasses, erro
 	return classes, nil
 }
 
-// allClasses returns the set's worker classes, and those of the pools that have their own settings for them.
+// allClasses returns the set's worker classes, including the copies for pools that override their settings.
 func (set *pluginSet) allClasses() []workerClasses {
 	all := []workerClasses{set.classes}
 	for _, s := range set.pools {

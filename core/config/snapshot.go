@@ -31,7 +31,7 @@ func (s Sources) Snapshot() Snapshot {
 	return snapshot
 }
 
-// WithSnapshot returns the sources with the files of a snapshot instead of their own.
+// WithSnapshot returns sources that read a snapshot instead of the files on disk.
 func (s Sources) WithSnapshot(snapshot Snapshot) Sources {
 	s.defaultFiles = append([]string{}, snapshot.Default...)
 	s.Files = snapshot.Named

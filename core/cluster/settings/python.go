@@ -34,7 +34,10 @@ type PythonOptions struct {
 	// PythonPools names the pools that can run Python tasks.
 	PythonPools []string `json:"python_pools,omitempty"`
 
-	// Overrides has values, by key, that replace those of the files; see pythonworker.go.
+	// AllowsPool means that the scheduler's process may run the workers of a cluster without PoolKeys as a single pool.
+	AllowsPool bool `json:"allows_pool,omitempty"`
+
+	// Overrides has values, by key, that replace the files' values; see unnamedfiles.go.
 	Overrides map[string]any `json:"overrides,omitempty"`
 
 	// Snapshot has the files that all of this was resolved from. The command sets it.
@@ -161,6 +164,8 @@ func (p *pythonResolver) resolve(ctx context.Context) error {
 	}
 
 	p.result.ManagerKeys = p.ownKeys(WithoutPools.Keys...)
+	p.result.AllowsPool = len(p.ownKeys("pools", "cluster.manager", "cluster.contact-address", "cluster.send",
+		"distributed.scheduler.blocked-handlers", "distributed.worker.blocked-handlers", "distributed.nanny.blocked-handlers")) == 0
 	p.result.Runtimes = o.Worker.Runtimes
 	p.result.HasWorkerConfig = len(p.selected.Config)+len(p.selected.secrets) > 0
 	p.setAdapt()

@@ -20,6 +20,7 @@ from gdask._clusters import configuration, dashboardlink, reloading
 from gdask._clusters.clusteroptions import ClusterOptions
 from gdask._clusters.clusterprocess import ClusterProcess
 from gdask._clusters.pools import ADAPT_OPTIONS, Pools
+from gdask._clusters.poolscheduler import PoolScheduler
 from gdask._clusters.pythonworker import PythonWorker
 from gdask.scheduler import Scheduler
 
@@ -66,7 +67,8 @@ class ClusterWithScheduler(SpecCluster):
     def __init__(self, scheduler: dict[str, Any], workers: dict[Any, Any], worker: dict[str, Any], **options: Any) -> None:
         if _has_string_names(worker["cls"]):
             workers = {str(name): spec for name, spec in workers.items()}
-        super().__init__(scheduler={**scheduler, "cls": Scheduler}, workers=workers, worker=worker, **options)
+        cls = PoolScheduler if self._gdask_plan and self._gdask_plan.configured.allows_pool else Scheduler
+        super().__init__(scheduler={**scheduler, "cls": cls}, workers=workers, worker=worker, **options)
 
     def _start_pools(self, keywords: Mapping[str, Any]) -> None:
         """Start `gdask python-cluster`, so that the pools run in the same code as under the gdask command."""
@@ -90,7 +92,9 @@ class ClusterWithScheduler(SpecCluster):
             raise self._cause_of(error) from None
 
     async def _start(self) -> None:
+        own = dict(self._cluster_info) if self.status == Status.created and not self._pools else {}
         await super()._start()
+        self._cluster_info |= own  # a scheduler with a pool describes the cluster differently
         if self._gdask_plan and self._gdask_plan.configured.adapt and self._configured_adaptive is None:
             self._configured_adaptive = self.adapt(_ConfiguredAdaptive, **self._gdask_plan.configured.adapt)
 
@@ -158,7 +162,7 @@ class ClusterWithScheduler(SpecCluster):
         if self._pools:
             options = inspect.signature(super().adapt).bind(*arguments, **keywords).arguments
             options |= options.pop("kwargs", {})
-            if options.keys() <= ADAPT_OPTIONS:  # the others take Dask's Adaptive
+            if options.keys() <= ADAPT_OPTIONS:  # other options require Dask's Adaptive
                 if previous := getattr(self, "_adaptive", None):
                     previous.stop()
                 return self._pools.adapt(pool, options)
@@ -176,6 +180,17 @@ class ClusterWithScheduler(SpecCluster):
         """Wait until this many workers have joined. Raise RuntimeError if the pools have given up starting them."""
         wait = super().wait_for_workers
         return self._pools.wait_for_workers(wait, n_workers, timeout) if self._pools else wait(n_workers, timeout)
+
+    def new_worker_spec(self) -> Any:
+        """Return the name and spec of the next worker. In a pool, it gets the lowest free number."""
+        if getattr(self.scheduler, "pool", None):
+            self._i = 0
+        return super().new_worker_spec()
+
+    def _update_worker_status(self, op: str, msg: Any) -> None:
+        super()._update_worker_status(op, msg)
+        if pool := getattr(self.scheduler, "pool", None):
+            pool.wake()
 
     def _new_worker_name(self, worker_number: int) -> int | str:
         return str(worker_number) if _has_string_names(self.new_spec["cls"]) else worker_number
@@ -209,9 +224,13 @@ class ClusterWithScheduler(SpecCluster):
         return self.sync(self._reload, {"dry_run": dry_run, "force": force, "no_surge": not surge})
 
     async def _reload(self, options: dict[str, bool]) -> dict[str, Any]:
+        pool = getattr(self.scheduler, "pool", None)
+        before = pool.names() if pool else []
         report = await reloading.reload(self.scheduler_comm, options)
         if self._gdask_plan and not self._pools and not options["dry_run"]:
             await asyncio.to_thread(self._gdask_plan.renew_snapshot)
+            if pool:
+                await pool.reloaded(before)
         return report
 
     def get_logs(self, cluster: bool = True, scheduler: bool = True, workers: Any = True) -> Any:
@@ -233,7 +252,7 @@ class ClusterWithScheduler(SpecCluster):
         return logs
 
     async def _close(self) -> None:
-        # The command goes first: it cancels its jobs even if the scheduler does not respond, or has not started.
+        # Close the command before the rest: it cancels its jobs even if the scheduler does not respond, or has not started.
         if self._pools and self.status not in (Status.closing, Status.closed):
             self.status = Status.closing
             try:

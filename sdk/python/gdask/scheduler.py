@@ -107,12 +107,15 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         shares_config = not getattr(cluster, "processes", True)  # tasks see every value, so the program works as it does with Dask
         config.warn(cluster, logger.warning if shares_config else warnings.warn)
 
-        environment = config.environment() | _interpreter() | scheduleroptions.environment(self.options)
+        environment = config.environment() | self._variables()
         arguments = [command.find(), "scheduler", *scheduleroptions.arguments(self.options)]
         self._has_dashboard = scheduleroptions.has_dashboard(arguments)
         read = self._in_loop(lambda output: self._read(*output))
         with programinfo.described(config.pickled, {"stdout": 1}) as (variables, files):
             return ChildProcess(arguments, environment | variables, lambda *output: read(output), self._in_loop(self._handle_exit), files)
+
+    def _variables(self) -> dict[str, str]:
+        return _interpreter() | scheduleroptions.environment(self.options)
 
     async def _announce_workers(self) -> None:
         """Tell the scheduler that its cluster starts identical workers, so that tasks which they cannot run fail instead of waiting."""
@@ -126,7 +129,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
             logger.debug("the scheduler did not accept managed_workers", exc_info=True)
 
     async def _start_services(self) -> None:
-        """Start those of the `services` keyword argument in the scheduler's Python subprocess."""
+        """Start the services that the `services` keyword argument lists, in the scheduler's Python subprocess."""
         if not (services := self.options.get("services")):
             return
 

@@ -179,6 +179,7 @@ PARTS = {
         distributed.deploy.spec.ProcessInterface: _event_finished close() start() status
         distributed.deploy.spec.SpecCluster: _new_worker_name(worker_number) _get_logs(cluster, scheduler, workers) _close() _start()
             _correct_state() _threads_per_worker() _memory_per_worker() _cluster_class_name _instances _created
+            _update_worker_status(op, msg) new_worker_spec() _cluster_info _i
         distributed.deploy.ssh: Process Scheduler Worker old_cluster_kwargs
         distributed.deploy.subprocess: SubprocessScheduler SubprocessWorker
         distributed.deploy.utils: nprocesses_nthreads

@@ -114,12 +114,14 @@ class LocalProgram:
             logger = logging.getLogger(name)
             logger.handlers = [*(h for h in logger.handlers if getattr(h, "stream", None) is not sys.stderr), handler]
             logger.propagate = False
-        self.report({"pid": os.getpid(), "address": welcome["worker"], "directory": welcome["local_directory"]})
+        identity = {"name": str(welcome.get("name")), "address": welcome["worker"]}
+        self.report(identity | {"pid": os.getpid(), "directory": welcome["local_directory"]})
 
     def report(self, fields: dict[str, Any]) -> None:
         """Write the report that gdask/_clusters/pythonworker.py reads."""
         if "report" in self.files:
-            os.pwrite(self.files["report"], json.dumps(fields).encode() + b"\n", 0)
+            os.lseek(self.files["report"], 0, os.SEEK_SET)  # has no effect on a file that workers share, which appends
+            os.write(self.files["report"], json.dumps(fields).encode() + b"\n")
         if self.postponed is None:  # otherwise the main module may turn out to be unguarded
             self.close_report()
 

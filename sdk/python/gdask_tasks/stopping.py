@@ -132,7 +132,7 @@ def _follow(run: Run, thread: tracing.Thread) -> None:
 
 
 def _is_finishing(thread: tracing.Thread) -> bool:
-    """Return whether another thread is cleaning up, which may involve tasks of its own."""
+    """Return whether another thread is cleaning up, which may involve submitting tasks."""
     frames = _frames_in_call(profile.current_frames().get(thread.id))
     return _handles_cancellation(thread.id) or any(frame.f_lasti in layout_of(frame.f_code).cleanup for frame in frames)
 

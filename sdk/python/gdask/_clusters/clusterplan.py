@@ -27,6 +27,7 @@ class ClusterPlan:
         names = {*given, "protocol"} if "://" in (given.get("host") or given.get("ip") or "") else set(given)
         if "config" not in configuration.paths(given):  # a mapping is Dask configuration
             names.discard("config")
+        self.given = names
         variables = _variables(given)
         self._sources = {**configuration.paths(given), "env": {**given.get("env", {}), **variables}}
         self.configured = configuration.Configuration(self._sources, sorted(names))

@@ -17,13 +17,12 @@ from gdask import command, notices
 from gdask._clusters import configuration, daskconfig, programinfo
 from gdask._clusters.childprocess import ChildProcess
 from gdask._clusters.clusteroptions import KEYS_FILE, ClusterOptions
-from gdask._clusters.commandoutput import MESSAGE, show
+from gdask._clusters.commandoutput import MESSAGE, REPLY, show
 from gdask._code import loadedcode, snapshot
 from gdask.scheduler import LEVELS, Scheduler
 
 logger = logging.getLogger("distributed.deploy.cluster")  # so that existing logging configuration applies
 
-_REPLY = "Cluster: "  # followed by the JSON of pythonClusterReply in cmd/gdask/pythoncluster.go
 _WARNING = "gdask: warning: "
 
 
@@ -101,8 +100,8 @@ class ClusterProcess(Scheduler):
     def _read(self, line: str, stream: int) -> None:
         """Handle one line of output: the reply, a message of the command, or what a job has printed."""
         starting = self.address is None
-        if starting and stream == 1 and line.startswith(_REPLY):
-            self._connect(json.loads(line.removeprefix(_REPLY)))
+        if starting and stream == 1 and line.startswith(REPLY):
+            self._connect(json.loads(line.removeprefix(REPLY)))
         elif starting and stream == 2 and line.startswith(_WARNING):
             self._warnings.append(line.removeprefix(_WARNING))
         elif message := MESSAGE.match(line):

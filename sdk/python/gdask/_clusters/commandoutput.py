@@ -9,6 +9,7 @@ from contextlib import suppress
 # Matches a log line, such as "2026-01-31T12:00:00.000Z [WARN]  gdask.scheduler: text".
 MESSAGE = re.compile(r"\d{4}-\d\d-\d\dT\S+ \[(TRACE|DEBUG|INFO|WARN|ERROR)\] +(gdask\b.*)")
 
+REPLY = "Cluster: "  # followed by the JSON of pythonClusterReply in cmd/gdask/pythoncluster.go
 NOTE = "gdask: "  # begins a note about the configuration; its further lines are indented
 
 

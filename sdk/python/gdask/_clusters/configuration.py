@@ -62,6 +62,7 @@ class Configuration:
         self.python_pools: list[str] = reply.get("python_pools", [])
         self.overrides: dict[str, Any] = reply.get("overrides", {})
         self.snapshot: dict[str, Any] | None = reply.get("snapshot")
+        self.allows_pool: bool = reply.get("allows_pool", False)
         self.manager_keys: list[str] = reply.get("manager_keys", [])
         self.worker_keys: list[str] = reply.get("worker_keys", [])
         self.ignored: list[str] = reply.get("ignored", [])

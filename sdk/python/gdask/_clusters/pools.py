@@ -53,7 +53,7 @@ class Pools:
         return self._call(self._request, "retire_workers", workers=addresses, close_workers=True)
 
     def adapt(self, pool: str | None, options: dict[str, Any]) -> PoolAdaptive:
-        """Start adaptive scaling. The options and their defaults are those of `distributed.Adaptive`."""
+        """Start adaptive scaling. It has the same options and defaults as `distributed.Adaptive`."""
 
         def option(name: str) -> Any:
             return dask.config.get(f"distributed.adaptive.{name.replace('_', '-')}", override_with=options.get(name))

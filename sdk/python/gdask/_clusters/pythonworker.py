@@ -7,13 +7,14 @@ import enum
 import json
 import logging
 import os
+import sys
 import tempfile
 import weakref
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from importlib import metadata
 from types import SimpleNamespace
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple, cast
 
 from dask.system import CPU_COUNT
 from distributed.core import Status, rpc
@@ -27,8 +28,15 @@ from gdask._clusters.subprocessworker import ProcessWorker
 
 logger = logging.getLogger("distributed.nanny.memory")  # the logger Dask uses to warn about an excessive limit
 
-_REPORT = 1 << 14  # maximum report size in bytes: enough for a PID, an address and a path
 _ONLY_FOR_PYTHON = ("distributed.worker.preload-argv", "distributed.nanny.preload", "distributed.nanny.preload-argv")
+
+
+class Launch(NamedTuple):
+    """Everything but its name that decides how a worker starts."""
+
+    flags: dict[str, Any]
+    variables: dict[str, str]
+    inherited: tuple[Any, ...]  # from this program
 
 
 class PythonWorker(ProcessWorker):
@@ -143,6 +151,8 @@ class PythonWorker(ProcessWorker):
         limit = parse_memory_limit(options.get("memory_limit", "auto"), self.nthreads, logger=logger)
         self.memory_manager = SimpleNamespace(memory_limit=limit)
         self._first_address: str | None = None
+        self._job: Any = None  # a workerpool.Job if the cluster's pool runs this worker
+        self._reporter = self  # the pool's workers share the file of its template
 
         # Each new task process writes its identity to this file before the worker
         # registers, so the file is never staler than the scheduler.
@@ -154,24 +164,60 @@ class PythonWorker(ProcessWorker):
 
     def command(self) -> tuple[list[str], dict[str, str]]:
         """Return the command line and environment variables for `gdask worker`."""
-        flags = pythonoptions.flags(self.options) | {
-            "worker-class": self.worker_class, "name": self.name, "nthreads": self.nthreads,
-            "memory-limit": self.memory_manager.memory_limit or 0,
+        flags = commandline.flags(self._flags() | {"name": self.name})
+        return [command.find(), "worker", self.scheduler, *flags], self._variables()
+
+    def _flags(self) -> dict[str, Any]:
+        return pythonoptions.flags(self.options) | {
+            "worker-class": self.worker_class, "nthreads": self.nthreads, "memory-limit": self.memory_manager.memory_limit or 0,
             "runtimes": ",".join(self.runtimes) if self.runs_python() else "",  # listing python starts it before the worker joins
         }
 
+    def _variables(self) -> dict[str, str]:
         variables = self.env | self._config_variable(self.options) | security.scheduler_environment(self.security)
         if self.options.get("preload") and self.runs_python():  # Python runs the keyword's preloads only if the command has none
             variables |= commandline.variables({"distributed.worker.preload": []})
-        variables |= programinfo.interpreter() | {
+        return variables | programinfo.interpreter() | {
             "GDASK_PYTHON_WORKER_MERGES_CONFIG": "1" if self.overrides_config else "",
             "GDASK_PYTHON_WORKER_NUMBERED": "1" if isinstance(self.name, int) else "",
         }
-        return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], variables
+
+    def handover(self) -> daskconfig.Handover:
+        """Return the worker's Dask configuration."""
+        return daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON if self.runs_python() else ())
+
+    def launch(self) -> Launch:
+        """Return how the worker would start now."""
+        config = [section for section in self.handover().pickled if section[0] != "admin"]  # importing gdask.Client changes that one
+        inherited = config, dict(os.environ), list(sys.path), os.getcwd()
+        return Launch(self._flags(), self._variables(), inherited)
+
+    async def start(self) -> None:
+        """Start the worker, in its cluster's pool if possible, and wait until it has registered with the scheduler."""
+        if pool := getattr(getattr(self._owner(), "scheduler", None), "pool", None):
+            try:
+                self._job = await pool.take(self)
+            except BaseException:
+                self.status = Status.failed
+                raise
+            self._reporter = pool.template if self._job else self
+        await super().start()
+
+    def describe(self, address: str, info: Mapping[str, Any]) -> None:
+        """Update the attributes from the scheduler's information, since a reload replaces a pool's nannies."""
+        self._first_address = address
+        self.address = info["nanny"] or address
+        self.nthreads = info["nthreads"]
+        self.memory_manager.memory_limit = info["memory_limit"] or None
 
     def _spawn(self, on_line: Callable[[str, int], None], on_exit: Callable[[int], None]) -> ChildProcess:
+        if self._job:
+            self._job.on_exit = on_exit
+            self._join(self._job.address)
+            return cast(ChildProcess, self._job)
+
         arguments, variables = self.command()
-        config = daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON if self.runs_python() else ())
+        config = self.handover()
         config.warn(self._owner())
         passed = {"stdout": 1, "stderr": 2, "report": self._report}
         plan = getattr(self._owner(), "_gdask_plan", None)
@@ -187,6 +233,9 @@ class PythonWorker(ProcessWorker):
                 return ChildProcess(arguments, config.environment() | overrides | variables | description, on_line, on_exit, files)
 
     async def _own_address(self, worker_address: str) -> str:
+        if self._job:
+            return str(self.address)
+
         self._first_address = worker_address
         if self.worker_class == "python":
             return str((await self._request(worker_address, "identity"))["nanny"])
@@ -194,10 +243,13 @@ class PythonWorker(ProcessWorker):
         return str(workers.get(worker_address, {}).get("nanny") or worker_address)  # threadpool workers have no nanny
 
     def _failure(self, status: int) -> Exception:
-        if script := self._read_report().get("unguarded"):
+        return self.start_error(str(super()._failure(status)))
+
+    def start_error(self, message: str) -> Exception:
+        """Return the exception for the command's explanation of a failed start."""
+        if script := next((report["unguarded"] for report in self._reports() if "unguarded" in report), None):
             return programinfo.MissingGuardError(
                 f'each worker imports {script}, so move the code that starts the cluster under `if __name__ == "__main__":`')
-        message = str(super()._failure(status))
         for variable in self._config_variable(self.options):  # the user has never seen its name
             message = message.replace(variable, "worker_config")
         return RuntimeError(message)
@@ -208,12 +260,25 @@ class PythonWorker(ProcessWorker):
 
     def _reported(self, name: str) -> Any:
         """Return a field from the current task process's report, or None if the worker is not running."""
-        return self._read_report().get(name) if self.status == Status.running else None
+        reports = self._reports() if self.status == Status.running else []
+        if job := self._job:  # the hosts of earlier releases report no name
+            reports = [each for each in reversed(reports) if each.get("name") == str(self.name) or each.get("address") == job.address]
+        return reports[0].get(name) if reports else None
 
-    def _read_report(self) -> dict[str, Any]:
-        with suppress(ValueError):  # no report yet
-            return dict(json.loads(os.pread(self._report, _REPORT, 0).partition(b"\n")[0]))
-        return {}
+    def _reports(self) -> list[dict[str, Any]]:
+        file = self._reporter._report
+        reports = []
+        for line in os.pread(file, os.fstat(file).st_size, 0).splitlines():
+            with suppress(ValueError):  # the end of a longer report that has been overwritten
+                reports.append(dict(json.loads(line)))
+        return reports
+
+    def share_report(self) -> int:
+        """Return the descriptor of the report file, to which several workers may now append."""
+        import fcntl  # not on Windows
+
+        fcntl.fcntl(self._report, fcntl.F_SETFL, os.O_APPEND)
+        return self._report
 
     @property
     def worker_address(self) -> str | None:
@@ -302,6 +367,11 @@ class PythonWorker(ProcessWorker):
             if running and self in cluster._created and self.name in cluster.worker_spec.keys() - cluster.workers:
                 return cluster
         return None
+
+    async def terminate_nanny(self) -> None:
+        """Ask the nanny to stop its worker and exit."""
+        with suppress(Exception):  # it has exited
+            await self._request(str(self.address), "terminate", reason="nanny-close")
 
     async def _terminate(self, address: str, reason: str) -> None:
         with suppress(Exception):  # the worker is restarting or has exited, or these handlers are blocked

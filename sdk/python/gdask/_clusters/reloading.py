@@ -45,6 +45,6 @@ def _warn_of_what_stays(report: dict[str, Any]) -> None:
     if report["unmanaged"]:
         warnings.warn(
             f"a reload leaves these workers alone: {', '.join(report['unmanaged'])}; "
-            "it replaces only those that gdask.Cluster has started, so use that class, or start them again",
+            "they are not part of the cluster's pools, so start them again",
             stacklevel=2,
         )

@@ -52,6 +52,11 @@ def check(options: Mapping[str, Any]) -> None:
 
 def arguments(options: Mapping[str, Any]) -> list[str]:
     """Return the arguments for `gdask scheduler`."""
+    return commandline.flags(flags(options))
+
+
+def flags(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the values of those arguments by flag."""
     host = _one("host", options.get("host"))
     protocol = _one("protocol", options.get("protocol"))
     if host and "://" in host:
@@ -60,13 +65,12 @@ def arguments(options: Mapping[str, Any]) -> list[str]:
     if protocol == "inproc":  # cannot cross process boundaries
         protocol = "tcp"
 
-    flags = {
+    values = {
         "host": host, "protocol": protocol, "port": _one("port", options.get("port")) or 0,
         "dashboard-address": _dashboard_address(options, host), "dashboard-prefix": _dashboard_prefix(options),
     }
-    flags |= {name.replace("_", "-"): options[name] for name in sorted(_FLAGS) if options.get(name) is not None}
-    flags["admission"] = commandline.name_list(options.get("admission"))
-    return commandline.flags(flags)
+    values |= {name.replace("_", "-"): options[name] for name in sorted(_FLAGS) if options.get(name) is not None}
+    return values | {"admission": commandline.name_list(options.get("admission"))}
 
 
 def environment(options: Mapping[str, Any]) -> dict[str, str]:

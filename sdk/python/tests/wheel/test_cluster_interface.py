@@ -1,9 +1,13 @@
 """A cluster offers the same methods whether or not its file has pools, and whatever happens to that file."""
 
+import asyncio
+import json
 import os
 import socket
 
+import dask.config
 import distributed
+import psutil
 import pytest
 from tornado.httpserver import HTTPServer
 from tornado.web import Application, RequestHandler
@@ -91,11 +95,93 @@ def test_later_workers_ignore_edits(cls, file):
         assert on_each_worker(client, os.getenv, "GDASK_PYTHON_WORKER_SNAPSHOT") == [None] * 2
 
         file(text % "reloaded")
-        with pytest.warns(match="leaves these workers alone"):
-            cluster.reload()
+        cluster.reload()
         cluster.scale(3)
         cluster.wait_for_workers(3, timeout=WAIT)
-        assert sorted(on_each_worker(client, os.getenv, "MODEL")) == ["approved", "approved", "reloaded"]
+        assert on_each_worker(client, os.getenv, "MODEL") == ["reloaded"] * 3
+
+
+def commands_of(cluster):
+    """Return the gdask processes of a cluster, including its workers' own."""
+    started = [cluster.scheduler.process, *(worker.process for worker in cluster.workers.values())]
+    found = {each for process in map(psutil.Process, (p.pid for p in started)) for each in (process, *process.children(recursive=True))}
+    return [process for process in found if "gdask" in process.name()]
+
+
+@pytest.mark.parametrize("cls", [gdask.LocalCluster, gdask.SubprocessCluster])
+def test_one_process_runs_the_scheduler_and_nannies(cls, file):
+    with cls(n_workers=2) as cluster:
+        assert len(commands_of(cluster)) == 3
+        for size, names in (4, [0, 1, 2, 3]), (1, [0]), (3, [0, 1, 2]):
+            cluster.scale(size)
+            until(lambda: sorted(cluster.workers) == sorted(cluster.observed) == names, what=f"{size} workers")  # noqa: B023
+        assert len(commands_of(cluster)) == 4
+
+
+def test_reload_replaces_and_resizes(file):
+    text = "{cluster: {n-workers: %d, memory-limit: %dGiB}, distributed: {worker: {resources: {VERSION: %d}}}}"
+    with gdask.LocalCluster(config=file(text % (2, 1, 1))) as cluster, gdask.Client(cluster) as client:
+        first = cluster.workers[0]
+        kept = client.scatter("kept", workers=[0])
+        for version, size in (2, 3), (3, 1):
+            pid = first.pid
+            file(text % (size, version, version))
+            assert not cluster.reload()["unmanaged"]
+
+            workers = client.scheduler_info()["workers"]
+            assert [worker["resources"] for worker in workers.values()] == [{"VERSION": version}] * size
+            assert sorted(cluster.workers) == sorted(cluster.worker_spec) == list(range(size)) and cluster.workers[0] is first
+            assert pid != first.pid == client.submit(os.getpid, workers=[0], pure=False).result(WAIT)
+            assert (first.address, first.memory_manager.memory_limit) == (workers[first.worker_address]["nanny"], version << 30)
+
+        cluster.scale(memory="6GiB")
+        until(lambda: len(cluster.workers) == 2, what="a second worker")
+        assert kept.result(WAIT) == "kept" and len(commands_of(cluster)) == 3
+
+
+def test_reload_leaves_keywords_and_size(file):
+    with gdask.LocalCluster(config=file("{}"), n_workers=1, memory_limit="1GiB") as cluster, gdask.Client(cluster) as client:
+        cluster.scale(2)
+        cluster.wait_for_workers(2, timeout=WAIT)
+        file("{cluster: {n-workers: 3, memory-limit: 2GiB}, distributed: {worker: {resources: {NEW: 1}}}}")
+        cluster.reload()
+        assert [(w["memory_limit"], w["resources"]) for w in client.scheduler_info()["workers"].values()] == [(1 << 30, {"NEW": 1})] * 2
+
+
+@pytest.mark.parametrize("change", ["spec", "variable", "config"])
+def test_later_worker_follows_the_program(change, file, monkeypatch):
+    """As in Dask, a worker starts with the program's spec, variables and configuration of that moment."""
+    def read():
+        return os.getenv("LATER") or dask.config.get("later", None)
+
+    with gdask.LocalCluster(config=file("{}"), n_workers=1) as cluster, gdask.Client(cluster) as client:
+        if change == "spec":
+            cluster.new_spec["options"]["env"] = {"LATER": "yes"}
+        elif change == "variable":
+            monkeypatch.setenv("LATER", "yes")
+
+        with dask.config.set({"later": "yes"} if change == "config" else {}):
+            cluster.scale(2)
+            until(lambda: len(cluster.workers) == 2, what="a second worker")
+        assert [client.submit(read, workers=[name], pure=False).result(WAIT) for name in (0, 1)] == [None, "yes"]
+
+        with pytest.warns(match="leaves these workers alone: 1;"):
+            cluster.reload()
+
+
+def test_failed_worker_is_not_retried(file, tmp_path):
+    broken = tmp_path / "broken"
+    preload = f"import os\nif os.path.exists({str(broken)!r}): os._exit(3)"
+
+    async def main():
+        async with gdask.LocalCluster(n_workers=1, preload=preload, asynchronous=True) as cluster:
+            broken.touch()
+            cluster.scale(2)
+            with pytest.raises(RuntimeError, match="worker 1 failed to start"):
+                await cluster
+            assert json.loads(await cluster.scheduler_comm.pools())[0]["target"] == 1
+
+    asyncio.run(main())
 
 
 def test_reload_keeps_a_file_from_the_environment(file):

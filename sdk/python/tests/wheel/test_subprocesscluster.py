@@ -44,8 +44,9 @@ def test_scale_down_keeps_results(cluster: SubprocessCluster) -> None:
 
 def test_worker_replaced_after_death(cluster: SubprocessCluster) -> None:
     killed = cluster.workers[0]
-    os.kill(killed.process.pid, signal.SIGKILL)
-    until(lambda: cluster.workers.get(0, killed) is not killed, what="another process")
+    pid = killed.process.pid
+    os.kill(pid, signal.SIGKILL)
+    until(lambda: cluster.workers.get(0, killed).process.pid != pid, what="another process")
     with Client(cluster) as client:
         until(lambda: set(info(cluster)) == {0, 1}, what="two workers")
         assert client.submit(int, "3", workers=[0]).result(WAIT) == 3

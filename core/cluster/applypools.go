@@ -90,7 +90,7 @@ func (a *agent) newPool(ctx context.Context, s poolSettings) (*workerPool, error
 	return a.newWorkerPool(s, m, jobs, describe), nil
 }
 
-// removePools stops pools for good. Jobs that cannot be cancelled stay in the journal, for the next process.
+// removePools stops pools and forgets them. Jobs that cannot be cancelled stay in the journal, for the next process.
 func (a *agent) removePools(ctx context.Context, pools []*workerPool) error {
 	if len(pools) == 0 {
 		return nil
