@@ -234,7 +234,7 @@ func (a *app) runClusterFor(
 	reader := a.graphReader(s, o.Logger)
 	o.Scheduler.GraphReader = reader
 
-	startCtx, cancel := withStartTimeout(ctx, &o)
+	startCtx, cancel := withStartTimeout(ctx, &o, cmp.Or(a.startTimeout, startTimeout))
 	defer cancel()
 
 	var lc *cluster.LocalCluster
@@ -262,11 +262,11 @@ func (a *app) runClusterFor(
 
 // withStartTimeout limits the start of a cluster. Sending Python to its workers can take any time, so
 // then only each step is limited, and the pools give up on jobs that stop making progress.
-func withStartTimeout(ctx context.Context, o *cluster.LocalOptions) (context.Context, context.CancelFunc) {
+func withStartTimeout(ctx context.Context, o *cluster.LocalOptions, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if o.Send != "" {
 		return context.WithCancel(ctx)
 	}
-	return o.WithStartTimeout(ctx, startTimeout)
+	return o.WithStartTimeout(ctx, timeout)
 }
 
 // closeWithTimeout calls closePart with a timeout of closeTimeout, even if ctx is already done.

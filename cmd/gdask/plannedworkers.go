@@ -3,10 +3,10 @@ package main
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -18,20 +18,25 @@ import (
 // plannedWorkers is what Python's LocalCluster has derived from its keywords, the configuration and Dask's defaults; see
 // sdk/python/gdask/_clusters/poolscheduler.py. Unlike a flag, each value lasts only until a reload changes its keys.
 type plannedWorkers struct {
-	Class        string `json:"worker-class"`
-	Runtimes     string `json:"runtimes"`
-	Workers      int    `json:"workers"`
-	Threads      int    `json:"nthreads"`
-	MemoryLimit  int64  `json:"memory-limit"`
-	DeathTimeout string `json:"death-timeout"`
+	Class       string `json:"worker-class"`
+	Runtimes    string `json:"runtimes"`
+	Workers     int    `json:"workers"`
+	Threads     int    `json:"nthreads"`
+	MemoryLimit int64  `json:"memory-limit"`
 }
+
+// variablesEnv has the workers' own environment variables, as JSON.
+const variablesEnv = "GDASK_PYTHON_WORKER_VARIABLES"
 
 // loadPlanned loads the configuration for LocalCluster's pool. The program has shown the warnings.
 func (a *app) loadPlanned(f *pflag.FlagSet, text string) (*settings.Settings, error) {
 	var planned plannedWorkers
-	if err := json.Unmarshal([]byte(text), &planned); err != nil {
-		return nil, fmt.Errorf("invalid --planned: %w", err)
+	var variables map[string]string
+	err := errors.Join(json.Unmarshal([]byte(text), &planned), json.Unmarshal([]byte(a.takeEnv(variablesEnv)), &variables))
+	if err != nil {
+		return nil, fmt.Errorf("invalid --planned or %s: %w", variablesEnv, err)
 	}
+	a.startTimeout = worker.DefaultDeathTimeout // as for `gdask worker`
 
 	var first *cluster.LocalOptions
 	a.complete = func(s *settings.Settings) error {
@@ -46,7 +51,9 @@ func (a *app) loadPlanned(f *pflag.FlagSet, text string) (*settings.Settings, er
 		o.Pools = nil
 		o.Adapt = nil
 
-		return planned.apply(o, first)
+		o.Plugins.Nanny.Env = variables
+		planned.apply(o, first)
+		return nil
 	}
 
 	s, err := a.load(f, settings.ClusterFlagKeys())
@@ -57,7 +64,7 @@ func (a *app) loadPlanned(f *pflag.FlagSet, text string) (*settings.Settings, er
 }
 
 // apply sets the options that the configuration still has as in first.
-func (p *plannedWorkers) apply(o, first *cluster.LocalOptions) (err error) {
+func (p *plannedWorkers) apply(o, first *cluster.LocalOptions) {
 	if o.WorkerClass == first.WorkerClass {
 		o.WorkerClass = p.Class
 		if p.Runtimes != "" && strings.Join(o.Worker.Runtimes, ",") == strings.Join(first.Worker.Runtimes, ",") {
@@ -73,9 +80,4 @@ func (p *plannedWorkers) apply(o, first *cluster.LocalOptions) (err error) {
 			o.MemoryLimit = strconv.FormatInt(p.MemoryLimit, 10)
 		}
 	}
-
-	if p.DeathTimeout != "" {
-		o.Worker.DeathTimeout, err = time.ParseDuration(p.DeathTimeout)
-	}
-	return err
 }

@@ -26,6 +26,9 @@ import (
 // jobs can take all of closeTimeout, and so can closing the graph reader.
 const orphanedClusterTimeout = 2*closeTimeout + 10*time.Second
 
+// orphanedPoolTimeout replaces it for LocalCluster, which has no jobs to cancel.
+const orphanedPoolTimeout = 4 * time.Second
+
 // pythonClusterReply tells gdask.Cluster how to connect.
 type pythonClusterReply struct {
 	Name      string           `json:"name"`
@@ -45,7 +48,12 @@ func (a *app) pythonClusterCommand() *cobra.Command {
 		Hidden: true,
 		Args:   arguments(0, 2, "a configuration file and a JSON file with the workers' environment variables"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, stop, err := service.CancelOnParentExitWithin(cmd.Context(), orphanedClusterTimeout)
+			timeout := orphanedClusterTimeout
+			if planned != "" {
+				timeout = orphanedPoolTimeout
+			}
+
+			ctx, stop, err := service.CancelOnParentExitWithin(cmd.Context(), timeout)
 			if err != nil {
 				return err
 			}
@@ -98,16 +106,23 @@ func (a *app) pythonOptionsCommand() *cobra.Command {
 // of a Python program's cluster load the same configuration, whenever they start.
 const snapshotEnv = "GDASK_PYTHON_WORKER_SNAPSHOT"
 
-// takeSnapshot reads the file of snapshotEnv, if there is one, and hides it from the command's children.
+// takeSnapshot reads the file of snapshotEnv, if there is one.
 func (a *app) takeSnapshot() error {
-	descriptor, err := strconv.ParseUint(a.getenv(snapshotEnv), 10, 31)
+	descriptor, err := strconv.ParseUint(a.takeEnv(snapshotEnv), 10, 31)
 	if err != nil {
 		return nil //nolint:nilerr // it is not set
 	}
 
-	a.environ = slices.DeleteFunc(slices.Clone(a.environ), func(e string) bool { return strings.HasPrefix(e, snapshotEnv+"=") })
 	file := os.NewFile(uintptr(descriptor), "snapshot of the configuration")
-	return errors.Join(json.NewDecoder(file).Decode(&a.snapshot), file.Close(), os.Unsetenv(snapshotEnv))
+	return errors.Join(json.NewDecoder(file).Decode(&a.snapshot), file.Close())
+}
+
+// takeEnv returns an environment variable, and hides it from the command's children.
+func (a *app) takeEnv(name string) string {
+	value := a.getenv(name)
+	a.environ = slices.DeleteFunc(slices.Clone(a.environ), func(e string) bool { return strings.HasPrefix(e, name+"=") })
+	_ = os.Unsetenv(name) // it cannot fail for a valid name
+	return value
 }
 
 // loadWithKeywords loads the configuration with the files of gdask.Cluster.
@@ -162,6 +177,9 @@ func (a *app) servePython(ctx context.Context, lc *cluster.LocalCluster) error {
 		return err
 	}
 	defer service.FreeMemoryWhenIdle(ctx)()
+	if a.keywords == "" { // no tasks run in this process, as in `gdask scheduler`
+		defer service.LimitHeapGrowth(ctx)()
+	}
 
 	select {
 	case <-ctx.Done():

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
@@ -33,6 +34,8 @@ type app struct {
 	// These come from a Python program; see pythoncluster.go.
 	keywords string           // file with its settings
 	snapshot *config.Snapshot // replaces the configuration files; may be nil
+
+	startTimeout time.Duration // for a cluster; 0 means the constant of that name
 
 	// out receives command output, and err diagnostics. Both escape everything unsafe but
 	// newlines and tabs, so print names with [textutil.SafeFprintf] or [operate.Table].

@@ -101,7 +101,7 @@ func (r *programRun) answerReport(ctx context.Context, conn net.Conn) {
 		return
 	}
 
-	ctx, cancel := withStartTimeout(ctx, &r.options)
+	ctx, cancel := withStartTimeout(ctx, &r.options, startTimeout)
 	defer cancel()
 
 	r.python.Store(&report.Program)

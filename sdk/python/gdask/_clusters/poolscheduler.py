@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -24,28 +25,34 @@ logger = logging.getLogger("distributed.deploy.cluster")
 
 # The flags that mean the same to `gdask python-cluster` as to `gdask scheduler` and `gdask worker`.
 _SHARED_FLAGS = {
-    "admission", "config", "dashboard-address", "dashboard-allow-other-users", "dashboard-prefix", "host", "idle-timeout", "interface",
+    "admission", "config", "dashboard-address", "dashboard-allow-other-users", "dashboard-prefix", "host", "idle-timeout",
     "lifetime", "lifetime-restart", "lifetime-stagger", "local-directory", "log-level", "plugin-dir", "port", "preload-nanny",
     "protocol", "resources", "worker-dashboard-address", "worker-saturation",
 }
 
-_PLANNED = {"worker-class", "runtimes", "nthreads", "memory-limit", "death-timeout"}  # see cmd/gdask/plannedworkers.go
+_PLANNED = {"worker-class", "runtimes", "nthreads", "memory-limit"}  # see cmd/gdask/plannedworkers.go
 _KEYWORDS = {  # their flags, and their names among the planned values
     "worker_class": ("worker-class", "worker-class"), "n_workers": ("n-workers", "workers"),
     "threads_per_worker": ("threads-per-worker", "nthreads"), "nthreads": ("threads-per-worker", "nthreads"),
     "memory_limit": ("memory-limit", "memory-limit"),
 }
 
-_OF_SCHEDULER = ("gdask:", "gdask.scheduler", "gdask.graph")  # the other loggers are the workers'
+_VARIABLES = "GDASK_PYTHON_WORKER_VARIABLES"  # the workers' `env`, which other users could read in an argument
+_LOCAL_OR_ANY = ("127.0.0.1", "localhost", "0.0.0.0")  # with another host, a pool's workers would listen on all interfaces
+_SERVERS = ("scheduler", "worker", "nanny")
+_OF_SCHEDULER = ("gdask.scheduler", "gdask.graph")  # the other loggers are the workers'
 
 
 class PoolScheduler(Scheduler):
     """Runs `gdask python-cluster` if that can start the cluster's workers as they are specified, and else `gdask scheduler`."""
 
     pool: WorkerPool | None = None
-    _flags: list[str] | None = None  # None for `gdask scheduler`
-    _has_failed = False
-    _show_error: Callable[[str, int], None] = staticmethod(show)
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self._flags: list[str] | None = None  # None for `gdask scheduler`
+        self._show_error: Callable[[str, int], None] = show  # handles the latest line of standard error
+        self._held: list[str] = []  # standard error from a line that looks like the command's failure
 
     async def start(self) -> None:
         """Start the process, and wait for the pool's first workers."""
@@ -60,9 +67,9 @@ class PoolScheduler(Scheduler):
             if not (self.pool and self._flags) or self.address:
                 raise
 
-            # A pool is checked as it starts, but the program may never ask for its workers. Those that do start fail alone.
-            _, is_of_worker, reason = str(error).partition(" failed to start: worker ")
-            self.pool.failure = is_of_worker and f"worker {reason}"
+            # A pool is checked as it starts, but the program may never ask for a worker. Each worker raises its own error.
+            of_workers = re.search(r"(?s) failed to start: ((worker \S+ |\d+ of \d+ workers ).*)", str(error))
+            self.pool.failure = of_workers[1] if of_workers else ""
             self._flags = None
             await super().start()
 
@@ -76,6 +83,8 @@ class PoolScheduler(Scheduler):
         of_scheduler = _without_empty(scheduleroptions.flags(self.options))
         of_workers = _without_empty(pool.launch.flags)
         planned = {name: of_workers.pop(name) for name in of_workers.keys() & _PLANNED} | {"workers": len(cluster.worker_spec)}
+        if runtimes := cluster._gdask_plan.configured.overrides.get("cluster.runtimes"):
+            planned["runtimes"] = ",".join(runtimes)
 
         merged = of_scheduler | of_workers
         if merged.keys() - _SHARED_FLAGS or _disagree(of_scheduler, of_workers) or _disagree(self._variables(), pool.launch.variables):
@@ -93,10 +102,11 @@ class PoolScheduler(Scheduler):
         config = template.handover()
         config.warn(self._cluster())
         files = {"stdout": 1, "stderr": 2, "report": template.share_report()}
+        shared = {name: value for name, value in self.pool.launch.variables.items() if name not in template.env}
         read = self._in_loop(lambda output: self._read_of_pool(*output))
 
         with programinfo.described(config.pickled, files, template.imports_main, for_worker=True) as (description, inherited):
-            variables = config.environment() | self._variables() | self.pool.launch.variables | description
+            variables = config.environment() | self._variables() | shared | description | {_VARIABLES: json.dumps(template.env)}
             arguments = [command.find(), "python-cluster", *self._flags]
             return ChildProcess(arguments, variables, lambda *output: read(output), self._in_loop(self._handle_exit), inherited)
 
@@ -106,28 +116,33 @@ class PoolScheduler(Scheduler):
             self._connect(line)
         elif stream == 1:
             show(line, stream)
+        elif not self.address and (self._held or line.startswith("Error: ")):
+            self._held.append(line)
         else:
-            if not line.startswith(" ") and not self._has_failed:  # otherwise it continues the previous line
+            if not line.startswith(" "):  # otherwise it continues the previous line
                 self._show_error = self._destination(line)
             self._show_error(line, stream)
 
     def _destination(self, line: str) -> Callable[[str, int], None]:
         """Return the function that handles a line of standard error."""
-        self._has_failed = not self.address and line.startswith("Error: ")  # start reports it
         if not (message := MESSAGE.match(line)):
-            return _hide if self._has_failed else self._read if line.startswith(NOTE) else show
+            return self._read if line.startswith(NOTE) else show
+        if message[2].startswith("gdask: "):  # the pool's; the program gets an exception if a worker fails
+            return _hide
         if message[2].startswith(_OF_SCHEDULER):
             return self._read
 
-        # The workers raise what the pool logs. They lose the scheduler in this process only when they are being stopped.
+        # A worker loses the scheduler in its nanny's process only when it is being stopped.
         is_stopping = self.status == Status.closing or "lost connection to scheduler" in line
-        return _hide if message[2].startswith("gdask.cluster") or (is_stopping and message[1] == "WARN") else show
+        return _hide if is_stopping and message[1] == "WARN" else show
 
     def _connect(self, line: str) -> None:
         assert self.process
         unfinished, _, text = line.partition(REPLY)  # a class may have printed without a newline
         if unfinished:
             show(unfinished, 1)
+        for held in self._held:  # it was not a failure
+            show(held, 2)
 
         reply = json.loads(text)
         self.address = reply["address"]
@@ -165,14 +180,22 @@ def _template(cluster: SpecCluster, scheduler: dict[str, Any]) -> PythonWorker |
     if any(name not in names or spec["cls"] is not cls or spec.get("options") is not options for name, spec in cluster.worker_spec.items()):
         return None
 
-    # The scheduler would share the workers' configuration and variables, and its plugins must see every worker join.
-    is_blocked = any(dask.config.get(f"distributed.{server}.blocked-handlers", None) for server in ("scheduler", "worker", "nanny"))
-    has_settings = any(name.startswith(("GDASK_", "DASK_", "PYTHON")) for name in options.get("env") or ())
-    if is_blocked or has_settings or isinstance(options.get("config"), dict) or scheduler.get("blocked_handlers"):
+    if _configures_one_side(scheduler, options) or scheduler.get("contact_address") or options.get("name") is not None:
         return None
-    if scheduler.get("plugins") or scheduler.get("contact_address") or "name" in options:
+    if options.get("host") not in _LOCAL_OR_ANY or scheduler.get("plugins"):  # plugins must see every worker join
         return None
+    if scheduler.get("blocked_handlers") or any(dask.config.get(f"distributed.{server}.blocked-handlers", None) for server in _SERVERS):
+        return None
+
     with suppress(TypeError, ValueError):  # a worker reports its invalid options when it starts
         template: PythonWorker = cls("", names[0], **options)
         return template
     return None
+
+
+def _configures_one_side(scheduler: dict[str, Any], workers: dict[str, Any]) -> bool:
+    """Return whether the scheduler and the workers would read different settings, which one process cannot."""
+    return (
+        any(scheduler.get(name) != workers.get(name) for name in ("config", "plugin_dir"))
+        or any(name.startswith(("GDASK_", "DASK_")) and name not in scheduler.get("env", ()) for name in workers.get("env") or ())
+        or not all(name.startswith("GDASK_") for name in scheduler.get("env") or ()))  # ClusterPlan passes keywords so

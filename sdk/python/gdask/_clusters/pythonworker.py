@@ -17,6 +17,7 @@ from types import SimpleNamespace
 from typing import Any, ClassVar, NamedTuple, cast
 
 from dask.system import CPU_COUNT
+from distributed.comm import CommClosedError
 from distributed.core import Status, rpc
 from distributed.deploy.spec import SpecCluster
 from distributed.worker_memory import parse_memory_limit
@@ -346,6 +347,9 @@ class PythonWorker(ProcessWorker):
             cluster.workers[self.name] = self  # the nanny is running, so the worker will be back
             return
 
+        if self._job:
+            self._job.is_stopping = True
+
         address = self.worker_address
         if address is not None and self.is_alive():
             self.status = Status.closing
@@ -377,7 +381,8 @@ class PythonWorker(ProcessWorker):
         with suppress(Exception):  # the worker is restarting or has exited, or these handlers are blocked
             if self.address != address:
                 await self._request(str(self.address), "close_gracefully", reason=reason)
-            await self._request(address, "terminate", reason=reason)
+            with suppress(CommClosedError):  # the worker may close its server before it has replied
+                await self._request(address, "terminate", reason=reason)
             await asyncio.shield(self._exited)
 
 

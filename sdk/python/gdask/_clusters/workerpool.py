@@ -36,6 +36,8 @@ class Job:
         self.on_exit: Callable[[int], None] = lambda _: None
         self.address = ""
         self.pid = 0
+        self.is_stopping = False
+        self.has_exited = False
 
     def stop(self) -> None:
         """Ask the nanny to exit."""
@@ -50,8 +52,9 @@ class Job:
 
     def exit(self) -> None:
         """Tell the worker that its job has ended."""
-        on_exit, self.on_exit = self.on_exit, lambda _: None
-        on_exit(0)
+        if not self.has_exited:
+            self.has_exited = True
+            self.on_exit(0)
         if not self.joined.done():
             self.joined.set_result(False)
 
@@ -73,6 +76,7 @@ class WorkerPool:
     def start(self) -> None:
         """Begin to follow the pool, whose scheduler has started."""
         self._following = asyncio.ensure_future(self._follow())
+        self._following.add_done_callback(lambda _: self.close())  # otherwise an error would leave workers waiting
 
     def close(self) -> None:
         """End all jobs, since the pool's process has exited."""
@@ -153,11 +157,11 @@ class WorkerPool:
     def _end_jobs(self, entries: dict[str, Any], problem: str) -> int:
         """End the jobs that the pool no longer has. Return how many failed to start; as in Dask, they are not retried."""
         failed = 0
-        for name in self._jobs.keys() - entries.keys():
+        for name in [name for name, job in self._jobs.items() if name not in entries or job.has_exited]:
             job = self._jobs.pop(name)
+            failed += not job.joined.done()
             if problem and not job.joined.done():
                 job.joined.set_exception(self.template.start_error(problem))
-                failed += 1
             job.exit()
         return failed
 
@@ -183,19 +187,24 @@ class WorkerPool:
         return added
 
     def _is_like_template(self, worker: PythonWorker) -> bool:
-        return type(worker) is type(self.template) and worker.launch() == self.launch
+        with suppress(OSError):  # the program's directory has been removed
+            return type(worker) is type(self.template) and worker.launch() == self.launch
+        return False
 
     def _handle_running(self, name: str, entry: dict[str, Any], info: dict[str, Any], target: int) -> None:
         cluster = self._cluster
         if job := self._jobs.get(name):
+            is_successor = job.address != entry["address"]
             job.address = entry["address"]
             job.pid = entry.get("pid", 0)
             job.worker.describe(job.address, info)
+            if job.is_stopping and is_successor:  # a reload was replacing the worker when it was closed
+                job.stop()
             if not job.joined.done():
                 job.joined.set_result(True)
         elif len(self._jobs) < target and cluster.status == Status.running:  # added by a reload or a command, and no surge worker
             key = type(self.template.name)(name)
-            if key not in cluster.workers or cluster.workers[key].status == Status.closed:
+            if key not in cluster.workers or cluster.workers[key].status in (Status.closed, Status.failed):
                 cluster.workers.pop(key, None)
                 cluster.worker_spec.setdefault(key, cluster.new_spec)
                 cluster._correct_state()

@@ -55,7 +55,8 @@ def local_client(package: str, threads: int) -> Any:
 
 def client_and_scheduler() -> list[int]:
     """Return the IDs of this process and of gdask's scheduler. Dask's scheduler runs in this process."""
-    return [os.getpid(), *(child.pid for child in psutil.Process().children(recursive=True) if "scheduler" in child.cmdline())]
+    commands = {"scheduler", "python-cluster"}
+    return [os.getpid(), *(child.pid for child in psutil.Process().children(recursive=True) if commands & set(child.cmdline()))]
 
 
 def score(fold: Any, parameter: int) -> float:

@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import socket
+from concurrent.futures import ThreadPoolExecutor
 
 import dask.config
 import distributed
@@ -238,3 +239,28 @@ def test_services(tmp_path):
         connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
         assert f"hello from {cluster.scheduler_address}".encode() in connection.makefile("rb").read()
     assert (tmp_path / "stopped").exists()
+
+
+def test_variables_reach_only_the_workers(file):
+    with gdask.Client(n_workers=1, env={"ONLY": "workers", "OMP_NUM_THREADS": 3}) as client:
+        assert len(commands_of(client.cluster)) == 2
+        assert client.gather(client.map(os.getenv, ["ONLY", "OMP_NUM_THREADS", "GDASK_PYTHON_WORKER_VARIABLES"])) == ["workers", "3", None]
+        assert client.run_on_scheduler(os.getenv, "ONLY") is None
+
+
+def test_scaling_down_during_a_reload(file):
+    text = "distributed: {worker: {resources: {VERSION: %d}}}"
+    with gdask.LocalCluster(config=file(text % 1), n_workers=2) as cluster, gdask.Client(cluster) as client:
+        def states():
+            return {worker["name"]: worker["state"] for worker in json.loads(client.sync(client.scheduler.pools))[0]["workers"]}
+
+        holding = client.submit(lambda: distributed.Event("started").set() or distributed.Event("never").wait(), workers=[1])
+        distributed.Event("started").wait(WAIT)
+        file(text % 2)
+        with ThreadPoolExecutor() as threads:
+            reloaded = threads.submit(cluster.reload)
+            until(lambda: states().get("1") == "retiring", what="the drain")
+            cluster.sync(cluster.workers[1].close)
+            holding.cancel()
+            reloaded.result(WAIT)
+        until(lambda: states() == {"0": "running"}, what="a single worker")

@@ -28,7 +28,7 @@ if __name__ == "__main__":
     for start, cls in (gdask.LocalCluster, Prefix), (gdask.SubprocessCluster, "__main__.Prefix"):
         with start(n_workers=1, dashboard_address=None, worker_class=cls, worker_config=config) as cluster, gdask.Client(cluster) as client:
             print(client.submit(pow, 3, 2).result())
-            assert "hidden" not in str(psutil.Process(cluster.workers[0].process.pid).cmdline())
+            assert "hidden" not in str([psutil.Process(each.process.pid).cmdline() for each in (cluster.scheduler, cluster.workers[0])])
 """
 
 EARLY = """
