@@ -80,7 +80,7 @@ import json, os, sys
 if sys.argv[1] == "plugin":
     print(json.dumps([dict(kind="worker", name="mycustom", builtin=False, problem="", runtimes=["go"])]))
 else:
-    os.execv({str(BINARY)!r}, sys.argv + ["--runtimes=go"] * (sys.argv[1] == "worker"))
+    os.execv({str(BINARY)!r}, sys.argv + ["--runtimes=go"] * (sys.argv[1] in ("worker", "python-cluster")))
 """)
     command.chmod(0o700)
     run(tmp_path, f"""
