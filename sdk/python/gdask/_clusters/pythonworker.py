@@ -17,7 +17,7 @@ from types import SimpleNamespace
 from typing import Any, ClassVar, NamedTuple, cast
 
 from dask.system import CPU_COUNT
-from distributed.comm import CommClosedError
+from distributed.comm.core import CommClosedError
 from distributed.core import Status, rpc
 from distributed.deploy.spec import SpecCluster
 from distributed.worker_memory import parse_memory_limit
