@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import socket
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import dask.config
@@ -264,3 +265,22 @@ def test_scaling_down_during_a_reload(file):
             holding.cancel()
             reloaded.result(WAIT)
         until(lambda: states() == {"0": "running"}, what="a single worker")
+
+
+def test_workers_listen_only_on_the_given_host(file):
+    with gdask.LocalCluster(n_workers=1, host="127.0.0.2") as cluster:
+        assert cluster.workers[0].worker_address.startswith("tcp://127.0.0.2:")
+
+
+def test_file_of_the_scheduler_does_not_reach_workers(file):
+    options = {"config": str(file("distributed: {worker: {resources: {LEAKED: 1}}}"))}
+    with gdask.LocalCluster(n_workers=1, scheduler_kwargs=options) as cluster:
+        assert [worker["resources"] for worker in cluster.scheduler_info["workers"].values()] == [{}]
+
+
+def test_cluster_learns_of_workers_that_a_command_adds(file, gdask_command):
+    with gdask.LocalCluster(n_workers=1) as cluster:
+        subprocess.run([gdask_command, "scale", cluster.scheduler_address, "2"], check=True, timeout=WAIT)
+        until(lambda: list(cluster.workers) == [0, 1], what="the second worker")
+        cluster.scale(1)
+        until(lambda: cluster.observed == {0}, what="a single worker")
