@@ -22,6 +22,7 @@ from gdask._clusters.clusterprocess import ClusterProcess
 from gdask._clusters.pools import ADAPT_OPTIONS, Pools
 from gdask._clusters.poolscheduler import PoolScheduler
 from gdask._clusters.pythonworker import PythonWorker
+from gdask._clusters.workerpool import WorkerPool
 from gdask.scheduler import Scheduler
 
 if TYPE_CHECKING:
@@ -108,6 +109,11 @@ class ClusterWithScheduler(SpecCluster):
                 yield from self._close().__await__()
             raise self._cause_of(error) from None
 
+    @property
+    def _worker_pool(self) -> WorkerPool | None:
+        """The pool that runs the workers of `worker_spec`, if there is one."""
+        return self.scheduler.pool if isinstance(self.scheduler, PoolScheduler) else None
+
     def _cause_of(self, error: BaseException) -> BaseException:
         """Return the exception of a failed start, which Dask has wrapped in a RuntimeError."""
         return getattr(self.scheduler, "failure", None) or error
@@ -143,6 +149,8 @@ class ClusterWithScheduler(SpecCluster):
         self._reject_pool(pool)
         if self._configured_adaptive is not None:
             self._configured_adaptive.stop()
+        if self._worker_pool:
+            self._worker_pool.forget_closed()
         return super().scale(n, memory, cores)
 
     def scale_up(self, *arguments: Any, **keywords: Any) -> Any:
@@ -183,14 +191,14 @@ class ClusterWithScheduler(SpecCluster):
 
     def new_worker_spec(self) -> Any:
         """Return the name and spec of the next worker. In a pool, it gets the lowest free number."""
-        if getattr(self.scheduler, "pool", None):
+        if self._worker_pool:
             self._i = 0
         return super().new_worker_spec()
 
     def _update_worker_status(self, op: str, msg: Any) -> None:
         super()._update_worker_status(op, msg)
-        if pool := getattr(self.scheduler, "pool", None):
-            pool.wake()
+        if self._worker_pool:
+            self._worker_pool.wake()
 
     def _new_worker_name(self, worker_number: int) -> int | str:
         return str(worker_number) if _has_string_names(self.new_spec["cls"]) else worker_number
@@ -224,8 +232,8 @@ class ClusterWithScheduler(SpecCluster):
         return self.sync(self._reload, {"dry_run": dry_run, "force": force, "no_surge": not surge})
 
     async def _reload(self, options: dict[str, bool]) -> dict[str, Any]:
-        pool = getattr(self.scheduler, "pool", None)
-        before = pool.names() if pool else []
+        pool = self._worker_pool
+        before = pool.size if pool else 0
         report = await reloading.reload(self.scheduler_comm, options)
         if self._gdask_plan and not self._pools and not options["dry_run"]:
             await asyncio.to_thread(self._gdask_plan.renew_snapshot)

@@ -134,6 +134,7 @@ class PoolScheduler(Scheduler):
 
         # A worker loses the scheduler in its nanny's process only when it is being stopped.
         is_stopping = self.status == Status.closing or "lost connection to scheduler" in line
+        is_stopping = is_stopping or bool(self.pool and self.pool.is_about_unwanted_worker(line))  # Dask has moved its results
         return _hide if is_stopping and message[1] == "WARN" else show
 
     def _connect(self, line: str) -> None:

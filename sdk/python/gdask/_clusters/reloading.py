@@ -45,6 +45,6 @@ def _warn_of_what_stays(report: dict[str, Any]) -> None:
     if report["unmanaged"]:
         warnings.warn(
             f"a reload leaves these workers alone: {', '.join(report['unmanaged'])}; "
-            "they are not part of the cluster's pools, so start them again",
+            "they were started separately, so scale down and up again to replace them",
             stacklevel=2,
         )

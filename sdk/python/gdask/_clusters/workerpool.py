@@ -102,22 +102,38 @@ class WorkerPool:
         self.wake()
         return job if await job.joined else None
 
-    async def reloaded(self, before: list[str]) -> None:
-        """Give the cluster the pool's new size and threads. `before` has the result of `names` before the reload."""
+    async def reloaded(self, before: int) -> None:
+        """Give the cluster the pool's new size and threads. `before` is its size before the reload."""
         pool = await self._update()
         cluster = self._cluster
-        for name in [name for name in cluster.worker_spec if str(name) in set(before) - self._jobs.keys()]:
-            del cluster.worker_spec[name]
-            cluster.workers.pop(name, None)
-
         if pool["threads"]:
             cluster.new_spec["options"] |= {"nthreads": pool["threads"], "memory_limit": pool["memory_limit"]}
             self.launch.flags.update({"nthreads": pool["threads"], "memory-limit": pool["memory_limit"]})
-        await cluster._correct_state()
 
-    def names(self) -> list[str]:
-        """Return the names of the cluster's workers that the pool runs."""
-        return list(self._jobs)
+        if pool["target"] > before:
+            await cluster._correct_state()  # takes over the added workers
+        if pool["target"] != before:  # the file's new size includes the workers that have their own processes
+            self.forget_closed()
+            SpecCluster.scale(cluster, pool["target"])  # the cluster's own method would end adaptive scaling
+            await cluster._correct_state()
+
+    @property
+    def size(self) -> int:
+        """The number of the cluster's workers that the pool runs."""
+        return len(self._jobs)
+
+    def forget_closed(self) -> None:
+        """Remove the workers that the pool has stopped from the cluster's spec, where they would count toward its size."""
+        cluster = self._cluster
+        for name, worker in list(cluster.workers.items()):
+            if isinstance(job := getattr(worker, "process", None), Job) and job.has_exited:
+                cluster.worker_spec.pop(name, None)
+                cluster.workers.pop(name, None)
+
+    def is_about_unwanted_worker(self, line: str) -> bool:
+        """Return whether a message names a worker that the cluster is removing."""
+        wanted = set(map(str, list(self._cluster.worker_spec)))
+        return any(job.address and f"{job.address}:" in line for name, job in self._jobs.items() if name not in wanted)
 
     async def _follow(self) -> None:
         delay: float | None = None
@@ -144,25 +160,32 @@ class WorkerPool:
             pool["workers"] = pool["workers"] or []
             entries = {entry["name"]: entry for entry in pool["workers"]}
 
-            target = pool["target"] - self._end_jobs(entries, pool.get("problem", ""))
+            failed = self._end_jobs(entries)
+            target = pool["target"] - len(failed)  # as in Dask, they are not retried
             target += self._accept_requests(entries, target)
             for name, entry in entries.items():
                 if entry["state"] == "running" and (info := self._cluster.scheduler_info["workers"].get(entry["address"])):
                     self._handle_running(name, entry, info, target)
 
-            if target != pool["target"]:
-                await self._scale(target, entries)
+            try:
+                if target != pool["target"]:
+                    await self._scale(target, entries)
+            finally:  # only now, since the program may react by scaling
+                for job in failed:
+                    if pool.get("problem") and not job.joined.done():
+                        job.joined.set_exception(self.template.start_error(pool["problem"]))
+                    job.exit()
             return dict(pool)
 
-    def _end_jobs(self, entries: dict[str, Any], problem: str) -> int:
-        """End the jobs that the pool no longer has. Return how many failed to start; as in Dask, they are not retried."""
-        failed = 0
+    def _end_jobs(self, entries: dict[str, Any]) -> list[Job]:
+        """End the jobs that the pool no longer has, and return those that never joined for the caller to end."""
+        failed = []
         for name in [name for name, job in self._jobs.items() if name not in entries or job.has_exited]:
             job = self._jobs.pop(name)
-            failed += not job.joined.done()
-            if problem and not job.joined.done():
-                job.joined.set_exception(self.template.start_error(problem))
-            job.exit()
+            if job.joined.done():
+                job.exit()
+            else:
+                failed.append(job)
         return failed
 
     def _accept_requests(self, entries: dict[str, Any], target: int) -> int:

@@ -11,11 +11,12 @@ import dask.config
 import distributed
 import psutil
 import pytest
+from distributed.core import Status
 from tornado.httpserver import HTTPServer
 from tornado.web import Application, RequestHandler
 
 import gdask
-from conftest import WAIT, until
+from conftest import WAIT, until, without_timing_output
 
 FILES = {"without pools": "cluster: {n-workers: 2}", "with pools": "pools: {small: {n-workers: 1}, large: {n-workers: 1}}"}
 
@@ -278,9 +279,35 @@ def test_file_of_the_scheduler_does_not_reach_workers(file):
         assert [worker["resources"] for worker in cluster.scheduler_info["workers"].values()] == [{}]
 
 
-def test_cluster_learns_of_workers_that_a_command_adds(file, gdask_command):
+def test_cluster_follows_the_scale_command(file, gdask_command):
     with gdask.LocalCluster(n_workers=1) as cluster:
         subprocess.run([gdask_command, "scale", cluster.scheduler_address, "2"], check=True, timeout=WAIT)
         until(lambda: list(cluster.workers) == [0, 1], what="the second worker")
+
+        second = cluster.workers[1]
+        subprocess.run([gdask_command, "scale", cluster.scheduler_address, "1"], check=True, timeout=WAIT)
+        until(lambda: second.status == Status.closed, what="the end of the second worker")
+        cluster.scale(2)
+        until(lambda: cluster.observed == {0, 1}, what="another second worker")
+
+
+def test_scaling_down_prints_nothing(file, capfd):
+    with gdask.LocalCluster(n_workers=4) as cluster, gdask.Client(cluster) as client:
+        values = [client.scatter(name, workers=[name]) for name in range(4)]
         cluster.scale(1)
-        until(lambda: cluster.observed == {0}, what="a single worker")
+        until(lambda: len(cluster.workers) == 1, what="a single worker")
+        assert client.gather(values) == [0, 1, 2, 3]
+    assert without_timing_output(capfd.readouterr().err) == ""
+
+
+def test_reloaded_size_includes_separate_workers(file, monkeypatch):
+    with gdask.LocalCluster(config=file("cluster: {n-workers: 1}")) as cluster:
+        monkeypatch.setenv("LATER", "yes")
+        cluster.scale(2)
+        until(lambda: len(cluster.workers) == 2, what="a second worker")
+
+        file("cluster: {n-workers: 2}")
+        with pytest.warns(match="leaves these workers alone"):
+            cluster.reload()
+        assert len(cluster.workers) == 2
+        until(lambda: len(cluster.observed) == 2, what="the end of the third worker")
