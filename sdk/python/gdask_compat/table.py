@@ -175,6 +175,7 @@ PARTS = {
         """
         distributed.client.Client: _instances _close
         distributed.comm.addressing: get_address_host_port parse_host_port
+        distributed.comm.core: CommClosedError
         distributed.deploy.old_ssh: SSHCluster
         distributed.deploy.spec.ProcessInterface: _event_finished close() start() status
         distributed.deploy.spec.SpecCluster: _new_worker_name(worker_number) _get_logs(cluster, scheduler, workers) _close() _start()
