@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gdask/gdask/core/internal/trial"
 	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -154,6 +155,7 @@ type Pool struct {
 	retire      call
 	interrupted bool // the in-flight Retire was interrupted
 	readLog     call
+	observe     call
 	cancelling  []string // job IDs in the in-flight Cancel
 	unknownJobs []string // listed jobs that belong to no worker
 
@@ -161,7 +163,8 @@ type Pool struct {
 	reservedNames []string // see Restore
 	awaiting      bool     // see State.Recovering
 
-	rollout rollout // the latest one; set by Reload
+	rollout rollout       // the latest one; set by Reload
+	trial   trial.Members // what the scheduler was last told
 
 	warnedTimeLimit bool // the short time limit warning was logged
 
@@ -225,6 +228,7 @@ func (p *Pool) Apply(now time.Time, e Event) []Action {
 	p.replaceMissing()
 	p.stopSurplus()
 	p.retireBeforeDeadlines()
+	p.updateTrial()
 	p.submitJobs()
 	p.cancelJobs()
 	p.listJobs()

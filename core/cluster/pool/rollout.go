@@ -8,7 +8,7 @@ import (
 )
 
 // A rollout replaces the workers that run an outdated configuration. It first starts one surge worker, which proves
-// that the new configuration starts, and gives results somewhere to go. Each outdated worker is then drained, stopped
+// the new configuration (trial.go), and gives results somewhere to go. Each outdated worker is then drained, stopped
 // and started again, in that order, so that its successor gets its name, its index and its place on a host. The surge
 // worker is drained last.
 
@@ -27,7 +27,8 @@ type Reload struct {
 	Settings Settings
 	Current  []string // IDs of the jobs that already have the new configuration
 	NoSurge  bool     // there is no room for another worker
-	Force    bool     // give up actors, and results that have nowhere to go
+	Force    bool     // give up actors, and results that have nowhere to go; also skips the trial
+	IsNew    bool     // the configuration has not been accepted before, so its workers are on trial
 }
 
 // Proceed lets the rollout replace and remove workers. Target is the new number of workers, or nil to keep it.
@@ -55,23 +56,26 @@ type RolloutPhase int
 // Rollout phases.
 const (
 	RolloutDone      RolloutPhase = iota // also if there has been none
-	RolloutTrying                        // waiting for the surge worker to join
+	RolloutTrying                        // waiting for the surge worker to join and to finish a task
 	RolloutReady                         // waiting for Proceed
 	RolloutReplacing                     // draining and starting workers
-	RolloutFailed                        // new workers do not start; the caller should reload the previous configuration
+	RolloutFailed                        // new workers do not start or work; the caller should reload the previous configuration
 )
 
 // Rollout is the state of the latest rollout.
 type Rollout struct {
 	Phase              RolloutPhase
 	Failure, FailedJob string   // set with RolloutFailed
-	WasSurge           bool     // the worker that failed was an additional one
+	WasSurge           bool     // the worker that failed to start was an additional one
+	Canary             string   // the worker that must finish a task first, if any; set with RolloutTrying
+	Untested           string   // why no task has tested a new configuration, or ""; set with RolloutDone
 	Kept               []string // a sentence for each worker that could not be drained; set with RolloutDone
 }
 
 // rollout holds what the pool needs to advance a [Rollout].
 type rollout struct {
 	Rollout
+	trialState
 	force bool
 
 	// numbers are the workers' numbers before the first of overlapping rollouts, in ascending order.
@@ -80,7 +84,7 @@ type rollout struct {
 	surge        bool // a surge worker is wanted, from Reload until the last replacement has joined
 	targetBefore int  // the target at Reload
 	available    int  // connected workers at Reload, plus the surge worker; a full queue may never grant more
-	proven       bool // a worker has joined with the new configuration
+	started      bool // a worker has joined with the new configuration
 	failures     int  // of new workers, since one last joined; unlike the pool's count, new work does not reset it
 }
 
@@ -90,9 +94,18 @@ type rolloutMember struct {
 	vacated  bool   // the rollout has stopped it
 	refusals int    // failed drains since Reload
 	refusal  string // reason for the latest
+
+	candidate bool // its version is on trial; set by updateTrial
+	rejected  bool // that trial has failed
 }
 
 func (r *rollout) isActive() bool { return r.Phase != RolloutDone && r.Phase != RolloutFailed }
+
+// decidesOnWorkers reports whether only the rollout may add and remove workers. That includes the wait for its rollback,
+// during which a new worker would run the rejected version, and a stable one could be taken for the surplus.
+func (r *rollout) decidesOnWorkers() bool {
+	return r.isActive() || (r.Phase == RolloutFailed && r.isNew)
+}
 
 // finalNumbers returns the numbers that the workers will have after the rollout. Any other worker is temporary.
 func (p *Pool) finalNumbers() map[int]bool {
@@ -134,12 +147,16 @@ func (e Reload) apply(p *Pool) {
 
 	*r = rollout{force: e.Force, targetBefore: p.target, numbers: r.numbers}
 	r.Phase = RolloutTrying
+	r.isNew = e.IsNew
+	r.hadRoom = !e.NoSurge
 
 	current := setOf(e.Current)
 	final := p.finalNumbers()
 	for _, w := range p.workers {
 		w.outdated = w.attempt > 0 && !current[w.job.ID]
 		w.refusals = 0
+		w.candidate = w.candidate && w.outdated
+		w.rejected = w.rejected && w.outdated
 		if w.connected() && (w.stage == stageNeeded || w.stage == stageDraining) {
 			r.available++
 			r.surge = r.surge || (w.outdated && final[w.number] && !e.NoSurge)
@@ -178,7 +195,7 @@ func (p *Pool) stopDrains() {
 // advanceRollout does the work of replaceMissing and stopSurplus during a rollout, which must keep names and tasks.
 func (p *Pool) advanceRollout() {
 	r := &p.rollout
-	if p.rejection.count >= maxFailures && !r.proven && !p.hasCurrentWorker() {
+	if p.rejection.count >= maxFailures && !r.started && !p.hasCurrentWorker() {
 		p.failRollout("", p.rejection.text)
 		return
 	}
@@ -194,7 +211,7 @@ func (p *Pool) advanceRollout() {
 	if !p.failure.paused && !p.unlisted && p.isDue(p.failure.retry) {
 		p.addSuccessors(final)
 	}
-	if r.Phase == RolloutTrying && (!r.surge || p.hasCurrentWorker()) {
+	if r.Phase == RolloutTrying && (!r.surge || (p.hasCurrentWorker() && !p.awaitsTask())) {
 		r.Phase = RolloutReady
 	}
 	if r.Phase == RolloutReplacing {
@@ -238,7 +255,7 @@ func (p *Pool) replaceOutdated(final map[int]bool) {
 	}
 
 	unavailable := 1
-	if r.proven {
+	if r.started {
 		unavailable = max(1, p.target/maxUnavailableShare)
 	}
 
@@ -264,7 +281,7 @@ func (p *Pool) replaceOutdated(final map[int]bool) {
 
 	r.surge = false
 	isRemoving := p.drainSurplus(final)
-	if !isRemoving {
+	if !isRemoving && !p.awaitsEvidence() {
 		p.finishRollout()
 	}
 }
@@ -331,6 +348,7 @@ func (p *Pool) drain(w *worker) {
 }
 
 func (e Drained) apply(p *Pool) {
+	p.rollout.unobservedDrain = true
 	for _, w := range p.workers {
 		if w.job.ID != e.Job || w.stage != stageDraining { // its job may have finished first
 			continue
@@ -360,7 +378,8 @@ func (p *Pool) isJoiningAfterAll(w *worker) bool {
 	return w.vacated && w.joined.IsZero() && w.cancelled.IsZero() && p.connected[w.name].Ready && !p.dropResults
 }
 
-// noteRolloutFailure fails the rollout if the first worker with the new configuration has failed, or several in a row.
+// noteRolloutFailure fails the rollout if the first worker with the new configuration has failed to start, or several
+// in a row, or if a candidate has died.
 func (p *Pool) noteRolloutFailure(w *worker, reason string) {
 	r := &p.rollout
 	if !r.isActive() || w.outdated {
@@ -368,7 +387,8 @@ func (p *Pool) noteRolloutFailure(w *worker, reason string) {
 	}
 
 	r.failures++
-	if (!r.proven && w.joined.IsZero()) || r.failures >= maxFailures {
+	hasJoined := !w.joined.IsZero()
+	if (!r.started && !hasJoined) || (hasJoined && r.isTrying()) || r.failures >= maxFailures {
 		p.failRollout(w.job.ID, reason)
 	}
 }
@@ -376,12 +396,21 @@ func (p *Pool) noteRolloutFailure(w *worker, reason string) {
 func (p *Pool) failRollout(job, reason string) {
 	p.stopDrains()
 	r := &p.rollout
-	r.Rollout = Rollout{Phase: RolloutFailed, Failure: reason, FailedJob: job, WasSurge: r.Phase == RolloutTrying && r.surge}
+	for _, w := range p.workers {
+		w.rejected = w.candidate
+	}
+	if !r.isNew { // no rollback follows, so the cluster needs the workers that it has
+		p.endTrial()
+	}
+
+	wasSurge := r.Phase == RolloutTrying && r.surge && !r.started
+	r.Rollout = Rollout{Phase: RolloutFailed, Failure: reason, FailedJob: job, WasSurge: wasSurge}
 }
 
 func (p *Pool) finishRollout() {
 	hasSurplus := len(p.activeWorkers()) > p.target
-	p.rollout = rollout{}
+	p.endTrial()
+	p.rollout = rollout{Rollout: Rollout{Untested: p.rollout.untested()}}
 	for _, w := range p.workers {
 		if w.outdated || (hasSurplus && w.refusals > 0) {
 			p.rollout.Kept = append(p.rollout.Kept, fmt.Sprintf("worker %s was left running: %s", w.name, w.refusal))

@@ -17,6 +17,7 @@ func (w *world) drain(a Drain) {
 		w.t.Fatalf("worker %s is drained twice at the same time\n%s", a.Name, w)
 	}
 
+	w.checkProven(a)
 	responded := false
 	respond := func(refusal string) {
 		if responded {
@@ -103,6 +104,7 @@ func TestRollout_Outcomes(t *testing.T) {
 		"only shrinks":     {from: 3, to: 1, version: "a", want: "0=a", fewest: 1, jobs: 3},
 		"grows":            {from: 2, to: 4, version: "b", want: "0=b 1=b 2=b 3=b", fewest: 2, jobs: 6},
 		"shrinks":          {from: 4, to: 2, version: "b", want: "0=b 1=b", fewest: 2, jobs: 7},
+		"only an actor":    {from: 1, to: 1, version: "b", actor: "0", options: Reload{IsNew: true}, want: "0=a", fewest: 1, jobs: 2, kept: 1},
 		"actor stays":      {from: 2, to: 2, version: "b", actor: "1", want: "0=b 1=a", fewest: 2, jobs: 4, kept: 1},
 		"actor is forced":  {from: 2, to: 2, version: "b", actor: "1", options: Reload{Force: true}, want: "0=b 1=b", fewest: 2, jobs: 5},
 		"actor on a surge": {from: 2, to: 2, version: "b", actor: "2", options: Reload{Force: true}, want: "0=b 2=b", fewest: 2, jobs: 5},

@@ -16,7 +16,7 @@ func (p *Pool) stopSurplus() {
 	if p.awaiting { // workers that are not connected would be stopped with their results
 		return
 	}
-	if p.rollout.isActive() {
+	if p.rollout.decidesOnWorkers() {
 		return
 	}
 

@@ -10,7 +10,7 @@ import (
 // retiring because of a scale-down are kept instead.
 func (p *Pool) replaceMissing() {
 	missing := p.target - len(p.activeWorkers())
-	if missing <= 0 || p.closing || p.unlisted || p.rollout.isActive() {
+	if missing <= 0 || p.closing || p.unlisted || p.rollout.decidesOnWorkers() {
 		return
 	}
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/internal/trial"
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
@@ -43,6 +44,8 @@ type world struct {
 
 	version string            // of the jobs that are submitted now
 	drains  map[string]func() // interrupts each drain in flight, by job
+	trial   trial.Members     // what the scheduler has been told
+	hasWork bool              // workers get tasks; see runTasks
 
 	crashes int     // percentage of events after which the process crashes
 	lives   int     // number of restarts
@@ -81,6 +84,9 @@ type fakeJob struct {
 	joined  bool
 	away    bool // has not reconnected since the restart
 	retired bool // can be stopped without losing results
+
+	finished bool   // it has finished a task
+	failure  string // the scheduler's evidence against it
 }
 
 func newWorld(t *testing.T, s Settings, seed uint64) *world {
@@ -212,6 +218,10 @@ func (w *world) act(a Action, response func(time.Duration, Event)) {
 		w.drain(a)
 	case StopDrain:
 		w.drains[a.Job]()
+	case Trial:
+		w.trial = a.Members
+	case Observe:
+		response(w.soon(), Observed{w.evidence()})
 	case ReadLog:
 		response(w.soon(), LogRead{[]string{"the last line of " + a.Job}})
 	case Report:
@@ -272,6 +282,7 @@ func (w *world) startJob(j *fakeJob) {
 				}
 			}
 			j.joined = true
+			w.runTasks(j)
 			w.apply(w.members())
 		}
 	})

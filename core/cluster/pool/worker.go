@@ -146,7 +146,7 @@ func (p *Pool) updateMember(w *worker) {
 			w.joined = p.now
 			p.noteJoin(w)
 			if !w.outdated {
-				p.rollout.proven = true
+				p.rollout.started = true
 				p.rollout.failures = 0
 			}
 			if w.stage == stageStopping && w.cancelled.IsZero() && !p.closing {

@@ -164,6 +164,15 @@ func (m *Machine) IsSuperseded(s *state.Machine, address string, t wire.BatchTas
 // Report records the outcome of an attempt. Workers repeat outcomes, and report them in any
 // order after a restart.
 func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
+	m.report(now, worker, o, false)
+}
+
+// ReportDisputed is like Report, but a failure may be the fault of the worker's new version, and uses up no retry.
+func (m *Machine) ReportDisputed(now time.Time, worker string, o *wire.Outcome) {
+	m.report(now, worker, o, true)
+}
+
+func (m *Machine) report(now time.Time, worker string, o *wire.Outcome, isDisputed bool) {
 	b := m.batchOf(o.Task)
 	index := o.Task.Index
 	if b == nil || !b.accepts(o) {
@@ -177,7 +186,7 @@ func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
 	switch {
 	case o.Status == "":
 		a.State = done
-	case o.Interrupted || a.State != pending || (current.stopping && missed < 0):
+	case o.Interrupted || isDisputed || a.State != pending || (current.stopping && missed < 0):
 		b.requeue(index)
 	default:
 		b.countFailure(&a, min(max(missed, 0), maxRetries))

@@ -104,7 +104,11 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 	// If the worker was given up, its task was started elsewhere, and only then this outcome arrived, the other run may
 	// have overwritten its results. The outcome is then confirmed but not recorded.
 	overlaps := o.Status == "" && b.machine.FlagOverlap(s.wall, s.machine, w.Address, w.Name, o.Task)
-	if !overlaps && !b.machine.IsSuperseded(s.machine, w.Address, o.Task) {
+	switch {
+	case overlaps, b.machine.IsSuperseded(s.machine, w.Address, o.Task):
+	case s.machine.IsDisputed(o.Task):
+		b.machine.ReportDisputed(s.wall, w.Name, o)
+	default:
 		b.machine.Report(s.wall, w.Name, o)
 	}
 

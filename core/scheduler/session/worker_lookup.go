@@ -134,5 +134,11 @@ func (s *Session) ScatterTargets(names []string, python bool) []*Worker {
 	if len(eligible) == 0 {
 		return running
 	}
+
+	// A value would be lost with a version that crashes.
+	trusted := slices.DeleteFunc(slices.Clone(eligible), func(w *Worker) bool { return s.machine.IsCandidate(w.Address) })
+	if names == nil && len(trusted) > 0 {
+		return trusted
+	}
 	return eligible
 }

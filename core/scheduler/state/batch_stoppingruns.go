@@ -193,7 +193,7 @@ func (m *Machine) dropBatchTask(t *task) {
 }
 
 // rescheduleBatchTask handles a task that its worker has given back.
-func (m *Machine) rescheduleBatchTask(t *task, w *worker, death *wire.WorkerDeath) {
+func (m *Machine) rescheduleBatchTask(t *task, w *worker, death *wire.WorkerDeath, isDisputed bool) {
 	if !w.capabilities().ReportsStarts {
 		t.markStarted(m.event.wall) // the command must be able to tell that it may have run before
 	}
@@ -204,7 +204,7 @@ func (m *Machine) rescheduleBatchTask(t *task, w *worker, death *wire.WorkerDeat
 
 	if death != nil {
 		r.Death = w.programDeath(death)
-		r.Suspected = true
+		r.Suspected = !isDisputed
 		m.programDied(t, w, r.Death, false)
 	}
 }
@@ -295,7 +295,7 @@ func (m *Machine) checkLostRun(r *stoppingRun) {
 	}
 
 	crashed := r.Suspected && !d.expected && !d.IsHostFailure() && d.Reason != failure.TimeLimit
-	r.Suspected = (crashed || d.OutOfMemory) && d.mayBeCausedBy(r.Key)
+	r.Suspected = (crashed || d.OutOfMemory) && d.mayBeCausedBy(r.Key) && w.candidate == nil
 	r.Death = &d.Death
 	r.MayContinue = d.givenUp && (!d.Reported || d.Reason == failure.HostLost)
 	m.stops.finish(r)

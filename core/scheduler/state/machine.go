@@ -10,7 +10,7 @@
 //   - replica_: copies of results; scatter, broadcast, rebalance, and links that do not work
 //   - python_: the environment that each worker serves, and P2P shuffles
 //   - batch_: the tasks of batches, which package batch creates and journals
-//   - pool_: how many workers each pool needs, and which may leave
+//   - pool_: how many workers each pool needs, which may leave, and whether their new version works
 //   - journal: what is saved, and how a new scheduler continues from it
 //   - report_: queries, explanations and history, which never affect scheduling
 //
@@ -233,6 +233,8 @@ type Tick struct {
 }
 
 func (e Tick) apply(m *Machine) {
+	m.admitNestedTasks() // first, while no recommendation is pending
+
 	// Steps that visit every worker run only in sweeps, which a large cluster has less often than ticks.
 	isSweep := m.isSweepDue()
 	if isSweep {

@@ -329,7 +329,7 @@ func (c *workerChoice) considerBusyHolders() {
 	}
 
 	for _, w := range c.holders {
-		if !w.acceptsTasks() || w.reservedFor != nil || w.python.switching != nil || w.backlog.overdue || c.task.awaitsAbandoned(w) {
+		if !w.acceptsTasks() || w.reservedFor != nil || w.isCordoned() || w.backlog.overdue || c.task.awaitsAbandoned(w) {
 			continue
 		}
 

@@ -26,6 +26,10 @@ func (p *placement) place(t *task) {
 	}
 	p.updateFallbacks(rs) // the restrictions may be new
 
+	if len(p.workers.trials) > 0 && p.placeForTrial(t) {
+		return
+	}
+
 	// These two kinds of task can run only on particular workers, so they bypass the queue.
 	if t.is(flagShuffleOutput) && !p.otherLanesWaiting(t) && p.placeShuffleOutput(t) {
 		return

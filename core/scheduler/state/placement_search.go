@@ -221,7 +221,7 @@ func (c *workerChoice) conditions() searchConditions {
 	conditions := searchConditions{
 		evaluation:        c.evaluations.count + 1, // never equal to the zero value
 		priority:          t.priority[0],
-		nested:            t.priority[1] < 0,
+		nested:            t.isNested(),
 		otherLanesWaiting: c.otherLanesWaiting(t),
 	}
 

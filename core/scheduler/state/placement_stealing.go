@@ -99,6 +99,10 @@ func (s *stealing) canTake(w *worker, t *task) bool {
 		return false
 	}
 
+	if s.workers.disputeOf(t.disputeID()) != nil { // it must stay with the previous version
+		return false
+	}
+
 	// w must be able to get the inputs.
 	hasUnreadableInput := s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0
 	if hasUnreadableInput || s.links.blocks(w, t) {

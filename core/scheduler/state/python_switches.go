@@ -15,7 +15,7 @@ import (
 // switch. It has three steps, and can be abandoned at no cost until the last:
 //
 //  1. The worker downloads the environment, while it keeps working.
-//  2. It is cordoned: it gets no new tasks, except those that its running tasks wait for.
+//  2. It is cordoned; see worker_cordon.go.
 //  3. Once it is idle, it is asked to have its nanny replace it. That drains it; see worker_drain.go.
 //
 // After an edit, the last step is often unnecessary; see python_rebinding.go.
@@ -124,23 +124,6 @@ type switchHistory struct {
 	failure     string     // why the last switch failed
 	nextAttempt clock.Time // after that failure
 	heldResults bool       // it had results then, which are the usual cause
-}
-
-// isCordonedFor reports whether w must not get t because it is cordoned.
-func (w *worker) isCordonedFor(t *task) bool {
-	s := w.python.switching
-	if s == nil {
-		return false
-	}
-
-	// Only a nested task can be one that w's running tasks are waiting for. nextGraphPriority makes its priority negative.
-	isNested := t.priority[1] < 0
-	if !isNested || len(w.processing) == 0 {
-		return true
-	}
-
-	// Even then, another worker should run it if one can.
-	return !s.takesNested && t.restrictions.isUnrestricted()
 }
 
 // cordon stops giving w tasks, so that it can switch to an environment.

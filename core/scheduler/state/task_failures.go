@@ -285,37 +285,50 @@ func (e TaskErred) apply(m *Machine) {
 		KnownErrors:   e.KnownErrors,
 	}
 
+	isDisputed := len(m.workers.trials) > 0 && m.disputeFailure(t, w, cause.Text())
 	run := history.Run{Phases: e.StartStops}
-	if !t.retriesAfter(cause) {
+	if !t.retriesAfter(cause) && !isDisputed {
 		run.FinalError = e.TaskErred
 	}
 	m.addRun(t, w, &run, cause)
 
 	m.placement.charge(t, e.StartStops)
 	m.forgetExecuting(t, w)
-	m.countOutcome(t, w, true)
-	m.taskFailed(t, w, cause)
+	switch {
+	case !isDisputed:
+		m.countOutcome(t, w, true)
+		m.taskFailed(t, w, cause)
+	case t.item() != nil: // its batch adds another attempt; see IsDisputed
+		m.taskFailed(t, w, cause)
+	default:
+		m.runAgain(t, w, cause)
+	}
 }
 
 // taskFailed handles a failure of t on w. The task runs again if it has retries left.
 func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) {
 	rare := t.rareFields()
 	if t.retriesAfter(c) {
-		m.addFailure(t, failure.NewTask(c, m.event.wall, submitterOf(t), w.addressList), true)
 		m.startBackoff(t)
 		rare.retries--
-		rare.retried++
 		m.avoidLocation(t, w.location())
-
-		// If this scheduler stops before w hears from it, w reports the failure to the next, which must not count it again.
-		m.renewGeneration(t)
-		m.transitions.recommend(t, Released)
+		m.runAgain(t, w, c)
 		return
 	}
 
 	rare.erredOn = append(rare.erredOn, w.address)
 	t.setCause(c)
 	m.transitions.recommend(t, Erred)
+}
+
+// runAgain records a failure of t on w that is not final.
+func (m *Machine) runAgain(t *task, w *worker, c *failure.Cause) {
+	m.addFailure(t, failure.NewTask(c, m.event.wall, submitterOf(t), w.addressList), true)
+	t.rareFields().retried++
+
+	// If this scheduler stops before w hears from it, w reports the failure to the next, which must not count it again.
+	m.renewGeneration(t)
+	m.transitions.recommend(t, Released)
 }
 
 // RetryKeys reruns tasks, starting from the dependencies that originally failed.

@@ -246,6 +246,9 @@ func (e TaskFinished) apply(m *Machine) {
 
 	m.placement.recordProgress(w)
 	m.countOutcome(t, w, false)
+	if len(m.workers.trials) > 0 {
+		m.recordSuccess(t, w)
+	}
 	m.endSuspicion(t, w)
 	m.recordFirstPythonTask(t, w)
 	m.recordRun(t, e.TaskFinished)
@@ -316,15 +319,16 @@ func (e Reschedule) apply(m *Machine) {
 		return
 	}
 
+	isDisputed := e.Death != nil && m.disputeFailure(t, w, "its process died: "+w.programDeath(e.Death).Summary())
 	if t.item() != nil {
-		m.rescheduleBatchTask(t, w, e.Death)
+		m.rescheduleBatchTask(t, w, e.Death, isDisputed)
 		return
 	}
 
 	next := Released
 
 	// The task's process died but the worker survived. That counts against the task like a worker's death.
-	if e.Death != nil && !m.isBystander(t, w) {
+	if e.Death != nil && !isDisputed && !m.isBystander(t, w) {
 		death := w.programDeath(e.Death)
 		if cause := m.blame(t, w, death, t.isAlone()); cause != nil {
 			t.setCause(cause)

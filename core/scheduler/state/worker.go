@@ -53,6 +53,9 @@ type workerIndex struct {
 	lostNamed multimap.Map[*worker] // the same, by each name and by host
 	departed  map[string]*worker    // for each runtime, the last worker outside the pools that supported it and left
 
+	// restarting says until when each nanny is expected to start its worker again. AddWorker removes the entry.
+	restarting map[string]clock.Time
+
 	// These let a new worker find its predecessors without visiting all workers.
 	replaced     multimap.Map[*worker] // workers that are being replaced, by nannyKey; added by beginReplacement
 	byFormerName multimap.Map[*worker] // workers by their predecessors' addresses; added when they register
@@ -68,6 +71,10 @@ type workerIndex struct {
 	groupProblems map[string]string // why a pool group cannot start, by group; set by SetGroupProblem
 	managed       bool              // the cluster starts workers without pools; set by ManagedWorkers
 	standby       standbyState      // whether Python tasks are left to dedicated Python workers
+
+	trials            []*poolTrial  // of the pools that a reload is replacing; maintained by SetTrial
+	recomputable      recomputation // caches the answers of isIrreplaceable
+	recomputableEvent uint64        // the event for which they hold
 
 	abandoning map[string]*worker // those that have reported abandoned runs, by address; pruned by ticks
 
@@ -102,6 +109,8 @@ type worker struct {
 	poolName        string // name of that pool, which may be empty
 	group           string // pool group whose batches it runs
 	servesAllGroups bool   // a user added it by hand to a cluster with pools, so it runs every batch
+
+	candidate *candidate // nil unless a reload is trying its version; set by joinTrial
 
 	// addProcessing and removeProcessing keep these in step with the assigned tasks.
 	processing       []*task            // assigned tasks, in no particular order

@@ -108,6 +108,7 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected, rejoins bool) {
 	// A batch judges its own started tasks, and a task cannot have started if others filled the worker. Any other task
 	// may have killed the worker before its start was reported.
 	excused := t.item() != nil && (t.hasStarted() || t.rare.withdrawn || w.death.wasFull)
+	excused = excused || w.candidate != nil // its version takes the blame
 	knowsStarts := expected && w.capabilities().ReportsStarts
 
 	var cause *failure.Cause

@@ -18,6 +18,7 @@ import (
 type drainState struct {
 	operations   int        // number of running Retire operations for this worker
 	statusBefore string     // when the first of them began; assumed again if the last one fails
+	stimulus     string     // of that operation
 	lostKeys     []wire.Key // only copies that the worker took with it, set by its removal during a drain
 
 	// New shuffles avoid the worker until then, or they could postpone its drain forever. Set with OperationInShuffle.
@@ -43,6 +44,24 @@ const (
 
 // isRetiring reports whether w is draining in order to leave without a successor.
 func (w *worker) isRetiring() bool { return w.duty == Draining && w.drain.replacement == noReplacement }
+
+// DrainReason says why a worker is draining, or returns "".
+func (m *Machine) DrainReason(address string) string {
+	w := m.workers.byAddress[address]
+	switch {
+	case w == nil || w.duty != Draining:
+		return ""
+	case w.drain.replacement == replacedForLeak:
+		return "a memory leak"
+	case w.drain.replacement == replacedForSwitch:
+		return "a new Python process"
+	case w.drain.stimulus == "reload":
+		return "a reload"
+	case w.drain.stimulus == "restart-workers":
+		return "a restart"
+	}
+	return "its retirement"
+}
 
 // recordLoss records that the worker's removal has dropped the last copy of t.
 func (d *drainState) recordLoss(t *task) {
@@ -176,6 +195,7 @@ func (r *retireOperation) begin(q *operationQueue, op *operation) {
 	// A second drain would find the status that the first one set, and must not restore that.
 	if r.worker.drain.operations == 1 {
 		r.worker.drain.statusBefore = r.worker.status
+		r.worker.drain.stimulus = r.StimulusID
 	}
 
 	if r.Replaced {
@@ -330,6 +350,11 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		return // wait for a paused or new worker that can take the results
 	}
 
+	// A restart would give the results up, so it waits for as long as it may.
+	if len(stuck) > 0 && r.Restarts && q.expectsWorker() {
+		return
+	}
+
 	stuck = r.mustKeep(q, stuck)
 	switch {
 	case len(stuck) > 0 && !(r.Leaves && busy): // a worker that leaves anyway first saves what it can
@@ -352,11 +377,13 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 	r.incomplete = false
 	q.budget -= len(r.worker.hasWhat)
 	isGivenUp := r.givenUp()
+	guardian := q.replicas.guardian()
 
 	for _, t := range slices.Backward(r.worker.hasWhat) { // dropping a replica removes it from hasWhat
+		needsGuardian := guardian != nil && q.needsGuardian(t)
 		switch {
 		case t.is(flagActor), isGivenUp(t): // cannot be copied
-		case q.replicas.hasEnough(t):
+		case !needsGuardian && q.replicas.hasEnough(t):
 			if r.dropsCopied() && q.replicas.canDrop(t, r.worker) {
 				q.replicas.drop(t, r.worker)
 			}
@@ -368,6 +395,7 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 		// Try the successor, then any running worker, and as a last resort a paused one. Those may be waiting for
 		// another result of a frozen process, and fetch only one batch at a time from each peer.
 		case q.replicas.requestFrom(r.worker.drain.successor, t, op),
+			needsGuardian && q.replicas.requestFrom(guardian, t, op),
 			!r.worker.python.switching.isFrozen() && q.replicas.requestUpTo(q.replicas.allRecipients(), t, 1, op) > 0,
 			r.Leaves && q.replicas.requestPaused(t, op):
 			copying++

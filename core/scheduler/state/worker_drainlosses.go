@@ -1,8 +1,10 @@
 package state
 
 import (
+	"maps"
 	"slices"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -60,4 +62,32 @@ func (w *worker) remainingWork() (work status.InterruptedWork) {
 		}
 	}
 	return work
+}
+
+// ExpectRestart reports that a worker's nanny has been asked to start it again.
+type ExpectRestart struct{ Address string }
+
+func (e ExpectRestart) apply(m *Machine) {
+	if w := m.workers.byAddress[e.Address]; w != nil {
+		m.expectRestart(w)
+	}
+}
+
+func (s *shared) expectRestart(w *worker) {
+	if s.workers.restarting == nil {
+		s.workers.restarting = map[string]clock.Time{}
+	}
+
+	maps.DeleteFunc(s.workers.restarting, func(_ string, until clock.Time) bool { return s.event.now.After(until) })
+	s.workers.restarting[w.registration.Nanny] = s.event.now.Add(restartTime)
+}
+
+// expectsWorker reports whether a worker is starting, or a nanny is about to start one again.
+func (s *shared) expectsWorker() bool {
+	for _, until := range s.workers.restarting {
+		if s.event.now.Before(until) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(s.workers.list, func(w *worker) bool { return w.duty == Starting })
 }

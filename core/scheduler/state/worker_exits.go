@@ -154,6 +154,10 @@ func (m *Machine) confirmExit(w *worker) bool {
 func (m *Machine) countExit(w *worker) {
 	exits := &m.records.exits
 	exit := &ExitRecord{m.clock.Wall(w.lastSeen), &w.death.Death}
+	if !w.death.IsHostFailure() {
+		w.candidate.fail("died: %s", exit.Summary())
+	}
+
 	exits.latest = append(exits.latest, exit)
 	if len(exits.latest) > maxExits {
 		exits.latest = slices.Delete(exits.latest, 0, 1)

@@ -75,7 +75,7 @@ const (
 	// Starting means that the worker is still setting up its plugins. It gets nothing.
 	Starting Duty = iota
 
-	// Running means that it gets tasks and replicas. A cordon (python_switches.go) or a rest (batch_resting.go) is
+	// Running means that it gets tasks and replicas. A cordon (worker_cordon.go) or a rest (batch_resting.go) is
 	// only a preference of placement, and does not change that.
 	Running
 

@@ -117,7 +117,9 @@ func (e AddWorker) apply(m *Machine) {
 	m.workers.maxMemoryCapacity = max(m.workers.maxMemoryCapacity, w.memoryCapacity())
 	w.heartbeatInterval = seconds(HeartbeatInterval(len(m.workers.list)))
 
+	delete(m.workers.restarting, e.Nanny)
 	m.workers.addToPool(w)
+	m.workers.joinTrial(w)
 	w.resting = m.workers.isResting(w)
 	m.workerJoined(w)
 	m.pythonWorkerJoined(w)
@@ -242,6 +244,9 @@ func (e RemoveWorker) apply(m *Machine) {
 	}
 	if !expected {
 		m.workers.revivePoolOf(w)
+	}
+	if !expected && w.isExitReported() && !e.GivenUp && w.candidate == nil { // a rollback removes a candidate's nanny
+		m.expectRestart(w)
 	}
 
 	m.workers.rememberRuntimes(w)

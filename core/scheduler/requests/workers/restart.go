@@ -174,6 +174,7 @@ func (r *workerRestart) selectWorkers(names []string) {
 		w.Departure = "it was asked to restart"
 
 		if w.Nanny != "" {
+			l.Apply(state.ExpectRestart{Address: w.Address})
 			r.workers = append(r.workers, w)
 			r.nannies = append(r.nannies, r.ToNanny(w))
 			continue
