@@ -27,6 +27,7 @@ GOGC=off GOMEMLIMIT=600MiB "${GO:-go}" build -v -ldflags "${LDFLAGS:-}" -o bin/ 
 export GDASK_PLUGIN_PATH=$PWD/bin/demo # takes precedence over plugins that the user has installed
 mkdir -p "$GDASK_PLUGIN_PATH"
 ln -f bin/gdask-worker-minimal "$GDASK_PLUGIN_PATH/gdask-plugin-worker-mycustom"
+ln -f bin/gdask-worker-minimal bin/gdask-plugin-worker-mycustom # bin/gdask searches its own directory last
 
 echo "Running the program on the plugin's worker class, which the configuration file selects:"
 echo
@@ -38,7 +39,7 @@ cat <<'END'
 
 Next steps:
 
-  bin/taxi     run the same job on the built-in worker class
-  bin/gdask    start a cluster with a dashboard
-  README.md    write a worker class, or run a Dask or Go program
+  bin/taxi                             run the same job on the built-in worker class
+  bin/gdask --worker-class=mycustom    start a cluster of the plugin's class, with a dashboard
+  README.md                            write a worker class, or run a Dask or Go program
 END

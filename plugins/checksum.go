@@ -5,6 +5,7 @@ import (
 
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/launch"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 )
 
 // pin sets the path of an external plugin in spec, and the checksum that the file must have.
@@ -49,4 +50,24 @@ func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
 func strictError(plugin catalog.Entry) error {
 	return fmt.Errorf("%s plugin %q: plugins.strict is set but %s has no checksum; pin it with: gdask plugin verify %s",
 		plugin.Kind, plugin.Name, plugin.Path, plugin.Name)
+}
+
+// StaleBuild returns a warning if a plugin was installed from a directory whose code has changed since, and otherwise nil.
+func (s *Settings) StaleBuild(e catalog.Entry) error {
+	dir := e.ChangedSource()
+	if dir == "" {
+		return nil
+	}
+	return fmt.Errorf("%s plugin %q: its source has changed since it was installed; to rebuild it, run: %s %s",
+		e.Kind, e.Name, s.installCommand(), shellquote.Argument(dir))
+}
+
+// StaleBuilds returns the warnings of [Settings.StaleBuild] for the named plugins.
+func (l *launcher[C]) StaleBuilds(names []string) (warnings []error) {
+	for _, name := range names {
+		if warning := l.settings.StaleBuild(l.catalog.Executable(name)); warning != nil {
+			warnings = append(warnings, warning)
+		}
+	}
+	return warnings
 }

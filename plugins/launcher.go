@@ -34,6 +34,7 @@ type launcher[C builtinClass] struct {
 	catalog      catalog.Catalog
 	printer      *printer.Printer // nil if plugin output is only logged
 	runDir       *runDirectory
+	copyDir      *runDirectory // for executables that an upgrade has replaced
 	descriptions *descriptions
 	files        *fileHistory
 	builds       *builds                  // files offered to jobs
@@ -90,6 +91,7 @@ func newLauncher[C builtinClass](
 		classes:      classes,
 		builtins:     map[string]C{},
 		runDir:       &runDirectory{},
+		copyDir:      &runDirectory{isForExecutables: true},
 		descriptions: &descriptions{},
 		builds:       &builds{},
 		files:        &fileHistory{installed: map[string]*File{}, started: map[[2]string]*File{}},
@@ -109,6 +111,14 @@ func newLauncher[C builtinClass](
 		VersionOf:    l.versionOf,
 		DirGroups: catalog.DefaultDirGroups(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"),
 			l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME"), s.Directory),
+	}
+
+	l.catalog.LockedChecksum = func(name string) string {
+		locked, err := s.readLock()
+		if err != nil { // starting the plugin reports that
+			return ""
+		}
+		return locked.Checksum(kind, name)
 	}
 
 	if !s.inJob() {
@@ -168,10 +178,11 @@ func (l *launcher[C]) Resolve(name string) (catalog.Entry, error) {
 }
 
 // Warnings returns the likely mistakes that do not prevent the selected plugins from starting:
-// builds of them that are skipped, and settings for other plugins that cannot be found.
+// builds of them that are skipped or stale, and settings for other plugins that cannot be found.
 func (l *launcher[C]) Warnings(selected []string) (warnings []error) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(selected))) {
 		warnings = append(warnings, l.catalog.Skipped(name)...)
+		warnings = append(warnings, l.StaleBuilds([]string{name})...)
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(l.classes)) {
@@ -362,7 +373,7 @@ func (l *launcher[C]) close(ctx context.Context) error {
 	for _, f := range l.fetched {
 		errs = append(errs, f.close())
 	}
-	return errors.Join(append(errs, l.runDir.close())...)
+	return errors.Join(append(errs, l.runDir.close(), l.copyDir.close())...)
 }
 
 // environment is this process's environment, as name=value entries.

@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -24,6 +26,8 @@ type File struct {
 	entry   catalog.Entry
 	info    os.FileInfo
 	content io.ReaderAt // if it is an open file, the garbage collector closes it after the last process that ran it
+
+	modules map[string]*File // those of a Python class, by name; an entry is nil if its file is gone
 
 	mu       sync.Mutex // guards the fields below
 	checksum string     // set by the first call of Checksum
@@ -49,6 +53,13 @@ func openFile(e catalog.Entry) (*File, error) {
 	}
 
 	f := &File{entry: e, content: opened}
+	if e.Python != nil {
+		f.modules = map[string]*File{}
+		for name, path := range e.Python.Modules {
+			f.modules[name], _ = openFile(catalog.Entry{Path: path}) // the checksum shows that it is gone
+		}
+	}
+
 	f.info, err = opened.Stat()
 	if err == nil && f.info.Size() > maxScriptSize {
 		return f, nil
@@ -56,16 +67,25 @@ func openFile(e catalog.Entry) (*File, error) {
 
 	text, readErr := io.ReadAll(opened)
 	f.content = bytes.NewReader(text)
-	return f, errors.Join(err, readErr, opened.Close())
+	if err := errors.Join(err, readErr, opened.Close()); err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
-// isAt reports whether path has this very file, unmodified.
+// isAt reports whether path has this very file, unmodified, and its modules are unmodified too.
 func (f *File) isAt(path string) bool {
+	for _, module := range f.modules {
+		if module == nil || !module.isAt(module.entry.Path) {
+			return false
+		}
+	}
+
 	info, err := os.Stat(path)
 	return err == nil && os.SameFile(f.info, info) && info.Size() == f.info.Size() && info.ModTime().Equal(f.info.ModTime())
 }
 
-// Checksum returns the checksum of the contents, or "" for a nil File.
+// Checksum returns the checksum of the contents, with the other modules of a Python class, or "" for a nil File.
 func (f *File) Checksum() string {
 	if f == nil {
 		return ""
@@ -77,9 +97,29 @@ func (f *File) Checksum() string {
 	if f.checksum == "" {
 		hash := sha256.New()
 		_, _ = io.Copy(hash, io.NewSectionReader(f.content, 0, f.info.Size())) // a part differs from the whole, which is safe
+		for _, name := range slices.Sorted(maps.Keys(f.modules)) {
+			if f.entry.Python.Modules[name] != f.entry.Python.File {
+				_, _ = fmt.Fprintln(hash, name, f.modules[name].Checksum())
+			}
+		}
 		f.checksum = fmt.Sprintf("%s%x", checksumPrefix, hash.Sum(nil))
 	}
 	return f.checksum
+}
+
+// IsPython reports whether f is a Python class.
+func (f *File) IsPython() bool { return f != nil && f.entry.Python != nil }
+
+// Module returns a project module that a Python class imports, or nil.
+func (f *File) Module(name string) *File {
+	if f == nil {
+		return nil
+	}
+	return f.modules[name]
+}
+
+func (f *File) read() ([]byte, error) {
+	return io.ReadAll(io.NewSectionReader(f.content, 0, f.info.Size()))
 }
 
 // Equal reports whether two files have the same contents.
@@ -128,7 +168,7 @@ func (f *File) restore(dirs *runDirectory, environ environment) (string, error) 
 		return "", err
 	}
 
-	content, err := io.ReadAll(io.NewSectionReader(f.content, 0, f.info.Size()))
+	content, err := f.read()
 	if err != nil {
 		return "", err
 	}
@@ -169,6 +209,21 @@ func (l *launcher[C]) Installed(name string) *File {
 	}
 	l.files.installed[name] = f
 	return f
+}
+
+// Latest returns the file that has taken f's place, or f, or nil if it is gone. Unlike Installed, it never starts Python,
+// which would also find a class in the snapshot that the cluster sends instead of in the project.
+func (l *launcher[C]) Latest(f *File) *File {
+	switch {
+	case f.IsPython() && f.isAt(sourcePath(f.entry)):
+		return f
+	case f.IsPython():
+		edited, _ := openFile(f.entry) // nil if it is gone
+		return edited
+	case l.catalog.Executable(f.entry.Name).Path == "":
+		return nil
+	}
+	return l.Installed(f.entry.Name)
 }
 
 // Select is like Installed, but also learns the version, and has Started return the file until a process starts.
@@ -230,7 +285,7 @@ func (l *launcher[C]) held(name string) *File {
 	defer l.files.mu.Unlock()
 
 	f := l.files.started[[2]string{"", name}]
-	if !l.files.isHeld || f == nil || f.entry.Builtin {
+	if !l.files.isHeld || f == nil || (f.entry.Builtin && f.entry.Python == nil) {
 		return nil
 	}
 	return f
@@ -247,12 +302,12 @@ func (l *launcher[C]) toStart(name string) *File {
 // replacedEntry returns the entry of a copy of the held file, if another has been installed in its place.
 func (l *launcher[C]) replacedEntry(name string) (e catalog.Entry, isReplaced bool, err error) {
 	f := l.held(name)
-	if f == nil || f.Equal(l.Installed(name)) {
+	if f == nil || f.entry.Python != nil || f.Equal(l.Installed(name)) { // see heldmodules.go for Python
 		return e, false, nil
 	}
 
 	e = f.entry
-	e.Path, err = f.restore(l.runDir, l.environ)
+	e.Path, err = f.restore(l.copyDir, l.environ)
 	if err != nil {
 		err = fmt.Errorf("restore the running version of %s plugin %q: %w", e.Kind, name, err)
 	}

@@ -80,11 +80,14 @@ func (c *WorkerClasses) newWorkerLauncher(list classList, printLines func(lines 
 	var err error
 	if !isExecutable(list.combinedEntry()) {
 		l.builtin, err = prepare(list[0])
-		return l, err
+	} else {
+		l.builtin, err = prepare(catalog.Entry{Kind: worker.Kind, Name: "gdask's engine", Builtin: true}) // no class's settings apply
+		l.builtin.spec = l.asInstalledEngine(l.builtin.spec)
 	}
 
-	l.builtin, err = prepare(catalog.Entry{Kind: worker.Kind, Name: "gdask's engine", Builtin: true}) // no class's settings apply
-	l.builtin.spec = l.asInstalledEngine(l.builtin.spec)
+	if err == nil && slices.ContainsFunc(list, func(e catalog.Entry) bool { return e.Python != nil }) {
+		l.builtin.spec.Env, err = c.withHeldModules(l.builtin.spec.Env)
+	}
 	return l, err
 }
 

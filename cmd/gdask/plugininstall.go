@@ -280,7 +280,7 @@ func (in *installation) install(
 		return p, withScriptHint(errors.New(message), checked, p.Kind+"."+p.Name)
 	}
 
-	if err := in.commit(ctx, &p, checked, e.Binary); err != nil {
+	if err := in.commit(ctx, &p, checked, e); err != nil {
 		return p, err
 	}
 
@@ -326,19 +326,25 @@ func (in *installation) stage() (dir string, staged *lockeddir.Dir, err error) {
 }
 
 // commit moves a plugin to its final path and updates the lock file.
-func (in *installation) commit(ctx context.Context, p *installedPlugin, from string, b lockfile.Binary) error {
+func (in *installation) commit(ctx context.Context, p *installedPlugin, from string, e install.Executable) error {
 	return in.updateLockFile(ctx, func(lock *lockfile.File) (place func() error, err error) {
 		key := lockfile.Key(p.Kind, p.Name)
-		in.warnNewContents(lock.Plugins[key].Files[lockfile.Platform()], b)
-		lock.Set(key, p.Version, b)
+		in.warnNewContents(lock.Plugins[key].Files[lockfile.Platform()], e.Binary)
+		lock.Set(key, p.Version, e.Binary)
 		p.replaced, _ = process.Checksum(p.Path) // empty if the file does not exist
 		p.Changed = p.replaced != p.Checksum
 
 		return func() error {
-			if !p.Changed {
-				return nil
+			if p.Changed {
+				in.keepUserBuild(p)
+				if err := os.Rename(from, p.Path); err != nil {
+					return err
+				}
 			}
-			return os.Rename(from, p.Path)
+
+			// This fails without hard links. Then another lock file reports a mismatch.
+			_ = catalog.KeepBuild(p.Path, p.LockFile, p.Checksum, e.BuiltFrom)
+			return nil
 		}, nil
 	})
 }
@@ -373,26 +379,18 @@ func (a *app) updateLockFile(ctx context.Context, change func(*lockfile.File) (b
 	return lock.Write(a.settings.LockFile, before)
 }
 
-// warnOtherLock prints a warning if the replaced file is the one required by clusters
-// started without --config.
-func (in *installation) warnOtherLock(p installedPlugin) {
+// keepUserBuild keeps the file that is about to be replaced if clusters without --config need it. An earlier release may
+// have installed it.
+func (in *installation) keepUserBuild(p *installedPlugin) {
 	userLockFile := filepath.Join(config.FromEnvironment(in.environ).UserDir, lockfile.Name)
 	lock, err := lockfile.Read(userLockFile)
-	if err != nil || userLockFile == p.LockFile {
-		return
-	}
-
-	if p.Changed && p.replaced != "" && lock.Checksum(p.Kind, p.Name) == p.replaced {
-		_, _ = fmt.Fprintf(in.err,
-			"gdask: %s still locks the previous version of %s, so clusters started without --config "+
-				"will reject the new one; to keep both, set plugins.dirs to a separate directory in this configuration\n",
-			userLockFile, p.Name)
+	if err == nil && p.replaced != "" && lock.Checksum(p.Kind, p.Name) == p.replaced && !catalog.IsKept(p.Path) {
+		_ = catalog.KeepBuild(p.Path, userLockFile, p.replaced, catalog.BuildSource{}) // as in commit
 	}
 }
 
 // warn prints a warning if a cluster would not use the newly installed plugin.
 func (in *installation) warn(p installedPlugin) error {
-	in.warnOtherLock(p)
 	known, err := in.withoutLock()
 	if err != nil {
 		return err

@@ -72,7 +72,7 @@ func TestPluginInstall_LocksPlugin(t *testing.T) {
 	r := command(t, env, "plugin", "install", file)
 
 	r.want(t, exitOK, "installed worker/demo 1.2.3", installedPath(env), lockPath(env), "gdask --worker-class=demo")
-	if got := names(t, filepath.Dir(installedPath(env))); got != "gdask-plugin-worker-demo" {
+	if got := names(t, filepath.Dir(installedPath(env))); got != ".locked gdask-plugin-worker-demo" {
 		t.Errorf("the plugin directory has %s", got)
 	}
 	command(t, env, "plugin", "list").want(t, exitOK, "LOCKED", "1.2.3    yes     ok")
@@ -185,8 +185,9 @@ func TestPluginInstall_VersionPerConfig(t *testing.T) {
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK)
 
 	shared := write(t, "shared.yaml", "worker-class: demo\n")
-	command(t, env, "--config", shared, "plugin", "install", write(t, "p", pluginText(t, "2.0.0"))).want(t, exitOK,
-		lockPath(env)+" still locks the previous version of demo", "plugins.dirs")
+	command(t, env, "--config", shared, "plugin", "install", write(t, "p", pluginText(t, "2.0.0"))).want(t, exitOK)
+	command(t, env, "plugin", "list").want(t, exitOK, "1.0.0    yes     ok")
+	command(t, env, "--config", shared, "plugin", "list").want(t, exitOK, "2.0.0    yes     ok")
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK)
 
 	own := write(t, "own.yaml", "worker-class: demo\nplugins: {dirs: ["+dir+"]}\n")

@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/lockfile"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -62,6 +63,12 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 			Problem: e.Problem,
 			Locked:  compareWithLock(lock, e),
 		})
+	}
+
+	for _, e := range entries {
+		if warning := s.Options.Plugins.StaleBuild(e); warning != nil {
+			_, _ = textutil.SafeFprintf(a.err, "gdask: warning: %v\n", warning)
+		}
 	}
 
 	var pythonClasses []catalog.Entry

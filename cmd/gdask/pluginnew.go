@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -52,7 +54,8 @@ func (a *app) pluginNewCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&m.Dir, "dir", "", "output `directory` (default gdask-plugin-KIND-NAME)")
 	f.StringVar(&m.Path, "module", "", "module `path` (default gdask-plugin-KIND-NAME)")
-	f.StringVar(&m.Replace, "replace", "", "build against the gdask checkout in this `directory`")
+	f.StringVar(&m.Replace, "replace", "",
+		"build against the gdask checkout in this `directory` (default $GDASKROOT, or the checkout that gdask runs in)")
 	f.StringVar(&language, "language", "go", "`language` of the plugin: go, or python for a worker class")
 	return cmd
 }
@@ -126,8 +129,29 @@ func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 	if m.Dir == "" {
 		m.Dir = base
 	}
+	if m.Replace == "" && !m.Python {
+		m.Replace = a.findCheckout()
+	}
 
 	return nil
+}
+
+// findCheckout returns GDASKROOT, or else the gdask checkout that contains the working directory or this executable, or "".
+func (a *app) findCheckout() string {
+	if root := a.getenv("GDASKROOT"); skeleton.IsCheckout(root) {
+		return root
+	}
+
+	workDir, _ := os.Getwd()
+	executable, _ := os.Executable()
+	for _, dir := range []string{workDir, executable} {
+		for ; dir != filepath.Dir(dir) && dir != ""; dir = filepath.Dir(dir) {
+			if skeleton.IsCheckout(dir) {
+				return dir
+			}
+		}
+	}
+	return ""
 }
 
 func (a *app) newPlugin(s *settings.Settings, m skeleton.Module) error {

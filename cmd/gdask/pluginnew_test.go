@@ -177,3 +177,16 @@ func TestPluginNew_KeepsExistingFiles(t *testing.T) {
 		t.Fatalf("%v, %v: %v, go.mod is %q", err, rerr, entries, text)
 	}
 }
+
+func TestPluginNew_UsesCheckoutOfGDASKROOT(t *testing.T) {
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	t.Chdir(t.TempDir())
+	command(t, append(environ(t), "GDASKROOT="+root), "plugin", "new", "shout", "--dir", "shout").want(t, exitOK)
+	if mod := textOf(t, "shout/go.mod"); !strings.Contains(mod, root) {
+		t.Errorf("go.mod does not name %s:\n%s", root, mod)
+	}
+}

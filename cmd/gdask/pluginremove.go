@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/cluster/settings"
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -93,7 +94,7 @@ func (a *app) removePlugin(ctx context.Context, s *settings.Settings, name strin
 			if p.Path == "" {
 				return nil
 			}
-			return os.Remove(p.Path)
+			return errors.Join(os.Remove(p.Path), catalog.RemoveBuilds(p.Path))
 		}, nil
 	})
 	return p, err

@@ -49,6 +49,9 @@ type Catalog struct {
 	// HasChecksum is the set of plugins with a configured checksum.
 	HasChecksum map[string]bool
 
+	// LockedChecksum, if non-nil, returns the checksum that the lock file has for a plugin now, or "".
+	LockedChecksum func(name string) string
+
 	// NotInstalled maps each plugin in the lock file to the hint shown if its executable
 	// is missing.
 	NotInstalled map[string]string
@@ -148,7 +151,7 @@ func (c *Catalog) find(name string) (Entry, error) {
 			"rename it or set plugins.%s.%s.override: true",
 			c.Kind, name, files[0], c.Kind, name)
 	case len(files) == 1:
-		return c.externalEntry(name, files[0])
+		return c.externalEntry(name, c.lockedBuild(name, files[0]))
 	case builtin:
 		return Entry{Kind: c.Kind, Name: name, Builtin: true}, nil
 	}

@@ -60,6 +60,10 @@ func (c *Catalog) Directories() []string {
 
 // listed returns the entry for the executable at path, with Problem set if it would not be used.
 func (c *Catalog) listed(name, path string) Entry {
+	if kept := c.lockedBuild(name, path); kept != path && isSameFile(kept, c.Executable(name).Path) {
+		path = kept
+	}
+
 	e, err := c.externalEntry(name, path)
 	var used Entry
 	if err == nil {

@@ -14,6 +14,9 @@ type PythonClass struct {
 	File    string          // the module that defines it, if known
 	Schema  json.RawMessage // JSON schema of its configuration, if known
 
+	// Modules maps the project modules that the class imports, including its own, to their files.
+	Modules map[string]string
+
 	// Dask is the import path of a subclass of Dask's worker. It is "" for a subclass of
 	// gdask.WorkerClass.
 	Dask string

@@ -47,6 +47,8 @@ import (
 //     previous scheduler's log.
 //   - memory-leak: a worker was replaced because it could not free its memory in the last 10 minutes.
 //     Fix the leak, or raise the memory limit.
+//   - mixed-versions: a pool's workers run different versions of a class, and no reload is in progress.
+//     Run gdask reload.
 //   - deaths: a worker or program host died in the last 10 minutes; deaths are counted by cause. Find
 //     the cause.
 //
@@ -73,10 +75,13 @@ import (
 //   - unmanaged-memory: unmanaged memory has taken up half of a worker's limit for 30 seconds. Check
 //     for caches and memory leaks.
 //   - disabled-uploads: files and plugins of an earlier session are disabled. Run gdask uploads.
+//   - configuration-drift: a configuration file or an installed plugin differs from what runs. Run gdask
+//     reload.
+//   - reload-failed: the last reload failed. Fix or restore the files, and reload again.
 //   - failures: tasks failed in the last 10 minutes. Run gdask errors.
 //
 // The codes most-time, most-memory, peak-memory, all-busy, batch-limit, scheduler-restart,
-// uneven-tasks, reading-now and ended have the level [Note] and are informational.
+// uneven-tasks, reading-now, reloading and ended have the level [Note] and are informational.
 type Reason struct {
 	// Code is a machine-readable identifier such as "slow-worker".
 	Code  string `json:"code"`

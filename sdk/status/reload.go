@@ -39,7 +39,11 @@ type ReloadOptions struct {
 	DryRun bool `json:"dry_run"`
 
 	// Force also replaces workers that host actors, or hold results that no other worker can take. Those are lost.
+	// The new version is not tested, and tasks are not protected from it.
 	Force bool `json:"force"`
+
+	// All also replaces the workers and plugins that seem unchanged, for files that only a plugin knows.
+	All bool `json:"all,omitempty"`
 
 	// NoSurge stops an old worker before the first new one starts, for pools without room for an additional worker.
 	NoSurge bool `json:"no_surge"`
@@ -58,6 +62,9 @@ type Reload struct {
 	Unmanaged []string    `json:"unmanaged"` // names of the workers that the cluster has not started, and leaves alone
 	Waiting   []string    `json:"waiting"`   // what it is waiting for
 	Error     string      `json:"error"`     // set if the state is ReloadFailed
+
+	// Warnings name a new version that no task has tested, and plugins that are older than their source.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // ReloadState is the state of a reload.

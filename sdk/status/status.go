@@ -50,11 +50,12 @@ type Cluster struct {
 	Finished    int64    `json:"finished"`             // successful task runs in the history
 	Tasks       Tasks    `json:"tasks"`
 	Workers     []Worker `json:"workers"`
-	Exits       Exits    `json:"unexpected_exits"` // unexpected worker exits
-	Pools       []Pool   `json:"pools"`            // empty for a standalone scheduler
-	Prefixes    []Prefix `json:"prefixes"`         // top 50, unfinished first; includes prefixes whose tasks were forgotten
-	Reasons     []Reason `json:"reasons"`          // bottlenecks and problems, most severe first
-	Events      []Event  `json:"events"`           // last 20 events and last 20 crashes, newest first
+	Exits       Exits    `json:"unexpected_exits"`  // unexpected worker exits
+	Pools       []Pool   `json:"pools"`             // empty for a standalone scheduler
+	Plugins     []Plugin `json:"plugins,omitempty"` // the admission and comm plugins that run
+	Prefixes    []Prefix `json:"prefixes"`          // top 50, unfinished first; includes prefixes whose tasks were forgotten
+	Reasons     []Reason `json:"reasons"`           // bottlenecks and problems, most severe first
+	Events      []Event  `json:"events"`            // last 20 events and last 20 crashes, newest first
 
 	// TasksPerSecond is the rate of completed runs, averaged over the last three seconds.
 	TasksPerSecond float64  `json:"tasks_per_second"`
@@ -104,6 +105,9 @@ type Worker struct {
 	Address string `json:"address"`
 	Name    string `json:"name"`
 	Status  string `json:"status"` // a Dask worker status, such as running, paused or closing_gracefully
+
+	// DrainReason says why the worker is finishing its tasks in order to leave. It is empty if it is not.
+	DrainReason string `json:"drain_reason,omitempty"`
 
 	// Build is the build of gdask that the worker's engine comes from. It is empty for Dask
 	// workers and earlier releases.

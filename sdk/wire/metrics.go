@@ -98,6 +98,10 @@ const (
 	WorkerClassVersion = "gdask_class_version"
 )
 
+// WorkerClassModules is the key in "extra" for the project modules that the worker's Python classes have loaded. Its value
+// is a JSON object, which maps each module's name to its "file" and "checksum".
+const WorkerClassModules = "gdask_class_modules"
+
 // WorkerBuild is the key in "extra" for the build of gdask that the worker's engine comes from.
 const WorkerBuild = "gdask_build"
 

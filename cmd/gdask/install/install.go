@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -41,7 +42,8 @@ const (
 
 // Executable is a fetched file and its lock file entry.
 type Executable struct {
-	Path string
+	Path      string
+	BuiltFrom catalog.BuildSource
 	lockfile.Binary
 }
 
@@ -55,6 +57,9 @@ func (g *Getter) Get(ctx context.Context, from Source, dir string, built lockfil
 	case module, folder:
 		if g.Checksum != "" {
 			return e, fmt.Errorf("--sha256 applies only to files and URLs, but %s is source code", from)
+		}
+		if from.kind == folder { // before the build, so that an edit during it counts as a change
+			e.BuiltFrom = catalog.ReadBuildSource(string(from.text))
 		}
 		err = g.build(ctx, from, &e, built)
 	case address:

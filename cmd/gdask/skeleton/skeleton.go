@@ -150,6 +150,12 @@ func (m *Module) Commands() string {
 // Indent indents each line of text.
 func Indent(text string) string { return "    " + strings.ReplaceAll(text, "\n", "\n    ") }
 
+// IsCheckout reports whether dir is a gdask checkout.
+func IsCheckout(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "examples", "worker-minimal", "go.mod"))
+	return dir != "" && err == nil
+}
+
 // moduleFiles returns go.mod and go.sum for building against a gdask checkout. They are
 // copied from the checkout's minimal plugin, which has the same dependencies, so that the
 // module builds offline.

@@ -225,7 +225,7 @@ class ClusterWithScheduler(SpecCluster):
         """Read the configuration files and installed plugins again, and replace what differs, like ``gdask reload``.
 
         Running tasks finish first. Returns the report that ``--json`` prints. If the new configuration is invalid or does
-        not start, the cluster keeps the previous one, and this raises an exception.
+        not work, the cluster keeps the previous one, and this raises an exception.
         """
         if self.status != Status.running:
             raise RuntimeError(f"cannot reload cluster {self.name}, which is {self.status.name}")

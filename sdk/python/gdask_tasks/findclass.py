@@ -4,23 +4,89 @@ gdask also runs this file by itself to describe classes (see plugins/packagedcla
 not import the rest of this package.
 """
 
+import base64
 import filecmp
+import hashlib
 import importlib.machinery
 import importlib.util
 import json
 import os
 import sys
+import sysconfig
 import traceback
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from importlib import metadata
 from typing import Any
 
 GROUP = "gdask.worker_classes"
 CLASS_PATH = "GDASK_PYTHON_WORKER_CLASS_PATH"  # directories with classes that no other place has
+HELD_MODULES = "GDASK_PYTHON_WORKER_HELD_MODULES"  # a file that exists while a reload keeps the previous code; see plugins/heldmodules.go
+
+loaded: dict[str, dict[str, str]] = {}  # the file and checksum of each project module that the classes have imported
 
 
 class ClassError(Exception):
     """A class cannot be used. The message is complete, so no traceback is shown."""
+
+
+class HeldLoader(importlib.machinery.SourceFileLoader):
+    """Loads a module's earlier source under the name of its file."""
+
+    def __init__(self, name: str, path: str, source: bytes) -> None:
+        super().__init__(name, path)
+        self.source = source
+
+    def get_code(self, fullname: str) -> Any:
+        return self.source_to_code(self.source, self.path)
+
+
+class HeldFinder:
+    """Finds the modules that the cluster holds."""
+
+    def __init__(self) -> None:
+        self.modules: dict[str, dict[str, str]] = {}
+        if "GDASK_PYTHON_WORKER_BASE" not in os.environ:  # a sent snapshot does not change
+            with suppress(KeyError, OSError), open(os.environ[HELD_MODULES]) as file:
+                self.modules = json.load(file)
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> importlib.machinery.ModuleSpec | None:
+        if not (held := self.modules.get(name)):
+            return None
+        loader = HeldLoader(name, held["file"], base64.b64decode(held["source"]))
+        return importlib.util.spec_from_file_location(name, held["file"], loader=loader)
+
+
+def is_installed(name: str, file: str) -> bool:
+    """Return whether a module is part of Python, gdask or an installed package."""
+    in_package = not {"site-packages", "dist-packages"}.isdisjoint(file.split(os.sep))
+    is_own = name.partition(".")[0] == "gdask" or (name.startswith("gdask_") and not name.startswith("gdask_plugin_"))
+    return in_package or is_own or file.startswith(sysconfig.get_path("stdlib") + os.sep)
+
+
+@contextmanager
+def recording(package: str) -> Iterator[None]:
+    """Add the project modules that a block imports to `loaded`, and all modules of the class's own top-level package."""
+    before = set(sys.modules)
+    finder = HeldFinder()
+    if finder.modules:
+        sys.meta_path.insert(0, finder)
+    try:
+        yield
+    finally:
+        with suppress(ValueError):  # it was not needed, or the class has replaced the list
+            sys.meta_path.remove(finder)
+
+    for name, module in list(sys.modules.items()):
+        is_own = name.partition(".")[0] == package
+        if name in loaded or name in ("__main__", "__mp_main__") or (name in before and not is_own):
+            continue
+
+        with suppress(Exception):  # anything can be in sys.modules
+            file, loader = vars(module)["__file__"], vars(module).get("__loader__")
+            if file.endswith(".py") and (is_own or not is_installed(name, file)):
+                source = loader.source if isinstance(loader, HeldLoader) else loader.get_data(file)  # type: ignore[union-attr]
+                loaded[name] = {"file": os.path.abspath(file), "checksum": "sha256:" + hashlib.sha256(source).hexdigest()}
 
 
 def entry_points() -> list[dict[str, str]]:
@@ -42,7 +108,8 @@ def find(name: str) -> tuple[Any, str]:
         for directory in filter(None, [os.getcwd(), *os.environ.get(CLASS_PATH, "").split(os.pathsep)]):
             if directory not in sys.path:
                 sys.path.append(directory)  # last, so that it cannot shadow the modules that Dask imports later
-        cls = import_class(name)
+        with recording(name.partition(".")[0]):
+            cls = import_class(name)
         version = getattr(sys.modules.get(name.partition(".")[0]), "__version__", None)
         return cls, version if isinstance(version, str) else "0.0.0"
 
@@ -51,7 +118,10 @@ def find(name: str) -> tuple[Any, str]:
         raise ClassError(f"the packages {' and '.join(e['package'] for e in found)} both provide it; uninstall one, or use a dotted name")
     if not found:
         raise ClassError(f"no installed package has it as an entry point in {GROUP}")
-    return import_class(found[0]["target"]), found[0]["version"]
+
+    target = found[0]["target"]
+    with recording(target.partition(":")[0].partition(".")[0]):
+        return import_class(target), found[0]["version"]
 
 
 def import_class(path: str) -> type:
@@ -160,6 +230,7 @@ def probe(name: str, directories: Sequence[str] = ()) -> None:
         try:
             location = search_last(name.partition(".")[0], directories) if is_dotted(name) else {}
             response["class"] = describe(name, config) | location
+            response["class"]["modules"] = {module: record["file"] for module, record in loaded.items()}
         except BaseException as e:  # includes SystemExit
             response["error"] = explain(e)
 

@@ -126,7 +126,7 @@ def load_classes(process: ClassHost, worker: LazyWorker, request: dict[str, Any]
         from gdask_tasks.userclass import UserClasses
 
         classes = process.user_classes = process.user_classes or UserClasses(process)
-        with stage(name, request, "setup failed"), sentenvironment.operator_code():
+        with stage(name, request, "setup failed"), sentenvironment.operator_code(), findclass.recording(""):
             provided = mainthread.call(classes.add, cls, name, request)
         add_resources(resources, providers, name, provided)
 
@@ -141,7 +141,8 @@ def load_classes(process: ClassHost, worker: LazyWorker, request: dict[str, Any]
         raise StartupError(f"failed to import the program's main module: {findclass.explain(e)}") from None
 
     executes = bool(classes.wrappers)
-    return {"status": "OK", "version": ",".join(versions), "resources": resources, "environment": changed, "executes": executes}
+    code = {"version": ",".join(versions), "modules": json.dumps(findclass.loaded)}
+    return {"status": "OK", "resources": resources, "environment": changed, "executes": executes, **code}
 
 
 def add_resources(resources: dict[str, float], providers: dict[str, str], name: str, provided: dict[str, float]) -> None:

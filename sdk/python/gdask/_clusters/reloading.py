@@ -25,6 +25,9 @@ async def reload(scheduler: Any, options: dict[str, bool]) -> dict[str, Any]:
             printed.add(text)
             print(f"gdask: the reload is waiting for {text}", file=sys.stderr)
 
+    for warning in report.get("warnings", ()):  # an idle cluster always gets one, which must not become an error
+        print(f"gdask: {warning}", file=sys.stderr)
+
     if report["state"] == "failed":
         raise RuntimeError(report["error"].replace("--force", "force=True").replace("--no-surge", "surge=False"))
     return report

@@ -99,6 +99,9 @@ func (p *pythonProcess) loadClasses(ctx context.Context, started *pythonInfo) er
 		started.extra[wire.WorkerClassVersion] = version.Text()
 	}
 
+	modules, _ := reply.Field("modules")
+	started.extra[wire.WorkerClassModules] = modules.Text()
+
 	if boolField(reply, "executes") {
 		w.calls.ExecuteExcept(PythonHost, p.execute)
 	}
