@@ -77,7 +77,7 @@ golden: venv ## regenerate the wire protocol's golden vectors with distributed, 
 
 interop: build plugins venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
 	GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache/...
-	GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -tags python -timeout 15m ./cmd/gdask -run '^TestWorkerClass_(Every|IsNever)|^TestAdmission_Every|^TestLaunchers_(Apply|Start)|^TestReload_Twenty|^TestSubmit_UsesEdited|^TestPythonClass_IsFound'
+	GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -tags python -timeout 15m ./cmd/gdask -run '^TestWorkerClass_(Every|IsNever)|^TestAdmission_Every|^TestLaunchers_(Apply|Start)|^TestReload_Twenty|^TestSubmit_UsesEdited|^TestPythonClass_'
 	$(INTEROP_TEST) sdk/python/tests/interop $(call except-gate,$(GATE_INTEROP:%=--ignore=%))
 
 interop-quick: build plugins venv ## run the gate's part of interop

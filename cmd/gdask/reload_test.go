@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/cluster/clusterconfig"
 	"github.com/gdask/gdask/core/cluster/settings"
+	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/testing/testgate"
 	"github.com/gdask/gdask/sdk/status"
@@ -272,12 +273,13 @@ func TestReload_SecondTakesOver(t *testing.T) {
 	task := waitAtGate.Submit(r.connect(), 1, gate.Address())
 	gate.Await(t)
 
-	r.edit(labelClass("b"))
+	r.install("worker", "2.0.0")
 	first := r.start("reload", r.address)
-	first.err.await(t, "worker 0 to finish", first.done)
-	r.run("status").want(t, exitOK, "a reload is in progress")
+	first.err.await(t, "worker 1 to finish its first task", first.done)
+	r.run("status", "--check").want(t, exitOK, "a reload is in progress")
+	r.run("explain").want(t, exitOK, "a reload is in progress")
 
-	r.edit(labelClass("a"))
+	r.install("worker", "1.0.0")
 	r.run("reload").want(t, exitOK)
 	first.result(t).want(t, exitFailed, "a later reload")
 	if after := r.wantRunning("worker 1.0.0 a"); !slices.Equal(after, before) {
@@ -287,6 +289,31 @@ func TestReload_SecondTakesOver(t *testing.T) {
 	gate.Open()
 	_, err := task.Result(t.Context())
 	r.check(err)
+}
+
+func TestReload_AllReplacesUnchangedProcesses(t *testing.T) {
+	r := startReloadable(t, labelClass("a")+"admission: [label]", "--n-workers=1")
+	r.run("submit", "--wait", "--", "true").want(t, exitOK)
+	before := r.wantRunning("admission 1.0.0", "worker 1.0.0 a")
+
+	r.run("reload", "--all").want(t, exitOK, "replace admission plugin label", "replace 1 worker", "untested, because there was no work")
+	r.run("submit", "--wait", "--", "true").want(t, exitOK)
+	for _, pid := range r.wantRunning("admission 1.0.0", "worker 1.0.0 a") {
+		if slices.Contains(before, pid) {
+			t.Errorf("process %d was not replaced", pid)
+		}
+	}
+	r.run("reload").want(t, exitOK, "Nothing to replace")
+}
+
+func TestReload_WarnsOfEditedSource(t *testing.T) {
+	r := startReloadable(t, labelClass("a"), "--n-workers=1")
+	source := filepath.Dir(write(t, "main.go", "package main"))
+	r.check(catalog.KeepBuild(filepath.Join(r.plugins, "gdask-plugin-worker-label"), "lock", "", catalog.ReadBuildSource(source)))
+
+	writeIn(t, source, "main.go", "package main // edited")
+	r.run("reload").want(t, exitOK, "Nothing to replace", "its source has changed", "plugin install", source)
+	r.start("plugin", "list").result(t).want(t, exitOK, "its source has changed")
 }
 
 type keptNumber struct{ N int }

@@ -88,10 +88,13 @@ func TestReload_TwentyUnderLoad(t *testing.T) {
 		if i%2 == 0 {
 			good = fmt.Sprintf("2.%d.0", i)
 			r.install("worker", good)
-			r.run("reload").want(t, exitOK)
+			if result := r.run("reload"); result.code != exitOK || strings.Contains(result.err, "untested") {
+				t.Fatalf("a working version: %+v", result)
+			}
 		} else {
-			r.install("worker", brokenVersion)
-			r.run("reload").want(t, exitFailed, "no license")
+			bad := [][2]string{{brokenVersion, "no license"}, {failingVersion, "no device"}, {crashingVersion, "exit code 3"}}[i/2%3]
+			r.install("worker", bad[0])
+			r.run("reload").want(t, exitFailed, "keeps its previous configuration", bad[1])
 		}
 
 		r.wantRunning(strings.Split(fmt.Sprintf("admission %s,worker %[1]s a,worker %[1]s a", good), ",")...)

@@ -24,6 +24,12 @@ const labelEnv = "CMD_TEST_LABEL"
 // brokenVersion passes validation, but does not work.
 const brokenVersion = "6.6.6"
 
+// These start, but fail or crash in every task.
+const (
+	failingVersion  = "6.6.7"
+	crashingVersion = "6.6.8"
+)
+
 type label struct {
 	Text string `json:"text"`
 
@@ -60,7 +66,15 @@ func (l *label) Setup(context.Context) error {
 	return os.WriteFile(path, fmt.Appendf(nil, "%s %s %s", l.kind, l.version, l.Text), 0o600)
 }
 
-func (*label) Execute(ctx context.Context, t worker.Task) (worker.Result, error) { return t.Run(ctx) }
+func (l *label) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
+	switch l.version {
+	case failingVersion:
+		return worker.Result{}, errors.New("no device for " + l.Text)
+	case crashingVersion:
+		os.Exit(3)
+	}
+	return t.Run(ctx)
+}
 
 func (l *label) Admit(ctx context.Context, r *admission.Request) error {
 	if r.Kind == admission.Batch && r.Command[0] == l.Text {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/core/internal/trial"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/logs"
@@ -70,6 +71,8 @@ type schedulerServer interface {
 	CheapestToClose(ctx context.Context, names []string, n int) ([]string, error)
 	RetireWorkers(ctx context.Context, names []string, timeout time.Duration) (kept map[string]string, err error)
 	DrainWorker(ctx context.Context, name string, force bool) error
+	SetTrial(pool string, members trial.Members)
+	Evidence(ctx context.Context, pool string) (trial.Evidence, error)
 	PoolLoads(ctx context.Context, pools []state.WorkerPool) ([]state.PoolLoad, error)
 	Assigned(ctx context.Context) map[string][]string
 	Logs() []string

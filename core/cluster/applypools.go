@@ -110,10 +110,7 @@ func (a *agent) removePools(ctx context.Context, pools []*workerPool) error {
 
 // connectPool tells a pool's workers where the scheduler is, and what they receive from it.
 func (a *agent) connectPool(s *poolSettings) {
-	if s.mayRunPython() {
-		s.environment = s.owner.python.sentID
-	}
-
+	s.useSnapshot()
 	s.worker.Scheduler = a.scheduler.Address()
 	if !s.onThisMachine() {
 		s.worker.Scheduler = cmp.Or(s.listener, a.contactAddress())

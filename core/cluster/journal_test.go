@@ -189,7 +189,7 @@ func TestTakeOver_OtherEnvironment(t *testing.T) {
 		old.Environment = "before"
 		j := &poolJournal{previous: []savedPool{old}}
 
-		s := &poolSettings{PoolOptions: PoolOptions{Manager: "slurm"}, environment: environment}
+		s := &poolSettings{PoolOptions: PoolOptions{Manager: "slurm"}, poolIdentity: poolIdentity{environment: environment}}
 		j.takeOver(s)
 		if s.hasAdoptedJobs() != adopts {
 			t.Errorf("with environment %q, adopted is %v", environment, !adopts)
@@ -201,7 +201,7 @@ func TestFirstEvent_KeepsHasRunUnlessEnvironmentChanged(t *testing.T) {
 	for environment, want := range map[string]bool{"before": true, "after": false} {
 		previous := &savedPool{Pool: record.Pool{Environment: "before", HasRun: true}}
 		p := &workerPool{journal: &poolJournal{resumed: true}}
-		p.currentSpec.Store(&poolSpec{poolSettings: poolSettings{previous: previous, environment: environment}})
+		p.currentSpec.Store(&poolSpec{poolSettings: poolSettings{previous: previous, poolIdentity: poolIdentity{environment: environment}}})
 		if got := p.firstEvent(1).(pool.Restore).HasRun; got != want {
 			t.Errorf("%s: got %v", environment, got)
 		}

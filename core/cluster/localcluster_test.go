@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"go.uber.org/goleak"
 
+	"github.com/gdask/gdask/core/internal/trial"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/core/scheduler/schedulertest"
@@ -113,6 +114,12 @@ func (s *fakeScheduler) CheapestToClose(_ context.Context, _ []string, n int) ([
 }
 
 func (*fakeScheduler) DrainWorker(context.Context, string, bool) error { return errors.ErrUnsupported }
+
+func (*fakeScheduler) SetTrial(string, trial.Members) {}
+
+func (*fakeScheduler) Evidence(context.Context, string) (trial.Evidence, error) {
+	return trial.Evidence{}, errors.ErrUnsupported
+}
 
 func (s *fakeScheduler) RetireWorkers(ctx context.Context, names []string, _ time.Duration) (map[string]string, error) {
 	if s.retire == nil {

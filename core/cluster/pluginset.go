@@ -49,7 +49,7 @@ type clusterManagers interface {
 }
 
 // newPluginSet starts nothing. If the plan revises base's plan, the set shares what a reload cannot replace: the cluster
-// managers, the workers' Python and the connections. onExit may be nil if no worker is going to start.
+// managers and the connections. onExit may be nil if no worker is going to start.
 func newPluginSet(p plan, base *pluginSet, log *logs.Logger, onExit func(worker.ExitReport)) (*pluginSet, error) {
 	settings := p.options.Plugins
 	if settings.Logger == nil {
@@ -71,10 +71,10 @@ func newPluginSet(p plan, base *pluginSet, log *logs.Logger, onExit func(worker.
 		return nil, err
 	}
 
-	set := &pluginSet{plan: p, protocols: settings.CommPlugins, log: log}
+	set := &pluginSet{plan: p, protocols: settings.CommPlugins, python: new(workersPython), log: log}
+	set.owned = append(set.owned, set.python.close)
 	if base != nil {
 		set.managers = base.managers
-		set.python = base.python
 		set.owned = append(set.owned, set.protocols.Close)
 
 		settings.CommPlugins = base.protocols
@@ -87,9 +87,8 @@ func newPluginSet(p plan, base *pluginSet, log *logs.Logger, onExit func(worker.
 		}
 
 		set.managers = managers
-		set.python = new(workersPython)
 		closeManagers := func(ctx context.Context) error { return within(ctx, func() error { return managers.Close(ctx) }) }
-		set.owned = append(set.owned, set.python.close, closeManagers)
+		set.owned = append(set.owned, closeManagers)
 	}
 
 	set.settings = settings

@@ -21,6 +21,7 @@ import (
 type poolIdentity struct {
 	settingsDigest string                   // "" until identify has run
 	files          map[string]*plugins.File // by class, except built-in ones and those that this machine lacks
+	environment    string                   // ID of the Python environment that the workers receive, or ""
 }
 
 // host returns the classes that start the pool's workers, or nil if a test has substituted a fake.
@@ -64,6 +65,13 @@ func (s *poolSettings) identify(ctx context.Context, protocols *plugins.CommPlug
 	s.settingsDigest = digestOf(parts...)
 }
 
+// useSnapshot adds the snapshot that its plugin set has now to the pool's identity.
+func (s *poolSettings) useSnapshot() {
+	if s.mayRunPython() {
+		s.environment = s.owner.python.sentID
+	}
+}
+
 // otherBuilds returns the checksums that the lock file has for a class on other platforms.
 func otherBuilds(s plugins.Settings, class string) []string {
 	s, _ = s.ForJob() // the file has just been read without an error
@@ -88,7 +96,7 @@ func (id *poolIdentity) digest() string {
 	for name, f := range id.files {
 		checksums[name] = f.Checksum()
 	}
-	return digestOf(id.settingsDigest, checksums)
+	return digestOf(id.settingsDigest, checksums, id.environment)
 }
 
 // jobOrigin is what a job was started from. Both fields are unset if that is unknown.
@@ -99,6 +107,9 @@ type jobOrigin struct {
 
 // fileOf returns the file that a worker runs for a class. A restarted process picks up the one that is installed.
 func (j jobOrigin) fileOf(workerName, class string) *plugins.File {
+	if f := j.spec.files[class]; f.IsPython() && j.spec.environment != "" { // a snapshot does not change
+		return f
+	}
 	return cmp.Or(j.spec.host().Started(workerName, class), j.spec.files[class])
 }
 
@@ -113,7 +124,7 @@ func (j jobOrigin) matches(workerName string, id *poolIdentity) bool {
 			return false
 		}
 	}
-	return j.spec.settingsDigest == id.settingsDigest
+	return j.spec.settingsDigest == id.settingsDigest && j.spec.environment == id.environment
 }
 
 // recordOrigins notes that the jobs among the actions are submitted with spec. The caller must hold p.mu.
@@ -162,14 +173,4 @@ func (p *workerPool) specOf(job string) *poolSpec {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return cmp.Or(p.origins[job].spec, p.spec())
-}
-
-// outdatedWorkers returns the names of the workers that do not have the given identity.
-func (p *workerPool) outdatedWorkers(id *poolIdentity) (names []string) {
-	for _, w := range p.submittedWorkers() {
-		if !w.matches(w.name, id) {
-			names = append(names, w.name)
-		}
-	}
-	return names
 }

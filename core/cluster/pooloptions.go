@@ -50,8 +50,6 @@ type poolSettings struct {
 	describeErr     error // why the class cannot be described on this machine; set by resolveClasses
 	suggestsWorkers bool  // the class has worker.CapabilitySuggestsWorkers; set by resolveClasses
 
-	environment string // ID of the Python environment that the workers receive, or ""; set by connectPool
-
 	// Set by poolJournal.takeOver.
 	id       string     // see clustermanager.Pool
 	previous *savedPool // the pool before the restart; nil if there was none

@@ -85,10 +85,10 @@ func (set *pluginSet) checkPython(ctx context.Context) error {
 // the workers are in use, because replacing them would lose results.
 func (p *ProgramCluster) UsePython(ctx context.Context, program *interpreter.Program, spec []byte) error {
 	return p.change(ctx, func(ctx context.Context) error {
-		python := p.base.python
+		python := p.currentRevision().python
 		if p.isWaiting() {
 			python.program = program
-			p.applyPython()
+			p.currentRevision().applyPython()
 			return p.stopWaiting(ctx, spec)
 		}
 
@@ -100,7 +100,7 @@ func (p *ProgramCluster) UsePython(ctx context.Context, program *interpreter.Pro
 		sameProgram := reflect.DeepEqual(program, python.program)
 		previous := python.sentID
 		python.program = program
-		p.applyPython()
+		p.currentRevision().applyPython()
 		if err := p.sendEnvironment(ctx, spec); err != nil {
 			return err
 		}

@@ -149,7 +149,7 @@ func (r *reloader) begin(ctx context.Context, o status.ReloadOptions, record fun
 		r.hold(true)
 	}
 
-	next, err := r.readRevision(ctx)
+	next, err := r.readRevision(ctx, o.All)
 	if err != nil {
 		return nil, err
 	}
@@ -192,13 +192,14 @@ func (r *reloader) begin(ctx context.Context, o status.ReloadOptions, record fun
 // run applies a revision, or else returns to the current one. If it is cancelled, the next reload or the cluster's
 // shutdown takes over from wherever it has stopped.
 func (r *reloader) run(ctx context.Context, run *reloadRun) error {
-	err := r.apply(ctx, run.target, run.options)
+	warnings, err := r.apply(ctx, run.target, run.options)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 
 	if err == nil {
 		kept := r.keptWorkers()
+		r.warn(run, append(warnings, r.untestedVersions()...))
 		r.commit(ctx, run.target)
 		r.hold(false)
 		if kept != "" {
@@ -209,7 +210,7 @@ func (r *reloader) run(ctx context.Context, run *reloadRun) error {
 
 	err = run.target.options.explain(err)
 	current := r.currentRevision()
-	rollbackErr := r.apply(ctx, current, status.ReloadOptions{NoSurge: run.options.NoSurge})
+	_, rollbackErr := r.apply(ctx, current, status.ReloadOptions{NoSurge: run.options.NoSurge})
 	if kept := r.keptWorkers(); rollbackErr == nil && kept != "" {
 		rollbackErr = errors.New(kept)
 	}
@@ -225,17 +226,28 @@ func (r *reloader) run(ctx context.Context, run *reloadRun) error {
 
 // apply makes everything run as a revision says. The policies come first, since they admit the new workers. The comm
 // plugin follows the surge workers, which show on other machines that its two versions understand each other.
-func (r *reloader) apply(ctx context.Context, v *revision, o status.ReloadOptions) error {
+func (r *reloader) apply(ctx context.Context, v *revision, o status.ReloadOptions) (warnings []string, err error) {
 	if err := r.usePolicies(ctx, v); err != nil {
-		return err
+		return nil, err
 	}
+	if err := r.deliverSnapshot(ctx, v.pluginSet); err != nil && !v.committed { // a rollback must reach the pools
+		return nil, err
+	}
+
 	if err := r.beginRollouts(ctx, v, o); err != nil {
-		return err
+		return nil, err
+	}
+	if _, err := r.checkLoadedCode(ctx, v, o.Force || v.committed); err != nil { // before any worker drains
+		return nil, err
 	}
 	if err := r.useProtocol(ctx, v, o); err != nil {
-		return err
+		return nil, err
 	}
-	return r.finishRollouts(ctx, v)
+
+	if err := r.finishRollouts(ctx, v); err != nil {
+		return nil, err
+	}
+	return r.checkLoadedCode(ctx, v, o.Force)
 }
 
 // commit makes a revision current, and releases what only others have needed.
@@ -244,6 +256,7 @@ func (r *reloader) commit(ctx context.Context, v *revision) {
 	defer cancel()
 
 	v.committed = true
+	v.replacesAll = false
 	r.affected = nil
 	clear(r.sizesBefore)
 	err := errors.Join(r.removeEmptyPools(ctx, v), r.stopUnusedPolicies(ctx))
@@ -268,6 +281,12 @@ func (r *reloader) commit(ctx context.Context, v *revision) {
 	if err != nil {
 		r.log.Warn("failed to release an earlier configuration", "error", err)
 	}
+}
+
+func (r *reloader) warn(run *reloadRun, warnings []string) {
+	r.progressMu.Lock()
+	defer r.progressMu.Unlock()
+	run.report.Warnings = slices.Concat(run.report.Warnings, warnings)
 }
 
 func (r *reloader) finish(run *reloadRun, err error) {

@@ -19,9 +19,10 @@ func (r *reloader) compare(ctx context.Context, next *revision) status.Reload {
 		State:     status.ReloadPlanned,
 		Files:     append([]string{}, next.options.files()...),
 		Changes:   append(r.fileChanges(next), next.changes...),
-		Steps:     append(r.pluginSteps(next), r.poolSteps(next)...),
+		Steps:     append(r.pluginSteps(next), r.poolSteps(ctx, next)...),
 		Unmanaged: r.unmanagedWorkers(ctx),
 		Waiting:   []string{},
+		Warnings:  r.staleBuilds(next),
 	}
 }
 
@@ -60,7 +61,7 @@ func (r *reloader) Configuration(ctx context.Context) *status.Configuration {
 
 	for _, p := range r.allPools() {
 		installed := p.spec().installed()
-		c.Outdated = append(c.Outdated, p.outdatedWorkers(&installed)...)
+		c.Outdated = append(c.Outdated, r.outdatedWorkers(ctx, p, &installed)...)
 	}
 
 	r.progressMu.Lock()
@@ -74,11 +75,15 @@ func (r *reloader) Configuration(ctx context.Context) *status.Configuration {
 
 // installed returns the pool's identity with the files that are installed now.
 func (s *poolSettings) installed() poolIdentity {
-	id := poolIdentity{settingsDigest: s.settingsDigest, files: map[string]*plugins.File{}}
-	for class := range s.files {
-		id.files[class] = s.host().Installed(class)
+	return poolIdentity{settingsDigest: s.settingsDigest, environment: s.environment, files: s.installedFiles()}
+}
+
+func (s *poolSettings) installedFiles() map[string]*plugins.File {
+	files := map[string]*plugins.File{}
+	for class, f := range s.files {
+		files[class] = s.host().Latest(f)
 	}
-	return id
+	return files
 }
 
 func (r *reloader) runningPlugins() ([]policy, *plugins.CommPlugins) {
@@ -115,7 +120,7 @@ func (r *reloader) fileChanges(v *revision) []status.Change {
 			continue
 		}
 
-		installed := s.installed().files
+		installed := s.installedFiles()
 		for _, class := range slices.Sorted(maps.Keys(installed)) {
 			for _, w := range p.submittedWorkers() {
 				if w.spec != nil {
@@ -134,7 +139,7 @@ func (r *reloader) pluginSteps(next *revision) []string {
 		i := slices.IndexFunc(policies, func(old policy) bool { return old.Name == p.Name })
 		if i < 0 {
 			steps = append(steps, "start admission plugin "+p.Name)
-		} else if !p.isEquivalent(policies[i]) {
+		} else if next.replacesAll || !p.isEquivalent(policies[i]) {
 			steps = append(steps, "replace admission plugin "+p.Name)
 		}
 	}
@@ -145,13 +150,13 @@ func (r *reloader) pluginSteps(next *revision) []string {
 		}
 	}
 
-	if r.protocolDigest(protocols) != r.protocolDigest(next.protocols) {
+	if r.replacesProtocol(protocols, next) {
 		steps = append(steps, "replace comm plugin "+r.protocolName())
 	}
 	return steps
 }
 
-func (r *reloader) poolSteps(next *revision) (steps []string) {
+func (r *reloader) poolSteps(ctx context.Context, next *revision) (steps []string) {
 	for i := range next.pools {
 		s := &next.pools[i]
 		size := sizeChange(r.currentRevision().poolNamed(s.Name), s)
@@ -166,11 +171,22 @@ func (r *reloader) poolSteps(next *revision) (steps []string) {
 		s := next.poolNamed(p.spec().Name)
 		if s == nil {
 			steps = append(steps, "remove "+poolTitle(p.spec().Name))
-		} else if names := p.outdatedWorkers(&s.poolIdentity); names != nil {
+		} else if names := r.workersToReplace(ctx, p, s, next.replacesAll); names != nil {
 			steps = append(steps, fmt.Sprintf("replace %s: %s", units.Count(len(names), "worker"), strings.Join(names, ", ")))
 		}
 	}
 	return steps
+}
+
+func (r *reloader) workersToReplace(ctx context.Context, p *workerPool, s *poolSettings, all bool) (names []string) {
+	if !all {
+		return r.outdatedWorkers(ctx, p, &s.poolIdentity)
+	}
+
+	for _, w := range p.submittedWorkers() {
+		names = append(names, w.name)
+	}
+	return names
 }
 
 func poolTitle(name string) string {

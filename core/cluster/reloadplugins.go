@@ -53,7 +53,7 @@ func (r *reloader) usePolicies(ctx context.Context, v *revision) error {
 	if v.consulted == nil {
 		wanted := v.policies()
 		for i, p := range wanted {
-			if same := slices.IndexFunc(r.started, p.isEquivalent); same >= 0 {
+			if same := slices.IndexFunc(r.started, p.isEquivalent); same >= 0 && !v.replacesAll {
 				wanted[i] = r.started[same]
 				continue
 			}
@@ -105,11 +105,15 @@ func (r *reloader) protocolDigest(protocols *plugins.CommPlugins) string {
 	return digestOf(protocols.SettingsDigest(name), protocols.Started("", name).Checksum())
 }
 
+func (r *reloader) replacesProtocol(running *plugins.CommPlugins, v *revision) bool {
+	return r.protocolDigest(running) != r.protocolDigest(v.protocols) || (v.replacesAll && r.protocolName() != "")
+}
+
 // useProtocol replaces the comm plugin if the revision has another. A later reload cannot interrupt it, because
 // the cluster may be unreachable until it is done.
 func (r *reloader) useProtocol(ctx context.Context, v *revision, o status.ReloadOptions) error {
 	previous := r.protocols
-	if r.protocolDigest(previous) == r.protocolDigest(v.protocols) {
+	if !r.replacesProtocol(previous, v) {
 		return nil
 	}
 

@@ -19,7 +19,7 @@ type poolSize struct {
 	adapt   *scaling.Adaptive
 }
 
-// beginRollouts has each pool start its jobs from a revision, and waits until all have proven that it starts.
+// beginRollouts has each pool start its jobs from a revision, and waits until all have proven that it works.
 func (r *reloader) beginRollouts(ctx context.Context, v *revision, o status.ReloadOptions) error {
 	pools := r.runningSettings()
 	for _, s := range v.pools {
@@ -59,17 +59,29 @@ func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision,
 
 	// A class that suggests a number of workers has a device for each, and none for one more.
 	e := pool.Reload{Settings: spec.machineSettings, Force: o.Force, NoSurge: o.NoSurge || spec.suggestsWorkers}
+	accepted := r.currentRevision().poolNamed(spec.Name)
 	workers := p.submittedWorkers()
-	for _, w := range workers {
-		isUntouched := v.committed && (w.spec == nil || w.spec.owner.committed) // a rollback undoes only the rest
-		if wanted == nil || isUntouched || w.matches(w.name, &spec.poolIdentity) {
-			e.Current = append(e.Current, w.job)
-		}
+	switch {
+	case wanted == nil:
+		e.Current = matchingJobs(workers, func(submittedWorker) bool { return true })
+	case v.committed: // a rollback undoes only what has not been accepted
+		e.Current = matchingJobs(workers, func(w submittedWorker) bool {
+			return w.spec == nil || w.spec.owner.committed || (!w.spec.isNew && w.matches(w.name, &spec.poolIdentity))
+		})
+	default:
+		outdated := r.workersToReplace(ctx, p, wanted, v.replacesAll)
+		e.Current = matchingJobs(workers, func(w submittedWorker) bool { return !slices.Contains(outdated, w.name) })
+
+		// Files that the digest does not cover may have changed.
+		isCurrentByDigest := func(w submittedWorker) bool { return w.matches(w.name, &wanted.poolIdentity) }
+		hasOtherFiles := len(e.Current) < len(matchingJobs(workers, isCurrentByDigest))
+		e.IsNew = accepted == nil || accepted.digest() != wanted.digest() || hasOtherFiles
+		spec.isNew = e.IsNew
 	}
 
 	// A pool that stays as it is takes no part, or its troubles would hold up a change of a policy or another pool.
 	previous := p.currentSpec.Swap(spec)
-	hasSameSize := sizeChange(r.currentRevision().poolNamed(spec.Name), wanted) == nil
+	hasSameSize := sizeChange(accepted, wanted) == nil
 	hasSameJobs := previous.digest() == spec.digest() && previous.machineSettings == spec.machineSettings
 	if !slices.Contains(r.affected, p) {
 		if hasSameSize && hasSameJobs && len(e.Current) == len(workers) {
@@ -81,6 +93,15 @@ func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision,
 	p.apply(e) //nolint:contextcheck // the calls are bound to the pool's lifetime
 	r.triggerLoadCheck()
 	return nil
+}
+
+func matchingJobs(workers []submittedWorker, matches func(submittedWorker) bool) (jobs []string) {
+	for _, w := range workers {
+		if matches(w) {
+			jobs = append(jobs, w.job)
+		}
+	}
+	return jobs
 }
 
 // finishRollouts resizes the pools and replaces their outdated workers. Pools that shrink go last, so that
@@ -219,6 +240,16 @@ func (r *reloader) keptWorkers() string {
 	return strings.Join(kept, "; ")
 }
 
+// untestedVersions says which of the latest rollouts have accepted a version that has finished no task, and why.
+func (r *reloader) untestedVersions() (warnings []string) {
+	for _, p := range r.affected {
+		if reason := p.snapshot().Rollout.Untested; reason != "" {
+			warnings = append(warnings, fmt.Sprintf("the new version of %s is untested, because %s", poolTitle(p.spec().Name), reason))
+		}
+	}
+	return warnings
+}
+
 // waitingFor describes each worker that is on its way in or out.
 func (r *reloader) waitingFor(ctx context.Context) []string {
 	waiting := []string{}
@@ -228,7 +259,9 @@ func (r *reloader) waitingFor(ctx context.Context) []string {
 		for _, w := range s.Workers {
 			var text string
 			switch {
-			case w.State == scaling.Retiring && len(tasks[w.Address]) > 0:
+			case w.Name == s.Rollout.Canary:
+				text = "finish its first task, which tests the new version"
+			case (w.State == scaling.Retiring || s.Rollout.Canary != "") && len(tasks[w.Address]) > 0:
 				text = "finish " + strings.Join(slices.Sorted(slices.Values(tasks[w.Address])), ", ")
 			case w.State == scaling.Retiring:
 				text = "move its results or finish a shuffle"

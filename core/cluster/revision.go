@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/core/machine"
+	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/status"
@@ -35,13 +36,15 @@ type revision struct {
 
 	changes   []status.Change // of keys, since the revision that was current when this one was read
 	consulted []policy        // its policies, or equivalent ones that were running already; set by usePolicies
+
+	replacesAll bool // it is for a reload with All, until that is committed
 }
 
 // readRevision reads and validates the configuration, and leaves nothing running. Without a Source, only the
 // plugins' files can have changed.
-func (r *reloader) readRevision(ctx context.Context) (_ *revision, err error) {
+func (r *reloader) readRevision(ctx context.Context, replacesAll bool) (_ *revision, err error) {
 	current := r.currentRevision()
-	next := new(revision)
+	next := &revision{replacesAll: replacesAll}
 	o := current.options
 	if o.Source != nil {
 		if o, next.changes, err = o.Source.Read(); err != nil {
@@ -57,6 +60,8 @@ func (r *reloader) readRevision(ctx context.Context) (_ *revision, err error) {
 		return nil, o.explain(err)
 	}
 
+	*next.python = workersPython{isReported: current.python.isReported, program: current.python.program, spec: current.python.spec}
+	next.applyPython()
 	if err := r.validate(ctx, next); err != nil {
 		return nil, errors.Join(o.explain(err), next.close(ctx))
 	}
@@ -108,7 +113,27 @@ func (r *reloader) validate(ctx context.Context, next *revision) error {
 	for i := range next.pools {
 		next.pools[i].identify(ctx, next.protocols, r.protocolName())
 	}
-	return nil
+	return next.renewSnapshot(ctx, r.currentRevision())
+}
+
+// renewSnapshot takes a new snapshot of what the cluster sends. If that is a running program's code, only an edited class
+// is a reason: the program's tasks should run with the code that it has loaded, and it sends its own edits.
+func (v *revision) renewSnapshot(ctx context.Context, current *revision) error {
+	hasEditedClass := slices.ContainsFunc(v.pools, func(s poolSettings) bool {
+		running := current.poolNamed(s.Name)
+		for class, f := range s.files {
+			if f.IsPython() && (running == nil || !f.Equal(running.files[class])) {
+				return true
+			}
+		}
+		return false
+	})
+
+	if v.python.spec != nil && !hasEditedClass && !v.replacesAll {
+		v.useSnapshot(current.python.sentID, current.python.project)
+		return nil
+	}
+	return v.takeSnapshot(ctx, v.python.spec)
 }
 
 func (r *reloader) validatePool(ctx context.Context, next *revision, s *poolSettings) error {
@@ -116,15 +141,11 @@ func (r *reloader) validatePool(ctx context.Context, next *revision, s *poolSett
 	changesManagers := slices.ContainsFunc(next.changes, func(c status.Change) bool {
 		return c.Subject == "cluster.manager" || strings.HasPrefix(c.Subject, "plugins.cluster."+s.Manager+".")
 	})
-	lacksPython := next.python.sentID != "" && next.python.sent == nil && s.isLocal() && s.mayRunPython()
 
 	switch {
 	case running == nil && changesManagers, running != nil && running.spec().Manager != s.Manager:
 		return field.Errorf("%s: the pool depends on a change of its cluster manager, which needs a restart of the cluster",
 			s.field("Manager"))
-	case lacksPython:
-		return field.Errorf("%s: the first local Python workers need a restart of the cluster, because %s is set",
-			s.field("Manager"), field.Name("Send"))
 	case running == nil && !s.isLocal():
 		if _, err := next.managers.Manager(ctx, s.Manager); err != nil {
 			return field.Errorf("%s: %w", s.field("Manager"), err)
@@ -141,4 +162,19 @@ func (r *reloader) validatePool(ctx context.Context, next *revision, s *poolSett
 		return field.Errorf("%s: %w", next.classField(s), s.describeErr)
 	}
 	return nil
+}
+
+// staleBuilds returns a warning for each of a revision's plugins whose source has changed since it was installed.
+func (r *reloader) staleBuilds(v *revision) (warnings []string) {
+	stale := slices.Concat(v.admission.StaleBuilds(v.options.Admission), v.protocols.StaleBuilds([]string{r.protocolName()}))
+	for _, s := range v.pools {
+		stale = append(stale, s.host().StaleBuilds(plugins.SplitClasses(s.WorkerClass))...)
+	}
+
+	for _, warning := range stale {
+		if !slices.Contains(warnings, warning.Error()) { // pools may share a class
+			warnings = append(warnings, warning.Error())
+		}
+	}
+	return warnings
 }

@@ -30,8 +30,10 @@ type workersPython struct {
 	problem    error // why the workers cannot start before that; set by poolsWithKnownPython
 
 	program *interpreter.Program     // what is known of that Python, or nil
-	sentID  string                   // the environment that [LocalOptions].Send has sent, or ""
-	sent    *interpreter.Environment // that environment; nil unless this process starts workers
+	spec    []byte                   // what that program has asked to send, or nil
+	sentID  string                   // the snapshot that [LocalOptions].Send sends, or ""
+	project string                   // its name
+	sent    *interpreter.Environment // that snapshot; nil until it is sent, and unless this process starts workers
 	opened  []*interpreter.Environment
 }
 
@@ -74,11 +76,9 @@ func (p *workersPython) close(context.Context) (err error) {
 }
 
 // applyPython must follow each change of the workers' Python.
-func (a *agent) applyPython() {
-	for _, set := range a.pluginSets() {
-		for _, classes := range set.allClasses() {
-			set.python.applyTo(classes)
-		}
+func (set *pluginSet) applyPython() {
+	for _, classes := range set.allClasses() {
+		set.python.applyTo(classes)
 	}
 }
 
@@ -113,26 +113,48 @@ func (o *LocalOptions) RejectSend(reason string) error {
 		field.Name("Send"), reason, o.Send)
 }
 
-// sendEnvironment takes the snapshot for [LocalOptions].Send and gives it to the scheduler, from
-// which jobs fetch it. spec describes it, or is nil if no program has.
+// sendEnvironment takes a snapshot for the current revision and sends it. See takeSnapshot for spec.
 func (a *agent) sendEnvironment(ctx context.Context, spec []byte) error {
-	if a.options.Send == "" {
+	set := a.currentRevision().pluginSet
+	previous := set.python.sentID
+	if err := set.takeSnapshot(ctx, spec); err != nil || set.python.sentID == previous {
+		return err
+	}
+
+	err := a.deliverSnapshot(ctx, set)
+	if err != nil {
+		set.python.sentID = previous // the next program tries again
+	}
+	return err
+}
+
+// takeSnapshot packs what [LocalOptions].Send sends, if that is set. spec describes it, or is nil if no program has.
+func (set *pluginSet) takeSnapshot(ctx context.Context, spec []byte) error {
+	if set.options.Send == "" || len(set.pools) == 0 {
 		return nil
 	}
 
 	cancelWarning := logs.WhenSlow(slowStartThreshold, func() {
-		a.log.Warn("still packing the Python that the cluster sends; unchanged files are packed only once")
+		set.log.Warn("still packing the Python that the cluster sends; unchanged files are packed only once")
 	})
 	defer cancelWarning()
 
-	packed, err := a.currentRevision().packEnvironment(ctx, spec)
-	if err == nil && packed.ID != a.base.python.sentID {
-		err = a.deliverEnvironment(ctx, packed)
-	}
+	set.python.spec = spec
+	packed, err := set.packEnvironment(ctx, spec)
 	if err != nil {
 		return field.Errorf("%s: %w", field.Name("Send"), err)
 	}
+
+	set.useSnapshot(packed.ID, packed.Manifest.Name)
 	return nil
+}
+
+func (set *pluginSet) useSnapshot(id, project string) {
+	set.python.sentID = id
+	set.python.project = project
+	for i := range set.pools {
+		set.pools[i].useSnapshot()
+	}
 }
 
 func (set *pluginSet) packEnvironment(ctx context.Context, text []byte) (_ *environment.Packed, err error) {
@@ -144,7 +166,10 @@ func (set *pluginSet) packEnvironment(ctx context.Context, text []byte) (_ *envi
 	switch {
 	case text != nil && !program.IsOverruled(env):
 	case path != "" && !set.python.isReported:
-		text, err = os.ReadFile(path)
+		if text == nil { // the file is gone by the time of a reload
+			text, err = os.ReadFile(path)
+			set.python.spec = text
+		}
 	default:
 		text, warnings, err = interpreter.Describe(ctx, set.options.Send, program, env)
 	}
@@ -188,8 +213,19 @@ func (set *pluginSet) checkTaskSettings(spec *environment.Spec) error {
 	return nil
 }
 
-func (a *agent) deliverEnvironment(ctx context.Context, packed *environment.Packed) error {
-	set := a.currentRevision()
+// deliverSnapshot gives a set's snapshot, if it has one, to the scheduler, from which jobs fetch it.
+func (a *agent) deliverSnapshot(ctx context.Context, set *pluginSet) (err error) {
+	id := set.python.sentID
+	if id == "" {
+		return nil
+	}
+
+	defer func() {
+		if err != nil {
+			err = field.Errorf("%s: %w", field.Name("Send"), err)
+		}
+	}()
+
 	o := worker.StartOptions{Options: set.options.Worker}
 	o.Scheduler = a.scheduler.InProcessAddress()
 	fetcher, closeFetcher, err := set.classes.(*plugins.WorkerClasses).NewFetcher(o)
@@ -203,19 +239,18 @@ func (a *agent) deliverEnvironment(ctx context.Context, packed *environment.Pack
 		Store:  a.options.Scheduler.Programs.Store,
 		Report: func(text string) { a.log.Info(text) },
 	}
-	if err := sender.SendBaseEnvironment(ctx, packed.ID); err != nil {
+	if err := sender.SendBaseEnvironment(ctx, id); err != nil {
 		return err
 	}
 
 	if slices.ContainsFunc(set.pools, func(s poolSettings) bool { return s.isLocal() && s.mayRunPython() }) {
-		if err := a.base.python.open(ctx, fetcher, packed.ID, set.options.pythonEnviron()); err != nil {
+		if err := set.python.open(ctx, fetcher, id, set.options.pythonEnviron()); err != nil {
 			return err
 		}
-		a.applyPython()
+		set.applyPython()
 	}
 
-	a.base.python.sentID = packed.ID
-	a.log.Info("sending Python to the workers", "send", a.options.Send, "project", packed.Manifest.Name, "id", packed.ID)
+	a.log.Info("sending Python to the workers", "send", a.options.Send, "project", set.python.project, "id", id)
 	return nil
 }
 

@@ -64,7 +64,7 @@ func startLocal(ctx context.Context, o LocalOptions, groups *Groups, python work
 
 	a = newAgent(set, server)
 	*set.python = python
-	a.applyPython()
+	set.applyPython()
 	if groups != nil {
 		a.groups = newPoolGroups(a, groups, server)
 	}

@@ -81,6 +81,7 @@ type poolSpec struct {
 	machineSettings pool.Settings
 	describeJobs    describeJobs // rebuilds jobs with a different memory limit
 	jobDigest       string       // for the journal; "" if the jobs exit with the cluster
+	isNew           bool         // its workers were on trial when a reload introduced it
 }
 
 func newPoolSpec(s poolSettings, describe describeJobs) *poolSpec {
@@ -391,6 +392,21 @@ func (p *workerPool) startSchedulerAction(a pool.Action) {
 		if cancel := p.drains[a.Job]; cancel != nil {
 			cancel()
 		}
+
+	case pool.Trial:
+		p.scheduler.SetTrial(p.spec().Name, a.Members)
+
+	case pool.Observe:
+		var observed pool.Observed
+		p.call(managerTimeout, func(ctx context.Context) (err error) {
+			observed.Evidence, err = p.scheduler.Evidence(ctx, p.spec().Name)
+			return err
+		}, func(err error) pool.Event {
+			if err != nil {
+				return pool.Observed{}
+			}
+			return observed
+		})
 
 	case pool.Report:
 		p.report(a)

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/gdask/gdask/core/scheduler/diagnosis"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/textutil"
@@ -28,7 +28,8 @@ func (p *Program) reloadCommand() *cobra.Command {
 		Short: "Apply changed plugins and settings without losing work",
 		Long: "Have the cluster read its own configuration files and lock file again, with the flags that it started with.\n" +
 			"It validates everything, and replaces only the workers and plugins that differ. Running tasks finish first.\n" +
-			"If the new configuration does not start, the cluster keeps the previous one.\n\n" +
+			"If a new worker does not start, dies, or fails a task that an old one then finishes, the cluster keeps the\n" +
+			"previous configuration.\n\n" +
 			"After Ctrl-C or --timeout, the reload continues in the cluster. To go back, restore the files and reload again.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
 		o.Progress = q.reloadPrinter()
@@ -39,7 +40,11 @@ func (p *Program) reloadCommand() *cobra.Command {
 		case report == nil:
 			return err
 		case report.State == status.ReloadRunning && ctx.Err() != nil:
-			err = fmt.Errorf("the reload continues in the cluster%s; `gdask status` shows its progress", waitingText(report))
+			err = fmt.Errorf("the reload continues in the cluster%s; `gdask status` shows its progress", diagnosis.WaitingText(report))
+		}
+
+		for _, warning := range report.Warnings {
+			_, _ = textutil.SafeFprintf(p.Err, "gdask: warning: %s\n", warning)
 		}
 		return errors.Join(err, q.print(report, outcomeText(report)))
 	})
@@ -47,7 +52,9 @@ func (p *Program) reloadCommand() *cobra.Command {
 	q.addJSON(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&o.DryRun, "dry-run", false, "validate the configuration and print the difference, but change nothing")
-	f.BoolVar(&o.Force, "force", false, "also replace workers with actors or with results that no other worker can take, and lose those")
+	f.BoolVar(&o.All, "all", false, "also replace the workers and plugins that seem unchanged, for files that only a plugin knows")
+	f.BoolVar(&o.Force, "force", false, "do not test the new version; also replace workers with actors or with results that no other "+
+		"worker can take, and lose those")
 	f.BoolVar(&o.NoSurge, "no-surge", false, "stop an old worker before the first new one starts, if there is no room for both")
 
 	f.Lookup("timeout").Usage = "stop waiting after this `duration` (default no limit)"
@@ -126,13 +133,6 @@ func outcomeText(r *status.Reload) string {
 	return "Reloaded.\n"
 }
 
-func waitingText(r *status.Reload) string {
-	if len(r.Waiting) == 0 {
-		return ""
-	}
-	return ", and is waiting for " + strings.Join(r.Waiting, ", and for ")
-}
-
 // configurationOf returns nil if the scheduler does not tell, as one from an earlier release.
 func configurationOf(ctx context.Context, a gdask.Admin) *status.Configuration {
 	c, _ := a.Configuration(ctx) // the command's other requests report a lost connection
@@ -153,51 +153,12 @@ func pluginsText(c *status.Configuration) string {
 	return strings.Join(all, ", ")
 }
 
-// driftWarnings says how the configuration differs from what runs. c may be nil.
-func driftWarnings(c *status.Configuration) (warnings []string) {
-	if c == nil {
-		return nil
-	}
-	if c.Reload != nil && c.Reload.State == status.ReloadRunning {
-		return []string{"a reload is in progress" + waitingText(c.Reload)}
-	}
-	if c.Problem != "" {
-		warnings = append(warnings, "the configuration has become invalid, and is not what runs: "+c.Problem)
-	}
-
-	subjects := map[bool][]string{}
-	for _, change := range c.Changes {
-		subjects[change.NeedsRestart] = append(subjects[change.NeedsRestart], change.Subject)
-	}
-
-	source := "the configuration"
-	if len(c.Files) > 0 {
-		source += " (" + strings.Join(c.Files, ", ") + ")"
-	}
-	advice := "run `gdask reload` to apply it"
-	if c.Reload != nil && c.Reload.State == status.ReloadFailed {
-		advice += "; `gdask history` says why the last reload failed"
-	}
-
-	if names := slices.Compact(subjects[false]); names != nil {
-		warnings = append(warnings, fmt.Sprintf("%s differs from what runs in %s; %s", source, strings.Join(names, ", "), advice))
-	} else if len(c.Outdated) > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s differs from what runs on %s: %s; %s",
-			source, units.Count(len(c.Outdated), "worker"), strings.Join(c.Outdated, ", "), advice))
-	}
-	if names := subjects[true]; names != nil {
-		warnings = append(warnings, fmt.Sprintf("%s differs from what runs in %s; restart the scheduler's process to apply it",
-			source, strings.Join(names, ", ")))
-	}
-	return warnings
-}
-
 // warnOfDrift is for commands that users may expect to apply the configuration.
 func (q *Query) warnOfDrift(ctx context.Context, a gdask.Admin) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 
-	for _, warning := range driftWarnings(configurationOf(ctx, a)) {
-		_, _ = textutil.SafeFprintf(q.program.Err, "gdask: warning: %s\n", warning)
+	for _, r := range diagnosis.OfConfiguration(configurationOf(ctx, a)) {
+		_, _ = textutil.SafeFprintf(q.program.Err, "gdask: warning: %s\n", r.Text)
 	}
 }

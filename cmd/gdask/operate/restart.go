@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/gdask/gdask/core/scheduler/diagnosis"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -117,7 +118,7 @@ func checkVersions(ctx context.Context, a gdask.Admin, timeout time.Duration) er
 		return err
 	}
 
-	if problems := versionsOf(s, pools).mismatches(); len(problems) > 0 {
+	if problems := sentences(diagnosis.VersionsOf(s, pools).Mismatches(), status.Problem); len(problems) > 0 {
 		return fmt.Errorf("not every worker was upgraded, so check what its host has installed: %s", strings.Join(problems, "; "))
 	}
 	return nil

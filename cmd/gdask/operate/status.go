@@ -38,8 +38,7 @@ func (p *Program) statusCommand() *cobra.Command {
 			return err
 		}
 
-		v := newClusterView(s, pools)
-		v.Configuration = configurationOf(ctx, a)
+		v := newClusterView(s, pools, configurationOf(ctx, a))
 		if err := q.print(v, v.text(widthOf(p.Out))); err != nil {
 			return err
 		}

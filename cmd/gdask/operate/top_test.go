@@ -84,7 +84,7 @@ func TestTop_CountsRowsAtAnySize(t *testing.T) {
 
 func TestView_SchedulerReasons(t *testing.T) {
 	s := largeCluster()
-	v := newClusterView(s, nil)
+	v := newClusterView(s, nil, nil)
 	if len(v.Problems) != 1 || v.Problems[0] != s.Reasons[0].Text {
 		t.Errorf("problems %q", v.Problems)
 	}

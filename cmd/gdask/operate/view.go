@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/diagnosis"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
@@ -23,22 +24,28 @@ type clusterView struct {
 
 	BuildWarning string `json:"build_warning"` // empty unless a worker's build differs from the scheduler's
 
-	versions  workerVersions
+	versions  diagnosis.Versions
 	condensed []string // Problems for display
+
+	legacyReasons []status.Reason // findings that the scheduler has left to the command
 
 	Configuration *status.Configuration `json:"configuration"` // null if the scheduler is from an earlier release
 }
 
-func newClusterView(s *status.Cluster, pools []scaling.Pool) *clusterView {
+func newClusterView(s *status.Cluster, pools []scaling.Pool, c *status.Configuration) *clusterView {
 	s.Pools = status.NewPools(pools)
-	v := &clusterView{Cluster: s, Problems: []string{}, BuildWarning: buildWarning(s), versions: versionsOf(s, pools)}
+	v := &clusterView{Cluster: s, Problems: []string{}, BuildWarning: buildWarning(s), Configuration: c}
+	v.versions = diagnosis.VersionsOf(s, pools)
 	for _, p := range pools {
 		if p.Problem != "" {
 			v.Problems = append(v.Problems, strings.TrimSpace("pool "+p.Name)+": "+p.Problem)
 		}
 	}
 
-	v.Problems = append(v.Problems, v.versions.mismatches()...)
+	if !slices.ContainsFunc(s.Reasons, diagnosis.IsAboutConfiguration) { // a scheduler of an earlier release has none
+		v.legacyReasons = diagnosis.OfDeployment(s, pools, c)
+		v.Problems = append(v.Problems, sentences(v.legacyReasons, status.Problem)...)
+	}
 
 	v.condensed = slices.Concat(v.Problems, problemsOf(s))
 	if s.Reasons != nil {
@@ -116,14 +123,17 @@ func (v *clusterView) text(width int) string {
 		b.WriteString("\n" + v.poolTable())
 	}
 
-	var warnings, bottlenecks []string
+	var progress, warnings, bottlenecks []string
 	if v.BuildWarning != "" {
 		warnings = append(warnings, v.BuildWarning)
 	}
-	warnings = append(warnings, driftWarnings(v.Configuration)...)
 
-	for _, r := range status.Condense(v.Reasons) {
+	for _, r := range status.Condense(slices.Concat(v.legacyReasons, v.Reasons)) {
 		switch {
+		case diagnosis.IsAboutConfiguration(r) && r.Level == status.Note:
+			progress = append(progress, r.Text)
+		case diagnosis.IsAboutConfiguration(r) && r.Level == status.Slow:
+			warnings = append(warnings, r.Text)
 		case r.Code == status.DisabledUploads || (r.Code == status.WaitingForEnvironment && r.Level != status.Problem):
 			warnings = append(warnings, r.Text)
 		case r.Code == status.AbandonedRun:
@@ -134,6 +144,7 @@ func (v *clusterView) text(width int) string {
 	}
 
 	return truncate(b.String(), width) +
+		section("Reload", progress, width) +
 		section("Problems", v.condensed, width) +
 		section("Warnings", warnings, width) +
 		section("Bottlenecks", bottlenecks, width)
@@ -208,7 +219,7 @@ func (v *clusterView) poolTable() string {
 	for _, p := range v.Pools {
 		rows = append(rows, []string{
 			cmp.Or(p.Name, "-"), fmt.Sprint(p.Running), fmt.Sprint(p.Desired), p.Scaling(), p.Manager,
-			v.versions.formatClasses(p), cmp.Or(p.Reason, "-"),
+			formatClasses(v.versions, p), cmp.Or(p.Reason, "-"),
 		})
 	}
 	return Table(rows)

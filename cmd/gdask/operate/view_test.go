@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/diagnosis"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/progress"
@@ -111,7 +112,8 @@ Problems:
   the scheduler itself is busy 95% of the time
 `
 
-	if got := newClusterView(example()).text(0); got != want {
+	s, pools := example()
+	if got := newClusterView(s, pools, nil).text(0); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
@@ -120,11 +122,11 @@ Problems:
 func TestView_StableJSONFields(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
-		newClusterView(s, pools): "address batches build build_warning clients configuration dashboard events finished journal longest_turn_seconds " +
+		newClusterView(s, pools, nil): "address batches build build_warning clients configuration dashboard events finished journal longest_turn_seconds " +
 			"name pools prefixes problems programs reasons result_bytes saturation share_seconds tasks tasks_per_second threads " +
 			"time_seconds unexpected_exits uptime_seconds version work workers",
-		&newClusterView(s, pools).Pools[1]: "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
-		newClusterView(s, pools).Pools[1].Adaptive: "interval_seconds maximum maximum_cores maximum_memory_bytes " +
+		&newClusterView(s, pools, nil).Pools[1]: "adaptive decisions desired manager memory_limit_bytes name reason running threads worker_class",
+		newClusterView(s, pools, nil).Pools[1].Adaptive: "interval_seconds maximum maximum_cores maximum_memory_bytes " +
 			"minimum minimum_cores minimum_memory_bytes target_duration_seconds wait_count",
 		&newWorkerViews(s, pools)[0]: "address build class class_version cpu_percent disk_problem in_memory " +
 			"last_exit managed_bytes memory_bytes memory_limit_bytes name occupancy_seconds overdue_functions pool " +
@@ -393,14 +395,14 @@ func TestView_ClassVersions(t *testing.T) {
 		s.Workers[i].Class = "mycustom"
 		s.Workers[i].ClassVersion = "1.2.0"
 	}
-	if v := newClusterView(s, pools); !strings.Contains(v.text(0), "slurm    subprocess 1.2.0  1 queued") ||
+	if v := newClusterView(s, pools, nil); !strings.Contains(v.text(0), "slurm    subprocess 1.2.0  1 queued") ||
 		strings.Contains(v.text(0), "different versions") {
 		t.Errorf("got\n%s", v.text(0))
 	}
 
 	s.Workers[2].ClassVersion = "1.10.0"
-	want := "workers in pool gpu run different versions of mycustom: 1.10.0 (gpu-1) and 1.2.0 (gpu-0); run `gdask restart"
-	if v := newClusterView(s, pools); !strings.Contains(v.text(0), want) ||
+	want := "workers in pool gpu run different versions of mycustom: 1.10.0 (gpu-1) and 1.2.0 (gpu-0); run `gdask reload"
+	if v := newClusterView(s, pools, nil); !strings.Contains(v.text(0), want) ||
 		!strings.Contains(v.text(0), "subprocess 1.10.0, 1.2.0") {
 		t.Errorf("got\n%s", v.text(0))
 	}
@@ -409,7 +411,7 @@ func TestView_ClassVersions(t *testing.T) {
 	}
 
 	s.Workers[2].Class = "another" // different classes are not a version mismatch
-	if v := newClusterView(s, pools); strings.Contains(v.text(0), "different versions") {
+	if v := newClusterView(s, pools, nil); strings.Contains(v.text(0), "different versions") {
 		t.Errorf("got\n%s", v.text(0))
 	}
 }
@@ -439,7 +441,7 @@ func TestVersions_OfEachClassInList(t *testing.T) {
 		{Name: "0", Class: "audit,gpu,pkg.Model", ClassVersion: "1.0.0,2.0.0,"},
 		{Name: "1", Class: "audit,gpu,pkg.Model", ClassVersion: "1.0.0,2.1.0,"},
 	}}
-	versions := versionsOf(s, nil)
+	versions := diagnosis.VersionsOf(s, nil)
 
 	if got := formatVersion(s.Workers[0]); got != "audit 1.0.0, gpu 2.0.0, pkg.Model" {
 		t.Errorf("the worker has %q", got)
@@ -447,11 +449,11 @@ func TestVersions_OfEachClassInList(t *testing.T) {
 
 	var pool status.Pool
 	pool.WorkerClass = s.Workers[0].Class
-	if got := versions.formatClasses(pool); got != "audit 1.0.0, gpu 2.0.0/2.1.0, pkg.Model" {
+	if got := formatClasses(versions, pool); got != "audit 1.0.0, gpu 2.0.0/2.1.0, pkg.Model" {
 		t.Errorf("the pool has %q", got)
 	}
 
-	if got := versions.mismatches(); len(got) != 1 || !strings.Contains(got[0], "versions of gpu: 2.0.0 (0) and 2.1.0 (1)") {
+	if got := versions.Mismatches(); len(got) != 1 || !strings.Contains(got[0].Text, "versions of gpu: 2.0.0 (0) and 2.1.0 (1)") {
 		t.Errorf("the problems are %q", got)
 	}
 }
@@ -465,7 +467,7 @@ func TestView_WarnsOfOtherBuilds(t *testing.T) {
 		{Name: "released", Class: "threadpool"},
 	}}
 
-	v := newClusterView(s, nil)
+	v := newClusterView(s, nil, nil)
 	if !strings.Contains(v.BuildWarning, "builds: aaa/sdk-2 (stale) and unreported (released); ") {
 		t.Errorf("the warning is %q", v.BuildWarning)
 	}

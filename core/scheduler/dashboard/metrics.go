@@ -179,7 +179,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	e.load(&s.load)
 	e.peers(&s)
 	e.tasks(s.tasks)
-	e.cluster(s.status.finish())
+	e.cluster(c.d.finishStatus(ctx, s.status))
 	e.stealing(&s.stealing)
 	e.semaphores(s.semaphores)
 }

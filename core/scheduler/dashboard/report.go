@@ -116,14 +116,13 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 		return err
 	}
 
-	s := draft.finish()
+	s := d.finishStatus(ctx, draft)
 	s.Reasons = status.Condense(s.Reasons)
 	p.Runs = limitPrefixes(s, prefixes.ByPrefix())
 	for i := range s.Workers {
 		p.Memory += s.Workers[i].MemoryLimit
 	}
 
-	s.Pools = status.NewPools(d.requests.Pools())
 	p.Snapshot = &snapshot{
 		Cluster: s,
 		Chart:   newThreadChart(steps, s.Prefixes, p.To.Add(time.Minute)),

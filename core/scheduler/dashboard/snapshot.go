@@ -63,7 +63,6 @@ const (
 // true, the size of the result does not depend on the number of workers.
 func (d *Dashboard) newSnapshot(ctx context.Context, n uint64, bounded bool) (*snapshot, error) {
 	s := &snapshot{Started: unixSeconds(d.options.Started), runs: new(streamRuns)}
-	pools := status.NewPools(d.requests.Pools())
 
 	var steps []history.Step
 	var memory []history.MemoryStep
@@ -88,8 +87,7 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64, bounded bool) (*s
 		return nil, err
 	}
 
-	s.Cluster = draft.finish()
-	s.Cluster.Pools = pools
+	s.Cluster = d.finishStatus(ctx, draft)
 	d.nameEnvironments(ctx, s.Cluster.Workers)
 	s.workers = s.Cluster.Workers
 	s.Memory = newMemoryChart(memory)

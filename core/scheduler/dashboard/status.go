@@ -33,8 +33,6 @@ const (
 
 // Status returns the current state of the cluster.
 func (d *Dashboard) Status(ctx context.Context) (*status.Cluster, error) {
-	pools := status.NewPools(d.requests.Pools())
-
 	var draft *statusDraft
 	err := d.loop.Read(ctx, func() {
 		now := time.Now()
@@ -44,10 +42,38 @@ func (d *Dashboard) Status(ctx context.Context) (*status.Cluster, error) {
 		return nil, err
 	}
 
-	s := draft.finish()
-	s.Pools = pools
+	s := d.finishStatus(ctx, draft)
 	d.nameEnvironments(ctx, s.Workers)
 	return s, nil
+}
+
+// configured is implemented by the [Requests] of a scheduler that may belong to a cluster.
+type configured interface {
+	// Configuration compares the cluster's files with what runs, or returns nil. It must not be called on the loop.
+	Configuration(ctx context.Context) *status.Configuration
+}
+
+// finishStatus completes a draft, and adds what only the cluster knows. It must not be called on the loop.
+func (d *Dashboard) finishStatus(ctx context.Context, draft *statusDraft) *status.Cluster {
+	s := draft.finish()
+	pools := d.requests.Pools()
+	s.Pools = status.NewPools(pools)
+
+	var c *status.Configuration
+	if requests, ok := d.requests.(configured); ok {
+		c = requests.Configuration(ctx)
+	}
+	if c != nil {
+		s.Plugins = c.Plugins
+	}
+
+	// They follow the problems, and precede the bottlenecks.
+	firstOther := slices.IndexFunc(s.Reasons, func(r status.Reason) bool { return r.Level != status.Problem })
+	if firstOther < 0 {
+		firstOther = len(s.Reasons)
+	}
+	s.Reasons = slices.Insert(s.Reasons, firstOther, diagnosis.OfDeployment(s, pools, c)...)
+	return s
 }
 
 // nameEnvironments adds the names of sent environments. It must not be called on the loop.
@@ -255,6 +281,7 @@ func (draft *statusDraft) readWorkers(l *loop.Loop, now time.Time) {
 			Absent:       w.Absent(),
 			Environment:  binding,
 			SwitchingTo:  next,
+			DrainReason:  l.Machine().DrainReason(w.Address),
 			Restarts:     restarts.Count,
 			LastExit:     newExit(restarts.Last, now),
 		})

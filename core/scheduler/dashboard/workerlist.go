@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"math"
 	"net/http"
@@ -33,6 +34,7 @@ var workerMeasures = map[string]workerMeasure{
 	"name":              func(*status.Worker) float64 { return 0 },
 	"status":            unhealthy,
 	"environment":       sentEnvironment,
+	"class":             classRank,
 	"slowdown":          func(w *status.Worker) float64 { return w.Slowdown },
 	"threads":           func(w *status.Worker) float64 { return float64(w.Threads) },
 	"cpu_percent":       func(w *status.Worker) float64 { return w.CPU },
@@ -58,6 +60,11 @@ func unhealthy(w *status.Worker) float64 {
 func sentEnvironment(w *status.Worker) float64 {
 	rank, _ := strconv.ParseUint(fmt.Sprintf("%.12s", w.Environment), 16, 64) // 0 unless it is an ID
 	return float64(rank)
+}
+
+// classRank keeps the workers of each class and version together.
+func classRank(w *status.Worker) float64 {
+	return float64(crc32.ChecksumIEEE([]byte(w.DescribeClasses())))
 }
 
 // fullness ranks workers by the share of their memory limit that they use, or else by their memory.
@@ -134,7 +141,7 @@ func (d *Dashboard) workersJSON(ctx context.Context, r *http.Request) (any, erro
 		if w.Unresponsive {
 			state += ", unresponsive"
 		}
-		texts := []string{w.Name, w.Address, state, w.DescribeEnvironment()}
+		texts := []string{w.Name, w.Address, state, w.DescribeEnvironment(), w.DescribeClasses()}
 		return !slices.ContainsFunc(texts, func(text string) bool { return containsFold(text, filter) })
 	})
 	if query.Get("reverse") == "true" {

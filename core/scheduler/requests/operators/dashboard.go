@@ -18,6 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/profile"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/scaling"
+	clusterstatus "github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -51,6 +52,14 @@ func (d dashboardRequests) Identity() func() message.OrderedMap { return readIde
 
 // Pools implements dashboard.Requests.
 func (d dashboardRequests) Pools() []scaling.Pool { return workers.ListPools(d.Scheduler) }
+
+// Configuration gives the dashboard the state of the cluster's configuration.
+func (d dashboardRequests) Configuration(ctx context.Context) *clusterstatus.Configuration {
+	if reloader := d.Reloader(); reloader != nil {
+		return reloader.Configuration(ctx)
+	}
+	return nil
+}
 
 // Programs implements dashboard.Requests.
 func (d dashboardRequests) Programs(ctx context.Context) ([]delivery.Info, error) {

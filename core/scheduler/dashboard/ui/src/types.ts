@@ -13,6 +13,7 @@ export interface Worker {
   address: string;
   name: string;
   status: string;
+  drain_reason?: string;
   build: string;
   class: string;
   class_version: string;
@@ -77,6 +78,13 @@ export interface Pool {
   reason: string;
   adaptive: Adaptive | null;
   decisions: Decision[];
+}
+
+export interface Plugin {
+  kind: string;
+  name: string;
+  version: string;
+  checksum: string;
 }
 
 export interface Progress {
@@ -199,6 +207,7 @@ export interface Cluster {
   workers: Worker[];
   unexpected_exits: Exits;
   pools: Pool[];
+  plugins?: Plugin[];
   prefixes: Prefix[];
   reasons: Reason[];
   events: Event[];

@@ -15,7 +15,7 @@ import { Stream } from "./stream";
 import { Summary } from "./summary";
 import { ThreadTime } from "./threadchart";
 import type { Snapshot } from "./types";
-import { Pools, Workers } from "./workers";
+import { Plugins, Pools, Workers } from "./workers";
 
 export type View = (props: { snapshot: Snapshot }) => JSX.Element;
 
@@ -79,6 +79,7 @@ export const views: Record<string, View> = {
     <>
       <Workers snapshot={snapshot} detailed />
       <Pools pools={snapshot.cluster.pools} />
+      <Plugins plugins={snapshot.cluster.plugins} />
     </>
   ),
 };

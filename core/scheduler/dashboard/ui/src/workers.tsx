@@ -6,13 +6,14 @@ import { Link, tasksPage, workerPage } from "./links";
 import { MemoryBar, memoryOf, ofLimit } from "./memory";
 import { Panel } from "./panel";
 import { type Column, Grid, type Order, Table } from "./table";
-import type { Pool, Snapshot, Worker } from "./types";
+import type { Plugin, Pool, Snapshot, Worker } from "./types";
 import "./workers.css";
 
 const isWell = (w: Worker): boolean => w.status === "running" && !w.unresponsive;
 
 function stateOf(w: Worker): string {
-  return w.status.replaceAll("_", " ") + (w.unresponsive ? `, unresponsive for ${duration(w.silent_seconds)}` : "");
+  const state = w.drain_reason ? `draining for ${w.drain_reason}` : w.status.replaceAll("_", " ");
+  return state + (w.unresponsive ? `, unresponsive for ${duration(w.silent_seconds)}` : "");
 }
 
 /** Quantizes a worker's slowdown so that random variation does not reorder the rows on every update. */
@@ -54,7 +55,7 @@ const columns: Column<Worker>[] = [
     sort: "status",
     class: "text",
     value: stateOf,
-    cell: (w) => <span class={isWell(w) ? "" : "bad"}>{stateOf(w)}</span>,
+    cell: (w) => <span class={isWell(w) || (w.drain_reason && !w.unresponsive) ? "" : "bad"}>{stateOf(w)}</span>,
   },
   {
     title: "Time per task",
@@ -114,6 +115,16 @@ const environmentColumn: Column<Worker> = {
   value: environmentOf,
   cell: environmentOf,
 };
+
+function classesOf(w: Worker): string {
+  const versions = w.class_version.split(",");
+  return w.class
+    .split(",")
+    .map((name, i) => `${name} ${versions[i] ?? ""}`.trim())
+    .join(", ");
+}
+
+const classColumn: Column<Worker> = { title: "Class", sort: "class", class: "text", value: classesOf, cell: classesOf };
 
 const nameWithAddress: Column<Worker> = {
   title: "Name",
@@ -177,6 +188,7 @@ export function Workers({ snapshot, detailed }: { snapshot: Snapshot; detailed?:
   const title = detailed ? "Connected workers" : "Workers";
   const shown = detailed ? [nameWithAddress, ...columns.slice(1), ...moreColumns] : [...columns];
   if (totals?.sent_environments ?? workers.some(hasSentEnvironment)) shown.splice(2, 0, environmentColumn);
+  if (detailed || new Set(workers.map(classesOf)).size > 1) shown.splice(2, 0, classColumn);
   const limit = detailed ? 25 : 8;
   if (totals) {
     return (
@@ -226,6 +238,19 @@ export function Pools({ pools }: { pools: Pool[] }): JSX.Element | null {
   return pools.length === 0 ? null : (
     <Panel id="pools" title="Pools">
       <Table name="pools" columns={poolColumns} rows={pools} id={(p) => p.name} limit={8} />
+    </Panel>
+  );
+}
+
+const pluginColumns: Column<Plugin>[] = (["kind", "name", "version", "checksum"] as const).map((field) => {
+  const value = (p: Plugin): string => (field === "checksum" ? p.checksum.slice(0, 19) : p[field]);
+  return { title: field.charAt(0).toUpperCase() + field.slice(1), class: "text", value, cell: value };
+});
+
+export function Plugins({ plugins = [] }: { plugins: Plugin[] | undefined }): JSX.Element | null {
+  return plugins.length === 0 ? null : (
+    <Panel id="plugins" title="Plugins">
+      <Table name="plugins" columns={pluginColumns} rows={plugins} id={(p) => p.kind + p.name + p.checksum} limit={8} />
     </Panel>
   );
 }
