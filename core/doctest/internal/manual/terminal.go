@@ -101,6 +101,18 @@ func (t *Terminal) WriteFile(name, text string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
+
+	// A block with only a function replaces the one that has the same signature.
+	if signature, _, _ := strings.Cut(text, "\n"); strings.HasPrefix(signature, "func ") {
+		old, err := os.ReadFile(path)
+		before, body, found := strings.Cut(string(old), signature)
+		if !found {
+			return errors.Join(fmt.Errorf("%s lacks %s", name, signature), err)
+		}
+
+		_, after, _ := strings.Cut(body, "\n}\n")
+		text = before + text + after
+	}
 	return os.WriteFile(path, []byte(text), 0o644)
 }
 
