@@ -73,7 +73,7 @@ func (h *fileHistory) latestModules() (map[string]heldModule, error) {
 
 	modules := map[string]heldModule{}
 	for key, f := range h.started {
-		for name, module := range f.modules {
+		for name, module := range f.modules() {
 			if worker := key[0]; worker != "" || module == nil {
 				continue
 			}

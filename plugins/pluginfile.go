@@ -27,12 +27,22 @@ type File struct {
 	info    os.FileInfo
 	content io.ReaderAt // if it is an open file, the garbage collector closes it after the last process that ran it
 
-	modules map[string]*File // those of a Python class, by name; an entry is nil if its file is gone
+	class *classFiles // nil unless it is a Python class; a pointer, because released programs may compare Files
 
 	mu       sync.Mutex // guards the fields below
 	checksum string     // set by the first call of Checksum
 	version  string     // set once the plugin has described itself
 	copyPath string     // set by restore
+}
+
+type classFiles struct{ modules map[string]*File }
+
+// modules returns the modules of a Python class by name. An entry is nil if its file is gone.
+func (f *File) modules() map[string]*File {
+	if f.class == nil {
+		return nil
+	}
+	return f.class.modules
 }
 
 // maxScriptSize is the size up to which a file is read immediately. Editors overwrite scripts in place,
@@ -54,9 +64,9 @@ func openFile(e catalog.Entry) (*File, error) {
 
 	f := &File{entry: e, content: opened}
 	if e.Python != nil {
-		f.modules = map[string]*File{}
+		f.class = &classFiles{modules: map[string]*File{}}
 		for name, path := range e.Python.Modules {
-			f.modules[name], _ = openFile(catalog.Entry{Path: path}) // the checksum shows that it is gone
+			f.class.modules[name], _ = openFile(catalog.Entry{Path: path}) // the checksum shows that it is gone
 		}
 	}
 
@@ -75,7 +85,7 @@ func openFile(e catalog.Entry) (*File, error) {
 
 // isAt reports whether path has this very file, unmodified, and its modules are unmodified too.
 func (f *File) isAt(path string) bool {
-	for _, module := range f.modules {
+	for _, module := range f.modules() {
 		if module == nil || !module.isAt(module.entry.Path) {
 			return false
 		}
@@ -97,9 +107,9 @@ func (f *File) Checksum() string {
 	if f.checksum == "" {
 		hash := sha256.New()
 		_, _ = io.Copy(hash, io.NewSectionReader(f.content, 0, f.info.Size())) // a part differs from the whole, which is safe
-		for _, name := range slices.Sorted(maps.Keys(f.modules)) {
+		for _, name := range slices.Sorted(maps.Keys(f.modules())) {
 			if f.entry.Python.Modules[name] != f.entry.Python.File {
-				_, _ = fmt.Fprintln(hash, name, f.modules[name].Checksum())
+				_, _ = fmt.Fprintln(hash, name, f.modules()[name].Checksum())
 			}
 		}
 		f.checksum = fmt.Sprintf("%s%x", checksumPrefix, hash.Sum(nil))
@@ -115,7 +125,7 @@ func (f *File) Module(name string) *File {
 	if f == nil {
 		return nil
 	}
-	return f.modules[name]
+	return f.modules()[name]
 }
 
 func (f *File) read() ([]byte, error) {
