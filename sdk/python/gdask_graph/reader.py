@@ -7,6 +7,7 @@ Only public pieces of dask and distributed are used, which have stayed the same 
 from __future__ import annotations
 
 import math
+import threading
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -23,6 +24,10 @@ from distributed.utils import ensure_memoryview
 from gdask_compat import steps
 from gdask_pickle import mapkeywords
 from gdask_pickle.runspecs import RunSpecs
+
+# Unpickling imports modules, and two threads that enter a package through different submodules get it half done.
+# Dask, too, unpickles one graph at a time.
+unpickling = threading.Lock()
 
 
 @dataclass
@@ -60,11 +65,12 @@ def read(frames: list) -> Iterator[Task]:
     """Return all tasks that the keys of an update-graph message need."""
     # What is serialized for the scheduler is pickled and read here; the graph
     # itself is kept apart so that its own error message can be made.
-    msg = loads(frames, deserialize=False)
-    try:
-        expr = deserialize(msg["expr_ser"].header, msg["expr_ser"].frames)
-    except Exception as e:
-        raise RuntimeError(f"Error during deserialization of the task graph. {what_to_do(e)}") from e
+    with unpickling:
+        msg = loads(frames, deserialize=False)
+        try:
+            expr = deserialize(msg["expr_ser"].header, msg["expr_ser"].frames)
+        except Exception as e:
+            raise RuntimeError(f"Error during deserialization of the task graph. {what_to_do(e)}") from e
     keys = set(msg["keys"])
     if isinstance(expr, Mapping):  # what a client sends that recreates a task
         graph, annotations = convert_legacy_graph(expr), {}

@@ -112,7 +112,7 @@ class Graph(server.Plugin):
 
     def new_run(self, request: bytes, context) -> bytes:
         try:
-            from gdask_graph import shuffle
+            from gdask_graph import reader, shuffle  # noqa: F401  # the reader first, as in connect
 
             return shuffle.new_run(request)
         except Exception as e:

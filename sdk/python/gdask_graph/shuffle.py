@@ -13,7 +13,7 @@ import msgpack
 from distributed.protocol.pickle import loads
 
 from gdask_graph import codec
-from gdask_graph.reader import pickled_frames
+from gdask_graph.reader import pickled_frames, unpickling
 
 
 def new_run(request: bytes) -> bytes:
@@ -43,7 +43,8 @@ def new_run(request: bytes) -> bytes:
 
 def unpickle(frames: Sequence):
     """Read a pickled part of a comm message."""
-    return loads(msgpack.unpackb(frames[0])["pickled-obj"], buffers=frames[1:])
+    with unpickling:
+        return loads(msgpack.unpackb(frames[0])["pickled-obj"], buffers=frames[1:])
 
 
 def partition_workers(spec, workers: Sequence[str], others: Iterable[Mapping]) -> dict:

@@ -1,7 +1,9 @@
 """In-process tests of the graph reader on real graphs."""
 
+import email.errors
 import operator
 import pickle
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import dask
 import dask._expr
@@ -207,3 +209,27 @@ def test_parts_large_tasks():
         joiner.add(map(memoryview, decode(task)[3]), *part.get(3, [0]))
     assert len(parts) == 3 and 3 not in parts[-1]
     assert [bytes(f) for f in joiner.frames] == [bytes(f) for f in whole.run_spec]
+
+
+def test_concurrent_graphs_import_one_package(tmp_path, monkeypatch):
+    """Python locks a submodule before its package, so the two loads would each hold a module that the other needs."""
+    (tmp_path / "crossed").mkdir()
+    (tmp_path / "crossed/__init__.py").write_text("import builtins\nbuiltins.meet()\nfrom crossed.head import A\nfrom crossed.tail import B")
+    (tmp_path / "crossed/head.py").write_text("A = MessageError = int")
+    (tmp_path / "crossed/tail.py").write_text("from crossed import A\nB = MessageError = A")
+    monkeypatch.syspath_prepend(tmp_path)
+
+    frames = message({"a": Task("a", email.errors.MessageError)}, ["a"])
+
+    def read(module):  # Dask would import the package while it builds a message
+        return len(list(reader.read([f.replace(b"email.errors", module) for f in frames])))
+
+    with ThreadPoolExecutor(1) as other:
+        second = []
+
+        def meet():
+            second.append(other.submit(read, b"crossed.tail"))
+            wait(second, timeout=0.2)  # it cannot finish before this import has
+
+        monkeypatch.setattr("builtins.meet", meet, raising=False)
+        assert read(b"crossed.head") == second[0].result() == 1
