@@ -12,11 +12,12 @@ import importlib.util
 import json
 import os
 import sys
-import sysconfig
+import threading
 import traceback
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from importlib import metadata
+from itertools import takewhile
 from typing import Any
 
 GROUP = "gdask.worker_classes"
@@ -41,52 +42,73 @@ class HeldLoader(importlib.machinery.SourceFileLoader):
         return self.source_to_code(self.source, self.path)
 
 
-class HeldFinder:
-    """Finds the modules that the cluster holds."""
+class Recorder:
+    """An import hook that finds the modules that the cluster holds, and notes each module's checksum before it runs."""
 
-    def __init__(self) -> None:
-        self.modules: dict[str, dict[str, str]] = {}
+    def __init__(self, package: str) -> None:
+        self.package = package
+        self.found: dict[str, dict[str, str]] = {}
+        self.held: dict[str, dict[str, str]] = {}
+        self.searches: set[tuple[int, str]] = set()  # in progress, by thread and module
         if "GDASK_PYTHON_WORKER_BASE" not in os.environ:  # a sent snapshot does not change
             with suppress(KeyError, OSError), open(os.environ[HELD_MODULES]) as file:
-                self.modules = json.load(file)
+                self.held = json.load(file)
 
-    def find_spec(self, name: str, path: object = None, target: object = None) -> importlib.machinery.ModuleSpec | None:
-        if not (held := self.modules.get(name)):
+    def find_spec(self, name: str, path: Sequence[str] | None = None, target: Any = None) -> importlib.machinery.ModuleSpec | None:
+        if held := self.held.get(name):
+            loader = HeldLoader(name, held["file"], base64.b64decode(held["source"]))
+            spec = importlib.util.spec_from_file_location(name, held["file"], loader=loader)
+        else:
+            spec = self.ask_other_hooks(name, path, target)
+        self.record(name, spec)
+        return spec
+
+    def ask_other_hooks(self, name: str, path: Sequence[str] | None, target: Any) -> importlib.machinery.ModuleSpec | None:
+        search = (threading.get_ident(), name)
+        if search in self.searches:  # one of them is asking all the others
             return None
-        loader = HeldLoader(name, held["file"], base64.b64decode(held["source"]))
-        return importlib.util.spec_from_file_location(name, held["file"], loader=loader)
+
+        self.searches.add(search)
+        try:
+            hooks = takewhile(lambda hook: hasattr(hook, "find_spec"), list(sys.meta_path))  # Python calls the legacy ones
+            return next(filter(None, (hook.find_spec(name, path, target) for hook in hooks)), None)
+        finally:
+            self.searches.discard(search)
+
+    def record(self, name: str, spec: Any) -> None:
+        with suppress(Exception):  # not every module has a source file
+            if spec.origin.endswith(".py") and (name.partition(".")[0] == self.package or not is_installed(name, spec.origin)):
+                source = spec.loader.source if isinstance(spec.loader, HeldLoader) else spec.loader.get_data(spec.origin)
+                self.found[name] = {"file": os.path.abspath(spec.origin), "checksum": "sha256:" + hashlib.sha256(source).hexdigest()}
 
 
 def is_installed(name: str, file: str) -> bool:
     """Return whether a module is part of Python, gdask or an installed package."""
     in_package = not {"site-packages", "dist-packages"}.isdisjoint(file.split(os.sep))
     is_own = name.partition(".")[0] == "gdask" or (name.startswith("gdask_") and not name.startswith("gdask_plugin_"))
-    return in_package or is_own or file.startswith(sysconfig.get_path("stdlib") + os.sep)
+    return in_package or is_own or file.startswith(os.path.dirname(os.__file__) + os.sep)
 
 
 @contextmanager
 def recording(package: str) -> Iterator[None]:
     """Add the project modules that a block imports to `loaded`, and all modules of the class's own top-level package."""
     before = set(sys.modules)
-    finder = HeldFinder()
-    if finder.modules:
-        sys.meta_path.insert(0, finder)
+    recorder = Recorder(package)
+    sys.meta_path.insert(0, recorder)
     try:
         yield
     finally:
-        with suppress(ValueError):  # it was not needed, or the class has replaced the list
-            sys.meta_path.remove(finder)
+        with suppress(ValueError):  # the class has replaced the list
+            sys.meta_path.remove(recorder)
 
     for name, module in list(sys.modules.items()):
-        is_own = name.partition(".")[0] == package
-        if name in loaded or name in ("__main__", "__mp_main__") or (name in before and not is_own):
+        if name in loaded or name in ("__main__", "__mp_main__") or (name in before and name.partition(".")[0] != package):
             continue
-
-        with suppress(Exception):  # anything can be in sys.modules
-            file, loader = vars(module)["__file__"], vars(module).get("__loader__")
-            if file.endswith(".py") and (is_own or not is_installed(name, file)):
-                source = loader.source if isinstance(loader, HeldLoader) else loader.get_data(file)  # type: ignore[union-attr]
-                loaded[name] = {"file": os.path.abspath(file), "checksum": "sha256:" + hashlib.sha256(source).hexdigest()}
+        if name not in recorder.found:  # it was imported earlier, or another hook came first
+            with suppress(Exception):  # anything can be in sys.modules
+                recorder.record(name, vars(module)["__spec__"])
+        if name in recorder.found:
+            loaded[name] = recorder.found[name]
 
 
 def entry_points() -> list[dict[str, str]]:
