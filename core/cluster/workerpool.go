@@ -403,7 +403,7 @@ func (p *workerPool) startSchedulerAction(a pool.Action) {
 			return err
 		}, func(err error) pool.Event {
 			if err != nil {
-				return pool.Observed{}
+				return pool.Observed{Failed: true}
 			}
 			return observed
 		})

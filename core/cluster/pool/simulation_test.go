@@ -221,7 +221,11 @@ func (w *world) act(a Action, response func(time.Duration, Event)) {
 	case Trial:
 		w.trial = a.Members
 	case Observe:
-		response(w.soon(), Observed{w.evidence()})
+		observed := Observed{Evidence: w.evidence()}
+		if w.random.IntN(4) == 0 {
+			observed = Observed{Failed: true}
+		}
+		response(w.soon(), observed)
 	case ReadLog:
 		response(w.soon(), LogRead{[]string{"the last line of " + a.Job}})
 	case Report:

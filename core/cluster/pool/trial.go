@@ -26,8 +26,11 @@ type Trial struct{ trial.Members }
 // Observe asks the scheduler what it has seen of the candidates.
 type Observe struct{}
 
-// Observed is the result of [Observe]. It is empty after an error.
-type Observed struct{ trial.Evidence }
+// Observed is the result of [Observe].
+type Observed struct {
+	trial.Evidence
+	Failed bool // the scheduler has not answered
+}
 
 func (Trial) action()   {}
 func (Observe) action() {}
@@ -108,6 +111,7 @@ func (e Observed) apply(p *Pool) {
 	p.observe.next = p.now.Add(observeInterval)
 
 	r := &p.rollout
+	r.unobservedDrain = r.unobservedDrain || (r.observesDrain && e.Failed)
 	r.observesDrain = false
 	if !e.NoWork {
 		r.idleSince = time.Time{}
@@ -122,6 +126,7 @@ func (e Observed) apply(p *Pool) {
 
 		r.tested = r.tested || e.Finished[w.job.ID]
 		if failure := e.Failures[w.job.ID]; failure != "" {
+			r.started = true // the news that it has joined may come later
 			p.failRollout(w.job.ID, failure)
 		}
 	}
@@ -145,5 +150,5 @@ func (r *rollout) untested() string {
 	case !r.hadRoom:
 		return "there was no room for an additional worker"
 	}
-	return "there was no work for it"
+	return "there was no work that it could finish"
 }

@@ -84,7 +84,8 @@ func TestTrial_Outcomes(t *testing.T) {
 
 				r := w.p.State().Rollout
 				hasParts := func(got, want string) bool { return (got == "") == (want == "") && strings.Contains(got, want) }
-				if !hasParts(r.Failure, c.failure) || !hasParts(r.Untested, c.untested) || r.WasSurge {
+				mayLackRoom := strings.Contains(r.Failure, "failed to start") // it can crash before the pool hears that it has joined
+				if !hasParts(r.Failure, c.failure) || !hasParts(r.Untested, c.untested) || r.WasSurge != mayLackRoom {
 					t.Fatalf("seed %d: %+v\n%s", seed, r, w)
 				}
 
