@@ -14,7 +14,7 @@ import (
 //
 //   - A task that fails on a candidate, or loses its process there, is disputed. It runs again on a stable worker, and only that outcome counts.
 //   - No task is blamed for a candidate's death.
-//   - A value that cannot be recomputed keeps a replica on another worker.
+//   - A value that cannot be recomputed keeps a replica on another worker (replica_trial.go).
 //
 // All of this lasts as long as the pool has a stable worker. The pool reads the evidence, and decides on the rollout.
 
@@ -87,6 +87,7 @@ func (e SetTrial) apply(m *Machine) {
 	}
 
 	ix.trials = slices.DeleteFunc(ix.trials, func(tr *poolTrial) bool { return len(tr.candidates) == 0 })
+	ix.recomputable = recomputation{} // it would keep tasks alive after the last trial
 	for _, w := range ix.list {
 		ix.joinTrial(w)
 	}
@@ -156,8 +157,8 @@ func (ix *workerIndex) stableWorkers(tr *poolTrial) (workers []*worker) {
 	return workers
 }
 
-// arbiterFor returns the stable worker that should repeat t, or nil. If all are draining, one waits for it.
-func (ix *workerIndex) arbiterFor(t *task, tr *poolTrial) *worker {
+// workerToRepeat returns the stable worker that should repeat t, or nil. If all are draining, one waits for it.
+func (ix *workerIndex) workerToRepeat(t *task, tr *poolTrial) *worker {
 	stable := slices.DeleteFunc(ix.stableWorkers(tr), func(w *worker) bool { return !t.restrictions.allows(w) })
 	if w := leastBusy(stable, (*worker).acceptsTasks); w != nil {
 		return w
@@ -165,8 +166,8 @@ func (ix *workerIndex) arbiterFor(t *task, tr *poolTrial) *worker {
 	return leastBusy(stable, func(w *worker) bool { return w.finishesTasks() || (w.contact == Connected && w.isStaying()) })
 }
 
-// isOverstaying reports whether w is draining, and has only disputed tasks left.
-func (ix *workerIndex) isOverstaying(w *worker) bool {
+// hasOnlyDisputes reports whether w is draining, and has only disputed tasks left.
+func (ix *workerIndex) hasOnlyDisputes(w *worker) bool {
 	isOwn := func(t *task) bool { return ix.disputeOf(t.disputeID()) == nil }
 	return w.duty == Draining && len(w.processing) > 0 && !slices.ContainsFunc(w.processing, isOwn)
 }
@@ -190,7 +191,7 @@ func (m *Machine) IsDisputed(t wire.BatchTask) bool {
 // the best choice. It reports whether it has.
 func (p *placement) placeForTrial(t *task) bool {
 	if d := p.workers.disputeOf(t.disputeID()); d != nil {
-		w := p.workers.arbiterFor(t, d.by.trial)
+		w := p.workers.workerToRepeat(t, d.by.trial)
 		if w != nil {
 			d.repeat = t
 			p.assign(t, w)
@@ -223,9 +224,9 @@ func (m *Machine) disputeFailure(t *task, w *worker, text string) bool {
 	}
 
 	// Occasional failures in a large pool would keep its last old worker busy forever. Only a streak may do that.
-	arbiter := m.workers.arbiterFor(t, c.trial)
+	stable := m.workers.workerToRepeat(t, c.trial)
 	isOccasional := c.finished && c.streak == 0
-	if arbiter == nil || (isOccasional && m.workers.isOverstaying(arbiter)) {
+	if stable == nil || (isOccasional && m.workers.hasOnlyDisputes(stable)) {
 		return false
 	}
 
@@ -285,46 +286,4 @@ func (c *candidate) isInDoubt() bool {
 		}
 	}
 	return false
-}
-
-// isIrreplaceable reports whether a trial is in progress, and t would be lost if only candidates held it and they died.
-func (s *shared) isIrreplaceable(t *task) bool {
-	ix := &s.workers
-	if len(ix.trials) == 0 {
-		return false
-	}
-
-	if ix.recomputable.known == nil || ix.recomputableEvent != s.event.count {
-		ix.recomputable = recomputation{isAvailable: func(t *task) bool { return t.state == Memory }, known: map[*task]bool{}}
-		ix.recomputableEvent = s.event.count
-	}
-	return !ix.recomputable.canRecompute(t)
-}
-
-// guards reports whether w must keep its replica of t, because the others may be on candidates.
-func (s *shared) guards(w *worker, t *task) bool { return w.candidate == nil && s.isIrreplaceable(t) }
-
-// needsGuardian reports whether t is irreplaceable, and would be left to candidates if the draining workers left.
-func (s *shared) needsGuardian(t *task) bool {
-	for i := range t.whoHas.len() {
-		if w := t.whoHas.at(i); w.isStaying() && w.candidate == nil {
-			return false
-		}
-	}
-	return s.isIrreplaceable(t)
-}
-
-// guardian returns the worker that should get such values, or nil if there is no trial or only candidates remain.
-func (r *replicas) guardian() (best *worker) {
-	if len(r.workers.trials) == 0 {
-		return nil
-	}
-
-	for _, w := range r.workers.list {
-		isEligible := w.acceptsTasks() && w.candidate == nil && !r.isUnreliable(w)
-		if isEligible && (best == nil || r.memoryWithIncoming(w) < r.memoryWithIncoming(best)) {
-			best = w
-		}
-	}
-	return best
 }

@@ -198,7 +198,7 @@ func (s *shared) isResponsive(w *worker) bool {
 // canDrop reports whether w can drop its replica of t. This requires that another
 // responsive worker, which stays if w does, holds a replica, that no task on w needs it, and that t is not an actor.
 func (r *replicas) canDrop(t *task, w *worker) bool {
-	if t.whoHas.len() < 2 || t.is(flagActor) || t.whoHas.find(w) == nil || t.isUsedOn(w) || r.guards(w, t) {
+	if t.whoHas.len() < 2 || t.is(flagActor) || t.whoHas.find(w) == nil || t.isUsedOn(w) || r.mustKeep(w, t) {
 		return false
 	}
 
@@ -247,7 +247,7 @@ func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 		}
 
 		switch needed := t.isUsedOn(w); {
-		case !needed && condition(w) && !r.guards(w, t):
+		case !needed && condition(w) && !r.mustKeep(w, t):
 			candidates = append(candidates, w)
 		case needed && w.acceptsTasks():
 			staying++

@@ -377,13 +377,13 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 	r.incomplete = false
 	q.budget -= len(r.worker.hasWhat)
 	isGivenUp := r.givenUp()
-	guardian := q.replicas.guardian()
+	stable := q.replicas.stableRecipient()
 
 	for _, t := range slices.Backward(r.worker.hasWhat) { // dropping a replica removes it from hasWhat
-		needsGuardian := guardian != nil && q.needsGuardian(t)
+		needsStableReplica := stable != nil && q.needsStableReplica(t)
 		switch {
 		case t.is(flagActor), isGivenUp(t): // cannot be copied
-		case !needsGuardian && q.replicas.hasEnough(t):
+		case !needsStableReplica && q.replicas.hasEnough(t):
 			if r.dropsCopied() && q.replicas.canDrop(t, r.worker) {
 				q.replicas.drop(t, r.worker)
 			}
@@ -395,7 +395,7 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 		// Try the successor, then any running worker, and as a last resort a paused one. Those may be waiting for
 		// another result of a frozen process, and fetch only one batch at a time from each peer.
 		case q.replicas.requestFrom(r.worker.drain.successor, t, op),
-			needsGuardian && q.replicas.requestFrom(guardian, t, op),
+			needsStableReplica && q.replicas.requestFrom(stable, t, op),
 			!r.worker.python.switching.isFrozen() && q.replicas.requestUpTo(q.replicas.allRecipients(), t, 1, op) > 0,
 			r.Leaves && q.replicas.requestPaused(t, op):
 			copying++
