@@ -342,8 +342,10 @@ func (in *installation) commit(ctx context.Context, p *installedPlugin, from str
 				}
 			}
 
-			// This fails without hard links. Then another lock file reports a mismatch.
-			_ = catalog.KeepBuild(p.Path, p.LockFile, p.Checksum, e.BuiltFrom)
+			if err := catalog.KeepBuild(p.Path, p.LockFile, p.Checksum, e.BuiltFrom); err != nil { // as without hard links
+				_, _ = fmt.Fprintf(in.err, "gdask: cannot keep this build of %s for its lock file: %v\n"+
+					"Edits of its source go unnoticed. Give each lock file its own directory in plugins.dirs.\n", p.Name, err)
+			}
 			return nil
 		}, nil
 	})
@@ -385,7 +387,7 @@ func (in *installation) keepUserBuild(p *installedPlugin) {
 	userLockFile := filepath.Join(config.FromEnvironment(in.environ).UserDir, lockfile.Name)
 	lock, err := lockfile.Read(userLockFile)
 	if err == nil && p.replaced != "" && lock.Checksum(p.Kind, p.Name) == p.replaced && !catalog.IsKept(p.Path) {
-		_ = catalog.KeepBuild(p.Path, userLockFile, p.replaced, catalog.BuildSource{}) // as in commit
+		_ = catalog.KeepBuild(p.Path, userLockFile, p.replaced, catalog.BuildSource{}) // commit warns of the same failure
 	}
 }
 

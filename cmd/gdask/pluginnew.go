@@ -138,8 +138,13 @@ func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 
 // findCheckout returns GDASKROOT, or else the gdask checkout that contains the working directory or this executable, or "".
 func (a *app) findCheckout() string {
-	if root := a.getenv("GDASKROOT"); skeleton.IsCheckout(root) {
+	root := a.getenv("GDASKROOT")
+	if skeleton.IsCheckout(root) {
 		return root
+	}
+	if root != "" {
+		_, _ = fmt.Fprintf(a.err, "gdask: ignoring GDASKROOT, because %s is not a gdask checkout; "+
+			"set it to the directory with gdask's go.mod\n", root)
 	}
 
 	workDir, _ := os.Getwd()

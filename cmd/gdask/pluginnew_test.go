@@ -189,4 +189,7 @@ func TestPluginNew_UsesCheckoutOfGDASKROOT(t *testing.T) {
 	if mod := textOf(t, "shout/go.mod"); !strings.Contains(mod, root) {
 		t.Errorf("go.mod does not name %s:\n%s", root, mod)
 	}
+
+	wrong := append(environ(t), "GDASKROOT="+t.TempDir())
+	command(t, wrong, "plugin", "new", "hush", "--dir", "hush").want(t, exitOK, "ignoring GDASKROOT")
 }
