@@ -229,6 +229,19 @@ func TestMachine_RetriesLimitAndMaxFailures(t *testing.T) {
 	r.want("a", status.BatchDone, 10, 0, 0)
 }
 
+func TestMachine_DisputedFailureUsesNoRetry(t *testing.T) {
+	r := newRig(t)
+	r.submit(request("a", 1, Options{}))
+	for _, item := range r.tasks {
+		r.ReportDisputed(r.now, "w", outcome(item, true))
+	}
+
+	r.turn(false)
+	if runs := r.runAll(0); runs != 1 {
+		t.Errorf("the task ran %d more times, want once", runs)
+	}
+}
+
 func TestMachine_ResumeRequiresSameBatch(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 3, Options{}))

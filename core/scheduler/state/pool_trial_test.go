@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -72,6 +73,61 @@ func TestTrial_OldVersionDecidesWhoseFaultItIs(t *testing.T) {
 			s.finish("old", "x")
 			s.states("x memory")
 			s.wantEvidence(false, "boom x")
+		}
+	}
+}
+
+func TestTrial_OnlyOldVersionGivesEvidence(t *testing.T) {
+	s := onTrial(t)
+	s.submit("x", "x")
+	s.fail("new", "x")
+	s.leave("old")
+	s.finish("new", "x")
+	s.wantEvidence(true, "")
+}
+
+func TestTrial_DisputeKeepsRestrictions(t *testing.T) {
+	s := onTrial(t)
+	s.submit("x", onWorker("x", "new"))
+	s.fail("new", "x")
+	s.states("x erred")
+}
+
+func TestTrial_SuccessEndsStreak(t *testing.T) {
+	s := onTrial(t)
+	s.submit("long", onWorker("long", "old"))
+	for i := range 2 * maxDisputeStreak {
+		bad, good := fmt.Sprint("bad", i), fmt.Sprint("good", i)
+		s.submit(bad, bad)
+		s.fail("new", bad)
+		s.submit(good, good)
+		s.finish("new", good)
+	}
+}
+
+func TestTrial_DeathBlamesNoBatchTask(t *testing.T) {
+	for name, die := range map[string]func(*batchRig){
+		"worker": func(r *batchRig) {
+			r.Apply(r.now, RemoveWorker{Address: "w"})
+			r.Apply(r.now, WorkerExit{Address: "w", ExitCode: 3})
+		},
+		"process": func(r *batchRig) {
+			r.Apply(r.now, Reschedule{Worker: "w", Reschedule: &wire.Reschedule{Key: r.keys[0], Death: &wire.WorkerDeath{ExitCode: 3}}})
+		},
+	} {
+		for _, isCandidate := range []bool{false, true} {
+			r := newBatchRig()
+			old := r.worker
+			old.Address = "old"
+			r.Apply(r.now, old)
+			if isCandidate {
+				r.Apply(r.now, SetTrial{Members: trial.Members{Stable: []string{"old"}, Candidates: []trial.Candidate{{Name: "w"}}}})
+			}
+
+			die(r)
+			if ends := r.answer("", ""); len(ends) == 0 || ends[0].Suspected == isCandidate {
+				t.Errorf("the %s has died on a candidate: %t, and the ends are %+v", name, isCandidate, ends)
+			}
 		}
 	}
 }
