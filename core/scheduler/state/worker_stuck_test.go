@@ -156,11 +156,11 @@ func TestStuck_OwnersLearnWhatWasDiscarded(t *testing.T) {
 	s.submitAs("a", "copied", "copied")
 	s.finish("w", "copied")
 	s.do(unbound("peer"))
-	s.replica("peer", "copied")
 
 	s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{Extra: map[string]any{wire.SilentPython: "9s"}}})
 	s.abandon(stuckRun)
 	s.expectReplacement(true)
+	s.replica("peer", "copied")
 
 	texts := s.warningsOf(RemoveWorker{Address: "w", Expected: true})
 	if len(texts) != 1 || !strings.HasSuffix(texts["a"], ": held, input") {
