@@ -105,6 +105,16 @@ func TestTrial_SuccessEndsStreak(t *testing.T) {
 	}
 }
 
+func TestTrial_EvidenceQuotesErrorOfBatchTask(t *testing.T) {
+	s := onTrial(t)
+	s.submit("x", "x")
+	s.do(TaskErred{Worker: "new", TaskErred: &wire.TaskErred{
+		Key: wire.StrKey("x"), RunID: s.run("new", "x").RunID, Outcome: &wire.Outcome{Status: "exit code 1", Detail: "no device"},
+	}})
+	s.finish("old", "x")
+	s.wantEvidence(false, "(exit code 1: no device)")
+}
+
 func TestTrial_DeathBlamesNoBatchTask(t *testing.T) {
 	for name, die := range map[string]func(*batchRig){
 		"worker": func(r *batchRig) {

@@ -285,7 +285,7 @@ func (e TaskErred) apply(m *Machine) {
 		KnownErrors:   e.KnownErrors,
 	}
 
-	isDisputed := len(m.workers.trials) > 0 && m.disputeFailure(t, w, cause.Text())
+	isDisputed := len(m.workers.trials) > 0 && m.disputeFailure(t, w, e.text())
 	run := history.Run{Phases: e.StartStops}
 	if !t.retriesAfter(cause) && !isDisputed {
 		run.FinalError = e.TaskErred
@@ -303,6 +303,14 @@ func (e TaskErred) apply(m *Machine) {
 	default:
 		m.runAgain(t, w, cause)
 	}
+}
+
+// text describes the failure. For a batch's task, only the outcome has the error message.
+func (e TaskErred) text() string {
+	if o := e.Outcome; o != nil && o.Detail != "" {
+		return o.Status + ": " + o.Detail
+	}
+	return e.ExceptionText
 }
 
 // taskFailed handles a failure of t on w. The task runs again if it has retries left.
