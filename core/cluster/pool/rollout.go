@@ -67,7 +67,7 @@ type Rollout struct {
 	Phase              RolloutPhase
 	Failure, FailedJob string   // set with RolloutFailed
 	WasSurge           bool     // the worker that failed to start was an additional one
-	Canary             string   // the worker that must finish a task first, if any; set with RolloutTrying
+	Canary             string   // the worker that must finish a task first, if any
 	Untested           string   // why no task has tested a new configuration, or ""; set with RolloutDone
 	Kept               []string // a sentence for each worker that could not be drained; set with RolloutDone
 }
@@ -264,8 +264,9 @@ func (p *Pool) replaceOutdated(final map[int]bool) {
 		_, isOriginal := slices.BinarySearch(r.numbers, w.number)
 		return w.outdated && (final[w.number] || isOriginal) && w.refusals < maxDrainAttempts
 	}
+	awaitsTask := p.awaitsTask()
 	for _, w := range slices.Backward(active) { // if the pool shrinks, those without a successor make room first
-		if isPending(w) && connected > required-unavailable && p.canDrain(w) {
+		if isPending(w) && connected > required-unavailable && p.canDrain(w) && !awaitsTask {
 			p.drain(w)
 			connected--
 		}

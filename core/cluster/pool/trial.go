@@ -50,11 +50,13 @@ type trialState struct {
 // isTrying reports whether the workers that are not outdated are candidates.
 func (r *rollout) isTrying() bool { return r.isActive() && r.isNew && !r.force }
 
-// canary returns the worker whose first task the rollout is waiting for, or nil.
+// canary returns the worker whose first task the outdated ones are waiting for, or nil. Without a surge worker, it is
+// the first successor.
 func (p *Pool) canary() *worker {
 	r := &p.rollout
 	i := slices.IndexFunc(p.workers, func(w *worker) bool { return !w.outdated && w.connected() })
-	if i < 0 || !r.isTrying() || r.Phase != RolloutTrying || r.tested {
+	isWaiting := func(w *worker) bool { return w.outdated && w.connected() && w.stage == stageNeeded }
+	if i < 0 || !r.isTrying() || r.tested || !slices.ContainsFunc(p.workers, isWaiting) {
 		return nil
 	}
 	return p.workers[i]

@@ -101,6 +101,19 @@ func TestTrial_Outcomes(t *testing.T) {
 	}
 }
 
+func TestTrial_FirstSuccessorIsCanaryWithoutSurge(t *testing.T) {
+	for seed := range uint64(20) {
+		w := runningWorld(t, 4, seed)
+		w.hasWork = true
+		w.reload([]string{"fails", "crashes"}[seed/2%2], Reload{IsNew: true, NoSurge: true})
+		w.follow(day, 4)
+
+		if w.p.rollout.Phase != RolloutFailed || strings.Count(w.versions(), "=a") != 3 || len(w.drains) > 0 {
+			t.Fatalf("seed %d: running %q after %+v\n%s", seed, w.versions(), w.p.rollout.Rollout, w)
+		}
+	}
+}
+
 // The last old worker's last task can be one that a new worker has failed.
 func TestTrial_ReadsEvidenceAfterLastDrain(t *testing.T) {
 	for seed := range uint64(20) {

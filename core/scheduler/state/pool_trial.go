@@ -22,6 +22,9 @@ import (
 // version fails tasks faster than any worker can repeat them.
 const maxDisputeStreak = 3
 
+// maxConfirmed is the number of tasks that fail on both versions after which a canary's work cannot test it.
+const maxConfirmed = 10
+
 // poolTrial is the trial of one pool.
 type poolTrial struct {
 	pool       string
@@ -33,10 +36,11 @@ type poolTrial struct {
 // candidate is the record of one job, which outlasts restarts of its process.
 type candidate struct {
 	trial.Candidate
-	trial    *poolTrial
-	finished bool   // it has finished a task
-	streak   int    // disputes since it last did
-	failure  string // the first evidence against it
+	trial     *poolTrial
+	finished  bool   // it has finished a task
+	streak    int    // disputes since it last did
+	confirmed int    // its failures that were repeated, and so were the tasks' own
+	failure   string // the first evidence against it
 }
 
 // disputeID identifies a task across its attempts, each of which has another key in a batch.
@@ -130,7 +134,7 @@ func (m *Machine) Evidence(pool string) trial.Evidence {
 		e.Failures[c.Job] = c.failure
 	}
 	if canary := m.workers.byName[tr.members.Canary]; canary != nil {
-		e.NoWork = !m.hasWorkFor(canary, tr)
+		e.NoWork = !m.hasWorkFor(canary, tr) || tr.candidates[tr.members.Canary].confirmed >= maxConfirmed
 	}
 	return e
 }
@@ -203,7 +207,9 @@ func (p *placement) placeForTrial(t *task) bool {
 	isMovable := t.state == Waiting && !t.is(flagActor|flagShuffleOutput) && p.tasks.unreadable == 0
 	for _, tr := range p.workers.trials {
 		w := p.workers.byName[tr.members.Canary]
-		isIdle := w != nil && w.acceptsTasks() && len(w.processing) == 0
+
+		// If the first task of each batch is faulty, an idle canary would get no other.
+		isIdle := w != nil && w.acceptsTasks() && len(w.processing) <= w.candidate.confirmed
 		if isMovable && isIdle && rs.prefers(w) && rs.names(w) && w.accepts(t) {
 			p.assign(t, w)
 			return true
@@ -214,7 +220,8 @@ func (p *placement) placeForTrial(t *task) bool {
 
 // disputeFailure reports whether t's failure on w is disputed. A second failure never is.
 func (m *Machine) disputeFailure(t *task, w *worker, text string) bool {
-	if m.endDispute(t) != nil {
+	if d := m.endDispute(t); d != nil {
+		d.by.confirmed++
 		return false
 	}
 

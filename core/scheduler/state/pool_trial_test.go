@@ -286,6 +286,27 @@ func TestTrial_WorkIsWhatCanaryCouldRun(t *testing.T) {
 	}
 }
 
+func TestTrial_FaultyTasksDoNotHoldUpReload(t *testing.T) {
+	s := onTrial(t)
+	s.data("input", "old", mega)
+	for i := range maxConfirmed {
+		key := fmt.Sprint("bad", i)
+		s.submit(key, key+"<-input")
+		if s.m.Evidence("").NoWork {
+			t.Fatalf("the reload gives up after %d tasks", i)
+		}
+		s.fail("new", key)
+		s.fail("old", key)
+	}
+
+	s.submit("x y", "x<-input", "y<-input")
+	s.wantOn("x", "new")
+	s.wantOn("y", "new")
+	if !s.m.Evidence("").NoWork {
+		t.Error("the reload is still waiting")
+	}
+}
+
 func TestTrial_ScatteredValueStaysWithOldVersion(t *testing.T) {
 	s := newScript(t)
 	s.joinGDask("old")
