@@ -101,7 +101,7 @@ def class_variables(process: ClassHost, request: dict[str, Any]) -> dict[str, An
         if not userclass.overrides(cls, "startup_variables"):
             continue
 
-        with stage(name, request, "startup_variables failed"), sentenvironment.operator_code():
+        with stage(name, request, "startup_variables failed"), sentenvironment.operator_code(), findclass.recording(""):
             instance = mainthread.call(userclass.create, process, cls, name, request)
             own = mainthread.call(instance.startup_variables)
             if not isinstance(own, Mapping) or not all(isinstance(text, str) for text in (*own, *own.values())):
@@ -109,7 +109,7 @@ def class_variables(process: ClassHost, request: dict[str, Any]) -> dict[str, An
             os.environ.update(own)
             variables.update(own)
 
-    return {"status": "OK", "environment": variables, "restart": restart or bool(variables)}
+    return {"status": "OK", "environment": variables, "restart": restart or bool(variables), "modules": json.dumps(findclass.loaded)}
 
 
 def load_classes(process: ClassHost, worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:
@@ -141,7 +141,8 @@ def load_classes(process: ClassHost, worker: LazyWorker, request: dict[str, Any]
         raise StartupError(f"failed to import the program's main module: {findclass.explain(e)}") from None
 
     executes = bool(classes.wrappers)
-    code = {"version": ",".join(versions), "modules": json.dumps(findclass.loaded)}
+    earlier = json.loads(request.get("modules") or "{}")  # those of the process that computed the startup variables
+    code = {"version": ",".join(versions), "modules": json.dumps(earlier | findclass.loaded)}
     return {"status": "OK", "resources": resources, "environment": changed, "executes": executes, **code}
 
 

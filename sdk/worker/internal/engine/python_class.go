@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +55,7 @@ func (p *pythonProcess) requestForClasses(ctx context.Context, op string, fields
 // them to ask may load libraries too early. The process then says so, and another takes its place.
 func (p *pythonProcess) setStartupVariables(ctx context.Context) error {
 	s := &p.w.settings.Python
-	if s.Classes == nil || p.startupVariablesSet.Load() {
+	if s.Classes == nil || p.startupModules.Load() != nil {
 		return nil
 	}
 
@@ -65,7 +66,8 @@ func (p *pythonProcess) setStartupVariables(ctx context.Context) error {
 	if err := adoptEnvironment(reply); err != nil {
 		return fmt.Errorf("startup_variables returned a variable that cannot be set: %w", err)
 	}
-	p.startupVariablesSet.Store(true)
+	modules, _ := reply.Field("modules")
+	p.startupModules.Store(new(modules.Text()))
 
 	if boolField(reply, "restart") {
 		ctx, cancel := context.WithTimeout(ctx, reportTimeout)
@@ -86,7 +88,8 @@ func boolField(body wire.Opaque, name string) bool {
 // routes all tasks through them.
 func (p *pythonProcess) loadClasses(ctx context.Context, started *pythonInfo) error {
 	w := p.w
-	reply, err := p.requestForClasses(ctx, "gdask-load-classes", "providers", w.settings.ResourceProviders)
+	earlier := cmp.Or(p.startupModules.Load(), new(""))
+	reply, err := p.requestForClasses(ctx, "gdask-load-classes", "providers", w.settings.ResourceProviders, "modules", *earlier)
 	if err != nil {
 		return err
 	}

@@ -89,8 +89,10 @@ type pythonProcess struct {
 	// allowedOnDemand says whether the most recent scheduler lets clients start the process. Each registration sets it.
 	allowedOnDemand atomic.Bool
 
-	lastExecution       atomic.Int64 // identifies calls to the execute method of a PythonClass
-	startupVariablesSet atomic.Bool  // setStartupVariables has succeeded, so later starts skip it
+	lastExecution atomic.Int64 // identifies calls to the execute method of a PythonClass
+
+	// startupModules is the report of the code that setStartupVariables has run. Once it is set, later starts skip that.
+	startupModules atomic.Pointer[string]
 
 	mu sync.Mutex // guards the fields below
 
