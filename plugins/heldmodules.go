@@ -12,7 +12,8 @@ import (
 )
 
 // An edit overwrites a Python class's modules, so a held class cannot start from its files. Its process looks for a file
-// with their earlier sources instead (findclass.py), which exists while the classes are held.
+// with their earlier sources instead (findclass.py), which exists from the start of a reload until one succeeds, or the
+// modules are edited again.
 
 const heldModulesEnv = "GDASK_PYTHON_WORKER_HELD_MODULES"
 
@@ -36,17 +37,52 @@ func (c *WorkerClasses) withHeldModules(env []string) ([]string, error) {
 	return process.WithOverrides(env, map[string]string{heldModulesEnv: path}), err
 }
 
-// Hold sets whether workers start from the executables and Python modules that they last started from, instead of the
-// installed ones. A reload holds the old configuration's classes, since the installed version may turn out to be broken.
-func (c *WorkerClasses) Hold(isHeld bool) {
-	c.launcher.Hold(isHeld)
-	if err := c.updateHeldModules(isHeld); err != nil {
+// HoldModules is like Hold, but for the modules of Python classes.
+func (c *WorkerClasses) HoldModules(isHeld bool) {
+	c.holding.Lock()
+	defer c.holding.Unlock()
+	c.setHeldModules(isHeld)
+}
+
+// releaseEditedModules lets a restart load the repair of a version that a reload has rejected, like any other edit.
+func (c *WorkerClasses) releaseEditedModules() {
+	c.holding.Lock()
+	defer c.holding.Unlock()
+
+	for f, rejected := range c.files.heldClasses() {
+		if !c.Latest(f).Equal(rejected) {
+			c.setHeldModules(false)
+			return
+		}
+	}
+}
+
+func (h *fileHistory) heldClasses() map[*File]*File {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.heldInsteadOf
+}
+
+func (c *WorkerClasses) setHeldModules(isHeld bool) {
+	classes := c.files.latestClasses()
+	held := map[*File]*File{}
+	for _, f := range classes {
+		if isHeld {
+			held[f] = c.Latest(f)
+		}
+	}
+
+	c.files.mu.Lock()
+	c.files.heldInsteadOf = held
+	c.files.mu.Unlock()
+
+	if err := c.updateHeldModules(classes, isHeld); err != nil {
 		c.settings.Logger.Warn("a rollback cannot restore the modules of Python classes", "error", err)
 	}
 }
 
-func (c *WorkerClasses) updateHeldModules(isHeld bool) error {
-	modules, err := c.files.latestModules()
+func (c *WorkerClasses) updateHeldModules(classes []*File, isHeld bool) error {
+	modules, err := readModules(classes)
 	if len(modules) == 0 || err != nil {
 		return err
 	}
@@ -66,15 +102,24 @@ func (c *WorkerClasses) updateHeldModules(isHeld bool) error {
 	return fsutil.WriteAtomic(path, fsutil.WriteOptions{Mode: 0o600}, fsutil.Content(text))
 }
 
-// latestModules returns the modules of the Python classes, as of the latest start of each.
-func (h *fileHistory) latestModules() (map[string]heldModule, error) {
+// latestClasses returns the Python classes, as of the latest start of each.
+func (h *fileHistory) latestClasses() (classes []*File) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	modules := map[string]heldModule{}
 	for key, f := range h.started {
+		if worker := key[0]; worker == "" && f.IsPython() {
+			classes = append(classes, f)
+		}
+	}
+	return classes
+}
+
+func readModules(classes []*File) (map[string]heldModule, error) {
+	modules := map[string]heldModule{}
+	for _, f := range classes {
 		for name, module := range f.modules() {
-			if worker := key[0]; worker != "" || module == nil {
+			if module == nil {
 				continue
 			}
 

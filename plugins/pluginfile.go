@@ -197,6 +197,8 @@ type fileHistory struct {
 	installed map[string]*File    // by plugin, as of the latest lookup
 	started   map[[2]string]*File // by worker and plugin; the worker "" has each plugin's latest start
 	isHeld    bool                // see Hold
+
+	heldInsteadOf map[*File]*File // what was installed when HoldModules held each Python class; replaced, never modified
 }
 
 // Installed returns the file that is now installed for a plugin.
@@ -295,10 +297,11 @@ func (l *launcher[C]) held(name string) *File {
 	defer l.files.mu.Unlock()
 
 	f := l.files.started[[2]string{"", name}]
-	if !l.files.isHeld || f == nil || (f.entry.Builtin && f.entry.Python == nil) {
-		return nil
+	_, isHeld := l.files.heldInsteadOf[f]
+	if isHeld || (l.files.isHeld && f != nil && !f.entry.Builtin && !f.IsPython()) {
+		return f
 	}
-	return f
+	return nil
 }
 
 // toStart returns the file that a plugin would start from now.

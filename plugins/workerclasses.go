@@ -26,6 +26,7 @@ type WorkerClasses struct {
 	cancel          context.CancelFunc
 	replacementLock replacementLock // serializes worker replacement
 	indexes         workerIndexes
+	holding         sync.Mutex // serializes changes of the held modules
 
 	packaged     packagedClasses
 	choosePython atomic.Pointer[func(env []string) []string] // see UsePython

@@ -181,6 +181,7 @@ func isLegacyLayerRefusal(err error) bool {
 // launchWith plans with the descriptions of the running executables, because any of them may have been
 // upgraded since the last start. If anyBuild is set, their engines need not be gdask's build.
 func (l *workerLauncher) launchWith(ctx context.Context, o worker.StartOptions, anyBuild bool) (supervise.Instance, error) {
+	l.releaseEditedModules()
 	files := make([]*File, len(l.list))
 	for i, plugin := range l.list {
 		if sourcePath(plugin) != "" {

@@ -13,6 +13,9 @@ import (
 
 const editionClass = `import gdask, tables
 class Model(gdask.WorkerClass):
+    def startup_variables(self):
+        import early
+        return {"EARLY": early.NAME}
     def setup(self):
         import late
         self.late = late.NAME
@@ -24,6 +27,7 @@ func startEditionClass(t *testing.T, cluster string) *reloadable {
 	writeIn(t, r.dir, "model.py", editionClass)
 	writeIn(t, r.dir, "tables.py", `EDITION = "january"`)
 	writeIn(t, r.dir, "late.py", `NAME = ""`)
+	writeIn(t, r.dir, "early.py", `NAME = ""`)
 
 	r.cluster = spawnChanged(t, func(cmd *exec.Cmd) {
 		cmd.Dir = r.dir
@@ -40,7 +44,7 @@ func startEditionClass(t *testing.T, cluster string) *reloadable {
 
 func (r *reloadable) wantEdition(want string) {
 	r.t.Helper()
-	r.run("submit", "--wait", "--", "sh", "-c", `echo "<$EDITION>"`).want(r.t, exitOK, fmt.Sprintf("<%s>", want))
+	r.run("submit", "--wait", "--", "sh", "-c", `echo "<$EDITION$EARLY>"`).want(r.t, exitOK, fmt.Sprintf("<%s>", want))
 }
 
 func TestPythonClass_ReloadFollowsItsModules(t *testing.T) {
@@ -58,6 +62,10 @@ func TestPythonClass_ReloadFollowsItsModules(t *testing.T) {
 			writeIn(t, r.dir, "late.py", `NAME = " 2"`)
 			r.run("reload").want(t, exitOK, "replace 1 worker")
 			r.wantEdition("february 2")
+
+			writeIn(t, r.dir, "early.py", `NAME = "9"`)
+			r.run("reload").want(t, exitOK, "replace 1 worker")
+			r.wantEdition("february 29")
 			r.run("reload").want(t, exitOK, "Nothing to replace")
 		})
 	}
@@ -79,6 +87,32 @@ func TestPythonClass_RollbackRestoresItsModules(t *testing.T) {
 			r.wantEdition("february")
 		})
 	}
+}
+
+func TestPythonClass_RestartLoadsEditsAfterFailedReload(t *testing.T) {
+	r := startEditionClass(t, "manager: local")
+	restart := func(want string) {
+		t.Helper()
+		r.run("restart", "0").want(t, exitOK)
+		r.wantEdition(want)
+	}
+
+	configuration := textOf(t, r.file)
+	writeIn(t, r.dir, "tables.py", `EDITION = "february"`)
+	r.edit("{")
+	r.run("reload").want(t, exitFailed, "nothing was reloaded")
+	restart("february")
+
+	r.edit(configuration)
+	writeIn(t, r.dir, "model.py", strings.Replace(editionClass, "import late", "raise OSError('no license')", 1))
+	r.run("reload").want(t, exitFailed, "no license")
+	restart("february")
+
+	writeIn(t, r.dir, "model.py", editionClass)
+	writeIn(t, r.dir, "tables.py", `EDITION = "march"`)
+	restart("march")
+	r.run("reload").want(t, exitOK, "Nothing to replace")
+	r.wantNoWarning()
 }
 
 func TestPythonClass_ReloadFailsIfWorkersLoadOtherCode(t *testing.T) {

@@ -94,6 +94,10 @@ func (r *reloader) checkLoadedCode(ctx context.Context, v *revision, force bool)
 		for _, w := range workers {
 			text := fmt.Sprintf("worker %s has loaded another version of %s than the cluster's machine has; "+
 				"update the copy on its host, or set cluster.send: code", w.name, strings.Join(stale[w.name], ", "))
+			if v.committed { // a rollback replaces only the workers that the reload has started
+				text = fmt.Sprintf("worker %s runs an edit of %s that it loaded by itself; repair or restore the files, and reload again",
+					w.name, strings.Join(stale[w.name], ", "))
+			}
 			if !force && slices.ContainsFunc(stale[w.name], func(module string) bool { return r.wasEdited(s, module) }) {
 				return nil, errors.New(text)
 			}

@@ -159,6 +159,13 @@ func (set *pluginSet) hold(isHeld bool) {
 	}
 }
 
+// holdModules is like hold, but for the modules of Python classes.
+func (set *pluginSet) holdModules(isHeld bool) {
+	for i := range set.pools {
+		set.pools[i].host().HoldModules(isHeld)
+	}
+}
+
 // close stops the set's processes.
 func (set *pluginSet) close(ctx context.Context) error {
 	all := set.allClasses()

@@ -145,8 +145,10 @@ func (r *reloader) begin(ctx context.Context, o status.ReloadOptions, record fun
 		return nil, errors.New("the cluster's workers are waiting for its program to connect; try again then")
 	}
 
-	if !o.DryRun {
-		r.hold(true)
+	if !o.DryRun { // not Python's modules yet, so that a restart after a refused reload loads their edits
+		for _, set := range r.pluginSets() {
+			set.hold(true)
+		}
 	}
 
 	next, err := r.readRevision(ctx, o.All)
@@ -199,7 +201,10 @@ func (r *reloader) run(ctx context.Context, run *reloadRun) error {
 
 	if err == nil {
 		kept := r.keptWorkers()
-		r.warn(run, append(warnings, r.untestedVersions()...))
+		r.warn(run, warnings)
+		if len(r.reportOf(ctx, run).Steps) > 0 { // otherwise restarts have brought the version in
+			r.warn(run, r.untestedVersions())
+		}
 		r.commit(ctx, run.target)
 		r.hold(false)
 		if kept != "" {
@@ -356,6 +361,7 @@ func (r *reloader) running() *reloadRun {
 func (r *reloader) hold(isHeld bool) {
 	for _, set := range r.pluginSets() {
 		set.hold(isHeld)
+		set.holdModules(isHeld)
 	}
 }
 

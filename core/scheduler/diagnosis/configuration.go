@@ -45,6 +45,7 @@ func OfConfiguration(c *status.Configuration) (reasons []status.Reason) {
 
 	if c.Reload != nil && c.Reload.State == status.ReloadFailed {
 		cause, _, _ := strings.Cut(c.Reload.Error, "\n")
+		cause = strings.TrimSuffix(cause, "; last output:")
 		reasons = append(reasons, status.NewReason(reloadFailed, status.Slow, "the last reload failed: %v", cause).
 			WithAdvice("Fix or restore the files, and reload again. `gdask history` has the details."))
 	}
