@@ -214,7 +214,7 @@ def test_parts_large_tasks():
 def test_concurrent_graphs_import_one_package(tmp_path, monkeypatch):
     """Python locks a submodule before its package, so the two loads would each hold a module that the other needs."""
     (tmp_path / "crossed").mkdir()
-    (tmp_path / "crossed/__init__.py").write_text("import builtins\nbuiltins.meet()\nfrom crossed.head import A\nfrom crossed.tail import B")
+    (tmp_path / "crossed/__init__.py").write_text("import builtins\nbuiltins.meet()\nfrom .head import A\nfrom .tail import B")
     (tmp_path / "crossed/head.py").write_text("A = MessageError = int")
     (tmp_path / "crossed/tail.py").write_text("from crossed import A\nB = MessageError = A")
     monkeypatch.syspath_prepend(tmp_path)
