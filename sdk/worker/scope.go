@@ -42,7 +42,7 @@ func FromContext(ctx context.Context) *Scope {
 
 	s := &Scope{run: run, worker: w}
 	if values := exec.AssignedFrom(ctx); values != nil {
-		s.assigned = &values
+		s.assigned = new(values) // &values would be allocated for every task
 	}
 	return s
 }
