@@ -5,6 +5,7 @@ package ssh
 import (
 	"context"
 	"debug/elf"
+	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -264,5 +265,43 @@ func TestProgram_IncompleteCopyUnused(t *testing.T) {
 
 	if path := find(); path != "" {
 		t.Error("a program is used that has lost its end")
+	}
+}
+
+func TestProgram_CopyRemovesOnlyOldPrograms(t *testing.T) {
+	cache := t.TempDir()
+	store := filepath.Join(cache, "gdask", "programs")
+	longAgo := time.Now().AddDate(0, -1, 0)
+	files := []struct {
+		name     string
+		modified time.Time
+		isKept   bool
+	}{
+		{"old", longAgo, false},
+		{"recent", time.Now(), true},
+		{"id", longAgo, true},
+		{"unpacked.1/key/files/module.py", longAgo, true},
+		{"working-directories/copy/result.csv", longAgo, true},
+	}
+
+	for _, f := range files {
+		path := filepath.Join(store, f.name)
+		err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600), os.Chtimes(path, f.modified, f.modified))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	shell := exec.CommandContext(t.Context(), "/bin/sh", "-c", receiveProgram("new", 4))
+	shell.Env = append(os.Environ(), "XDG_CACHE_HOME="+cache)
+	shell.Stdin = strings.NewReader("code")
+	if output, err := shell.CombinedOutput(); err != nil || string(output) != "gdask: received\n" {
+		t.Fatalf("got %q, %v", output, err)
+	}
+
+	for _, f := range files {
+		if _, err := os.Stat(filepath.Join(store, f.name)); (err == nil) != f.isKept {
+			t.Errorf("%s: kept is %v, want %v", f.name, err == nil, f.isKept)
+		}
 	}
 }

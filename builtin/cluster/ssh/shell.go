@@ -43,11 +43,13 @@ func programQuery(id string, size int64) string {
 }
 
 // receiveProgram writes the rest of the input to a temporary file and renames it once it
-// is complete. It also removes programs that have not been used for a week.
+// is complete. It also removes programs that have not been used for a week. It must not descend into the
+// store's directories: the files of an unpacked environment have old modification times even while it is in use.
 func receiveProgram(id string, size int64) string {
 	return programs + fmt.Sprintf(`umask 077; mkdir -p "$directory" && new="$directory/%s.$(uname -n).$$" && `+
 		`if cat >"$new" && [ $(wc -c <"$new") -eq %d ] && chmod 500 "$new" && mv -f "$new" "$directory/%[1]s"; then `+
-		`find "$directory" -type f -mtime +7 ! -name id -exec rm -f {} +; echo "gdask: received"; else rm -f "$new"; fi`, id, size)
+		`find "$directory/." ! -name . -prune -type f -mtime +7 ! -name id -exec rm -f {} +; `+
+		`echo "gdask: received"; else rm -f "$new"; fi`, id, size)
 }
 
 // executableQuery asks for the path of a user-specified executable. The reply is "" if
