@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
@@ -19,14 +18,12 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/scheduler"
-	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/graphplugin"
-	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
-	"github.com/gdask/gdask/sdk/worker"
 )
 
 // defaultPort is the default scheduler port, the same as Dask's.
@@ -122,84 +119,50 @@ func (a *app) schedulerCommand() *cobra.Command {
 }
 
 // runScheduler runs a scheduler until ctx is done or a client shuts it down.
-func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file string, started func()) (err error) {
-	clusterOptions, err := cfg.StartOptions()
+func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file string, started func()) error {
+	o, err := cfg.StartOptions()
 	if err != nil {
 		return err
 	}
 
 	if file != "" {
-		clusterOptions.Scheduler.JournalOwner.SchedulerFile, _ = filepath.Abs(file) // writing the file reports an error
+		o.Scheduler.JournalOwner.SchedulerFile, _ = filepath.Abs(file) // writing the file reports an error
 	}
 
 	log := a.logger(cfg)
 	if cfg.HasTemporaryCertificates() {
-		if err := persistCertificates(&clusterOptions, log); err != nil {
+		if err := persistCertificates(&o, log); err != nil {
 			return err
 		}
 	}
 
-	o, err := clusterOptions.SchedulerOptions()
-	if err != nil {
-		return err
-	}
-
 	reader := a.graphReader(cfg, log)
-	defer func() { err = errors.Join(err, closeWithTimeout(ctx, reader.Close)) }()
-
-	classes, err := a.newWorkerClasses(cfg)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, closeWithTimeout(ctx, classes.Close)) }()
-
-	admission, err := plugins.NewAdmissionPlugins(a.pluginSettings(cfg), clusterOptions.Admission...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, closeWithTimeout(ctx, admission.Close)) }()
-
-	o.Admission = admission.Stages()
-	o.GraphReader = reader
-	o.Logger = log.Named("scheduler")
-	o.Transports = classes.Transports()
-
-	s, err := cluster.NewScheduler(o) //nolint:contextcheck // each request has its own context
-	if err != nil {
-		return field.Within("Scheduler", err)
-	}
+	o.Scheduler.GraphReader = reader
+	o.Logger = log
+	o.Plugins = a.pluginSettings(cfg)
+	o.Source = cfg.Source(a.completeOptions)
 
 	startCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
-	if err := admission.Start(startCtx); err != nil {
-		return err
-	}
-	if err := s.Start(startCtx); err != nil {
-		return field.Within("Scheduler", err)
-	}
-	started()
+	var serveErr error
+	err = cluster.RunScheduler(startCtx, o, func(s *scheduler.Scheduler, transports *comm.Set) (suspend bool) {
+		started()
+		serveErr = a.serveScheduler(ctx, s, transports, o.Security.WithEnvironment(os.Getenv), file)
+		return !errors.Is(context.Cause(ctx), process.ErrParentEnded) // otherwise, there will be no next scheduler
+	})
+	return errors.Join(serveErr, err, closeWithTimeout(ctx, reader.Close))
+}
 
-	clusterOptions.Logger = log
-	clusterOptions.Plugins = a.pluginSettings(cfg)
-	clusterOptions.Source = cfg.Source(a.completeOptions)
-	stopReloads := cluster.ServeReloads(s, clusterOptions, classes, admission)
-	defer func() { err = errors.Join(err, closeWithTimeout(ctx, stopReloads)) }()
-
-	withdraw, err := cluster.Publish(startCtx, s, o.Security)
-	if err != nil {
-		log.Debug("failed to publish token and certificates for local processes", "error", err)
-	} else {
-		defer func() { err = errors.Join(err, withdraw()) }()
-	}
-
-	defer func() {
-		deathTimeout := cmp.Or(clusterOptions.Worker.DeathTimeout, worker.DefaultDeathTimeout)
-		err = errors.Join(err, stopScheduler(ctx, s, deathTimeout))
-	}()
-
+// serveScheduler announces a scheduler, and waits until ctx is done or the scheduler stops.
+func (a *app) serveScheduler(
+	ctx context.Context, s *scheduler.Scheduler, transports *comm.Set, credentials security.Options, file string,
+) (err error) {
 	if file != "" {
-		if err := writeSchedulerFile(startCtx, s, file, o.Security); err != nil {
+		writeCtx, cancel := context.WithTimeout(ctx, startTimeout)
+		defer cancel()
+
+		if err := writeSchedulerFile(writeCtx, s, file, credentials); err != nil {
 			return err
 		}
 		// The file is removed first, while the next scheduler is still waiting for this one to stop.
@@ -207,9 +170,9 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 	}
 
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
-	if scheduler.NeedsToken(o.Transports, o.Security, s.Address()) || o.Transports.IsReadable(s.Address()) {
+	if scheduler.NeedsToken(transports, credentials, s.Address()) || transports.IsReadable(s.Address()) {
 		_, _ = fmt.Fprintf(a.out, "Run programs on this cluster %s",
-			connectInstructions(o.Transports, s.Address(), o.Security, ""))
+			connectInstructions(transports, s.Address(), credentials, ""))
 	}
 
 	if link := s.DashboardLink(); link != "" {
@@ -225,15 +188,6 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 	}
 
 	return nil
-}
-
-// stopScheduler leaves the session to the next scheduler, also after a failed start,
-// unless there will be none. It has no effect if a client has shut the scheduler down.
-func stopScheduler(ctx context.Context, s *scheduler.Scheduler, deathTimeout time.Duration) error {
-	if errors.Is(context.Cause(ctx), process.ErrParentEnded) {
-		return closeWithTimeout(ctx, s.Close)
-	}
-	return closeWithTimeout(ctx, func(ctx context.Context) error { return s.Suspend(ctx, deathTimeout) })
 }
 
 // removeSchedulerFile leaves the file alone if a later scheduler has written it.

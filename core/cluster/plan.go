@@ -21,6 +21,7 @@ type plan struct {
 // newPlan validates options and applies their defaults, some of which depend on the machine.
 func newPlan(o LocalOptions, m machine.Capacity) (plan, error) {
 	o.Logger = o.logger()
+	o.Scheduler.DisableJournal = !o.hasJournal() // a scheduler on its own would use the default state directory
 
 	deprecatedErr := o.ReplaceDeprecated(func(_ field.Name, advice error) { o.Logger.Warn("option " + advice.Error()) })
 	o.shareSecurity()

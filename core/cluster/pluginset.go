@@ -140,7 +140,6 @@ func (set *pluginSet) newScheduler() (*scheduler.Scheduler, error) {
 	if o.Logger == nil {
 		o.Logger = set.options.Logger.Named("scheduler")
 	}
-	o.DisableJournal = !set.options.hasJournal()
 	o.Admission = slices.Concat(o.Admission, set.admission.Stages())
 
 	s, err := NewScheduler(o)

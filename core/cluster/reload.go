@@ -44,6 +44,8 @@ func (a *agent) Reload(ctx context.Context, o status.ReloadOptions) (*status.Rel
 
 // ServeReloads lets clients reload the admission and comm plugins of a running scheduler that has no pools. The
 // other arguments are those that it was created from. Call stop after the scheduler has stopped, and before closing them.
+//
+// Deprecated: use [RunScheduler], which also starts the scheduler and its plugins.
 func ServeReloads(
 	s *scheduler.Scheduler, o LocalOptions, classes *plugins.WorkerClasses, policies *plugins.AdmissionPlugins,
 ) (stop func(context.Context) error) {

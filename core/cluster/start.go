@@ -133,17 +133,11 @@ func (a *agent) startInOrder(ctx context.Context, releaseStartLock func()) error
 		return err
 	}
 
-	if err := set.admission.Start(ctx); err != nil {
-		return err
-	}
-
 	// Set the pools first: the scheduler recovers them as it starts, and jobs may connect immediately.
 	a.scheduler.SetPools(clientPools{a})
-	if err := a.scheduler.Start(ctx); err != nil {
-		return field.Within("Scheduler", err)
+	if err := a.startScheduler(ctx, releaseStartLock); err != nil {
+		return err
 	}
-	releaseStartLock()
-	a.enableReloads()
 
 	if err := a.declarePools(ctx); err != nil {
 		return err
@@ -175,6 +169,20 @@ func (a *agent) startInOrder(ctx context.Context, releaseStartLock func()) error
 	if a.groups != nil {
 		a.wg.Go(a.groups.run)
 	}
+	return nil
+}
+
+// startScheduler starts the policies and then the scheduler, which must not accept a request without them.
+func (a *agent) startScheduler(ctx context.Context, releaseStartLock func()) error {
+	if err := a.base.admission.Start(ctx); err != nil {
+		return err
+	}
+	if err := a.scheduler.Start(ctx); err != nil {
+		return field.Within("Scheduler", err)
+	}
+
+	releaseStartLock()
+	a.enableReloads()
 	return nil
 }
 

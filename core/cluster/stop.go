@@ -75,7 +75,7 @@ func (a *agent) shutDown(ctx context.Context, finalStatus string, suspend bool) 
 		err = errors.Join(err, release(ctx))
 	}
 
-	if err != nil {
+	if err != nil && a.options.Name != "" {
 		err = fmt.Errorf("cluster %s: close: %w", a.options.Name, err)
 	}
 
