@@ -25,14 +25,21 @@ option = $(if $(2),-$(1) '$(2)')
 compare: build venv ## compare Go tasks on gdask with Python tasks on Dask
 	$(VENV)/bin/python sdk/python/tests/bench/compare.py $(COMMAND)
 
-compare-client: build venv ## compare short calls through gdask.Client and through Dask's client; RAY=PYTHON adds Ray
-	$(VENV)/bin/python sdk/python/tests/bench/client.py $(COMMAND) $(addprefix --ray=,$(RAY))
+# Frisky's license allows running it, but not reverse engineering: use only its public API, and only in benchmarks.
+FRISKY := $(BIN)/frisky
+$(FRISKY)/.ready: | venv
+	$(VENV)/bin/python -m pip install --quiet --disable-pip-version-check --upgrade --target $(FRISKY) -c sdk/python/requirements.txt frisky==0.7.2
+	touch $@
+
+compare-client: build venv $(FRISKY)/.ready ## compare short calls with Frisky, Dask and ProcessPoolExecutor; RAY=PYTHON adds Ray, ROWS selects
+	PYTHONPATH=$(call absolute,$(FRISKY)) $(VENV)/bin/python sdk/python/tests/bench/client.py $(COMMAND) $(addprefix --ray=,$(RAY)) \
+	  $(addprefix --repeats=,$(ROUNDS)) $(if $(ROWS),--only $(ROWS))
 
 compare-python: build venv ## compare Dask programs on Dask and on the python worker class (about half an hour)
 	$(VENV)/bin/python sdk/python/tests/bench/workers.py $(COMMAND)
 
-compare-workloads: build venv ## compare large DataFrame and array jobs on Dask, gdask and one thread (Linux); WORKLOADS selects
-	GDASK_BIN=$(COMMAND) $(VENV)/bin/python sdk/python/tests/bench/workloads.py $(WORKLOADS)
+compare-workloads: build venv $(FRISKY)/.ready ## compare large DataFrame and array jobs on Dask, Frisky, gdask and one thread (Linux); WORKLOADS selects
+	GDASK_BIN=$(COMMAND) PYTHONPATH=$(call absolute,$(FRISKY)) $(VENV)/bin/python sdk/python/tests/bench/workloads.py $(WORKLOADS)
 
 compare-values: build venv ## compare the cost of shared values and of a short script on Dask and gdask (Linux); ROWS selects
 	$(VENV)/bin/python sdk/python/tests/bench/values.py $(COMMAND) $(ROWS)

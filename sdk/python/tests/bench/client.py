@@ -1,15 +1,8 @@
-"""Benchmark gdask.Client against Dask's client on workloads with many short calls.
+"""Compare the cost of short Python calls on gdask, Frisky, Dask, ProcessPoolExecutor and Ray.
 
-    client.py GDASK [--worker-class NAME] [--repeats N] [--only WORD] [--ray PYTHON]
-
-GDASK is the path of the gdask binary. Dask and gdask each run in a separate process, with their own
-client and a LocalCluster of two single-threaded workers. Both use default settings, except for
-gdask's worker class. They take turns running each workload, so that transient load on the machine
-favors neither. The table shows medians over the repeats: wall time, CPU time of all processes, and
-the ratio of Dask's time to gdask's.
+Each system has its own process, two workers and default settings. They take turns running each workload, so that
+transient load on the machine favors none, and every result is checked. The tables show medians, in microseconds per task.
 """
-
-from __future__ import annotations
 
 import argparse
 import json
@@ -17,162 +10,114 @@ import os
 import statistics
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
-import distributed
-import psutil
+HERE = Path(__file__).resolve().parent
+SYSTEMS = {"gdask": "gdask", "frisky": "Frisky", "distributed": "Dask", "pool": "ProcessPoolExecutor", "ray": "Ray"}
+ROLES = "client", "scheduler", "Go workers", "Python workers"
+WARM_UP = 100  # tasks
+MAX_DASK_TASKS = 2000
 
-SOURCE = Path(__file__).parents[2]
-
-
-def same(x: int) -> int:
-    return x
-
-
-def add(x: int, y: int) -> int:
-    return x + y
-
-
-# Each workload takes a client and a source of unused numbers, because the results of
-# identical earlier calls may still be cached.
-
-
-def submit_one_by_one(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """200 sequential calls, waiting for each result"""
-    for _ in range(200):
-        n = next(numbers)
-        assert client.submit(same, n).result() == n
-
-
-def map_and_gather(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """map and gather of 10,000 calls"""
-    n = next(numbers) * 100_000
-    assert client.gather(client.map(same, range(n, n + 10_000))) == list(range(n, n + 10_000))
-
-
-def submit_in_a_loop(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """1,000 calls submitted in a loop, then gathered"""
-    calls = [next(numbers) for _ in range(1_000)]
-    assert client.gather([client.submit(same, n) for n in calls]) == calls
-
-
-def chain(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """chain of 500 dependent calls"""
-    n = next(numbers)
-    future = client.submit(same, n)
-    for _ in range(500):
-        future = client.submit(add, future, 1)
-    assert future.result() == n + 500
-
-
-def as_completed(client: distributed.Client, numbers: Iterator[int]) -> None:
-    """1,000 results in completion order"""
-    n = next(numbers) * 100_000
-    futures = client.map(same, range(n, n + 1_000))
-    assert sum(future.result() for future in distributed.as_completed(futures)) == sum(range(n, n + 1_000))
-
-
-Workload = Callable[[distributed.Client, Iterator[int]], None]
-WORKLOADS: list[Workload] = [submit_one_by_one, map_and_gather, submit_in_a_loop, chain, as_completed]
-
-
-def processor_time() -> float:
-    """Return the CPU time of this process and its descendants, in seconds."""
-    this = psutil.Process()
-    times = [process.cpu_times() for process in [this, *this.children(recursive=True)]]
-    return float(sum(t.user + t.system for t in times))
-
-
-def serve(package: Any, options: dict[str, Any]) -> None:
-    """Run the workloads named on stdin and print their timings."""
-    workloads = {workload.__name__: workload for workload in WORKLOADS}
-    numbers = iter(range(1, sys.maxsize))
-    cluster = package.LocalCluster(n_workers=2, threads_per_worker=1, dashboard_address=":0", **options)
-    with cluster, package.Client(cluster) as client:
-        client.wait_for_workers(2)
-        client.gather(client.map(same, range(-100, 0)))  # warm up imports and connections
-        print(json.dumps("ready"), flush=True)
-        for line in sys.stdin:
-            used, start = processor_time(), time.perf_counter()
-            workloads[line.strip()](client, numbers)
-            print(json.dumps([time.perf_counter() - start, processor_time() - used]), flush=True)
+# The label, the function in shortcalls.py, and the number of tasks.
+ROWS = [
+    ("`map` of 20,000 calls", "map_calls", 20_000),
+    ("`map` of 200,000 calls", "map_calls", 200_000),
+    ("10,000 `submit`s, then `gather`", "submit", 10_000),
+    ("`map` of calls that compute for 1 ms", "millisecond", 4000),
+    ("A chain of 1,000 calls", "chain", 1000),
+    ("`submit(...).result()`", "latency", 1000),
+    ("`as_completed` over 5,000 calls", "completed", 5000),
+    ("A delayed tree with 5,000 leaves", "tree", 6667),
+    ("The sum of an array with 4,000 tiny chunks", "array", 5334),
+]
 
 
 class Side:
-    """A subprocess that runs serve(), or raycalls.py."""
+    """A subprocess that runs shortcalls.py or raycalls.py."""
 
-    def __init__(self, gdask: str, *command: str) -> None:
-        path = os.pathsep.join([str(SOURCE), os.environ.get("PYTHONPATH", "")])
-        self.process = subprocess.Popen(
-            command,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={**os.environ, "GDASK_BIN": gdask, "PYTHONPATH": path},
-        )  # fmt: skip
+    def __init__(self, stack, system, options):
+        self.system = system
+        command = [sys.executable, HERE / "shortcalls.py", system, str(options.threads), options.worker_class]
+        if system == "ray":
+            command = [options.ray, HERE / "raycalls.py"]
+
+        path = os.pathsep.join([str(HERE.parents[1]), os.environ.get("PYTHONPATH", "")])
+        env = {**os.environ, "GDASK_BIN": os.path.abspath(options.gdask), "PYTHONPATH": path}
+        self.process = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=env))
         self.read()
 
-    def read(self) -> Any:
-        assert self.process.stdout
+    def read(self):
         line = self.process.stdout.readline()
         if not line:
-            raise SystemExit("benchmark failed; see the output above")
+            raise SystemExit(f"the benchmark failed on {SYSTEMS[self.system]}; see the output above")
         return json.loads(line)
 
-    def measure(self, workload: str) -> list[float]:
-        """Run a workload and return its wall time and CPU time in seconds."""
-        assert self.process.stdin
-        self.process.stdin.write(workload + "\n")
-        self.process.stdin.flush()
-        figures: list[float] = self.read()
-        return figures
-
-    def end(self) -> None:
-        assert self.process.stdin
-        self.process.stdin.close()
-        self.process.wait()
+    def measure(self, workload, tasks):
+        """Return the wall time and each role's CPU time per task, or nothing if the system does not run the workload."""
+        if tasks > 100_000 and self.system not in ("gdask", "frisky"):
+            return {}
+        if self.system == "distributed":
+            tasks = min(tasks, 200 if workload == "latency" else MAX_DASK_TASKS)
+        print(workload, tasks, file=self.process.stdin, flush=True)
+        return self.read()
 
 
-def medians(runs: Iterable[Iterable[float]]) -> list[float]:
-    """Return the median of each measurement over one side's runs."""
-    return [statistics.median(measurements) for measurements in zip(*runs)]
+def median(runs, name):
+    return f"{statistics.median(run[name] for run in runs) * 1e6:,.0f}" if name in runs[0] else ""
 
 
-def compare(gdask: str, worker_class: str, repeats: int, only: str, ray: str | None) -> None:
-    """Run the workloads on both sides and print a table of results."""
-    command = sys.executable, __file__, "--serve"
-    sides = [Side(gdask, *command, "distributed"), Side(gdask, *command, "gdask", "--worker-class", worker_class)]
-    if ray:
-        sides.append(Side(gdask, ray, str(Path(__file__).with_name("raycalls.py"))))
-    print("| calls | Dask (s) | gdask (s) | speedup | Dask CPU (s) | gdask CPU (s) | CPU ratio |" + (" Ray (s) |" if ray else ""))
-    print("| --- |" + " --- |" * (4 + len(sides)), flush=True)
-    for workload in WORKLOADS:
-        if only not in workload.__name__:
+def relative_to_frisky(runs):
+    if not {"gdask", "frisky"} <= runs.keys():
+        return ""
+    ratios = [ours["wall"] / theirs["wall"] for ours, theirs in zip(runs["gdask"], runs["frisky"])]
+    return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+
+
+def print_row(*cells):
+    print("|", " | ".join(cells), "|", flush=True)
+
+
+def print_head(*cells):
+    print_row(*cells)
+    print_row(*["---"] * len(cells))
+
+
+def compare(sides, options):
+    print_head("Wall time per task (µs)", *(SYSTEMS[side.system] for side in sides), "gdask relative to Frisky")
+    results = {}
+    for label, workload, tasks in ROWS:
+        if options.only and not any(word in label or word == workload for word in options.only):
             continue
-        runs = [[side.measure(workload.__name__) for side in sides] for _ in range(repeats)]
-        dask, ours, *others = map(medians, zip(*runs))
-        cells = [f"{a:.2f} | {b:.2f} | {a / max(b, 0.01):.1f}" for a, b in zip(dask, ours)]
-        cells += [f"{seconds[0]:.2f}" if seconds else "" for seconds in others]
-        print(f"| {workload.__doc__} | {' | '.join(cells)} |", flush=True)
-    for side in sides:
-        side.end()
+
+        for side in sides:
+            side.measure(workload, WARM_UP)
+        rounds = [[side.measure(workload, tasks) for side in sides] for _ in range(options.repeats)]
+        runs = results[label] = dict(zip([side.system for side in sides], zip(*rounds)))
+        print_row(label, *(median(own, "wall") for own in runs.values()), relative_to_frisky(runs))
+
+    print("\nOnly gdask has a separate process for its scheduler.\n")
+    print_head("CPU time per task (µs)", "System", *ROLES)
+    for label, runs in results.items():
+        for system, own in runs.items():
+            if "client" in own[0]:
+                print_row(label, SYSTEMS[system], *(median(own, role) for role in ROLES))
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("gdask", nargs="?", help="path of the gdask binary")
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("gdask", help="path of the gdask binary")
+    parser.add_argument("--systems", nargs="+", choices=list(SYSTEMS)[:-1], default=list(SYSTEMS)[:-1])
     parser.add_argument("--worker-class", default="", help="gdask worker class (default: python)")
+    parser.add_argument("--threads", type=int, default=1, help="per worker")
     parser.add_argument("--repeats", type=int, default=5)
-    parser.add_argument("--only", default="", help="run only workloads whose name contains this string")
+    parser.add_argument("--only", nargs="+", metavar="WORD", help="run only the rows with one of these words")
     parser.add_argument("--ray", metavar="PYTHON", help="also measure Ray, which this interpreter can import")
-    parser.add_argument("--serve", help=argparse.SUPPRESS)
-    arguments = parser.parse_args()
-    if arguments.serve:
-        serve(__import__(arguments.serve), {"worker_class": arguments.worker_class} if arguments.worker_class else {})
-    elif arguments.gdask:
-        compare(os.path.abspath(arguments.gdask), arguments.worker_class, arguments.repeats, arguments.only, arguments.ray)
-    else:
-        parser.error("missing path of the gdask binary")
+    options = parser.parse_args()
+
+    with ExitStack() as stack:
+        systems = [*options.systems, "ray"] if options.ray else options.systems
+        compare([Side(stack, system, options) for system in systems], options)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -74,9 +74,16 @@ class CountStarts(distributed.WorkerPlugin):
 
 @contextmanager
 def cluster(side: str, limit: str, directory: Path) -> Iterator[None]:
+    without_p2p = {"dataframe.shuffle.method": "tasks", "array.rechunk.method": "tasks"}
     if side == "floor":
-        with dask.config.set({"scheduler": "synchronous", "dataframe.shuffle.method": "tasks", "array.rechunk.method": "tasks"}):
+        with dask.config.set(without_p2p, scheduler="synchronous"):
             yield
+        return
+    if side == "frisky":
+        options = {"n_workers": WORKERS, "threads_per_worker": 1, "processes": True, "memory_limit": limit, "silence_summary": True}
+        with closing(importlib.import_module(side).LocalCluster(**options)) as workers, closing(workers.get_client()) as client:
+            with dask.config.set(without_p2p, scheduler=client.get):
+                yield
         return
     package = importlib.import_module("gdask" if side == "gdask" else "distributed")
     options = {"n_workers": WORKERS, "threads_per_worker": 1, "memory_limit": limit, "dashboard_address": None}

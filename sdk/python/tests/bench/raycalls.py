@@ -19,19 +19,20 @@ def main() -> None:
     ray.init(num_cpus=2, include_dashboard=False, log_to_driver=False, _node_ip_address="127.0.0.1")
     submit = ray.remote(same).remote
     workloads = {
-        "submit_one_by_one": lambda: [ray.get(submit(n)) for n in range(200)],
-        "map_and_gather": lambda: ray.get([submit(n) for n in range(10_000)]),
+        "latency": lambda tasks: [ray.get(submit(n)) for n in range(tasks)],
+        "submit": lambda tasks: ray.get([submit(n) for n in range(tasks)]),
     }
 
     ray.get([submit(n) for n in range(100)])  # warm up imports and connections
     print(json.dumps("ready"), flush=True)
     for line in sys.stdin:
-        seconds = []
-        if workload := workloads.get(line.strip()):
+        name, tasks = line.split()
+        seconds = {}
+        if workload := workloads.get(name):
             start = time.perf_counter()
-            results = workload()
-            seconds.append(time.perf_counter() - start)
-            assert results == list(range(len(results)))
+            results = workload(int(tasks))
+            seconds["wall"] = (time.perf_counter() - start) / int(tasks)
+            assert results == list(range(int(tasks)))
         print(json.dumps(seconds), flush=True)
     ray.shutdown()
 

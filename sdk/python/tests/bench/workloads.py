@@ -1,4 +1,4 @@
-"""Compare large DataFrame and array jobs on Dask, on gdask and on Dask's synchronous scheduler (the floor).
+"""Compare large DataFrame and array jobs on Dask, Frisky, gdask and Dask's synchronous scheduler (the floor).
 
 Each run has a new cluster of two single-threaded workers, and the sides take turns. The command fails if
 the results differ, or if gdask does not finish a workload.
@@ -26,7 +26,7 @@ from usage import Usage
 
 HERE = Path(__file__).resolve().parent
 INTERVAL = 0.1  # seconds between samples
-SIDES = ("floor", "dask", "gdask")
+SIDES = ("floor", "dask", "frisky", "gdask")
 ON_REQUEST = ("graph_100k", "graph_1m")  # these take Dask many minutes
 
 
@@ -62,7 +62,7 @@ def measure(child: subprocess.Popen[bytes], profile: Profile | None) -> Usage:
 def run(side: str, name: str, options: argparse.Namespace, profile: Profile | None = None) -> tuple[Cost, Any]:
     with tempfile.TemporaryDirectory() as directory, open(Path(directory, "log"), "w") as log:
         command = [sys.executable, HERE / "oneworkload.py", side, name, str(options.scale), options.data, directory]
-        env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(HERE), str(HERE.parents[1])])}
+        env = {**os.environ, "PYTHONPATH": os.pathsep.join([str(HERE), str(HERE.parents[1]), os.environ.get("PYTHONPATH", "")])}
         pipe = subprocess.PIPE
         with subprocess.Popen(command, bufsize=0, stdin=pipe, stdout=pipe, stderr=None if options.verbose else log, env=env) as child:
             try:
@@ -70,7 +70,7 @@ def run(side: str, name: str, options: argparse.Namespace, profile: Profile | No
             except ChildProcessError:
                 raise SystemExit(f"{name} failed on {side}:\n{Path(log.name).read_text()[-5000:]}") from None
         seconds, result = pickle.loads(Path(directory, "result").read_bytes())
-        killed = 0 if side == "floor" else Path(directory, "starts").stat().st_size - oneworkload.WORKERS
+        killed = 0 if side in ("floor", "frisky") else Path(directory, "starts").stat().st_size - oneworkload.WORKERS
     if options.verbose:
         print(f"{name} on {side}:", *usage.by_process(), sep="\n", file=sys.stderr)
     first = result if name in oneworkload.GRAPHS and isinstance(result, float) else 0
@@ -115,17 +115,17 @@ def print_row(name: str, sides: list[str], costs: dict[str, Cost]) -> None:
     print("|", " | ".join([name, *cells[:-1], cells[-1] if name in oneworkload.GRAPHS else ""]), "|", flush=True)
 
 
-def print_ratios(rows: dict[str, dict[str, Cost]]) -> None:
-    """Summarize gdask relative to Dask. The large graphs have little data, so they are left out."""
+def print_ratios(rows: dict[str, dict[str, Cost]], peer: str) -> None:
+    """Summarize gdask relative to a peer. The large graphs have little data, so they are left out."""
     for field in ("cpu", "wall", "peak"):
         ratios = {
-            name: getattr(costs["gdask"], field) / getattr(costs["dask"], field)
+            name: getattr(costs["gdask"], field) / getattr(costs[peer], field)
             for name, costs in rows.items()
-            if name not in oneworkload.GRAPHS and {"dask", "gdask"} <= costs.keys()
+            if name not in oneworkload.GRAPHS and {peer, "gdask"} <= costs.keys()
         }
         if ratios:
             mean, worst = statistics.geometric_mean(ratios.values()), max(ratios, key=ratios.__getitem__)
-            print(f"{field} relative to Dask: geometric mean {mean:.2f}, worst {ratios[worst]:.2f} ({worst})")
+            print(f"{field} relative to {peer.title()}: geometric mean {mean:.2f}, worst {ratios[worst]:.2f} ({worst})")
 
 
 def print_profiles(options: argparse.Namespace) -> None:
@@ -148,7 +148,7 @@ def parse_arguments(temporary: Path) -> argparse.Namespace:
     names = list(oneworkload.workloads(temporary))
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("workloads", nargs="*", default=[name for name in names if name not in ON_REQUEST], help=", ".join(names))
-    parser.add_argument("--sides", type=lambda text: text.split(","), default=SIDES, help="a comma-separated subset of floor,dask,gdask")
+    parser.add_argument("--sides", type=lambda text: text.split(","), default=SIDES, help="a comma-separated subset of " + ",".join(SIDES))
     parser.add_argument("--repeats", type=int, default=3)
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the size of the data")
     parser.add_argument("--data", type=Path, default=temporary, help="directory in which to keep the generated tables")
@@ -178,7 +178,8 @@ def main() -> None:
             rows[name] = compare(name, options)
             print_row(name, options.sides, rows[name])
         print()
-        print_ratios(rows)
+        print_ratios(rows, "dask")
+        print_ratios(rows, "frisky")
 
 
 if __name__ == "__main__":
