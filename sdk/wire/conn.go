@@ -146,7 +146,7 @@ func NewPlainConn(nc net.Conn, s Settings) *Conn {
 		nc:           nc,
 		writeTimeout: orDefault(s.WriteTimeout, 5*time.Minute),
 		files:        newFileSocket(nc),
-		reader:       &frameReader{src: nc, limits: s.Limits.withDefaults()},
+		reader:       &frameReader{limits: s.Limits.withDefaults()},
 		decoder:      newDecoder(),
 		writer:       newFrameWriter(),
 
@@ -154,10 +154,12 @@ func NewPlainConn(nc net.Conn, s Settings) *Conn {
 	}
 	c.writer.limits = c.reader.limits
 
+	socket := withRawCalls(nc)
 	if c.files != nil {
-		c.reader.src = c.files
-		c.writer.socket = c.files
+		socket = c.files
 	}
+	c.reader.src = socket
+	c.writer.socket = socket
 	return c
 }
 

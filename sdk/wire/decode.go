@@ -208,12 +208,15 @@ func copyBytes(b []byte) []byte {
 	switch {
 	case len(b) == 1: // nil, {}, small numbers
 		return singleByteValues[b[0] : int(b[0])+1 : int(b[0])+1]
-	case len(b) <= internBytes && b[0] == 0xc4: // the pickled class of a result
+	case len(b) <= internBytes && b[0] == 0xc4 && bytes.HasSuffix(b, []byte(pickledClassEnd)):
 		s := intern(b)
 		return unsafe.Slice(unsafe.StringData(s), len(s)) // Opaque.Raw is never modified
 	}
 	return append(make([]byte, 0, len(b)), b...)
 }
+
+// pickledClassEnd tells the pickle of a result's class, which many tasks share, from the pickle of a small result.
+const pickledClassEnd = "\x93\x94."
 
 // singleByteValues holds every one-byte value.
 var singleByteValues = func() []byte {

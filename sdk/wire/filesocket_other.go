@@ -4,6 +4,7 @@ package wire
 
 import (
 	"errors"
+	"io"
 	"net"
 )
 
@@ -19,5 +20,7 @@ func (*fileSocket) Write([]byte) (int, error)        { return 0, errors.ErrUnsup
 func (*fileSocket) take(int) ([]int, error)          { return nil, errors.ErrUnsupported }
 func (*fileSocket) write([]byte, []int) (int, error) { return 0, errors.ErrUnsupported }
 func (*fileSocket) close()                           {}
+
+func withRawCalls(nc net.Conn) io.ReadWriter { return nc }
 
 func closeFiles([]int) {}

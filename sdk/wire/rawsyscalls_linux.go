@@ -1,7 +1,9 @@
 package wire
 
 import (
+	"errors"
 	"io"
+	"net"
 	"os"
 	"syscall"
 	"unsafe"
@@ -18,6 +20,64 @@ import (
 // maxRawCall limits the bytes in a raw call. The call must be short, because it blocks
 // garbage collection from starting.
 const maxRawCall = 64 << 10
+
+// rawTCP reads and writes the small messages of a TCP connection with raw calls. One goroutine may read while another
+// writes.
+type rawTCP struct {
+	socket  *net.TCPConn
+	reading rawRead
+	writing rawWrite
+}
+
+// withRawCalls returns nc itself unless it is a TCP socket.
+func withRawCalls(nc net.Conn) io.ReadWriter {
+	socket, ok := nc.(*net.TCPConn)
+	if !ok {
+		return nc
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil { // already closed
+		return nc
+	}
+
+	s := &rawTCP{socket: socket, reading: rawRead{raw: raw}, writing: rawWrite{raw: raw}}
+	s.reading.try = s.reading.receive
+	s.writing.try = s.writing.send
+	return s
+}
+
+func (s *rawTCP) Read(b []byte) (int, error) {
+	if len(b) == 0 || len(b) > maxRawCall {
+		return s.socket.Read(b)
+	}
+
+	n, _, _, err := s.reading.run(b, nil)
+	messagesWritten.Load() // for the race detector
+	return n, s.opError("read", err)
+}
+
+func (s *rawTCP) Write(b []byte) (int, error) {
+	if len(b) > maxRawCall {
+		return s.socket.Write(b)
+	}
+
+	n, err := s.writing.run(b)
+	return n, s.opError("write", err)
+}
+
+// opError returns the error that package net would, by which callers recognize a failure of the network.
+func (s *rawTCP) opError(op string, err error) error {
+	if err == nil || errors.Is(err, io.EOF) {
+		return err
+	}
+
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		err = os.NewSyscallError(op, errno)
+	} else if raw, ok := errors.AsType[*net.OpError](err); ok {
+		err = raw.Err
+	}
+	return &net.OpError{Op: op, Net: "tcp", Source: s.socket.LocalAddr(), Addr: s.socket.RemoteAddr(), Err: err}
+}
 
 // rawRead reads data and control messages from a socket. It is owned by the reading goroutine.
 type rawRead struct {
@@ -58,7 +118,7 @@ func (r *rawRead) run(b, control []byte) (n, controlBytes, flags int, err error)
 func (r *rawRead) receive(fd uintptr) bool {
 	part := unix.Iovec{Base: &r.b[0]}
 	part.SetLen(len(r.b))
-	message := unix.Msghdr{Iov: &part, Control: &r.control[0]}
+	message := unix.Msghdr{Iov: &part, Control: unsafe.SliceData(r.control)}
 	message.SetIovlen(1)
 
 	for {

@@ -77,3 +77,42 @@ func TestRawSyscalls_DeadlinesAndClose(t *testing.T) {
 		t.Errorf("a read while the socket is closed: %v", err)
 	}
 }
+
+// Callers retry a request only if they recognize its error as one of the network.
+func TestRawTCP_ErrorsMatchPackageNet(t *testing.T) {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = l.Close() }()
+
+	near, err := net.DialTCP("tcp", nil, l.Addr().(*net.TCPAddr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	far, err := l.AcceptTCP()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	raw := withRawCalls(near)
+	expect := func(op string, call func([]byte) (int, error), want error) {
+		t.Helper()
+		_, err := call([]byte{0})
+		if e, ok := errors.AsType[*net.OpError](err); !ok || e.Op != op || !errors.Is(err, want) {
+			t.Errorf("got %v, want a failed %s with %v", err, op, want)
+		}
+	}
+
+	_ = near.SetDeadline(time.Now())
+	expect("read", raw.Read, os.ErrDeadlineExceeded)
+	_ = near.SetDeadline(time.Time{})
+
+	_ = far.SetLinger(0)
+	_ = far.Close()
+	expect("read", raw.Read, syscall.ECONNRESET)
+	expect("write", raw.Write, syscall.EPIPE)
+
+	_ = near.Close()
+	expect("read", raw.Read, net.ErrClosed)
+}

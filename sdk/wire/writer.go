@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"io"
 	"math"
 	"net"
 	"slices"
@@ -48,7 +49,7 @@ type frameWriter struct {
 	err       error         // set if a value cannot be converted for the peer
 	addFrames func(*Opaque) // w.addValue, cached to avoid an allocation
 	shared    sharedWriter
-	socket    *fileSocket // the connection, if it can pass descriptors; otherwise nil
+	socket    io.Writer // the connection, with raw system calls if possible
 
 	deadline time.Time
 }
@@ -227,12 +228,7 @@ func (w *frameWriter) flush(nc net.Conn, timeout time.Duration) error {
 		if err := w.extendDeadline(nc, timeout); err != nil {
 			return err
 		}
-		if w.socket != nil {
-			_, err := w.socket.Write(w.out)
-			return err
-		}
-
-		_, err := nc.Write(w.out)
+		_, err := w.socket.Write(w.out)
 		return err
 	}
 

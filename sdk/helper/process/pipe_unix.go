@@ -64,7 +64,6 @@ func (p *OutputPipe) readCounted(b []byte) (n int, err error) {
 type readiness struct {
 	conn  syscall.RawConn
 	poll  func(fd uintptr)
-	files [1]unix.PollFd
 	ready bool
 }
 
@@ -78,11 +77,7 @@ func (p *OutputPipe) isReadable() bool {
 		}
 		r.conn = conn
 
-		r.poll = func(fd uintptr) {
-			r.files[0] = unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
-			n, _ := unix.Poll(r.files[:], 0)
-			r.ready = n > 0 && r.files[0].Revents&unix.POLLIN != 0
-		}
+		r.poll = func(fd uintptr) { r.ready = hasInput(fd) }
 	}
 
 	r.ready = false
