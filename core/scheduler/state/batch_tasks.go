@@ -31,15 +31,6 @@ func (t *task) item() *wire.BatchItem {
 	return t.rare.item
 }
 
-// pipelineScale returns how many times Config.PipelineDuration applies to t. The shortest
-// commands take a millisecond, and workers can report them in groups only if more are waiting.
-func (t *task) pipelineScale() float64 {
-	if t.item() != nil {
-		return 20
-	}
-	return 1
-}
-
 // nextAttempt returns the item for the task's current or next run, counting the runs lost with workers.
 func (r *rareFields) nextAttempt() *wire.BatchItem {
 	item := *r.item

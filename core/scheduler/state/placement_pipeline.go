@@ -10,6 +10,22 @@ import (
 // Pipelining sends short tasks to a worker beyond its slots, so that its threads do not wait for a round trip to the
 // scheduler between tasks. This file sets the limits, and finds the assigned tasks that should not count against them.
 
+// pipelineScale returns how many times Config.PipelineDuration applies to t. Workers exchange commands and Python tasks
+// with other processes in groups of several milliseconds, and the next group must be there when one finishes.
+func (t *task) pipelineScale() float64 {
+	switch {
+	case t.item() != nil:
+		return 20
+	case t.restrictions.runtime == pythonRuntime:
+		return 10
+	}
+	return 1
+}
+
+// maxScaledBytes is the expected size of a thread's pipelined results up to which pipelineScale applies. Larger results
+// cost more in memory than their messages do in time.
+const maxScaledBytes = 1 << 20
+
 // maxPipelinedSeconds returns the longest mean duration for which tasks are pipelined.
 func (p *placement) maxPipelinedSeconds(t *task) float64 {
 	return p.config.PipelineDuration.Seconds() / 2 * t.pipelineScale()
@@ -65,6 +81,11 @@ func (p *placement) fitsPipeline(w *worker, t *task, n, slots int) bool {
 	resultBytes := float64(n+1) * stats.meanBytes
 	work := w.pipelinedSeconds + stats.meanDuration/t.pipelineScale()
 	maxWork := float64(w.nthreads) * p.config.PipelineDuration.Seconds()
+
+	formsGroups := !w.isDaskWorker() && resultBytes <= float64(w.nthreads)*maxScaledBytes
+	if !formsGroups && t.pipelineScale() > 1 {
+		work = max(work, float64(n+1)*stats.meanDuration)
+	}
 	return resultBytes <= float64(p.config.PipelineBytes) && work <= maxWork
 }
 

@@ -204,6 +204,43 @@ func TestPipeline_RespectsDaskSaturation(t *testing.T) {
 	}
 }
 
+func TestPipeline_LongerForPythonGroups(t *testing.T) {
+	for name, c := range map[string]struct {
+		runtimes []string
+		nbytes   int64
+		most     int
+	}{
+		"small results": {[]string{"go", "python"}, 28, 13},
+		"large results": {[]string{"go", "python"}, 300_000, 3},
+		"Dask worker":   {[]string{"python"}, 28, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(t)
+			s.do(AddWorker{Address: "w", Runtimes: c.runtimes, Status: "running"})
+			for i := range 60 {
+				key := fmt.Sprint("x-", i)
+				s.submit(key, wire.TaskDef{Key: wire.StrKey(key), Runtime: "python"})
+			}
+
+			most := 0
+			for s.load("w") > 0 {
+				k, _ := s.m.Processing("w")[0].Str()
+				s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{
+					Key:        wire.StrKey(k),
+					RunID:      s.run("w", k).RunID,
+					Nbytes:     c.nbytes,
+					StartStops: []wire.StartStop{{Action: "compute", Start: 1, Stop: 1.0015}},
+				}})
+				most = max(most, s.load("w"))
+			}
+
+			if most != c.most {
+				t.Errorf("at most %d tasks were at the worker, want %d", most, c.most)
+			}
+		})
+	}
+}
+
 func TestPipeline_Limits(t *testing.T) {
 	tiny := 100 * time.Microsecond
 	for name, c := range map[string]struct {

@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from .contract import Result, RunSpec, ToHost
     from .memory import Heap
 
-SHORT_TASK = 0.002  # maximum seconds that a task may take for others to be queued behind it
-RETURN_DELAY = 0.01  # seconds before unstarted runs are returned, since other threads or workers may be idle
+SHORT_TASK = 0.01  # maximum seconds that a task may take for others to be queued behind it
+RETURN_DELAY = 0.016  # seconds before unstarted runs are returned, since other threads or workers may be idle
 
 CONNECT_DELAY = 0.1  # seconds between connection attempts while this process is out of file descriptors
 

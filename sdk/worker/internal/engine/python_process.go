@@ -31,7 +31,7 @@ const (
 // pythonPrefetch is the number of seconds of work sent to a Python thread in one message.
 // A message costs more than a short task, and tasks that end up waiting longer are
 // returned.
-const pythonPrefetch = 2e-3
+const pythonPrefetch = 8e-3
 
 // reportTimeout limits most of the calls that report a change in the Python process, or forget it.
 const reportTimeout = 5 * time.Second

@@ -39,6 +39,13 @@ func (h *programHost) connectionForRuns(ctx context.Context) (*Connection, error
 		return h.connection(ctx)
 	}
 
+	h.programs.mu.Lock()
+	idle := h.takeIdleLocked()
+	h.programs.mu.Unlock()
+	if idle != nil { // the usual case needs no timer
+		return idle, nil
+	}
+
 	shortCtx, cancel := context.WithTimeoutCause(ctx, h.programs.settings.BlockedAfter/2, errBlocked)
 	defer cancel()
 

@@ -48,9 +48,7 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 	p := h.programs
 
 	p.mu.Lock()
-	if n := len(h.idle); n > 0 {
-		c := h.idle[n-1]
-		h.idle = h.idle[:n-1]
+	if c := h.takeIdleLocked(); c != nil {
 		p.mu.Unlock()
 		return c, nil
 	}
@@ -79,6 +77,18 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 	}
 
 	return nil, err
+}
+
+// takeIdleLocked returns the connection that was used last, or nil if none is idle.
+func (h *programHost) takeIdleLocked() *Connection {
+	n := len(h.idle)
+	if n == 0 {
+		return nil
+	}
+
+	c := h.idle[n-1]
+	h.idle = h.idle[:n-1]
+	return c
 }
 
 // awaitConnection waits for the program host to open a requested connection.

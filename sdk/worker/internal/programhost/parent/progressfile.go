@@ -112,23 +112,40 @@ func RunningKeys(directory string) (keys wire.KeySet) {
 	return keys
 }
 
+// groupPatience divides Settings.BlockedAfter while several runs are pending. They were expected to be short, and the
+// process would have returned them by then unless a task held the GIL.
+const groupPatience = 10
+
 // watchProgress withdraws the pending runs if the program host is slow to respond before
 // stop is called.
 func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func()) {
+	limit := c.programHost.programs.settings.BlockedAfter
 	stopped := false
-	timer := time.AfterFunc(c.programHost.programs.settings.BlockedAfter, func() {
+	isEarly := true
+
+	c.reporting.Lock() // the function must not run before timer is set
+	defer c.reporting.Unlock()
+
+	var timer *time.Timer
+	timer = time.AfterFunc(limit/groupPatience, func() {
 		c.reporting.Lock()
 		defer c.reporting.Unlock()
-		if !stopped && len(c.pending) > 0 {
+
+		switch {
+		case stopped || len(c.pending) == 0:
+		case isEarly && len(c.pending) == 1:
+			isEarly = false
+			timer.Reset(limit - limit/groupPatience)
+		default:
 			c.reclaimRuns(report)
 		}
 	})
 
 	return func() {
-		timer.Stop()
-
 		c.reporting.Lock()
 		defer c.reporting.Unlock()
+
+		timer.Stop()
 		stopped = true
 		c.reported = c.reported[:0]
 		c.setBlocked(false)
@@ -155,6 +172,7 @@ func (c *Connection) reclaimRuns(report func([]programhost.Result)) {
 	}
 
 	c.setBlocked(true) // first, so that the worker does not resend the runs here
+	c.programHost.awaitOutput()
 	report(results)
 }
 
