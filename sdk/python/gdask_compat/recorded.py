@@ -22,6 +22,7 @@ distributed.exceptions
 distributed.metrics
 distributed.node
 distributed.protocol
+distributed.protocol.compression
 distributed.protocol.core
 distributed.protocol.pickle
 distributed.protocol.serialize
@@ -51,22 +52,22 @@ distributed.worker_state_machine
 
 # The first release with each checksum of those modules.
 CHECKSUMS = {
-    "bacb75d61001b03a912fb64bdccd47f7": "2025.4.0",
-    "7e48c5ee50a74aa0cc613d822a5d5d03": "2025.4.1",
-    "6bc4b7bc61899e97770f3a4fe0a7df73": "2025.5.0",
-    "8e917ac8cc9085883cfc2c1c15ef73b6": "2025.7.0",
-    "36c01349d8af5fac9a149cb8ad872504": "2025.9.0",
-    "521520125e9ec84565b6834aa6b12a4e": "2025.9.1",
-    "0479191f41c48eaa40969dfb2bd7b835": "2025.10.0",
-    "932f27ee308478edb16c7128e48025b8": "2025.11.0",
-    "d0fc8c29335b81bfa57c2e408dc67441": "2025.12.0",
-    "e2270a0b2d432c96354ed24382f07111": "2026.1.0",
-    "50686e0ee9e573d85ff2232c228bc266": "2026.1.2",
-    "f2f2e510266d68ea3b4d8a437e0569ea": "2026.3.0",
-    "03b1e4aac2fbfaf02f4750c1eb4a3357": "2026.6.0",
-    "b34ee3ac9d29c644385fe3b768a378f1": "2026.7.0",
-    "314e541008b07d4f15ad8698c29d8396": "2026.8.0",
-    "dd6459e0567cf30dce0138c852b9a2da": "2026.11.0",
+    "b0fe0702130a3171346be631d146e03d": "2025.4.0",
+    "a181928b3de52aaeb3a75062e777c733": "2025.4.1",
+    "78c6b1d67249d5612a6e169d949b66ba": "2025.5.0",
+    "170ba49c20c794815e4e4e48f0260740": "2025.7.0",
+    "ba620f5671ff87de5254c6906c248933": "2025.9.0",
+    "daf9c35cdef83b7eb1a6d5b1498efed2": "2025.9.1",
+    "d0d14ae1e975bf14c385629bb6485990": "2025.10.0",
+    "fba72c6b6212c84c57833d7c22c09bc1": "2025.11.0",
+    "6d831e62016ba67d4d9570582f5aa089": "2025.12.0",
+    "0fe7a014614abe3b24aca2ef111aa9e6": "2026.1.0",
+    "b7c621da601468e767b33c54fb373543": "2026.1.2",
+    "577ca44bf2a2e16c96bba7e0c2380931": "2026.3.0",
+    "289a490ca0a558bf56dcc7d8dd0094e1": "2026.6.0",
+    "2da7ed47e8f8581d41599cc164383645": "2026.7.0",
+    "311a66df42a5d80623fc6649f74ccd6a": "2026.8.0",
+    "9a5e7ab5778d5845627dc0e645c449e7": "2026.11.0",
 }
 
 # The methods that each part overrides: those that it replaces, and those that it always calls.
@@ -147,6 +148,7 @@ distributed.batched.BatchedSend.start bc066a563f 2025.4.0
 distributed.batched.logger 90a3d251ad 2025.4.0
 distributed.client.ALL_COMPLETED 88f7ad0f12 2025.4.0
 distributed.client.Client._cancel fd3cdfed01 2025.4.0
+distributed.client.Client._dec_ref 438821ab28 2025.4.0
 distributed.client.Client._ensure_connected 6dd422f33f 2025.4.0
 distributed.client.Client._expand_key 1287a33ce7 2025.4.0
 distributed.client.Client._gather b1ac8b67f8 2025.4.0
@@ -155,8 +157,11 @@ distributed.client.Client._graph_to_futures f79b0cc41e 2025.4.0
 distributed.client.Client._handle_report 7a5d7a84d4 2025.4.0
 distributed.client.Client._is_finalizing b0f07b6e19 2025.4.0
 distributed.client.Client._reconnect 959afb4a8c 2025.4.0
+distributed.client.Client._release_key 3e2032243a 2025.4.0
 distributed.client.Client._retry a2e506a0df 2025.4.0
 distributed.client.Client._send_to_scheduler 767d8922f2 2025.4.0
+distributed.client.Client.map 3788c8ff5f 2025.4.0
+distributed.client.Client.map f69d9ebbe2 2025.12.0
 distributed.client.Client.submit 01f29db4d7 2026.6.0
 distributed.client.Client.submit 536db95400 2025.5.0
 distributed.client.Client.submit a20ada66b5 2025.4.0
@@ -182,6 +187,15 @@ distributed.client.FutureState.reset ec2ca3f32b 2025.4.0
 distributed.client.FutureState.retry d015f0366b 2025.4.0
 distributed.client.FutureState.set_error d81c4aa451 2025.4.0
 distributed.client.FutureState.wait 666e028ec3 2025.4.0
+distributed.client._MapExpr f230c8c684 2025.4.0
+distributed.client._MapExpr._defaults 4f8ce1db36 2025.4.0
+distributed.client._MapExpr._layer 1fbd767b1b 2025.4.0
+distributed.client._MapExpr._layer 5acce36ab9 2025.5.0
+distributed.client._MapExpr._meta b7dfe78c9d 2025.4.0
+distributed.client._MapExpr._parameters fa6592f967 2025.4.0
+distributed.client._MapExpr.deterministic_token 48c71fdfbc 2025.4.0
+distributed.client._MapExpr.keys 1985b99eb2 2025.4.0
+distributed.client._MapExpr.keys ec367f6e85 2026.6.0
 distributed.client._current_client de98fc974a 2025.4.0
 distributed.client._get_global_client f15fa6741b 2025.4.0
 distributed.client._global_clients bb1dccae9d 2025.4.0
@@ -235,12 +249,22 @@ distributed.metrics.process_time fc8d8e5a2d 2025.4.0
 distributed.metrics.thread_time 427d190b1b 2025.4.0
 distributed.metrics.time e08c9b227d 2025.4.0
 distributed.node.ServerNode.service_ports 13b73935ea 2025.4.0
+distributed.protocol.compression.byte_sample ba65a81534 2025.4.0
+distributed.protocol.compression.compressions fe6f3b8e66 2025.4.0
+distributed.protocol.compression.maybe_compress b7459e85f4 2025.4.0
+distributed.protocol.core.dumps 3a80468ffe 2025.4.0
+distributed.protocol.core.logger 90a3d251ad 2025.4.0
 distributed.protocol.pickle.HIGHEST_PROTOCOL a335a3a976 2025.4.0
 distributed.protocol.pickle._always_use_pickle_for 6ac4e8dcad 2025.7.0
 distributed.protocol.pickle._always_use_pickle_for 795832ea3e 2025.4.0
 distributed.protocol.pickle.dumps e4f3ede8cd 2025.4.0
 distributed.protocol.pickle.logger 90a3d251ad 2025.4.0
 distributed.protocol.serialize._is_dumpable f6ef221720 2025.4.0
+distributed.protocol.serialize._is_msgpack_serializable 3271becbd8 2025.4.0
+distributed.protocol.serialize.serialize_and_split b8bca3f160 2025.4.0
+distributed.protocol.utils.BIG_BYTES_SHARD_SIZE 2053bb349a 2025.4.0
+distributed.protocol.utils.frame_split_size 4557d91339 2025.4.0
+distributed.protocol.utils.pack_frames_prelude 204328e205 2025.4.0
 distributed.queues.Queue._verify_running 11306bd432 2025.4.0
 distributed.queues.Queue.client 45e51eec6d 2025.4.0
 distributed.queues.Queue.close 2f5fd00e9b 2025.4.0

@@ -75,7 +75,7 @@ PARTS = {
         needs=("client startup",),
         essential=True,
         replaces="""
-        distributed.client.Client: _cancel _graph_to_futures _reconnect _retry _send_to_scheduler
+        distributed.client.Client: _cancel _dec_ref _graph_to_futures _reconnect _retry _send_to_scheduler
         distributed.queues.Queue: close
         distributed.variable.Variable: delete
         """,
@@ -106,12 +106,14 @@ PARTS = {
         distributed.comm.tcp.TCP: read(deserializers) write(msg, serializers, on_error) stream
         distributed.comm.utils: from_frames(frames, deserialize, deserializers, allow_offload) to_frames(msg, allow_offload, **kwargs)
         distributed.protocol.core: dumps(msg, serializers, on_error, context, frame_split_size) loads(frames, deserialize, deserializers)
-        distributed.protocol.utils: host_array(n) pack_frames_prelude(frames) unpack_frames(b, remainder, partial)
+        distributed.protocol.serialize: Pickled
+        distributed.protocol.utils: host_array(n) unpack_frames(b, remainder, partial)
         distributed.utils: nbytes
         """,
         replaces="""
         distributed.comm.tcp.TCP: read write
         distributed.comm.utils: from_frames to_frames
+        distributed.protocol.core: dumps
         """,
     ),
     "short calls": Part(
@@ -120,6 +122,7 @@ PARTS = {
         dask._task_spec: parse_input(obj)
         dask._task_spec.Task: __init__(key, func, *args, _data_producer, _dependencies?, **kwargs)
         distributed.batched.BatchedSend: comm please_stop
+        distributed.client: _MapExpr
         distributed.client.Client: _deserializers _handle_report()
         distributed.client.Future: _client
         distributed.protocol.pickle: dumps(x, buffer_callback, protocol)
@@ -129,8 +132,8 @@ PARTS = {
         replaces="""
         dask._task_spec.Task: __init__ __getstate__ __setstate__
         distributed.batched: BatchedSend
-        distributed.client: FutureState
-        distributed.client.Client: submit _gather _handle_report
+        distributed.client: FutureState _MapExpr
+        distributed.client.Client: map submit _gather _handle_report
         distributed.protocol.pickle: dumps
         """,
     ),
@@ -218,6 +221,7 @@ PARTS = {
     "python workers": Part(
         "clusters start Dask's workers, which are slower, and run neither sent code nor commands",
         """
+        dask._task_spec: Task
         distributed.comm: get_address_host
         distributed.comm.addressing: get_address_host_port
         distributed.comm.core: Comm CommClosedError connect

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import io
 import pickle
+import sys
 import types
 from collections.abc import Callable
 from contextlib import suppress
@@ -41,6 +42,8 @@ class TaskPickler:
         # Dask honors registered modules only if something else in the graph needs cloudpickle.
         self.everything_by_value = bool(cloudpickle.list_registry_pickle_by_value())
         self._definitions: dict[int, tuple[Any, Definition | None]] = {}  # holds each object so that its id is not reused
+        self._last_function: Any = None  # of the latest call with plain arguments, for which _last is
+        self._last: tuple[PlainCalls, Any, Definition | None]
 
     def dumps(self, node: GraphNode) -> tuple[bytes, list[Any], Definition | None]:
         """Return the pickle of a task, its out-of-band buffers, and the definition that it embeds."""
@@ -66,8 +69,12 @@ class TaskPickler:
         value: Any = node
         if type(node) is Task and not node.data_producer:
             if type(node.func) is types.FunctionType and not node.kwargs and PLAIN.issuperset(map(type, node.args)):
-                definition = self._define(node.func)
-                return pickle.dumps(Call(node.key, Loaded(definition.data) if definition else node.func, node.args, {}), 5), definition
+                if node.func is not self._last_function:
+                    definition = self._define(node.func)
+                    self._last = PlainCalls(), Loaded(definition.data) if definition else node.func, definition
+                    self._last_function = node.func
+                calls, function, definition = self._last
+                return calls.dumps(node.key, function, node.args), definition
             value = Call(node.key, node.func, node.args, node.kwargs)
 
         file = io.BytesIO()
@@ -158,3 +165,45 @@ class Call:
         if self.kwargs:
             return functools.partial(Task, self.key, self.function, *self.args, **self.kwargs), ()
         return Task, (self.key, self.function, *self.args)
+
+
+class PlainCalls:
+    """Pickles calls of one function with PLAIN arguments, by inserting the function's opcodes into the pickle of a tuple.
+
+    The bytes are those of a pickled `Call`, for which the pickler would look up Task and the function every time.
+    """
+
+    def __init__(self) -> None:
+        self._is_first = True  # a single call does not pay for finding the opcodes
+        self._function = b""
+
+    def dumps(self, key: Any, function: Any, args: tuple[Any, ...]) -> bytes:
+        """Return the pickle of a call. The function must be the same every time."""
+        if not self._is_first and type(key) is str and key.isascii() and len(key) < 256 and _can_insert(key, args):
+            self._function = self._function or pickle.dumps(Call("", function, (), {}), 5)[_FUNCTION_START:_FUNCTION_END]
+            data = pickle.dumps((key, None, *args), 5)
+            if len(data) + len(self._function) < _ONE_FRAME:
+                placeholder = _FRAME_HEADER + len(key) + (3 if len(args) < 2 else 4)  # a longer tuple begins with a mark
+                frame = b"".join((_TASK, data[_FRAME_HEADER:placeholder], self._function, data[placeholder + 1 : -1], _APPLY))
+                return data[:3] + len(frame).to_bytes(8, "little") + frame
+
+        self._is_first = False
+        return pickle.dumps(Call(key, function, args, {}), 5)
+
+
+_FRAME_HEADER = 11  # bytes: the protocol, the opcode and the size
+_ONE_FRAME = 60_000  # bytes; the pickler begins another frame after 64 KiB
+_TASK = pickle.dumps(Task, 5)[_FRAME_HEADER:-1]
+_APPLY = pickle.REDUCE + pickle.MEMOIZE + pickle.STOP
+_FUNCTION_START = _FRAME_HEADER + len(_TASK) + 3  # behind an empty key
+_FUNCTION_END = -len(pickle.TUPLE2 + pickle.MEMOIZE + _APPLY)
+_NUMBERS = frozenset([int, float, bool, type(None)])
+
+
+def _can_insert(key: str, args: tuple[Any, ...]) -> bool:
+    """Return whether the arguments are small, and none refers to the memo, whose positions the function's opcodes would change."""
+    if _NUMBERS.issuperset(map(type, args)):
+        return True
+    if sum(map(sys.getsizeof, args)) > _ONE_FRAME:  # they would be pickled twice
+        return False
+    return complex not in map(type, args) and len({id(key), *map(id, args)}) == 1 + len(args)

@@ -78,7 +78,7 @@ class Input(io.RawIOBase):
         for level, kind, data in control:
             if (level, kind) == (socket.SOL_SOCKET, socket.SCM_RIGHTS):
                 self.files.extend(array.array("i", data))
-        if flags & socket.MSG_CTRUNC:  # this process cannot open so many
+        if flags & TRUNCATED:  # this process cannot open so many
             self.files.append(None)
         return n
 
@@ -88,6 +88,7 @@ class Input(io.RawIOBase):
 
 
 CONTROL_BYTES = socket.CMSG_SPACE(4 * MOST_FILES)
+TRUNCATED = int(socket.MSG_CTRUNC)  # operations on the enum are slow
 FLAGS = getattr(socket, "MSG_CMSG_CLOEXEC", 0)
 
 
@@ -166,6 +167,11 @@ class Connection:
         self.send_encoded(e)
 
     def send_encoded(self, e: MessageEncoder) -> None:
+        if not e.frames and len(e.out) < SOCKET_BUFFER:  # as for the results of short calls
+            with self.sending:
+                self.socket.sendall(struct.pack("<3Q", 16 + len(e.out), 1, len(e.out)) + e.out)
+            return
+
         parts: list = [e.out]
         lengths, files = [len(e.out)], array.array("i")
         shares = self.shares_memory and time.monotonic() >= self.paused_until

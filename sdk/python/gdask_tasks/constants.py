@@ -11,15 +11,14 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Any
 
+from . import definitions
+from .definitions import PROTOCOL, REMEMBER
+
 MARK = b"\x80\x05\x8c\x05gdask0J"  # followed by the size of the constants and a POP opcode
 START = len(MARK) + 5
 
 MAX_CACHE_ENTRIES = 128  # pickles
 MAX_CACHED_SIZE = 128 << 10  # bytes
-
-# The unpickler accepts any object as a buffer, which is the only fast way to fill its memo.
-PROTOCOL = b"\x80\x05"
-REMEMBER = pickle.NEXT_BUFFER + pickle.MEMOIZE + pickle.POP
 
 
 class Constants(pickle.Unpickler):
@@ -59,7 +58,7 @@ def _cached(data: bytes) -> list[Constants]:
 def loads(data: bytes, buffers: Sequence[Any] = ()) -> Any:
     """Return what pickle.loads returns."""
     if not data.startswith(MARK) or (size := int.from_bytes(data[len(MARK) : START - 1], "little")) > MAX_CACHED_SIZE:
-        return pickle.loads(data, buffers=buffers)
+        return definitions.loads(data, buffers)
     pickled = data[START : START + size]
     entry = _cached(pickled)
     if not entry[0].is_current():

@@ -6,6 +6,7 @@ import asyncio
 import atexit
 import concurrent.futures
 import functools
+import inspect
 import itertools
 import logging
 import os
@@ -13,6 +14,7 @@ import queue
 import sys
 import threading
 import time
+import types
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -54,6 +56,14 @@ FORWARDED = ("forward", "plugin-add", "plugin-remove")  # requests whose body is
 COMPARISONS = {"encodes": comparing.encodes, "matches": comparing.matches}  # requests whose body is an encoded value
 
 MAX_CANCELLED = 10_000  # limit on remembered runs that were cancelled before they arrived
+
+
+def is_coroutine(task: Any) -> bool:
+    """Return `task.is_coro`, which takes longer than a short call."""
+    function = getattr(task, "func", None)
+    if type(function) is types.FunctionType and not function.__dict__ and not function.__code__.co_flags & inspect.CO_COROUTINE:
+        return False
+    return getattr(task, "is_coro", False)
 
 
 class Process:
@@ -313,8 +323,9 @@ class Process:
         """Return runs to the worker when they have waited too long behind others in their batch."""
         while True:
             thread, group, deadline = self.groups.get()
-            time.sleep(max(0.0, deadline - time.monotonic()))
-            thread.return_unstarted(group)
+            if group == thread.group:  # each sleep ends by taking the GIL from a task
+                time.sleep(max(0.0, deadline - time.monotonic()))
+                thread.return_unstarted(group)
 
     def stop(self, grace: float) -> None:
         """Exit once no tasks are running, or after `grace` seconds."""
@@ -459,7 +470,7 @@ class Process:
             return self.execute(run, task, inputs, annotations)
 
     def execute(self, run: Run, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any] | None) -> Any:
-        if getattr(task, "is_coro", False):
+        if is_coroutine(task):
             taskworker.ensure_worker()
             return asyncio.run_coroutine_threadsafe(self.execute_async(run, task, inputs), self.event_loop()).result()
         if annotations and annotations.get("executor", "default") != "default":

@@ -72,7 +72,7 @@ def describe(run: Run, value: Any, start: int, memory_target: float) -> Result:
     else:
         result["kept"] = True
 
-    if result["nbytes"] <= LARGEST and pickles_wholly(value):
+    if result["nbytes"] <= LARGEST and ("value" in result or pickles_wholly(value)):
         result["pickled"] = pickle.dumps(value, 5)
     return result
 

@@ -278,7 +278,7 @@ class Connection:
             is_first = session.link.connection not in sent
             if is_first:
                 sent[session.link.connection] = self._lives.send_generation()
-                self._speedups.flush_now()
+                self._speedups.flush()
 
             generation = sent[session.link.connection]
             if until_saved and session.has_journal() and not session.is_saved(generation):

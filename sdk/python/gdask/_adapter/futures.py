@@ -3,13 +3,31 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import distributed
 from distributed.client import FutureState
 from distributed.utils import wait_for
+
+
+class _Flag:
+    """Replaces a state's asyncio.Event, which takes 700 bytes. Nothing waits for it, because it is not thread-safe."""
+
+    __slots__ = ("_value",)
+
+    def __init__(self) -> None:
+        self._value = False
+
+    def set(self) -> None:
+        self._value = True
+
+    def clear(self) -> None:
+        self._value = False
+
+    def is_set(self) -> bool:
+        return self._value
 
 
 class State(FutureState):
@@ -18,14 +36,13 @@ class State(FutureState):
     Any thread may mark the task as done.
     """
 
-    __slots__ = ("_callbacks", "_flush", "futures", "generation", "has_spec", "parent", "small_result")
+    __slots__ = ("_callbacks", "futures", "generation", "has_spec", "parent", "small_result")
 
-    def __init__(self, key: Any, flush: Callable[[], None], generation: int, has_spec: bool) -> None:
+    def __init__(self, key: Any, generation: int, has_spec: bool) -> None:
         super().__init__(key)
         self.generation = generation  # of the submission that created it
         self.futures = 0  # number of unreleased futures whose `counted_in` is this state
-        self._flush = flush  # sends the submission, if the stream is still batching it
-        self._event: Any = asyncio.Event()
+        self._event: Any = _Flag()
         self.small_result: bytes | None = None  # kept pickled so that each caller gets a separate copy
         self.has_spec = has_spec  # the task was submitted with submit_runtime
         self.parent: Any = None  # the key of the task that has submitted it, unless it was submitted again
@@ -58,32 +75,28 @@ class State(FutureState):
             with suppress(ValueError):
                 self._callbacks.remove(callback)
 
-    @contextmanager
-    def calling(self, callback: Callable[[State], None]) -> Iterator[None]:
-        """Register a `when_done` callback for the duration of a with block."""
-        self.when_done(callback)
-        try:
-            yield
-        finally:
-            self.remove_callback(callback)
-
     def _run_callbacks(self) -> None:
         while self._callbacks:
-            with suppress(IndexError):  # another thread ran the last callback
-                self._callbacks.pop()(self)
+            try:
+                callback = self._callbacks.pop()
+            except IndexError:  # another thread ran the last callback
+                return
+            callback(self)
 
     async def wait(self, timeout: Any = None) -> None:
         """Wait until the task is done."""
         if not self.done():
-            self._flush()
             loop = asyncio.get_running_loop()
             completion = loop.create_future()
 
             def notify(_: State) -> None:
                 in_loop(loop, set_result, completion)
 
-            with self.calling(notify):
+            try:
+                self.when_done(notify)
                 await wait_for(completion, timeout)
+            finally:
+                self.remove_callback(notify)
 
 
 def in_loop(loop: asyncio.AbstractEventLoop, function: Callable[..., None], *args: Any) -> None:

@@ -23,6 +23,8 @@ RELEASE_DELAY = 0.01  # seconds to batch releases, which no caller waits for; Da
 BLOCKED_LOOP_TIMEOUT = 1  # seconds for which a submission waits for releases on the event loop
 DISCONNECTED = "The task was cancelled or its data was lost while this client was disconnected from the scheduler"
 
+_BUILTIN_TYPES = {pickle.dumps(kind, 5): kind for kind in (int, float, bool, str, bytes, tuple, list, dict, type(None))}
+
 
 class Lives:
     """Maintains `Client.futures`. Any thread may submit and release; Dask's reentrant _refcount_lock orders them."""
@@ -80,14 +82,13 @@ class Lives:
             states.update(self._hidden)
             self._hidden.clear()
 
-        flush = self._speedups.flush_now
         for key in keys:
             if key in states:
                 self.end_if_cancelled(key)
 
             state = states.get(key)
             if state is None:
-                states[key] = State(key, flush, generation, has_spec)
+                states[key] = State(key, generation, has_spec)
                 continue
 
             self._comparison.reuse()
@@ -98,7 +99,7 @@ class Lives:
                 if state.done():  # the scheduler reports the outcome again if it still holds
                     state.small_result = None
                     state.retry()
-        return {key: self.new_future(key) for key in keys}
+        return dict(zip(keys, map(self.new_future, keys)))
 
     def new_future(self, key: Any) -> Future:
         """Return another future for a key's current life. The caller must hold the lock."""
@@ -139,7 +140,7 @@ class Lives:
             unshared = [key for key in keys if client.refcount.get(key, 0) == futures]
             if unshared and client.status in ("running", "connecting"):
                 self._withdraw({"op": "client-releases-keys", "keys": unshared, "client": client.id, "gdask_interrupt": True}, None, None)
-        self._speedups.flush_now()
+        self._speedups.flush()
 
     def interrupt_nested(self, parent: Key, condition: Callable[[], bool]) -> None:
         """Stop the unfinished tasks that a task has submitted and that nobody else wants, if a condition holds."""
@@ -269,17 +270,33 @@ class Lives:
             return
 
         client = self._client
+        unwanted: list[Key] = []
         with client._refcount_lock:  # a key leaves the queue and `futures` in one step, as seen by threads that submit
-            while self._released:
-                key, restarts, state = self._released.popleft()
-                if restarts != client.generation:  # a restart has reset the reference counts
-                    continue
+            try:
+                self._drop_references(unwanted)
+            finally:  # after Ctrl-C, the scheduler would otherwise keep the results until the client closes
+                if unwanted and client.status != "closed":
+                    client._send_to_scheduler({"op": "client-releases-keys", "keys": unwanted, "client": client.id})
 
-                if state is None:
-                    client._dec_ref(key)
-                elif state.futures > 0:  # otherwise _end has released it
-                    state.futures -= 1
-                    client._dec_ref(key)
+    def _drop_references(self, unwanted: list[Key]) -> None:
+        """Like Dask's _dec_ref for each pending release, but collect the keys instead of sending a message for each."""
+        client = self._client
+        counts = client.refcount
+        while self._released:
+            key, restarts, counted_in = self._released.popleft()
+            if restarts != client.generation:  # a restart has reset the reference counts
+                continue
+            if counted_in is not None:
+                if counted_in.futures == 0:  # _end has released it
+                    continue
+                counted_in.futures -= 1
+
+            counts[key] -= 1
+            if counts[key] == 0:
+                del counts[key]
+                unwanted.append(key)
+                if state := client.futures.pop(key, None):
+                    state.cancel()
 
     # Reports. These do not call Dask's handlers, which would look up the key again, and might find a later state.
 
@@ -330,6 +347,6 @@ class Lives:
 
 def _unpickled_type(pickled: Any) -> Any:
     try:
-        return pickle.loads(pickled)
+        return _BUILTIN_TYPES.get(pickled) or pickle.loads(pickled)
     except Exception:  # a worker sends the name of a type that it cannot pickle
         return None

@@ -20,13 +20,14 @@ class Speedups:
         return False
 
     def flush(self) -> None:
-        """Send the messages that the stream is batching."""
-
-    def flush_now(self) -> None:
-        """Like `flush`, for a caller that is about to block."""
+        """Send the releases that the stream is holding."""
 
     def submit(self, func: Any, args: tuple[Any, ...], options: dict[str, Any]) -> Future | None:
         """Submit a call, or return None to leave it to Dask."""
+        return None
+
+    def map(self, func: Any, iterables: tuple[Any, ...], options: dict[str, Any]) -> list[Future] | None:
+        """Submit a call for each element, or return None to leave that to Dask."""
         return None
 
     def key_of(self, func: Any, args: tuple[Any, ...], keywords: dict[str, Any]) -> str | None:

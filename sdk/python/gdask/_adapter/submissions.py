@@ -115,6 +115,8 @@ class Submissions:
         taskoptions.notice(args[0] if args else options.get("func"))
         self._code.follow_edits()
         with _gc_paused(), keysalt.using(self._code.salt):
+            if args and self._session.capabilities.takes_tasks and (futures := self._speedups.map(args[0], args[1:], options)):
+                return futures
             return dask_map(*args, **options)
 
     def persist(self, dask_persist: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
@@ -152,12 +154,8 @@ class Submissions:
 
             self._code.follow_edits()  # only now, since it may change the salt from which the expression derives its keys
             graph, renamed = self._without_earlier_keys(graph, keys)
-            shares = self._session.capabilities.shared_parts
-            repeats = self._session.capabilities.repeated_frames
             try:
-                encoded, large = tasks.encode(graph, annotations, actors, shares, repeats, self._speedups.pickle_of)
-                if self._has_new_policy or self._client._scheduler_identity.get("gdask_admission"):
-                    tasks.add_steps(graph, encoded)
+                encoded, large = self.encode(graph, annotations, actors)
             except Exception as error:
                 return self._fail_graph(expr, keys, error)
             if large > large_graph_threshold():
@@ -168,6 +166,15 @@ class Submissions:
             self.interrupts.note_submitted(wanted, graph.nodes)  # first, since a task can start before send_tasks returns
             futures = self.send_tasks(self._speedups.lend(message, large))
             return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
+
+    def encode(self, graph: graphs.Graph, annotations: Mapping[str, Any], actors: Collection[Any]) -> tuple[list[dict[str, Any]], int]:
+        """Encode a graph for this scheduler. See `tasks.encode`."""
+        shares = self._session.capabilities.shared_parts
+        repeats = self._session.capabilities.repeated_frames
+        encoded, large = tasks.encode(graph, annotations, actors, shares, repeats, self._speedups.pickle_of)
+        if self._has_new_policy or self._client._scheduler_identity.get("gdask_admission"):
+            tasks.add_steps(graph, encoded)
+        return encoded, large
 
     def _without_earlier_keys(self, graph: graphs.Graph, keys: list[Any]) -> tuple[graphs.Graph, dict[Any, Any]]:
         """Rename the tasks whose keys the program has used with earlier code, and return their new keys."""
@@ -224,7 +231,7 @@ class Submissions:
     def sync(self, dask_sync: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Run a coroutine function on the event loop, after sending pending releases."""
         self._lives.release_now()
-        self._speedups.flush_now()
+        self._speedups.flush()
 
         # The loop holds Dask's arguments until after the caller wakes up. Futures among them would
         # outlive the call, and an identical next call would get their results.

@@ -45,9 +45,9 @@ FIELDS: dict[str, tuple[str, Callable[[Any], Any]]] = {
 }
 
 
-def message(tasks: list[dict[str, Any]], keys: list[Any], fifo_timeout: Any = 0, **pickled: Any) -> dict[str, Any]:
+def message(tasks: list[dict[str, Any]], keys: Collection[Any], fifo_timeout: Any = 0, **pickled: Any) -> dict[str, Any]:
     """Return the message that submits encoded tasks. `pickled` holds optional fields of Dask's message."""
-    submitting = getattr(thread_state, "key", None)
+    submitting = thread_state.__dict__.get("key")  # getattr would raise and catch an error
     result = {"op": "update-graph", "gdask_tasks": tasks, "keys": keys, "submitting_task": submitting, "fifo_timeout": fifo_timeout}
     if pickled:
         result.update((name, ToPickle(value)) for name, value in pickled.items() if value)
@@ -131,14 +131,19 @@ def check_keys(keys: list[Any]) -> None:
             _encodable_key(key)
 
 
-def _make_sendable(tasks: list[dict[str, Any]]) -> None:
-    size = _encoded_size([(task["key"], task.get("dependencies")) for task in tasks])
-    if size and (size := size + TASK_OVERHEAD * len(tasks)) > MAX_GRAPH_SIZE:
+def check_size(count: int, key_size: int) -> None:
+    """Raise ValueError if the scheduler would reject a graph of `count` tasks, whose keys and dependencies take `key_size` bytes."""
+    if (size := key_size + TASK_OVERHEAD * count) > MAX_GRAPH_SIZE:
         raise ValueError(
-            f"the graph's {len(tasks):,} tasks need about {format_bytes(size)} for keys and dependencies, and the limit is "
+            f"the graph's {count:,} tasks need about {format_bytes(size)} for keys and dependencies, and the limit is "
             f"{format_bytes(MAX_GRAPH_SIZE)}; use larger chunks, or persist the graph in parts")
 
-    if size is None:
+
+def _make_sendable(tasks: list[dict[str, Any]]) -> None:
+    size = _encoded_size([(task["key"], task.get("dependencies")) for task in tasks])
+    if size is not None:
+        check_size(len(tasks), size)
+    else:
         for task in tasks:
             task["key"] = _encodable_key(task["key"])
             task["dependencies"] = [_encodable_key(key) for key in task.get("dependencies", ())]

@@ -18,15 +18,19 @@ from typing import Any, NamedTuple
 from distributed.comm.core import Comm, CommClosedError
 from distributed.comm.tcp import TCP
 from distributed.comm.utils import from_frames, to_frames
-from distributed.protocol.core import dumps, loads
-from distributed.protocol.utils import host_array, pack_frames_prelude, unpack_frames
+from distributed.protocol.core import loads
+from distributed.protocol.utils import host_array, unpack_frames
 from distributed.utils import nbytes
 
 from gdask._adapter import forks
 from gdask._fast.ownedlock import OwnedLock
+from gdask._fast.writing import Encoder, Socket, with_lengths
 
 CHUNK = 2**16  # bytes per recv call; larger frames are received directly into their final buffer
 MAX_WAIT = 86400  # seconds for which a thread waits for a message; poll accepts at most 24 days
+BURST = 8  # messages in a row, after which the program is probably submitting in a loop
+BURST_GAP = 0.002  # seconds between two messages that end a burst
+MAX_WRITE_TIME = 0.1  # seconds after which a thread leaves the rest of its message to the event loop
 NOT_READY = (BlockingIOError, InterruptedError)
 
 
@@ -62,10 +66,19 @@ class DirectTCP(Comm):
         stream: Any = comm.stream
         read = stream.read_bytes(sys.maxsize, partial=True)  # data still in Tornado's read buffer
         self._bytes = bytearray(read.result() if read.done() else b"")
-        self._socket: socket.socket = stream.socket.dup()
+        self._socket = Socket(fileno=os.dup(stream.socket.fileno()))
+        self._socket.setblocking(False)
+        self._encoder = Encoder(self._context())
         comm.abort()  # closes only the original file descriptor
 
         self._loop = asyncio.get_running_loop()
+        self._loop_thread = threading.get_ident()
+        self.handle: Callable[[Any], bool] | None = None  # like the argument of receive_until, for the event loop's reads
+
+        self._writes = 0  # length of the current burst
+        self._written_at = 0.0
+        self._can_cork = self._socket.family != socket.AF_UNIX  # a comm plugin's socket cannot; also False while it is corked
+
         self._closed = False
         self._incoming: deque[Any] = deque()  # received messages, as frames or Decoded
         # Held while taking from _incoming, so messages are handled in order. Only its holder can release an RLock.
@@ -146,21 +159,56 @@ class DirectTCP(Comm):
         return sum(map(nbytes, frames))
 
     def write_now(self, message: Any) -> list[Any]:
-        """Write as much of a message as possible without blocking, and return the rest.
+        """Write as much of a message as the scheduler takes promptly, and return the rest.
 
         Any thread may call this, but calls must not overlap.
         """
-        parts = with_lengths(dumps(message, on_error="raise", context=self._context()))
+        now = time.monotonic()
+        self._writes = self._writes + 1 if now - self._written_at < BURST_GAP else 1
+        self._written_at = now
+        if self._writes >= BURST and self._can_cork:
+            self._cork()
+
+        parts = self._encoder.encode(message)
+        deadline = time.monotonic() + MAX_WRITE_TIME
         while parts:
-            try:
-                written = self._socket.send(parts[0])
-            except NOT_READY:
+            written = self._socket.send_some(parts[0])
+            if written == len(parts[0]):
+                del parts[0]
+                continue
+
+            parts[0] = memoryview(parts[0])[written:]
+            if not self._wait_for_room(deadline):
                 break
-            if written < nbytes(parts[0]):
-                parts[0] = memoryview(parts[0])[written:]
-                break
-            del parts[0]
         return parts
+
+    def _cork(self) -> None:
+        """Have the kernel combine messages until the program lets the event loop run.
+
+        Unlike a buffer in this process, the kernel's is also sent while the program holds the GIL, after 200 ms.
+        """
+        self._can_cork = False
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, True)
+        self._loop.call_soon_threadsafe(self._uncork)
+
+    def _uncork(self) -> None:
+        if not self._closed:
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, False)
+            self._can_cork = True
+
+    def end_burst(self) -> None:
+        """Record that the program waits for the scheduler, so that its next messages are sent immediately."""
+        self._writes = 0
+
+    def _wait_for_room(self, deadline: float) -> bool:
+        # What is left to the event loop waits for as long as the program holds the GIL.
+        seconds = deadline - time.monotonic()
+        if seconds <= 0 or threading.get_ident() == self._loop_thread:
+            return False
+
+        poll = select.poll()
+        poll.register(self._socket, select.POLLOUT)
+        return bool(poll.poll(seconds * 1000))
 
     async def write_rest(self, parts: list[Any]) -> None:
         """Write the remaining parts returned by `write_now`."""
@@ -199,6 +247,8 @@ class DirectTCP(Comm):
         try:
             if self._receiving.acquire(owner):
                 self._receive()
+                if self.handle:
+                    self._hand_over(self.handle)
                 self._receiving.release(owner)
                 if self._incoming:
                     self._wake_reader()
@@ -282,6 +332,7 @@ class DirectTCP(Comm):
 
     def _receive_in_thread(self, done: Callable[[], bool], handle: Callable[[Any], bool], deadline: float | None) -> None:
         self._receiver = threading.get_ident()
+        self.end_burst()
         if not self._closed:
             self._readiness.modify(self._socket, 0)
 
@@ -297,6 +348,8 @@ class DirectTCP(Comm):
                 if not self._receive():
                     return
                 self._hand_over(handle)
+                if self._incoming:
+                    self._loop.call_soon_threadsafe(self._wake_reader)
 
     def _stop_receiving(self, owner: object) -> None:
         """Give the socket back to the event loop. This may be repeated, wherever an earlier call was interrupted."""
@@ -327,25 +380,11 @@ class DirectTCP(Comm):
     def _hand_over(self, handle: Callable[[Any], bool]) -> None:
         with self._order:
             while self._incoming and self._reader is not None and not isinstance(self._incoming[0], Decoded):
+                if len(self._incoming[0]) > 1:  # it has serialized values, for which `read` has the settings
+                    return
+
                 message = loads(self._incoming[0])
                 if handle(message):
                     self._incoming.popleft()
                 else:
                     self._incoming[0] = Decoded(message)
-
-        if self._incoming:
-            self._loop.call_soon_threadsafe(self._wake_reader)
-
-
-def with_lengths(frames: list[Any]) -> list[Any]:
-    """Prefix frames with the length header of distributed's protocol, and coalesce small frames."""
-    lengths = pack_frames_prelude(frames)
-    parts: list[Any] = []
-    small = [struct.pack("Q", len(lengths) + sum(map(nbytes, frames))), lengths]
-    for frame in frames:
-        if nbytes(frame) < CHUNK:
-            small.append(frame)
-        else:
-            parts += [b"".join(small), memoryview(frame).cast("B")]
-            small = []
-    return [*parts, b"".join(small)] if small else parts

@@ -41,20 +41,23 @@ class Future(PlainFuture):
 def _wait_in_thread(state: State, speedups: Any, timeout: float | None) -> bool:
     """Block until the task is done, and return False on timeout."""
     deadline = None if timeout is None else time.monotonic() + timeout
-    done = threading.Event()
+    pending = threading.Lock()  # an Event takes much longer to create
+    pending.acquire()
 
     def notify(_: State) -> None:
-        done.set()
+        pending.release()
         speedups.wake_receiver()
 
-    with state.calling(notify):
-        speedups.flush_now()
-        speedups.receive_until(done.is_set, deadline)
+    try:
+        state.when_done(notify)
+        speedups.receive_until(lambda: not pending.locked(), deadline)
         if deadline is not None:
-            return done.wait(max(0, deadline - time.monotonic()))
-        while not done.wait(10):  # on Windows, a wait without a timeout cannot be interrupted
+            return pending.acquire(timeout=max(0, deadline - time.monotonic()))
+        while not pending.acquire(timeout=10):  # on Windows, a wait without a timeout cannot be interrupted
             pass
-    return True
+        return True
+    finally:
+        state.remove_callback(notify)
 
 
 async def gather(client: Any, dask_gather: Callable[..., Any], futures: Any, errors: str, options: dict[str, Any]) -> Any:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import logging
-import pickle
+import random
 from collections.abc import Callable
 from typing import Any
 
 from dask._task_spec import Task, parse_input
-from dask.base import get_annotations
-from distributed.protocol.serialize import Pickled
+from dask.base import get_annotations, tokenize
+from dask.utils import funcname
+from distributed.client import _MapExpr
 
 from gdask import taskoptions
 from gdask._adapter import graphs, submissions, tasks
@@ -17,16 +18,19 @@ from gdask._adapter.adapter import Adapter
 from gdask._adapter.speedups import Speedups
 from gdask._fast import functions, lending, results
 from gdask._fast.directtcp import DirectTCP
+from gdask._fast.plaincalls import encode_map, encode_plain_call
 from gdask._fast.stream import Stream
 from gdask._session import generations
 from gdask._session.capabilities import Capabilities
 from gdask._session.outbox import Message
-from gdask_pickle.runspecs import LARGE_TASK
-from gdask_pickle.single import PLAIN, Call
+from gdask_pickle.runspecs import MIN_GROUP_SIZE
+from gdask_pickle.single import PLAIN
 
 logger = logging.getLogger("gdask.shortcalls")
 
-_PLAIN_OR_FUTURE = PLAIN | {results.Future}
+MAP_FIFO_TIMEOUT = 0.1  # seconds; Dask's default
+
+_RESULT_OPERATIONS = frozenset(["key-in-memory", generations.OPERATION])
 
 
 class ShortCalls(Speedups):
@@ -37,6 +41,7 @@ class ShortCalls(Speedups):
     def __init__(self, adapter: Adapter) -> None:
         self._adapter = adapter
         self._client = adapter.client
+        self._random = random.Random()  # the program may seed the global one
 
     def replace_stream(self, capabilities: Capabilities) -> bool:
         if not capabilities.takes_tasks:
@@ -45,6 +50,8 @@ class ShortCalls(Speedups):
         client = self._client
         client.scheduler_comm.please_stop = True  # it has not started sending yet
         client.scheduler_comm = Stream(client.scheduler_comm.comm)
+        if isinstance(comm := client.scheduler_comm.comm, DirectTCP):
+            comm.handle = self._handle_results
 
         # Small results are always pickled, which in-process workers and custom deserializers avoid.
         # Without generations, one could come from an earlier life of its key.
@@ -55,28 +62,72 @@ class ShortCalls(Speedups):
     def flush(self) -> None:
         if isinstance(stream := self._client.scheduler_comm, Stream):
             stream.flush()
-
-    def flush_now(self) -> None:
-        if isinstance(stream := self._client.scheduler_comm, Stream):
-            stream.flush_now()
+            if type(stream.comm) is DirectTCP:
+                stream.comm.end_burst()
 
     def submit(self, func: Any, args: tuple[Any, ...], options: dict[str, Any]) -> Any:
-        if not submissions.SUBMIT_OPTIONS.isdisjoint(options) or get_annotations() or submissions.recorded_frames():
-            return None
-        function = functions.pickled(func)
-        if function is None:
+        keywords = options.copy()
+        is_pure = keywords.pop("pure", True)
+        if not submissions.SUBMIT_OPTIONS.isdisjoint(keywords) or not callable(func) or get_annotations() or submissions.recorded_frames():
             return None
 
-        key = function.key(args, options)
+        function = functions.pickled(func)
+        if not is_pure:
+            key = f"{function.name if function else funcname(func)}-{self._random_uuid()}"
+        elif function:
+            key = function.key(args, keywords)
+        else:
+            key = self._adapter.code.earlier_keys.renamed(f"{funcname(func)}-{tokenize(func, keywords, *args)}")
         if key in self._client.futures and (future := self._adapter.submissions.reuse(key)):
             return future
 
-        has_task_options = taskoptions.in_use and taskoptions.Search().functions_in(func)
-        task = (not options and not has_task_options and encode_plain_call(key, function, args)) or _encode_call(key, func, args, options)
+        task = None
+        if function and not _has_task_options(func):
+            task = encode_plain_call(key, function, args, keywords)
+        task = task or self._encode_call(key, func, args, keywords)
         if task is None:  # Dask's path reports the error or the warning, and need not hash the arguments again
             options["key"] = key
             return None
-        return self._adapter.submissions.send_tasks(tasks.message([task], [key]))[key]
+        return self._adapter.submissions.send_tasks(tasks.message([task], (key,)))[key]
+
+    def map(self, func: Any, iterables: tuple[Any, ...], options: dict[str, Any]) -> Any:
+        adapter = self._adapter
+        if options.keys() - {"pure"} or get_annotations() or submissions.recorded_frames() or _has_task_options(func):
+            return None
+        if not adapter.session.capabilities.shared_parts or adapter.code.earlier_keys:
+            return None
+        if not all(type(values) in (list, tuple, range) and PLAIN.issuperset(map(type, values)) for values in iterables):
+            return None
+
+        count = min(map(len, iterables), default=0)
+        function = functions.pickled(func) if count >= MIN_GROUP_SIZE else None
+        if function is None or not (function.name.isascii() and function.name.isidentifier()):
+            return None
+
+        expr = _MapExpr(func, iterables, key=function.name, pure=options.get("pure", True), annotations={}, kwargs={})
+        keys: list[Any] = list(expr.keys)
+        encoded = encode_map(keys, function, zip(*iterables)) if len(set(keys)) == count else None
+        if encoded is None:  # Dask's path need not hash the arguments again
+            options["key"] = keys
+            return None
+
+        tasks.check_size(count, sum(map(len, keys)))
+        adapter.lives.release_lingering(keys)
+        return list(adapter.submissions.send_tasks(tasks.message(encoded, keys, MAP_FIFO_TIMEOUT)).values())
+
+    def _random_uuid(self) -> str:
+        """Like `uuid.uuid4`, which makes a system call and gives up the GIL for it."""
+        digits = self._random.getrandbits(120).to_bytes(15, "big").hex()
+        return f"{digits[:8]}-{digits[8:12]}-4{digits[12:15]}-8{digits[15:18]}-{digits[18:]}"
+
+    def _encode_call(self, key: str, func: Any, args: tuple[Any, ...], keywords: dict[str, Any]) -> Message | None:
+        try:
+            parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
+            graph = graphs.Graph({key: Task(key, func, *map(parse_input, args), **parsed)})
+            [task], large = self._adapter.submissions.encode(graph, {}, ())
+        except Exception:
+            return None
+        return None if large and large > submissions.large_graph_threshold() else task
 
     def key_of(self, func: Any, args: tuple[Any, ...], keywords: dict[str, Any]) -> str | None:
         function = functions.pickled(func)
@@ -86,7 +137,7 @@ class ShortCalls(Speedups):
         return functions.stateless_pickle(func)
 
     def gather(self, dask_gather: Callable[..., Any], futures: Any, errors: str, **options: Any) -> Any:
-        self.flush_now()
+        self.flush()
         return results.gather(self._client, dask_gather, futures, errors, options)
 
     def get(self, dask_get: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
@@ -107,17 +158,17 @@ class ShortCalls(Speedups):
 
     def wake_receiver(self) -> None:
         """Make the thread that is reading scheduler messages check whether its result has arrived."""
-        if isinstance(comm := getattr(self._client.scheduler_comm, "comm", None), DirectTCP):
+        if type(comm := getattr(self._client.scheduler_comm, "comm", None)) is DirectTCP:
             comm.wake_receiver()
 
     def receive_until(self, done: Callable[[], bool], deadline: float | None) -> None:
         """Read scheduler messages until `done()` returns true. May return early."""
-        if isinstance(comm := getattr(self._client.scheduler_comm, "comm", None), DirectTCP):
+        if type(comm := getattr(self._client.scheduler_comm, "comm", None)) is DirectTCP:
             comm.receive_until(done, self._handle_results, deadline)
 
     def _handle_results(self, messages: Any) -> bool:
-        """Handle a batch that only reports finished tasks. Return False to leave it to the event loop."""
-        if any(message["op"] not in ("key-in-memory", generations.OPERATION) for message in messages):
+        """Handle a batch that only reports finished tasks. Return False to leave it to Dask."""
+        if type(messages) is not tuple or not _RESULT_OPERATIONS.issuperset([message.get("op") for message in messages]):
             return False
 
         handle = self._client._stream_handlers["key-in-memory"]
@@ -133,26 +184,5 @@ class ShortCalls(Speedups):
         return True
 
 
-def _encode_call(key: str, func: Any, args: tuple[Any, ...], keywords: dict[str, Any]) -> Message | None:
-    try:
-        parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
-        graph = graphs.Graph({key: Task(key, func, *map(parse_input, args), **parsed)})
-        [task], large = tasks.encode(graph, {}, (), cached=functions.stateless_pickle)
-    except Exception:
-        return None
-    return None if large and large > submissions.large_graph_threshold() else task
-
-
-def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ...]) -> dict[str, Any] | None:
-    """Encode a call without options. Return None unless all arguments are futures or small, plain values."""
-    if not key.isascii() or not _PLAIN_OR_FUTURE.issuperset(map(type, args)):
-        return None
-
-    task: dict[str, Any] = {"key": key, "runtime": "python"}
-    if not PLAIN.issuperset(map(type, args)):
-        task["dependencies"] = list({arg.key for arg in args if type(arg) is results.Future})
-        args = tuple(map(parse_input, args))
-
-    data = pickle.dumps(Call(key, function.in_calls, args, {}), 5)
-    task["run_spec"] = Pickled({"pickled-obj": data, "compression": []}, [])
-    return task if len(data) <= LARGE_TASK else None
+def _has_task_options(func: Any) -> bool:
+    return taskoptions.in_use and bool(taskoptions.Search().functions_in(func))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 from collections import deque
 from typing import Any
 
@@ -16,15 +15,14 @@ from gdask._fast.ownedlock import OwnedLock
 
 logger = logging.getLogger("gdask.stream")
 
-MAX_DELAY = 0.002  # maximum seconds to batch messages while no caller is blocked on them
 CLOSE_TIMEOUT = 5  # seconds to flush on close; the scheduler may be unresponsive
 
 
 class Stream:
-    """Send messages immediately, but batch those that are submitted in a tight loop.
+    """Send messages immediately, from the calling thread, so that they arrive even if the program then holds the GIL.
 
-    This replaces distributed's BatchedSend, which delays each message by up to 10 ms. Any thread
-    may send.
+    This replaces distributed's BatchedSend, which delays each message by up to 10 ms. Messages are combined
+    while a write is in progress, and by DirectTCP in a burst. Releases, which no caller waits for, travel with the next message.
     """
 
     def __init__(self, comm: Comm) -> None:
@@ -34,9 +32,7 @@ class Stream:
         self._unsent: deque[Any] = deque()
         self._writing = OwnedLock()  # never waited on: the holder writes for all threads
         self._loop = asyncio.get_running_loop()
-        self._next_batch = 0.0  # messages sent after this time are not batched
-        self._flush_at = math.inf  # time of the next scheduled flush
-        self._flush_next = False
+        self._has_timer = False  # for the releases in _unsent
         self._broken = False  # a message was lost, so later ones must not be sent
 
     def __repr__(self) -> str:
@@ -53,33 +49,23 @@ class Stream:
 
         try:
             self._enqueue(messages)
-        except BaseException:  # Ctrl-C may have left messages, or _flush_at, without a timer
+        except BaseException:  # Ctrl-C may have left messages, or _has_timer, without a timer
             self._loop.call_soon_threadsafe(self._flush_on_timer)
             raise
 
     def _enqueue(self, messages: tuple[Any, ...]) -> None:
         self._unsent.extend(messages)
-        now = self._loop.time()
-        if all(message["op"] == "client-releases-keys" for message in messages):
-            self._schedule_flush(now + RELEASE_DELAY)
-        elif self._flush_next or now >= self._next_batch:
-            self._flush_next = False
-            self.flush()
-        else:
-            self._schedule_flush(now + MAX_DELAY)
+        for message in messages:
+            if message["op"] != "client-releases-keys":
+                self.flush()
+                return
 
-    def flush_now(self) -> None:
-        """Flush now and after the next message: a caller is blocked, and will probably block again."""
-        self._flush_next = True
-        self.flush()
-
-    def _schedule_flush(self, deadline: float) -> None:
-        if deadline < self._flush_at:
-            self._flush_at = deadline
-            self._loop.call_soon_threadsafe(self._loop.call_at, deadline, self._flush_on_timer)
+        if not self._has_timer:
+            self._has_timer = True
+            self._loop.call_soon_threadsafe(self._loop.call_later, RELEASE_DELAY, self._flush_on_timer)
 
     def _flush_on_timer(self) -> None:
-        self._flush_at = math.inf
+        self._has_timer = False
         self.flush()
 
     def flush(self) -> None:
@@ -104,9 +90,11 @@ class Stream:
                 self._writing.release(owner)
                 return
 
-            batch = [self._unsent.popleft() for _ in range(len(self._unsent))]
-            self._next_batch = self._loop.time() + MAX_DELAY
-            unwritten = self.comm.write_now(batch) if isinstance(self.comm, DirectTCP) else None
+            batch = []
+            while self._unsent:
+                batch.append(self._unsent.popleft())
+
+            unwritten = self.comm.write_now(batch) if type(self.comm) is DirectTCP else None
             if unwritten != []:
                 self._loop.call_soon_threadsafe(self._start_write, owner, batch, unwritten)
                 return

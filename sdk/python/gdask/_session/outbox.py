@@ -19,14 +19,14 @@ MARKERS = 1000  # how many of the latest stream markers are kept
 OVERHEAD = 500  # approximate bytes per message, excluding its payload
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class Graph:
     """A message that created tasks."""
 
     message: Message
     size: int
     keys: set[Key]  # keys whose definitions the scheduler may still need
-    shared: set[Key]  # keys that the client wanted already; the others begin a new life
+    shared: tuple[Key, ...]  # keys that the client wanted already; the others begin a new life
 
     def resend(self, without: Collection[Key] = ()) -> Message:
         """Return a copy of the message that requests only the keys still needed."""
@@ -101,7 +101,7 @@ class Outbox:
                 if before := self.wanted.pop(key, None):
                     self.released.append((key, before))
 
-        if all(self.wanted.get(key) for key in keys):
+        if all(map(self.wanted.get, keys)):
             return  # the scheduler keeps the existing tasks
         if self.size + size > self.limit or actors:  # a recreated actor would have lost its state
             self.wanted.update(dict.fromkeys(keys - self.wanted.keys()))
@@ -109,13 +109,14 @@ class Outbox:
 
         if isinstance(message, Loan):
             message.kept_for(keys)
-        graph = Graph(message, size, keys, {key for key in keys if key in self.wanted})
+        graph = Graph(message, size, keys, tuple(filter(self.wanted.__contains__, keys)))
         self.graphs[graph] = None
         self.size += size
 
-        for key in keys:
-            if before := self.wanted.get(key):
+        for key in graph.shared:
+            if before := self.wanted[key]:
                 self.released.append((key, before))
+        for key in keys:
             self.wanted[key] = graph
 
     def _actors_of(self, message: Message) -> Collection[Key]:
@@ -244,7 +245,7 @@ class Outbox:
         for message in (*older, *(message for message, _ in self.unconfirmed)):
             if graph := graphs.get(id(message)):
                 message = graph.resend(done)
-                if ended := defined.intersection(message["keys"]) - graph.shared:  # the scheduler would keep the first definition
+                if ended := defined.intersection(message["keys"]).difference(graph.shared):  # the scheduler would keep the first definition
                     messages.append({"op": "client-releases-keys", "keys": list(ended)})
                 defined.update(message["keys"])
             messages.append(message)
@@ -317,9 +318,14 @@ def with_own_data(message: Message) -> Message:
 
     if graph := message.get("expr_ser"):
         message = {**message, "expr_ser": copied(graph)}
-    if any(task["run_spec"].frames for task in message.get("gdask_tasks", ())):
-        message = {**message, "gdask_tasks": [{**task, "run_spec": copied(task["run_spec"])} for task in message["gdask_tasks"]]}
+    for task in message.get("gdask_tasks", ()):
+        if task["run_spec"].frames:
+            return {**message, "gdask_tasks": list(map(_with_own_frames, message["gdask_tasks"]))}
     return message
+
+
+def _with_own_frames(task: Message) -> Message:
+    return {**task, "run_spec": copied(task["run_spec"])} if task["run_spec"].frames else task
 
 
 def copied(value: Any) -> Any:

@@ -17,6 +17,7 @@ GUARDS = {
     "gdask._adapter.submissions": ["source frames", "client"],
     "gdask._adapter.*": ["client"],
     "gdask._fast.directtcp": ["direct TCP"],
+    "gdask._fast.writing": ["direct TCP"],
     "gdask._fast.stream": ["direct TCP"],
     "gdask._fast.*": ["short calls"],
     "gdask._clusters.inprocess": ["in-process workers"],

@@ -97,7 +97,8 @@ def test_replaced_names_exist_and_are_public_or_listed() -> None:
     ("distributed.shuffle._shuffle:_get_worker_for_range_sharding", {"shuffle plans"}),
     ("distributed.client:Client._update_scheduler_info", set()),  # a helper of a method that gdask always calls
     ("distributed.client:Client._get_computation_code", set()),  # a helper that gdask's replacement calls too
-    ("distributed.client:Client.map", set()),
+    ("distributed.client:Client.map", {"short calls"}),
+    ("distributed.client:Client.persist", set()),
     ("distributed.client:Client.publish_dataset", set()),
     ("distributed.worker:Worker.close", set()),
 ])  # fmt: skip

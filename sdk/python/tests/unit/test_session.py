@@ -68,3 +68,27 @@ def test_key_that_the_scheduler_has_lost(status, is_submitted_again, lost):
     queued = [submission()] if is_submitted_again else []
     recovery = session.resumed(ResumeReply(False, 0, ["x"], []), lives, queued, lambda _: "")
     assert recovery.lost == lost
+
+
+@pytest.mark.parametrize("received", range(5))
+def test_connection_breaks_within_a_burst(received):
+    session = Session()
+    session.connected(GDASK, {}, kept_graphs=10_000)
+    session.resumed(ResumeReply(False, 0, [], []), {}, [], lambda _: "")
+
+    def graph(*keys):
+        return {"op": "update-graph", "keys": keys, "gdask_generation": session.generations.next()}
+
+    messages = [graph("a", "b"), graph("c"), {"op": "client-releases-keys", "keys": ["a", "c"]}, graph("a")]
+    for message in messages:
+        session.record(message, is_connected=True)
+
+    lives = {"a": SimpleNamespace(status="pending", generation=3), "b": SimpleNamespace(status="pending", generation=1)}
+    assert session.connection_lost(now=0)
+    session.connected(GDASK, lives, kept_graphs=10_000)
+
+    unknown = {0: ["a", "b"], 3: ["a"]}.get(received, [])
+    recovery = session.resumed(ResumeReply(True, received, unknown, []), lives, [], lambda _: "")
+    assert recovery.messages == messages[received:]
+    assert not recovery.lost
+    assert [key for key, _ in session.link.outbox.released] == ["a", "c"]

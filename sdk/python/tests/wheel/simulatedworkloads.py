@@ -157,6 +157,17 @@ class User:
         else:
             self.expect("result", future, want)
 
+    def burst(self):
+        """Submit short calls so fast that their messages are combined, and release half of them together."""
+        number = self.world.new_number()
+        mapped = self.client.map(mix, [number] * 20, range(20), pure=self.either())
+        self.held += mapped
+        futures = [self.keep(self.client.submit(mix, number, future, pure=False)) for future in mapped]
+        for future in mapped:
+            future.release()
+        for n, future in enumerate(futures):
+            self.expect("result", future, mix(number, mix(number, n)))
+
     def once(self):
         number = self.world.new_number()
         path = self.world.directory / f"runs-{number}"
@@ -364,4 +375,5 @@ WORKLOADS = {
     "lock": User.lock,
     "queue": User.queue,
     "variable": User.variable,
+    "burst": User.burst,
 }

@@ -115,7 +115,7 @@ def test_features_survive_a_change_to_every_method(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("earlier", "later", "changed"), [
-    ("2025.11.0", "2025.12.0", None),  # changes Client.map
+    ("2025.11.0", "2025.12.0", "distributed.client.Client.map"),
     ("2026.3.0", "2026.6.0", "distributed.client.Client.submit"),  # and code that python workers replace
     ("2026.8.0", "2026.11.0", None),
 ])  # fmt: skip

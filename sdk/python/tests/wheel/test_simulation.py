@@ -30,7 +30,7 @@ from simulatedworkloads import WORKLOADS, User
 
 pytestmark = pytest.mark.usefixtures("background_policies")
 
-FIXED_SEEDS = (6, 7, 11, 38, 81, 88, 134, 193)  # 11 and 88 reset the stream during a cancel or retry; 134 cancels in two threads
+FIXED_SEEDS = (6, 7, 10, 11, 38, 81, 88, 134, 193)  # 11 and 88 reset the stream during a cancel or retry; 134 cancels in two threads
 CLIENTS = 2
 OPERATIONS = 6  # by each user
 MAX_RESETS = 4  # for each client; it gives up on a request whose connection breaks five times in a row
@@ -66,10 +66,11 @@ class Plan:
     @classmethod
     def of(cls, seed):
         rng = random.Random(seed)
-        names = list(WORKLOADS)
+        names = [name for name in WORKLOADS if name != "burst"]
+        load = ["burst"] * (seed % 5 == 0)  # it combines the messages of the other workloads too
         in_turn = [names[(2 * seed + i) % len(names)] for i in range(2)]  # any ten consecutive seeds cover all workloads
         resets = [[random_reset(rng, 30) for _ in range(rng.randint(0, MAX_RESETS))] for _ in range(CLIENTS)]
-        return cls(seed, [*in_turn, rng.choice(names)], resets, has_delays=rng.randrange(4) > 0)
+        return cls(seed, [*in_turn, rng.choice(names), *load], resets, has_delays=rng.randrange(4) > 0)
 
     def __str__(self):
         lines = [f"seed {self.seed}: {', '.join(self.workloads)}, {'with' if self.has_delays else 'without'} delays"]

@@ -1,6 +1,4 @@
-"""Tests that client messages are sent immediately when a caller is waiting, and batched when a loop
-submits many calls.
-"""
+"""Tests that client messages are sent immediately, and combined while a write is in progress."""
 
 from __future__ import annotations
 
@@ -70,27 +68,27 @@ def test_close_with_stalled_scheduler() -> None:
     asyncio.run(asyncio.wait_for(run(), 60))
 
 
-def test_flush_now_skips_timer(monkeypatch: Any) -> None:
-    monkeypatch.setattr(stream, "MAX_DELAY", 3600)
+def test_flush_skips_timer(monkeypatch: Any) -> None:
+    monkeypatch.setattr(stream, "RELEASE_DELAY", 3600)
 
     async def run() -> None:
         comm = Comm()
         messages = stream.Stream(comm)  # type: ignore[arg-type]
         for n in range(5):
             messages.send({"op": "client-releases-keys", "n": n}, call(n))
-            messages.flush_now()
+            messages.flush()
             await asyncio.wait_for(comm.written.wait(), 60)
             comm.written.clear()
         assert len(comm.batches) == 5
         messages.send({"op": "client-releases-keys", "n": 5})
-        messages.flush_now()
+        messages.flush()
         await asyncio.wait_for(comm.written.wait(), 60)
 
     asyncio.run(run())
 
 
 def test_releases_deferred_to_next_call(monkeypatch: Any) -> None:
-    monkeypatch.setattr(stream, "MAX_DELAY", 3600)
+    monkeypatch.setattr(stream, "RELEASE_DELAY", 3600)
 
     async def run() -> None:
         comm = Comm()
