@@ -80,7 +80,8 @@ def cluster(side: str, limit: str, directory: Path) -> Iterator[None]:
             yield
         return
     if side == "frisky":
-        options = {"n_workers": WORKERS, "threads_per_worker": 1, "processes": True, "memory_limit": limit, "silence_summary": True}
+        options = {"n_workers": WORKERS, "threads_per_worker": 1, "processes": True, "silence_summary": True}
+        options["memory_limit"] = dask.utils.parse_bytes(limit)
         with closing(importlib.import_module(side).LocalCluster(**options)) as workers, closing(workers.get_client()) as client:
             with dask.config.set(without_p2p, scheduler=client.get):
                 yield

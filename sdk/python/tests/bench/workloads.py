@@ -70,7 +70,8 @@ def run(side: str, name: str, options: argparse.Namespace, profile: Profile | No
             except ChildProcessError:
                 raise SystemExit(f"{name} failed on {side}:\n{Path(log.name).read_text()[-5000:]}") from None
         seconds, result = pickle.loads(Path(directory, "result").read_bytes())
-        killed = 0 if side in ("floor", "frisky") else Path(directory, "starts").stat().st_size - oneworkload.WORKERS
+        starts = Path(directory, "starts")  # only Dask's plugins count them
+        killed = starts.stat().st_size - oneworkload.WORKERS if starts.exists() else numpy.nan
     if options.verbose:
         print(f"{name} on {side}:", *usage.by_process(), sep="\n", file=sys.stderr)
     first = result if name in oneworkload.GRAPHS and isinstance(result, float) else 0
@@ -109,7 +110,7 @@ def compare(name: str, options: argparse.Namespace) -> dict[str, Cost]:
 
 def print_row(name: str, sides: list[str], costs: dict[str, Cost]) -> None:
     cells = [
-        ", ".join(f"{costs[side][i]:.{digits}f}" if side in costs else "failed" for side in sides)
+        ", ".join(f"{costs[side][i]:.{digits}f}".replace("nan", "-") if side in costs else "failed" for side in sides)
         for i, digits in enumerate((1, 1, 0, 0, 0, 2))
     ]
     print("|", " | ".join([name, *cells[:-1], cells[-1] if name in oneworkload.GRAPHS else ""]), "|", flush=True)

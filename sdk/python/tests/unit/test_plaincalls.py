@@ -142,6 +142,10 @@ def test_tasks_share_nothing_mutable(source):
     assert definitions.loads(data, ())() is not definitions.loads(data, ())()
 
 
+def test_loaded_function_keeps_attributes():
+    assert definitions.loads(pickled_call(define("def f(): pass\nf.version = 2")), ()).func.version == 2
+
+
 def test_unpickling_runs_code_once_per_task(monkeypatch):
     class Next:
         def __reduce__(self):

@@ -7,6 +7,7 @@ import select
 import socket
 import struct
 import sys
+import textwrap
 import uuid
 
 import dask
@@ -122,3 +123,14 @@ def test_map_keeps_annotations_and_options(client):
     with dask.annotate(color="red"):
         assert client.gather(client.map(annotations, range(20), pure=False)) == [{"color": "red"}] * 20
     assert client.gather(client.map(annotations, range(20), pure=False, retries=2)) == [{"retries": 2}] * 20
+
+
+def test_importable_function_keeps_task_options(client, monkeypatch):
+    monkeypatch.setattr(gdask.taskoptions, "in_use", False)  # restored afterward
+    monkeypatch.setattr(textwrap, "dedent", gdask.with_options(textwrap.dedent, timeout=30))
+    tasks = []
+    send = client._send_to_scheduler
+    monkeypatch.setattr(client, "_send_to_scheduler", lambda message: (tasks.extend(message.get("gdask_tasks", ())), send(message)))
+
+    client.gather([client.submit(textwrap.dedent, "", pure=False), *client.map(textwrap.dedent, [""] * 20, pure=False)])
+    assert [task.get("timeout") for task in tasks] == [30] * 21

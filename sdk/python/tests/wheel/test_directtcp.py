@@ -74,6 +74,17 @@ def test_write_partial_completes_later() -> None:
     with_connection(test)
 
 
+def test_write_continues_while_peer_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gdask._fast.directtcp.MAX_WRITE_TIME", WAIT)
+
+    async def test(near: DirectTCP, other: Comm) -> None:
+        read = asyncio.create_task(other.read())
+        assert not await asyncio.to_thread(near.write_now, bytes(50_000_000))  # nothing is left to the event loop
+        assert len(await read) == 50_000_000
+
+    with_connection(test)
+
+
 def test_write_failure_blocks_later_messages() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         messages = Stream(near)

@@ -57,7 +57,7 @@ type Settings struct {
 	Died func(*ExitError)
 
 	// Blocked is called with true before runs are withdrawn because a process that is
-	// part of the worker did not start them within BlockedAfter (default 2s). It is
+	// part of the worker did not start them within BlockedAfter (default 2s; see also groupPatience). It is
 	// called with false when the process responds again.
 	Blocked      func(bool)
 	BlockedAfter time.Duration
