@@ -7,6 +7,7 @@ import functools
 import gc
 import inspect
 import os
+import uuid
 import warnings
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from contextlib import contextmanager
@@ -14,6 +15,7 @@ from typing import Any
 
 import dask.config
 import distributed
+from dask._expr import LLGExpr
 from dask.base import get_annotations, is_dask_collection, tokenize
 from dask.core import validate_key
 from dask.utils import format_bytes, funcname, parse_bytes
@@ -155,7 +157,7 @@ class Submissions:
             self._code.follow_edits()  # only now, since it may change the salt from which the expression derives its keys
             graph, renamed = self._without_earlier_keys(graph, keys)
             try:
-                encoded, large = self.encode(graph, annotations, actors)
+                encoded, large = self._encode(graph, annotations, actors)
             except Exception as error:
                 return self._fail_graph(expr, keys, error)
             if large > large_graph_threshold():
@@ -167,7 +169,21 @@ class Submissions:
             futures = self.send_tasks(self._speedups.lend(message, large))
             return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
 
-    def encode(self, graph: graphs.Graph, annotations: Mapping[str, Any], actors: Collection[Any]) -> tuple[list[dict[str, Any]], int]:
+    def submit_task(self, task: Any) -> Future:
+        """Like `submit_graph` for one task without options, whose expression is needed only for an error or a warning."""
+        keys = [task.key]
+        tasks.check_keys(keys)
+        nodes = {task.key: task}
+        try:
+            encoded, large = self._encode(graphs.Graph(nodes), {}, ())
+        except Exception as error:
+            return self._fail_graph(LLGExpr(nodes, _determ_token=uuid.uuid4().hex), keys, error)[task.key]
+
+        if large and large > large_graph_threshold():
+            _warn_large_graph(LLGExpr(nodes, _determ_token=uuid.uuid4().hex))
+        return self.send_tasks(tasks.message(encoded, keys))[task.key]
+
+    def _encode(self, graph: graphs.Graph, annotations: Mapping[str, Any], actors: Collection[Any]) -> tuple[list[dict[str, Any]], int]:
         """Encode a graph for this scheduler. See `tasks.encode`."""
         shares = self._session.capabilities.shared_parts
         repeats = self._session.capabilities.repeated_frames

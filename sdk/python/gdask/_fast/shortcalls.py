@@ -13,7 +13,7 @@ from dask.utils import funcname
 from distributed.client import _MapExpr
 
 from gdask import taskoptions
-from gdask._adapter import graphs, submissions, tasks
+from gdask._adapter import submissions, tasks
 from gdask._adapter.adapter import Adapter
 from gdask._adapter.speedups import Speedups
 from gdask._fast import functions, lending, results
@@ -81,14 +81,11 @@ class ShortCalls(Speedups):
         if key in self._client.futures and (future := self._adapter.submissions.reuse(key)):
             return future
 
-        task = None
-        if function and not _has_task_options(func):
-            task = encode_plain_call(key, function, args, keywords)
-        task = task or self._encode_call(key, func, args, keywords)
-        if task is None:  # Dask's path reports the error or the warning, and need not hash the arguments again
-            options["key"] = key
-            return None
-        return self._adapter.submissions.send_tasks(tasks.message([task], (key,)))[key]
+        if function and not _has_task_options(func) and (task := encode_plain_call(key, function, args, keywords)):
+            return self._adapter.submissions.send_tasks(tasks.message([task], (key,)))[key]
+
+        parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
+        return self._adapter.submissions.submit_task(Task(key, func, *map(parse_input, args), **parsed))
 
     def map(self, func: Any, iterables: tuple[Any, ...], options: dict[str, Any]) -> Any:
         adapter = self._adapter
@@ -119,15 +116,6 @@ class ShortCalls(Speedups):
         """Like `uuid.uuid4`, which makes a system call and gives up the GIL for it."""
         digits = self._random.getrandbits(120).to_bytes(15, "big").hex()
         return f"{digits[:8]}-{digits[8:12]}-4{digits[12:15]}-8{digits[15:18]}-{digits[18:]}"
-
-    def _encode_call(self, key: str, func: Any, args: tuple[Any, ...], keywords: dict[str, Any]) -> Message | None:
-        try:
-            parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
-            graph = graphs.Graph({key: Task(key, func, *map(parse_input, args), **parsed)})
-            [task], large = self._adapter.submissions.encode(graph, {}, ())
-        except Exception:
-            return None
-        return None if large and large > submissions.large_graph_threshold() else task
 
     def key_of(self, func: Any, args: tuple[Any, ...], keywords: dict[str, Any]) -> str | None:
         function = functions.pickled(func)

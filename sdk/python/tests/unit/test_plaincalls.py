@@ -120,7 +120,7 @@ def test_loaded_function_is_new_and_complete():
     expected = pickle.loads(data).func
     for _ in range(2):
         task = definitions.loads(data, ())
-        for name in "name qualname module doc defaults kwdefaults annotations dict code globals".split():
+        for name in ("name", "qualname", "module", "doc", "defaults", "kwdefaults", "annotations", "dict", "code", "globals"):
             assert getattr(task.func, f"__{name}__") == getattr(expected, f"__{name}__")
         assert task() == (1, 11, 2.0, os.sep, 2, 3)
         task.func.__kwdefaults__.clear()

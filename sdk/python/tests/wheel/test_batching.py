@@ -134,3 +134,18 @@ def test_importable_function_keeps_task_options(client, monkeypatch):
 
     client.gather([client.submit(textwrap.dedent, "", pure=False), *client.map(textwrap.dedent, [""] * 20, pure=False)])
     assert [task.get("timeout") for task in tasks] == [30] * 21
+
+
+def test_unpicklable_call_is_tried_as_often_as_with_options(client):
+    class Unpicklable:
+        attempts = 0
+
+        def __reduce__(self):
+            self.attempts += 1
+            raise TypeError("no")
+
+    values = Unpicklable(), Unpicklable()
+    for value, options in zip(values, ({}, {"retries": 1})):
+        with pytest.raises(TypeError):
+            client.submit(id, value, pure=False, **options)
+    assert values[0].attempts == values[1].attempts
