@@ -170,7 +170,7 @@ class Call:
 class PlainCalls:
     """Pickles calls of one function with PLAIN arguments, by inserting the function's opcodes into the pickle of a tuple.
 
-    The bytes are those of a pickled `Call`, for which the pickler would look up Task and the function every time.
+    The result equals a pickled `Call`, for which the pickler would look up Task and the function every time.
     """
 
     def __init__(self) -> None:

@@ -22,7 +22,7 @@ class Stream:
     """Send messages immediately, from the calling thread, so that they arrive even if the program then holds the GIL.
 
     This replaces distributed's BatchedSend, which delays each message by up to 10 ms. Messages are combined
-    while a write is in progress, and by DirectTCP in a burst. Releases, which no caller waits for, travel with the next message.
+    while a write is in progress, and by DirectTCP in a burst. Releases, which no caller waits for, are sent with the next message.
     """
 
     def __init__(self, comm: Comm) -> None:
