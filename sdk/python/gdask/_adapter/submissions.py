@@ -169,7 +169,7 @@ class Submissions:
             futures = self.send_tasks(self._speedups.lend(message, large))
             return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
 
-    def submit_task(self, task: Any) -> Future:
+    def submit_task(self, task: Any, fifo_timeout: float) -> Future:
         """Like `submit_graph` for one task without options, whose expression is needed only for an error or a warning."""
         keys = [task.key]
         tasks.check_keys(keys)
@@ -181,7 +181,7 @@ class Submissions:
 
         if large and large > large_graph_threshold():
             _warn_large_graph(LLGExpr(nodes, _determ_token=uuid.uuid4().hex))
-        return self.send_tasks(tasks.message(encoded, keys))[task.key]
+        return self.send_tasks(tasks.message(encoded, keys, fifo_timeout))[task.key]
 
     def _encode(self, graph: graphs.Graph, annotations: Mapping[str, Any], actors: Collection[Any]) -> tuple[list[dict[str, Any]], int]:
         """Encode a graph for this scheduler. See `tasks.encode`."""

@@ -28,7 +28,7 @@ from gdask_pickle.single import PLAIN
 
 logger = logging.getLogger("gdask.shortcalls")
 
-MAP_FIFO_TIMEOUT = 0.1  # seconds; Dask's default
+FIFO_TIMEOUT = 0.1  # seconds; Dask's default
 
 _RESULT_OPERATIONS = frozenset(["key-in-memory", generations.OPERATION])
 
@@ -81,11 +81,13 @@ class ShortCalls(Speedups):
         if key in self._client.futures and (future := self._adapter.submissions.reuse(key)):
             return future
 
+        # For compatibility, calls of a cached function without any option run strictly in the order of submission.
+        fifo_timeout = 0 if function and "pure" not in options else FIFO_TIMEOUT
         if function and not _has_task_options(func) and (task := encode_plain_call(key, function, args, keywords)):
-            return self._adapter.submissions.send_tasks(tasks.message([task], (key,)))[key]
+            return self._adapter.submissions.send_tasks(tasks.message([task], (key,), fifo_timeout))[key]
 
         parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
-        return self._adapter.submissions.submit_task(Task(key, func, *map(parse_input, args), **parsed))
+        return self._adapter.submissions.submit_task(Task(key, func, *map(parse_input, args), **parsed), fifo_timeout)
 
     def map(self, func: Any, iterables: tuple[Any, ...], options: dict[str, Any]) -> Any:
         adapter = self._adapter
@@ -110,7 +112,7 @@ class ShortCalls(Speedups):
 
         tasks.check_size(count, sum(map(len, keys)))
         adapter.lives.release_lingering(keys)
-        return list(adapter.submissions.send_tasks(tasks.message(encoded, keys, MAP_FIFO_TIMEOUT)).values())
+        return list(adapter.submissions.send_tasks(tasks.message(encoded, keys, FIFO_TIMEOUT)).values())
 
     def _random_uuid(self) -> str:
         """Like `uuid.uuid4`, which makes a system call and gives up the GIL for it."""

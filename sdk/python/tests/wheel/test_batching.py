@@ -149,3 +149,13 @@ def test_unpicklable_call_is_tried_as_often_as_with_options(client):
         with pytest.raises(TypeError):
             client.submit(id, value, pure=False, **options)
     assert values[0].attempts == values[1].attempts
+
+
+def test_submit_keeps_default_fifo_timeout(client, monkeypatch):
+    """Without it, a call that follows a map would wait for all of the map's tasks."""
+    sent = []
+    send = client._send_to_scheduler
+    monkeypatch.setattr(client, "_send_to_scheduler", lambda message: (sent.append(message), send(message)))
+
+    client.gather([client.submit(textwrap.dedent, "a", pure=pure) for pure in (False, True)] + [client.submit(abs, -12345)])
+    assert [message["fifo_timeout"] for message in sent if message["op"] == "update-graph"] == [0.1] * 3
