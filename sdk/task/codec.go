@@ -6,9 +6,12 @@ import (
 	"math"
 	"reflect"
 	"sync"
+	"sync/atomic"
+	"unsafe"
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/internal/warnings"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -109,7 +112,7 @@ func (c *codec) buildByKind() {
 		c.encode = m.encode
 		c.decode = m.decode
 	case reflect.Pointer:
-		p := pointer{codecOf(t.Elem())}
+		p := pointer{elem: codecOf(t.Elem())}
 		c.encode = p.encode
 		c.decode = p.decode
 	case reflect.Interface:
@@ -235,7 +238,10 @@ func decodeString(d *decoder, v reflect.Value) error {
 }
 
 // pointer is the codec for a pointer type.
-type pointer struct{ elem *codec }
+type pointer struct {
+	elem   *codec
+	warned atomic.Bool // set by the first warning about a shared pointer
+}
 
 // pointerNote distinguishes a pointer to nil from a nil pointer. There is one note per
 // level of indirection.
@@ -252,6 +258,7 @@ func (p *pointer) encode(e *encoder, v reflect.Value) error {
 		return nil
 	}
 
+	p.warnIfShared(e, v)
 	start := len(e.b)
 	if err := p.elem.write(e, v.Elem()); err != nil {
 		return err
@@ -264,6 +271,29 @@ func (p *pointer) encode(e *encoder, v reflect.Value) error {
 		e.b = append(e.b, inner...)
 	}
 	return nil
+}
+
+// warnIfShared warns about the first pointer of this type that occurs twice in a value. The format has no references.
+func (p *pointer) warnIfShared(e *encoder, v reflect.Value) {
+	if p.warned.Load() || p.elem.typ.Size() == 0 { // empty values may all have one address
+		return
+	}
+
+	if e.pointees == nil {
+		e.pointees = map[encodedPointee]struct{}{}
+	}
+	before := len(e.pointees)
+	e.pointees[encodedPointee{v.UnsafePointer(), p}] = struct{}{}
+
+	if len(e.pointees) == before && p.warned.CompareAndSwap(false, true) {
+		warnings.Print(fmt.Sprintf("gdask: warning: a value has several pointers to the same %s, and each gets its own copy "+
+			"in another process or on disk; if their identity or size matters, refer to it by an index or ID", p.elem.typ))
+	}
+}
+
+type encodedPointee struct {
+	address unsafe.Pointer
+	codec   *pointer
 }
 
 func (p *pointer) decode(d *decoder, v reflect.Value) error {

@@ -54,6 +54,12 @@
 // can be sent. Use t.UTC(), Unix seconds or a string as the key. A worker does not spill a map
 // whose keys would change.
 //
+// # Pointers
+//
+// Two pointers to the same value stay equal in a copy that [Clone] makes. In another process or
+// after spilling, each points to its own copy, which causes one warning per process and type.
+// Slices, maps and pointers into a larger value never share memory after either kind of copy.
+//
 // # Numbers
 //
 // A number is converted to a parameter's type if that type can represent it exactly. For
@@ -66,6 +72,10 @@
 // the zone cannot be reproduced because the machines have different rules for it,
 // decoding returns an error. Naive Python datetimes, and times from gdask releases that
 // did not send the zone, are decoded as local.
+//
+// A process has one Location for each zone, which all inputs of its tasks use, so equal times in
+// them are equal (==). If it receives a named zone before it has used that zone itself, the times
+// that it makes have another Location, which causes one warning per zone.
 //
 // # Disk
 //

@@ -89,6 +89,8 @@ type encoder struct {
 	// encodeTime keeps the latest time's zone and its encoded note, since the next time usually has the same.
 	zone     *time.Location
 	zoneNote []byte
+
+	pointees map[encodedPointee]struct{} // what has been written through pointers, for warnIfShared
 }
 
 // reserve grows a nearly full buffer for the rest of a container that begins at start, after done of its n

@@ -40,7 +40,11 @@ func (f *Function) Invoke(ctx context.Context, args []any) (v any, err error) {
 		}
 		defer done()
 	}
-	return f.invoke(ctx, args)
+	v, err = f.invoke(ctx, args)
+	if err != nil {
+		return v, err
+	}
+	return f.withProcessZones(ctx, v), nil
 }
 
 // CheckResult returns an error wrapping a [*LostDataError] if the result v would lose

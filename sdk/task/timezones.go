@@ -36,9 +36,11 @@ const (
 // zones maps between locations and their descriptions. A time that returns to this
 // process gets its original location, so that it also compares equal with ==.
 var zones struct {
-	byText sync.Map // map[string]*time.Location
-	texts  sync.Map // map[*time.Location]string
-	count  atomic.Int64
+	byText sync.Map     // map[string]*time.Location
+	texts  sync.Map     // map[*time.Location]string
+	count  atomic.Int64 // of byText
+
+	described atomic.Int64 // locations that zoneOf has added to texts
 }
 
 // maxZones limits the cache for programs that keep creating new locations.
@@ -74,6 +76,9 @@ func zoneOf(t time.Time) string {
 
 	text := describeLocation(l)
 	cacheZone(text, l)
+	if zones.described.Add(1)%maxZones == 0 { // a program may load the same zone again for each task
+		zones.texts.Clear()
+	}
 	zones.texts.Store(l, text)
 	return text
 }
@@ -176,6 +181,9 @@ func inZone(t time.Time, text string) (time.Time, error) {
 		}
 
 		l = cacheZone(text, created)
+		if l == created {
+			warnOfReceivedZone(text, l)
+		}
 		if changes(t.In(l)) || strings.HasPrefix(text, localZone) {
 			zones.texts.Store(l, text)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/internal/lease"
+	"github.com/gdask/gdask/sdk/internal/ownership"
 )
 
 // taskContext is the context of a run. Package context would need several allocations per
@@ -65,6 +66,8 @@ func (c *taskContext) Value(key any) any {
 	switch key {
 	case runKey{}, lease.TaskKey{}:
 		return c.run
+	case ownership.StoresResultKey{}:
+		return c.run.msg != nil && !c.run.msg.Actor
 	case assignedKey{}:
 		return c.run.assigned
 	case hook.HostKey():

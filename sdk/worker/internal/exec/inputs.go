@@ -87,6 +87,9 @@ type inputFinder struct {
 	run       *Run
 	next      int              // index after the previous match
 	positions map[wire.Key]int // built lazily if many arguments are out of order
+
+	// isPrivate is set for a function that needs its own arguments, and cleared by the first input that others can see.
+	isPrivate bool
 }
 
 // load returns the input for key, converted to type t.
@@ -103,6 +106,14 @@ func (f *inputFinder) load(key wire.Key, t reflect.Type) (any, error) {
 
 	in := &inputs[f.next]
 	f.next++
+
+	if encoded, ok := in.value.(*values.Encoded); ok && f.isPrivate {
+		if v, ok, err := encoded.Take(t); ok {
+			return v, err
+		}
+	}
+
+	f.isPrivate = false
 	return f.run.loadInput(in, t)
 }
 

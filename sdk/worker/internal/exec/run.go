@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/internal/ownership"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/wire/specparts"
@@ -226,11 +227,12 @@ func (r *Run) Args() ([]any, error) {
 		return c.Values(finder.load)
 	}
 
-	_, args, err := r.bind()
+	_, args, err := r.bind(&inputFinder{run: r})
 	return args, err
 }
 
-func (r *Run) bind() (*task.Function, []any, error) {
+// bind returns the task's function and arguments. It records in finder whether nothing else can see those.
+func (r *Run) bind(finder *inputFinder) (*task.Function, []any, error) {
 	c, err := r.Call()
 	if err != nil {
 		return nil, nil, err
@@ -241,9 +243,19 @@ func (r *Run) bind() (*task.Function, []any, error) {
 		return nil, nil, err
 	}
 
-	finder := &inputFinder{run: r}
 	args, err := f.Bind(c, finder.load)
 	return f, args, err
+}
+
+// mayOwnArguments reports whether the function would copy its arguments, and decoding yields new copies of the literal ones.
+func (r *Run) mayOwnArguments() bool {
+	if !ownership.IsDeclared(r.Function()) {
+		return false
+	}
+
+	spec := r.Spec()
+	_, isReadOnly := r.Annotations().Field(ownership.ReadOnlyAnnotation)
+	return spec.Ref == nil && len(spec.Frames) == 0 && !isReadOnly
 }
 
 // Invoke runs the task in its runtime, either in the current goroutine or in a program

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/internal/ownership"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -115,12 +116,15 @@ func (r *Run) CallsFunction() bool {
 
 // callFunction calls a Go function of this process.
 func callFunction(ctx context.Context, r *Run) (any, error) {
-	f, args, err := r.bind()
+	finder := &inputFinder{run: r, isPrivate: r.mayOwnArguments()}
+	f, args, err := r.bind(finder)
 	if err != nil {
 		return nil, err
 	}
 
-	if len(r.inputs) > 0 && !r.msg.Actor {
+	if finder.isPrivate {
+		ctx = ownership.Grant(ctx)
+	} else if len(r.inputs) > 0 && !r.msg.Actor {
 		defer warnIfModified(f.Name(), args, sampleInputs(args))
 	}
 

@@ -69,6 +69,7 @@ type Encoded struct {
 	shared  bool // data's large frames were moved to shared memory, if possible
 	decoded any
 	typ     reflect.Type // type of decoded; nil until first use
+	taken   bool         // Take has decoded it
 }
 
 // NewEncoded returns a value that decodes data on demand.
@@ -96,6 +97,21 @@ func (e *Encoded) EncodeShared() (wire.Opaque, error) {
 		}
 	}
 	return e.data, nil
+}
+
+// Take decodes a copy that the caller may modify, if this is the value's first use. Otherwise it returns
+// false: copying the result of As is faster than decoding again, and decoded frames are not copies.
+func (e *Encoded) Take(t reflect.Type) (v any, ok bool, err error) {
+	e.mu.Lock()
+	data := e.data
+	ok = !e.taken && e.typ == nil && len(data.Frames) == 0
+	e.taken = true
+	e.mu.Unlock()
+
+	if ok {
+		v, err = task.DecodeValue(data, t)
+	}
+	return v, ok, err
 }
 
 // As implements Convertible. Only the first decoded type is cached, since tasks rarely
