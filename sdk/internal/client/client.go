@@ -224,6 +224,7 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	c.background.Go(func() { c.run(conn) }) //nolint:contextcheck // the client outlives ctx
 	c.background.Go(c.heartbeats)
 	c.background.Go(c.sendReleases)
+	c.background.Go(c.collectDropped)
 	return c, nil
 }
 

@@ -39,6 +39,13 @@ func (f *Future) Typename() string {
 	return f.state.resultType
 }
 
+// Nbytes returns the size of the result, or 0 if the task has not finished.
+func (f *Future) Nbytes() int64 {
+	f.c.mu.Lock()
+	defer f.c.mu.Unlock()
+	return f.state.nbytes
+}
+
 // MarkRuntimeTask records that the task belongs to a runtime that a worker class defines,
 // which determines how its result is decoded.
 func (f *Future) MarkRuntimeTask() {
@@ -176,6 +183,8 @@ func (c *Client) releaseLocked(s *keyState) {
 		c.complete(s, Cancelled, ErrReleased)
 	}
 
+	c.keys.held.add(-s.nbytes)
+	s.nbytes = 0
 	s.workers = nil // the table allocates states in blocks, which may outlive s
 
 	latest := s

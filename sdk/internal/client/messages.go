@@ -124,6 +124,7 @@ func (c *Client) keyInMemory(m *wire.KeyInMemory) {
 
 func (c *Client) setResult(s *keyState, m *wire.KeyInMemory) {
 	s.workers = m.Workers
+	c.keys.held.add(m.Nbytes - s.nbytes)
 	s.nbytes = m.Nbytes
 	s.resumed = false
 	s.resultType = cmp.Or(m.Typename, s.resultType) // a recovered result has no type

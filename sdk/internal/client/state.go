@@ -33,13 +33,15 @@ type keyStates struct {
 	released      []wire.Key    // released keys not yet reported to the scheduler
 	wakeReleases  chan struct{} // capacity 1; signals that released is not empty
 	scattered     int           // values scattered so far, for round-robin placement
-	reportedReuse bool          // Settings.ResultReused has been called
+	held          heldBytes
+	reportedReuse bool // Settings.ResultReused has been called
 }
 
 func newKeyStates() keyStates {
 	return keyStates{
 		table:        keytable.New(func(s *keyState) wire.Key { return s.key }),
 		wakeReleases: make(chan struct{}, 1),
+		held:         heldBytes{grew: make(chan struct{}, 1)},
 	}
 }
 
