@@ -3,6 +3,8 @@ package state
 import (
 	"math"
 	"time"
+
+	"github.com/tinylib/msgp/msgp"
 )
 
 // This file computes Dask's adaptive target for the whole cluster. pool_load.go does the same for each pool.
@@ -63,6 +65,9 @@ func (s *scaling) targetByWork(duration float64) int {
 	}
 
 	work := s.workers.occupancy() + s.waitingWork(ready)
+	for _, w := range s.workers.list {
+		work += w.unsubmittedSeconds()
+	}
 	threads := math.Ceil(work / duration)
 	if !(threads < math.MaxInt32) {
 		threads = math.MaxInt32
@@ -95,7 +100,7 @@ func (s *scaling) waitingWork(ready int) float64 {
 	sampled := 0
 	sum := 0.0
 	sample := func(t *task) bool {
-		sum += t.threadSeconds(s.placement.estimateSeconds(t))
+		sum += t.threadSeconds(s.placement.estimateSeconds(t) + t.unsubmittedSeconds())
 		sampled++
 		return sampled < maxSampledTasks
 	}
@@ -113,6 +118,29 @@ func (s *scaling) waitingWork(ready int) float64 {
 		return 0
 	}
 	return sum / float64(sampled) * float64(ready)
+}
+
+// unsubmittedAnnotation holds the seconds of work that a client holds back until the task has finished. A stream
+// submits only a few tasks at a time, which would otherwise look like too little work for another worker.
+const unsubmittedAnnotation = "gdask_unsubmitted_seconds"
+
+func (t *task) unsubmittedSeconds() float64 {
+	value, ok := t.annotation(unsubmittedAnnotation)
+	if !ok {
+		return 0
+	}
+
+	seconds, _, _ := msgp.ReadUint32Bytes(value.Raw) // any other value counts as none
+	return float64(seconds)
+}
+
+func (w *worker) unsubmittedSeconds() (sum float64) {
+	for _, t := range w.processing {
+		if !t.is(flagSeceded) {
+			sum += t.threadSeconds(t.unsubmittedSeconds())
+		}
+	}
+	return sum
 }
 
 // targetByMemory returns twice the current worker count if worker memory is nearly full,

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 func TestAdaptiveTarget(t *testing.T) {
@@ -185,5 +187,24 @@ func TestIdleWorkers_BySlots(t *testing.T) {
 	s.status("v", "paused")
 	if got := s.m.Idle(); len(got) > 0 {
 		t.Errorf("idle: %q", got)
+	}
+}
+
+func TestAdaptiveTarget_CountsUnsubmittedWork(t *testing.T) {
+	for seconds, want := range map[any]int{0: 1, 5: 4, "many": 1} {
+		s := newScript(t)
+		s.do(AddWorker{Address: "w", NThreads: 1, Status: "running"})
+
+		var defs []any
+		for i := range 4 { // two are assigned, and two queued
+			d := taskDef(fmt.Sprint("x-", i))
+			d.Annotations, _ = wire.OpaqueOf(map[string]any{unsubmittedAnnotation: seconds})
+			defs = append(defs, d)
+		}
+		s.submit("x-0 x-1 x-2 x-3", defs...)
+
+		if got := s.m.AdaptiveTarget(0); got != want {
+			t.Errorf("with %v seconds: target %d, want %d", seconds, got, want)
+		}
 	}
 }

@@ -208,7 +208,7 @@ func setOf(names []string) map[string]bool {
 // load returns the fraction of w needed to finish its tasks within duration seconds. A
 // value above 1 means that the tasks need more than one worker.
 func (w *worker) load(duration float64) float64 {
-	threads := min(w.occupancy/duration, float64(w.usedSlots()))
+	threads := min((w.occupancy+w.unsubmittedSeconds())/duration, float64(w.usedSlots()))
 	part := threads / float64(w.nthreads)
 	for r, used := range w.usedResources {
 		if total := w.offers(r); total > 0 && r != wire.ThreadsResource {
@@ -296,7 +296,7 @@ func (s *scaling) waitingGroups() (groups []waitingGroup) {
 			byRestrictions[t.restrictions] = mean
 		}
 
-		mean.sum += s.placement.estimateSeconds(t)
+		mean.sum += s.placement.estimateSeconds(t) + t.unsubmittedSeconds()
 		mean.count++
 		return mean.count < maxSampledTasks
 	}

@@ -158,6 +158,14 @@ type resultType struct {
 	name  string      // such as "numpy.ndarray"
 }
 
+// annotation returns one of the task's annotations.
+func (t *task) annotation(name string) (wire.Opaque, bool) {
+	if t.rare == nil {
+		return wire.Opaque{}, false
+	}
+	return t.rare.annotations.Field(name)
+}
+
 func (t *task) is(f taskFlags) bool { return t.flags&f != 0 }
 func (t *task) set(f taskFlags)     { t.flags |= f }
 func (t *task) clear(f taskFlags)   { t.flags &^= f }

@@ -135,13 +135,21 @@ func (s *shared) shortageOf(t *task, w *worker) failure.Shortage {
 		Threshold: int64(s.config.Terminate * float64(limit)),
 		Used:      clampBytes(w.metrics.Memory),
 		Python:    t.restrictions.runtime == pythonRuntime,
+		Shuffled:  t.gathersShuffle(),
 		Inputs:    len(t.dependencies),
 	}
 	for _, e := range t.dependencies {
 		r.InputBytes += s.sizeOf(e.task)
 		r.LargestInput = max(r.LargestInput, s.sizeOf(e.task))
+		r.Shuffled = r.Shuffled || e.task.gathersShuffle()
 	}
 	return r
+}
+
+// gathersShuffle reports whether the Go client has marked t as collecting the rows of a shuffle's partitions.
+func (t *task) gathersShuffle() bool {
+	_, ok := t.annotation("gdask_shuffle")
+	return ok
 }
 
 // tooSmall returns the largest memory limit under which t, or recently another task with

@@ -15,8 +15,8 @@ import (
 )
 
 // callKey matches the keys that sdk/gdask generates, and captures the name under which the function was defined. The
-// alternatives are a stream's chunk, an impure call and a pure call. A prefix is no substitute, since it may end at a hyphen.
-var callKey = lazyregexp.New(`^(.+?)(?:\.chunk-0[a-z2-7]{25}|-0[a-z2-7]{25}(?:-\d+)?|-[0-9a-f]{32})$`)
+// alternatives are a task of a stream or join, an impure call and a pure call. A prefix is no substitute, since it may end at a hyphen.
+var callKey = lazyregexp.New(`^(.+?)(?:\.(?:chunk|join-rows)-0[a-z2-7]{25}|-0[a-z2-7]{25}(?:-\d+)?|-[0-9a-f]{32})$`)
 
 // isNamed reports whether a task is named by its key, displayed key, prefix or function.
 func isNamed(k wire.Key, named map[string]bool) bool {

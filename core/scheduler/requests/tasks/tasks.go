@@ -4,6 +4,7 @@ package tasks
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
@@ -11,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -58,7 +60,9 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 			}
 		}
 
-		reason, err := request.Query(c, func(l *loop.Loop) []string { return l.Session().Explain(resolved) })
+		reason, err := request.Query(c, func(l *loop.Loop) []string {
+			return append(l.Session().Explain(resolved), warningsAbout(l, resolved)...)
+		})
 		if err != nil {
 			return nil, fmt.Errorf("explain %v: %w", k, err)
 		}
@@ -66,6 +70,26 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 	}
 
 	return message.NewResponse(out), nil
+}
+
+// functionWarning matches the warnings that Go workers give about a function, and captures its name.
+var functionWarning = lazyregexp.New(`^gdask: warning: function "([^"]+)" `)
+
+// warningsAbout returns the recent warnings about the function that a task or prefix belongs to.
+func warningsAbout(l *loop.Loop, k wire.Key) (warnings []string) {
+	const topic = "warn"
+	for _, e := range l.Topics().Events(topic)[topic] {
+		text := message.Text(e.Message)
+		match := functionWarning().FindStringSubmatch(text)
+		if match == nil || !isNamed(k, map[string]bool{match[1]: true}) {
+			continue
+		}
+
+		if line := strings.TrimPrefix(text, "gdask: "); !slices.Contains(warnings, line) {
+			warnings = append(warnings, line)
+		}
+	}
+	return warnings
 }
 
 // runSpec returns a task's run spec so that the client can run it locally.

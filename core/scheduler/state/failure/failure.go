@@ -170,9 +170,13 @@ func ActorLost(k wire.Key) *Cause {
 // limit. It uses Dask's wording so that users can search for existing advice. last
 // indicates that the task has no dependents.
 func InputsTooLarge(k wire.Key, worker string, s Shortage, last bool) *Cause {
-	text := fmt.Sprintf("Task %s has %s worth of input dependencies, but worker %s has memory_limit set to %s. Use smaller chunks, or raise memory_limit.",
+	text := fmt.Sprintf("Task %s has %s worth of input dependencies, but worker %s has memory_limit set to %s.",
 		k, units.FormatBytes(s.InputBytes), worker, units.FormatBytes(s.Limit))
-	text += " " + s.advice(0)
+	if s.Shuffled {
+		return builtin("MemoryError", k, text+" "+s.advice(0))
+	}
+
+	text += " Use smaller chunks, or raise memory_limit. " + s.advice(0)
 	if last {
 		text += " It seems like you called client.compute() on a huge collection. Consider writing to distributed storage or slicing/reducing first."
 	}

@@ -15,6 +15,7 @@ type Shortage struct {
 	Threshold int64 // memory use at which gdask kills the worker
 	Used      int64 // the worker's memory use at its last heartbeat
 	Python    bool  // the task's runtime is Python
+	Shuffled  bool  // the task gathers a partition of a Go shuffle, or has one as an input
 
 	Inputs                   int
 	InputBytes, LargestInput int64
@@ -75,6 +76,12 @@ func OutOfMemory(k wire.Key, deaths []*Death, allowed int, s Shortage) *Cause {
 // advice suggests a chunk size. The true need is unknown, since the task was stopped, so
 // it aims for a third of the limit.
 func (s Shortage) advice(used int64) string {
+	if s.Shuffled {
+		return "All rows with the same key are in one partition. Use more partitions if this one has many keys. " +
+			"If one key has most of its rows, that cannot help: combine the rows first with ReduceByKey, " +
+			"filter out that key, or add a second field to the key."
+	}
+
 	parts := int64(4)
 	for max(used, s.InputBytes)/parts > max(s.Limit/3, 1) {
 		parts *= 2
