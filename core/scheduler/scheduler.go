@@ -27,6 +27,54 @@ import (
 
 // Options configures a scheduler. Transports is required; all other fields default to
 // Dask's values.
+//
+// It has these fields, which [options.Options] documents:
+//
+//	State                    *state.Config
+//	Admission                []admission.Stage
+//	Listen                   []string
+//	DashboardAddress         string
+//	DashboardPrefix          string
+//	DashboardLink            string
+//	DashboardHandlers        httpserver.Pages
+//	DashboardHosts           []string
+//	DashboardFrameOrigins    []string
+//	DashboardAllowOtherUsers bool
+//	DashboardTLS             security.WebServer
+//	HTTPAPI                  bool
+//	Preload                  hook.Preload
+//	BlockedHandlers          []string
+//	IdleTimeout              time.Duration
+//	UnsupportedTasks         string
+//	ClientGrace              time.Duration
+//	WorkerGrace              time.Duration
+//	ClientTTL                time.Duration
+//	GDaskWorkerTTL           time.Duration
+//	RequestTimeout           time.Duration
+//	ConnectTimeout           time.Duration
+//	Wire                     wire.Settings
+//	StateDirectory           string
+//	JournalName              string
+//	JournalOwner             statefile.Owner
+//	DisableJournal           bool
+//	StartEmpty               bool
+//	BatchDirectory           string
+//	BatchHold                time.Duration
+//	Security                 security.Options
+//	LeaseTimeout             time.Duration
+//	Coord                    coord.Config
+//	EventLength              int
+//	EventsCleanupDelay       time.Duration
+//	LogLength                int
+//	TaskStreamLength         int
+//	OTLPEndpoint             string
+//	Programs                 Programs
+//	DumpDirectory            string
+//	Transports               *comm.Set
+//	Functions                *task.Registry
+//	GraphReader              GraphReader
+//	Version                  string
+//	Logger                   hclog.Logger
 type Options = options.Options
 
 // GraphReader converts graphs from Python clients into tasks.
@@ -36,6 +84,12 @@ type GraphReader = options.GraphReader
 type Pools = options.Pools
 
 // Programs controls which client programs may run on workers.
+//
+// It has these fields, which [options.Programs] documents:
+//
+//	Senders string
+//	MaxSize int64
+//	Store   program.StoreOptions
 type Programs = options.Programs
 
 // SendersOfPrograms returns the valid values of Programs.Senders.
