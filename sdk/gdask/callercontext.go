@@ -7,6 +7,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/gdask/gdask/sdk/internal/ownership"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -16,7 +17,6 @@ import (
 const (
 	deadlineAnnotation   = "gdask_deadline" // in RFC 3339 format
 	traceStateAnnotation = "gdask_tracestate"
-	readOnlyAnnotation   = "gdask_read_only"
 )
 
 // contextAnnotations returns what a task must know about its caller, or nil if there is nothing.
@@ -32,7 +32,7 @@ func contextAnnotations(ctx context.Context, mayBeShared, readOnly bool) map[str
 		annotations[deadlineAnnotation] = deadline.UTC().Format(time.RFC3339Nano)
 	}
 	if readOnly {
-		annotations[readOnlyAnnotation] = true
+		annotations[ownership.ReadOnlyAnnotation] = true
 	}
 
 	if isTraced {
@@ -48,6 +48,8 @@ func contextAnnotations(ctx context.Context, mayBeShared, readOnly bool) map[str
 type callerContext struct {
 	deadline time.Time // zero if there is none
 	readOnly bool
+
+	ownsArgument bool // nothing else can see the argument, so it needs no copy
 }
 
 func (c callerContext) isExpired() bool {
@@ -57,7 +59,8 @@ func (c callerContext) isExpired() bool {
 // receiveContext adds the caller's deadline and span to a task's context.
 func receiveContext(ctx context.Context) (context.Context, callerContext, context.CancelFunc) {
 	var caller callerContext
-	_, caller.readOnly = taskAnnotation(ctx, readOnlyAnnotation)
+	ctx, caller.ownsArgument = ownership.Take(ctx)
+	_, caller.readOnly = taskAnnotation(ctx, ownership.ReadOnlyAnnotation)
 
 	if parent, ok := taskAnnotation(ctx, wire.TraceParentAnnotation); ok {
 		state, _ := taskAnnotation(ctx, traceStateAnnotation)

@@ -63,7 +63,7 @@ func TaskClient(ctx context.Context) (*Client, error) {
 		return nil, fmt.Errorf("gdask: create client for task %s: %w: %w", scope.Key(), knownerrors.ErrSchedulerLost, err)
 	}
 
-	scope.Secede()
+	secede(ctx, scope)
 	c.client = connection
 	c.parentTask = scope.Key()
 	c.useSetup([]byte(setupOf(ctx)))
@@ -188,7 +188,7 @@ func Secede(ctx context.Context) error {
 		return err
 	}
 
-	s.Secede()
+	secede(ctx, s)
 	return nil
 }
 

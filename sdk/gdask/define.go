@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/gdask/gdask/sdk/internal/ownership"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -23,6 +24,7 @@ import (
 type Task[A, R any] struct {
 	single  *Function[R]              // runs one call
 	chunked *Function[chunkResult[R]] // runs several items of a stream
+	joined  *Function[[]R]            // runs the pairs of a join; nil unless A is a Pair
 
 	options  Options
 	pure     bool
@@ -36,38 +38,29 @@ type Task[A, R any] struct {
 //
 // For several arguments, use a struct with exported fields. The function gets its own copy
 // of the argument, and may modify it. It must not modify its result after returning it.
+// If copying takes longer than the function, the worker warns once; see [Task.ReadOnly].
 //
 // If the name is in use or a type is not serializable, [Main] reports an error.
 func Define[A, R any](name string, fn func(context.Context, A) (R, error)) *Task[A, R] {
+	f := &userFunction[A, R]{name: name, fn: fn}
 	t := &Task[A, R]{}
 	t.single = Func[R](name, func(ctx context.Context, arg A) (R, error) {
 		ctx, caller, cancel := receiveContext(ctx)
 		defer cancel()
-		return invoke(ctx, caller, fn, arg)
+		return f.invoke(ctx, caller, arg)
 	})
-
-	if t.single.err == nil {
-		t.chunked = Func[chunkResult[R]](name+".chunk", chunkFunction(fn))
-		t.chunked.chunk = true
+	if t.single.err != nil {
+		return t
 	}
+
+	t.chunked = Func[chunkResult[R]](name+".chunk", f.runChunk)
+	t.chunked.chunk = true
+	t.joined = defineJoin(f)
+
+	definitions.Store(name, f)
+	ownership.Declare(t.single.name)
+	ownership.Declare(t.chunked.name)
 	return t
-}
-
-// invoke calls fn on a worker, with a context from receiveContext.
-func invoke[A, R any](
-	ctx context.Context, caller callerContext, fn func(context.Context, A) (R, error), arg A,
-) (result R, err error) {
-	if caller.isExpired() {
-		return result, Permanent(context.DeadlineExceeded)
-	}
-
-	// The argument may be a result that the worker stores for other tasks, or for a retry of this one.
-	if !caller.readOnly {
-		if arg, err = task.Clone(arg); err != nil {
-			return result, err
-		}
-	}
-	return fn(ctx, arg)
 }
 
 // With returns a copy of t with more options. Fields that are zero in o keep their values,
@@ -169,7 +162,7 @@ func AfterAll[A, R any](ctx context.Context, c *Client, t *Task[[]A, R], args []
 	return t.function(ctx).Submit(c, args)
 }
 
-// A Pair is the argument of a task that has two inputs; see [AfterBoth] and [AfterWith].
+// A Pair is the argument of a task that has two inputs; see [AfterBoth], [AfterWith] and [Join].
 type Pair[A, B any] struct {
 	First  A
 	Second B

@@ -93,6 +93,14 @@ var act = gdask.Define("act", func(ctx context.Context, s step) (int, error) {
 	case "block":
 		<-ctx.Done()
 		return 0, os.WriteFile(s.Runs+".cancelled", nil, 0o600)
+	case "secede":
+		if err := gdask.Secede(ctx); err != nil {
+			return 0, err
+		}
+	case "secede and await":
+		return s.N, errors.Join(gdask.Secede(ctx), fileAppears(ctx, s.Runs+".go"))
+	case "outlast a chunk":
+		<-time.After(120 * time.Millisecond) // the task's work
 	case "await":
 		return s.N, fileAppears(ctx, s.Runs+".go")
 	}

@@ -23,11 +23,11 @@
 //   - [Task.Submit] returns a [Future] for the result instead.
 //   - [Task.Map] returns a future for each element of a slice, whose results [Gather] fetches.
 //   - [Task.After] takes a future as the argument, as do [Task.AfterEach], [AfterAll], [AfterBoth] and [AfterWith].
-//   - [Task.Stream] maps an iterator of any length in bounded memory.
+//   - [Task.Stream] maps an iterator of any length in bounded memory, and [Task.StreamFrom] one with errors.
 //   - [Task.With] adds [Options], such as retries and a timeout.
 //   - [SplitLines] divides a large file between tasks.
 //   - [Reduce] merges many results into one.
-//   - [Shuffle] groups rows by key.
+//   - [ReduceByKey] combines rows with equal keys, [Join] and [LeftJoin] match two tables, and [Shuffle] groups rows by key.
 //   - [DefineSetup] prepares worker processes, for example from the program's flags.
 //   - [Task.Call] runs a function in a test, without a cluster.
 //

@@ -18,9 +18,12 @@ type FilePart struct {
 	Offset, Length int64  // in bytes
 }
 
-// SplitLines divides an uncompressed text file into parts of about size bytes, each extended to
+// SplitLines divides a text file into parts of about size bytes, each extended to
 // the end of its last line. It reads only around the boundaries, and so cannot tell whether a
 // newline is inside a quoted CSV field. An empty file has no parts.
+//
+// A gzip or zstd file cannot be read from the middle, so it is one part, which [FilePart.Open]
+// decompresses. Other compressed files are an error.
 func SplitLines(path string, size int64) ([]FilePart, error) {
 	if size < 1 {
 		return nil, fmt.Errorf("gdask: cannot split %s into parts of %d bytes: the size must be at least 1", path, size)
@@ -36,6 +39,18 @@ func SplitLines(path string, size int64) ([]FilePart, error) {
 		return nil, err
 	}
 	defer func() { _ = file.Close() }()
+
+	format, err := compressionOf(file)
+	if err != nil {
+		return nil, err
+	}
+	if format != nil {
+		if format.newReader == nil {
+			return nil, fmt.Errorf("gdask: cannot read lines from %s, which is compressed with %s; "+
+				"decompress it, or compress it with gzip or zstd", path, format.name)
+		}
+		return []FilePart{{Path: path, Length: total}}, nil
+	}
 
 	var parts []FilePart
 	for offset := int64(0); offset < total; {
@@ -65,7 +80,7 @@ func openRegular(path string) (file *os.File, size int64, err error) {
 	return file, info.Size(), err
 }
 
-// Open returns a reader for the part's bytes.
+// Open returns a reader for the part's bytes. It decompresses a part that is a whole gzip or zstd file.
 func (p FilePart) Open() (io.ReadCloser, error) {
 	file, size, err := openRegular(p.Path)
 	if err != nil {
@@ -76,10 +91,14 @@ func (p FilePart) Open() (io.ReadCloser, error) {
 		return nil, fmt.Errorf("gdask: %s has %d bytes, but had at least %d when it was split; split it again", p.Path, size, end)
 	}
 
-	return struct {
-		io.Reader
-		io.Closer
-	}{io.NewSectionReader(file, p.Offset, p.Length), file}, nil
+	r := &partReader{Reader: io.NewSectionReader(file, p.Offset, p.Length), file: file}
+	if p.Offset == 0 && p.Length == size {
+		if err := r.decompress(); err != nil {
+			_ = file.Close()
+			return nil, fmt.Errorf("gdask: read %s: %w", p.Path, err)
+		}
+	}
+	return r, nil
 }
 
 // Lines yields the part's lines, of any length and without their line endings. An error is the last value.
@@ -94,13 +113,13 @@ func (p FilePart) Lines() iter.Seq2[string, error] {
 
 		lines := bufio.NewScanner(r)
 		lines.Buffer(make([]byte, 64<<10), math.MaxInt)
-		for lines.Scan() {
+		for lines.Scan() && lines.Err() == nil { // after an error, the scanner would yield an incomplete line
 			if !yield(lines.Text(), nil) {
 				return
 			}
 		}
 		if err := lines.Err(); err != nil {
-			yield("", err)
+			yield("", fmt.Errorf("gdask: read %s: %w", p.Path, err))
 		}
 	}
 }

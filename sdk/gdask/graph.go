@@ -40,7 +40,7 @@ func releaseSlot(ctx context.Context, c *Client) (rejoin func()) {
 	if scope == nil || c.parentTask != "" {
 		return func() {}
 	}
-	scope.Secede()
+	secede(ctx, scope)
 	return func() { _ = scope.Rejoin(ctx) } // fails only if ctx is done, which the task will notice
 }
 

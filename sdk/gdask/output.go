@@ -61,6 +61,7 @@ type printing struct {
 	// nil if the cluster already shows that output in this process.
 	stderr   io.Writer
 	programs sync.Map   // IDs of the programs whose output is shown
+	warnings sync.Map   // the text of each of gdask's own warnings that has been shown
 	writing  sync.Mutex // serializes writes
 
 	mu sync.Mutex     // held while adding a topic
@@ -89,7 +90,7 @@ func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) er
 			text = string(textutil.AppendPrinted(nil, "", text))
 
 			switch {
-			case c.printing.isShown(e):
+			case c.printing.isShown(e), c.printing.isRepeatedWarning(text):
 				return io.Discard, ""
 			case forStderr:
 				return stderr, text
@@ -155,6 +156,18 @@ func (p *printing) isShown(e client.TopicEvent) bool {
 	program, _ := e.Msg.Field(forwardedProgram)
 	_, known := p.programs.Load(program.Text())
 	return known
+}
+
+// ownWarningPrefix begins the warnings that gdask gives once in each worker process.
+const ownWarningPrefix = "gdask: warning: "
+
+// isRepeatedWarning reports whether another process has given the same such warning.
+func (p *printing) isRepeatedWarning(text string) bool {
+	if !strings.HasPrefix(text, ownWarningPrefix) {
+		return false
+	}
+	_, isRepeated := p.warnings.LoadOrStore(text, true)
+	return isRepeated
 }
 
 // wait blocks until all output has been written. The client must already be closed.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -178,7 +179,7 @@ var (
 	byCustomer    = gdask.DefineKey("by-customer", func(s sale) int64 { return s.Customer })
 )
 
-func writeSales(b *testing.B, size int) []gdask.FilePart {
+func writeSales(b *testing.B, size, count int) []gdask.FilePart {
 	b.Helper()
 
 	file, err := os.Create(filepath.Join(b.TempDir(), "sales.csv"))
@@ -189,6 +190,7 @@ func writeSales(b *testing.B, size int) []gdask.FilePart {
 
 	w := bufio.NewWriter(file)
 	random := rand.New(rand.NewPCG(1, uint64(size)))
+	partSize := int64(size/count + 1)
 	for size > 0 {
 		at := time.Unix(1.7e9+random.Int64N(1e7), 0).UTC().Format(time.RFC3339)
 		n, err := fmt.Fprintf(w, "%d,%s,product-%d,%d\n", random.IntN(1e6), at, random.IntN(1e4), random.IntN(1e5))
@@ -201,7 +203,7 @@ func writeSales(b *testing.B, size int) []gdask.FilePart {
 		b.Fatal(err)
 	}
 
-	parts, err := gdask.SplitLines(file.Name(), 10e6)
+	parts, err := gdask.SplitLines(file.Name(), partSize)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -229,8 +231,15 @@ func shuffleInProcess(parts []gdask.FilePart, n int) [][]sale {
 }
 
 func BenchmarkShuffle(b *testing.B) {
-	const partitions = 16
-	first, second := writeSales(b, 160e6), writeSales(b, 40e6)
+	for _, n := range []int{16, 160} {
+		b.Run(strconv.Itoa(n), func(b *testing.B) { benchmarkShuffle(b, n) })
+	}
+}
+
+// benchmarkShuffle joins two tables, each of which has as many parts as partitions.
+func benchmarkShuffle(b *testing.B, partitions int) {
+	b.Helper()
+	first, second := writeSales(b, 160e6, partitions), writeSales(b, 40e6, partitions)
 
 	compareCPU(b, func() int64 {
 		left, right := shuffleInProcess(first, partitions), shuffleInProcess(second, partitions)
@@ -257,5 +266,78 @@ func BenchmarkShuffle(b *testing.B) {
 			b.Fatal(err)
 		}
 		return sumOfParts(sums)
+	})
+}
+
+type labeledPoint struct {
+	ID          int
+	Coordinates []float64
+}
+
+func makePoints(_ context.Context, part int) ([]labeledPoint, error) {
+	random := rand.New(rand.NewPCG(2, uint64(part)))
+	points := make([]labeledPoint, 50_000)
+	for i := range points {
+		points[i] = labeledPoint{ID: i, Coordinates: []float64{random.Float64(), random.Float64(), random.Float64(), random.Float64()}}
+	}
+	return points, nil
+}
+
+// assignPoints is the costly half of a step of k-means. It adds up the indexes of the nearest centers.
+func assignPoints(_ context.Context, in gdask.Pair[[]labeledPoint, []labeledPoint]) (sum int64, _ error) {
+	for _, p := range in.First {
+		nearest, least := 0, math.Inf(1)
+		for i, center := range in.Second {
+			distance := 0.0
+			for d, x := range p.Coordinates {
+				distance += (x - center.Coordinates[d]) * (x - center.Coordinates[d])
+			}
+			if distance < least {
+				nearest = i
+				least = distance
+			}
+		}
+		sum += int64(nearest)
+	}
+	return sum, nil
+}
+
+var (
+	makePointsTask   = gdask.Define("make-points", makePoints)
+	assignPointsTask = gdask.Define("assign-points", assignPoints)
+)
+
+func BenchmarkKMeans(b *testing.B) {
+	const parts, steps, clusters = 8, 40, 8
+	candidates, _ := makePoints(b.Context(), parts)
+	centers := func(step int) []labeledPoint { return candidates[step*clusters:][:clusters] }
+
+	compareCPU(b, func() (sum int64) {
+		points := onTwoGoroutines(parts, func(i int) []labeledPoint {
+			part, _ := makePoints(b.Context(), i)
+			return part
+		})
+		for step := range steps {
+			sum += sumOfParts(onTwoGoroutines(parts, func(i int) int64 {
+				n, _ := assignPoints(b.Context(), gdask.Pair[[]labeledPoint, []labeledPoint]{First: points[i], Second: centers(step)})
+				return n
+			}))
+		}
+		return sum
+	}, func(ctx context.Context, c *gdask.Client) (sum int64) {
+		points := makePointsTask.Map(ctx, c, sequence(parts))
+		defer gdask.Release(points...)
+		for step := range steps {
+			var assigned []*gdask.Future[int64]
+			for _, part := range points {
+				assigned = append(assigned, gdask.AfterWith(ctx, c, assignPointsTask, part, centers(step)))
+			}
+			sums, err := gdask.Gather(ctx, assigned)
+			if err != nil {
+				b.Fatal(err)
+			}
+			sum += sumOfParts(sums)
+		}
+		return sum
 	})
 }

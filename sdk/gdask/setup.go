@@ -29,8 +29,9 @@ type Setup[V any] struct{ function *Function[any] }
 // from flags, call slog.SetDefault, or open a database. Like [Define], call it in a
 // package-level variable declaration. Then pass the result of [Setup.With] to [NewClient].
 //
-// The function runs once in each process, before the first task or actor of that client. If it
-// fails, so does that task, and the next task tries again. [Run] does not trigger it.
+// The function runs once in each process, before the first task or actor of that client. Its context
+// belongs to the process, so it continues if the tasks that wait for it time out or are cancelled. If it
+// fails, so do those tasks, and the next task tries again. [Run] does not trigger it.
 //
 // Runs of one executable on a shared cluster use the same processes. If their values differ,
 // their tasks take turns, and the function runs again at each change. A task fails instead of
@@ -94,9 +95,20 @@ var currentSetup = processSetup{changed: make(chan struct{})}
 type processSetup struct {
 	mu      sync.Mutex
 	call    string        // the setup that is in effect; "" while one runs, and after it has failed
-	tasks   int           // tasks that are running with it, or the one that is running it
+	running *setupRun     // nil unless one runs
+	tasks   int           // tasks that are running with call, or waiting for running
 	clients int           // open clients of those tasks
 	changed chan struct{} // closed and replaced when a waiting task may continue
+}
+
+// setupRun is one call of a setup function.
+type setupRun struct {
+	call   string
+	cancel context.CancelFunc
+	done   chan struct{}
+	err    error // valid once done is closed
+
+	isAbandoned bool // it was cancelled for another setup; guarded by processSetup.mu
 }
 
 // inSetup marks the context of a setup function, which is itself a registered function.
@@ -109,56 +121,100 @@ func (p *processSetup) enter(ctx context.Context) (leave func(), err error) {
 		return func() {}, nil
 	}
 
-	isReady, err := p.await(ctx, call)
-	if err != nil || isReady {
+	run, err := p.awaitTurn(ctx, call)
+	if err != nil || run == nil {
 		return p.leave, err
 	}
 
-	unpacked, err := task.Unpack([]byte(call))
-	if err == nil {
-		_, err = functions.Call(context.WithValue(ctx, inSetup{}, true), unpacked)
+	select {
+	case <-run.done:
+		err = run.err
+	case <-ctx.Done():
+		err = ctx.Err()
 	}
+
 	if err != nil {
 		p.leave()
 		return nil, fmt.Errorf("set up the worker process: %w", err)
 	}
-
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.call = call
-	p.notify()
 	return p.leave, nil
 }
 
-// await counts the caller as a running task once the process has its setup, or is free to get it.
-func (p *processSetup) await(ctx context.Context, call string) (isReady bool, err error) {
+// awaitTurn counts the caller among the tasks once the process has its setup, or is free to get it.
+// It returns the run of the setup function that the caller must wait for, or nil.
+func (p *processSetup) awaitTurn(ctx context.Context, call string) (*setupRun, error) {
 	p.mu.Lock()
-	for p.call != call && p.tasks > 0 {
+	for !p.admits(call) {
+		// A setup that hangs must not block other runs of the program once its own tasks are gone.
+		if p.running != nil && p.tasks == 0 {
+			p.running.isAbandoned = true
+			p.running.cancel()
+		}
+
 		changed := p.changed
 		hasNestedTasks := p.call != "" && p.clients > 0
 		p.mu.Unlock()
 
 		// The other run's tasks may be waiting for this thread, or for a process that this run is using.
 		if hasNestedTasks {
-			return false, errSetupBusy
+			return nil, errSetupBusy
 		}
 
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return false, ctx.Err()
+			return nil, ctx.Err()
 		case <-time.After(setupTimeout):
-			return false, fmt.Errorf("a setup has not finished after %v, or %w", setupTimeout, errSetupBusy)
+			return nil, fmt.Errorf("a setup has not finished after %v, or %w", setupTimeout, errSetupBusy)
 		}
 		p.mu.Lock()
 	}
 	defer p.mu.Unlock()
 
 	p.tasks++
-	if p.call != call {
-		p.call = ""
+	if p.call != call && p.running == nil {
+		p.start(ctx, call)
 	}
-	return p.call == call, nil
+	return p.running, nil
+}
+
+func (p *processSetup) admits(call string) bool {
+	if p.running != nil {
+		return p.running.call == call && !p.running.isAbandoned
+	}
+	return p.call == call || p.tasks == 0
+}
+
+// start runs a setup function in a goroutine, which only the exit of the process stops. The caller must hold p.mu.
+func (p *processSetup) start(taskCtx context.Context, call string) {
+	ctx, cancel := context.WithCancel(context.WithValue(context.WithoutCancel(taskCtx), inSetup{}, true))
+	run := &setupRun{call: call, cancel: cancel, done: make(chan struct{}), err: errors.New("it called runtime.Goexit")}
+	p.call = ""
+	p.running = run
+
+	go func() {
+		defer p.finish(run)
+
+		unpacked, err := task.Unpack([]byte(call))
+		if err == nil {
+			_, err = functions.Call(ctx, unpacked)
+		}
+		run.err = err
+	}()
+}
+
+func (p *processSetup) finish(run *setupRun) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if run.err == nil && !run.isAbandoned {
+		p.call = run.call
+	} else {
+		run.cancel()
+	}
+	p.running = nil
+	close(run.done)
+	p.notify()
 }
 
 var errSetupBusy = errors.New("the worker process is running tasks of this program that have " +

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -97,4 +98,50 @@ func connectWithRegion(t *testing.T, ctx context.Context, owner *gdask.Client, n
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Close()) })
 	return c
+}
+
+// gatedSetup counts its runs in the file of a step, and waits like "await". It then keeps its context.
+var (
+	setupContext context.Context
+	gatedSetup   = gdask.DefineSetup("gated", func(ctx context.Context, s step) error {
+		setupContext = ctx
+		return errors.Join(os.WriteFile(s.Runs, make([]byte, runsOf(s)+1), 0o600), fileAppears(ctx, s.Runs+".go"))
+	})
+	checkSetupContext = gdask.Define("check-setup-context", func(context.Context, int) (int, error) { return 0, setupContext.Err() })
+)
+
+// abandonSetup cancels a task while it waits for gatedSetup, and returns its client.
+func abandonSetup(t *testing.T, ctx context.Context, owner *gdask.Client, gate step) *gdask.Client {
+	t.Helper()
+	c, err := gdask.NewClient(ctx, owner.Cluster(), gatedSetup.With(gate))
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Close()) })
+
+	first := checkSetupContext.Submit(ctx, c, 0)
+	waitForFile(t, ctx, gate.Runs)
+	first.Cancel()
+
+	// The worker's only thread is free once the cancelled task has returned.
+	must(t, errorOf(act.Do(ctx, owner, step{})))
+	return c
+}
+
+func TestSetup_OutlivesTheTaskThatStartsIt(t *testing.T) {
+	ctx := testContext(t, 60*time.Second)
+	gate := countedStep(t, "")
+	c := abandonSetup(t, ctx, newClient(t, ctx, oneWorkerProcess()), gate)
+
+	must(t, os.WriteFile(gate.Runs+".go", nil, 0o600))
+	must(t, errorOf(checkSetupContext.Do(ctx, c, 0)))
+	checkEqual(t, "runs of the setup", runsOf(gate), 1)
+}
+
+func TestSetup_YieldsToAnotherIfNoTaskWaits(t *testing.T) {
+	ctx := testContext(t, 60*time.Second)
+	owner := newClient(t, ctx, oneWorkerProcess())
+	abandonSetup(t, ctx, owner, countedStep(t, ""))
+
+	got, err := readRegion.Do(ctx, connectWithRegion(t, ctx, owner, "south"), 0)
+	must(t, err)
+	checkEqual(t, "region", got, "south")
 }

@@ -3,20 +3,45 @@ package gdask
 import (
 	"context"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
+	"sync"
 
 	"github.com/gdask/gdask/sdk/internal/keyhash"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A Key selects the part of a row of type T by which [Shuffle] groups. Create one with [DefineKey].
+// A Key selects the part of a row of type T by which [Shuffle], [ReduceByKey] and [Join] group rows.
+// Create one with [DefineKey].
 type Key[T any] struct {
-	// A worker transfers only whole results, so each piece of a split becomes a separate result.
-	split  *Function[[][]T]
-	piece  *Function[task.Rows[T]]
-	concat *Function[[]T]
+	name    string
+	keyType reflect.Type
+
+	// newHasher returns a function that resets h to the key of a row. Each task needs its own.
+	newHasher func() func(h *keyhash.Hash, row *T)
+
+	// The tasks of a shuffle. A worker transfers only whole results, so piece makes each part of a bundle a separate one.
+	split   *Function[*bundle]
+	combine *Function[*bundle] // replaces split in ReduceByKey
+	piece   *Function[*bundle]
+	merge   *Function[*bundle]
+	concat  *Function[[]T]
+	reduce  *Function[[]T] // replaces concat in ReduceByKey
+}
+
+// definitions lets a task find the keys and functions that its arguments name. They share the names of registered functions.
+var definitions sync.Map
+
+// definition returns the *Key or *userFunction with the given name.
+func definition[D any](name string) (D, error) {
+	found, _ := definitions.Load(name)
+	d, ok := found.(D)
+	if !ok {
+		return d, fmt.Errorf("gdask: %q is not defined in this process; define it in a package-level variable declaration", name)
+	}
+	return d, nil
 }
 
 // DefineKey registers a function that returns the key of a row, which it must not modify. Like
@@ -30,75 +55,159 @@ func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
 		registrationErrors.add(fmt.Errorf("gdask: key %q: %w", name, err))
 	}
 
-	return &Key[T]{
-		split:  Func[[][]T](name+".split", func(rows []T, n int) ([][]T, error) { return splitRows(rows, n, key, hash) }),
-		piece:  Func[task.Rows[T]](name+".piece", func(pieces [][]T, i int) task.Rows[T] { return pieces[i] }),
-		concat: Func[[]T](name, func(pieces []task.Rows[T]) []T { return slices.Concat(pieces...) }),
+	k := &Key[T]{name: name, keyType: reflect.TypeFor[K]()}
+	k.newHasher = func() func(*keyhash.Hash, *T) {
+		var current K
+		reflected := reflect.ValueOf(&current).Elem()
+		return func(h *keyhash.Hash, row *T) {
+			current = key(*row)
+			h.Reset()
+			hash(h, reflected)
+		}
 	}
+
+	k.split = Func[*bundle](name+".split", k.splitRows)
+	k.combine = Func[*bundle](name+".combine", k.combineRows)
+	k.piece = Func[*bundle](name+".piece", selectPartitions)
+	k.merge = Func[*bundle](name+".regroup", mergeBundles)
+	k.concat = Func[[]T](name, rowsOf[T])
+	k.reduce = Func[[]T](name+".reduce-by-key", k.reduceRows)
+	definitions.LoadOrStore(name, k)
+	return k
 }
 
-func splitRows[T, K any](rows []T, n int, key func(T) K, hash keyhash.Func) ([][]T, error) {
+// splitRows divides a part among n partitions.
+func (k *Key[T]) splitRows(rows []T, n int) (*bundle, error) {
 	var h keyhash.Hash
-	var current K
-	reflected := reflect.ValueOf(&current).Elem()
+	hash := k.newHasher()
 
 	// Count first, so that each piece is allocated once and has no spare capacity.
 	targets := make([]int32, len(rows))
 	counts := make([]int, n)
 	for i := range rows {
-		current = key(rows[i])
-		h.Sum = 0
-		hash(&h, reflected)
+		hash(&h, &rows[i])
 		targets[i] = int32(h.Sum % uint64(n))
 		counts[targets[i]]++
 	}
 
-	pieces := make([][]T, n)
+	pieces := make([]task.Rows[T], n)
 	for i := range pieces {
 		pieces[i] = make([]T, 0, counts[i])
 	}
 	for i, target := range targets {
 		pieces[target] = append(pieces[target], rows[i])
 	}
-	return pieces, h.Err
+
+	b := &bundle{}
+	rowSize := task.Sizeof(slices.Clip(rows)) / int64(max(len(rows), 1))
+	for i, own := range pieces {
+		if len(own) > 0 {
+			b.pieces = append(b.pieces, piece{partition: i, count: len(own), size: rowSize * int64(len(own)), rows: own})
+		}
+	}
+	return b, h.Err
 }
 
 // Shuffle redistributes rows into n partitions, so that all rows with the same key are in the
 // same partition, in their original order. The rows stay on the workers.
 //
-// A row's partition depends only on its key and on n. To join two tables, shuffle both by keys
-// of the same type into the same number of partitions, and pair these with [AfterBoth].
+// A row's partition depends only on its key and on n. Two tables that are shuffled by keys of the same
+// type into the same number of partitions can therefore be paired with [AfterBoth]. See also [Join].
 //
-// Shuffle submits about len(parts) × n tasks, and each partition must fit in a worker's memory.
-// Release the parts afterward, unless you still need them. Set options with [Client.Annotate].
+// Each partition must fit in a worker's memory. Release the parts afterward, unless you still need
+// them. Set options with [Client.Annotate].
 func Shuffle[T any](ctx context.Context, c *Client, key *Key[T], parts []*Future[[]T], n int) []*Future[[]T] {
-	if n < 1 {
-		err := fmt.Errorf("gdask: cannot shuffle into %d partitions: must be at least 1", n)
-		return []*Future[[]T]{key.concat.refused(c, wire.StrKey(key.concat.name), err)}
+	if err := key.checkShuffle(c, n); err != nil {
+		return []*Future[[]T]{key.concat.refused(c, wire.StrKey(key.name), err)}
 	}
 
-	indexes := make([]int, n)
-	for i := range indexes {
-		indexes[i] = i
-	}
-
-	o := Options{Impure: true, Annotations: contextAnnotations(ctx, true, false)}
-	inputs := make([][]*Future[task.Rows[T]], n) // of each partition
-	for _, part := range parts {
-		split := key.split.With(o).Submit(c, part, n)
-		for i, piece := range key.piece.With(o).Map(c, split, indexes) {
-			inputs[i] = append(inputs[i], piece)
-		}
-		split.Release()
-	}
-
+	o := shuffleOptions(ctx)
 	concat := key.concat.With(o)
 	concat.ctx = ctx
+	return exchange(c, key, o, key.split.With(o).Map(c, parts, n), n, concat)
+}
 
-	partitions := make([]*Future[[]T], n)
-	for i := range partitions {
-		partitions[i] = concat.Submit(c, inputs[i])
-		Release(inputs[i]...)
+func (k *Key[T]) checkShuffle(c *Client, n int) error {
+	if n < 1 {
+		return fmt.Errorf("gdask: cannot shuffle into %d partitions: must be at least 1", n)
 	}
+	return k.concat.withClientOptions(c).options.checkUnkeyed("Shuffle")
+}
+
+// shuffleAnnotation tells the scheduler which advice helps if the task or its dependent runs out of memory.
+const shuffleAnnotation = "gdask_shuffle"
+
+func shuffleOptions(ctx context.Context) Options {
+	return Options{Impure: true, Annotations: contextAnnotations(ctx, true, false)}
+}
+
+// maxFanOut is the number of pieces into which one stage may cut a bundle. Since each piece is a task,
+// a single stage would need parts × partitions of them.
+const maxFanOut = 16
+
+// exchange moves the rows of bundles to their n partitions, and calls finish with the bundles of each, followed by args.
+// It releases the bundles.
+func exchange[T, R any](
+	c *Client, key *Key[T], o Options, bundles []*Future[*bundle], n int, finish *Function[R], args ...any,
+) []*Future[R] {
+	gathers := Options{Annotations: map[string]any{shuffleAnnotation: true}}
+	cut := key.piece.With(o)
+	merge := key.merge.With(o.add(gathers))
+	finish = finish.With(finish.options.add(gathers))
+
+	// A stage divides the partitions into ranges, and merges as many consecutive pieces of each range as there are
+	// ranges. Bundles therefore stay about as large as a part or a partition.
+	var partitions []*Future[R]
+	var stage func(bundles []*Future[*bundle], first, end int)
+	stage = func(bundles []*Future[*bundle], first, end int) {
+		defer Release(bundles...)
+		if end-first == 1 {
+			partitions = append(partitions, finish.Submit(c, append([]any{bundles}, args...)...))
+			return
+		}
+
+		bounds := rangeBounds(len(bundles), first, end)
+		ranges := len(bounds) - 1
+		pieces := make([][]*Future[*bundle], ranges)
+		for _, b := range bundles {
+			for i, p := range cut.Map(c, b, bounds[:ranges], bounds[1:]) {
+				pieces[i] = append(pieces[i], p)
+			}
+			b.Release()
+		}
+
+		for i, own := range pieces {
+			if bounds[i+1]-bounds[i] > 1 {
+				own = mergeGroups(c, merge, own, ranges)
+			}
+			stage(own, bounds[i], bounds[i+1])
+		}
+	}
+
+	stage(bundles, 0, n)
 	return partitions
+}
+
+// rangeBounds divides the partitions from first up to end for one stage. It returns the start of each range, and end.
+func rangeBounds(bundles, first, end int) []int {
+	ranges := end - first
+	if fewer := float64(min(bundles, ranges)); fewer > maxFanOut {
+		stages := math.Ceil(math.Log2(fewer) / math.Log2(maxFanOut))
+		ranges = int(math.Ceil(math.Pow(fewer, 1/stages)))
+	}
+
+	bounds := make([]int, ranges+1)
+	for i := range bounds {
+		bounds[i] = first + (end-first)*i/ranges
+	}
+	return bounds
+}
+
+// mergeGroups merges each size consecutive bundles, and releases them.
+func mergeGroups(c *Client, merge *Function[*bundle], bundles []*Future[*bundle], size int) (merged []*Future[*bundle]) {
+	for group := range slices.Chunk(bundles, size) {
+		merged = append(merged, merge.Submit(c, group))
+		Release(group...)
+	}
+	return merged
 }

@@ -1,6 +1,8 @@
 package gdask_test
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
@@ -62,6 +67,107 @@ func TestShuffle_GroupsEqualKeysInOrder(t *testing.T) {
 		checkEqual(t, "rows without parts", len(resultOf(t, ctx, gdask.Shuffle(ctx, c, byPageAndDay, nil, 2)[1])), 0)
 		checkEqual(t, "no partitions fail", gdask.Shuffle(ctx, c, byPageAndDay, nil, 0)[0].Exception(ctx) != nil, true)
 	})
+}
+
+var (
+	byRemainder = gdask.DefineKey("by-remainder", func(n int) int { return n % 1000 })
+	hundredFrom = gdask.Define("hundred-from", func(_ context.Context, part int) ([]int, error) {
+		return sequence(100 * (part + 1))[100*part:], nil
+	})
+)
+
+func TestShuffle_StagesGiveTheSamePartitions(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	const parts, n = 70, 53
+
+	all, err := gdask.Scatter(ctx, c, [][]int{sequence(100 * parts)}, gdask.ScatterOptions{})
+	must(t, err)
+	want, err := gdask.Gather(ctx, gdask.Shuffle(ctx, c, byRemainder, all, n))
+	must(t, err)
+
+	// No task can finish before the gate opens, so the scheduler has all of them.
+	gate := countedStep(t, "await")
+	first := hundredFrom.After(ctx, c, act.Submit(ctx, c, gate))
+	inputs := append([]*gdask.Future[[]int]{first}, hundredFrom.Map(ctx, c, sequence(parts)[1:])...)
+	partitions := gdask.Shuffle(ctx, c, byRemainder, inputs, n)
+
+	s, err := c.Admin().Status(ctx)
+	must(t, err)
+	if tasks := s.Tasks.Total(); tasks > parts*n/2 {
+		t.Errorf("%d parts and %d partitions take %d tasks", parts, n, tasks)
+	}
+
+	must(t, os.WriteFile(gate.Runs+".go", nil, 0o600))
+	got, err := gdask.Gather(ctx, partitions)
+	must(t, err)
+	checkEqual(t, "partitions", got, want)
+}
+
+var (
+	byNothing  = gdask.DefineKey("by-nothing", func([]byte) bool { return true })
+	heavyParts = gdask.Define("heavy-parts", func(context.Context, int) ([][]byte, error) {
+		return [][]byte{bytes.Repeat([]byte{1}, 8<<20)}, nil
+	})
+)
+
+func TestShuffle_AdvisesOnAKeyThatCannotFit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("spills 500 MiB")
+	}
+
+	ctx := testContext(t, 120*time.Second)
+	c := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 1, MemoryLimit: "200MiB"})
+	parts := heavyParts.Map(ctx, c, sequence(64))
+	partition := gdask.Shuffle(ctx, c, byNothing, parts, 1)[0]
+	gdask.Release(parts...)
+
+	if text := fmt.Sprint(partition.Exception(ctx)); !strings.Contains(text, "ReduceByKey") || strings.Contains(text, "chunks") {
+		t.Errorf("got %s", text)
+	}
+}
+
+func TestSplitLines_DecompressesOrRefuses(t *testing.T) {
+	want := slices.Repeat([]string{"a line", "another"}, 5000)
+	text := []byte(strings.Join(want, "\n"))
+
+	var zipped bytes.Buffer
+	for half := range slices.Chunk(text, len(text)/2) { // as cat makes of several files
+		w := gzip.NewWriter(&zipped)
+		must(t, errorOf(w.Write(half)))
+		must(t, w.Close())
+	}
+
+	split := func(name string, content []byte) ([]gdask.FilePart, error) {
+		path := filepath.Join(t.TempDir(), name)
+		must(t, os.WriteFile(path, content, 0o600))
+		return gdask.SplitLines(path, 10)
+	}
+
+	for _, content := range [][]byte{zipped.Bytes(), zstd.EncodeTo(nil, text)} {
+		parts, err := split("no-extension", content)
+		must(t, err)
+		checkEqual(t, "parts", len(parts), 1)
+		checkEqual(t, "lines", collect(t, parts[0].Lines()), want)
+
+		parts, err = split("truncated", content[:len(content)*3/4])
+		must(t, err)
+		var last error
+		for line, err := range parts[0].Lines() {
+			last = err
+			checkEqual(t, "the line is complete", err != nil || slices.Contains(want[:2], line), true)
+		}
+		checkEqual(t, "a truncated file fails", last != nil, true)
+	}
+
+	for format, content := range map[string]string{"bzip2": "BZh91AY&SY\x01\xff", "xz": "\xfd7zXZ\x00\x00", "brotli": "\x1b\xff\x03"} {
+		if _, err := split("data.br", []byte(content)); !strings.Contains(fmt.Sprint(err), "compressed with "+format) {
+			t.Errorf("%s: got %v", format, err)
+		}
+	}
+
+	parts, err := split("domains.com.br", []byte("BZh is text\n"))
+	must(t, err)
+	checkEqual(t, "a text file", collect(t, parts[0].Lines()), []string{"BZh is text"})
 }
 
 func TestSplitLines_CoversEachLineOnce(t *testing.T) {

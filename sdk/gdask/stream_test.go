@@ -15,7 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/scaling"
 )
 
 func upTo(n int) iter.Seq[int] {
@@ -242,4 +244,135 @@ func TestStream_RerunsAnInterruptedItem(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	items := steps(100, map[int]step{50: countedStep(t, "lose scheduler once")})
 	checkEqual(t, "results", collect(t, act.Stream(ctx, c, items)), sequence(100))
+}
+
+// A chunk that stops early is split, and its rest must keep its place in the sequence.
+func TestStream_IndexesTheItemsOfASplitChunk(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	special := map[int]step{}
+	for i := 5000; i < 5006; i += 2 {
+		special[i] = step{Do: "outlast a chunk"}
+		special[i+1] = step{Do: "fail"}
+	}
+
+	failures := failuresOf(t, 6000, act.Stream(ctx, c, steps(6000, special)))
+	checkEqual(t, "failed items", slices.Sorted(maps.Keys(failures)), []int{5001, 5003, 5005})
+}
+
+func TestStreamFrom_PassesErrorsInPlace(t *testing.T) {
+	onEachKind(t, func(t *testing.T, ctx context.Context, c *gdask.Client) {
+		first := act.Stream(ctx, c, steps(3000, map[int]step{0: {Do: "fail"}, 1500: {Do: "fail"}, 1501: {Do: "fail"}, 2999: {Do: "fail"}}))
+		wrapped := func(yield func(step, error) bool) {
+			for n, err := range first {
+				s := step{N: n}
+				if n == 2000 {
+					s.Do = "give up"
+				}
+				if !yield(s, err) {
+					return
+				}
+			}
+		}
+
+		failures := failuresOf(t, 3000, act.StreamFrom(ctx, c, wrapped))
+		checkEqual(t, "failed items", slices.Sorted(maps.Keys(failures)), []int{0, 1500, 1501, 2000, 2999})
+	})
+}
+
+func TestStreamUnorderedFrom_YieldsAnErrorAfterEarlierItems(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	source := func(yield func(step, error) bool) {
+		_ = yield(step{Do: "outlast a chunk"}, nil) && yield(step{}, nil) && yield(step{}, fs.ErrClosed)
+	}
+
+	var errs []error
+	for _, err := range act.StreamUnorderedFrom(ctx, c, source) {
+		errs = append(errs, err)
+	}
+	checkEqual(t, "errors", errs, []error{nil, nil, fs.ErrClosed})
+}
+
+func TestStream_ContinuesDuringRetryDelays(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	special := map[int]step{}
+	for i := range 500 {
+		special[i] = step{Do: "fail"}
+	}
+
+	const last = 9000 // too far away to share a chunk with a failing item
+	for _, batchSize := range []int{0, 10} {
+		delayed := act.With(gdask.Options{Retries: 1, RetryDelay: time.Hour, BatchSize: batchSize})
+		for n, err := range delayed.StreamUnordered(ctx, c, steps(last+1, special)) {
+			must(t, err)
+			if n == last {
+				break
+			}
+		}
+	}
+}
+
+func TestStream_DoesNotCountSecededItemsAgainstThreads(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	waiting := countedStep(t, "secede and await")
+	special := map[int]step{0: {Do: "secede"}}
+	for i := 1; i < 50; i++ {
+		special[i] = waiting
+	}
+
+	// The last item has a result only if it starts while all others wait.
+	results := 0
+	for n, err := range act.With(gdask.Options{BatchSize: 1}).StreamUnordered(ctx, c, steps(51, special)) {
+		must(t, err)
+		results++
+		if n == 50 {
+			must(t, os.WriteFile(waiting.Runs+".go", nil, 0o600))
+		}
+	}
+	checkEqual(t, "results", results, 51)
+}
+
+var rejectItem = gdask.Define("reject-item", func(context.Context, []byte) (int, error) { return 0, fs.ErrClosed })
+
+func TestStream_ReadsAheadByBytes(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	// Every item waits for a retry, so only memory stops the source.
+	const megabytes = 32
+	var read atomic.Int64
+	source := func(yield func([]byte) bool) {
+		for item := make([]byte, 1<<20); yield(item); {
+			if read.Add(1) == megabytes-4 {
+				time.AfterFunc(time.Second, cancel)
+			}
+		}
+	}
+
+	for _, err := range rejectItem.With(gdask.Options{Retries: 1, RetryDelay: time.Hour}).Stream(ctx, c, source) {
+		checkEqual(t, "the error", err, context.Canceled)
+	}
+	if n := read.Load(); n > megabytes+4 {
+		t.Errorf("the stream read %d MiB", n)
+	}
+}
+
+var processOfItem = gdask.Define("process-of-item", func(context.Context, int) (int, error) {
+	<-time.After(5 * time.Millisecond) // the task's work
+	return os.Getpid(), nil
+})
+
+func TestStream_GrowsAnAdaptiveCluster(t *testing.T) {
+	ctx := testContext(t, 60*time.Second)
+	adapt := &scaling.Adaptive{Minimum: 1, Maximum: 3, Interval: 100 * time.Millisecond}
+	c := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 1, Adapt: adapt})
+
+	processes := map[int]bool{}
+	for pid, err := range processOfItem.Stream(ctx, c, upTo(math.MaxInt)) {
+		must(t, err)
+		processes[pid] = true
+		if len(processes) == 3 {
+			break
+		}
+	}
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/task"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 // A chunk is only a faster way to make several calls. Whatever it cannot attribute to one item,
@@ -32,44 +34,59 @@ type chunkResult[R any] struct {
 	Failures map[int]encodedError // by index in Values
 	Took     time.Duration
 	Bytes    int64 // size of Values and Failures
+	Seceded  bool  // an item gave up the chunk's thread
 }
 
-// chunkFunction returns the function that runs a chunk on a worker. The timeout applies to each item.
-func chunkFunction[A, R any](
-	fn func(context.Context, A) (R, error),
-) func(context.Context, []A, time.Duration) (chunkResult[R], error) {
-	return func(ctx context.Context, items []A, timeout time.Duration) (chunkResult[R], error) {
-		ctx, caller, cancel := receiveContext(ctx)
-		defer cancel()
+// secededKey is the context key of the *atomic.Bool in which a chunk learns that an item has seceded.
+type secededKey struct{}
 
-		result := chunkResult[R]{Values: make([]R, 0, len(items)), Failures: map[int]encodedError{}}
-		start := time.Now()
-		for i, item := range items {
-			value, err := invokeItem(ctx, caller, fn, item, timeout)
-			if err != nil {
-				failure := encodeError(err)
-				result.Failures[i] = failure
-				result.Bytes += task.Sizeof(failure)
-				value = *new(R)
-			}
+// secede gives up a task's thread.
+func secede(ctx context.Context, scope *worker.Scope) {
+	if seceded, ok := ctx.Value(secededKey{}).(*atomic.Bool); ok {
+		seceded.Store(true)
+	}
+	scope.Secede()
+}
 
-			result.Values = append(result.Values, value)
-			result.Bytes += task.Sizeof(value)
-			result.Took = time.Since(start)
-			if result.Took >= maxChunkTime || result.Bytes >= maxChunkBytes || ctx.Err() != nil {
-				break
-			}
+// runChunk runs a chunk on a worker. The timeout applies to each item.
+func (f *userFunction[A, R]) runChunk(ctx context.Context, items []A, timeout time.Duration) (chunkResult[R], error) {
+	ctx, caller, cancel := receiveContext(ctx)
+	defer cancel()
+
+	var seceded atomic.Bool
+	ctx = context.WithValue(ctx, secededKey{}, &seceded)
+
+	result := chunkResult[R]{Values: make([]R, 0, len(items)), Failures: map[int]encodedError{}}
+	start := time.Now()
+	for i, item := range items {
+		// Each item starts with a thread, as an ordinary call does.
+		if seceded.Load() && Rejoin(ctx) != nil {
+			break
 		}
 
-		// An item that was interrupted, for example because the worker is stopping, has not failed.
-		return result, ctx.Err()
+		value, err := f.invokeItem(ctx, caller, item, timeout)
+		if err != nil {
+			failure := encodeError(err)
+			result.Failures[i] = failure
+			result.Bytes += task.Sizeof(failure)
+			value = *new(R)
+		}
+
+		result.Values = append(result.Values, value)
+		result.Bytes += task.Sizeof(value)
+		result.Took = time.Since(start)
+		if result.Took >= maxChunkTime || result.Bytes >= maxChunkBytes || ctx.Err() != nil {
+			break
+		}
 	}
+	result.Seceded = seceded.Load()
+
+	// An item that was interrupted, for example because the worker is stopping, has not failed.
+	return result, ctx.Err()
 }
 
 // invokeItem does for one item what a worker does for a task.
-func invokeItem[A, R any](
-	ctx context.Context, caller callerContext, fn func(context.Context, A) (R, error), item A, timeout time.Duration,
-) (value R, err error) {
+func (f *userFunction[A, R]) invokeItem(ctx context.Context, caller callerContext, item A, timeout time.Duration) (value R, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = task.NewPanicError(p)
@@ -77,42 +94,45 @@ func invokeItem[A, R any](
 	}()
 
 	if timeout == 0 {
-		return invoke(ctx, caller, fn, item)
+		return f.invoke(ctx, caller, item)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	value, err = invoke(ctx, caller, fn, item)
+	value, err = f.invoke(ctx, caller, item)
 	if ctx.Err() != nil {
 		err = fmt.Errorf("exceeded its timeout of %v: %w", timeout, ctx.Err())
 	}
 	return value, err
 }
 
-// chunk is a run of consecutive items of a stream.
+// chunk is a run of consecutive items of a stream, or else one error of its source.
 type chunk[A, R any] struct {
-	first int // index of items[0] in the stream
-	items []A
-	state chunkState
+	first     int // index of items[0] in the stream
+	items     []A
+	itemSize  int64 // on average, in bytes
+	sourceErr error
+	state     chunkState
 
-	// runChunk sets these. The stream reads them once the chunk is done.
+	// The chunk's goroutine sets these while it is running or retrying.
 	chunkResult[R]
-	errs  map[int]error // by index in Values
-	fatal error         // ends the stream
+	errs      map[int]error // by index in Values
+	hasFailed bool          // its task has failed, rather than some of its items
+	fatal     error         // ends the stream
 }
 
 type chunkState int
 
 const (
-	chunkWaiting chunkState = iota
-	chunkRunning
+	chunkWaiting  chunkState = iota
+	chunkRunning             // its task has been submitted
+	chunkRetrying            // some of its items wait for a delay, or for ordinary calls
 	chunkDone
 )
 
 // runChunk computes the outcomes of some of the items, starting with the first.
-func (s *stream[A, R]) runChunk(ctx context.Context, ch *chunk[A, R]) {
-	o := s.options
+func (s *stream[A, R]) runChunk(ctx context.Context, ch *chunk[A, R], o Options) {
 	o.Retries = 0
 	if o.Timeout > 0 { // for a function that ignores its context
 		o.Timeout = max(o.Timeout, o.Timeout+2*maxChunkTime)
@@ -127,25 +147,26 @@ func (s *stream[A, R]) runChunk(ctx context.Context, ch *chunk[A, R]) {
 	for i, failure := range result.Failures {
 		ch.errs[i] = failure.decode(future.TaskKey())
 	}
-
-	if err != nil {
-		ch.fatal = s.fatalError(ctx, err)
-		if ch.fatal != nil {
-			return
-		}
-
-		ch.Values = make([]R, len(ch.items))
-		for i := range ch.items {
-			ch.errs[i] = err
-		}
-		if len(ch.items) > 1 {
-			s.rerunItems(ctx, ch, s.options, 0, func(error) bool { return true })
-			return
-		}
+	if err == nil {
+		return
 	}
 
-	o = s.options
-	if o.Retries > 0 {
+	ch.fatal = s.fatalError(ctx, err)
+	ch.hasFailed = true
+	ch.Values = make([]R, len(ch.items))
+	for i := range ch.items {
+		ch.errs[i] = err
+	}
+}
+
+// retryChunk makes ordinary calls for the failed items that get another attempt.
+func (s *stream[A, R]) retryChunk(ctx context.Context, ch *chunk[A, R]) {
+	if ch.hasFailed && len(ch.items) > 1 {
+		s.rerunItems(ctx, ch, s.options, 0, func(error) bool { return true })
+		return
+	}
+
+	if o := s.options; o.Retries > 0 {
 		o.Retries--
 		o.RetryDelay *= 2
 		s.rerunItems(ctx, ch, o, s.options.RetryDelay, deservesRetry)

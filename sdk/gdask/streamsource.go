@@ -19,16 +19,22 @@ type source[A any] struct {
 	exited chan struct{} // closed when the iterator has returned
 
 	mu       sync.Mutex
-	items    []A
-	bytes    int64
+	buffer   sourceBuffer[A]
 	size     int   // number of items that fill the buffer
 	full     bool  // the goroutine is waiting for taken
 	ended    bool  // no more items follow
 	panicked error // why the iterator did not return, if it did not; set with ended
 }
 
+// sourceBuffer holds consecutive values of an iterator.
+type sourceBuffer[A any] struct {
+	items []A
+	bytes int64 // of items
+	err   error // follows the items, and fills the buffer
+}
+
 // readSource starts reading. The goroutine exits at the first item after ctx is done.
-func readSource[A any](ctx context.Context, items iter.Seq[A]) *source[A] {
+func readSource[A any](ctx context.Context, items iter.Seq2[A, error]) *source[A] {
 	s := &source[A]{ready: make(chan struct{}, 1), taken: make(chan struct{}, 1), exited: make(chan struct{}), size: 1}
 	go func() {
 		failure := errors.New("gdask: the source of a stream called runtime.Goexit")
@@ -39,8 +45,8 @@ func readSource[A any](ctx context.Context, items iter.Seq[A]) *source[A] {
 			s.end(failure)
 		}()
 
-		for item := range items {
-			if !s.add(ctx, item) {
+		for item, err := range items {
+			if !s.add(ctx, item, err) {
 				break
 			}
 		}
@@ -49,9 +55,9 @@ func readSource[A any](ctx context.Context, items iter.Seq[A]) *source[A] {
 	return s
 }
 
-func (s *source[A]) add(ctx context.Context, item A) bool {
+func (s *source[A]) add(ctx context.Context, item A, err error) bool {
 	// Iterators may reuse their buffers. An item that cannot be copied fails when it is submitted.
-	if task.CheckValue(item) == nil {
+	if err == nil && task.CheckValue(item) == nil {
 		if clone, err := task.Clone(item); err == nil {
 			item = clone
 		}
@@ -59,11 +65,16 @@ func (s *source[A]) add(ctx context.Context, item A) bool {
 	size := task.Sizeof(item)
 
 	s.mu.Lock()
-	s.items = append(s.items, item)
-	s.bytes += size
-	full := len(s.items) >= s.size || s.bytes >= maxChunkBytes
+	b := &s.buffer
+	b.err = err
+	if err == nil {
+		b.items = append(b.items, item)
+		b.bytes += size
+	}
+
+	full := len(b.items) >= s.size || b.bytes >= maxChunkBytes || err != nil
 	s.full = full
-	if full || len(s.items) == 1 {
+	if full || len(b.items) == 1 {
 		s.signalReady()
 	}
 	s.mu.Unlock()
@@ -94,23 +105,22 @@ func (s *source[A]) signalReady() {
 	}
 }
 
-// take returns the buffered items, and sets the size of the next buffer. Unless partial is
+// take returns the buffer, and sets the size of the next buffer. Unless partial is
 // set, it takes nothing from a buffer that is still filling.
-func (s *source[A]) take(nextSize int, partial bool) (items []A, ended bool) {
+func (s *source[A]) take(nextSize int, partial bool) (b sourceBuffer[A], ended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if !s.full && !s.ended && !partial {
-		return nil, false
+		return b, false
 	}
 	if s.full {
 		s.taken <- struct{}{}
 	}
 
-	items = s.items
-	s.items = make([]A, 0, len(items))
-	s.bytes = 0
+	b = s.buffer
+	s.buffer = sourceBuffer[A]{items: make([]A, 0, len(b.items))}
 	s.size = nextSize
 	s.full = false
-	return items, s.ended
+	return b, s.ended
 }

@@ -17,6 +17,16 @@ import (
 type Hash struct {
 	Sum uint64
 	Err error // from a marshaling method
+
+	// With KeepsBytes, Bytes takes the place of Sum. It is equal only for equal values of one type.
+	KeepsBytes bool
+	Bytes      []byte
+}
+
+// Reset prepares h for another value. It keeps Err.
+func (h *Hash) Reset() {
+	h.Sum = 0
+	h.Bytes = h.Bytes[:0]
 }
 
 // A Func adds the addressable value v to h.
@@ -51,7 +61,7 @@ func forKind(t reflect.Type) (Func, error) {
 	case zero.CanFloat(), t.Kind() == reflect.Bool:
 		return hashFloatOrBool, nil
 	case t.Kind() == reflect.String:
-		return func(h *Hash, v reflect.Value) { h.add(xxhash.Sum64String(v.String())) }, nil
+		return func(h *Hash, v reflect.Value) { h.addText(v.String()) }, nil
 	case t.Kind() == reflect.Array:
 		return forArray(t)
 	case t.Kind() == reflect.Struct:
@@ -84,7 +94,7 @@ func marshaled[M any](marshal func(M) ([]byte, error)) Func {
 		if err != nil {
 			h.Err = fmt.Errorf("encode a key of type %s: %w", v.Type(), err)
 		}
-		h.add(xxhash.Sum64(data))
+		h.addText(string(data))
 	}
 }
 
@@ -113,8 +123,23 @@ func forStruct(t reflect.Type) (Func, error) {
 	}, nil
 }
 
+func (h *Hash) addText(s string) {
+	if !h.KeepsBytes {
+		h.add(xxhash.Sum64String(s))
+		return
+	}
+
+	h.add(uint64(len(s)))
+	h.Bytes = append(h.Bytes, s...)
+}
+
 // add spreads the bits of n, so that keys with a common factor do not share a partition.
 func (h *Hash) add(n uint64) {
+	if h.KeepsBytes {
+		h.Bytes = binary.AppendUvarint(h.Bytes, n)
+		return
+	}
+
 	var both [16]byte
 	binary.LittleEndian.PutUint64(both[:], h.Sum)
 	binary.LittleEndian.PutUint64(both[8:], n)

@@ -1,0 +1,211 @@
+package gdask_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/sdk/gdask"
+)
+
+// A record has a key of three fields, which are easy to confuse.
+type record struct {
+	First, Second string
+	Day           time.Time
+	Numbers       []int
+	Padding       string
+}
+
+type recordKey struct {
+	first, second string
+	day           time.Time
+}
+
+func (r record) key() recordKey { return recordKey{r.First, r.Second, r.Day.UTC()} }
+
+type recordPart struct{ Seed, Rows, Keys, Padding int }
+
+func makeRecords(_ context.Context, p recordPart) (records []record, _ error) {
+	random := rand.New(rand.NewPCG(3, uint64(p.Seed)))
+	zone := time.FixedZone("", 1800*(p.Seed%5))
+	for i := range p.Rows {
+		k := random.IntN(p.Keys)
+		records = append(records, record{
+			First:   "ab"[:k%3],
+			Second:  "ab"[k%3:],
+			Day:     time.Unix(int64(k/3), 0).In(zone),
+			Numbers: []int{p.Seed*p.Rows + i},
+			Padding: strings.Repeat("x", p.Padding),
+		})
+	}
+	return records, nil
+}
+
+var (
+	makeRecordsTask = gdask.Define("make-records", makeRecords)
+	byRecordKey     = gdask.DefineKey("by-record-key", func(r record) recordKey { return recordKey{r.First, r.Second, r.Day} })
+
+	// These modify their arguments, which must not affect other calls.
+	concatNumbers = gdask.Define("concat-numbers", func(_ context.Context, records []record) (record, error) {
+		merged := record{First: records[0].First, Second: records[0].Second, Day: records[0].Day}
+		for _, r := range records {
+			merged.Numbers = append(merged.Numbers, r.Numbers...)
+			clear(r.Numbers)
+		}
+		return merged, nil
+	})
+	pairNumbers = gdask.Define("pair-numbers", func(_ context.Context, p gdask.Pair[record, record]) ([2]int, error) {
+		defer clear(p.First.Numbers)
+		defer clear(p.Second.Numbers)
+		return [2]int{p.First.Numbers[0], p.Second.Numbers[0]}, nil
+	})
+	pairOptionalNumbers = gdask.Define("pair-optional-numbers", func(_ context.Context, p gdask.Pair[record, *record]) ([2]int, error) {
+		if p.Second == nil {
+			return [2]int{p.First.Numbers[0], -1}, nil
+		}
+		defer clear(p.Second.Numbers)
+		return [2]int{p.First.Numbers[0], p.Second.Numbers[0]}, nil
+	})
+	dropKey = gdask.Define("drop-key", func(context.Context, []record) (record, error) { return record{}, nil })
+)
+
+// recordTable returns the futures of a table's parts, and all of its rows.
+func recordTable(ctx context.Context, c *gdask.Client, count int, like recordPart) (parts []*gdask.Future[[]record], all []record) {
+	for i := range count {
+		p := like
+		p.Seed += i
+		parts = append(parts, makeRecordsTask.Submit(ctx, c, p))
+
+		p.Padding = 0
+		rows, _ := makeRecords(ctx, p)
+		all = append(all, rows...)
+	}
+	return parts, all
+}
+
+func rowsIn[T any](t *testing.T, ctx context.Context, parts []*gdask.Future[[]T]) []T {
+	t.Helper()
+	all, err := gdask.Gather(ctx, parts)
+	must(t, err)
+	return slices.Concat(all...)
+}
+
+func checkReduceByKey(t *testing.T, ctx context.Context, c *gdask.Client, parts []*gdask.Future[[]record], all []record, n int) {
+	t.Helper()
+	want := map[recordKey][]int{}
+	for _, r := range all {
+		want[r.key()] = append(want[r.key()], r.Numbers...)
+	}
+
+	rows := rowsIn(t, ctx, gdask.ReduceByKey(ctx, c, byRecordKey, concatNumbers, parts, n))
+	got := map[recordKey][]int{}
+	for _, r := range rows {
+		got[r.key()] = r.Numbers
+	}
+	checkEqual(t, "rows", len(rows), len(want))
+	checkEqual(t, "numbers by key", got, want)
+}
+
+func TestReduceByKey_EqualsALoop(t *testing.T) {
+	onEachKind(t, func(t *testing.T, ctx context.Context, c *gdask.Client) {
+		parts, all := recordTable(ctx, c, 20, recordPart{Rows: 200, Keys: 300})
+		for _, n := range []int{1, 3, 20} {
+			checkReduceByKey(t, ctx, c, parts, all, n)
+		}
+		checkReduceByKey(t, ctx, c, nil, nil, 2)
+
+		err := gdask.ReduceByKey(ctx, c, byRecordKey, dropKey, parts, 1)[0].Exception(ctx)
+		checkEqual(t, "a changed key fails", strings.Contains(fmt.Sprint(err), `another "by-record-key" key`), true)
+	})
+}
+
+// joinInLoop returns the results of a left join, and those of an inner one.
+func joinInLoop(left, right []record) (outer, inner [][2]int) {
+	byKey := map[recordKey][]record{}
+	for _, r := range right {
+		byKey[r.key()] = append(byKey[r.key()], r)
+	}
+
+	for _, l := range left {
+		for _, r := range byKey[l.key()] {
+			outer = append(outer, [2]int{l.Numbers[0], r.Numbers[0]})
+			inner = append(inner, outer[len(outer)-1])
+		}
+		if byKey[l.key()] == nil {
+			outer = append(outer, [2]int{l.Numbers[0], -1})
+		}
+	}
+	return outer, inner
+}
+
+func byLeftNumber(pairs [][2]int) [][2]int {
+	slices.SortStableFunc(pairs, func(a, b [2]int) int { return cmp.Compare(a[0], b[0]) })
+	return pairs
+}
+
+func TestJoin_BroadcastsASmallTable(t *testing.T) {
+	onEachKind(t, func(t *testing.T, ctx context.Context, c *gdask.Client) {
+		left, leftRows := recordTable(ctx, c, 4, recordPart{Rows: 300, Keys: 200})
+		for _, count := range []int{0, 6} {
+			right, rightRows := recordTable(ctx, c, count, recordPart{Seed: 7, Rows: 40, Keys: 150})
+			outer, inner := joinInLoop(leftRows, rightRows)
+
+			joined := gdask.Join(ctx, c, pairNumbers, byRecordKey, left, byRecordKey, right)
+			checkEqual(t, "parts", len(joined), len(left))
+			checkEqual(t, "inner", rowsIn(t, ctx, joined), inner)
+			checkEqual(t, "left", rowsIn(t, ctx, gdask.LeftJoin(ctx, c, pairOptionalNumbers, byRecordKey, left, byRecordKey, right)), outer)
+		}
+	})
+}
+
+func TestJoin_ShufflesLargeTables(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	left, leftRows := recordTable(ctx, c, 18, recordPart{Rows: 100, Keys: 900})
+	right, rightRows := recordTable(ctx, c, 20, recordPart{Seed: 7, Rows: 40, Keys: 600, Padding: 50_000})
+	outer, inner := joinInLoop(leftRows, rightRows)
+
+	joined := gdask.Join(ctx, c, pairNumbers, byRecordKey, left, byRecordKey, right)
+	checkEqual(t, "parts", len(joined), len(right))
+	checkEqual(t, "inner", byLeftNumber(rowsIn(t, ctx, joined)), inner)
+
+	joined = gdask.LeftJoin(ctx, c, pairOptionalNumbers, byRecordKey, left, byRecordKey, right)
+	checkEqual(t, "left", byLeftNumber(rowsIn(t, ctx, joined)), outer)
+}
+
+func TestJoin_ExceedsTheWorkersMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("spills 600 MB")
+	}
+
+	ctx := testContext(t, 180*time.Second)
+	c := newClient(t, ctx, cluster.LocalOptions{Workers: 2, Threads: 1, MemoryLimit: "200MiB"})
+	left, leftRows := recordTable(ctx, c, 60, recordPart{Rows: 2000, Keys: 100_000, Padding: 4000})
+	right, rightRows := recordTable(ctx, c, 20, recordPart{Seed: 70, Rows: 2000, Keys: 100_000, Padding: 4000})
+
+	_, inner := joinInLoop(leftRows, rightRows)
+	joined := gdask.Join(ctx, c, pairNumbers, byRecordKey, left, byRecordKey, right)
+	checkEqual(t, "inner", byLeftNumber(rowsIn(t, ctx, joined)), inner)
+	checkReduceByKey(t, ctx, c, left, leftRows, 8)
+}
+
+var byRecordName = gdask.DefineKey("by-record-name", func(r record) string { return r.First })
+
+func TestJoin_ReportsErrors(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	parts, _ := recordTable(ctx, c, 2, recordPart{Rows: 10, Keys: 5})
+
+	err := gdask.Join(ctx, c, pairNumbers, byRecordKey, parts, byRecordName, parts)[0].Exception(ctx)
+	checkEqual(t, "keys of two types fail", strings.Contains(fmt.Sprint(err), "give both the same type"), true)
+
+	failed, _ := recordTable(ctx, c, 1, recordPart{Rows: 1, Keys: 1})
+	failed = append(failed, makeRecordsTask.Submit(ctx, c, recordPart{Rows: 1})) // it panics
+	for _, part := range gdask.LeftJoin(ctx, c, pairOptionalNumbers, byRecordKey, parts, byRecordKey, failed) {
+		checkEqual(t, "a failed part fails the join", part.Exception(ctx) != nil, true)
+	}
+}
