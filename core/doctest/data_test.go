@@ -103,7 +103,9 @@ func TestData_LargeArgumentsReadOnly(t *testing.T) {
 
 type priceList map[string]float64
 
-var priceOf = gdask.Func[float64]("price", func(article string, prices priceList) float64 { return prices[article] })
+var priceOf = gdask.Define("price", func(_ context.Context, in gdask.Pair[priceList, string]) (float64, error) {
+	return in.First[in.Second], nil
+}).ReadOnly()
 
 func TestData_ScatterSendsOnce(t *testing.T) {
 	ctx := t.Context()
@@ -115,7 +117,11 @@ func TestData_ScatterSendsOnce(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		return gdask.Gather(ctx, priceOf.Map(client, articles, lists[0]))
+		var found []*gdask.Future[float64]
+		for _, article := range articles {
+			found = append(found, gdask.AfterWith(ctx, client, priceOf, lists[0], article))
+		}
+		return gdask.Gather(ctx, found)
 	}()
 	if err != nil || !slices.Equal(got, []float64{0.1, 0.2}) {
 		t.Errorf("got %v, %v", got, err)

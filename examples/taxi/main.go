@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
@@ -68,13 +69,14 @@ func compare(ctx context.Context, client *gdask.Client, dir string, files, rides
 	for i := range files {
 		samples = append(samples, Sample{Dir: dir, Number: i, Rides: rides})
 	}
-	paths, err := gdask.Gather(ctx, writeTask.Map(ctx, client, samples))
+	written, err := gdask.Gather(ctx, writeTask.Map(ctx, client, samples))
 	if err != nil {
 		return err
 	}
+	parts := slices.Concat(written...)
 
 	start := time.Now()
-	inLoop, err := countInLoop(ctx, paths)
+	inLoop, err := countInLoop(ctx, parts)
 	if err != nil {
 		return err
 	}
@@ -82,7 +84,7 @@ func compare(ctx context.Context, client *gdask.Client, dir string, files, rides
 	fmt.Printf("Plain loop: %5.1f s\n", loopTime.Seconds())
 
 	start = time.Now()
-	week, err := countOnCluster(ctx, client, paths)
+	week, err := countOnCluster(ctx, client, parts)
 	if err != nil {
 		return err
 	}
@@ -96,10 +98,10 @@ func compare(ctx context.Context, client *gdask.Client, dir string, files, rides
 	return nil
 }
 
-func countInLoop(ctx context.Context, paths []string) (Week, error) {
+func countInLoop(ctx context.Context, parts []gdask.FilePart) (Week, error) {
 	var weeks []Week
-	for _, path := range paths {
-		week, err := count(ctx, path)
+	for _, part := range parts {
+		week, err := count(ctx, part)
 		if err != nil {
 			return Week{}, err
 		}
@@ -109,7 +111,7 @@ func countInLoop(ctx context.Context, paths []string) (Week, error) {
 }
 
 // countOnCluster submits one task per file, and merges the results on the workers.
-func countOnCluster(ctx context.Context, client *gdask.Client, paths []string) (Week, error) {
-	weeks := countTask.Map(ctx, client, paths)
+func countOnCluster(ctx context.Context, client *gdask.Client, parts []gdask.FilePart) (Week, error) {
+	weeks := countTask.Map(ctx, client, parts)
 	return gdask.Reduce(ctx, client, mergeTask, weeks).Result(ctx)
 }

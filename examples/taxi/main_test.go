@@ -14,12 +14,12 @@ import (
 func TestMain(m *testing.M) { cluster.RunTests(m) }
 
 func TestRides_GroupedByPickupDay(t *testing.T) {
-	path, err := writeTask.Call(t.Context(), Sample{Dir: t.TempDir(), Rides: 1000})
+	parts, err := writeTask.Call(t.Context(), Sample{Dir: t.TempDir(), Rides: 1000})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	week, err := countTask.Call(t.Context(), path)
+	week, err := countTask.Call(t.Context(), parts[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestCluster_MatchesSequentialRun(t *testing.T) {
 	if err := os.WriteFile(broken, []byte("no rides"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := countOnCluster(t.Context(), client, []string{broken}); err == nil {
+	if _, err := countOnCluster(t.Context(), client, []gdask.FilePart{{Path: broken, Length: 8}}); err == nil {
 		t.Error("a broken file has a result")
 	}
 }

@@ -1,12 +1,11 @@
 package main
 
 import (
+	"bytes"
 	"compress/gzip"
 	"context"
-	"encoding/csv"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -14,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/gdask/gdask/sdk/gdask"
 )
 
 const layout = "2006-01-02 15:04:05" // timestamp format in the CSV files
@@ -26,15 +27,9 @@ type Sample struct {
 
 // write creates a file of random taxi rides in 2026, with pickup time, dropoff time and
 // fare columns. The file number seeds the generator, so the contents are reproducible.
-func write(_ context.Context, s Sample) (path string, err error) {
-	path = filepath.Join(s.Dir, fmt.Sprintf("rides-%03d.csv.gz", s.Number))
-	file, err := os.Create(path)
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, file.Close()) }()
-
-	out, _ := gzip.NewWriterLevel(file, gzip.BestSpeed) // fails only for an invalid level
+func write(_ context.Context, s Sample) ([]gdask.FilePart, error) {
+	var file bytes.Buffer
+	out, _ := gzip.NewWriterLevel(&file, gzip.BestSpeed) // fails only for an invalid level
 	random := rand.New(rand.NewPCG(uint64(s.Number), 0))
 	typical := [...]float64{8, 12, 12, 13, 13, 15, 11} // minutes, indexed by time.Weekday
 
@@ -44,13 +39,14 @@ func write(_ context.Context, s Sample) (path string, err error) {
 		dropoff := pickup.Add(time.Duration(minutes * float64(time.Minute)))
 		fare := 3 + minutes
 
-		_, err := fmt.Fprintf(out, "%s,%s,%.2f\n", pickup.Format(layout), dropoff.Format(layout), fare)
-		if err != nil {
-			return "", err
-		}
+		_, _ = fmt.Fprintf(out, "%s,%s,%.2f\n", pickup.Format(layout), dropoff.Format(layout), fare) // Close reports errors
 	}
 
-	return path, out.Close()
+	path := filepath.Join(s.Dir, fmt.Sprintf("rides-%03d.csv.gz", s.Number))
+	if err := errors.Join(out.Close(), os.WriteFile(path, file.Bytes(), 0o600)); err != nil {
+		return nil, err
+	}
+	return gdask.SplitLines(path, 10<<20)
 }
 
 // Week holds ride statistics for each day, indexed by time.Weekday.
@@ -64,36 +60,23 @@ type Day struct {
 	Minutes [120]int // histogram of durations; the last bucket is 119 minutes or more
 }
 
-// count returns the statistics for the rides in one file.
-func count(_ context.Context, path string) (week Week, err error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return week, err
-	}
-	defer file.Close()
-
-	in, err := gzip.NewReader(file)
-	if err != nil {
-		return week, err
-	}
-
-	rides := csv.NewReader(in)
-	rides.ReuseRecord = true
-
-	for {
-		ride, err := rides.Read()
-		if err == io.EOF {
-			return week, nil
-		}
+// count returns the statistics for the rides in one part of a file.
+func count(_ context.Context, part gdask.FilePart) (week Week, err error) {
+	for line, err := range part.Lines() {
 		if err != nil {
 			return week, err
+		}
+
+		ride := strings.Split(line, ",")
+		if len(ride) != 3 {
+			return week, fmt.Errorf("%s: %q does not have three columns", part.Path, line)
 		}
 
 		pickup, err1 := time.Parse(layout, ride[0])
 		dropoff, err2 := time.Parse(layout, ride[1])
 		fare, err3 := strconv.ParseFloat(ride[2], 64)
 		if err := errors.Join(err1, err2, err3); err != nil {
-			return week, fmt.Errorf("%s: %w", path, err)
+			return week, fmt.Errorf("%s: %w", part.Path, err)
 		}
 
 		day := &week[pickup.Weekday()]
@@ -103,6 +86,7 @@ func count(_ context.Context, path string) (week Week, err error) {
 		minutes := int(dropoff.Sub(pickup).Minutes())
 		day.Minutes[min(minutes, len(day.Minutes)-1)]++
 	}
+	return week, nil
 }
 
 // merge sums the statistics of several files.
