@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/internal/client"
 	"github.com/gdask/gdask/sdk/internal/stdstreams"
+	"github.com/gdask/gdask/sdk/internal/warnings"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
@@ -167,7 +168,7 @@ func (p *printing) isRepeatedWarning(text string) bool {
 		return false
 	}
 	_, isRepeated := p.warnings.LoadOrStore(text, true)
-	return isRepeated
+	return isRepeated || warnings.WasShown(strings.TrimSuffix(text, "\n"))
 }
 
 // wait blocks until all output has been written. The client must already be closed.

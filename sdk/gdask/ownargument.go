@@ -21,7 +21,7 @@ type userFunction[A, R any] struct {
 	name string
 	fn   func(context.Context, A) (R, error)
 
-	copyExcess atomic.Int64 // nanoseconds of copying, less those of the calls that followed
+	copyExcess atomic.Int64 // time spent copying minus time spent in the function, in nanoseconds
 	warned     atomic.Bool
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/internal/warnings"
 )
 
 // countedValue counts how often its process has decoded it, which a copy does too.
@@ -47,6 +48,23 @@ func TestTask_DoesNotCopyWhatWasDecodedForIt(t *testing.T) {
 	checkEqual(t, "the first use of an input", resultOf(t, ctx, useCounted.After(ctx, second, remote)), [2]int{1, 7})
 	for range 2 {
 		checkEqual(t, "a later use", resultOf(t, ctx, useCounted.After(ctx, second, remote))[1], 7)
+	}
+}
+
+var spoilBoth = gdask.Define("spoil-both", func(_ context.Context, in gdask.Pair[[]int, []int]) (int, error) {
+	defer clear(in.First)
+	defer clear(in.Second)
+	return in.First[0] + in.Second[0], nil
+})
+
+func TestTask_CopiesIfAnyInputIsShared(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	here, there := c.Annotate(gdask.Options{Workers: []string{"0"}}), c.Annotate(gdask.Options{Workers: []string{"1"}})
+
+	local := countDown.Submit(ctx, here, 3)
+	for range 2 {
+		checkEqual(t, "local first", resultOf(t, ctx, gdask.AfterBoth(ctx, here, spoilBoth, local, countDown.Submit(ctx, there, 3))), 4)
+		checkEqual(t, "local last", resultOf(t, ctx, gdask.AfterBoth(ctx, here, spoilBoth, countDown.Submit(ctx, there, 3), local)), 4)
 	}
 }
 
@@ -178,6 +196,42 @@ func TestTask_EqualTimesAreEqualInAnyPlacement(t *testing.T) {
 		}
 		checkEqual(t, "days", resultOf(t, ctx, gdask.AfterAll(ctx, anywhere(), countDays, parts)), 5)
 		checkEqual(t, "days without a copy", resultOf(t, ctx, gdask.AfterAll(ctx, anywhere(), countDays.ReadOnly(), parts)), 5)
+	}
+}
+
+type zonedState struct{ Days [2]time.Time }
+
+var latestZonedState *zonedState
+
+func (c *zonedState) IsOriginal() bool { return c == latestZonedState }
+
+var newZonedState = gdask.ActorFunc[*zonedState]("new-zoned-state", func() *zonedState {
+	latestZonedState = &zonedState{}
+	for i := range latestZonedState.Days {
+		latestZonedState.Days[i] = time.Now().In(time.FixedZone("Twice", 60))
+	}
+	return latestZonedState
+})
+
+func TestActor_IsNotCopiedForItsZones(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	isOriginal, err := gdask.Call[bool](ctx, resultOf(t, ctx, newZonedState.Submit(c)), "IsOriginal").Result(ctx)
+	must(t, err)
+	checkEqual(t, "the actor is what its function returned", isOriginal, true)
+}
+
+var yearOf = gdask.Define("year-of", func(_ context.Context, t time.Time) (int, error) { return t.Year(), nil })
+
+// On a shared cluster, the workers may have warned an earlier run.
+func TestTask_ClientWarnsOfANamedZone(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	for name, want := range map[string]bool{"Asia/Tokyo": true, "UTC": false, "Local": false} {
+		zone, err := time.LoadLocation(name)
+		must(t, err)
+		must(t, errorOf(yearOf.Do(ctx, c, time.Now().In(zone))))
+
+		checkEqual(t, "a warning about "+name, warnings.WasShown("gdask: warning: a time in zone "+name+" that is sent to another "+
+			"process is not equal (==) to the same time made there, so lookups can miss it; compare with Equal, or send t.UTC()"), want)
 	}
 }
 

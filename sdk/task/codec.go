@@ -285,10 +285,16 @@ func (p *pointer) warnIfShared(e *encoder, v reflect.Value) {
 	before := len(e.pointees)
 	e.pointees[encodedPointee{v.UnsafePointer(), p}] = struct{}{}
 
-	if len(e.pointees) == before && p.warned.CompareAndSwap(false, true) {
-		warnings.Print(fmt.Sprintf("gdask: warning: a value has several pointers to the same %s, and each gets its own copy "+
-			"in another process or on disk; if their identity or size matters, refer to it by an index or ID", p.elem.typ))
+	if len(e.pointees) > before || !p.warned.CompareAndSwap(false, true) {
+		return
 	}
+
+	warn := warnings.Print
+	if e.isCall {
+		warn = warnings.Show
+	}
+	warn(fmt.Sprintf("gdask: warning: a value has several pointers to the same %s, and each gets its own copy "+
+		"when the value is sent or spilled; if their identity or size matters, refer to it by an index or ID", p.elem.typ))
 }
 
 type encodedPointee struct {

@@ -8,6 +8,7 @@
 // a copy, so its slices, maps and pointers are shared. A function must not modify its
 // arguments, or a value that it has returned; make a copy first. Values sent to another
 // process are encoded, so a program that breaks this rule fails only intermittently.
+// A function from gdask.Define is the exception: it gets its own copy of its argument.
 //
 // # Lost data
 //
@@ -56,9 +57,9 @@
 //
 // # Pointers
 //
-// Two pointers to the same value stay equal in a copy that [Clone] makes. In another process or
-// after spilling, each points to its own copy, which causes one warning per process and type.
-// Slices, maps and pointers into a larger value never share memory after either kind of copy.
+// Two pointers to the same value stay equal in a copy that [Clone] makes. In a value that is sent,
+// such as a literal argument, or spilled, each points to its own copy, which causes one warning
+// per process and type. Slices, maps and pointers into a larger value share no memory in either copy.
 //
 // # Numbers
 //
@@ -75,7 +76,8 @@
 //
 // A process has one Location for each zone, which all inputs of its tasks use, so equal times in
 // them are equal (==). If it receives a named zone before it has used that zone itself, the times
-// that it makes have another Location, which causes one warning per zone.
+// that it makes have another Location. That causes one warning per process and zone, as does
+// passing a time in a named zone as a literal argument.
 //
 // # Disk
 //

@@ -57,6 +57,7 @@ func (c *Call) Encode() (wire.Opaque, error) {
 		largeFields: true,
 		notes:       true,
 		types:       c.Sig != AnySignature,
+		isCall:      true,
 		b:           make([]byte, 0, 32+len(c.Name)+16*len(c.Args)),
 	}
 	e.b = msgp.AppendArrayHeader(e.b, uint32(2+len(c.Args)))
@@ -85,6 +86,7 @@ type encoder struct {
 	types       bool // also write notes for the types of interface values
 	wholeFrame  bool // allow a top-level value in a frame even without largeFields
 	compact     bool // omit the zone of a time if it equals the previous time's; set by Rows
+	isCall      bool // the values are arguments, so this process is the one to show warnings about them
 
 	// encodeTime keeps the latest time's zone and its encoded note, since the next time usually has the same.
 	zone     *time.Location

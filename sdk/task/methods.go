@@ -43,7 +43,7 @@ func allMethods() []*methods {
 				return e.msgpack(v)
 			},
 			read: func(b []byte, v any) error {
-				return v.(msgpack.Unmarshaler).UnmarshalMsgpack(b)
+				return v.(msgpack.Unmarshaler).UnmarshalMsgpack(bytes.Clone(b))
 			},
 		},
 		{

@@ -9,7 +9,6 @@ import (
 	"unsafe"
 
 	"github.com/gdask/gdask/sdk/internal/ownership"
-	"github.com/gdask/gdask/sdk/internal/warnings"
 )
 
 // The == operator compares a time's Location pointer. A process therefore uses one Location for each zone: the first that
@@ -115,13 +114,13 @@ func (z *zoneMatcher) differs(plan *copyPlan, p unsafe.Pointer) bool {
 	return false
 }
 
-// warnOfReceivedZone is called when the process's Location for a zone is one that decoding has created. Times that the
-// program makes in that zone have another. A zone without a name is usually parsed, and gets a new Location each time anyway.
-func warnOfReceivedZone(text string, l *time.Location) {
-	if l.String() == "" || strings.HasPrefix(text, localZone) {
+// warnOfZone is called for a zone whose Location in some process comes from decoding, so that the times which the
+// program makes there have another. A zone without a name is usually parsed, and gets a new Location each time anyway.
+func warnOfZone(warn func(string), text string, l *time.Location) {
+	if text == "UTC" || l.String() == "" || strings.HasPrefix(text, localZone) {
 		return
 	}
 
-	warnings.Print(fmt.Sprintf("gdask: warning: times in zone %s that come from another process are not equal (==) to those "+
-		"that this process makes, so lookups can miss them; compare them with Equal, or use t.UTC() or t.Unix() as the key", l))
+	warn(fmt.Sprintf("gdask: warning: a time in zone %s that is sent to another process is not equal (==) to the same time "+
+		"made there, so lookups can miss it; compare with Equal, or send t.UTC()", l))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/internal/warnings"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -26,7 +27,11 @@ func encodeTime(e *encoder, v reflect.Value) error {
 		isNewZone := t.Location() != e.zone || time.Local == time.UTC // then one location has two descriptions
 		if isNewZone {
 			e.zone = t.Location()
-			e.zoneNote = wire.AppendNote(e.zoneNote[:0], timeNote+zoneOf(t))
+			text := zoneOf(t)
+			e.zoneNote = wire.AppendNote(e.zoneNote[:0], timeNote+text)
+			if e.isCall { // a worker warns only once, which may have been during an earlier run of the program
+				warnOfZone(warnings.Show, text, e.zone)
+			}
 		}
 		if isNewZone || !e.compact {
 			e.b = append(e.b, e.zoneNote...)

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/gdask/gdask/sdk/internal/warnings"
 	_ "time/tzdata" // for hosts without zone data, such as most containers
 )
 
@@ -40,7 +42,7 @@ var zones struct {
 	texts  sync.Map     // map[*time.Location]string
 	count  atomic.Int64 // of byText
 
-	described atomic.Int64 // locations that zoneOf has added to texts
+	described atomic.Int64 // number of locations that zoneOf has described
 }
 
 // maxZones limits the cache for programs that keep creating new locations.
@@ -182,7 +184,7 @@ func inZone(t time.Time, text string) (time.Time, error) {
 
 		l = cacheZone(text, created)
 		if l == created {
-			warnOfReceivedZone(text, l)
+			warnOfZone(warnings.Print, text, l)
 		}
 		if changes(t.In(l)) || strings.HasPrefix(text, localZone) {
 			zones.texts.Store(l, text)

@@ -24,5 +24,21 @@ func Print(line string) {
 			return
 		}
 	}
-	_, _ = fmt.Fprintln(os.Stderr, line)
+	Show(line)
+}
+
+var shown sync.Map // keys are lines
+
+// Show writes line to stderr, unless it has done so before. A client uses it for its own arguments, since
+// a forwarded warning may not come back before the program exits.
+func Show(line string) {
+	if _, isRepeated := shown.LoadOrStore(line, true); !isRepeated {
+		_, _ = fmt.Fprintln(os.Stderr, line)
+	}
+}
+
+// WasShown reports whether this process has written line to stderr.
+func WasShown(line string) bool {
+	_, ok := shown.Load(line)
+	return ok
 }
