@@ -11,8 +11,8 @@ import (
 )
 
 // Join calls t for each pair of a left and a right row with equal keys, and returns the results in
-// parts, which stay on the workers. Both keys must have the same type. The options of t apply to each
-// task, which makes many calls.
+// parts, which stay on the workers. Both keys must have the same type. The options of t, which must not
+// set a key, apply to each task, which makes many calls.
 //
 // Pass the smaller table as right. Join waits until that has been computed. If it takes at most 32 MiB and
 // a sixteenth of a worker's memory, each worker gets a copy, and the results are in the order of the

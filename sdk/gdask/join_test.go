@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -196,6 +197,16 @@ func TestJoin_ExceedsTheWorkersMemory(t *testing.T) {
 
 var byRecordName = gdask.DefineKey("by-record-name", func(r record) string { return r.First })
 
+func TestJoin_MeasuresScatteredTables(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	left, _ := recordTable(ctx, c, 1, recordPart{Rows: 1, Keys: 1})
+	large := []record{{Numbers: []int{0}, Padding: strings.Repeat("x", 20<<20)}}
+	right, err := gdask.Scatter(ctx, c, [][]record{large, append(large, large...)}, gdask.ScatterOptions{})
+	must(t, err)
+
+	checkEqual(t, "partitions", len(gdask.Join(ctx, c, pairNumbers, byRecordKey, left, byRecordKey, right)), 2)
+}
+
 func TestJoin_ReportsErrors(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	parts, _ := recordTable(ctx, c, 2, recordPart{Rows: 10, Keys: 5})
@@ -208,4 +219,19 @@ func TestJoin_ReportsErrors(t *testing.T) {
 	for _, part := range gdask.LeftJoin(ctx, c, pairOptionalNumbers, byRecordKey, parts, byRecordKey, failed) {
 		checkEqual(t, "a failed part fails the join", part.Exception(ctx) != nil, true)
 	}
+}
+
+var (
+	byValue    = gdask.DefineKey("by-value", func(x float64) float64 { return x })
+	firstValue = gdask.Define("first-value", func(_ context.Context, xs []float64) (float64, error) { return xs[0], nil })
+	leftValue  = gdask.Define("left-value", func(_ context.Context, p gdask.Pair[float64, float64]) (float64, error) { return p.First, nil })
+)
+
+func TestKey_NaNEqualsNothing(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	parts, err := gdask.Scatter(ctx, c, [][]float64{{math.NaN(), 1, math.NaN(), 1}}, gdask.ScatterOptions{})
+	must(t, err)
+
+	checkEqual(t, "groups", fmt.Sprint(rowsIn(t, ctx, gdask.ReduceByKey(ctx, c, byValue, firstValue, parts, 1))), "[NaN 1 NaN]")
+	checkEqual(t, "pairs", rowsIn(t, ctx, gdask.Join(ctx, c, leftValue, byValue, parts, byValue, parts)), []float64{1, 1, 1, 1})
 }

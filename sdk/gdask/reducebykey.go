@@ -17,7 +17,8 @@ import (
 //
 // It calls merge with the rows of each key in one part, before any are sent, and again with the results
 // from all parts. The order of the rows is kept, so merge must be associative but need not be commutative.
-// It must return a row with the same key. Its options apply to each task, which makes many calls.
+// It must return a row with the same key. Its options, which must not set a key, apply to
+// each task, which makes many calls.
 //
 // Each partition must fit in a worker's memory, with one row for each of its keys in each part.
 // Release the parts afterward, unless you still need them.
@@ -84,7 +85,7 @@ func (k *Key[T]) mergeByKey(ctx context.Context, rows []T, name string) ([]T, er
 		own := groups.rowsOf(i)
 		hash(&before, &own[0])
 		if merged[i], err = merge.invokeRow(ctx, caller, own); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 
 		hash(&after, &merged[i])
@@ -121,8 +122,10 @@ func (k *Key[T]) group(rows []T) (*rowGroups[T], error) {
 		number, ok := g.numbers[string(h.Bytes)]
 		if !ok {
 			number = len(sizes)
-			g.numbers[string(h.Bytes)] = number
 			sizes = append(sizes, 0)
+		}
+		if !ok && !h.HasNaN {
+			g.numbers[string(h.Bytes)] = number
 		}
 		groupOf[i] = number
 		sizes[number]++

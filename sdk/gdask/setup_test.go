@@ -105,6 +105,10 @@ var (
 	setupContext context.Context
 	gatedSetup   = gdask.DefineSetup("gated", func(ctx context.Context, s step) error {
 		setupContext = ctx
+		if s.Do == "ignore its context" {
+			context.AfterFunc(ctx, func() { _ = os.WriteFile(s.Runs+".cancelled", nil, 0o600) })
+			ctx = context.WithoutCancel(ctx)
+		}
 		return errors.Join(os.WriteFile(s.Runs, make([]byte, runsOf(s)+1), 0o600), fileAppears(ctx, s.Runs+".go"))
 	})
 	checkSetupContext = gdask.Define("check-setup-context", func(context.Context, int) (int, error) { return 0, setupContext.Err() })
@@ -144,4 +148,20 @@ func TestSetup_YieldsToAnotherIfNoTaskWaits(t *testing.T) {
 	got, err := readRegion.Do(ctx, connectWithRegion(t, ctx, owner, "south"), 0)
 	must(t, err)
 	checkEqual(t, "region", got, "south")
+}
+
+func TestSetup_RunsAgainIfItsContextWasCancelled(t *testing.T) {
+	ctx := testContext(t, 60*time.Second)
+	owner := newClient(t, ctx, oneWorkerProcess())
+	gate := countedStep(t, "ignore its context")
+	c := abandonSetup(t, ctx, owner, gate)
+
+	other := readRegion.Submit(connectWithRegion(t, ctx, owner, "south"), 0)
+	waitForFile(t, ctx, gate.Runs+".cancelled")
+	other.Cancel()
+	must(t, errorOf(act.Do(ctx, owner, step{})))
+
+	must(t, os.WriteFile(gate.Runs+".go", nil, 0o600))
+	must(t, errorOf(checkSetupContext.Do(ctx, c, 0)))
+	checkEqual(t, "runs of the setup", runsOf(gate), 2)
 }

@@ -48,7 +48,8 @@ func definition[D any](name string) (D, error) {
 // [Define], call it in a package-level variable declaration.
 //
 // K can be a number, string, bool, time.Time, a type with MarshalBinary or MarshalText, or a
-// struct or array of these. Times count as equal if they are the same instant.
+// struct or array of these. Times count as equal if they are the same instant. As in a Go map,
+// a key with a NaN equals no other.
 func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
 	hash, err := keyhash.For(reflect.TypeFor[K]())
 	if err != nil {

@@ -51,7 +51,8 @@ func (t *Task[A, R]) StreamUnordered(ctx context.Context, c *Client, items iter.
 //
 //	for order, err := range parse.StreamFrom(ctx, c, part.Lines()) { ... }
 //
-// It yields each error of the sequence unchanged, in the place of a result.
+// It yields each error of the sequence unchanged, instead of a result. An [*ItemError] may therefore
+// come from an earlier stream.
 func (t *Task[A, R]) StreamFrom(ctx context.Context, c *Client, items iter.Seq2[A, error]) iter.Seq2[R, error] {
 	return t.stream(ctx, c, items, true)
 }

@@ -376,3 +376,32 @@ func TestStream_GrowsAnAdaptiveCluster(t *testing.T) {
 		}
 	}
 }
+
+var largeResult = gdask.Define("large-result", func(ctx context.Context, s step) ([]byte, error) {
+	_, err := act.Call(ctx, s)
+	return make([]byte, 1<<20), err
+})
+
+func TestStream_CountsTheResultsBehindASlowItem(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	const megabytes = 32
+	first := countedStep(t, "await")
+	var read atomic.Int64
+	source := func(yield func(step) bool) {
+		for s := first; yield(s); s = (step{}) {
+			if read.Add(1) == megabytes-4 {
+				time.AfterFunc(time.Second, cancel)
+			}
+		}
+	}
+
+	for _, err := range largeResult.Stream(ctx, c, source) {
+		checkEqual(t, "the error", err, context.Canceled)
+	}
+	if n := read.Load(); n > megabytes+8 {
+		t.Errorf("the stream has %d MiB of results", n)
+	}
+}

@@ -21,12 +21,14 @@ type Hash struct {
 	// With KeepsBytes, Bytes takes the place of Sum. It is equal only for equal values of one type.
 	KeepsBytes bool
 	Bytes      []byte
+	HasNaN     bool // then the value equals no other, whatever its Bytes
 }
 
 // Reset prepares h for another value. It keeps Err.
 func (h *Hash) Reset() {
 	h.Sum = 0
 	h.Bytes = h.Bytes[:0]
+	h.HasNaN = false
 }
 
 // A Func adds the addressable value v to h.
@@ -76,6 +78,7 @@ func hashFloatOrBool(h *Hash, v reflect.Value) {
 		h.add(0)
 	case v.CanFloat():
 		h.add(math.Float64bits(v.Float()))
+		h.HasNaN = h.HasNaN || math.IsNaN(v.Float())
 	default:
 		h.add(1)
 	}
