@@ -159,7 +159,11 @@ def _raise_if_safe(run: Run, innermost: FrameType) -> None:
             return
 
     _interrupt_nested(run)  # it may have submitted more since `_follow` last looked
-    run.is_interrupted = True
+
+    # Before Python 3.12, the exception ends the tracing. If `_follow` had already looked at the run, it would start the
+    # tracing again at the same time, and Python would fail the task with another error.
+    with _arming:
+        run.is_interrupted = True
     raise Cancelled
 
 

@@ -73,6 +73,32 @@ def test_exception_spares_other_tasks_shared_code_and_locks():
         thread.join()
 
 
+def test_exception_waits_while_its_thread_is_being_traced(monkeypatch):
+    run = Run({"id": next(IDS), "key": "task"}, [], None)
+    proceed, finished = threading.Event(), threading.Event()
+    looks = itertools.count()
+    overtaken = []
+
+    def frames_to_trace(thread, find=stopping._frames_to_trace):
+        if next(looks) == 1:  # the first look has started the tracing
+            proceed.set()
+            finished.wait(0.2)
+            overtaken.append(run.is_interrupted)
+        return find(thread)
+
+    def task():
+        stopping.interrupt(run.id, {run.id: run}.get)
+        proceed.wait()
+        while True:
+            sum(range(50))
+
+    monkeypatch.setattr(stopping, "_frames_to_trace", frames_to_trace)
+    with pytest.raises(Cancelled):
+        stopping.call(run, task)
+    finished.set()
+    assert overtaken == [False]
+
+
 def test_request_may_precede_its_run():
     run = Run({"id": next(IDS), "key": "late"}, [], None)
     stopping.interrupt(run.id, {}.get)
