@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"compress/gzip"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -86,32 +87,17 @@ func isText(head string) bool {
 	return true
 }
 
-// partReader reads a [FilePart].
-type partReader struct {
-	io.Reader
-	file    *os.File
-	decoder io.Closer // nil unless it decompresses
+// decompress returns the text of r, whose format is nil if it is not compressed.
+func decompress(r io.Reader, format *compression) (io.ReadCloser, error) {
+	if format == nil {
+		return io.NopCloser(r), nil
+	}
+	if format.newReader == nil {
+		return nil, format.unsupported()
+	}
+	return format.newReader(r)
 }
 
-func (r *partReader) decompress() error {
-	format, err := compressionOf(r.file)
-	if format == nil || format.newReader == nil {
-		return err
-	}
-
-	decoder, err := format.newReader(r.Reader)
-	if err != nil {
-		return err
-	}
-	r.Reader = decoder
-	r.decoder = decoder
-	return nil
-}
-
-// Close implements io.Closer.
-func (r *partReader) Close() error {
-	if r.decoder != nil {
-		_ = r.decoder.Close() // Read has reported its errors
-	}
-	return r.file.Close()
+func (c *compression) unsupported() error {
+	return fmt.Errorf("the file is compressed with %s; decompress it, or compress it with gzip or zstd", c.name)
 }

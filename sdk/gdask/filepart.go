@@ -9,6 +9,9 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"sync"
+
+	"github.com/gdask/gdask/sdk/internal/warnings"
 )
 
 // A FilePart is a range of whole lines in a file. Pass it to a task, whose worker must see the
@@ -22,8 +25,8 @@ type FilePart struct {
 // the end of its last line. It reads only around the boundaries, and so cannot tell whether a
 // newline is inside a quoted CSV field. An empty file has no parts.
 //
-// A gzip or zstd file cannot be read from the middle, so it is one part, which [FilePart.Open]
-// decompresses. Other compressed files are an error.
+// A gzip or zstd file cannot be read from the middle, so it is one part, which [FilePart.Lines]
+// decompresses. A file with other compression is an error, here if it exceeds size, and otherwise in Lines.
 func SplitLines(path string, size int64) ([]FilePart, error) {
 	if size < 1 {
 		return nil, fmt.Errorf("gdask: cannot split %s into parts of %d bytes: the size must be at least 1", path, size)
@@ -45,9 +48,8 @@ func SplitLines(path string, size int64) ([]FilePart, error) {
 		return nil, err
 	}
 	if format != nil {
-		if format.newReader == nil {
-			return nil, fmt.Errorf("gdask: cannot read lines from %s, which is compressed with %s; "+
-				"decompress it, or compress it with gzip or zstd", path, format.name)
+		if format.newReader == nil && total > size { // a program can decompress a whole file itself
+			return nil, fmt.Errorf("gdask: split %s: %w", path, format.unsupported())
 		}
 		return []FilePart{{Path: path, Length: total}}, nil
 	}
@@ -80,8 +82,33 @@ func openRegular(path string) (file *os.File, size int64, err error) {
 	return file, info.Size(), err
 }
 
-// Open returns a reader for the part's bytes. It decompresses a part that is a whole gzip or zstd file.
+// Open returns a reader for the part's bytes, as they are stored. Unlike [FilePart.Lines], it does not
+// decompress, and warns once if the file is compressed.
 func (p FilePart) Open() (io.ReadCloser, error) {
+	r, err := p.open()
+	if err != nil {
+		return nil, err
+	}
+
+	if r.format != nil {
+		compressedWarning.Do(func() {
+			warnings.Print("gdask: warning: FilePart.Open returns the bytes of a compressed file as they are stored. " +
+				"Use FilePart.Lines to read its text, or os.Open(part.Path) to decompress it yourself.")
+		})
+	}
+	return r, nil
+}
+
+var compressedWarning sync.Once
+
+// partReader reads the stored bytes of a [FilePart].
+type partReader struct {
+	io.Reader
+	io.Closer
+	format *compression // nil for a plain file
+}
+
+func (p FilePart) open() (*partReader, error) {
 	file, size, err := openRegular(p.Path)
 	if err != nil {
 		return nil, err
@@ -91,27 +118,33 @@ func (p FilePart) Open() (io.ReadCloser, error) {
 		return nil, fmt.Errorf("gdask: %s has %d bytes, but had at least %d when it was split; split it again", p.Path, size, end)
 	}
 
-	r := &partReader{Reader: io.NewSectionReader(file, p.Offset, p.Length), file: file}
-	if p.Offset == 0 && p.Length == size {
-		if err := r.decompress(); err != nil {
-			_ = file.Close()
-			return nil, fmt.Errorf("gdask: read %s: %w", p.Path, err)
-		}
+	format, err := compressionOf(file)
+	if err != nil {
+		_ = file.Close()
+		return nil, err
 	}
-	return r, nil
+	return &partReader{Reader: io.NewSectionReader(file, p.Offset, p.Length), Closer: file, format: format}, nil
 }
 
-// Lines yields the part's lines, of any length and without their line endings. An error is the last value.
+// Lines yields the part's lines, of any length and without their line endings. It decompresses a gzip or
+// zstd file. An error is the last value.
 func (p FilePart) Lines() iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		r, err := p.Open()
+		r, err := p.open()
 		if err != nil {
 			yield("", err)
 			return
 		}
 		defer func() { _ = r.Close() }()
 
-		lines := bufio.NewScanner(r)
+		text, err := decompress(r, r.format)
+		if err != nil {
+			yield("", fmt.Errorf("gdask: read %s: %w", p.Path, err))
+			return
+		}
+		defer func() { _ = text.Close() }() // Read has reported its errors
+
+		lines := bufio.NewScanner(text)
 		lines.Buffer(make([]byte, 64<<10), math.MaxInt)
 		for lines.Scan() && lines.Err() == nil { // after an error, the scanner would yield an incomplete line
 			if !yield(lines.Text(), nil) {

@@ -160,14 +160,48 @@ func TestSplitLines_DecompressesOrRefuses(t *testing.T) {
 	}
 
 	for format, content := range map[string]string{"bzip2": "BZh91AY&SY\x01\xff", "xz": "\xfd7zXZ\x00\x00", "brotli": "\x1b\xff\x03"} {
-		if _, err := split("data.br", []byte(content)); !strings.Contains(fmt.Sprint(err), "compressed with "+format) {
-			t.Errorf("%s: got %v", format, err)
+		_, err := split("data.br", []byte(content+"padded beyond one part"))
+		checkEqual(t, format+" is not split", strings.Contains(fmt.Sprint(err), "compressed with "+format), true)
+
+		parts, err := split("data.br", []byte(content[:min(len(content), 9)]+"\x01"))
+		must(t, err)
+		for _, err = range parts[0].Lines() {
+			break
 		}
+		checkEqual(t, format+" has no lines", strings.Contains(fmt.Sprint(err), "compressed with "+format), true)
 	}
 
 	parts, err := split("domains.com.br", []byte("BZh is text\n"))
 	must(t, err)
 	checkEqual(t, "a text file", collect(t, parts[0].Lines()), []string{"BZh is text"})
+}
+
+var storedBytes = gdask.Define("stored-bytes", func(_ context.Context, part gdask.FilePart) ([]byte, error) {
+	r, err := part.Open()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = r.Close() }()
+	return io.ReadAll(r)
+})
+
+// Programs that decompress a part themselves rely on this.
+func TestFilePart_OpenReturnsStoredBytes(t *testing.T) {
+	ctx, owner := twoWorkerProcesses(t)
+	stderr := newLineBuffer()
+	c, err := gdask.NewClient(ctx, owner.Cluster(), gdask.ClientOptions{Stderr: stderr})
+	must(t, err)
+	defer c.Close()
+
+	for _, content := range [][]byte{zstd.EncodeTo(nil, []byte("a line\n")), []byte("BZh91AY&SY\x01\xff")} {
+		path := filepath.Join(t.TempDir(), "compressed")
+		must(t, os.WriteFile(path, content, 0o600))
+		parts, err := gdask.SplitLines(path, 1<<20)
+		must(t, err)
+
+		checkEqual(t, "bytes", resultOf(t, ctx, storedBytes.Submit(ctx, c, parts[0])), content)
+	}
+	stderr.wait(t, ctx, "Use FilePart.Lines")
 }
 
 func TestSplitLines_CoversEachLineOnce(t *testing.T) {
