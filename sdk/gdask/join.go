@@ -171,7 +171,7 @@ func (Pair[L, S]) eachMatch(left any, right *bundle, spec joinSpec, visit func(P
 		}
 
 		if err != nil {
-			return err
+			return fmt.Errorf("left row %s: %w", abbreviate(rows[i]), err)
 		}
 	}
 	return h.Err

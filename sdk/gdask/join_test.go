@@ -3,6 +3,7 @@ package gdask_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -226,6 +227,35 @@ var (
 	firstValue = gdask.Define("first-value", func(_ context.Context, xs []float64) (float64, error) { return xs[0], nil })
 	leftValue  = gdask.Define("left-value", func(_ context.Context, p gdask.Pair[float64, float64]) (float64, error) { return p.First, nil })
 )
+
+var (
+	errSeven   = errors.New("seven is refused")
+	mergeFails = gdask.Define("merge-fails", func(_ context.Context, xs []float64) (float64, error) { return refuseSeven(xs[0]) })
+	matchFails = gdask.Define("match-fails", func(_ context.Context, p gdask.Pair[float64, float64]) (float64, error) {
+		return refuseSeven(p.First)
+	})
+)
+
+func refuseSeven(x float64) (float64, error) {
+	if x == 7 {
+		return 0, errSeven
+	}
+	return x, nil
+}
+
+func TestKey_ErrorsNameTheRow(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	parts, err := gdask.Scatter(ctx, c, [][]float64{{1, 7, 2}}, gdask.ScatterOptions{})
+	must(t, err)
+
+	reduced := gdask.ReduceByKey(ctx, c, byValue, mergeFails, parts, 1)
+	joined := gdask.Join(ctx, c, matchFails, byValue, parts, byValue, parts)
+	for _, part := range slices.Concat(reduced, joined) {
+		if err := part.Exception(ctx); !strings.Contains(fmt.Sprint(err), "row 7: "+errSeven.Error()) {
+			t.Errorf("got %v", err)
+		}
+	}
+}
 
 func TestKey_NaNEqualsNothing(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)

@@ -85,7 +85,7 @@ func (k *Key[T]) mergeByKey(ctx context.Context, rows []T, name string) ([]T, er
 		own := groups.rowsOf(i)
 		hash(&before, &own[0])
 		if merged[i], err = merge.invokeRow(ctx, caller, own); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
+			return nil, fmt.Errorf("%s, for the key of row %s: %w", name, abbreviate(own[0]), err)
 		}
 
 		hash(&after, &merged[i])

@@ -68,9 +68,9 @@ func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
 	}
 
 	k.split = Func[*bundle](name+".split", k.splitRows)
-	k.combine = Func[*bundle](name+".combine", k.combineRows)
+	k.combine = Func[*bundle](name+".combine-by-key", k.combineRows)
 	k.piece = Func[*bundle](name+".piece", selectPartitions)
-	k.merge = Func[*bundle](name+".regroup", mergeBundles)
+	k.merge = Func[*bundle](name+".merge-pieces", mergeBundles)
 	k.concat = Func[[]T](name, rowsOf[T])
 	k.reduce = Func[[]T](name+".reduce-by-key", k.reduceRows)
 	definitions.LoadOrStore(name, k)

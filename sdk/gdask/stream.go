@@ -78,8 +78,11 @@ type ItemError struct {
 
 // Error returns the item's index, the start of its value, and the call's error.
 func (e *ItemError) Error() string {
-	return fmt.Sprintf("item %d (%s): %v", e.Index, textutil.Shorten(fmt.Sprint(e.Item), 100), e.Err)
+	return fmt.Sprintf("item %d (%s): %v", e.Index, abbreviate(e.Item), e.Err)
 }
+
+// abbreviate returns the start of a value, for an error.
+func abbreviate(v any) string { return textutil.Shorten(fmt.Sprint(v), 100) }
 
 // Unwrap returns Err.
 func (e *ItemError) Unwrap() error { return e.Err }

@@ -51,7 +51,8 @@ func Release[F AnyFuture](fs ...F) {
 }
 
 // FireAndForget makes the cluster run the futures' tasks to completion even if the
-// futures are released first, in which case the results are discarded.
+// futures are released first, in which case the results are discarded. A [Task] keeps the deadline
+// of the context that it was submitted with; to avoid that, use [context.WithoutCancel].
 func FireAndForget[F AnyFuture](fs ...F) {
 	defer runtime.KeepAlive(fs)
 
