@@ -87,8 +87,8 @@ def test_exception_waits_while_its_thread_is_being_traced(monkeypatch):
         return find(thread)
 
     def task():
-        stopping.interrupt(run.id, {run.id: run}.get)
-        proceed.wait()
+        # This is one statement, because the exception could be raised between two, before the second look.
+        _ = stopping.interrupt(run.id, {run.id: run}.get), proceed.wait()
         while True:
             sum(range(50))
 
