@@ -19,8 +19,8 @@ type Key[T any] struct {
 	name    string
 	keyType reflect.Type
 
-	// newHasher returns a function that resets h to the key of a row. Each task needs its own.
-	newHasher func() func(h *keyhash.Hash, row *T)
+	// makeHasher implements newHasher. It is a pointer so that Key stays comparable, which is part of its API.
+	makeHasher *func() func(*keyhash.Hash, *T)
 
 	// The tasks of a shuffle. A worker transfers only whole results, so piece makes each part of a bundle a separate one.
 	split   *Function[*bundle]
@@ -56,8 +56,7 @@ func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
 		registrationErrors.add(fmt.Errorf("gdask: key %q: %w", name, err))
 	}
 
-	k := &Key[T]{name: name, keyType: reflect.TypeFor[K]()}
-	k.newHasher = func() func(*keyhash.Hash, *T) {
+	makeHasher := func() func(*keyhash.Hash, *T) {
 		var current K
 		reflected := reflect.ValueOf(&current).Elem()
 		return func(h *keyhash.Hash, row *T) {
@@ -67,6 +66,7 @@ func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
 		}
 	}
 
+	k := &Key[T]{name: name, keyType: reflect.TypeFor[K](), makeHasher: &makeHasher}
 	k.split = Func[*bundle](name+".split", k.splitRows)
 	k.combine = Func[*bundle](name+".combine-by-key", k.combineRows)
 	k.piece = Func[*bundle](name+".piece", selectPartitions)
@@ -76,6 +76,9 @@ func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
 	definitions.LoadOrStore(name, k)
 	return k
 }
+
+// newHasher returns a function that resets h to the key of a row. Each task needs its own.
+func (k *Key[T]) newHasher() func(h *keyhash.Hash, row *T) { return (*k.makeHasher)() }
 
 // splitRows divides a part among n partitions.
 func (k *Key[T]) splitRows(rows []T, n int) (*bundle, error) {
