@@ -103,6 +103,7 @@ PARTS = {
         distributed.comm.core: CommClosedError
         distributed.comm.core.Comm: __init__(deserialize) read(deserializers) write(msg, serializers, on_error) close() abort() closed()
             local_address peer_address allow_offload local_info remote_info handshake_options
+        distributed.comm.tcp: TLS
         distributed.comm.tcp.TCP: read(deserializers) write(msg, serializers, on_error) stream
         distributed.comm.utils: from_frames(frames, deserialize, deserializers, allow_offload) to_frames(msg, allow_offload, **kwargs)
         distributed.protocol.core: dumps(msg, serializers, on_error, context, frame_split_size) loads(frames, deserialize, deserializers)

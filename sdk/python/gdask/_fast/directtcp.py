@@ -1,4 +1,4 @@
-"""A TCP comm that any thread can use, with less overhead than distributed's."""
+"""A TCP or TLS comm that any thread can use, with less overhead than distributed's."""
 
 from __future__ import annotations
 
@@ -16,17 +16,18 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from distributed.comm.core import Comm, CommClosedError
-from distributed.comm.tcp import TCP
+from distributed.comm.tcp import TCP, TLS
 from distributed.comm.utils import from_frames, to_frames
 from distributed.protocol.core import loads
 from distributed.protocol.utils import host_array, unpack_frames
 from distributed.utils import nbytes
 
 from gdask._adapter import forks
+from gdask._fast.encrypted import EncryptedSocket
 from gdask._fast.ownedlock import OwnedLock
 from gdask._fast.writing import Encoder, Socket, with_lengths
 
-CHUNK = 2**16  # bytes per recv call; larger frames are received directly into their final buffer
+CHUNK = 2**16  # fewest bytes that a read asks for, which exceeds a TLS record; larger frames go directly into their final buffer
 MAX_WAIT = 86400  # seconds for which a thread waits for a message; poll accepts at most 24 days
 BURST = 8  # messages in a row, after which the program is probably submitting in a loop
 BURST_GAP = 0.002  # seconds between two messages that end a burst
@@ -35,8 +36,8 @@ NOT_READY = (BlockingIOError, InterruptedError)
 
 
 def take_over(comm: Comm) -> Comm:
-    """Convert a comm to a DirectTCP. Return it unchanged if it is encrypted or epoll is unavailable."""
-    return DirectTCP(comm) if type(comm) is TCP and hasattr(select, "epoll") else comm
+    """Convert a comm to a DirectTCP. Return it unchanged if it has another protocol or epoll is unavailable."""
+    return DirectTCP(comm) if isinstance(comm, TCP) and type(comm) in (TCP, TLS) and hasattr(select, "epoll") else comm
 
 
 class Decoded(NamedTuple):
@@ -46,7 +47,7 @@ class Decoded(NamedTuple):
 
 
 class DirectTCP(Comm):
-    """A replacement for an established distributed TCP comm.
+    """A replacement for an established distributed TCP or TLS comm.
 
     Waking the event loop is slow, so a sending thread writes to the socket directly, and a thread
     that is waiting for a message reads from it directly. The event loop reads whenever no other
@@ -66,10 +67,15 @@ class DirectTCP(Comm):
         stream: Any = comm.stream
         read = stream.read_bytes(sys.maxsize, partial=True)  # data still in Tornado's read buffer
         self._bytes = bytearray(read.result() if read.done() else b"")
-        self._socket = Socket(fileno=os.dup(stream.socket.fileno()))
+        self._socket: Socket
+        if isinstance(comm, TLS):
+            self._socket = EncryptedSocket(stream.socket)
+            stream.close_fd = lambda: None  # a TLS session cannot be duplicated
+        else:
+            self._socket = Socket(fileno=os.dup(stream.socket.fileno()))
         self._socket.setblocking(False)
         self._encoder = Encoder(self._context())
-        comm.abort()  # closes only the original file descriptor
+        comm.abort()  # leaves the connection open
 
         self._loop = asyncio.get_running_loop()
         self._loop_thread = threading.get_ident()
@@ -189,7 +195,15 @@ class DirectTCP(Comm):
         """
         self._can_cork = False
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, True)
+        if isinstance(self._socket, EncryptedSocket) and threading.get_ident() != self._loop_thread:
+            self._loop.call_soon_threadsafe(self._wait_for_burst)
         self._loop.call_soon_threadsafe(self._uncork)
+
+    def _wait_for_burst(self) -> None:
+        """Block the event loop for as long as the GIL would. OpenSSL releases the GIL, so the loop would run after each message."""
+        deadline = time.monotonic() + sys.getswitchinterval()
+        while self._writes >= BURST and time.monotonic() < min(deadline, self._written_at + BURST_GAP):
+            time.sleep(0.001)
 
     def _uncork(self) -> None:
         if not self._closed:
@@ -305,8 +319,9 @@ class DirectTCP(Comm):
             missing = memory[len(self._bytes) :]
             memory[: len(self._bytes)] = self._bytes
             self._bytes.clear()
-            while len(missing):
+            while len(missing) >= CHUNK:
                 missing = missing[(yield missing) :]
+            missing[:] = yield from self._take(len(missing))
             return memory
 
         taken = self._bytes[:size]

@@ -36,6 +36,10 @@ class OwnedLock:
         """Return whether `owner` holds the lock."""
         return self._slot.get(None) is owner
 
+    def owner(self) -> object:
+        """Return the owner that holds the lock, or None."""
+        return self._slot.get(None)
+
     def locked(self) -> bool:
         """Return whether any owner holds the lock."""
         return bool(self._slot)

@@ -4,18 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import threading
+import time
 from collections import deque
 from typing import Any
 
 from distributed.comm.core import Comm, CommClosedError
 
 from gdask._adapter.lives import RELEASE_DELAY
-from gdask._fast.directtcp import DirectTCP, take_over
+from gdask._fast.directtcp import MAX_WRITE_TIME, DirectTCP, take_over
 from gdask._fast.ownedlock import OwnedLock
 
 logger = logging.getLogger("gdask.stream")
 
 CLOSE_TIMEOUT = 5  # seconds to flush on close; the scheduler may be unresponsive
+
+
+class _Turn:
+    """The owner of a stream's lock for one write."""
+
+    __slots__ = ("thread",)
+
+    def __init__(self) -> None:
+        self.thread: int | None = threading.get_ident()  # None once the rest is left to the event loop
 
 
 class Stream:
@@ -30,8 +41,9 @@ class Stream:
         comm.allow_offload = False  # skip distributed's size check; large payloads are already pickled
 
         self._unsent: deque[Any] = deque()
-        self._writing = OwnedLock()  # never waited on: the holder writes for all threads
+        self._writing = OwnedLock()  # the holder writes for all threads
         self._loop = asyncio.get_running_loop()
+        self._loop_thread = threading.get_ident()
         self._has_timer = False  # for the releases in _unsent
         self._broken = False  # a message was lost, so later ones must not be sent
 
@@ -70,9 +82,11 @@ class Stream:
 
     def flush(self) -> None:
         """Start sending the pending messages."""
-        owner = object()
+        owner = _Turn()
         try:
             self._write_unsent(owner)
+            if self._writing.locked():
+                self._wait_for_holder(owner)
         except BaseException as error:
             if self._writing.is_held_by(owner):  # a partial message may have been sent
                 self._broken = True
@@ -84,7 +98,23 @@ class Stream:
             if not isinstance(error, Exception):
                 raise
 
-    def _write_unsent(self, owner: object) -> None:
+    def _wait_for_holder(self, owner: _Turn) -> None:
+        """Yield the GIL to the thread that is writing, which would otherwise keep our messages while the program computes."""
+        current = threading.get_ident()
+        deadline = time.monotonic() + MAX_WRITE_TIME
+
+        while current != self._loop_thread and time.monotonic() < deadline:
+            holder = self._writing.owner()
+            if isinstance(holder, _Turn):
+                if holder.thread in (None, current):
+                    return
+                time.sleep(0)
+            elif self._unsent and not self._broken:  # the holder lost the GIL before it saw them
+                self._write_unsent(owner)
+            else:
+                return
+
+    def _write_unsent(self, owner: _Turn) -> None:
         while self._unsent and self._writing.acquire(owner):
             if self._broken:  # checked with the lock, since the previous holder sets it
                 self._writing.release(owner)
@@ -96,6 +126,7 @@ class Stream:
 
             unwritten = self.comm.write_now(batch) if type(self.comm) is DirectTCP else None
             if unwritten != []:
+                owner.thread = None
                 self._loop.call_soon_threadsafe(self._start_write, owner, batch, unwritten)
                 return
             self._writing.release(owner)

@@ -27,6 +27,15 @@ def client():
         yield client
 
 
+@pytest.fixture(scope="module")
+def encrypted_client():
+    with (
+        gdask.LocalCluster(n_workers=1, threads_per_worker=1, protocol="tls", security=True, dashboard_address=None) as cluster,
+        gdask.Client(cluster, set_as_default=False) as client,
+    ):
+        yield client
+
+
 @pytest.fixture
 def fifo(tmp_path):
     path = str(tmp_path / "fifo")
@@ -52,13 +61,15 @@ def make_step():
 
 @direct_only
 @pytest.mark.parametrize("earlier", [0, 2, 100])
-def test_task_starts_while_program_holds_gil(client, fifo, earlier):
+@pytest.mark.parametrize("kind", ["client", "encrypted_client"])
+def test_task_starts_while_program_holds_gil(request, kind, fifo, earlier):
+    client = request.getfixturevalue(kind)
     step = make_step()
-    request = ctypes.create_string_buffer(struct.pack("ihh", fifo.fileno(), select.POLLIN, 0))
+    watched = ctypes.create_string_buffer(struct.pack("ihh", fifo.fileno(), select.POLLIN, 0))
     poll = ctypes.PyDLL(None).poll
 
     futures = [client.submit(step, action, fifo.name, pure=False) for action in [""] * earlier + ["write"]]
-    assert poll(request, 1, int(WAIT * 1000)) == 1
+    assert poll(watched, 1, int(WAIT * 1000)) == 1
     assert all(client.gather(futures))
 
 

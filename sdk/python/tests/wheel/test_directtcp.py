@@ -3,34 +3,46 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import os
+import socket
 import threading
+import time
 from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
 from typing import Any
 
 import numpy
 import pytest
+from distributed import Security
 from distributed.comm import Comm, CommClosedError, connect, listen
-from distributed.protocol import to_serialize
+from distributed.protocol import dumps, to_serialize
 
 from conftest import WAIT
+from gdask._clusters import security
 from gdask._fast.directtcp import DirectTCP, take_over
 from gdask._fast.stream import Stream
+from gdask._fast.writing import with_lengths
 
 Test = Callable[[DirectTCP, Comm], Awaitable[None]]
 
 
-def with_connection(test: Test) -> None:
-    """Run a test with both ends of a connection, the first of which has been taken over by DirectTCP."""
+@functools.cache
+def certificates() -> Security:
+    return security.temporary()
 
-    async def run() -> None:
+
+def with_connection(test: Test) -> None:
+    """Run a test with both ends of a TCP and of a TLS connection, the first of which has been taken over by DirectTCP."""
+
+    async def run(protocol: str, chosen: Security) -> None:
         accepted: asyncio.Future[Comm] = asyncio.get_running_loop().create_future()
 
         async def handle(comm: Comm) -> None:
             accepted.set_result(comm)
 
-        async with listen("tcp://127.0.0.1:0", handle) as listener:
-            comm = await connect(listener.contact_address)
+        async with listen(f"{protocol}://127.0.0.1:0", handle, **chosen.get_listen_args("scheduler")) as listener:
+            comm = await connect(listener.contact_address, **chosen.get_connection_args("client"))
             other = await accepted
             await other.write("early")
             near = take_over(comm)
@@ -41,7 +53,8 @@ def with_connection(test: Test) -> None:
                 await near.read()
             await other.close()
 
-    asyncio.run(run())
+    asyncio.run(run("tcp", Security()))
+    asyncio.run(run("tls", certificates()))
 
 
 def leave(message: Any) -> bool:
@@ -58,6 +71,39 @@ def test_round_trip_all_sizes() -> None:
                 await written
                 assert received["size"] == size and (received["array"] == numpy.arange(size, dtype="u1")).all()
                 received["array"] += 1  # tasks may modify their arguments
+
+    with_connection(test)
+
+
+def test_read_message_in_last_record_of_large_one() -> None:
+    async def test(near: DirectTCP, other: Comm) -> None:
+        messages = ["x" * 200_000, "next"]
+        data = b"".join(part for message in messages for part in with_lengths(dumps(message)))
+        written = other.stream.write(data)
+        assert [await near.read(), await near.read()] == messages
+        await written
+
+    with_connection(test)
+
+
+def test_write_while_other_thread_reads() -> None:
+    async def test(near: DirectTCP, other: Comm) -> None:
+        messages = [{"op": "echo", "data": f"{n} " * n} for n in range(3000)]
+        stream = Stream(near)
+
+        async def echo() -> None:
+            count = 0
+            while count < len(messages):
+                batch = await other.read()
+                count += len(batch)
+                await other.write(batch)
+
+        sent = asyncio.gather(asyncio.to_thread(lambda: list(map(stream.send, messages))), echo())
+        received: list[Any] = []
+        while len(received) < len(messages):
+            received += await near.read()
+        await sent
+        assert received == messages
 
     with_connection(test)
 
@@ -81,6 +127,55 @@ def test_write_continues_while_peer_reads(monkeypatch: pytest.MonkeyPatch) -> No
         read = asyncio.create_task(other.read())
         assert not await asyncio.to_thread(near.write_now, bytes(50_000_000))  # nothing is left to the event loop
         assert len(await read) == 50_000_000
+
+    with_connection(test)
+
+
+def test_send_waits_for_thread_that_is_writing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gdask._fast.stream.MAX_WRITE_TIME", WAIT)
+
+    async def test(near: DirectTCP, other: Comm) -> None:
+        stream = Stream(near)
+        is_writing, has_yielded = threading.Event(), threading.Event()
+        written: list[Any] = []
+
+        def write_now(batch: list[Any]) -> list[Any]:
+            is_writing.set()
+            has_yielded.wait(WAIT)
+            written.extend(batch)
+            return []
+
+        def send_second() -> list[Any]:
+            is_writing.wait(WAIT)
+            stream.send({"op": "second"})
+            seen = written.copy()
+            has_yielded.set()
+            return seen
+
+        monkeypatch.setattr(near, "write_now", write_now)
+        monkeypatch.setattr("gdask._fast.stream.time", SimpleNamespace(monotonic=time.monotonic, sleep=lambda _: has_yielded.set()))
+        _, seen = await asyncio.gather(asyncio.to_thread(stream.send, {"op": "first"}), asyncio.to_thread(send_second))
+        assert seen == [{"op": "first"}, {"op": "second"}]
+
+    with_connection(test)
+
+
+def test_burst_stays_corked_while_gil_is_released(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gdask._fast.directtcp.BURST_GAP", WAIT)
+    monkeypatch.setattr("sys.getswitchinterval", lambda: WAIT)
+
+    async def test(near: DirectTCP, other: Comm) -> None:
+        def stays_corked() -> bool:
+            for n in range(500):
+                near.write_now(n)
+            time.sleep(0.05)  # gives the event loop a chance
+            is_corked = near._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_CORK)
+            near.end_burst()
+            return bool(is_corked)
+
+        if near.peer_address.startswith("tls:"):
+            assert await asyncio.to_thread(stays_corked)
+            assert [await other.read() for _ in range(500)] == list(range(500))
 
     with_connection(test)
 
