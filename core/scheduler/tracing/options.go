@@ -257,7 +257,7 @@ func (e environment) options(u *url.URL) (*Options, error) {
 	}
 
 	ratio, parentBased := e.sampler()
-	if ratio == 0 {
+	if ratio == 0 && !parentBased { // otherwise a caller's trace may still be sampled
 		return nil, nil
 	}
 

@@ -59,7 +59,7 @@ func TestOptions_Endpoint(t *testing.T) {
 		{"", b + "OTEL_SDK_DISABLED=1", "http://b/v1/traces", "OTEL_SDK_DISABLED"},
 		{"http://a", "OTEL_SDK_DISABLED=true", "http://a/v1/traces", "takes precedence"},
 		{"http://a", "OTEL_TRACES_SAMPLER=always_off", "", ""},
-		{"", b + "OTEL_TRACES_SAMPLER=ParentBased_Always_Off", "", ""},
+		{"http://a", "OTEL_TRACES_SAMPLER=ParentBased_Always_Off", "http://a/v1/traces", ""},
 		{"", b + "OTEL_TRACES_SAMPLER=traceidratio OTEL_TRACES_SAMPLER_ARG=0", "", ""},
 		{"", b + otlp + "PROTOCOL=gRPC", "", "gdask only supports OTLP over HTTP"},
 		{"", b + otlp + "PROTOCOL=grpc " + otlp + "TRACES_PROTOCOL=http/protobuf", "http://b/v1/traces", ""},
