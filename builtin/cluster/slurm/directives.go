@@ -39,12 +39,19 @@ func ParseHeader(script string) (all []Directive) {
 	return all
 }
 
-// splitDirective splits a line into words. sbatch knows quotes and comments, but expands nothing.
+// splitDirective splits a line into words. sbatch knows quotes, backslashes and comments, but expands nothing.
 func splitDirective(line string) (words []string) {
 	var word []rune
 	var quote rune
-	for _, c := range line + "\n" {
+	isEscaped := false
+	for _, c := range strings.TrimSuffix(line, "\n") + "\n" {
 		switch {
+		case isEscaped && c != '\n':
+			isEscaped = false
+			word = append(word, c)
+			continue
+		case c == '\\':
+			isEscaped = true
 		case c == quote:
 			quote = 0
 		case quote == 0 && (c == '"' || c == '\''):
