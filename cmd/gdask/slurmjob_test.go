@@ -156,3 +156,26 @@ func TestAllocation_TemporaryDirectoryFollowsSubmitter(t *testing.T) {
 gdask submit --cluster slurm-allocation --wait -- printenv TMPDIR
 TMPDIR=/var/tmp gdask submit --cluster slurm-allocation --wait -- printenv TMPDIR`).wantOut(t, exitOK, "/tmp\n/var/tmp\n")
 }
+
+func TestAllocation_StepsStayOnTheirNodeWithAnotherPath(t *testing.T) {
+	slurmtest.Start(t, 2)
+
+	inJob(t, "--nodes=2 --ntasks-per-node=2", `cat >task.sh <<'END'
+touch $1.on
+until [ $(ls *.on | wc -l) = 2 ]; do sleep 0.1; done
+PATH=${PATH#*slurm-steps*:}
+srun --overlap printenv SLURMD_NODENAME
+END
+gdask submit --cluster slurm-allocation --array 1-2 --threads 2 --wait --timeout 1m -- bash task.sh {} | sort`).wantOut(t, exitOK, "node1\nnode2\n")
+}
+
+func TestSubmit_ExclusiveScriptGetsAllCPUs(t *testing.T) {
+	slurmtest.Start(t, 1)
+
+	env, job := jobScript(t, `printf '#!/bin/sh\n#SBATCH --exclusive\necho $SLURM_CPUS_ON_NODE ${OMP_NUM_THREADS-$SLURM_CPUS_ON_NODE}' >job.sh
+sbatch --quiet --wait -o real job.sh
+gdask submit --cluster slurm --sbatch-header --wait --timeout 1m -- job.sh | cmp - real && grep -vc '^1 ' real`)
+
+	r, _ := runInProject(t, env, "bash "+job)
+	r.wantOut(t, exitOK, "1\n")
+}

@@ -47,6 +47,7 @@ type Request struct {
 	Bytes  int64
 
 	// Command is the program and arguments of a batch of commands. Placeholders appear as "{}", and their items are not shown.
+	// It does not prove what runs, since the submitter also controls the environment and the text of a stored script.
 	Command []string
 
 	Worker *Worker

@@ -56,18 +56,44 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		}
 	}
 
-	err = c.environments.Apply(cmd, submitted, run.ThreadCount(), cmd.Env, taskEnv, exec.AssignedFrom(ctx))
+	// A script with --exclusive has no number of CPUs of its own, and gets the node's.
+	isJobScript := cmd.Env["ENVIRONMENT"] == "BATCH" && cmd.Env["SLURM_JOB_NAME"] != ""
+	threads := run.ThreadCount()
+	if cpus, err := strconv.Atoi(os.Getenv("SLURM_CPUS_ON_NODE")); err == nil && isJobScript && cmd.Env["SLURM_CPUS_ON_NODE"] == "" {
+		threads = cpus
+	}
+
+	if item := run.Item(); isJobScript && item != nil && item.Attempt > 1 {
+		taskEnv["SLURM_RESTART_COUNT"] = strconv.Itoa(item.Attempt - 1)
+	}
+
+	err = c.environments.Apply(cmd, submitted, threads, cmd.Env, taskEnv, exec.AssignedFrom(ctx))
 	if err != nil {
 		return nil, err
 	}
 
-	if cmd.Env["ENVIRONMENT"] == "BATCH" && cmd.Env["SLURM_JOB_NAME"] != "" {
+	if isJobScript {
 		completeJobScript(cmd)
 	}
 
-	release, err = c.assignGPUs(ctx, run, cmd)
-	if err != nil {
-		return nil, err
+	var releases []func()
+	release = func() {
+		for _, release := range releases {
+			release()
+		}
+	}
+
+	for _, acquire := range []func() (func(), error){
+		func() (func(), error) { return c.assignGPUs(ctx, run, cmd) },
+		func() (func(), error) { return cmd.WatchRequeue(submitted) },
+		cmd.UseStoredScript,
+	} {
+		releaseOne, err := acquire()
+		if err != nil {
+			release()
+			return nil, err
+		}
+		releases = append(releases, releaseOne)
 	}
 
 	if err := c.wrap(cmd, dir); err != nil {
@@ -101,7 +127,20 @@ func (c *commands) wrap(cmd *command.Command, dir string) (err error) {
 
 	program := cmd.Args[0] // not looked up, since it may exist only in a container
 	wrapped := &osexec.Cmd{Path: program, Args: cmd.Args, Env: cmd.Environment, Dir: dir}
-	if err := parent.ApplyProgramCommand(wrapped, c.wrapper); err != nil {
+	err = parent.ApplyProgramCommand(wrapped, func(wrapped *osexec.Cmd) error {
+		var warning strings.Builder
+		wrapped.Stderr = &warning
+		err := c.wrapper(wrapped)
+
+		if wrapped.Stderr == &warning { // another writer is refused
+			wrapped.Stderr = nil
+		}
+		if text := strings.TrimSpace(warning.String()); text != "" && cmd.Err != nil {
+			cmd.Warn(text)
+		}
+		return err
+	})
+	if err != nil {
 		return err
 	}
 

@@ -164,6 +164,7 @@ type Metric struct {
 // program's name as submitted, and the submitter controls cmd.Env. The worker itself opens
 // the files to which a command's streams are redirected, outside any wrapper. GDASK_THREADS
 // and GDASK_RESERVED_MEMORY in cmd.Env hold the command's [Task.Threads] and [Task.Memory].
+// If cmd.Stderr is not nil, text that is written to it during the call becomes the task's warning.
 //
 // With several classes, the innermost is called first. A later one must keep the command
 // line that it receives, and may only wrap it.

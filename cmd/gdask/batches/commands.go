@@ -49,6 +49,7 @@ type command struct {
 	timeout time.Duration
 
 	keepOutdated bool // only some commands have the flag
+	readsAll     bool // the command changes nothing, so it applies to all batches of a name
 
 	address   string
 	session   *connect.Session // nil until open succeeds
@@ -87,7 +88,10 @@ func (c *command) setBatchHandler(
 			if err := c.open(ctx, need()); err != nil {
 				return err
 			}
-			return f(ctx, args)
+			if !c.readsAll {
+				return f(ctx, args)
+			}
+			return c.forEachNamesake(ctx, args[:min(len(args), batchArgs)], func() error { return f(ctx, args) })
 		})
 	}
 

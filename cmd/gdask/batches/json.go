@@ -28,6 +28,7 @@ type batchJSON struct {
 	Command   text `json:"command"`
 	Directory text `json:"directory"`
 	Workers   text `json:"workers"`
+	JobID     text `json:"job_id"`
 }
 
 func newBatchJSON(b *batch.Summary) batchJSON {
@@ -36,6 +37,7 @@ func newBatchJSON(b *batch.Summary) batchJSON {
 		Command:   text(b.Command),
 		Directory: text(b.TaskDirectory),
 		Workers:   text(b.Options.Request.Description),
+		JobID:     text(b.JobID),
 	}
 	j.State = stateOf(b)
 	j.After = append([]string{}, j.After...) // never null

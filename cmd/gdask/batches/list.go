@@ -32,6 +32,7 @@ func listCommand(p *operate.Program) *cobra.Command {
 	}
 
 	c := newCommand(p, cmd, false)
+	c.readsAll = true
 	c.addKeepOutdated()
 	failed := cmd.Flags().Bool("failed", false, "list only the failed tasks of the batch")
 	noTasks := cmd.Flags().Bool("no-tasks", false, "do not list tasks, even for one batch")
@@ -105,7 +106,7 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 		return nil
 	}
 
-	rows := [][]string{{"BATCH", "NAME", "STATE", "DONE", "FAILED", "RUNNING", "LEFT"}}
+	rows := [][]string{{"BATCH", "NAME", "STATE", "DONE", "FAILED", "RUNNING", "LEFT", "JOB ID"}}
 	for _, b := range all {
 		c.acceptOutdated(&b)
 		state := stateOf(&b)
@@ -121,8 +122,14 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 
 		rows = append(rows, []string{
 			number(&b), b.Name, state, fmt.Sprintf("%d/%d", b.Done, b.Tasks),
-			strconv.Itoa(b.Failed), strconv.Itoa(b.Running), timeLeft(&b),
+			strconv.Itoa(b.Failed), strconv.Itoa(b.Running), timeLeft(&b), b.JobID,
 		})
+	}
+
+	if !slices.ContainsFunc(all, func(b batch.Summary) bool { return b.JobID != "" }) {
+		for i, row := range rows {
+			rows[i] = row[:len(row)-1]
+		}
 	}
 
 	if _, err := io.WriteString(c.Out, operate.Table(rows)); err != nil {

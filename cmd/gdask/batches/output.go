@@ -32,6 +32,7 @@ func outputCommand(p *operate.Program) *cobra.Command {
 	}
 
 	c := newCommand(p, cmd, false)
+	c.readsAll = true
 	failed := cmd.Flags().Bool("failed", false, "print only the output of failed tasks")
 	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing output until the tasks have finished")
 	tagged := cmd.Flags().Bool("tag", false, tagUsage)

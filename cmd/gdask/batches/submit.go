@@ -328,6 +328,15 @@ func (c *command) warnOfJobEnd(b *batch.Summary) {
 	}
 }
 
+// warnOfEarlierJob is for a command that continues a batch without submitting it.
+func (c *command) warnOfEarlierJob(b *batch.Summary) {
+	earlier, _, _ := strings.Cut(b.SubmittedIn, " ")
+	if job := c.session.Job(); job != "" && earlier != "" && earlier != job && !b.Settled() {
+		c.notef("warning: %s has the environment of job %s, including its directories; to use this job's, submit it again or run: %s --current-env",
+			title(b), earlier, c.suggest("retry", b))
+	}
+}
+
 // explainResume says how a resumed batch differs from a new one.
 func (s *submission) explainResume(r *batch.Submitted) {
 	b := &r.Batch
@@ -351,7 +360,7 @@ func (s *submission) explainResume(r *batch.Submitted) {
 		s.noteCaveats(b)
 	}
 
-	if r.Added > 0 && len(r.OtherPaths) > 0 {
+	if (r.NewEnvironment || r.Added > 0) && len(r.OtherPaths) > 0 {
 		s.notef("note: the batch now has your current environment, with another %s", strings.Join(r.OtherPaths, ", "))
 	} else if b.Done < b.Tasks {
 		s.noteStoredEnvironment(r)

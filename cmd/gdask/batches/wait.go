@@ -37,10 +37,15 @@ func waitCommand(p *operate.Program) *cobra.Command {
 	}
 
 	c := newCommand(p, cmd, false)
+	c.readsAll = true
 	c.addKeepOutdated()
 	c.setBatchHandler(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) (err error) {
 		if c.watched, err = c.find(ctx, args); err != nil {
 			return err
+		}
+
+		for i := range c.watched {
+			c.warnOfEarlierJob(&c.watched[i])
 		}
 
 		results, err := c.await(ctx, nil)

@@ -49,6 +49,7 @@ type SubmitRequest struct {
 	Name    string // optional; see CheckName
 	Label   string // stands in for Name in listings and task keys, such as "convert"
 	Command string // for display, as the user typed it
+	JobID   string // see record.Batch; ignored if the batch is resumed
 	Runtime string
 	Spec    []byte // msgpack template of the run specs; see package placeholder
 
@@ -109,7 +110,10 @@ type Submitted struct {
 	MissingQueued int  // unfinished tasks that continue although their items are missing from the list
 
 	// OtherPaths names the search paths, such as PATH, that the batch had with another value than the request.
-	OtherPaths []string
+	OtherPaths     []string
+	NewEnvironment bool // a resumed batch now has the request's environment
+
+	Spec []byte // of a retried batch
 }
 
 // Summary is the state of a batch.
@@ -124,6 +128,8 @@ type Summary struct {
 	Directory     string            `json:"-"` // see SubmitRequest; may be unknown
 	Warning       string            `json:"-"` // the latest from a task
 	ArrayIndex    string            `json:"-"` // of the Slurm job that submitted it, if that is part of an array
+	JobID         string            `json:"-"` // see record.Batch
+	SubmittedIn   string            `json:"-"` // the job whose environment the batch has, if any
 	HostProblem   string            `json:"-"` // see state.WorkerPool
 	TaskDirectory string            `json:"-"` // see SubmitRequest
 	Outdated      []int64           `json:"-"` // the --after batches that got more work after this one had started

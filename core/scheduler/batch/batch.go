@@ -18,6 +18,7 @@ type batch struct {
 	record.Batch
 	items       *ItemList
 	environment []byte
+	job         string // in which environment was recorded; see jobOf
 	prefix      string
 
 	// These follow from the batch's events.
@@ -56,6 +57,7 @@ type batch struct {
 	backlog    int               // as last reported to the scheduler
 	unsynced   int               // requests that are not on disk yet
 	recovered  bool              // workers may be running tasks for an earlier scheduler
+	held       bool              // it starts no tasks until a request names it; see Machine.HoldEarlierJobs
 	isFeeding  bool
 	isWaiting  bool // counted in Machine.waiting
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -35,6 +36,7 @@ type Machine struct {
 	feeding      []*batch // batches that may have tasks to start
 	delaying     []*batch // batches that may have delayed retries
 	waiting      int      // batches whose tasks wait for another batch that can still succeed
+	hasHeld      bool     // HoldEarlierJobs has taken effect
 	out          Output
 }
 
@@ -150,6 +152,7 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 		Name:          r.Name,
 		Label:         r.Label,
 		Command:       r.Command,
+		JobID:         cmp.Or(specVariable(r.Spec, ArrayIDEnv).Text(), r.JobID),
 		Runtime:       r.Runtime,
 		Spec:          r.Spec,
 		Items:         r.Items,
@@ -195,6 +198,7 @@ func (m *Machine) save(b *batch) {
 // scheduler would not recognize them.
 func (b *batch) submitted(resumed bool, changed int) Submitted {
 	b.unsynced++
+	b.unhold()
 	s := Submitted{Resumed: resumed, Changed: changed}
 	s.Batch.Number = b.Number
 	return s
@@ -235,6 +239,10 @@ func (m *Machine) releaseEnvironment(digest string) {
 }
 
 func (m *Machine) add(d record.Batch, items *ItemList) *batch {
+	if d.JobID == "" && d.Runtime == command.Runtime {
+		d.JobID = earlierJobID(&d)
+	}
+
 	b := &batch{Batch: d, items: items, next: 1, round: d.FirstSerial, changed: d.Submitted}
 	b.prefix = prefixOf(&d, items.Count)
 	m.batches[d.Number] = b
@@ -247,6 +255,7 @@ func (m *Machine) add(d record.Batch, items *ItemList) *batch {
 	}
 	if e := m.environments[d.Environment]; e != nil {
 		b.environment = e.data
+		b.job = jobOf(e.data)
 		e.users++
 	}
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -43,13 +42,10 @@ func (m *Machine) WarnOfLegacyWorker(o *wire.Outcome) {
 
 // changedArraySize warns if the tasks of an extended array disagree about its size.
 func changedArraySize(oldSpec, newSpec []byte) []string {
-	oldEnv, _ := wire.Opaque{Raw: oldSpec}.Field("env")
-	newEnv, _ := wire.Opaque{Raw: newSpec}.Field("env")
-
 	for _, name := range []string{"SLURM_ARRAY_TASK_COUNT", "SLURM_ARRAY_TASK_MAX"} {
-		before, wasSet := oldEnv.Field(name)
-		after, _ := newEnv.Field(name)
-		if wasSet && before.Text() != after.Text() {
+		before := specVariable(oldSpec, name)
+		after := specVariable(newSpec, name)
+		if len(before.Raw) > 0 && before.Text() != after.Text() {
 			return []string{fmt.Sprintf("%s is now %s, but was %s for the tasks that have started; "+
 				"if the command divides its work by it, submit again with --rerun", name, after.Text(), before.Text())}
 		}
@@ -72,10 +68,4 @@ func otherPaths(a, b []byte) (names []string) {
 		}
 	}
 	return names
-}
-
-func variable(environment []byte, name string) []byte {
-	_, rest, _ := bytes.Cut(slices.Concat([]byte{0}, environment), []byte("\x00"+name+"="))
-	value, _, _ := bytes.Cut(rest, []byte{0})
-	return value
 }

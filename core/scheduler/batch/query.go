@@ -1,7 +1,6 @@
 package batch
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -153,17 +152,12 @@ func (m *Machine) summarize(s Scheduler, batches []*batch) []Summary {
 			Outdated:      m.changedDependencies(b, map[*batch]bool{}),
 			Warning:       b.warning,
 			TaskDirectory: b.TaskDirectory,
-			ArrayIndex:    b.arrayIndex(),
+			ArrayIndex:    string(variable(b.environment, "=session=SLURM_ARRAY_TASK_ID")),
+			JobID:         b.JobID,
+			SubmittedIn:   b.job,
 		}
 	}
 	return all
-}
-
-// arrayIndex reads one entry of command.EncodeSubmitter's format. Decoding all would slow down a list of thousands of batches.
-func (b *batch) arrayIndex() string {
-	_, rest, _ := bytes.Cut(b.environment, []byte("=session=SLURM_ARRAY_TASK_ID="))
-	index, _, _ := bytes.Cut(rest, []byte{0})
-	return string(index)
 }
 
 func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
@@ -204,6 +198,8 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 
 	if report.Cancelled > 0 && b.unfinished() == 0 {
 		report.Reason = cmp.Or(b.cancelled, cancelledByUser)
+	} else if b.held && !b.settled {
+		report.Reason = "it was submitted in job " + b.job + "; to continue it in this job's environment, submit it again"
 	} else if s != nil && len(runs) == 0 && len(b.active) > 0 {
 		newest := slices.Max(slices.Collect(maps.Keys(b.active)))
 		report.Reason = s.UnrunnableReason(b.activeKey(newest))

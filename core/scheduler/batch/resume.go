@@ -9,7 +9,6 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/helper/units"
-	"github.com/gdask/gdask/sdk/wire"
 )
 
 // resubmit resumes the tasks of the submitted items, and adds the missing ones.
@@ -57,6 +56,11 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 		}
 	}
 
+	hasEnvironment := m.renew(b, r, added > 0)
+	if old := storedScript(oldSpec); len(old) > 0 && !bytes.Equal(old, storedScript(b.Spec)) && len(b.tasks)+len(b.active) > 0 {
+		notes = append(notes, "the script has changed, but tasks that have started keep its earlier text; to run all items again, add --rerun")
+	}
+
 	resume := record.BatchResume{Options: r.Options, Except: b.cancelledExcept(merged.order)}
 	switch {
 	case r.Missing == DropMissing || (r.Missing == DropUnsuccessful && restarts):
@@ -76,6 +80,7 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 	s.Added = added
 	s.Order = merged.order
 	s.OtherPaths = paths
+	s.NewEnvironment = hasEnvironment
 	s.Notes = slices.Concat(notes, changedArraySize(oldSpec, b.Spec))
 	s.Restarted = restarts
 	s.MissingQueued = missingQueued
@@ -139,7 +144,7 @@ func (b *batch) countUnfinished(tasks spanSet) int {
 	return n
 }
 
-// extend gives b more items. Like those of a new batch, they run in their submitter's environment.
+// extend gives b more items. The caller must save b.
 func (m *Machine) extend(b *batch, r *SubmitRequest, items *ItemList) error {
 	after, err := m.findDependencies(b, r.After)
 	if err != nil {
@@ -151,43 +156,22 @@ func (m *Machine) extend(b *batch, r *SubmitRequest, items *ItemList) error {
 	b.prefix = prefixOf(&b.Batch, items.Count)
 
 	b.Items = items.Items
-	b.Spec = keepJobID(b.Spec, r.Spec)
 	b.Directory = r.Directory
 	b.TaskDirectory = r.TaskDirectory
 	b.ColumnNames = r.ColumnNames
 	b.After = after
 	b.Outdated = nil
-	m.setEnvironment(b, r.Environment)
 
-	m.save(b)
 	m.awaitDependencies(b)
 	m.reopenDependents(b, false)
 	return nil
-}
-
-// ArrayIDEnv is the variable in which the spec of an array has the random number that stands for its Slurm job.
-const ArrayIDEnv = "SLURM_ARRAY_JOB_ID"
-
-// jobID returns the value of [ArrayIDEnv] in a spec, or "".
-func jobID(spec []byte) string {
-	env, _ := wire.Opaque{Raw: spec}.Field("env")
-	id, _ := env.Field(ArrayIDEnv)
-	return id.Text()
-}
-
-// keepJobID returns spec with the job ID of the batch that it extends, after which tasks have named their files.
-func keepJobID(old, spec []byte) []byte {
-	kept := jobID(old)
-	if id := jobID(spec); id != "" && len(id) == len(kept) { // so the encoding stays valid
-		return bytes.ReplaceAll(spec, []byte(id), []byte(kept))
-	}
-	return spec
 }
 
 func (m *Machine) setEnvironment(b *batch, data []byte) {
 	m.releaseEnvironment(b.Environment)
 	b.Environment = m.shareEnvironment(data)
 	b.environment = data
+	b.job = jobOf(data)
 	if e := m.environments[b.Environment]; e != nil {
 		e.users++
 	}
@@ -247,6 +231,7 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (s Submitted, err error) 
 	}
 
 	s.OtherPaths = otherPaths(environment, r.Environment)
+	s.Spec = d.Spec
 	return s, err
 }
 

@@ -22,7 +22,7 @@ func window(threads int) int { return min(128*threads, 2*threads+4096) + 16 }
 // is recovering, the batches of its predecessor wait.
 func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks) {
 	m.feeding = slices.DeleteFunc(m.feeding, func(b *batch) bool {
-		if b.unsynced > 0 || (b.recovered && recovering) {
+		if b.unsynced > 0 || b.held || (b.recovered && recovering) {
 			return false
 		}
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/internal/childexit"
+	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -26,7 +27,7 @@ const bufferSize = 64 << 10
 var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
 // Run runs a command, and returns once no process of its session is left. Those that outlive
-// the command are awaited or killed, which does not fail it. A failure is an *[Error] or [ErrInterrupted].
+// the command are awaited or killed, which does not fail it. A failure is an *[Error], or wraps task.ErrReschedule.
 //
 // When ctx is done, the session receives SIGTERM, and SIGKILL 10 seconds later. Run then
 // returns the context's error, whatever the command's exit code.
@@ -87,15 +88,15 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		return ErrInterrupted
 	}
 
-	preemptionErr := p.checkPreemption(ctx, c)
+	unfinished := cmp.Or(c.requeue.check(p.stderrTail), p.checkPreemption(ctx, c))
 	switch {
-	case errors.Is(preemptionErr, ErrInterrupted):
-		return preemptionErr
+	case errors.Is(unfinished, task.ErrReschedule):
+		return unfinished
 	case exitCode != 0:
 		c.Report.OutOfMemory = outOfMemory
 		return p.exitError(status, exitCode, outOfMemory)
 	}
-	return preemptionErr
+	return unfinished
 }
 
 func (c *Command) gracePeriod() (time.Duration, error) {
@@ -134,7 +135,7 @@ func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, grac
 }
 
 func (p *running) exitError(status unix.WaitStatus, exitCode int, outOfMemory bool) *Error {
-	e := &Error{ExitCode: exitCode, Status: fmt.Sprint("exit code ", exitCode), Detail: p.lastErrorLine()}
+	e := &Error{ExitCode: exitCode, Status: fmt.Sprint("exit code ", exitCode), Detail: tail(p.stderrTail()).lastLine()}
 	if signal := status.Signal(); status.Signaled() {
 		e.Status = "signal " + cmp.Or(strings.TrimPrefix(unix.SignalName(signal), "SIG"), fmt.Sprint(int(signal)))
 	}

@@ -24,7 +24,7 @@ const (
 
 // A Command is a Spec that is ready to run.
 type Command struct {
-	Spec                  // Env is read only for GracePeriodEnv
+	Spec                  // Env is read only for the keys that stand for fields
 	Path        string    // file to execute; the default is to look up Args[0] like execvp
 	Environment []string  // complete, as NAME=VALUE
 	Out, Err    io.Writer // receive the streams that Spec does not redirect; errors are ignored
@@ -39,6 +39,8 @@ type Command struct {
 	}
 
 	Report Report // set by Runner.Run
+
+	requeue requeueWatch // set by WatchRequeue
 }
 
 // MinExactMemory is the size below which Report.PeakMemory is only an upper bound.
@@ -97,6 +99,8 @@ func CannotStart(err error) *Error {
 	}
 	return e
 }
+
+const defaultPath = "/usr/local/bin:/usr/bin:/bin"
 
 var errNotInPath = errors.New("command not found in PATH")
 

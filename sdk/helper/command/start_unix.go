@@ -235,7 +235,7 @@ func (c *Command) lookPath() (string, error) {
 		return name, nil
 	}
 
-	searchPath := "/usr/local/bin:/usr/bin:/bin"
+	searchPath := defaultPath
 	for _, variable := range c.Environment {
 		if value, ok := strings.CutPrefix(variable, "PATH="); ok {
 			searchPath = value
@@ -306,9 +306,10 @@ func (p *running) stderrFileTail() []byte {
 	return readPart(p.stderrFile, p.stderrInfo, true)
 }
 
-func (p *running) lastErrorLine() string {
+// stderrTail returns the end of the command's stderr, wherever that went.
+func (p *running) stderrTail() []byte {
 	if p.stderrFile != "" {
-		return tail(p.stderrFileTail()).lastLine()
+		return p.stderrFileTail()
 	}
-	return p.stderr.lastLine()
+	return p.stderr
 }

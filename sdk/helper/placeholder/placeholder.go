@@ -10,7 +10,7 @@
 // A PART is a literal string or a pair [FIELD, MODIFIER]. FIELD is the position of one of the
 // item's fields, from 1, or 0 for the task's index. MODIFIER is one of [Modifiers]. The parts
 // are concatenated and converted to TYPE, which is one of the constants below. Strings may
-// hold any bytes.
+// hold any bytes. The index can have the modifier [Offset] instead.
 //
 // Stored batches are read by later releases, so types and modifiers may be added but must
 // never change. One that a worker does not know is an error.
@@ -53,6 +53,10 @@ const (
 // Modifiers select a part of a path, as in GNU parallel: the base name without its
 // extension, the directory, the base name, the path without its extension, or all of it.
 var Modifiers = []string{"/.", "//", "/", ".", ""}
+
+// Offset is a modifier of the index. It turns the part before it into a number that counts up from the first task.
+// Workers that predate it append the index to that number, which is unique too.
+const Offset = "+"
 
 // A Part is a placeholder, or the literal Text if that is not empty.
 type Part struct {
@@ -181,6 +185,15 @@ func (t Template) appendValue(b []byte, index int, fields []string) ([]byte, err
 func (t Template) Expand(index int, fields []string) (string, error) {
 	texts := make([]string, 0, 8)
 	for _, p := range t.Parts {
+		if last := len(texts) - 1; p.Field == 0 && p.Modifier == Offset && last >= 0 {
+			first, err := strconv.Atoi(texts[last])
+			if err != nil {
+				return "", fmt.Errorf("the modifier %s needs a number: %w", Offset, err)
+			}
+			texts[last] = strconv.Itoa(first + index - 1)
+			continue
+		}
+
 		text, err := p.expand(index, fields)
 		if err != nil {
 			return "", err

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
@@ -72,26 +73,81 @@ func (s *Session) lookElsewhere(ctx context.Context, r *request, failure error) 
 		}
 	}
 
-	// Projects and the jobs of an array can all have a batch of one name. The caller's own is better than the latest.
+	// Projects and the jobs of an array can all have a batch of one name. The caller's own take precedence.
 	here, _ := os.Getwd() // may have been removed
-	best := ""
+	var own, others []Namesake
 	for _, dir := range dirs {
 		found, _ := listStored(ctx, dir, r.batches)
-		if len(found) == 0 {
-			continue
-		}
-
-		best = cmp.Or(best, dir)
-		if !batch.AreUnrelated(here, found[0].Directory) && s.matchesArrayIndex(&found[0]) {
-			best = dir
-			break
+		switch {
+		case len(found) == 0:
+		case !batch.AreUnrelated(here, found[0].Directory) && s.matchesArrayIndex(&found[0]):
+			own = append(own, Namesake{dir: dir, batch: found[0]})
+		default:
+			others = append(others, Namesake{dir: dir, batch: found[0]})
 		}
 	}
 
-	if best != "" {
-		s.useDirectory(best)
+	s.namesakes = own
+	if own == nil {
+		s.namesakes = others
 	}
-	return best != ""
+	if s.namesakes == nil {
+		return false
+	}
+
+	if len(s.namesakes) > 1 && s.readsAll { // Use announces each
+		s.dir = s.namesakes[0].dir
+		s.setLink(nil)
+		return true
+	}
+
+	s.useDirectory(s.namesakes[0].dir)
+	if rest := s.namesakes[1:]; len(rest) > 0 {
+		s.notef("warning: this leaves out the other batches named %s; to choose one of those, set %s to one of: %s",
+			strings.Join(r.batches, " and "), hostVariable, abbreviateNames(directoryNames(rest)))
+	}
+	return true
+}
+
+// A Namesake is the background cluster of another host or job, which has the batches that a command names.
+type Namesake struct {
+	dir   string
+	batch batch.Summary
+}
+
+func directoryNames(all []Namesake) (names []string) {
+	for _, n := range all {
+		names = append(names, filepath.Base(n.dir))
+	}
+	return names
+}
+
+// Namesakes returns the clusters that have the named batches, unless the session's own has them. They are in the
+// order of their array indexes, and then of their submission. Call it before any other request.
+func (s *Session) Namesakes(ctx context.Context, names []string) ([]Namesake, error) {
+	if !slices.ContainsFunc(names, func(name string) bool { return batch.CheckName(name) == nil }) {
+		return nil, nil
+	}
+
+	s.readsAll = true
+	if _, err := s.Batches.List(ctx, batch.ListRequest{Batches: names}); err != nil {
+		return nil, err
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return slices.SortedFunc(slices.Values(s.namesakes), func(a, b Namesake) int {
+		i, j := a.batch.ArrayIndex, b.batch.ArrayIndex
+		return cmp.Or(len(i)-len(j), cmp.Compare(i, j), a.batch.Submitted.Compare(b.batch.Submitted))
+	}), nil
+}
+
+// Use directs the next requests to one of the clusters from Namesakes.
+func (s *Session) Use(n Namesake) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.useDirectory(n.dir)
 }
 
 // arrayIndex returns the index of this job in its array, or "".

@@ -51,9 +51,11 @@ type Session struct {
 	chosen    bool                                               // the cluster has been chosen
 	locate    func(context.Context) (*schedulerfile.File, error) // nil for the background cluster
 	hint      string
-	redefined []string // the batch whose runtime a retry may ask about
-	searched  string   // the clusters that were searched, if the user named none
-	link      *link    // nil until the next request
+	redefined []string   // the batch whose runtime a retry may ask about
+	searched  string     // the clusters that were searched, if the user named none
+	namesakes []Namesake // in which lookElsewhere has found the batches, the latest first
+	readsAll  bool       // the command will visit each of namesakes
+	link      *link      // nil until the next request
 
 	// willChange is set until the command has submitted or retried its batch.
 	willChange bool

@@ -37,12 +37,22 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	d.Request.Environment = command.EncodeSubmitter(in.Environ)
 
 	env := f.variables(d, p, in.Environ)
-	scripts, indirect, unread := f.readScripts(p, in)
+	direct, indirect, unread := f.readScripts(p, in)
+	scripts := "\n" + strings.Join(direct, "\n")
+	all := slices.Concat([]string{p.command}, direct, indirect)
+
 	for name, value := range d.jobVariables {
 		d.addImplicit(env, name, value)
 	}
 	d.addArrayVariables(p, env, p.command+scripts, in)
-	d.addJobID(p, env, p.command+scripts+indirect, unread, in)
+	d.addJobID(p, env, all, unread, in)
+	d.keepStepsOnNode(p, env, all, in)
+	if slices.ContainsFunc(all, func(text string) bool { return strings.Contains(text, "requeue") }) {
+		d.addImplicit(env, command.RequeuesEnv, "1")
+	}
+	if f.header && slices.ContainsFunc(all, readsCallStack().MatchString) {
+		d.addImplicit(env, command.NeedsFileEnv, "1")
+	}
 
 	var argv []any
 	if f.shell.isSet() {
@@ -87,7 +97,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 			return usagef("--%s must name a file, because tasks are not connected to this terminal", stream)
 		}
 		if name != "" {
-			files[stream] = p.parse(in.expandHome(name))
+			files[stream] = d.withTaskIDs(p.parse(in.expandHome(name)))
 			spec[stream] = specValue(files[stream])
 		}
 	}

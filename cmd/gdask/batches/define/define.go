@@ -100,8 +100,8 @@ type Definition struct {
 	implicit []string // variables that a dry run omits, because the user did not set them
 
 	jobID        string            // stands for a Slurm job array; see newJobID
-	jobVariables map[string]string // from --sbatch-header
-	script       string            // that has the header
+	jobVariables map[string]string // from --sbatch-header, including the stored script
+	script       string            // that has the header, as the user named it
 }
 
 // Define reads the items and defines the batch. args are the arguments after "--".

@@ -30,14 +30,15 @@ var (
 	sourcedFile = lazyregexp.New(`(?m)(?:^|[;&]|\bthen)\s*(?:source|\.) +((?:\$\([^)]*\)|[^\s;&|<>()])+)`)
 	jobIDName   = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
 
-	// needsRealJob matches the programs that pass the ID to Slurm, and a test for whether there is a job.
-	needsRealJob = lazyregexp.New(`\b(s(run|batch|alloc|cancel|control|queue|acct|stat|bcast|gather|eff)|mpi(run|exec))\b|` +
-		`-[nzv] +"?\$?\{?SLURM_JOB_?ID`)
+	testsJobID = lazyregexp.New(`-[nzv] +"?\$?\{?SLURM_JOB_?ID`)
 )
+
+// jobPrograms are the programs that pass SLURM_JOB_ID to Slurm.
+var jobPrograms = strings.Fields("srun sbatch salloc scancel scontrol squeue sacct sstat sbcast sgather seff mpirun mpiexec")
 
 // readScripts returns the contents of the small text files that a command names. For an array, indirect has the scripts
 // that those name in turn, and the program if it is a script on the PATH. unread is a script that is named or sourced, but was not found.
-func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread string) {
+func (f *Flags) readScripts(p *parser, in Input) (direct, indirect []string, unread string) {
 	in.Dir = in.path(in.expandHome(f.dir))
 	resolve := func(word string) string { return in.path(in.expandHome(os.Expand(word, in.getenv))) }
 
@@ -45,7 +46,7 @@ func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread strin
 	for i, word := range fileWord().FindAllString(p.command, maxScriptWords) {
 		data := readScript(resolve(word))
 		if data != nil {
-			direct += "\n" + string(data)
+			direct = append(direct, string(data))
 			named = append(named, resolve(word))
 		} else if path, err := exec.LookPath(word); i == 0 && err == nil {
 			named = append(named, path)
@@ -57,8 +58,8 @@ func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread strin
 		}
 	}
 
-	if len(p.Ranges) == 0 && !f.header {
-		return direct, "", ""
+	if len(p.Ranges) == 0 && !f.header && !in.staysInJob() {
+		return direct, nil, ""
 	}
 
 	// follow adds the scripts that text mentions. Relative paths start at dir.
@@ -80,6 +81,13 @@ func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread strin
 			return found
 		}
 
+		files := slices.DeleteFunc(calls(text), func(c call) bool { return !strings.ContainsAny(c.word, "./") })
+		for _, c := range files[:min(len(files), maxScriptWords)] { // whatever their extension
+			if path := resolve(c.word); !slices.Contains(named, path) && bytes.HasPrefix(readScript(path), []byte("#!")) {
+				named = append(named, path)
+			}
+		}
+
 		text = comment().ReplaceAllString(text, "")
 		for _, match := range scriptName().FindAllStringSubmatch(text, maxScriptWords) {
 			word, extension := match[0], match[1] // without one, ./name may be data
@@ -99,7 +107,7 @@ func (f *Flags) readScripts(p *parser, in Input) (direct, indirect, unread strin
 	follow(p.command, in.Dir)
 	for i := 0; i < min(len(named), maxScriptWords); i++ {
 		data := string(readScript(named[i]))
-		indirect += "\n" + data
+		indirect = append(indirect, data)
 		follow(data, filepath.Dir(named[i]))
 	}
 	return direct, indirect, unread
@@ -133,9 +141,13 @@ func readScript(path string) []byte {
 // addArrayVariables gives the tasks of --array the variables of a Slurm job array, unless env has
 // them. text is the command and its scripts.
 func (d *Definition) addArrayVariables(p *parser, env map[string]any, text string, in Input) {
-	submitsJob := strings.Contains(d.Request.Command, "sbatch ")
+	submitsJob := callsOf([]string{p.command}, "sbatch") != nil
 	if strings.Contains(text, "\n#SBATCH") && !submitsJob && d.jobVariables == nil && d.Request.ID != "" { // a retry has no ID
 		p.warnf("#SBATCH lines are ignored; to apply them, add --sbatch-header")
+	}
+
+	if len(p.Ranges) > 0 || d.jobVariables != nil {
+		d.Request.JobID = d.jobID
 	}
 
 	if len(p.Ranges) == 0 {
@@ -177,17 +189,17 @@ func (d *Definition) addImplicit(env map[string]any, name string, value any) {
 	}
 }
 
-// newJobID returns a number above Slurm's job IDs, which scripts can still use as a 32-bit seed. It is random, since
-// the batches of all clusters may share a scratch directory.
+// newJobID returns a number above Slurm's job IDs, which leaves room for the IDs of all tasks within 31 bits, since
+// scripts use them as seeds. It is random, because the batches of all clusters may share a scratch directory.
 func newJobID() string {
 	const lowest = 1_000_000_000
-	return strconv.Itoa(lowest + rand.IntN(math.MaxInt32-lowest))
+	return strconv.Itoa(lowest + rand.IntN(math.MaxInt32-batch.MaxTasks-lowest))
 }
 
 // addJobID gives each task its own SLURM_JOB_ID where sbatch would, because scripts use it to name scratch directories.
-// Tasks that run in the submitter's job keep its ID. text is the command and its scripts. Without --sbatch-header, the
-// variable is set only if text mentions it, since other programs take it to mean that they are in a real job.
-func (d *Definition) addJobID(p *parser, env map[string]any, text, unread string, in Input) {
+// Tasks that run in the submitter's job keep its ID. scripts includes the command. Without --sbatch-header, the
+// variable is set only if they mention it, since other programs take it to mean that they are in a real job.
+func (d *Definition) addJobID(p *parser, env map[string]any, scripts []string, unread string, in Input) {
 	hasHeader := d.jobVariables != nil
 	if len(p.Ranges) == 0 && !hasHeader {
 		return
@@ -195,8 +207,13 @@ func (d *Definition) addJobID(p *parser, env map[string]any, text, unread string
 
 	const shared = "tasks share the ID of their worker's job, or have none; " +
 		"for unique file names, use ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"
+	text := strings.Join(scripts, "\n")
 	names := slices.DeleteFunc(jobIDName().FindAllString(text, -1), func(name string) bool { return env[name] != nil })
-	use := needsRealJob().FindString(comment().ReplaceAllString(text, ""))
+
+	use := testsJobID().FindString(comment().ReplaceAllString(text, ""))
+	if found := callsOf(scripts, jobPrograms...); found != nil {
+		use = filepath.Base(found[0].word)
+	}
 
 	switch inJob := in.staysInJob(); {
 	case inJob && len(names) > 0:
@@ -215,6 +232,23 @@ func (d *Definition) addJobID(p *parser, env map[string]any, text, unread string
 
 func (d *Definition) inventJobID(env map[string]any, names ...string) {
 	for _, name := range names {
-		d.addImplicit(env, name, placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: d.jobID}, {}}})
+		d.addImplicit(env, name, d.withTaskIDs(placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: d.jobID}, {}}}))
 	}
+}
+
+// withTaskIDs turns each job ID that is followed by the index into the task's own ID. As in a Slurm array, those count up from the job's.
+func (d *Definition) withTaskIDs(t placeholder.Template) placeholder.Template {
+	var parts []placeholder.Part
+	for _, part := range t.Parts {
+		if last := len(parts) - 1; part == (placeholder.Part{}) && last >= 0 && strings.HasSuffix(parts[last].Text, d.jobID) {
+			if before := strings.TrimSuffix(parts[last].Text, d.jobID); before != "" {
+				parts = append(parts[:last], placeholder.Part{Text: before}, placeholder.Part{Text: d.jobID})
+			}
+			part.Modifier = placeholder.Offset
+		}
+		parts = append(parts, part)
+	}
+
+	t.Parts = parts
+	return t
 }

@@ -29,11 +29,20 @@ func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 		{job: "source /no/such/modules.sh"},
 		{job: scratch + "srun tool", warning: `SLURM_JOB_ID is not unique, because "srun"…`},
 		{job: `[ -n "$SLURM_JOB_ID" ] && module load x`, warning: "SLURM_JOB_ID is not unique…"},
+		{job: scratch + "echo srun; cd sbatch; cp job.sbatch $OUT", warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
+		{job: scratch + "OUT=results/srun; nice tool logs/sbatch", warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
+		{job: scratch + "timeout 5 /usr/bin/mpirun tool", warning: `SLURM_JOB_ID is not unique, because "mpirun"…`},
+		{job: scratch + `RUN="${RUN:-srun -n1}"; $RUN tool`, warning: `SLURM_JOB_ID is not unique, because "srun"…`},
+		{job: scratch + "trap 'sync; scancel $1' USR1", warning: `SLURM_JOB_ID is not unique, because "scancel"…`},
+		{job: `os.system("srun x" + os.environ["SLURM_JOB_ID"])`, warning: `SLURM_JOB_ID is not unique, because "srun"…`},
+		{job: "bash DIR/inner.slurm", warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
 		{job: scratch, flags: "--env SLURM_JOB_ID=7", ids: 1},
 		{job: "tool"},
 	} {
 		dir := t.TempDir()
-		for name, text := range map[string]string{"job.sh": c.job, "lib.sh": scratch} {
+		for name, text := range map[string]string{
+			"job.sh": strings.ReplaceAll(c.job, " DIR/", " "+dir+"/"), "lib.sh": scratch, "inner.slurm": "#!/bin/sh\n" + scratch,
+		} {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -35,9 +35,17 @@ func (f *Flags) readCommand(args []string, in Input) (command []string, it *item
 		return command, it, err
 	}
 
+	if f.eachLine != "" {
+		if it, err = f.readItems(in); err != nil || it.Count == 0 {
+			return command, it, err
+		}
+		it, err = f.combineLists(it, lists)
+		return command, it, err
+	}
+
 	// Invalid lists are ordinary arguments, as they were before ::: had a meaning. That is not safe if the command has
 	// a placeholder, since `rm {}.tmp` would remove the items themselves, or if a shell would run them.
-	it, listErr := f.combineLists(lists)
+	it, listErr := f.combineLists(nil, lists)
 	if listErr == nil || strings.Contains(strings.Join(command, " "), "{") || f.replace != "" ||
 		(f.shell.isSet() && quoteAll(lists) != strings.Join(lists, " ")) {
 		return command, it, listErr
@@ -53,7 +61,7 @@ func (f *Flags) readCommand(args []string, in Input) (command []string, it *item
 // cutLists splits args before the first :::, unless that is an argument of the command.
 func (f *Flags) cutLists(args []string, in Input) (command, lists []string) {
 	i := slices.IndexFunc(args, listSeparator().MatchString)
-	if i < 0 || f.array+f.eachLine+f.csv != "" {
+	if i < 0 || f.array+f.csv != "" || (f.eachLine != "" && f.colsep == "") {
 		return args, nil
 	}
 
@@ -83,10 +91,15 @@ func (in Input) wrapsParallel(command []string) bool {
 }
 
 // combineLists returns all combinations of the lists, with the last varying fastest. A list
-// after :::+ is paired with the one before it.
-func (f *Flags) combineLists(args []string) (_ *items, err error) {
+// after :::+ is paired with the one before it. The lines of file, unless it is nil, are the first list.
+func (f *Flags) combineLists(file *items, args []string) (_ *items, err error) {
 	it := &items{source: listSource}
 	var lists [][]string // of encoded fields
+	if file != nil {
+		lists = append(lists, strings.SplitAfter(string(file.Rows), "\x00")[:file.Count])
+		it.names = []string{"1"}
+	}
+
 	for len(args) > 0 {
 		separator := args[0]
 		var list []string

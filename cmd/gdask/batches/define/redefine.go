@@ -149,6 +149,11 @@ func (f *Flags) keepOmitted(d *Definition, b *batch.Definition, hasCommand bool)
 		delete(env, batch.ArrayIDEnv)
 	}
 
+	if hasCommand { // it names its own files
+		delete(oldEnv, command.ScriptEnv)
+		delete(oldEnv, command.ScriptPathEnv)
+	}
+
 	keepsUserVariable := false
 	for name, value := range oldEnv {
 		isImplicit := slices.Contains(d.implicit, name)

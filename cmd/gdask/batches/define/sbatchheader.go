@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/builtin/cluster/slurm"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -20,7 +21,7 @@ var placementOptions = strings.Fields("partition account qos constraint prefer r
 	"licenses tmp hint threads-per-core nice comment wckey gres gres-flags")
 
 // defaultOptions describe what every task gets anyway.
-var defaultOptions = strings.Fields("nodes=1 nodes=1-1 ntasks=1 ntasks-per-node=1 export=all requeue= open-mode=truncate mail-type=none")
+var defaultOptions = strings.Fields("nodes=1 nodes=1-1 ntasks=1 ntasks-per-node=1 export=all requeue= open-mode=truncate")
 
 // optionVariables are the environment variables with which sbatch overrides a script's options, without their prefix SBATCH_.
 var optionVariables = map[string]string{
@@ -40,13 +41,16 @@ type header struct {
 
 // applyHeader implements --sbatch-header. It sets the flags that the command line omits, and returns the command.
 func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, error) {
-	i := slices.IndexFunc(args, func(arg string) bool { return slurm.ParseHeader(string(readScript(in.path(arg)))) != nil })
+	var script string // read once, so that the options and the stored text are of one version
+	i := slices.IndexFunc(args, func(arg string) bool {
+		script = string(readScript(in.path(arg)))
+		return slurm.ParseHeader(script) != nil
+	})
 	if i < 0 {
 		return nil, usagef("--sbatch-header: the command names no script of at most %d KiB that starts with #SBATCH lines; "+
 			"write it as in: gdask submit --sbatch-header -- job.sh", maxScriptBytes>>10)
 	}
 
-	script := string(readScript(in.path(args[i])))
 	h := &header{options: map[string]string{}, flags: map[string]string{}}
 	for _, o := range slurm.ParseHeader(script) {
 		h.options[o.Name] = o.Value
@@ -81,6 +85,8 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 	// Like sbatch, this needs neither ./ nor permission to execute. The path is absolute because of --chdir.
 	args = slices.Clone(args)
 	args[i] = filepath.Clean(in.path(args[i]))
+	d.jobVariables[command.ScriptPathEnv] = args[i]
+	d.jobVariables[command.ScriptEnv] = storedText(script)
 	if first, _, _ := strings.Cut(script, "\n"); i == 0 && strings.HasPrefix(first, "#!") {
 		args = append(strings.Fields(first[2:]), args...)
 	}
@@ -108,6 +114,7 @@ func (f *Flags) translate(h *header, name, jobID string, in Input) (ok bool) {
 
 	switch name {
 	case "job-name": // --name would keep the script from running a second time
+	case "mail-type", "mail-user":
 	case "array":
 		if f.array == "" {
 			h.flags["array"], h.flags["limit"], _ = strings.Cut(value, "%")
@@ -184,6 +191,10 @@ func (f *Flags) setFlags(d *Definition, h *header, in Input) error {
 		}
 	}
 
+	if events := h.options["mail-type"]; events != "" && !strings.EqualFold(events, "none") {
+		d.Warnings = append(d.Warnings, "no mail is sent for --mail-type="+events+"; to be told, run `gdask wait BATCH` before a mail command")
+	}
+
 	switch options := strings.Join(h.placement, " "); {
 	case options == "":
 	case in.manager() == slurm.Name:
@@ -210,6 +221,10 @@ func (f *Flags) jobVariables(h *header, in Input) map[string]string {
 		"SLURM_CPUS_PER_TASK":     threads,
 		"SLURM_CPUS_ON_NODE":      threads,
 		"SLURM_JOB_CPUS_PER_NODE": threads,
+	}
+	if value, ok := h.options["exclusive"]; ok && value == "" && in.manager() == slurm.Name { // the worker's job has the whole node
+		delete(variables, "SLURM_CPUS_ON_NODE")
+		delete(variables, "SLURM_JOB_CPUS_PER_NODE")
 	}
 	for name := range strings.FieldsSeq("NTASKS NPROCS NNODES JOB_NUM_NODES TASKS_PER_NODE") {
 		variables["SLURM_"+name] = "1"

@@ -3,12 +3,18 @@
 package define
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/helper/placeholder"
 )
 
 func defineHeader(t *testing.T, dir, header, flags, manager string) (*Definition, error) {
@@ -26,9 +32,11 @@ func TestHeader_TranslatesOrRefuses(t *testing.T) {
 		{header: `-a 3 -J "my fit" -o %x.%a%% # -e other`, want: "RUN >'my fit.3%' 2>&1"},
 		{header: "--array 1-9 --out=o%a --error e%a -i in", flags: "--array 5", want: "RUN <in >o5 2>e5"},
 		{header: "-N1 -n 1 --export=ALL -D sub", want: "(cd " + dir + "/sub && RUN)"},
-		{header: "-n 4 --mail-type=END -o %N", want: "usage: …--mail-type=END --ntasks=4 --output=%N " +
+		{header: "-n 4 --mail-type=END -o %N", want: "usage: …--ntasks=4 --output=%N " +
 			"(file names can have only %A, %a, %j, %u and %x; --stdout and --stderr replace them); " +
-			"to run without them, add --skip-sbatch=mail-type,ntasks,output"},
+			"to run without them, add --skip-sbatch=ntasks,output"},
+		{header: "--mail-type=END --mail-user=me", want: "warning: no mail is sent for --mail-type=END…\nRUN"},
+		{header: "--mail-type=NONE --mail-user=me", want: "RUN"},
 		{header: "--mail-type=END -o %N", flags: "--skip-sbatch=mail-type --stdout=o", want: "RUN >o 2>&1"},
 		{header: "--mem=0 -t soon", want: "usage: …--mem=0 --time=soon"},
 		{header: "-p long", want: "usage: the #SBATCH options --partition=long need --cluster slurm…"},
@@ -98,4 +106,58 @@ func TestHeader_TakesOptionsThatOnlyVariablesSet(t *testing.T) {
 		t.Errorf("got %d tasks with a time limit of %v, want 4 with an hour", d.Tasks, limit)
 	}
 	expect(t, "memory", d.jobVariables["SLURM_MEM_PER_NODE"], "1024")
+}
+
+func TestHeader_TaskIDsFit31Bits(t *testing.T) {
+	d, err := defineHeader(t, t.TempDir(), "-a 1-100000000 -o log-%j.%A", "", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	first, _ := strconv.Atoi(d.Request.JobID)
+	for _, index := range []int{1, d.Tasks} {
+		filled, _ := placeholder.Fill(d.Request.Spec, index, d.items.Row(index))
+		spec, _, _ := msgp.ReadMapStrIntfBytes(filled, nil)
+		id := strconv.Itoa(first + index - 1)
+		expect(t, "variable", spec["env"].(map[string]any)["SLURM_JOB_ID"].(string), id)
+		expect(t, "file", spec["stdout"].(string), "log-"+id+"."+d.Request.JobID)
+	}
+
+	for range 1000 {
+		if id, _ := strconv.Atoi(newJobID()); id > math.MaxInt32-d.Tasks {
+			t.Fatalf("the tasks of job %d exceed 31 bits", id)
+		}
+	}
+}
+
+func TestStoredText_ReplacesOwnBashSource(t *testing.T) {
+	for script, want := range map[string]string{
+		`cd "${BASH_SOURCE[0]%/*}"; x=$BASH_SOURCE ${BASH_SOURCE[-1]}`: `cd "${0%/*}"; x=$0 ${0}`,
+		"cat <<E; echo $BASH_SOURCE\n${BASH_SOURCE}\nE\n":              "cat <<E; echo $0\n${0}\nE\n",
+		`echo '$BASH_SOURCE' ${BASH_SOURCE[1]}`:                        `echo '$BASH_SOURCE' ${BASH_SOURCE[1]}`,
+	} {
+		expect(t, script, storedText(script), want)
+	}
+}
+
+func TestDefine_WarnsOfStepsThatMayLeaveTheirNode(t *testing.T) {
+	for script, warns := range map[string]bool{
+		"#!/bin/bash -l\nsrun tool":                     false,
+		"#!/bin/sh\nsrun tool":                          false,
+		"#!/bin/sh -l\nsrun tool":                       true,
+		"#!/bin/bash\nmodule load x\nexec srun tool":    true,
+		"#!/bin/bash\nmodule load x\nsrun a & kill $!":  true,
+		"#!/bin/bash\n/usr/bin/srun tool":               true,
+		"#!/bin/bash\n/usr/bin/srun --nodelist=$X tool": false,
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "task"), []byte(script), 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		in := Input{Dir: dir, Environ: []string{"SLURM_JOB_ID=1", "SLURM_JOB_NUM_NODES=2"}, Manager: func() string { return "slurm-allocation" }}
+		if got := outcome(defineIn(in, "", "./task")); strings.Contains(got, "first node") != warns {
+			t.Errorf("%q: got %s", script, got)
+		}
+	}
 }

@@ -39,6 +39,9 @@ type Batch struct {
 	TaskDirectory string   `msgpack:"task_directory,omitempty"` // for display
 	ColumnNames   []string `msgpack:"column_names,omitempty"`
 
+	// JobID is the number that stands for the batch's Slurm job, if it has one. It never changes.
+	JobID string `msgpack:"job_id,omitempty"`
+
 	// Outdated lists the batches in After that got more work after this one had started. It does
 	// not wait for them again until it gets more work itself.
 	Outdated []int64 `msgpack:"outdated,omitempty"`

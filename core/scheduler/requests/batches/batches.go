@@ -207,6 +207,9 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 		if isRepeated && !machine(l).HasID(r.ID) { // the plugins have not seen what would now be a new batch
 			return batch.Submitted{}, fmt.Errorf("batch %s was deleted while it was being submitted; submit it again", r.Name)
 		}
+		if c.Options.BatchHold > 0 {
+			machine(l).HoldEarlierJobs(r.Environment)
+		}
 		return l.Session().Batches().Submit(l.Session().Now(), r, items)
 	})
 	if err != nil {
@@ -444,6 +447,12 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 	defer timeout.Stop()
 
 	mayWait := r.Wait > 0
+	if mayWait && c.Options.BatchHold > 0 {
+		if err := c.Change(func(l *loop.Loop) { machine(l).Continue(r.Batches) }); err != nil {
+			return nil, err
+		}
+	}
+
 	for {
 		var changed <-chan struct{}
 		settled := false

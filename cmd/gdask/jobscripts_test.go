@@ -1,0 +1,119 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestSubmit_RunsScriptAsSubmitted(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	s := u.session("", filepath.Base(u.state))
+	gate, _ := u.gated()
+	s.run("submit", "--name=gate", "--shell=sh", "--", gate).want(t, exitOK)
+
+	const header = "#SBATCH -J x\n"
+	for name, script := range map[string]string{
+		"bash":  "#!/usr/bin/env bash\n" + header + `[[ ${BASH_SOURCE[0]} == "$0" ]] && echo "old ${0##*/} $1 $LINENO"; env | grep _SCRIPT=; true`,
+		"stack": "#!/bin/bash\n" + header + `f() { echo "old ${0##*[/-]} ${FUNCNAME[1]} $LINENO"; }; f`,
+		"sh":    "#!/bin/sh -eu\n" + header + `echo "old ${0##*/} $1"`,
+		"other": "#!/usr/bin/awk -f\n" + header + `BEGIN { print "old other", ARGV[1] }`,
+	} {
+		writeIn(t, u.home, name, script)
+		s.run("submit", "--name="+name, "--after=gate", "--sbatch-header", "--", name, "x").want(t, exitOK)
+		writeIn(t, u.home, name, strings.ReplaceAll(script, "old", "new"))
+	}
+	s.run("submit", "--name=sh", "--after=gate", "--sbatch-header", "--", "sh", "x").want(t, exitOK)
+	s.run("retry", "bash").want(t, exitOK, "bash has changed")
+
+	writeIn(t, u.home, "open", "")
+	for name, want := range map[string]string{"bash": "old bash x 3\n", "stack": "old stack main 3\n", "sh": "new sh x\n", "other": "old other x\n"} {
+		s.run("output", "--follow", name).wantOut(t, exitOK, want)
+	}
+	if copies, _ := filepath.Glob(filepath.Join(u.home, ".gdask-*")); copies != nil {
+		t.Errorf("left %q", copies)
+	}
+
+	s.run("retry", "--all", "--wait", "bash", "--", "bash", filepath.Join(u.home, "bash"), "y").want(t, exitOK)
+	s.run("output", "bash").wantOut(t, exitOK, "new bash y 3\n")
+}
+
+func TestSubmit_ScriptRequeuesItself(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	s := u.session("", filepath.Base(u.state))
+	if err := os.WriteFile(filepath.Join(u.home, "slurm"), []byte("#!/bin/sh\necho Invalid job id specified for job $2 >&2"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	const id = `"${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"`
+	for _, c := range []struct {
+		shell, request, out string
+		code                int
+	}{
+		{shell: "/usr/bin/env bash", request: "PATH=/usr/bin:/bin; scontrol requeue " + id, out: "1\n"},
+		{shell: "/bin/sh", request: "scontrol requeue $SLURM_JOB_ID; sleep 1000", out: "1\n"},
+		{shell: "/bin/sh", request: "./slurm requeue " + id, code: 1},
+	} {
+		writeIn(t, u.home, "job", "#!"+c.shell+"\n#SBATCH -a 5\nif [ $GDASK_ATTEMPT = 1 ]; then "+c.request+"; exit 0; fi\necho $SLURM_RESTART_COUNT")
+		s.run("submit", "--wait", "--sbatch-header", "--", "job").wantOut(t, c.code, c.out)
+	}
+}
+
+func TestBackgroundCluster_LaterJobHasItsOwnEnvironment(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	dir := filepath.Base(u.state) + "@801"
+	first := u.session("SLURM_JOB_ID=801 WORK=first OLD=1", dir)
+	gate, awaitStart := u.gated()
+	args := []string{"--shell=sh", "--", gate + "; echo $WORK$OLD"}
+
+	first.run("submit", append([]string{"--name=a"}, args...)...).want(t, exitOK)
+	first.run("submit", append([]string{"--name=b"}, args...)...).want(t, exitOK)
+	awaitStart()
+	first.kill()
+	first.awaitExit()
+
+	writeIn(t, u.home, "open", "")
+	for _, name := range []string{"a", "b"} {
+		second := u.session("SLURM_JOB_ID=802 WORK="+name, dir)
+		second.run("submit", append([]string{"--wait", "--name=" + name}, args...)...).wantOut(t, exitOK, name+"\n")
+	}
+}
+
+func TestBackgroundCluster_ReadsAllBatchesOfAName(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	for _, index := range []string{"10", "9"} {
+		s := u.session("SLURM_JOB_ID=90"+index+" SLURM_ARRAY_TASK_ID="+index, filepath.Base(u.state)+"@90"+index)
+		s.run("submit", "--name=parts", "--array="+index, "--wait", "--shell=sh", "--", "echo {}; [ {} = 9 ]")
+		s.run("stop").want(t, exitOK)
+		s.awaitExit()
+	}
+
+	s := u.session("", filepath.Base(u.state))
+	s.run("output", "parts").wantOut(t, exitOK, "9\n10\n")
+	s.run("wait", "parts").want(t, 1)
+
+	var listed []struct {
+		JobID string `json:"job_id"`
+	}
+	if err := json.Unmarshal([]byte(s.run("batches", "--json", "parts").out), &listed); err != nil || len(listed) != 2 {
+		t.Fatalf("got %v, %v", listed, err)
+	}
+	s.run("batches", "parts").want(t, exitOK, "JOB ID", listed[0].JobID, listed[1].JobID)
+	if listed[0].JobID == listed[1].JobID {
+		t.Errorf("both have the ID %q", listed[0].JobID)
+	}
+
+	s.run("retry", "parts").want(t, exitFailed, "leaves out the other batches named parts")
+}
