@@ -28,11 +28,12 @@ type wrapper struct {
 	worker.Passthrough
 
 	Prefix    []string `json:"prefix" doc:"command line to put before each program; {threads} and {memory} are a command's reservations"`
-	SkipCheck bool     `json:"skip_check" doc:"do not run the command true behind the prefix when a worker starts"`
+	SkipCheck bool     `json:"skip_check" doc:"do not run the commands true and echo behind the prefix when a worker starts"`
 
 	// Setup sets these.
 	path    string // of the prefix's executable
 	threads int64  // the worker's
+	warning string // set if the prefix changes arguments
 }
 
 func build(w *wrapper) (worker.Executor, error) {
@@ -57,24 +58,43 @@ func (w *wrapper) Setup(ctx context.Context) error {
 	return w.check(ctx)
 }
 
-// check keeps a worker from starting that would fail every task.
-func (w *wrapper) check(ctx context.Context) error {
-	cmd := exec.CommandContext(ctx, w.path)
-	cmd.Path = "true" // the prefix looks it up, perhaps in a container
-	if err := w.ProgramCommand(cmd); err != nil {
-		return err
-	}
+// probe has what a shell or systemd would expand, split or unquote.
+const probe = `${HOME} $$  'a' "b" *`
 
-	if _, err := process.Output(ctx, cmd); err != nil {
+// check keeps a worker from starting that would fail every task, and warns if it would run other commands than were submitted.
+func (w *wrapper) check(ctx context.Context) error {
+	if _, err := w.output(ctx, "true"); err != nil {
 		return fmt.Errorf("the prefix failed to run the command true: %w; correct it, or set plugins.worker.wrap.config.skip-check", err)
 	}
+
+	// An image may lack echo, and a prefix may print something of its own.
+	if got, err := w.output(ctx, "echo", probe); err == nil && got != "" && !strings.Contains(got, probe) {
+		w.warning = "the prefix of worker class wrap changes arguments, so commands can go wrong and items can run as code; " +
+			"correct plugins.worker.wrap.config.prefix (systemd-run needs --expand-environment=no)"
+		worker.InfoFrom(ctx).Logger.Warn(w.warning, "sent", probe, "received", got)
+	}
 	return nil
+}
+
+func (w *wrapper) output(ctx context.Context, program string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, w.path, args...)
+	cmd.Path = program // the prefix looks it up, perhaps in a container
+	if err := w.ProgramCommand(cmd); err != nil {
+		return "", err
+	}
+
+	output, err := process.Output(ctx, cmd)
+	return strings.TrimSpace(string(output)), err
 }
 
 // ProgramCommand implements worker.ProgramCommand.
 func (w *wrapper) ProgramCommand(cmd *exec.Cmd) error {
 	if strings.HasPrefix(cmd.Path, "-") {
 		return fmt.Errorf("%s would read the program %q as an option; start its name with ./", w.Prefix[0], cmd.Path)
+	}
+
+	if w.warning != "" && cmd.Stderr != nil { // few users read the log of a background cluster
+		_, _ = fmt.Fprintln(cmd.Stderr, w.warning)
 	}
 
 	args := slices.Clone(w.Prefix[1:])

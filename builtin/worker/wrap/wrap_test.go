@@ -6,6 +6,10 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 func TestWrap_RejectsUnusablePrefix(t *testing.T) {
@@ -50,6 +54,26 @@ func TestWrap_CommandLine(t *testing.T) {
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestWrap_WarnsIfPrefixChangesArguments(t *testing.T) {
+	for script, warns := range map[string]bool{`exec "$@"`: false, `echo hello; exec "$@"`: false, `eval "$@"`: true, `exec $*`: true} {
+		var log, stderr strings.Builder
+		ctx := worker.WithInfo(t.Context(), worker.Info{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+		w := wrapper{Prefix: []string{"sh", "-c", script, "sh"}}
+		if err := w.Setup(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if err := w.ProgramCommand(&exec.Cmd{Path: "tool", Args: []string{"tool"}, Stderr: &stderr}); err != nil {
+			t.Fatal(err)
+		}
+
+		for _, got := range []string{log.String(), stderr.String()} {
+			if strings.Contains(got, "changes arguments") != warns {
+				t.Errorf("%s: got %q", script, got)
+			}
 		}
 	}
 }
