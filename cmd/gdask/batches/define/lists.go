@@ -2,6 +2,7 @@ package define
 
 import (
 	"cmp"
+	"fmt"
 	"os/exec"
 	"slices"
 	"strconv"
@@ -15,7 +16,8 @@ import (
 const listSource = "the input after :::"
 
 var (
-	listSeparator = lazyregexp.New(`^::::?\+?$`)
+	listSeparator  = lazyregexp.New(`^::::?\+?$`)
+	numberedColumn = lazyregexp.New(`\{(\d{1,9})[/.]*\}`)
 
 	// takesLists matches the start of a command to which a ::: after it belongs.
 	takesLists = lazyregexp.New(`(^|[\s/|;&(])((env_|rust-)?parallel|parset|gdask submit)(\s|$)|^[efz]?grep( -\S+)*$`)
@@ -36,11 +38,7 @@ func (f *Flags) readCommand(args []string, in Input) (command []string, it *item
 	}
 
 	if f.eachLine != "" {
-		if it, err = f.readItems(in); err != nil || it.Count == 0 {
-			return command, it, err
-		}
-		it, err = f.combineLists(it, lists)
-		return command, it, err
+		return f.combineWithFile(command, lists, in)
 	}
 
 	// Invalid lists are ordinary arguments, as they were before ::: had a meaning. That is not safe if the command has
@@ -56,6 +54,35 @@ func (f *Flags) readCommand(args []string, in Input) (command []string, it *item
 		it.listErr = listErr
 	}
 	return args, it, err
+}
+
+// combineWithFile returns the combinations of a --colsep file's lines with the lists. A command that names columns,
+// but only the file's, gets ::: as an argument, as it did in earlier releases.
+func (f *Flags) combineWithFile(command, lists []string, in Input) (_ []string, it *items, err error) {
+	file, err := f.readItems(in)
+	if err != nil || file.Count == 0 {
+		return command, file, err
+	}
+
+	columns := *file
+	if err := columns.splitColumns(f.colsep); err != nil {
+		return nil, nil, err
+	}
+
+	highest := 0
+	text := strings.Join(slices.Concat(command, f.env, []string{f.dir, f.stdin, f.stdout, f.stderr}), " ")
+	for _, m := range numberedColumn().FindAllStringSubmatch(text, -1) {
+		n, _ := strconv.Atoi(m[1]) // the pattern has only digits
+		highest = max(highest, n)
+	}
+
+	if highest > 0 && highest <= columns.Columns {
+		file.listErr = fmt.Errorf("to run each line with each of its items, use them as {%d}", columns.Columns+1)
+		return slices.Concat(command, lists), file, nil
+	}
+
+	it, err = f.combineLists(file, lists)
+	return command, it, err
 }
 
 // cutLists splits args before the first :::, unless that is an argument of the command.
