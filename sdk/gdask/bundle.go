@@ -1,6 +1,7 @@
 package gdask
 
 import (
+	"bytes"
 	"cmp"
 	"encoding"
 	"encoding/binary"
@@ -82,12 +83,16 @@ func rowsOf[T any](bundles []*bundle) ([]T, error) {
 	return all, nil
 }
 
+// bundleMark is the first byte of an encoded bundle.
+const bundleMark = 1
+
 // pieceHeader precedes the data of each piece in an encoded bundle.
 type pieceHeader struct{ Partition, Count, Length uint64 }
 
 // MarshalBinary implements encoding.BinaryMarshaler.
 func (b *bundle) MarshalBinary() ([]byte, error) {
-	parts := make([][]byte, 0, 2*len(b.pieces))
+	// After an empty encoding, the codec would test whether b is zero, and read its index while a join writes it.
+	parts := append(make([][]byte, 0, 1+2*len(b.pieces)), []byte{bundleMark})
 	for _, p := range b.pieces {
 		data := p.data
 		if p.rows != nil {
@@ -108,6 +113,7 @@ func (b *bundle) MarshalBinary() ([]byte, error) {
 
 // UnmarshalBinary implements encoding.BinaryUnmarshaler.
 func (b *bundle) UnmarshalBinary(data []byte) error {
+	data = bytes.TrimPrefix(data, []byte{bundleMark})
 	for len(data) > 0 {
 		var h pieceHeader
 		n, err := binary.Decode(data, binary.LittleEndian, &h)
