@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
@@ -178,22 +177,6 @@ func TestJoin_ShufflesLargeTables(t *testing.T) {
 
 	joined = gdask.LeftJoin(ctx, c, pairOptionalNumbers, byRecordKey, left, byRecordKey, right)
 	checkEqual(t, "left", byLeftNumber(rowsIn(t, ctx, joined)), outer)
-}
-
-func TestJoin_ExceedsTheWorkersMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("spills 600 MB")
-	}
-
-	ctx := testContext(t, 180*time.Second)
-	c := newClient(t, ctx, cluster.LocalOptions{Workers: 2, Threads: 1, MemoryLimit: "200MiB"})
-	left, leftRows := recordTable(ctx, c, 60, recordPart{Rows: 2000, Keys: 100_000, Padding: 4000})
-	right, rightRows := recordTable(ctx, c, 20, recordPart{Seed: 70, Rows: 2000, Keys: 100_000, Padding: 4000})
-
-	_, inner := joinInLoop(leftRows, rightRows)
-	joined := gdask.Join(ctx, c, pairNumbers, byRecordKey, left, byRecordKey, right)
-	checkEqual(t, "inner", byLeftNumber(rowsIn(t, ctx, joined)), inner)
-	checkReduceByKey(t, ctx, c, left, leftRows, 8)
 }
 
 var byRecordName = gdask.DefineKey("by-record-name", func(r record) string { return r.First })

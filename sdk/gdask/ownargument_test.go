@@ -225,7 +225,9 @@ var yearOf = gdask.Define("year-of", func(_ context.Context, t time.Time) (int, 
 // On a shared cluster, the workers may have warned an earlier run.
 func TestTask_ClientWarnsOfANamedZone(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
-	for name, want := range map[string]bool{"Asia/Tokyo": true, "UTC": false, "Local": false} {
+
+	// A process keeps the first Location of each zone, so this must not be one of randomvalues.Zones.
+	for name, want := range map[string]bool{"Asia/Seoul": true, "UTC": false, "Local": false} {
 		zone, err := time.LoadLocation(name)
 		must(t, err)
 		must(t, errorOf(yearOf.Do(ctx, c, time.Now().In(zone))))

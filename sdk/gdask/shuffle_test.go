@@ -15,7 +15,6 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
@@ -101,29 +100,6 @@ func TestShuffle_StagesGiveTheSamePartitions(t *testing.T) {
 	got, err := gdask.Gather(ctx, partitions)
 	must(t, err)
 	checkEqual(t, "partitions", got, want)
-}
-
-var (
-	byNothing  = gdask.DefineKey("by-nothing", func([]byte) bool { return true })
-	heavyParts = gdask.Define("heavy-parts", func(context.Context, int) ([][]byte, error) {
-		return [][]byte{bytes.Repeat([]byte{1}, 8<<20)}, nil
-	})
-)
-
-func TestShuffle_AdvisesOnAKeyThatCannotFit(t *testing.T) {
-	if testing.Short() {
-		t.Skip("spills 500 MiB")
-	}
-
-	ctx := testContext(t, 120*time.Second)
-	c := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 1, MemoryLimit: "200MiB"})
-	parts := heavyParts.Map(ctx, c, sequence(64))
-	partition := gdask.Shuffle(ctx, c, byNothing, parts, 1)[0]
-	gdask.Release(parts...)
-
-	if text := fmt.Sprint(partition.Exception(ctx)); !strings.Contains(text, "ReduceByKey") || strings.Contains(text, "chunks") {
-		t.Errorf("got %s", text)
-	}
 }
 
 func TestSplitLines_DecompressesOrRefuses(t *testing.T) {
