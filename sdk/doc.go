@@ -37,6 +37,9 @@
 // [WorkerClass].
 package sdk
 
-// Version is the SDK version. It is informational only: compatibility between a plugin
+import "github.com/gdask/gdask/sdk/helper/buildid"
+
+// Version is the version that the SDK reports if it was not built from a tag. For a program's actual version, call
+// Version in package gdask. Both are informational only: compatibility between a plugin
 // and gdask is determined by the services that the plugin lists.
-const Version = "0.1.0"
+const Version = buildid.Untagged

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/pluginprocess"
 	"github.com/gdask/gdask/sdk/internal/service"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -72,13 +73,13 @@ func newService(p Plugin) (Description, *pluginprocess.Service, error) {
 	d, s := serviceOf(p)
 	if s == nil {
 		return Description{}, nil, fmt.Errorf("SDK %s cannot serve %T as a %q plugin; it supports worker classes, comm "+
-			"protocols, cluster managers and admission plugins", Version, p, p.Kind())
+			"protocols, cluster managers and admission plugins", buildid.Release(), p, p.Kind())
 	}
 
 	d.Kind = p.Kind()
 	d.Name = p.Name()
 	d.Version = cmp.Or(d.Version, "0.0.0")
-	d.SDKVersion = Version
+	d.SDKVersion = buildid.Release()
 	s.Description = d.proto()
 	return d, s, nil
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
-	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
@@ -104,7 +103,7 @@ func describeBuild(version string, info *debug.BuildInfo) build {
 	b := build{
 		Version: version,
 		Build:   buildid.Self(),
-		SDK:     sdk.Version,
+		SDK:     buildid.Release(),
 		Go:      runtime.Version(),
 		OS:      runtime.GOOS,
 		Arch:    runtime.GOARCH,

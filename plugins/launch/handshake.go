@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/go-plugin"
 
-	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
@@ -164,7 +164,7 @@ func (l handshakeLine) checkVersion() error {
 		}
 
 		text := fmt.Sprintf("plugin supports only version %s of %s, but this gdask (%s) requires version %d; update %s",
-			v.got, v.name, sdk.Version, v.want, update)
+			v.got, v.name, buildid.Release(), v.want, update)
 		return &versionError{text}
 	}
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/gdask/gdask/plugins/catalog"
-	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
@@ -33,7 +33,7 @@ func (p *Process) describe(ctx context.Context) (*pluginv1.DescribeResponse, err
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return nil, &versionError{fmt.Sprintf("plugin does not serve %s, which this gdask (%s) requires; "+
-			"update whichever of the two is older", pluginhandshake.PluginV1, sdk.Version)}
+			"update whichever of the two is older", pluginhandshake.PluginV1, buildid.Release())}
 	case err != nil:
 		return nil, fmt.Errorf("describe: %w", err)
 	}

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
@@ -100,14 +100,14 @@ func (s service) missing(d *pluginv1.DescribeResponse) error {
 		}
 	}
 
-	supported := fmt.Sprintf("this gdask (%s) supports %s", sdk.Version, strings.Join(s.versions, " and "))
+	supported := fmt.Sprintf("this gdask (%s) supports %s", buildid.Release(), strings.Join(s.versions, " and "))
 	switch {
 	case len(others) == 0:
 		return &versionError{fmt.Sprintf("plugin version %s does not serve %s; update the plugin",
 			d.Version, s.versions[0])}
 	case newer:
 		update := "update gdask"
-		if d.SdkVersion != "" && d.SdkVersion != sdk.Version {
+		if d.SdkVersion != "" && d.SdkVersion != buildid.Release() {
 			update += " to " + d.SdkVersion + " or newer"
 		}
 		return &versionError{fmt.Sprintf("plugin version %s supports only %s, but %s; %s, or use an older version of the plugin",

@@ -42,6 +42,22 @@ var self = sync.OnceValue(func() ID {
 // Self returns the build of this executable.
 func Self() ID { return self() }
 
+// Untagged is the version of a build that is not of a tagged commit.
+const Untagged = "0.1.0"
+
+// Release returns the version of gdask in this executable, such as "1.2.0". It comes from the tag, so a release needs no edit.
+func Release() string {
+	info, _ := debug.ReadBuildInfo()
+	return releaseOf(info)
+}
+
+func releaseOf(info *debug.BuildInfo) string {
+	if version, isTag := strings.CutPrefix(moduleVersion(info), "v"); isTag {
+		return version
+	}
+	return Untagged
+}
+
 // SameEngine reports whether two builds are known to have the same SDK, which contains the worker's engine.
 func (id ID) SameEngine(other ID) bool {
 	return slices.ContainsFunc(strings.Split(string(id), "/"), func(part string) bool {
