@@ -14,7 +14,6 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
@@ -74,17 +73,20 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 		err = a.settings.Explain(err)
 	}
 
-	message := packagePrefix().ReplaceAllString(textutil.EscapeError(err), "")
-	_, _ = fmt.Fprintf(stderr, "Error: %s\n", redactArguments(message, args))
+	message := redactArguments(textutil.EscapeError(err), args)
+	names := ownNames().FindStringSubmatch(message)
+	message = layOutErrors(message[len(names[0]):])
+	if cmd.Hidden { // released Python packages choose the exception's type by the cluster's part
+		message = names[2] + message
+	}
+
+	_, _ = fmt.Fprintf(stderr, "Error: %s\n", message)
 	if code == exitUsage {
-		_, _ = fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", cmd.CommandPath())
+		_, _ = fmt.Fprintf(stderr, "  run '%s --help' for usage.\n", cmd.CommandPath())
 	}
 
 	return code
 }
-
-// packagePrefix matches the package name at the start of an error message.
-var packagePrefix = lazyregexp.New(`^(client|comm|wire|gdask): `)
 
 // usagef returns a command-line usage error.
 func usagef(format string, args ...any) error {

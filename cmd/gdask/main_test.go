@@ -233,6 +233,11 @@ func command(t *testing.T, env []string, args ...string) result {
 	return result{r.code, r.out.String(), r.err.String()}
 }
 
+// unfolded returns the output with each error's hints back on its first line, for tests of its content.
+func unfolded(output string) string {
+	return strings.NewReplacer("?\n  ", "? ", "\n  ", "; ").Replace(output)
+}
+
 // want checks the exit code and that the output contains all parts.
 func (r result) want(t *testing.T, code int, parts ...string) {
 	t.Helper()
@@ -242,7 +247,7 @@ func (r result) want(t *testing.T, code int, parts ...string) {
 	}
 
 	for _, part := range parts {
-		if !strings.Contains(r.out+r.err, part) {
+		if !strings.Contains(r.out+r.err+unfolded(r.err), part) {
 			t.Errorf("nothing said %q", part)
 		}
 	}

@@ -158,6 +158,22 @@ func (in *installation) withoutLock() (knownPlugins, error) {
 	return in.knownPlugins(&s)
 }
 
+// exampleNamed returns the directory of the example plugin with that name in gdask's checkout, or "".
+func (in *installation) exampleNamed(name string) string {
+	if _, err := os.Stat(name); err == nil || !pluginhandshake.ValidName(name) {
+		return ""
+	}
+
+	root := in.findCheckout()
+	for _, prefix := range []string{"worker-", "comm-", "cluster-", "admission-"} {
+		directory := filepath.Join(root, "examples", prefix+strings.TrimPrefix(name, prefix))
+		if _, err := os.Stat(filepath.Join(directory, "main.go")); err == nil && root != "" {
+			return directory
+		}
+	}
+	return ""
+}
+
 // installAll installs each source, continuing after failures.
 func (in *installation) installAll(ctx context.Context, sources []string) error {
 	cwd, err := os.Getwd()
@@ -173,6 +189,9 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 		var files []installedPlugin
 		if err == nil {
 			files, err = in.installSource(ctx, source)
+		} else if example := in.exampleNamed(arg); example != "" {
+			err = fmt.Errorf("no such file; to install gdask's example of that name, run `%s %s`",
+				in.commandLine("plugin install"), shellquote.Argument(example))
 		}
 		if err != nil {
 			err = fmt.Errorf("failed to install %s: %w", text, err)

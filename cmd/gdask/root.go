@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +23,7 @@ import (
 	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/security"
@@ -291,7 +294,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		text := invalid.Unwrap().Error()
 		value := strconv.Quote(invalid.GetValue())
-		if !strings.HasPrefix(text, value) {
+		if !strings.Contains(text, value) {
 			text = value + "; " + text
 		}
 		return usagef("--%s: %s", invalid.GetFlag().Name, text)
@@ -363,10 +366,17 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 		}
 	}
 
-	if hint := textutil.DidYouMean(name, names); hint != "" {
-		return usagef("unknown command %q for %s%s", name, cmd.CommandPath(), hint)
+	hint := textutil.DidYouMean(name, names)
+	switch info, err := os.Stat(name); {
+	case hint != "":
+	case cmd.HasParent():
+		hint = "; available commands: " + strings.Join(names, ", ")
+	case slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name)):
+		hint = "; to start a cluster from that file, run `gdask --config " + shellquote.Argument(name) + "`"
+	case err == nil && !info.IsDir():
+		hint = "; to run that file on a cluster, use `gdask run -- " + fileCommand(name) + "`"
 	}
-	return usagef("unknown command %q for %s; available commands: %s", name, cmd.CommandPath(), strings.Join(names, ", "))
+	return usagef("unknown command %q for %s%s", name, cmd.CommandPath(), hint)
 }
 
 // group returns a command that only holds subcommands.

@@ -9,6 +9,7 @@ import (
 	"math"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +26,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/progress"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/shellquote"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/security"
@@ -66,11 +68,7 @@ func (a *app) runCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path, err := exec.LookPath(args[0])
 			if err != nil {
-				_, _ = textutil.SafeFprintf(a.err, "gdask: %v\n", err)
-				if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-					return &programEnd{exitNotFound}
-				}
-				return &programEnd{exitNotExecutable}
+				return cannotRun(args[0], err)
 			}
 
 			if err := operate.CheckOutput("--report", r.report); err != nil { // fail now, not after hours of work
@@ -104,6 +102,38 @@ func (a *app) runCommand() *cobra.Command {
 	f.BoolVar(&r.progress, "progress", false, "show task progress; on a terminal, the program's output appears above it")
 	f.StringVar(&r.report, "report", "", "write a performance report to this HTML `file`")
 	return cmd
+}
+
+// cannotRun explains the error from looking up a program, and has a shell's exit code.
+func cannotRun(program string, err error) error {
+	code := exitNotExecutable
+	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
+		code = exitNotFound
+	}
+
+	if lookup, ok := errors.AsType[*exec.Error](err); ok {
+		err = fmt.Errorf("cannot run %q: %w", program, lookup.Err)
+	}
+
+	if info, statErr := os.Stat(program); statErr == nil && !info.IsDir() {
+		advice := "to run the file of that name, use `gdask run -- " + fileCommand(program) + "`"
+		if fileCommand(program) == shellquote.Argument(program) {
+			advice = "make it executable with chmod +x, or name its interpreter first"
+		}
+		err = fmt.Errorf("%w; %s", err, advice)
+	}
+	return &operate.Error{Code: code, Err: err}
+}
+
+// fileCommand returns a command line that runs an existing file.
+func fileCommand(path string) string {
+	if interpreter := map[string]string{".py": "python", ".go": "go run", ".sh": "bash"}[filepath.Ext(path)]; interpreter != "" {
+		return interpreter + " " + shellquote.Argument(path)
+	}
+	if !strings.Contains(path, "/") {
+		path = "./" + path
+	}
+	return shellquote.Argument(path)
 }
 
 // programRun runs one program on a cluster.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/core/internal/trial"
@@ -48,8 +49,9 @@ type agent struct {
 	changed       wait.Notifier // signals pool and status changes
 	poolsReplaced wait.Notifier // signals that a pool was added or removed
 
-	changing  sync.Mutex // held by change
-	loadCheck sync.Mutex // held during scaleByLoad
+	changing  sync.Mutex  // held by change
+	loadCheck sync.Mutex  // held during scaleByLoad
+	isUp      atomic.Bool // set once the start has succeeded; unlike status, pools can read it while mu is held
 
 	mu       sync.Mutex
 	status   string

@@ -165,6 +165,7 @@ func (a *agent) startInOrder(ctx context.Context, releaseStartLock func()) error
 	}
 
 	a.status = running
+	a.isUp.Store(true)
 	a.removePreviousPools() //nolint:contextcheck // it outlives startup
 	if a.groups != nil {
 		a.wg.Go(a.groups.run)

@@ -50,6 +50,7 @@ type workerPool struct {
 	changed   func() // notifies the cluster of state changes
 
 	localWorkerCount func(group string) int // target number of workers on this machine
+	isClusterUp      func() bool            // whether the cluster's start has succeeded
 
 	ctx    context.Context // cancelled once all workers have exited
 	cancel context.CancelFunc
@@ -118,6 +119,7 @@ func (a *agent) newWorkerPool(
 		log:              a.log,
 		changed:          a.changed.Notify,
 		localWorkerCount: a.localWorkerCount,
+		isClusterUp:      a.isUp.Load,
 		wakeCh:           make(chan struct{}, 1),
 		machine:          pool.New(spec.machineSettings),
 		controller:       adaptive.New(s.limits()),
@@ -258,9 +260,17 @@ func (p *workerPool) apply(e pool.Event) {
 	p.mu.Unlock()
 
 	for _, m := range messages {
-		p.logMessage(m)
+		if !p.failsStart(m) {
+			p.logMessage(m)
+		}
 	}
 	p.changed()
+}
+
+// failsStart reports whether m is the error that the cluster's start is about to return, which its caller prints.
+func (p *workerPool) failsStart(m pool.Log) bool {
+	s, _ := startProgress([]*workerPool{p})
+	return s.err != nil && s.err.Error() == m.Message && !p.spec().hasAdoptedJobs() && !p.isClusterUp()
 }
 
 func (p *workerPool) logMessage(m pool.Log) {

@@ -318,6 +318,12 @@ func (l *layer) unknown(path string, n *node) {
 		return
 	}
 
+	// YAML reads {n-workers:2} as one key without a value.
+	if key, value, ok := strings.Cut(lastSegment(path), ":"); ok && l.source == fromFile && value != "" {
+		l.fail(path, " is not a gdask key; YAML needs a space after the colon, as in `%s: %s`", key, value)
+		return
+	}
+
 	if advice := adviceForDaskKey(path); advice != "" {
 		l.fail(path, " is a Dask key that has no effect in gdask; %s", advice)
 		return

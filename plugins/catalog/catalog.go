@@ -5,6 +5,7 @@
 package catalog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -216,6 +217,7 @@ func (c *Catalog) notFound(name string, inPython *NotInPythonError) error {
 		known = " Available"
 	}
 
+	available := cmp.Or(c.listAvailable(inPython.Names...), "none")
 	searched := strings.Join(slices.Concat(c.DirGroups...), ", ")
 	if inPython.Searched != "" {
 		searched += "; " + inPython.Searched
@@ -225,7 +227,7 @@ func (c *Catalog) notFound(name string, inPython *NotInPythonError) error {
 	}
 
 	return &notFoundError{fmt.Sprintf("no %s plugin %q%s%s plugins: %s; searched for %s in %s",
-		c.Kind, name, hint, known, c.listAvailable(inPython.Names...), pluginhandshake.BinaryName(c.Kind, name), searched)}
+		c.Kind, name, hint, known, available, pluginhandshake.BinaryName(c.Kind, name), searched)}
 }
 
 // notFoundError wraps ErrNotFound with a message that lists the known names.

@@ -85,8 +85,9 @@ func ParseSource(source lockfile.Source, dir string) (Source, error) {
 	return Source{kind: module, text: source}, nil
 }
 
-const sourceHint = "specify the path to an executable, a URL such as https://example.org/gdask-plugin-worker-mine, or a Go " +
-	"module with a version, such as example.com/gdask-plugin-worker-mine@latest"
+const sourceHint = "specify the path to an executable or its source directory, such as examples/worker-audit in gdask's checkout; " +
+	"or a URL, such as https://example.org/gdask-plugin-worker-mine; " +
+	"or a Go module with a version, such as example.com/gdask-plugin-worker-mine@latest"
 
 // isInModule reports whether a directory or one of its parents has a go.mod file.
 func isInModule(dir string) bool {

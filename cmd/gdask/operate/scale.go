@@ -147,9 +147,11 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 			if t.target.Workers, err = strconv.Atoi(number); err != nil || t.target.Workers < 0 {
 				return nil, usagef("invalid number of workers %q; use a value such as 10 or POOL=10", arg)
 			}
+		} else if all == (scaling.Target{}) && pool == "" {
+			return nil, usagef("missing number of workers; specify a value such as 10, or use --cores or --memory")
 		} else if all == (scaling.Target{}) {
-			return nil, usagef("missing number of workers; specify a value such as %s, or use --cores or --memory",
-				strings.TrimPrefix(pool+"=10", "="))
+			return nil, usagef("%q is not a number of workers; use digits, as in `gdask scale 10`; "+
+				"if it is a pool, write %s=N, or add --cores or --memory", pool, pool)
 		}
 
 		targets = append(targets, t)

@@ -34,12 +34,16 @@ func knownOperations(role string) func(v any) string {
 	}
 }
 
-// rejectClusterType rejects a cluster type given where a worker class is expected.
-func rejectClusterType(v any) string {
+// rejectNonClass rejects a cluster type or a path given where a worker class is expected.
+func rejectNonClass(v any) string {
 	for name := range strings.SplitSeq(v.(string), ",") {
 		if manager := cluster.ManagerOf(name); manager != "" {
 			return fmt.Sprintf("this is a cluster type, not a worker class; use --cluster=%s, or cluster.manager in a file",
 				manager)
+		}
+		if strings.Contains(name, "/") {
+			return fmt.Sprintf("this is a path, not a class's name; run `gdask plugin install %s`, and use the name that it prints",
+				strings.TrimSpace(name))
 		}
 	}
 	return ""

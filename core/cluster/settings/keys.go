@@ -80,7 +80,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		`a list such as [audit, cache] combines classes, outermost first; `+
 		`"" means subprocess, or threadpool if cluster.processes is false`,
 		className, &o.WorkerClass).
-		Check(rejectClusterType).Matches(classPattern, classHint).AcceptsContainer("array")
+		Check(rejectNonClass).Matches(classPattern, classHint).AcceptsContainer("array")
 	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; `+
 		`"" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
 		Matches(protocolPattern, protocolHint)

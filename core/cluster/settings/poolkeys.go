@@ -110,7 +110,7 @@ func (p *poolSettings) keys(k *config.Keys) {
 	config.Var(k, "worker-class",
 		"built-in worker class, plugin, or Python class such as mypackage.MyClass, or a list of them, outermost first",
 		className, &p.WorkerClass).OrElse("worker-class").
-		Check(rejectClusterType).Matches(classPattern, classHint).AcceptsContainer("array")
+		Check(rejectNonClass).Matches(classPattern, classHint).AcceptsContainer("array")
 	config.Var(k, "runtimes",
 		"the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
 			"does not offer python", runtimeNames, &p.Runtimes).OrElse("cluster.runtimes")

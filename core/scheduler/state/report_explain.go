@@ -111,9 +111,15 @@ func (x *explainer) unknown(k wire.Key) {
 // maxComparedKeys bounds the search for a similar key.
 const maxComparedKeys = 20_000
 
-// similarKey suggests a known key if k looks like a typo.
+// similarKey suggests a known task prefix or key if k looks like a typo.
 func (x *explainer) similarKey(k wire.Key) string {
-	names := make([]string, 0, min(x.m.tasks.Len(), maxComparedKeys))
+	var names []string
+	for name, p := range x.m.tasks.prefixes {
+		if p.counts.Total() > 0 && len(names) < maxComparedKeys/2 {
+			names = append(names, name)
+		}
+	}
+
 	for other := range x.m.tasks.All() {
 		if len(other.key) > 2*textutil.MaxWord {
 			continue

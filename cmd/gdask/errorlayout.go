@@ -1,0 +1,94 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+)
+
+// This file lays out errors for a terminal. Messages have the form "what failed: step: cause; hint; hint".
+// It works on their text, because many come from other processes.
+
+// maxCause is the room, in bytes, for the steps that follow what failed on an error's first line.
+const maxCause = 100
+
+// packageNames are the steps that tell a Go programmer where an error comes from, and a user nothing.
+var packageNames = []string{"client", "comm", "nanny", "wire", "worker"}
+
+// ownNames matches what the command's errors would say about itself, or about the one cluster that it starts.
+var ownNames = lazyregexp.New(`^(gdask: )?(cluster \S+ failed to start: )?`)
+
+// layOutErrors gives each error in text a line for its cause, followed by indented hints.
+// Lines that are already indented, such as a process's output, stay as they are.
+func layOutErrors(text string) string {
+	var lines, context []string
+	for line := range strings.SplitSeq(text, "\n") {
+		if strings.HasPrefix(line, " ") {
+			lines = append(lines, line)
+			continue
+		}
+
+		line = strings.Join(splitOutsideQuotes(line, "? "), "?; ") // a suggestion ends its clause too
+		clauses := splitOutsideQuotes(line, "; ")
+		lines = append(lines, context...) // of the previous error, after the output that it quotes
+
+		var cause string
+		cause, context = shortenCause(clauses[0])
+		lines = append(lines, cause)
+		for _, hint := range clauses[1:] {
+			lines = append(lines, "  "+hint)
+		}
+	}
+	return strings.Join(append(lines, context...), "\n")
+}
+
+// shortenCause keeps a chain's first step, which says what failed, and as many of the last as fit, which say why.
+// context is a line with the steps between them, if there are any.
+func shortenCause(chain string) (cause string, context []string) {
+	steps := splitOutsideQuotes(chain, ": ")
+	last := steps[len(steps)-1]
+	steps = slices.DeleteFunc(steps[:len(steps)-1], func(step string) bool { return slices.Contains(packageNames, step) })
+	steps = append(steps, last)
+
+	kept := 1
+	for kept < len(steps)-1 && len(strings.Join(steps[kept:], ": ")) > maxCause {
+		kept++
+	}
+
+	if kept > 1 {
+		context = []string{"  context: " + strings.Join(steps[1:kept], ": ")}
+	}
+	return strings.Join(slices.Delete(steps, 1, kept), ": "), context
+}
+
+// splitOutsideQuotes is like strings.Split, but keeps quoted and bracketed text whole, since it is a value or a command.
+func splitOutsideQuotes(text, separator string) []string {
+	var parts []string
+	var open []byte // the closing characters that are still to come, innermost last
+	start := 0
+
+	for i := 0; i < len(text); i++ {
+		var closer byte
+		if len(open) > 0 {
+			closer = open[len(open)-1]
+		}
+		startsWord := i == 0 || text[i-1] == ' ' || text[i-1] == '='
+
+		switch c := text[i]; {
+		case closer == '"' && c == '\\':
+			i++
+		case len(open) > 0 && c == closer:
+			open = open[:len(open)-1]
+		case strings.IndexByte("\"'`", closer) >= 0: // only the end of the quotation counts
+		case closers[c] != 0 && (c != '\'' || startsWord): // within a word, it is an apostrophe
+			open = append(open, closers[c])
+		case len(open) == 0 && strings.HasPrefix(text[i:], separator):
+			parts = append(parts, text[start:i])
+			start = i + len(separator)
+		}
+	}
+	return append(parts, text[start:])
+}
+
+var closers = map[byte]byte{'"': '"', '\'': '\'', '`': '`', '(': ')', '[': ']', '{': '}'}

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestLayOutErrors_CauseThenHints(t *testing.T) {
+	long := strings.Repeat("x", maxCause)
+	for text, want := range map[string]string{
+		"a: b":                              "a: b",
+		"a; b; c":                           "a\n  b\n  c",
+		"a, did you mean b? Known: b; c":    "a, did you mean b?\n  Known: b\n  c",
+		"a; b\nc; d":                        "a\n  b\nc\n  d",
+		"a; output:\n  b; c: wire: d":       "a\n  output:\n  b; c: wire: d",
+		"wire: a: comm: b: worker":          "a: b: worker",
+		`"a; \"; b" 'c; d' (e; [f]; g); h`:  `"a; \"; b" 'c; d' (e; [f]; g)` + "\n  h",
+		"a; run `b; c`; d":                  "a\n  run `b; c`\n  d",
+		`the worker's "(" is; a`:            `the worker's "(" is` + "\n  a",
+		long + ": a: b":                     long + ": a: b",
+		"a: " + long + "x":                  "a: " + long + "x",
+		"a: b: " + long + ": c: d; e":       "a: c: d\n  e\n  context: b: " + long,
+		"a: b: " + long + ":\n  output\nc":  "a: " + long + ":\n  output\n  context: b\nc",
+		"a: b: " + long[3:] + "; c":         "a: b: " + long[3:] + "\n  c",
+		"a: b: " + long[2:] + "; c: d: e: ": "a: " + long[2:] + "\n  c: d: e: \n  context: b",
+	} {
+		if got := layOutErrors(text); got != want {
+			t.Errorf("%q:\ngot  %q\nwant %q", text, got, want)
+		}
+	}
+}
+
+func TestErrors_SuggestTheNextStep(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range map[string]string{"job.py": "", "tool": "", "flow.yaml": "cluster: {n-workers:2}"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, c := range []struct {
+		args        string
+		code        int
+		cause, hint string
+	}{
+		{"--worker-class=subproces", exitFailed, `--worker-class: no worker plugin "subproces", did you mean "subprocess"?`, "Available"},
+		{"--worker-class=./mine", exitFailed, `--worker-class is "./mine"`, "gdask plugin install ./mine"},
+		{"cluster.yaml", exitUsage, `unknown command "cluster.yaml" for gdask`, "gdask --config cluster.yaml"},
+		{"DIR/job.py", exitUsage, `unknown command "DIR/job.py" for gdask`, "gdask run -- python "},
+		{"run -- DIR/job.py", exitNotExecutable, `cannot run "DIR/job.py": permission denied`, "gdask run -- python "},
+		{"run -- DIR/tool", exitNotExecutable, `cannot run "DIR/tool": permission denied`, "chmod +x"},
+		{"plugin install audit", exitFailed, "failed to install audit: no such file", "examples/worker-audit"},
+		{"--config DIR/flow.yaml", exitFailed, "DIR/flow.yaml:1: cluster.n-workers:2 is not a gdask key", "`n-workers: 2`"},
+	} {
+		args := strings.Fields(c.args)
+		for i := range args {
+			args[i] = strings.ReplaceAll(args[i], "DIR", dir)
+		}
+
+		r := command(t, append(environ(t), "GDASKROOT="+root), args...)
+		cause, hints, _ := strings.Cut(strings.ReplaceAll(r.err, dir, "DIR"), "\n")
+		isIndented := strings.Count("\n"+hints, "\n  ") == strings.Count(hints, "\n")
+		if r.code != c.code || cause != "Error: "+c.cause || !strings.Contains(hints, c.hint) || !isIndented {
+			t.Errorf("gdask %s exited with %d:\n%s", c.args, r.code, r.err)
+		}
+	}
+}
+
+func TestErrors_FailedStartIsPrintedOnce(t *testing.T) {
+	r := command(t, environ(t), "--worker-class=wrap", "--n-workers=2", "--dashboard-address=none")
+	if r.code != exitFailed || strings.Count(r.err, "must start with an executable") != 1 {
+		t.Errorf("exited with %d:\n%s", r.code, r.err)
+	}
+}
