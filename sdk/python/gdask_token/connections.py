@@ -21,6 +21,7 @@ _READ_ONLY = (
     "registering a client or worker at {} is not allowed: the token is read-only; use it with `gdask status` or the dashboard, "
     "or use the cluster's full token, or, as the user who runs the cluster, unset GDASK_TOKEN and GDASK_TOKEN_FILE"
 )
+_MAX_HANDSHAKE = 2**24  # bytes; real ones have a few hundred
 
 
 def use() -> None:
@@ -43,6 +44,7 @@ class ProvingConnector:
 
         async def read_handshake(*args: Any, **options: Any) -> Any:
             del comm.read  # restore the class's method
+            _check_first_bytes(comm)
             handshake = await read(*args, **options)
             try:
                 if "gdask" in handshake and tokens.is_read_only(comm.peer_address):
@@ -65,6 +67,26 @@ class ProvingConnector:
 
         comm.read = read_handshake
         return comm
+
+
+def _check_first_bytes(comm: Any) -> None:
+    """Make the next read fail if the peer speaks another protocol. Dask would take its first bytes for a size, and allocate that."""
+    stream = getattr(comm, "stream", None)  # WebSockets have a handshake of their own
+    if stream is None:
+        return
+
+    async def read_size(count: int) -> bytes:
+        del stream.read_bytes
+        first: bytes = await stream.read_bytes(count)
+        if int.from_bytes(first, "little") <= _MAX_HANDSHAKE:
+            return first
+
+        problem = "is an HTTP server, such as the dashboard" if first.startswith(b"HTTP/") else f"answered with {first!r}"
+        raise ConnectionError(
+            f"{comm.peer_address} is not a scheduler or worker: it {problem}\n"
+            '  use the address that the scheduler prints as "Scheduler at"')
+
+    stream.read_bytes = read_size
 
 
 class _ImportOnUnpickling(str):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextvars
 import functools
 import logging
@@ -16,6 +17,9 @@ from gdask._session.link import Epoch, SchedulerLink
 from gdask._session.outbox import Message
 
 logger = logging.getLogger("distributed.client")
+
+_HANDSHAKE_TIMEOUT = 10  # seconds that a new client waits beyond its timeout, which Dask applies only to opening the socket
+_ADDRESS_HINT = '\n  use the address that the scheduler prints as "Scheduler at"'
 
 _current: contextvars.ContextVar[Registration | None] = contextvars.ContextVar("gdask_registration", default=None)
 
@@ -46,9 +50,25 @@ class Registration:
             _current.reset(token)
         return self._capabilities
 
+    async def open(self, connecting: Awaitable[Any], address: str, timeout: float | None) -> Any:
+        """Return the stream's connection. Only the first has a deadline, since a known scheduler may pause for any time."""
+        if self._link.connection > 0 or timeout is None:
+            return await connecting
+
+        seconds = timeout + _HANDSHAKE_TIMEOUT
+        try:
+            return await asyncio.wait_for(connecting, seconds)
+        except asyncio.TimeoutError:
+            problem = f"{address} accepted the connection, but did not answer like a scheduler within {seconds:g} s"
+            raise ConnectionError(problem + _ADDRESS_HINT) from None
+
     async def write(self, comm: Any, message: Message, *args: Any, **options: Any) -> Any:
         """Write the first message, with gdask's fields."""
         del comm.write
+        if (role := self._client._scheduler_identity.get("type")) in ("Worker", "Nanny"):
+            comm.abort()
+            raise ConnectionError(f"{comm.peer_address} is a {role.lower()}, not a scheduler{_ADDRESS_HINT}")
+
         if "gdask" in comm.remote_info:
             message = {**message, "gdask_process": describe_program(self._client.id)}
             if self._weight != 1:
@@ -104,11 +124,14 @@ def _wrap_connect() -> None:
     connect = module.connect
 
     @functools.wraps(connect)
-    async def connect_and_register(*args: Any, **options: Any) -> Any:
-        comm = await connect(*args, **options)
-        if registration := _current.get():
-            comm.write = functools.partial(registration.write, comm)
-            comm.read = functools.partial(registration.read, comm)
+    async def connect_and_register(address: str, timeout: float | None = None, **options: Any) -> Any:
+        connecting = connect(address, timeout=timeout, **options)
+        if not (registration := _current.get()):
+            return await connecting
+
+        comm = await registration.open(connecting, address, timeout)
+        comm.write = functools.partial(registration.write, comm)
+        comm.read = functools.partial(registration.read, comm)
         return comm
 
     module.connect = connect_and_register

@@ -83,7 +83,7 @@ class ClusterOptions:
         text = re.sub(r"^cluster \S+ failed to start: --cluster: ", "", message)
         text = re.sub(rf"\S*{KEYS_FILE}(:\d+)?: ", "", text)
 
-        for key, advice in re.findall(rf"{re.escape(own)}([\w-]+): unknown key;? ?(.*)", text):
+        for key, advice in re.findall(rf"{re.escape(own)}([\w-]+): unknown key[;\s]*(.*)", text):
             if name := next((name for name in self._for_manager if name.replace("_", "-") == key.replace("_", "-")), None):
                 near = _DASK_NAMES.get(name) or next(iter(difflib.get_close_matches(name, KEYWORDS, 1, 0.8)), None)
                 advice = f"did you mean {near!r}?" if near else advice.replace("-", "_").replace('"', "'")
@@ -96,7 +96,8 @@ class ClusterOptions:
 
         text = re.sub(rf"{re.escape(own)}([\w-]+)", lambda found: found[1].replace("-", "_"), text)
         text = text.replace("pools.default.time-limit", "time_limit") if "time_limit" in self._given else text
-        return RuntimeError(text) if text == message else ValueError(text)
+        kind = RuntimeError if text == message else ValueError
+        return kind(re.sub(r"^cluster \S+ failed to start: ", "", text))
 
 
 def _converted(keywords: Mapping[str, Any]) -> dict[str, Any]:

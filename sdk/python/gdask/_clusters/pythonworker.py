@@ -7,6 +7,7 @@ import enum
 import json
 import logging
 import os
+import re
 import sys
 import tempfile
 import weakref
@@ -90,7 +91,7 @@ class PythonWorker(ProcessWorker):
             checked = configuration.ask(["config", "check", "--json", f"--worker-class={cls.worker_class}"], options) or {}
             for mistake in checked.get("mistakes", ()):
                 if f'worker plugin "{name}"' in mistake["text"]:
-                    raise RuntimeError(mistake["text"].removeprefix("--worker-class: "))
+                    raise RuntimeError(re.sub(r"; |(?<=\?) ", "\n  ", mistake["text"].removeprefix("--worker-class: ")))  # a line per hint
 
     @classmethod
     def suggested_count(cls, options: dict[str, Any]) -> int | None:
