@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from gdask.scheduler import Scheduler as Scheduler
     from gdask.sshcluster import SSHCluster as SSHCluster
     from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
+    from gdask._daskclients import default_client as default_client, get_client as get_client, worker_client as worker_client
     from distributed import *  # type: ignore[assignment, has-type]
     from gdask.customclass import Task as Task, WorkerClass as WorkerClass, WorkerInfo as WorkerInfo, current_task as current_task
     from gdask.customclass import Batch as Batch, get_worker_class as get_worker_class
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from gdask.sshcluster import SSHCluster as SSHCluster
     from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
     from gdask.taskoptions import TaskTimeoutError as TaskTimeoutError, with_options as with_options
+    from gdask._daskclients import default_client as default_client, get_client as get_client, worker_client as worker_client
     # isort: on
 
 __path__ = SearchPath(__path__)

@@ -27,6 +27,9 @@ from gdask.scheduler import Scheduler
 
 if TYPE_CHECKING:
     from gdask._clusters.clusterplan import ClusterPlan
+    from gdask.client import Client
+
+_SCHEDULER_FAILED = "the gdask scheduler failed to start: "
 
 
 def _has_string_names(worker: type) -> bool:
@@ -61,6 +64,7 @@ class ClusterWithScheduler(SpecCluster):
     """
 
     manager: str | None = None
+    scheduler: Any
     _gdask_plan: ClusterPlan | None = None  # a subclass sets it before the cluster starts
     _pools: Pools | None = None  # set by _start_pools
     _configured_adaptive: distributed.Adaptive | None = None
@@ -94,7 +98,12 @@ class ClusterWithScheduler(SpecCluster):
 
     async def _start(self) -> None:
         own = dict(self._cluster_info) if self.status == Status.created and not self._pools else {}
-        await super()._start()
+        try:
+            await super()._start()
+        except RuntimeError as error:
+            if not str(error.__cause__).startswith(_SCHEDULER_FAILED):
+                raise
+            raise RuntimeError(str(error).replace(_SCHEDULER_FAILED, "", 1)) from None  # Dask has copied the cause into its own message
         self._cluster_info |= own  # a scheduler with a pool describes the cluster differently
         if self._gdask_plan and self._gdask_plan.configured.adapt and self._configured_adaptive is None:
             self._configured_adaptive = self.adapt(_ConfiguredAdaptive, **self._gdask_plan.configured.adapt)
@@ -217,9 +226,9 @@ class ClusterWithScheduler(SpecCluster):
         printed = str(self.scheduler.dashboard_link)
         return dashboardlink.with_key(str(super().dashboard_link), printed) if own else printed
 
-    def get_client(self) -> distributed.Client:
+    def get_client(self) -> Client:
         """Return the current client if it is connected to this cluster, or else a new client."""
-        return client_of(self)
+        return cast("Client", client_of(self))
 
     def reload(self, *, dry_run: bool = False, force: bool = False, surge: bool = True) -> Any:
         """Read the configuration files and installed plugins again, and replace what differs, like ``gdask reload``.

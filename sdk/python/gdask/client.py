@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import abc
 import functools
+import inspect
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import dask.config
 import distributed
@@ -18,6 +19,7 @@ from gdask._adapter import joblibbackend, startup
 from gdask._adapter import weight as weights
 from gdask._clusters import dashboardlink, programinfo
 from gdask._code import loadedcode, sendmode  # noqa: F401  # loadedcode must see the program's imports from now on
+from gdask._signatures import like
 from gdask_compat.table import PARTS
 
 if TYPE_CHECKING:
@@ -28,13 +30,6 @@ _PART = "client" if "client" in PARTS else "reconnection"
 
 if _hidden := dask.config.get("admin.traceback.shorten", None):  # Dask removes its own frames from the errors of tasks
     dask.config.update_defaults({"admin": {"traceback": {"shorten": [*_hidden, r"gdask[\\/](client\.py|_adapter|_fast)"]}}})
-
-_Method = TypeVar("_Method", bound=Callable[..., Any])
-
-
-def _like(method: _Method) -> Callable[[Callable[..., Any]], _Method]:
-    """Give an override the signature and documentation of Dask's method, for help() and type checkers."""
-    return cast(Any, functools.wraps(method, assigned=("__doc__",)))  # type: ignore[no-any-return]
 
 
 class _NoAdapter:
@@ -76,6 +71,9 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
     needed. `python -m gdask.environment` lists the files. A module is sent again once the program has
     reloaded it. `send` defaults to `gdask.client.send` in Dask's configuration, or False, which sends nothing.
     """
+
+    if __doc__:  # python -OO removes it
+        __doc__ = inspect.cleandoc(__doc__) + "\n\n" + "".join((inspect.getdoc(distributed.Client) or "").partition("Parameters\n")[1:])
 
     scheduler: Any = None  # the proxy for requests, once the client has an address
     _gdask = cast("Adapter", _NoAdapter())
@@ -234,27 +232,34 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
 
     # Dask's public methods
 
-    @_like(distributed.Client.submit)
-    def submit(self, func: Any, *args: Any, **options: Any) -> Any:
-        return self._gdask.submissions.submit(super().submit, func, *args, **options)
+    if TYPE_CHECKING:
 
-    @_like(distributed.Client.map)
-    def map(self, *args: Any, **options: Any) -> Any:
-        return self._gdask.submissions.map(super().map, *args, **options)
+        @classmethod
+        def current(cls, allow_global: bool = True) -> Client: ...  # see _daskclients.pyi
 
-    @_like(distributed.Client.persist)
+    else:  # through a decorator, Pyright would lose the type of the futures' results
+
+        @like(distributed.Client.submit)
+        def submit(self, func: Any, *args: Any, **options: Any) -> Any:
+            return self._gdask.submissions.submit(super().submit, func, *args, **options)
+
+        @like(distributed.Client.map)
+        def map(self, *args: Any, **options: Any) -> Any:
+            return self._gdask.submissions.map(super().map, *args, **options)
+
+    @like(distributed.Client.persist)
     def persist(self, *args: Any, **options: Any) -> Any:
         return self._gdask.submissions.persist(super().persist, *args, **options)
 
-    @_like(distributed.Client.get)
+    @like(distributed.Client.get)
     def get(self, *args: Any, **options: Any) -> Any:
         return self._gdask.submissions.get(super().get, *args, **options)
 
-    @_like(distributed.Client.run)
+    @like(distributed.Client.run)
     def run(self, *args: Any, **options: Any) -> Any:
         return self._gdask.submissions.run(super().run, *args, **options)
 
-    @_like(distributed.Client.sync)
+    @like(distributed.Client.sync)
     def sync(self, *args: Any, **options: Any) -> Any:
         return self._gdask.submissions.sync(super().sync, *args, **options)
 
@@ -284,12 +289,12 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
         """
         return self.sync(self._gdask.code.get_versions, super().get_versions, check, packages)
 
-    @_like(distributed.Client.ncores)
+    @like(distributed.Client.ncores)
     def ncores(self, workers: Any = None, **kwargs: Any) -> Any:
         joblibbackend.report_errors()  # joblib loads its backend on demand, and calls this before it submits anything
         return self.nthreads(workers, **kwargs)
 
-    @_like(distributed.Client.subscribe_topic)
+    @like(distributed.Client.subscribe_topic)
     def subscribe_topic(self, topic: str, handler: Callable[..., Any]) -> None:
         def unless_repeated(event: tuple[float, Any]) -> Any:
             message = event[1]  # each worker reports an unsupported Dask, usually the one that this process reported

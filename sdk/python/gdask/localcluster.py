@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import inspect
 import warnings
 from typing import Any
@@ -19,6 +18,7 @@ from gdask._clusters.clusterplan import ClusterPlan
 from gdask._clusters.configuration import Configuration
 from gdask._clusters.pythonworker import PythonWorker
 from gdask._code import sendmode
+from gdask._signatures import like
 
 _KNOWN_CLASSES = (  # worker classes whose keyword arguments can be validated
     None, "python", "dask", "Nanny", "Worker", "distributed.Nanny", "distributed.Worker", distributed.Nanny, distributed.Worker)
@@ -46,7 +46,7 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
     admission plugins; by default, gdask's configuration selects them.
     """
 
-    @functools.wraps(distributed.LocalCluster.__init__)  # type: ignore[misc]  # for help(LocalCluster)
+    @like(distributed.LocalCluster.__init__)
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         command.check_platform("gdask.localcluster.LocalCluster")
         given = inspect.signature(distributed.LocalCluster).bind(*arguments, **keywords).arguments
