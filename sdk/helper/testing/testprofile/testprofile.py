@@ -60,10 +60,18 @@ def reset_signals_in_children() -> None:
             signal.signal(number, lambda *_: None)
 
 
+def keep_routes_local() -> None:
+    """Make Dask find its own address by the route to loopback. By default, it looks up the route to a public DNS server."""
+    from distributed.utils import get_ip
+
+    get_ip.__defaults__ = ("127.0.0.1", 80)
+
+
 @pytest.fixture(scope="session", autouse=True)
 def process_profile() -> Iterator[None]:
     """Apply the profile to every process that the tests start."""
     reset_signals_in_children()
+    keep_routes_local()
 
     with pytest.MonkeyPatch.context() as environment:
         for name, value in PROFILE["policies"].items():

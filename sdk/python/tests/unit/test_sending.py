@@ -36,7 +36,7 @@ def test_option(monkeypatch):
 
 
 def test_dask_cluster_cannot_receive_code():
-    with distributed.LocalCluster(n_workers=0, processes=False, dashboard_address=None) as cluster:
+    with distributed.LocalCluster(n_workers=0, processes=False, protocol="tcp", dashboard_address=None) as cluster:
         with pytest.raises(RuntimeError, match="Dask's scheduler"):
             gdask.Client(cluster.scheduler_address, send="code")
         with gdask.Client(cluster, send="code") as client:  # its workers are threads of this process

@@ -24,6 +24,10 @@ import pytest
 
 from upstream import applies, fastpython, gdaskclient, outside, outsideworker, parallel
 
+sys.path.append(str(pathlib.Path(__file__).parents[3] / "helper" / "testing" / "testprofile"))
+from testprofile import keep_routes_local
+
+keep_routes_local()
 distributed.utils_test.Scheduler = outside.Scheduler
 CONNECT = "distributed.comm.timeouts.connect"
 cluster_config = distributed.utils_test.config_for_cluster_tests

@@ -1,6 +1,6 @@
 """Run distributed's test suite against the gdask scheduler and compare with the results table.
 
-    check   run the tests in the table; fail if a previously passing test fails twice
+    check   run the tests in the table; fail if a previously passing test fails
     update  run the tests in the table and record the new results
     select  determine which tests apply and record their results
 
@@ -69,11 +69,11 @@ class Runner:
     workers: str = ""
     package: pathlib.Path | None = None
 
-    def run(self, tests: list[str], processes: int | None = None, files: list[str] = ()) -> dict[str, table.Result]:
+    def run(self, tests: list[str], files: list[str] = ()) -> dict[str, table.Result]:
         """Run the given tests. If there are none, run all applicable tests in files (default: all files)."""
         with tempfile.TemporaryDirectory(prefix="dt", ignore_cleanup_errors=True) as directory:
             root = pathlib.Path(directory)
-            os.environ |= self.environment(root, tests) | {"DASK_TESTS_PROCESSES": str(processes or self.processes)}
+            os.environ |= self.environment(root, tests) | {"DASK_TESTS_PROCESSES": str(self.processes)}
             server = fastpython.Server(root)
             os.environ["DASK_TESTS_PYTHON"] = str(server.python)
             try:
@@ -145,7 +145,7 @@ def select_for_client(o: argparse.Namespace) -> dict[str, table.Result]:
     """Like select(), but for gdask.Client. A test applies if it passes with Dask's client, and creates one."""
     files = tuple(o.tests or CLIENT_FILES)
     tests = [t for t, r in table.read(SCHEDULER_TABLE).items() if r.outcome == "passed" and t.startswith(files)]
-    results = run_twice(runner_of(o), tests, set(tests))
+    results = run_all(runner_of(o), tests)
     return {t: r for t, r in results.items() if r.gdask_client or r.outcome == "failed"}
 
 
@@ -170,16 +170,9 @@ def require_gdask_client(results: dict[str, table.Result]) -> None:
             results[test] = table.Result("failed", "the test created no gdask.Client; see gdaskclient.py")
 
 
-def run_twice(runner: Runner, tests: list[str], expected: set[str]) -> dict[str, table.Result]:
-    """Run the tests, then retry unexpected failures once, serially."""
-    results = runner.run(tests)
-    for test in tests:
-        results.setdefault(test, table.Result("failed", "the test was not run"))
-    if again := [t for t, r in results.items() if r.outcome == "failed" and t in expected]:
-        failures = [f"{test}: {results[test].error}" for test in again]
-        print("Retrying tests that failed unexpectedly:", *failures, sep="\n  ", flush=True)
-        results |= runner.run(again, processes=1)
-    return results
+def run_all(runner: Runner, tests: list[str]) -> dict[str, table.Result]:
+    """Run each test once, and fail those that did not run."""
+    return {test: table.Result("failed", "the test was not run") for test in tests} | runner.run(tests)
 
 
 def main() -> int:
@@ -208,20 +201,22 @@ def main() -> int:
     if not tests:
         parser.error(f"{o.table} has no matching tests; run `make dask-tests-select` to find the applicable ones")
     passed = {t for t in tests if known[t].outcome == "passed"}
-    results = run_twice(runner_of(o), tests, passed)
+    results = run_all(runner_of(o), tests)
     if o.suite == "client":
         require_gdask_client(results)
     if o.action == "update":
-        table.write(o.table, head, release, known | results)
+        table.write(o.table, head, release, known | {t: r for t, r in results.items() if known.get(t, r).outcome != "unstable"})
         return 0
-    return report(results, passed)
+    return report(results, known, passed)
 
 
-def report(results: dict[str, table.Result], passed: set[str]) -> int:
+def report(results: dict[str, table.Result], known: dict[str, table.Result], passed: set[str]) -> int:
     """Print the differences from the results table and return the exit code."""
     print(table.summary(results))
     for test in sorted(results):
-        if results[test].outcome == "passed" and test not in passed:
+        if known.get(test, results[test]).outcome == "unstable":
+            print(f"recorded as unstable, and {results[test].outcome} in this run: {test}")
+        elif results[test].outcome == "passed" and test not in passed:
             print(f"newly passing (run `make dask-tests-table` to record it): {test}")
     worse = sorted(test for test in passed if results[test].outcome != "passed")
     for test in worse:

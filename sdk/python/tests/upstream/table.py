@@ -1,7 +1,7 @@
 """The results tables, `results*.txt`, with one line for each applicable upstream test.
 
 The line for a failed test includes the error and a hand-written cause. Both are kept for as long as
-the test fails.
+the test fails. A test that fails only in some runs, for a cause outside gdask, is changed to "unstable" by hand.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ HEAD_OF_CLIENT = """\
 
 @dataclasses.dataclass
 class Result:
-    outcome: str = "passed"  # or "failed", "skipped", "unknown" (not run yet)
+    outcome: str = "passed"  # or "failed", "skipped", "unstable", "unknown" (not run yet)
     error: str = ""
     cause: str = ""
     scheduler: bool = False  # whether the test started a scheduler
@@ -90,7 +90,7 @@ def write(file: pathlib.Path, head: str, release: str, results: dict[str, Result
             lines.append(f"{result.outcome} {test}")
         else:
             cause = before.get(test, Result()).cause
-            lines.append(" | ".join(["failed " + test, result.error, cause]).rstrip(" |"))
+            lines.append(" | ".join([f"{'unstable' if result.outcome == 'unstable' else 'failed'} {test}", result.error, cause]).rstrip(" |"))
     head += f"#\n# distributed {release}: {summary(results)}\n"
     for name, (passed, count, unknown) in sorted(by_file(results).items()):
         head += f"# {passed:4} of {count:4}  {name}" + (f" ({unknown} not run)" if unknown else "") + "\n"
