@@ -9,6 +9,15 @@ wheel: ## build Python wheels into dist/, for Linux and Windows, or for PLATFORM
 	    python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(WHEELS) ./sdk/python; done
 	@ls -l $(WHEELS)/*.whl
 
+# dist empties the directory, so it runs first.
+release: ## build and check what a tag publishes: archives, wheels and their checksums in dist/
+	@git describe --tags --exact-match >/dev/null 2>&1 && test -z "$$(git status --porcelain)" || \
+	  { echo "make release needs a tagged commit without changes; commit them, and run git tag vX.Y.Z"; exit 1; }
+	$(MAKE) dist
+	$(MAKE) wheel WHEELS=dist PLATFORMS='$(or $(PLATFORMS),linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64)'
+	cd dist && sha256sum -- *.whl >>SHA256SUMS
+	.tools/release-install.sh '$(VERSION)'
+
 cross: ## check that the code compiles for macOS (with tests) and Windows (without)
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet $(PKGS)
 	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build $(PKGS)
@@ -31,4 +40,4 @@ portable-test: portable venv ## test clusters of that build, then run make test 
 release-check: ## run what a release must pass in addition: other Python, Dask and Go versions, and other platforms
 	@$(MAKE) --no-print-directory --file .ci/steps.mk release-check
 
-.PHONY: dist wheel cross portable portable-test release-check
+.PHONY: dist wheel release cross portable portable-test release-check
