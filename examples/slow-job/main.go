@@ -69,6 +69,7 @@ func run(ctx context.Context) error {
 	days := flag.Int("days", 600, "number of days to process, with three tasks per day")
 	snapshots := flag.Int("snapshots", 48, "number of 16 MiB results to create")
 	training := flag.Duration("training", 20*time.Second, "duration of the final task")
+	failures := flag.Bool("failures", true, "include the tasks that fail and the process that crashes")
 	flag.Parse()
 
 	client, err := gdask.NewClient(ctx)
@@ -77,16 +78,21 @@ func run(ctx context.Context) error {
 	}
 	defer client.Close()
 
-	crashed := crash.Submit(client)
-	_, err = crashed.Result(ctx)
-	fmt.Println("crash:", strings.SplitN(fmt.Sprint(err), "\n", 2)[0])
+	var kept []gdask.AnyFuture
+	if *failures {
+		crashed := crash.Submit(client)
+		_, err = crashed.Result(ctx)
+		fmt.Println("crash:", strings.SplitN(fmt.Sprint(err), "\n", 2)[0])
+		kept = append(kept, crashed)
+	}
 
-	kept := []gdask.AnyFuture{crashed}
 	var all []*gdask.Future[int]
 	for day := range *days {
 		f := features.Submit(client, load.Submit(client, day))
 		all = append(all, f)
-		kept = append(kept, validate.With(gdask.Options{Retries: 1}).Submit(client, f))
+		if *failures {
+			kept = append(kept, validate.With(gdask.Options{Retries: 1}).Submit(client, f))
+		}
 		if day%max(*days / *snapshots, 1) == 0 {
 			kept = append(kept, snapshot.Submit(client, f))
 		}

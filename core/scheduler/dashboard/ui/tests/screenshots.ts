@@ -9,12 +9,13 @@ const folder = process.argv[2] ?? ".";
 const machine = new Machine();
 const browser = await launch();
 try {
-  const { address, root } = await machine.startCluster([...fourWorkers, "--memory-limit=256MiB"]);
+  const { address, root } = await machine.startCluster([...fourWorkers, "--memory-limit=1GiB"]);
   await eventually(async () => assert.equal((await getJSON<Cluster>(`${root}json/status.json`)).threads, 8));
-  machine.startJob(address, ["-training=60s"]);
+  machine.startJob(address, ["-training=60s", "-failures=false"]);
   const page = await (await Visitor.of(browser)).open(`${root}status`);
   // By then the job is in full swing, and the task stream is full.
-  await eventually(async () => assert.ok((await getJSON<Cluster>(`${root}json/status.json`)).finished > 1300));
+  await eventually(async () => assert.ok((await getJSON<Cluster>(`${root}json/status.json`)).finished > 900));
+  await page.locator('[data-code="slow-worker"]').waitFor({ state: "attached" });
   await page.screenshot({ path: join(folder, "status.png") });
   await page.locator('[data-code="few-tasks"]').waitFor({ state: "attached" });
   await visit(page, `${root}graph`);
