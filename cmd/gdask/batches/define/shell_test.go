@@ -116,6 +116,11 @@ func TestShell_KeepsOutputOfPOSIXScripts(t *testing.T) {
 		"cat <<E\n'{}' $0\n", "echo a # \\\nfor i in {}; do echo $i $0; done", `echo $0 >&"${fd:-1}"`,
 		`echo $(($(echo 1,2 | cut -d, -f1) + 1)) $0`, `trap 'echo ERR in $0' EXIT`, `printf '1%%(%s)' $0`,
 	} {
+		// In Bash 3.2, which macOS has, the trap of preferBash cannot see which command failed.
+		if strings.Contains(script, "./missing") && exec.CommandContext(t.Context(), "bash", "-c", "((BASH_VERSINFO < 4))").Run() == nil {
+			continue
+		}
+
 		d, err := define("", "--shell --array 3", script)
 		if err != nil {
 			t.Fatal(err)
