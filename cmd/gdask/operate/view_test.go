@@ -223,7 +223,7 @@ func TestTargets(t *testing.T) {
 
 	for args, want := range map[string]string{
 		"":       "specify a value such as 10",
-		"gpu":    "such as gpu=10",
+		"two":    "use digits, as in `gdask scale 10`; if it is a pool, write two=N",
 		"gpu=x":  `invalid number of workers "gpu=x"`,
 		"cpu=-1": "invalid number of workers",
 		"-3":     `invalid number of workers "-3"`,

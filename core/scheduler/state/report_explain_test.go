@@ -356,6 +356,19 @@ func TestExplain_SuggestsSimilarKey(t *testing.T) {
 	}
 }
 
+func TestExplain_SuggestsPrefixOfCurrentTasks(t *testing.T) {
+	s := newScript(t)
+	s.submit("parse-0123abcd", "parse-0123abcd")
+	if got := s.m.Explain(wire.StrKey("prase")); len(got) != 1 || !strings.HasSuffix(got[0], `; did you mean "parse"?`) {
+		t.Error(got)
+	}
+
+	s.release("parse-0123abcd")
+	if got := s.m.Explain(wire.StrKey("prase")); len(got) != 1 || strings.Contains(got[0], "did you mean") {
+		t.Error(got)
+	}
+}
+
 // Users know their function names but usually not their task keys.
 func TestExplain_ByFunction(t *testing.T) {
 	s := newScript(t)

@@ -46,6 +46,16 @@ func TestModuleVersion_OnlyIfItDeterminesSource(t *testing.T) {
 	}
 }
 
+func TestRelease_IsTheTag(t *testing.T) {
+	for version, want := range map[string]string{
+		"v1.2.0": "1.2.0", "v1.2.0-rc.1": "1.2.0-rc.1", "v1.2.0+dirty": Untagged, "v1.2.1-0.20261224112834-03d529e31e82": Untagged,
+	} {
+		if got := releaseOf(&debug.BuildInfo{Main: debug.Module{Path: Module, Version: version}}); got != want {
+			t.Errorf("%s: got %q, want %q", version, got, want)
+		}
+	}
+}
+
 func TestSelf_IdentifiesExecutable(t *testing.T) {
 	if id := Self(); !strings.HasPrefix(string(id), executablePrefix) {
 		t.Errorf("the build is %q", id)

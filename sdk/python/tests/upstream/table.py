@@ -90,7 +90,8 @@ def write(file: pathlib.Path, head: str, release: str, results: dict[str, Result
             lines.append(f"{result.outcome} {test}")
         else:
             cause = before.get(test, Result()).cause
-            lines.append(" | ".join([f"{'unstable' if result.outcome == 'unstable' else 'failed'} {test}", result.error, cause]).rstrip(" |"))
+            outcome = "unstable" if result.outcome == "unstable" else "failed"
+            lines.append(" | ".join([f"{outcome} {test}", result.error, cause]).rstrip(" |"))
     head += f"#\n# distributed {release}: {summary(results)}\n"
     for name, (passed, count, unknown) in sorted(by_file(results).items()):
         head += f"# {passed:4} of {count:4}  {name}" + (f" ({unknown} not run)" if unknown else "") + "\n"

@@ -1,0 +1,64 @@
+"""Tests for a client that is given the address of something other than a scheduler."""
+
+from __future__ import annotations
+
+import socket
+import threading
+import urllib.parse
+
+import distributed
+import pytest
+
+from conftest import WAIT
+from gdask import Client, LocalCluster
+from gdask._adapter import registration
+
+HINT = '\n  use the address that the scheduler prints as "Scheduler at"$'
+
+
+@pytest.fixture
+def listener():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(WAIT)
+        yield server
+
+
+def address_of(server):
+    return f"127.0.0.1:{server.getsockname()[1]}"
+
+
+def test_dashboard():
+    with LocalCluster(n_workers=0, dashboard_address="127.0.0.1:0") as cluster:
+        with pytest.raises(OSError, match="is an HTTP server, such as the dashboard" + HINT):
+            Client(urllib.parse.urlparse(cluster.dashboard_link).netloc)
+
+        with Client(cluster.scheduler_address) as client:
+            assert client.nthreads() == {}
+
+
+def test_worker():
+    with distributed.LocalCluster(n_workers=1, processes=False, protocol="tcp", dashboard_address=None, host="127.0.0.1") as cluster:
+        with pytest.raises(OSError, match="is a worker, not a scheduler" + HINT):
+            Client(cluster.workers[0].address)
+
+
+def test_server_that_speaks_first(listener):
+    connections = []
+
+    def greet():
+        connections.append(listener.accept()[0])
+        connections[0].sendall(b"SSH-2.0-Test\r\n")
+
+    greeter = threading.Thread(target=greet)
+    greeter.start()
+    with pytest.raises(OSError, match="is not a scheduler or worker: it answered with b'SSH-2.0-'" + HINT):
+        Client(address_of(listener))
+
+    greeter.join()
+    connections[0].close()
+
+
+def test_silent_server(listener, monkeypatch):
+    monkeypatch.setattr(registration, "_HANDSHAKE_TIMEOUT", 0.5)
+    with pytest.raises(OSError, match=r"did not answer like a scheduler within 2\.5 s" + HINT):
+        Client(address_of(listener), timeout=2)
