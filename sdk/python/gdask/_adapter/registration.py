@@ -24,6 +24,10 @@ _ADDRESS_HINT = '\n  use the address that the scheduler prints as "Scheduler at"
 _current: contextvars.ContextVar[Registration | None] = contextvars.ContextVar("gdask_registration", default=None)
 
 
+def _not_a_scheduler(address: str) -> ConnectionError:
+    return ConnectionError(f"{address} is a worker or its nanny, not a scheduler{_ADDRESS_HINT}")
+
+
 class Registration:
     """Takes part in the first exchange on each of a client's streams."""
 
@@ -46,6 +50,10 @@ class Registration:
         token = _current.set(self)
         try:
             await dask_connect()
+        except TypeError as error:
+            if not str(error).startswith(("Worker.identity()", "Server.identity()")):  # Dask's workers and nannies take no n_workers
+                raise
+            raise _not_a_scheduler(self._client.scheduler.address) from None
         finally:
             _current.reset(token)
         return self._capabilities
@@ -65,9 +73,9 @@ class Registration:
     async def write(self, comm: Any, message: Message, *args: Any, **options: Any) -> Any:
         """Write the first message, with gdask's fields."""
         del comm.write
-        if (role := self._client._scheduler_identity.get("type")) in ("Worker", "Nanny"):
+        if self._client._scheduler_identity.get("type") in ("Worker", "Nanny"):
             comm.abort()
-            raise ConnectionError(f"{comm.peer_address} is a {role.lower()}, not a scheduler{_ADDRESS_HINT}")
+            raise _not_a_scheduler(comm.peer_address)
 
         if "gdask" in comm.remote_info:
             message = {**message, "gdask_process": describe_program(self._client.id)}

@@ -82,7 +82,7 @@ def test_relayed_with_token(env, tmp_path):
 
     with pytest.raises(ValueError, match='Dask.s workers cannot use protocol .quic.*worker_class="python"'):
         gdask.LocalCluster(protocol="quic", worker_class="dask")
-    with pytest.raises(ValueError, match="unknown address scheme 'quick'.*did you mean .quic.*gdask plugin install"):
+    with pytest.raises(ValueError, match="(?s)unknown address scheme 'quick'.*did you mean .quic.*gdask plugin install"):
         gdask.Client("quick://127.0.0.1:1")
 """)
 

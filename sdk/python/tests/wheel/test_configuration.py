@@ -130,7 +130,7 @@ def test_security_keyword_overrides_file(file):
 @CLASSES
 def test_missing_class_starts_nothing(cls, file, monkeypatch):
     monkeypatch.setattr(gdask.Scheduler, "start", lambda _: pytest.fail("the scheduler has started"))
-    with pytest.raises(RuntimeError, match=r'no worker plugin "nope".*plugin install'):
+    with pytest.raises(RuntimeError, match=r'^no worker plugin "nope"\n(  .*\n)*  .*plugin install'):
         cls(config=file("worker-class: nope"))
 
 

@@ -6,7 +6,6 @@ import socket
 import threading
 import urllib.parse
 
-import distributed
 import pytest
 
 from conftest import WAIT
@@ -36,10 +35,13 @@ def test_dashboard():
             assert client.nthreads() == {}
 
 
-def test_worker():
-    with distributed.LocalCluster(n_workers=1, processes=False, protocol="tcp", dashboard_address=None, host="127.0.0.1") as cluster:
-        with pytest.raises(OSError, match="is a worker, not a scheduler" + HINT):
-            Client(cluster.workers[0].address)
+@pytest.mark.parametrize("worker_class", ["python", "dask"])
+def test_worker_and_nanny(worker_class):
+    with LocalCluster(n_workers=1, worker_class=worker_class, dashboard_address=None) as cluster, Client(cluster) as client:
+        ((address, worker),) = client.scheduler_info(-1)["workers"].items()
+        for wrong in filter(None, [address, worker["nanny"]]):
+            with pytest.raises(OSError, match="is a worker or its nanny, not a scheduler" + HINT):
+                Client(wrong)
 
 
 def test_server_that_speaks_first(listener):
