@@ -16,7 +16,7 @@ func (m errorCase) check(t *testing.T) {
 	r := command(t, environ(t), "config", "check", file)
 	r.want(t, exitFailed)
 
-	r.err = checked.ReplaceAllString(places.ReplaceAllString(r.err, ""), "but FILE has no checksum")
+	r.err = checked.ReplaceAllString(places.ReplaceAllString(unfolded(r.err), ""), "but FILE has no checksum")
 	if got := strings.TrimSuffix(strings.ReplaceAll(strings.TrimPrefix(r.err, "Error: "), file, "cluster.yaml"), "\n"); got != m.waitForOutput {
 		t.Errorf("%s\ngot  %s\nwant %s", m.file, got, m.waitForOutput)
 	}

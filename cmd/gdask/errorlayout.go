@@ -17,7 +17,18 @@ const maxCause = 100
 var packageNames = []string{"client", "comm", "nanny", "wire", "worker"}
 
 // ownNames matches what the command's errors would say about itself, or about the one cluster that it starts.
-var ownNames = lazyregexp.New(`^(gdask: )?(cluster \S+ failed to start: )?`)
+var ownNames = lazyregexp.New(`^(?:gdask: )?((.*:\d+: )?cluster \S+ failed to start: )?`)
+
+// layOutOwnError lays out the error that ends a command. Released Python packages, which run the hidden commands,
+// choose an exception's type by the cluster's part.
+func layOutOwnError(message string, isHidden bool) string {
+	found := ownNames().FindStringSubmatch(message)
+	rest, cluster, fileAndLine := message[len(found[0]):], found[1], found[2]
+	if isHidden {
+		return cluster + layOutErrors(rest)
+	}
+	return layOutErrors(fileAndLine + rest)
+}
 
 // layOutErrors gives each error in text a line for its cause, followed by indented hints.
 // Lines that are already indented, such as a process's output, stay as they are.
@@ -43,7 +54,11 @@ func layOutErrors(text string) string {
 	return strings.Join(append(lines, context...), "\n")
 }
 
-// shortenCause keeps a chain's first step, which says what failed, and as many of the last as fit, which say why.
+// endsInLineNumber matches a step that says where something failed, and leaves what failed to the next one.
+var endsInLineNumber = lazyregexp.New(`^[^:]+:\d+$`)
+
+// shortenCause keeps the start of a chain, which says what failed, and as many of the last steps as fit, which say why.
+// It keeps at least two of those, since a cause such as "permission denied" has no subject.
 // context is a line with the steps between them, if there are any.
 func shortenCause(chain string) (cause string, context []string) {
 	steps := splitOutsideQuotes(chain, ": ")
@@ -51,15 +66,20 @@ func shortenCause(chain string) (cause string, context []string) {
 	steps = slices.DeleteFunc(steps[:len(steps)-1], func(step string) bool { return slices.Contains(packageNames, step) })
 	steps = append(steps, last)
 
-	kept := 1
-	for kept < len(steps)-1 && len(strings.Join(steps[kept:], ": ")) > maxCause {
-		kept++
+	from := 1
+	if len(steps) > 1 && endsInLineNumber().MatchString(steps[0]) {
+		from = 2
 	}
 
-	if kept > 1 {
-		context = []string{"  context: " + strings.Join(steps[1:kept], ": ")}
+	to := from
+	for to < len(steps)-2 && len(strings.Join(steps[to:], ": ")) > maxCause {
+		to++
 	}
-	return strings.Join(slices.Delete(steps, 1, kept), ": "), context
+
+	if to > from {
+		context = []string{"  context: " + strings.Join(steps[from:to], ": ")}
+	}
+	return strings.Join(slices.Delete(steps, from, to), ": "), context
 }
 
 // splitOutsideQuotes is like strings.Split, but keeps quoted and bracketed text whole, since it is a value or a command.

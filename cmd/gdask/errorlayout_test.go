@@ -10,24 +10,38 @@ import (
 func TestLayOutErrors_CauseThenHints(t *testing.T) {
 	long := strings.Repeat("x", maxCause)
 	for text, want := range map[string]string{
-		"a: b":                              "a: b",
-		"a; b; c":                           "a\n  b\n  c",
-		"a, did you mean b? Known: b; c":    "a, did you mean b?\n  Known: b\n  c",
-		"a; b\nc; d":                        "a\n  b\nc\n  d",
-		"a; output:\n  b; c: wire: d":       "a\n  output:\n  b; c: wire: d",
-		"wire: a: comm: b: worker":          "a: b: worker",
-		`"a; \"; b" 'c; d' (e; [f]; g); h`:  `"a; \"; b" 'c; d' (e; [f]; g)` + "\n  h",
-		"a; run `b; c`; d":                  "a\n  run `b; c`\n  d",
-		`the worker's "(" is; a`:            `the worker's "(" is` + "\n  a",
-		long + ": a: b":                     long + ": a: b",
-		"a: " + long + "x":                  "a: " + long + "x",
-		"a: b: " + long + ": c: d; e":       "a: c: d\n  e\n  context: b: " + long,
-		"a: b: " + long + ":\n  output\nc":  "a: " + long + ":\n  output\n  context: b\nc",
-		"a: b: " + long[3:] + "; c":         "a: b: " + long[3:] + "\n  c",
-		"a: b: " + long[2:] + "; c: d: e: ": "a: " + long[2:] + "\n  c: d: e: \n  context: b",
+		"a: b":                                "a: b",
+		"a; b; c":                             "a\n  b\n  c",
+		"a, did you mean b? Known: b; c":      "a, did you mean b?\n  Known: b\n  c",
+		"a; b\nc; d":                          "a\n  b\nc\n  d",
+		"a; output:\n  b; c: wire: d":         "a\n  output:\n  b; c: wire: d",
+		"wire: a: comm: b: worker":            "a: b: worker",
+		`"a; \"; b" 'c; d' (e; [f]; g); h`:    `"a; \"; b" 'c; d' (e; [f]; g)` + "\n  h",
+		"a; run `b; c`; d":                    "a\n  run `b; c`\n  d",
+		`the worker's "(" is; a`:              `the worker's "(" is` + "\n  a",
+		long + ": a: b: c":                    long + ": a: b: c",
+		"a: " + long + ": b":                  "a: " + long + ": b",
+		"a: b: " + long + ": c: d; e":         "a: c: d\n  e\n  context: b: " + long,
+		"a: b: c: " + long + ":\n  output\nd": "a: c: " + long + ":\n  output\n  context: b\nd",
+		"a: b: c: " + long[6:]:                "a: b: c: " + long[6:],
+		"a: b: c: " + long[5:]:                "a: c: " + long[5:] + "\n  context: b",
+		"file:3: a: b: c: " + long:            "file:3: a: c: " + long + "\n  context: b",
+		"file:3":                              "file:3",
 	} {
 		if got := layOutErrors(text); got != want {
 			t.Errorf("%q:\ngot  %q\nwant %q", text, got, want)
+		}
+	}
+}
+
+func TestLayOutOwnError_NamesClusterOnlyForPython(t *testing.T) {
+	for message, want := range map[string][2]string{
+		"gdask: a; b":                             {"a\n  b", "a\n  b"},
+		"cluster x failed to start: a":            {"a", "cluster x failed to start: a"},
+		"my file:3: cluster x failed to start: a": {"my file:3: a", "my file:3: cluster x failed to start: a"},
+	} {
+		if got := [2]string{layOutOwnError(message, false), layOutOwnError(message, true)}; got != want {
+			t.Errorf("%q: got %q, want %q", message, got, want)
 		}
 	}
 }

@@ -73,13 +73,7 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 		err = a.settings.Explain(err)
 	}
 
-	message := redactArguments(textutil.EscapeError(err), args)
-	names := ownNames().FindStringSubmatch(message)
-	message = layOutErrors(message[len(names[0]):])
-	if cmd.Hidden { // released Python packages choose the exception's type by the cluster's part
-		message = names[2] + message
-	}
-
+	message := layOutOwnError(redactArguments(textutil.EscapeError(err), args), cmd.Hidden)
 	_, _ = fmt.Fprintf(stderr, "Error: %s\n", message)
 	if code == exitUsage {
 		_, _ = fmt.Fprintf(stderr, "  run '%s --help' for usage.\n", cmd.CommandPath())

@@ -164,7 +164,7 @@ func TestStartup_MissingClassFailsOnce(t *testing.T) {
 	for _, args := range [][]string{{""}, {"run", "--", "true"}, {"submit", "background", "--", "true"}} {
 		r := p.start(args[0], args[1:]...).result(t)
 		r.want(t, exitFailed, `no worker plugin "demo"`, "plugin install SOURCE", "--plugin-dir")
-		if lines := strings.Count(r.out+r.err, "\n"); lines != 1 {
+		if lines := strings.Count(r.out+unfolded(r.err), "\n"); lines != 1 {
 			t.Errorf("gdask %s printed %d lines, want only the error:\n%s%s", args[0], lines, r.out, r.err)
 		}
 	}

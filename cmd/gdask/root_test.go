@@ -13,7 +13,8 @@ func TestRoot_SuggestsForTypos(t *testing.T) {
 		waitForOutput string
 	}{
 		{[]string{"shceduler"}, `unknown command "shceduler" for gdask; did you mean "scheduler"?`},
-		{[]string{"zebra"}, "available commands: "},
+		{[]string{"zebra"}, `unknown command "zebra" for gdask; run 'gdask --help'`},
+		{[]string{"plugin", "zebra"}, "available commands: "},
 		{[]string{"plugin", "lst"}, `did you mean "list"?`},
 		{[]string{"scheduler", "--prot", "tcp"}, `unknown flag --prot; did you mean "--port"?`},
 		{[]string{"--n-wrokers=2"}, `unknown flag --n-wrokers; did you mean "--n-workers"?`},

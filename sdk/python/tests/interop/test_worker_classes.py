@@ -170,11 +170,9 @@ plugins:
 """
     report = command(env, "config", "check", *configure(tmp_path, config)).stderr
     for line in [
-        "cluster.yaml:1: no module named 'missing'",
-        f"worker-class: worker class missing.Class cannot be loaded by {env['GDASK_PYTHON']}",
+        f"cluster.yaml:1: worker-class: worker class missing.Class cannot be loaded by {env['GDASK_PYTHON']}",
         "cluster.yaml:7: plugins.worker.tagged.config.slot: unknown field, did you mean 'slots'?",
-        "cluster.yaml:9: ",
-        "plugins.worker.dask.config.class: acme.Absent cannot be loaded",
+        "cluster.yaml:9: plugins.worker.dask.config.class: acme.Absent cannot be loaded",
         'no worker plugin "taged", did you mean "tagged"?',
     ]:
         assert line in report, report
