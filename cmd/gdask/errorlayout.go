@@ -11,10 +11,13 @@ import (
 // It works on their text, because many come from other processes.
 
 // maxCause is the room, in bytes, for the steps that follow what failed on an error's first line.
-const maxCause = 100
+const maxCause = 130
 
 // packageNames are the steps that tell a Go programmer where an error comes from, and a user nothing.
 var packageNames = []string{"client", "comm", "nanny", "wire", "worker"}
+
+// goTimeouts words the errors of Go's contexts for a user.
+var goTimeouts = strings.NewReplacer(" (context deadline exceeded)", "", "context deadline exceeded", "timed out")
 
 // ownNames matches what the command's errors would say about itself, or about the one cluster that it starts.
 var ownNames = lazyregexp.New(`^(?:gdask: )?((.*:\d+: )?cluster \S+ failed to start: )?`)
@@ -22,8 +25,10 @@ var ownNames = lazyregexp.New(`^(?:gdask: )?((.*:\d+: )?cluster \S+ failed to st
 // layOutOwnError lays out the error that ends a command. Released Python packages, which run the hidden commands,
 // choose an exception's type by the cluster's part.
 func layOutOwnError(message string, isHidden bool) string {
+	message = goTimeouts.Replace(message)
 	found := ownNames().FindStringSubmatch(message)
-	rest, cluster, fileAndLine := message[len(found[0]):], found[1], found[2]
+	cluster, fileAndLine := found[1], found[2]
+	rest := message[len(found[0]):]
 	if isHidden {
 		return cluster + layOutErrors(rest)
 	}
@@ -61,10 +66,14 @@ var endsInLineNumber = lazyregexp.New(`^[^:]+:\d+$`)
 // It keeps at least two of those, since a cause such as "permission denied" has no subject.
 // context is a line with the steps between them, if there are any.
 func shortenCause(chain string) (cause string, context []string) {
-	steps := splitOutsideQuotes(chain, ": ")
-	last := steps[len(steps)-1]
-	steps = slices.DeleteFunc(steps[:len(steps)-1], func(step string) bool { return slices.Contains(packageNames, step) })
-	steps = append(steps, last)
+	var steps []string
+	all := splitOutsideQuotes(chain, ": ")
+	for i, step := range all {
+		isRedundant := slices.Contains(packageNames, step) || (len(steps) > 0 && repeatsSubject(step, all[i+1:]))
+		if !isRedundant || i == len(all)-1 {
+			steps = append(steps, step)
+		}
+	}
 
 	from := 1
 	if len(steps) > 1 && endsInLineNumber().MatchString(steps[0]) {
@@ -80,6 +89,22 @@ func shortenCause(chain string) (cause string, context []string) {
 		context = []string{"  context: " + strings.Join(steps[from:to], ": ")}
 	}
 	return strings.Join(slices.Delete(steps, from, to), ": "), context
+}
+
+// repeatsSubject reports whether a step, such as `listen on "tcp://node:80"`, only names something that a later one names too.
+func repeatsSubject(step string, later []string) bool {
+	subject := func(word string) string {
+		if _, address, ok := strings.Cut(word, "://"); ok {
+			word = address
+		}
+		return strings.Trim(word, `"`)
+	}
+
+	words := strings.Fields(step)
+	return (len(words) == 2 || len(words) == 3) && slices.ContainsFunc(later, func(other string) bool {
+		others := strings.Fields(other)
+		return len(others) > 1 && subject(others[len(others)-1]) == subject(words[len(words)-1])
+	})
 }
 
 // splitOutsideQuotes is like strings.Split, but keeps quoted and bracketed text whole, since it is a value or a command.

@@ -10,23 +10,27 @@ import (
 func TestLayOutErrors_CauseThenHints(t *testing.T) {
 	long := strings.Repeat("x", maxCause)
 	for text, want := range map[string]string{
-		"a: b":                                "a: b",
-		"a; b; c":                             "a\n  b\n  c",
-		"a, did you mean b? Known: b; c":      "a, did you mean b?\n  Known: b\n  c",
-		"a; b\nc; d":                          "a\n  b\nc\n  d",
-		"a; output:\n  b; c: wire: d":         "a\n  output:\n  b; c: wire: d",
-		"wire: a: comm: b: worker":            "a: b: worker",
-		`"a; \"; b" 'c; d' (e; [f]; g); h`:    `"a; \"; b" 'c; d' (e; [f]; g)` + "\n  h",
-		"a; run `b; c`; d":                    "a\n  run `b; c`\n  d",
-		`the worker's "(" is; a`:              `the worker's "(" is` + "\n  a",
-		long + ": a: b: c":                    long + ": a: b: c",
-		"a: " + long + ": b":                  "a: " + long + ": b",
-		"a: b: " + long + ": c: d; e":         "a: c: d\n  e\n  context: b: " + long,
-		"a: b: c: " + long + ":\n  output\nd": "a: c: " + long + ":\n  output\n  context: b\nd",
-		"a: b: c: " + long[6:]:                "a: b: c: " + long[6:],
-		"a: b: c: " + long[5:]:                "a: c: " + long[5:] + "\n  context: b",
-		"file:3: a: b: c: " + long:            "file:3: a: c: " + long + "\n  context: b",
-		"file:3":                              "file:3",
+		"a: b":                             "a: b",
+		"a; b; c":                          "a\n  b\n  c",
+		"a, did you mean b? Known: b; c":   "a, did you mean b?\n  Known: b\n  c",
+		"a; b\nc; d":                       "a\n  b\nc\n  d",
+		"a; output:\n  b; c: wire: d":      "a\n  output:\n  b; c: wire: d",
+		"wire: a: comm: b: worker":         "a: b: worker",
+		`"a; \"; b" 'c; d' (e; [f]; g); h`: `"a; \"; b" 'c; d' (e; [f]; g)` + "\n  h",
+		"a; run `b; c`; d":                 "a\n  run `b; c`\n  d",
+		`the worker's "(" is; a`:           `the worker's "(" is` + "\n  a",
+		`a: class X: start plugin "X": worker class X: b`: "a: worker class X: b",
+		`a: listen on "tcp://h:1": cannot use "h:1": b`:   `a: cannot use "h:1": b`,
+		"open X: failed to read X: b: c X d":              "open X: failed to read X: b: c X d",
+		"a: there is no X: open X":                        "a: there is no X: open X",
+		long + ": a: b: c":                                long + ": a: b: c",
+		"a: " + long + ": b":                              "a: " + long + ": b",
+		"a: b: " + long + ": c: d; e":                     "a: c: d\n  e\n  context: b: " + long,
+		"a: b: c: " + long + ":\n  output\nd":             "a: c: " + long + ":\n  output\n  context: b\nd",
+		"a: b: c: " + long[6:]:                            "a: b: c: " + long[6:],
+		"a: b: c: " + long[5:]:                            "a: c: " + long[5:] + "\n  context: b",
+		"file:3: a: b: c: " + long:                        "file:3: a: c: " + long + "\n  context: b",
+		"file:3":                                          "file:3",
 	} {
 		if got := layOutErrors(text); got != want {
 			t.Errorf("%q:\ngot  %q\nwant %q", text, got, want)
@@ -36,6 +40,7 @@ func TestLayOutErrors_CauseThenHints(t *testing.T) {
 
 func TestLayOutOwnError_NamesClusterOnlyForPython(t *testing.T) {
 	for message, want := range map[string][2]string{
+		"a: context deadline exceeded (context deadline exceeded)": {"a: timed out", "a: timed out"},
 		"gdask: a; b":                             {"a\n  b", "a\n  b"},
 		"cluster x failed to start: a":            {"a", "cluster x failed to start: a"},
 		"my file:3: cluster x failed to start: a": {"my file:3: a", "my file:3: cluster x failed to start: a"},

@@ -36,8 +36,8 @@ func (t *tlsTransport) WithTLS(certificates *security.TLS) Transport {
 func (t *tlsTransport) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if t.certificates == nil {
 		return nil, &FatalError{field.Errorf("comm: cannot connect to %s: TLS requires certificates, which are found "+
-			"automatically only for your own clusters on this machine, and none is running at this address; start the "+
-			"cluster, or set %s and %s",
+			"automatically only for your own clusters on this machine, and none with TLS is running at this address; use "+
+			"tcp:// for a cluster without TLS, start the cluster, or set %s and %s",
 			Join("tls", address), field.Name("Security.CAFile"), field.Name("Security.Client.Cert"))}
 	}
 

@@ -151,7 +151,7 @@ func TestTLS_RejectionAdvice(t *testing.T) {
 			client: with(ours, func(o *security.Options) { o.Client = security.Certificate{} }),
 			want:   "set Security.Client.Cert",
 		},
-		{name: "no certificates", server: ours, want: "none is running at this address"},
+		{name: "no certificates", server: ours, want: "none with TLS is running at this address"},
 		{
 			name:   "no authority",
 			server: ours,

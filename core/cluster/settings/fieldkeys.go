@@ -74,6 +74,10 @@ func (s *Settings) keyOf(n field.Name) string {
 
 	switch name { // options derived from several keys
 	case "Scheduler.Listen":
+		isTCP := strings.TrimSuffix(s.Options.Protocol, "://") == "tcp" // which Python's clusters always set
+		if isTCP && !s.Options.Security.RequireEncryption {             // nothing else can be wrong with that protocol
+			return s.firstSetKey("cluster.scheduler-port", "cluster.host")
+		}
 		return s.firstSetKey("protocol", "cluster.host", "cluster.scheduler-port",
 			"distributed.comm.default-scheme", "distributed.comm.require-encryption")
 	case "Host":

@@ -74,7 +74,9 @@ def _check(given: dict[str, Any]) -> None:
         given.setdefault("dashboard_address", port)
 
     for name in ("n_workers", "threads_per_worker"):
-        if (number := given.get(name)) is not None and number < 0:
+        if isinstance(number := given.get(name), str):
+            raise TypeError(f"{name} must be an integer, got {number!r}")
+        if number is not None and number < 0:
             raise ValueError(f"{name} must be at least 0, got {number}")
     if given.get("threads_per_worker") == 0:  # Dask's workers read it as one thread per core
         given["threads_per_worker"] = CPU_COUNT if given.get("n_workers") else None

@@ -42,6 +42,8 @@ def _with_plugins(original: Callable[[str], Any]) -> Any:
         try:
             backend: Any = Backend(Plugin(scheme))
         except (OSError, ValueError, RuntimeError) as error:
+            if scheme in ("http", "https"):
+                raise ValueError(f"{scheme}:// is for web pages, such as the dashboard{connections.ADDRESS_HINT}") from None
             raise ValueError(f"{unknown}: {error}") from None
         return registry.backends.setdefault(scheme, backend)
 

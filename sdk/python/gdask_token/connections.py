@@ -21,6 +21,7 @@ _READ_ONLY = (
     "registering a client or worker at {} is not allowed: the token is read-only; use it with `gdask status` or the dashboard, "
     "or use the cluster's full token, or, as the user who runs the cluster, unset GDASK_TOKEN and GDASK_TOKEN_FILE"
 )
+ADDRESS_HINT = '\n  use the address that the scheduler prints as "Scheduler at"'
 _MAX_HANDSHAKE = 2**24  # bytes; real ones have a few hundred
 
 
@@ -82,9 +83,7 @@ def _check_first_bytes(comm: Any) -> None:
             return first
 
         problem = "is an HTTP server, such as the dashboard" if first.startswith(b"HTTP/") else f"answered with {first!r}"
-        raise ConnectionError(
-            f"{comm.peer_address} is not a scheduler or worker: it {problem}\n"
-            '  use the address that the scheduler prints as "Scheduler at"')
+        raise ConnectionError(f"{comm.peer_address} is not a scheduler or worker: it {problem}{ADDRESS_HINT}")
 
     stream.read_bytes = read_size
 

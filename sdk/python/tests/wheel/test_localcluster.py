@@ -171,6 +171,7 @@ def test_plugin_named_dask_takes_precedence(tmp_path: Any) -> None:
 @pytest.mark.parametrize(("keywords", "text"), [
     ({"n_worker": 2}, "unexpected keyword argument 'n_worker'; did you mean 'n_workers'"),
     ({"n_workers": -1}, "n_workers must be at least 0, got -1"),
+    ({"n_workers": "two"}, "n_workers must be an integer, got 'two'"),
     ({"threads_per_worker": -1}, "threads_per_worker must be at least 0, got -1"),
     ({"scheduler_kwargs": {"idle_timeot": 3}}, "unexpected keyword argument 'idle_timeot'; did you mean 'idle_timeout'"),
     ({"protocol": "nosuch"}, "nosuch"),
@@ -193,7 +194,7 @@ def test_deprecated_keywords() -> None:
 def test_port_in_use() -> None:
     with LocalCluster(**EMPTY) as c:
         port = c.scheduler.port
-        with pytest.raises(RuntimeError, match=f"(?s){port}.*in use"):
+        with pytest.raises(RuntimeError, match=f"port: cannot listen.*{port}.*in use"):
             LocalCluster(**EMPTY, scheduler_port=port)
 
 

@@ -31,6 +31,9 @@ def test_dashboard():
         with pytest.raises(OSError, match="is an HTTP server, such as the dashboard" + HINT):
             Client(urllib.parse.urlparse(cluster.dashboard_link).netloc)
 
+        with pytest.raises(ValueError, match="is for web pages, such as the dashboard" + HINT):
+            Client(cluster.dashboard_link)
+
         with Client(cluster.scheduler_address) as client:
             assert client.nthreads() == {}
 
