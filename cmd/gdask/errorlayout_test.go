@@ -92,8 +92,20 @@ func TestErrors_SuggestTheNextStep(t *testing.T) {
 }
 
 func TestErrors_FailedStartIsPrintedOnce(t *testing.T) {
-	r := command(t, environ(t), "--worker-class=wrap", "--n-workers=2", "--dashboard-address=none")
-	if r.code != exitFailed || strings.Count(r.err, "must start with an executable") != 1 {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "gdask-plugin-worker-dies"), []byte("#!/bin/sh\nexit 3\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	const cause = "exited before the handshake"
+	env := environ(t)
+	args := []string{"--plugin-dir", dir, "--worker-class=dies", "--port=0", "--dashboard-address=none"}
+	if r := command(t, env, append(args, "--n-workers=2")...); r.code != exitFailed || strings.Count(r.err, cause) != 1 {
 		t.Errorf("exited with %d:\n%s", r.code, r.err)
 	}
+
+	// Once the cluster is up, only its log can report the failure.
+	r := begin(t, env, append(args, "--n-workers=0")...)
+	command(t, env, "scale", strings.TrimSpace(r.waitForOutput(t, "Scheduler at:")), "1")
+	r.err.await(t, "worker 0 failed to start", r.done)
 }

@@ -55,6 +55,22 @@ def test_table_keeps_failure_causes(tmp_path):
     assert "2 of 3 tests pass, 66.7 %" in file.read_text()
 
 
+@pytest.mark.parametrize(("recorded", "status"), [("passed", 1), ("unstable", 0)])
+def test_failure_is_not_retried(recorded, status, tmp_path, monkeypatch):
+    file = tmp_path / "results.txt"
+    file.write_text(f"{recorded} a.py::one\n")
+    runs = []
+    monkeypatch.setattr(harness.Runner, "run", lambda _, tests: runs.append(tests) or {"a.py::one": table.Result("failed", "x")})
+
+    def main(action):
+        monkeypatch.setattr("sys.argv", ["run", action, "--gdask=gdask", f"--checkout={tmp_path}", f"--table={file}", "--suite=scheduler"])
+        return harness.main()
+
+    assert main("check") == status and runs == [["a.py::one"]]
+    main("update")
+    assert table.read(file)["a.py::one"].outcome == recorded.replace("passed", "failed")
+
+
 @pytest.mark.parametrize("substituted", [True, False])
 def test_client_suite_requires_gdask_client(substituted, tmp_path, monkeypatch):
     file = tmp_path / "results.txt"

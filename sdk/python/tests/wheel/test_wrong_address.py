@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import threading
 import urllib.parse
+from types import SimpleNamespace
 
 import pytest
 
@@ -67,3 +69,9 @@ def test_silent_server(listener, monkeypatch):
     monkeypatch.setattr(registration, "_HANDSHAKE_TIMEOUT", 0.5)
     with pytest.raises(OSError, match=r"did not answer like a scheduler within 2\.5 s" + HINT):
         Client(address_of(listener), timeout=2)
+
+
+def test_known_scheduler_may_be_silent(monkeypatch):
+    monkeypatch.setattr(registration, "_HANDSHAKE_TIMEOUT", 0)
+    reconnecting = registration.Registration(None, SimpleNamespace(connection=1), 1)
+    assert asyncio.run(reconnecting.open(asyncio.sleep(0.01, "answer"), "address", 0)) == "answer"
