@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -74,16 +73,16 @@ func (l Limits) script() string {
 }
 
 func (r resource) ulimit(options string, limit int64) string {
-	unit := r.unit
-	if unit == block && runtime.GOOS == "darwin" { // its Bash predates the POSIX unit
-		unit = kibibyte
-	}
+	value := format(limit)
 	if limit != math.MaxInt64 {
-		limit /= unit
+		value = format(limit / r.unit)
+		if r.unit == block { // Bash 3, which macOS has, predates the POSIX unit
+			value = "$((" + value + " / (${BASH_VERSINFO:-4} < 4 ? 2 : 1)))"
+		}
 	}
 
 	if r.id == unix.RLIMIT_NPROC { // Dash has another letter
-		return fmt.Sprintf("{ ulimit %s -u %s 2>/dev/null || ulimit %[1]s -p %[2]s; }", options, format(limit))
+		return fmt.Sprintf("{ ulimit %s -u %s 2>/dev/null || ulimit %[1]s -p %[2]s; }", options, value)
 	}
-	return fmt.Sprintf("ulimit %s -%c %s", options, r.flag, format(limit))
+	return fmt.Sprintf("ulimit %s -%c %s", options, r.flag, value)
 }
