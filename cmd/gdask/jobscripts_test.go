@@ -5,6 +5,7 @@ package main
 import (
 	"encoding/json"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -17,6 +18,11 @@ func TestSubmit_RunsScriptAsSubmitted(t *testing.T) {
 	s := u.session("", filepath.Base(u.state))
 	gate, _ := u.gated()
 	s.run("submit", "--name=gate", "--shell=sh", "--", gate).want(t, exitOK)
+
+	thirdLine, err := exec.CommandContext(t.Context(), "bash", "-c", "#\n#\necho $LINENO").Output() // Bash 3.2 counts from 0
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	const header = "#SBATCH -J x\n"
 	for name, script := range map[string]string{
@@ -33,7 +39,9 @@ func TestSubmit_RunsScriptAsSubmitted(t *testing.T) {
 	s.run("retry", "bash").want(t, exitOK, "bash has changed")
 
 	writeIn(t, u.home, "open", "")
-	for name, want := range map[string]string{"bash": "old bash x 3\n", "stack": "old stack main 3\n", "sh": "new sh x\n", "other": "old other x\n"} {
+	for name, want := range map[string]string{
+		"bash": "old bash x " + string(thirdLine), "stack": "old stack main 3\n", "sh": "new sh x\n", "other": "old other x\n",
+	} {
 		s.run("output", "--follow", name).wantOut(t, exitOK, want)
 	}
 	if copies, _ := filepath.Glob(filepath.Join(u.home, ".gdask-*")); copies != nil {

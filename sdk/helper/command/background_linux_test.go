@@ -51,7 +51,7 @@ func TestRun_StopsAllButReaders(t *testing.T) {
 		"filter is a child":      {"sleep 1000 > >(cat; echo a) &", "a\n", "(sleep)"},
 		"pipe from a child":      {"(echo a; x=$(sleep 1000); echo b) | sort &", "a\n", "(bash, sleep)"},
 		"pipe to itself":         {"mkfifo f; sleep 1000 3<>f 4<f &", "", "(sleep)"},
-		"stopped":                {"(kill -STOP $BASHPID; echo a) &", "", "(bash)"},
+		"stopped":                {"(sh -c 'kill -STOP $PPID'; echo a) &", "", "(bash)"},
 		"ignores SIGTERM":        {"trap '' TERM; sleep 1000 | wc -c &", "0\n", "(sleep)"},
 		"cleans up":              {"(trap '" + slowly + "echo $?; exit' TERM; while :; do :; done) &", "0\n", "(bash)"},
 	} {

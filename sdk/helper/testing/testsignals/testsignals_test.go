@@ -3,6 +3,7 @@
 package testsignals
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"syscall"
@@ -23,12 +24,13 @@ func TestStart_ResetsIgnoredSignals(t *testing.T) {
 	}
 
 	for name, want := range map[string]syscall.Signal{"HUP": syscall.SIGHUP, "INT": syscall.SIGINT, "QUIT": syscall.SIGQUIT} {
-		cmd := exec.Command("sh", "-c", `ulimit -c 0; kill -s "$0" $$`, name)
+		cmd := exec.Command("sleep", "60") // not a shell: Bash always ignores SIGQUIT
+		cmd.Dir = t.TempDir()              // for the core file
 		if err := Start(cmd); err != nil {
 			t.Fatal(err)
 		}
 
-		err := cmd.Wait()
+		err := errors.Join(cmd.Process.Signal(want), cmd.Wait())
 		if got := cmd.ProcessState.Sys().(syscall.WaitStatus).Signal(); got != want {
 			t.Errorf("SIG%s did not kill the child: %v", name, err)
 		}
