@@ -109,6 +109,9 @@ func describeBuild(version string, info *debug.BuildInfo) build {
 		Arch:    runtime.GOARCH,
 		Dask:    daskRange{Oldest: wire.OldestDask, NewestTested: newestTestedDask},
 	}
+	if tag().MatchString(version) { // a wheel may be built without Git's information
+		b.SDK = version[1:]
+	}
 	if info == nil {
 		return b
 	}

@@ -78,6 +78,12 @@ func TestVersion_IncludesCommit(t *testing.T) {
 	}
 }
 
+func TestVersion_SDKFollowsTheLinkersTag(t *testing.T) {
+	if got := describeBuild("v1.2.3", nil).SDK; got != "1.2.3" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestVersion_NewestTestedDask(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(checkout(t), "sdk", "python", "requirements.txt"))
 	if err != nil {
