@@ -21,6 +21,7 @@ import dask.config
 import distributed.utils
 import distributed.utils_test
 import pytest
+import tornado.websocket
 
 from upstream import applies, fastpython, gdaskclient, outside, outsideworker, parallel
 
@@ -28,6 +29,8 @@ sys.path.append(str(pathlib.Path(__file__).parents[3] / "helper" / "testing" / "
 from testprofile import keep_routes_local
 
 keep_routes_local()
+# Dask never closes a WebSocket that its peer closed first. Tornado's warning would fail whichever test the collector runs in.
+tornado.websocket.WebSocketClientConnection.__del__ = lambda _: None
 distributed.utils_test.Scheduler = outside.Scheduler
 CONNECT = "distributed.comm.timeouts.connect"
 cluster_config = distributed.utils_test.config_for_cluster_tests
