@@ -251,7 +251,7 @@ func (t *Terminal) Close() error {
 		errs = append(errs, explain(errors.Join(err, readErr), o.block, printed))
 	}
 
-	_ = t.input.Close() // Bash 3.2 does not run its traps while it waits for input
+	_ = t.input.Close()                      // Bash 3.2 does not run its traps while it waits for input
 	if err := t.shell.stop(); !isExit(err) { // Type already reported the command that made the shell exit
 		errs = append(errs, err)
 	}
