@@ -28,7 +28,8 @@ def test_go_worker_refuses_to_join(scheduler, option):
     worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--host", "127.0.0.1", "--runtimes=go", option)
     try:
         assert worker.popen.wait(START) == 1, worker.text()
-        worker.wait_for("the scheduler is a Dask scheduler, .*gdask worker --worker-class=python")
+        worker.wait_for("the scheduler is a Dask scheduler, ")
+        worker.wait_for("  start workers with `gdask worker --worker-class=python")
         assert "Register worker" not in scheduler.text()
     finally:
         worker.stop()
