@@ -12,8 +12,10 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/statefile"
@@ -144,9 +146,9 @@ func (o *LocalOptions) chooseAddress(prefix, previous, journalDirectory string) 
 	return prefix + ":" + strconv.Itoa(port), err
 }
 
-// tryPort briefly listens on an address and returns the port.
+// tryPort briefly listens on an address and returns the port, which the system then gives to nobody who asks for any port.
 func tryPort(address string) (int, error) {
-	_, hostPort := comm.Split(address, "")
+	scheme, hostPort := comm.Split(address, "")
 	a, err := net.ResolveTCPAddr("tcp", hostPort)
 	if err != nil {
 		return 0, fmt.Errorf("listen on %q: %w", address, err)
@@ -156,6 +158,28 @@ func tryPort(address string) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("listen on %q: %w", address, err)
 	}
+	if slices.Contains([]string{"", "tcp", "tls", "ws", "wss"}, scheme) { // a plugin's listener may lack SO_REUSEADDR
+		leaveInTimeWait(l)
+	}
+
 	port := netip.MustParseAddrPort(l.Addr().String()).Port()
 	return int(port), l.Close()
+}
+
+// reserveTimeout bounds a connection to this process. If a firewall drops it, the port is merely not reserved.
+const reserveTimeout = time.Second
+
+// leaveInTimeWait reserves a listener's port for about a minute, without a socket that someone must close.
+// The side that closes a connection first stays in TIME_WAIT, which does not hinder Go's listeners.
+func leaveInTimeWait(l *net.TCPListener) {
+	dialed, err := net.DialTimeout("tcp", l.Addr().String(), reserveTimeout) //nolint:noctx // it has a timeout
+	if err != nil {
+		return
+	}
+	defer func() { _ = dialed.Close() }()
+
+	_ = l.SetDeadline(time.Now().Add(reserveTimeout)) // fails only for a closed listener
+	if accepted, err := l.Accept(); err == nil {
+		_ = accepted.Close()
+	}
 }
