@@ -5,12 +5,23 @@ from __future__ import annotations
 import errno
 import os
 import ssl
+import threading
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from gdask._fast.ownedlock import OwnedLock
 from gdask._fast.writing import Socket
+
+MAX_HOLD_TIME = 10  # seconds to wait for another thread's call; none blocks, so only an abandoned lock takes that long
+
+
+class _Caller:
+    """The owner of the session during one call."""
+
+    def __init__(self) -> None:
+        self.thread = threading.get_ident()
 
 
 class EncryptedSocket(Socket):
@@ -51,13 +62,9 @@ class EncryptedSocket(Socket):
         self._close_session()
 
     def _call(self, method: Callable[..., Any], *args: Any) -> Any:
-        owner = object()
+        owner = _Caller()
         try:
-            if self.fileno() < 0:
-                raise OSError(errno.EBADF, "the connection is closed")
-            if not self._in_use.acquire(owner):
-                raise BlockingIOError  # the caller polls, which lets the other thread finish
-
+            self._take_session(owner)
             result = method(*args)
             self._release(owner)
             return result
@@ -66,6 +73,20 @@ class EncryptedSocket(Socket):
             if isinstance(error, (ssl.SSLWantReadError, ssl.SSLWantWriteError)):
                 raise BlockingIOError from None
             raise
+
+    def _take_session(self, owner: _Caller) -> None:
+        """Wait for another thread's call. Reporting a full socket instead would leave the message to the event loop."""
+        deadline = time.monotonic() + MAX_HOLD_TIME
+        while self.fileno() >= 0:
+            if self._in_use.acquire(owner):
+                return
+
+            holder = self._in_use.owner()
+            is_nested = isinstance(holder, _Caller) and holder.thread == owner.thread  # as in a signal handler
+            if is_nested or time.monotonic() > deadline:
+                raise BlockingIOError
+            time.sleep(0)  # the holder needs the GIL
+        raise OSError(errno.EBADF, "the connection is closed")
 
     def _release(self, owner: object) -> None:
         self._in_use.release(owner)

@@ -8,6 +8,7 @@ import socket
 import struct
 import sys
 import textwrap
+import threading
 import uuid
 
 import dask
@@ -71,6 +72,27 @@ def test_task_starts_while_program_holds_gil(request, kind, fifo, earlier):
     futures = [client.submit(step, action, fifo.name, pure=False) for action in [""] * earlier + ["write"]]
     assert poll(watched, 1, int(WAIT * 1000)) == 1
     assert all(client.gather(futures))
+
+
+@direct_only
+def test_write_waits_for_descheduled_reader(encrypted_client):
+    connection = encrypted_client.scheduler_comm.comm._socket
+    reading, written = threading.Event(), threading.Event()
+
+    def read():
+        reading.set()
+        written.wait(0.2)  # the write cannot end first, unless it gives up
+
+    reader = threading.Thread(target=connection._call, args=(read,))
+    reader.start()
+    assert reading.wait(WAIT)
+    try:
+        assert connection._call(lambda: "written") == "written"
+        with pytest.raises(BlockingIOError):  # a nested call cannot wait
+            connection._call(connection._call, int)
+    finally:
+        written.set()
+        reader.join()
 
 
 @direct_only
