@@ -31,6 +31,7 @@ MISSED_HEARTBEATS = 6  # unanswered heartbeats after which the connection is con
 HEARTBEAT_SPACING = 4  # minimum seconds between heartbeats that count as missed; programs may configure a much shorter interval
 STATUS_INTERVAL = 0.02  # seconds after which a wait checks again, since Dask changes the client's status without notice
 OPEN = ("running", "connecting")  # statuses of a client that has not given up on its scheduler
+_MAX_HANDOFF_TIME = 1.0  # seconds for which a submission waits for another thread to send it
 
 
 class Connection:
@@ -91,6 +92,20 @@ class Connection:
             self._send_queued()
         else:
             client.loop.add_callback(self._send_queued)
+
+    def wait_until_sent(self) -> None:
+        """Yield the GIL to the thread that is sending, which would otherwise keep our messages while the program computes.
+
+        The caller must not hold the lock of the futures, since that thread may be waiting for it.
+        """
+        if not self._queued or not self.threads_send or self._sending._is_owned() or self._client.asynchronous:
+            return
+
+        last = list(self._queued.copy())[-1:]
+        deadline = time.monotonic() + _MAX_HANDOFF_TIME
+        while any(queued is message for queued in self._queued.copy() for message in last) and time.monotonic() < deadline:
+            time.sleep(0)
+            self._send_queued()
 
     def _send_queued(self) -> None:
         """Send the messages of all threads, unless another one is doing so. Garbage collection can call this, so it never blocks."""

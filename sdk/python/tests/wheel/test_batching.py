@@ -75,6 +75,26 @@ def test_task_starts_while_program_holds_gil(request, kind, fifo, earlier):
 
 
 @direct_only
+def test_submit_waits_for_sending_thread(client):
+    connection = client._gdask.connection
+    holding = threading.Event()
+
+    def hold():
+        with connection._sending:
+            holding.set()
+            until(lambda: any(message["op"] != "client-releases-keys" and "keys" in message for message in connection._queued.copy()))
+        connection._send_queued()
+
+    holder = threading.Thread(target=hold)
+    holder.start()
+    assert holding.wait(WAIT)
+    future = client.submit(abs, -1, pure=False)
+    unsent = [message for message in connection._queued.copy() if future.key in message.get("keys", ())]
+    holder.join()
+    assert not unsent and future.result() == 1
+
+
+@direct_only
 def test_write_waits_for_descheduled_reader(encrypted_client):
     connection = encrypted_client.scheduler_comm.comm._socket
     reading, written = threading.Event(), threading.Event()
