@@ -43,9 +43,6 @@ class _NoAdapter:
     def __call__(self, dask_method: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         return dask_method(*args, **options)
 
-    def wait_until_sent(self) -> None:
-        """Do nothing, since Dask's client has no such method."""
-
 
 def _speedups() -> Any:
     with suppress(ImportError):
@@ -244,15 +241,11 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
 
         @like(distributed.Client.submit)
         def submit(self, func: Any, *args: Any, **options: Any) -> Any:
-            submitted = self._gdask.submissions.submit(super().submit, func, *args, **options)
-            self._gdask.connection.wait_until_sent()
-            return submitted
+            return self._gdask.submissions.submit(super().submit, func, *args, **options)
 
         @like(distributed.Client.map)
         def map(self, *args: Any, **options: Any) -> Any:
-            submitted = self._gdask.submissions.map(super().map, *args, **options)
-            self._gdask.connection.wait_until_sent()
-            return submitted
+            return self._gdask.submissions.map(super().map, *args, **options)
 
     @like(distributed.Client.persist)
     def persist(self, *args: Any, **options: Any) -> Any:

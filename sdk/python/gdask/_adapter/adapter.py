@@ -48,7 +48,7 @@ class Adapter:
         self.lives = Lives(client, self.session, self.code.comparison, self.speedups)
         self.connection = Connection(client, self.session, self.lives, self.speedups)
         self.requests = Requests(client, self.connection, self.lives, self.code)
-        self.submissions = Submissions(client, self.session, self.lives, self.code, self.speedups)
+        self.submissions = Submissions(client, self.connection, self.lives, self.code, self.speedups)
         self.runtimes = RuntimeTasks(client, self.session, self.submissions)
 
     async def start(self, dask_start: Method, /, *args: Any, **options: Any) -> Any:

@@ -96,9 +96,11 @@ class Connection:
     def wait_until_sent(self) -> None:
         """Yield the GIL to the thread that is sending, which would otherwise keep our messages while the program computes.
 
-        The caller must not hold the lock of the futures, since that thread may be waiting for it.
+        A caller that holds the lock of the futures does not wait, since that thread may need it.
         """
-        if not self._queued or not self.threads_send or self._sending._is_owned() or self._client.asynchronous:
+        if not self._queued or not self.threads_send or self._client.asynchronous:
+            return
+        if self._sending._is_owned() or self._client._refcount_lock._is_owned():
             return
 
         last = list(self._queued.copy())[-1:]

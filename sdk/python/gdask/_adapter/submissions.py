@@ -24,6 +24,7 @@ from distributed.protocol.serialize import serialize, to_serialize
 import gdask_compat
 from gdask import notices, taskoptions
 from gdask._adapter import graphs, keysalt, tasks
+from gdask._adapter.connection import Connection
 from gdask._adapter.futures import Future, State
 from gdask._adapter.interrupts import Interrupts
 from gdask._adapter.lives import Lives
@@ -32,7 +33,6 @@ from gdask._adapter.speedups import Speedups
 from gdask._clusters import inprocess
 from gdask._code import tracebacks
 from gdask._session.outbox import frame_size
-from gdask._session.session import Session
 
 SUBMIT_OPTIONS = frozenset(inspect.signature(distributed.Client.submit).parameters)  # all other keywords go to the function
 OWN_FRAMES = 13  # an upper bound on this package's frames between the program and Dask
@@ -57,9 +57,10 @@ def _gc_paused() -> Iterator[None]:
 class Submissions:
     """Submits a client's tasks and returns their results. With Dask's scheduler, it sends expressions, as Dask's client does."""
 
-    def __init__(self, client: Any, session: Session, lives: Lives, code: SentCode, speedups: Speedups) -> None:
+    def __init__(self, client: Any, connection: Connection, lives: Lives, code: SentCode, speedups: Speedups) -> None:
         self._client = client
-        self._session = session
+        self._connection = connection
+        self._session = connection.session
         self._lives = lives
         self.interrupts = Interrupts(client, lives)
         self._code = code
@@ -98,7 +99,9 @@ class Submissions:
             return dask_submit(func, *args, **options)
 
         with self._lives.hiding(key):  # it is or may be cancelled
-            return dask_submit(func, *args, **options)
+            future = dask_submit(func, *args, **options)
+        self._connection.wait_until_sent()
+        return future
 
     def reuse(self, key: Any) -> Future | None:
         """Return another future for a key, if the program still has one whose life continues."""
@@ -240,6 +243,7 @@ class Submissions:
             generation = message["gdask_generation"] = self._session.generations.next()
             futures = self._lives.new_futures(message["keys"], generation, has_spec)
             self._client._send_to_scheduler(message)
+        self._connection.wait_until_sent()
         return futures
 
     # Results

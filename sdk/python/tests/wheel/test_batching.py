@@ -74,22 +74,34 @@ def test_task_starts_while_program_holds_gil(request, kind, fifo, earlier):
     assert all(client.gather(futures))
 
 
+SUBMISSIONS = {
+    "submit": lambda client, _: client.submit(abs, -1, pure=False),
+    "cancelled key": lambda client, key: client.submit(abs, -1, key=key),
+    "map": lambda client, _: client.map(abs, [-1], pure=False)[0],
+    "compute": lambda client, _: client.compute(dask.delayed(abs)(-1)),
+    "persist": lambda client, _: client.futures_of(client.persist(dask.delayed(abs)(-1)))[0],
+}
+
+
 @direct_only
-def test_submit_waits_for_sending_thread(client):
+@pytest.mark.parametrize("kind", SUBMISSIONS)
+def test_submission_waits_for_sending_thread(client, kind):
+    cancelled = client.submit(abs, -2, pure=False)
+    cancelled.cancel()
     connection = client._gdask.connection
     holding = threading.Event()
 
     def hold():
         with connection._sending:
             holding.set()
-            until(lambda: any(message["op"] != "client-releases-keys" and "keys" in message for message in connection._queued.copy()))
+            until(lambda: any("gdask_tasks" in message for message in connection._queued.copy()))
         connection._send_queued()
 
     holder = threading.Thread(target=hold)
     holder.start()
     assert holding.wait(WAIT)
-    future = client.submit(abs, -1, pure=False)
-    unsent = [message for message in connection._queued.copy() if future.key in message.get("keys", ())]
+    future = SUBMISSIONS[kind](client, cancelled.key)
+    unsent = [message for message in connection._queued.copy() if "gdask_tasks" in message]
     holder.join()
     assert not unsent and future.result() == 1
 
