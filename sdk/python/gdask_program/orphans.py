@@ -8,7 +8,8 @@ import select
 import signal
 import sys
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 
 def kill_at_exit() -> None:
@@ -19,12 +20,26 @@ def kill_at_exit() -> None:
             atexit.register(_kill_descendants, os.getpid(), os.dup(int(lifeline)), mark)
 
 
-def _kill_descendants(pid: int, lifeline: int, mark: str | None) -> None:
-    if os.getpid() != pid:
-        return
+@contextmanager
+def failing_silently() -> Iterator[None]:
+    """Hide a failure if the worker is gone. Its directory, which holds this code, is then being removed, so the error would mislead."""
+    lifeline = os.environ.get("GDASK_LIFELINE", "")
+    try:
+        yield
+    except (Exception, SystemExit):
+        if lifeline.isdecimal() and _is_closed(int(lifeline)):
+            raise SystemExit(1) from None
+        raise
+
+
+def _is_closed(lifeline: int) -> bool:
     closed = select.poll()
     closed.register(lifeline, select.POLLIN)  # the worker never writes to it
-    if not any(events & select.POLLHUP for _, events in closed.poll(0)):
+    return any(events & select.POLLHUP for _, events in closed.poll(0))
+
+
+def _kill_descendants(pid: int, lifeline: int, mark: str | None) -> None:
+    if os.getpid() != pid or not _is_closed(lifeline):
         return
     with suppress(OSError, ValueError):  # nobody reads them anymore
         sys.stdout.flush()

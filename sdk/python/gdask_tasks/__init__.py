@@ -42,6 +42,14 @@ process: Process | None = None
 
 def main() -> None:
     """Run tasks until the worker stops this process. Never returns."""
+    from gdask_program import orphans
+
+    with orphans.failing_silently():
+        started = _start()
+    started.serve()
+
+
+def _start() -> Process:
     # Remove these from the environment so that subprocesses of tasks do not inherit them.
     path = os.environ.pop("GDASK_PROGRAM_SOCKET")
     token = os.environ.pop("GDASK_PROGRAM_TOKEN")
@@ -76,4 +84,4 @@ def main() -> None:
     global process
     process = host.Process(path, token, program)
     output.capture(process)
-    process.serve()
+    return process

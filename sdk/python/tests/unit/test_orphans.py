@@ -47,3 +47,21 @@ def test_search_repeats_for_process_in_exec(monkeypatch, memory, environment_end
 
     monkeypatch.setattr(orphans, "_read", lambda pid, name: files[name])
     assert orphans._kill_marked(b"MARK=1") == again
+
+
+@pytest.mark.parametrize("is_orphan", [False, True])
+def test_failed_start_is_reported_unless_worker_is_gone(is_orphan):
+    worker, lifeline = socket.socketpair()
+    environment = os.environ | {
+        "GDASK_LIFELINE": str(lifeline.fileno()), "GDASK_PROGRAM_SOCKET": "", "GDASK_PROGRAM_TOKEN": "",
+        "PYTHONPATH": str(Path(gdask_program.__file__).parent.parent),
+    }
+    start = "import sys, gdask_tasks; sys.modules['gdask_tasks.memory'] = None; gdask_tasks.main()"
+    with worker, lifeline:
+        if is_orphan:
+            worker.close()
+        host = subprocess.run(
+            [sys.executable, "-c", start], env=environment, pass_fds=[lifeline.fileno()], capture_output=True, timeout=120, check=False)
+
+    assert host.returncode == 1
+    assert host.stderr == b"" if is_orphan else b"gdask_tasks.memory" in host.stderr
