@@ -25,7 +25,6 @@ var ownNames = lazyregexp.New(`^(?:gdask: )?((.*:\d+: )?cluster \S+ failed to st
 // layOutOwnError lays out the error that ends a command. Released Python packages, which run the hidden commands,
 // choose an exception's type by the cluster's part.
 func layOutOwnError(message string, isHidden bool) string {
-	message = goTimeouts.Replace(message)
 	found := ownNames().FindStringSubmatch(message)
 	cluster, fileAndLine := found[1], found[2]
 	rest := message[len(found[0]):]
@@ -45,6 +44,7 @@ func layOutErrors(text string) string {
 			continue
 		}
 
+		line = goTimeouts.Replace(line)
 		line = strings.Join(splitOutsideQuotes(line, "? "), "?; ") // a suggestion ends its clause too
 		clauses := splitOutsideQuotes(line, "; ")
 		lines = append(lines, context...) // of the previous error, after the output that it quotes

@@ -31,6 +31,7 @@ func TestLayOutErrors_CauseThenHints(t *testing.T) {
 		"a: b: c: " + long[5:]:                            "a: c: " + long[5:] + "\n  context: b",
 		"file:3: a: b: c: " + long:                        "file:3: a: c: " + long + "\n  context: b",
 		"file:3":                                          "file:3",
+		"a:\n  context deadline exceeded":                 "a:\n  context deadline exceeded",
 	} {
 		if got := layOutErrors(text); got != want {
 			t.Errorf("%q:\ngot  %q\nwant %q", text, got, want)

@@ -185,8 +185,8 @@ func (a *app) startWorker(
 	}
 
 	stopWarning := logs.WhenSlow(min(3*time.Second, timeout/10), func() {
-		_, _ = fmt.Fprintf(a.err, "gdask: no worker has joined scheduler %s yet; retrying for up to %v\n",
-			o.Scheduler, limit)
+		_, _ = fmt.Fprintf(a.err, "gdask: no worker has joined scheduler %s yet; retrying for up to %v; "+
+			"check that it is running, and prints this address as \"Scheduler at\"\n", o.Scheduler, limit)
 	})
 	defer stopWarning()
 

@@ -72,7 +72,7 @@ class ProvingConnector:
 
 def _check_first_bytes(comm: Any) -> None:
     """Make the next read fail if the peer speaks another protocol. Dask would take its first bytes for a size, and allocate that."""
-    stream = getattr(comm, "stream", None)  # WebSockets have a handshake of their own
+    stream = getattr(comm, "stream", None)  # a WebSocket has none, and its HTTP handshake makes this check
     if stream is None:
         return
 
