@@ -86,8 +86,10 @@ SUBMISSIONS = {
 @direct_only
 @pytest.mark.parametrize("kind", SUBMISSIONS)
 def test_submission_waits_for_sending_thread(client, kind):
-    cancelled = client.submit(abs, -2, pure=False)
-    cancelled.cancel()
+    argument = client.submit(abs, -2, pure=False)
+    cancelled = client.submit(abs, argument)
+    argument.cancel()
+    until(cancelled.cancelled)
     connection = client._gdask.connection
     holding = threading.Event()
 
