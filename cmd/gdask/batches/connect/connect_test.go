@@ -61,6 +61,20 @@ func TestConfig_OverridesDefaults(t *testing.T) {
 	}
 }
 
+func TestConfig_SmallTasksGetValidWorkers(t *testing.T) {
+	l := launchWith(t, "slurm", "{}")
+	l.Memory = 50 << 20
+	dir := t.TempDir()
+	s, err := l.resolve(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := l.load(l.defaults(s, dir)); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestConfig_ComparedByValue(t *testing.T) {
 	const plugin = "plugins: {cluster: {slurm: {config: {partition: a, options: [-H]}}}}\n"
 	first := launchWith(t, "slurm", plugin+"cluster: {n-workers: 2}")

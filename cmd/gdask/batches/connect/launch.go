@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
@@ -252,7 +253,7 @@ func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 			set(key+"threads-per-worker", l.Threads, "cluster.threads-per-worker")
 		}
 		if l.Memory > 0 {
-			set(key+"memory-limit", l.Memory, "cluster.memory-limit")
+			set(key+"memory-limit", max(l.Memory, machine.MinMemoryLimit), "cluster.memory-limit")
 		}
 	}
 
