@@ -48,8 +48,12 @@ func TestSubmit_RunsScriptAsSubmitted(t *testing.T) {
 		t.Errorf("left %q", copies)
 	}
 
-	s.run("retry", "--all", "--wait", "bash", "--", "bash", filepath.Join(u.home, "bash"), "y").want(t, exitOK)
-	s.run("output", "bash").wantOut(t, exitOK, "new bash y 3\n")
+	s.run("retry", "--all", "--wait", "bash", "--", "bash", "y").want(t, exitOK)
+	writeIn(t, u.home, "bash", "#!/bin/sh\n#SBATCH -J y\necho third")
+	s.run("retry", "--all", "--wait", "bash").want(t, exitOK)
+	s.run("output", "bash").wantOut(t, exitOK, "new bash y "+string(thirdLine))
+	s.run("retry", "--all", "--wait", "bash", "--", "bash").want(t, exitOK, "does not apply changed #SBATCH lines")
+	s.run("output", "bash").wantOut(t, exitOK, "third\n")
 }
 
 func TestSubmit_ScriptRequeuesItself(t *testing.T) {
@@ -67,7 +71,7 @@ func TestSubmit_ScriptRequeuesItself(t *testing.T) {
 		code                int
 	}{
 		{shell: "/usr/bin/env bash", request: "PATH=/usr/bin:/bin; scontrol requeue " + id, out: "1\n"},
-		{shell: "/bin/sh", request: "scontrol requeue $SLURM_JOB_ID; sleep 1000", out: "1\n"},
+		{shell: "/bin/sh", request: "echo first; scontrol requeue $SLURM_JOB_ID; sleep 1000", out: "1\n"},
 		{shell: "/bin/sh", request: "./slurm requeue " + id, code: 1},
 	} {
 		writeIn(t, u.home, "job", "#!"+c.shell+"\n#SBATCH -a 5\nif [ $GDASK_ATTEMPT = 1 ]; then "+c.request+"; exit 0; fi\necho $SLURM_RESTART_COUNT")

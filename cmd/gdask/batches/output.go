@@ -385,7 +385,10 @@ func (p *printer) resetStream(i int) {
 		p.index, streamNames[i])
 	p.streams[i].printed = 0
 	p.streams[i].head = nil
-	p.incomplete = p.incomplete || (p.exact && i == 0)
+	if p.exact && i == 0 {
+		p.screen.notef("stdout now mixes two attempts, so this command will fail; `gdask output` prints only the last one")
+		p.incomplete = true
+	}
 }
 
 const maxShownMissing = 5

@@ -77,8 +77,8 @@ func (c *retrier) retry(ctx context.Context, args []string) error {
 	c.warn(&r)
 	c.warnOfEarlierJob(&r.Batch)
 	if path := define.ChangedScript(r.Spec); path != "" && !r.Batch.Settled() {
-		c.notef("warning: %s has changed, but the tasks run the text that was submitted; to run the new text, submit it again "+
-			"(a batch with a --name then has it for retries)", path)
+		c.notef("warning: %s has changed, but the tasks run the text that was submitted; "+
+			"to run the new text, add the script and its arguments after --", path)
 	}
 	if !c.wait {
 		c.warnOfJobEnd(&r.Batch)

@@ -242,7 +242,7 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 		return s.awaitOne(ctx, b, nil)
 	case s.wait:
 		p := s.newPrinter(b)
-		p.live = b.Tasks == 1 && b.Options.Retries == 0
+		p.live = b.Tasks == 1 && b.Options.Retries == 0 && !d.Requeues // printed output cannot be taken back
 		p.exact = true
 		p.tagged = s.tagged
 		if r.Resumed && b.Version > 0 {

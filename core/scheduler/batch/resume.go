@@ -58,7 +58,8 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 
 	hasEnvironment := m.renew(b, r, added > 0)
 	if old := storedScript(oldSpec); len(old) > 0 && !bytes.Equal(old, storedScript(b.Spec)) && len(b.tasks)+len(b.active) > 0 {
-		notes = append(notes, "the script has changed, but tasks that have started keep its earlier text; to run all items again, add --rerun")
+		notes = append(notes, "the script has changed; tasks that start or are retried from now on run its new text; "+
+			"to run finished ones again too, add --rerun")
 	}
 
 	resume := record.BatchResume{Options: r.Options, Except: b.cancelledExcept(merged.order)}

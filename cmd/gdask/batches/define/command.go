@@ -44,13 +44,17 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	for name, value := range d.jobVariables {
 		d.addImplicit(env, name, value)
 	}
+	for name, value := range d.scriptVariables {
+		d.addImplicit(env, name, value)
+	}
 	d.addArrayVariables(p, env, p.command+scripts, in)
 	d.addJobID(p, env, all, unread, in)
 	d.keepStepsOnNode(p, env, all, in)
-	if slices.ContainsFunc(all, func(text string) bool { return strings.Contains(text, "requeue") }) {
+	d.Requeues = slices.ContainsFunc(all, func(text string) bool { return strings.Contains(text, "requeue") })
+	if d.Requeues {
 		d.addImplicit(env, command.RequeuesEnv, "1")
 	}
-	if f.header && slices.ContainsFunc(all, readsCallStack().MatchString) {
+	if d.script != "" && slices.ContainsFunc(all, readsCallStack().MatchString) {
 		d.addImplicit(env, command.NeedsFileEnv, "1")
 	}
 

@@ -94,14 +94,16 @@ type Definition struct {
 	Tasks    int
 	Warnings []string // likely mistakes, to show to the user
 	Sbatch   []string // options for the workers' jobs, from --sbatch-header
+	Requeues bool     // a task may ask to run again
 
 	items    *items
 	showDir  bool
 	implicit []string // variables that a dry run omits, because the user did not set them
 
-	jobID        string            // stands for a Slurm job array; see newJobID
-	jobVariables map[string]string // from --sbatch-header, including the stored script
-	script       string            // that has the header, as the user named it
+	jobID           string            // stands for a Slurm job array; see newJobID
+	jobVariables    map[string]string // from --sbatch-header
+	script          string            // that has the header, as the user named it
+	scriptVariables map[string]string // its path and stored text
 }
 
 // Define reads the items and defines the batch. args are the arguments after "--".

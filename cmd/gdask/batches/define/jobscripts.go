@@ -205,8 +205,10 @@ func (d *Definition) addJobID(p *parser, env map[string]any, scripts []string, u
 		return
 	}
 
-	const shared = "tasks share the ID of their worker's job, or have none; " +
-		"for unique file names, use ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"
+	shared := "tasks share the ID of their worker's job, or have none; for unique file names, use mktemp"
+	if len(p.Ranges) > 0 {
+		shared += " or ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"
+	}
 	text := strings.Join(scripts, "\n")
 	names := slices.DeleteFunc(jobIDName().FindAllString(text, -1), func(name string) bool { return env[name] != nil })
 
@@ -219,14 +221,14 @@ func (d *Definition) addJobID(p *parser, env map[string]any, scripts []string, u
 	case inJob && len(names) > 0:
 		p.warnf("all tasks have this job's %s; if each needs its own, add --env %[1]s=${%[1]s}000{#}", names[0])
 	case use != "" && len(names) > 0:
-		p.warnf("%s is not unique, because %q may need a real job: "+shared, names[0], use)
+		p.warnf("%s is not unique, because %q may need a real job: %s", names[0], use, shared)
 	case hasHeader && use == "" && !inJob:
 		d.inventJobID(env, "SLURM_JOB_ID", "SLURM_JOBID")
 	case len(names) > 0:
 		p.warnf("each task gets its own %s, but Slurm has no job with that ID", names[0])
 		d.inventJobID(env, names...)
 	case unread != "" && env["SLURM_JOB_ID"] == nil:
-		p.warnf("SLURM_JOB_ID is not unique, which matters if %s uses it: "+shared, unread)
+		p.warnf("SLURM_JOB_ID is not unique, which matters if %s uses it: %s", unread, shared)
 	}
 }
 

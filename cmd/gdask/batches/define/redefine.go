@@ -40,10 +40,11 @@ func (f *Flags) Redefine(b *batch.Definition, args []string, in Input) (warnings
 
 	d := &Definition{jobID: newJobID(), Request: batch.SubmitRequest{
 		Runtime:  b.Runtime,
-		Command:  quoteAll(args),
 		Items:    b.Items,
 		Identity: map[string]string{},
 	}}
+	args = d.replaceScript(b.Spec, args, in)
+	d.Request.Command = quoteAll(args)
 	if d.items, err = f.storedItems(b, in); err != nil {
 		return nil, err
 	}

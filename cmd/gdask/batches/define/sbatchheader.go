@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/builtin/cluster/slurm"
-	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -41,11 +40,7 @@ type header struct {
 
 // applyHeader implements --sbatch-header. It sets the flags that the command line omits, and returns the command.
 func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, error) {
-	var script string // read once, so that the options and the stored text are of one version
-	i := slices.IndexFunc(args, func(arg string) bool {
-		script = string(readScript(in.path(arg)))
-		return slurm.ParseHeader(script) != nil
-	})
+	i, script := findScript(args, in) // read once, so that the options and the stored text are of one version
 	if i < 0 {
 		return nil, usagef("--sbatch-header: the command names no script of at most %d KiB that starts with #SBATCH lines; "+
 			"write it as in: gdask submit --sbatch-header -- job.sh", maxScriptBytes>>10)
@@ -79,18 +74,8 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 	if err := f.setFlags(d, h, in); err != nil {
 		return nil, err
 	}
-	d.script = args[i]
 	d.jobVariables = f.jobVariables(h, in)
-
-	// Like sbatch, this needs neither ./ nor permission to execute. The path is absolute because of --chdir.
-	args = slices.Clone(args)
-	args[i] = filepath.Clean(in.path(args[i]))
-	d.jobVariables[command.ScriptPathEnv] = args[i]
-	d.jobVariables[command.ScriptEnv] = storedText(script)
-	if first, _, _ := strings.Cut(script, "\n"); i == 0 && strings.HasPrefix(first, "#!") {
-		args = append(strings.Fields(first[2:]), args...)
-	}
-	return args, nil
+	return d.storeScript(args, i, script, in), nil
 }
 
 // applyVariables adds the options that SBATCH_* variables set. As with sbatch, they override the script's, except that
