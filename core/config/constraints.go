@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -115,7 +114,7 @@ func (k *Key) OneOf(words ...string) *Key {
 // Matches restricts the value to "" and strings that match expression.
 func (k *Key) Matches(expression, advice string) *Key {
 	k.acceptPattern(expression)
-	re := regexp.MustCompile(expression)
+	re := compiled(expression)
 	return k.Check(func(v any) string {
 		if text, _ := v.(string); text != "" && !re.MatchString(text) {
 			return advice

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -126,7 +127,7 @@ func AcceptsType[T any]() map[string]any { return acceptsType(*new(T)) }
 func accepted(pattern string, types ...string) map[string]any {
 	s := map[string]any{"type": append(types, "null")}
 	if pattern != "" {
-		s["pattern"] = caseInsensitivePattern(pattern)
+		s["pattern"] = caseInsensitive(pattern)
 	}
 	return s
 }
@@ -242,11 +243,28 @@ func (k *Key) AcceptsContainer(kind string) *Key {
 // acceptPattern restricts the key's schema to "" and strings that match expression.
 func (k *Key) acceptPattern(expression string) {
 	types := []string{"string"}
-	if regexp.MustCompile(expression).MatchString("true") { // true may be a valid name
+	if compiled(expression).MatchString("true") { // true may be a valid name
 		types = append(types, "boolean")
 	}
 	k.Accepts(accepted("", types...))
 	k.restrict("pattern", "^$|"+expression)
+}
+
+// Hundreds of keys share a few expressions, and a command loads its configuration several times.
+var (
+	caseInsensitive = memoized(caseInsensitivePattern)
+	compiled        = memoized(regexp.MustCompile)
+)
+
+func memoized[T any](f func(string) T) func(string) T {
+	var results sync.Map
+	return func(key string) T {
+		result, ok := results.Load(key)
+		if !ok {
+			result, _ = results.LoadOrStore(key, f(key))
+		}
+		return result.(T)
+	}
 }
 
 // caseInsensitivePattern makes an expression case-insensitive. Editors check patterns with JavaScript,
