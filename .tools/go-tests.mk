@@ -28,9 +28,10 @@ packages-except = $(filter-out $(call packages,$(1)),$(call packages,$(PKGS)))
 
 FAST_TESTS = $(filter-out $(call packages,$(AUXILIARY)),$(call packages,-f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(PKGS)))
 
+# Most tests have a small heap, which they would collect every 4 MB. The race targets and test-long keep the default GOGC.
 test-go: ## run only the fast Go tests (no network, Python or root needed)
 	@echo "Compiling and running the Go tests. The slowest package comes first, and takes a few minutes."
-	@$(FAST_BUILD) $(GO_TEST) -short -parallel 8 -timeout 30m -exec '$(TEST_ENV)' $(SLOWEST) $(FAST_TESTS) | \
+	@$(FAST_BUILD) $(GO_TEST) -short -parallel 8 -timeout 30m -exec '$(TEST_ENV) GOGC=400' $(SLOWEST) $(FAST_TESTS) | \
 	  { n=0; while IFS= read -r line; do \
 	    case $$line in "ok  "* | FAIL?github.com/*) printf '[%3d/%d] ' $$((++n)) $(words $(FAST_TESTS)) ;; esac; printf '%s\n' "$$line"; done; }
 

@@ -25,11 +25,15 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
 // commandEnv makes the test binary act as the gdask command.
 const commandEnv = "CMD_TEST_MAIN"
+
+// selfEnv holds the test binary's program ID and path. Each test has an empty cache directory, so its processes would hash the file again.
+const selfEnv = "CMD_TEST_SELF"
 
 // pluginEnv makes the test binary act as the demo plugin. Its value is the plugin's version.
 const pluginEnv = "CMD_TEST_PLUGIN"
@@ -150,6 +154,11 @@ var testTimeout = testprofile.WaitTimeout()
 
 // TestMain is also the entry point for worker processes, which re-execute the test binary.
 func TestMain(m *testing.M) {
+	id, path, _ := strings.Cut(os.Getenv(selfEnv), " ")
+	if self, err := os.Executable(); err == nil && self == path {
+		program.SetSelf(id)
+	}
+
 	if os.Getenv(commandEnv) != "" {
 		main()
 		return
@@ -215,7 +224,16 @@ func TestMain(m *testing.M) {
 func environ(t *testing.T, more ...string) []string {
 	t.Helper()
 	home := testdirs.Resolved(t)
-	isolated := []string{"HOME=" + home, "PATH=" + os.Getenv("PATH"), "DASK_ROOT_CONFIG=" + home + "/none"}
+	id, idErr := program.Self()
+	self, err := os.Executable()
+	if err := errors.Join(idErr, err); err != nil {
+		t.Fatal(err)
+	}
+
+	isolated := []string{
+		"HOME=" + home, "PATH=" + os.Getenv("PATH"), "DASK_ROOT_CONFIG=" + home + "/none",
+		"GOGC=" + os.Getenv("GOGC"), selfEnv + "=" + id + " " + self,
+	}
 	return slices.Concat(isolated, testprofile.Environ(), more)
 }
 

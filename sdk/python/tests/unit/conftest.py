@@ -1,7 +1,13 @@
-"""Make the graph reader's package importable from the source tree."""
+"""Make the packages importable from the source tree."""
 
+import gc
 import pathlib
 import sys
 
 TESTS = pathlib.Path(__file__).parent.parent
 sys.path[:0] = [str(TESTS.parent), str(TESTS)]
+
+
+def pytest_collection_finish():
+    """Keep the imported modules, which hold most objects, from being traversed by every garbage collection."""
+    gc.freeze()

@@ -25,11 +25,14 @@ SITE = Path(distributed.__file__).parents[1]
 STALE = "gdask_compat/recorded.py is stale; run make fingerprints"
 
 parse_once = functools.cache(fingerprints.parse_module)
+fields_of = fingerprints._fields
+fields_once = functools.cache(lambda node: list(fields_of(node)))  # a changed module has new nodes
 
 
 @pytest.fixture(autouse=True)
 def fast(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(comparison, "parse_module", parse_once)
+    monkeypatch.setattr(fingerprints, "_fields", fields_once)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
 
