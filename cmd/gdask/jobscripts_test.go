@@ -54,6 +54,25 @@ func TestSubmit_RunsScriptAsSubmitted(t *testing.T) {
 	s.run("output", "bash").wantOut(t, exitOK, "new bash y "+string(thirdLine))
 	s.run("retry", "--all", "--wait", "bash", "--", "bash").want(t, exitOK, "does not apply changed #SBATCH lines")
 	s.run("output", "bash").wantOut(t, exitOK, "third\n")
+
+	if r := s.run("retry", "--all", "--wait", "stack", "--", "stack"); strings.Contains(r.err, "#SBATCH") {
+		t.Errorf("warned of an unchanged header: %s", r.err)
+	}
+	s.run("output", "stack").wantOut(t, exitOK, "new stack main 3\n")
+}
+
+func TestRetry_StoresScriptOnlyIfSubmitDid(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	s := u.session("", filepath.Base(u.state))
+	writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH -J x\necho old")
+	s.run("submit", "--name=plain", "--wait", "--", "true").want(t, exitOK)
+	s.run("retry", "--all", "--wait", "plain", "--", "./job").want(t, exitOK)
+
+	writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH -J x\necho new")
+	s.run("retry", "--all", "--wait", "plain").want(t, exitOK)
+	s.run("output", "plain").wantOut(t, exitOK, "new\n")
 }
 
 func TestSubmit_ScriptRequeuesItself(t *testing.T) {
