@@ -55,10 +55,10 @@ func TestSubmit_RunsScriptAsSubmitted(t *testing.T) {
 	s.run("retry", "--all", "--wait", "bash", "--", "bash").want(t, exitOK, "does not apply changed #SBATCH lines")
 	s.run("output", "bash").wantOut(t, exitOK, "third\n")
 
-	if r := s.run("retry", "--all", "--wait", "stack", "--", "stack"); strings.Contains(r.err, "#SBATCH") {
+	if r := s.run("retry", "--all", "--wait", "sh", "--", "stack"); strings.Contains(r.err, "#SBATCH") {
 		t.Errorf("warned of an unchanged header: %s", r.err)
 	}
-	s.run("output", "stack").wantOut(t, exitOK, "new stack main 3\n")
+	s.run("output", "sh").wantOut(t, exitOK, "new stack main 3\n")
 }
 
 func TestRetry_StoresScriptOnlyIfSubmitDid(t *testing.T) {
