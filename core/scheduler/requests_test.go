@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -305,6 +306,27 @@ func TestTerminate_ClosesScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		mustRequest(t, s, "terminate")
+		<-s.Done()
+	})
+}
+
+// The nanny may have exited, and its port may now belong to another cluster.
+func TestTerminate_NamesSenderToNannies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		senders := make(chan string, 1)
+		nanny := serveMessages(t, s, func(m wire.Msg) any {
+			sender, _ := m.(*wire.UnknownMsg).Map.Field("gdask_scheduler")
+			senders <- sender.Text()
+			return "OK"
+		})
+
+		mustRequest(t, s, "register_nanny", "address", nanny, hook.WorkerField, "w")
+		id := mustRequest(t, s, "identity").(map[string]any)["id"]
+		mustRequest(t, s, "terminate")
+		if sender := <-senders; sender != id {
+			t.Errorf("the sender is %q, want %q", sender, id)
+		}
 		<-s.Done()
 	})
 }

@@ -342,7 +342,7 @@ func TestPlugins_SetupCancelledWithClient(t *testing.T) {
 
 // fakeScheduler handles one register_nanny request. The channel receives the operation
 // and the acknowledgment's status.
-func fakeScheduler(t *testing.T, address string, set *comm.Set, plugins wire.Opaque) chan string {
+func fakeScheduler(t *testing.T, address string, set *comm.Set, plugins wire.Opaque) (contact string, heard chan string) {
 	t.Helper()
 
 	l, err := set.Listen(t.Context(), address)
@@ -351,7 +351,7 @@ func fakeScheduler(t *testing.T, address string, set *comm.Set, plugins wire.Opa
 	}
 	t.Cleanup(func() { _ = l.Close() })
 
-	heard := make(chan string, 4)
+	heard = make(chan string, 4)
 	go func() {
 		nc, err := l.Accept()
 		if err != nil {
@@ -368,7 +368,7 @@ func fakeScheduler(t *testing.T, address string, set *comm.Set, plugins wire.Opa
 			heard <- in.Msgs[0].Op()
 		}
 
-		o, err := wire.OpaqueOf(map[string]any{"status": "OK", "nanny-plugins": plugins})
+		o, err := wire.OpaqueOf(map[string]any{"status": "OK", "nanny-plugins": plugins, "id": "own"})
 		if err != nil || c.SendValue(o) != nil {
 			return
 		}
@@ -379,7 +379,36 @@ func fakeScheduler(t *testing.T, address string, set *comm.Set, plugins wire.Opa
 		}
 	}()
 
-	return heard
+	return l.ContactAddress(), heard
+}
+
+func TestTerminate_IgnoresOtherCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		sender             string
+		isListening, stops bool
+	}{
+		"own scheduler":     {"own", true, true},
+		"another scheduler": {"other", true, false},
+		"closed scheduler":  {"own", false, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var s Settings
+			if c.isListening {
+				s.Scheduler, _ = fakeScheduler(t, "tcp://127.0.0.1:0", transports(t), wire.Opaque{Raw: msgp.AppendNil(nil)})
+			}
+
+			n := startNanny(t, s)
+			r := &recorder{}
+			n.Supervise(r)
+			_, refusal := call(t, n, "terminate", map[string]any{"gdask_scheduler": c.sender})
+			if err := n.Close(); err != nil { // waits for terminate
+				t.Error(err)
+			}
+			if stopped := len(r.all()) > 0; stopped != c.stops || (refusal == nil) != c.stops {
+				t.Errorf("asked for %q, and answered %v", r.all(), refusal)
+			}
+		})
+	}
 }
 
 func TestRegister_InstallsPlugins(t *testing.T) {
@@ -407,7 +436,7 @@ func TestRegister_InstallsPlugins(t *testing.T) {
 
 	b := msgp.AppendMapHeader(nil, 1)
 	b = msgp.AppendBytes(msgp.AppendString(b, "p"), pack("green"))
-	heard := fakeScheduler(t, address, set, wire.Opaque{Raw: b})
+	_, heard := fakeScheduler(t, address, set, wire.Opaque{Raw: b})
 
 	if err := <-joined; err != nil {
 		t.Fatal(err)

@@ -159,6 +159,10 @@ func (n *Nanny) controlWorker(op string, m wire.Opaque) (any, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, timeoutField(m, defaultTimeout))
 	defer cancel()
 
+	if n.isFromOtherCluster(ctx, m) {
+		return nil, fmt.Errorf("nanny: refused to %s, because it belongs to the scheduler at %s", op, n.settings.Scheduler)
+	}
+
 	// A starting worker may send close_gracefully itself, and a closing scheduler must not wait for one.
 	control, err := n.currentControl()
 	if op != "close_gracefully" && op != "terminate" {

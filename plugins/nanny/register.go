@@ -170,22 +170,7 @@ const identityTimeout = 10 * time.Second
 
 // IsWorkerRegistered asks the scheduler whether it has a worker with this nanny.
 func (n *Nanny) IsWorkerRegistered(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, identityTimeout)
-	defer cancel()
-
-	c, err := n.connect(ctx)
-	if err != nil {
-		return false, err
-	}
-	defer func() { _ = c.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-
-	m, err := wire.NewRequest("identity")
-	if err != nil {
-		return false, err
-	}
-
-	identity, err := c.CallRaw(m)
+	identity, err := n.schedulerIdentity(ctx, identityTimeout)
 	if err != nil {
 		return false, err
 	}
@@ -197,4 +182,38 @@ func (n *Nanny) IsWorkerRegistered(ctx context.Context) (bool, error) {
 		registered = registered || address.Text() == n.Address()
 	})
 	return registered, err
+}
+
+// senderCheckTimeout limits how long a shutdown is delayed by a scheduler that no longer responds.
+const senderCheckTimeout = time.Second
+
+// isFromOtherCluster reports whether a request names a sender, and this nanny's scheduler is known to be another one.
+// A closing scheduler also calls nannies that have exited, whose ports may have been reused.
+func (n *Nanny) isFromOtherCluster(ctx context.Context, request wire.Opaque) bool {
+	sender, ok := request.Field("gdask_scheduler")
+	if !ok {
+		return false
+	}
+
+	identity, err := n.schedulerIdentity(ctx, senderCheckTimeout)
+	own, _ := identity.Field("id")
+	return err == nil && own.Text() != sender.Text()
+}
+
+func (n *Nanny) schedulerIdentity(ctx context.Context, timeout time.Duration) (wire.Opaque, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	c, err := n.connect(ctx)
+	if err != nil {
+		return wire.Opaque{}, err
+	}
+	defer func() { _ = c.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+
+	m, err := wire.NewRequest("identity")
+	if err != nil {
+		return wire.Opaque{}, err
+	}
+	return c.CallRaw(m)
 }

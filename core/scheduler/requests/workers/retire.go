@@ -114,7 +114,7 @@ func (w *Workers) StopNannies(ctx context.Context, addresses []string) {
 	for i, a := range addresses {
 		targets[i] = request.Target{Name: a, Address: a, Ctx: ctx}
 	}
-	w.scheduler.CallAll(ctx, targets, "terminate", "reason", "scheduler-close") // the nannies may be gone
+	w.scheduler.CallAll(ctx, targets, "terminate", "reason", "scheduler-close", "gdask_scheduler", w.scheduler.ID) // the nannies may be gone
 }
 
 // choiceFields are the fields that control how the scheduler selects workers to close.

@@ -30,7 +30,7 @@ func (w *Worker) Stop(ctx context.Context, reason string) error {
 	if reason != "worker-replaced" && w.stats.Load().Tasks > 0 {
 		retireCtx, cancel := withHalfDeadline(ctx)
 		if err := w.retire(retireCtx); err != nil {
-			w.logs.Warn("failed to hand off some data to other workers", "error", err)
+			w.logs.Warn("failed to hand off some data to other workers", "reason", reason, "error", err)
 		}
 		cancel()
 	}
