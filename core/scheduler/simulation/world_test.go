@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime/pprof"
 	"slices"
 	"strings"
@@ -304,7 +305,7 @@ func (l logWriter) Write(b []byte) (int, error) {
 
 	line := l.process.name + ": " + strings.TrimSpace(string(b))
 	l.world.history.add(entry{text: line})
-	if strings.Contains(line, loop.MachineDefect) || strings.Contains(line, "panic") {
+	if strings.Contains(line, loop.MachineDefect) || mentionsPanic.MatchString(line) {
 		l.world.fail(guaranteeResult, "", "%s", line)
 	}
 	return len(b), nil
@@ -316,3 +317,6 @@ func must[T any](v T, err error) T {
 	}
 	return v
 }
+
+// mentionsPanic matches only the start of a word, since a random ID may contain those letters.
+var mentionsPanic = regexp.MustCompile(`\bpanic`)
