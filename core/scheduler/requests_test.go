@@ -305,6 +305,10 @@ func TestRequests_SimpleResponses(t *testing.T) {
 func TestTerminate_ClosesScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
+		if _, err := request(t, s, "terminate", "gdask_scheduler", "other"); err == nil {
+			t.Error("obeyed a request for a nanny")
+		}
+
 		mustRequest(t, s, "terminate")
 		<-s.Done()
 	})

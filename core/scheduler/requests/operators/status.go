@@ -3,6 +3,7 @@ package operators
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"os"
 	"runtime"
@@ -259,6 +260,10 @@ const terminateTimeout = 3 * time.Second
 // terminate shuts down the scheduler after the response is sent. Shutting down earlier
 // could drop the response along with the connection.
 func terminate(c *request.Call) (any, error) {
+	if c.Text("gdask_scheduler") != "" {
+		return nil, errors.New("this request is for a nanny that had this scheduler's port")
+	}
+
 	c.Log.Info("shutting down at client's request")
 	c.Conn.AfterResponse = c.Close
 

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -164,6 +165,9 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 	case "dump_state":
 		return w.dumpState(request)
 	case "terminate":
+		if _, isForNanny := request.Field("gdask_scheduler"); isForNanny {
+			return nil, errors.New("this request is for a nanny that had this worker's port")
+		}
 		w.startLeaving(nil)
 		return "OK", nil
 	case "ping", "echo":

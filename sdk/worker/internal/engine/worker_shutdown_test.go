@@ -285,6 +285,10 @@ func TestStop_NoRejoinAfterSchedulerShutdown(t *testing.T) {
 func TestStop_TerminateRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _ := newScheduler(t, memoryTransport(t)).start(Settings{})
+		if _, err := request(t, w, "terminate", map[string]any{"gdask_scheduler": "other"}); err == nil || w.leaving.Load() {
+			t.Errorf("obeyed a request for a nanny: %v", err)
+		}
+
 		_, _ = request(t, w, "terminate", nil) // shutdown may cut off the response
 		waitStopped(t, w)
 		if w.Err() != nil {
