@@ -75,6 +75,19 @@ func TestRetry_StoresScriptOnlyIfSubmitDid(t *testing.T) {
 	s.run("output", "plain").wantOut(t, exitOK, "new\n")
 }
 
+func TestSubmit_RequeueHeaderKeepsLiveOutput(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	s := u.session("", filepath.Base(u.state))
+	writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH --requeue\necho started; until [ -e open ]; do sleep 0.05; done")
+	p := s.start("submit", "--wait", "--sbatch-header", "--", "job")
+	p.out.await(t, "started", p.done)
+
+	writeIn(t, u.home, "open", "")
+	p.result(t).wantOut(t, exitOK, "started\n")
+}
+
 func TestSubmit_ScriptRequeuesItself(t *testing.T) {
 	t.Parallel()
 

@@ -50,9 +50,9 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	d.addArrayVariables(p, env, p.command+scripts, in)
 	d.addJobID(p, env, all, unread, in)
 	d.keepStepsOnNode(p, env, all, in)
-	d.Requeues = slices.ContainsFunc(all, func(text string) bool { return strings.Contains(text, "requeue") })
-	if d.Requeues {
+	if text := strings.Join(all, "\n"); strings.Contains(text, "requeue") {
 		d.addImplicit(env, command.RequeuesEnv, "1")
+		d.Requeues = strings.Contains(text, "scontrol") // many scripts only allow or forbid it in their header
 	}
 	if d.script != "" && slices.ContainsFunc(all, readsCallStack().MatchString) {
 		d.addImplicit(env, command.NeedsFileEnv, "1")
