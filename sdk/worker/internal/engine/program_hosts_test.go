@@ -357,10 +357,15 @@ func TestProgramHost_TasksSurviveCrashes(t *testing.T) {
 
 	inMemory := make(map[string]bool, n)
 	blamed, killed := 0, 0
-	for len(inMemory) < n {
+
+	// The messages may lag far behind the worker. Only a lost result that is back shows that a killed process was replaced.
+	lost := map[string]bool{}
+	replaced := true
+	for len(inMemory) < n || !replaced {
 		switch m := fakescheduler.Receive[wire.Msg](ss).(type) {
 		case *wire.TaskFinished:
 			inMemory[m.Key.String()] = true
+			replaced = replaced || lost[m.Key.String()]
 		case *wire.TaskErred:
 			t.Errorf("%s failed: %s", m.Key, m.ExceptionText)
 		case *wire.Reschedule:
@@ -371,14 +376,22 @@ func TestProgramHost_TasksSurviveCrashes(t *testing.T) {
 			ss.Send(messages[m.Key.String()])
 		case *wire.ReleaseWorkerData:
 			delete(inMemory, m.Key.String())
+			lost[m.Key.String()] = true
 			ss.Send(messages[m.Key.String()])
 		}
 
-		if killed < deaths && len(inMemory) > (killed+1)*n/10 {
-			killed++
-			if pid, err := task.DecodeValue(callOther(t, w, "pid"), nil); err == nil {
-				_ = syscall.Kill(pid.(int), syscall.SIGKILL)
+		if replaced && killed < deaths && len(inMemory) > (killed+1)*n/10 {
+			pid, err := task.DecodeValue(callOther(t, w, "pid"), nil)
+			if err == nil {
+				err = syscall.Kill(pid.(int), syscall.SIGKILL)
 			}
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			killed++
+			replaced = false
+			clear(lost)
 		}
 	}
 
