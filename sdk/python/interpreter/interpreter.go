@@ -66,11 +66,11 @@ const checkScript = `
 print(sys.executable)
 print("%d.%d.%d" % sys.version_info[:3])
 if sys.version_info >= (3, 8):
-    import importlib.metadata as m, importlib.util as u
+    import importlib.util as u
     missing = [name for name in ("dask", "distributed", "grpcio") if u.find_spec(name.replace("grpcio", "grpc")) is None]
     print(" ".join(missing))
     if "dask" not in missing and "distributed" not in missing:
-        import json, os
+        import importlib.metadata as m, json, os
         print(m.version("distributed"))
         print(json.dumps(dict(os.environ)))`
 
@@ -108,7 +108,12 @@ func find(ctx context.Context, configured, key string, env []string, needsGRPC b
 
 	missing := &MissingError{Key: key}
 	var withoutGRPC found
+	var lacked string // the last interpreter that was missing packages
 	for _, candidate := range candidates {
+		if isAlias(candidate, lacked) {
+			continue
+		}
+
 		python, err := check(ctx, candidate, env)
 		if err == nil {
 			return python, nil
@@ -118,8 +123,9 @@ func find(ctx context.Context, configured, key string, env []string, needsGRPC b
 		}
 
 		missing.Reasons = append(missing.Reasons, candidate+": "+err.Error())
-		if lacking, ok := errors.AsType[*lackingError](err); ok && missing.Install == "" {
-			missing.Install = lacking.installCommand()
+		if lacking, ok := errors.AsType[*lackingError](err); ok {
+			lacked = lacking.python
+			missing.Install = cmp.Or(missing.Install, lacking.installCommand())
 		}
 	}
 
@@ -127,6 +133,19 @@ func find(ctx context.Context, configured, key string, env []string, needsGRPC b
 		return withoutGRPC, nil
 	}
 	return found{}, missing
+}
+
+// isAlias reports whether a command is another name for an interpreter, as python usually is for python3.
+// It must be in the same directory, because a link elsewhere may belong to a virtual environment.
+func isAlias(command, python string) bool {
+	path, err := exec.LookPath(command)
+	if err != nil || filepath.Dir(path) != filepath.Dir(python) {
+		return false
+	}
+
+	a, errA := os.Stat(path)
+	b, errB := os.Stat(python)
+	return errA == nil && errB == nil && os.SameFile(a, b)
 }
 
 // ownEnvironment returns the interpreter of the virtual environment that gdask is installed in, if there is one.

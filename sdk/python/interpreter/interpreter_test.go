@@ -124,6 +124,31 @@ func TestInterpreter_FallsBackToPath(t *testing.T) {
 	}
 }
 
+func TestInterpreter_ChecksEachInterpreterOnce(t *testing.T) {
+	python := fakePython(t, `echo "$0"; echo 3.12.1; echo dask`)
+	beside := filepath.Dir(python)
+	elsewhere := t.TempDir() // like a virtual environment
+	other := filepath.Dir(fakePython(t, `echo "$0"; echo 3.12.1; echo dask`))
+	err := errors.Join(
+		os.Symlink(python, filepath.Join(beside, "python3")),
+		os.Symlink(python, filepath.Join(elsewhere, "python")),
+		os.Symlink(python, filepath.Join(other, "python3")),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	t.Setenv(PythonEnv, "")
+	for path, want := range map[string]int{beside: 1, elsewhere + ":" + beside: 2, other: 2} {
+		t.Setenv("PATH", path)
+		_, err := Find(t.Context(), "", "key", os.Environ())
+		missing, ok := errors.AsType[*MissingError](err)
+		if !ok || len(missing.Reasons) != want || !strings.Contains(missing.Install, "python3 -m pip") {
+			t.Errorf("with PATH=%s: got %v, want %d reasons and a command for python3", path, err, want)
+		}
+	}
+}
+
 func TestInterpreter_WrapperScriptEnvironment(t *testing.T) {
 	wrapper := fakePython(t, `echo /bin/sh; echo 3.12.1; echo; echo; echo '{"A": "given", "MODULES": "it'"'"'s loaded", "PWD": "/"}'`)
 	path, args, err := Plugin(t.Context(), wrapper, "key", []string{"A=given"}, t.TempDir(),
