@@ -29,19 +29,7 @@ func isOtherVariable(name string) bool {
 // misnamedVariables returns an error for each unused GDASK_* variable that was probably
 // meant to set a key, because it matches or resembles a flag or key name.
 func (l *loader) misnamedVariables(environ []string) []error {
-	keyByWord := map[string]string{"plugin-dir": "plugins.dirs"} // likely misspellings and their keys
-	l.keys.root.all("", func(key string) {
-		if l.keys.root.find(key) != nil {
-			keyByWord[strings.ReplaceAll(key, ".", "-")] = key
-		}
-	})
-
-	for key, flag := range l.flags {
-		keyByWord[flag] = key
-	}
-
 	var errs []error
-	words := slices.Sorted(maps.Keys(keyByWord))
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")
 		rest, ok := strings.CutPrefix(name, "GDASK_")
@@ -54,13 +42,29 @@ func (l *loader) misnamedVariables(environ []string) []error {
 			continue
 		}
 
-		if closest := textutil.Closest(word, words); closest != "" {
+		keyByWord := l.likelyNames()
+		if closest := textutil.Closest(word, slices.Sorted(maps.Keys(keyByWord))); closest != "" {
 			errs = append(errs, &Error{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?",
 				name, variableName(keyByWord[closest]))})
 		}
 	}
 
 	return errs
+}
+
+// likelyNames maps the names that users try for a variable to its key.
+func (l *loader) likelyNames() map[string]string {
+	keyByWord := map[string]string{"plugin-dir": "plugins.dirs"}
+	l.keys.root.all("", func(key string) {
+		if l.keys.root.find(key) != nil {
+			keyByWord[strings.ReplaceAll(key, ".", "-")] = key
+		}
+	})
+
+	for key, flag := range l.flags {
+		keyByWord[flag] = key
+	}
+	return keyByWord
 }
 
 // Kubernetes sets environment variables for each service that a pod can use, such as
