@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/otherbuild"
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/task"
@@ -76,12 +77,6 @@ func addOtherProgram() (remove func(), err error) {
 		return remove, err
 	}
 
-	content, err := os.ReadFile(self)
-	if err != nil {
-		return remove, err
-	}
-	content = append(content, "\nanother program"...)
-
 	clusterKinds["other program"] = cluster.LocalOptions{
 		WorkerClass: "other",
 		Workers:     2,
@@ -90,7 +85,7 @@ func addOtherProgram() (remove func(), err error) {
 	}
 
 	pluginDirectory = dir
-	if err := os.WriteFile(filepath.Join(dir, otherProgram), content, 0o700); err != nil {
+	if err := otherbuild.Copy(self, filepath.Join(dir, otherProgram), "\nanother program"); err != nil {
 		return remove, err
 	}
 

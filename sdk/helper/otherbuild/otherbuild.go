@@ -3,7 +3,9 @@
 package otherbuild
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 )
 
@@ -11,14 +13,26 @@ import (
 // original but is identified as a different program, as are copies with different
 // changes.
 func Copy(executable, path, change string) error {
-	content, err := os.ReadFile(executable)
-	if err != nil {
-		return fmt.Errorf("create executable variant: %w", err)
-	}
-
-	content = append(content, change...) // the loader ignores trailing bytes
-	if err := os.WriteFile(path, content, 0o700); err != nil {
+	if err := copyAndAppend(executable, path, change); err != nil {
 		return fmt.Errorf("create executable variant: %w", err)
 	}
 	return nil
+}
+
+func copyAndAppend(executable, path, change string) error {
+	original, err := os.Open(executable)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = original.Close() }()
+
+	variant, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o700)
+	if err != nil {
+		return err
+	}
+
+	if _, err = io.Copy(variant, original); err == nil {
+		_, err = variant.WriteString(change) // the loader ignores trailing bytes
+	}
+	return errors.Join(err, variant.Close())
 }
