@@ -79,9 +79,9 @@ setup-stages:
 	@$(call paired,$(BUILD))
 
 # Prints the commands of the gate and the full run, for TestCI_RunsEveryTest. A dry run of
-# test or dask-tests-reachable would probe the machine.
+# test or dask-tests-reachable would probe the machine, and LDFLAGS would hash the sources for every build.
 commands:
-	@$(MAKE) --dry-run EXCEPT_GATE=1 test-go test-python $(filter-out test dask-tests-reachable,$(call names,$(GATE) $(FULL)))
+	@$(MAKE) --dry-run EXCEPT_GATE=1 LDFLAGS= test-go test-python $(filter-out test dask-tests-reachable,$(call names,$(GATE) $(FULL)))
 
 # Most packages of make test wait for other processes, and it is the gate's longest step by far.
 step-test step-portable-test: ARGS = TEST_JOBS=2

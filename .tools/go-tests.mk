@@ -24,16 +24,27 @@ SIMULATION := ./core/scheduler/simulation
 AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/... $(SIMULATION)
 # $(call packages,PATTERNS) and $(call packages-except,PATTERNS) list the directories of packages.
 packages = $(patsubst github.com/gdask/gdask/%,./%,$(shell $(GO) list -e -find $(1)))
-packages-except = $(filter-out $(call packages,$(1)),$(call packages,$(PKGS)))
+packages-except = $(filter-out $(call matching,$(1)),$(call packages,$(PKGS)))
+# $(call matching,PATTERNS) translates Go's package patterns to make's.
+matching = $(subst /...,,$(1)) $(subst ...,%,$(filter %/...,$(1)))
 
-FAST_TESTS = $(filter-out $(call packages,$(AUXILIARY)),$(call packages,-f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(PKGS)))
+FAST_TESTS = $(filter-out $(call matching,$(AUXILIARY)),$(call packages,-f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(PKGS)))
+
+# Each cluster of the tests looks for Python. A version manager's shim would choose the same one every time, and takes longer than Python.
+PYTHON_LINKS := $(BIN)/test/python
+$(PYTHON_LINKS): always
+	@rm -rf $@ && mkdir -p $@
+	@if python=$$(python3 -c 'import sys; print(sys.executable)' 2>/dev/null); then ln -s "$$python" $@/python3; ln -s python3 $@/python; fi
 
 # Most tests have a small heap, which they would collect every 4 MB. The race targets and test-long keep the default GOGC.
-test-go: ## run only the fast Go tests (no network, Python or root needed)
+test-go: $(PYTHON_LINKS) ## run only the fast Go tests (no network, Python or root needed)
 	@echo "Compiling and running the Go tests. The slowest package comes first, and takes a few minutes."
-	@$(FAST_BUILD) $(GO_TEST) -short -parallel 8 -timeout 30m -exec '$(TEST_ENV) GOGC=400' $(SLOWEST) $(FAST_TESTS) | \
+	@$(call fast-tests,$(FAST_TESTS))
+
+fast-tests = PATH=$(call absolute,$(PYTHON_LINKS)):"$$PATH" $(FAST_BUILD) \
+	  $(GO_TEST) -short -parallel 8 -timeout 30m -exec '$(TEST_ENV) GOGC=400' $(SLOWEST) $(1) | \
 	  { n=0; while IFS= read -r line; do \
-	    case $$line in "ok  "* | FAIL?github.com/*) printf '[%3d/%d] ' $$((++n)) $(words $(FAST_TESTS)) ;; esac; printf '%s\n' "$$line"; done; }
+	    case $$line in "ok  "* | FAIL?github.com/*) printf '[%3d/%d] ' $$((++n)) $(words $(1)) ;; esac; printf '%s\n' "$$line"; done; }
 
 # A process built with -race sleeps for a second on exit unless GORACE says otherwise. Programs that
 # tests build use the same cgo setting as `make build`, so that they share its build cache.
@@ -51,7 +62,7 @@ race-long: ## run the tests of the other concurrent packages, including the slow
 	@$(REPORT_KUBERNETES)
 
 # $(call left-out,PACKAGE) is not empty if make test runs only some of its tests, or none.
-left-out = $(filter $(subst /...,%,$(AUXILIARY)),$(1))$(shell grep -ls 'testing.Short()' $(1)/*_test.go)
+left-out = $(filter $(call matching,$(AUXILIARY)),$(1))$(shell grep -ls 'testing.Short()' $(1)/*_test.go)
 
 LONG_PACKAGES = $(foreach p,$(call packages,$(SEQUENTIAL) $(COMMANDS)),$(if $(call left-out,$(p)),$(p)))
 
