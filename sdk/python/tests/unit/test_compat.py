@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import functools
 import importlib
 import inspect
 import warnings
@@ -14,7 +15,7 @@ import distributed
 import pytest
 
 import gdask_compat
-from gdask_compat import comparison
+from gdask_compat import comparison, table
 from gdask_compat.table import NEWEST, OLDEST, PARTS
 from guards import ROOT, SOURCES, guards_of, is_dask
 
@@ -24,6 +25,9 @@ NOT_OF_DASK = {  # of the standard library, pandas, dask-jobqueue and gdask_prog
     "_args_from_interpreter_flags", "_dask_task", "_concat_same_type", "_set_running_loop", "_data", "_mgr", "_is_owned",
     "_current_exceptions",
 }  # fmt: skip
+
+nodes_of = functools.cache(lambda tree: list(ast.walk(tree)))
+parse_once = functools.cache(lambda text, parse=table.parse_names: list(parse(text)))
 
 
 def is_private(name: str) -> bool:
@@ -37,13 +41,13 @@ def is_public(module: str, name: str) -> bool:
 
 
 def imported(tree: ast.AST) -> Iterator[tuple[str, str]]:
-    for node in ast.walk(tree):
+    for node in nodes_of(tree):
         if isinstance(node, ast.ImportFrom) and node.module and is_dask(node.module):
             yield from ((node.module, alias.name) for alias in node.names if not is_public(node.module, alias.name))
 
 
 def attributes(tree: ast.AST) -> Iterator[ast.Attribute]:
-    return (node for node in ast.walk(tree) if isinstance(node, ast.Attribute) and is_private(node.attr))
+    return (node for node in nodes_of(tree) if isinstance(node, ast.Attribute) and is_private(node.attr))
 
 
 def assigned(tree: ast.AST) -> set[str]:
@@ -52,7 +56,7 @@ def assigned(tree: ast.AST) -> set[str]:
 
 def defined(tree: ast.AST) -> Iterator[str]:
     yield from assigned(tree)
-    for node in ast.walk(tree):
+    for node in nodes_of(tree):
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
             yield node.name
         elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
@@ -105,7 +109,8 @@ def forget() -> None:
 
 
 @pytest.fixture(autouse=True)
-def fresh() -> Iterator[None]:
+def fresh(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setattr(table, "parse_names", parse_once)
     forget()
     yield
     forget()

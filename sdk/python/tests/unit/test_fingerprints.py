@@ -25,14 +25,23 @@ SITE = Path(distributed.__file__).parents[1]
 STALE = "gdask_compat/recorded.py is stale; run make fingerprints"
 
 parse_once = functools.cache(fingerprints.parse_module)
-fields_of = fingerprints._fields
-fields_once = functools.cache(lambda node: list(fields_of(node)))  # a changed module has new nodes
+
+
+def once_per_statement(function):
+    """Cache a function of syntax trees. A changed module has new statements."""
+    cached = functools.cache(lambda node: list(function(node)))
+    return lambda node: cached(node) if isinstance(node, ast.stmt) else function(node)
+
+
+shape_once = once_per_statement(fingerprints._shape)
+used_once = once_per_statement(fingerprints._used)
 
 
 @pytest.fixture(autouse=True)
 def fast(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(comparison, "parse_module", parse_once)
-    monkeypatch.setattr(fingerprints, "_fields", fields_once)
+    monkeypatch.setattr(fingerprints, "_shape", shape_once)
+    monkeypatch.setattr(fingerprints, "_used", used_once)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
 

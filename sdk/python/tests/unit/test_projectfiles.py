@@ -90,7 +90,7 @@ def test_variables(describe, monkeypatch, capsys, tmp_path):
     assert describe('variables = ["MODE", "OTHER"]')[0]["variables"] == {"MODE": "staging", "OTHER": None}
 
     monkeypatch.setattr(sys, "argv", ["environment", str(tmp_path / "project")])
-    monkeypatch.setattr(sys, "path", list(sys.path))
+    monkeypatch.setattr(sys, "path", [sysconfig.get_path("stdlib")])
     environment.main()
     listing = str(capsys.readouterr())
     assert "MODE, OTHER" in listing and "staging" not in listing
