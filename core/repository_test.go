@@ -83,7 +83,7 @@ func goFiles(t *testing.T) []goFile {
 		}
 
 		fset := token.NewFileSet()
-		parsed, err := parser.ParseFile(fset, path, text, parser.ParseComments)
+		parsed, err := parser.ParseFile(fset, path, text, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -2,6 +2,7 @@ package coord
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -84,7 +85,7 @@ func (m *Machine) check() error {
 		want(t.client, Record{Key: t.key})
 	}
 
-	if fmt.Sprint(wishes) != fmt.Sprint(m.retainedKeys) {
+	if !maps.EqualFunc(wishes, m.retainedKeys, maps.Equal) {
 		return fmt.Errorf("wishes %v, want %v", m.retainedKeys, wishes)
 	}
 

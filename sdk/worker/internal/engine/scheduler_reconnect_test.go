@@ -129,7 +129,9 @@ func TestReconnect_OtherClusterGetsNoState(t *testing.T) {
 
 func TestDeathTimeout_StartsAfterLastTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := startOutage(t, Settings{Rejoin: time.Minute})
+		settings := Settings{Rejoin: time.Minute}
+		settings.Tuning.ProfileInterval = time.Minute // by default, the task would be sampled 6,000 times
+		o := startOutage(t, settings)
 		o.restart(func(*wire.RegisterWorker) any { return fakescheduler.NeverReply{} })
 		<-time.After(10 * time.Minute)
 		o.outcome <- nil
