@@ -65,7 +65,7 @@ func TestConfigErrors_Common(t *testing.T) {
 			`cluster.yaml:3: pools.gpu.worker-class: no worker plugin "treadpool", did you mean "threadpool"? ` +
 				`Available plugins: dask, python, subprocess, threadpool, wrap`},
 		{"an unknown manager", "cluster:\n  manager: subproces\n", `cluster.yaml:2: cluster.manager: ` +
-			`no cluster plugin "subproces", did you mean "subprocess"? Available plugins: kubernetes, slurm, slurm-allocation, ssh, subprocess`},
+			`no cluster plugin "subproces", did you mean "subprocess"? Available plugins: kubernetes, local, slurm, slurm-allocation, ssh, subprocess`},
 		{"a class of Dask's clusters", "worker-class: SubprocessCluster\n", `cluster.yaml:1: ` +
 			`worker-class is "SubprocessCluster"; this is a cluster type, not a worker class; ` +
 			`use --cluster=subprocess, or cluster.manager in a file`},
@@ -207,6 +207,7 @@ func TestConfigErrors_StartMatchesCheck(t *testing.T) {
 		"cluster:\n  local-directory: /dev/null\n":                               `cluster.local-directory: workers cannot write to /dev/null`,
 		"cluster:\n  n-workers: 2\n  worker-dashboard-address: 127.0.0.1:8790\n": `cluster.worker-dashboard-address uses port 8790`,
 		"cluster:\n  manager: absent\n":                                          `cluster.manager: no cluster plugin "absent"`,
+		"cluster:\n  manager: locl\n":                                            `no cluster plugin "locl", did you mean "local"?`,
 		"protocol: tls\n":                                                        `TLS requires certificates`,
 	} {
 		path := write(t, "cluster.yaml", file+"log-level: error\n")

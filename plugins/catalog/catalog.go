@@ -200,6 +200,9 @@ func (c *Catalog) invalidName(name string) error {
 	return fmt.Errorf("%s plugin %q: %s%s", c.Kind, name, nameRule, c.hint(name, nil))
 }
 
+// localManager is the default cluster manager. It is selected like a plugin, but is part of package cluster.
+const localManager = "local"
+
 func (c *Catalog) notFound(name string, inPython *NotInPythonError) error {
 	for _, e := range c.List() {
 		if !e.Builtin && e.Name != name && c.Commands[e.Name] == "" && validNameFor(e.Name) == name {
@@ -211,13 +214,18 @@ func (c *Catalog) notFound(name string, inPython *NotInPythonError) error {
 		return &notFoundError{fmt.Sprintf("%s plugin %q is not installed, but %s", c.Kind, name, advice)}
 	}
 
+	others := inPython.Names
+	if c.Kind == pluginhandshake.KindCluster && name != localManager {
+		others = []string{localManager}
+	}
+
 	known := "; available"
-	hint := c.hint(name, inPython.Names)
+	hint := c.hint(name, others)
 	if hint != "" { // the hint ends with a question mark
 		known = " Available"
 	}
 
-	available := cmp.Or(c.listAvailable(inPython.Names...), "none")
+	available := cmp.Or(c.listAvailable(others...), "none")
 	searched := strings.Join(slices.Concat(c.DirGroups...), ", ")
 	if inPython.Searched != "" {
 		searched += "; " + inPython.Searched
