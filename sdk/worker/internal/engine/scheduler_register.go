@@ -58,7 +58,10 @@ func (w *Worker) join(ctx context.Context) error {
 
 		_, refused := errors.AsType[*refusedError](err)
 		if refused || wire.IsFinal(err) || ctx.Err() != nil {
-			return fmt.Errorf("worker: failed to join %s: %w", w.Scheduler(), errors.Join(err, context.Cause(ctx)))
+			if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
+				err = fmt.Errorf("%w (%w)", err, cause)
+			}
+			return fmt.Errorf("worker: failed to join %s: %w", w.Scheduler(), err)
 		}
 
 		if time.Since(lastWarning) >= joinWarningInterval {

@@ -234,7 +234,7 @@ func TestDeathTimeout_LimitsJoin(t *testing.T) {
 					},
 					Transports: s.set,
 				})
-				if err == nil || !strings.Contains(err.Error(), "death timeout of 1m10s") {
+				if err == nil || strings.Count(err.Error(), "death timeout of 1m10s") != 1 || strings.Contains(err.Error(), "\n") {
 					t.Errorf("got %v", err)
 				}
 				if took := time.Since(start); took != 70*time.Second {
