@@ -128,6 +128,10 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
             )  # fmt: skip
         except programinfo.MissingGuardError as error:
             raise error.with_traceback(None) from None  # only the script's own line is of interest
+        except OSError as error:
+            if "\n  " in str(error):  # it has hints, which Dask's frames would bury
+                error.__traceback__ = None
+            raise
 
     @classmethod
     def __subclasshook__(cls, other: type) -> Any:

@@ -28,6 +28,17 @@ def _not_a_scheduler(address: str) -> ConnectionError:
     return ConnectionError(f"{address} is a worker or its nanny, not a scheduler{_ADDRESS_HINT}")
 
 
+def _explain_timeout(error: BaseException) -> None:
+    """Add the system's reason and a hint to Dask's error, and drop the frames of its causes."""
+    reason = ""
+    cause: BaseException | None = error
+    while cause := cause and cause.__cause__:
+        cause.__traceback__ = None
+        if text := getattr(getattr(cause, "real_error", cause), "strerror", None):  # Tornado wraps the system's error
+            reason = f": {text}"
+    error.args = (f"{error}{reason}\n  check that the scheduler is running, and prints this address as \"Scheduler at\"",)
+
+
 class Registration:
     """Takes part in the first exchange on each of a client's streams."""
 
@@ -69,6 +80,10 @@ class Registration:
         except asyncio.TimeoutError:
             problem = f"{address} accepted the connection, but did not answer like a scheduler within {seconds:g} s"
             raise ConnectionError(problem + _ADDRESS_HINT) from None
+        except OSError as error:
+            if str(error).startswith("Timed out trying to connect"):
+                _explain_timeout(error)
+            raise
 
     async def write(self, comm: Any, message: Message, *args: Any, **options: Any) -> Any:
         """Write the first message, with gdask's fields."""

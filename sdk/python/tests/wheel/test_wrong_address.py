@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import threading
+import traceback
 import urllib.parse
 from types import SimpleNamespace
 
@@ -63,6 +64,16 @@ def test_server_that_speaks_first(listener):
 
     greeter.join()
     connections[0].close()
+
+
+def test_closed_port():
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        with pytest.raises(OSError, match=r"^Timed out trying .* s: Connection refused\n  check that the scheduler is running") as caught:
+            Client(address_of(closed), timeout=1)
+
+    assert isinstance(caught.value.__cause__, OSError)
+    assert "distributed/" not in "".join(traceback.format_exception(caught.value))
 
 
 def test_silent_server(listener, monkeypatch):
