@@ -327,3 +327,16 @@ func TestResolve_IgnoresUnusableFiles(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestResolve_SuggestsLocalManager(t *testing.T) {
+	for _, tt := range []struct {
+		kind, name string
+		suggests   bool
+	}{{"cluster", "locl", true}, {"cluster", "local", false}, {"worker", "locl", false}} {
+		c := &Catalog{Kind: tt.kind}
+		_, err := c.Resolve(tt.name)
+		if err == nil || strings.Contains(err.Error(), "plugins: local;") != tt.suggests {
+			t.Errorf("%s %s: got %v", tt.kind, tt.name, err)
+		}
+	}
+}

@@ -214,6 +214,21 @@ func TestRegister_WaitsForLateScheduler(t *testing.T) {
 	})
 }
 
+func TestJoin_ReportsTimeoutOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+
+		_, err := Start(ctx, Settings{
+			StartOptions: options.StartOptions{Scheduler: "mem://nobody", Options: options.Options{LocalDirectory: t.TempDir()}},
+			Transports:   newScheduler(t, memoryTransport(t)).set,
+		})
+		if !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "deadline exceeded") { // it says "Timed out"
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 func TestDeathTimeout_LimitsJoin(t *testing.T) {
 	for name, k := range map[string]func(s scheduler) string{
 		"nobody listens": func(scheduler) string { return "mem://nobody" },
