@@ -130,7 +130,7 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
             raise error.with_traceback(None) from None  # only the script's own line is of interest
         except OSError as error:
             if "\n  " in str(error):  # it has hints, which Dask's frames would bury
-                error.__traceback__ = None
+                raise error.with_traceback(None) from error.__cause__
             raise
 
     @classmethod
