@@ -31,12 +31,15 @@ def _not_a_scheduler(address: str) -> ConnectionError:
 def _explain_timeout(error: BaseException) -> None:
     """Add the system's reason and a hint to Dask's error, and drop the frames of its causes."""
     reason = ""
-    cause: BaseException | None = error
-    while cause := cause and cause.__cause__:
+    cause = error.__cause__
+    while cause is not None:
         cause.__traceback__ = None
-        if text := getattr(getattr(cause, "real_error", cause), "strerror", None):  # Tornado wraps the system's error
-            reason = f": {text}"
-    error.args = (f"{error}{reason}\n  check that the scheduler is running, and prints this address as \"Scheduler at\"",)
+        if isinstance(cause, OSError) and cause.strerror:
+            reason = f": {cause.strerror}"
+        cause = cause.__cause__
+
+    hint = 'check that the scheduler is running, and prints this address as "Scheduler at"'
+    error.args = (f"{error}{reason}\n  {hint}",)
 
 
 class Registration:
