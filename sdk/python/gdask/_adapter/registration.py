@@ -29,17 +29,17 @@ def _not_a_scheduler(address: str) -> ConnectionError:
 
 
 def _explain_timeout(error: BaseException) -> None:
-    """Add the system's reason and a hint to Dask's error, and drop the frames of its causes."""
-    reason = ""
+    """Add a hint to Dask's error, and drop the frames of its causes.
+
+    Those describe only the last attempt, which the deadline may have cut short, so the message does not repeat them.
+    """
+    error.args = (f'{error}\n  check that the scheduler is running, and prints this address as "Scheduler at"',)
+
     cause = error.__cause__
     while cause is not None:
         cause.__traceback__ = None
-        if isinstance(cause, OSError) and cause.strerror:
-            reason = f": {cause.strerror}"
+        cause.__suppress_context__ = True
         cause = cause.__cause__
-
-    hint = 'check that the scheduler is running, and prints this address as "Scheduler at"'
-    error.args = (f"{error}{reason}\n  {hint}",)
 
 
 class Registration:

@@ -69,10 +69,10 @@ def test_server_that_speaks_first(listener):
 def test_closed_port():
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        with pytest.raises(OSError, match=r"^Timed out trying .* s: Connection refused\n  check that the scheduler is running") as caught:
+        with pytest.raises(OSError, match=r"^Timed out trying .* s\n  check that the scheduler is running") as caught:
             Client(address_of(closed), timeout=1)
 
-    assert isinstance(caught.value.__cause__, OSError)
+    assert caught.value.__cause__ is not None
     assert "distributed/" not in "".join(traceback.format_exception(caught.value))
 
 
