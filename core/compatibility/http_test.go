@@ -48,7 +48,7 @@ func httpAPI(t *testing.T, tree string, against release) list {
 	dashboard := strings.TrimSuffix(c.says(t, "Dashboard at:"), "/status")
 	l := list{}
 	rounds := 0
-	exceptions := readList(t, against.commit, "exceptions")
+	exceptions := readExceptions(t, against.commit)
 	eventually(t, c.ended, func() bool { // some fields appear only after a heartbeat
 		l = list{}
 		rounds = rounds + 1

@@ -43,9 +43,10 @@ func parseList(text string) list {
 	return l
 }
 
-func readList(t *testing.T, commit, name string) list {
+// readExceptions returns the entries of a release that may change or disappear, with the reason for each.
+func readExceptions(t *testing.T, commit string) list {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("testdata", commit, name+".txt"))
+	text, err := os.ReadFile(filepath.Join("testdata", commit, "exceptions.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,22 +99,22 @@ func once(read func(t *testing.T, tree string) list) lister {
 // With -released, it writes that list for the given commit instead.
 func checkList(t *testing.T, name string, read lister) {
 	t.Helper()
+
+	h := releaseHistory(t)
 	if *released != "" {
 		l := read(t, releasedTree(t, *released), release{commit: *released})
-		if err := os.WriteFile(filepath.Join("testdata", *released, name+".txt"), []byte(l.String()), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		h.writeList(t, *released, name, l)
 		return
 	}
 
 	t.Parallel()
-	for _, commit := range releases(t) {
+	for _, commit := range h.commits {
 		t.Run(commit, func(t *testing.T) {
-			was := readList(t, commit, name)
+			was := h.readList(t, commit, name)
 			if len(was) < 10 {
-				t.Fatalf("%s.txt has only %d entries", name, len(was))
+				t.Fatalf("the %s list has only %d entries", name, len(was))
 			}
-			broken := was.broken(read(t, candidate(t), release{commit, was}), readList(t, commit, "exceptions"))
+			broken := was.broken(read(t, candidate(t), release{commit, was}), readExceptions(t, commit))
 			if len(broken) > 0 {
 				t.Errorf("%s\nUsers rely on these. Restore them, or leave an alias. If the released behavior was wrong,\n"+
 					"add the entry and the reason to core/compatibility/testdata/%s/exceptions.txt.", strings.Join(broken, "\n"), commit)
