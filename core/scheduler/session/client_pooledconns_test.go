@@ -310,6 +310,24 @@ func TestPooledConn_ClientThatReconnectsKeepsLease(t *testing.T) {
 	next.expect("waits")
 }
 
+// Only a worker that was given up loses its leases immediately. After any other exit, the lease has to expire.
+func TestPooledConn_LeaseOutlastsCleanWorkerExit(t *testing.T) {
+	for _, named := range []string{"worker", ""} {
+		h := newHarness(t, withGrace)
+		w := h.joinFrom("h", "worker")
+		holder, next := h.pooledConn(1, "h", named), h.pooledConn(2, "elsewhere", "")
+		holder.lease("a")
+		next.lease("b")
+
+		holder.close()
+		h.RemoveWorker(w, "connection closed")
+		next.expect("waits")
+
+		h.run(30 * time.Minute) // half of the lease's timeout
+		next.expect("ok")
+	}
+}
+
 func TestPooledConn_RequestOvertakesWorkerAfterRestart(t *testing.T) {
 	const address = "tcp://slow:1"
 	saved := new(record.State)
