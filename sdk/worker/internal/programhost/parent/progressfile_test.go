@@ -11,6 +11,7 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/sdk/program"
@@ -117,6 +118,39 @@ func TestProgressFile_ReportsBlockedRunsOnce(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The thread has started none of its runs. The clock is simulated.
+func TestProgressFile_WithdrawsGroupBeforeSingleRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const blockedAfter = time.Second
+
+		timeToWithdraw := func(runs ...uint64) time.Duration {
+			path := filepath.Join(t.TempDir(), "progress")
+			writeProgress(t, path, 0, "")
+			h := &programHost{programs: &Programs{settings: Settings{BlockedAfter: blockedAfter}}}
+			c := &Connection{programHost: h, progressFile: path, pending: runs}
+
+			start := time.Now()
+			reports := make(chan []programhost.Result, 1)
+			stopWatching := c.watchProgress(func(results []programhost.Result) { reports <- results })
+			defer stopWatching()
+
+			if results := <-reports; len(results) != len(runs) {
+				t.Errorf("got results %v, want one for each of the runs %v", results, runs)
+			}
+			return time.Since(start)
+		}
+
+		single := timeToWithdraw(1)
+		group := timeToWithdraw(1, 2)
+		if single < blockedAfter {
+			t.Errorf("a single run was withdrawn after %v, before BlockedAfter (%v)", single, blockedAfter)
+		}
+		if group >= single {
+			t.Errorf("a group was withdrawn after %v, want it sooner than a single run (%v)", group, single)
+		}
+	})
 }
 
 func TestBlockedProcess_ValuesAwaited(t *testing.T) {
