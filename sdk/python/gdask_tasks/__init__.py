@@ -24,6 +24,7 @@ The main modules import only those below them:
     missedoptions.py  warns of a task that lacks its function's options
     output.py       sends what tasks print to their clients
     stopping.py     interrupts a running task; safepoints.py says where, and tracing.py gets its thread to do it
+    subprocesses.py  waits for the processes that an interrupted task has left running
     processapi.py   the part of the Process that these modules use
     run.py          one execution of a task
 """

@@ -15,7 +15,7 @@ from distributed.exceptions import Reschedule
 from gdask_program import forks
 from gdask_program.frames import FILES_LOST
 
-from . import earlierruns, importreports, messages, outages, results, stopping, taskworker
+from . import earlierruns, importreports, messages, outages, results, stopping, subprocesses, taskworker
 from .processapi import ProcessAPI
 from .progressfile import ProgressFile
 from .run import Run
@@ -74,6 +74,7 @@ class TaskThread:
     def serve(self) -> None:
         """Handle messages until the worker closes the connection."""
         threading.current_thread().name = f"{self.process.welcome['name']}-Dask-Default-Threads-{threading.get_native_id()}"
+        subprocesses.task_threads.add(threading.get_native_id())
         self.progress = ProgressFile(self.process.welcome["local_directory"])
         self.connection = self.connect()
         while self.handle_next():
@@ -211,6 +212,7 @@ class TaskThread:
         except BaseException as e:  # includes SystemExit, which must only fail the task
             if run.id in stopping.requested:
                 self.return_unstarted()  # the worker may not want them to run in this process anymore
+                subprocesses.wait(run.start)
             importreports.explain(e, process.welcome["worker"])
             runs_again = isinstance(run.hidden_error, Reschedule) or outages.caused(e, run)
             result = results.describe_error(run.id, Reschedule() if runs_again else e, start)
