@@ -55,7 +55,7 @@ func (p *placement) recordProgress(w *worker) {
 
 // watchBacklog schedules a check of w, which has a backlog, unless one is pending.
 func (p *placement) watchBacklog(w *worker) {
-	if w.backlog.position > 0 || !p.config.WorkStealing || p.unlimitedSlots() || !w.acceptsTasks() {
+	if w.backlog.position > 0 || p.unlimitedSlots() || !w.acceptsTasks() {
 		return
 	}
 
@@ -131,7 +131,7 @@ func (c *backlogCheck) recallOverdue(w *worker) {
 
 	var last *restrictions
 	var thief *worker
-	for _, t := range w.waitingTasks() {
+	for _, t := range c.recallable(w) {
 		c.tasksLeft--
 		p.raiseExpectedTime(t)
 
@@ -164,6 +164,18 @@ func (c *backlogCheck) recallOverdue(w *worker) {
 		w.backlog.overdue = true
 		p.updateAvailability(w)
 	}
+}
+
+// recallable returns the tasks that may be taken back from w. Without work stealing, those are only the ones that Dask
+// would still have in its queue, since sending them ahead must not change where they run.
+func (c *backlogCheck) recallable(w *worker) []*task {
+	tasks := w.waitingTasks()
+	if c.config.WorkStealing {
+		return tasks
+	}
+
+	withinSlots := min(max(w.sharedSlots-w.nthreads, 0), len(tasks))
+	return slices.DeleteFunc(tasks[withinSlots:], func(t *task) bool { return t.restrictions.loose })
 }
 
 // raiseExpectedTime corrects the occupancy for a waiting task whose prefix has become much slower since it was assigned.
