@@ -4,6 +4,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -47,8 +48,12 @@ func (d driver) Notify(n session.Notice) {
 	case session.ClientRemoved:
 		l.clientRemoved(n.Client.ID)
 	case session.ClientWarning:
-		warning := Event{l.session.Now(), wire.StringOpaque(n.Text)}
-		l.session.SendToClient(n.Client.ID, &wire.Event{Topic: "warn", Event: warning.Encode()})
+		l.warnClient(n.Client, wire.StringOpaque(n.Text))
+	case session.RerunWarning:
+		fields := message.OrderedMap{{"message", pickle.Text(n.Text).Bytes()}, {"gdask_problem", n.Problem}, {"gdask_running", n.Running}}
+		if raw, err := fields.MarshalMsg(nil); err == nil { // all three types are supported
+			l.warnClient(n.Client, wire.Opaque{Raw: raw})
+		}
 
 	case session.AdmissionChanged:
 		l.workerGate.setClosed(n.HoldWorkers)
@@ -60,6 +65,12 @@ func (d driver) Notify(n session.Notice) {
 	case session.LogLine:
 		l.log.Log(n.Level, n.Text, n.Fields...)
 	}
+}
+
+// warnClient sends one client an event in the format of distributed.warn.
+func (l *Loop) warnClient(c *session.Client, warning wire.Opaque) {
+	event := Event{l.session.Now(), warning}
+	l.session.SendToClient(c.ID, &wire.Event{Topic: "warn", Event: event.Encode()})
 }
 
 // deliver writes the queued messages, and passes the rest of the state machine's output to

@@ -81,6 +81,14 @@ type (
 		Text   string
 	}
 
+	// RerunWarning is a warning for a Python client whose cancelled tasks are still running. gdask's client shows
+	// Problem, with its own call that interrupts them. Dask's shows Text.
+	RerunWarning struct {
+		Client        *Client
+		Text, Problem string
+		Running       []wire.Key
+	}
+
 	// AdmissionChanged says which connecting peers must wait for the uploads of an earlier scheduler.
 	AdmissionChanged struct{ HoldWorkers, HoldPrograms bool }
 
@@ -109,6 +117,7 @@ func (NanniesChanged) notice()      {}
 func (ClientAdded) notice()         {}
 func (ClientRemoved) notice()       {}
 func (ClientWarning) notice()       {}
+func (RerunWarning) notice()        {}
 func (AdmissionChanged) notice()    {}
 func (BatchSettled) notice()        {}
 func (IdleTimeout) notice()         {}

@@ -1,7 +1,10 @@
 package session
 
 import (
+	"fmt"
+
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -29,6 +32,9 @@ func (s *Session) Flush() {
 		if c := s.Client(warning.Client); c != nil {
 			s.WarnOnce(c, warning.Text, warning.Text)
 		}
+	}
+	for _, rerun := range out.Reruns {
+		s.warnOfRerun(rerun)
 	}
 	for _, address := range out.SwitchingWorkers {
 		s.warnRunStateLost(address)
@@ -110,6 +116,23 @@ func (s *Session) WarnOnce(c *Client, subject, text string) bool {
 
 	s.driver.Notify(ClientWarning{Client: c, Text: text})
 	return true
+}
+
+// warnOfRerun tells a client that its new tasks may overlap those that it has cancelled. Python has its own filters for
+// repeated warnings, and a notebook needs this one again for each cell that is run again.
+func (s *Session) warnOfRerun(r state.Rerun) {
+	c := s.Client(r.Client)
+	if c == nil {
+		return
+	}
+
+	problem := fmt.Sprintf("cancelled %s tasks are still running, and may write the same files as the ones just submitted", r.Function)
+	text := fmt.Sprintf("%s; to interrupt them, run `gdask interrupt --cancelled %s`", problem, r.Function)
+	if c.Python.Version == "" {
+		s.WarnOnce(c, text, text)
+	} else {
+		s.driver.Notify(RerunWarning{Client: c, Text: text, Problem: problem, Running: r.Running})
+	}
 }
 
 // WasWarned reports whether the client has received a warning on the subject.

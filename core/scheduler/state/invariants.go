@@ -72,7 +72,7 @@ func (ix *taskIndex) check(m *Machine, report reportFunc) {
 			report("task is forgotten or indexed under a different key", t.key)
 		}
 
-		t.checkState(report)
+		t.checkState(m, report)
 		t.checkNeed(report)
 		ix.checkDependencies(t, report)
 	}
@@ -90,7 +90,7 @@ func (ix *taskIndex) check(m *Machine, report reportFunc) {
 }
 
 // checkState verifies that the task's state is consistent with its other fields.
-func (t *task) checkState(report reportFunc) {
+func (t *task) checkState(m *Machine, report reportFunc) {
 	waiters, missing := int32(0), int32(0)
 	for i := range t.dependents {
 		if t.dependents[i].task.state.active() {
@@ -111,7 +111,7 @@ func (t *task) checkState(report reportFunc) {
 		report(t.state.String()+" is inconsistent with the worker assignment", t.key)
 	case (t.state == Memory) != (t.whoHas.len() > 0):
 		report(t.state.String()+" is inconsistent with the replicas", t.key)
-	case t.state == Waiting && (missing != t.waitingOn || (missing == 0 && !t.isBackingOff())):
+	case t.state == Waiting && (missing != t.waitingOn || (missing == 0 && !m.isDelayed(t))):
 		report("incorrect count of missing dependencies", t.key)
 	case t.state.active() && t.state != Waiting && missing > 0:
 		report(t.state.String()+" with missing dependencies", t.key)

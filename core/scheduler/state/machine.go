@@ -66,6 +66,7 @@ type Machine struct {
 	shuffles      shuffleIndex   // active P2P shuffles
 	scaling       scaling        // computes how many workers are needed
 	stops         batchStops     // cancelled or lost runs of batch tasks that may not be over
+	earlier       earlierRuns    // cancelled or timed-out runs of other tasks that may not be over
 
 	backoffs heap.Heap[*delayedRetry] // waits before retries, earliest first
 
@@ -141,6 +142,7 @@ func New(c Config) *Machine {
 	m.distributions.byTask = map[*task]*distribution{}
 	m.backoffs = heap.New(func(a, b *delayedRetry) bool { return a.due.Before(b.due) })
 	m.stops.runs = map[wire.Key]*stoppingRun{}
+	m.earlier = earlierRuns{byKey: map[wire.Key]*earlierRun{}, functions: map[clientFunction]*cancelledFunction{}}
 	m.workers.lostAt = map[string]*worker{}
 	m.clients = clientIndex{byID: map[string]*client{}}
 
@@ -254,6 +256,7 @@ func (e Tick) apply(m *Machine) {
 	}
 	m.updateRests()
 	m.endBackoffs()
+	m.checkEarlierRuns()
 	m.placement.checkRetries()
 	m.placement.evaluateIfDue()
 
@@ -339,6 +342,9 @@ type Output struct {
 
 	// ClientWarnings tells clients that their tasks could not be interrupted, or what that has cost.
 	ClientWarnings []ClientWarning
+
+	// Reruns tells clients that their new tasks may run at the same time as those that they have cancelled.
+	Reruns []Rerun
 
 	// BrokenLinks describes the links between workers that were found to be broken, for logging.
 	BrokenLinks []string

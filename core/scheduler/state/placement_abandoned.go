@@ -9,7 +9,8 @@ import (
 )
 
 // A run is abandoned if it continues although its task was cancelled or has timed out. Its task may be forgotten, so only
-// the worker's reports tell that it still occupies threads and resources. It may never end, so no task is left to wait for it.
+// the worker's reports tell that it still occupies threads and resources. It may never end, so only a task of its own key
+// waits for it; see task_earlierruns.go.
 
 // abandonedRuns describes a worker's abandoned runs.
 type abandonedRuns struct {
@@ -29,6 +30,16 @@ type abandonedRun struct {
 	since clock.Time // when it was interrupted, or else abandoned
 }
 
+// find returns a run of the key, or nil.
+func (a *abandonedRuns) find(k wire.Key) *abandonedRun {
+	for i := range a.runs {
+		if a.runs[i].Key == k {
+			return &a.runs[i]
+		}
+	}
+	return nil
+}
+
 // AbandonedRuns reports all of a worker's abandoned runs.
 type AbandonedRuns struct {
 	Worker string
@@ -42,10 +53,8 @@ func (e AbandonedRuns) apply(m *Machine) {
 	}
 
 	a := &w.abandoned
-	isNew := func(r wire.AbandonedRun) bool {
-		return !slices.ContainsFunc(a.runs, func(old abandonedRun) bool { return old.Key == r.Key })
-	}
-	if slices.ContainsFunc(e.Runs, isNew) {
+	previous := *a
+	if slices.ContainsFunc(e.Runs, func(r wire.AbandonedRun) bool { return previous.find(r.Key) == nil }) {
 		a.cutOff = 0
 	}
 
@@ -68,6 +77,7 @@ func (e AbandonedRuns) apply(m *Machine) {
 	m.placement.updateAvailability(w)
 	m.placement.workersChanged()
 	m.operations.scheduleRetirementCheck(w)
+	m.updateEarlierRuns(w, &previous)
 	m.checkAbandonedOn(w)
 }
 

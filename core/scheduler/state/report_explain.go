@@ -193,6 +193,10 @@ func (x *explainer) waiting(t *task) {
 		x.addLine("%v failed, and will be retried in %v", t.key, left)
 		return
 	}
+	if t.waitingOn == 0 && x.m.earlier.delays(t) {
+		x.addLine("%v is waiting for its earlier run on worker %s to end", t.key, x.m.earlier.byKey[t.key].worker.registration.Name)
+		return
+	}
 
 	var missing []*task
 	var names []string

@@ -52,6 +52,7 @@ type watchdog struct {
 		Task(k wire.Key) (TaskInfo, bool)
 		Explain(k wire.Key) []string
 		Story(keysOrStimuli ...wire.Key) []Transition
+		isDelayed(t *task) bool
 	}
 
 	lastRun      clock.Time             // start of the latest check
@@ -267,7 +268,7 @@ func (d *watchdog) checkWaitingTask(t *task) {
 		}
 	}
 
-	if missing == 0 && !t.isBackingOff() {
+	if missing == 0 && !d.machine.isDelayed(t) {
 		d.watchTask(t, "it is still waiting, although all of its dependencies are in memory")
 	}
 }

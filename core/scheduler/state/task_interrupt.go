@@ -87,6 +87,9 @@ func (m *Machine) mayHaveAbandonedRuns(w *worker) bool {
 // noteCancelled records that t was taken from w, where it may be running.
 func (m *Machine) noteCancelled(t *task, w *worker) {
 	w.abandoned.lastCancel = m.event.now
+	if !t.needed() {
+		m.noteEarlierRun(t, w)
+	}
 	if m.event.cancelled != nil {
 		m.event.cancelled[w] = append(m.event.cancelled[w], t.key)
 	}

@@ -304,9 +304,12 @@ func (m *Machine) setState(t *task, s State) {
 	}
 }
 
+// isDelayed reports whether t stays in the waiting state even if it has all of its inputs.
+func (m *Machine) isDelayed(t *task) bool { return t.isBackingOff() || m.earlier.delays(t) }
+
 // place finds a worker or a queue for a ready task.
 func (m *Machine) place(t *task) {
-	if t.isBackingOff() && t.state == Waiting {
+	if t.state == Waiting && (t.isBackingOff() || m.awaitsEarlierRun(t)) {
 		return
 	}
 	if t.isHeld() {

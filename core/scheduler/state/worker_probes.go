@@ -33,10 +33,17 @@ func (m *Machine) probeClaim(w *worker, keys []wire.Key) {
 	}
 }
 
+// isCancelledState reports whether a worker's state of a key means that a cancelled run is in progress.
+func isCancelledState(state string) bool { return state == "cancelled" || state == "resumed" }
+
 // handleProbe handles the response to one of these requests, and reports whether it was one.
 func (m *Machine) handleProbe(w *worker, e *wire.StealResponse) bool {
-	isCancelled := e.State == "cancelled" || e.State == "resumed"
+	if r := m.earlier.byKey[e.Key]; r != nil && r.worker == w && r.probe == e.StimulusID {
+		m.earlierRunProbed(r, e.State)
+		return true
+	}
 
+	isCancelled := isCancelledState(e.State)
 	if e.StimulusID == claimProbe {
 		// A worker that is running the task stores the value when the run returns.
 		isHeld := e.State == "memory" || e.State == "executing" || e.State == "long-running" || isCancelled

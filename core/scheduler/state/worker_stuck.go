@@ -19,7 +19,7 @@ import (
 // With Config.ReplaceAfterInterrupt, any interrupt taints its worker, which is replaced in the same way. It starts no more
 // Python tasks, so it stays cordoned even while it cannot be replaced.
 
-// cancelledRunGrace is how long a switch of environments waits for runs that were cancelled without an interrupt.
+// cancelledRunGrace is how long a switch of environments, or a task of the same key, waits for a run that nothing stops.
 const cancelledRunGrace = time.Minute
 
 func (w *worker) isTainted() bool { return w.abandoned.taintedBy != "" }

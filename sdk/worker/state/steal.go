@@ -1,6 +1,10 @@
 package state
 
-import "github.com/gdask/gdask/sdk/wire"
+import (
+	"strings"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
 
 // handleStealRequest gives up a task if it has not started, and replies with its state.
 func (m *Machine) handleStealRequest(e *wire.StealRequest) {
@@ -12,6 +16,8 @@ func (m *Machine) handleStealRequest(e *wire.StealRequest) {
 		} else if t.awaitsAbandonedRun() {
 			response.State = Waiting.String()
 			m.cancel(t)
+		} else if t.State == Cancelled && t.Running() && strings.HasPrefix(e.StimulusID, wire.EarlierRunProbe) {
+			m.abandonedRunOf(t).isDue = true
 		}
 	}
 	m.out.Send = append(m.out.Send, response)

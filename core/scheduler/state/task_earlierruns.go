@@ -1,0 +1,227 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/clock"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Two runs of one key would write the same files, so a task stays in the waiting state while an earlier run of its key
+// may be in progress: an attempt that has timed out, or a run that was cancelled. That run may never end, so the wait has
+// a limit, after which the task starts with a warning. Batches have their own rule; see batch_stoppingruns.go.
+//
+// A worker lists a cancelled run only after a delay, and not at all if the task had not started. The scheduler therefore
+// takes every cancelled task for a possible run, and asks the worker if the key is needed before the list can tell.
+
+// maxExitTime is how long a worker's processes may outlast its connection.
+const maxExitTime = 10 * time.Second
+
+// earlierRun is the latest run of a key that may be in progress although no task expects its outcome.
+type earlierRun struct {
+	key    wire.Key
+	worker *worker    // replaced if the same process registers again
+	since  clock.Time // when the scheduler learned of it
+	isOver bool       // it has ended, or a later run of the key has taken its place
+
+	awaitedSince clock.Time // when a task first waited for it
+	isExpired    bool       // tasks no longer wait for it
+	probe        string     // ID of the unanswered request for its state
+
+	// These are set if it was cancelled.
+	function  *cancelledFunction
+	cancelled uint64 // the number of that event
+}
+
+// earlierRuns tracks those runs.
+type earlierRuns struct {
+	byKey     map[wire.Key]*earlierRun
+	list      []*earlierRun // oldest first; ticks remove those that are over
+	functions map[clientFunction]*cancelledFunction
+}
+
+// add records a run on w, instead of any earlier one of the key.
+func (e *earlierRuns) add(k wire.Key, w *worker, now clock.Time) *earlierRun {
+	if previous := e.byKey[k]; previous != nil {
+		e.remove(previous)
+	}
+
+	r := &earlierRun{key: k, worker: w, since: now}
+	e.byKey[k] = r
+	e.list = append(e.list, r)
+	return r
+}
+
+func (e *earlierRuns) remove(r *earlierRun) {
+	r.isOver = true
+	delete(e.byKey, r.key)
+	e.forgetCancellation(r)
+}
+
+// delays reports whether t may not start yet.
+func (e *earlierRuns) delays(t *task) bool {
+	r := e.byKey[t.key]
+	return r != nil && !r.isExpired
+}
+
+// listed returns the worker's latest report of the run, or nil.
+func (r *earlierRun) listed() *abandonedRun { return r.worker.abandoned.find(r.key) }
+
+// noteEarlierRun records that t was taken from w because nobody wants it anymore.
+func (m *Machine) noteEarlierRun(t *task, w *worker) {
+	if w.capabilities().ReportsAbandonedRuns && t.item() == nil {
+		m.noteCancellation(m.earlier.add(t.key, w, m.event.now), t)
+	}
+}
+
+// updateEarlierRuns applies the difference between w's previous list of abandoned runs and its current one.
+func (m *Machine) updateEarlierRuns(w *worker, previous *abandonedRuns) {
+	for _, old := range previous.runs {
+		if r := m.earlier.byKey[old.Key]; r != nil && r.worker == w && r.listed() == nil {
+			m.endEarlierRun(r)
+		}
+	}
+
+	for _, run := range w.abandoned.runs {
+		if previous.find(run.Key) != nil {
+			continue
+		}
+
+		r := m.earlier.byKey[run.Key]
+		if r == nil || (r.worker != w && !r.worker.isSameProcess(w)) {
+			r = m.earlier.add(run.Key, w, m.event.now)
+		}
+		r.worker = w
+		m.cancelledRunContinues(r)
+	}
+}
+
+// awaitsEarlierRun reports whether a task that is ready must stay in the waiting state.
+func (m *Machine) awaitsEarlierRun(t *task) bool {
+	r := m.earlier.byKey[t.key]
+	if r == nil || t.item() != nil {
+		return false
+	}
+	if r.isExpired {
+		m.warnClient(submitterOf(t), fmt.Sprintf("task %s waited %s for its earlier run on worker %s, and no longer does; "+
+			"both may now write the same files, so check them when `gdask status` no longer lists that run",
+			t.key.Short(), m.waitedFor(r), r.worker.registration.Name))
+		return false
+	}
+
+	if r.awaitedSince.IsZero() {
+		r.awaitedSince = m.event.now
+	}
+	m.probeEarlierRun(r)
+	return true
+}
+
+func (m *Machine) waitedFor(r *earlierRun) string {
+	return units.FormatDuration(m.event.now.Sub(r.awaitedSince).Round(time.Second))
+}
+
+// waitingTask returns the task that is ready except for r, or nil.
+func (m *Machine) waitingTask(r *earlierRun) *task {
+	if t := m.tasks.Get(r.key); t != nil && t.state == Waiting && t.waitingOn == 0 {
+		return t
+	}
+	return nil
+}
+
+// probeEarlierRun asks for the state of a run that its worker has not listed. The request would take back a task that is
+// assigned to the worker, so the caller must have a task that waits.
+func (m *Machine) probeEarlierRun(r *earlierRun) {
+	if r.probe != "" || r.listed() != nil || !r.worker.isRegistered() {
+		return
+	}
+
+	m.stealing.lastID++
+	r.probe = wire.EarlierRunProbe + strconv.FormatInt(m.stealing.lastID, 10)
+	m.output.sendToWorker(r.worker, &wire.StealRequest{Key: r.key, StimulusID: r.probe})
+}
+
+// earlierRunProbed handles the response. If the run continues, the worker lists it, or else the next tick asks again.
+func (m *Machine) earlierRunProbed(r *earlierRun, state string) {
+	r.probe = ""
+	if !isCancelledState(state) && r.listed() == nil {
+		m.endEarlierRun(r)
+	}
+}
+
+func (m *Machine) endEarlierRun(r *earlierRun) {
+	m.earlier.remove(r)
+	if t := m.waitingTask(r); t != nil {
+		m.transitions.recommend(t, Processing)
+	}
+}
+
+// checkEarlierRuns is called on every tick.
+func (m *Machine) checkEarlierRuns() {
+	for _, r := range m.earlier.list {
+		switch {
+		case r.isOver:
+		case m.hasEnded(r):
+			m.endEarlierRun(r)
+		case !r.awaitedSince.IsZero() && !r.isExpired:
+			m.checkAwaitedRun(r)
+		}
+	}
+
+	m.earlier.list = slices.DeleteFunc(m.earlier.list, func(r *earlierRun) bool { return r.isOver })
+	m.runTransitions()
+}
+
+// hasEnded reports whether a run is over although no message has said so.
+func (m *Machine) hasEnded(r *earlierRun) bool {
+	w := r.worker
+	if w.isRegistered() {
+		wouldBeListed := w.contact == Connected && w.lastSeen.Sub(r.since) >= maxReportDelay
+		return wouldBeListed && r.listed() == nil && r.probe == ""
+	}
+
+	successor := m.workers.byName[w.registration.Name]
+	if successor != nil && successor.isSameProcess(w) {
+		r.worker = successor
+		r.since = m.event.now
+		r.probe = ""
+		return false
+	}
+
+	// A worker closes its connection before it kills its processes. Its nanny starts the next one afterward, unless that
+	// had to take over its results.
+	isReplaced := successor != nil && successor.registeredAt.After(m.event.wall.Add(-m.event.now.Sub(w.lastSeen)))
+	return r.listed() == nil || w.death.Reported || isReplaced || m.event.now.Sub(w.lastSeen) >= maxExitTime
+}
+
+// checkAwaitedRun ends the wait for r at its limit, and explains a long one.
+func (m *Machine) checkAwaitedRun(r *earlierRun) {
+	t := m.waitingTask(r)
+	if t == nil {
+		return
+	}
+
+	run := r.listed()
+	waited := m.event.now.Sub(r.awaitedSince)
+	limit := cancelledRunGrace
+	if run != nil && run.Interrupted {
+		limit += m.config.InterruptGrace // its worker cannot be replaced sooner
+	}
+
+	isLeaving := !r.worker.isRegistered() || r.worker.python.switching.requested()
+	if waited >= limit && !isLeaving {
+		r.isExpired = true
+		m.transitions.recommend(t, Processing)
+		return
+	}
+
+	m.probeEarlierRun(r)
+	if run != nil && !run.Interrupted && !run.TimedOut && waited >= m.config.InterruptGrace {
+		name := r.key.Prefix()
+		m.warnClient(submitterOf(t), fmt.Sprintf("a %s task waits up to a minute for its cancelled run to finish, since both could "+
+			"write the same files; to stop that run now, run `gdask interrupt --cancelled %s`", name, name))
+	}
+}
