@@ -6,8 +6,8 @@ package wire
 // RunningOp is the request for the keys of a worker's running tasks, including cancelled ones.
 const RunningOp = "gdask_running"
 
-// EarlierRunProbe starts the stimulus ID of a [StealRequest] with which the scheduler asks whether a cancelled run
-// continues. If so, the worker lists it in [AbandonedRuns] immediately, since a task is waiting for its end.
+// EarlierRunProbe starts the stimulus ID of a [StealRequest] with which the scheduler asks whether an abandoned run
+// continues. If so, the worker lists it in [AbandonedRuns] before it responds, since a task is waiting for its end.
 const EarlierRunProbe = "probe-earlier-run-"
 
 // AbandonedRuns (worker to scheduler, "gdask-abandoned-runs") lists a worker's abandoned runs, oldest first. It

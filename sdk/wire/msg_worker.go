@@ -51,6 +51,9 @@ type RegisterWorker struct {
 	// Stopping lists the tasks of batches that were cancelled but are still running. gdask only.
 	Stopping []Key `msg:"gdask_stopping,omitempty,allownil"`
 
+	// Abandoned has the keys of the runs that its first [AbandonedRuns] may list. gdask only.
+	Abandoned []Key `msg:"gdask_abandoned,omitempty,allownil"`
+
 	// Stream is a unique ID that offers to make the stream resumable. The scheduler accepts by
 	// replying with a grace period. gdask only.
 	Stream string `msg:"gdask_stream,omitempty"`

@@ -718,8 +718,8 @@ func (z *RebindEnvironment) Msgsize() (s int) {
 func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(31)
-	var zb0001Mask uint32 /* 31 bits */
+	zb0001Len := uint32(32)
+	var zb0001Mask uint32 /* 32 bits */
 	_ = zb0001Mask
 	if z.Runtimes == nil {
 		zb0001Len--
@@ -757,25 +757,29 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x2000000
 	}
-	if z.Stream == "" {
+	if z.Abandoned == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4000000
 	}
-	if z.Environments == false {
+	if z.Stream == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8000000
 	}
-	if z.Binding == "" {
+	if z.Environments == false {
 		zb0001Len--
 		zb0001Mask |= 0x10000000
 	}
-	if z.Refused == "" {
+	if z.Binding == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20000000
 	}
-	if z.Refusal == "" {
+	if z.Refused == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40000000
+	}
+	if z.Refusal == "" {
+		zb0001Len--
+		zb0001Mask |= 0x80000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -946,26 +950,38 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x4000000) == 0 { // if not omitted
+			// string "gdask_abandoned"
+			o = append(o, 0xaf, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x61, 0x62, 0x61, 0x6e, 0x64, 0x6f, 0x6e, 0x65, 0x64)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Abandoned)))
+			for za0006 := range z.Abandoned {
+				o, err = z.Abandoned[za0006].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Abandoned", za0006)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
 			// string "gdask_stream"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x74, 0x72, 0x65, 0x61, 0x6d)
 			o = msgp.AppendString(o, z.Stream)
 		}
-		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
 			// string "gdask_environments"
 			o = append(o, 0xb2, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74, 0x73)
 			o = msgp.AppendBool(o, z.Environments)
 		}
-		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
 			// string "gdask_binding"
 			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x62, 0x69, 0x6e, 0x64, 0x69, 0x6e, 0x67)
 			o = msgp.AppendString(o, z.Binding)
 		}
-		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
 			// string "gdask_refused"
 			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x66, 0x75, 0x73, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Refused)
 		}
-		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000000) == 0 { // if not omitted
 			// string "gdask_refusal"
 			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x66, 0x75, 0x73, 0x61, 0x6c)
 			o = msgp.AppendString(o, z.Refusal)
@@ -1249,6 +1265,30 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "gdask_abandoned":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Abandoned = nil
+			} else {
+				var zb0007 uint32
+				zb0007, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Abandoned")
+					return
+				}
+				if z.Abandoned != nil && cap(z.Abandoned) >= int(zb0007) {
+					z.Abandoned = (z.Abandoned)[:zb0007]
+				} else {
+					z.Abandoned = make([]Key, zb0007)
+				}
+				for za0006 := range z.Abandoned {
+					bts, err = z.Abandoned[za0006].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Abandoned", za0006)
+						return
+					}
+				}
+			}
 		case "gdask_stream":
 			z.Stream, bts, err = readText(bts)
 			if err != nil {
@@ -1312,6 +1352,10 @@ func (z *RegisterWorker) Msgsize() (s int) {
 	s += 15 + msgp.ArrayHeaderSize
 	for za0005 := range z.Stopping {
 		s += z.Stopping[za0005].Msgsize()
+	}
+	s += 16 + msgp.ArrayHeaderSize
+	for za0006 := range z.Abandoned {
+		s += z.Abandoned[za0006].Msgsize()
 	}
 	s += 13 + msgp.StringPrefixSize + len(z.Stream) + 19 + msgp.BoolSize + 14 + msgp.StringPrefixSize + len(z.Binding) + 14 + msgp.StringPrefixSize + len(z.Refused) + 14 + msgp.StringPrefixSize + len(z.Refusal)
 	return

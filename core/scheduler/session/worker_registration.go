@@ -119,6 +119,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		Held:             m.Held,
 		HeldGenerations:  m.HeldGenerations,
 		Running:          m.Running,
+		Abandoned:        m.Abandoned,
 		StimulusID:       m.StimulusID,
 		Program:          m.Program,
 		Platform:         m.Platform,

@@ -20,6 +20,7 @@ const (
 	guaranteeNewLife       guarantee = "new-life"
 	guaranteeCancel        guarantee = "cancel"
 	guaranteeBusyThread    guarantee = "busy-thread"
+	guaranteeOverlap       guarantee = "overlap"
 	guaranteeRetry         guarantee = "retry"
 	guaranteeFireAndForget guarantee = "fire-and-forget"
 	guaranteeScatter       guarantee = "scatter"
@@ -37,7 +38,7 @@ const (
 var guarantees = []guarantee{
 	guaranteeResult, guaranteeCompletion, guaranteeSingleRun, guaranteeNewLife, guaranteeCancel, guaranteeBusyThread, guaranteeRetry,
 	guaranteeFireAndForget, guaranteeScatter, guaranteeDataset, guaranteeActor, guaranteeQueue, guaranteeLock,
-	guaranteeVariable, guaranteeBatch, guaranteeAdmission, guaranteeCrash, guaranteeCleanup,
+	guaranteeVariable, guaranteeBatch, guaranteeAdmission, guaranteeCrash, guaranteeCleanup, guaranteeOverlap,
 }
 
 // A cost is what a fault may take from a program. No fault allows a wrong value, or a call that hangs.
@@ -49,6 +50,7 @@ const (
 	lostLocks       cost = "locks" // whose holder is told first
 	lostReports     cost = "the answer to a cancellation"
 	repeatedRuns    cost = "single runs"
+	unknownRuns     cost = "the wait for a cancelled run"        // whose worker has not returned to a new scheduler yet
 	lostSubmissions cost = "the submissions of the last moments" // they are sent again, so their tasks start again
 )
 
@@ -87,6 +89,7 @@ type model struct {
 	starts, finishes map[int]int  // runs of each task, by its ID
 	versions         map[int]int  // what each flaky task returns; it fails while that is 0
 	forbidden        map[int]bool // tasks that the admission plugin does not accept
+	overruns         map[int]*overrun
 	holders          map[*lockHolder]bool
 	actors           map[*counter]bool    // those that have not been closed
 	constructions    map[string]time.Time // of each actor, by key
@@ -102,6 +105,7 @@ func newChecker() *checker {
 		finishes:      map[int]int{},
 		versions:      map[int]int{},
 		forbidden:     map[int]bool{},
+		overruns:      map[int]*overrun{},
 		holders:       map[*lockHolder]bool{},
 		actors:        map[*counter]bool{},
 		constructions: map[string]time.Time{},

@@ -225,6 +225,7 @@ func (w *world) replaceScheduler(disks map[string]*memoryfs.FS, d time.Duration)
 	w.disks = disks
 	w.mu.Unlock()
 
+	w.allow(lossNoticed, unknownRuns)
 	w.startScheduler()
 	w.logFault("over: a new scheduler runs")
 	w.disconnect()

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"context"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -49,5 +50,55 @@ func (u *user) runaway() {
 	}
 	for i, f := range dependents {
 		u.expect(guaranteeBusyThread, f, mix(i, 1))
+	}
+}
+
+// overrunning ignores its context. Its first run takes d, and later ones report whether that is still in progress.
+var overrunning = gdask.Func[bool]("overrunning", func(ctx context.Context, id int, d time.Duration) bool {
+	w, p := processOf(ctx)
+	first := withModel(w.checker, func(m *model) *overrun {
+		if m.overruns[id] == nil {
+			m.overruns[id] = &overrun{process: p, end: time.Now().Add(d)}
+			return nil
+		}
+		return m.overruns[id]
+	})
+
+	if first == nil {
+		sleep(d)
+		return false
+	}
+	return time.Now().Before(first.end) && !first.process.isDead.Load()
+})
+
+// overrun is the first run of such a task.
+type overrun struct {
+	process *process
+	end     time.Time
+}
+
+// overrun runs a key again, after a timeout or a cancellation, while its first run continues.
+func (u *user) overrun() {
+	c := u.client.Client
+	id := u.newID()
+	options := gdask.Options{Key: fmt.Sprintf("overrun-%d.", id)}
+	d := 5 * u.duration()
+
+	excuses := []cost{repeatedRuns, lostSubmissions}
+	if u.either() {
+		options.Timeout = max(d/2, time.Second)
+		options.Retries = 1
+	} else {
+		excuses = append(excuses, unknownRuns)
+		cancelled := keep(u, overrunning.With(options).Submit(c, id, d))
+		u.maybeSleep()
+		cancelled.Cancel()
+		u.maybeSleep()
+	}
+
+	f := keep(u, overrunning.With(options).Submit(c, id, d))
+	overlaps, err := f.Result(u.ctx)
+	if u.succeeded(guaranteeOverlap, f.Key(), err, repeatedRuns) && overlaps && !u.mayHaveCost(u.start, excuses...) {
+		u.fail(guaranteeOverlap, f.Key(), "%s of %s started while its earlier run was in progress", f.Key(), u.name)
 	}
 }

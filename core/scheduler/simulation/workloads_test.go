@@ -34,6 +34,7 @@ var workloads = map[string]func(*user){
 	"admit":    (*user).admit,
 	"crashing": (*user).crashing,
 	"runaway":  (*user).runaway,
+	"overrun":  (*user).overrun,
 }
 
 // A user repeats one workload in one client.

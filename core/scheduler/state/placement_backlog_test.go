@@ -204,3 +204,29 @@ func TestSteal_PassesOverRunningTask(t *testing.T) {
 		t.Errorf("y stays behind the long task: %q", s.lines)
 	}
 }
+
+func TestSteal_TasksSentAheadReturnWithoutStealing(t *testing.T) {
+	s := newScript(t, func(c *Config) {
+		c.WorkStealing = false
+		c.WorkerSaturation = 1.1
+	})
+	s.wait(time.Millisecond)
+	s.join("w")
+	for i := range 20 {
+		key := fmt.Sprint("x-", i)
+		s.submit(key, key)
+		s.timed("w", key, 10*time.Microsecond)
+	}
+
+	for i := range 6 {
+		key := fmt.Sprint("x-", 100+i)
+		s.submit(key, key)
+	}
+	s.join("v")
+	s.wait(time.Second)
+
+	// Dask would have sent the first two, and would leave them there.
+	if n := s.m.StealingStats().InFlight; n != 4 || s.requested["x-101"] != nil {
+		t.Errorf("%d tasks were recalled: %v", n, s.requested)
+	}
+}

@@ -78,6 +78,28 @@ func (m *Machine) noteEarlierRun(t *task, w *worker) {
 	}
 }
 
+// noteReturningRun records a run that a registration has named, and that no task expects.
+func (m *Machine) noteReturningRun(k wire.Key, w *worker) {
+	if w.capabilities().ReportsAbandonedRuns {
+		m.earlierRunOn(k, w)
+	}
+}
+
+// earlierRunOn returns the record of a run that w has named, and adds it if necessary.
+func (m *Machine) earlierRunOn(k wire.Key, w *worker) *earlierRun {
+	r := m.earlier.byKey[k]
+	switch {
+	case r != nil && r.worker == w:
+	case r != nil && r.worker.isSameProcess(w):
+		r.worker = w
+		r.since = m.event.now
+		r.probe = ""
+	default:
+		r = m.earlier.add(k, w, m.event.now)
+	}
+	return r
+}
+
 // updateEarlierRuns applies the difference between w's previous list of abandoned runs and its current one.
 func (m *Machine) updateEarlierRuns(w *worker, previous *abandonedRuns) {
 	for _, old := range previous.runs {
@@ -87,16 +109,9 @@ func (m *Machine) updateEarlierRuns(w *worker, previous *abandonedRuns) {
 	}
 
 	for _, run := range w.abandoned.runs {
-		if previous.find(run.Key) != nil {
-			continue
+		if previous.find(run.Key) == nil {
+			m.cancelledRunContinues(m.earlierRunOn(run.Key, w))
 		}
-
-		r := m.earlier.byKey[run.Key]
-		if r == nil || (r.worker != w && !r.worker.isSameProcess(w)) {
-			r = m.earlier.add(run.Key, w, m.event.now)
-		}
-		r.worker = w
-		m.cancelledRunContinues(r)
 	}
 }
 
@@ -107,9 +122,9 @@ func (m *Machine) awaitsEarlierRun(t *task) bool {
 		return false
 	}
 	if r.isExpired {
-		m.warnClient(submitterOf(t), fmt.Sprintf("task %s waited %s for its earlier run on worker %s, and no longer does; "+
+		m.warnClient(submitterOf(t), fmt.Sprintf("task %s starts although its earlier run on worker %s has not ended after %s; "+
 			"both may now write the same files, so check them when `gdask status` no longer lists that run",
-			t.key.Short(), m.waitedFor(r), r.worker.registration.Name))
+			t.key.Short(), r.worker.registration.Name, units.FormatDuration(m.event.now.Sub(r.since).Round(time.Second))))
 		return false
 	}
 
@@ -118,10 +133,6 @@ func (m *Machine) awaitsEarlierRun(t *task) bool {
 	}
 	m.probeEarlierRun(r)
 	return true
-}
-
-func (m *Machine) waitedFor(r *earlierRun) string {
-	return units.FormatDuration(m.event.now.Sub(r.awaitedSince).Round(time.Second))
 }
 
 // waitingTask returns the task that is ready except for r, or nil.
@@ -183,18 +194,12 @@ func (m *Machine) hasEnded(r *earlierRun) bool {
 		return wouldBeListed && r.listed() == nil && r.probe == ""
 	}
 
-	successor := m.workers.byName[w.registration.Name]
-	if successor != nil && successor.isSameProcess(w) {
-		r.worker = successor
-		r.since = m.event.now
-		r.probe = ""
-		return false
-	}
-
 	// A worker closes its connection before it kills its processes. Its nanny starts the next one afterward, unless that
 	// had to take over its results.
-	isReplaced := successor != nil && successor.registeredAt.After(m.event.wall.Add(-m.event.now.Sub(w.lastSeen)))
-	return r.listed() == nil || w.death.Reported || isReplaced || m.event.now.Sub(w.lastSeen) >= maxExitTime
+	gone := m.event.now.Sub(w.lastSeen)
+	successor := m.workers.byName[w.registration.Name]
+	isReplaced := successor != nil && m.event.wall.Sub(successor.registeredAt) <= gone
+	return r.listed() == nil || w.death.Reported || isReplaced || gone >= maxExitTime
 }
 
 // checkAwaitedRun ends the wait for r at its limit, and explains a long one.
@@ -221,7 +226,7 @@ func (m *Machine) checkAwaitedRun(r *earlierRun) {
 	m.probeEarlierRun(r)
 	if run != nil && !run.Interrupted && !run.TimedOut && waited >= m.config.InterruptGrace {
 		name := r.key.Prefix()
-		m.warnClient(submitterOf(t), fmt.Sprintf("a %s task waits up to a minute for its cancelled run to finish, since both could "+
-			"write the same files; to stop that run now, run `gdask interrupt --cancelled %s`", name, name))
+		m.warnClient(submitterOf(t), fmt.Sprintf("the new %s task waits up to a minute for its cancelled run to finish, since both "+
+			"could write the same files; to stop that run now, run `gdask interrupt --cancelled %s`", name, name))
 	}
 }

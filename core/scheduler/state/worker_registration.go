@@ -55,6 +55,7 @@ type AddWorker struct {
 	Class     string             // worker class; empty if unknown
 	Schemas   map[string]string  // JSON schemas of the runtimes that have one
 	Running   []wire.RunningTask // tasks that a reconnecting worker is still running
+	Abandoned []wire.Key         // keys of its runs that were cancelled or have timed out
 	Withdrawn map[string]string  // runtimes that the worker could not start, with the reasons; they are not in Runtimes
 
 	// LostClients means that a client of one of the tasks in Running has expired. That task would fail for lack of its
@@ -153,7 +154,11 @@ func (e AddWorker) apply(m *Machine) {
 			m.adoptRun(w, run)
 		} else {
 			m.freeKey(w, run.Key)
+			m.noteReturningRun(run.Key, w)
 		}
+	}
+	for _, k := range e.Abandoned {
+		m.noteReturningRun(k, w)
 	}
 
 	if m.recovery != nil {

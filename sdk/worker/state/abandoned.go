@@ -80,6 +80,34 @@ func (m *Machine) ReportAbandonedNow() {
 	}
 }
 
+// AbandonedKeys returns the keys of the abandoned runs. A registration lists them, since the scheduler could otherwise
+// start a retry before the first report arrives.
+func (m *Machine) AbandonedKeys() (keys []wire.Key) {
+	for _, r := range m.abandoned.runs {
+		keys = append(keys, r.key)
+	}
+	return keys
+}
+
+// TakeAbandonedReport returns the report that a new stream starts with, if there is anything to report.
+func (m *Machine) TakeAbandonedReport() (report []wire.Msg) {
+	undrained := m.out.Send
+	m.out.Send = nil
+	m.sendAbandoned()
+
+	report = m.out.Send
+	m.out.Send = undrained
+	return report
+}
+
+// reportRunsOf lists the abandoned runs of a key without the usual delay.
+func (m *Machine) reportRunsOf(k wire.Key) {
+	for _, r := range m.abandoned.runs {
+		r.isDue = r.isDue || r.key == k
+	}
+	m.sendAbandoned()
+}
+
 // HasInterruptedRuns reports whether a run continues although it was told to stop.
 func (m *Machine) HasInterruptedRuns() bool {
 	return slices.ContainsFunc(m.abandoned.runs, func(r *abandonedRun) bool { return r.interrupted })

@@ -134,6 +134,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 			m.HeldGenerations = s.machine.Generations(m.Held)
 			m.Outcomes = s.machine.UnsavedOutcomes()
 			m.Stopping = s.machine.Stopping()
+			m.Abandoned = s.machine.AbandonedKeys()
 			s.registering = true
 		})
 

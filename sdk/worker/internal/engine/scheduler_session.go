@@ -87,6 +87,7 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 		if s.imports != nil && c.Peer().GDask > 0 {
 			stream.Send(s.imports)
 		}
+		stream.Send(s.machine.TakeAbandonedReport()...) // first, or the failure of a timeout would start its retry
 		stream.Send(s.unsent...)
 		s.registering = false
 		s.unsent = nil
