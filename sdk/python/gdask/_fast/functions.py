@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import copyreg
 import hashlib
-import itertools
 import sys
 import types
 import weakref
 from collections.abc import Iterator, Mapping
-from operator import attrgetter, is_
+from operator import is_
 from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]
@@ -22,8 +21,6 @@ from gdask_pickle.single import PLAIN, Loaded, PlainCalls
 
 _CONSTANTS = PLAIN | {types.EllipsisType}
 _MODULE_GLOBALS = frozenset(["__name__", "__package__", "__path__", "__file__"])  # pickled with every function, used or not
-_ATTRIBUTES = attrgetter("__code__", "__doc__", "__defaults__", "__module__", "__qualname__", "__name__")
-_MISSING = itertools.repeat(object())
 
 _Names = dict[int, tuple[types.CodeType, list[str]]]  # possible globals by ID of a code object, which is kept so that its ID is not reused
 
@@ -34,8 +31,6 @@ class Pickled:
     def __init__(self, function: types.FunctionType) -> None:
         self._snapshot = _Snapshot(function, {})
         self._function = weakref.ref(function)
-        self._globals = sorted(_names_in(function.__code__) | _MODULE_GLOBALS) if self._snapshot.names else []
-        self._parts: tuple[Any, ...] | None = None  # set by is_current, if they alone determine the pickle
         self.name = funcname(function)
         self.token = _deterministic_token(function)  # used to derive task keys, and salted only then
         self.data = dumps(function)
@@ -50,26 +45,13 @@ class Pickled:
 
     def is_current(self, function: types.FunctionType) -> bool:
         """Return whether the function is unchanged since it was pickled."""
-        parts = self._own_parts(function) if self._snapshot.is_self_contained else None
-        if parts and self._parts and all(map(is_, parts, self._parts)):
-            return True  # another snapshot would take a fifth of the time of a submission
-
         before = self._snapshot
         try:
             now = _Snapshot(function, before.names)
         except Exception:
             return False
 
-        is_same = now.layout == before.layout and len(now.values) == len(before.values) and all(map(is_, now.values, before.values))
-        self._parts = parts if is_same else None
-        return is_same
-
-    def _own_parts(self, function: types.FunctionType) -> tuple[Any, ...] | None:
-        """Return what a function refers to directly, or None if some of it is in mutable containers."""
-        if function.__closure__ or function.__dict__ or function.__annotations__ or function.__kwdefaults__ is not None:
-            return None
-        is_found = type(function.__module__) is str and _is_found(function, function.__module__, function.__qualname__)
-        return is_found, *_ATTRIBUTES(function), *map(function.__globals__.get, self._globals, _MISSING)
+        return now.layout == before.layout and len(now.values) == len(before.values) and all(map(is_, now.values, before.values))
 
     def key(self, args: tuple[Any, ...], keywords: Mapping[str, Any]) -> str:
         """Return the key that Dask's client would assign to a call of the function."""
@@ -141,7 +123,6 @@ class _Snapshot:
             if first == position:
                 found += self._inspect(value)
             self.layout.append((position, first, type(value), len(found)))
-        self.is_self_contained = len(found) == 1  # it is pickled by name, or refers only to PLAIN values
 
     def _inspect(self, value: Any) -> tuple[Any, ...]:
         """Record an object, and return the objects that are pickled with it."""
