@@ -334,6 +334,11 @@ class Process:
             self.user_classes.close(grace)  # the worker has already asked for this, unless it failed to start or was killed
         while stopping.may_finish(self.running) and time.monotonic() < deadline:
             time.sleep(0.01)
+
+        keys = [str(run.key) for run in list(self.running.values()) if run.id not in stopping.requested]
+        if keys and not self.program:  # a program's cluster has its own warning
+            text = "the worker's exit cuts off %d running task(s), whose files may be incomplete: %s"
+            logging.getLogger("gdask.worker").warning(text, len(keys), ", ".join(keys))
         taskworker.stop(self, max(0.1, deadline - time.monotonic()))
 
         # Skip interpreter finalization, which takes a third of a second with large

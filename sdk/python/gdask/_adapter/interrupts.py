@@ -1,9 +1,10 @@
-"""Handle Ctrl-C during `compute`: say which of its tasks are still running, or interrupt them."""
+"""Say which cancelled tasks are still running, after Ctrl-C during `compute` or when others are submitted, or interrupt them."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Iterator
+import warnings
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -14,8 +15,7 @@ from dask.utils import key_split
 
 from gdask import notices
 from gdask._adapter.lives import Lives
-
-COUNT_TIMEOUT = 1  # seconds for which Ctrl-C waits for the workers' lists of running tasks
+from gdask._clusters import cutoff
 
 
 @dataclass
@@ -35,7 +35,9 @@ class Interrupts:
     def __init__(self, client: Any, lives: Lives) -> None:
         self._client = client
         self._lives = lives
-        self._leftovers: set[Any] = set()  # the keys of the tasks that Ctrl-C has left running
+        self._leftovers: set[Any] = set()  # the keys of the running tasks that a warning has mentioned
+        self._shown: dict[Any, Any] = {}  # the warnings of reruns since the last Ctrl-C, for Python's filter of repeats
+        self._cell = notices.cells  # to which those belong
 
     @contextmanager
     def computing(self) -> Iterator[None]:
@@ -65,11 +67,25 @@ class Interrupts:
             self._lives.interrupt_unshared(computation.wanted)
 
     def interrupt_leftovers(self) -> None:
-        """Stop the tasks that Ctrl-C has left running."""
+        """Stop the cancelled tasks that a warning has mentioned."""
         leftovers, self._leftovers = self._leftovers, set()
         self._lives.interrupt_released(leftovers)
 
+    def show_warning(self, show: Callable[[Any], Any], event: tuple[float, Any]) -> Any:
+        """Show a warning from the cluster. The one about a rerun gets this client's way to interrupt the earlier tasks."""
+        message = event[1]
+        if not isinstance(message, dict) or "gdask_running" not in message:
+            return show(event)
+
+        if self._cell != notices.cells:
+            self._cell = notices.cells
+            self._shown = {}
+        self._leftovers.update(message["gdask_running"])
+        text = f"{message['gdask_problem']}. {self._advice(message['gdask_running'])}"
+        return warnings.warn_explicit(text, UserWarning, "gdask", 0, "gdask", self._shown)
+
     def _report_running(self, keys: Collection[Any]) -> None:
+        self._shown = {}
         running = self._running()
         if running is None:
             running = set(keys)
@@ -80,19 +96,17 @@ class Interrupts:
             return
 
         self._leftovers.update(running)
-        names = shlex.join(sorted(set(map(key_split, running))))  # without names, the command would reach other users' tasks
         with suppress(UserWarning):  # a filter must not turn KeyboardInterrupt into another exception
-            notices.warn(
-                f"Ctrl-C cancelled the computation, but {count} will finish, unless the cluster is closed. To interrupt running tasks, "
-                f"call client.interrupt_leftovers(), or run: gdask interrupt {self._client.scheduler.address} --cancelled {names}")
+            notices.warn(f"Ctrl-C cancelled the computation, but {count} will finish, unless the cluster is closed. {self._advice(running)}")
+
+    def _advice(self, keys: Collection[Any]) -> str:
+        names = shlex.join(sorted(set(map(key_split, keys))))  # without names, the command would reach other users' tasks
+        command = f"gdask interrupt {self._client.scheduler.address} --cancelled {names}"
+        return f"To interrupt running tasks, call client.interrupt_leftovers(), or run: {command}"
 
     def _running(self) -> set[Any] | None:
-        """Return the keys of all running tasks, or None if some workers do not say."""
-        client = self._client
         try:
-            replies = client.sync(client.scheduler.broadcast, msg={"op": "gdask_running"}, callback_timeout=COUNT_TIMEOUT)
+            running: set[Any] | None = self._client.sync(cutoff.running_tasks, self._client.scheduler, callback_timeout=cutoff.COUNT_TIMEOUT)
         except Exception:
             return None
-
-        # Dask workers and workers of earlier releases reply with None.
-        return None if None in replies.values() else set().union(*replies.values())
+        return running
