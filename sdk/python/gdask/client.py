@@ -275,15 +275,16 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
         A running task finishes, unless `interrupt` is true and no other client wants it. It then gets an exception, so that
         its finally blocks run. If it continues for `scheduler.interrupt-grace`, its worker is replaced.
         """
+        options = {"asynchronous": asynchronous, "force": force, "reason": reason, "msg": msg}
         if interrupt and _adapter_of(self).session.capabilities.interrupts:
             cancel = functools.partial(self._gdask.requests.cancel, super()._cancel)
-            return self.sync(cancel, futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg, interrupt=True)
+            return self._gdask.submissions.cancel(functools.partial(self.sync, cancel, futures, interrupt=True, **options))
         if interrupt:
             notices.warn("This scheduler cannot interrupt tasks, so running ones will finish; use a current gdask scheduler")
-        return super().cancel(futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg)
+        return self._gdask.submissions.cancel(functools.partial(super().cancel, futures, **options))
 
     def interrupt_leftovers(self) -> None:
-        """Interrupt the tasks that this client's `compute` calls have left running after Ctrl-C, unless they are wanted again."""
+        """Interrupt this client's cancelled tasks that a warning has mentioned, as after Ctrl-C, unless they are wanted again."""
         _adapter_of(self).submissions.interrupts.interrupt_leftovers()
 
     def get_versions(self, check: bool = False, packages: Sequence[str] | None = None) -> Any:
@@ -304,7 +305,8 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
             message = event[1]  # each worker reports an unsupported Dask, usually the one that this process reported
             if isinstance(message, str) and message.startswith(gdask_compat.PREFIX) and not gdask_compat.is_new(message):
                 return None
-            return notices.in_cell(self._gdask.code.show_warning, handler, event)
+            show = functools.partial(self._gdask.submissions.interrupts.show_warning, handler)
+            return notices.in_cell(self._gdask.code.show_warning, show, event)
 
         super().subscribe_topic(topic, unless_repeated if topic == "warn" else functools.partial(notices.in_cell, handler))
 

@@ -16,7 +16,7 @@ from dask.utils import parse_bytes
 from distributed.comm.core import CommClosedError
 from distributed.protocol.core import dumps
 
-from gdask._adapter import pauses
+from gdask._adapter import pauses, reentry
 from gdask._adapter.lives import Lives
 from gdask._adapter.speedups import Speedups
 from gdask._session.capabilities import Capabilities
@@ -47,6 +47,7 @@ class Connection:
         self._sending: Any = threading.RLock()  # the holder sends for all threads, and may use the outbox
         self._stream: Any = None  # on which resume-client was sent; Dask replaces scheduler_comm before that
         self.threads_send = False  # the stream lets threads bypass the event loop
+        self._loop_thread = 0  # its ID, once connected
 
         self.is_reading = False  # False while Dask starts the client or runs an event handler, when no reply can arrive
         self._waiting = 0  # number of tasks in wait_until
@@ -88,10 +89,24 @@ class Connection:
         if client._on_handover is not None and outlives_client(message):
             client._on_handover(client, message)
 
-        if self.threads_send:
+        if self.threads_send and self.may_do_io():
             self._send_queued()
         else:
             client.loop.add_callback(self._send_queued)
+
+    def may_do_io(self) -> bool:
+        """Return whether the calling thread may use the stream; see reentry.py."""
+        return threading.get_ident() == self._loop_thread or not reentry.has_signal_handlers()
+
+    def is_in_io(self) -> bool:
+        """Return whether the caller is a finalizer that has interrupted its thread's use of the stream."""
+        return threading.get_ident() != self._loop_thread and (self._sending._is_owned() or self._speedups.is_in_io())
+
+    def block(self, wait: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        """Call a function that waits for the cluster. Any thread but the event loop's may call this."""
+        if self.is_in_io():
+            raise RuntimeError(reentry.CANNOT_WAIT)
+        return reentry.without_lock(self._client._refcount_lock, wait, *args, **options)
 
     def wait_until_sent(self) -> None:
         """Yield the GIL to the thread that is sending, which would otherwise keep our messages while the program computes.
@@ -103,11 +118,13 @@ class Connection:
         if self._sending._is_owned() or self._client._refcount_lock._is_owned():
             return
 
+        may_send = self.may_do_io()
         last = list(self._queued.copy())[-1:]
         deadline = time.monotonic() + _MAX_HANDOFF_TIME
         while any(queued is message for queued in self._queued.copy() for message in last) and time.monotonic() < deadline:
             time.sleep(0)
-            self._send_queued()
+            if may_send:
+                self._send_queued()
 
     def _send_queued(self) -> None:
         """Send the messages of all threads, unless another one is doing so. Garbage collection can call this, so it never blocks."""
@@ -196,6 +213,7 @@ class Connection:
         """Start or resume the session on the stream that Dask has just opened."""
         client = self._client
         kept_graphs = dask.config.get("gdask.client.kept-graphs", KEPT_GRAPHS_OF_WORKER if client._worker else KEPT_GRAPHS)
+        self._loop_thread = threading.get_ident()
         with self._exclusive_send():
             self.threads_send = self._speedups.replace_stream(capabilities)
             self._stream = client.scheduler_comm

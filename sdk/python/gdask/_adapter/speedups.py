@@ -22,6 +22,10 @@ class Speedups:
     def flush(self) -> None:
         """Send the releases that the stream is holding."""
 
+    def is_in_io(self) -> bool:
+        """Return whether the calling thread is reading or writing the stream."""
+        return False
+
     def submit(self, func: Any, args: tuple[Any, ...], options: dict[str, Any]) -> Future | None:
         """Submit a call, or return None to leave it to Dask."""
         return None

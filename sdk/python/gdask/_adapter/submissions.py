@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import contextvars
 import functools
-import gc
 import inspect
 import os
 import uuid
 import warnings
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
-from contextlib import contextmanager
 from typing import Any
 
 import dask.config
@@ -40,18 +38,6 @@ OWN_FRAMES = 13  # an upper bound on this package's frames between the program a
 _PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
 _bytes = functools.cache(parse_bytes)
 _is_persisting = contextvars.ContextVar("gdask_persisting", default=False)
-
-
-@contextmanager
-def _gc_paused() -> Iterator[None]:
-    """Pause the garbage collector, which would otherwise run repeatedly while thousands of futures are created."""
-    enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if enabled:
-            gc.enable()
 
 
 class Submissions:
@@ -119,7 +105,7 @@ class Submissions:
         """Submit a function call for each element."""
         taskoptions.notice(args[0] if args else options.get("func"))
         self._code.follow_edits()
-        with _gc_paused(), keysalt.using(self._code.salt):
+        with keysalt.using(self._code.salt):
             if args and self._session.capabilities.takes_tasks and (futures := self._speedups.map(args[0], args[1:], options)):
                 return futures
             return dask_map(*args, **options)
@@ -151,26 +137,25 @@ class Submissions:
         actors = options.get("actors")
         actors = () if actors is None or actors is False else set(keys if actors is True else _keys_in(actors))
 
-        with _gc_paused():
-            try:  # this can take minutes, so it must not hold a lock that the event loop needs
-                graph = graphs.materialize(expr, keys, options.get("internal_priority"))
-            except Exception as error:
-                return self._fail_graph(expr, keys, error)
+        try:  # this can take minutes, so it must not hold a lock that the event loop needs
+            graph = graphs.materialize(expr, keys, options.get("internal_priority"))
+        except Exception as error:
+            return self._fail_graph(expr, keys, error)
 
-            self._code.follow_edits()  # only now, since it may change the salt from which the expression derives its keys
-            graph, renamed = self._without_earlier_keys(graph, keys)
-            try:
-                encoded, large = self._encode(graph, annotations, actors)
-            except Exception as error:
-                return self._fail_graph(expr, keys, error)
-            if large > large_graph_threshold():
-                _warn_large_graph(expr)
+        self._code.follow_edits()  # only now, since it may change the salt from which the expression derives its keys
+        graph, renamed = self._without_earlier_keys(graph, keys)
+        try:
+            encoded, large = self._encode(graph, annotations, actors)
+        except Exception as error:
+            return self._fail_graph(expr, keys, error)
+        if large > large_graph_threshold():
+            _warn_large_graph(expr)
 
-            wanted = [renamed.get(key, key) for key in keys] if renamed else keys
-            message = tasks.message(encoded, wanted, options.get("fifo_timeout", 0), code=self._source_frames(), annotations=annotations)
-            self.interrupts.note_submitted(wanted, graph.nodes)  # first, since a task can start before send_tasks returns
-            futures = self.send_tasks(self._speedups.lend(message, large))
-            return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
+        wanted = [renamed.get(key, key) for key in keys] if renamed else keys
+        message = tasks.message(encoded, wanted, options.get("fifo_timeout", 0), code=self._source_frames(), annotations=annotations)
+        self.interrupts.note_submitted(wanted, graph.nodes)  # first, since a task can start before send_tasks returns
+        futures = self.send_tasks(self._speedups.lend(message, large))
+        return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
 
     def submit_task(self, task: Any, fifo_timeout: float) -> Future:
         """Like `submit_graph` for one task without options, whose expression is needed only for an error or a warning."""
@@ -261,13 +246,19 @@ class Submissions:
             return dask_sync(*args, **options)
 
         try:
-            return dask_sync(*args, **options)
+            return self._connection.block(dask_sync, *args, **options)
         except KeyboardInterrupt:
             if self._session.capabilities.interrupts:
                 self.interrupts.after_ctrl_c()
             raise
         finally:
             self._code.comparison.report()
+
+    def cancel(self, cancel: Callable[[], Any]) -> Any:
+        """Cancel futures. Nothing depends on the reply, so this also works in a finalizer that cannot wait."""
+        if self._connection.is_in_io():
+            return self._client.loop.add_callback(cancel)
+        return cancel()
 
     def run(self, dask_run: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Run a function on workers."""

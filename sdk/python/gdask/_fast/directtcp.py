@@ -23,6 +23,7 @@ from distributed.protocol.utils import host_array, unpack_frames
 from distributed.utils import nbytes
 
 from gdask._adapter import forks
+from gdask._adapter.futures import set_result
 from gdask._fast.encrypted import EncryptedSocket
 from gdask._fast.ownedlock import OwnedLock
 from gdask._fast.writing import Encoder, Socket, with_lengths
@@ -85,6 +86,8 @@ class DirectTCP(Comm):
         self._written_at = 0.0
         self._can_cork = self._socket.family != socket.AF_UNIX  # a comm plugin's socket cannot; also False while it is corked
 
+        self._room: asyncio.Future[None] | None = None  # awaited by write_rest while the socket is full
+
         self._closed = False
         self._incoming: deque[Any] = deque()  # received messages, as frames or Decoded
         # Held while taking from _incoming, so messages are handled in order. Only its holder can release an RLock.
@@ -95,7 +98,7 @@ class DirectTCP(Comm):
         self._missing = next(self._parser)
         self._receiving = OwnedLock()  # held while reading from the socket
         self._torn = False  # bytes may have left the socket without reaching the parser; guarded by _receiving
-        self._receiver = 0  # ID of the thread in receive_until, or 0
+        self.receiver = 0  # ID of the thread in receive_until, or 0
 
         self._wakeup = os.pipe()
         self._poll = select.poll()
@@ -133,6 +136,7 @@ class DirectTCP(Comm):
             return
         self._closed = True
         self._loop.remove_reader(self._readiness.fileno())
+        self._wake_writer()  # before the close, or the next socket with this number would inherit the event loop's registration
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)  # wakes any thread that is polling the socket
         self._wake_reader()
@@ -142,7 +146,7 @@ class DirectTCP(Comm):
         """Close a forked child's file descriptors. Unlike `abort`, this leaves the parent's connection intact."""
         was_open = not self._closed
         self._closed = True
-        self._receiver = 0
+        self.receiver = 0
         if was_open:
             self._receiving = OwnedLock()  # a thread of the parent may have held it
             self._close_files()  # keeps the lock, so nothing reads again
@@ -228,9 +232,19 @@ class DirectTCP(Comm):
         """Write the remaining parts returned by `write_now`."""
         try:
             for part in parts:
-                await self._loop.sock_sendall(self._socket, part)
+                rest = memoryview(part)
+                while rest := rest[self._socket.send_some(rest) :]:
+                    self._room = self._loop.create_future()
+                    self._loop.add_writer(self._socket.fileno(), self._wake_writer)
+                    await self._room
         except OSError as error:
             raise CommClosedError(f"in {self!r}: {error}") from error
+
+    def _wake_writer(self) -> None:
+        if self._room is not None:
+            self._loop.remove_writer(self._socket.fileno())
+            set_result(self._room)
+            self._room = None
 
     def _context(self) -> dict[str, Any]:
         return {"sender": self.local_info, "recipient": self.remote_info, **self.handshake_options}
@@ -346,7 +360,7 @@ class DirectTCP(Comm):
             raise
 
     def _receive_in_thread(self, done: Callable[[], bool], handle: Callable[[Any], bool], deadline: float | None) -> None:
-        self._receiver = threading.get_ident()
+        self.receiver = threading.get_ident()
         self.end_burst()
         if not self._closed:
             self._readiness.modify(self._socket, 0)
@@ -369,7 +383,7 @@ class DirectTCP(Comm):
     def _stop_receiving(self, owner: object) -> None:
         """Give the socket back to the event loop. This may be repeated, wherever an earlier call was interrupted."""
         if self._receiving.is_held_by(owner):
-            self._receiver = 0
+            self.receiver = 0
             if not self._closed:
                 self._readiness.modify(self._socket, select.EPOLLIN)
             self._receiving.release(owner)
@@ -388,7 +402,7 @@ class DirectTCP(Comm):
 
     def wake_receiver(self) -> None:
         """Make `receive_until` check its `done` condition again."""
-        if self._receiver not in (0, threading.get_ident()):
+        if self.receiver not in (0, threading.get_ident()):
             with suppress(OSError):
                 os.write(self._wakeup[1], b".")
 

@@ -44,10 +44,6 @@ class EncryptedSocket(Socket):
         """Read the next record into a buffer, and return its size."""
         return self._call(self._session.read, len(buffer), buffer)
 
-    def send(self, data: Any, flags: int = 0) -> int:
-        """Write like `send_some`, for the event loop's `sock_sendall`."""
-        return self.send_some(data)
-
     def send_some(self, data: Any) -> int:
         """Write without blocking, and return the number of bytes written. The next write must start with the rest."""
         rest = memoryview(data)

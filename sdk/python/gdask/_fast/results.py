@@ -26,7 +26,7 @@ class Future(PlainFuture):
         client = self.client
         if isinstance(state, State) and not client.asynchronous:
             seconds = parse_timedelta(timeout, "s")
-            if not state.done() and not _wait_in_thread(state, client._gdask.speedups, seconds):
+            if not state.done() and not client._gdask.connection.block(_wait_in_thread, state, client._gdask.speedups, seconds):
                 raise distributed.TimeoutError(f"timed out after {seconds} s.")
 
             client._gdask.code.comparison.report()

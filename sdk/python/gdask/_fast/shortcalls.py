@@ -61,9 +61,15 @@ class ShortCalls(Speedups):
 
     def flush(self) -> None:
         if isinstance(stream := self._client.scheduler_comm, Stream):
-            stream.flush()
+            if self._adapter.connection.may_do_io():
+                stream.flush()
+            else:
+                self._client.loop.add_callback(stream.flush)
             if type(stream.comm) is DirectTCP:
                 stream.comm.end_burst()
+
+    def is_in_io(self) -> bool:
+        return isinstance(stream := self._client.scheduler_comm, Stream) and stream.is_used_by_caller()
 
     def submit(self, func: Any, args: tuple[Any, ...], options: dict[str, Any]) -> Any:
         keywords = options.copy()
@@ -153,7 +159,7 @@ class ShortCalls(Speedups):
 
     def receive_until(self, done: Callable[[], bool], deadline: float | None) -> None:
         """Read scheduler messages until `done()` returns true. May return early."""
-        if type(comm := getattr(self._client.scheduler_comm, "comm", None)) is DirectTCP:
+        if type(comm := getattr(self._client.scheduler_comm, "comm", None)) is DirectTCP and self._adapter.connection.may_do_io():
             comm.receive_until(done, self._handle_results, deadline)
 
     def _handle_results(self, messages: Any) -> bool:

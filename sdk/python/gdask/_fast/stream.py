@@ -54,6 +54,11 @@ class Stream:
         """Return whether the connection is closed."""
         return self._broken or bool(self.comm.closed())
 
+    def is_used_by_caller(self) -> bool:
+        """Return whether the calling thread is in the middle of a write or a read."""
+        thread = threading.get_ident()
+        return getattr(self._writing.owner(), "thread", None) == thread or (type(self.comm) is DirectTCP and self.comm.receiver == thread)
+
     def send(self, *messages: Any) -> None:
         """Send messages now or with the next batch."""
         if self.closed():

@@ -1,0 +1,48 @@
+"""Let the program's own code use the client while it has interrupted one of the client's calls in the same thread.
+
+That code is a signal handler, or a finalizer that the garbage collector runs. The interrupted call cannot continue
+until it returns, so it would wait forever for anything that the call holds:
+
+- A thread that a signal handler can interrupt never holds the socket. It leaves all I/O to the event loop, as in Dask.
+- A finalizer can interrupt any thread. In one that does I/O, it cannot wait for the cluster, just as on Dask's event loop.
+- The lock of the futures is reentrant, so its holders already allow for such code. It is released while that code waits.
+"""
+
+from __future__ import annotations
+
+import _signal  # type: ignore[import-not-found]  # the public functions convert to enums, which takes 30 times as long
+import threading
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+CANNOT_WAIT = (
+    "cannot wait for the cluster in a finalizer that the garbage collector has run during the client's own I/O; "
+    "wait in another thread, or close the object explicitly"
+)
+
+_OTHER_SIGNALS = tuple(_signal.valid_signals() - {_signal.SIGINT})
+
+
+def has_signal_handlers() -> bool:
+    """Return whether a handler of the program can run in this thread. Only this thread could install another one."""
+    if threading.get_ident() != threading.main_thread().ident:
+        return False
+
+    on_ctrl_c = _signal.getsignal(_signal.SIGINT)  # Python's own handler only raises an exception
+    if on_ctrl_c is not _signal.default_int_handler and callable(on_ctrl_c):
+        return True
+    return any(map(callable, map(_signal.getsignal, _OTHER_SIGNALS)))
+
+
+def without_lock(lock: Any, wait: Callable[..., T], /, *args: Any, **options: Any) -> T:
+    """Call a function that waits for the event loop, which may need an RLock that this thread holds."""
+    if not lock._is_owned():
+        return wait(*args, **options)
+
+    held = lock._release_save()  # as threading.Condition does
+    try:
+        return wait(*args, **options)
+    finally:
+        lock._acquire_restore(held)
