@@ -78,6 +78,7 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 	}
 
 	c.addScripts()
+	_ = c.takeObject(changesEnv, new(int)) // only this process has the file
 	if err := c.addPackagedClasses(); err != nil {
 		c.cancel()
 		return nil, err

@@ -160,6 +160,7 @@ func (l *workerLauncher) restartPolicy() (policy supervise.Policy) {
 
 // launch starts the processes, and a worker in them.
 func (l *workerLauncher) launch(ctx context.Context, o worker.StartOptions) (supervise.Instance, error) {
+	o = withAbsolutePaths(o)
 	w, err := l.launchWith(ctx, o, false)
 	if !isLegacyLayerRefusal(err) {
 		return w, err
@@ -266,6 +267,7 @@ func closeAll(started []startedProcess) {
 }
 
 func (l *workerLauncher) start(ctx context.Context, p classProcess) (started startedProcess, err error) {
+	p = l.withProgramChanges(p)
 	spec := p.spec
 	spec.Env = l.nanny.environ(ctx, spec.Env)
 	if plugin := l.list.combinedEntry(); plugin.Name == worker.Python { // never for a list, whose classes Dask's worker would bypass

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import base64
 import collections
+import json
 import os
 import signal
 import subprocess
 import threading
 import weakref
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from typing import IO
+
+from gdask._clusters import programinfo
 
 _MAX_LINES = 10_000  # lines of output to keep, the same as Dask's servers
 
@@ -27,7 +31,7 @@ class ChildProcess:
 
     `on_line` is called with each line of output and its stream number (1 or 2). `on_exit` is called
     with the exit code after the last line. Both run in background threads. The command inherits the
-    file descriptors in `files`.
+    file descriptors in `files`, and a file for `share_changes`.
     """
 
     def __init__(
@@ -38,10 +42,15 @@ class ChildProcess:
         self._on_line = on_line
         self._on_exit = on_exit
 
+        self._first_variables, self._first_directory = programinfo.surroundings()
+        self._changes = programinfo.unnamed_file()
+        weakref.finalize(self, os.close, self._changes).atexit = False
+
         watched, kept = os.pipe()
+        descriptors = {"GDASK_LIFELINE": str(watched), "GDASK_PYTHON_WORKER_CHANGES": str(self._changes)}
         try:
             self._process = subprocess.Popen(
-                arguments, env={**environment, "GDASK_LIFELINE": str(watched)}, pass_fds=[watched, *files], start_new_session=True,
+                arguments, env={**environment, **descriptors}, pass_fds=[watched, self._changes, *files], start_new_session=True,
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, encoding="utf-8", errors="replace")
         except BaseException:
             os.close(kept)
@@ -61,6 +70,15 @@ class ChildProcess:
     def pid(self) -> int:
         """The process ID."""
         return self._process.pid
+
+    def share_changes(self, fixed: Container[str]) -> None:
+        """Give this program's directory and variables, except the `fixed` ones, to the workers that the command starts from now on."""
+        variables, directory = programinfo.surroundings()
+        changed = {name for name, _ in variables.items() ^ self._first_variables.items() if name not in fixed}
+        entries = [f"{name}={variables[name]}" if name in variables else name for name in changed]
+
+        changes = {"directory": _encode("" if directory == self._first_directory else directory), "variables": [*map(_encode, entries)]}
+        os.write(self._changes, f"{json.dumps(changes)}\n".encode())
 
     def stop(self) -> None:
         """Ask the process to exit. A gdask command kills itself if shutdown takes more than a few seconds."""
@@ -86,6 +104,10 @@ class ChildProcess:
         status = self._process.wait()
         self.stop()
         self._on_exit(status)
+
+
+def _encode(text: str) -> str:
+    return base64.b64encode(os.fsencode(text)).decode()  # it need not be UTF-8
 
 
 def pids() -> set[int]:

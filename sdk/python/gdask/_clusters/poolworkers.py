@@ -11,6 +11,8 @@ from typing import Any
 from distributed.core import rpc
 from distributed.protocol.pickle import dumps
 
+from gdask._clusters.restarts import before_restart
+
 
 class PoolWorker(SimpleNamespace):
     """A worker's entry in the scheduler's identity, with the commonly used parts of a Nanny."""
@@ -69,6 +71,7 @@ class PoolWorker(SimpleNamespace):
     async def _ask_nanny(self, operation: str, **arguments: Any) -> Any:
         if not self.nanny:
             raise RuntimeError(f'worker {self.name} has no nanny to restart it; use worker_class="subprocess"')
+        before_restart(self._cluster)
         async with rpc(self.nanny, connection_args=self._cluster.security.get_connection_args("client")) as nanny:
             return await getattr(nanny, operation)(**arguments)
 

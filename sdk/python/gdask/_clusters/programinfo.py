@@ -19,6 +19,7 @@ from typing import Any
 _FIRST_FILE = 100  # intermediate processes use low descriptor numbers for the files they pass on
 _MAX_VARIABLE = (128 << 10) - 64  # bytes; Linux limits an environment variable, with its name, to 128 KiB
 _STARTUP_VARIABLES = ("PYTHONHOME", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")  # as in cmd/gdask/expectedpython.go
+SETTINGS = ("GDASK_", "DASK_")  # prefixes of the environment variables that a command reads once
 
 _reported = False
 
@@ -89,6 +90,14 @@ async def report_to_run(address: Any) -> None:
     if problem:
         raise RuntimeError(f"the workers of `gdask run` cannot start with this program's Python: {problem.decode(errors='replace')}")
     _reported = True
+
+
+def surroundings() -> tuple[dict[str, str], str]:
+    """Return what a restarted worker inherits: the environment variables except settings, and the working directory or ""."""
+    variables = {name: value for name, value in os.environ.items() if not name.startswith(SETTINGS)}
+    with suppress(FileNotFoundError):
+        return variables, os.getcwd()
+    return variables, ""
 
 
 def unnamed_file() -> int:

@@ -96,7 +96,9 @@ def config(options: Mapping[str, Any]) -> dict[str, Any]:
     """
     merged = daskconfig.current(options["config"] if isinstance(options.get("config"), Mapping) else None)
     worker = merged["distributed"]["worker"]
-    worker["preload"] = [os.fspath(name) for name in _as_list(options.get("preload") or worker["preload"])]
+    names = map(os.fspath, _as_list(options.get("preload") or worker["preload"]))
+    # A restarted worker may have another working directory.
+    worker["preload"] = [os.path.abspath(name) if name.endswith(".py") and os.path.isfile(name) else name for name in names]
     worker["preload-argv"] = options.get("preload_argv") or worker["preload-argv"]
     return merged
 

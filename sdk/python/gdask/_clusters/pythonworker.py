@@ -26,6 +26,7 @@ from distributed.worker_memory import parse_memory_limit
 from gdask import command
 from gdask._clusters import commandline, configuration, daskconfig, programinfo, pythonoptions, security
 from gdask._clusters.childprocess import ChildProcess
+from gdask._clusters.restarts import before_restart
 from gdask._clusters.subprocessworker import ProcessWorker
 
 logger = logging.getLogger("distributed.nanny.memory")  # the logger Dask uses to warn about an excessive limit
@@ -38,7 +39,8 @@ class Launch(NamedTuple):
 
     flags: dict[str, Any]
     variables: dict[str, str]
-    inherited: tuple[Any, ...]  # from this program
+    inherited: tuple[Any, ...]  # from this program, once
+    surroundings: tuple[dict[str, str], str]  # from this program, again at each restart
 
 
 class PythonWorker(ProcessWorker):
@@ -191,8 +193,8 @@ class PythonWorker(ProcessWorker):
     def launch(self) -> Launch:
         """Return how the worker would start now."""
         config = [section for section in self.handover().pickled if section[0] != "admin"]  # importing gdask.Client changes that one
-        inherited = config, dict(os.environ), list(sys.path), os.getcwd()
-        return Launch(self._flags(), self._variables(), inherited)
+        settings = {name: value for name, value in os.environ.items() if name.startswith(programinfo.SETTINGS)}
+        return Launch(self._flags(), self._variables(), (config, settings, list(sys.path)), programinfo.surroundings())
 
     async def start(self) -> None:
         """Start the worker, in its cluster's pool if possible, and wait until it has registered with the scheduler."""
@@ -326,12 +328,14 @@ class PythonWorker(ProcessWorker):
     async def kill(self, timeout: float = 5, reason: str = "nanny-kill") -> None:
         """Kill the worker. The nanny starts a new one."""
         if self.status == Status.running:
+            before_restart(self._owner())
             await self._request(self._nanny(), "kill", timeout=timeout, reason=reason)
 
     async def restart(self, timeout: float = 30, reason: str = "nanny-restart") -> Any:
         """Restart the worker. Return "OK" once the new worker has registered, or "timed out"."""
         if self.status != Status.running:
             return "OK"  # as in Dask
+        before_restart(self._owner())
         return await self._request(self._nanny(), "restart", timeout=timeout, reason=reason)
 
     def _nanny(self) -> str:

@@ -210,9 +210,7 @@ class WorkerPool:
         return added
 
     def _is_like_template(self, worker: PythonWorker) -> bool:
-        with suppress(OSError):  # the program's directory has been removed
-            return type(worker) is type(self.template) and worker.launch() == self.launch
-        return False
+        return type(worker) is type(self.template) and worker.launch() == self.launch
 
     def _handle_running(self, name: str, entry: dict[str, Any], info: dict[str, Any], target: int) -> None:
         cluster = self._cluster
