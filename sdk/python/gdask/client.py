@@ -17,7 +17,7 @@ import gdask_compat
 from gdask import commandtasks, notices
 from gdask._adapter import joblibbackend, startup
 from gdask._adapter import weight as weights
-from gdask._clusters import dashboardlink, programinfo
+from gdask._clusters import dashboardlink, programinfo, restarts
 from gdask._code import loadedcode, sendmode  # noqa: F401  # loadedcode must see the program's imports from now on
 from gdask._signatures import like
 from gdask_compat.table import PARTS
@@ -293,6 +293,16 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
         With `check=True`, it also compares the modules and packages that this program has imported.
         """
         return self.sync(self._gdask.code.get_versions, super().get_versions, check, packages)
+
+    @like(distributed.Client.restart)
+    def restart(self, *args: Any, **options: Any) -> Any:
+        restarts.before_restart(restarts.cluster_of(self))
+        return super().restart(*args, **options)
+
+    @like(distributed.Client.restart_workers)
+    def restart_workers(self, *args: Any, **options: Any) -> Any:
+        restarts.before_restart(restarts.cluster_of(self))
+        return super().restart_workers(*args, **options)
 
     @like(distributed.Client.ncores)
     def ncores(self, workers: Any = None, **kwargs: Any) -> Any:
