@@ -54,6 +54,23 @@ if __name__ == "__main__":
 """)
 
 
+def test_restart_gives_new_variables_only_to_tasks(tmp_path):
+    run(tmp_path, f"""
+import os, psutil
+from gdask import Client
+
+if __name__ == "__main__":
+    with Client(worker_class="mycustom", {OPTIONS}) as client:
+        changed = {{"AWS_PROFILE": "other", "ADDED": "secret", "LC_PAPER": "C"}}
+        os.environ |= changed
+        client.restart()
+        assert client.submit(lambda: {{name: os.getenv(name) for name in changed}}).result() == changed
+
+        [info] = client.scheduler_info()["workers"].values()
+        assert changed.keys() & psutil.Process(info["gdask_pid"]).environ().keys() == {{"LC_PAPER"}}
+""")
+
+
 def test_plugin_config_survives_closed_descriptors(tmp_path):
     wrapper = tmp_path / "wrapper"
     wrapper.write_text(f"#!{sys.executable}\nimport os\nos.closerange(50, 500)\nos.execv({str(PLUGIN)!r}, ['plugin'])\n")
