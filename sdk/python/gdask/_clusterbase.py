@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import warnings
 from collections.abc import Generator, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
 import dask.config
 import distributed
+from dask.typing import no_default
 from distributed.core import Status
 from distributed.deploy.spec import SpecCluster
 from distributed.security import Security
@@ -35,6 +37,18 @@ _SCHEDULER_FAILED = "the gdask scheduler failed to start: "
 def _has_string_names(worker: type) -> bool:
     """Return whether workers register with strings as their names. Only a Python process turns them into numbers."""
     return issubclass(worker, PythonWorker) and not worker.runs_python()
+
+
+def _unused_by_adaptive(options: Mapping[str, Any]) -> str:
+    """Return a message about the options of `adapt` that would have no effect, or "". A custom class may read any of them."""
+    cls = options.get("Adaptive", distributed.Adaptive)
+    if any(getattr(cls, name, None) is not getattr(distributed.Adaptive, name) for name in ("__init__", "workers_to_close")):
+        return ""
+
+    known = {*ADAPT_OPTIONS, *inspect.signature(cls).parameters, "Adaptive", "memory_ratio", "n"}  # the last two are for workers_to_close
+    if not (unused := sorted(options.keys() - known)):
+        return ""
+    return f"adapt does not support {', '.join(unused)}; use minimum and maximum to limit the number of workers"
 
 
 def client_of(cluster: SpecCluster) -> distributed.Client:
@@ -162,23 +176,39 @@ class ClusterWithScheduler(SpecCluster):
             self._worker_pool.forget_closed()
         return super().scale(n, memory, cores)
 
-    def scale_up(self, *arguments: Any, **keywords: Any) -> Any:
+    def scale_up(self, n: int = 0, memory: str | int | None = None, cores: int | None = None, *, pool: str | None = None) -> Any:
         """The old name of `scale`."""
-        return (self.scale if self._pools else super().scale_up)(*arguments, **keywords)
+        if self._pools:
+            return self._pools.scale(pool, n, memory, cores)
+
+        self._reject_pool(pool)
+        return super().scale_up(n, memory, cores)
 
     def scale_down(self, workers: Any) -> Any:
         """Retire the named workers, which are not replaced."""
         return self._pools.retire(workers) if self._pools else super().scale_down(workers)
 
-    def adapt(self, *arguments: Any, pool: str | None = None, **keywords: Any) -> Any:
+    def adapt(
+        self, Adaptive: Any = no_default, minimum: Any = no_default, maximum: Any = no_default, minimum_cores: int | None = None,
+        maximum_cores: int | None = None, minimum_memory: str | int | None = None, maximum_memory: str | int | None = None, *,
+        pool: str | None = None, **keywords: Any,
+    ) -> Any:
         """Scale with the workload, until the result's `stop` is called. The arguments are `pool` and those of Dask's clusters.
 
-        They include `minimum` and `maximum`, their variants such as `maximum_cores` and `maximum_memory`, `interval`,
-        `target_duration` and `wait_count`.
+        `keywords` are those of `distributed.Adaptive`, such as `interval`, `target_duration` and `wait_count`. Any other, such
+        as `maximum_jobs`, raises TypeError in a cluster with pools, and otherwise causes a warning.
         """
+        named = {
+            "Adaptive": Adaptive, "minimum": minimum, "maximum": maximum, "minimum_cores": minimum_cores, "maximum_cores": maximum_cores,
+            "minimum_memory": minimum_memory, "maximum_memory": maximum_memory,
+        }
+        options = {name: value for name, value in named.items() if value is not no_default} | keywords
+        if problem := _unused_by_adaptive(options):
+            if self._pools:
+                raise TypeError(problem)
+            warnings.warn(problem, stacklevel=2)  # Dask's clusters accept any keyword
+
         if self._pools:
-            options = inspect.signature(super().adapt).bind(*arguments, **keywords).arguments
-            options |= options.pop("kwargs", {})
             if options.keys() <= ADAPT_OPTIONS:  # other options require Dask's Adaptive
                 if previous := getattr(self, "_adaptive", None):
                     previous.stop()
@@ -187,7 +217,7 @@ class ClusterWithScheduler(SpecCluster):
                 raise TypeError(f"pool cannot be combined with {', '.join(options.keys() - ADAPT_OPTIONS)}; remove one of them")
 
         self._reject_pool(pool)
-        return super().adapt(*arguments, **keywords)
+        return super().adapt(**options)
 
     def _reject_pool(self, pool: str | None) -> None:
         if pool is not None:

@@ -1,6 +1,7 @@
 """A cluster offers the same methods whether or not its file has pools, and whatever happens to that file."""
 
 import asyncio
+import inspect
 import json
 import os
 import socket
@@ -75,6 +76,39 @@ def test_pools_accept_an_adaptive_class(file):
     with gdask.LocalCluster(config=file(FILES["with pools"])) as cluster:
         assert isinstance(cluster.adapt(Mine, interval="50ms", wait_count=1), Mine)
         until(lambda: len(cluster.workers) == 1, what="a worker to retire")
+
+
+def test_adapt_with_pools_refuses_unused_keywords(file):
+    class OwnTarget(distributed.Adaptive):
+        async def target(self):
+            return 2
+
+    class OwnKeyword(distributed.Adaptive):
+        def __init__(self, *arguments, **keywords):
+            self.threshold = keywords.pop("threshold")
+            super().__init__(*arguments, **keywords)
+
+    with gdask.LocalCluster(config=file(FILES["with pools"])) as cluster:
+        running = cluster.adapt(minimum=2, memory_ratio=3, worker_key=id)
+        for classes in (), (OwnTarget,):
+            with pytest.raises(TypeError, match="support maximum_jobs, minimum_jobs; use minimum and maximum"):
+                cluster.adapt(*classes, minimum_jobs=1, maximum_jobs=2)
+        with pytest.raises(TypeError, match="support attribute;"):  # Adaptive passes its own to workers_to_close
+            cluster.adapt(attribute="address")
+
+        assert running.state != "stopped"
+        assert cluster.adapt(OwnKeyword, 2, threshold=5).threshold == 5
+
+
+def test_adapt_without_pools_warns_of_unused_keywords(file):
+    with gdask.LocalCluster(n_workers=0) as cluster, pytest.warns(match="support maximum_jobs; use minimum and maximum"):
+        assert cluster.adapt(maximum=3, maximum_jobs=2).maximum == 3
+
+
+@pytest.mark.parametrize("method", ["adapt", "scale_up"])
+def test_signatures_name_dasks_parameters(method):
+    ours, dasks = (list(inspect.signature(getattr(cls, method)).parameters) for cls in (gdask.Cluster, distributed.LocalCluster))
+    assert ours[: ours.index("pool")] == [name for name in dasks if name != "kwargs"]
 
 
 def test_python_pool_gets_the_only_worker(file):
