@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+import abc
 from typing import Any
 
 from gdask import command
 from gdask._clusterbase import ClusterWithScheduler
 
 
-class Cluster(ClusterWithScheduler):
+class _WithPools(abc.ABCMeta):
+    """Makes `isinstance(x, Cluster)` true for a LocalCluster or SubprocessCluster that has pools, since it works like one."""
+
+    def __instancecheck__(cls, instance: Any) -> bool:
+        has_pools = isinstance(instance, ClusterWithScheduler) and instance._pools is not None
+        return (cls is Cluster and has_pools) or super().__instancecheck__(instance)
+
+
+class Cluster(ClusterWithScheduler, metaclass=_WithPools):
     """Run a scheduler on this machine, and start workers with one of gdask's cluster managers.
 
     >>> with Cluster("ssh", hosts=["node1", "node2"], send="environment") as cluster, Client(cluster) as client:

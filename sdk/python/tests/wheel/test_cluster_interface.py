@@ -37,6 +37,10 @@ def file(tmp_path, monkeypatch):
     return write
 
 
+class Subclass(gdask.Cluster):
+    pass
+
+
 def on_each_worker(client, function, *arguments):
     return [client.submit(function, *arguments, workers=[address], pure=False).result(WAIT) for address in client.nthreads()]
 
@@ -45,6 +49,7 @@ def on_each_worker(client, function, *arguments):
 def test_workers_and_scaling(kind, file):
     with gdask.LocalCluster(config=file(FILES[kind])) as cluster, gdask.Client(cluster) as client:
         assert type(cluster) is gdask.LocalCluster
+        assert isinstance(cluster, gdask.Cluster) == (kind == "with pools") and not isinstance(cluster, Subclass)
         workers = [cluster.workers[0], cluster.workers[1]]
         assert {worker.worker_address: worker.pid for worker in workers} == client.run(os.getpid)
         assert cluster.workers.get(2) is None and cluster.workers.get(1).name == workers[1].name
