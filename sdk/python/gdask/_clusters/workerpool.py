@@ -13,6 +13,7 @@ import json
 import os
 import signal
 import weakref
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -30,8 +31,9 @@ _LONGEST_POLL = 0.1
 class Job:
     """Takes the place of a worker's ChildProcess. It lasts while the pool has a worker of its name, so it outlives a reload."""
 
-    def __init__(self, worker: PythonWorker) -> None:
+    def __init__(self, worker: PythonWorker, lines: deque[str]) -> None:
         self.worker = worker
+        self.lines = lines  # the output of the pool's process, which runs the nanny
         self.joined: asyncio.Future[bool] = asyncio.get_running_loop().create_future()  # false if the pool does not run it
         self.on_exit: Callable[[int], None] = lambda _: None
         self.address = ""
@@ -97,7 +99,7 @@ class WorkerPool:
         if not self._following:
             return None
 
-        job = Job(worker)
+        job = Job(worker, self._cluster.scheduler.process.lines)
         self._requested.append(job)
         self.wake()
         return job if await job.joined else None

@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import json
+import logging
 import os
 import socket
 import subprocess
@@ -114,6 +115,12 @@ def test_adapt_without_pools_warns_of_unused_keywords(file):
 def test_signatures_name_dasks_parameters(method):
     ours, dasks = (list(inspect.signature(getattr(cls, method)).parameters) for cls in (gdask.Cluster, distributed.LocalCluster))
     assert ours[: ours.index("pool")] == [name for name in dasks if name != "kwargs"]
+
+
+def test_worker_process_has_lines(file):
+    with gdask.LocalCluster(n_workers=1, silence_logs=logging.INFO) as cluster:
+        worker = cluster.workers[0]
+        until(lambda: any(worker.worker_address in line for line in list(worker.process.lines)), what="a line about the worker")
 
 
 def test_python_pool_gets_the_only_worker(file):
