@@ -66,7 +66,12 @@ class Pools:
             "minimum": option("minimum"), "maximum": 0 if math.isinf(limit) else int(limit), "wait_count": option("wait_count"),
             "interval": _nanoseconds(option("interval")), "target_duration": _nanoseconds(option("target_duration")),
         }
-        return PoolAdaptive(self, pool, option("minimum"), option("maximum"), self.change("adapt", pool, request))
+        if self._cluster.asynchronous:
+            self._check_running()
+            return PoolAdaptiveTask(self, pool, option("minimum"), option("maximum"), request)
+
+        self.change("adapt", pool, request)
+        return PoolAdaptive(self, pool, option("minimum"), option("maximum"))
 
     def change(self, operation: str, pool: str | None, options: dict[str, Any] | None) -> Any:
         """Send a request about a pool. As in Dask, an asynchronous caller need not await the result."""
@@ -144,22 +149,32 @@ class Pools:
 
 
 class PoolAdaptive:
-    """Takes the place of Dask's Adaptive for pools, which scale themselves. Awaiting it waits until they have started to."""
+    """Takes the place of Dask's Adaptive for pools, which scale themselves."""
 
-    def __init__(self, pools: Pools, pool: str | None, minimum: int, maximum: float, request: Any) -> None:
+    def __init__(self, pools: Pools, pool: str | None, minimum: int, maximum: float) -> None:
         self.minimum = minimum
         self.maximum = maximum
         self._pools = pools
         self._pool = pool
-        self._request = request
 
     def stop(self) -> Any:
         """Stop scaling, and keep the current number of workers."""
         return self._pools.change("adapt", self._pool, None) if self._pools.are_running else None
 
     def __await__(self) -> Generator[Any, Any, PoolAdaptive]:
-        if self._request is not None:
-            yield from self._request.__await__()
+        yield from ()
+        return self
+
+
+class PoolAdaptiveTask(asyncio.Task[PoolAdaptive], PoolAdaptive):
+    """The PoolAdaptive of an asynchronous cluster. It is also a future, which is done once the pools have started scaling."""
+
+    def __init__(self, pools: Pools, pool: str | None, minimum: int, maximum: float, request: dict[str, Any]) -> None:
+        PoolAdaptive.__init__(self, pools, pool, minimum, maximum)
+        super().__init__(self._send(request))
+
+    async def _send(self, request: dict[str, Any]) -> PoolAdaptive:
+        await self._pools._change("adapt", self._pool, request)
         return self
 
 

@@ -111,6 +111,29 @@ def test_adapt_without_pools_warns_of_unused_keywords(file):
         assert cluster.adapt(maximum=3, maximum_jobs=2).maximum == 3
 
 
+def test_asynchronous_adapt_returns_a_future(file):
+    async def main():
+        async with gdask.Cluster("local", n_workers=1, asynchronous=True) as cluster:
+            async def is_adaptive():
+                return '"adaptive":{' in await cluster.scheduler_comm.pools()
+
+            cancelled = cluster.adapt(minimum=1)
+            cancelled.cancel()
+            await asyncio.wait([cancelled])
+            assert not await is_adaptive()
+
+            adaptive = cluster.adapt(minimum=1, maximum=2)
+            assert isinstance(adaptive, asyncio.Future) and await asyncio.wait([adaptive]) == ({adaptive}, set())
+            assert await is_adaptive() and await adaptive is adaptive and adaptive.maximum == 2 and repr(adaptive)
+            await adaptive.stop()
+            assert not await is_adaptive()
+
+            with pytest.raises(Exception, match="no pool"):
+                await cluster.adapt(pool="other")
+
+    asyncio.run(main())
+
+
 @pytest.mark.parametrize("method", ["adapt", "scale_up"])
 def test_signatures_name_dasks_parameters(method):
     ours, dasks = (list(inspect.signature(getattr(cls, method)).parameters) for cls in (gdask.Cluster, distributed.LocalCluster))
