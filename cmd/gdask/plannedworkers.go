@@ -11,7 +11,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/cluster/settings"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -23,6 +25,10 @@ type plannedWorkers struct {
 	Workers     int    `json:"workers"`
 	Threads     int    `json:"nthreads"`
 	MemoryLimit int64  `json:"memory-limit"`
+
+	// WantsFailure asks for a reply even if the workers fail to start. Released packages expect an address in every
+	// reply, and match the text of the command's error instead.
+	WantsFailure bool `json:"wants-failure"`
 }
 
 // variablesEnv has the workers' own environment variables, as JSON.
@@ -61,6 +67,18 @@ func (a *app) loadPlanned(f *pflag.FlagSet, text string) (*settings.Settings, er
 		return nil, err
 	}
 	return a.check(s, checkClusterCertificates)
+}
+
+// replyWithFailure tells LocalCluster if err is its workers' failure to start, which starting them separately would only repeat.
+func (a *app) replyWithFailure(text string, err error) {
+	var planned plannedWorkers
+	failure, ok := errors.AsType[pool.StartError](err)
+	if !ok || json.Unmarshal([]byte(text), &planned) != nil || !planned.WantsFailure {
+		return
+	}
+
+	reply, _ := json.Marshal(map[string]string{"worker_failure": layOutErrors(textutil.EscapeError(failure))}) // cannot fail for strings
+	_, _ = fmt.Fprintf(textutil.RawWriter(a.out), "Cluster: %s\n", reply)
 }
 
 // apply sets the options that the configuration still has as in first.

@@ -69,9 +69,11 @@ func (a *app) pythonClusterCommand() *cobra.Command {
 				return err
 			}
 
-			return service.WithPidFile(pidFile, func() error {
+			err = service.WithPidFile(pidFile, func() error {
 				return a.withCluster(ctx, s, false, func(lc *cluster.LocalCluster) error { return a.servePython(ctx, lc) })
 			})
+			a.replyWithFailure(planned, err)
+			return err
 		},
 	}
 

@@ -143,6 +143,9 @@ func (p *workerPool) failure(s *pool.State) error {
 	// for the retries.
 	if s.StartProblem != "" && ((s.Paused && !s.ReadingLog) || s.Rejected || s.BackingOff || p.spec().isLocal()) {
 		text = s.StartProblem
+		if !s.Rejected {
+			return pool.StartError{Err: errors.New(text)}
+		}
 	}
 
 	if text == "" {

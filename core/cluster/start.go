@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/builtin/cluster/slurm"
+	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/helper/field"
@@ -239,7 +240,7 @@ func (a *agent) awaitStart(ctx context.Context, group string) error {
 		case s.err != nil:
 			return s.err
 		case ctx.Err() != nil: // even if the last worker just became ready
-			return fmt.Errorf("%d of %d workers are ready: %w", s.running, s.target, context.Cause(ctx))
+			return pool.StartError{Err: fmt.Errorf("%d of %d workers are ready: %w", s.running, s.target, context.Cause(ctx))}
 		case s.running+s.queued >= s.target && !recovering:
 			for _, problem := range hostProblems {
 				a.log.Warn(problem)

@@ -27,6 +27,12 @@ type failures struct {
 	summary   string // one line about repeated failures; "" until the log is read, and once a worker has joined
 }
 
+// A StartError says why workers that were launched have not joined.
+type StartError struct{ Err error }
+
+func (e StartError) Error() string { return e.Err.Error() }
+func (e StartError) Unwrap() error { return e.Err }
+
 // noteJoin records that the pool's workers can start. It ends a pause, since jobs on a broken node can fail
 // several times before those on healthy nodes have joined.
 func (p *Pool) noteJoin(w *worker) {

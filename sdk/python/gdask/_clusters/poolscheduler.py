@@ -41,6 +41,7 @@ _VARIABLES = "GDASK_PYTHON_WORKER_VARIABLES"  # the workers' `env`, which other 
 _LOCAL_OR_ANY = ("127.0.0.1", "localhost", "0.0.0.0")  # with another host, a pool's workers would listen on all interfaces
 _SERVERS = ("scheduler", "worker", "nanny")
 _OF_SCHEDULER = ("gdask.scheduler", "gdask.graph")  # the other loggers are the workers'
+_RECONNECTING = {"scheduler", "timeout"}  # the fields of the warning that a worker has lost its scheduler
 
 
 class PoolScheduler(Scheduler):
@@ -63,13 +64,11 @@ class PoolScheduler(Scheduler):
 
         try:
             await super().start()
-        except RuntimeError as error:
+        except RuntimeError:
             if not (self.pool and self._flags) or self.address:
                 raise
 
             # A pool is checked as it starts, but the program may never ask for a worker. Each worker raises its own error.
-            of_workers = re.search(r"(?s) failed to start: ((worker \S+ |\d+ of \d+ workers ).*)", str(error))
-            self.pool.failure = of_workers[1] if of_workers else ""
             self._flags = None
             await super().start()
 
@@ -83,6 +82,7 @@ class PoolScheduler(Scheduler):
         of_scheduler = _without_empty(scheduleroptions.flags(self.options))
         of_workers = _without_empty(pool.launch.flags)
         planned = {name: of_workers.pop(name) for name in of_workers.keys() & _PLANNED} | {"workers": len(cluster.worker_spec)}
+        planned["wants-failure"] = True  # an earlier release ignores this, and each worker then repeats the failure
         if runtimes := cluster._gdask_plan.configured.overrides.get("cluster.runtimes"):
             planned["runtimes"] = ",".join(runtimes)
 
@@ -133,19 +133,24 @@ class PoolScheduler(Scheduler):
             return self._read
 
         # A worker loses the scheduler in its nanny's process only when it is being stopped.
-        is_stopping = self.status == Status.closing or "lost connection to scheduler" in line
+        is_stopping = self.status == Status.closing or _RECONNECTING.issubset(re.findall(r" (\w+)=", line))
         is_stopping = is_stopping or bool(self.pool and self.pool.is_about_unwanted_worker(line))  # Dask has moved its results
         return _hide if is_stopping and message[1] == "WARN" else show
 
     def _connect(self, line: str) -> None:
-        assert self.process
+        assert self.process and self.pool
         unfinished, _, text = line.partition(REPLY)  # a class may have printed without a newline
         if unfinished:
             show(unfinished, 1)
+
+        reply = json.loads(text)
+        if "worker_failure" in reply:  # the command exits next
+            self.pool.failure = reply["worker_failure"]
+            return
+
         for held in self._held:  # it was not a failure
             show(held, 2)
 
-        reply = json.loads(text)
         self.address = reply["address"]
         self.dashboard_link = reply["dashboard"]
         self.process.lines.remove(line)  # it has credentials, which must not appear in logs

@@ -19,6 +19,7 @@ from tornado.web import Application, RequestHandler
 
 import gdask
 from conftest import WAIT, until, without_timing_output
+from gdask._clusters import poolscheduler
 
 FILES = {"without pools": "cluster: {n-workers: 2}", "with pools": "pools: {small: {n-workers: 1}, large: {n-workers: 1}}"}
 
@@ -256,6 +257,14 @@ def test_failed_worker_is_not_retried(file, tmp_path):
     asyncio.run(main())
 
 
+def test_failed_first_worker_starts_once(file, tmp_path):
+    starts = tmp_path / "starts"
+    preload = f"import os\nwith open({str(starts)!r}, 'a') as file: print('start', file=file)\nos._exit(3)"
+    with pytest.raises(RuntimeError, match="^worker 0 failed to start"):
+        gdask.LocalCluster(n_workers=1, preload=preload)
+    assert starts.read_text() == "start\n"
+
+
 def test_reload_keeps_a_file_from_the_environment(file):
     named = file("distributed: {nanny: {environ: {MODEL: named}}}")
     with gdask.LocalCluster(n_workers=0, env={"GDASK_CONFIG": named}) as cluster, gdask.Client(cluster) as client:
@@ -367,6 +376,18 @@ def test_scaling_down_prints_nothing(file, capfd):
         until(lambda: len(cluster.workers) == 1, what="a single worker")
         assert client.gather(values) == [0, 1, 2, 3]
     assert without_timing_output(capfd.readouterr().err) == ""
+
+
+def test_pool_hides_a_lost_scheduler_whatever_the_wording(file):
+    with gdask.LocalCluster(n_workers=1, host="127.0.0.2") as cluster:  # the worker's own command outlives the scheduler
+        lines = cluster.workers[0].process.lines
+        cluster.scheduler.process.kill()
+        until(lambda: any("lost connection" in line for line in list(lines)), what="the warning")
+        warning = next(line for line in list(lines) if "lost connection" in line)
+
+    destination = poolscheduler.PoolScheduler()._destination
+    assert destination(warning.replace("lost connection", "reworded")) is poolscheduler._hide
+    assert destination(warning.replace(" timeout=", " other=")) is not poolscheduler._hide
 
 
 def test_reloaded_size_includes_separate_workers(file, monkeypatch):

@@ -51,6 +51,8 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler %s: %w", w.Scheduler(), cause))
 		return
 	}
+
+	// Python's LocalCluster recognizes this warning by its scheduler and timeout fields, and released packages by its text.
 	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting",
 		"scheduler", w.Scheduler(), "error", cause, "timeout", timeout.String())
 
