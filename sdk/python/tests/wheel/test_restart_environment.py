@@ -61,6 +61,7 @@ def test_restart_follows_the_program(way, start, monkeypatch):
             assert seen(client, *names) == {("new", "staging", "a=b", None, "keyword", "1")}
             assert client.submit_command(["sh", "-c", "echo $DATABASE $(basename $(pwd -P))"]).result(WAIT)["stdout"] == b"staging new\n"
 
+        until(lambda: any(worker.worker_address in client.nthreads() for worker in cluster.workers.values()), what="the cluster to notice")
         assert cluster.sync(cluster.workers[0].restart) == "OK"
         until(lambda: seen(client, *names) == {("old", "production", None, "yes", "keyword", "2")}, what="the first environment")
 
@@ -73,6 +74,25 @@ def test_asynchronous_client_with_only_the_address(start, monkeypatch):
             assert await client.submit(os.getenv, "DATABASE") == "staging"
 
     asyncio.run(main())
+
+
+def test_killed_worker_follows_the_program_except_for_settings(start, monkeypatch):
+    with start() as cluster, gdask.Client(cluster) as client:
+        monkeypatch.setenv("DATABASE", "staging")
+        monkeypatch.setenv("GDASK_PYTHON", "/nowhere/python")
+        before = set(client.nthreads())
+        cluster.sync(cluster.workers[0].kill)
+        until(lambda: (now := set(client.nthreads())) and now != before, what="the new worker")
+        assert seen(client, "DATABASE", "GDASK_PYTHON_WORKER_CHANGES") == {("old", "staging", None)}
+
+
+def test_reload_keeps_the_environment_of_a_restart(start, tmp_path, monkeypatch):
+    with start() as cluster, gdask.Client(cluster) as client:
+        monkeypatch.setenv("DATABASE", "staging")
+        client.restart(timeout=WAIT)
+        (tmp_path / "cluster.yaml").write_text("distributed: {nanny: {environ: {RELOADED: 'yes'}}}")
+        cluster.reload()
+        assert seen(client, "DATABASE", "RELOADED") == {("old", "staging", "yes")}
 
 
 def test_later_workers_follow_the_program(start, monkeypatch):
