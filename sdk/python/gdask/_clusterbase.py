@@ -18,7 +18,8 @@ from distributed.security import Security
 from distributed.utils import Log, Logs
 
 import gdask_compat
-from gdask._clusters import configuration, dashboardlink, reloading
+from gdask import notices
+from gdask._clusters import configuration, cutoff, dashboardlink, reloading
 from gdask._clusters.clusteroptions import ClusterOptions
 from gdask._clusters.clusterprocess import ClusterProcess
 from gdask._clusters.pools import ADAPT_OPTIONS, Pools
@@ -299,6 +300,15 @@ class ClusterWithScheduler(SpecCluster):
         return logs
 
     async def _close(self) -> None:
+        running = set()
+        if self.status == Status.running and self.scheduler_comm and self.scheduler.status == Status.running:
+            running = await cutoff.running_tasks(self.scheduler_comm)
+
+        await self._close_processes()
+        if running:
+            notices.in_cell(cutoff.warn, running)
+
+    async def _close_processes(self) -> None:
         # Close the command before the rest: it cancels its jobs even if the scheduler does not respond, or has not started.
         if self._pools and self.status not in (Status.closing, Status.closed):
             self.status = Status.closing

@@ -85,6 +85,9 @@ func broadcast(c *request.Call) (any, error) {
 
 	onError := c.Text("on_error")
 	responses, errs := request.ForEach(targets, func(t request.Target) (wire.Opaque, error) {
+		if m.Name == wire.RunningOp && !t.Go { // a Dask worker has the same response, but also logs a traceback
+			return wire.Opaque{}, nil
+		}
 		if scope.applies {
 			return c.SendScoped(t, m, scope.program)
 		}

@@ -15,7 +15,8 @@ from dask.utils import key_split
 
 from gdask import notices
 from gdask._adapter.lives import Lives
-from gdask._clusters import cutoff
+
+COUNT_TIMEOUT = 1  # seconds for which Ctrl-C waits for the workers' lists of running tasks
 
 
 @dataclass
@@ -97,7 +98,8 @@ class Interrupts:
 
         self._leftovers.update(running)
         with suppress(UserWarning):  # a filter must not turn KeyboardInterrupt into another exception
-            notices.warn(f"Ctrl-C cancelled the computation, but {count} will finish, unless the cluster is closed. {self._advice(running)}")
+            problem = f"Ctrl-C cancelled the computation, but {count} will finish, unless the cluster is closed"
+            notices.warn(f"{problem}. {self._advice(running)}")
 
     def _advice(self, keys: Collection[Any]) -> str:
         names = shlex.join(sorted(set(map(key_split, keys))))  # without names, the command would reach other users' tasks
@@ -105,8 +107,12 @@ class Interrupts:
         return f"To interrupt running tasks, call client.interrupt_leftovers(), or run: {command}"
 
     def _running(self) -> set[Any] | None:
+        """Return the keys of all running tasks, or None if some workers do not say."""
+        client = self._client
         try:
-            running: set[Any] | None = self._client.sync(cutoff.running_tasks, self._client.scheduler, callback_timeout=cutoff.COUNT_TIMEOUT)
+            replies = client.sync(client.scheduler.broadcast, msg={"op": "gdask_running"}, callback_timeout=COUNT_TIMEOUT)
         except Exception:
             return None
-        return running
+
+        # Dask workers and workers of earlier releases reply with None.
+        return None if None in replies.values() else set().union(*replies.values())

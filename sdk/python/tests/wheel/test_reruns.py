@@ -1,0 +1,148 @@
+"""A retry or rerun never silently runs beside the attempt that it replaces."""
+
+import os
+import subprocess
+import sys
+import time
+import warnings
+
+import psutil
+import pytest
+
+import gdask
+from conftest import WAIT, until
+
+
+@pytest.fixture
+def jobs():
+    """Return task functions that are pickled by value. Each records its processes as files in a directory."""
+
+    class Jobs:
+        @staticmethod
+        def write(directory, part=0):
+            """Run until the file "finish" exists, and return whether another call is running."""
+            others = list(directory.glob("running-*"))
+            own = directory / f"running-{time.monotonic_ns()}"
+            own.touch()
+            try:
+                while not (directory / "finish").exists():
+                    time.sleep(0.01)
+            finally:
+                own.unlink()
+            return bool(others)
+
+        @staticmethod
+        def convert(directory, script, blocks):
+            """Start an endless program on the first attempt. On the second, return whether it is still running."""
+            recorded = directory / "pid"
+            if recorded.exists():
+                pid = int(recorded.read_text())
+                return psutil.pid_exists(pid) and psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
+
+            process = subprocess.Popen(["sh", "-c", script], cwd=directory)
+            if blocks:
+                process.wait()
+            while True:
+                time.sleep(0.01)
+
+    return Jobs
+
+
+def new_client(**options):
+    return gdask.Client(**{"n_workers": 2, "threads_per_worker": 2, "host": "127.0.0.1", "dashboard_address": None, **options})
+
+
+@pytest.fixture(scope="module")
+def client():
+    with pytest.MonkeyPatch.context() as environment:
+        environment.setenv("GDASK_SCHEDULER__INTERRUPT_GRACE", "300ms")
+        with new_client() as client:
+            yield client
+
+
+@pytest.fixture
+def warned():
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("default", UserWarning)
+        yield lambda part: [str(each.message) for each in caught if part in str(each.message)]
+
+
+def started(future, directory, count=1):
+    until(lambda: len(list(directory.glob("running-*"))) == count, what="the task to start")
+    return future
+
+
+ENDLESS = "echo $$ >pid; exec sleep 1000"
+SCRIPTS = {
+    "child": ENDLESS,
+    "orphan": f"env -i /bin/sh -c '{ENDLESS}' &",
+    "daemon": f"{sys.executable} -c \"import os; os.setsid(); os.execlp('sh', 'sh', '-c', '{ENDLESS.replace('$', chr(92) + '$')}')\" &",
+}
+
+
+@pytest.mark.parametrize(("kind", "blocks"), [("child", True), ("child", False), ("orphan", False), ("daemon", False)])
+def test_retry_waits_for_the_attempts_processes(client, jobs, tmp_path, kind, blocks):
+    if kind == "daemon" and sys.platform != "linux":
+        pytest.skip("only on Linux does a worker kill processes in other sessions")
+
+    client.wait_for_workers(2)
+    for worker in client.nthreads():  # so that the timeout is not spent on starting Python
+        client.submit(psutil.pids, workers=[worker], pure=False).result(WAIT)
+    future = client.submit(gdask.with_options(jobs.convert, timeout=2), tmp_path, SCRIPTS[kind], blocks, retries=1)
+    assert future.result(WAIT) is False
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux says which thread has started a process")
+def test_stopped_task_does_not_wait_for_other_tasks_processes(jobs, tmp_path):
+    with new_client(n_workers=1, threads_per_worker=3) as client:
+        before = client.submit(lambda: subprocess.Popen(["sleep", "1000"]).pid).result(WAIT)
+        until(lambda: client.submit(lambda: time.time() > psutil.Process(before).create_time() + 1.1, pure=False).result(WAIT))
+
+        stopped = started(client.submit(jobs.write, tmp_path, key="write"), tmp_path)
+        neighbor = client.submit(subprocess.call, ["sh", "-c", "touch other; until [ -e done ]; do sleep 0.05; done"], cwd=tmp_path)
+        until((tmp_path / "other").exists, what="the other task's process")
+        stopped.cancel(interrupt=True)
+
+        assert client.submit(os.getpid, key="write").result(WAIT / 2) == psutil.Process(before).ppid()
+        (tmp_path / "done").touch()
+        assert neighbor.result(WAIT) == 0
+
+
+def test_rerun_waits_for_its_cancelled_run(client, jobs, tmp_path, warned):
+    client.wait_for_workers(2)
+    started(client.submit(jobs.write, tmp_path), tmp_path).cancel()
+    again = client.submit(jobs.write, tmp_path)
+    assert client.submit(abs, -1).result(WAIT) == 1
+
+    until(lambda: warned("waits up to a minute"), what="the warning")
+    (tmp_path / "finish").touch()
+    assert again.result(WAIT) is False
+    assert warned("may write the same files") == []
+
+
+def test_other_calls_of_the_function_get_a_warning(client, jobs, tmp_path, warned):
+    client.wait_for_workers(2)
+    started(client.submit(jobs.write, tmp_path, 1), tmp_path).cancel()
+    other = started(client.submit(jobs.write, tmp_path, 2), tmp_path, 2)
+    until(lambda: warned("cancelled write tasks are still running"), what="the warning")
+    assert len(warned("call client.interrupt_leftovers()")) == 1
+
+    client.interrupt_leftovers()
+    started(other, tmp_path, 1)
+    (tmp_path / "finish").touch()
+    assert other.result(WAIT) is True
+
+
+@pytest.mark.parametrize("configuration", ["{}", "pools: {only: {n-workers: 2}}"])
+def test_closing_counts_running_tasks(jobs, tmp_path, warned, configuration):
+    (tmp_path / "cluster.yaml").write_text(configuration)
+    with gdask.LocalCluster(config=tmp_path / "cluster.yaml", n_workers=2, threads_per_worker=1) as cluster:
+        with gdask.Client(cluster) as client:
+            started(client.map(jobs.write, [tmp_path] * 3, range(3)), tmp_path, 2)
+    assert len(warned("Closing the cluster cut off 2 running tasks (write)")) == 1
+
+
+def test_closing_dask_workers_prints_nothing(warned, caplog):
+    with new_client(processes=False) as client:
+        client.submit(abs, 1).result(WAIT)
+    assert warned("cut off") == [] and "No handler" not in caplog.text
