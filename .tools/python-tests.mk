@@ -6,7 +6,7 @@ OLDEST_PYTHON ?=
 PACKAGE_OLDEST_PYTHON ?=
 PACKAGE_NEWEST_PYTHON ?=
 PACKAGE_TESTS ?= test_package.py test_daskpage.py
-# Interpreters of the supported versions other than python3's, for the tests that depend on bytecode.
+# Interpreters of the supported versions other than python3's, for versions-test.
 OTHER_PYTHONS ?=
 
 test-python: $(VENV)/.unit-ready ## run only the Python part of make test
@@ -14,6 +14,7 @@ test-python: $(VENV)/.unit-ready ## run only the Python part of make test
 	$(FAST_BUILD) $(WORKSPACE) $(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/test/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
 	$(PYTEST) sdk/python/tests/unit -k 'not $(PIP_BUILD_TEST)'
 	GDASK_BIN=$(call absolute,$(BIN))/test/gdask $(PYTEST) sdk/python/tests/interop/test_localcluster_plugins.py::test_plugin_class_inherits_program_environment
+	GDASK_BIN=$(call absolute,$(BIN))/test/gdask PYTHONPATH=sdk/python $(PYTEST) sdk/python/tests/versions/test_speedups.py
 
 package-test: package-test-default package-test-oldest package-test-newest ## install the wheel into new environments outside the tree and test it there
 
@@ -36,7 +37,9 @@ package-test-newest: package-test-wheel
 
 package-test = GDASK_TESTED_RELEASE='$(VERSION)' .tools/package-test.sh $(1) $(BIN)/wheel/*.whl sdk/python/$(2) $(3)
 
-versions-test: venv ## run the tests that depend on Python's bytecode, with python3 and each of OTHER_PYTHONS
+versions-test: export GDASK_BIN = $(COMMAND)
+versions-test: export GDASK_SPEEDUPS_SEEDS ?= 18
+versions-test: build venv ## run the tests that depend on Python's version, with python3 and each of OTHER_PYTHONS
 	PYTHONPATH=sdk/python $(PYTEST) sdk/python/tests/versions
 	$(if $(OTHER_PYTHONS),,@echo "skipped: other versions of Python, because OTHER_PYTHONS is not set")
 	for python in $(OTHER_PYTHONS); do \
