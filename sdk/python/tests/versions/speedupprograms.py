@@ -31,9 +31,10 @@ import gdask
 import speeduptasks
 from gdask._adapter import connection
 
-CONDITIONS = ("threads", "signals", "callbacks", "pause", "settings")
+CONDITIONS = ("threads", "signals", "callbacks", "pause", "settings", "interruptions")
 THREADS = 3
 POLL = 0.005  # seconds
+STRIDE = 7  # of the points at which a call can be interrupted, a program tries one in this many
 LOCK = type(threading.Lock())
 OPERATIONS = ("cancel", "submit", "result", "gather")  # with which a program reenters the client
 
@@ -175,6 +176,29 @@ def signal_when_blocked(has_handled):
     sys.setprofile(profile)
     yield
     sender.join()
+
+
+@contextmanager
+def interrupted(position, interrupt):
+    """Call `interrupt` at one of the points of the block where Python may run a signal handler or collect garbage."""
+    points = itertools.count()
+
+    def profile(frame, event, function):
+        if event in ("call", "c_return") and not holds_event_lock(frame) and next(points) == position:
+            sys.setprofile(None)
+            print(f"interrupting {frame.f_code.co_filename}:{frame.f_lineno}", file=sys.stderr)
+            interrupt()
+
+    sys.setprofile(profile)
+    yield
+    sys.setprofile(None)
+
+
+@contextmanager
+def signalled(position, handler):
+    """Like `interrupted`, but in a signal handler."""
+    with handling_signal(handler), interrupted(position, lambda: signal.raise_signal(signal.SIGUSR1)):
+        yield
 
 
 class Program:
@@ -362,6 +386,44 @@ class Program:
             time.sleep(POLL)
         return inner.get().result()
 
+    def interrupt_anywhere(self, interruption, reenter):
+        """Repeat a call, and reenter the client at a later point each time, until the call returns before that point."""
+        gc.collect()
+        kept = []  # Dask's event loop would wait for the interrupted call if it had to release a future
+        for position in itertools.count(self.rng.randrange(STRIDE), STRIDE):
+            other = self.client.submit(abs, -1, pure=False)
+            other.result()
+
+            inner = []
+            with interruption(position, lambda: inner.append(reenter(other))):  # noqa: B023
+                outer = self.client.submit(abs, -2, pure=False)
+                check(outer.result(), 2)
+            if not inner:
+                return
+
+            check(inner[0].result(), 3)
+            kept += [other, outer, *inner]
+
+    def submit_anywhere(self):
+        """This is all that a finalizer may do, since it can also run on the event loop."""
+        self.interrupt_anywhere(interrupted, lambda _: self.client.submit(abs, -3, pure=False))
+
+    def cancel_anywhere(self):
+        def cancel(other):
+            other.cancel()
+            return finished
+
+        finished = self.client.submit(abs, -3, pure=False)
+        self.interrupt_anywhere(signalled, cancel)
+
+    def wait_anywhere(self):
+        def wait(_):
+            future = self.client.submit(abs, -3, pure=False)
+            future.result()
+            return future
+
+        self.interrupt_anywhere(signalled, wait)
+
     # Steps that affect the whole cluster
 
     def pause_scheduler(self):
@@ -433,6 +495,8 @@ def perform_all(run, client):
 
     if "settings" in conditions:
         outcomes += program.perform([Program.spread_calls])
+    if "interruptions" in conditions:
+        outcomes += program.perform([Program.submit_anywhere, Program.cancel_anywhere, Program.wait_anywhere])
     return outcomes
 
 

@@ -85,7 +85,7 @@ def run_in_new_process(run):
         shutil.rmtree(gates)
 
     if process.exitcode != 0:
-        log = (run.directory / "log").read_text()
+        log = re.sub(r"(interrupting .*\n)+", r"\1", (run.directory / "log").read_text())  # only the last one matters
         repeat = f"GDASK_SPEEDUPS_FIRST={run.seed} GDASK_SPEEDUPS_SEEDS=1"
         pytest.fail(f"seed {run.seed} failed in mode {run.mode!r}; to repeat it, set {repeat}\n{log}", pytrace=False)
     return pickle.loads((run.directory / "outcomes").read_bytes())
