@@ -38,7 +38,8 @@ type client struct {
 	rejections   map[wire.Key]rejection // its keys that have no task, until it releases them
 
 	// unreportedGeneration is the number of its latest graph, until that has been acknowledged ahead of the next message
-	// to it. It lets the client tell reports about that graph from earlier ones.
+	// to it. It lets the client tell reports about that graph from earlier ones. It is the highest number so far, since a
+	// graph that a Python signal handler submits can overtake the one that it has interrupted.
 	unreportedGeneration int64
 }
 

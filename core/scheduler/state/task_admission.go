@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -52,7 +51,7 @@ const maxRejectedGraphs = 100
 
 func (e RejectGraph) apply(m *Machine) {
 	c := m.getOrAddClient(e.Client)
-	c.unreportedGeneration = cmp.Or(e.Generation, c.unreportedGeneration)
+	c.unreportedGeneration = max(e.Generation, c.unreportedGeneration)
 
 	// A key that the client wants already has an admitted task, whose futures must not fail.
 	var admitted []wire.Key

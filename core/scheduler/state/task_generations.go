@@ -65,7 +65,8 @@ type ClientGeneration struct {
 
 func (e ClientGeneration) apply(m *Machine) {
 	if c := m.clients.byID[e.Client]; c != nil {
+		generation := max(e.Generation, c.unreportedGeneration)
 		c.unreportedGeneration = 0
-		m.output.sendToClient(c, &wire.ClientGeneration{Generation: e.Generation})
+		m.output.sendToClient(c, &wire.ClientGeneration{Generation: generation})
 	}
 }

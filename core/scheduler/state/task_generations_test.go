@@ -239,3 +239,22 @@ func TestScatter_ReplacesOtherCopies(t *testing.T) {
 	s.yields("w", "x", "memory")
 	s.said("v: fetch x")
 }
+
+func TestGeneration_HighestIsAcknowledged(t *testing.T) {
+	overtaken := graph("outer", "outer")
+	overtaken.Generation = 1
+
+	for _, later := range []Event{overtaken, ClientGeneration{Client: "c", Generation: 1}} {
+		s := newScript(t)
+		s.join("w")
+		inner := graph("inner", "inner")
+		inner.Generation = 2
+		s.do(inner)
+
+		s.m.Apply(s.now, later)
+		s.m.Apply(s.now, CancelKeys{Client: "c", Keys: ks("inner")})
+		if first, ok := s.m.Drain().ClientMessages[0].Msg.(*wire.ClientGeneration); !ok || first.Generation != 2 {
+			t.Errorf("after %T, the client first gets %+v", later, first)
+		}
+	}
+}

@@ -34,7 +34,7 @@ type UpdateGraph struct {
 func (e UpdateGraph) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
 	c := m.getOrAddClient(e.Client)
-	c.unreportedGeneration = cmp.Or(e.Generation, c.unreportedGeneration)
+	c.unreportedGeneration = max(e.Generation, c.unreportedGeneration)
 	for _, collector := range m.records.collectors {
 		collector.add(e.Keys)
 	}

@@ -253,7 +253,9 @@ class LoadedCode:
                 continue
 
             # A failed reload leaves the earlier code in place. %autoreload also restores the earlier spec.
-            attempts = self._importing.pop(name)
+            attempts = self._importing.pop(name, None)
+            if attempts is None:  # a signal handler has submitted a task meanwhile
+                continue
             known = self._modules.get(name)
             if known is None and len(attempts) == 1:
                 loaded = [attempts[0][1]]
