@@ -169,11 +169,20 @@ func (c *backlogCheck) recallOverdue(w *worker) {
 // recallable returns the tasks that may be taken back from w. Without work stealing, those are only the ones that Dask
 // would still have in its queue, since sending them ahead must not change where they run.
 func (c *backlogCheck) recallable(w *worker) []*task {
-	tasks := w.waitingTasks()
 	if c.config.WorkStealing {
-		return tasks
+		return w.waitingTasks()
 	}
 
+	// A worker refuses to give up any task of a group that has begun, and returns the unstarted ones a moment later. No
+	// round of stealing will ask for those again.
+	started := slices.DeleteFunc(slices.Clone(w.processing), func(t *task) bool { return !t.is(flagStarted) || t.is(flagSeceded) })
+	if len(started) > w.nthreads {
+		for _, t := range started {
+			t.clear(flagStarted)
+		}
+	}
+
+	tasks := w.waitingTasks()
 	withinSlots := min(max(w.sharedSlots-w.nthreads, 0), len(tasks))
 	return slices.DeleteFunc(tasks[withinSlots:], func(t *task) bool { return t.restrictions.loose })
 }

@@ -229,4 +229,12 @@ func TestSteal_TasksSentAheadReturnWithoutStealing(t *testing.T) {
 	if n := s.m.StealingStats().InFlight; n != 4 || s.requested["x-101"] != nil {
 		t.Errorf("%d tasks were recalled: %v", n, s.requested)
 	}
+
+	for i := range 4 { // they are in a group
+		s.yields("w", fmt.Sprint("x-", 102+i), "executing")
+	}
+	s.wait(time.Second)
+	if n := s.m.StealingStats().InFlight; n != 4 {
+		t.Errorf("%d tasks were recalled again", n)
+	}
 }
