@@ -37,16 +37,15 @@ package-test-newest: package-test-wheel
 
 package-test = GDASK_TESTED_RELEASE='$(VERSION)' .tools/package-test.sh $(1) $(BIN)/wheel/*.whl sdk/python/$(2) $(3)
 
-versions-test: export GDASK_BIN = $(COMMAND)
 versions-test: export GDASK_SPEEDUPS_SEEDS ?= 18
 versions-test: build venv ## run the tests that depend on Python's version, with python3 and each of OTHER_PYTHONS
-	PYTHONPATH=sdk/python $(PYTEST) sdk/python/tests/versions
+	GDASK_BIN=$(COMMAND) PYTHONPATH=sdk/python $(PYTEST) sdk/python/tests/versions
 	$(if $(OTHER_PYTHONS),,@echo "skipped: other versions of Python, because OTHER_PYTHONS is not set")
 	for python in $(OTHER_PYTHONS); do \
 	  environment=$(VERSIONS)/$$($$python -c 'import platform; print(platform.python_version())'); \
 	  $$python -m venv $$environment; \
 	  $$environment/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -c sdk/python/requirements.txt distributed pytest; \
-	  PYTHONPATH=sdk/python $$environment/bin/python -m pytest -q -p no:cacheprovider sdk/python/tests/versions; done
+	  GDASK_BIN=$(COMMAND) PYTHONPATH=sdk/python $$environment/bin/python -m pytest -q -p no:cacheprovider sdk/python/tests/versions; done
 
 ecosystem: package-test-wheel $(ECOSYSTEM)/.ready ## test the wheel with xarray, joblib, XGBoost, LightGBM, Optuna, Prefect and Snakemake
 	$(ECOSYSTEM)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --force-reinstall $(BIN)/wheel/*.whl
