@@ -12,41 +12,43 @@ from distributed.client import FutureState
 from distributed.utils import wait_for
 
 
-class _Flag:
-    """Replaces a state's asyncio.Event, which takes 700 bytes. Nothing waits for it, because it is not thread-safe."""
-
-    __slots__ = ("_value",)
-
-    def __init__(self) -> None:
-        self._value = False
-
-    def set(self) -> None:
-        self._value = True
-
-    def clear(self) -> None:
-        self._value = False
-
-    def is_set(self) -> bool:
-        return self._value
-
-
 class State(FutureState):
     """The state shared by all futures for a key, including the result if the scheduler sent it.
 
-    Any thread may mark the task as done.
+    Any thread may mark the task as done. The state is its own event: an asyncio.Event is not thread-safe, and every
+    object per task makes the garbage collector run more often.
     """
 
-    __slots__ = ("_callbacks", "futures", "generation", "has_spec", "parent", "small_result")
+    __slots__ = ("_callbacks", "_is_done", "futures", "generation", "has_spec", "parent", "small_result")
 
     def __init__(self, key: Any, generation: int, has_spec: bool) -> None:
         super().__init__(key)
         self.generation = generation  # of the submission that created it
         self.futures = 0  # number of unreleased futures whose `counted_in` is this state
-        self._event: Any = _Flag()
+        self._is_done = False
         self.small_result: bytes | None = None  # kept pickled so that each caller gets a separate copy
         self.has_spec = has_spec  # the task was submitted with submit_runtime
         self.parent: Any = None  # the key of the task that has submitted it, unless it was submitted again
         self._callbacks: list[Callable[[State], None]] = []
+
+    def _get_event(self) -> State:
+        return self
+
+    def set(self) -> None:
+        """Mark the task as done. Dask calls this once it has recorded the status."""
+        self._is_done = True
+
+    def clear(self) -> None:
+        """Undo `set`."""
+        self._is_done = False
+
+    def done(self) -> bool:
+        """Return whether the task has finished, failed or was cancelled."""
+        return self._is_done
+
+    def reset(self) -> None:
+        """Mark the task as pending again."""
+        self.retry()
 
     def finish(self, *args: Any, **options: Any) -> None:
         """Mark the task as finished, with its result in memory."""

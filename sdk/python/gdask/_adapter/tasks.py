@@ -15,6 +15,7 @@ from distributed.utils import thread_state  # type: ignore[attr-defined]
 from gdask import taskoptions
 from gdask._adapter import shuffleplan
 from gdask._adapter.graphs import Graph
+from gdask._adapter.packed import Packed
 from gdask_pickle import size_of
 from gdask_pickle.runspecs import BARRIER_PREFIX, LARGE_TASK, RunSpecs
 
@@ -67,6 +68,7 @@ def encode(
     common = _fields({} if varying else annotations)
     specs = RunSpecs(graph.nodes, shares, repeats, cached)
     search = taskoptions.Search() if taskoptions.in_use else None
+    pack = msgpack.Packer().pack
     tasks = []
     large = 0
 
@@ -77,7 +79,8 @@ def encode(
             shuffleplan.add(header, node)
 
         fields = _fields(_annotations_of(key, annotations, graph)) if varying else common
-        task = {"key": key, "run_spec": Pickled(header, buffers), **fields}
+        spec = Pickled(header, buffers) if buffers or size > LARGE_TASK else Packed(header, pack)
+        task = {"key": key, "run_spec": spec, **fields}
         if dependencies := node.dependencies:
             task["dependencies"] = list(dependencies)
         if order := graph.order.get(key):
@@ -140,7 +143,7 @@ def check_size(count: int, key_size: int) -> None:
 
 
 def _make_sendable(tasks: list[dict[str, Any]]) -> None:
-    size = _encoded_size([(task["key"], task.get("dependencies")) for task in tasks])
+    size = _encoded_size([[task["key"] for task in tasks], [task.get("dependencies") for task in tasks]])
     if size is not None:
         check_size(len(tasks), size)
     else:

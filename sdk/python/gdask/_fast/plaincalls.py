@@ -6,9 +6,11 @@ import pickle
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+import msgpack
 from dask._task_spec import parse_input
 from distributed.protocol.serialize import Pickled
 
+from gdask._adapter.packed import Packed
 from gdask._fast import functions, results
 from gdask_pickle import SHARED
 from gdask_pickle.runspecs import LARGE_TASK, SMALL_TASK
@@ -35,7 +37,7 @@ def encode_plain_call(
     else:
         return None
 
-    task["run_spec"] = Pickled({"pickled-obj": data, "compression": ()}, [])
+    task["run_spec"] = Packed({"pickled-obj": data, "compression": ()}, msgpack.packb)
     return task if len(data) <= LARGE_TASK else None
 
 
@@ -61,6 +63,7 @@ def encode_map(keys: Sequence[str], function: functions.Pickled, calls: Iterable
     limit = min(SMALL_TASK + len(definition), LARGE_TASK)
     beginning = definition[:16]
     frames = [definition] if definition else []  # only the first task carries it
+    pack = msgpack.Packer().pack
     tasks = []
 
     for order, (key, args) in enumerate(zip(keys, calls)):
@@ -73,6 +76,8 @@ def encode_map(keys: Sequence[str], function: functions.Pickled, calls: Iterable
             header: dict[str, Any] = {SHARED: (0, len(frames), start, data[:start] + data[start + len(definition) :])}
         else:
             header = {"pickled-obj": data, "compression": ()}
-        tasks.append({"key": key, "run_spec": Pickled(header, frames), "runtime": "python", "order": order})
+
+        spec = Pickled(header, frames) if frames else Packed(header, pack)
+        tasks.append({"key": key, "run_spec": spec, "runtime": "python", "order": order})
         frames = []
     return tasks

@@ -12,6 +12,8 @@ from distributed.protocol.core import dumps
 from distributed.protocol.serialize import Pickled
 from distributed.utils import nbytes
 
+from gdask._adapter.packed import Packed
+
 SMALL = 2**16  # bytes; copying less is faster than another system call
 
 _BYTES = frozenset([bytes])
@@ -78,14 +80,16 @@ class Encoder:
         return parts
 
     def _add_frames(self, value: Any) -> dict[str, int]:
-        if type(value) is not Pickled:
-            raise TypeError
-
         frames = self._frames
         position = len(frames)
-        value.header["num-sub-frames"] = len(value.frames)
-        frames.append(self._pack_header(value.header))
-        frames += value.frames
+        if type(value) is Packed:
+            frames.append(value.packed)
+        elif type(value) is Pickled:
+            value.header["num-sub-frames"] = len(value.frames)
+            frames.append(self._pack_header(value.header))
+            frames += value.frames
+        else:
+            raise TypeError
         return {"__Pickled__": position}
 
 

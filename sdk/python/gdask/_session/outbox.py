@@ -302,7 +302,7 @@ def data_size(message: Message) -> int:
         size += sum(map(frame_size, graph.frames))
     for task in message.get("gdask_tasks", ()):
         spec = task["run_spec"]
-        size += size_of(spec.header, spec.frames)
+        size += len(packed) if (packed := getattr(spec, "packed", None)) else size_of(spec.header, spec.frames)
     return size
 
 
