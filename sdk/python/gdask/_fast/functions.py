@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copyreg
-import hashlib
 import sys
 import types
 import weakref
@@ -16,7 +15,6 @@ from dask.base import normalize_token, tokenize
 from dask.utils import funcname
 from distributed.protocol.pickle import dumps
 
-from gdask._adapter import keysalt
 from gdask_pickle.single import PLAIN, Loaded, PlainCalls
 
 _CONSTANTS = PLAIN | {types.EllipsisType}
@@ -36,7 +34,6 @@ class Pickled:
         self.data = dumps(function)
         self._loaded = None if len(self.data) < 200 and b"cloudpickle" not in self.data else Loaded(self.data)
         self.calls = PlainCalls()
-        self._call_token = _token_prefix(self.token)
 
     @property
     def in_calls(self) -> Any:
@@ -55,8 +52,6 @@ class Pickled:
 
     def key(self, args: tuple[Any, ...], keywords: Mapping[str, Any]) -> str:
         """Return the key that Dask's client would assign to a call of the function."""
-        if _TOKENS_ARE_KNOWN and not keywords and PLAIN.issuperset(map(type, args)):
-            return f"{self.name}-{_token(self._call_token, args)}"
         return f"{self.name}-{tokenize(Token(self), keywords, *args)}"
 
 
@@ -233,18 +228,3 @@ def _deterministic_token(function: types.FunctionType) -> Any:
     tokens = []
     tokenize(types.SimpleNamespace(__dask_tokenize__=lambda: tokens.append(normalize_token(function))), ensure_deterministic=True)
     return tokens[0]
-
-
-def _token_prefix(function: Any) -> str:
-    """Return the string that Dask hashes for a call without keywords, up to the first argument."""
-    return str((function, ("dict", ())))[:-1]
-
-
-def _token(start: str, args: tuple[Any, ...]) -> str:
-    text = f"{start}{''.join([f', {value!r}' for value in args])})"
-    return keysalt.apply(hashlib.md5(text.encode(), usedforsecurity=False).hexdigest())
-
-
-# Other Dask versions may compute tokens differently.
-_SAMPLES = (1, 2**70, -0.0, float("nan"), 1j, True, "t\xe9xt\ud800", b"\xff", None)
-_TOKENS_ARE_KNOWN = _token(_token_prefix("function"), _SAMPLES) == tokenize("function", {}, *_SAMPLES)

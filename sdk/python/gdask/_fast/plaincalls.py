@@ -2,58 +2,28 @@
 
 from __future__ import annotations
 
-import pickle
 from collections.abc import Iterable, Sequence
 from typing import Any
 
 import msgpack
-from dask._task_spec import parse_input
 from distributed.protocol.serialize import Pickled
 
 from gdask._adapter.packed import Packed
-from gdask._fast import functions, results
+from gdask._fast import functions
 from gdask_pickle import SHARED
 from gdask_pickle.runspecs import LARGE_TASK, SMALL_TASK
-from gdask_pickle.single import PLAIN, Call, Loaded
-
-MAX_PLAIN_VALUES = 200  # in the arguments of a call; this also ends the search of a list that contains itself
+from gdask_pickle.single import PLAIN, Loaded
 
 
-def encode_plain_call(
-    key: str, function: functions.Pickled, args: tuple[Any, ...], keywords: dict[str, Any] | None = None
-) -> dict[str, Any] | None:
-    """Encode a call without options. Return None unless all arguments are futures or small, plain data."""
-    if not key.isascii():
+def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ...]) -> dict[str, Any] | None:
+    """Encode a call without keywords or options. Return None unless its arguments are small and PLAIN."""
+    if not key.isascii() or not PLAIN.issuperset(map(type, args)):
         return None
 
-    task: dict[str, Any] = {"key": key, "runtime": "python"}
-    if not keywords and PLAIN.issuperset(map(type, args)):
-        data = function.calls.dumps(key, function.in_calls, args)
-    elif _is_plain_data([keywords, *[arg for arg in args if type(arg) is not results.Future]]):
-        if dependencies := {arg.key for arg in args if type(arg) is results.Future}:
-            task["dependencies"] = list(dependencies)
-            args = tuple(map(parse_input, args))
-        data = pickle.dumps(Call(key, function.in_calls, args, keywords or {}), 5)
-    else:
+    data = function.calls.dumps(key, function.in_calls, args)
+    if len(data) > LARGE_TASK:
         return None
-
-    task["run_spec"] = Packed({"pickled-obj": data, "compression": ()}, msgpack.packb)
-    return task if len(data) <= LARGE_TASK else None
-
-
-def _is_plain_data(values: list[Any]) -> bool:
-    """Return whether there are only a few PLAIN values, in lists, tuples and dicts. The list grows during the search."""
-    for value in values:
-        kind = type(value)
-        if kind in PLAIN:
-            continue
-        if kind not in (list, tuple, dict) or len(values) + len(value) > MAX_PLAIN_VALUES:
-            return False
-
-        values += value
-        if kind is dict:
-            values += value.values()
-    return True
+    return {"key": key, "runtime": "python", "run_spec": Packed({"pickled-obj": data, "compression": ()}, msgpack.packb)}
 
 
 def encode_map(keys: Sequence[str], function: functions.Pickled, calls: Iterable[tuple[Any, ...]]) -> list[dict[str, Any]] | None:

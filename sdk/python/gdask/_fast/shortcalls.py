@@ -89,7 +89,7 @@ class ShortCalls(Speedups):
 
         # For compatibility, calls of a cached function without any option run strictly in the order of submission.
         fifo_timeout = 0 if function and "pure" not in options else FIFO_TIMEOUT
-        if function and not _has_task_options(func) and (task := encode_plain_call(key, function, args, keywords)):
+        if function and not keywords and not _has_task_options(func) and (task := encode_plain_call(key, function, args)):
             return self._adapter.submissions.send_tasks(tasks.message([task], (key,), fifo_timeout))[key]
 
         parsed: Any = {name: parse_input(value) for name, value in keywords.items()}

@@ -55,16 +55,13 @@ def test_map_matches_graph(function):
     assert plaincalls.encode_map(["f-1"], functions.pickled(function), [("x" * 1000,)]) is None
 
 
-def test_call_takes_only_plain_data():
-    function = functions.pickled(define("def f(*args, **keywords): return args, keywords"))
-    cyclic = []
-    cyclic.append(cyclic)
-    for value in (object(), [[object()]], {"a": object()}, {object(): 1}, cyclic):
+def test_call_takes_only_plain_arguments():
+    function = functions.pickled(define("def f(*args): return args"))
+    for value in (object(), [1], "x" * 20_000):
         assert plaincalls.encode_plain_call("f-1", function, (value,)) is None
-        assert plaincalls.encode_plain_call("f-1", function, (), {"y": value}) is None
 
-    task = plaincalls.encode_plain_call("f-1", function, (1,), {"y": {"a": [(2,)]}})
-    assert loads(dumps(task))["run_spec"]() == ((1,), {"y": {"a": [(2,)]}})
+    task = plaincalls.encode_plain_call("f-1", function, (1, "a"))
+    assert loads(dumps(task))["run_spec"]() == (1, "a")
 
 
 @pytest.mark.parametrize("change", [

@@ -203,7 +203,7 @@ def test_receive_in_waiting_thread() -> None:
             return message < 3
 
         thread = asyncio.create_task(asyncio.to_thread(near.receive_until, lambda: len(handled) == 3, handle, None))
-        while not near._receiver:
+        while not near.receiver:
             await asyncio.sleep(0.01)
 
         for message in (1, 2, 3):
@@ -244,7 +244,7 @@ def test_receive_deadline_and_disconnect() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         await asyncio.to_thread(near.receive_until, lambda: False, leave, 0.0)
         waiting = asyncio.create_task(asyncio.to_thread(near.receive_until, lambda: False, leave, None))
-        while not near._receiver:
+        while not near.receiver:
             await asyncio.sleep(0.01)
         await asyncio.to_thread(near.receive_until, lambda: False, leave, None)  # another thread is already reading
         await other.close()
@@ -258,7 +258,7 @@ def test_receive_deadline_and_disconnect() -> None:
 def test_close_during_receive() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         waiting = asyncio.create_task(asyncio.to_thread(near.receive_until, lambda: False, leave, None))
-        while not near._receiver:
+        while not near.receiver:
             await asyncio.sleep(0.01)
         near.abort()
         await waiting
