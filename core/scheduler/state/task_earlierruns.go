@@ -33,8 +33,8 @@ type earlierRun struct {
 	probe        string     // ID of the unanswered request for its state
 
 	// These are set if it was cancelled.
-	function  *cancelledFunction
-	cancelled uint64 // the number of that event
+	function     *cancelledFunction
+	ignoresUntil uint64 // the number of that event, or of a later one in which a task of its key was waiting for it
 }
 
 // earlierRuns tracks those runs.
@@ -184,6 +184,7 @@ func (m *Machine) checkEarlierRuns() {
 
 	m.earlier.list = slices.DeleteFunc(m.earlier.list, func(r *earlierRun) bool { return r.isOver })
 	m.runTransitions()
+	m.checkReruns()
 }
 
 // hasEnded reports whether a run is over although no message has said so.

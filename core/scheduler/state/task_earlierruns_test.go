@@ -34,7 +34,7 @@ func writing(t *testing.T, change ...func(*AddWorker)) *script {
 func withoutNanny(w *AddWorker) { w.Nanny = "" }
 
 var (
-	cancelledWrite = wire.AbandonedRun{Key: wire.StrKey("write-1"), Threads: 1}
+	cancelledWrite = wire.AbandonedRun{Key: wire.StrKey("write-1"), Threads: 1, Seconds: 0.1}
 	timedOutWrite  = wire.AbandonedRun{Key: wire.StrKey("write-1"), Threads: 1, TimedOut: true, Interrupted: true}
 )
 
@@ -210,6 +210,8 @@ func TestRerun_Warning(t *testing.T) {
 	}
 	cancel := CancelKeys{Client: "a", Keys: ks("write-1")}
 	listed := report(cancelledWrite)
+	recent := report(wire.AbandonedRun{Key: cancelledWrite.Key, Threads: 1, Seconds: 0.095})
+	ticks := slices.Repeat([]Event{Tick{}}, 10)
 
 	for name, c := range map[string]struct {
 		events []Event
@@ -224,6 +226,9 @@ func TestRerun_Warning(t *testing.T) {
 		"other function":          {[]Event{cancel, listed, submit("a", "read-2")}, ""},
 		"other client":            {[]Event{cancel, listed, submit("b", "write-2")}, ""},
 		"after the end":           {[]Event{cancel, listed, report(), submit("a", "write-2")}, ""},
+		"short run":               {[]Event{cancel, recent, submit("a", "write-2"), report()}, ""},
+		"once it is not short":    {append([]Event{cancel, recent, submit("a", "write-2")}, ticks...), "a: write-1"},
+		"only a cancelled wait":   {[]Event{cancel, listed, submit("a", "write-1"), cancel, Tick{}}, ""},
 		"never listed":            {[]Event{cancel, submit("a", "write-2"), Tick{}}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

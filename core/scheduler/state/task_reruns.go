@@ -2,12 +2,17 @@ package state
 
 import (
 	"slices"
+	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
 
 // A job that is built again usually has new keys, so nothing says which of its tasks repeat the cancelled ones that are
 // still running. Waiting for all of them would delay unrelated calls of the same function. The client is warned instead.
+
+// minCancelledTime is how long a run must outlast its cancellation to be worth a warning. Programs drop the futures of
+// short tasks all the time.
+const minCancelledTime = 100 * time.Millisecond
 
 // clientFunction identifies one client's tasks with the same prefix.
 type clientFunction struct{ client, prefix string }
@@ -36,7 +41,7 @@ func (m *Machine) noteCancellation(r *earlierRun, t *task) {
 
 	f.runs++
 	r.function = f
-	r.cancelled = m.event.count
+	r.ignoresUntil = m.event.count
 	m.cancelledRunContinues(r) // the task may have been waiting for an even earlier run on the same worker
 }
 
@@ -84,14 +89,28 @@ func (m *Machine) noteSubmitted(client string, created []*task) {
 	}
 }
 
+// checkReruns is called on every tick, for the runs that were too recent when their function was submitted again.
+func (m *Machine) checkReruns() {
+	checked := map[*cancelledFunction]bool{}
+	for _, r := range m.earlier.list {
+		if f := r.function; f != nil && len(f.unmentioned) > 0 && !checked[f] {
+			checked[f] = true
+			m.warnOfRerun(f)
+		}
+	}
+}
+
 // warnOfRerun names the runs that were cancelled before f's last submission, unless a task of their own key waits for them.
 func (m *Machine) warnOfRerun(f *cancelledFunction) {
 	var running []wire.Key
 	f.unmentioned = slices.DeleteFunc(f.unmentioned, func(r *earlierRun) bool {
-		if r.isOver {
+		if r.isOver || r.listed() == nil {
 			return true
 		}
-		if t := m.tasks.Get(r.key); f.submitted < r.cancelled || (t != nil && t.state.active()) {
+		if t := m.tasks.Get(r.key); t != nil && t.state.active() {
+			r.ignoresUntil = m.event.count
+		}
+		if f.submitted <= r.ignoresUntil || m.event.now.Sub(r.listed().since) < minCancelledTime {
 			return false
 		}
 
