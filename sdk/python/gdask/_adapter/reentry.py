@@ -22,7 +22,7 @@ CANNOT_WAIT = (
     "wait in another thread, or close the object explicitly"
 )
 
-_OTHER_SIGNALS = tuple(_signal.valid_signals() - {_signal.SIGINT})
+_SIGNALS = tuple(_signal.valid_signals())
 
 
 def has_signal_handlers() -> bool:
@@ -30,10 +30,10 @@ def has_signal_handlers() -> bool:
     if threading.get_ident() != threading.main_thread().ident:
         return False
 
-    on_ctrl_c = _signal.getsignal(_signal.SIGINT)  # Python's own handler only raises an exception
-    if on_ctrl_c is not _signal.default_int_handler and callable(on_ctrl_c):
-        return True
-    return any(map(callable, map(_signal.getsignal, _OTHER_SIGNALS)))
+    for handler in filter(callable, map(_signal.getsignal, _SIGNALS)):
+        if handler is not _signal.default_int_handler:  # which only raises KeyboardInterrupt
+            return True
+    return False
 
 
 def without_lock(lock: Any, wait: Callable[..., T], /, *args: Any, **options: Any) -> T:

@@ -13,7 +13,8 @@ import re
 import signal
 import socket
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from typing import Any
 
 import pytest
 
@@ -73,14 +74,21 @@ def compiled_modules(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
 
 @pytest.fixture(autouse=True)
 def limit() -> Iterator[None]:
-    """Fail a test that hangs, and dump the stacks of all threads."""
-
-    def expire(*_: object) -> None:
-        faulthandler.dump_traceback(sys.__stderr__)
-        raise TimeoutError(f"test timed out after {TEST} s")
-
-    previous = signal.signal(signal.SIGALRM, expire)
+    """Interrupt a test that hangs. With a handler of its own, this would keep the client's threads from using the socket."""
+    previous = signal.signal(signal.SIGALRM, signal.default_int_handler)
     signal.alarm(TEST)
     yield
     signal.alarm(0)
     signal.signal(signal.SIGALRM, previous)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None, Any, Any]:
+    """Turn that interrupt into a failure, and dump the stacks of all threads."""
+    try:
+        return (yield)
+    except KeyboardInterrupt as interrupt:
+        if signal.alarm(0):  # it has not expired
+            raise
+        faulthandler.dump_traceback(sys.__stderr__)
+        raise TimeoutError(f"test timed out after {TEST} s") from interrupt
