@@ -118,13 +118,18 @@ class Connection:
         if self._sending._is_owned() or self._client._refcount_lock._is_owned():
             return
 
-        may_send = self.may_do_io()
+        if not self.may_do_io():
+            pending = threading.Lock()  # unlike an Event, it has no inner lock that a signal handler could find held
+            pending.acquire()
+            self._client.loop.add_callback(pending.release)  # behind the callback that sends
+            pending.acquire(timeout=_MAX_HANDOFF_TIME)
+            return
+
         last = list(self._queued.copy())[-1:]
         deadline = time.monotonic() + _MAX_HANDOFF_TIME
         while any(queued is message for queued in self._queued.copy() for message in last) and time.monotonic() < deadline:
             time.sleep(0)
-            if may_send:
-                self._send_queued()
+            self._send_queued()
 
     def _send_queued(self) -> None:
         """Send the messages of all threads, unless another one is doing so. Garbage collection can call this, so it never blocks."""
