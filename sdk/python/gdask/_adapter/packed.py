@@ -16,13 +16,13 @@ class Packed(Pickled):
     tracks, and with those, collections take a fifth of the time of a large submission.
     """
 
-    frames: list[Any] = []  # noqa: RUF012  # shared, and never changed
+    frames: list[Any] = []  # shared, and never changed
 
     def __init__(self, header: dict[str, Any], pack: Callable[[Any], bytes]) -> None:
         header["num-sub-frames"] = 0
         self.packed = pack(header)
 
     @property
-    def header(self) -> dict[str, Any]:  # type: ignore[override]
+    def header(self) -> dict[str, Any]:
         """The header, for Dask's own encoder."""
         return dict(msgpack.unpackb(self.packed, use_list=False))

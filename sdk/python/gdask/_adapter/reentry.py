@@ -30,10 +30,8 @@ def has_signal_handlers() -> bool:
     if threading.get_ident() != threading.main_thread().ident:
         return False
 
-    for handler in filter(callable, map(_signal.getsignal, _SIGNALS)):
-        if handler is not _signal.default_int_handler:  # which only raises KeyboardInterrupt
-            return True
-    return False
+    handlers = list(filter(callable, map(_signal.getsignal, _SIGNALS)))
+    return len(handlers) > handlers.count(_signal.default_int_handler)  # which only raises KeyboardInterrupt
 
 
 def without_lock(lock: Any, wait: Callable[..., T], /, *args: Any, **options: Any) -> T:
