@@ -21,6 +21,8 @@ type plan struct {
 
 // pastFailures holds plans rather than seeds, since adding a workload changes the plan of every seed.
 var pastFailures = map[string]plan{
+	"new scheduler starts a retry too early":        {7, []string{"overrun"}, []string{"flaky-restart"}},
+	"attempt times out during a registration":       {214, []string{"overrun"}, []string{"cut", "flaky-restart"}},
 	"crashing task fails its neighbors":             {4, []string{"crashing"}, nil},
 	"crashing task and faults share the blame":      {821486, []string{"crashing"}, []string{"pause", "reboot", "reset", "vanish"}},
 	"reply to a registration is lost":               {1, []string{"batch"}, []string{"flaky-restart"}},

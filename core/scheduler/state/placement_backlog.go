@@ -184,7 +184,7 @@ func (c *backlogCheck) recallable(w *worker) []*task {
 
 	tasks := w.waitingTasks()
 	withinSlots := min(max(w.sharedSlots-w.nthreads, 0), len(tasks))
-	return slices.DeleteFunc(tasks[withinSlots:], func(t *task) bool { return t.restrictions.loose })
+	return tasks[withinSlots:]
 }
 
 // raiseExpectedTime corrects the occupancy for a waiting task whose prefix has become much slower since it was assigned.

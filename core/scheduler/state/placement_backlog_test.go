@@ -238,3 +238,22 @@ func TestSteal_TasksSentAheadReturnWithoutStealing(t *testing.T) {
 		t.Errorf("%d tasks were recalled again", n)
 	}
 }
+
+func TestSteal_PreferredWorkerKeepsItsTasksWithoutStealing(t *testing.T) {
+	s := newScript(t, func(c *Config) { c.WorkStealing = false })
+	s.wait(time.Millisecond)
+	s.join("w", "v")
+	s.submit("x-0", "x-0")
+	s.timed(s.where("x-0"), "x-0", 10*time.Microsecond)
+
+	g := graph("x-1 x-2 x-3", "x-1", "x-2", "x-3")
+	for i := range g.Tasks {
+		g.Tasks[i].Workers = []string{"w"}
+		g.Tasks[i].AllowOther = true
+	}
+	s.do(g)
+	s.wait(time.Second)
+	if n := s.m.StealingStats().InFlight; n != 0 {
+		t.Errorf("%d tasks were recalled", n)
+	}
+}

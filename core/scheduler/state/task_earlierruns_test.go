@@ -238,3 +238,58 @@ func TestRerun_Warning(t *testing.T) {
 		})
 	}
 }
+
+func TestEarlierRun_EndsWithTheExitReport(t *testing.T) {
+	s := writing(t)
+	s.timeOutWrite()
+	s.lose("w")
+	s.wait(time.Second)
+	s.states("write-1 waiting")
+
+	s.do(WorkerExit{Address: "w", ExitCode: 1})
+	s.wait(time.Second)
+	s.states("write-1 processing")
+}
+
+func TestEarlierRun_UnlistedRunEndsWithItsWorker(t *testing.T) {
+	s := writing(t)
+	s.cancelWrite()
+	s.leave("w")
+	s.submitAs("a", "write-1", "write-1")
+	s.wait(time.Second)
+	s.states("write-1 processing")
+}
+
+func TestEarlierRun_OutlastsReportsOfOtherRuns(t *testing.T) {
+	s := writing(t)
+	s.timeOutWrite()
+	s.abandon(timedOutWrite, cancelledRun)
+	s.abandon(timedOutWrite)
+	s.states("write-1 waiting")
+}
+
+func TestEarlierRun_IgnoresResponseToAnotherRequest(t *testing.T) {
+	s := writing(t)
+	s.cancelWrite()
+	s.submitAs("a", "write-1", "write-1")
+	s.do(StealResponse{Worker: "w", StealResponse: &wire.StealResponse{Key: cancelledWrite.Key, StimulusID: "steal-1"}})
+	s.states("write-1 waiting")
+}
+
+func TestEarlierRun_ReturningWorkerNamesForgottenTask(t *testing.T) {
+	s := writing(t)
+	returning := unbound("returning")
+	returning.Capabilities.ReportsAbandonedRuns = true
+	returning.Running = []wire.RunningTask{{Key: wire.StrKey("write-2"), RunID: 7}}
+	s.do(returning)
+
+	s.submitAs("a", "write-2", "write-2")
+	s.states("write-2 waiting")
+}
+
+// Its worker has said that the attempt is over, so asking again would only delay the retry.
+func TestEarlierRun_OrdinaryRetryDoesNotWait(t *testing.T) {
+	s := writing(t)
+	s.fail("w", "write-1")
+	s.states("write-1 processing")
+}

@@ -75,3 +75,31 @@ func TestReportAbandonedNow_SkipsTheDelay(t *testing.T) {
 		t.Errorf("the report is %+v", report)
 	}
 }
+
+// The response does not show a run that has timed out, and the scheduler would take it for the run's end.
+func TestEarlierRunProbe_ReportPrecedesResponse(t *testing.T) {
+	m := New(Config{NThreads: 2})
+	m.SetReportAbandoned(true)
+	apply(t, m, task(1, 0), task(2, 0), cancelOf(1), cancelOf(2))
+
+	o := apply(t, m, &wire.StealRequest{Key: key(1), StimulusID: wire.EarlierRunProbe + "1"})
+	if report, ok := o.Send[0].(*wire.AbandonedRuns); !ok || len(report.Runs) != 1 || report.Runs[0].Key != key(1) {
+		t.Errorf("the first message is %+v", o.Send[0])
+	}
+}
+
+func TestAbandonedRuns_NewSchedulerLearnsOfThemFirst(t *testing.T) {
+	m := New(Config{NThreads: 2})
+	apply(t, m, task(1, 0), task(2, 0), &Done{Key: key(1), Failure: &Failure{}, Overdue: &Overdue{}})
+
+	m.Snapshot()
+	if keys := m.AbandonedKeys(); len(keys) != 1 || keys[0] != key(1) {
+		t.Errorf("the registration names %v", keys)
+	}
+
+	apply(t, m, &Done{Key: key(2), Failure: &Failure{}, Overdue: &Overdue{}}) // before the reply to the registration
+	m.SetReportAbandoned(true)
+	if report := m.TakeAbandonedReport(); len(report) != 1 || len(report[0].(*wire.AbandonedRuns).Runs) != 2 {
+		t.Errorf("the stream starts with %+v", report)
+	}
+}
