@@ -142,7 +142,7 @@ func New(c Config) *Machine {
 	m.distributions.byTask = map[*task]*distribution{}
 	m.backoffs = heap.New(func(a, b *delayedRetry) bool { return a.due.Before(b.due) })
 	m.stops.runs = map[wire.Key]*stoppingRun{}
-	m.earlier = earlierRuns{byKey: map[wire.Key]*earlierRun{}, functions: map[clientFunction]*cancelledFunction{}}
+	m.earlier = earlierRuns{byKey: map[wire.Key]*earlierRun{}, functions: map[clientFunction][]*cancelledFunction{}}
 	m.workers.lostAt = map[string]*worker{}
 	m.clients = clientIndex{byID: map[string]*client{}}
 

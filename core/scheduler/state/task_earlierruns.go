@@ -40,8 +40,8 @@ type earlierRun struct {
 // earlierRuns tracks those runs.
 type earlierRuns struct {
 	byKey     map[wire.Key]*earlierRun
-	list      []*earlierRun // oldest first; ticks remove those that are over
-	functions map[clientFunction]*cancelledFunction
+	list      []*earlierRun                           // oldest first; ticks remove those that are over
+	functions map[clientFunction][]*cancelledFunction // under each word of their prefix
 }
 
 // add records a run on w, instead of any earlier one of the key.
@@ -200,7 +200,8 @@ func (m *Machine) hasEnded(r *earlierRun) bool {
 	gone := m.event.now.Sub(w.lastSeen)
 	successor := m.workers.byName[w.registration.Name]
 	isReplaced := successor != nil && m.event.wall.Sub(successor.registeredAt) <= gone
-	return r.listed() == nil || w.death.Reported || isReplaced || gone >= maxExitTime
+	hasExited := w.death.Reported && !w.death.expected // a deliberate stop is reported ahead of time
+	return r.listed() == nil || hasExited || isReplaced || gone >= maxExitTime
 }
 
 // checkAwaitedRun ends the wait for r at its limit, and explains a long one.

@@ -211,6 +211,7 @@ func TestRerun_Warning(t *testing.T) {
 	cancel := CancelKeys{Client: "a", Keys: ks("write-1")}
 	listed := report(cancelledWrite)
 	recent := report(wire.AbandonedRun{Key: cancelledWrite.Key, Threads: 1, Seconds: 0.095})
+	pause := slices.Repeat([]Event{Tick{}}, int(replacementTime/time.Millisecond)) // each event takes a millisecond
 	ticks := slices.Repeat([]Event{Tick{}}, 10)
 
 	for name, c := range map[string]struct {
@@ -229,6 +230,10 @@ func TestRerun_Warning(t *testing.T) {
 		"short run":               {[]Event{cancel, recent, submit("a", "write-2"), report()}, ""},
 		"once it is not short":    {append([]Event{cancel, recent, submit("a", "write-2")}, ticks...), "a: write-1"},
 		"only a cancelled wait":   {[]Event{cancel, listed, submit("a", "write-1"), cancel, Tick{}}, ""},
+		"fused with another":      {[]Event{cancel, listed, submit("a", "prepare-write-2")}, "a: write-1"},
+		"replaced futures":        {slices.Concat(pause, []Event{submit("a", "write-2"), cancel, listed}), "a: write-1"},
+		"cancelled much later":    {slices.Concat(pause, []Event{submit("a", "write-2")}, pause, []Event{cancel, listed}), ""},
+		"other client's futures":  {slices.Concat(pause, []Event{submit("b", "write-2"), cancel, listed}), ""},
 		"never listed":            {[]Event{cancel, submit("a", "write-2"), Tick{}}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -249,6 +254,15 @@ func TestEarlierRun_EndsWithTheExitReport(t *testing.T) {
 	s.do(WorkerExit{Address: "w", ExitCode: 1})
 	s.wait(time.Second)
 	s.states("write-1 processing")
+}
+
+func TestEarlierRun_OutlastsTheAnnouncementOfAStop(t *testing.T) {
+	s := writing(t)
+	s.timeOutWrite()
+	s.do(WorkerExit{Address: "w", Expected: true})
+	s.leave("w")
+	s.wait(time.Second)
+	s.states("write-1 waiting")
 }
 
 func TestEarlierRun_UnlistedRunEndsWithItsWorker(t *testing.T) {

@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -9,13 +10,32 @@ import (
 
 // A job that is built again usually has new keys, so nothing says which of its tasks repeat the cancelled ones that are
 // still running. Waiting for all of them would delay unrelated calls of the same function. The client is warned instead.
+//
+// Dask names a fused task after all of its functions, so tasks count as the same function if their prefixes share a word.
 
 // minCancelledTime is how long a run must outlast its cancellation to be worth a warning. Programs drop the futures of
 // short tasks all the time.
 const minCancelledTime = 100 * time.Millisecond
 
-// clientFunction identifies one client's tasks with the same prefix.
-type clientFunction struct{ client, prefix string }
+// replacementTime is how long before a cancellation a submission counts as its replacement. In `futures = client.map(...)`,
+// the new tasks are submitted before the old futures are released.
+const replacementTime = 500 * time.Millisecond
+
+// clientFunction identifies one client's tasks with the same prefix, or with the same word in it.
+type clientFunction struct{ client, name string }
+
+// submission is the latest graph that had tasks of a prefix.
+type submission struct {
+	client     string
+	event      uint64
+	generation int64 // which is also the wall time in nanoseconds
+}
+
+// replaces reports whether s has just taken the place of t, as opposed to being part of the same job.
+func (s submission) replaces(t *task, wall time.Time) bool {
+	isRecent := wall.Sub(time.Unix(0, s.generation)) < replacementTime
+	return isRecent && s.client == t.lane.share.client && time.Duration(s.generation-t.generation) > replacementTime
+}
 
 // cancelledFunction exists while such tasks have cancelled runs.
 type cancelledFunction struct {
@@ -32,17 +52,40 @@ type Rerun struct {
 }
 
 func (m *Machine) noteCancellation(r *earlierRun, t *task) {
-	id := clientFunction{client: t.lane.share.client, prefix: t.prefix.name}
-	f := m.earlier.functions[id]
-	if f == nil {
-		f = &cancelledFunction{clientFunction: id}
-		m.earlier.functions[id] = f
-	}
-
+	f := m.earlier.function(clientFunction{client: t.lane.share.client, name: t.prefix.name})
 	f.runs++
 	r.function = f
 	r.ignoresUntil = m.event.count
+
+	if last := t.prefix.lastSubmission; last.replaces(t, m.event.wall) {
+		r.ignoresUntil = last.event - 1
+		f.submitted = max(f.submitted, last.event)
+	}
 	m.cancelledRunContinues(r) // the task may have been waiting for an even earlier run on the same worker
+}
+
+// words returns the keys of a prefix in earlierRuns.functions.
+func (id clientFunction) words() (words []clientFunction) {
+	for word := range strings.SplitSeq(id.name, "-") {
+		words = append(words, clientFunction{client: id.client, name: word})
+	}
+	return words
+}
+
+// function returns the entry of a prefix, and adds it if necessary.
+func (e *earlierRuns) function(id clientFunction) *cancelledFunction {
+	words := id.words()
+	for _, f := range e.functions[words[0]] {
+		if f.clientFunction == id {
+			return f
+		}
+	}
+
+	f := &cancelledFunction{clientFunction: id}
+	for _, word := range words {
+		e.functions[word] = append(e.functions[word], f)
+	}
+	return f
 }
 
 func (e *earlierRuns) forgetCancellation(r *earlierRun) {
@@ -52,8 +95,14 @@ func (e *earlierRuns) forgetCancellation(r *earlierRun) {
 	}
 
 	f.runs--
-	if f.runs == 0 {
-		delete(e.functions, f.clientFunction)
+	if f.runs > 0 {
+		return
+	}
+	for _, word := range f.words() {
+		e.functions[word] = slices.DeleteFunc(e.functions[word], func(other *cancelledFunction) bool { return other == f })
+		if len(e.functions[word]) == 0 {
+			delete(e.functions, word)
+		}
 	}
 }
 
@@ -71,18 +120,26 @@ func (m *Machine) cancelledRunContinues(r *earlierRun) {
 
 // noteSubmitted looks for reruns among a client's new tasks.
 func (m *Machine) noteSubmitted(client string, created []*task) {
-	if len(m.earlier.functions) == 0 {
-		return
+	mayRerun := len(m.earlier.functions) > 0
+	if mayRerun {
+		m.runTransitions() // so that the tasks that wait for their own earlier runs are active
 	}
 
-	m.runTransitions() // so that the tasks that wait for their own earlier runs are active
 	for _, t := range created {
-		if !t.state.active() {
+		if t.prefix.lastSubmission.event == m.event.count {
 			continue
 		}
 
-		f := m.earlier.functions[clientFunction{client: client, prefix: t.prefix.name}]
-		if f != nil && f.submitted != m.event.count {
+		t.prefix.lastSubmission = submission{client: client, event: m.event.count, generation: t.generation}
+		if mayRerun {
+			m.noteRerun(clientFunction{client: client, name: t.prefix.name})
+		}
+	}
+}
+
+func (m *Machine) noteRerun(id clientFunction) {
+	for _, word := range id.words() {
+		for _, f := range m.earlier.functions[word] {
 			f.submitted = m.event.count
 			m.warnOfRerun(f)
 		}
@@ -119,6 +176,6 @@ func (m *Machine) warnOfRerun(f *cancelledFunction) {
 	})
 
 	if len(running) > 0 {
-		m.output.Reruns = append(m.output.Reruns, Rerun{Client: f.client, Function: f.prefix, Running: running})
+		m.output.Reruns = append(m.output.Reruns, Rerun{Client: f.client, Function: f.name, Running: running})
 	}
 }
