@@ -2,7 +2,7 @@
 
 The exception that stops a task leaves them behind, even in `subprocess.run`, which kills only a shell and not its
 children. They could write the same files as the task's retry. They are not killed here, because other tasks may
-share them, as with joblib's pool. If they continue, the run counts as stuck, and its worker is replaced.
+share them, as with a server that starts on first use. If they continue, the run counts as stuck, and its worker is replaced.
 """
 
 from __future__ import annotations
@@ -15,15 +15,25 @@ from contextlib import suppress
 
 import psutil
 
+from .run import Run
+
 POLL_INTERVAL = 0.05  # seconds; only a parent can wait for a process
 CLOCK_TICK = 0.01  # seconds by which Linux rounds a process's start time down
+
+# Parts of the command lines of the helpers that multiprocessing and joblib keep for later calls. joblib kills its busy ones.
+HELPERS = ("resource_tracker", "multiprocessing.forkserver", "loky.backend.popen_loky")
 
 task_threads: set[int] = set()  # native IDs; each thread adds its own
 
 
-def wait(start: float) -> None:
-    """Wait for the processes of the calling thread's run, which started at a Unix time."""
-    while processes := _started_since(start):  # they may start others meanwhile
+def wait(run: Run) -> None:
+    """Wait for the processes of the calling thread's run. Other tasks can use its slot meanwhile."""
+    while processes := _started_since(run.start):  # they may start others meanwhile
+        if not run.seceded:
+            run.seceded = True
+            run.thread.report(run.id, "seceded")
+            run.thread.return_unstarted()
+
         for process in processes:
             while _is_running(process):
                 time.sleep(POLL_INTERVAL)
@@ -44,8 +54,8 @@ def _started_since(start: float) -> list[psutil.Process]:
 
 
 def _is_own(process: psutil.Process) -> bool:
-    # multiprocessing starts this helper on first use, and keeps it until the process exits.
-    if process.pid == os.getpid() or "resource_tracker" in " ".join(process.cmdline()):
+    is_child = process.ppid() == os.getpid()  # the children of a fork server have its command line
+    if process.pid == os.getpid() or (is_child and any(part in " ".join(process.cmdline()) for part in HELPERS)):
         return False
 
     ancestry = {process.pid, *(parent.pid for parent in process.parents())}

@@ -212,7 +212,7 @@ class TaskThread:
         except BaseException as e:  # includes SystemExit, which must only fail the task
             if run.id in stopping.requested:
                 self.return_unstarted()  # the worker may not want them to run in this process anymore
-                subprocesses.wait(run.start)
+                subprocesses.wait(run)
             importreports.explain(e, process.welcome["worker"])
             runs_again = isinstance(run.hidden_error, Reschedule) or outages.caused(e, run)
             result = results.describe_error(run.id, Reschedule() if runs_again else e, start)
