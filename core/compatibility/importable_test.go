@@ -14,7 +14,7 @@ func TestReleasedGoAPI_NewTypesAreImportable(t *testing.T) {
 		t.Skip("skipping slow test in short mode")
 	}
 	if *released != "" {
-		t.Skip("this test records no list")
+		return // this test records no list
 	}
 	t.Parallel()
 

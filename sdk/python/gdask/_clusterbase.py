@@ -301,7 +301,8 @@ class ClusterWithScheduler(SpecCluster):
 
     async def _close(self) -> None:
         running = set()
-        if self.status == Status.running and self.scheduler_comm and self.scheduler.status == Status.running:
+        is_running = self.status == Status.running and self.scheduler_comm and self.scheduler.status == Status.running
+        if is_running and getattr(self, "processes", True):  # otherwise the workers are Dask's, which do not say
             running = await cutoff.running_tasks(self.scheduler_comm)
 
         await self._close_processes()

@@ -275,13 +275,12 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
         A running task finishes, unless `interrupt` is true and no other client wants it. It then gets an exception, so that
         its finally blocks run. If it continues for `scheduler.interrupt-grace`, its worker is replaced.
         """
-        options = {"asynchronous": asynchronous, "force": force, "reason": reason, "msg": msg}
         if interrupt and _adapter_of(self).session.capabilities.interrupts:
             cancel = functools.partial(self._gdask.requests.cancel, super()._cancel)
-            return self._gdask.submissions.cancel(functools.partial(self.sync, cancel, futures, interrupt=True, **options))
+            return self.sync(cancel, futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg, interrupt=True)
         if interrupt:
             notices.warn("This scheduler cannot interrupt tasks, so running ones will finish; use a current gdask scheduler")
-        return self._gdask.submissions.cancel(functools.partial(super().cancel, futures, **options))
+        return super().cancel(futures, asynchronous=asynchronous, force=force, reason=reason, msg=msg)
 
     def interrupt_leftovers(self) -> None:
         """Interrupt this client's cancelled tasks that a warning has mentioned, as after Ctrl-C, unless they are wanted again."""

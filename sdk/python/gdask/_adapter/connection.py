@@ -48,6 +48,7 @@ class Connection:
         self._stream: Any = None  # on which resume-client was sent; Dask replaces scheduler_comm before that
         self.threads_send = False  # the stream lets threads bypass the event loop
         self._loop_thread = 0  # its ID, once connected
+        self._handoff = threading.Lock()  # locked while the event loop has not reached a submission that stopped waiting for it
 
         self.is_reading = False  # False while Dask starts the client or runs an event handler, when no reply can arrive
         self._waiting = 0  # number of tasks in wait_until
@@ -98,15 +99,12 @@ class Connection:
         """Return whether the calling thread may use the stream; see reentry.py."""
         return threading.get_ident() == self._loop_thread or not reentry.has_signal_handlers()
 
-    def is_in_io(self) -> bool:
-        """Return whether the caller is a finalizer that has interrupted its thread's use of the stream."""
-        return threading.get_ident() != self._loop_thread and (self._sending._is_owned() or self._speedups.is_in_io())
-
     def block(self, wait: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Call a function that waits for the cluster. Any thread but the event loop's may call this."""
-        if self.is_in_io():
-            raise RuntimeError(reentry.CANNOT_WAIT)
-        return reentry.without_lock(self._client._refcount_lock, wait, *args, **options)
+        lock = self._client._refcount_lock
+        if self._sending._is_owned() or self._speedups.is_in_io():
+            return reentry.holding_stream(lambda: reentry.without_lock(lock, wait, *args, **options))
+        return reentry.without_lock(lock, wait, *args, **options)
 
     def wait_until_sent(self) -> None:
         """Yield the GIL to the thread that is sending, which would otherwise keep our messages while the program computes.
@@ -118,18 +116,29 @@ class Connection:
         if self._sending._is_owned() or self._client._refcount_lock._is_owned():
             return
 
-        if not self.may_do_io():
-            pending = threading.Lock()  # unlike an Event, it has no inner lock that a signal handler could find held
-            pending.acquire()
-            self._client.loop.add_callback(pending.release)  # behind the callback that sends
-            pending.acquire(timeout=_MAX_HANDOFF_TIME)
+        may_send = self.may_do_io()
+        if not may_send and not self._yield_to_loop():
             return
 
         last = list(self._queued.copy())[-1:]
         deadline = time.monotonic() + _MAX_HANDOFF_TIME
         while any(queued is message for queued in self._queued.copy() for message in last) and time.monotonic() < deadline:
             time.sleep(0)
-            self._send_queued()
+            if may_send:
+                self._send_queued()
+
+    def _yield_to_loop(self) -> bool:
+        """Wait until the event loop has tried to send. Return False if it is busy, which only the first caller waits to find out."""
+        if self._handoff.locked():
+            return False
+
+        pending = threading.Lock()  # unlike an Event, it has no inner lock that a signal handler could find held
+        pending.acquire()
+        self._client.loop.add_callback(pending.release)
+        if pending.acquire(timeout=_MAX_HANDOFF_TIME):
+            return True
+        self._handoff = pending
+        return False
 
     def _send_queued(self) -> None:
         """Send the messages of all threads, unless another one is doing so. Garbage collection can call this, so it never blocks."""
@@ -197,10 +206,15 @@ class Connection:
             self._stream.abort()
             return
 
-        with self._exclusive_send():
-            # Requests for only the count may be pending all the time, and free no graphs.
-            if not any(link.outbox.queried) and (request := link.outbox.confirmation_request()):
-                self._write(request)
+        # The holder may be in a finalizer that waits for this event loop. The next heartbeat is soon enough.
+        if self._sending.acquire(blocking=False):
+            try:
+                # Requests for only the count may be pending all the time, and free no graphs.
+                if not any(link.outbox.queried) and (request := link.outbox.confirmation_request()):
+                    self._write(request)
+            finally:
+                self._sending.release()
+            self._send_queued()
 
         now = time.monotonic()
         if now - self._counted_at < HEARTBEAT_SPACING or not self.is_reading:
@@ -315,6 +329,7 @@ class Connection:
             if not self.is_live():
                 return not during_outage and self._client.status != "running"
 
+            reentry.check_may_wait()
             is_first = session.link.connection not in sent
             if is_first:
                 sent[session.link.connection] = self._lives.send_generation()
@@ -375,6 +390,7 @@ class Connection:
         def check() -> bool:
             if is_done():
                 return True
+            reentry.check_may_wait()
             self._request_confirmation()
             return False
 

@@ -11,6 +11,8 @@ import distributed
 from distributed.client import FutureState
 from distributed.utils import wait_for
 
+from gdask._adapter import reentry
+
 
 class State(FutureState):
     """The state shared by all futures for a key, including the result if the scheduler sent it.
@@ -88,6 +90,7 @@ class State(FutureState):
     async def wait(self, timeout: Any = None) -> None:
         """Wait until the task is done."""
         if not self.done():
+            reentry.check_may_wait()
             loop = asyncio.get_running_loop()
             completion = loop.create_future()
 

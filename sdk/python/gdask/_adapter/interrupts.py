@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import warnings
+from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -17,6 +18,7 @@ from gdask import notices
 from gdask._adapter.lives import Lives
 
 COUNT_TIMEOUT = 1  # seconds for which Ctrl-C waits for the workers' lists of running tasks
+MAX_OVERLAPPED = 100_000  # keys; older ones belong to runs that have long ended
 
 
 @dataclass
@@ -36,7 +38,8 @@ class Interrupts:
     def __init__(self, client: Any, lives: Lives) -> None:
         self._client = client
         self._lives = lives
-        self._leftovers: set[Any] = set()  # the keys of the running tasks that a warning has mentioned
+        self._leftovers: set[Any] = set()  # the keys of the tasks that Ctrl-C has left running
+        self._overlapped: deque[Any] = deque(maxlen=MAX_OVERLAPPED)  # the keys that warnings of reruns have named
         self._shown: dict[Any, Any] = {}  # the warnings of reruns since the last Ctrl-C, for Python's filter of repeats
         self._cell = notices.cells  # to which those belong
 
@@ -70,6 +73,8 @@ class Interrupts:
     def interrupt_leftovers(self) -> None:
         """Stop the cancelled tasks that a warning has mentioned."""
         leftovers, self._leftovers = self._leftovers, set()
+        while self._overlapped:
+            leftovers.add(self._overlapped.pop())
         self._lives.interrupt_released(leftovers)
 
     def show_warning(self, show: Callable[[Any], Any], event: tuple[float, Any]) -> Any:
@@ -81,7 +86,7 @@ class Interrupts:
         if self._cell != notices.cells:
             self._cell = notices.cells
             self._shown = {}
-        self._leftovers.update(message["gdask_running"])
+        self._overlapped.extend(message["gdask_running"])
         text = f"{message['gdask_problem']}. {self._advice(message['gdask_running'])}"
         return warnings.warn_explicit(text, UserWarning, "gdask", 0, "gdask", self._shown)
 

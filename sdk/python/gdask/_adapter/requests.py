@@ -14,7 +14,7 @@ import distributed
 from distributed.comm.core import CommClosedError
 from distributed.core import PooledRPCCall
 
-from gdask._adapter import actorcalls, keysalt, pauses
+from gdask._adapter import actorcalls, keysalt, pauses, reentry
 from gdask._adapter.connection import OPEN, Connection
 from gdask._adapter.lives import Lives
 from gdask._adapter.sending import SentCode
@@ -214,7 +214,8 @@ class Requests:
     ) -> None:
         """Cancel futures, and wait until their dependents are cancelled too."""
         self._lives.cancel(distributed.futures_of(futures), reason, msg, force, options.get("interrupt", False))
-        await self._connection.wait_for_stream(during_outage=False)
+        if not reentry.is_holding_stream():
+            await self._connection.wait_for_stream(during_outage=False)
 
     async def retry(self, dask_retry: Method, /, futures: Any, **options: Any) -> None:
         """Retry tasks, without losing an outcome that arrives on the stream before the response does."""

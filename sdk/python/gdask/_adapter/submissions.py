@@ -254,12 +254,6 @@ class Submissions:
         finally:
             self._code.comparison.report()
 
-    def cancel(self, cancel: Callable[[], Any]) -> Any:
-        """Cancel futures. Nothing depends on the reply, so this also works in a finalizer that cannot wait."""
-        if self._connection.is_in_io():
-            return self._client.loop.add_callback(cancel)
-        return cancel()
-
     def run(self, dask_run: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Run a function on workers."""
         for state in list(self._client.futures.values()):

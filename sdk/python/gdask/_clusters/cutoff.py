@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import warnings
 from contextlib import suppress
 from typing import Any
 
 from dask.utils import key_split
-
-from gdask import notices
 
 COUNT_TIMEOUT = 1  # seconds to wait for the workers' lists of running tasks
 SHORT_TASK = 0.2  # seconds; a task that ends within this time is not cut off
@@ -33,8 +32,9 @@ async def _ask_workers(scheduler: Any) -> set[Any]:
 def warn(running: set[Any]) -> None:
     """Warn that a cluster has closed while tasks were running."""
     names = ", ".join(sorted(set(map(key_split, running)))[:5])
-    count = "1 running task" if len(running) == 1 else f"{len(running)} running tasks"
+    count = "1 task was" if len(running) == 1 else f"{len(running)} tasks were"
+    text = (
+        f"{count} still running when the cluster closed ({names}). Any that needed more than a few seconds to finish were cut off, "
+        "and may have left incomplete files; check them, or wait for the tasks before closing")
     with suppress(UserWarning):  # a filter that raises it must not keep the client from closing
-        notices.warn(
-            f"Closing the cluster cut off {count} ({names}). Any that needed more than a few seconds to finish may have left "
-            "incomplete files; check them, or wait for the tasks before closing")
+        warnings.warn_explicit(text, UserWarning, "gdask", 0)  # the event loop has none of the program's frames

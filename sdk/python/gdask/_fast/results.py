@@ -13,6 +13,7 @@ import distributed
 from dask.utils import parse_timedelta, shorten_traceback
 from distributed.utils_comm import pack_data, unpack_remotedata
 
+from gdask._adapter import reentry
 from gdask._adapter.futures import Future as PlainFuture
 from gdask._adapter.futures import State, in_loop, set_result
 
@@ -40,6 +41,7 @@ class Future(PlainFuture):
 
 def _wait_in_thread(state: State, speedups: Any, timeout: float | None) -> bool:
     """Block until the task is done, and return False on timeout."""
+    reentry.check_may_wait()
     deadline = None if timeout is None else time.monotonic() + timeout
     pending = threading.Lock()  # an Event takes much longer to create
     pending.acquire()
@@ -98,6 +100,7 @@ async def all_done(states: Collection[State]) -> None:
         for state in waiting:
             state.when_done(count)
         if unfinished:
+            reentry.check_may_wait()
             await completion
     finally:  # otherwise every gather that times out would leave a callback on each future
         for state in waiting:

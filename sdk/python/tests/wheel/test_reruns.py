@@ -1,5 +1,6 @@
 """A retry or rerun never silently runs beside the attempt that it replaces."""
 
+import multiprocessing
 import os
 import subprocess
 import sys
@@ -72,6 +73,13 @@ def started(future, directory, count=1):
     return future
 
 
+def start_python(client):
+    """Keep a timeout from being spent on a worker's start."""
+    client.wait_for_workers(2)
+    for worker in client.nthreads():
+        client.submit(psutil.pids, workers=[worker], pure=False).result(WAIT)
+
+
 ENDLESS = "echo $$ >pid; exec sleep 1000"
 SCRIPTS = {
     "child": ENDLESS,
@@ -85,9 +93,7 @@ def test_retry_waits_for_the_attempts_processes(client, jobs, tmp_path, kind, bl
     if kind == "daemon" and sys.platform != "linux":
         pytest.skip("only on Linux does a worker kill processes in other sessions")
 
-    client.wait_for_workers(2)
-    for worker in client.nthreads():  # so that the timeout is not spent on starting Python
-        client.submit(psutil.pids, workers=[worker], pure=False).result(WAIT)
+    start_python(client)
     future = client.submit(gdask.with_options(jobs.convert, timeout=2), tmp_path, SCRIPTS[kind], blocks, retries=1)
     assert future.result(WAIT) is False
 
@@ -106,6 +112,31 @@ def test_stopped_task_does_not_wait_for_other_tasks_processes(jobs, tmp_path):
         assert client.submit(os.getpid, key="write").result(WAIT / 2) == psutil.Process(before).ppid()
         (tmp_path / "done").touch()
         assert neighbor.result(WAIT) == 0
+
+
+def test_retry_waits_while_the_worker_exits(client, tmp_path):
+    """Python waits for such a process when it exits, which is after the worker has left the cluster."""
+
+    def convert(recorded):
+        if recorded.exists():
+            return psutil.pid_exists(int(recorded.read_text()))
+        recorded.write_text(str(os.getpid()))
+        process = multiprocessing.get_context("fork").Process(target=time.sleep, args=(1000,))
+        process.start()
+        process.join()
+
+    start_python(client)
+    assert client.submit(gdask.with_options(convert, timeout=2), tmp_path / "pid", retries=1).result(WAIT) is False
+
+
+def test_leftover_process_does_not_keep_the_thread(jobs, tmp_path):
+    with new_client(n_workers=1, threads_per_worker=1) as client, warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "task .* did not stop")
+        actor = client.submit(list, actor=True).result(WAIT)  # so that the worker cannot be replaced
+        stopped = client.submit(jobs.convert, tmp_path, ENDLESS, False)
+        until((tmp_path / "pid").exists, what="the task's process")
+        stopped.cancel(interrupt=True)
+        assert client.submit(abs, -1).result(WAIT) == 1 and actor.copy().result(WAIT) == []
 
 
 def test_rerun_waits_for_its_cancelled_run(client, jobs, tmp_path, warned):
@@ -139,10 +170,10 @@ def test_closing_counts_running_tasks(jobs, tmp_path, warned, configuration):
     with gdask.LocalCluster(config=tmp_path / "cluster.yaml", n_workers=2, threads_per_worker=1) as cluster:
         with gdask.Client(cluster) as client:
             started(client.map(jobs.write, [tmp_path] * 3, range(3)), tmp_path, 2)
-    assert len(warned("Closing the cluster cut off 2 running tasks (write)")) == 1
+    assert len(warned("2 tasks were still running when the cluster closed (write)")) == 1
 
 
-def test_closing_dask_workers_prints_nothing(warned, caplog):
-    with new_client(processes=False) as client:
+def test_closing_dask_workers_prints_nothing(warned, capfd):
+    with new_client(n_workers=1, worker_class="dask") as client:
         client.submit(abs, 1).result(WAIT)
-    assert warned("cut off") == [] and "No handler" not in caplog.text
+    assert warned("cut off") == [] and "No handler" not in capfd.readouterr().err
