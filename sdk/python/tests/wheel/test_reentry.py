@@ -1,5 +1,6 @@
 """Finalizers that interrupt the client's own I/O. tests/versions/test_speedups.py covers signal handlers and callbacks."""
 
+import contextvars
 import signal
 import sys
 import threading
@@ -10,6 +11,7 @@ import pytest
 
 import gdask
 from conftest import WAIT
+from gdask._adapter import reentry
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, only the event loop does I/O")
 
@@ -68,3 +70,8 @@ def test_busy_event_loop_delays_only_one_submission(client, monkeypatch):
         is_free.set()
         signal.signal(signal.SIGUSR1, previous)
     assert client.gather([first, second]) == [1, 2]
+
+
+def test_work_that_outlasts_a_finalizer_may_wait():
+    inherited = reentry.holding_stream(contextvars.copy_context)
+    assert not inherited.run(reentry.is_holding_stream)
