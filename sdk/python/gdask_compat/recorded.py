@@ -74,6 +74,9 @@ CHECKSUMS = {
 OVERRIDES = {
     "client": ("""
 distributed.client:Future.release
+distributed.client:FutureState._get_event
+distributed.client:FutureState.done
+distributed.client:FutureState.reset
 distributed.client:FutureState.wait
 """, """
 distributed.client:Client._ensure_connected

@@ -59,7 +59,7 @@ PARTS = {
             _send_to_scheduler_safe _inc_ref _dec_ref _refcount_lock _stream_handlers _state_handlers _timeout connection_args
         distributed.client.Future: _state _cleared _generation
         distributed.client.FutureState: __init__(key, ...) finish(...) cancel(reason, msg, ...) set_error(...) wait(timeout, ...)
-            lose retry done reset _get_event
+            lose retry done() reset() _get_event()
         distributed.comm.addressing: get_address_host_port
         distributed.comm.core: CommClosedError connect
         distributed.comm.core.Comm: remote_info abort closed
