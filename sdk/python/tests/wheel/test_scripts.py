@@ -86,7 +86,9 @@ def test_script_killed_cleans_up(tmp_path: Path, end: int) -> None:
             os.killpg(program.pid, end)  # as a terminal does
             printed, errors = program.communicate(timeout=WAIT)
             assert set(printed.split()) <= {"waits"}  # the task may restart on the last worker to exit
-            assert without_timing_output(errors) == ""
+            messages = [line.partition(". ")[0] for line in without_timing_output(errors).splitlines()]
+            cut_off = "gdask:0: UserWarning: 1 task was still running when the cluster closed (wait)"
+            assert messages == ([cut_off] if end == signal.SIGINT else [])
         finally:
             program.kill()
     until(lambda: not any(map(runs, started)), what="the end of all processes")
