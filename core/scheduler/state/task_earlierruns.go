@@ -21,6 +21,9 @@ import (
 // maxExitTime is how long a worker's processes may outlast its connection.
 const maxExitTime = 10 * time.Second
 
+// minOverrunWait is the shortest wait for a function that has timed out and cannot be interrupted, as in Go.
+const minOverrunWait = 10 * time.Second
+
 // earlierRun is the latest run of a key that may be in progress although no task expects its outcome.
 type earlierRun struct {
 	key    wire.Key
@@ -204,6 +207,18 @@ func (m *Machine) hasEnded(r *earlierRun) bool {
 	return r.listed() == nil || hasExited || isReplaced || gone >= maxExitTime
 }
 
+// waitLimit returns how long t waits for a run, which is nil if its worker has not listed it.
+func (m *Machine) waitLimit(t *task, run *abandonedRun) time.Duration {
+	switch {
+	case run != nil && run.Interrupted:
+		return cancelledRunGrace + m.config.InterruptGrace // its worker cannot be replaced sooner
+	case run != nil && run.TimedOut:
+		// Nothing stops such a function, and programs use retries to get past one that hangs. It gets another timeout period.
+		return min(max(seconds(t.rareFields().timeout), minOverrunWait), cancelledRunGrace)
+	}
+	return cancelledRunGrace
+}
+
 // checkAwaitedRun ends the wait for r at its limit, and explains a long one.
 func (m *Machine) checkAwaitedRun(r *earlierRun) {
 	t := m.waitingTask(r)
@@ -213,13 +228,9 @@ func (m *Machine) checkAwaitedRun(r *earlierRun) {
 
 	run := r.listed()
 	waited := m.event.now.Sub(r.awaitedSince)
-	limit := cancelledRunGrace
-	if run != nil && run.Interrupted {
-		limit += m.config.InterruptGrace // its worker cannot be replaced sooner
-	}
 
 	isLeaving := !r.worker.isRegistered() || r.worker.python.switching.requested()
-	if waited >= limit && !isLeaving {
+	if waited >= m.waitLimit(t, run) && !isLeaving {
 		r.isExpired = true
 		m.transitions.recommend(t, Processing)
 		return

@@ -133,6 +133,19 @@ func TestEarlierRun_WaitEndsWithWarning(t *testing.T) {
 	}
 }
 
+func TestEarlierRun_GoFunctionGetsAnotherTimeoutPeriod(t *testing.T) {
+	for timeout, want := range map[float64]time.Duration{0.1: minOverrunWait, 30: 30 * time.Second, 3600: cancelledRunGrace} {
+		s := writing(t)
+		s.m.tasks.Get(cancelledWrite.Key).rare.timeout = timeout
+		s.abandon(wire.AbandonedRun{Key: cancelledWrite.Key, Threads: 1, TimedOut: true})
+		s.fail("w", "write-1")
+
+		if waited, warnings := s.waitForStart(); waited != want || len(warnings) != 1 {
+			t.Errorf("with a timeout of %g s, waited for %v, with the warnings %q", timeout, waited, warnings)
+		}
+	}
+}
+
 func TestEarlierRun_WaitsWhileItsWorkerIsReplaced(t *testing.T) {
 	s := writing(t)
 	s.timeOutWrite()

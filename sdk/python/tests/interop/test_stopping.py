@@ -141,18 +141,20 @@ class TestException:
         until((tmp_path / "cleaned").exists, what="the finally block")
 
     @pytest.mark.parametrize("how", ["command", "client"])
-    def test_cancelled_run_is_named_and_delays_nothing(self, cluster, client, tmp_path, how):
+    def test_cancelled_run_is_named_and_delays_only_its_key(self, cluster, client, tmp_path, how):
         future = start(client, jobs.neighbor, tmp_path, "one")
         future.cancel(force=True)
         client.gather(client.map(time.sleep, [0.02] * 20, pure=False))
-        assert client.submit(abs, -1, key=future.key).result(START) == 1
 
         until(lambda: "interrupt --cancelled" in " ".join(cluster.command("status").split()), what="the status to name the run")
         assert "is still running on worker one" in cluster.command("explain", "neighbor")
         assert not (tmp_path / "cleaned").exists()
 
         if how == "command":
+            again = client.submit(abs, -1, key=future.key)
+            until(lambda: "its earlier run" in " ".join(cluster.command("explain", future.key).split()), what="the rerun to wait")
             assert cluster.command("interrupt", "--cancelled") == "interrupted 1 task\n"
+            assert again.result(START) == 1
         else:
             future.cancel(interrupt=True)
         until((tmp_path / "cleaned").exists, what="the finally block")
