@@ -356,6 +356,12 @@ class Program:
     def signal_while_submitting(self):
         outcomes = []
         operation = self.rng.choice(OPERATIONS)
+
+        # The handler runs while Dask holds its lock for tokens. Before Python 3.12, a submission also needs the lock
+        # of a cached_property, which Dask's `map` in another thread takes first. That hangs Dask's client too.
+        if operation in ("submit", "gather") and sys.version_info < (3, 12) and "threads" in conditions_of(self.run.seed):
+            operation = "result"
+
         future, gate = self.blocked_call()
         with handling_signal(lambda: outcomes.append(self.reenter(operation, future, gate))):
             submitted = self.client.submit(speeduptasks.plain, speeduptasks.Signalling(self.rng.randrange(10**9)))
