@@ -264,6 +264,29 @@ def socket_path(kind: str) -> str:
     return path
 
 
+def stop_on_sigterm(plugin: Plugin) -> None:
+    """Stop the plugin from a thread. A handler cannot: it waits for the main thread, which sleeps on if the signal reaches
+    another one, and which may hold the lock of the event that the handler sets."""
+    received, sent = os.pipe()
+    os.set_blocking(sent, False)
+    own = os.getpid()
+
+    def handle(*_) -> None:
+        if os.getpid() == own:  # in case other code has taken over the wakeup descriptor
+            with contextlib.suppress(BlockingIOError):
+                os.write(sent, bytes([signal.SIGTERM]))
+
+    def watch() -> None:
+        while signal.SIGTERM not in os.read(received, 64):
+            pass
+        plugin.stop()
+
+    signal.set_wakeup_fd(sent, warn_on_full_buffer=False)
+    os.register_at_fork(after_in_child=lambda: signal.set_wakeup_fd(-1))  # a child's signal is not for this process
+    signal.signal(signal.SIGTERM, handle)
+    threading.Thread(target=watch, daemon=True).start()
+
+
 def serve(plugin: Plugin, stdout) -> None:
     """Serve until the host asks to stop or is gone. stdout gets the handshake."""
     handler = logging.StreamHandler(sys.stderr)
@@ -272,7 +295,7 @@ def serve(plugin: Plugin, stdout) -> None:
     plugin.log.setLevel(logging.INFO)
 
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal's Ctrl-C is the host's
-    signal.signal(signal.SIGTERM, lambda *_: plugin.stop())
+    stop_on_sigterm(plugin)
     threading.Thread(target=watch_host, args=(plugin,), daemon=True).start()
 
     pool = concurrent.futures.ThreadPoolExecutor(max_workers=plugin.threads)

@@ -44,3 +44,25 @@ def test_spill_files_removed_after_nanny_exit(monkeypatch, tmp_path):
         assert (tmp_path / "nanny" / "storage").exists()
     server.remove_directories()
     assert not list(tmp_path.iterdir())
+
+
+SIGTERM_PROGRAM = """
+import logging, os, signal, threading
+from gdask_plugin import server
+
+plugin = server.Plugin(logging.getLogger())
+server.stop_on_sigterm(plugin)
+
+if (child := os.fork()) == 0:
+    os.kill(os.getpid(), signal.SIGTERM)
+    os._exit(0)
+os.waitpid(child, 0)
+assert not plugin.stopping.wait(0.1), "a child's signal has stopped the plugin"
+
+threading.Timer(0.1, lambda: signal.pthread_kill(threading.get_ident(), signal.SIGTERM)).start()
+plugin.run()
+"""
+
+
+def test_sigterm_reaches_another_thread():
+    subprocess.run([sys.executable, "-c", SIGTERM_PROGRAM], check=True, timeout=60)
