@@ -23,6 +23,7 @@ def test_new_package_passes_tests_and_conformance(tmp_path):
     code, output = run(tmp_path, BINARY, "plugin", "new", "slow-log", "--language", "python")
     assert code == 0 and "pip install -e" in output and "gdask --worker-class=slow-log" in output, output
     package = tmp_path / "gdask-plugin-worker-slow-log"
+    assert "\ndependencies = []\n" in (package / "pyproject.toml").read_text()  # pip would fetch an unrelated package named gdask
     code, output = run(package, sys.executable, "-m", "pytest", "-q")
     assert code == 0, output
 
