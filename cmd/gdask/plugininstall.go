@@ -307,7 +307,20 @@ func (in *installation) install(
 		in.noteOmitted(e.Binary, "")
 	}
 
+	if tagged := releaseTag(e.Binary); tagged != "" && tagged != "v"+strings.TrimPrefix(p.Version, "v") {
+		_, _ = textutil.SafeFprintf(in.err, "gdask: warning: the module's tag is %s, but the plugin reports version %q, which the lock file "+
+			"and gdask status will show; its author should update the version in its code\n", tagged, p.Version)
+	}
 	return p, in.warn(p)
+}
+
+// releaseTag returns the tag of the Go module that a plugin was built from, or "" if it has none, as for a commit.
+func releaseTag(b lockfile.Binary) string {
+	_, version, _ := strings.Cut(string(b.Source), "@")
+	if b.ModuleChecksum == "" || pseudoVersion().MatchString(version) {
+		return ""
+	}
+	return strings.TrimSuffix(version, "+incompatible")
 }
 
 // withScriptHint adds advice to the error of a plugin that failed to run from path, if it

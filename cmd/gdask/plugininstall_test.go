@@ -445,6 +445,12 @@ func TestPluginInstall_GoModule(t *testing.T) {
 		!strings.Contains(text, newer) {
 		t.Errorf("the branch is not a version in the lock file:\n%s", text)
 	}
+
+	git("tag", "examples/worker-demo/v1.2.0")
+	command(t, env, "plugin", "install", module+"@v1.2.0").want(t, exitOK, `tag is v1.2.0, but the plugin reports version "1.1.0"`)
+	if right := command(t, env, "plugin", "install", module+"@v1.0.0"); strings.Contains(right.err, "tag is") {
+		t.Error(right.err)
+	}
 }
 
 func TestPluginInstall_ModuleDirectory(t *testing.T) {
