@@ -287,9 +287,18 @@ func (f *facts) failures() []status.Reason {
 		r = r.And(" in the last %v", units.FormatDuration(f.now.Sub(g.First).Truncate(time.Second)))
 	}
 
+	// A later error must not look as if it had not happened, for example after an attempt to repair the cause.
+	latest := slices.MaxFunc(groups, func(a, b status.ErrorGroup) int { return a.Last.Compare(b.Last) })
+	others := status.Part{Text: units.Count(len(groups)-1, "other error"), Page: page}
+	if latest.Last.After(g.Last) {
+		r = r.And(" with: %v (and %v, most recently: %v)",
+			secrets.RedactText(g.Latest[0].Message), others, secrets.RedactText(latest.Latest[0].Message))
+		return []status.Reason{r}
+	}
+
 	r = r.And(", most recently with: %v", secrets.RedactText(g.Latest[0].Message))
 	if len(groups) > 1 {
-		r = r.And(" (and %v)", status.Part{Text: units.Count(len(groups)-1, "other error"), Page: page})
+		r = r.And(" (and %v)", others)
 	}
 	return []status.Reason{r}
 }

@@ -380,6 +380,15 @@ func TestDeaths_ReportedForTenMinutes(t *testing.T) {
 	c.expectAbsent("deaths")
 }
 
+func TestFailures_NamesLatestError(t *testing.T) {
+	c := newCluster(t, 1)
+	c.submit("fetch", 4, work{seconds: 0.1, error: "no license"})
+	c.wait(5)
+	c.submit("parse", 1, work{seconds: 0.1, error: "no device"})
+	c.wait(5)
+	c.says("failures", "fetch tasks failed 4 times with: no license (and 1 other error, most recently: no device)")
+}
+
 func TestFailures_Redacted(t *testing.T) {
 	c := newCluster(t, 1)
 	c.submit("fetch", 4, work{seconds: 0.1, error: "no answer from redis://me:swordfish@store", retries: 2})
