@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
@@ -218,6 +220,9 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 		err = errors.Join(err, classes.Close(ctx), python.close(ctx))
 	}()
 
+	executable, _ := os.Executable() // without it, nothing is held
+	defer holdProgram(ctx, executable)()
+
 	w, err := o.start(ctx, classes, python)
 	if err != nil {
 		if ctx.Err() != nil { // cancelled before the worker joined
@@ -232,6 +237,27 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 	case <-ctx.Done():
 		return nil
 	}
+}
+
+// holdProgram keeps the job's executable from being evicted, if a cluster manager has copied it into the user's program
+// store. That manager could not take the store's locks, so the job also evicts the earlier copies.
+func holdProgram(ctx context.Context, path string) (release func()) {
+	if !program.ValidID(filepath.Base(path)) {
+		return func() {}
+	}
+
+	store, err := program.OpenStore(program.StoreOptions{Directory: filepath.Dir(path)})
+	info, statErr := os.Stat(path)
+	if err != nil || statErr != nil {
+		return func() {}
+	}
+	held, err := store.Hold(ctx, filepath.Base(path), info.Size())
+	if err != nil {
+		return func() {}
+	}
+
+	_ = store.MakeRoom(0) // the worker reports a full store when it needs room
+	return func() { _ = held.Close() }
 }
 
 // start obtains the job's worker class and Python, and starts its worker.

@@ -268,7 +268,7 @@ func TestProgram_IncompleteCopyUnused(t *testing.T) {
 	}
 }
 
-func TestProgram_CopyRemovesOnlyOldPrograms(t *testing.T) {
+func TestProgram_CopyRemovesNothing(t *testing.T) {
 	cache := t.TempDir()
 	store := filepath.Join(cache, "gdask", "programs")
 	longAgo := time.Now().AddDate(0, -1, 0)
@@ -277,7 +277,7 @@ func TestProgram_CopyRemovesOnlyOldPrograms(t *testing.T) {
 		modified time.Time
 		isKept   bool
 	}{
-		{"old", longAgo, false},
+		{"old", longAgo, true},
 		{"recent", time.Now(), true},
 		{"id", longAgo, true},
 		{"unpacked.1/key/files/module.py", longAgo, true},

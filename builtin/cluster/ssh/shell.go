@@ -33,7 +33,7 @@ const readyQuery = `echo; echo "gdask: "`
 const platformQuery = `echo "gdask: $(uname -s) $(uname -m)"`
 
 // programs sets $directory to the user's program directory on the host, which on Linux is
-// the store of package program. Workers on the host remove old programs from it.
+// the store of package program. Jobs on the host remove old programs from it.
 const programs = `directory="${XDG_CACHE_HOME:-$HOME/.cache}/gdask/programs"; `
 
 // programQuery asks for the path of a completely copied program. The reply is "" if there is none.
@@ -43,12 +43,10 @@ func programQuery(id string, size int64) string {
 }
 
 // receiveProgram writes the rest of the input to a temporary file and renames it once it
-// is complete. It also removes programs that have not been used for a week. It must not descend into the
-// store's directories: the files of an unpacked environment have old modification times even while it is in use.
+// is complete. It removes nothing, since only the store's locks tell which files are in use.
 func receiveProgram(id string, size int64) string {
 	return programs + fmt.Sprintf(`umask 077; mkdir -p "$directory" && new="$directory/%s.$(uname -n).$$" && `+
 		`if cat >"$new" && [ $(wc -c <"$new") -eq %d ] && chmod 500 "$new" && mv -f "$new" "$directory/%[1]s"; then `+
-		`find "$directory/." ! -name . -prune -type f -mtime +7 ! -name id -exec rm -f {} +; `+
 		`echo "gdask: received"; else rm -f "$new"; fi`, id, size)
 }
 
