@@ -246,6 +246,11 @@ func (p *layeredProcess) Exit() process.Exit {
 	if failure := p.failure.Load(); failure != nil && failure.exit != nil {
 		return *failure.exit
 	}
+
+	// The engine can exit, even with code 0, before it has told the supervisor why.
+	if loss := p.layers.loss.Load(); loss != nil && loss.exit.Code > 0 {
+		return *loss.exit
+	}
 	return p.Process.Exit()
 }
 

@@ -26,6 +26,7 @@ const (
 	Preempted = "preempted"
 	TimeLimit = "time-limit"
 	Shutdown  = "shutdown"
+	Aborted   = "aborted"  // it lost one of its other processes, and says so before the supervisor knows how that exited
 	Replaced  = "replaced" // it leaked memory; Cause says how much
 )
 
@@ -101,6 +102,8 @@ func (d *Death) describeExit() string {
 		return "it was preempted"
 	case d.Reason == Replaced:
 		return "replaced because " + d.Cause
+	case d.Reason == Aborted && len(d.LastLog) > 0:
+		return d.LastLog[0]
 	case d.Inferred:
 		return "terminated by signal SIGKILL, " + d.Cause
 	case d.Signal == "killed" && d.Cause != "" && !d.OutOfMemory:

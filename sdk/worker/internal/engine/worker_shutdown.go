@@ -47,7 +47,7 @@ func (w *Worker) Abort(cause error) {
 	w.crash(cause, func() error {
 		// A cause would be final, but the supervisor's report says more about the process that died.
 		m, err := wire.NewRequest("worker_exited", "address", w.address, "pid", os.Getpid(), "code", 1,
-			"last_log", []string{cause.Error()})
+			"reason", "aborted", "last_log", []string{cause.Error()})
 		if err != nil {
 			return err
 		}
