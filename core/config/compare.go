@@ -54,3 +54,11 @@ func (l *loader) keep(earlier *Loaded, keys []string) {
 func (s Sources) OwnFiles() []string {
 	return slices.Concat(s.unnamedFiles(), s.Files)
 }
+
+// AllFiles returns the paths of Dask's configuration files, and then OwnFiles.
+func (s Sources) AllFiles() (paths []string) {
+	for _, dir := range s.DaskDirs {
+		paths = append(paths, configFiles(dir)...)
+	}
+	return append(paths, s.OwnFiles()...)
+}

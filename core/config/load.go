@@ -62,6 +62,18 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 	}
 
 	l.merge(&layer{}, keys.root.defaults())
+	if s.Stored != nil {
+		l.restore(s.Earlier, s.Stored)
+	} else {
+		l.mergeSources(s)
+	}
+
+	l.keep(s.Earlier, s.KeptKeys)
+	l.setVariables()
+	return &l.Loaded, l.join(l.errs)
+}
+
+func (l *loader) mergeSources(s Sources) {
 	l.mergeDask(s)
 
 	for _, path := range s.OwnFiles() {
@@ -69,14 +81,11 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 		l.mergeFile(path, false, nil)
 	}
 
-	l.mergeVariables(keys.withoutServices(s.Env))
+	l.mergeVariables(l.keys.withoutServices(s.Env))
 	if s.Overrides != "" {
 		l.mergeFile(s.Overrides, false, nil)
 	}
 	l.mergeFlags(s)
-	l.keep(s.Earlier, s.KeptKeys)
-	l.setVariables()
-	return &l.Loaded, l.join(l.errs)
 }
 
 // merge merges a layer over the layers below it.

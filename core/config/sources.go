@@ -39,6 +39,11 @@ type Sources struct {
 	KeptKeys []string
 	Earlier  *Loaded
 
+	// Stored, if not nil, replaces sections of Earlier, and no other source is read. StoredFiles has the contents of the
+	// files that its keys name, by key.
+	Stored      *Excerpt
+	StoredFiles map[string]Value
+
 	// Contents holds, by path, text to use instead of reading one of the Files.
 	Contents map[string][]byte
 
