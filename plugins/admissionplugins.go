@@ -67,7 +67,7 @@ func (a *AdmissionPlugins) Start(ctx context.Context) error {
 // StartStage is like Start, for the stage at index i.
 func (a *AdmissionPlugins) StartStage(ctx context.Context, i int) error {
 	var spec launch.Spec
-	entry, err := a.catalog.Resolve(a.stages[i].Name)
+	entry, err := a.Resolve(a.stages[i].Name)
 	if err == nil {
 		spec, err = a.launchSpec(entry)
 	}

@@ -28,6 +28,13 @@ const checksumPrefix = "sha256:"
 func (c *WorkerClasses) PluginForJob(
 	request *delivery.Find,
 ) (plugin *delivery.Plugin, read func(offset int64, size int) ([]byte, error)) {
+	if c.ownFile(request.Class).IsPython() || catalog.IsDotted(request.Class) { // the job's host imports it by itself
+		if c.ownFile(request.Class) != nil {
+			c.recordStart(request.Worker, request.Class, c.toStart(request.Class))
+		}
+		return &delivery.Plugin{Modules: encodeModules(c.storedModules(request.Class))}, nil
+	}
+
 	plugin = &delivery.Plugin{Pinned: true}
 	b, err := c.chooseBuild(request, plugin)
 	if b != nil {
@@ -49,9 +56,13 @@ func (c *WorkerClasses) PluginForJob(
 // records in plugin what the job is allowed to run.
 func (c *WorkerClasses) chooseBuild(request *delivery.Find, plugin *delivery.Plugin) (*build, error) {
 	platform := request.OS + "/" + request.Arch
-	if e, isReplaced, err := c.replacedEntry(request.Class); isReplaced && err == nil {
-		if held, err := c.builds.at(e.Path); err == nil && held.runsOn(platform) {
-			return held, nil
+	if f := c.storedFile(request.Class); f != nil {
+		e, err := c.storedEntry(f)
+		if err != nil {
+			return nil, err
+		}
+		if stored, err := c.builds.at(e.Path); err != nil || stored.runsOn(platform) {
+			return stored, err
 		}
 	}
 

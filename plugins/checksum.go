@@ -28,8 +28,8 @@ func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
 	}
 
 	spec.Checksum = locked.Checksum(plugin.Kind, plugin.Name)
-	if held := l.held(plugin.Name); held != nil && spec.Checksum != "" { // the lock file may name the next version
-		spec.Checksum = held.Checksum()
+	if own := l.ownFile(plugin.Name); (spec.Checksum != "" || l.settings.Strict) && l.isKeptAt(own, plugin.Path) {
+		spec.Checksum = own.Checksum() // the lock file may name the next version
 	}
 	spec.Mismatch = l.settings.Mismatch(plugin.Path)
 

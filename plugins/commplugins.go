@@ -198,7 +198,7 @@ func (c *CommPlugins) transport(e catalog.Entry) (comm.Transport, error) {
 	}
 
 	s.Spec = c.recordingStarts(s.Spec)
-	c.recordStart("", e.Name, c.Installed(e.Name)) // another program may have started the process
+	c.recordStart("", e.Name, c.toStart(e.Name)) // another program may have started the process
 	plugin := commplugin.New(s)
 	f := foundProtocol{plugin: plugin, transport: pluginsocket.NewTransport(e.Name, plugin.Connect)}
 	c.found[e.Name] = f

@@ -26,6 +26,7 @@ func (l *launcher[C]) Describe(ctx context.Context, e catalog.Entry) (*pluginv1.
 		return nil, err
 	}
 
+	spec.Locate = nil // the caller asks about this very file
 	if spec.StartTimeout <= 0 {
 		spec.StartTimeout = describeTimeout
 	}
@@ -114,6 +115,7 @@ func (l *launcher[C]) versionOf(name, path string) (string, error) {
 			return nil, err
 		}
 		spec.Version = ""
+		spec.Locate = nil
 		spec.StartTimeout = describeTimeout
 		return launch.Describe(context.Background(), spec)
 	})

@@ -3,6 +3,7 @@ package plugins
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -53,11 +54,16 @@ func (c *WorkerClasses) JoinCluster(ctx context.Context, class string, o worker.
 
 func (c *WorkerClasses) fetchClass(ctx context.Context, class string, o worker.StartOptions) error {
 	isBuiltin := slices.Contains(c.catalog.Builtins, class) && !c.catalog.Override[class]
-	if isBuiltin || !pluginhandshake.ValidName(class) || c.fetched[class] != nil {
+	if isBuiltin || !(pluginhandshake.ValidName(class) || catalog.IsDotted(class)) || c.fetched[class] != nil {
 		return nil
 	}
 
 	f := &fetchedClass{name: class, worker: o, settings: &c.settings, server: c.fileServer}
+	c.fetched[class] = f
+	if catalog.IsDotted(class) { // it has no executable
+		return f.ask(ctx)
+	}
+
 	if command := c.catalog.Commands[class]; command != "" {
 		f.installed = []string{command}
 	} else {
@@ -67,7 +73,6 @@ func (c *WorkerClasses) fetchClass(ctx context.Context, class string, o worker.S
 		}
 	}
 
-	c.fetched[class] = f
 	if err := f.update(ctx); err != nil {
 		return err
 	}
@@ -192,16 +197,10 @@ func (f *fetchedClass) update(ctx context.Context) error {
 	}
 	defer closeFetcher()
 
-	timeout := cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout)
 	for try := 1; ; try++ {
-		plugin, err := fetcher.FindPlugin(ctx, f.name, f.settings.Classes[f.name].Version, timeout)
-		if err != nil {
+		plugin, err := f.askWith(ctx, fetcher)
+		if plugin == nil || err != nil {
 			return err
-		}
-
-		plugin = f.remember(plugin)
-		if plugin == nil {
-			return nil
 		}
 
 		file, err := f.obtain(ctx, fetcher, plugin)
@@ -249,6 +248,31 @@ func (s *Settings) newFetcher(o worker.StartOptions, server *fileServer) (fetche
 	return fetcher, func() { _ = pool.Close() }, nil
 }
 
+// ask is like update, but obtains no file.
+func (f *fetchedClass) ask(ctx context.Context) error {
+	if f == nil {
+		return nil
+	}
+
+	fetcher, closeFetcher, err := f.settings.newFetcher(f.worker, f.server)
+	if err != nil {
+		return err
+	}
+	defer closeFetcher()
+
+	_, err = f.askWith(ctx, fetcher)
+	return err
+}
+
+func (f *fetchedClass) askWith(ctx context.Context, fetcher *delivery.Fetcher) (*delivery.Plugin, error) {
+	timeout := cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout)
+	plugin, err := fetcher.FindPlugin(ctx, f.name, f.settings.Classes[f.name].Version, timeout)
+	if err != nil {
+		return nil, err
+	}
+	return f.remember(plugin), nil
+}
+
 // remember returns the cluster's latest choice. plugin is nil if a scheduler that knows
 // nothing about this job has replaced the one that started it.
 func (f *fetchedClass) remember(plugin *delivery.Plugin) *delivery.Plugin {
@@ -256,6 +280,17 @@ func (f *fetchedClass) remember(plugin *delivery.Plugin) *delivery.Plugin {
 	defer f.mu.Unlock()
 	f.announced = cmp.Or(plugin, f.announced)
 	return f.announced
+}
+
+// modules returns the stored modules that the cluster has last sent for a Python class.
+func (f *fetchedClass) modules() (modules map[string]storedModule) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if f.announced != nil {
+		_ = json.Unmarshal([]byte(f.announced.Modules), &modules) // it is empty if the host's files are right
+	}
+	return modules
 }
 
 // obtain returns a file on this machine that matches the cluster's choice.

@@ -34,7 +34,6 @@ type launcher[C builtinClass] struct {
 	catalog      catalog.Catalog
 	printer      *printer.Printer // nil if plugin output is only logged
 	runDir       *runDirectory
-	copyDir      *runDirectory // for executables that an upgrade has replaced
 	descriptions *descriptions
 	files        *fileHistory
 	builds       *builds                  // files offered to jobs
@@ -91,10 +90,9 @@ func newLauncher[C builtinClass](
 		classes:      classes,
 		builtins:     map[string]C{},
 		runDir:       &runDirectory{},
-		copyDir:      &runDirectory{isForExecutables: true},
 		descriptions: &descriptions{},
 		builds:       &builds{},
-		files:        &fileHistory{installed: map[string]*File{}, started: map[[2]string]*File{}},
+		files:        newFileHistory(),
 	}
 
 	if s.Output != nil && !s.HideOutput {
@@ -171,8 +169,8 @@ func (l *launcher[C]) UnknownKinds() []catalog.Entry { return l.catalog.UnknownK
 
 // Resolve finds a plugin by name.
 func (l *launcher[C]) Resolve(name string) (catalog.Entry, error) {
-	if e, isReplaced, err := l.replacedEntry(name); isReplaced {
-		return e, err
+	if f := l.storedFile(name); f != nil {
+		return l.storedEntry(f)
 	}
 	return l.catalog.Resolve(name)
 }
@@ -258,10 +256,10 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 		return spec, nil
 	}
 
-	// The first start runs the file that the caller chose. Restarts pick up upgrades.
+	// The first start runs the file that the caller chose, unless a cluster chooses. Restarts pick up upgrades.
 	var started atomic.Bool
 	spec.Locate = func(ctx context.Context, s *launch.Spec) error {
-		if !started.Swap(true) {
+		if !started.Swap(true) && l.ownFile(plugin.Name) == nil {
 			return nil
 		}
 		return l.relocate(ctx, plugin, s)
@@ -279,7 +277,12 @@ func (l *launcher[C]) relocate(ctx context.Context, plugin catalog.Entry, spec *
 
 	if !l.fetched[plugin.Name].isChosen() {
 		// After an error, the previous path is still worth trying, and is verified as usual.
-		if current, err := l.Resolve(plugin.Name); err == nil && !current.Builtin {
+		// It is not if the file there must not start.
+		current, err := l.Resolve(plugin.Name)
+		if err != nil && l.storedFile(plugin.Name) != nil {
+			return err
+		}
+		if err == nil && !current.Builtin {
 			plugin = current
 		}
 	}
@@ -317,7 +320,7 @@ func (l *launcher[C]) printAs(title string) func(lines []string) {
 // validate asks a class to validate its configuration, and returns all problems as a
 // joined error. For an external plugin, it starts a temporary process using spec.
 func (l *launcher[C]) validate(ctx context.Context, name string, spec func(catalog.Entry) (launch.Spec, error)) error {
-	plugin, err := l.catalog.Resolve(name)
+	plugin, err := l.Resolve(name)
 	if err != nil {
 		return err
 	}
@@ -373,7 +376,7 @@ func (l *launcher[C]) close(ctx context.Context) error {
 	for _, f := range l.fetched {
 		errs = append(errs, f.close())
 	}
-	return errors.Join(append(errs, l.runDir.close(), l.copyDir.close())...)
+	return errors.Join(append(errs, l.runDir.close(), l.files.close())...)
 }
 
 // environment is this process's environment, as name=value entries.

@@ -114,6 +114,9 @@ func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config
 	if config != nil { // not an argument, which other users could read
 		env = process.WithOverrides(env, map[string]string{classConfigEnv: string(config)})
 	}
+	if env, err = c.withStoredModules(env, selected); err != nil {
+		return p, err
+	}
 
 	args := append([]string{name}, c.settings.ModuleDirs...)
 	out, err := interpreter.AskIn(ctx, c.settings.Directory, "", interpreter.WorkerKey, env, probeScript, args...)

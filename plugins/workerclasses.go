@@ -26,7 +26,6 @@ type WorkerClasses struct {
 	cancel          context.CancelFunc
 	replacementLock replacementLock // serializes worker replacement
 	indexes         workerIndexes
-	holding         sync.Mutex // serializes changes of the held modules
 
 	packaged     packagedClasses
 	choosePython atomic.Pointer[func(env []string) []string] // see UsePython

@@ -84,10 +84,6 @@ func (c *WorkerClasses) newWorkerLauncher(list classList, printLines func(lines 
 		l.builtin, err = prepare(catalog.Entry{Kind: worker.Kind, Name: "gdask's engine", Builtin: true}) // no class's settings apply
 		l.builtin.spec = l.asInstalledEngine(l.builtin.spec)
 	}
-
-	if err == nil && slices.ContainsFunc(list, func(e catalog.Entry) bool { return e.Python != nil }) {
-		l.builtin.spec.Env, err = c.withHeldModules(l.builtin.spec.Env)
-	}
 	return l, err
 }
 
@@ -182,12 +178,8 @@ func isLegacyLayerRefusal(err error) bool {
 // launchWith plans with the descriptions of the running executables, because any of them may have been
 // upgraded since the last start. If anyBuild is set, their engines need not be gdask's build.
 func (l *workerLauncher) launchWith(ctx context.Context, o worker.StartOptions, anyBuild bool) (supervise.Instance, error) {
-	l.releaseEditedModules()
-	files := make([]*File, len(l.list))
-	for i, plugin := range l.list {
-		if sourcePath(plugin) != "" {
-			files[i] = l.toStart(plugin.Name)
-		}
+	if err := l.chooseFiles(ctx, o.Name); err != nil {
+		return nil, err
 	}
 
 	started, err := l.startExecutables(ctx)
@@ -217,11 +209,30 @@ func (l *workerLauncher) launchWith(ctx context.Context, o worker.StartOptions, 
 		closeAll(started)
 		return nil, err
 	}
-
-	for i, plugin := range l.list {
-		l.recordStart(o.Name, plugin.Name, files[i])
-	}
 	return w, nil
+}
+
+// chooseFiles decides which version of each class the worker's next processes run.
+func (l *workerLauncher) chooseFiles(ctx context.Context, workerName string) (err error) {
+	var inPython []string
+	for _, plugin := range l.list {
+		if sourcePath(plugin) != "" {
+			l.recordStart(workerName, plugin.Name, l.toStart(plugin.Name))
+		}
+		if plugin.Python == nil {
+			continue
+		}
+
+		inPython = append(inPython, plugin.Name)
+		if err := l.fetched[plugin.Name].ask(ctx); err != nil {
+			return err
+		}
+	}
+
+	if inPython != nil {
+		l.builtin.spec.Env, err = l.withStoredModules(l.builtin.spec.Env, inPython...)
+	}
+	return err
 }
 
 // warnOfLegacyPython explains in advance why some Python tasks will fail, if the cluster uses a

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,6 +30,9 @@ type reloadable struct {
 	labels  string // see labelEnv
 	cluster *child
 	address string
+
+	startAgain func() *child
+	keepsJobs  bool // they outlive the cluster's process
 }
 
 func newReloadable(t *testing.T, configuration string) *reloadable {
@@ -54,14 +58,23 @@ func startReloadable(t *testing.T, configuration string, args ...string) *reload
 	t.Helper()
 
 	r := newReloadable(t, configuration)
-	r.cluster = r.start("", args...)
-	r.cluster.out.await(t, "Scheduler at:", r.cluster.done)
+	r.startWith(func(flags []string) *child { return r.start("", slices.Concat(args, flags)...) })
+	return r
+}
+
+// startWith starts the cluster's process, which gets the project's flags. The other commands must not read its file.
+func (r *reloadable) startWith(start func(flags []string) *child) {
+	r.t.Helper()
+
+	flags := r.flags
+	r.flags = nil
+	r.startAgain = func() *child { return start(flags) }
+
+	r.cluster = r.startAgain()
+	r.cluster.out.await(r.t, "Scheduler at:", r.cluster.done)
 	_, rest, _ := strings.Cut(r.cluster.out.String(), "Scheduler at:")
 	r.address = strings.Fields(rest)[0]
-	r.flags = nil // the cluster must read its own file
-
 	r.stopAtCleanup()
-	return r
 }
 
 // stopAtCleanup stops the cluster's current process, and checks that it leaves no plugin behind.
@@ -109,22 +122,30 @@ func (r *reloadable) run(verb string, args ...string) result {
 	return r.start(verb, append([]string{r.address}, args...)...).result(r.t)
 }
 
-// wantRunning checks the labels of the plugins' live processes, and returns their PIDs.
-func (r *reloadable) wantRunning(want ...string) (pids []int) {
+// runningLabels returns the labels of the plugins' live processes, by PID.
+func (r *reloadable) runningLabels() map[int]string {
 	r.t.Helper()
 
 	files, err := os.ReadDir(r.labels)
 	r.check(err)
 
-	var got []string
+	labels := map[int]string{}
 	for _, file := range files {
 		pid, _ := strconv.Atoi(file.Name())
-		if syscall.Kill(pid, 0) == nil {
-			text, _ := os.ReadFile(filepath.Join(r.labels, file.Name()))
-			got = append(got, strings.TrimSpace(string(text)))
-			pids = append(pids, pid)
+		if text, _ := os.ReadFile(filepath.Join(r.labels, file.Name())); syscall.Kill(pid, 0) == nil {
+			labels[pid] = strings.TrimSpace(string(text))
 		}
 	}
+	return labels
+}
+
+// wantRunning checks those labels, and returns the PIDs.
+func (r *reloadable) wantRunning(want ...string) (pids []int) {
+	r.t.Helper()
+
+	labels := r.runningLabels()
+	pids = slices.Sorted(maps.Keys(labels))
+	got := slices.Collect(maps.Values(labels))
 
 	slices.Sort(got)
 	if !slices.Equal(got, want) {

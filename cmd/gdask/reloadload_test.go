@@ -88,7 +88,7 @@ func TestReload_TwentyUnderLoad(t *testing.T) {
 		if i%2 == 0 {
 			good = fmt.Sprintf("2.%d.0", i)
 			r.install("worker", good)
-			if result := r.run("reload"); result.code != exitOK || strings.Contains(result.err, "untested") {
+			if result := r.run("reload"); result.code != exitOK || strings.Contains(result.err, "untested, because") {
 				t.Fatalf("a working version: %+v", result)
 			}
 		} else {
@@ -111,4 +111,40 @@ func TestReload_TwentyUnderLoad(t *testing.T) {
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
+}
+
+func TestReload_FlakyTasksAreNoEvidence(t *testing.T) {
+	r := startReloadable(t, labelClass("a"), "--n-workers=2", "--threads-per-worker=2")
+	submit := func(args ...string) {
+		const flaky = `sleep 0.01; [ $(($0 % 20)) != 0 ] || ! mkdir "$1/$0"` // every 20th task fails once, wherever it runs
+		r.run("submit", append(args, "--retries=3", "--", "sh", "-c", flaky, "{}", t.TempDir())...).want(t, exitOK)
+	}
+	submit("--array=1-400", "--wait")
+	submit("--array=1-1000000")
+
+	var reverted []string
+	for i := range 20 {
+		r.install("worker", fmt.Sprintf("2.%d.0", i))
+		if result := r.run("reload"); result.code != exitOK {
+			reverted = append(reverted, result.err)
+		}
+	}
+	if len(reverted) > 1 {
+		t.Errorf("harmless versions were reverted: %q", reverted)
+	}
+
+	r.install("worker", failingVersion)
+	r.run("reload").want(t, exitFailed, "no device")
+}
+
+// The engine exits with another code than the class that it has lost.
+func TestReload_ReportsExitCodeOfLayer(t *testing.T) {
+	r := newReloadable(t, "{worker-class: label, cluster: {n-workers: 1}, plugins: {worker: {label: {engine: installed}}}}")
+	r.install("worker", "1.0.0-layer")
+	r.startWith(func(flags []string) *child { return r.start("", flags...) })
+	r.keepBusy()
+
+	r.install("worker", crashingVersion+"-layer")
+	r.run("reload").want(t, exitFailed, "exit code 3")
+	r.run("status").want(t, exitOK, "most recently worker 1", "exit code 3")
 }

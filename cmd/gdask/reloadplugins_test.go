@@ -24,10 +24,11 @@ const labelEnv = "CMD_TEST_LABEL"
 // brokenVersion passes validation, but does not work.
 const brokenVersion = "6.6.6"
 
-// These start, but fail or crash in every task.
+// These start, but fail, crash or hang in every task. The first may have a suffix.
 const (
 	failingVersion  = "6.6.7"
 	crashingVersion = "6.6.8"
+	hangingVersion  = "6.6.9"
 )
 
 type label struct {
@@ -45,8 +46,11 @@ func serveLabel() {
 
 	switch parts[0] {
 	case "worker":
-		sdk.Serve(worker.New("label", func(l *label) (worker.Executor, error) { return build(l) },
-			worker.Functions(gdask.Functions()), worker.Version(parts[1])))
+		options := []worker.ClassOption{worker.Version(parts[1])}
+		if !strings.HasSuffix(parts[1], "-layer") { // functions need the plugin's own engine
+			options = append(options, worker.Functions(gdask.Functions()))
+		}
+		sdk.Serve(worker.New("label", func(l *label) (worker.Executor, error) { return build(l) }, options...))
 	case "comm":
 		sdk.Serve(comm.New("label", func(l *label) (comm.Protocol, error) { return build(l) }, comm.Version(parts[1])))
 	default:
@@ -67,11 +71,13 @@ func (l *label) Setup(context.Context) error {
 }
 
 func (l *label) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
-	switch l.version {
+	switch version, _, _ := strings.Cut(l.version, "-"); version {
 	case failingVersion:
 		return worker.Result{}, errors.New("no device for " + l.Text)
 	case crashingVersion:
 		os.Exit(3)
+	case hangingVersion:
+		<-ctx.Done()
 	}
 	return t.Run(ctx)
 }

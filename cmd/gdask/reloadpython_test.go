@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -22,24 +23,29 @@ class Model(gdask.WorkerClass):
     def execute(self, task): return task.run({"EDITION": tables.EDITION + self.late})`
 
 // startEditionClass starts a cluster of a Python class whose helper modules decide what tasks see.
-func startEditionClass(t *testing.T, cluster string) *reloadable {
+func startEditionClass(t *testing.T, cluster string, args ...string) *reloadable {
 	r := newReloadable(t, "{worker-class: model.Model, cluster: {n-workers: 1, threads-per-worker: 1, "+cluster+"}}")
-	writeIn(t, r.dir, "model.py", editionClass)
-	writeIn(t, r.dir, "tables.py", `EDITION = "january"`)
-	writeIn(t, r.dir, "late.py", `NAME = ""`)
-	writeIn(t, r.dir, "early.py", `NAME = ""`)
-
-	r.cluster = spawnChanged(t, func(cmd *exec.Cmd) {
-		cmd.Dir = r.dir
-		cmd.Env = slices.Concat(cmd.Env, r.env, r.pythonEnv(), []string{"GDASK_PYTHON=" + os.Getenv("GDASK_PYTHON")})
-	}, r.flags...)
-	r.cluster.out.await(t, "Scheduler at:", r.cluster.done)
-	_, rest, _ := strings.Cut(r.cluster.out.String(), "Scheduler at:")
-	r.address = strings.Fields(rest)[0]
-	r.flags = nil
-
-	r.stopAtCleanup()
+	r.writeEditionClass()
+	r.flags = append(r.flags, args...)
+	r.startInProject()
 	return r
+}
+
+func (r *reloadable) writeEditionClass() {
+	writeIn(r.t, r.dir, "model.py", editionClass)
+	writeIn(r.t, r.dir, "tables.py", `EDITION = "january"`)
+	writeIn(r.t, r.dir, "late.py", `NAME = ""`)
+	writeIn(r.t, r.dir, "early.py", `NAME = ""`)
+}
+
+// startInProject starts the cluster in the project's directory, with Python.
+func (r *reloadable) startInProject(env ...string) {
+	r.startWith(func(flags []string) *child {
+		return spawnChanged(r.t, func(cmd *exec.Cmd) {
+			cmd.Dir = r.dir
+			cmd.Env = slices.Concat(cmd.Env, r.env, r.pythonEnv(), []string{"GDASK_PYTHON=" + os.Getenv("GDASK_PYTHON")}, env)
+		}, flags...)
+	})
 }
 
 func (r *reloadable) wantEdition(want string) {
@@ -106,7 +112,8 @@ func TestPythonClass_RestartLoadsEditsAfterFailedReload(t *testing.T) {
 	r.edit(configuration)
 	writeIn(t, r.dir, "model.py", strings.Replace(editionClass, "import late", "raise OSError('no license')", 1))
 	r.run("reload").want(t, exitFailed, "no license")
-	restart("february")
+	r.wantEdition("january") // no reload has accepted the other
+	restart("january")
 
 	writeIn(t, r.dir, "model.py", editionClass)
 	writeIn(t, r.dir, "tables.py", `EDITION = "march"`)
@@ -128,4 +135,112 @@ func TestPythonClass_ReloadFailsIfWorkersLoadOtherCode(t *testing.T) {
 	r.run("reload").want(t, exitFailed, "keeps its previous configuration", "another version of tables")
 	r.run("reload", "--force").want(t, exitOK, "another version of tables")
 	r.run("status").want(t, exitOK, "differs from what runs on 1 worker")
+}
+
+// Each of these edits is rejected, and must not reach a process that starts later.
+func TestPythonClass_RejectedEditNeverStarts(t *testing.T) {
+	edits := map[string]func(r *reloadable){
+		"setup's module": func(r *reloadable) { writeIn(t, r.dir, "late.py", `raise OSError("no license")`) },
+		"import error":   func(r *reloadable) { writeIn(t, r.dir, "tables.py", `raise OSError("no license")`) },
+		"deleted":        func(r *reloadable) { r.check(os.Remove(filepath.Join(r.dir, "tables.py"))) },
+	}
+
+	for _, cluster := range []string{"manager: local", "manager: subprocess", "manager: subprocess, send: code"} {
+		for name, edit := range edits {
+			t.Run(cluster+"/"+name, func(t *testing.T) {
+				r := startEditionClass(t, cluster, "--state-directory", t.TempDir())
+				r.wantEdition("january")
+				edit(r)
+				r.run("reload").want(t, exitFailed)
+
+				r.run("restart", "0").want(t, exitOK)
+				r.wantEdition("january")
+
+				r.restartCluster()
+				r.cluster.err.await(t, "starting the last accepted version", r.cluster.done)
+				r.wantEdition("january")
+			})
+		}
+	}
+}
+
+func TestPythonClass_PreviousRestoresItsModules(t *testing.T) {
+	for _, cluster := range []string{"manager: subprocess", "manager: local, send: code"} {
+		t.Run(cluster, func(t *testing.T) {
+			r := startEditionClass(t, cluster)
+			r.wantEdition("january")
+			writeIn(t, r.dir, "tables.py", `EDITION = "february"`)
+			writeIn(t, r.dir, "late.py", `NAME = " 2"`)
+			r.run("reload").want(t, exitOK)
+			r.wantEdition("february 2")
+
+			r.run("reload", "--previous").want(t, exitOK)
+			r.wantEdition("january")
+			r.run("status").want(t, exitOK, "differs from what runs")
+			r.run("reload").want(t, exitOK, "replace 1 worker")
+			r.wantEdition("february 2")
+		})
+	}
+}
+
+func TestPythonClass_StatusNamesEditThatJobPickedUp(t *testing.T) {
+	r := startEditionClass(t, "manager: subprocess")
+	r.wantEdition("january")
+	writeIn(t, r.dir, "late.py", `NAME = " 2"`)
+	r.run("restart", "0").want(t, exitOK)
+	r.run("status").want(t, exitOK, "1 worker (0), which no reload has accepted", "command, go, python")
+	r.wantEdition("january 2")
+
+	// The worker has tested it already.
+	r.run("reload").want(t, exitOK, "Nothing to replace")
+	r.run("status").want(t, exitOK, "the new version of the default pool is untested for these runtimes: go, python")
+}
+
+func TestPythonClass_RevertRestoresPackageVersion(t *testing.T) {
+	r := newReloadable(t, "{worker-class: packaged, cluster: {n-workers: 1, threads-per-worker: 1}}")
+	install := func(version, setup string) {
+		metadata := filepath.Join(r.dir, "packaged-0.dist-info")
+		r.check(os.MkdirAll(metadata, 0o700))
+		writeIn(t, metadata, "METADATA", "Name: packaged\nVersion: "+version+"\n")
+		writeIn(t, metadata, "entry_points.txt", "[gdask.worker_classes]\npackaged = packaged:Class\n")
+		writeIn(t, r.dir, "packaged.py", "import gdask\nclass Class(gdask.WorkerClass):\n    def setup(self): "+setup)
+	}
+
+	install("1.1", "pass")
+	r.startInProject("PYTHONPATH=" + r.dir + string(os.PathListSeparator) + os.Getenv("PYTHONPATH"))
+	install("1.2", "raise OSError('no license')")
+	r.run("reload").want(t, exitFailed, "no license")
+
+	r.run("scale", "2", "--wait").want(t, exitOK)
+	if out := r.run("workers").out; strings.Count(out, " 1.1 ") != 2 {
+		t.Error(out)
+	}
+}
+
+func TestPythonClass_RevertRestoresDaskSubclass(t *testing.T) {
+	r := newReloadable(t, "{worker-class: mine.Mine, cluster: {n-workers: 1, threads-per-worker: 1}}")
+	const class = "import distributed\nclass Mine(distributed.Worker):\n    async def start_unsafe(self):\n        %s\n        return await super().start_unsafe()"
+	writeIn(t, r.dir, "mine.py", fmt.Sprintf(class, "pass"))
+	r.startInProject()
+
+	writeIn(t, r.dir, "mine.py", fmt.Sprintf(class, "raise OSError('no license')"))
+	r.run("reload").want(t, exitFailed, "no license")
+	r.run("scale", "2", "--wait").want(t, exitOK)
+}
+
+func TestPythonClass_BesideFileIsSent(t *testing.T) {
+	r := newReloadable(t, "{worker-class: model.Model, cluster: {n-workers: 1, threads-per-worker: 1, manager: subprocess, send: code}}")
+	r.writeEditionClass()
+	writeIn(t, r.dir, "unrelated.py", "")
+
+	beside := r.dir
+	r.dir = t.TempDir()
+	r.startInProject()
+	for _, name := range []string{"model.py", "tables.py", "late.py", "early.py"} {
+		r.check(os.Remove(filepath.Join(beside, name)))
+	}
+
+	r.run("restart", "0").want(t, exitOK)
+	r.wantEdition("january")
+	r.run("submit", "--wait", "--", os.Getenv("GDASK_PYTHON"), "-c", "import unrelated").want(t, exitFailed)
 }

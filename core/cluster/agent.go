@@ -36,6 +36,7 @@ type agent struct {
 	journal   *poolJournal // set while the scheduler starts
 	groups    *poolGroups  // nil unless pools start on demand
 	reloader  *reloader    // set once the scheduler has started
+	versions  *versionLog  // what it has accepted and rejected
 	log       *logs.Logger
 
 	ctx    context.Context // cancelled when the cluster closes
@@ -45,9 +46,10 @@ type agent struct {
 	withdraw      func() error // undoes publish; nil until then
 	releaseOutput func()       // undoes process.HangUpWithoutReader; nil if that was never called
 
-	poolsChanged  chan struct{} // requests an immediate load check; capacity 1
-	changed       wait.Notifier // signals pool and status changes
-	poolsReplaced wait.Notifier // signals that a pool was added or removed
+	poolsChanged   chan struct{} // requests an immediate load check; capacity 1
+	changed        wait.Notifier // signals pool and status changes
+	poolsReplaced  wait.Notifier // signals that a pool was added or removed
+	workersChanged wait.Notifier // signals that a worker has joined or left
 
 	changing  sync.Mutex  // held by change
 	loadCheck sync.Mutex  // held during scaleByLoad
@@ -55,7 +57,7 @@ type agent struct {
 
 	mu       sync.Mutex
 	status   string
-	current  *revision                     // the plan in effect, to which a failed reload returns; set by commit
+	current  *revision                     // the plan in effect, to which a failed reload returns; set by promote
 	sets     []*pluginSet                  // all that may have processes, oldest first
 	pools    []*workerPool                 // replaced by applyPools
 	done     chan struct{}                 // closed when Close finishes
@@ -91,11 +93,12 @@ type schedulerServer interface {
 
 // newAgent returns an agent that has not applied its first plan yet.
 func newAgent(base *pluginSet, s schedulerServer) *agent {
-	base.committed = true
+	base.promoted = true
 	a := &agent{
 		base:         base,
 		options:      &base.options,
 		scheduler:    s,
+		versions:     newVersionLog(),
 		log:          base.log,
 		status:       created,
 		current:      &revision{pluginSet: base},
@@ -163,6 +166,7 @@ func (a *agent) watchWorkers() {
 			p.joined(workers)
 		}
 		a.triggerLoadCheck()
+		a.workersChanged.Notify()
 
 		// Each round visits all workers, so a large cluster handles its changes in groups.
 		if len(workers) > maxPromptlyWatched && wait.Sleep(a.ctx, time.Duration(len(workers))*watchDelayPerWorker) != nil {

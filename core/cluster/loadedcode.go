@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/plugins"
-	"github.com/gdask/gdask/sdk/helper/process"
 )
 
 // An executable starts only if it has the checksum that the cluster has asked for. Python finds a class's modules by
@@ -28,10 +27,9 @@ func (id *poolIdentity) moduleChecksum(name string) (checksum string) {
 	return checksum
 }
 
-// staleModules returns the modules that a pool's workers have loaded with other code than id has, by worker. With
-// checksFiles, the modules that only their setup imports are compared with their files, if those are on this machine.
-func (r *reloader) staleModules(ctx context.Context, p *workerPool, id *poolIdentity, checksFiles bool) map[string][]string {
-	if !slices.ContainsFunc(slices.Collect(maps.Values(id.files)), (*plugins.File).IsPython) {
+// staleModules returns the modules that a pool's workers have loaded with other code than id has, by worker.
+func (r *reloader) staleModules(ctx context.Context, p *workerPool, id *poolIdentity) map[string][]string {
+	if !id.hasPythonClass() {
 		return nil
 	}
 
@@ -41,7 +39,7 @@ func (r *reloader) staleModules(ctx context.Context, p *workerPool, id *poolIden
 	for _, w := range p.submittedWorkers() {
 		report := reports[w.name]
 		if _, isKnown := byReport[report]; !isKnown {
-			byReport[report] = id.compare(report, checksFiles && p.spec().onThisMachine())
+			byReport[report] = id.compare(report)
 		}
 		if names := byReport[report]; names != nil {
 			stale[w.name] = names
@@ -50,27 +48,78 @@ func (r *reloader) staleModules(ctx context.Context, p *workerPool, id *poolIden
 	return stale
 }
 
-func (id *poolIdentity) compare(report string, checksFiles bool) (stale []string) {
-	var loaded map[string]loadedModule
+func parseModules(report string) (loaded map[string]loadedModule) {
 	_ = json.Unmarshal([]byte(report), &loaded) // Dask's workers and earlier releases send none
+	return loaded
+}
 
+func (id *poolIdentity) compare(report string) (stale []string) {
+	loaded := parseModules(report)
 	for _, name := range slices.Sorted(maps.Keys(loaded)) {
-		want := id.moduleChecksum(name)
-		if want == "" && checksFiles {
-			want, _ = process.Checksum(loaded[name].File) // a temporary file says nothing
-		}
-		if want != "" && want != loaded[name].Checksum {
+		if want := id.moduleChecksum(name); want != "" && want != loaded[name].Checksum {
 			stale = append(stale, name)
 		}
 	}
 	return stale
 }
 
+func (id *poolIdentity) hasPythonClass() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(id.files)), (*plugins.File).IsPython)
+}
+
+// learnModules adds the modules that the workers' classes have imported during their setup to the files that they run.
+func (r *reloader) learnModules(ctx context.Context, p *workerPool) {
+	if !p.spec().hasPythonClass() || p.spec().environment != "" { // a snapshot has them already
+		return
+	}
+
+	type lesson struct {
+		class  *plugins.File
+		report string
+	}
+	isKnown := map[lesson]bool{} // most workers have the same
+
+	reports, _ := r.scheduler.ClassModules(ctx) // it fails only during shutdown
+	for _, w := range p.submittedWorkers() {
+		id := w.identity(p.spec())
+		names := slices.Sorted(maps.Keys(id.files))
+		i := slices.IndexFunc(names, func(name string) bool { return id.files[name].IsPython() })
+		if i < 0 || isKnown[lesson{id.files[names[i]], reports[w.name]}] {
+			continue
+		}
+
+		class := id.files[names[i]] // the classes of a list share a process, so any of them will do
+		isKnown[lesson{class, reports[w.name]}] = true
+		for name, module := range parseModules(reports[w.name]) {
+			// Another host may have an unrelated file at that path. Here, other contents show that the worker is outdated.
+			if p.spec().onThisMachine() {
+				module.Checksum = ""
+			}
+			if id.moduleChecksum(name) == "" {
+				plugins.LearnModule(class, name, module.File, module.Checksum)
+			}
+		}
+	}
+}
+
 // outdatedWorkers returns the names of a pool's workers that were not started from id, or report other code.
 func (r *reloader) outdatedWorkers(ctx context.Context, p *workerPool, id *poolIdentity) (names []string) {
-	stale := r.staleModules(ctx, p, id, true)
+	stale := r.staleModules(ctx, p, id)
 	for _, w := range p.submittedWorkers() {
 		if !w.matches(w.name, id) || stale[w.name] != nil {
+			names = append(names, w.name)
+		}
+	}
+	return names
+}
+
+// unacceptedWorkers is like outdatedWorkers for a revert. It spares the workers whose hosts have always had other modules.
+func (r *reloader) unacceptedWorkers(ctx context.Context, p *workerPool, s *poolSettings) (names []string) {
+	stale := r.staleModules(ctx, p, &s.poolIdentity)
+	for _, w := range p.submittedWorkers() {
+		isCanary := w.spec != nil && w.spec.isNew && !w.spec.owner.promoted // it may differ in files that only its plugin knows
+		hasEdit := slices.ContainsFunc(stale[w.name], func(module string) bool { return r.wasEdited(s, module) })
+		if isCanary || hasEdit || !w.matches(w.name, &s.poolIdentity) {
 			names = append(names, w.name)
 		}
 	}
@@ -86,7 +135,7 @@ func (r *reloader) checkLoadedCode(ctx context.Context, v *revision, force bool)
 			continue
 		}
 
-		stale := r.staleModules(ctx, p, &s.poolIdentity, false)
+		stale := r.staleModules(ctx, p, &s.poolIdentity)
 		workers := slices.DeleteFunc(p.submittedWorkers(), func(w submittedWorker) bool {
 			return stale[w.name] == nil || w.spec == nil || w.spec.owner != v.pluginSet
 		})
@@ -94,10 +143,6 @@ func (r *reloader) checkLoadedCode(ctx context.Context, v *revision, force bool)
 		for _, w := range workers {
 			text := fmt.Sprintf("worker %s has loaded another version of %s than the cluster's machine has; "+
 				"update the copy on its host, or set cluster.send: code", w.name, strings.Join(stale[w.name], ", "))
-			if v.committed { // a rollback replaces only the workers that the reload has started
-				text = fmt.Sprintf("worker %s runs an edit of %s that it loaded by itself; repair or restore the files, and reload again",
-					w.name, strings.Join(stale[w.name], ", "))
-			}
 			if !force && slices.ContainsFunc(stale[w.name], func(module string) bool { return r.wasEdited(s, module) }) {
 				return nil, errors.New(text)
 			}
@@ -111,5 +156,6 @@ func (r *reloader) checkLoadedCode(ctx context.Context, v *revision, force bool)
 func (r *reloader) wasEdited(s *poolSettings, module string) bool {
 	first := r.base.poolNamed(s.Name)
 	installed := s.installed()
-	return first == nil || first.moduleChecksum(module) != installed.moduleChecksum(module)
+	checksum := installed.moduleChecksum(module)
+	return first == nil || first.moduleChecksum(module) != checksum || s.moduleChecksum(module) != checksum
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/plugins/versions"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/logs"
@@ -29,8 +30,16 @@ type pluginSet struct {
 	python    *workersPython
 	log       *logs.Logger
 
-	owned     []func(context.Context) error // closes what it does not share with another set
-	committed bool                          // the agent has applied all of it; set by commit
+	store  *plugins.VersionStore // the cluster's; nil for the pools of batches
+	stored *storedVersion        // nil if its files are the installed ones
+
+	snapshotMu sync.Mutex // guards the snapshot's ID, which the next program may change while version reads it
+
+	storeSettings  sync.Once
+	storedSettings versions.Settings // the plan's; set by the first call of version
+
+	owned    []func(context.Context) error // closes what it does not share with another set
+	promoted bool                          // the agent has applied all of it; set by promote
 }
 
 // workerClasses starts a cluster's workers. Tests substitute a fake.
@@ -119,6 +128,9 @@ func (set *pluginSet) newClasses(settings plugins.Settings) (workerClasses, erro
 		return nil, err // avoid a typed nil in the interface
 	}
 
+	if set.store != nil {
+		set.store.Manage(classes)
+	}
 	set.python.applyTo(classes)
 	return classes, nil
 }
@@ -147,22 +159,6 @@ func (set *pluginSet) newScheduler() (*scheduler.Scheduler, error) {
 		return nil, field.Within("Scheduler", err)
 	}
 	return s, nil
-}
-
-// hold sets whether the set's processes restart from the executables that they have, or from the installed ones.
-func (set *pluginSet) hold(isHeld bool) {
-	set.admission.Hold(isHeld)
-	set.protocols.Hold(isHeld)
-	for i := range set.pools {
-		set.pools[i].host().Hold(isHeld)
-	}
-}
-
-// holdModules is like hold, but for the modules of Python classes.
-func (set *pluginSet) holdModules(isHeld bool) {
-	for i := range set.pools {
-		set.pools[i].host().HoldModules(isHeld)
-	}
 }
 
 // close stops the set's processes.

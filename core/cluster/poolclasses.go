@@ -59,7 +59,9 @@ func (set *pluginSet) resolveClass(ctx context.Context, s *poolSettings, pythonI
 		config := merged[class.name].Config
 		configs = append(configs, config)
 		classErr = errors.Join(classErr, checkSecrets(classOption(class.name), config))
-		versionErr = errors.Join(versionErr, s.checkLockedVersion(class, settings))
+		if set.stored == nil { // otherwise the lock file is about another version
+			versionErr = errors.Join(versionErr, s.checkLockedVersion(class, settings))
+		}
 	}
 
 	// The classes' configuration includes the pool's, so only the first of their errors is reported.
@@ -79,6 +81,10 @@ func (set *pluginSet) resolveClass(ctx context.Context, s *poolSettings, pythonI
 			return err
 		}
 		s.classes = overridden
+	}
+
+	for _, class := range classes {
+		set.stored.pin(s.host(), classKey(s.Name, class.name), class.name)
 	}
 
 	description, err := s.classes.DescribeClass(ctx, s.WorkerClass)

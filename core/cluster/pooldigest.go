@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/gdask/gdask/core/cluster/pool"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/lockfile"
 	"github.com/gdask/gdask/sdk/helper/buildid"
@@ -60,7 +61,7 @@ func (s *poolSettings) identify(ctx context.Context, protocols *plugins.CommPlug
 	}
 
 	if protocol != "" && !s.isLocal() { // a job runs the comm plugin itself
-		parts = append(parts, protocols.SettingsDigest(protocol), protocols.Installed(protocol).Checksum())
+		parts = append(parts, protocols.SettingsDigest(protocol), protocols.Started("", protocol).Checksum())
 	}
 	s.settingsDigest = digestOf(parts...)
 }
@@ -99,10 +100,12 @@ func (id *poolIdentity) digest() string {
 	return digestOf(id.settingsDigest, checksums, id.environment)
 }
 
-// jobOrigin is what a job was started from. Both fields are unset if that is unknown.
+// jobOrigin is what a job was started from. Its fields are unset if that is unknown.
 type jobOrigin struct {
 	spec   *poolSpec // nil for a job that was adopted from the journal
 	digest string    // for the journal; "" for a job on this machine, which exits with the cluster
+
+	version string // the scheduler's name for what its worker runs; see untested.go
 }
 
 // fileOf returns the file that a worker runs for a class. A restarted process picks up the one that is installed.
@@ -137,11 +140,12 @@ func (p *workerPool) recordOrigins(actions []pool.Action, spec *poolSpec) {
 
 		for _, j := range submit.Jobs {
 			// A submission is repeated if its outcome is unknown, so either of the two may start the job.
-			origin := jobOrigin{spec: spec, digest: spec.jobDigest}
+			origin := jobOrigin{spec: spec, digest: spec.jobDigest, version: spec.version.ID}
 			if earlier, ok := p.origins[j.ID]; ok && earlier.digest != origin.digest {
 				origin = jobOrigin{}
 			}
 			p.origins[j.ID] = origin
+			p.setVersion(state.SetWorkerVersion{Name: j.Worker, Version: origin.version})
 		}
 
 		// The log of each worker's latest job stays readable, and needs that job's secrets removed.
@@ -154,6 +158,17 @@ func (p *workerPool) recordOrigins(actions []pool.Action, spec *poolSpec) {
 type submittedWorker struct {
 	jobOrigin
 	name, job string
+}
+
+// identity returns what the worker runs. An adopted job is taken to be one of the pool's current spec.
+func (w submittedWorker) identity(current *poolSpec) poolIdentity {
+	w.spec = cmp.Or(w.spec, current)
+	id := w.spec.poolIdentity
+	id.files = map[string]*plugins.File{}
+	for class := range w.spec.files {
+		id.files[class] = w.fileOf(w.name, class)
+	}
+	return id
 }
 
 func (p *workerPool) submittedWorkers() (workers []submittedWorker) {

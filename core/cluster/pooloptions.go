@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/plugins/configjson"
+	"github.com/gdask/gdask/plugins/versions"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/scaling"
@@ -49,6 +50,8 @@ type poolSettings struct {
 
 	describeErr     error // why the class cannot be described on this machine; set by resolveClasses
 	suggestsWorkers bool  // the class has worker.CapabilitySuggestsWorkers; set by resolveClasses
+
+	version versions.Pool // as it began; set by nameVersions
 
 	// Set by poolJournal.takeOver.
 	id       string     // see clustermanager.Pool

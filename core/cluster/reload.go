@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/status"
@@ -62,13 +63,15 @@ func ServeReloads(
 	}
 	a := newAgent(base, s)
 	a.status = running
+	base.useVersions(a.versions.store, nil)
 	a.enableReloads()
+	a.isUp.Store(true)
 
 	return func(ctx context.Context) error {
 		a.beginClosing()
 		a.cancel()
 		a.wg.Wait()
-		return a.release(ctx, a.pluginSets()[1:]...) // the caller closes the first
+		return errors.Join(a.release(ctx, a.pluginSets()[1:]...), a.versions.close()) // the caller closes the first
 	}
 }
 
@@ -77,11 +80,12 @@ func ServeReloads(
 type reloader struct {
 	*agent
 	scheduler *scheduler.Scheduler
+	loop      *loop.Loop // the scheduler's; set by UseLoop
 
 	// These belong to the reload in progress. The next one starts only when that has returned.
-	started     []policy            // policies with a process, including those that a rollback would need
-	affected    []*workerPool       // those that have had a rollout since the last commit
-	sizesBefore map[string]poolSize // of the pools that have been resized since the last commit, by name
+	started     []policy            // policies with a process, including those that a revert would need
+	affected    []*workerPool       // those that have had a rollout since the last promotion
+	sizesBefore map[string]poolSize // of the pools that have been resized since the last promotion, by name
 
 	progressMu sync.Mutex
 	policies   []policy             // the scheduler consults these; set by usePolicies
@@ -116,10 +120,22 @@ func (a *agent) enableReloads() {
 		sizesBefore: map[string]poolSize{},
 	}
 
-	for i := range first.pools {
-		first.pools[i].identify(a.ctx, first.protocols, a.reloader.protocolName())
-	}
+	first.identify(a.ctx, a.reloader.protocolName())
+	a.versions.store.OnStart = a.noteStart
 	s.SetReloader(a.reloader)
+}
+
+// UseLoop implements loop.Reloader.
+func (r *reloader) UseLoop(l *loop.Loop) {
+	r.loop = l
+	if l.Journal() == nil || r.groups != nil {
+		return
+	}
+
+	// A scheduler without pools may have chosen another journal than continueVersions has expected.
+	if err := r.versions.useJournal(l.Journal().Status().Directory, r.options.Scheduler.Programs.Store); err != nil {
+		r.log.Warn("starting without the earlier versions", "error", err)
+	}
 }
 
 // StartReload implements options.Reloader.
@@ -147,55 +163,106 @@ func (r *reloader) begin(ctx context.Context, o status.ReloadOptions, record fun
 		return nil, errors.New("the cluster's workers are waiting for its program to connect; try again then")
 	}
 
-	if !o.DryRun { // not Python's modules yet, so that a restart after a refused reload loads their edits
-		for _, set := range r.pluginSets() {
-			set.hold(true)
-		}
-	}
+	defer r.versions.store.Freeze()()
+	r.observe(ctx)
 
-	next, err := r.readRevision(ctx, o.All)
+	earlier := r.running()
+	next, err := r.readTarget(ctx, o, earlier)
 	if err != nil {
 		return nil, err
 	}
 
+	discard := func() error {
+		if next.promoted {
+			return nil
+		}
+		return next.close(ctx)
+	}
+
 	report := r.compare(ctx, next)
 	if o.DryRun {
-		return &report, next.close(ctx)
+		return &report, discard()
 	}
 
 	// A client repeats its request after a lost connection, and a user after Ctrl-C.
-	earlier := r.running()
 	if earlier != nil && r.digestOf(earlier.target, earlier.options) == r.digestOf(next, o) {
-		return r.reportOf(ctx, earlier), next.close(ctx)
+		return r.reportOf(ctx, earlier), discard()
 	}
 	if earlier != nil {
 		earlier.cancel(errSuperseded)
 		<-earlier.done // each of its steps has a deadline
 	}
 
-	r.hold(true) // again, since an earlier reload may have succeeded meanwhile
+	if next.promoted {
+		if next != r.currentRevision() {
+			return nil, errors.New("the reload in progress has just finished; run this again to undo it")
+		}
+		r.rejectUnaccepted(ctx, earlier)
+	} else {
+		r.keep(next.pluginSet)
+	}
+
+	record(describeReload(&report, o))
+	return r.startRun(ctx, next, o, report), nil
+}
+
+// readTarget returns the revision that a reload is going to apply. earlier is the reload in progress, or nil.
+func (r *reloader) readTarget(ctx context.Context, o status.ReloadOptions, earlier *reloadRun) (*revision, error) {
+	if !o.Previous {
+		return r.readRevision(ctx, nil, o)
+	}
+
+	// What is on trial, or what a restart has picked up, came after the accepted version.
+	isAhead := len(r.pickedUp()) > 0
+	if earlier != nil {
+		isAhead = earlier.target.stored == nil || earlier.target.promoted
+	}
+	if isAhead && o.All {
+		return nil, errors.New("--all cannot be combined with --previous while some workers run a version that was never accepted; " +
+			"run the command without --all")
+	}
+	if isAhead {
+		return r.currentRevision(), nil
+	}
+
+	previous := r.versions.previous()
+	if previous == nil {
+		return nil, errors.New("the cluster has accepted only one version so far, so there is none to return to")
+	}
+
+	stored, err := openVersion(ctx, r.versions.store, previous)
+	if err != nil {
+		return nil, err
+	}
+	return r.readRevision(ctx, stored, o)
+}
+
+// startRun applies a revision in the background. No other reload may be running.
+func (r *reloader) startRun(ctx context.Context, next *revision, o status.ReloadOptions, report status.Reload) *status.Reload {
 	report.ID = rand.Text()
 	report.State = status.ReloadRunning
-	record(describeReload(&report))
 
 	runCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	run := &reloadRun{target: next, options: o, cancel: cancel, done: make(chan struct{}), report: report}
 
-	r.keep(next.pluginSet)
 	r.progressMu.Lock()
 	r.runs = append(r.runs[max(0, len(r.runs)-maxKeptReloads):], run)
 	r.progressMu.Unlock()
 
+	thaw := r.versions.store.Freeze()
 	r.wg.Go(func() {
 		defer context.AfterFunc(r.ctx, func() { cancel(nil) })() //nolint:contextcheck // only closing the cluster aborts it
-		r.finish(run, r.run(runCtx, run))
+		err := r.run(runCtx, run)
+		thaw()
+		r.finish(run, err)
 	})
-	return &report, nil
+	return &report
 }
 
-// run applies a revision, or else returns to the current one. If it is cancelled, the next reload or the cluster's
-// shutdown takes over from wherever it has stopped.
+// run applies and promotes a revision, or else reverts to the current one. If it is cancelled, the next reload or the
+// cluster's shutdown takes over from wherever it has stopped.
 func (r *reloader) run(ctx context.Context, run *reloadRun) error {
+	r.storeFiles(ctx, run.target)
 	warnings, err := r.apply(ctx, run.target, run.options)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -203,30 +270,37 @@ func (r *reloader) run(ctx context.Context, run *reloadRun) error {
 
 	if err == nil {
 		kept := r.keptWorkers()
+		reasons := r.untestedReasons()
+		r.promote(ctx, run.target)
+
 		r.warn(run, warnings)
-		if len(r.reportOf(ctx, run).Steps) > 0 { // otherwise restarts have brought the version in
-			r.warn(run, r.untestedVersions())
+		if len(r.reportOf(ctx, run).Steps) > 0 { // otherwise restarts have brought it in
+			r.warn(run, r.untestedWarnings(ctx, reasons))
 		}
-		r.commit(ctx, run.target)
-		r.hold(false)
 		if kept != "" {
 			return fmt.Errorf("the new configuration is in effect, but %s; reload again then, or use --force to lose them", kept)
 		}
 		return nil
 	}
 
-	err = run.target.options.explain(err)
-	current := r.currentRevision()
-	_, rollbackErr := r.apply(ctx, current, status.ReloadOptions{NoSurge: run.options.NoSurge})
-	if kept := r.keptWorkers(); rollbackErr == nil && kept != "" {
-		rollbackErr = errors.New(kept)
-	}
-	if ctx.Err() == nil {
-		r.commit(ctx, current)
+	// This comes first, so that a restart during the revert knows it too.
+	if !run.target.isRevert() {
+		r.reject(ctx, run.target.version())
 	}
 
-	if rollbackErr != nil {
-		return fmt.Errorf("%w\nthe return to the previous configuration is incomplete: %w", err, rollbackErr)
+	current := r.currentRevision()
+	_, revertErr := r.apply(ctx, current, status.ReloadOptions{NoSurge: run.options.NoSurge})
+	if kept := r.keptWorkers(); revertErr == nil && kept != "" {
+		revertErr = errors.New(kept)
+	}
+	if ctx.Err() == nil {
+		r.promote(ctx, current)
+	}
+
+	r.updateFailure(ctx, err)
+	err = run.target.options.explain(err)
+	if revertErr != nil {
+		return fmt.Errorf("%w\nthe return to the previous configuration is incomplete: %w", err, revertErr)
 	}
 	return fmt.Errorf("the cluster keeps its previous configuration, because %w", err)
 }
@@ -237,14 +311,14 @@ func (r *reloader) apply(ctx context.Context, v *revision, o status.ReloadOption
 	if err := r.usePolicies(ctx, v); err != nil {
 		return nil, err
 	}
-	if err := r.deliverSnapshot(ctx, v.pluginSet); err != nil && !v.committed { // a rollback must reach the pools
+	if err := r.deliverSnapshot(ctx, v.pluginSet); err != nil && !v.promoted { // a revert must reach the pools
 		return nil, err
 	}
 
 	if err := r.beginRollouts(ctx, v, o); err != nil {
 		return nil, err
 	}
-	if _, err := r.checkLoadedCode(ctx, v, o.Force || v.committed); err != nil { // before any worker drains
+	if _, err := r.checkLoadedCode(ctx, v, o.Force || v.isRevert()); err != nil { // before any worker drains
 		return nil, err
 	}
 	if err := r.useProtocol(ctx, v, o); err != nil {
@@ -257,12 +331,12 @@ func (r *reloader) apply(ctx context.Context, v *revision, o status.ReloadOption
 	return r.checkLoadedCode(ctx, v, o.Force)
 }
 
-// commit makes a revision current, and releases what only others have needed.
-func (r *reloader) commit(ctx context.Context, v *revision) {
+// promote makes a revision current, and releases what only others have needed.
+func (r *reloader) promote(ctx context.Context, v *revision) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 
-	v.committed = true
+	v.promoted = true
 	v.replacesAll = false
 	r.affected = nil
 	clear(r.sizesBefore)
@@ -279,9 +353,7 @@ func (r *reloader) commit(ctx context.Context, v *revision) {
 		}
 	}
 
-	r.mu.Lock()
-	r.current = v
-	r.mu.Unlock()
+	r.accept(ctx, v)
 
 	unused := slices.DeleteFunc(r.pluginSets(), func(set *pluginSet) bool { return used[set] || set.protocols == r.protocols })
 	err = errors.Join(err, r.release(ctx, unused...))
@@ -358,21 +430,12 @@ func (r *reloader) running() *reloadRun {
 	return nil
 }
 
-// hold applies to all revisions from the start of a reload until one succeeds. Otherwise a worker that crashes or is
-// added meanwhile would start the new version with the old settings, even after that version has failed.
-func (r *reloader) hold(isHeld bool) {
-	for _, set := range r.pluginSets() {
-		set.hold(isHeld)
-		set.holdModules(isHeld)
-	}
-}
-
 func (r *reloader) record(by, text string) {
 	r.scheduler.RecordChange(state.Changed{Type: status.Reloaded, By: by, Text: text})
 }
 
 // describeReload returns the history entry for the start of a reload.
-func describeReload(report *status.Reload) string {
+func describeReload(report *status.Reload, o status.ReloadOptions) string {
 	var subjects []string
 	for _, c := range report.Changes {
 		if !c.NeedsRestart {
@@ -381,6 +444,9 @@ func describeReload(report *status.Reload) string {
 	}
 
 	text := "started a reload"
+	if o.Previous {
+		text = "started a return to the previous version"
+	}
 	if subjects != nil {
 		text += " of " + strings.Join(subjects, ", ")
 	}

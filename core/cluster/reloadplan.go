@@ -17,8 +17,8 @@ import (
 func (r *reloader) compare(ctx context.Context, next *revision) status.Reload {
 	return status.Reload{
 		State:     status.ReloadPlanned,
-		Files:     append([]string{}, next.options.files()...),
-		Changes:   append(r.fileChanges(next), next.changes...),
+		Files:     next.filesRead(),
+		Changes:   append(r.fileChanges(next, false), next.changes...),
 		Steps:     append(r.pluginSteps(next), r.poolSteps(ctx, next)...),
 		Unmanaged: r.unmanagedWorkers(ctx),
 		Waiting:   []string{},
@@ -36,21 +36,21 @@ func (r *reloader) Configuration(ctx context.Context) *status.Configuration {
 		Outdated: []string{},
 	}
 
-	addPlugin := func(kind, name string, f *plugins.File) {
-		c.Plugins = append(c.Plugins, status.Plugin{Kind: kind, Name: name, Version: f.Version(), Checksum: f.Checksum()})
-	}
 	policies, protocols := r.runningPlugins()
 	for _, p := range policies {
-		addPlugin(pluginhandshake.KindAdmission, p.Name, p.file())
+		described := describePlugin(pluginhandshake.KindAdmission, p.Name, p.file())
+		described.Problem = p.process().Problem()
+		c.Plugins = append(c.Plugins, described)
 	}
 	if name := r.protocolName(); name != "" {
-		addPlugin(pluginhandshake.KindComm, name, protocols.Started("", name))
+		c.Plugins = append(c.Plugins, describePlugin(pluginhandshake.KindComm, name, protocols.Started("", name)))
 	}
 	if r.groups != nil { // it cannot be reloaded
 		return c
 	}
 
-	c.Changes = r.fileChanges(current)
+	c.Versions = r.poolVersions(ctx, r.observe(ctx))
+	c.Changes = r.fileChanges(current, true)
 	if source := current.options.Source; source != nil {
 		changes, err := source.Changes()
 		c.Changes = append(c.Changes, changes...)
@@ -73,6 +73,10 @@ func (r *reloader) Configuration(ctx context.Context) *status.Configuration {
 	return c
 }
 
+func describePlugin(kind, name string, f *plugins.File) status.Plugin {
+	return status.Plugin{Kind: kind, Name: name, Version: f.Version(), Checksum: f.Checksum()}
+}
+
 // installed returns the pool's identity with the files that are installed now.
 func (s *poolSettings) installed() poolIdentity {
 	return poolIdentity{settingsDigest: s.settingsDigest, environment: s.environment, files: s.installedFiles()}
@@ -92,8 +96,8 @@ func (r *reloader) runningPlugins() ([]policy, *plugins.CommPlugins) {
 	return r.policies, r.protocols
 }
 
-// fileChanges returns the plugins that run from another file than the one that a revision finds installed.
-func (r *reloader) fileChanges(v *revision) []status.Change {
+// fileChanges returns the plugins that run from another file than a revision has, or with isInstalled, than it finds installed now.
+func (r *reloader) fileChanges(v *revision, isInstalled bool) []status.Change {
 	changes := []status.Change{}
 	add := func(subject string, from, to *plugins.File) {
 		if from == nil || from.Equal(to) {
@@ -104,14 +108,23 @@ func (r *reloader) fileChanges(v *revision) []status.Change {
 		}
 	}
 
+	choose := func(finder interface {
+		Latest(*plugins.File) *plugins.File
+	}, own *plugins.File) *plugins.File {
+		if isInstalled && own != nil {
+			return finder.Latest(own)
+		}
+		return own
+	}
+
 	policies, protocols := r.runningPlugins()
 	for _, p := range policies {
-		if slices.Contains(v.options.Admission, p.Name) {
-			add("admission plugin "+p.Name, p.file(), v.admission.Installed(p.Name))
+		if i := slices.Index(v.options.Admission, p.Name); i >= 0 {
+			add("admission plugin "+p.Name, p.file(), choose(v.admission, v.policyFiles[i]))
 		}
 	}
 	if name := r.protocolName(); name != "" {
-		add("comm plugin "+name, protocols.Started("", name), v.protocols.Installed(name))
+		add("comm plugin "+name, protocols.Started("", name), choose(v.protocols, v.protocolFile))
 	}
 
 	for _, p := range r.allPools() {
@@ -120,11 +133,11 @@ func (r *reloader) fileChanges(v *revision) []status.Change {
 			continue
 		}
 
-		installed := s.installedFiles()
-		for _, class := range slices.Sorted(maps.Keys(installed)) {
+		for _, class := range slices.Sorted(maps.Keys(s.files)) {
+			wanted := choose(s.host(), s.files[class])
 			for _, w := range p.submittedWorkers() {
 				if w.spec != nil {
-					add("worker class "+class, w.fileOf(w.name, class), installed[class])
+					add("worker class "+class, w.fileOf(w.name, class), wanted)
 				}
 			}
 		}
@@ -139,7 +152,7 @@ func (r *reloader) pluginSteps(next *revision) []string {
 		i := slices.IndexFunc(policies, func(old policy) bool { return old.Name == p.Name })
 		if i < 0 {
 			steps = append(steps, "start admission plugin "+p.Name)
-		} else if next.replacesAll || !p.isEquivalent(policies[i]) {
+		} else if next.replacesAll || !p.isEquivalent(policies[i]) || !next.policyFiles[p.index].Equal(policies[i].file()) {
 			steps = append(steps, "replace admission plugin "+p.Name)
 		}
 	}
@@ -171,15 +184,19 @@ func (r *reloader) poolSteps(ctx context.Context, next *revision) (steps []strin
 		s := next.poolNamed(p.spec().Name)
 		if s == nil {
 			steps = append(steps, "remove "+poolTitle(p.spec().Name))
-		} else if names := r.workersToReplace(ctx, p, s, next.replacesAll); names != nil {
+		} else if names := r.workersToReplace(ctx, p, s, next); names != nil {
 			steps = append(steps, fmt.Sprintf("replace %s: %s", units.Count(len(names), "worker"), strings.Join(names, ", ")))
 		}
 	}
 	return steps
 }
 
-func (r *reloader) workersToReplace(ctx context.Context, p *workerPool, s *poolSettings, all bool) (names []string) {
-	if !all {
+func (r *reloader) workersToReplace(ctx context.Context, p *workerPool, s *poolSettings, v *revision) (names []string) {
+	switch {
+	case v.replacesAll:
+	case v.isRevert():
+		return r.unacceptedWorkers(ctx, p, s)
+	default:
 		return r.outdatedWorkers(ctx, p, &s.poolIdentity)
 	}
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/admissionplugin"
 	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/comm"
@@ -42,6 +43,8 @@ func (v *revision) policies() (policies []policy) {
 
 func (p policy) file() *plugins.File { return p.owner.admission.Started("", p.Name) }
 
+func (p policy) process() *admissionplugin.Plugin { return p.Plugin.(*admissionplugin.Plugin) }
+
 func (p policy) digest() string {
 	return digestOf(p.Name, p.Timeout, p.AcceptOnFailure, p.owner.admission.SettingsDigest(p.Name), p.file().Checksum())
 }
@@ -64,6 +67,18 @@ func (r *reloader) usePolicies(ctx context.Context, v *revision) error {
 			r.started = append(r.started, p)
 		}
 		v.consulted = wanted
+	}
+
+	// A process that has restarted may have picked up an install. Revisions share it, so it must be told which file is v's.
+	for i, p := range v.consulted {
+		own := v.policyFiles[i]
+		plugins.Pin(p.owner.admission, p.Name, own)
+		if own.Equal(p.file()) {
+			continue
+		}
+		if err := p.process().Restart(ctx, "its version was rejected"); err != nil {
+			return err
+		}
 	}
 
 	// The program's own stages precede the plugins.
@@ -106,14 +121,18 @@ func (r *reloader) protocolDigest(protocols *plugins.CommPlugins) string {
 }
 
 func (r *reloader) replacesProtocol(running *plugins.CommPlugins, v *revision) bool {
-	return r.protocolDigest(running) != r.protocolDigest(v.protocols) || (v.replacesAll && r.protocolName() != "")
+	name := r.protocolName()
+	hasOtherSettings := running.SettingsDigest(name) != v.protocols.SettingsDigest(name)
+	return name != "" && (v.replacesAll || hasOtherSettings || !running.Started("", name).Equal(v.protocolFile))
 }
 
 // useProtocol replaces the comm plugin if the revision has another. A later reload cannot interrupt it, because
 // the cluster may be unreachable until it is done.
 func (r *reloader) useProtocol(ctx context.Context, v *revision, o status.ReloadOptions) error {
 	previous := r.protocols
+	plugins.Pin(v.protocols, r.protocolName(), v.protocolFile)
 	if !r.replacesProtocol(previous, v) {
+		plugins.Pin(previous, r.protocolName(), v.protocolFile) // as for a policy
 		return nil
 	}
 
@@ -123,7 +142,7 @@ func (r *reloader) useProtocol(ctx context.Context, v *revision, o status.Reload
 
 	name := r.protocolName()
 	redactor := configjson.NewRedactor(v.options.Plugins.Protocols[name].Config)
-	if !o.NoSurge && !v.committed {
+	if !o.NoSurge && !v.isRevert() {
 		if err := v.protocols.Try(ctx, r.scheduler.Address(), v.options.Security); err != nil {
 			return fmt.Errorf("the new comm plugin %s does not work: %w; if it only cannot run next to the old one, "+
 				"reload with --no-surge", name, redactor.Error(err))

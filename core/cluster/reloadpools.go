@@ -61,21 +61,17 @@ func (r *reloader) beginRollout(ctx context.Context, p *workerPool, v *revision,
 	e := pool.Reload{Settings: spec.machineSettings, Force: o.Force, NoSurge: o.NoSurge || spec.suggestsWorkers}
 	accepted := r.currentRevision().poolNamed(spec.Name)
 	workers := p.submittedWorkers()
-	switch {
-	case wanted == nil:
+	if wanted == nil {
 		e.Current = matchingJobs(workers, func(submittedWorker) bool { return true })
-	case v.committed: // a rollback undoes only what has not been accepted
-		e.Current = matchingJobs(workers, func(w submittedWorker) bool {
-			return w.spec == nil || w.spec.owner.committed || (!w.spec.isNew && w.matches(w.name, &spec.poolIdentity))
-		})
-	default:
-		outdated := r.workersToReplace(ctx, p, wanted, v.replacesAll)
+	} else {
+		outdated := r.workersToReplace(ctx, p, wanted, v)
 		e.Current = matchingJobs(workers, func(w submittedWorker) bool { return !slices.Contains(outdated, w.name) })
 
 		// Files that the digest does not cover may have changed.
 		isCurrentByDigest := func(w submittedWorker) bool { return w.matches(w.name, &wanted.poolIdentity) }
 		hasOtherFiles := len(e.Current) < len(matchingJobs(workers, isCurrentByDigest))
-		e.IsNew = accepted == nil || accepted.digest() != wanted.digest() || hasOtherFiles
+		e.IsNew = !v.isRevert() && (accepted == nil || accepted.version.ID != wanted.version.ID || hasOtherFiles)
+		e.Reverts = v.isRevert()
 		spec.isNew = e.IsNew
 	}
 
@@ -193,7 +189,7 @@ func (r *reloader) awaitRollouts(ctx context.Context, pools []*workerPool, phase
 		for _, p := range pools {
 			rollout := p.snapshot().Rollout
 			if rollout.Phase == pool.RolloutFailed {
-				return p.rolloutError(ctx, rollout)
+				return r.rolloutError(ctx, p, rollout)
 			}
 			isReached = isReached && rollout.Phase == phase
 		}
@@ -212,11 +208,29 @@ func (r *reloader) awaitRollouts(ctx context.Context, pools []*workerPool, phase
 // noRoomAdvice is for a new worker that may be failing or waiting only because the old ones still run.
 const noRoomAdvice = "if there is no room for an additional worker, reload with --no-surge"
 
-func (p *workerPool) rolloutError(ctx context.Context, rollout pool.Rollout) error {
+// A rolloutError says why a pool's rollout has failed.
+type rolloutError struct {
+	failure, details string
+	latest           func() string // see state.Machine.WhyUnhealthy
+}
+
+func (e *rolloutError) Error() string { return e.failure + e.details }
+
+// updateFailure lets the error of a rollout describe a canary's death with all that has been reported by now.
+func (r *reloader) updateFailure(ctx context.Context, err error) {
+	if e, ok := errors.AsType[*rolloutError](err); ok && e.latest != nil {
+		var failure string
+		if r.loop.Do(ctx, func() { failure = e.latest() }) == nil {
+			e.failure = failure
+		}
+	}
+}
+
+func (r *reloader) rolloutError(ctx context.Context, p *workerPool, rollout pool.Rollout) error {
 	ctx, cancel := context.WithTimeout(ctx, workerLogsTimeout)
 	defer cancel()
 
-	text := rollout.Failure
+	var text string
 	if rollout.FailedJob != "" && !p.spec().isLocal() { // a local failure includes the output
 		lines, _ := p.readJobLog(ctx, rollout.FailedJob, failureLogLines) // the failure matters more
 		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(rollout.Failure, line) })
@@ -228,7 +242,13 @@ func (p *workerPool) rolloutError(ctx context.Context, rollout pool.Rollout) err
 	if rollout.WasSurge {
 		text += "\n" + noRoomAdvice
 	}
-	return errors.New(text)
+
+	e := &rolloutError{failure: rollout.Failure, details: text}
+	var latest func() string
+	if r.loop.Do(ctx, func() { latest = r.loop.Machine().WhyUnhealthy(p.spec().Name, rollout.FailedJob) }) == nil {
+		e.latest = latest
+	}
+	return e
 }
 
 // keptWorkers describes the workers that the latest rollouts could not drain, or returns "".
@@ -238,16 +258,6 @@ func (r *reloader) keptWorkers() string {
 		kept = append(kept, p.snapshot().Rollout.Kept...)
 	}
 	return strings.Join(kept, "; ")
-}
-
-// untestedVersions says which of the latest rollouts have accepted a version that has finished no task, and why.
-func (r *reloader) untestedVersions() (warnings []string) {
-	for _, p := range r.affected {
-		if reason := p.snapshot().Rollout.Untested; reason != "" {
-			warnings = append(warnings, fmt.Sprintf("the new version of %s is untested, because %s", poolTitle(p.spec().Name), reason))
-		}
-	}
-	return warnings
 }
 
 // waitingFor describes each worker that is on its way in or out.

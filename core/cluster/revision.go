@@ -37,19 +37,55 @@ type revision struct {
 	changes   []status.Change // of keys, since the revision that was current when this one was read
 	consulted []policy        // its policies, or equivalent ones that were running already; set by usePolicies
 
-	replacesAll bool // it is for a reload with All, until that is committed
+	// The files of its admission and comm plugins, whose processes it may share with other revisions; set by identify.
+	policyFiles  []*plugins.File
+	protocolFile *plugins.File
+
+	replacesAll bool // it is for a reload with All, until that is promoted
 }
 
-// readRevision reads and validates the configuration, and leaves nothing running. Without a Source, only the
-// plugins' files can have changed.
-func (r *reloader) readRevision(ctx context.Context, replacesAll bool) (_ *revision, err error) {
+// isRevert reports whether the cluster has accepted the revision's version before.
+func (v *revision) isRevert() bool { return v.promoted || v.stored != nil }
+
+// filesRead returns the configuration files that a reload to the revision has read.
+func (v *revision) filesRead() []string {
+	if v.isRevert() {
+		return []string{}
+	}
+	return append([]string{}, v.options.files()...)
+}
+
+// identify notes the files that the revision's launchers have selected. protocol is the name of the comm plugin, or "".
+func (v *revision) identify(ctx context.Context, protocol string) {
+	for _, p := range v.policies() {
+		v.policyFiles = append(v.policyFiles, p.file())
+	}
+	v.protocolFile = v.protocols.Started("", protocol)
+
+	for i := range v.pools {
+		v.pools[i].identify(ctx, v.protocols, protocol)
+	}
+}
+
+// readRevision reads and validates the configuration, or else a stored version, and leaves nothing running. Without
+// a Source, only the plugins' files can have changed.
+func (r *reloader) readRevision(ctx context.Context, stored *storedVersion, reload status.ReloadOptions) (_ *revision, err error) {
 	current := r.currentRevision()
-	next := &revision{replacesAll: replacesAll}
-	o := current.options
-	if o.Source != nil {
-		if o, next.changes, err = o.Source.Read(); err != nil {
-			return nil, err
+	next := &revision{replacesAll: reload.All}
+	defer func() {
+		if err != nil && stored == nil && !reload.DryRun && ctx.Err() == nil {
+			r.rejectRefused(ctx, next)
 		}
+	}()
+
+	o := current.options
+	if stored != nil {
+		o, next.changes, err = stored.options(o, false)
+	} else if o.Source != nil {
+		o, next.changes, err = o.Source.Read()
+	}
+	if err != nil {
+		return nil, err
 	}
 
 	p, err := current.revise(&o, machine.LocalCapacity())
@@ -60,6 +96,7 @@ func (r *reloader) readRevision(ctx context.Context, replacesAll bool) (_ *revis
 		return nil, o.explain(err)
 	}
 
+	next.useVersions(r.versions.store, stored)
 	*next.python = workersPython{isReported: current.python.isReported, program: current.python.program, spec: current.python.spec}
 	next.applyPython()
 	if err := r.validate(ctx, next); err != nil {
@@ -110,10 +147,21 @@ func (r *reloader) validate(ctx context.Context, next *revision) error {
 		return err
 	}
 
-	for i := range next.pools {
-		next.pools[i].identify(ctx, next.protocols, r.protocolName())
+	current := r.currentRevision()
+	next.identify(ctx, r.protocolName())
+	for _, s := range next.pools {
+		for class, f := range s.files {
+			if earlier := current.poolNamed(s.Name); earlier != nil && next.stored == nil {
+				plugins.InheritModules(f, earlier.files[class])
+			}
+		}
 	}
-	return next.renewSnapshot(ctx, r.currentRevision())
+
+	if err := next.renewSnapshot(ctx, current); err != nil {
+		return err
+	}
+	next.nameVersions(r.versions.accepted(), next.replacesAll)
+	return nil
 }
 
 // renewSnapshot takes a new snapshot of what the cluster sends. If that is a running program's code, only an edited class
@@ -129,7 +177,7 @@ func (v *revision) renewSnapshot(ctx context.Context, current *revision) error {
 		return false
 	})
 
-	if v.python.spec != nil && !hasEditedClass && !v.replacesAll {
+	if v.python.spec != nil && !hasEditedClass && !v.replacesAll && v.stored == nil {
 		v.useSnapshot(current.python.sentID, current.python.project)
 		return nil
 	}
@@ -166,6 +214,10 @@ func (r *reloader) validatePool(ctx context.Context, next *revision, s *poolSett
 
 // staleBuilds returns a warning for each of a revision's plugins whose source has changed since it was installed.
 func (r *reloader) staleBuilds(v *revision) (warnings []string) {
+	if v.isRevert() {
+		return nil
+	}
+
 	stale := slices.Concat(v.admission.StaleBuilds(v.options.Admission), v.protocols.StaleBuilds([]string{r.protocolName()}))
 	for _, s := range v.pools {
 		stale = append(stale, s.host().StaleBuilds(plugins.SplitClasses(s.WorkerClass))...)

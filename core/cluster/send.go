@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/plugins/versions"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -123,7 +125,7 @@ func (a *agent) sendEnvironment(ctx context.Context, spec []byte) error {
 
 	err := a.deliverSnapshot(ctx, set)
 	if err != nil {
-		set.python.sentID = previous // the next program tries again
+		set.useSnapshot(previous, set.python.project) // the next program tries again
 	}
 	return err
 }
@@ -134,13 +136,18 @@ func (set *pluginSet) takeSnapshot(ctx context.Context, spec []byte) error {
 		return nil
 	}
 
+	if set.stored != nil {
+		set.useSnapshot(set.stored.Environment, "a stored version")
+		return nil
+	}
+
 	cancelWarning := logs.WhenSlow(slowStartThreshold, func() {
 		set.log.Warn("still packing the Python that the cluster sends; unchanged files are packed only once")
 	})
 	defer cancelWarning()
 
 	set.python.spec = spec
-	packed, err := set.packEnvironment(ctx, spec)
+	packed, err := set.packEnvironment(ctx, spec, set.classFiles())
 	if err != nil {
 		return field.Errorf("%s: %w", field.Name("Send"), err)
 	}
@@ -150,6 +157,9 @@ func (set *pluginSet) takeSnapshot(ctx context.Context, spec []byte) error {
 }
 
 func (set *pluginSet) useSnapshot(id, project string) {
+	set.snapshotMu.Lock()
+	defer set.snapshotMu.Unlock()
+
 	set.python.sentID = id
 	set.python.project = project
 	for i := range set.pools {
@@ -157,7 +167,7 @@ func (set *pluginSet) useSnapshot(id, project string) {
 	}
 }
 
-func (set *pluginSet) packEnvironment(ctx context.Context, text []byte) (_ *environment.Packed, err error) {
+func (set *pluginSet) packEnvironment(ctx context.Context, text []byte, classes map[string]versions.File) (_ *environment.Packed, err error) {
 	program := set.python.program
 	env := set.options.pythonEnviron()
 	path := os.Getenv(interpreter.SpecEnv)
@@ -191,7 +201,50 @@ func (set *pluginSet) packEnvironment(ctx context.Context, text []byte) (_ *envi
 	if err := set.checkTaskSettings(&spec); err != nil {
 		return nil, err
 	}
+	if err := set.addClasses(ctx, &spec, classes); err != nil {
+		return nil, err
+	}
 	return environment.Pack(ctx, set.options.Scheduler.Programs.Store, &spec, nil)
+}
+
+// classModulesEnv makes `python -m gdask.environment` describe only the code of worker classes.
+const classModulesEnv = "GDASK_PYTHON_WORKER_CLASS_MODULES"
+
+// addClasses adds the Python classes that were found next to a configuration file, outside the project's path.
+func (set *pluginSet) addClasses(ctx context.Context, spec *environment.Spec, classes map[string]versions.File) error {
+	byDirectory := map[string][]string{}
+	for _, f := range classes {
+		if class := f.Entry.Python; class != nil && class.ModuleDir != "" {
+			byDirectory[class.ModuleDir] = slices.AppendSeq(byDirectory[class.ModuleDir], maps.Values(class.Modules))
+		}
+	}
+
+	for i, directory := range slices.Sorted(maps.Keys(byDirectory)) {
+		request, _ := json.Marshal([]any{directory, byDirectory[directory]}) // it has only strings
+		env := append(slices.Clone(set.options.pythonEnviron()), classModulesEnv+"="+string(request))
+
+		var own environment.Spec
+		text, _, err := interpreter.Describe(ctx, SendCode, set.python.program, env)
+		if err == nil {
+			err = json.Unmarshal(text, &own)
+		}
+		if err != nil {
+			return fmt.Errorf("the worker classes in %s: %w", directory, err)
+		}
+
+		prefix := fmt.Sprintf("classes-%d/", i)
+		for _, entry := range own.Path {
+			spec.Path = append(spec.Path, prefix+entry)
+		}
+		for _, layer := range own.Layers {
+			for _, file := range layer.Files {
+				file[0] = prefix + file[0]
+			}
+			layer.Name = "worker classes, " + layer.Name
+			spec.Layers = append(spec.Layers, layer)
+		}
+	}
+	return nil
 }
 
 // checkTaskSettings returns an error if a pool might ignore the spec's working directory or variables. A worker

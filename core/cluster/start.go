@@ -53,10 +53,18 @@ func startLocal(ctx context.Context, o LocalOptions, groups *Groups, python work
 	}
 	p.warnOfUnusedNodes()
 
+	history, stored, err := p.continueVersions(ctx, python, p.options.hasJournal() && groups == nil)
+	if err != nil {
+		return nil, err
+	}
+
 	var a *agent
 	set, err := newPluginSet(p, nil, p.options.newLog(), func(e worker.ExitReport) { a.workerExited(e) })
 	if err != nil {
 		return nil, err
+	}
+	if groups == nil {
+		set.useVersions(history.store, stored)
 	}
 	server, err := set.newScheduler() //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
@@ -64,6 +72,7 @@ func startLocal(ctx context.Context, o LocalOptions, groups *Groups, python work
 	}
 
 	a = newAgent(set, server)
+	a.versions = history
 	*set.python = python
 	set.applyPython()
 	if groups != nil {
@@ -170,6 +179,8 @@ func (a *agent) startInOrder(ctx context.Context, releaseStartLock func()) error
 	a.removePreviousPools() //nolint:contextcheck // it outlives startup
 	if a.groups != nil {
 		a.wg.Go(a.groups.run)
+	} else if a.reloader != nil {
+		a.wg.Go(a.reloader.watchVersions)
 	}
 	return nil
 }
@@ -196,6 +207,9 @@ func (a *agent) startWorkers(ctx context.Context, pools []poolSettings, spec []b
 
 	if err := a.sendEnvironment(ctx, spec); err != nil {
 		return err
+	}
+	if !a.isUp.Load() { // against the version of an earlier process
+		a.base.nameVersions(a.versions.accepted(), false)
 	}
 	if err := a.applyPools(ctx, pools); err != nil {
 		return err

@@ -49,6 +49,9 @@ func (a *agent) shutDown(ctx context.Context, finalStatus string, suspend bool) 
 
 	a.cancel()
 	a.wg.Wait()
+	if suspend && a.reloader != nil {
+		a.reloader.observe(ctx) // the next process must know what has been tested
+	}
 
 	var withdrawErr error
 	if a.withdraw != nil {
@@ -66,7 +69,7 @@ func (a *agent) shutDown(ctx context.Context, finalStatus string, suspend bool) 
 
 	stopErr := stopComponents(ctx)
 	pluginsErr := a.release(ctx, a.pluginSets()...)
-	err := errors.Join(withdrawErr, stopErr, pluginsErr)
+	err := errors.Join(withdrawErr, stopErr, pluginsErr, a.versions.close())
 
 	a.mu.Lock()
 	onClose := a.onClose

@@ -49,6 +49,8 @@ type workerPool struct {
 	log       *logs.Logger
 	changed   func() // notifies the cluster of state changes
 
+	setVersion func(state.SetWorkerVersion) // does not block
+
 	localWorkerCount func(group string) int // target number of workers on this machine
 	isClusterUp      func() bool            // whether the cluster's start has succeeded
 
@@ -118,6 +120,7 @@ func (a *agent) newWorkerPool(
 		journal:          a.journal,
 		log:              a.log,
 		changed:          a.changed.Notify,
+		setVersion:       a.setWorkerVersion,
 		localWorkerCount: a.localWorkerCount,
 		isClusterUp:      a.isUp.Load,
 		wakeCh:           make(chan struct{}, 1),
@@ -130,8 +133,13 @@ func (a *agent) newWorkerPool(
 		p.saved = *s.previous
 	}
 	for _, j := range p.saved.jobs {
+		origin := jobOrigin{digest: j.Digest}
+		if j.Digest != "" && j.Digest == spec.jobDigest {
+			origin.version = s.version.ID
+			p.setVersion(state.SetWorkerVersion{Name: pool.WorkerName(s.Name, j.Worker), Version: origin.version, IsRunning: true})
+		}
 		if j.Submitted || j.Digest != "" {
-			p.origins[j.ID] = jobOrigin{digest: j.Digest}
+			p.origins[j.ID] = origin
 		}
 	}
 

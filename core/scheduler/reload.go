@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/gdask/gdask/core/internal/trial"
+	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -12,7 +13,12 @@ import (
 )
 
 // SetReloader lets clients reload the configuration of the scheduler's cluster.
-func (s *Scheduler) SetReloader(r options.Reloader) { s.info.SetReloader(r) }
+func (s *Scheduler) SetReloader(r options.Reloader) {
+	if own, ok := r.(loop.Reloader); ok {
+		own.UseLoop(s.loop)
+	}
+	s.info.SetReloader(r)
+}
 
 // SetAdmission replaces the admission stages in one step. Their plugins must be running. The previous ones may be
 // stopped immediately, since a request that they fail to decide goes to the new ones.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	admissionv1 "github.com/gdask/gdask/sdk/proto/gdask/admission/v1"
 )
@@ -34,6 +36,30 @@ type Plugin struct {
 
 	process   *launch.Supervised // nil until Start succeeds
 	responses atomic.Int64       // calls that any of the processes has responded to
+
+	mu         sync.Mutex // guards the fields below, which Admit sets
+	hasDecided bool
+	undecided  int   // requests since the latest decision
+	lastErr    error // why the latest of those was not decided
+}
+
+// maxUndecided is the number of failures in a row from which a plugin that has worked before has a problem.
+const maxUndecided = 3
+
+// Problem says why the plugin decides no requests, or returns "".
+func (p *Plugin) Problem() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.undecided == 0 || (p.hasDecided && p.undecided < maxUndecided) {
+		return ""
+	}
+	return fmt.Sprintf("it could not decide the last %s: %v", units.Count(p.undecided, "request"), p.lastErr)
+}
+
+// Restart replaces the process. Calls wait for the next one.
+func (p *Plugin) Restart(ctx context.Context, reason string) error {
+	return p.process.Restart(ctx, reason)
 }
 
 // Start starts the process and waits until it is ready for calls. ctx applies only to startup.
@@ -50,6 +76,23 @@ func (p *Plugin) Start(ctx context.Context) (err error) {
 
 // Admit implements admission.Plugin. If the process exits, it asks the next one, until ctx is done.
 func (p *Plugin) Admit(ctx context.Context, r *admission.Request) error {
+	err := p.admit(ctx, r)
+	_, isRejection := errors.AsType[*admission.Error](err)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if err == nil || isRejection {
+		p.hasDecided = true
+		p.undecided = 0
+	} else if !errors.Is(err, context.Canceled) {
+		p.undecided++
+		p.lastErr = err
+	}
+	return err
+}
+
+func (p *Plugin) admit(ctx context.Context, r *admission.Request) error {
 	if p.process == nil {
 		return errors.New("it has not been started")
 	}

@@ -11,6 +11,22 @@ type Configuration struct {
 	Outdated []string `json:"outdated"` // names of the workers that run an earlier configuration
 	Problem  string   `json:"problem"`  // why the files cannot be read; empty if they can
 	Reload   *Reload  `json:"reload"`   // the latest one; null if there has been none
+
+	// Versions has the accepted version of each pool, and then any other that its workers run.
+	Versions []PoolVersion `json:"versions,omitempty"`
+}
+
+// PoolVersion is one version of a pool's workers: their settings and their classes' files.
+type PoolVersion struct {
+	Pool     string   `json:"pool"`
+	Classes  []Plugin `json:"classes"`  // except those that are built in
+	Accepted bool     `json:"accepted"` // the cluster has started with it, or a reload has applied it
+	Workers  []string `json:"workers"`  // names of those that run it
+
+	// Untested lists the runtimes of which no task has finished on this version. A cluster's first version needs no test.
+	Untested []string `json:"untested"`
+	Failures int      `json:"failures"` // of the tasks of those runtimes
+	Error    string   `json:"error"`    // a recent one of those failures
 }
 
 // Plugin identifies the executable of a running plugin.
@@ -19,6 +35,7 @@ type Plugin struct {
 	Name     string `json:"name"`
 	Version  string `json:"version"`
 	Checksum string `json:"checksum"`
+	Problem  string `json:"problem,omitempty"` // why an admission plugin decides no requests
 }
 
 // Change is one difference between what a cluster runs and what it is configured to run.
@@ -33,7 +50,7 @@ type Change struct {
 	NeedsRestart bool `json:"needs_restart"`
 }
 
-// ReloadOptions says how to reload. The configuration itself always comes from the cluster's own files.
+// ReloadOptions says how to reload. The configuration itself always comes from the cluster's own files or history.
 type ReloadOptions struct {
 	// DryRun validates the configuration and reports the difference, but changes nothing.
 	DryRun bool `json:"dry_run"`
@@ -44,6 +61,9 @@ type ReloadOptions struct {
 
 	// All also replaces the workers and plugins that seem unchanged, for files that only a plugin knows.
 	All bool `json:"all,omitempty"`
+
+	// Previous returns to the version that was accepted before the one that runs, instead of reading the files.
+	Previous bool `json:"previous,omitempty"`
 
 	// NoSurge stops an old worker before the first new one starts, for pools without room for an additional worker.
 	NoSurge bool `json:"no_surge"`

@@ -3,9 +3,12 @@ package python
 import (
 	"context"
 	"io/fs"
+	"slices"
+	"strings"
 
 	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
+	gdasktasks "github.com/gdask/gdask/sdk/python/gdask_tasks"
 	gdasktoken "github.com/gdask/gdask/sdk/python/gdask_token"
 	gdaskworker "github.com/gdask/gdask/sdk/python/gdask_worker"
 	"github.com/gdask/gdask/sdk/python/interpreter"
@@ -28,5 +31,14 @@ func (p Program) Script(ctx context.Context, dir string, env []string) (path str
 		gdasktoken.Name:  gdasktoken.Source,
 		gdaskcompat.Name: gdaskcompat.Source,
 	}
+	if slices.ContainsFunc(env, hasStoredModules) { // under another name, which cannot hide an installed package
+		packages["gdask_stored"] = gdasktasks.Source
+	}
 	return interpreter.Plugin(ctx, p.Python, interpreter.WorkerKey, env, dir, gdaskworker.Name+".server", packages)
+}
+
+// hasStoredModules reports whether an environment entry asks for the import hook in findclass.py.
+func hasStoredModules(entry string) bool {
+	path, ok := strings.CutPrefix(entry, "GDASK_PYTHON_WORKER_HELD_MODULES=")
+	return ok && path != ""
 }

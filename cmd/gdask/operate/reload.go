@@ -30,13 +30,17 @@ func (p *Program) reloadCommand() *cobra.Command {
 			"It validates everything, and replaces only the workers and plugins that differ. Running tasks finish first.\n" +
 			"If a new worker does not start, dies, or fails a task that an old one then finishes, the cluster keeps the\n" +
 			"previous configuration.\n\n" +
-			"After Ctrl-C or --timeout, the reload continues in the cluster. To go back, restore the files and reload again.",
+			"After Ctrl-C or --timeout, the reload continues in the cluster. To go back, use --previous.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
-		o.Progress = q.reloadPrinter()
+		o.Progress = q.reloadPrinter(o.Previous)
 		report, err := a.Reload(ctx, o)
 		switch {
+		case errors.Is(err, knownerrors.ErrUnknownOperation) && o.Previous:
+			return errors.New("the scheduler is from a release that stores no versions; restore the files, and reload without --previous")
 		case errors.Is(err, knownerrors.ErrUnknownOperation):
 			return errors.New("the scheduler is from a release that cannot reload; restart it with this gdask")
+		case report == nil && ctx.Err() != nil:
+			return errors.New("interrupted before the cluster responded; the reload may continue there, which `gdask status` shows")
 		case report == nil:
 			return err
 		case report.State == status.ReloadRunning && ctx.Err() != nil:
@@ -53,6 +57,7 @@ func (p *Program) reloadCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.BoolVar(&o.DryRun, "dry-run", false, "validate the configuration and print the difference, but change nothing")
 	f.BoolVar(&o.All, "all", false, "also replace the workers and plugins that seem unchanged, for files that only a plugin knows")
+	f.BoolVar(&o.Previous, "previous", false, "return to the version that was accepted before this one, and leave the files as they are")
 	f.BoolVar(&o.Force, "force", false, "do not test the new version; also replace workers with actors or with results that no other "+
 		"worker can take, and lose those")
 	f.BoolVar(&o.NoSurge, "no-surge", false, "stop an old worker before the first new one starts, if there is no room for both")
@@ -64,11 +69,11 @@ func (p *Program) reloadCommand() *cobra.Command {
 }
 
 // reloadPrinter returns a function that prints the plan, and then what the reload waits for.
-func (q *Query) reloadPrinter() func(*status.Reload) {
+func (q *Query) reloadPrinter(isPrevious bool) func(*status.Reload) {
 	var printedAt map[string]time.Time
 	return func(r *status.Reload) {
 		if printedAt == nil && !q.json {
-			_, _ = fmt.Fprint(q.program.Out, planText(r))
+			_, _ = fmt.Fprint(q.program.Out, planText(r, isPrevious))
 		}
 
 		earlier := printedAt
@@ -83,7 +88,7 @@ func (q *Query) reloadPrinter() func(*status.Reload) {
 	}
 }
 
-func planText(r *status.Reload) string {
+func planText(r *status.Reload, isPrevious bool) string {
 	var changed, leftAlone []string
 	for _, c := range r.Changes {
 		text := c.Subject
@@ -111,7 +116,9 @@ func planText(r *status.Reload) string {
 		}
 	}
 
-	if len(r.Files) == 0 {
+	if isPrevious {
+		section("Read:", []string{"the previous version, as the cluster has stored it"})
+	} else if len(r.Files) == 0 {
 		section("Read:", []string{"only the installed plugins, since the cluster has no configuration file"})
 	}
 	section("Read:", r.Files)
@@ -159,6 +166,8 @@ func (q *Query) warnOfDrift(ctx context.Context, a gdask.Admin) {
 	defer cancel()
 
 	for _, r := range diagnosis.OfConfiguration(configurationOf(ctx, a)) {
-		_, _ = textutil.SafeFprintf(q.program.Err, "gdask: warning: %s\n", r.Text)
+		if r.Code != diagnosis.Untested || r.Level == status.Problem {
+			_, _ = textutil.SafeFprintf(q.program.Err, "gdask: warning: %s\n", r.Text)
+		}
 	}
 }

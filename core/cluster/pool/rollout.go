@@ -28,7 +28,8 @@ type Reload struct {
 	Current  []string // IDs of the jobs that already have the new configuration
 	NoSurge  bool     // there is no room for another worker
 	Force    bool     // give up actors, and results that have nowhere to go; also skips the trial
-	IsNew    bool     // the configuration has not been accepted before, so its workers are on trial
+	IsNew    bool     // the configuration has not been accepted before, so its workers are canaries
+	Reverts  bool     // all other configurations are rejected, so their workers get no further tasks
 }
 
 // Proceed lets the rollout replace and remove workers. Target is the new number of workers, or nil to keep it.
@@ -95,13 +96,13 @@ type rolloutMember struct {
 	refusals int    // failed drains since Reload
 	refusal  string // reason for the latest
 
-	candidate bool // its version is on trial; set by updateTrial
-	rejected  bool // that trial has failed
+	canary   bool // its version is on trial or rejected; set by updateTrial and Reload
+	rejected bool // its version is being reverted
 }
 
 func (r *rollout) isActive() bool { return r.Phase != RolloutDone && r.Phase != RolloutFailed }
 
-// decidesOnWorkers reports whether only the rollout may add and remove workers. That includes the wait for its rollback,
+// decidesOnWorkers reports whether only the rollout may add and remove workers. That includes the wait for its revert,
 // during which a new worker would run the rejected version, and a stable one could be taken for the surplus.
 func (r *rollout) decidesOnWorkers() bool {
 	return r.isActive() || (r.Phase == RolloutFailed && r.isNew)
@@ -145,6 +146,9 @@ func (e Reload) apply(p *Pool) {
 		}
 	}
 
+	// A later reload gives up the version on trial if it goes back, or if that has not shown that it works.
+	abandonsCanaries := !e.IsNew || !r.healthy
+
 	*r = rollout{force: e.Force, targetBefore: p.target, numbers: r.numbers}
 	r.Phase = RolloutTrying
 	r.isNew = e.IsNew
@@ -155,8 +159,8 @@ func (e Reload) apply(p *Pool) {
 	for _, w := range p.workers {
 		w.outdated = w.attempt > 0 && !current[w.job.ID]
 		w.refusals = 0
-		w.candidate = w.candidate && w.outdated
-		w.rejected = w.rejected && w.outdated
+		w.canary = w.outdated && (w.canary || e.Reverts)
+		w.rejected = w.canary && (w.rejected || abandonsCanaries)
 		if w.connected() && (w.stage == stageNeeded || w.stage == stageDraining) {
 			r.available++
 			r.surge = r.surge || (w.outdated && final[w.number] && !e.NoSurge)
@@ -380,7 +384,7 @@ func (p *Pool) isJoiningAfterAll(w *worker) bool {
 }
 
 // noteRolloutFailure fails the rollout if the first worker with the new configuration has failed to start, or several
-// in a row, or if a candidate has died.
+// in a row, or if a canary has died.
 func (p *Pool) noteRolloutFailure(w *worker, reason string) {
 	r := &p.rollout
 	if !r.isActive() || w.outdated {
@@ -398,9 +402,9 @@ func (p *Pool) failRollout(job, reason string) {
 	p.stopDrains()
 	r := &p.rollout
 	for _, w := range p.workers {
-		w.rejected = w.candidate
+		w.rejected = w.canary
 	}
-	if !r.isNew { // no rollback follows, so the cluster needs the workers that it has
+	if !r.isNew { // no revert follows, so the cluster needs the workers that it has
 		p.endTrial()
 	}
 

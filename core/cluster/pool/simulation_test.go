@@ -47,6 +47,8 @@ type world struct {
 	trial   trial.Members     // what the scheduler has been told
 	hasWork bool              // workers get tasks; see runTasks
 
+	isUntested bool // jobs may pick up a version without a trial
+
 	crashes int     // percentage of events after which the process crashes
 	lives   int     // number of restarts
 	synced  Restore // the journal as of the latest Submit, or later

@@ -9,8 +9,8 @@ import (
 )
 
 // That a worker has joined shows only that its version starts. While a rollout brings in a new version, its workers are
-// candidates, whose failures the scheduler keeps from tasks and values. Nothing drains until one of them has finished a
-// task, and any evidence against one fails the rollout. They stay candidates until they are accepted or rolled back.
+// canaries, whose failures the scheduler keeps from tasks and values. Nothing drains until one of them is healthy, and
+// an unhealthy one fails the rollout. They stay canaries until their version is promoted or reverted.
 
 const (
 	// observeInterval is how often the scheduler is asked for evidence.
@@ -20,10 +20,10 @@ const (
 	idleTime = time.Second
 )
 
-// Trial tells the scheduler who the candidates are. It has no result, and must arrive before a later [Submit] takes effect.
+// Trial tells the scheduler who the canaries are. It has no result, and must arrive before a later [Submit] takes effect.
 type Trial struct{ trial.Members }
 
-// Observe asks the scheduler what it has seen of the candidates.
+// Observe asks the scheduler what it has seen of the canaries.
 type Observe struct{}
 
 // Observed is the result of [Observe].
@@ -38,25 +38,25 @@ func (Observe) action() {}
 // trialState is the part of a rollout that judges its version.
 type trialState struct {
 	isNew     bool      // the version has not been accepted before; set by Reload
-	tested    bool      // one of its workers has finished a task
+	healthy   bool      // one of its workers has finished a task
 	hadRoom   bool      // a surge worker was allowed
 	idleSince time.Time // since when the pool has had no work for the canary; zero if it has some
 
-	// A drain may end with a task that a candidate has failed, so the rollout cannot finish before a later Observed.
+	// A drain may end with a task that a canary has failed, so the rollout cannot finish before a later Observed.
 	unobservedDrain bool // set by Drained, until the next Observe
 	observesDrain   bool // set from that Observe until its result
 }
 
-// isTrying reports whether the workers that are not outdated are candidates.
+// isTrying reports whether the workers that are not outdated are canaries.
 func (r *rollout) isTrying() bool { return r.isActive() && r.isNew && !r.force }
 
-// canary returns the worker whose first task the outdated ones are waiting for, or nil. Without a surge worker, it is
+// awaitedCanary returns the worker whose first task the outdated ones are waiting for, or nil. Without a surge worker, it is
 // the first successor.
-func (p *Pool) canary() *worker {
+func (p *Pool) awaitedCanary() *worker {
 	r := &p.rollout
 	i := slices.IndexFunc(p.workers, func(w *worker) bool { return !w.outdated && w.connected() })
 	isWaiting := func(w *worker) bool { return w.outdated && w.connected() && w.stage == stageNeeded }
-	if i < 0 || !r.isTrying() || r.tested || !slices.ContainsFunc(p.workers, isWaiting) {
+	if i < 0 || !r.isTrying() || r.healthy || !slices.ContainsFunc(p.workers, isWaiting) {
 		return nil
 	}
 	return p.workers[i]
@@ -65,23 +65,23 @@ func (p *Pool) canary() *worker {
 // awaitsTask reports whether the rollout must wait for the canary to finish a task.
 func (p *Pool) awaitsTask() bool {
 	since := p.rollout.idleSince
-	return p.canary() != nil && (since.IsZero() || !p.isDue(since.Add(idleTime)))
+	return p.awaitedCanary() != nil && (since.IsZero() || !p.isDue(since.Add(idleTime)))
 }
 
 // awaitsEvidence reports whether the scheduler may have seen something during a drain that the pool has not read.
 func (p *Pool) awaitsEvidence() bool {
 	r := &p.rollout
-	hasCandidates := slices.ContainsFunc(p.workers, func(w *worker) bool { return w.candidate })
-	return r.isTrying() && hasCandidates && (r.unobservedDrain || r.observesDrain)
+	hasCanaries := slices.ContainsFunc(p.workers, func(w *worker) bool { return w.canary })
+	return r.isTrying() && hasCanaries && (r.unobservedDrain || r.observesDrain)
 }
 
-// updateTrial keeps the scheduler informed of the candidates, and asks it about them.
+// updateTrial keeps the scheduler informed of the canaries, and asks it about them.
 func (p *Pool) updateTrial() {
 	r := &p.rollout
 	var members trial.Members
 	for _, w := range p.workers {
-		w.candidate = w.candidate || (r.isTrying() && !w.outdated)
-		if w.candidate {
+		w.canary = w.canary || (r.isTrying() && !w.outdated)
+		if w.canary {
 			members.Candidates = append(members.Candidates, trial.Candidate{Name: w.name, Job: w.job.ID, Rejected: w.rejected})
 		} else if r.Phase != RolloutDone {
 			members.Stable = append(members.Stable, w.name)
@@ -90,7 +90,7 @@ func (p *Pool) updateTrial() {
 
 	if members.Candidates == nil || p.closing {
 		members = trial.Members{}
-	} else if w := p.canary(); w != nil {
+	} else if w := p.awaitedCanary(); w != nil {
 		members.Canary = w.name
 	}
 
@@ -126,7 +126,7 @@ func (e Observed) apply(p *Pool) {
 			continue
 		}
 
-		r.tested = r.tested || e.Finished[w.job.ID]
+		r.healthy = r.healthy || e.Finished[w.job.ID]
 		if failure := e.Failures[w.job.ID]; failure != "" {
 			r.started = true // the news that it has joined may come later
 			p.failRollout(w.job.ID, failure)
@@ -137,15 +137,15 @@ func (e Observed) apply(p *Pool) {
 // endTrial makes all workers stable.
 func (p *Pool) endTrial() {
 	for _, w := range p.workers {
-		w.candidate = false
+		w.canary = false
 		w.rejected = false
 	}
 }
 
-// untested returns why a new version has been accepted without a task, or "".
+// untested returns why a new version has been promoted without a task, or "".
 func (r *rollout) untested() string {
 	switch {
-	case !r.isNew || r.tested:
+	case !r.isNew || r.healthy:
 		return ""
 	case r.force:
 		return "the reload was forced"

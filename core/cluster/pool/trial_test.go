@@ -20,7 +20,7 @@ func (w *world) runTasks(j *fakeJob) {
 
 	isBroken := strings.HasPrefix(j.version, "fails") || strings.HasPrefix(j.version, "crashes") || strings.HasPrefix(j.version, "decays")
 	isKnown := slices.ContainsFunc(w.trial.Candidates, func(c trial.Candidate) bool { return c.Job == j.ID && c.Name == j.worker })
-	if isBroken && !isKnown && !w.p.rollout.force {
+	if isBroken && !isKnown && !w.p.rollout.force && !w.isUntested {
 		w.t.Fatalf("the scheduler does not protect tasks from worker %s\n%s", j.worker, w)
 	}
 

@@ -212,7 +212,12 @@ func (s *Settings) completeClass(c *classSettings, key, name string) error {
 	if c.configFile != "" && c.Config != nil {
 		errs = append(errs, field.Errorf("%s and %s are mutually exclusive; remove one of them",
 			field.Name(key+".config-file"), field.Name(key+".config")))
+	} else if stored, ok := s.sources.StoredFiles[key+".config-file"]; ok && c.configFile != "" {
+		c.Config, _ = stored.Any.(map[string]any)
+		s.referenced[key+".config-file"] = c.Config
 	} else if c.configFile != "" {
+		s.namedFiles = append(s.namedFiles, c.configFile)
+
 		var err error
 		if c.Config, err = s.loaded.ReadMapping(c.configFile, key+".config"); err != nil {
 			if _, inFile := errors.AsType[*config.Error](err); !inFile {

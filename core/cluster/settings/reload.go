@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
@@ -49,10 +51,15 @@ func isListed(key string, sections ...string) bool {
 // needsRestart reports whether a key's change from s to next takes a new scheduler.
 func (s *Settings) needsRestart(key string, next *Settings) bool {
 	if isListed(key, "pools.*.manager") { // a pool can come or go, but its jobs cannot move to another manager
-		name := strings.Split(key, ".")[1]
-		return s.pools[name] != nil && next.pools[name] != nil
+		return s.sharesPool(key, next)
 	}
 	return !isListed(key, reloadableKeys...) || isListed(key, fixedKeys...)
+}
+
+// sharesPool reports whether both settings have the pool that a key under pools belongs to.
+func (s *Settings) sharesPool(key string, other *Settings) bool {
+	name := strings.Split(key, ".")[1]
+	return s.pools[name] != nil && other.pools[name] != nil
 }
 
 // source implements [cluster.Source].
@@ -61,6 +68,7 @@ type source struct {
 	sources  config.Sources
 	complete func(*Settings) error
 	reading  *sync.Mutex // flag sets and complete are not safe for concurrent use
+	cache    *atomic.Pointer[changeCache]
 }
 
 // Source returns what lets a cluster that starts with these settings read them again, from the same files,
@@ -81,7 +89,7 @@ func (s *Settings) Source(complete func(*Settings) error) cluster.Source {
 		sources.Contents = map[string][]byte{sources.Overrides: text}
 	}
 
-	return source{running: s, sources: sources, complete: complete, reading: new(sync.Mutex)}
+	return source{running: s, sources: sources, complete: complete, reading: new(sync.Mutex), cache: new(atomic.Pointer[changeCache])}
 }
 
 // Files implements [cluster.Source].
@@ -109,11 +117,25 @@ func (s source) Changes() ([]status.Change, error) {
 		return nil, nil
 	}
 
+	began := time.Now()
+	listed := s.sources.AllFiles()
+	if c := s.cache.Load(); c.isValid(listed) {
+		return slices.Clone(c.changes), nil
+	}
+
+	// An error may be about any file, such as a missing directory for the log.
 	next, err := Load(s.sources)
 	if err != nil {
 		return nil, err
 	}
-	return s.running.changesTo(next), nil
+
+	changes := s.running.changesTo(next)
+	c := newChangeCache(began, listed, next.namedFiles)
+	if c != nil {
+		c.changes = slices.Clone(changes)
+	}
+	s.cache.Store(c)
+	return changes, nil
 }
 
 // Read implements [cluster.Source].
@@ -124,14 +146,32 @@ func (s source) Read() (o cluster.LocalOptions, changes []status.Change, err err
 	if file := s.pipe(); file != "" {
 		return o, nil, fmt.Errorf("%s is a pipe, which can be read only once; start the cluster with a regular file", file)
 	}
+	return s.read(s.sources, func(c status.Change, _ *Settings) bool { return c.NeedsRestart })
+}
 
-	next, err := Load(s.sources)
+// read resolves the options from sources, except that the changes that isKept selects keep their running values.
+func (s source) read(
+	sources config.Sources, isKept func(status.Change, *Settings) bool,
+) (o cluster.LocalOptions, changes []status.Change, err error) {
+	next, err := Load(sources)
 	if err != nil {
 		return o, nil, err
 	}
 	changes = s.running.changesTo(next)
 
-	next, err = s.withoutRestart(next, changes)
+	sources.Earlier = s.running.loaded
+	for _, c := range changes {
+		if isKept(c, next) {
+			sources.KeptKeys = append(sources.KeptKeys, c.Subject)
+		}
+	}
+
+	if len(sources.KeptKeys) > 0 {
+		next, err = Load(sources)
+	}
+	for _, key := range sources.KeptKeys {
+		next.referenced[key] = s.running.referenced[key]
+	}
 	if err == nil {
 		err = s.complete(next)
 	}
@@ -140,29 +180,10 @@ func (s source) Read() (o cluster.LocalOptions, changes []status.Change, err err
 	}
 
 	s.running = next
+	s.cache = new(atomic.Pointer[changeCache])
 	o = next.Options
 	o.Source = s
 	return o, changes, nil
-}
-
-// withoutRestart returns next with the running values for the changes that need a restart.
-func (s source) withoutRestart(next *Settings, changes []status.Change) (*Settings, error) {
-	sources := s.sources
-	sources.Earlier = s.running.loaded
-	for _, c := range changes {
-		if c.NeedsRestart {
-			sources.KeptKeys = append(sources.KeptKeys, c.Subject)
-		}
-	}
-	if len(sources.KeptKeys) == 0 {
-		return next, nil
-	}
-
-	next, err := Load(sources)
-	for _, key := range sources.KeptKeys {
-		next.referenced[key] = s.running.referenced[key]
-	}
-	return next, err
 }
 
 func (s *Settings) changesTo(next *Settings) (changes []status.Change) {

@@ -85,12 +85,15 @@ func (s *Settings) secret(key field.Name, source map[string]any) (configjson.Sec
 		return configjson.Secret{}, field.Errorf("%s: write the name of the environment variable without $", key)
 	}
 
-	secret := configjson.NewSecret(func() (value string, err error) {
-		path := s.sources.ExpandHome(file)
-		if s.sources.Directory != "" && !filepath.IsAbs(path) {
-			path = filepath.Join(s.sources.Directory, file)
-		}
+	path := s.sources.ExpandHome(file)
+	if s.sources.Directory != "" && !filepath.IsAbs(path) {
+		path = filepath.Join(s.sources.Directory, file)
+	}
+	if file != "" {
+		s.namedFiles = append(s.namedFiles, path)
+	}
 
+	secret := configjson.NewSecret(func() (value string, err error) {
 		if variable != "" {
 			value, err = configjson.ReadEnv(variable, s.sources.Env)
 		} else {

@@ -68,6 +68,7 @@ type Settings struct {
 
 	// referenced holds the values from secrets and other files, by the key that refers to them.
 	referenced map[string]map[string]any
+	namedFiles []string // the paths of those files
 
 	// Raw key values from which complete derives options.
 	defaultProtocol              string

@@ -16,3 +16,9 @@ type Cluster interface {
 	// r.State. The cluster may append to j, and call apply from any goroutine.
 	Recover(j *journal.Journal, r journal.Recovered, apply func(state.Event))
 }
+
+// Reloader is implemented by a cluster's reloader, which exchanges events with the state machine.
+type Reloader interface {
+	// UseLoop is called once the scheduler has started, before any request reaches the reloader.
+	UseLoop(l *Loop)
+}

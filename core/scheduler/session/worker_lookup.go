@@ -123,8 +123,8 @@ func matchWorkers(all []*Worker, names []string) []*Worker {
 
 // ScatterTargets returns the running workers that match names, as in FindWorkers. For a
 // Python client it omits those that could not start Python, and those on standby that it did
-// not name, unless no others remain.
-func (s *Session) ScatterTargets(names []string, python bool) []*Worker {
+// not name, unless no others remain. bytes is the size of the data, or 0 if that is unknown.
+func (s *Session) ScatterTargets(names []string, python bool, bytes int64) []*Worker {
 	running := slices.DeleteFunc(s.FindWorkers(names), func(w *Worker) bool {
 		return w.Duty() != state.Running
 	})
@@ -136,7 +136,7 @@ func (s *Session) ScatterTargets(names []string, python bool) []*Worker {
 	}
 
 	// A value would be lost with a version that crashes.
-	trusted := slices.DeleteFunc(slices.Clone(eligible), func(w *Worker) bool { return s.machine.IsCandidate(w.Address) })
+	trusted := slices.DeleteFunc(slices.Clone(eligible), func(w *Worker) bool { return !s.machine.PrefersForScatter(w.Address, bytes) })
 	if names == nil && len(trusted) > 0 {
 		return trusted
 	}

@@ -295,7 +295,7 @@ func (m *Machine) checkLostRun(r *stoppingRun) {
 	}
 
 	crashed := r.Suspected && !d.expected && !d.IsHostFailure() && d.Reason != failure.TimeLimit
-	r.Suspected = (crashed || d.OutOfMemory) && d.mayBeCausedBy(r.Key) && w.candidate == nil
+	r.Suspected = (crashed || d.OutOfMemory) && d.mayBeCausedBy(r.Key) && w.canary == nil
 	r.Death = &d.Death
 	r.MayContinue = d.givenUp && (!d.Reported || d.Reason == failure.HostLost)
 	m.stops.finish(r)

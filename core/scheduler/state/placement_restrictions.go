@@ -32,6 +32,8 @@ type restrictions struct {
 	workerNames map[string]bool // the same as a set; nil unless there are many
 	loose       bool            // workers is only a preference
 
+	recent *recentRuns // of all tasks of the runtime
+
 	// setNeeds derives these from the requested resources.
 	requested         wire.Resources // as submitted
 	resources         wire.Resources // those that a task holds while it runs
@@ -122,6 +124,7 @@ func (p *placement) restrictionsAvoiding(d *wire.TaskDef, program string, failed
 		if group, isBatch := strings.CutPrefix(rs.program, batchProgram); isBatch {
 			rs.group = GroupOf(group)
 		}
+		rs.recent = p.workers.recentRunsOf(rs.runtime)
 		rs.setNeeds(needs)
 		rs.indexWorkers()
 		if runtime == pythonRuntime {

@@ -3,44 +3,57 @@ package state
 import (
 	"fmt"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/gdask/gdask/core/internal/trial"
-	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// During a reload, the workers that run a pool's new version are candidates, and nothing depends on them alone:
+// During a reload, the workers that run a pool's new version are canaries, and nothing depends on them alone:
 //
-//   - A task that fails on a candidate, or loses its process there, is disputed. It runs again on a stable worker, and only that outcome counts.
-//   - No task is blamed for a candidate's death.
+//   - A task that fails on a canary, or loses its process there, is disputed. It runs again on a stable worker, and only that outcome counts.
+//   - No task is blamed for a canary's death.
 //   - A value that cannot be recomputed keeps a replica on another worker (replica_trial.go).
 //
-// All of this lasts as long as the pool has a stable worker. The pool reads the evidence, and decides on the rollout.
+// All of this lasts as long as the pool has a stable worker. A canary is healthy once it has finished a task. It is
+// unhealthy if it dies, or if the canaries lose more disputes than chance explains (pool_versions.go). The pool reads
+// that, and promotes or reverts the version.
 
-// maxDisputeStreak is the number of disputes in a row after which a candidate waits for their outcome. A broken
+// maxOpenFailures is the number of failures in a row after which a canary waits for their disputes. A broken
 // version fails tasks faster than any worker can repeat them.
-const maxDisputeStreak = 3
+const maxOpenFailures = 3
 
-// maxConfirmed is the number of tasks that fail on both versions after which a canary's work cannot test it.
-const maxConfirmed = 10
+// maxTaskFaults is the number of tasks that fail on both versions after which the work cannot test a canary.
+const maxTaskFaults = 10
+
+const (
+	// hungAfter is the shortest time without progress after which a revert interrupts a canary's tasks.
+	hungAfter = 5 * time.Second
+
+	// hungFactor is how many times longer than usual a task must take for that, once its version has finished others.
+	hungFactor = 10
+)
 
 // poolTrial is the trial of one pool.
 type poolTrial struct {
-	pool       string
-	members    trial.Members         // as last set by SetTrial
-	candidates map[string]*candidate // by name
-	disputes   map[disputeID]*dispute
+	pool     string
+	members  trial.Members      // as last set by SetTrial
+	canaries map[string]*canary // by name
+	disputes map[disputeID]*dispute
+	runs     map[string]*runCounts // on the canaries, by runtime; the failures are the disputes that they have lost
 }
 
-// candidate is the record of one job, which outlasts restarts of its process.
-type candidate struct {
+// canary is the record of one job, which outlasts restarts of its process.
+type canary struct {
 	trial.Candidate
-	trial     *poolTrial
-	finished  bool   // it has finished a task
-	streak    int    // disputes since it last did
-	confirmed int    // its failures that were repeated, and so were the tasks' own
-	failure   string // the first evidence against it
+	trial *poolTrial
+
+	wasOnTrial   bool          // it did not become a canary only to be reverted
+	healthy      bool          // it has finished a task
+	unhealthy    func() string // returns the first reason to revert its version; nil if there is none
+	openFailures int           // since it last finished a task
+	taskFaults   int           // its failures that were repeated, and so were the tasks' own
 }
 
 // disputeID identifies a task across its attempts, each of which has another key in a batch.
@@ -57,14 +70,14 @@ func (t *task) disputeID() disputeID {
 	return disputeID{key: t.key}
 }
 
-// dispute is a failure on a candidate that a stable worker has yet to confirm.
+// dispute is a failure on a canary that a stable worker has yet to confirm.
 type dispute struct {
-	by     *candidate
+	by     *canary
 	report string // what failed, for the user
 	repeat *task  // set when it is assigned again
 }
 
-// SetTrial starts, updates or ends a pool's trial. A candidate must be named before it registers.
+// SetTrial starts, updates or ends a pool's trial. A canary must be named before it registers.
 type SetTrial struct {
 	Pool string
 	trial.Members
@@ -78,24 +91,42 @@ func (e SetTrial) apply(m *Machine) {
 		ix.trials = append(ix.trials, tr)
 	}
 
-	earlier := tr.candidates
+	// Another version has other jobs.
+	earlier := tr.canaries
+	if !slices.ContainsFunc(e.Candidates, func(c trial.Candidate) bool { return !c.Rejected && tr.has(c) }) {
+		tr.runs = map[string]*runCounts{}
+	}
+
 	tr.members = e.Members
-	tr.candidates = make(map[string]*candidate, len(e.Candidates))
+	tr.canaries = make(map[string]*canary, len(e.Candidates))
 	for _, member := range e.Candidates {
 		c := earlier[member.Name]
 		if c == nil || c.Job != member.Job {
-			c = &candidate{trial: tr}
+			c = &canary{trial: tr, wasOnTrial: !member.Rejected}
 		}
 		c.Candidate = member
-		tr.candidates[member.Name] = c
+		tr.canaries[member.Name] = c
 	}
 
-	ix.trials = slices.DeleteFunc(ix.trials, func(tr *poolTrial) bool { return len(tr.candidates) == 0 })
+	ix.trials = slices.DeleteFunc(ix.trials, func(tr *poolTrial) bool { return len(tr.canaries) == 0 })
 	ix.recomputable = recomputation{} // it would keep tasks alive after the last trial
 	for _, w := range ix.list {
 		ix.joinTrial(w)
 	}
 	m.placement.workersChanged()
+}
+
+func (tr *poolTrial) has(member trial.Candidate) bool {
+	c := tr.canaries[member.Name]
+	return c != nil && c.Job == member.Job
+}
+
+func (tr *poolTrial) runsOf(t *task) *runCounts {
+	runtime := t.restrictions.runtime
+	if tr.runs[runtime] == nil {
+		tr.runs[runtime] = new(runCounts)
+	}
+	return tr.runs[runtime]
 }
 
 func (ix *workerIndex) trialOf(pool string) *poolTrial {
@@ -105,23 +136,17 @@ func (ix *workerIndex) trialOf(pool string) *poolTrial {
 	return nil
 }
 
-// joinTrial sets w.candidate.
+// joinTrial sets w.canary.
 func (ix *workerIndex) joinTrial(w *worker) {
-	w.candidate = nil
+	w.canary = nil
 	for _, tr := range ix.trials {
-		if c := tr.candidates[w.registration.Name]; c != nil {
-			w.candidate = c
+		if c := tr.canaries[w.registration.Name]; c != nil {
+			w.canary = c
 		}
 	}
 }
 
-// IsCandidate reports whether a worker runs a version that a reload has yet to accept.
-func (m *Machine) IsCandidate(address string) bool {
-	w := m.workers.byAddress[address]
-	return w != nil && w.candidate != nil
-}
-
-// Evidence returns what has been seen of a pool's candidates.
+// Evidence returns what has been seen of a pool's canaries.
 func (m *Machine) Evidence(pool string) trial.Evidence {
 	e := trial.Evidence{Finished: map[string]bool{}, Failures: map[string]string{}}
 	tr := m.workers.trialOf(pool)
@@ -129,12 +154,14 @@ func (m *Machine) Evidence(pool string) trial.Evidence {
 		return e
 	}
 
-	for _, c := range tr.candidates {
-		e.Finished[c.Job] = c.finished
-		e.Failures[c.Job] = c.failure
+	for _, c := range tr.canaries {
+		e.Finished[c.Job] = c.healthy
+		if c.unhealthy != nil {
+			e.Failures[c.Job] = c.unhealthy()
+		}
 	}
-	if canary := m.workers.byName[tr.members.Canary]; canary != nil {
-		e.NoWork = !m.hasWorkFor(canary, tr) || tr.candidates[tr.members.Canary].confirmed >= maxConfirmed
+	if w := m.workers.byName[tr.members.Canary]; w != nil {
+		e.NoWork = !m.hasWorkFor(w, tr) || tr.canaries[tr.members.Canary].taskFaults >= maxTaskFaults
 	}
 	return e
 }
@@ -186,7 +213,7 @@ func (ix *workerIndex) disputeOf(id disputeID) *dispute {
 	return nil
 }
 
-// IsDisputed reports whether the latest failure of a batch's task does not count, since a candidate has reported it.
+// IsDisputed reports whether the latest failure of a batch's task does not count, since a canary has reported it.
 func (m *Machine) IsDisputed(t wire.BatchTask) bool {
 	return m.workers.disputeOf(disputeID{batch: t.ID, index: t.Index}) != nil
 }
@@ -209,7 +236,7 @@ func (p *placement) placeForTrial(t *task) bool {
 		w := p.workers.byName[tr.members.Canary]
 
 		// If the first task of each batch is faulty, an idle canary would get no other.
-		isIdle := w != nil && w.acceptsTasks() && len(w.processing) <= w.candidate.confirmed
+		isIdle := w != nil && w.acceptsTasks() && len(w.processing) <= w.canary.taskFaults
 		if isMovable && isIdle && rs.prefers(w) && rs.names(w) && w.accepts(t) {
 			p.assign(t, w)
 			return true
@@ -218,42 +245,62 @@ func (p *placement) placeForTrial(t *task) bool {
 	return false
 }
 
-// disputeFailure reports whether t's failure on w is disputed. A second failure never is.
-func (m *Machine) disputeFailure(t *task, w *worker, text string) bool {
-	if d := m.endDispute(t); d != nil {
-		d.by.confirmed++
-		return false
+// recordFailedRun counts t's failure on w, and reports whether it is disputed. A second failure never is.
+func (m *Machine) recordFailedRun(t *task, w *worker, text string) (isDisputed bool) {
+	c := w.canary
+	if c == nil {
+		t.restrictions.recent.add(true)
+	} else {
+		c.trial.runsOf(t).runs++
 	}
 
-	c := w.candidate
+	if d := m.endDispute(t); d != nil {
+		d.by.taskFaults++
+		return false
+	}
 	if c == nil {
 		return false
 	}
 
 	// Occasional failures in a large pool would keep its last old worker busy forever. Only a streak may do that.
 	stable := m.workers.workerToRepeat(t, c.trial)
-	isOccasional := c.finished && c.streak == 0
+	isOccasional := c.healthy && c.openFailures == 0
 	if stable == nil || (isOccasional && m.workers.hasOnlyDisputes(stable)) {
 		return false
 	}
 
-	const maxReport = 500
-	report := fmt.Sprintf("%v (%s)", t.key, textutil.Shorten(strings.TrimSpace(text), maxReport))
+	report := fmt.Sprintf("%v (%s)", t.key, shortError(text))
 	c.trial.disputes[t.disputeID()] = &dispute{by: c, report: report}
-	c.streak++
+	c.openFailures++
 	return true
 }
 
-// recordSuccess records the evidence in the fact that w has finished t.
-func (m *Machine) recordSuccess(t *task, w *worker) {
-	if c := w.candidate; c != nil {
-		c.finished = true
-		c.streak = 0
+// recordFinishedRun counts the fact that w has finished t.
+func (m *Machine) recordFinishedRun(t *task, w *worker) {
+	w.version.finished(t)
+
+	if c := w.canary; c == nil {
+		t.restrictions.recent.add(false)
+	} else {
+		c.trial.runsOf(t).runs++
+		c.healthy = true
+		c.openFailures = 0
+	}
+
+	if len(m.workers.trials) == 0 {
+		return
 	}
 
 	d := m.endDispute(t)
-	if d != nil && slices.Contains(d.by.trial.members.Stable, w.registration.Name) {
-		d.by.fail("failed task %s, which worker %s then finished with the previous version", d.report, w.registration.Name)
+	if d == nil || !slices.Contains(d.by.trial.members.Stable, w.registration.Name) {
+		return
+	}
+
+	runs := d.by.trial.runsOf(t)
+	runs.failures++
+	if runs.failsMoreThan(t.restrictions.recent.baseline()) {
+		text := fmt.Sprintf("failed task %s, which worker %s then finished with the previous version", d.report, w.registration.Name)
+		d.by.fail(func() string { return text })
 	}
 }
 
@@ -262,27 +309,40 @@ func (m *Machine) endDispute(t *task) *dispute {
 	d := m.workers.disputeOf(t.disputeID())
 	if d != nil {
 		delete(d.by.trial.disputes, t.disputeID())
-		m.placement.workersChanged() // its candidate may no longer be in doubt
+		m.placement.workersChanged() // its canary may no longer be paused
 	}
 	return d
 }
 
-// fail records evidence against c, which may be nil.
-func (c *candidate) fail(format string, args ...any) {
-	if c != nil && c.failure == "" {
-		c.failure = "the new worker " + c.Name + " " + fmt.Sprintf(format, args...)
+// fail makes c, which may be nil, unhealthy.
+func (c *canary) fail(describe func() string) {
+	if c != nil && c.unhealthy == nil {
+		c.unhealthy = func() string { return "the new worker " + c.Name + " " + describe() }
 	}
 }
 
-// isInDoubt reports whether c, which may be nil, should get no further tasks.
-func (c *candidate) isInDoubt() bool {
+// WhyUnhealthy returns a function that describes what the canary of a job has done, or nil. It must be called like a
+// method of m. Its result can improve after the trial, since a supervisor's report of a death comes later than the news.
+func (m *Machine) WhyUnhealthy(pool, job string) func() string {
+	if tr := m.workers.trialOf(pool); tr != nil {
+		for _, c := range tr.canaries {
+			if c.Job == job {
+				return c.unhealthy
+			}
+		}
+	}
+	return nil
+}
+
+// isPaused reports whether c, which may be nil, should get no further tasks.
+func (c *canary) isPaused() bool {
 	if c == nil {
 		return false
 	}
 	if c.Rejected {
 		return true
 	}
-	if c.streak < maxDisputeStreak {
+	if c.openFailures < maxOpenFailures {
 		return false
 	}
 
@@ -293,4 +353,19 @@ func (c *candidate) isInDoubt() bool {
 		}
 	}
 	return false
+}
+
+// isHung reports whether w runs a version that is being reverted, and its tasks should be repeated elsewhere instead of
+// awaited. With force, that is so for any task that takes a while.
+func (w *worker) isHung(now clock.Time, force bool) bool {
+	quiet := now.Sub(w.backlog.lastProgress)
+	if w.canary == nil || !w.canary.Rejected || quiet < hungAfter {
+		return false
+	}
+
+	mayBeWorking := func(t *task) bool {
+		isOverdue := t.prefix.samples > 0 && quiet > hungFactor*seconds(t.prefix.typicalSeconds())
+		return w.version.hasFinished(t) && !(w.canary.wasOnTrial && isOverdue)
+	}
+	return force || !slices.ContainsFunc(w.processing, mayBeWorking)
 }

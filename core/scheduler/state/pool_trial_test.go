@@ -96,7 +96,7 @@ func TestTrial_DisputeKeepsRestrictions(t *testing.T) {
 func TestTrial_SuccessEndsStreak(t *testing.T) {
 	s := onTrial(t)
 	s.submit("long", onWorker("long", "old"))
-	for i := range 2 * maxDisputeStreak {
+	for i := range 2 * maxOpenFailures {
 		bad, good := fmt.Sprint("bad", i), fmt.Sprint("good", i)
 		s.submit(bad, bad)
 		s.fail("new", bad)
@@ -212,7 +212,7 @@ func TestTrial_FailingCandidateWaitsForVerdict(t *testing.T) {
 		s.fail("new", key)
 		disputed = append(disputed, key)
 	}
-	if len(disputed) != maxDisputeStreak {
+	if len(disputed) != maxOpenFailures {
 		t.Fatalf("the candidate has failed %v", disputed)
 	}
 
@@ -289,7 +289,7 @@ func TestTrial_WorkIsWhatCanaryCouldRun(t *testing.T) {
 func TestTrial_FaultyTasksDoNotHoldUpReload(t *testing.T) {
 	s := onTrial(t)
 	s.data("input", "old", mega)
-	for i := range maxConfirmed {
+	for i := range maxTaskFaults {
 		key := fmt.Sprint("bad", i)
 		s.submit(key, key+"<-input")
 		if s.m.Evidence("").NoWork {

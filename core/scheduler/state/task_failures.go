@@ -285,7 +285,13 @@ func (e TaskErred) apply(m *Machine) {
 		KnownErrors:   e.KnownErrors,
 	}
 
-	isDisputed := len(m.workers.trials) > 0 && m.disputeFailure(t, w, e.text())
+	// A command's output is private to its batch, but this failure is an exception of a worker class or a function.
+	if e.Outcome != nil && e.Outcome.Status == "error" {
+		cause.ExceptionText = e.text()
+	}
+
+	w.version.failed(t, cause.ExceptionText)
+	isDisputed := m.recordFailedRun(t, w, e.text())
 	run := history.Run{Phases: e.StartStops}
 	if !t.retriesAfter(cause) && !isDisputed {
 		run.FinalError = e.TaskErred

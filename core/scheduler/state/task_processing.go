@@ -246,9 +246,7 @@ func (e TaskFinished) apply(m *Machine) {
 
 	m.placement.recordProgress(w)
 	m.countOutcome(t, w, false)
-	if len(m.workers.trials) > 0 {
-		m.recordSuccess(t, w)
-	}
+	m.recordFinishedRun(t, w)
 	m.endSuspicion(t, w)
 	m.recordFirstPythonTask(t, w)
 	m.recordRun(t, e.TaskFinished)
@@ -319,7 +317,12 @@ func (e Reschedule) apply(m *Machine) {
 		return
 	}
 
-	isDisputed := e.Death != nil && m.disputeFailure(t, w, "its process died: "+w.programDeath(e.Death).Summary())
+	isDisputed := false
+	if e.Death != nil {
+		text := "its process died: " + w.programDeath(e.Death).Summary()
+		w.version.failed(t, text)
+		isDisputed = m.recordFailedRun(t, w, text)
+	}
 	if t.item() != nil {
 		m.rescheduleBatchTask(t, w, e.Death, isDisputed)
 		return

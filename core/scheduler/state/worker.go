@@ -76,6 +76,9 @@ type workerIndex struct {
 	recomputable      recomputation // caches the answers of isIrreplaceable
 	recomputableEvent uint64        // the event for which they hold
 
+	versions   map[string]*versionOutcomes // what each worker name runs next; maintained by SetWorkerVersion
+	recentRuns map[string]*recentRuns      // on workers that are not canaries, by runtime; added by recentRunsOf
+
 	abandoning map[string]*worker // those that have reported abandoned runs, by address; pruned by ticks
 
 	hosts    map[hostInGroup]*health // added by healthOf, and removed by updateRests
@@ -110,7 +113,8 @@ type worker struct {
 	group           string // pool group whose batches it runs
 	servesAllGroups bool   // a user added it by hand to a cluster with pools, so it runs every batch
 
-	candidate *candidate // nil unless a reload is trying its version; set by joinTrial
+	canary  *canary          // nil unless a reload is trying or reverting its version; set by joinTrial
+	version *versionOutcomes // nil if its cluster has not named one; set when it registers
 
 	// addProcessing and removeProcessing keep these in step with the assigned tasks.
 	processing       []*task            // assigned tasks, in no particular order

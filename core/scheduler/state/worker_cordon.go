@@ -8,7 +8,7 @@ package state
 func (t *task) isNested() bool { return t.priority[1] < 0 }
 
 // isCordoned reports whether w is cordoned although it is running. A draining worker's duty already keeps tasks away.
-func (w *worker) isCordoned() bool { return w.python.switching != nil || w.candidate.isInDoubt() }
+func (w *worker) isCordoned() bool { return w.python.switching != nil || w.canary.isPaused() }
 
 // isCordonedFor reports whether w must not get t because it is cordoned.
 func (w *worker) isCordonedFor(t *task) bool {

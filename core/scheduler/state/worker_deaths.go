@@ -108,8 +108,12 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected, rejoins bool) {
 	// A batch judges its own started tasks, and a task cannot have started if others filled the worker. Any other task
 	// may have killed the worker before its start was reported.
 	excused := t.item() != nil && (t.hasStarted() || t.rare.withdrawn || w.death.wasFull)
-	excused = excused || w.candidate != nil // its version takes the blame
+	excused = excused || w.canary != nil // its version takes the blame
 	knowsStarts := expected && w.capabilities().ReportsStarts
+
+	if !expected && !rejoins && !w.death.IsHostFailure() {
+		w.version.failed(t, "its worker died")
+	}
 
 	var cause *failure.Cause
 	if d := w.death; !expected && !rejoins && !excused && d.mayBeCausedBy(t.key) && !m.isBystander(t, w) {

@@ -343,7 +343,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 
 	// A worker that is replaced for a leak stays paused, so its waiting tasks would never finish.
 	staysPaused := r.Replaced && r.worker.isShortOfMemory()
-	runsTasks := r.worker.hasTasksToFinish() && !r.AbandonsWork && !staysPaused
+	runsTasks := r.worker.hasTasksToFinish() && !r.AbandonsWork && !staysPaused && !r.worker.isHung(q.event.now, r.Leaves)
 	busy := copying > 0 || runsTasks || (r.KeepsShuffles && q.shuffles.includes(r.worker))
 
 	if mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait {
@@ -380,7 +380,10 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 	stable := q.replicas.stableRecipient()
 
 	for _, t := range slices.Backward(r.worker.hasWhat) { // dropping a replica removes it from hasWhat
-		needsStableReplica := stable != nil && q.needsStableReplica(t)
+		if stable != nil && !stable.hasRoomFor(q.sizeOf(t)) {
+			stable = q.replicas.stableRecipient() // the earlier requests may have filled it
+		}
+		needsStableReplica := stable != nil && stable.hasRoomFor(q.sizeOf(t)) && q.needsStableReplica(t)
 		switch {
 		case t.is(flagActor), isGivenUp(t): // cannot be copied
 		case !needsStableReplica && q.replicas.hasEnough(t):

@@ -155,7 +155,7 @@ func (m *Machine) countExit(w *worker) {
 	exits := &m.records.exits
 	exit := &ExitRecord{m.clock.Wall(w.lastSeen), &w.death.Death}
 	if !w.death.IsHostFailure() {
-		w.candidate.fail("died: %s", exit.Summary())
+		w.canary.fail(func() string { return "died: " + exit.Summary() })
 	}
 
 	exits.latest = append(exits.latest, exit)

@@ -121,6 +121,7 @@ func (e AddWorker) apply(m *Machine) {
 	delete(m.workers.restarting, e.Nanny)
 	m.workers.addToPool(w)
 	m.workers.joinTrial(w)
+	w.version = m.workers.versions[w.registration.Name]
 	w.resting = m.workers.isResting(w)
 	m.workerJoined(w)
 	m.pythonWorkerJoined(w)
@@ -250,7 +251,7 @@ func (e RemoveWorker) apply(m *Machine) {
 	if !expected {
 		m.workers.revivePoolOf(w)
 	}
-	if !expected && w.isExitReported() && !e.GivenUp && w.candidate == nil { // a rollback removes a candidate's nanny
+	if !expected && w.isExitReported() && !e.GivenUp && w.canary == nil { // a revert removes a canary's nanny
 		m.expectRestart(w)
 	}
 

@@ -119,6 +119,10 @@ type Plugin struct {
 
 	// Problem explains why the scheduler cannot send a file, and how to fix that.
 	Problem string `msg:"problem,omitempty"`
+
+	// Modules is set for a Python class whose files have edits that must not run. It is a JSON
+	// object with the source to load instead for each of those modules.
+	Modules string `msg:"modules,omitempty"`
 }
 
 // ReadOp is the operation of [Read].

@@ -274,40 +274,10 @@ func (z *FindReply) MarshalMsg(b []byte) (o []byte, err error) {
 			if z.Plugin == nil {
 				o = msgp.AppendNil(o)
 			} else {
-				// check for omitted fields
-				zb0002Len := uint32(3)
-				var zb0002Mask uint8 /* 3 bits */
-				_ = zb0002Mask
-				if z.Plugin.Pinned == false {
-					zb0002Len--
-					zb0002Mask |= 0x2
-				}
-				if z.Plugin.Problem == "" {
-					zb0002Len--
-					zb0002Mask |= 0x4
-				}
-				// variable map header, size zb0002Len
-				o = append(o, 0x80|uint8(zb0002Len))
-
-				// skip if no fields are to be emitted
-				if zb0002Len != 0 {
-					// string "executable"
-					o = append(o, 0xaa, 0x65, 0x78, 0x65, 0x63, 0x75, 0x74, 0x61, 0x62, 0x6c, 0x65)
-					o, err = z.Plugin.Executable.MarshalMsg(o)
-					if err != nil {
-						err = msgp.WrapError(err, "Plugin", "Executable")
-						return
-					}
-					if (zb0002Mask & 0x2) == 0 { // if not omitted
-						// string "pinned"
-						o = append(o, 0xa6, 0x70, 0x69, 0x6e, 0x6e, 0x65, 0x64)
-						o = msgp.AppendBool(o, z.Plugin.Pinned)
-					}
-					if (zb0002Mask & 0x4) == 0 { // if not omitted
-						// string "problem"
-						o = append(o, 0xa7, 0x70, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
-						o = msgp.AppendString(o, z.Plugin.Problem)
-					}
+				o, err = z.Plugin.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Plugin")
+					return
 				}
 			}
 		}
@@ -362,45 +332,10 @@ func (z *FindReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Plugin == nil {
 					z.Plugin = new(Plugin)
 				}
-				var zb0002 uint32
-				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				bts, err = z.Plugin.UnmarshalMsg(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Plugin")
 					return
-				}
-				for zb0002 > 0 {
-					zb0002--
-					field, bts, err = msgp.ReadMapKeyZC(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Plugin")
-						return
-					}
-					switch msgp.UnsafeString(field) {
-					case "executable":
-						bts, err = z.Plugin.Executable.UnmarshalMsg(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Plugin", "Executable")
-							return
-						}
-					case "pinned":
-						z.Plugin.Pinned, bts, err = msgp.ReadBoolBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Plugin", "Pinned")
-							return
-						}
-					case "problem":
-						z.Plugin.Problem, bts, err = msgp.ReadStringBytes(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Plugin", "Problem")
-							return
-						}
-					default:
-						bts, err = msgp.Skip(bts)
-						if err != nil {
-							err = msgp.WrapError(err, "Plugin")
-							return
-						}
-					}
 				}
 			}
 		default:
@@ -421,7 +356,7 @@ func (z *FindReply) Msgsize() (s int) {
 	if z.Plugin == nil {
 		s += msgp.NilSize
 	} else {
-		s += 1 + 11 + z.Plugin.Executable.Msgsize() + 7 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Plugin.Problem)
+		s += z.Plugin.Msgsize()
 	}
 	return
 }
@@ -1119,8 +1054,8 @@ func (z *OfferReply) Msgsize() (s int) {
 func (z *Plugin) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Pinned == false {
 		zb0001Len--
@@ -1129,6 +1064,10 @@ func (z *Plugin) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Modules == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1151,6 +1090,11 @@ func (z *Plugin) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "problem"
 			o = append(o, 0xa7, 0x70, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "modules"
+			o = append(o, 0xa7, 0x6d, 0x6f, 0x64, 0x75, 0x6c, 0x65, 0x73)
+			o = msgp.AppendString(o, z.Modules)
 		}
 	}
 	return
@@ -1192,6 +1136,12 @@ func (z *Plugin) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Problem")
 				return
 			}
+		case "modules":
+			z.Modules, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Modules")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1206,7 +1156,7 @@ func (z *Plugin) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Plugin) Msgsize() (s int) {
-	s = 1 + 11 + z.Executable.Msgsize() + 7 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem)
+	s = 1 + 11 + z.Executable.Msgsize() + 7 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem) + 8 + msgp.StringPrefixSize + len(z.Modules)
 	return
 }
 

@@ -261,15 +261,16 @@ class ClusterWithScheduler(SpecCluster):
         """Return the current client if it is connected to this cluster, or else a new client."""
         return cast("Client", client_of(self))
 
-    def reload(self, *, dry_run: bool = False, force: bool = False, surge: bool = True) -> Any:
+    def reload(self, *, dry_run: bool = False, force: bool = False, surge: bool = True, all: bool = False, previous: bool = False) -> Any:
         """Read the configuration files and installed plugins again, and replace what differs, like ``gdask reload``.
 
         Running tasks finish first. Returns the report that ``--json`` prints. If the new configuration is invalid or does
-        not work, the cluster keeps the previous one, and this raises an exception.
+        not work, the cluster keeps the previous one, and this raises an exception. `all` also replaces what seems unchanged.
+        `previous` returns to the version that was accepted before this one, instead of reading the files.
         """
         if self.status != Status.running:
             raise RuntimeError(f"cannot reload cluster {self.name}, which is {self.status.name}")
-        return self.sync(self._reload, {"dry_run": dry_run, "force": force, "no_surge": not surge})
+        return self.sync(self._reload, {"dry_run": dry_run, "force": force, "no_surge": not surge, "all": all, "previous": previous})
 
     async def _reload(self, options: dict[str, bool]) -> dict[str, Any]:
         pool = self._worker_pool

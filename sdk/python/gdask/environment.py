@@ -139,9 +139,7 @@ def main() -> None:
     sys.path[:] = [directory, *filter(None, others)]
 
     try:
-        code = projectcode.select(sys.path, script, [])
-        if script is None or script.endswith(".ipynb"):  # the program may import any of the files
-            code = projectcode.select(sys.path, None, [str(file) for file in code.files.values()])
+        code = _select(script)
         spec = _spec(options.send, code, directory)
     except (ValueError, OSError, RuntimeError) as error:
         sys.exit(str(error))
@@ -152,6 +150,18 @@ def main() -> None:
         print(json.dumps(spec))
     else:
         _print_listing(spec, code, options.left_out)
+
+
+def _select(script: str | None) -> projectcode.Code:
+    if request := os.environ.get("GDASK_PYTHON_WORKER_CLASS_MODULES"):  # see core/cluster/send.go
+        directory, files = json.loads(request)
+        os.chdir(directory)
+        return projectcode.select_classes(directory, files)
+
+    code = projectcode.select(sys.path, script, [])
+    if script is None or script.endswith(".ipynb"):  # the program may import any of the files
+        code = projectcode.select(sys.path, None, [str(file) for file in code.files.values()])
+    return code
 
 
 def _print_listing(spec: dict[str, Any], code: projectcode.Code, left_out: bool) -> None:

@@ -22,17 +22,18 @@ from typing import Any
 
 GROUP = "gdask.worker_classes"
 CLASS_PATH = "GDASK_PYTHON_WORKER_CLASS_PATH"  # directories with classes that no other place has
-HELD_MODULES = "GDASK_PYTHON_WORKER_HELD_MODULES"  # a file that exists while a reload keeps the previous code; see plugins/heldmodules.go
+HELD_MODULES = "GDASK_PYTHON_WORKER_HELD_MODULES"  # a file with the entries of `stored`; see plugins/storedmodules.go
 
 loaded: dict[str, dict[str, str]] = {}  # the file and checksum of each project module that the classes have imported
+stored: dict[str, dict[str, Any]] = {}  # the modules that must not be loaded from edited files
 
 
 class ClassError(Exception):
     """A class cannot be used. The message is complete, so no traceback is shown."""
 
 
-class HeldLoader(importlib.machinery.SourceFileLoader):
-    """Loads a module's earlier source under the name of its file."""
+class StoredLoader(importlib.machinery.SourceFileLoader):
+    """Loads a module's stored source under the name of its file."""
 
     def __init__(self, name: str, path: str, source: bytes) -> None:
         super().__init__(name, path)
@@ -42,32 +43,50 @@ class HeldLoader(importlib.machinery.SourceFileLoader):
         return self.source_to_code(self.source, self.path)
 
 
+def checksum_of(source: bytes) -> str:
+    return "sha256:" + hashlib.sha256(source).hexdigest()
+
+
+def source_of(spec: Any) -> bytes:
+    return spec.loader.source if isinstance(spec.loader, StoredLoader) else bytes(spec.loader.get_data(spec.origin))
+
+
 class Recorder:
-    """An import hook that finds the modules that the cluster holds, and notes each module's checksum before it runs."""
+    """An import hook that replaces the edits that must not run, and notes each module's checksum before it runs."""
 
     def __init__(self, package: str) -> None:
         self.package = package
         self.found: dict[str, dict[str, str]] = {}
-        self.held: dict[str, dict[str, str]] = {}
         self.searches: set[tuple[int, str]] = set()  # in progress, by thread and module
         if "GDASK_PYTHON_WORKER_BASE" not in os.environ:  # a sent snapshot does not change
-            with suppress(KeyError, OSError), open(os.environ[HELD_MODULES]) as file:
-                self.held = json.load(file)
+            with suppress(KeyError, FileNotFoundError), open(os.environ[HELD_MODULES]) as file:
+                stored.update(json.load(file))
 
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: Any = None) -> importlib.machinery.ModuleSpec | None:
-        if held := self.held.get(name):
-            loader = HeldLoader(name, held["file"], base64.b64decode(held["source"]))
-            spec = importlib.util.spec_from_file_location(name, held["file"], loader=loader)
-        else:
-            spec = self.ask_other_hooks(name, path, target)
+        if (threading.get_ident(), name) in self.searches:  # another hook is asking all the others
+            return None
+
+        spec = self.ask_other_hooks(name, path, target)
+        if name in stored:
+            spec = self.replace_edit(name, spec, stored[name])
         self.record(name, spec)
         return spec
 
+    def replace_edit(self, name: str, spec: Any, module: dict[str, Any]) -> Any:
+        """Return a spec for the stored source if the file has one of the edits. Another copy may differ on this host on purpose."""
+        found = ""
+        with suppress(Exception):  # the module is missing
+            found = checksum_of(source_of(spec))
+
+        if found not in module["instead_of"]:
+            return spec
+
+        source = base64.b64decode(module["source"])
+        file = spec.origin if found else module["file"]
+        return importlib.util.spec_from_file_location(name, file, loader=StoredLoader(name, file, source))
+
     def ask_other_hooks(self, name: str, path: Sequence[str] | None, target: Any) -> importlib.machinery.ModuleSpec | None:
         search = (threading.get_ident(), name)
-        if search in self.searches:  # one of them is asking all the others
-            return None
-
         self.searches.add(search)
         try:
             hooks = takewhile(lambda hook: hasattr(hook, "find_spec"), list(sys.meta_path))  # Python calls the legacy ones
@@ -78,8 +97,7 @@ class Recorder:
     def record(self, name: str, spec: Any) -> None:
         with suppress(Exception):  # not every module has a source file
             if spec.origin.endswith(".py") and (name.partition(".")[0] == self.package or not is_installed(name, spec.origin)):
-                source = spec.loader.source if isinstance(spec.loader, HeldLoader) else spec.loader.get_data(spec.origin)
-                self.found[name] = {"file": os.path.abspath(spec.origin), "checksum": "sha256:" + hashlib.sha256(source).hexdigest()}
+                self.found[name] = {"file": os.path.abspath(spec.origin), "checksum": checksum_of(source_of(spec))}
 
 
 def is_installed(name: str, file: str) -> bool:
@@ -143,7 +161,11 @@ def find(name: str) -> tuple[Any, str]:
 
     target = found[0]["target"]
     with recording(target.partition(":")[0].partition(".")[0]):
-        return import_class(target), found[0]["version"]
+        cls = import_class(target)
+
+    # The package's metadata belongs to the files on disk.
+    restored = (stored[module] for module in stored if isinstance(getattr(sys.modules.get(module), "__loader__", None), StoredLoader))
+    return cls, next((module["version"] for module in restored if module["class"] == name), found[0]["version"])
 
 
 def import_class(path: str) -> type:

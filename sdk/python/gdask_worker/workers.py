@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import importlib
 import itertools
 import os
 import queue
@@ -17,6 +19,13 @@ from gdask_worker.options import StartRequest
 
 REMEMBERED = 100  # workers that have ended
 LOST_SCHEDULER = "worker-handle-scheduler-connection-broken"  # Dask's reason for the end of a worker
+
+
+def stored_modules():
+    """Return a context in which imports skip the edits that the cluster has rejected."""
+    if not os.environ.get("GDASK_PYTHON_WORKER_HELD_MODULES"):
+        return contextlib.nullcontext()
+    return importlib.import_module("gdask_stored.findclass").recording("")
 
 
 class State(IntEnum):
@@ -109,7 +118,8 @@ class Workers:
             gdask_token.remember(request.scheduler, token)
         workers = self
         sys.path += filter(None, os.environ.get("GDASK_PYTHON_WORKER_CLASS_PATH", "").split(os.pathsep))  # see findclass.py
-        base: Any = self.changes.worker or (import_term(config["class"]) if "class" in config else distributed.Worker)
+        with stored_modules():
+            base: Any = self.changes.worker or (import_term(config["class"]) if "class" in config else distributed.Worker)
 
         class Worker(base):
             @base.status.setter

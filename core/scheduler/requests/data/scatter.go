@@ -223,6 +223,7 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 		}
 	}
 
+	size := c.Opaque("data").Nbytes()
 	timeout := c.Duration("timeout", scatterTimeout)
 	var deadline clock.Time
 
@@ -237,7 +238,7 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 			}
 			expired = now.After(deadline)
 
-			for _, w := range c.Loop.Session().ScatterTargets(names, c.FromDask()) {
+			for _, w := range c.Loop.Session().ScatterTargets(names, c.FromDask(), size) {
 				found = append(found, request.ToWorker(w))
 			}
 		})

@@ -15,14 +15,15 @@ import (
 )
 
 var reloadHandlers = request.Handlers{
-	"reload":        reload,
-	"configuration": configuration,
+	"reload":          reload,
+	"reload_previous": reload, // earlier releases lack this name, and would ignore the option
+	"configuration":   configuration,
 }
 
 // reload starts a reload, or reports the progress of the one named by "id". No request lasts as long as the reload,
 // since replacing a comm plugin resets its connection.
 func reload(c *request.Call) (any, error) {
-	for _, op := range []string{"restart", "restart_workers"} {
+	for _, op := range []string{"reload", "restart", "restart_workers"} {
 		if err := hook.Blocked(op, "Scheduler", c.Options.BlockedHandlers); err != nil {
 			return nil, fmt.Errorf("a reload needs the right to restart workers: %w", err)
 		}

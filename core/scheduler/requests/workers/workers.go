@@ -167,7 +167,7 @@ func runningCores(c *request.Call) (any, error) {
 
 	out := message.OrderedMap{}
 	err = c.Read(func(l *loop.Loop) {
-		for _, w := range l.Session().ScatterTargets(names, c.FromDask()) {
+		for _, w := range l.Session().ScatterTargets(names, c.FromDask(), 0) {
 			out = append(out, message.Entry{w.Address, w.Registration.NThreads})
 		}
 	})

@@ -26,11 +26,17 @@ async def reload(scheduler: Any, options: dict[str, bool]) -> dict[str, Any]:
             print(f"gdask: the reload is waiting for {text}", file=sys.stderr)
 
     for warning in report.get("warnings", ()):  # an idle cluster always gets one, which must not become an error
-        print(f"gdask: {warning}", file=sys.stderr)
+        print(f"gdask: {_with_keywords(warning)}", file=sys.stderr)
 
     if report["state"] == "failed":
-        raise RuntimeError(report["error"].replace("--force", "force=True").replace("--no-surge", "surge=False"))
+        raise RuntimeError(_with_keywords(report["error"]))
     return report
+
+
+def _with_keywords(text: str) -> str:
+    """Rewrite a message that names the command's flags."""
+    text = text.replace("`gdask reload --previous`", "reload(previous=True)")
+    return text.replace("--force", "force=True").replace("--no-surge", "surge=False")
 
 
 async def _request(scheduler: Any, **fields: str) -> dict[str, Any]:

@@ -11,7 +11,7 @@ import os
 import re
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from importlib.machinery import PathFinder
 from pathlib import Path
@@ -77,8 +77,20 @@ def select(path: list[str], script: str | None, loaded: list[str], modules: dict
     return _Selection([Path(entry).resolve() for entry in path], script, loaded, modules or {}).run()
 
 
+def select_classes(directory: str, loaded: list[str]) -> Code:
+    """Return the modules and packages in a directory that worker classes may import, given the files that they have imported."""
+    home = Path(directory).resolve()
+    files = {Path(file).resolve() for file in loaded}
+    files |= coderoots.imported_files(files, [home], {})
+
+    names = {file.relative_to(home).parts[0] for file in files if file.is_relative_to(home) and not coderoots.is_installed(file)}
+    return _Selection([], None, list(map(str, files)), {}, [Part(name, home / name, home) for name in sorted(names)]).run()
+
+
 class _Selection:
-    def __init__(self, path: list[Path], script: str | None, loaded: list[str], modules: dict[str, str]) -> None:
+    def __init__(
+        self, path: list[Path], script: str | None, loaded: list[str], modules: dict[str, str], parts: Sequence[Part] = ()
+    ) -> None:
         self.path = list(dict.fromkeys(filter(os.path.exists, path)))
         self.script = script
         self.loaded = loaded
@@ -88,7 +100,7 @@ class _Selection:
         self.editable = list(editablepackages.find(self.path, modules))
 
         sources = [*self.roots, *(package.project for package in self.editable if package.project)]
-        self.strays = list(self._strays(sources))
+        self.strays = [*self._strays(sources), *parts]
         sources += [part.home for part in self.strays if part.home]
         self.projects = list(dict.fromkeys(filter(None, map(pathpatterns.project_of, sources))))
         self.trees = list(dict.fromkeys([*sources, *self.projects]))  # files keep their places in these directories

@@ -55,4 +55,11 @@ def test_reload_python_class(tmp_path, monkeypatch):
                 cluster.reload()
             assert models() == ["second february"]
 
+        assert cluster.reload(previous=True)["steps"] == ["replace 1 worker: 0"]
+        assert models() == ["first february"]
+
+        edit("first", "february")
+        assert cluster.reload()["steps"] == []
+        assert cluster.reload(all=True)["steps"] == ["replace 1 worker: 0"]
+
         assert value.result() == 41

@@ -6,6 +6,14 @@ import type { Cluster, Reason } from "./types";
 
 const levelNames: Record<string, string> = { problem: "Problem", slow: "Slow", note: "Note" };
 
+/** The labels of the reasons that are not what their level's name suggests. */
+const codeNames: Record<string, string> = {
+  failures: "Errors",
+  "reload-failed": "Reload",
+  "configuration-drift": "Changed",
+  "untested-version": "Untested",
+};
+
 /** Renders text between backticks as inline code. */
 function withCode(text: string): ComponentChildren {
   return text.split("`").map((piece, i) => (i % 2 ? <code key={piece}>{piece}</code> : piece));
@@ -33,7 +41,7 @@ function List({ reasons }: { reasons: Reason[] }): JSX.Element {
     <ul class="reasons">
       {reasons.map((reason, i) => (
         <li key={keys[i]} class={reason.level} data-code={reason.code}>
-          <b>{reason.code === "failures" ? "Errors" : levelNames[reason.level]}</b>
+          <b>{codeNames[reason.code] ?? levelNames[reason.level]}</b>
           <p class={reason.parts[0]?.page ? "starts-with-name" : undefined}>
             <span class="sentence">
               {reason.parts.map((part) =>

@@ -85,6 +85,7 @@ export interface Plugin {
   name: string;
   version: string;
   checksum: string;
+  problem?: string;
 }
 
 export interface Progress {

@@ -42,6 +42,7 @@ test("the pages show an edited file, a waiting reload and a failed one", async (
   configure("'false'");
   await assert.rejects(machine.run("reload", address));
   await status.goto(`${root}status`);
-  assert.match((await finding("reload-failed")) ?? "", /keeps its previous configuration/);
+  assert.match((await finding("reload-failed")) ?? "", /^Reload.*keeps its previous configuration/);
+  assert.match((await finding("untested-version")) ?? "", /^Untested.*runtimes: command/);
   await visitor.leave();
 });
