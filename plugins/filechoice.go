@@ -240,7 +240,7 @@ func (l *launcher[C]) storedFile(name string) *File {
 
 // storedEntry returns the entry of a file's stored copy.
 //
-//nolint:contextcheck // Resolve was released without a context, and Add has its own deadline
+//nolint:contextcheck,nolintlint // Resolve was released without a context, and Add has its own deadline
 func (l *launcher[C]) storedEntry(f *File) (e catalog.Entry, err error) {
 	e = f.entry
 	if f.IsPython() { // see storedmodules.go
