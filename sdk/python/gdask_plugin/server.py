@@ -13,6 +13,7 @@ import importlib.util
 import json
 import logging
 import os
+import queue
 import select
 import shutil
 import signal
@@ -265,26 +266,30 @@ def socket_path(kind: str) -> str:
 
 
 def stop_on_sigterm(plugin: Plugin) -> None:
-    """Stop the plugin from a thread. A handler cannot: it waits for the main thread, which sleeps on if the signal reaches
-    another one, and which may hold the lock of the event that the handler sets."""
-    received, sent = os.pipe()
-    os.set_blocking(sent, False)
-    own = os.getpid()
+    """Stop the plugin on SIGTERM, whichever thread receives it."""
+    received = queue.SimpleQueue()  # unlike an event's, its methods are safe in a handler
+    hints, wakeup = os.pipe()
 
-    def handle(*_) -> None:
-        if os.getpid() == own:  # in case other code has taken over the wakeup descriptor
-            with contextlib.suppress(BlockingIOError):
-                os.write(sent, bytes([signal.SIGTERM]))
-
-    def watch() -> None:
-        while signal.SIGTERM not in os.read(received, 64):
-            pass
+    def stop() -> None:
+        received.get()
         plugin.stop()
 
-    signal.set_wakeup_fd(sent, warn_on_full_buffer=False)
-    os.register_at_fork(after_in_child=lambda: signal.set_wakeup_fd(-1))  # a child's signal is not for this process
-    signal.signal(signal.SIGTERM, handle)
-    threading.Thread(target=watch, daemon=True).start()
+    def wake_main_thread() -> None:
+        # Only the main thread runs handlers, and it sleeps on if the signal reaches another one. The byte alone proves
+        # nothing, since a forked child writes one for its own signals.
+        while True:
+            if signal.SIGTERM in os.read(hints, 64):
+                for _ in range(10):  # a signal is lost on a thread that is just about to sleep
+                    if not plugin.stopping.wait(0.1):
+                        signal.pthread_kill(threading.main_thread().ident, signal.SIGURG)
+
+    os.set_blocking(wakeup, False)
+    signal.set_wakeup_fd(wakeup, warn_on_full_buffer=False)
+    os.register_at_fork(after_in_child=lambda: signal.set_wakeup_fd(-1))  # the child may reuse the descriptor's number
+    signal.signal(signal.SIGURG, lambda *_: None)
+    signal.signal(signal.SIGTERM, lambda *_: received.put(None))
+    for target in (stop, wake_main_thread):
+        threading.Thread(target=target, daemon=True).start()
 
 
 def serve(plugin: Plugin, stdout) -> None:

@@ -47,19 +47,20 @@ def test_spill_files_removed_after_nanny_exit(monkeypatch, tmp_path):
 
 
 SIGTERM_PROGRAM = """
-import logging, os, signal, threading
+import ctypes, logging, os, signal, threading
 from gdask_plugin import server
 
 plugin = server.Plugin(logging.getLogger())
 server.stop_on_sigterm(plugin)
 
-if (child := os.fork()) == 0:
-    os.kill(os.getpid(), signal.SIGTERM)
-    os._exit(0)
+libc = ctypes.PyDLL(None)  # its fork skips Python's hooks, like a signal that arrives before them
+if (child := libc.fork()) == 0:
+    libc.kill(libc.getpid(), signal.SIGTERM)
+    libc._exit(0)
 os.waitpid(child, 0)
-assert not plugin.stopping.wait(0.1), "a child's signal has stopped the plugin"
+assert not plugin.stopping.wait(0.3), "a child's signal has stopped the plugin"
 
-threading.Timer(0.1, lambda: signal.pthread_kill(threading.get_ident(), signal.SIGTERM)).start()
+threading.Timer(1, lambda: signal.pthread_kill(threading.get_ident(), signal.SIGTERM)).start()
 plugin.run()
 """
 
