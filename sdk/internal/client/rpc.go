@@ -17,11 +17,33 @@ func (c *Client) callForValue(ctx context.Context, op string, fields ...any) (an
 		return nil, err
 	}
 
-	v, _, err := msgp.ReadIntfBytes(o.Raw)
+	v, _, err := readValue(o.Raw)
 	if err != nil {
 		return nil, fmt.Errorf("client: invalid scheduler response to %s: %w", op, err)
 	}
 	return v, nil
+}
+
+// readValue is like msgp.ReadIntfBytes, but formats the keys of nested maps that are not strings. The metrics of Dask's
+// workers have tuples as keys.
+func readValue(b []byte) (v any, rest []byte, err error) {
+	if msgp.NextType(b) != msgp.MapType {
+		return msgp.ReadIntfBytes(b)
+	}
+
+	size, b, err := msgp.ReadMapHeaderBytes(b)
+	m := map[string]any{}
+	for ; size > 0 && err == nil; size-- {
+		var key any
+		if key, b, err = msgp.ReadIntfBytes(b); err != nil {
+			break
+		}
+		if text, isBinary := key.([]byte); isBinary {
+			key = string(text)
+		}
+		m[fmt.Sprint(key)], b, err = readValue(b)
+	}
+	return m, b, err
 }
 
 // Call sends a request to the scheduler and returns the encoded response. The fields are alternating names and
