@@ -206,3 +206,15 @@ func TestBatchTask_ErrorShowsExceptionButNoOutput(t *testing.T) {
 		}
 	}
 }
+
+func TestTrial_RevertKeepsExitCodeOfCrash(t *testing.T) {
+	s := onTrial(t)
+	s.lose("new")
+	s.do(WorkerExit{Address: "new", Pid: 7, ExitCode: 3})
+	why := s.m.WhyUnhealthy("", tryNew("", "old").Candidates[0].Job)
+
+	s.do(WorkerExit{Address: "new", Pid: 7, Expected: true})
+	if got := why(); !strings.HasSuffix(got, "died: exit code 3") {
+		t.Error(got)
+	}
+}

@@ -68,6 +68,12 @@ func (w *worker) setReport(e WorkerExit) {
 		return
 	}
 
+	// A pool that removes a worker just after its crash reports a deliberate stop, and knows nothing of the process.
+	if d.Reported && d.ExitCode > 0 && d.Signal == "" && e.Expected && e.ExitCode == 0 {
+		e.ExitCode = d.ExitCode
+		e.LastLog = d.LastLog
+	}
+
 	d.pid = e.Pid
 	d.expected = e.Expected
 	d.Reported = true
