@@ -10,6 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -186,12 +187,17 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 	name := fmt.Sprintf("task %d of %s", index, b.title())
 	attempt := fmt.Sprintf("attempt %d, on worker %s", t.Attempts, cmp.Or(t.Worker, "unknown"))
 	output := fmt.Sprintf("to see its output, run `gdask output %s %d`", b.reference(), index)
+	ending := t.Status
+	if t.Status == "error" && t.Detail != "" { // an exception, and not the command's own output
+		ending = secrets.RedactText(t.Detail)
+	}
+
 	var lines []string
 	switch _, active := b.active[index]; {
 	case t.State == Done:
 		return []string{fmt.Sprintf("%s succeeded in %s (%s)", name, units.FormatSeconds(t.Duration.Seconds()), attempt), output}
 	case t.State == Failed:
-		return []string{fmt.Sprintf("%s failed: %s (%s)", name, t.Status, attempt), output}
+		return []string{fmt.Sprintf("%s failed: %s (%s)", name, ending, attempt), output}
 	case t.State == Dropped:
 		return []string{name + " was dropped, because its item was missing when the batch was submitted again", output}
 	case t.State == Cancelled:
@@ -203,7 +209,7 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 	}
 
 	if t.Status != "" {
-		lines[0] += fmt.Sprintf("; its last run ended with: %s (%s)", t.Status, attempt)
+		lines[0] += fmt.Sprintf("; its last run ended with: %s (%s)", ending, attempt)
 	}
 	return lines
 }

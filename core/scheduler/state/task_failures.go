@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -287,7 +288,7 @@ func (e TaskErred) apply(m *Machine) {
 
 	// A command's output is private to its batch, but this failure is an exception of a worker class or a function.
 	if e.Outcome != nil && e.Outcome.Status == "error" {
-		cause.ExceptionText = e.text()
+		cause.ExceptionText = cmp.Or(e.Outcome.Detail, e.ExceptionText)
 	}
 
 	w.version.failed(t, cause.ExceptionText)
