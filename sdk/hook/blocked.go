@@ -54,7 +54,7 @@ set_restrictions shuffle_barrier shuffle_get shuffle_get_or_create shuffle_restr
 status stop_task_metadata subscribe_worker_status terminate unregister unregister_nanny_plugin
 unregister_scheduler_plugin unregister_worker_plugin update_data uploads uploads_enable uploads_remove
 variable_get variable_set versions who_has
-configuration reload gdask_link_healed gdask_relay worker_exited worker_logs worker_runtime workers_to_close`,
+configuration reload reload_previous gdask_link_healed gdask_relay worker_exited worker_logs worker_runtime workers_to_close`,
 	"Worker": `
 actor_attribute actor_execute benchmark_disk benchmark_memory benchmark_network call_stack connection_stream
 dump_state echo free_keys gather gdask_output gdask_page get_data get_logs get_monitor_info get_story identity keys ping plugin-add

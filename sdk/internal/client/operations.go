@@ -44,7 +44,7 @@ var operations = rulesByName([]operationGroup{
 	{rule{follows: withdrawals, repeat: repeatAlways}, `
 		adapt amm_handler batch_cancel batch_cancel_tasks batch_delete batch_retry batch_start_group batch_submit
 		change_environment dump_cluster_state_to_url event_clear event_set managed_workers multi_lock_release
-		program_remove rebalance register_nanny_plugin register_scheduler_plugin register_worker_plugin reload replicate
+		program_remove rebalance register_nanny_plugin register_scheduler_plugin register_worker_plugin reload reload_previous replicate
 		scale semaphore_close semaphore_release set_metadata set_resources set_restrictions start_task_metadata
 		terminate unregister_nanny_plugin unregister_scheduler_plugin unregister_worker_plugin uploads_enable
 		uploads_remove variable_set`},

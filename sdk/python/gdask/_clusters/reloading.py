@@ -13,13 +13,14 @@ MAX_RESETS = 5
 
 async def reload(scheduler: Any, options: dict[str, bool]) -> dict[str, Any]:
     """Start a reload, and return its report once it has finished."""
-    report = await _request(scheduler, options=json.dumps(options))
+    start = scheduler.reload_previous if options["previous"] else scheduler.reload  # an earlier release would ignore the option
+    report = await _request(start, options=json.dumps(options))
     _warn_of_what_stays(report)
 
     printed: set[str] = set()
     while report["state"] == "running":
         earlier = set(report["waiting"])
-        report = await _request(scheduler, id=report["id"])
+        report = await _request(scheduler.reload, id=report["id"])
 
         for text in sorted(earlier.intersection(report["waiting"]) - printed):  # only what takes a while
             printed.add(text)
@@ -39,10 +40,10 @@ def _with_keywords(text: str) -> str:
     return text.replace("--force", "force=True").replace("--no-surge", "surge=False")
 
 
-async def _request(scheduler: Any, **fields: str) -> dict[str, Any]:
+async def _request(operation: Any, **fields: str) -> dict[str, Any]:
     for _ in range(MAX_RESETS):
         try:
-            return dict(json.loads(await scheduler.reload(**fields)))
+            return dict(json.loads(await operation(**fields)))
         except OSError as error:
             lost = error
     raise lost

@@ -40,8 +40,8 @@ _OPERATIONS = {
         get_task_prefix_states get_task_status get_task_stream get_task_stream_index has_what history job_logs logs managed_workers
         multi_lock_release nbytes ncores ncores_running performance_report pools processing profile program_remove programs publish_get
         publish_list publish_wait_flush queue_qsize rebalance register_nanny_plugin register_scheduler_plugin register_worker_plugin
-        reload replicate runtimes scale semaphore_close semaphore_release semaphore_value set_metadata set_resources set_restrictions
-        start_task_metadata status terminate unregister_nanny_plugin unregister_scheduler_plugin unregister_worker_plugin uploads
+        reload reload_previous replicate runtimes scale semaphore_close semaphore_release semaphore_value set_metadata set_resources
+        set_restrictions start_task_metadata status terminate unregister_nanny_plugin unregister_scheduler_plugin unregister_worker_plugin uploads
         uploads_enable uploads_remove variable_get variable_set versions who_has worker_logs
     """,
 }
