@@ -98,7 +98,7 @@ func (l *launcher[C]) Installed(name string) *File {
 	return f
 }
 
-// Latest returns the file that has taken f's place, or f, or nil if it is gone. Unlike Installed, it never starts Python,
+// Latest returns the file that has taken f's place, or f, or nil if an executable is gone. Unlike Installed, it never starts Python,
 // which would also find a class in the snapshot that the cluster sends instead of in the project.
 func (l *launcher[C]) Latest(f *File) *File {
 	switch {
@@ -151,8 +151,8 @@ func (l *launcher[C]) recordStart(worker, name string, f *File) {
 	}
 	h.mu.Unlock()
 
-	if onStart := h.versionStore().OnStart; onStart != nil && worker != "" {
-		onStart(worker)
+	if store := h.versionStore(); worker != "" && store.OnStart != nil {
+		store.OnStart(worker)
 	}
 }
 

@@ -29,6 +29,9 @@ const classConfigEnv = "GDASK_PYTHON_CLASS_CONFIG"
 // classConfigsEnv is like classConfigEnv for a list of classes. Its object is keyed by their names.
 const classConfigsEnv = "GDASK_PYTHON_CLASS_CONFIGS"
 
+// classFilesEnv has the module and the file of each such class, by name, so that a reload can notice their edits.
+const classFilesEnv = "GDASK_PYTHON_WORKER_CLASS_FILES"
+
 // mergesConfigEnv is set by the Python package if gdask's configuration has more values for those
 // classes. Otherwise, its worker-config may be for a class that the program has replaced.
 const mergesConfigEnv = "GDASK_PYTHON_WORKER_MERGES_CONFIG"
@@ -40,6 +43,7 @@ const entryPointGroup = "gdask.worker_classes"
 type packagedClasses struct {
 	checkedConfig  map[string]any            // from classConfigEnv; nil if it is not set
 	checkedConfigs map[string]map[string]any // from classConfigsEnv
+	checkedFiles   map[string][2]string      // from classFilesEnv
 
 	mu    sync.Mutex               // held while Python runs, so that concurrent starts share one probe
 	found map[string]catalog.Entry // by name
@@ -78,6 +82,9 @@ func (c *WorkerClasses) addPackagedClasses() error {
 		return err
 	}
 	if err := c.takeObject(classConfigsEnv, &c.packaged.checkedConfigs); err != nil {
+		return err
+	}
+	if err := c.takeObject(classFilesEnv, &c.packaged.checkedFiles); err != nil {
 		return err
 	}
 
@@ -131,7 +138,12 @@ func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config
 // findInPython implements catalog.Catalog.FindInPython.
 func (c *WorkerClasses) findInPython(name string) (catalog.Entry, error) {
 	if _, ok := c.packaged.checked(name); ok {
-		return pythonEntry(name, catalog.PythonClass{Target: name}), nil
+		class := catalog.PythonClass{Target: name}
+		if found, ok := c.packaged.checkedFiles[name]; ok { // its workers report the other modules
+			class.File = found[1]
+			class.Modules = map[string]string{found[0]: class.File}
+		}
+		return pythonEntry(name, class), nil
 	}
 
 	c.packaged.mu.Lock()

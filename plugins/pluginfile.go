@@ -27,6 +27,8 @@ type File struct {
 	info  os.FileInfo // nil if it was read from a VersionStore
 	size  int64
 
+	isGone bool // it is a Python class whose own file was missing
+
 	class *classFiles // nil unless it is a Python class; a pointer, because released programs may compare Files
 
 	mu       sync.Mutex  // guards the fields below
@@ -34,63 +36,6 @@ type File struct {
 	checksum string      // set by the first call of Checksum
 	version  string      // set once the plugin has described itself
 	copyPath string      // set by VersionStore.Add
-}
-
-// classFiles are the modules of a Python class, by name.
-type classFiles struct {
-	imported map[string]*File // with the class itself; an entry is nil if its file is gone
-
-	mu      sync.Mutex
-	learned map[string]*File // those that its setup imports, which only a worker can tell; see LearnModule
-	edited  *File            // caches the result of latestClass
-}
-
-// modules returns all modules of a Python class by name.
-func (f *File) modules() map[string]*File {
-	if f == nil || f.class == nil {
-		return nil
-	}
-
-	f.class.mu.Lock()
-	defer f.class.mu.Unlock()
-
-	all := maps.Clone(f.class.imported)
-	maps.Copy(all, f.class.learned)
-	return all
-}
-
-// LearnModule adds the module at path to a Python class, unless it has one of that name or there is no such file.
-// A checksum other than "" must match.
-func LearnModule(class *File, name, path, checksum string) {
-	if !class.IsPython() || class.Module(name) != nil {
-		return
-	}
-
-	module, err := openModule(path)
-	if err != nil || (checksum != "" && checksum != module.Checksum()) {
-		return
-	}
-
-	class.class.mu.Lock()
-	defer class.class.mu.Unlock()
-
-	if _, isImported := class.class.imported[name]; !isImported {
-		class.class.learned[name] = module
-		class.class.edited = nil
-	}
-}
-
-// InheritModules lets a later reading of a Python class have the modules that workers have reported for an earlier one.
-func InheritModules(later, earlier *File) {
-	if !earlier.IsPython() {
-		return
-	}
-
-	for name, module := range earlier.modules() {
-		if _, isImported := earlier.class.imported[name]; !isImported {
-			LearnModule(later, name, module.entry.Path, "")
-		}
-	}
 }
 
 // maxScriptSize is the size up to which a file is read immediately. Editors overwrite scripts in place,
@@ -113,16 +58,7 @@ func openFile(e catalog.Entry) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-
-	f.class = &classFiles{imported: map[string]*File{}, learned: map[string]*File{}}
-	for name, path := range e.Python.Modules {
-		f.class.imported[name], _ = openModule(path) // the checksum shows that it is gone
-	}
-	return f, nil
-}
-
-func openModule(path string) (*File, error) {
-	return readUpTo(catalog.Entry{Path: path}, math.MaxInt64)
+	return f.withModules(), nil
 }
 
 // readUpTo reads a file, or keeps it open if it is larger than limit.
@@ -154,45 +90,17 @@ func (f *File) isAt(path string) bool {
 	return err == nil && f.info != nil && os.SameFile(f.info, info) && info.Size() == f.size && info.ModTime().Equal(f.info.ModTime())
 }
 
-// isUnmodified reports whether f and its modules are still where they were found. A module that the setup has
-// imported from a temporary file may be gone.
+// isUnmodified reports whether f and its modules are as they were found.
 func (f *File) isUnmodified() bool {
 	for name, module := range f.modules() {
-		path, isImported := f.entry.Python.Modules[name]
-		if !isImported {
-			path = module.entry.Path
-		}
-
-		if _, err := os.Stat(path); err != nil && (module == nil || !isImported) {
-			continue
-		}
-		if module == nil || !module.isAt(path) {
+		if !module.isUnmodified() && (!module.isMissing() || !f.mayBeTemporary(name, module.path)) {
 			return false
 		}
 	}
+	if f.isGone {
+		return classModule{path: sourcePath(f.entry)}.isMissing()
+	}
 	return f.isAt(sourcePath(f.entry))
-}
-
-// latestClass returns a Python class as its files are now, or nil if it is gone. It reads them only once after each edit.
-func (f *File) latestClass() *File {
-	if f.isUnmodified() {
-		return f
-	}
-
-	f.class.mu.Lock()
-	edited := f.class.edited
-	f.class.mu.Unlock()
-	if edited != nil && edited.isUnmodified() {
-		return edited
-	}
-
-	edited, _ = openFile(f.entry) // nil if it is gone
-	InheritModules(edited, f)
-
-	f.class.mu.Lock()
-	defer f.class.mu.Unlock()
-	f.class.edited = edited
-	return edited
 }
 
 // Checksum returns the checksum of the contents, with the modules that a Python class imports, or "" for a nil File.
@@ -210,7 +118,7 @@ func (f *File) Checksum() string {
 		if f.class != nil {
 			for _, name := range slices.Sorted(maps.Keys(f.class.imported)) {
 				if f.entry.Python.Modules[name] != f.entry.Python.File {
-					_, _ = fmt.Fprintln(hash, name, f.class.imported[name].Checksum())
+					_, _ = fmt.Fprintln(hash, name, f.class.imported[name].file.Checksum())
 				}
 			}
 		}
@@ -230,11 +138,7 @@ func RecordOf(f *File) versions.File {
 		record.Modules = map[string]versions.Module{}
 	}
 	for name, module := range f.modules() {
-		path, isImported := f.entry.Python.Modules[name]
-		if !isImported {
-			path = module.entry.Path
-		}
-		record.Modules[name] = versions.Module{Path: path, Checksum: module.Checksum()}
+		record.Modules[name] = versions.Module{Path: module.path, Checksum: module.file.Checksum()}
 	}
 	return record
 }
@@ -250,7 +154,7 @@ func (f *File) Module(name string) *File {
 
 	f.class.mu.Lock()
 	defer f.class.mu.Unlock()
-	return cmp.Or(f.class.imported[name], f.class.learned[name])
+	return cmp.Or(f.class.imported[name].file, f.class.learned[name].file)
 }
 
 func (f *File) reader() io.Reader {
@@ -281,7 +185,7 @@ func (f *File) setVersion(version string) {
 
 // String returns the version and the start of the checksum.
 func (f *File) String() string {
-	if f == nil {
+	if f == nil || f.isGone {
 		return "none"
 	}
 	return strings.TrimSpace(fmt.Sprintf("%s %.19s", f.Version(), f.Checksum()))

@@ -20,6 +20,9 @@ import (
 // storedModulesEnv names the file that has a storedModule for each such module, by name. It is empty if there is none.
 const storedModulesEnv = "GDASK_PYTHON_WORKER_HELD_MODULES"
 
+// anyEdit stands for all checksums.
+const anyEdit = "*"
+
 // storedModule is a module of the version that a worker should run.
 type storedModule struct {
 	File      string   `json:"file"`
@@ -40,16 +43,22 @@ func (c *WorkerClasses) storedModules(class string) map[string]storedModule {
 	}
 
 	chosen := c.toStart(class)
+	isKept := c.keptFile(class) != nil
 	rejected := c.files.versionStore().rejectedFiles(chosen.entry)
 	modules := map[string]storedModule{}
-	for name, module := range chosen.modules() {
+	for name, found := range chosen.modules() {
+		module := found.file
 		if module == nil {
 			continue
 		}
 
 		var edits []string
-		if !module.isAt(module.entry.Path) {
-			edits = append(edits, checksumAt(module.entry.Path))
+		switch {
+		case !isKept || found.isUnmodified():
+		case found.isMissing() && !chosen.mayBeTemporary(name, found.path): // it may have moved, and been edited there
+			edits = append(edits, anyEdit)
+		default:
+			edits = append(edits, checksumAt(found.path))
 		}
 		for _, other := range rejected { // a host's copy can have an edit that this machine no longer has
 			if edit, ok := other.Modules[name]; ok {

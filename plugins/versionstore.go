@@ -2,6 +2,7 @@ package plugins
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -18,6 +19,7 @@ import (
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/versions"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
+	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/program"
 )
 
@@ -36,10 +38,15 @@ type VersionStore struct {
 	freezes  atomic.Int64                    // see Freeze
 	rejected atomic.Pointer[[]versions.File] // see SetRejected
 
-	mu       sync.Mutex             // held while files are copied
-	places   []program.StoreOptions // set by SetPlaces; the first usable one is opened
-	programs *program.Store         // nil until it is needed
-	held     map[string]*program.Directory
+	mu     sync.Mutex             // held while files are copied
+	places []program.StoreOptions // set by SetPlaces
+	held   map[string]heldDirectory
+}
+
+// heldDirectory is a locked directory, and the program store that it is in.
+type heldDirectory struct {
+	*program.Directory
+	store *program.Store
 }
 
 // SetPlaces says where the files are stored, in order of preference.
@@ -47,7 +54,6 @@ func (s *VersionStore) SetPlaces(places ...program.StoreOptions) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.places = places
-	s.programs = nil
 }
 
 // Manage makes a launcher part of the cluster. It must not have started a process.
@@ -118,30 +124,56 @@ func pathIn(directory string, f versions.File) string {
 	return filepath.Join(directory, filepath.Base(f.Entry.Path))
 }
 
-// hold locks a file's directory against eviction. The caller must hold s.mu.
-func (s *VersionStore) hold(ctx context.Context, f versions.File) (d *program.Directory, err error) {
+// hold locks a file's directory against eviction, and returns the file's path. It uses the first place that has
+// the file or lets build write it, since a disk may be full or mounted with noexec. build may be nil.
+// The caller must hold s.mu.
+func (s *VersionStore) hold(ctx context.Context, f versions.File, build func(dir string) error) (string, error) {
 	key := keyOf(f)
-	if d := s.held[key]; d != nil {
-		return d, nil
+	if d, ok := s.held[key]; ok && (build == nil || d.Ensure(ctx, build) == nil) {
+		return pathIn(d.Path, f), nil
 	}
 
-	for _, place := range append(slices.Clone(s.places), program.StoreOptions{}) {
-		if s.programs == nil {
-			s.programs, err = program.OpenStore(place) // it refuses a file system that is mounted with noexec
+	places := append(slices.Clone(s.places), program.StoreOptions{})
+	for _, dir := range lockeddir.UserPaths(os.TempDir(), "gdask-programs") {
+		places = append(places, program.StoreOptions{Directory: dir})
+	}
+
+	var firstErr error
+	for _, place := range places {
+		store, err := program.OpenStore(place)
+		if err == nil && build == nil && !store.HasDirectory(key) {
+			err = fmt.Errorf("it is not in %s", store.Dir())
+		}
+		if err == nil {
+			err = s.holdIn(ctx, store, key, build)
+		}
+		if err == nil {
+			return pathIn(s.held[key].Path, f), nil
+		}
+		firstErr = cmp.Or(firstErr, err)
+	}
+	return "", firstErr
+}
+
+func (s *VersionStore) holdIn(ctx context.Context, store *program.Store, key string, build func(dir string) error) error {
+	d, err := store.HoldDirectory(ctx, key)
+	if err != nil {
+		return err
+	}
+	if build != nil {
+		if err := d.Ensure(ctx, build); err != nil {
+			return errors.Join(err, d.Close())
 		}
 	}
-	if err != nil {
-		return nil, err
-	}
 
-	if d, err = s.programs.HoldDirectory(ctx, key); err != nil {
-		return nil, err
-	}
 	if s.held == nil {
-		s.held = map[string]*program.Directory{}
+		s.held = map[string]heldDirectory{}
 	}
-	s.held[key] = d
-	return d, nil
+	if damaged, ok := s.held[key]; ok {
+		_ = damaged.Close() // it was only locked
+	}
+	s.held[key] = heldDirectory{Directory: d, store: store}
+	return nil
 }
 
 // Add stores a file, unless it is stored already, and returns the path of the copy.
@@ -153,18 +185,11 @@ func (s *VersionStore) Add(ctx context.Context, f *File) (string, error) {
 	defer s.mu.Unlock()
 
 	record := RecordOf(f)
-	d, err := s.hold(ctx, record)
-	if err != nil {
-		return "", err
-	}
-
 	options := fsutil.WriteOptions{Mode: 0o500, Sync: true}
-	err = d.Ensure(ctx, func(dir string) error { return fsutil.WriteAtomic(pathIn(dir, record), options, f.write) })
+	path, err := s.hold(ctx, record, func(dir string) error { return fsutil.WriteAtomic(pathIn(dir, record), options, f.write) })
 	if err != nil {
 		return "", err
 	}
-
-	path := pathIn(d.Path, record)
 	return path, f.useCopy(path)
 }
 
@@ -174,8 +199,8 @@ func (f *File) write(w io.Writer) error {
 		sources := map[string][]byte{}
 		sources[""], _ = io.ReadAll(f.reader()) // they are in memory
 		for name, module := range f.modules() {
-			if module != nil {
-				sources[name], _ = io.ReadAll(module.reader())
+			if module.file != nil {
+				sources[name], _ = io.ReadAll(module.file.reader())
 			}
 		}
 		return json.NewEncoder(w).Encode(sources)
@@ -218,9 +243,9 @@ func (s *VersionStore) Open(ctx context.Context, record versions.File) (*File, e
 	defer s.mu.Unlock()
 
 	var f *File
-	d, err := s.hold(ctx, record)
+	path, err := s.hold(ctx, record, nil)
 	if err == nil {
-		f, err = readStored(pathIn(d.Path, record), record)
+		f, err = readStored(path, record)
 	}
 	if err == nil && !RecordOf(f).Equal(record) {
 		err = errors.New("its checksum has changed")
@@ -251,16 +276,16 @@ func readStored(path string, record versions.File) (*File, error) {
 
 	f.content = bytes.NewReader(sources[""])
 	f.size = int64(len(sources[""]))
-	f.class = &classFiles{imported: map[string]*File{}, learned: map[string]*File{}}
+	f.class = &classFiles{imported: map[string]classModule{}, learned: map[string]classModule{}}
 	for name, m := range record.Modules {
-		var module *File
+		module := classModule{path: m.Path}
 		if source := sources[name]; m.Checksum != "" {
-			module = &File{entry: catalog.Entry{Path: m.Path}, content: bytes.NewReader(source), size: int64(len(source))}
+			module.file = &File{entry: catalog.Entry{Path: m.Path}, content: bytes.NewReader(source), size: int64(len(source))}
 		}
 
 		if _, isImported := f.entry.Python.Modules[name]; isImported {
 			f.class.imported[name] = module
-		} else if module != nil {
+		} else {
 			f.class.learned[name] = module
 		}
 	}
@@ -275,14 +300,19 @@ func (s *VersionStore) Retain(ctx context.Context, files []versions.File) error 
 	keys := map[string]bool{}
 	for _, f := range files {
 		keys[keyOf(f)] = true
-		if _, err := s.hold(ctx, f); err != nil {
+		if _, err := s.hold(ctx, f, nil); err != nil && ctx.Err() != nil { // Open reports one that is gone
 			return err // evicting now could remove it
 		}
 	}
 
+	stores := map[string]*program.Store{}
+	for _, d := range s.held {
+		stores[d.store.Dir()] = d.store
+	}
+
 	err := s.releaseExcept(keys)
-	if s.programs != nil {
-		_ = s.programs.MakeRoom(0) // it fails if what is in use exceeds the store's size
+	for _, store := range stores {
+		_ = store.MakeRoom(0) // it fails if what is in use exceeds the store's size
 	}
 	return err
 }

@@ -231,7 +231,6 @@ func TestPythonClass_RevertRestoresDaskSubclass(t *testing.T) {
 func TestPythonClass_BesideFileIsSent(t *testing.T) {
 	r := newReloadable(t, "{worker-class: model.Model, cluster: {n-workers: 1, threads-per-worker: 1, manager: subprocess, send: code}}")
 	r.writeEditionClass()
-	writeIn(t, r.dir, "unrelated.py", "")
 
 	beside := r.dir
 	r.dir = t.TempDir()
@@ -242,5 +241,67 @@ func TestPythonClass_BesideFileIsSent(t *testing.T) {
 
 	r.run("restart", "0").want(t, exitOK)
 	r.wantEdition("january")
-	r.run("submit", "--wait", "--", os.Getenv("GDASK_PYTHON"), "-c", "import unrelated").want(t, exitFailed)
+}
+
+func TestPythonClass_SentOneFindsItsData(t *testing.T) {
+	const readsData = "import importlib, os\nEDITION = open(os.path.dirname(__file__) + '/edition').read() + importlib.import_module('un' + 'seen').NAME"
+	classes := map[string]string{"gdask": editionClass, "dask": "import distributed, tables\nclass Model(distributed.Worker): pass"}
+	for kind, class := range classes {
+		for _, manager := range []string{"local", "subprocess"} {
+			t.Run(kind+"/"+manager, func(t *testing.T) {
+				r := newReloadable(t, "{worker-class: model.Model, cluster: {n-workers: 1, send: code, manager: "+manager+"}}")
+				r.writeEditionClass()
+				for name, text := range map[string]string{"model.py": class, "tables.py": readsData, "unseen.py": "NAME = ''", "edition": "march"} {
+					writeIn(t, r.dir, name, text)
+				}
+
+				r.dir = t.TempDir()
+				r.startInProject()
+				r.run("scale", "1", "--wait").want(t, exitOK)
+			})
+		}
+	}
+}
+
+func TestPythonClass_MovesAndDeletionsAreEdits(t *testing.T) {
+	r := startEditionClass(t, "manager: local")
+	r.wantEdition("january")
+	moveToPackage := func(name string) {
+		r.check(os.Mkdir(filepath.Join(r.dir, name), 0o700))
+		r.check(os.Rename(filepath.Join(r.dir, name+".py"), filepath.Join(r.dir, name, "__init__.py")))
+	}
+
+	moveToPackage("late")
+	writeIn(t, filepath.Join(r.dir, "late"), "__init__.py", `raise OSError("no license")`)
+	r.run("reload").want(t, exitFailed, "with other contents of late", "no license")
+	r.run("restart", "0").want(t, exitOK)
+	r.wantEdition("january")
+
+	writeIn(t, filepath.Join(r.dir, "late"), "__init__.py", `NAME = " 2"`)
+	moveToPackage("model")
+	writeIn(t, r.dir, "tables.py", `EDITION = "february"`)
+	r.run("restart", "0").want(t, exitOK)
+	r.wantEdition("february 2")
+	r.run("status").want(t, exitOK, "which no reload has accepted")
+
+	r.run("reload").want(t, exitOK)
+	r.wantEdition("february 2")
+	r.wantNoWarning()
+}
+
+func TestPythonClass_IgnoresStaleBytecode(t *testing.T) {
+	r := newReloadable(t, "{worker-class: model.Model, cluster: {n-workers: 1}}")
+	r.writeEditionClass()
+	r.startInProject("PYTHONDONTWRITEBYTECODE=")
+	r.wantEdition("january")
+
+	path := filepath.Join(r.dir, "tables.py")
+	info, err := os.Stat(path)
+	r.check(err)
+	writeIn(t, r.dir, "edited", `EDITION = "october"`)
+	r.check(os.Chtimes(filepath.Join(r.dir, "edited"), info.ModTime(), info.ModTime()))
+	r.check(os.Rename(filepath.Join(r.dir, "edited"), path))
+
+	r.run("reload").want(t, exitOK, "replace 1 worker")
+	r.wantEdition("october")
 }

@@ -75,7 +75,7 @@ func TestReload_UntestedUntilEachRuntimeFinishes(t *testing.T) {
 func TestReload_PreviousReturnsFromBrokenVersion(t *testing.T) {
 	forEachManager(t, func(t *testing.T, manager string) {
 		r := startReloadable(t, labelClass("a")+"admission: [label]", manager, "--n-workers=1", "--state-directory", t.TempDir())
-		r.run("reload", "--previous").want(t, exitFailed, "only one version")
+		r.run("reload", "--previous").want(t, exitFailed, "no version from before")
 
 		r.edit(labelClass("b") + "admission: [label]")
 		r.install("worker", failingVersion)
@@ -83,6 +83,7 @@ func TestReload_PreviousReturnsFromBrokenVersion(t *testing.T) {
 		r.run("reload").want(t, exitOK, "untested")
 		r.run("submit", "--wait", "--", "true").want(t, exitFailed)
 		r.run("status", "--check").want(t, exitProblems, "1 task failed on it", "no device for b", "--previous")
+		r.run("explain", "true-#1-1").want(t, exitOK, "failed: no device for b")
 
 		r.run("reload", "--previous", "--dry-run").want(t, exitOK, failingVersion, "-> 1.0.0", "replace 1 worker")
 		r.restartCluster()
@@ -96,7 +97,7 @@ func TestReload_PreviousReturnsFromBrokenVersion(t *testing.T) {
 			t.Helper()
 			r.run("submit", "--wait", "--", "true").want(t, exitOK)
 			r.wantRunning("admission 1.0.0", "worker 1.0.0 a")
-			r.run("status").want(t, exitOK, "differs from what runs", "worker class label", "worker-config.text")
+			r.run("status").want(t, exitOK, "worker class label", "worker-config.text", "because that version was rejected")
 		}
 		wantFirst()
 		r.run("restart", "0").want(t, exitOK)
@@ -104,9 +105,9 @@ func TestReload_PreviousReturnsFromBrokenVersion(t *testing.T) {
 		r.restartCluster()
 		wantFirst()
 
-		r.run("reload", "--previous").want(t, exitOK)
-		r.run("status").want(t, exitOK, "untested", "label "+failingVersion)
-		r.wantNoWarning()
+		r.run("reload", "--previous").want(t, exitFailed, "no version from before")
+		r.edit(labelClass("c") + "admission: [label]")
+		r.run("status").want(t, exitOK, "run `gdask reload` to apply it")
 	})
 }
 
@@ -210,11 +211,11 @@ func TestReload_RestartRemembersRejection(t *testing.T) {
 	}
 
 	// The store has only what the cluster could return to.
-	for _, version := range []string{"3.0.0", "4.0.0"} {
+	for _, version := range []string{"3.0.0", "4.0.0", "5.0.0", "6.0.0"} {
 		r.install("worker", version)
 		r.run("reload").want(t, exitOK)
 	}
-	if copies, _ := filepath.Glob(filepath.Join(filepath.Dir(stored[0]), "versions/*/*/files/*")); len(copies) != 2 {
+	if copies, _ := filepath.Glob(filepath.Join(filepath.Dir(stored[0]), "versions/*/*/files/*")); len(copies) != 4 {
 		t.Errorf("the store has %v", copies)
 	}
 }
@@ -259,6 +260,55 @@ func TestReload_UndecidedAdmissionIsProblem(t *testing.T) {
 	r.run("status", "--check").want(t, exitOK)
 }
 
+func TestReload_FailingPolicyKeepsNoCanaryWaiting(t *testing.T) {
+	r := startReloadable(t, labelClass("a")+"admission: [label]", "--n-workers=1")
+	r.install("admission", brokenVersion)
+	r.install("worker", "2.0.0")
+	r.run("reload").want(t, exitFailed, "keeps its previous configuration", "admission plugin label does not work", "no license")
+	r.run("submit", "--wait", "--", "true").want(t, exitOK)
+	r.wantRunning("admission 1.0.0", "worker 1.0.0 a")
+}
+
+func TestReload_RefusedSettingsRejectNothing(t *testing.T) {
+	r := startReloadable(t, labelClass("a"), "--n-workers=1", "--state-directory", t.TempDir())
+	r.install("worker", "2.0.0")
+	r.edit(labelClass("a, txet: b"))
+	r.run("reload").want(t, exitFailed, "txet")
+	r.run("restart", "0").want(t, exitOK)
+	r.wantRunning("worker 2.0.0 a")
+
+	secret := filepath.Join(t.TempDir(), "secret")
+	r.edit("worker-class: label\nworker-secrets: {text: {file: '" + secret + "'}}")
+	r.run("reload").want(t, exitFailed, "no such file")
+	r.check(os.WriteFile(secret, []byte("hunter2-hunter2"), 0o600))
+	r.restartCluster()
+	r.wantRunning("worker 2.0.0 hunter2-hunter2")
+}
+
+func TestReload_VariablesStayReferences(t *testing.T) {
+	state := t.TempDir()
+	r := newReloadable(t, "{worker-class: label, cluster: {n-workers: 1}}")
+	withoutVariable := r.env
+	r.env = append(slices.Clone(r.env), "GDASK_PLUGINS__WORKER__LABEL__CONFIG={text: hunter2}")
+	r.startWith(func(flags []string) *child { return r.start("", append(flags, "--state-directory", state)...) })
+
+	for _, version := range []string{"2.0.0", "3.0.0"} {
+		r.install("worker", version)
+		r.run("reload").want(t, exitOK)
+	}
+	r.run("reload", "--previous").want(t, exitOK)
+	r.wantRunning("worker 2.0.0 hunter2")
+
+	stored, _ := filepath.Glob(filepath.Join(state, "schedulers", "*.journal", "versions.json"))
+	if len(stored) != 1 || strings.Contains(textOf(t, stored[0]), "hunter2") {
+		t.Fatalf("the versions are in %v, or have the variable's value", stored)
+	}
+
+	r.env = withoutVariable
+	r.restartCluster()
+	r.run("reload", "--previous").want(t, exitFailed, "config.text", "GDASK_PLUGINS__WORKER__LABEL__CONFIG")
+}
+
 // After each step, the processes must agree with the status, and with what the commands have claimed.
 func TestReload_SeededSteps(t *testing.T) {
 	if testing.Short() {
@@ -278,11 +328,13 @@ func runSeededSteps(t *testing.T, seed uint64, manager string, args ...string) {
 	r := startReloadable(t, smallJobs+manager+labelClass("a"), append(args, "--state-directory", t.TempDir())...)
 	r.keepBusy()
 
-	installed, accepted, previous := "1.0.0", "1.0.0", ""
+	installed, accepted := "1.0.0", "1.0.0"
+	var earlier []string // latest first
 	rejected := map[string]bool{}
 	accept := func(version string) {
 		if version != accepted {
-			previous, accepted = accepted, version
+			earlier = slices.Insert(earlier[:min(len(earlier), 2)], 0, accepted)
+			accepted = version
 		}
 		delete(rejected, version)
 	}
@@ -310,12 +362,12 @@ func runSeededSteps(t *testing.T, seed uint64, manager string, args ...string) {
 			r.run("reload").want(t, exitFailed, "keeps its previous configuration")
 			rejected[installed] = true
 			only = accepted
-		case action == "previous" && (hasPickedUp || previous != ""):
+		case action == "previous" && (hasPickedUp || len(earlier) > 0):
 			r.run("reload", "--previous").want(t, exitOK)
 			if !hasPickedUp {
-				accept(previous)
+				accepted, earlier = earlier[0], earlier[1:]
 			}
-			for _, version := range running {
+			for _, version := range append(running, accepted) {
 				rejected[version] = version != accepted
 			}
 			only = accepted

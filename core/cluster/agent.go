@@ -46,10 +46,10 @@ type agent struct {
 	withdraw      func() error // undoes publish; nil until then
 	releaseOutput func()       // undoes process.HangUpWithoutReader; nil if that was never called
 
-	poolsChanged   chan struct{} // requests an immediate load check; capacity 1
-	changed        wait.Notifier // signals pool and status changes
-	poolsReplaced  wait.Notifier // signals that a pool was added or removed
-	workersChanged wait.Notifier // signals that a worker has joined or left
+	poolsChanged  chan struct{} // requests an immediate load check; capacity 1
+	changed       wait.Notifier // signals pool and status changes
+	poolsReplaced wait.Notifier // signals that a pool was added or removed
+	versionsStale wait.Notifier // signals that watchVersions may have something to store
 
 	changing  sync.Mutex  // held by change
 	loadCheck sync.Mutex  // held during scaleByLoad
@@ -166,7 +166,7 @@ func (a *agent) watchWorkers() {
 			p.joined(workers)
 		}
 		a.triggerLoadCheck()
-		a.workersChanged.Notify()
+		a.versionsStale.Notify()
 
 		// Each round visits all workers, so a large cluster handles its changes in groups.
 		if len(workers) > maxPromptlyWatched && wait.Sleep(a.ctx, time.Duration(len(workers))*watchDelayPerWorker) != nil {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -246,7 +247,7 @@ func holdProgram(ctx context.Context, path string) (release func()) {
 		return func() {}
 	}
 
-	store, err := program.OpenStore(program.StoreOptions{Directory: filepath.Dir(path)})
+	store, err := program.OpenStore(program.StoreOptions{Directory: filepath.Dir(path), Size: math.MaxInt64}) // it evicts only by age
 	info, statErr := os.Stat(path)
 	if err != nil || statErr != nil {
 		return func() {}

@@ -165,6 +165,7 @@ func (r *reloader) begin(ctx context.Context, o status.ReloadOptions, record fun
 
 	defer r.versions.store.Freeze()()
 	r.observe(ctx)
+	r.saveHistory(ctx)
 
 	earlier := r.running()
 	next, err := r.readTarget(ctx, o, earlier)
@@ -227,7 +228,7 @@ func (r *reloader) readTarget(ctx context.Context, o status.ReloadOptions, earli
 
 	previous := r.versions.previous()
 	if previous == nil {
-		return nil, errors.New("the cluster has accepted only one version so far, so there is none to return to")
+		return nil, errors.New("the cluster has no version from before the accepted one; to apply the files, reload without --previous")
 	}
 
 	stored, err := openVersion(ctx, r.versions.store, previous)

@@ -50,6 +50,7 @@ func (r *reloader) Configuration(ctx context.Context) *status.Configuration {
 	}
 
 	c.Versions = r.poolVersions(ctx, r.observe(ctx))
+	r.versionsStale.Notify() // what the status has shown should survive a crash
 	c.Changes = r.fileChanges(current, true)
 	if source := current.options.Source; source != nil {
 		changes, err := source.Changes()
@@ -63,6 +64,7 @@ func (r *reloader) Configuration(ctx context.Context) *status.Configuration {
 		installed := p.spec().installed()
 		c.Outdated = append(c.Outdated, r.outdatedWorkers(ctx, p, &installed)...)
 	}
+	c.Rejected = len(c.Changes) > 0 && r.filesAreRejected(current)
 
 	r.progressMu.Lock()
 	runs := r.runs
@@ -103,7 +105,12 @@ func (r *reloader) fileChanges(v *revision, isInstalled bool) []status.Change {
 		if from == nil || from.Equal(to) {
 			return
 		}
-		if change := (status.Change{Subject: subject, From: from.String(), To: to.String()}); !slices.Contains(changes, change) {
+
+		change := status.Change{Subject: subject, From: from.String(), To: to.String()}
+		if change.From == change.To { // the checksum leaves out what a Python class imports during its setup
+			change.To += " with other contents of " + strings.Join(plugins.RecordOf(from).EditedModules(plugins.RecordOf(to)), ", ")
+		}
+		if !slices.Contains(changes, change) {
 			changes = append(changes, change)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/plugins/configjson"
 	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/secrets"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/status"
@@ -113,6 +114,17 @@ func (r *reloader) protocolName() string {
 		return name
 	}
 	return ""
+}
+
+// checkNewPolicies fails if a policy that has not been accepted refuses everything, including the canaries that would join.
+func (r *reloader) checkNewPolicies() error {
+	policies, _ := r.runningPlugins()
+	for _, p := range policies {
+		if !p.owner.promoted && p.owner.stored == nil && !p.AcceptOnFailure && p.process().KeepsFailing() {
+			return fmt.Errorf("the new admission plugin %s does not work: %s", p.Name, secrets.RedactText(p.process().Problem()))
+		}
+	}
+	return nil
 }
 
 func (r *reloader) protocolDigest(protocols *plugins.CommPlugins) string {

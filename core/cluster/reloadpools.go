@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gdask/gdask/core/cluster/adaptive"
 	"github.com/gdask/gdask/core/cluster/pool"
@@ -196,9 +197,13 @@ func (r *reloader) awaitRollouts(ctx context.Context, pools []*workerPool, phase
 		if isReached {
 			return nil
 		}
+		if err := r.checkNewPolicies(); err != nil {
+			return err
+		}
 
 		select {
 		case <-changed:
+		case <-time.After(progressInterval): // a policy's failures change no pool
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -70,39 +70,41 @@ func (v *revision) identify(ctx context.Context, protocol string) {
 // readRevision reads and validates the configuration, or else a stored version, and leaves nothing running. Without
 // a Source, only the plugins' files can have changed.
 func (r *reloader) readRevision(ctx context.Context, stored *storedVersion, reload status.ReloadOptions) (_ *revision, err error) {
-	current := r.currentRevision()
 	next := &revision{replacesAll: reload.All}
-	defer func() {
-		if err != nil && stored == nil && !reload.DryRun && ctx.Err() == nil {
-			r.rejectRefused(ctx, next)
-		}
-	}()
-
-	o := current.options
+	o := r.currentRevision().options
 	if stored != nil {
 		o, next.changes, err = stored.options(o, false)
 	} else if o.Source != nil {
 		o, next.changes, err = o.Source.Read()
 	}
-	if err != nil {
-		return nil, err
-	}
 
+	if err == nil {
+		err = r.completeRevision(ctx, next, o, stored)
+	}
+	if err != nil && stored == nil && !reload.DryRun {
+		r.rejectUnusableFiles(ctx)
+	}
+	return next, err
+}
+
+// completeRevision gives a revision the plugins that its options select, and validates them.
+func (r *reloader) completeRevision(ctx context.Context, next *revision, o LocalOptions, stored *storedVersion) error {
+	current := r.currentRevision()
 	p, err := current.revise(&o, machine.LocalCapacity())
 	if err := cmp.Or(err, p.checkProgram()); err != nil {
-		return nil, o.explain(err)
+		return o.explain(err)
 	}
 	if next.pluginSet, err = newPluginSet(p, r.base, r.log, r.workerExited); err != nil {
-		return nil, o.explain(err)
+		return o.explain(err)
 	}
 
 	next.useVersions(r.versions.store, stored)
 	*next.python = workersPython{isReported: current.python.isReported, program: current.python.program, spec: current.python.spec}
 	next.applyPython()
 	if err := r.validate(ctx, next); err != nil {
-		return nil, errors.Join(o.explain(err), next.close(ctx))
+		return errors.Join(o.explain(err), next.close(ctx))
 	}
-	return next, nil
+	return nil
 }
 
 func (o *LocalOptions) explain(err error) error {

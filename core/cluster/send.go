@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -219,7 +220,7 @@ func (set *pluginSet) addClasses(ctx context.Context, spec *environment.Spec, cl
 		}
 	}
 
-	for i, directory := range slices.Sorted(maps.Keys(byDirectory)) {
+	for _, directory := range slices.Sorted(maps.Keys(byDirectory)) {
 		request, _ := json.Marshal([]any{directory, byDirectory[directory]}) // it has only strings
 		env := append(slices.Clone(set.options.pythonEnviron()), classModulesEnv+"="+string(request))
 
@@ -228,17 +229,18 @@ func (set *pluginSet) addClasses(ctx context.Context, spec *environment.Spec, cl
 		if err == nil {
 			err = json.Unmarshal(text, &own)
 		}
+		if len(own.Path) == 0 { // nothing in it is the user's own
+			own.Layers = nil
+		}
 		if err != nil {
 			return fmt.Errorf("the worker classes in %s: %w", directory, err)
 		}
 
-		prefix := fmt.Sprintf("classes-%d/", i)
-		for _, entry := range own.Path {
-			spec.Path = append(spec.Path, prefix+entry)
-		}
+		// They are the operator's code, so they stay off the path of the project. See interpreter.Environment.AsOwn.
 		for _, layer := range own.Layers {
 			for _, file := range layer.Files {
-				file[0] = prefix + file[0]
+				relative, _ := filepath.Rel(own.Path[0], file[0]) // both are relative to the snapshot
+				file[0] = filepath.Join("worker-classes", directory, "@", relative)
 			}
 			layer.Name = "worker classes, " + layer.Name
 			spec.Layers = append(spec.Layers, layer)

@@ -51,6 +51,7 @@ func (a *agent) shutDown(ctx context.Context, finalStatus string, suspend bool) 
 	a.wg.Wait()
 	if suspend && a.reloader != nil {
 		a.reloader.observe(ctx) // the next process must know what has been tested
+		a.reloader.saveHistory(ctx)
 	}
 
 	var withdrawErr error

@@ -124,8 +124,9 @@ func editedModules(f, earlier *plugins.File) map[string]string {
 func (r *reloader) watchVersions() {
 	r.continueRevert()
 	for {
-		changed := r.workersChanged.Next()
+		changed := r.versionsStale.Next()
 		r.observe(r.ctx)
+		r.saveHistory(r.ctx)
 
 		select {
 		case <-changed:
@@ -135,7 +136,7 @@ func (r *reloader) watchVersions() {
 	}
 }
 
-// observe adds what the workers and the scheduler have seen to the accepted version, and stores it.
+// observe adds what the workers and the scheduler have seen to the accepted version.
 func (r *reloader) observe(ctx context.Context) (seen outcomes) {
 	if r.groups != nil || !r.isUp.Load() {
 		return nil
@@ -150,7 +151,7 @@ func (r *reloader) observe(ctx context.Context) (seen outcomes) {
 		seen = counted
 	}
 
-	r.updateHistory(ctx, func(h *versions.History) {
+	r.updateHistory(func(h *versions.History) {
 		for name, accepted := range h.Accepted.Pools {
 			for _, id := range r.acceptedIDs(name, accepted) {
 				accepted.Untested = seen.untested(id, accepted.Untested)

@@ -19,6 +19,9 @@ type storingSource interface {
 	// Settings returns the values of the keys that a reload can change.
 	Settings() versions.Settings
 
+	// LatestDigest returns the digest of those keys as of the latest call of Changes, or "".
+	LatestDigest() string
+
 	// ReadStored is like Read, with those keys from an earlier result of Settings.
 	ReadStored(s versions.Settings, keepsSizes bool) (LocalOptions, []status.Change, error)
 }

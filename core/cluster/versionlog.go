@@ -31,12 +31,15 @@ const (
 type versionLog struct {
 	store *plugins.VersionStore
 
-	mu           sync.Mutex // held while the history is saved
-	history      versions.History
-	promoted     *revision             // what history.Accepted describes; nil until it describes this process
-	path         string                // of the history; "" without a journal
-	saved        []byte                // the history, as of the latest save
-	environments map[string][]*os.File // the locked files of those that the accepted and the previous version send, by ID
+	mu       sync.Mutex // never held while writing, since the status must work even if the disk hangs
+	history  versions.History
+	promoted *revision // what history.Accepted describes; nil until it describes this process
+	path     string    // of the history; "" without a journal
+
+	saving       sync.Mutex            // held by saveHistory, which sets the fields below
+	saved        []byte                // the history, as of the latest successful save
+	hasWarned    bool                  // of a failure since then
+	environments map[string][]*os.File // the locked files of those that the accepted and the earlier versions send, by ID
 }
 
 func newVersionLog() *versionLog {
@@ -108,11 +111,15 @@ func (l *versionLog) accepted() *versions.Version {
 func (l *versionLog) previous() *versions.Version {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.history.Previous
+
+	if len(l.history.Earlier) == 0 {
+		return nil
+	}
+	return l.history.Earlier[0]
 }
 
-// updateHistory brings the history up to date with the current revision, lets change edit it, and saves it.
-func (r *reloader) updateHistory(ctx context.Context, change func(*versions.History)) {
+// updateHistory brings the history up to date with the current revision, and lets change edit it.
+func (r *reloader) updateHistory(change func(*versions.History)) {
 	l := r.versions
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,49 +132,62 @@ func (r *reloader) updateHistory(ctx context.Context, change func(*versions.Hist
 			accepted.Pools[name] = p
 		}
 		l.history.Accepted = accepted
+	} else if current.stored != nil && l.promoted != nil { // unlike a restart that has continued the accepted version
+		l.history.Revert(accepted)
 	} else {
-		left := l.history.Accepted
 		l.history.Promote(accepted)
-		if current.stored != nil && l.promoted != nil {
-			l.history.Reject(left) // the files still have it
-		}
-		l.promoted = current
 	}
+	l.promoted = current
 
 	change(&l.history)
-	if err := r.saveHistory(ctx, current); err != nil && ctx.Err() == nil && r.ctx.Err() == nil {
+	l.store.SetRejected(l.history.RejectedFiles())
+}
+
+// saveHistory stores the history if it has changed, or if the latest attempt has failed.
+func (r *reloader) saveHistory(ctx context.Context) {
+	l := r.versions
+	l.saving.Lock()
+	defer l.saving.Unlock()
+
+	l.mu.Lock()
+	text, _ := json.Marshal(l.history) // it has only strings and JSON
+	accepted, path := l.promoted, l.path
+	kept := append([]*versions.Version{l.history.Accepted}, l.history.Earlier...)
+	l.mu.Unlock()
+
+	if accepted == nil || bytes.Equal(text, l.saved) {
+		return
+	}
+
+	// The history must not name a file before that is stored, and no file is released while the stored history names it.
+	var err error
+	for _, f := range accepted.files() {
+		_, addErr := l.store.Add(ctx, f)
+		err = errors.Join(err, addErr)
+	}
+	if path != "" && ctx.Err() == nil { // even without a file, it must not keep an earlier version as the accepted one
+		err = errors.Join(err, fsutil.WriteAtomic(path, fsutil.WriteOptions{Sync: true}, fsutil.Content(text)), fsutil.SyncDir(filepath.Dir(path)))
+	}
+	if err == nil {
+		err = ctx.Err()
+	}
+	if err == nil {
+		err = r.retain(ctx, kept)
+	}
+
+	switch {
+	case err == nil:
+		l.saved = text
+		l.hasWarned = false
+	case !l.hasWarned && ctx.Err() == nil && r.ctx.Err() == nil:
+		l.hasWarned = true
 		r.log.Warn("failed to store the cluster's version, so a reload or a restart may be unable to return to it", "error", err)
 	}
 }
 
-// saveHistory stores the accepted version's files, then the history, and then releases the files that it no longer
-// names. The caller must hold the log's lock.
-func (r *reloader) saveHistory(ctx context.Context, current *revision) (err error) {
+// retain keeps what the given versions and the reload in progress need, and releases everything else.
+func (r *reloader) retain(ctx context.Context, kept []*versions.Version) error {
 	l := r.versions
-	text, _ := json.Marshal(l.history) // it has only strings and JSON
-	if bytes.Equal(text, l.saved) {
-		return nil
-	}
-
-	l.store.SetRejected(l.history.RejectedFiles())
-	for _, f := range current.files() {
-		_, addErr := l.store.Add(ctx, f)
-		err = errors.Join(err, addErr)
-	}
-	if ctx.Err() != nil { // the next caller continues
-		return ctx.Err()
-	}
-
-	l.saved = text // an error is reported only once
-	if l.path != "" {
-		err = errors.Join(err, fsutil.WriteAtomic(l.path, fsutil.WriteOptions{Sync: true}, fsutil.Content(text)))
-		err = errors.Join(err, fsutil.SyncDir(filepath.Dir(l.path)))
-	}
-
-	kept := []*versions.Version{l.history.Accepted}
-	if l.history.Previous != nil {
-		kept = append(kept, l.history.Previous)
-	}
 	l.holdEnvironments(ctx, r.options.Scheduler.Programs.Store, kept)
 
 	var files []versions.File
@@ -177,7 +197,7 @@ func (r *reloader) saveHistory(ctx context.Context, current *revision) (err erro
 	if run := r.running(); run != nil {
 		files = slices.AppendSeq(files, maps.Values(run.target.records()))
 	}
-	return errors.Join(err, l.store.Retain(ctx, files))
+	return l.store.Retain(ctx, files)
 }
 
 // holdEnvironments keeps the program store from evicting the Python that the given versions send.
@@ -229,8 +249,8 @@ func closeFiles(files []*os.File) (err error) {
 }
 
 func (l *versionLog) close() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.saving.Lock()
+	defer l.saving.Unlock()
 
 	l.holdEnvironments(context.Background(), program.StoreOptions{}, nil)
 	return l.store.Close()
@@ -262,90 +282,5 @@ func (r *reloader) accept(ctx context.Context, v *revision) {
 	r.current = v
 	r.mu.Unlock()
 	r.observe(ctx)
-}
-
-func (r *reloader) reject(ctx context.Context, v *versions.Version) {
-	r.updateHistory(context.WithoutCancel(ctx), func(h *versions.History) { h.Reject(v) })
-}
-
-// rejectRefused rejects what is installed when a reload finds it invalid. next has no plugins if the configuration
-// itself is invalid. That says nothing about Python's modules, whose edits a restart should still load.
-func (r *reloader) rejectRefused(ctx context.Context, next *revision) {
-	current := r.currentRevision()
-	refused := current.version()
-	if next.pluginSet != nil {
-		refused.Settings = next.options.settings()
-	}
-
-	add := func(key string, installed *plugins.File) {
-		if installed != nil && (next.pluginSet != nil || !installed.IsPython()) {
-			refused.Files[key] = plugins.RecordOf(installed)
-		}
-	}
-
-	for _, name := range current.options.Admission {
-		add(policyKey(name), current.admission.Installed(name))
-	}
-	if name := r.protocolName(); name != "" {
-		add(protocolKey(name), current.protocols.Installed(name))
-	}
-	for i := range current.pools {
-		for class, f := range current.pools[i].installedFiles() {
-			add(classKey(current.pools[i].Name, class), f)
-		}
-	}
-
-	if r.options.hasJournal() { // only a restart compares snapshots
-		refused.Environment = installation{ctx: ctx, plan: current.plan}.Environment(refused.Files)
-	}
-	r.reject(ctx, refused)
-}
-
-// rejectUnaccepted rejects what runs besides the accepted version. earlier is the reload that was cancelled, or nil.
-func (r *reloader) rejectUnaccepted(ctx context.Context, earlier *reloadRun) {
-	for _, files := range r.pickedUp() {
-		v := r.currentRevision().version()
-		maps.Copy(v.Files, files)
-		r.reject(ctx, v)
-	}
-	if earlier != nil && !earlier.target.isRevert() {
-		r.reject(ctx, earlier.target.version())
-	}
-}
-
-// pickedUp returns the files of each process that has started from an install or an edit that no reload has accepted.
-func (r *reloader) pickedUp() (all []map[string]versions.File) {
-	accepted := r.currentRevision().files()
-	add := func(running map[string]*plugins.File, own func(key string) *plugins.File) {
-		files := map[string]versions.File{}
-		for key, f := range running {
-			if !f.Equal(own(key)) && !f.Equal(accepted[key]) {
-				files[key] = plugins.RecordOf(f)
-			}
-		}
-		if len(files) > 0 {
-			all = append(all, files)
-		}
-	}
-
-	policies, protocols := r.runningPlugins()
-	if r.running() == nil { // a reload starts the plugins of its target
-		running := map[string]*plugins.File{protocolKey(r.protocolName()): protocols.Started("", r.protocolName())}
-		for _, p := range policies {
-			running[policyKey(p.Name)] = p.file()
-		}
-		add(running, func(key string) *plugins.File { return accepted[key] })
-	}
-
-	for _, p := range r.allPools() {
-		for _, w := range p.submittedWorkers() {
-			running, own := map[string]*plugins.File{}, map[string]*plugins.File{}
-			for class, f := range w.identity(p.spec()).files {
-				running[classKey(p.spec().Name, class)] = f
-				own[classKey(p.spec().Name, class)] = p.specOf(w.job).files[class]
-			}
-			add(running, func(key string) *plugins.File { return own[key] })
-		}
-	}
-	return all
+	r.saveHistory(ctx)
 }

@@ -46,8 +46,8 @@ func (p *plan) continueVersions(ctx context.Context, python workersPython, hasJo
 		return nil, nil, errors.Join(err, l.close())
 	}
 
-	p.options.Logger.Warn("starting the last accepted version, because the files still describe one that a reload has rejected; " +
-		"to try that one again, run `gdask reload`")
+	p.options.Logger.Warn("starting the last accepted version, because the files still describe one that a reload has rejected; "+
+		"to try that one again, run `gdask reload`, or remove the history and restart", "history", l.path)
 	return l, stored, nil
 }
 
@@ -96,8 +96,12 @@ func (i installation) Has(key string, f versions.File) bool {
 	return plugins.IsInstalled(classes, f)
 }
 
-// Environment implements [versions.Disk].
-func (i installation) Environment(files map[string]versions.File) string {
+// Sends implements [versions.Disk].
+func (i installation) Sends(files map[string]versions.File, id string) bool {
+	return i.environment(files) == id
+}
+
+func (i installation) environment(files map[string]versions.File) string {
 	if i.plan.options.Send == "" || len(i.plan.pools) == 0 {
 		return ""
 	}

@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 )
 
 // An Excerpt has the values that a reading has set in some sections. It is stored as JSON, which later releases read.
+// An environment variable may hold a credential, so it has only the origins of the keys that those have set.
 type Excerpt struct {
 	Sections map[string]Value         `json:"sections"`
 	Origins  map[string]excerptOrigin `json:"origins"` // of the keys that are set
@@ -42,9 +44,9 @@ func (l *Loaded) Excerpt(sections []string) *Excerpt {
 	return e
 }
 
-// withoutDefaults returns the part of a key's value that some source has set, or nil.
+// withoutDefaults returns the part of a key's value that a file or a flag has set, or nil.
 func (l *Loaded) withoutDefaults(key string, v any) any {
-	if !l.IsSet(key) {
+	if !l.IsSet(key) || l.origin[key].source == fromVariable {
 		return nil
 	}
 
@@ -55,7 +57,7 @@ func (l *Loaded) withoutDefaults(key string, v any) any {
 
 	set := map[string]any{}
 	for name, item := range m {
-		if l.IsSet(join(key, name)) {
+		if l.IsSet(join(key, name)) && l.origin[join(key, name)].source != fromVariable {
 			set[name] = l.withoutDefaults(join(key, name), item)
 		}
 	}
@@ -109,6 +111,15 @@ func (l *loader) restore(earlier *Loaded, e *Excerpt) {
 			if err := l.values.Load(confmap.Provider(m, ""), nil); err != nil {
 				l.errs = append(l.errs, err)
 			}
+		}
+	}
+
+	for _, key := range slices.Sorted(maps.Keys(e.Origins)) {
+		if o := e.Origins[key]; o.Source == fromVariable && earlier.origin[key].source == fromVariable {
+			l.keep(earlier, []string{key})
+		} else if o.Source == fromVariable {
+			l.errs = append(l.errs, fmt.Errorf("that version took %s from the environment variable %s, which this cluster was started without",
+				key, o.Name))
 		}
 	}
 

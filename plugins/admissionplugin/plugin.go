@@ -57,6 +57,13 @@ func (p *Plugin) Problem() string {
 	return fmt.Sprintf("it could not decide the last %s: %v", units.Count(p.undecided, "request"), p.lastErr)
 }
 
+// KeepsFailing reports whether the plugin has a problem that more than one request has shown.
+func (p *Plugin) KeepsFailing() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.undecided >= maxUndecided
+}
+
 // Restart replaces the process. Calls wait for the next one.
 func (p *Plugin) Restart(ctx context.Context, reason string) error {
 	return p.process.Restart(ctx, reason)

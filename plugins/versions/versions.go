@@ -18,6 +18,9 @@ const Format = 1
 // maxRejected is the number of rejected versions that a cluster remembers.
 const maxRejected = 50
 
+// maxEarlier is the number of versions that a cluster keeps besides the accepted one.
+const maxEarlier = 3
+
 // A File identifies a plugin's executable, or the modules of a Python class.
 type File struct {
 	Entry    catalog.Entry     `json:"entry"` // where it was found
@@ -32,15 +35,21 @@ type Module struct {
 	Checksum string `json:"checksum"` // "" if the file was missing
 }
 
-// Equal reports whether two files have the same contents. The modules that a class imports during its setup become
-// known only when a worker has started, so they count only if both files know them.
+// Equal reports whether two files have the same contents.
 func (f File) Equal(other File) bool {
+	return f.Checksum == other.Checksum && f.EditedModules(other) == nil
+}
+
+// EditedModules returns the names of the modules that differ, in alphabetical order. Those that a class imports during
+// its setup become known only when a worker has started, so they count only if both files know them.
+func (f File) EditedModules(other File) (names []string) {
 	for name, module := range f.Modules {
 		if same, ok := other.Modules[name]; ok && same.Checksum != module.Checksum {
-			return false
+			names = append(names, name)
 		}
 	}
-	return f.Checksum == other.Checksum
+	slices.Sort(names)
+	return names
 }
 
 // Settings are the values of the keys that a reload can change. They are empty if a program has set the options.
@@ -73,9 +82,9 @@ func (v *Version) Equal(other *Version) bool {
 
 // A History has the versions that a cluster remembers.
 type History struct {
-	Format   int      `json:"version"`
-	Accepted *Version `json:"accepted"`           // nil until the first Promote
-	Previous *Version `json:"previous,omitempty"` // the one that was accepted before
+	Format   int        `json:"version"`
+	Accepted *Version   `json:"accepted"`          // nil until the first Promote
+	Earlier  []*Version `json:"earlier,omitempty"` // those that were accepted before it, latest first
 
 	// Rejected has what each rejected version changed, oldest first: its settings and environment, and the files that differed
 	// from the accepted ones.
@@ -85,8 +94,25 @@ type History struct {
 // Promote makes v the accepted version. Nothing that it contains counts as rejected any longer.
 func (h *History) Promote(v *Version) {
 	if h.Accepted != nil && !h.Accepted.Equal(v) {
-		h.Previous = h.Accepted
+		h.Earlier = slices.Insert(slices.Clone(h.Earlier), 0, h.Accepted)
+		h.Earlier = h.Earlier[:min(len(h.Earlier), maxEarlier)]
 	}
+	h.accept(v)
+}
+
+// Revert makes v, which describes the latest of the earlier versions, the accepted one again. It rejects the one that it
+// leaves, so that going back twice does not return to it.
+func (h *History) Revert(v *Version) {
+	left := h.Accepted
+	if len(h.Earlier) > 0 && !left.Equal(v) {
+		h.Earlier = h.Earlier[1:]
+	}
+
+	h.accept(v)
+	h.Reject(left)
+}
+
+func (h *History) accept(v *Version) {
 	h.Accepted = v
 
 	earlier := h.Rejected
@@ -122,8 +148,8 @@ type Disk interface {
 	// Has reports whether the plugin with a key of [Version].Files is installed with the contents of f.
 	Has(key string, f File) bool
 
-	// Environment returns the ID of the Python that a version with these files would send.
-	Environment(files map[string]File) string
+	// Sends reports whether a version with these files would send the Python with that ID.
+	Sends(files map[string]File, environment string) bool
 }
 
 // IsRejected reports whether the settings and the installed files describe a version that was rejected. The
@@ -142,6 +168,6 @@ func (h *History) IsRejected(s Settings, disk Disk) bool {
 				return false
 			}
 		}
-		return v.Environment == disk.Environment(files)
+		return disk.Sends(files, v.Environment)
 	})
 }

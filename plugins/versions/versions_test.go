@@ -12,8 +12,8 @@ func version(settings, a, b string) *Version {
 
 type disk struct{ installed *Version }
 
-func (d disk) Has(key string, f File) bool        { return d.installed.Files[key].Equal(f) }
-func (d disk) Environment(map[string]File) string { return d.installed.Environment }
+func (d disk) Has(key string, f File) bool             { return d.installed.Files[key].Equal(f) }
+func (d disk) Sends(_ map[string]File, id string) bool { return d.installed.Environment == id }
 
 func isRejected(h *History, v *Version) bool { return h.IsRejected(v.Settings, disk{v}) }
 
@@ -74,15 +74,15 @@ func TestHistory_PreviousIsAnotherVersion(t *testing.T) {
 	h.Promote(version("s1", "a", "b"))
 	h.Promote(version("s2", "a", "b"))
 	h.Promote(version("s2", "a", "b"))
-	if h.Previous.Settings.Digest != "s1" {
-		t.Errorf("the previous version is %+v", h.Previous)
+	if h.Earlier[0].Settings.Digest != "s1" {
+		t.Errorf("the previous version is %+v", h.Earlier[0])
 	}
 
 	resized := version("s2", "a", "b")
 	resized.Settings.Sizes = "more"
 	h.Promote(resized)
-	if h.Previous.Settings.Digest != "s2" {
-		t.Errorf("after a resize, the previous version is %+v", h.Previous)
+	if h.Earlier[0].Settings.Digest != "s2" {
+		t.Errorf("after a resize, the previous version is %+v", h.Earlier[0])
 	}
 }
 
@@ -103,5 +103,24 @@ func TestFile_ComparesModulesThatBothKnow(t *testing.T) {
 	late := class(map[string]Module{"late": {Checksum: "1"}})
 	if !late.Equal(class(nil)) || late.Equal(class(map[string]Module{"late": {Checksum: "2"}})) {
 		t.Error("a module that the setup imports is compared wrongly")
+	}
+}
+
+func TestHistory_RevertGoesFurtherBackEachTime(t *testing.T) {
+	var h History
+	for i := range maxEarlier + 2 {
+		h.Promote(version("s", fmt.Sprint(i), "b"))
+	}
+
+	for i := maxEarlier; i > 0; i-- {
+		left, target := h.Accepted, h.Earlier[0]
+		h.Revert(target)
+		h.Revert(target) // a second request has arrived during the first
+		if h.Accepted.Files["a"].Checksum != fmt.Sprint(i) || !isRejected(&h, left) {
+			t.Fatalf("returned to %+v, want version %d; rejected: %+v", h.Accepted, i, h.Rejected)
+		}
+	}
+	if len(h.Earlier) > 0 {
+		t.Errorf("it could still return to %+v", h.Earlier[0])
 	}
 }

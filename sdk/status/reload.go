@@ -12,6 +12,9 @@ type Configuration struct {
 	Problem  string   `json:"problem"`  // why the files cannot be read; empty if they can
 	Reload   *Reload  `json:"reload"`   // the latest one; null if there has been none
 
+	// Rejected is true if the files describe a version that a reload has rejected or gone back from.
+	Rejected bool `json:"rejected,omitempty"`
+
 	// Versions has the accepted version of each pool, and then any other that its workers run.
 	Versions []PoolVersion `json:"versions,omitempty"`
 }

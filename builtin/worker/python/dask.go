@@ -31,14 +31,14 @@ func (p Program) Script(ctx context.Context, dir string, env []string) (path str
 		gdasktoken.Name:  gdasktoken.Source,
 		gdaskcompat.Name: gdaskcompat.Source,
 	}
-	if slices.ContainsFunc(env, hasStoredModules) { // under another name, which cannot hide an installed package
+	if slices.ContainsFunc(env, needsImportHook) { // under another name, which cannot hide an installed package
 		packages["gdask_stored"] = gdasktasks.Source
 	}
 	return interpreter.Plugin(ctx, p.Python, interpreter.WorkerKey, env, dir, gdaskworker.Name+".server", packages)
 }
 
-// hasStoredModules reports whether an environment entry asks for the import hook in findclass.py.
-func hasStoredModules(entry string) bool {
-	path, ok := strings.CutPrefix(entry, "GDASK_PYTHON_WORKER_HELD_MODULES=")
-	return ok && path != ""
+// needsImportHook reports whether an environment entry says that a class may come from the store or from a snapshot.
+func needsImportHook(entry string) bool {
+	name, value, _ := strings.Cut(entry, "=")
+	return value != "" && (name == "GDASK_PYTHON_WORKER_HELD_MODULES" || name == "GDASK_PYTHON_WORKER_BASE")
 }

@@ -30,7 +30,7 @@ func (p *project) isRejected(name string) bool {
 }
 
 func (p *project) Has(_ string, f versions.File) bool          { return f.Checksum == p.installed }
-func (p *project) Environment(map[string]versions.File) string { return "" }
+func (p *project) Sends(map[string]versions.File, string) bool { return true }
 
 // thaw has new jobs pick up what is installed, unless that is rejected.
 func (p *project) thaw() {
@@ -60,7 +60,7 @@ func (p *project) reloadInstalled() {
 func (p *project) revert() {
 	p.reload(p.accepted(), Reload{Reverts: true})
 	for _, c := range p.trial.Candidates {
-		if !c.Rejected || p.jobs[c.Job] != nil && p.jobs[c.Job].version == p.accepted() {
+		if !c.Rejected || (p.jobs[c.Job] != nil && p.jobs[c.Job].version == p.accepted()) {
 			p.t.Fatalf("during a revert, the scheduler is told %+v\n%s", p.trial, p.world)
 		}
 	}

@@ -58,7 +58,7 @@ func TestChangeCache_DistrustsRecentFile(t *testing.T) {
 	modified := time.Now().Add(-time.Hour)
 	rewrite(t, file, "", modified)
 
-	if newChangeCache(modified.Add(timestampResolution/2), []string{file}, nil) != nil {
+	if c := newChangeCache(modified.Add(timestampResolution/2), []string{file}, nil); c.isValid([]string{file}) {
 		t.Error("a second edit could have left the same modification time")
 	}
 	if c := newChangeCache(modified.Add(time.Second), []string{file}, nil); !c.isValid([]string{file}) || c.isValid([]string{file, "new.yaml"}) {

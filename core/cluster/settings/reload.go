@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
@@ -67,8 +66,8 @@ type source struct {
 	running  *Settings
 	sources  config.Sources
 	complete func(*Settings) error
-	reading  *sync.Mutex // flag sets and complete are not safe for concurrent use
-	cache    *atomic.Pointer[changeCache]
+	reading  *sync.Mutex  // flag sets and complete are not safe for concurrent use
+	cache    *changeCache // guarded by reading
 }
 
 // Source returns what lets a cluster that starts with these settings read them again, from the same files,
@@ -89,7 +88,7 @@ func (s *Settings) Source(complete func(*Settings) error) cluster.Source {
 		sources.Contents = map[string][]byte{sources.Overrides: text}
 	}
 
-	return source{running: s, sources: sources, complete: complete, reading: new(sync.Mutex), cache: new(atomic.Pointer[changeCache])}
+	return source{running: s, sources: sources, complete: complete, reading: new(sync.Mutex), cache: new(changeCache)}
 }
 
 // Files implements [cluster.Source].
@@ -119,9 +118,10 @@ func (s source) Changes() ([]status.Change, error) {
 
 	began := time.Now()
 	listed := s.sources.AllFiles()
-	if c := s.cache.Load(); c.isValid(listed) {
-		return slices.Clone(c.changes), nil
+	if s.cache.isValid(listed) {
+		return slices.Clone(s.cache.changes), nil
 	}
+	*s.cache = changeCache{}
 
 	// An error may be about any file, such as a missing directory for the log.
 	next, err := Load(s.sources)
@@ -129,13 +129,10 @@ func (s source) Changes() ([]status.Change, error) {
 		return nil, err
 	}
 
-	changes := s.running.changesTo(next)
-	c := newChangeCache(began, listed, next.namedFiles)
-	if c != nil {
-		c.changes = slices.Clone(changes)
-	}
-	s.cache.Store(c)
-	return changes, nil
+	*s.cache = newChangeCache(began, listed, next.namedFiles)
+	s.cache.changes = s.running.changesTo(next)
+	s.cache.digest = source{running: next}.Settings().Digest
+	return slices.Clone(s.cache.changes), nil
 }
 
 // Read implements [cluster.Source].
@@ -180,7 +177,7 @@ func (s source) read(
 	}
 
 	s.running = next
-	s.cache = new(atomic.Pointer[changeCache])
+	s.cache = new(changeCache)
 	o = next.Options
 	o.Source = s
 	return o, changes, nil

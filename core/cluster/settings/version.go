@@ -46,6 +46,13 @@ func (s source) Settings() versions.Settings {
 	return versions.Settings{Values: values, Digest: digestOf(others, pools, stored.ConfigFiles), Sizes: digestOf(sizes)}
 }
 
+// LatestDigest returns the digest of the settings that the latest call of Changes has read, or "".
+func (s source) LatestDigest() string {
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	return s.cache.digest
+}
+
 func digestOf(parts ...any) string {
 	text, _ := json.Marshal(parts) // as above
 	return fmt.Sprintf("%.16x", sha256.Sum256(text))

@@ -87,7 +87,10 @@ func OfConfiguration(c *status.Configuration) (reasons []status.Reason) {
 		source += " (" + strings.Join(c.Files, ", ") + ")"
 	}
 
-	if names := slices.Compact(subjects[false]); names != nil {
+	if names := slices.Compact(subjects[false]); names != nil && c.Rejected {
+		drift("%v differs from what runs in %v, because that version was rejected; repair or restore the files, "+
+			"or run `gdask reload` to try it again", source, strings.Join(names, ", "))
+	} else if names != nil {
 		drift("%v differs from what runs in %v; run `gdask reload` to apply it", source, strings.Join(names, ", "))
 	} else if len(c.Outdated) > 0 {
 		drift("%v differs from what runs on %v: %v; run `gdask reload` to apply it",

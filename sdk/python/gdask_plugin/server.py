@@ -267,7 +267,7 @@ def socket_path(kind: str) -> str:
 
 def stop_on_sigterm(plugin: Plugin) -> None:
     """Stop the plugin on SIGTERM, whichever thread receives it."""
-    received = queue.SimpleQueue()  # unlike an event's, its methods are safe in a handler
+    received: queue.SimpleQueue[None] = queue.SimpleQueue()  # unlike an event's, its methods are safe in a handler
     hints, wakeup = os.pipe()
 
     def stop() -> None:

@@ -11,6 +11,7 @@ import importlib.machinery
 import importlib.util
 import json
 import os
+import re
 import sys
 import threading
 import traceback
@@ -23,9 +24,11 @@ from typing import Any
 GROUP = "gdask.worker_classes"
 CLASS_PATH = "GDASK_PYTHON_WORKER_CLASS_PATH"  # directories with classes that no other place has
 HELD_MODULES = "GDASK_PYTHON_WORKER_HELD_MODULES"  # a file with the entries of `stored`; see plugins/storedmodules.go
+SENT_CLASSES = re.compile(r"/worker-classes(/.*?)/@/")  # a snapshot's copy of a directory; see interpreter/send.go
 
 loaded: dict[str, dict[str, str]] = {}  # the file and checksum of each project module that the classes have imported
 stored: dict[str, dict[str, Any]] = {}  # the modules that must not be loaded from edited files
+restored: set[str] = set()  # those among them that have been loaded from the store
 
 
 class ClassError(Exception):
@@ -51,6 +54,25 @@ def source_of(spec: Any) -> bytes:
     return spec.loader.source if isinstance(spec.loader, StoredLoader) else bytes(spec.loader.get_data(spec.origin))
 
 
+def choose_loader(spec: Any) -> None:
+    """Make a module run exactly the source whose checksum is recorded, and find the files that are next to its original."""
+    path = spec.origin
+    if sent := SENT_CLASSES.search(path):
+        directory = sent[1]
+        if directory not in sys.path:  # for the modules that the snapshot lacks
+            sys.path.append(directory)
+
+        name = os.path.join(directory, *spec.name.split("."))
+        original = name + ".py" if spec.submodule_search_locations is None else os.path.join(name, "__init__.py")
+        path = original if os.path.isdir(os.path.dirname(original)) else path
+
+    # Python trusts bytecode if the source has the same size and modification time, which an edit can preserve.
+    may_be_stale = spec.cached and os.path.exists(spec.cached) and os.stat(spec.cached).st_mtime <= os.stat(spec.origin).st_ctime
+    if path != spec.origin or may_be_stale:
+        spec.loader = StoredLoader(spec.name, path, source_of(spec))
+        spec.origin = path
+
+
 class Recorder:
     """An import hook that replaces the edits that must not run, and notes each module's checksum before it runs."""
 
@@ -69,8 +91,14 @@ class Recorder:
         spec = self.ask_other_hooks(name, path, target)
         if name in stored:
             spec = self.replace_edit(name, spec, stored[name])
+        if type(getattr(spec, "loader", None)) is importlib.machinery.SourceFileLoader and self.is_recorded(name, spec):
+            with suppress(OSError):  # the import reports it
+                choose_loader(spec)
         self.record(name, spec)
         return spec
+
+    def is_recorded(self, name: str, spec: Any) -> bool:
+        return bool(spec.origin.endswith(".py") and (name.partition(".")[0] == self.package or not is_installed(name, spec.origin)))
 
     def replace_edit(self, name: str, spec: Any, module: dict[str, Any]) -> Any:
         """Return a spec for the stored source if the file has one of the edits. Another copy may differ on this host on purpose."""
@@ -78,11 +106,12 @@ class Recorder:
         with suppress(Exception):  # the module is missing
             found = checksum_of(source_of(spec))
 
-        if found not in module["instead_of"]:
+        if found not in module["instead_of"] and "*" not in module["instead_of"]:
             return spec
 
+        restored.add(name)
         source = base64.b64decode(module["source"])
-        file = spec.origin if found else module["file"]
+        file = spec.origin if found in module["instead_of"] and found else module["file"]
         return importlib.util.spec_from_file_location(name, file, loader=StoredLoader(name, file, source))
 
     def ask_other_hooks(self, name: str, path: Sequence[str] | None, target: Any) -> importlib.machinery.ModuleSpec | None:
@@ -96,7 +125,7 @@ class Recorder:
 
     def record(self, name: str, spec: Any) -> None:
         with suppress(Exception):  # not every module has a source file
-            if spec.origin.endswith(".py") and (name.partition(".")[0] == self.package or not is_installed(name, spec.origin)):
+            if self.is_recorded(name, spec):
                 self.found[name] = {"file": os.path.abspath(spec.origin), "checksum": checksum_of(source_of(spec))}
 
 
@@ -164,8 +193,8 @@ def find(name: str) -> tuple[Any, str]:
         cls = import_class(target)
 
     # The package's metadata belongs to the files on disk.
-    restored = (stored[module] for module in stored if isinstance(getattr(sys.modules.get(module), "__loader__", None), StoredLoader))
-    return cls, next((module["version"] for module in restored if module["class"] == name), found[0]["version"])
+    versions = (stored[module]["version"] for module in restored if stored[module]["class"] == name)
+    return cls, next(versions, found[0]["version"])
 
 
 def import_class(path: str) -> type:
@@ -216,7 +245,7 @@ def search_last(module: str, directories: Sequence[str]) -> dict[str, str]:
     usual = importlib.util.find_spec(module) or finder.find_spec(module, [os.getcwd()])
     beside = finder.find_spec(module, [directory])
     if usual is None or (beside and beside.origin and not usual.origin):  # as in Python, a mere directory hides no module
-        os.environ[CLASS_PATH] = directory
+        os.environ[CLASS_PATH] = os.environ.get(CLASS_PATH, "") + os.pathsep + directory  # after a sent copy
         return {"moduleDir": directory}
 
     files = [spec.origin for spec in (usual, beside) if spec and spec.origin and os.path.isfile(spec.origin)]

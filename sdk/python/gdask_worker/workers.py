@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import importlib
+import importlib.util
 import itertools
 import os
 import queue
@@ -21,11 +20,14 @@ REMEMBERED = 100  # workers that have ended
 LOST_SCHEDULER = "worker-handle-scheduler-connection-broken"  # Dask's reason for the end of a worker
 
 
-def stored_modules():
-    """Return a context in which imports skip the edits that the cluster has rejected."""
-    if not os.environ.get("GDASK_PYTHON_WORKER_HELD_MODULES"):
-        return contextlib.nullcontext()
-    return importlib.import_module("gdask_stored.findclass").recording("")
+def import_class(name: str):
+    """Import a worker class, without the edits that the cluster has rejected."""
+    from distributed.utils import import_term
+
+    if not importlib.util.find_spec("gdask_stored"):  # see builtin/worker/python/dask.go
+        return import_term(name)
+    with importlib.import_module("gdask_stored.findclass").recording(""):
+        return import_term(name)
 
 
 class State(IntEnum):
@@ -106,7 +108,6 @@ class Workers:
         """Return a worker that has not started. It reports its status here."""
         import dask
         import distributed
-        from distributed.utils import import_term
 
         import gdask_compat
         import gdask_token
@@ -118,8 +119,7 @@ class Workers:
             gdask_token.remember(request.scheduler, token)
         workers = self
         sys.path += filter(None, os.environ.get("GDASK_PYTHON_WORKER_CLASS_PATH", "").split(os.pathsep))  # see findclass.py
-        with stored_modules():
-            base: Any = self.changes.worker or (import_term(config["class"]) if "class" in config else distributed.Worker)
+        base: Any = self.changes.worker or (import_class(config["class"]) if "class" in config else distributed.Worker)
 
         class Worker(base):
             @base.status.setter

@@ -3,6 +3,7 @@ package interpreter
 import (
 	"cmp"
 	"context"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -76,9 +77,26 @@ func (e *Environment) AsOwn(env []string) []string {
 		baseSettingsEnv: lookup(env, settingsEnv),
 		settingsEnv:     "",
 		codeEnv:         strings.Join(e.Path, string(os.PathListSeparator)),
+		classPathEnv:    strings.Join(e.classDirectories(), string(os.PathListSeparator)),
 		"PATH":          commands,
 		"PYTHONPATH":    strings.Join(path, string(os.PathListSeparator)),
 		commandEnv:      "", // flags such as -I would hide the code
 		SpecEnv:         "", // clusters that tasks start must not send it
 	})
+}
+
+// classPathEnv lists the directories in which worker classes are searched last.
+const classPathEnv = "GDASK_PYTHON_WORKER_CLASS_PATH"
+
+// classDirectories returns where the environment has worker classes from outside the project. The copy of the cluster's
+// directory DIR is worker-classes/DIR/@, a name that tells findclass.py where a class's data files are.
+func (e *Environment) classDirectories() (found []string) {
+	_ = filepath.WalkDir(filepath.Join(e.settings.Root, "worker-classes"), func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Base(path) != "@" {
+			return err // most environments have none
+		}
+		found = append(found, path)
+		return fs.SkipDir
+	})
+	return found
 }

@@ -61,6 +61,7 @@ class PythonWorker(ProcessWorker):
     unlisted: ClassVar[tuple[str, ...]] = ()  # the names for which `gdask plugin list` has no usable entry
     suggests_workers: ClassVar[bool] = False
     config_keys: ClassVar[Mapping[Any, str]] = {}  # class names by their key in worker_config; empty if it is not keyed by class
+    class_files: ClassVar[Mapping[str, tuple[str, str]]] = {}  # the module and the file of each class that the program has imported
 
     @classmethod
     def runs_python(cls) -> bool:
@@ -182,6 +183,7 @@ class PythonWorker(ProcessWorker):
         if self.options.get("preload") and self.runs_python():  # Python runs the keyword's preloads only if the command has none
             variables |= commandline.variables({"distributed.worker.preload": []})
         return variables | programinfo.interpreter() | {
+            "GDASK_PYTHON_WORKER_CLASS_FILES": json.dumps(self.class_files) if self.class_files else "",
             "GDASK_PYTHON_WORKER_MERGES_CONFIG": "1" if self.overrides_config else "",
             "GDASK_PYTHON_WORKER_NUMBERED": "1" if isinstance(self.name, int) else "",
         }

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import pkgutil
+import sys
 import warnings
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -51,7 +53,8 @@ def choose(
     keys = dict(zip([*entries, *classes, *names], names * 3, strict=True))
     config_keys = keys if _is_keyed(wanted, options.get("worker_config")) else {}
     overrides = configured.has_worker_config and Configuration(options).worker_class in (None, ",".join(names))  # not for another class
-    worker = _checked(python, names, options, configured, config_keys=config_keys, overrides_config=overrides)
+    files = {name: source for cls, name in zip(classes, names, strict=True) if (source := _source_of(cls))}
+    worker = _checked(python, names, options, configured, config_keys=config_keys, overrides_config=overrides, class_files=files)
     if issubclass(worker, PythonWorker) and not overrides:
         configs = worker.configs(options)
         for cls, name in zip(classes, names, strict=True):
@@ -167,6 +170,15 @@ def _import(name: str) -> type:
 
 def _imported(entry: str | type) -> str | type:
     return _import(entry) if isinstance(entry, str) and _is_dotted(entry) else entry
+
+
+def _source_of(cls: str | type) -> tuple[str, str] | None:
+    """Return a class's module and its file. A class in the running script has no other version to reload."""
+    if not isinstance(cls, type) or cls.__module__ == "__main__":
+        return None
+
+    file = getattr(sys.modules.get(cls.__module__), "__file__", None) or ""
+    return (cls.__module__, os.path.abspath(file)) if file.endswith(".py") else None
 
 
 def _name(entry: object) -> str:

@@ -41,8 +41,8 @@ _OPERATIONS = {
         multi_lock_release nbytes ncores ncores_running performance_report pools processing profile program_remove programs publish_get
         publish_list publish_wait_flush queue_qsize rebalance register_nanny_plugin register_scheduler_plugin register_worker_plugin
         reload reload_previous replicate runtimes scale semaphore_close semaphore_release semaphore_value set_metadata set_resources
-        set_restrictions start_task_metadata status terminate unregister_nanny_plugin unregister_scheduler_plugin unregister_worker_plugin uploads
-        uploads_enable uploads_remove variable_get variable_set versions who_has worker_logs
+        set_restrictions start_task_metadata status terminate unregister_nanny_plugin unregister_scheduler_plugin unregister_worker_plugin
+        uploads uploads_enable uploads_remove variable_get variable_set versions who_has worker_logs
     """,
 }
 RULES = {operation: rule for rule, operations in _OPERATIONS.items() for operation in operations.split()}

@@ -63,3 +63,35 @@ def test_reload_python_class(tmp_path, monkeypatch):
         assert cluster.reload(all=True)["steps"] == ["replace 1 worker: 0"]
 
         assert value.result() == 41
+
+
+def test_reload_class_that_the_program_has_imported(tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
+    (tmp_path / "imported_helper.py").write_text("EDITION = 'january'")
+    source = "import imported_helper" + MODEL.replace("self.path\n\n", "imported_helper.EDITION\n\n")
+    (tmp_path / "imported_model.py").write_text(source % "first")
+
+    with gdask.LocalCluster(worker_class="imported_model.Model", n_workers=1, dashboard_address=None) as cluster:
+        client = cluster.get_client()
+
+        def models():
+            return list(client.run(os.getenv, "MODEL").values())
+
+        assert cluster.reload()["steps"] == []
+        (tmp_path / "imported_model.py").write_text(source % "second")
+        cluster.reload()
+        assert models() == ["second january"]
+
+        (tmp_path / "imported_helper.py").write_text("EDITION = 'february'")
+        cluster.reload()
+        assert models() == ["second february"]
+
+        (tmp_path / "imported_helper.py").write_text("raise OSError('no license')")
+        with pytest.raises(Exception, match="no license"):
+            cluster.reload()
+        cluster.scale(2)
+        client.wait_for_workers(2)
+        assert models() == ["second february"] * 2
+
+        cluster.reload(previous=True)
+        assert set(models()) == {"second january"}
