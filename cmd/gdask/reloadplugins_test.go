@@ -77,7 +77,7 @@ func (l *label) Execute(ctx context.Context, t worker.Task) (worker.Result, erro
 	case crashingVersion:
 		os.Exit(3)
 	case hangingVersion:
-		<-ctx.Done()
+		select {}
 	}
 	return t.Run(ctx)
 }

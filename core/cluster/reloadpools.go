@@ -315,6 +315,8 @@ func (p *workerPool) startDrain(a pool.Drain) {
 		result := pool.Drained{Job: a.Job}
 		if err := p.scheduler.DrainWorker(ctx, a.Name, a.Force); err != nil {
 			result.Refusal = err.Error()
+		} else if e, err := p.scheduler.Evidence(ctx, p.spec().Name); err == nil {
+			result.IsHung = e.Busy[a.Job]
 		}
 
 		p.mu.Lock()

@@ -255,7 +255,7 @@ func (p *Pool) cancelJobs() {
 		return
 	}
 
-	var ids []string
+	var due []*worker
 	for _, w := range p.workers {
 		submitting := !w.submitted && p.submit.busy // the submission could arrive after the cancellation
 		if w.stage != stageStopping || submitting || p.isJoiningAfterAll(w) {
@@ -263,12 +263,24 @@ func (p *Pool) cancelJobs() {
 		}
 
 		if w.cancelled.IsZero() || p.isDue(w.cancelled.Add(p.grace+repeatDelay)) {
-			w.cancelled = p.now
-			ids = append(ids, w.job.ID)
+			due = append(due, w)
 		}
 	}
 
-	if len(p.unknownJobs) > 0 && !p.submit.busy {
+	// A call has one grace period, so the others wait for the next call.
+	grace := p.grace
+	if i := slices.IndexFunc(due, func(w *worker) bool { return w.isHung }); i >= 0 {
+		grace = min(grace, hungGracePeriod)
+		due = due[i : i+1]
+	}
+
+	var ids []string
+	for _, w := range due {
+		w.cancelled = p.now
+		ids = append(ids, w.job.ID)
+	}
+
+	if len(p.unknownJobs) > 0 && !p.submit.busy && grace == p.grace {
 		ids = append(ids, p.unknownJobs...)
 		p.unknownJobs = nil
 	}
@@ -276,7 +288,7 @@ func (p *Pool) cancelJobs() {
 	if len(ids) > 0 {
 		p.cancel.busy = true
 		p.cancelling = ids
-		p.do(Cancel{IDs: ids, Grace: p.grace})
+		p.do(Cancel{IDs: ids, Grace: grace})
 	}
 }
 

@@ -48,6 +48,9 @@ const (
 	// stopGracePeriod is how long a worker has to exit before its manager kills it.
 	stopGracePeriod = 30 * time.Second
 
+	// hungGracePeriod replaces it for a hung canary, whose tasks can run again only once it is gone.
+	hungGracePeriod = 5 * time.Second
+
 	// removalTimeout is how long to wait for the scheduler to notice that a worker is gone.
 	// The worker's name is not reused until then.
 	removalTimeout = 5 * time.Second

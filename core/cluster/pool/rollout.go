@@ -45,8 +45,12 @@ type Drain struct {
 // StopDrain interrupts a [Drain], which still produces a result.
 type StopDrain struct{ Job string }
 
-// Drained is the result of [Drain]. Refusal says why the worker is back in service, or is "".
-type Drained struct{ Job, Refusal string }
+// Drained is the result of [Drain].
+type Drained struct {
+	Job     string
+	Refusal string // why the worker is back in service, or ""
+	IsHung  bool   // it is a canary whose tasks the drain has given up waiting for
+}
 
 func (Drain) action()     {}
 func (StopDrain) action() {}
@@ -98,6 +102,7 @@ type rolloutMember struct {
 
 	canary   bool // its version is on trial or rejected; set by updateTrial and Reload
 	rejected bool // its version is being reverted
+	isHung   bool // set by Drained
 }
 
 func (r *rollout) isActive() bool { return r.Phase != RolloutDone && r.Phase != RolloutFailed }
@@ -360,6 +365,7 @@ func (e Drained) apply(p *Pool) {
 		}
 
 		if e.Refusal == "" {
+			w.isHung = e.IsHung
 			p.vacate(w, "drained for a reload")
 			return
 		}

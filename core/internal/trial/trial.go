@@ -22,5 +22,6 @@ type Candidate struct {
 type Evidence struct {
 	Finished map[string]bool   // it is healthy: it has finished a task
 	Failures map[string]string // why it is unhealthy
+	Busy     map[string]bool   // it has tasks
 	NoWork   bool              // the pool has no task that the awaited canary could run
 }

@@ -148,7 +148,7 @@ func (ix *workerIndex) joinTrial(w *worker) {
 
 // Evidence returns what has been seen of a pool's canaries.
 func (m *Machine) Evidence(pool string) trial.Evidence {
-	e := trial.Evidence{Finished: map[string]bool{}, Failures: map[string]string{}}
+	e := trial.Evidence{Finished: map[string]bool{}, Failures: map[string]string{}, Busy: map[string]bool{}}
 	tr := m.workers.trialOf(pool)
 	if tr == nil {
 		return e
@@ -156,6 +156,9 @@ func (m *Machine) Evidence(pool string) trial.Evidence {
 
 	for _, c := range tr.canaries {
 		e.Finished[c.Job] = c.healthy
+		if w := m.workers.byName[c.Name]; w != nil && len(w.processing) > 0 {
+			e.Busy[c.Job] = true
+		}
 		if c.unhealthy != nil {
 			e.Failures[c.Job] = c.unhealthy()
 		}
