@@ -255,9 +255,12 @@ func TestPythonClass_SentOneFindsItsData(t *testing.T) {
 					writeIn(t, r.dir, name, text)
 				}
 
+				beside := r.dir
 				r.dir = t.TempDir()
 				r.startInProject()
-				r.run("scale", "1", "--wait").want(t, exitOK)
+
+				writeIn(t, beside, "tables.py", `raise OSError("this edit was not sent")`)
+				r.run("scale", "2", "--wait").want(t, exitOK)
 			})
 		}
 	}
@@ -304,4 +307,49 @@ func TestPythonClass_IgnoresStaleBytecode(t *testing.T) {
 
 	r.run("reload").want(t, exitOK, "replace 1 worker")
 	r.wantEdition("october")
+}
+
+// What the setup imports depends on the settings, so one version's modules say nothing about the next one's.
+func TestPythonClass_SettingsChooseModules(t *testing.T) {
+	const class = `import gdask, os, pathlib, sys
+class Model(gdask.WorkerClass):
+    release: str
+    def setup(self):
+        sys.path.insert(0, os.path.abspath(self.release))
+        pathlib.Path("generated.py").write_text(f"NAME = {open('template').read()!r}")
+        import chosen, generated
+        os.environ["EDITION"] = chosen.NAME + generated.NAME`
+	file := func(release string) string {
+		return "{worker-class: model.Model, worker-config: {release: " + release + "}, cluster: {n-workers: 1}}"
+	}
+
+	r := newReloadable(t, file("v1"))
+	writeIn(t, r.dir, "model.py", class)
+	writeIn(t, r.dir, "template", "")
+	release := func(name, text string) {
+		r.check(os.MkdirAll(filepath.Join(r.dir, name), 0o700))
+		writeIn(t, filepath.Join(r.dir, name), "chosen.py", text)
+	}
+	release("v1", `NAME = "january"`)
+	r.startInProject()
+	r.wantEdition("january")
+
+	const needsData = `NAME = open(__file__ + ".txt").read()`
+	release("v1", needsData)
+	r.edit(file("./v1"))
+	r.run("reload").want(t, exitFailed, "chosen.py.txt")
+	r.run("restart", "0").want(t, exitOK)
+	r.wantEdition("january")
+
+	release("v1", `NAME = "january"`)
+	release("v2", needsData)
+	writeIn(t, filepath.Join(r.dir, "v2"), "chosen.py.txt", "february")
+	r.edit(file("v2"))
+	r.run("reload").want(t, exitOK)
+	r.wantEdition("february")
+
+	writeIn(t, r.dir, "template", " 2")
+	r.run("reload", "--all").want(t, exitOK)
+	r.wantEdition("february 2")
+	r.wantNoWarning()
 }

@@ -289,7 +289,8 @@ func TestReload_VariablesStayReferences(t *testing.T) {
 	state := t.TempDir()
 	r := newReloadable(t, "{worker-class: label, cluster: {n-workers: 1}}")
 	withoutVariable := r.env
-	r.env = append(slices.Clone(r.env), "GDASK_PLUGINS__WORKER__LABEL__CONFIG={text: hunter2}")
+	r.env = append(slices.Clone(r.env), "GDASK_PLUGINS__WORKER__LABEL__CONFIG={text: hunter2}",
+		"GDASK_PLUGINS__WORKER__LABEL__ENV={a.b: c}", "GDASK_DISTRIBUTED__WORKER__RESOURCES={example.com/gpu: 1}")
 	r.startWith(func(flags []string) *child { return r.start("", append(flags, "--state-directory", state)...) })
 
 	for _, version := range []string{"2.0.0", "3.0.0"} {

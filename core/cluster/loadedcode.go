@@ -27,6 +27,16 @@ func (id *poolIdentity) moduleChecksum(name string) (checksum string) {
 	return checksum
 }
 
+// imports reports whether one of the classes imports a module before its setup.
+func (id *poolIdentity) imports(module string) bool {
+	for _, f := range id.files {
+		if f.IsPython() && plugins.RecordOf(f).Entry.Python.Modules[module] != "" {
+			return true
+		}
+	}
+	return false
+}
+
 // staleModules returns the modules that a pool's workers have loaded with other code than id has, by worker.
 func (r *reloader) staleModules(ctx context.Context, p *workerPool, id *poolIdentity) map[string][]string {
 	if !id.hasPythonClass() {
@@ -135,9 +145,14 @@ func (r *reloader) checkLoadedCode(ctx context.Context, v *revision, force bool)
 			continue
 		}
 
+		// On this machine, what the setup imports is learned from the workers, so it cannot contradict them.
 		stale := r.staleModules(ctx, p, &s.poolIdentity)
+		for name, modules := range stale {
+			stale[name] = slices.DeleteFunc(slices.Clone(modules), func(module string) bool { return s.onThisMachine() && !s.imports(module) })
+		}
+
 		workers := slices.DeleteFunc(p.submittedWorkers(), func(w submittedWorker) bool {
-			return stale[w.name] == nil || w.spec == nil || w.spec.owner != v.pluginSet
+			return len(stale[w.name]) == 0 || w.spec == nil || w.spec.owner != v.pluginSet
 		})
 
 		for _, w := range workers {

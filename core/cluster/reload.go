@@ -286,7 +286,7 @@ func (r *reloader) run(ctx context.Context, run *reloadRun) error {
 
 	// This comes first, so that a restart during the revert knows it too.
 	if !run.target.isRevert() {
-		r.reject(ctx, run.target.version())
+		r.rejectTarget(ctx, run.target)
 	}
 
 	current := r.currentRevision()

@@ -10,6 +10,7 @@ import (
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/catalog"
+	"github.com/gdask/gdask/plugins/versions"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -40,6 +41,9 @@ type revision struct {
 	// The files of its admission and comm plugins, whose processes it may share with other revisions; set by identify.
 	policyFiles  []*plugins.File
 	protocolFile *plugins.File
+
+	// edits has the current revision's classes as they were installed when this one was read, by key.
+	edits map[string]versions.File
 
 	replacesAll bool // it is for a reload with All, until that is promoted
 }
@@ -151,12 +155,8 @@ func (r *reloader) validate(ctx context.Context, next *revision) error {
 
 	current := r.currentRevision()
 	next.identify(ctx, r.protocolName())
-	for _, s := range next.pools {
-		for class, f := range s.files {
-			if earlier := current.poolNamed(s.Name); earlier != nil && next.stored == nil {
-				plugins.InheritModules(f, earlier.files[class])
-			}
-		}
+	if next.stored == nil {
+		next.inheritModules(current)
 	}
 
 	if err := next.renewSnapshot(ctx, current); err != nil {
@@ -164,6 +164,25 @@ func (r *reloader) validate(ctx context.Context, next *revision) error {
 	}
 	next.nameVersions(r.versions.accepted(), next.replacesAll)
 	return nil
+}
+
+// inheritModules makes the revision notice edits of the modules that its classes import during their setup. With other
+// code or settings, a class may import others, which only its workers can tell.
+func (v *revision) inheritModules(current *revision) {
+	v.edits = map[string]versions.File{}
+	for _, s := range v.pools {
+		earlier := current.poolNamed(s.Name)
+		if earlier == nil {
+			continue
+		}
+
+		for class, f := range earlier.installedFiles() {
+			v.edits[classKey(s.Name, class)] = plugins.RecordOf(f)
+			if s.settingsDigest == earlier.settingsDigest && s.files[class].Checksum() == earlier.files[class].Checksum() {
+				plugins.InheritModules(s.files[class], earlier.files[class])
+			}
+		}
+	}
 }
 
 // renewSnapshot takes a new snapshot of what the cluster sends. If that is a running program's code, only an edited class

@@ -133,7 +133,7 @@ func (r *reloader) updateHistory(change func(*versions.History)) {
 		}
 		l.history.Accepted = accepted
 	} else if current.stored != nil && l.promoted != nil { // unlike a restart that has continued the accepted version
-		l.history.Revert(accepted)
+		l.history.Revert(current.stored.Version, accepted)
 	} else {
 		l.history.Promote(accepted)
 	}

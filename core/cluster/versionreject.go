@@ -15,6 +15,20 @@ func (r *reloader) reject(ctx context.Context, v *versions.Version) {
 	r.saveHistory(context.WithoutCancel(ctx))
 }
 
+// rejectTarget rejects a reload's revision. A canary that fails during its setup reports no modules, so that includes
+// the edits of those that the accepted version imports then.
+func (r *reloader) rejectTarget(ctx context.Context, target *revision) {
+	v := target.version()
+	for key, f := range v.Files {
+		for name, module := range target.edits[key].Modules {
+			if _, isKnown := f.Modules[name]; !isKnown && f.Modules != nil {
+				f.Modules[name] = module
+			}
+		}
+	}
+	r.reject(ctx, v)
+}
+
 // installedFiles is a [versions.Disk] for a running cluster, which rereads only the files that have changed.
 type installedFiles map[string]versions.File
 
@@ -96,7 +110,7 @@ func (r *reloader) rejectUnaccepted(ctx context.Context, earlier *reloadRun) {
 		r.reject(ctx, v)
 	}
 	if earlier != nil && !earlier.target.isRevert() {
-		r.reject(ctx, earlier.target.version())
+		r.rejectTarget(ctx, earlier.target)
 	}
 }
 

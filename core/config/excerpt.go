@@ -16,7 +16,6 @@ import (
 )
 
 // An Excerpt has the values that a reading has set in some sections. It is stored as JSON, which later releases read.
-// An environment variable may hold a credential, so it has only the origins of the keys that those have set.
 type Excerpt struct {
 	Sections map[string]Value         `json:"sections"`
 	Origins  map[string]excerptOrigin `json:"origins"` // of the keys that are set
@@ -27,6 +26,8 @@ type excerptOrigin struct {
 	Name     string `json:"name"`
 	Line     int    `json:"line,omitempty"`
 	FromDask bool   `json:"from_dask,omitempty"`
+
+	IsReference bool `json:"reference,omitempty"` // the value is left out; see isReference
 }
 
 // Excerpt returns the given sections and keys.
@@ -38,15 +39,24 @@ func (l *Loaded) Excerpt(sections []string) *Excerpt {
 
 	for key, o := range l.origin {
 		if e.has(key) {
-			e.Origins[key] = excerptOrigin{Source: o.source, Name: o.name, Line: o.line, FromDask: o.fromDask}
+			e.Origins[key] = excerptOrigin{Source: o.source, Name: o.name, Line: o.line, FromDask: o.fromDask, IsReference: l.isReference(key)}
 		}
 	}
 	return e
 }
 
-// withoutDefaults returns the part of a key's value that a file or a flag has set, or nil.
+// freeFormNames are the names of the keys whose contents only a plugin or a task understands.
+var freeFormNames = strings.Fields("args config env environ pre-spawn-environ worker-config")
+
+// isReference reports whether a key's value may be a credential that the user has kept out of files.
+func (l *Loaded) isReference(key string) bool {
+	isFreeForm := func(name string) bool { return slices.Contains(freeFormNames, name) }
+	return l.origin[key].source == fromVariable && slices.ContainsFunc(strings.Split(key, "."), isFreeForm)
+}
+
+// withoutDefaults returns the part of a key's value that some source has set, except references, or nil.
 func (l *Loaded) withoutDefaults(key string, v any) any {
-	if !l.IsSet(key) || l.origin[key].source == fromVariable {
+	if !l.IsSet(key) || l.isReference(key) {
 		return nil
 	}
 
@@ -57,7 +67,7 @@ func (l *Loaded) withoutDefaults(key string, v any) any {
 
 	set := map[string]any{}
 	for name, item := range m {
-		if l.IsSet(join(key, name)) && l.origin[join(key, name)].source != fromVariable {
+		if l.IsSet(join(key, name)) && !l.isReference(join(key, name)) {
 			set[name] = l.withoutDefaults(join(key, name), item)
 		}
 	}
@@ -114,17 +124,30 @@ func (l *loader) restore(earlier *Loaded, e *Excerpt) {
 		}
 	}
 
+	l.resolveReferences(earlier, e)
+
+	// Visiting a name that the user has chosen, such as a pool's, declares the keys below it.
+	l.keys.root.each(l.values.Raw(), func(*Key, any) {})
+}
+
+// resolveReferences gives an excerpt's references the values that the environment has given an earlier reading.
+func (l *loader) resolveReferences(earlier *Loaded, e *Excerpt) {
+	values := earlier.values.All()
+	paths := earlier.values.KeyMap() // a name can contain dots
+	resolved := map[string]any{}
+
 	for _, key := range slices.Sorted(maps.Keys(e.Origins)) {
-		if o := e.Origins[key]; o.Source == fromVariable && earlier.origin[key].source == fromVariable {
-			l.keep(earlier, []string{key})
-		} else if o.Source == fromVariable {
+		if o := e.Origins[key]; o.IsReference && earlier.isReference(key) {
+			setNested(resolved, paths[key], values[key])
+		} else if o.IsReference {
 			l.errs = append(l.errs, fmt.Errorf("that version took %s from the environment variable %s, which this cluster was started without",
 				key, o.Name))
 		}
 	}
 
-	// Visiting a name that the user has chosen, such as a pool's, declares the keys below it.
-	l.keys.root.each(l.values.Raw(), func(*Key, any) {})
+	if err := l.values.Load(confmap.Provider(resolved, ""), nil); err != nil {
+		l.errs = append(l.errs, err)
+	}
 }
 
 // A Value is a configuration value that JSON preserves, including whether 3.10 was quoted.

@@ -100,14 +100,11 @@ func (h *History) Promote(v *Version) {
 	h.accept(v)
 }
 
-// Revert makes v, which describes the latest of the earlier versions, the accepted one again. It rejects the one that it
-// leaves, so that going back twice does not return to it.
-func (h *History) Revert(v *Version) {
+// Revert returns to one of the earlier versions, which v describes as it runs now. It rejects the version that it
+// leaves, and forgets it, so that going back twice does not return to that.
+func (h *History) Revert(earlier, v *Version) {
 	left := h.Accepted
-	if len(h.Earlier) > 0 && !left.Equal(v) {
-		h.Earlier = h.Earlier[1:]
-	}
-
+	h.Earlier = h.Earlier[slices.Index(h.Earlier, earlier)+1:]
 	h.accept(v)
 	h.Reject(left)
 }

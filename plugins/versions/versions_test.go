@@ -114,8 +114,8 @@ func TestHistory_RevertGoesFurtherBackEachTime(t *testing.T) {
 
 	for i := maxEarlier; i > 0; i-- {
 		left, target := h.Accepted, h.Earlier[0]
-		h.Revert(target)
-		h.Revert(target) // a second request has arrived during the first
+		h.Revert(target, target)
+		h.Revert(target, target) // a second request has arrived during the first
 		if h.Accepted.Files["a"].Checksum != fmt.Sprint(i) || !isRejected(&h, left) {
 			t.Fatalf("returned to %+v, want version %d; rejected: %+v", h.Accepted, i, h.Rejected)
 		}

@@ -14,6 +14,7 @@ import os
 import re
 import sys
 import threading
+import time
 import traceback
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -24,7 +25,7 @@ from typing import Any
 GROUP = "gdask.worker_classes"
 CLASS_PATH = "GDASK_PYTHON_WORKER_CLASS_PATH"  # directories with classes that no other place has
 HELD_MODULES = "GDASK_PYTHON_WORKER_HELD_MODULES"  # a file with the entries of `stored`; see plugins/storedmodules.go
-SENT_CLASSES = re.compile(r"/worker-classes(/.*?)/@/")  # a snapshot's copy of a directory; see interpreter/send.go
+SENT_CLASSES = re.compile(r".*?/worker-classes(/.*)/@")  # a snapshot's copy of a directory; see interpreter/send.go
 
 loaded: dict[str, dict[str, str]] = {}  # the file and checksum of each project module that the classes have imported
 stored: dict[str, dict[str, Any]] = {}  # the modules that must not be loaded from edited files
@@ -54,23 +55,25 @@ def source_of(spec: Any) -> bytes:
     return spec.loader.source if isinstance(spec.loader, StoredLoader) else bytes(spec.loader.get_data(spec.origin))
 
 
-def choose_loader(spec: Any) -> None:
-    """Make a module run exactly the source whose checksum is recorded, and find the files that are next to its original."""
-    path = spec.origin
-    if sent := SENT_CLASSES.search(path):
-        directory = sent[1]
-        if directory not in sys.path:  # for the modules that the snapshot lacks
-            sys.path.append(directory)
+def with_sent_source(name: str, spec: Any) -> Any:
+    """Give a module the source that the cluster has sent. It keeps its original path, next to which it may have data files."""
+    for sent in filter(None, map(SENT_CLASSES.fullmatch, os.environ.get(CLASS_PATH, "").split(os.pathsep))):
+        copy, original = sent[0], sent[1]
+        if spec and spec.origin and (spec.origin.startswith(copy) or not spec.origin.startswith(original + os.sep)):
+            continue
 
-        name = os.path.join(directory, *spec.name.split("."))
-        original = name + ".py" if spec.submodule_search_locations is None else os.path.join(name, "__init__.py")
-        path = original if os.path.isdir(os.path.dirname(original)) else path
+        found = importlib.machinery.PathFinder.find_spec(name, [os.path.join(copy, *name.split(".")[:-1])])
+        if found and found.origin and found.origin.endswith(".py"):
+            path = original + found.origin.removeprefix(copy)
+            return importlib.util.spec_from_file_location(name, path, loader=StoredLoader(name, path, source_of(found)))
+    return spec
 
-    # Python trusts bytecode if the source has the same size and modification time, which an edit can preserve.
-    may_be_stale = spec.cached and os.path.exists(spec.cached) and os.stat(spec.cached).st_mtime <= os.stat(spec.origin).st_ctime
-    if path != spec.origin or may_be_stale:
-        spec.loader = StoredLoader(spec.name, path, source_of(spec))
-        spec.origin = path
+
+def skip_stale_bytecode(spec: Any) -> None:
+    """Python trusts bytecode if the source has the same size and modification time, which an edit can preserve."""
+    with suppress(OSError):  # there is none
+        if spec.cached and os.stat(spec.cached).st_mtime <= os.stat(spec.origin).st_ctime:
+            spec.loader = StoredLoader(spec.name, spec.origin, source_of(spec))
 
 
 class Recorder:
@@ -78,6 +81,7 @@ class Recorder:
 
     def __init__(self, package: str) -> None:
         self.package = package
+        self.started = time.time() - 0.01  # files get their times from a coarser clock
         self.found: dict[str, dict[str, str]] = {}
         self.searches: set[tuple[int, str]] = set()  # in progress, by thread and module
         if "GDASK_PYTHON_WORKER_BASE" not in os.environ:  # a sent snapshot does not change
@@ -88,17 +92,22 @@ class Recorder:
         if (threading.get_ident(), name) in self.searches:  # another hook is asking all the others
             return None
 
-        spec = self.ask_other_hooks(name, path, target)
-        if name in stored:
+        spec = with_sent_source(name, self.ask_other_hooks(name, path, target))
+        if name in stored and not self.is_generated(spec):
             spec = self.replace_edit(name, spec, stored[name])
-        if type(getattr(spec, "loader", None)) is importlib.machinery.SourceFileLoader and self.is_recorded(name, spec):
-            with suppress(OSError):  # the import reports it
-                choose_loader(spec)
+        if type(getattr(spec, "loader", None)) is importlib.machinery.SourceFileLoader and self.is_own(name, spec):
+            skip_stale_bytecode(spec)
         self.record(name, spec)
         return spec
 
-    def is_recorded(self, name: str, spec: Any) -> bool:
+    def is_own(self, name: str, spec: Any) -> bool:
         return bool(spec.origin.endswith(".py") and (name.partition(".")[0] == self.package or not is_installed(name, spec.origin)))
+
+    def is_generated(self, spec: Any) -> bool:
+        """Return whether the class's code has just written a module. That is its output, and no part of its version."""
+        with suppress(Exception):  # it has no file
+            return self.started <= os.stat(spec.origin).st_ctime <= time.time()
+        return False
 
     def replace_edit(self, name: str, spec: Any, module: dict[str, Any]) -> Any:
         """Return a spec for the stored source if the file has one of the edits. Another copy may differ on this host on purpose."""
@@ -125,7 +134,7 @@ class Recorder:
 
     def record(self, name: str, spec: Any) -> None:
         with suppress(Exception):  # not every module has a source file
-            if self.is_recorded(name, spec):
+            if self.is_own(name, spec) and not self.is_generated(spec):
                 self.found[name] = {"file": os.path.abspath(spec.origin), "checksum": checksum_of(source_of(spec))}
 
 

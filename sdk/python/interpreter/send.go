@@ -88,14 +88,15 @@ func (e *Environment) AsOwn(env []string) []string {
 // classPathEnv lists the directories in which worker classes are searched last.
 const classPathEnv = "GDASK_PYTHON_WORKER_CLASS_PATH"
 
-// classDirectories returns where the environment has worker classes from outside the project. The copy of the cluster's
-// directory DIR is worker-classes/DIR/@, a name that tells findclass.py where a class's data files are.
+// classDirectories returns the directories of the worker classes from outside the project, each followed by its copy in the
+// environment. The copy of DIR is worker-classes/DIR/@. It serves a host that lacks DIR, and findclass.py takes the sources from it.
 func (e *Environment) classDirectories() (found []string) {
-	_ = filepath.WalkDir(filepath.Join(e.settings.Root, "worker-classes"), func(path string, _ fs.DirEntry, err error) error {
+	root := filepath.Join(e.settings.Root, "worker-classes")
+	_ = filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 		if filepath.Base(path) != "@" {
 			return err // most environments have none
 		}
-		found = append(found, path)
+		found = append(found, strings.TrimPrefix(filepath.Dir(path), root), path)
 		return fs.SkipDir
 	})
 	return found
