@@ -249,7 +249,12 @@ func TestReload_RestartReplacesJobsOfRejectedVersion(t *testing.T) {
 }
 
 func TestReload_UndecidedAdmissionIsProblem(t *testing.T) {
-	r := startReloadable(t, "admission: [label]", "--n-workers=1")
+	r := startReloadable(t, "admission: [label]\nplugins: {admission: {label: {config: {text: date}}}}", "--n-workers=1")
+	for range 3 { // a rejection is a decision
+		r.run("submit", "--", "date").want(t, exitFailed, "date is forbidden")
+	}
+	r.run("status", "--check").want(t, exitOK)
+
 	r.install("admission", brokenVersion)
 	r.run("reload").want(t, exitOK)
 	r.run("submit", "--", "true").want(t, exitFailed, "could not decide")

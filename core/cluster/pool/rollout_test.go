@@ -27,7 +27,7 @@ func (w *world) drain(a Drain) {
 		responded = true
 		delete(w.drains, a.Job)
 		w.jobs[a.Job].retired = refusal == ""
-		w.apply(Drained{Job: a.Job, Refusal: refusal})
+		w.apply(Drained{Job: a.Job, Refusal: refusal, IsHung: w.jobs[a.Job].version == "hangs"})
 	}
 	w.drains[a.Job] = func() { w.after(w.soon(), func() { respond("interrupted") }) }
 

@@ -80,6 +80,8 @@ type todo struct {
 }
 
 type fakeJob struct {
+	grace time.Duration // of its first cancellation
+
 	clustermanager.JobStatus
 	worker  string
 	version string
@@ -205,6 +207,9 @@ func (w *world) act(a Action, response func(time.Duration, Event)) {
 		response(w.soon(), e)
 	case Cancel:
 		for _, id := range a.IDs {
+			if j := w.jobs[id]; j != nil && j.grace == 0 {
+				j.grace = a.Grace
+			}
 			w.cancel(id)
 		}
 		response(w.soon(), Cancelled{})

@@ -121,3 +121,19 @@ func TestVersions_NoJobRunsRejectedOne(t *testing.T) {
 		}
 	}
 }
+
+func TestRevert_OnlyHungWorkerGetsShortGrace(t *testing.T) {
+	for version, want := range map[string]time.Duration{"hangs": hungGracePeriod, "b": stopGracePeriod} {
+		w := runningWorld(t, 2, 1)
+		w.reload(version, Reload{IsNew: true})
+		w.follow(day, 2)
+		w.reload("a", Reload{Reverts: true})
+		w.follow(day, 2)
+
+		for _, j := range w.allJobs() {
+			if j.version == version && j.grace != want {
+				t.Errorf("a worker of version %s had %v to exit, want %v", version, j.grace, want)
+			}
+		}
+	}
+}
