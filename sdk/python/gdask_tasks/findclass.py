@@ -55,7 +55,7 @@ def source_of(spec: Any) -> bytes:
     return spec.loader.source if isinstance(spec.loader, StoredLoader) else bytes(spec.loader.get_data(spec.origin))
 
 
-def with_sent_source(name: str, spec: Any) -> Any:
+def with_sent_source(name: str, spec: importlib.machinery.ModuleSpec | None) -> importlib.machinery.ModuleSpec | None:
     """Give a module the source that the cluster has sent. It keeps its original path, next to which it may have data files."""
     for sent in filter(None, map(SENT_CLASSES.fullmatch, os.environ.get(CLASS_PATH, "").split(os.pathsep))):
         copy, original = sent[0], sent[1]
