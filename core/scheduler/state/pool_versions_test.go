@@ -191,7 +191,7 @@ func TestTrial_StableWorkerGetsOnlyWhatFits(t *testing.T) {
 }
 
 func TestBatchTask_ErrorShowsExceptionButNoOutput(t *testing.T) {
-	for status, want := range map[string]string{"error": "error: private", "exit code 1": "exit code 1"} {
+	for status, want := range map[string]string{"error": "private", "exit code 1": "exit code 1"} {
 		s := newScript(t)
 		s.do(SetWorkerVersion{Name: "w", Version: "1"})
 		s.joinGDask("w")
