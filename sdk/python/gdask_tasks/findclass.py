@@ -104,9 +104,9 @@ class Recorder:
         return bool(spec.origin.endswith(".py") and (name.partition(".")[0] == self.package or not is_installed(name, spec.origin)))
 
     def is_generated(self, spec: Any) -> bool:
-        """Return whether the class's code has just written a module. That is its output, and no part of its version."""
+        """Return whether the class's setup has just written a module. That is its output, and no part of its version."""
         with suppress(Exception):  # it has no file
-            return self.started <= os.stat(spec.origin).st_ctime <= time.time()
+            return not self.package and self.started <= os.stat(spec.origin).st_ctime <= time.time()
         return False
 
     def replace_edit(self, name: str, spec: Any, module: dict[str, Any]) -> Any:

@@ -66,4 +66,4 @@ plugin.run()
 
 
 def test_sigterm_reaches_another_thread():
-    subprocess.run([sys.executable, "-c", SIGTERM_PROGRAM], check=True, timeout=60)
+    subprocess.run([sys.executable, "-c", SIGTERM_PROGRAM], cwd=os.path.dirname(os.path.dirname(server.__file__)), check=True, timeout=60)
