@@ -23,7 +23,7 @@ import (
 // outcomes holds what the scheduler has counted, by version ID and runtime.
 type outcomes map[string]map[string]state.RuntimeOutcomes
 
-// untested returns those of the runtimes that no task has finished on the version.
+// untested returns the runtimes for which no task has finished on the version.
 func (o outcomes) untested(id string, runtimes []string) []string {
 	return slices.DeleteFunc(slices.Clone(runtimes), func(runtime string) bool { return o[id][runtime].HasFinished })
 }

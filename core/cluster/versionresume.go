@@ -51,7 +51,7 @@ func (p *plan) continueVersions(ctx context.Context, python workersPython, hasJo
 	return l, stored, nil
 }
 
-// useVersion replaces the plan's settings with those of a version. The pools keep their sizes.
+// useVersion replaces the plan's settings with a version's settings. The pools keep their sizes.
 func (p *plan) useVersion(ctx context.Context, store *plugins.VersionStore, v *versions.Version) (*storedVersion, error) {
 	stored, err := openVersion(ctx, store, v)
 	if err != nil {

@@ -94,7 +94,7 @@ func (l *Loaded) SetValues() map[string]string {
 	return values
 }
 
-// restore takes the place of all sources. The excerpt's sections replace those of an earlier reading.
+// restore takes the place of all sources. The excerpt overrides the same sections in an earlier reading.
 func (l *loader) restore(earlier *Loaded, e *Excerpt) {
 	defaults := l.values
 	l.values = earlier.values.Copy()

@@ -152,8 +152,8 @@ func (r *recentRuns) add(failed bool) {
 	}
 }
 
-// baseline returns the counts to compare canaries with. Failures that have evidently stopped, such as those of a
-// repaired program or of an earlier version, excuse nothing.
+// baseline returns the counts to compare canaries with. Failures that have evidently stopped excuse nothing:
+// they may have come from a program that was since repaired, or from an earlier version.
 func (r *recentRuns) baseline() runCounts {
 	earlierRuns := r.runs - r.sinceFailure
 	if earlierRuns <= 0 || math.Pow(1-float64(r.failures)/float64(r.runs), float64(r.sinceFailure)) < implausible {
