@@ -6,7 +6,6 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -56,14 +55,14 @@ func (c *WorkerClasses) PluginForJob(
 // records in plugin what the job is allowed to run.
 func (c *WorkerClasses) chooseBuild(request *delivery.Find, plugin *delivery.Plugin) (*build, error) {
 	platform := request.OS + "/" + request.Arch
+	var storedErr error
 	if f := c.storedFile(request.Class); f != nil {
-		e, err := c.storedEntry(f)
-		if err != nil {
-			return nil, err
+		var stored *build
+		if stored, storedErr = c.storedBuild(f, platform, plugin); !errors.Is(storedErr, errNoStoredBuild) {
+			return stored, storedErr
 		}
-		if stored, err := c.builds.at(e.Path); err != nil || stored.runsOn(platform) {
-			return stored, err
-		}
+	} else if platform != lockfile.Platform() { // it may have been installed since the version started
+		c.learnBuilds(c.toStart(request.Class))
 	}
 
 	lock, err := c.settings.readLock()
@@ -90,6 +89,8 @@ func (c *WorkerClasses) chooseBuild(request *delivery.Find, plugin *delivery.Plu
 	}
 
 	switch {
+	case storedErr != nil && (ok || (local != nil && local.runsOn(platform))): // that is the version which must not start
+		return nil, storedErr
 	case ok:
 		plugin.Executable.ID = idOf(entry.Checksum)
 		return c.lockedBuild(request, entry, local, localErr)
@@ -165,22 +166,9 @@ func (c *WorkerClasses) lockedBuild(
 		return nil, fmt.Errorf("on the cluster's machine: %w", localErr)
 	}
 
-	var paths []string
-	for _, dir := range c.Directories() {
-		paths = append(paths, lockfile.BuildPath(dir, platform, pluginhandshake.KindWorker, request.Class))
+	if b := c.findBuild(request.Class, platform, entry); b != nil {
+		return b, nil
 	}
-
-	source := string(entry.Source)
-	if !filepath.IsAbs(source) {
-		source = filepath.Join(filepath.Dir(c.settings.LockFile), source)
-	}
-
-	for _, path := range append(paths, source) {
-		if b, err := c.builds.at(path); err == nil && b.ID == id {
-			return b, nil
-		}
-	}
-
 	return nil, fmt.Errorf("this machine is %s, and the cluster's machine (%s) has not installed the build "+
 		"that %s locks for it; run \"%s --platform %[1]s\" there",
 		platform, lockfile.Platform(), c.settings.LockFile, c.settings.installCommand())

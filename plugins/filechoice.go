@@ -116,6 +116,7 @@ func (l *launcher[C]) Select(ctx context.Context, name string) *File {
 	if f == nil {
 		f = l.Installed(name)
 		l.learnVersion(ctx, f)
+		l.learnBuilds(f)
 	}
 
 	l.recordStart("", name, f)

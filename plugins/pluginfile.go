@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/configjson"
@@ -30,6 +31,8 @@ type File struct {
 	isGone bool // it is a Python class whose own file was missing
 
 	class *classFiles // nil unless it is a Python class; a pointer, because released programs may compare Files
+
+	builds atomic.Pointer[map[string]*File] // for other platforms; set by learnBuilds and VersionStore.Open
 
 	mu       sync.Mutex  // guards the fields below
 	content  io.ReaderAt // if it is an open file, the garbage collector closes it; replaced once a copy is stored
@@ -139,6 +142,13 @@ func RecordOf(f *File) versions.File {
 	}
 	for name, module := range f.modules() {
 		record.Modules[name] = versions.Module{Path: module.path, Checksum: module.file.Checksum()}
+	}
+
+	for platform, other := range f.otherBuilds() {
+		if record.Builds == nil {
+			record.Builds = map[string]versions.File{}
+		}
+		record.Builds[platform] = RecordOf(other)
 	}
 	return record
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -242,6 +243,22 @@ func (s *VersionStore) Open(ctx context.Context, record versions.File) (*File, e
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	f, err := s.open(ctx, record)
+	if err != nil {
+		return nil, err
+	}
+
+	builds := map[string]*File{}
+	for platform, other := range record.Builds {
+		if builds[platform], err = s.open(ctx, other); err != nil { // a job of that platform reports it
+			builds[platform] = &File{checksum: other.Checksum}
+		}
+	}
+	f.builds.Store(&builds)
+	return f, nil
+}
+
+func (s *VersionStore) open(ctx context.Context, record versions.File) (*File, error) {
 	var f *File
 	path, err := s.hold(ctx, record, nil)
 	if err == nil {
@@ -297,8 +314,14 @@ func (s *VersionStore) Retain(ctx context.Context, files []versions.File) error 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	keys := map[string]bool{}
+	all := slices.Clone(files)
 	for _, f := range files {
+		all = slices.AppendSeq(all, maps.Values(f.Builds))
+	}
+	all = slices.DeleteFunc(all, func(f versions.File) bool { return sourcePath(f.Entry) == "" }) // builds without a copy
+
+	keys := map[string]bool{}
+	for _, f := range all {
 		keys[keyOf(f)] = true
 		if _, err := s.hold(ctx, f, nil); err != nil && ctx.Err() != nil { // Open reports one that is gone
 			return err // evicting now could remove it

@@ -162,8 +162,7 @@ func (r *reloader) saveHistory(ctx context.Context) {
 	// The history must not name a file before that is stored, and no file is released while the stored history names it.
 	var err error
 	for _, f := range accepted.files() {
-		_, addErr := l.store.Add(ctx, f)
-		err = errors.Join(err, addErr)
+		err = errors.Join(err, l.store.AddWithBuilds(ctx, f))
 	}
 	if path != "" && ctx.Err() == nil { // even without a file, it must not keep an earlier version as the accepted one
 		err = errors.Join(err, fsutil.WriteAtomic(path, fsutil.WriteOptions{Sync: true}, fsutil.Content(text)), fsutil.SyncDir(filepath.Dir(path)))
@@ -259,7 +258,7 @@ func (l *versionLog) close() error {
 // storeFiles copies the files of a reload's target, which the user may overwrite while it is on trial.
 func (r *reloader) storeFiles(ctx context.Context, v *revision) {
 	for _, f := range v.files() {
-		_, _ = r.versions.store.Add(ctx, f) // promoting it reports the error
+		_ = r.versions.store.AddWithBuilds(ctx, f) // promoting it reports the error
 	}
 }
 

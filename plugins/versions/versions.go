@@ -27,6 +27,9 @@ type File struct {
 	Version  string            `json:"version"`
 	Checksum string            `json:"checksum"`
 	Modules  map[string]Module `json:"modules,omitempty"` // by name
+
+	// Builds has a worker class's executables for other platforms, by platform. Entry is empty if only their hosts had them.
+	Builds map[string]File `json:"builds,omitempty"`
 }
 
 // A Module is a project module that a Python class loads.
