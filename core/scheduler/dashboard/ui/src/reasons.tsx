@@ -35,6 +35,11 @@ function withNumbers(text: string): ComponentChildren {
     .map((piece, i) => (i % 2 ? <strong key={piece}>{piece}</strong> : piece));
 }
 
+/** Renders a finding's text. It may quote a user's error, so only backticks around one of our commands are markup. */
+function withCommands(text: string): ComponentChildren {
+  return text.split(/`(gdask [^`]+)`/).map((piece, i) => (i % 2 ? <code key={piece}>{piece}</code> : withNumbers(piece)));
+}
+
 function List({ reasons }: { reasons: Reason[] }): JSX.Element {
   const keys = keysOf(reasons);
   return (
@@ -45,7 +50,7 @@ function List({ reasons }: { reasons: Reason[] }): JSX.Element {
           <p class={reason.parts[0]?.page ? "starts-with-name" : undefined}>
             <span class="sentence">
               {reason.parts.map((part) =>
-                part.page ? <Link to={part.page}>{part.text}</Link> : withNumbers(part.text),
+                part.page ? <Link to={part.page}>{part.text}</Link> : withCommands(part.text),
               )}
               .
             </span>{" "}

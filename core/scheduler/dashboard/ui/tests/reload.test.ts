@@ -26,7 +26,7 @@ test("the pages show an edited file, a waiting reload and a failed one", async (
   const finding = (code: string) => status.locator(`[data-code="${code}"]`).first().textContent();
 
   configure("env, V=2");
-  assert.match((await finding("configuration-drift")) ?? "", /worker-config\.prefix/);
+  assert.match((await finding("configuration-drift")) ?? "", /worker-config\.prefix; run gdask reload to/);
 
   const reload = machine.start(["reload", address, "--no-surge"]);
   await eventually(async () => assert.match((await finding("reloading")) ?? "", /waiting for worker 0 to finish/));
