@@ -208,7 +208,9 @@ func TestMain(m *testing.M) {
 		waiting := goleak.IgnoreCurrent() // Main waits for signals
 		code := m.Run()
 		if code == 0 {
-			if err := goleak.Find(waiting); err != nil {
+			// The process's shared memory may start a garbage collection at any time, even after its last user has closed.
+			collecting := goleak.IgnoreAnyFunction("github.com/gdask/gdask/sdk/helper/sharedmemory.(*pool).collect")
+			if err := goleak.Find(waiting, collecting); err != nil {
 				fmt.Fprintln(os.Stderr, err)
 				code = 1
 			}
