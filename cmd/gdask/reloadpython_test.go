@@ -207,7 +207,9 @@ func TestPythonClass_RevertRestoresPackageVersion(t *testing.T) {
 	}
 
 	install("1.1", "pass")
-	r.startInProject("PYTHONPATH=" + r.dir + string(os.PathListSeparator) + os.Getenv("PYTHONPATH"))
+	packages, err := filepath.Abs("../../sdk/python")
+	r.check(err)
+	r.startInProject("PYTHONPATH=" + r.dir + string(os.PathListSeparator) + packages)
 	install("1.2", "raise OSError('no license')")
 	r.run("reload").want(t, exitFailed, "no license")
 
