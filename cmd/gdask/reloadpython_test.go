@@ -355,3 +355,23 @@ class Model(gdask.WorkerClass):
 	r.wantEdition("february 2")
 	r.wantNoWarning()
 }
+
+// A snapshot may contain what an earlier setup has generated.
+func TestPythonClass_BesideFileRunsWhatItGenerates(t *testing.T) {
+	const class = `import gdask, os, pathlib
+class Model(gdask.WorkerClass):
+    def setup(self):
+        here = pathlib.Path(__file__).parent
+        (here / "generated.py").write_text(f"NAME = {(here / 'template').read_text()!r}")
+        import generated
+        os.environ["EDITION"] = generated.NAME`
+
+	r := newReloadable(t, "{worker-class: model.Model, cluster: {n-workers: 1, threads-per-worker: 1, send: code}}")
+	writeIn(t, r.dir, "model.py", class)
+	writeIn(t, r.dir, "generated.py", `NAME = "january"`)
+	writeIn(t, r.dir, "template", "february")
+
+	r.dir = t.TempDir()
+	r.startInProject()
+	r.wantEdition("february")
+}

@@ -92,9 +92,12 @@ class Recorder:
         if (threading.get_ident(), name) in self.searches:  # another hook is asking all the others
             return None
 
-        spec = with_sent_source(name, self.ask_other_hooks(name, path, target))
-        if name in stored and not self.is_generated(spec):
-            spec = self.replace_edit(name, spec, stored[name])
+        spec = self.ask_other_hooks(name, path, target)
+        if not self.is_generated(spec):
+            spec = with_sent_source(name, spec)
+            if name in stored:
+                spec = self.replace_edit(name, spec, stored[name])
+
         if type(getattr(spec, "loader", None)) is importlib.machinery.SourceFileLoader and self.is_own(name, spec):
             skip_stale_bytecode(spec)
         self.record(name, spec)
