@@ -37,7 +37,11 @@ func (c *WorkerClasses) PluginForJob(
 	plugin = &delivery.Plugin{Pinned: true}
 	b, err := c.chooseBuild(request, plugin)
 	if b != nil {
-		c.recordStart(request.Worker, request.Class, c.toStart(request.Class))
+		f := c.toStart(request.Class)
+		if c.storedFile(request.Class) != nil && !f.hasBuild(b.ID) { // the status must not call it the stored version
+			f = c.Installed(request.Class)
+		}
+		c.recordStart(request.Worker, request.Class, f)
 	}
 	if err != nil {
 		plugin.Problem = err.Error()
@@ -56,13 +60,14 @@ func (c *WorkerClasses) PluginForJob(
 func (c *WorkerClasses) chooseBuild(request *delivery.Find, plugin *delivery.Plugin) (*build, error) {
 	platform := request.OS + "/" + request.Arch
 	var storedErr error
-	if f := c.storedFile(request.Class); f != nil {
-		var stored *build
-		if stored, storedErr = c.storedBuild(f, platform, plugin); !errors.Is(storedErr, errNoStoredBuild) {
-			return stored, storedErr
+	stored := c.storedFile(request.Class)
+	if stored != nil {
+		var b *build
+		if b, storedErr = c.storedBuild(stored, platform, plugin); !errors.Is(storedErr, errNoStoredBuild) {
+			return b, storedErr
 		}
 	} else if platform != lockfile.Platform() { // it may have been installed since the version started
-		c.learnBuilds(c.toStart(request.Class))
+		c.learnBuilds(c.ownFile(request.Class))
 	}
 
 	lock, err := c.settings.readLock()
@@ -70,7 +75,12 @@ func (c *WorkerClasses) chooseBuild(request *delivery.Find, plugin *delivery.Plu
 		return nil, err
 	}
 
-	locked := lock.Plugins[lockfile.Key(pluginhandshake.KindWorker, request.Class)].Files
+	described := lock.Plugins[lockfile.Key(pluginhandshake.KindWorker, request.Class)]
+	locked := described.Files
+	if stored != nil && locked[platform].Checksum != "" && described.Version == stored.Version() {
+		storedErr = nil // an install keeps the other builds of the same version number, so this one may be the stored version's
+	}
+
 	local, localErr := c.ownBuild(request)
 	if local == nil && localErr == nil {
 		plugin.Pinned = false

@@ -3,6 +3,7 @@ package plugins
 import (
 	"context"
 	"fmt"
+	"os"
 	"sync"
 
 	"github.com/gdask/gdask/plugins/catalog"
@@ -40,8 +41,14 @@ func (h *fileHistory) versionStore() *VersionStore {
 	return h.store
 }
 
+func (h *fileHistory) isInCluster() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.isManaged
+}
+
 func (h *fileHistory) close() error {
-	if h.isManaged {
+	if h.isInCluster() {
 		return nil
 	}
 	return h.versionStore().Close()
@@ -86,7 +93,8 @@ func (l *launcher[C]) Installed(name string) *File {
 	l.files.mu.Lock()
 	defer l.files.mu.Unlock()
 
-	if f := l.files.installed[name]; f != nil && sourcePath(f.entry) == sourcePath(e) && f.isUnmodified() {
+	lock, _ := os.Stat(l.settings.LockFile) // most projects have none
+	if f := l.files.installed[name]; f != nil && sourcePath(f.entry) == sourcePath(e) && f.isUnmodified() && f.hasBuildsOf(lock) {
 		return f
 	}
 
@@ -94,16 +102,23 @@ func (l *launcher[C]) Installed(name string) *File {
 	if err != nil { // starting it reports that
 		return nil
 	}
+
+	f.lock = lock
+	l.learnBuilds(f)
 	l.files.installed[name] = f
 	return f
 }
 
-// Latest returns the file that has taken f's place, or f, or nil if an executable is gone. Unlike Installed, it never starts Python,
+// Latest returns the file that has taken f's place, or f, or nil if it is gone. Unlike Installed, it never starts Python,
 // which would also find a class in the snapshot that the cluster sends instead of in the project.
 func (l *launcher[C]) Latest(f *File) *File {
 	switch {
 	case f.IsPython():
-		return f.latestClass()
+		// In a cluster, the removal of a class's file is an edit that a reload can reject.
+		if latest := f.latestClass(); !latest.isGone || l.files.isInCluster() {
+			return latest
+		}
+		return nil
 	case l.catalog.Executable(f.entry.Name).Path == "":
 		return nil
 	}
@@ -113,10 +128,9 @@ func (l *launcher[C]) Latest(f *File) *File {
 // Select is like Installed, but also learns the version, and has Started return the file until a process starts.
 func (l *launcher[C]) Select(ctx context.Context, name string) *File {
 	f := l.storedFile(name)
-	if f == nil {
+	if f == nil || !l.files.isInCluster() { // Hold applies only to starts
 		f = l.Installed(name)
 		l.learnVersion(ctx, f)
-		l.learnBuilds(f)
 	}
 
 	l.recordStart("", name, f)

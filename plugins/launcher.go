@@ -259,7 +259,8 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 	// The first start runs the file that the caller chose, unless a cluster chooses. Restarts pick up upgrades.
 	var started atomic.Bool
 	spec.Locate = func(ctx context.Context, s *launch.Spec) error {
-		if !started.Swap(true) && l.ownFile(plugin.Name) == nil {
+		isChosenByCluster := l.files.isInCluster() && l.ownFile(plugin.Name) != nil
+		if !started.Swap(true) && !isChosenByCluster {
 			return nil
 		}
 		return l.relocate(ctx, plugin, s)
@@ -320,7 +321,12 @@ func (l *launcher[C]) printAs(title string) func(lines []string) {
 // validate asks a class to validate its configuration, and returns all problems as a
 // joined error. For an external plugin, it starts a temporary process using spec.
 func (l *launcher[C]) validate(ctx context.Context, name string, spec func(catalog.Entry) (launch.Spec, error)) error {
-	plugin, err := l.Resolve(name)
+	resolve := l.catalog.Resolve // a program that holds a plugin validates its upgrade
+	if l.files.isInCluster() {
+		resolve = l.Resolve
+	}
+
+	plugin, err := resolve(name)
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/lockfile"
@@ -13,8 +15,8 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-// The executable for the cluster's machine identifies a version of a worker class. The builds that the lock file has for
-// other platforms belong to that version too, so that their jobs also go back when a later one is rejected.
+// A version of a worker class includes the builds that the lock file has for other platforms, so that their jobs also go
+// back when a later one is rejected.
 
 // otherBuilds returns f's builds for other platforms, by platform. The caller must not modify the map. A build that only
 // the jobs' hosts have installed has a checksum, but no path.
@@ -25,9 +27,21 @@ func (f *File) otherBuilds() map[string]*File {
 	return nil
 }
 
+func (f *File) mayHaveBuilds() bool {
+	return f != nil && !f.IsPython() && f.entry.Kind == pluginhandshake.KindWorker
+}
+
+// hasBuildsOf reports whether f's builds were read from the lock file as it is now. lock is nil if there is none.
+func (f *File) hasBuildsOf(lock os.FileInfo) bool {
+	if !f.mayHaveBuilds() || (lock == nil && f.lock == nil) {
+		return true
+	}
+	return os.SameFile(lock, f.lock) && lock.Size() == f.lock.Size() && lock.ModTime().Equal(f.lock.ModTime())
+}
+
 // learnBuilds adds the locked builds for the platforms that f lacks. f may be nil.
 func (l *launcher[C]) learnBuilds(f *File) {
-	if f == nil || f.IsPython() || f.entry.Kind != pluginhandshake.KindWorker {
+	if !f.mayHaveBuilds() || l.settings.inJob() {
 		return
 	}
 
@@ -82,6 +96,12 @@ func (l *launcher[C]) findBuild(class, platform string, entry lockfile.Binary) *
 		}
 	}
 	return nil
+}
+
+// hasBuild reports whether one of f's executables has the program ID.
+func (f *File) hasBuild(id string) bool {
+	isIt := func(other *File) bool { return idOf(other.Checksum()) == id }
+	return isIt(f) || slices.ContainsFunc(slices.Collect(maps.Values(f.otherBuilds())), isIt)
 }
 
 // errNoStoredBuild means that a stored version has no build for a job's platform.

@@ -165,7 +165,8 @@ func TestOtherPlatform_HostsMustHaveAcceptedBuild(t *testing.T) {
 }
 
 func TestOtherPlatform_RefusesIfOnlyRejectedVersionHasBuild(t *testing.T) {
-	c, _ := newMixedCluster(t, "nowhere")
+	c, accepted := newMixedCluster(t, "nowhere")
+	accepted.setVersion("0.9")
 	c.installAndReject("bad")
 
 	plugin, got := c.ask()
@@ -195,5 +196,43 @@ func TestOtherPlatform_VersionKeepsItsFirstBuild(t *testing.T) {
 	builds := RecordOf(accepted).Builds
 	if len(builds) != 2 || builds[farPlatform].Checksum != checksumOf(farBuild(t, "good")) {
 		t.Errorf("the accepted version has %v", builds)
+	}
+}
+
+// The build may have been added to the accepted version, before an executable with the same version number was rejected.
+func TestOtherPlatform_GetsBuildOfSameVersionNumber(t *testing.T) {
+	c, accepted := newMixedCluster(t, "nowhere")
+	c.installAndReject("bad")
+
+	if _, got := c.ask(); got != farBuild(t, "bad") || c.Started("0", "mine").Equal(accepted) {
+		t.Errorf("the job got %q, and counts as running %v", got, c.Started("0", "mine"))
+	}
+}
+
+func TestOtherPlatform_BuildIsRejectedByItself(t *testing.T) {
+	c, accepted := newMixedCluster(t, "installed")
+	install := func(version string) {
+		path := lockfile.BuildPath(c.dir, farPlatform, "worker", "mine")
+		must(t, os.Remove(path))
+		putFile(t, path, farBuild(t, version))
+		lockIn(t, c.dir, "worker/mine", map[string]string{
+			lockfile.Platform(): binaryFor(t, elf.EM_LOONGARCH) + "good",
+			farPlatform:         farBuild(t, version),
+		})
+	}
+
+	install("bad")
+	if c.Installed("mine").Equal(accepted) {
+		t.Fatal("the other build is no change")
+	}
+
+	c.store.SetRejected([]versions.File{RecordOf(c.Installed("mine"))})
+	if _, got := c.ask(); got != farBuild(t, "good") || c.Started("0", "mine") != accepted {
+		t.Errorf("after the revert, the job got %q", got)
+	}
+
+	install("repaired")
+	if _, got := c.ask(); got != farBuild(t, "repaired") || c.Started("0", "mine").Equal(accepted) {
+		t.Errorf("after another install, the job got %q", got)
 	}
 }

@@ -33,6 +33,7 @@ type File struct {
 	class *classFiles // nil unless it is a Python class; a pointer, because released programs may compare Files
 
 	builds atomic.Pointer[map[string]*File] // for other platforms; set by learnBuilds and VersionStore.Open
+	lock   os.FileInfo                      // of the lock file that named them, or nil; set by Installed
 
 	mu       sync.Mutex  // guards the fields below
 	content  io.ReaderAt // if it is an open file, the garbage collector closes it; replaced once a copy is stored

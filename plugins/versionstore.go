@@ -57,13 +57,19 @@ func (s *VersionStore) SetPlaces(places ...program.StoreOptions) {
 	s.places = places
 }
 
-// Manage makes a launcher part of the cluster. It must not have started a process.
+// Manage makes a launcher part of the cluster. The files that it has already started become its own.
 func (s *VersionStore) Manage(l Launcher) {
 	h := l.history()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.store = s
 	h.isManaged = true
+
+	for key, f := range h.started {
+		if worker, name := key[0], key[1]; worker == "" && h.own[name] == nil {
+			h.own[name] = f
+		}
+	}
 }
 
 // Freeze has processes ignore what is installed until thaw is called. Otherwise a worker that crashes during a reload would start
@@ -100,7 +106,7 @@ func IsInstalled(l Launcher, f versions.File) bool {
 // isInstalled reads the modules of a Python class from where f has them, since the class may be too broken to import.
 func isInstalled(f versions.File, executable func() *File) bool {
 	if f.Entry.Python == nil {
-		return executable().Checksum() == f.Checksum
+		return RecordOf(executable()).Equal(f)
 	}
 
 	for _, module := range f.Modules {

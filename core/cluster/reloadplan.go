@@ -107,8 +107,8 @@ func (r *reloader) fileChanges(v *revision, isInstalled bool) []status.Change {
 		}
 
 		change := status.Change{Subject: subject, From: from.String(), To: to.String()}
-		if change.From == change.To { // the checksum leaves out what a Python class imports during its setup
-			change.To += " with other contents of " + strings.Join(plugins.RecordOf(from).EditedModules(plugins.RecordOf(to)), ", ")
+		if change.From == change.To { // the checksum leaves out other platforms, and what a Python class imports during its setup
+			change.To += " with other contents of " + strings.Join(plugins.RecordOf(from).EditedParts(plugins.RecordOf(to)), ", ")
 		}
 		if !slices.Contains(changes, change) {
 			changes = append(changes, change)

@@ -97,7 +97,7 @@ func (a *agent) noteStart(name string) {
 	origin.version = spec.version.ID
 	for _, class := range slices.Sorted(maps.Keys(running.files)) {
 		if f := running.files[class]; !f.Equal(spec.files[class]) {
-			origin.version += "+" + digestOf(plugins.RecordOf(f).Checksum, editedModules(f, spec.files[class]))
+			origin.version += "+" + digestOf(plugins.RecordOf(f).Checksum, plugins.RecordOf(f).Builds, editedModules(f, spec.files[class]))
 		}
 	}
 

@@ -40,12 +40,17 @@ type Module struct {
 
 // Equal reports whether two files have the same contents.
 func (f File) Equal(other File) bool {
-	return f.Checksum == other.Checksum && f.EditedModules(other) == nil
+	return f.Checksum == other.Checksum && f.EditedParts(other) == nil
 }
 
-// EditedModules returns the names of the modules that differ, in alphabetical order. Those that a class imports during
-// its setup become known only when a worker has started, so they count only if both files know them.
-func (f File) EditedModules(other File) (names []string) {
+// EditedParts names the modules and the builds that differ, in alphabetical order. They count
+// only if both files have them: a worker reports what its setup imports, and a platform can be added to a running version.
+func (f File) EditedParts(other File) (names []string) {
+	for platform, build := range f.Builds {
+		if same, ok := other.Builds[platform]; ok && same.Checksum != build.Checksum {
+			names = append(names, "the build for "+platform)
+		}
+	}
 	for name, module := range f.Modules {
 		if same, ok := other.Modules[name]; ok && same.Checksum != module.Checksum {
 			names = append(names, name)
