@@ -37,7 +37,9 @@ function withNumbers(text: string): ComponentChildren {
 
 /** Renders a finding's text. It may quote a user's error, so only backticks around one of our commands are markup. */
 function withCommands(text: string): ComponentChildren {
-  return text.split(/`(gdask [^`]+)`/).map((piece, i) => (i % 2 ? <code key={piece}>{piece}</code> : withNumbers(piece)));
+  return text
+    .split(/`(gdask [^`]+)`/)
+    .map((piece, i) => (i % 2 ? <code key={piece}>{piece}</code> : withNumbers(piece)));
 }
 
 function List({ reasons }: { reasons: Reason[] }): JSX.Element {
