@@ -202,7 +202,7 @@ PARTS = {
         dask._task_spec: DataNode GraphNode convert_legacy_graph(dsk, all_keys)
         dask._task_spec.Task: data_producer
         distributed.comm: get_address_host get_address_host_port
-        distributed.core: clean_exception error_message _expects_comm
+        distributed.core: clean_exception error_message
         distributed.diagnostics.plugin: _get_plugin_name
         distributed.preloading: Preload
         distributed.protocol: deserialize

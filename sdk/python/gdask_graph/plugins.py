@@ -10,7 +10,6 @@ from collections import OrderedDict
 from collections.abc import Iterator
 from typing import NoReturn
 
-from distributed.core import _expects_comm
 from distributed.diagnostics.plugin import SchedulerPlugin
 
 from gdask_graph.state import Record, View, Watched
@@ -201,7 +200,8 @@ class Handlers(Watched):
         for field in ("reply", "close"):  # they are for the connection
             message.pop(field, None)
         function = self[op]
-        result = function(None, **message) if _expects_comm(function) else function(**message)
+        expects_comm = next(iter(inspect.signature(function).parameters), None) == "comm"
+        result = function(None, **message) if expects_comm else function(**message)
         return await result if inspect.isawaitable(result) else result
 
 
