@@ -39,7 +39,7 @@ func (f *File) hasBuildsOf(lock os.FileInfo) bool {
 	return os.SameFile(lock, f.lock) && lock.Size() == f.lock.Size() && lock.ModTime().Equal(f.lock.ModTime())
 }
 
-// learnBuilds adds the locked builds for the platforms that f lacks. f may be nil.
+// learnBuilds adds the locked builds that f lacks, or has no copy of. It never replaces a build with another. f may be nil.
 func (l *launcher[C]) learnBuilds(f *File) {
 	if !f.mayHaveBuilds() || l.settings.inJob() {
 		return
@@ -54,7 +54,9 @@ func (l *launcher[C]) learnBuilds(f *File) {
 	known := f.builds.Load()
 	builds := map[string]*File{}
 	for platform, entry := range locked {
-		if platform != lockfile.Platform() && f.otherBuilds()[platform] == nil {
+		other := f.otherBuilds()[platform]
+		lacksCopy := other != nil && other.entry.Path == "" && idOf(other.Checksum()) == idOf(entry.Checksum)
+		if platform != lockfile.Platform() && (other == nil || lacksCopy) {
 			builds[platform] = l.openBuild(f.entry.Name, platform, entry)
 		}
 	}
@@ -62,8 +64,10 @@ func (l *launcher[C]) learnBuilds(f *File) {
 	// The lock file may already describe the next version.
 	own, isLocked := locked[lockfile.Platform()]
 	if len(builds) > 0 && (!isLocked || idOf(own.Checksum) == idOf(f.Checksum())) {
-		maps.Copy(builds, f.otherBuilds())
-		f.builds.CompareAndSwap(known, &builds) // otherwise another job's request has just added them
+		all := map[string]*File{}
+		maps.Copy(all, f.otherBuilds())
+		maps.Copy(all, builds)
+		f.builds.CompareAndSwap(known, &all) // otherwise another job's request has just added them
 	}
 }
 
@@ -121,7 +125,7 @@ func (c *WorkerClasses) storedBuild(f *File, platform string, plugin *delivery.P
 
 	plugin.Executable.ID = idOf(other.Checksum())
 	if other.entry.Path == "" {
-		return nil, fmt.Errorf("this machine is %s, and the cluster has no copy of its build of version %s; install that here", platform, f)
+		return nil, fmt.Errorf("the cluster runs version %s, and has no copy of its build for %s; install that build on this machine", f, platform)
 	}
 	return c.storedCopy(other)
 }

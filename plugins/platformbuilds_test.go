@@ -186,6 +186,17 @@ func TestOtherPlatform_RefusesRejectedScript(t *testing.T) {
 	}
 }
 
+func TestOtherPlatform_VersionKeepsChecksumOfHostsBuild(t *testing.T) {
+	c, accepted := newMixedCluster(t, "on hosts")
+	own := binaryFor(t, elf.EM_LOONGARCH) + "good"
+	lockIn(t, c.dir, "worker/mine", map[string]string{lockfile.Platform(): own, farPlatform: farBuild(t, "next")})
+	c.learnBuilds(accepted)
+
+	if got := RecordOf(accepted).Builds[farPlatform].Checksum; got != checksumOf(farBuild(t, "good")) {
+		t.Errorf("the accepted version has %s", got)
+	}
+}
+
 // An upgrade that begins with the other platforms changes the lock file while the accepted executable is still installed.
 func TestOtherPlatform_VersionKeepsItsFirstBuild(t *testing.T) {
 	c, accepted := newMixedCluster(t, "installed")
@@ -234,5 +245,17 @@ func TestOtherPlatform_BuildIsRejectedByItself(t *testing.T) {
 	install("repaired")
 	if _, got := c.ask(); got != farBuild(t, "repaired") || c.Started("0", "mine").Equal(accepted) {
 		t.Errorf("after another install, the job got %q", got)
+	}
+}
+
+// Installing what the lock file already names does not change that file.
+func TestOtherPlatform_LockedBuildInstalledAfterStartIsKept(t *testing.T) {
+	c, _ := newMixedCluster(t, "on hosts")
+	putFile(t, lockfile.BuildPath(c.dir, farPlatform, "worker", "mine"), farBuild(t, "good"))
+	c.ask()
+
+	c.installAndReject("bad")
+	if _, got := c.ask(); got != farBuild(t, "good") {
+		t.Errorf("the job got %q", got)
 	}
 }
