@@ -109,9 +109,12 @@ func (e *explanation) text(width int) string {
 		b.WriteString("no scaling decisions: this is a standalone scheduler\n")
 	}
 
-	var reasons []string
-	for _, r := range status.Condense(e.Reasons) {
-		reasons = append(reasons, strings.TrimSpace(r.Text+". "+r.Advice))
+	withAdvice := func(reasons []status.Reason) (texts []string) {
+		for _, r := range reasons {
+			texts = append(texts, strings.TrimSpace(r.Text+". "+r.Advice))
+		}
+		return texts
 	}
-	return b.String() + section("Bottlenecks", reasons, width)
+	reasons, failures := splitFailures(status.Condense(e.Reasons))
+	return b.String() + section("Failures", withAdvice(failures), width) + section("Bottlenecks", withAdvice(reasons), width)
 }

@@ -19,6 +19,19 @@ func sentences(reasons []status.Reason, levels ...status.Level) (texts []string)
 	return texts
 }
 
+// splitFailures separates the report of failed tasks from the other reasons. It has the level of a bottleneck,
+// but a program may expect its errors, and they do not say why it is slow.
+func splitFailures(reasons []status.Reason) (others, failures []status.Reason) {
+	for _, r := range reasons {
+		if r.Code == "failures" {
+			failures = append(failures, r)
+		} else {
+			others = append(others, r)
+		}
+	}
+	return others, failures
+}
+
 // section formats sentences under a heading, or returns "" if there are none. Lines are
 // wrapped to width unless it is 0.
 func section(heading string, sentences []string, width int) string {

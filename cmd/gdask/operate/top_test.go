@@ -33,7 +33,7 @@ func largeCluster() *status.Cluster {
 
 	s.Prefixes = []status.Prefix{
 		{Name: "earlier", RecentShare: 0.9, Finished: 80},
-		{Name: "train", RecentShare: 0.1, Finished: 50, Progress: status.Progress{Tasks: 7, Done: 3, Running: 2}},
+		{Name: "train", RecentShare: 0.1, Finished: 50, Tasks: status.Tasks{"processing": 2}, Progress: status.Progress{Tasks: 7, Done: 3, Running: 2}},
 	}
 
 	s.Work = status.Work{Tasks: 7, Done: 3, ElapsedSeconds: 60, SecondsLeft: 90}
@@ -59,7 +59,7 @@ func TestTop_CountsRowsAtAnySize(t *testing.T) {
 	s.Workers[77].Name = "node-" + strings.Repeat("x", 90) + "-77"
 
 	for _, width := range []int{59, 79, 200} {
-		for height := 8; height < 60; height++ {
+		for height := 9; height < 60; height++ {
 			text := topText(s, width, height)
 			for line := range strings.Lines(text) {
 				if utf8.RuneCountInString(line) > width+1 || strings.Contains(line, "\x1b") ||
@@ -104,6 +104,19 @@ func TestTop_QuitKeys(t *testing.T) {
 		awaitQuit(r, func() { quit = true })
 		if !quit || r.Len() == 0 {
 			t.Errorf("%q does not end it", keys)
+		}
+	}
+}
+
+func TestFailures_AreApartFromBottlenecks(t *testing.T) {
+	s := largeCluster()
+	for name, c := range map[string]struct{ text, want string }{
+		"top":     {topText(s, 0, 0), "note: train tasks take the most time\n\nfailed: tasks have failed"},
+		"status":  {newClusterView(s, nil, nil).text(0), "evil\n\nBottlenecks:\n  train tasks take the most time\n"},
+		"explain": {(&explanation{Reasons: s.Reasons}).text(0), "evil.\n\nBottlenecks:\n  worker node-77"},
+	} {
+		if !strings.Contains(c.text, c.want) || strings.Count(c.text, "evil") != 1 {
+			t.Errorf("%s lacks %q:\n%s", name, c.want, c.text)
 		}
 	}
 }

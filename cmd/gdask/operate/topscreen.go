@@ -41,6 +41,12 @@ func (b *block) text() string {
 
 func (b *block) lines() int { return strings.Count(b.text(), "\n") }
 
+func (b *block) addSentences(label string, texts []string, width int) {
+	for _, text := range texts {
+		b.items = append(b.items, wrap(label+": "+textutil.EscapeLine(text), width)[2:])
+	}
+}
+
 // fit shows as many items as the lines allow. Every block gets its first item before any
 // gets a second one, in the order of the blocks.
 func fit(blocks []*block, lines int) {
@@ -83,16 +89,18 @@ func fit(blocks []*block, lines int) {
 
 // topText renders a screen of the given size. A size of 0 means unlimited.
 func topText(s *status.Cluster, width, height int) string {
+	reasons, failures := splitFailures(status.Condense(s.Reasons))
 	findings := &block{noun: "findings", weight: 4}
 	for _, level := range []status.Level{status.Problem, status.Slow, status.Note} {
-		for _, text := range sentences(status.Condense(s.Reasons), level) {
-			findings.items = append(findings.items, wrap(string(level)+": "+textutil.EscapeLine(text), width)[2:])
-		}
+		findings.addSentences(string(level), sentences(reasons, level), width)
 	}
+	failed := &block{noun: "failures", weight: 1}
+	failed.addSentences("failed", sentences(failures, status.Slow), width)
 
 	blocks := []*block{
 		findings,
-		tableBlock(prefixRows(s.Prefixes), "prefixes", 4, width),
+		failed,
+		tableBlock(prefixRows(s), "prefixes", 4, width),
 		tableBlock(workerRows(s.Workers), "workers", 4, width),
 		tableBlock(programRows(s.Programs), "programs", 2, width),
 		tableBlock(eventRows(s.Events), "events", 1, 0),
@@ -155,27 +163,44 @@ func tableBlock(rows [][]string, noun string, weight, width int) *block {
 	}
 }
 
-// prefixRows lists the prefixes of the current work first, as the dashboard does.
-func prefixRows(prefixes []status.Prefix) [][]string {
-	rows := [][]string{{"PREFIX", "DONE", "RUNNING", "ERRED", "SHARE", "MEAN", "HELD", "LONGEST"}}
+// prefixRows lists the prefixes of the current work first, as the dashboard does. DONE is a part of the header's
+// progress, and the next two columns are parts of its task states.
+func prefixRows(s *status.Cluster) [][]string {
+	rows := [][]string{{"PREFIX", "DONE", "PROCESSING", "ERRED", "SHARE", "MEAN", "HELD", "LONGEST"}}
+	add := func(name string, p status.Progress, tasks status.Tasks, others ...string) {
+		done := "-"
+		if p.Tasks > 0 {
+			done = fmt.Sprintf("%d of %d", p.Done, p.Tasks)
+		}
+		if p.Erred > 0 {
+			done += fmt.Sprintf(", %d failed", p.Erred)
+		}
+		rows = append(rows, append([]string{name, done, fmt.Sprint(tasks["processing"]), fmt.Sprint(tasks["erred"])}, others...))
+	}
+
 	order := func(a, b status.Prefix) int {
 		return cmp.Or(cmp.Compare(min(b.Progress.Tasks, 1), min(a.Progress.Tasks, 1)),
 			cmp.Compare(b.RecentShare, a.RecentShare))
 	}
 
-	for _, k := range slices.SortedStableFunc(slices.Values(prefixes), order) {
-		p := k.Progress
-		done := "-"
-		if p.Tasks > 0 {
-			done = fmt.Sprintf("%d of %d", p.Done, p.Tasks)
-		}
+	rest := status.Progress{Tasks: s.Work.Tasks, Done: s.Work.Done, Erred: s.Work.Erred}
+	restTasks := status.Tasks{"processing": s.Tasks["processing"], "erred": s.Tasks["erred"]}
+	for _, k := range slices.SortedStableFunc(slices.Values(s.Prefixes), order) {
+		add(k.Name, k.Progress, k.Tasks, fmt.Sprintf("%.0f%%", 100*k.RecentShare),
+			units.FormatSeconds(k.Runs.MeanSeconds()), digits.Bytes(k.ResultBytes), units.FormatSeconds(k.Runs.LongestSeconds))
 
-		rows = append(rows, []string{
-			k.Name, done, fmt.Sprint(p.Running), fmt.Sprint(p.Erred), fmt.Sprintf("%.0f%%", 100*k.RecentShare),
-			units.FormatSeconds(k.Runs.MeanSeconds()), digits.Bytes(k.ResultBytes), units.FormatSeconds(k.Runs.LongestSeconds),
-		})
+		rest.Tasks -= k.Progress.Tasks
+		rest.Done -= k.Progress.Done
+		rest.Erred -= k.Progress.Erred
+		for state := range restTasks {
+			restTasks[state] -= k.Tasks[state]
+		}
 	}
 
+	// The status lists only the largest prefixes, and no batch that has yet to start.
+	if rest.Tasks > 0 || restTasks.Total() > 0 {
+		add("(unlisted)", rest, restTasks, "-", "-", "-", "-")
+	}
 	return rows
 }
 

@@ -128,7 +128,8 @@ func (v *clusterView) text(width int) string {
 		warnings = append(warnings, v.BuildWarning)
 	}
 
-	for _, r := range status.Condense(slices.Concat(v.legacyReasons, v.Reasons)) {
+	reasons, failures := splitFailures(status.Condense(slices.Concat(v.legacyReasons, v.Reasons)))
+	for _, r := range reasons {
 		switch {
 		case diagnosis.IsAboutConfiguration(r) && r.Level == status.Note:
 			progress = append(progress, r.Text)
@@ -147,6 +148,7 @@ func (v *clusterView) text(width int) string {
 		section("Reload", progress, width) +
 		section("Problems", v.condensed, width) +
 		section("Warnings", warnings, width) +
+		section("Failures", sentences(failures, status.Slow), width) +
 		section("Bottlenecks", bottlenecks, width)
 }
 
@@ -155,7 +157,7 @@ func (v *clusterView) progress() string {
 	w := v.Work
 	text := fmt.Sprintf("%d of %d done in %s", w.Done, w.Tasks, since(w.ElapsedSeconds))
 	if w.Erred > 0 {
-		text += fmt.Sprintf(", %d erred", w.Erred)
+		text += fmt.Sprintf(", %d failed", w.Erred)
 	}
 
 	switch {

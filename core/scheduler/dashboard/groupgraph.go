@@ -56,7 +56,7 @@ func readGroups(l *loop.Loop) []state.GroupNode {
 
 // newGroupGraph selects the groups to show. Groups that are running come first, then
 // their nearest neighbors, so that an excerpt of a large graph is connected.
-func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
+func newGroupGraph(nodes []state.GroupNode) *groupGraph {
 	slices.SortFunc(nodes, func(a, b state.GroupNode) int {
 		return cmp.Or(
 			cmp.Compare(b.Counts[state.Processing], a.Counts[state.Processing]),
@@ -102,7 +102,7 @@ func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 	graph := &groupGraph{Groups: []taskGroup{}, Total: len(nodes)}
 	edges := 0
 	for _, id := range ids {
-		g := newTaskGroup(byID[id], threads)
+		g := newTaskGroup(byID[id])
 		for _, input := range byID[id].Inputs {
 			if shown[input] && edges < maxGraphEdges {
 				g.Inputs = append(g.Inputs, input)
@@ -117,8 +117,8 @@ func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 	return graph
 }
 
-func newTaskGroup(n *state.GroupNode, threads int) taskGroup {
-	p := status.Progress{Done: n.Done, Erred: n.Erred, Running: min(n.Counts[state.Processing], threads)}
+func newTaskGroup(n *state.GroupNode) taskGroup {
+	p := status.Progress{Done: n.Done, Erred: n.Erred, Running: n.Running}
 	if n.Changed.IsZero() { // scattered or recovered results
 		p.Done = n.Counts[state.Memory]
 	}
@@ -152,17 +152,15 @@ func (l *live) graphJSON(ctx context.Context, _ *http.Request) (any, error) {
 
 	if start := time.Now(); !start.Before(l.graphExpires) {
 		var nodes []state.GroupNode
-		var threads int
 		err := l.d.loop.Read(ctx, func() {
 			start = time.Now()
 			nodes = readGroups(l.d.loop)
-			threads = l.d.loop.Machine().Threads()
 		})
 		if err != nil {
 			return nil, err
 		}
 
-		l.graph, err = json.Marshal(newGroupGraph(nodes, threads))
+		l.graph, err = json.Marshal(newGroupGraph(nodes))
 		if err != nil {
 			return nil, err
 		}

@@ -16,7 +16,7 @@ func TestGroupGraph_LargeShowsActiveGroups(t *testing.T) {
 	}
 	chain[2999].Counts[state.Processing] = 1
 
-	g := newGroupGraph(chain, 1)
+	g := newGroupGraph(chain)
 	first, last := g.Groups[0], g.Groups[len(g.Groups)-1]
 	if g.Total != 5000 || len(g.Groups) != maxGraphGroups || first.ID != 2950 || last.ID != 3049 {
 		t.Errorf("%d of %d groups, from %d to %d", len(g.Groups), g.Total, first.ID, last.ID)

@@ -47,7 +47,7 @@ func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, th
 			Inputs:      append([]string{}, p.inputs...),
 			Colour:      m.History().Color(p.name),
 		}
-		prefixes[i].Progress = p.progress(threads)
+		prefixes[i].Progress = p.progress()
 		prefixes[i].Share = seconds[p.name] / max(allSeconds, 1e-9)
 		prefixes[i].SecondsLeft = prefixSecondsLeft(&prefixes[i], recent, threads)
 	}
@@ -82,12 +82,12 @@ func prefixSecondsLeft(p *status.Prefix, steps []history.Step, threads int) *flo
 }
 
 // progress returns the prefix's part of the current work.
-func (p *prefixStats) progress(threads int) status.Progress {
+func (p *prefixStats) progress() status.Progress {
 	return status.Progress{
 		Tasks:   p.work.Done + p.work.Erred + status.Tasks(p.states).Unfinished(),
 		Done:    p.work.Done,
 		Erred:   p.work.Erred,
-		Running: min(p.states["processing"], threads),
+		Running: p.running,
 	}
 }
 
@@ -101,16 +101,16 @@ func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Tim
 	tracker := m.Work()
 	work := &s.Work
 	work.Tasks = tasks.unstarted
-	work.Running = min(tasks.states["processing"], s.Threads)
 	work.ElapsedSeconds = tracker.Elapsed(now)
 
 	prefixes := []progress.Prefix{{Unfinished: tasks.unstarted}}
 	for i := range tasks.prefixes {
 		p := &tasks.prefixes[i]
-		c := p.progress(s.Threads)
+		c := p.progress()
 		work.Tasks += c.Tasks
 		work.Done += c.Done
 		work.Erred += c.Erred
+		work.Running += c.Running
 
 		prefixes = append(prefixes, progress.Prefix{
 			Tally:      p.work,

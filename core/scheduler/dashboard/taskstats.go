@@ -33,6 +33,7 @@ type prefixStats struct {
 	runs, failedRuns int64 // since startup, as Prometheus expects
 	tasks            int
 	unfinished       int
+	running          int // processing tasks that have a thread
 	inputs           []string
 	work             progress.Tally
 }
@@ -49,6 +50,7 @@ func taskStatsOf(l *loop.Loop) *taskStats {
 	}
 
 	s := &taskStats{forgotten: int64(counts[state.Forgotten]), groups: m.CountGroups()}
+	running := m.RunningByPrefix()
 	for _, p := range m.Prefixes() {
 		s.finished += p.Finished
 
@@ -88,6 +90,7 @@ func taskStatsOf(l *loop.Loop) *taskStats {
 			finished:        p.Finished,
 			tasks:           tasks,
 			unfinished:      tasks - p.Counts[state.Memory] - p.Counts[state.Released],
+			running:         running[p.Name],
 			inputs:          p.Inputs,
 		})
 	}

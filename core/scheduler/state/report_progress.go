@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/state/progress"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -80,30 +81,78 @@ func (t *task) uncount(work uint8) {
 // Work returns the tracker of the current work.
 func (m *Machine) Work() progress.Tracker { return m.tasks.work }
 
-// ProgramLoads returns the programs that have unfinished tasks.
-func (m *Machine) ProgramLoads() []status.Program {
-	ix := &m.placement.shares
-	loads := []status.Program{}
-	for _, s := range ix.list {
-		threads := s.Assigned
-		if all := ix.all.Assigned; all > m.workers.threads {
-			threads = (threads*m.workers.threads + all/2) / all
+// runningTasks yields the processing tasks that have a thread, so never more than a worker has threads.
+// Workers do not report each start. The tasks in a worker's last heartbeat therefore come first, and its other
+// assigned tasks fill the remaining threads. A task that has seceded needs no thread, and comes last.
+func (m *Machine) runningTasks(yield func(*task) bool) {
+	reported := map[*task]bool{}
+	rank := func(t *task) int {
+		switch {
+		case t.is(flagSeceded):
+			return 2
+		case reported[t] || t.hasStarted():
+			return 0
+		}
+		return 1
+	}
+
+	for _, w := range m.workers.list {
+		clear(reported)
+		for _, r := range w.executing {
+			reported[m.tasks.Get(r.Key)] = true
 		}
 
+		free := w.nthreads
+		for r := range 3 {
+			for i := 0; i < len(w.processing) && free > 0; i++ {
+				t := w.processing[i]
+				if rank(t) != r || t.restrictions.threads > free {
+					continue
+				}
+
+				free -= t.restrictions.threads
+				if !yield(t) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// RunningByPrefix returns how many processing tasks have a thread, by the names that [Machine.Prefixes] uses.
+func (m *Machine) RunningByPrefix() map[string]int {
+	counts := map[string]int{}
+	for t := range m.runningTasks {
+		name := t.prefix.name
+		if t.prefix.prefixTotals == &m.tasks.listed.others {
+			name = history.Others
+		}
+		counts[name]++
+	}
+	return counts
+}
+
+// ProgramLoads returns the programs that have unfinished tasks.
+func (m *Machine) ProgramLoads() []status.Program {
+	running := map[*share]int{}
+	threads := map[*share]int{}
+	for t := range m.runningTasks {
+		running[t.lane.share]++
+		if !t.is(flagSeceded) {
+			threads[t.lane.share] += t.restrictions.threads
+		}
+	}
+
+	loads := []status.Program{}
+	for _, s := range m.placement.shares.list {
 		n := s.lanes[tinyLane].unfinished + s.lanes[smallLane].unfinished + s.lanes[mainLane].unfinished
 		if c := m.clients.byID[s.client]; c != nil {
 			n += c.batchBacklog
 		}
 
 		if n > 0 {
-			loads = append(loads, status.Program{
-				ID:      s.client,
-				Name:    s.name(),
-				Threads: threads,
-				Queued:  max(n-threads, 0),
-			})
+			loads = append(loads, status.Program{ID: s.client, Name: s.name(), Threads: threads[s], Queued: n - running[s]})
 		}
 	}
-
 	return loads
 }

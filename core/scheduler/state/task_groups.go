@@ -148,15 +148,21 @@ type GroupNode struct {
 	groupNode
 	Name, Prefix string
 	Counts       Counts
+	Running      int // processing tasks that have a thread
 	Color        int
 }
 
 // GroupNodes returns the task groups except barrierGroup, in no particular order.
 func (m *Machine) GroupNodes() []GroupNode {
+	running := map[uint64]int{}
+	for t := range m.runningTasks {
+		running[t.group.node.ID]++
+	}
+
 	nodes := make([]GroupNode, 0, len(m.tasks.groups))
 	for _, g := range m.tasks.groups {
 		if g.name != barrierGroup {
-			nodes = append(nodes, GroupNode{g.node, g.name, g.prefix.name, g.counts, m.History().Color(g.prefix.name)})
+			nodes = append(nodes, GroupNode{g.node, g.name, g.prefix.name, g.counts, running[g.node.ID], m.History().Color(g.prefix.name)})
 		}
 	}
 	return nodes

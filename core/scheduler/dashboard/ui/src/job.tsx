@@ -19,10 +19,11 @@ function timeLeft({ work, prefixes }: Cluster): string {
 /** One bar for all work since the cluster was last idle. */
 export function Job({ cluster, cluster: { work } }: { cluster: Cluster }): JSX.Element {
   const active = work.done + work.erred < work.tasks;
+  const processing = cluster.tasks.processing ?? 0;
   const facts = [
     `${count(work.done)} of ${counted(work.tasks, "task")} done`,
-    work.erred > 0 && `${count(work.erred)} erred`,
-    work.running > 0 && `${count(work.running)} running`,
+    work.erred > 0 && `${count(work.erred)} failed`,
+    processing > 0 && `${count(processing)} processing`,
     active ? `${duration(work.elapsed_seconds)} elapsed` : `took ${duration(work.elapsed_seconds)}`,
     active && timeLeft(cluster),
   ];

@@ -66,53 +66,47 @@ function List({ reasons }: { reasons: Reason[] }): JSX.Element {
 
 const levelNouns = { problem: "more problem", slow: "warning", note: "note" };
 
-/** The problems that report a past event from which the cluster recovers by itself. */
-const recoveredCodes = ["deaths", "scheduler-crash", "memory-leak"];
-
-/** Returns the most severe of the sorted reasons. Errors that failed the work yield only to a fault that persists. */
-export function headline<R extends Pick<Reason, "code" | "level">>(reasons: R[], erred: number): R | undefined {
-  const failures = reasons.find((r) => r.code === "failures");
-  if (!failures || erred === 0) return reasons[0];
-  return reasons.find((r) => r.level === "problem" && !recoveredCodes.includes(r.code)) ?? failures;
-}
-
-/** Shows the most severe reason, and counts the others in a line that opens. */
+/**
+ * Shows the most severe reason, and counts the others in a line that opens. Failed tasks have their own panel, since a
+ * program may expect its errors, and they do not say why it is slow.
+ */
 export function Reasons({ cluster, open }: { cluster: Cluster; open?: boolean }): JSX.Element {
+  const failures = cluster.reasons.filter((r) => r.code === "failures");
   const levels = Object.entries(levelNouns).map(([level, noun]) => ({
     level,
     noun,
-    all: cluster.reasons.filter((r) => r.level === level),
+    all: cluster.reasons.filter((r) => r.level === level && !failures.includes(r)),
   }));
-  const sorted = levels.flatMap((l) => l.all);
-  const top = headline(sorted, cluster.work.erred);
-  const others = sorted.filter((r) => r !== top);
+  const [top, ...others] = levels.flatMap((l) => l.all);
   const problems = levels[0]?.all.length ?? 0;
   return (
-    <Panel id="reasons" title="Bottlenecks">
-      <div class="top">{top ? <List reasons={[top]} /> : <p class="dim">Nothing to report.</p>}</div>
-      <details open={open} hidden={others.length === 0}>
-        <summary>
-          {others.some((r) => r.code === "failures") && (
-            <span class="slow">
-              <b>task errors</b>{" "}
-            </span>
-          )}
-          {levels.map(({ level, noun, all }) => {
-            const n = all.filter((r) => r !== top && r.code !== "failures").length;
-            return (
-              n > 0 && (
-                <span key={level} class={level}>
-                  <b>{counted(n, noun)}</b>{" "}
-                </span>
-              )
-            );
-          })}
-        </summary>
-        <List reasons={others} />
-      </details>
-      <p class="unseen" aria-live="polite">
-        {counted(problems, "problem")}
-      </p>
-    </Panel>
+    <div class="findings">
+      <Panel id="reasons" title="Bottlenecks">
+        <div class="top">{top ? <List reasons={[top]} /> : <p class="dim">Nothing to report.</p>}</div>
+        <details open={open} hidden={others.length === 0}>
+          <summary>
+            {levels.map(({ level, noun, all }) => {
+              const n = all.filter((r) => r !== top).length;
+              return (
+                n > 0 && (
+                  <span key={level} class={level}>
+                    <b>{counted(n, noun)}</b>{" "}
+                  </span>
+                )
+              );
+            })}
+          </summary>
+          <List reasons={others} />
+        </details>
+        <p class="unseen" aria-live="polite">
+          {counted(problems, "problem")}
+        </p>
+      </Panel>
+      {failures.length > 0 && (
+        <Panel id="failures" title="Failures">
+          <List reasons={failures} />
+        </Panel>
+      )}
+    </div>
   );
 }

@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { Browser } from "playwright-core";
 import { bytes, count } from "../src/format";
-import { headline } from "../src/reasons";
 import type { Cluster, Prefix } from "../src/types";
 import { getJSON, launch, pixelsOf, rowsOf, seriousFindings, Visitor, visit } from "./browser";
 import { eventually, fourWorkers, Machine, type Part } from "./cluster";
@@ -66,12 +65,14 @@ test("the status page matches the JSON status", async () => {
   const timeless = (text: string): string => text.replace(/\w+ ago/, "").replace(/\.$/, "");
   await eventually(async () => {
     const s = await status();
-    const top = headline(s.reasons, s.work.erred);
-    const sentences = await page.locator("#reasons .sentence").allTextContents();
-    assert.deepEqual(
-      sentences.map(timeless),
-      [top, ...s.reasons.filter((r) => r !== top)].map((r) => timeless(r?.text ?? "")),
-    );
+    for (const panel of ["reasons", "failures"]) {
+      const sentences = await page.locator(`#${panel} .sentence`).allTextContents();
+      const expected = s.reasons.filter((r) => (r.code === "failures") === (panel === "failures"));
+      assert.deepEqual(
+        sentences.map(timeless),
+        expected.map((r) => timeless(r.text)),
+      );
+    }
     for (const code of ["slow-worker", "deaths", "failures", "most-time", "most-memory", "ended"]) {
       assert.ok(
         s.reasons.some((r) => r.code === code),

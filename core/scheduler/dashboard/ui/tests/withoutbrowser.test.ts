@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytes, duration } from "../src/format";
 import { arrange, layOutGraph, nodeWidth } from "../src/graphlayout";
-import { headline } from "../src/reasons";
 import { StreamBuffer } from "../src/streambuffer";
 import { readableOn } from "../src/streamcanvas";
 import { latestPeriod, layOut } from "../src/streamlayout";
@@ -122,17 +121,4 @@ test("unconnected groups are separate parts, and a small graph grows", () => {
     [[0, 1], [2]],
   );
   assert.ok(arrange(parts, 1400, 700).scale > 1);
-});
-
-test("errors that failed the work precede a recovered crash, but not a current fault", () => {
-  const deaths = { code: "deaths", level: "problem" };
-  const noWorkers = { code: "no-workers", level: "problem" };
-  const spilling = { code: "spilling", level: "slow" };
-  const failures = { code: "failures", level: "slow" };
-
-  assert.equal(headline([deaths, spilling, failures], 32), failures);
-  assert.equal(headline([deaths, spilling, failures], 0), deaths);
-  assert.equal(headline([deaths, noWorkers, failures], 32), noWorkers);
-  assert.equal(headline([deaths], 32), deaths);
-  assert.equal(headline([], 0), undefined);
 });
