@@ -23,6 +23,11 @@ jobs:
         with:
           python-version: "3.11"
       - run: make release
-      - run: gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --notes-file CHANGELOG.md
+      # Anything after the three numbers, as in v1.0.0-rc.1, must not become the latest release.
+      - run: |
+          flags=(--verify-tag --notes-file CHANGELOG.md)
+          [[ $GITHUB_REF_NAME =~ ^v[0-9]+\.[0-9]+\.[0-9]+$ ]] || flags+=(--prerelease)
+          gh release create "$GITHUB_REF_NAME" dist/* "${flags[@]}"
+        shell: bash
         env:
           GH_TOKEN: ${{ github.token }}

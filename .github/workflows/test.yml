@@ -24,7 +24,10 @@ jobs:
           python-version: "3.11"
       # The gate needs root for its network namespaces. Git refuses a checkout that belongs to another user.
       - run: sudo chown -R root "$GITHUB_WORKSPACE"
-      - run: sudo env "PATH=$PATH" .ci/run
+      # Root must use the caches that setup-go restores and saves, and hand them back for that.
+      - run: sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" .ci/run
+      - run: sudo chown -R "$(id -u)" "$GITHUB_WORKSPACE" "$(go env GOCACHE)" "$(go env GOMODCACHE)"
+        if: always()
 
   macos:
     runs-on: macos-15

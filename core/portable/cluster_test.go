@@ -44,14 +44,20 @@ func linuxFeatures() (found []string, err error) {
 		found = append(found, "shared memory")
 	}
 
-	files, err := os.ReadDir("/dev/fd")
-	for _, f := range files {
-		if target, _ := os.Readlink("/dev/fd/" + f.Name()); strings.Contains(target, "memfd:") {
+	directory, err := os.Open("/dev/fd")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = directory.Close() }()
+
+	files, err := directory.Readdirnames(0) // on macOS, os.ReadDir fails at the runtime's kqueue
+	for _, file := range files {
+		if target, _ := os.Readlink("/dev/fd/" + file); strings.Contains(target, "memfd:") {
 			found = append(found, target)
 		}
 
 		var fd int
-		_, _ = fmt.Sscan(f.Name(), &fd)
+		_, _ = fmt.Sscan(file, &fd)
 
 		for _, name := range []func(int) (unix.Sockaddr, error){unix.Getsockname, unix.Getpeername} {
 			address, _ := name(fd) // fails unless fd is a socket

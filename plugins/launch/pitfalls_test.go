@@ -390,7 +390,13 @@ func TestPlugin_CrashLeaksNothing(t *testing.T) {
 
 func openFiles(t *testing.T) int {
 	t.Helper()
-	entries, err := os.ReadDir("/dev/fd")
+	directory, err := os.Open("/dev/fd")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = directory.Close() }()
+
+	entries, err := directory.Readdirnames(0) // on macOS, os.ReadDir fails at the runtime's kqueue
 	if err != nil {
 		t.Fatal(err)
 	}

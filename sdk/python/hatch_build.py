@@ -19,9 +19,9 @@ IN_SDIST = HERE / "go"  # location of the Go source in an sdist
 MODULE = IN_SDIST if IN_SDIST.exists() else HERE.parent.parent
 
 # Wheel tags for the oldest systems that Go supports. Linux executables are static, so
-# they work with any C library.
+# they work with any C library. PEP 425 requires a set of tags to be sorted.
 TAGS = {
-    "linux": "manylinux_2_17_{0}.manylinux2014_{0}.musllinux_1_1_{0}",
+    "linux": "manylinux2014_{0}.manylinux_2_17_{0}.musllinux_1_1_{0}",
     "darwin": "macosx_{1}_0_{0}",
     "windows": "win_{0}",
 }

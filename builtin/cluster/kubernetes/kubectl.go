@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -31,9 +30,15 @@ func (c *config) arguments(args ...string) []string {
 
 // kubectl runs a kubectl command and returns its output.
 func (c *config) kubectl(ctx context.Context, input string, args ...string) ([]byte, error) {
+	env, release, err := kubectlEnvironment()
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+
 	cmd := exec.Command("kubectl", c.arguments(args...)...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
 	cmd.Stdin = strings.NewReader(input)
-	cmd.Env = process.FullEnvironment(os.Environ(), nil)
+	cmd.Env = env
 
 	out, err := process.Output(ctx, cmd)
 	if errors.Is(err, exec.ErrNotFound) {

@@ -106,6 +106,7 @@ func allInState(state clustermanager.JobState) func(jobs []clustermanager.JobSta
 // The tests share one cluster because it takes several seconds to start.
 func TestManager_RealCluster(t *testing.T) {
 	c := kubernetestest.Start(t, 2)
+	useKuberc(t, userKuberc)
 	for name, test := range map[string]func(t *testing.T, c *kubernetestest.Cluster, m *manager){
 		"jobs are started once and ended":           testSubmitAndCancel,
 		"why jobs wait and end":                     testJobReasons,

@@ -55,6 +55,9 @@ func ownOptions() []string {
 		// than the job or consume its input.
 		"RemoteCommand=none", "SessionType=default", "StdinNull=no",
 		"ForkAfterAuthentication=no", "PermitLocalCommand=no", "Tunnel=no",
+
+		// A worker may print nothing for hours.
+		"ChannelTimeout=none",
 	}
 
 	options := []string{"-T", "-x", "-a"}

@@ -13,9 +13,15 @@ import (
 // process inherited. One of them may be a lock, or a pipe whose reader waits for EOF.
 func detach(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	open, _ := os.ReadDir("/dev/fd") // lists what it can
-	for _, entry := range open {
-		if fd, err := strconv.Atoi(entry.Name()); err == nil && fd > 2 {
+	directory, err := os.Open("/dev/fd")
+	if err != nil {
+		return
+	}
+	defer func() { _ = directory.Close() }()
+
+	names, _ := directory.Readdirnames(0) // on macOS, os.ReadDir stops at the runtime's kqueue
+	for _, name := range names {
+		if fd, err := strconv.Atoi(name); err == nil && fd > 2 {
 			syscall.CloseOnExec(fd)
 		}
 	}

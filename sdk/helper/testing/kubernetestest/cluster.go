@@ -309,7 +309,9 @@ func (c *Cluster) Kubectl(args ...string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 
-	out, err := exec.CommandContext(ctx, "kubectl", args...).CombinedOutput()
+	cmd := exec.CommandContext(ctx, "kubectl", args...)
+	cmd.Env = append(os.Environ(), "KUBERC=off")
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		c.t.Errorf("kubectl %s: %v: %s", strings.Join(args, " "), err, out)
 	}

@@ -37,4 +37,13 @@ done
 kill -KILL $daemons 2>/dev/null
 wait 2>/dev/null
 cd /
+
+# A slurmstepd outlives its slurmd, and waits indefinitely for the controller. Only this cluster's processes work
+# in its directory.
+while steps=$(find /proc/[0-9]*/cwd -maxdepth 0 -lname "$dir" 2>/dev/null | cut -d/ -f3) && [ -n "$steps" ]; do
+	for step in $steps; do
+		kill -KILL "$step" $(cat /proc/"$step"/task/*/children 2>/dev/null) 2>/dev/null
+	done
+	sleep 0.02
+done
 rm -rf "$dir"

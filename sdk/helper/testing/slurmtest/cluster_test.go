@@ -3,8 +3,12 @@
 package slurmtest
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -20,5 +24,30 @@ func TestCluster_RunsJobsAndStops(t *testing.T) {
 
 	if _, err := os.Stat(dir); err == nil {
 		t.Errorf("%s is still there", dir)
+	}
+}
+
+func TestCluster_LeavesNoSteps(t *testing.T) {
+	var step int
+	t.Run("runs", func(t *testing.T) {
+		c := Start(t, 1)
+		pipe := filepath.Join(t.TempDir(), "pipe")
+		if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		c.Run("sbatch", "--output=/dev/null", "--wrap", "echo $PPID >"+pipe+"; exec sleep 600")
+		text, _ := os.ReadFile(pipe)
+		if step, _ = strconv.Atoi(strings.TrimSpace(string(text))); step <= 1 {
+			t.Fatalf("the job's parent is %q", text)
+		}
+		if err := syscall.Kill(step, syscall.SIGSTOP); err != nil { // it now misses the cancellation
+			t.Fatal(err)
+		}
+	})
+
+	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", step)); err == nil { // a zombie has none
+		_ = syscall.Kill(step, syscall.SIGKILL)
+		t.Errorf("slurmstepd %d is still running", step)
 	}
 }

@@ -39,8 +39,8 @@ def test_versions_increase_without_tags(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.parametrize(("system", "processor", "tag"), [
-    ("linux", "amd64", "manylinux_2_17_x86_64.manylinux2014_x86_64.musllinux_1_1_x86_64"),
-    ("linux", "arm64", "manylinux_2_17_aarch64.manylinux2014_aarch64.musllinux_1_1_aarch64"),
+    ("linux", "amd64", "manylinux2014_x86_64.manylinux_2_17_x86_64.musllinux_1_1_x86_64"),
+    ("linux", "arm64", "manylinux2014_aarch64.manylinux_2_17_aarch64.musllinux_1_1_aarch64"),
     ("windows", "arm64", "win_arm64"),
 ])
 def test_wheel_platform_matches_go_target(monkeypatch: pytest.MonkeyPatch, system: str, processor: str, tag: str) -> None:
