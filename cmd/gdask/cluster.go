@@ -221,7 +221,6 @@ func (a *app) runClusterFor(
 	}
 
 	o.Logger = a.logger(s)
-	o.Plugins.Output = a.err
 	o.Source = s.Source(a.completeOptions)
 	o.Scheduler.DisableJournal = !journaled
 

@@ -175,7 +175,6 @@ func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 
 	o := &s.Options
 	o.Logger = a.logger(s)
-	o.Plugins.Output = a.err
 	o.Plugins.Environ = a.environ
 	o.Logger.SetLevel(hclog.Error) // the notes repeat these warnings with line numbers
 

@@ -1,47 +1,18 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 )
 
-func TestLayOutErrors_CauseThenHints(t *testing.T) {
-	long := strings.Repeat("x", maxCause)
-	for text, want := range map[string]string{
-		"a: b":                             "a: b",
-		"a; b; c":                          "a\n  b\n  c",
-		"a, did you mean b? Known: b; c":   "a, did you mean b?\n  Known: b\n  c",
-		"a; b\nc; d":                       "a\n  b\nc\n  d",
-		"a; output:\n  b; c: wire: d":      "a\n  output:\n  b; c: wire: d",
-		"wire: a: comm: b: worker":         "a: b: worker",
-		`"a; \"; b" 'c; d' (e; [f]; g); h`: `"a; \"; b" 'c; d' (e; [f]; g)` + "\n  h",
-		"a; run `b; c`; d":                 "a\n  run `b; c`\n  d",
-		`the worker's "(" is; a`:           `the worker's "(" is` + "\n  a",
-		`a: class X: start plugin "X": worker class X: b`: "a: worker class X: b",
-		`a: listen on "tcp://h:1": cannot use "h:1": b`:   `a: cannot use "h:1": b`,
-		"open X: failed to read X: b: c X d":              "open X: failed to read X: b: c X d",
-		"a: there is no X: open X":                        "a: there is no X: open X",
-		long + ": a: b: c":                                long + ": a: b: c",
-		"a: " + long + ": b":                              "a: " + long + ": b",
-		"a: b: " + long + ": c: d; e":                     "a: c: d\n  e\n  context: b: " + long,
-		"a: b: c: " + long + ":\n  output\nd":             "a: c: " + long + ":\n  output\n  context: b\nd",
-		"a: b: c: " + long[6:]:                            "a: b: c: " + long[6:],
-		"a: b: c: " + long[5:]:                            "a: c: " + long[5:] + "\n  context: b",
-		"file:3: a: b: c: " + long:                        "file:3: a: c: " + long + "\n  context: b",
-		"file:3":                                          "file:3",
-		"a:\n  context deadline exceeded":                 "a:\n  context deadline exceeded",
-	} {
-		if got := layOutErrors(text); got != want {
-			t.Errorf("%q:\ngot  %q\nwant %q", text, got, want)
-		}
-	}
-}
-
 func TestLayOutOwnError_NamesClusterOnlyForPython(t *testing.T) {
 	for message, want := range map[string][2]string{
-		"a: context deadline exceeded (context deadline exceeded)": {"a: timed out", "a: timed out"},
 		"gdask: a; b":                             {"a\n  b", "a\n  b"},
 		"cluster x failed to start: a":            {"a", "cluster x failed to start: a"},
 		"my file:3: cluster x failed to start: a": {"my file:3: a", "my file:3: cluster x failed to start: a"},
@@ -50,6 +21,55 @@ func TestLayOutOwnError_NamesClusterOnlyForPython(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", message, got, want)
 		}
 	}
+}
+
+func TestErrorText_RewordsOnlyOwnTimeouts(t *testing.T) {
+	own := fmt.Errorf("a: %w (%w)", context.DeadlineExceeded, context.DeadlineExceeded)
+	if got := errorText(own); got != "a: timed out" {
+		t.Errorf("got %q", got)
+	}
+	if got := errorText(errors.New(own.Error())); got != own.Error() {
+		t.Errorf("a quotation became %q", got)
+	}
+}
+
+func TestPrintedOutput_KeepsQuotationWithNewLines(t *testing.T) {
+	var printed printedOutput
+	_, _ = io.WriteString(printed.recording(io.Discard), "worker 0: one\nworker 0: two and more\n")
+
+	for message, want := range map[string]string{
+		"a; last output:\n  one\nb":     "a; its output is above\nb",
+		"a; last output:\n  one\n  two": "a; last output:\n  one\n  two",
+	} {
+		if got := printed.withoutRepeats(message); got != want {
+			t.Errorf("%q became %q", message, got)
+		}
+	}
+}
+
+func TestErrors_FailedPluginsOutputIsPrintedOnce(t *testing.T) {
+	dir := t.TempDir()
+	for kind, flag := range map[string]string{"worker": "--worker-class", "admission": "--admission", "cluster": "--cluster", "comm": "--protocol"} {
+		script := "#!/bin/sh\necho no license >&2\nexit 3\n"
+		if err := os.WriteFile(filepath.Join(dir, "gdask-plugin-"+kind+"-dies"), []byte(script), 0o700); err != nil {
+			t.Fatal(err)
+		}
+
+		r := command(t, environ(t), "--plugin-dir", dir, flag+"=dies", "--n-workers=1", "--port=0", "--dashboard-address=none")
+		if r.code != exitFailed || strings.Count(r.err, "no license") != 1 {
+			t.Errorf("%s exited with %d:\n%s", flag, r.code, r.err)
+		}
+	}
+
+	// The background cluster prints to its log.
+	command(t, environ(t), "submit", "--plugin-dir", dir, "--worker-class=dies", "--", "true").want(t, exitFailed, "\n  no license\n")
+}
+
+func TestArguments_TestFlagsAreNotDropped(t *testing.T) {
+	env := environ(t)
+	command(t, env, "version", "-test.v").want(t, exitUsage, "unknown flag -test.v")
+	command(t, env, "submit", "--dry-run", "-test.run=A", "--", "true").want(t, exitUsage, "unknown flag -test.run")
+	command(t, env, "submit", "--dry-run", "--stdout", "-test.out", "--", "echo", "-test.v").want(t, exitOK, "echo -test.v")
 }
 
 func TestErrors_SuggestTheNextStep(t *testing.T) {

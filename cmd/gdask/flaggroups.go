@@ -76,7 +76,7 @@ func flagGroups(f *pflag.FlagSet) string {
 	var b strings.Builder
 	for _, title := range titles {
 		if g := groups[title]; g != nil && g.HasAvailableFlags() {
-			b.WriteString("\n" + title + ":\n" + strings.TrimRight(g.FlagUsagesWrapped(helpWidth), " \n") + "\n")
+			b.WriteString("\n" + title + ":\n" + strings.TrimRight(g.FlagUsages(), " \n") + "\n")
 		}
 	}
 	return strings.Trim(b.String(), "\n")
@@ -90,7 +90,7 @@ func (boolFlagValue) Type() string { return "boolfunc" }
 // addTemplateFunctions registers flagGroups with cobra, whose template functions are global.
 var addTemplateFunctions = sync.OnceFunc(func() { cobra.AddTemplateFunc("flagGroups", flagGroups) })
 
-// setHelp makes cmd's help list flags in groups, wrapped to fit the screen.
+// setHelp makes cmd's help list flags in groups.
 func setHelp(cmd *cobra.Command) {
 	addTemplateFunctions()
 	t := cmd.UsageTemplate()

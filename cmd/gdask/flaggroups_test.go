@@ -1,9 +1,13 @@
 package main
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
 
 	"github.com/spf13/pflag"
 
@@ -85,11 +89,11 @@ func TestFlags_SetKeys(t *testing.T) {
 
 func TestHelp_FitsOnScreen(t *testing.T) {
 	r := command(t, environ(t), "--help")
-	r.want(t, exitOK, "Examples:", "cluster.scheduler-port", "gdask help all")
+	r.want(t, exitOK, "Examples:", "gdask help all")
 
 	lines := strings.Split(r.out, "\n")
-	if len(lines) > 50 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > helpWidth }) {
-		t.Errorf("the help exceeds 50 lines or %d columns:\n%s", helpWidth, r.out)
+	if len(lines) > 50 || slices.ContainsFunc(lines, func(line string) bool { return len(line) > maxHelpWidth }) {
+		t.Errorf("the help exceeds 50 lines or %d columns:\n%s", maxHelpWidth, r.out)
 	}
 
 	all := command(t, environ(t), "help", "all")
@@ -100,6 +104,32 @@ func TestHelp_FitsOnScreen(t *testing.T) {
 	for _, f := range everydayFlags {
 		all.want(t, exitOK, " --"+f.name+" ")
 	}
+}
+
+func TestHelp_WrapsEveryCommand(t *testing.T) {
+	var check func(c *cobra.Command)
+	check = func(c *cobra.Command) {
+		args := append(strings.Fields(c.CommandPath())[1:], "--help")
+		wide := command(t, environ(t, "COLUMNS=100"), args...).out
+		for _, width := range []int{60, 80} {
+			narrow := command(t, environ(t, fmt.Sprint("COLUMNS=", width)), args...).out
+			if !slices.Equal(strings.Fields(narrow), strings.Fields(wide)) {
+				t.Errorf("%s has other words at %d columns:\n%s", args, width, narrow)
+			}
+
+			for line := range strings.Lines(narrow) {
+				isExample := strings.Contains(c.Example+helpIntroduction, strings.TrimSpace(line))
+				if n := utf8.RuneCountInString(line) - 1; n > 80 || (n > width && !isExample) {
+					t.Errorf("%s at %d columns has the line %q", args, width, line)
+				}
+			}
+		}
+
+		for _, sub := range c.Commands() {
+			check(sub)
+		}
+	}
+	check((&app{}).root())
 }
 
 func TestHelp_StartDoesNotSuggestRestart(t *testing.T) {

@@ -5,8 +5,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-
-	"github.com/gdask/gdask/core/cluster/settings"
 )
 
 const helpIntroduction = `gdask runs Go functions, Dask programs and commands in parallel, on one machine or on a cluster.
@@ -16,9 +14,9 @@ Usage:
   gdask [command] [flags]
 
 Examples:
-  gdask --worker-class=mycustom --plugin-dir=plugins      # start workers of your own class
-  gdask --config cluster.yaml run -- python job.py        # run a program on a temporary cluster
-  ls *.csv | gdask submit --each-line - --wait -- wc {}   # run a command for each file
+  gdask --worker-class=mycustom            # start workers of your own class
+  gdask run -- python job.py               # run a job on a temporary cluster
+  gdask submit --wait -- wc {} ::: *.csv   # run a command for each file
 `
 
 const helpConclusion = `
@@ -52,25 +50,31 @@ func overview(root *cobra.Command) string {
 	b.WriteString(helpIntroduction + "\nEveryday commands:\n")
 	for _, name := range everydayCommands {
 		command, _, _ := root.Find([]string{name}) // TestHelp_FitsOnScreen checks the names
-		fmt.Fprintf(&b, "  %-10s %s\n", name, command.Short)
+		fmt.Fprintf(&b, "  %-9s  %s\n", name, command.Short)
 	}
 
-	fmt.Fprintf(&b, "\n%-72s %s\n", "Everyday flags:", "Configuration key:")
-	keys := settings.ClusterFlagKeys()
+	b.WriteString("\nEveryday flags:\n")
 	for _, f := range everydayFlags {
-		line := fmt.Sprintf("  %-25s %-44s %s", "--"+f.name+" "+f.value, f.usage, keys[f.name])
-		b.WriteString(strings.TrimRight(line, " ") + "\n")
+		fmt.Fprintf(&b, "  %-25s  %s\n", "--"+f.name+" "+f.value, f.usage)
 	}
 	return b.String() + helpConclusion
 }
 
 // shortenHelp replaces the root's help with the overview, and moves it to `gdask help all`.
-func shortenHelp(root *cobra.Command) {
+// It also wraps every command's help.
+func (a *app) shortenHelp(root *cobra.Command) {
 	all := &cobra.Command{Use: "all", Short: "Every command and flag"}
 	root.AddCommand(all)
 
 	complete := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		var text strings.Builder
+		root.SetOut(&text)
+		defer func() {
+			root.SetOut(a.out)
+			_, _ = fmt.Fprint(a.out, wrapHelp(text.String(), a.helpWidth()))
+		}()
+
 		switch cmd {
 		case root:
 			_, _ = fmt.Fprint(cmd.OutOrStdout(), overview(root))

@@ -49,7 +49,10 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := checkTestFlags(args, environ) //nolint:contextcheck // as above
+	if err == nil {
+		cmd, err = root.ExecuteContextC(ctx)
+	}
 	if a.log != nil {
 		err = errors.Join(err, a.log.Close())
 	}
@@ -73,7 +76,11 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 		err = a.settings.Explain(err)
 	}
 
-	message := layOutOwnError(redactArguments(textutil.EscapeError(err), args), cmd.Hidden)
+	message := errorText(err)
+	if !cmd.Hidden && a.groups == nil { // otherwise a Python program or `gdask submit` shows the error, without the output
+		message = a.printed.withoutRepeats(message)
+	}
+	message = layOutOwnError(redactArguments(message, args), cmd.Hidden)
 	_, _ = fmt.Fprintf(stderr, "Error: %s\n", message)
 	if code == exitUsage {
 		_, _ = fmt.Fprintf(stderr, "  run '%s --help' for usage.\n", cmd.CommandPath())

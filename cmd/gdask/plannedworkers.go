@@ -77,7 +77,7 @@ func (a *app) replyWithFailure(text string, err error) {
 		return
 	}
 
-	reply, _ := json.Marshal(map[string]string{"worker_failure": layOutErrors(textutil.EscapeError(failure))}) // cannot fail for strings
+	reply, _ := json.Marshal(map[string]string{"worker_failure": textutil.LayOut(errorText(failure))}) // cannot fail for strings
 	_, _ = fmt.Fprintf(textutil.RawWriter(a.out), "Cluster: %s\n", reply)
 }
 

@@ -65,7 +65,6 @@ func (a *app) newWorkerClasses(s *settings.Settings) (*plugins.WorkerClasses, er
 func (a *app) pluginSettings(s *settings.Settings) plugins.Settings {
 	o := s.Options.Plugins
 	o.Environ = a.environ
-	o.Output = a.err
 	o.Logger = a.logger(s).Named("plugins")
 	return o
 }

@@ -74,3 +74,16 @@ func TestPythonClass_IsFoundNextToItsFile(t *testing.T) {
 		t.Errorf("workers were set up by %q (%v)", got, err)
 	}
 }
+
+func TestPythonClass_ErrorIsQuotedExactly(t *testing.T) {
+	const message = "CUDA error: initialization error; worker: context deadline exceeded"
+	dir := t.TempDir()
+	class := fmt.Sprintf("import gdask\nclass Model(gdask.WorkerClass):\n    def setup(self):\n        raise RuntimeError(%q)\n", message)
+	if err := os.WriteFile(filepath.Join(dir, "model.py"), []byte(class), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	env := environ(t, "GDASK_PYTHON="+os.Getenv("GDASK_PYTHON"), "PYTHONPATH="+dir)
+	r := command(t, env, "--worker-class=model.Model", "--n-workers=1", "--port=0", "--dashboard-address=none")
+	r.want(t, exitFailed, "Error: worker 0 failed to start: worker class model.Model: setup failed: RuntimeError: "+message+"\n")
+}

@@ -43,6 +43,7 @@ type app struct {
 	// out receives command output, and err diagnostics. Both escape everything unsafe but
 	// newlines and tabs, so print names with [textutil.SafeFprintf] or [operate.Table].
 	out, err io.Writer
+	printed  printedOutput // by the processes that the command has started
 
 	settings *settings.Settings             // nil until the command loads them
 	complete func(*settings.Settings) error // applies the command's arguments; may be nil
@@ -111,6 +112,7 @@ func (a *app) use(s *settings.Settings) error {
 // completeOptions adds what the command knows to the options, at the start and for each reload.
 func (a *app) completeOptions(s *settings.Settings) error {
 	s.Options.Scheduler.Version = versionText()
+	s.Options.Plugins.Output = a.printed.recording(a.err)
 	s.Options.Plugins.InstallCommand = a.commandLine("plugin install")
 	if a.complete == nil {
 		return nil
@@ -217,7 +219,7 @@ func (a *app) root() *cobra.Command {
 
 	cmd.SetFlagErrorFunc(flagError)
 	setHelp(cmd)
-	shortenHelp(cmd)
+	a.shortenHelp(cmd)
 	showKeys(cmd.PersistentFlags(), settings.GlobalFlagKeys())
 	cmd.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(strings.ReplaceAll(name, "_", "-"))
@@ -285,8 +287,27 @@ func (a *app) operator() *operate.Program {
 	}
 }
 
-// helpWidth is the line width of help output.
-const helpWidth = 100
+// checkTestFlags rejects flags such as -test.run, which the flag library would drop as meant for `go test`.
+// With a second dash, it reports them in just the places where they are flags, and not values or a command's arguments.
+func checkTestFlags(args, environ []string) (*cobra.Command, error) {
+	renamed := slices.Clone(args)
+	for i, arg := range args {
+		if strings.HasPrefix(arg, "-test.") {
+			renamed[i] = "-" + arg
+		}
+	}
+	if slices.Equal(renamed, args) {
+		return nil, nil //nolint:nilnil // the command is only needed for an error
+	}
+
+	probe := &app{environ: environ, out: io.Discard, err: io.Discard}
+	cmd, rest, _ := probe.root().Find(renamed) // the real run reports any other mistake
+	unknown, ok := errors.AsType[*pflag.NotExistError](cmd.ParseFlags(rest))
+	if ok && strings.HasPrefix(unknown.GetSpecifiedName(), "test.") {
+		return cmd, usagef("unknown flag -%s; if it belongs to your command, put -- before that command", unknown.GetSpecifiedName())
+	}
+	return cmd, nil
+}
 
 // flagError converts a flag parsing error to a usage error, suggesting the closest match
 // for an unknown flag.

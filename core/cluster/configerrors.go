@@ -14,7 +14,8 @@ import (
 // logs and `gdask status`. It uses the plugin's own field names, because the reader may
 // not be the person who wrote the options.
 func (m *localManager) startFailed(class string, err error) error {
-	if startErr, ok := errors.AsType[*process.StartError](err); ok && startErr.Reason == process.ReasonConfig {
+	startErr, namesPlugin := errors.AsType[*process.StartError](err)
+	if namesPlugin && startErr.Reason == process.ReasonConfig {
 		m.mu.Lock()
 		m.refusedConfig = err
 		m.mu.Unlock()
@@ -27,6 +28,9 @@ func (m *localManager) startFailed(class string, err error) error {
 		}
 		return cmp.Or(strings.TrimPrefix(suffix, "."), "configuration")
 	})
+	if namesPlugin {
+		return errors.New(text)
+	}
 	return fmt.Errorf("class %s: %s", class, text)
 }
 

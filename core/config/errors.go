@@ -100,13 +100,15 @@ func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
 		return err
 	}
 
-	m := where.newError(packagePrefix().ReplaceAllString(text, "$1"))
+	// What follows the option's name may be the user's value, or a plugin's own message.
+	before, _, _ := strings.Cut(field.Text(err, func(field.Name) string { return "\x00" }), "\x00")
+	m := where.newError(packagePrefix().ReplaceAllString(before, "$1") + strings.TrimPrefix(text, before))
 	m.err = err
 	return m
 }
 
 // packagePrefix matches the package names that prefix error messages.
-var packagePrefix = lazyregexp.New(`(^|: )((cluster|scheduler|worker|comm): )+`)
+var packagePrefix = lazyregexp.New(`(^|: )((cluster|scheduler|worker): )+`)
 
 // Split returns the errors joined by errors.Join.
 func Split(err error) []error {

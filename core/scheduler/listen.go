@@ -91,7 +91,7 @@ func (s *Scheduler) logNetworkExposure() {
 func (s *Scheduler) listen(ctx context.Context) error {
 	for _, a := range s.options.Listen {
 		if err := s.listenAfterPrevious(ctx, a); err != nil {
-			return field.Errorf("scheduler: %s: listen on %q: %w", field.Name("Listen"), a, err)
+			return field.Errorf("scheduler: %s: %w", field.Name("Listen"), err)
 		}
 	}
 

@@ -107,7 +107,7 @@ func (p *Plugin) Connect(ctx context.Context) (*net.UnixConn, error) {
 			timeout = retryDelay
 		}
 		if waitErr := supervisor.AwaitUnready(ctx, current.Pid, timeout); waitErr != nil {
-			return nil, fmt.Errorf("comm: cannot connect to the process for plugin %s: %w",
+			return nil, fmt.Errorf("cannot connect to the process for plugin %s: %w",
 				p.settings.Name, errors.Join(err, ctx.Err()))
 		}
 	}
@@ -130,13 +130,13 @@ func (p *Plugin) Socket() string {
 func (p *Plugin) awaitReady(ctx context.Context) (*supervise.Supervisor, error) {
 	s, err := p.begin() //nolint:contextcheck // the startup is shared by all callers
 	if err != nil {
-		return nil, &comm.FatalError{Err: fmt.Errorf("comm: plugin %s: %w", p.settings.Name, err)}
+		return nil, &comm.FatalError{Err: fmt.Errorf("plugin %s: %w", p.settings.Name, err)}
 	}
 
 	select {
 	case <-s.done:
 	case <-ctx.Done():
-		return nil, fmt.Errorf("comm: plugin %s has not started yet: %w", p.settings.Name, ctx.Err())
+		return nil, fmt.Errorf("plugin %s has not started yet: %w", p.settings.Name, ctx.Err())
 	}
 
 	if s.err != nil {

@@ -103,7 +103,7 @@ func Start(ctx context.Context, s Settings) (*Nanny, error) {
 
 	var err error
 	if n.settings.Transports, err = s.Transports.WithSecurity(s.Security, security.Worker); err != nil {
-		return nil, fmt.Errorf("nanny: %w", err)
+		return nil, err
 	}
 
 	n.log = logs.New(s.Logger, "gdask.nanny", maxLogLines, nil)
@@ -113,12 +113,12 @@ func Start(ctx context.Context, s Settings) (*Nanny, error) {
 	address := s.Address
 	if address == "" {
 		if address, err = n.settings.Transports.ListenAddressFor(s.Scheduler); err != nil {
-			return nil, fmt.Errorf("nanny: %w", err)
+			return nil, err
 		}
 	}
 
 	if n.listener, err = n.settings.Transports.Listen(ctx, address); err != nil {
-		return nil, fmt.Errorf("nanny: listen on %s: %w", address, err)
+		return nil, err
 	}
 
 	if s.Python != nil {

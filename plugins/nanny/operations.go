@@ -253,7 +253,7 @@ func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 		return reply, nil // the first process will see the plugin's changes
 	}
 	if err != nil {
-		return nil, fmt.Errorf("nanny: plugin was installed, but the worker was not restarted: %w", err)
+		return nil, fmt.Errorf("plugin was installed, but the worker was not restarted: %w", err)
 	}
 
 	killCtx, cancel := context.WithTimeout(ctx, restartTimeout)
@@ -264,7 +264,7 @@ func (n *Nanny) addPlugin(ctx context.Context, m wire.Opaque) (any, error) {
 		err = control.AwaitReady(ctx) // the worker's own plugins may be slow
 	}
 	if err != nil {
-		return nil, fmt.Errorf("nanny: plugin was installed, but the worker failed to restart: %w", err)
+		return nil, fmt.Errorf("plugin was installed, but the worker failed to restart: %w", err)
 	}
 
 	return reply, nil

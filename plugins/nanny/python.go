@@ -158,19 +158,19 @@ func (p *python) start(s *pythonStart) {
 func (p *python) launch(ctx context.Context) (*pythonProcess, error) {
 	process, err := p.settings.Launch(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
+		return nil, fmt.Errorf("failed to start Python process: %w", err)
 	}
 
 	request, err := workerv1.NewStartRequest(p.settings.Worker)
 	if err != nil {
 		process.Close()
-		return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
+		return nil, fmt.Errorf("failed to start Python process: %w", err)
 	}
 
 	client := workerv1.NewNannyClient(process.Conn())
 	if _, err := client.Begin(ctx, request); err != nil {
 		process.Close()
-		return nil, fmt.Errorf("nanny: failed to start Python process: %w", err)
+		return nil, fmt.Errorf("failed to start Python process: %w", err)
 	}
 
 	p.nanny.wg.Go(func() { p.killWhenFrozen(process) }) // not tied to ctx, which may belong to a single caller
@@ -354,6 +354,6 @@ func (p *python) close(ctx context.Context) {
 var errNoPython = errors.New("this worker does not run Python tasks, so its nanny runs no Python code; " +
 	"use a worker class and pool with the python runtime")
 
-var errPythonRefused = errors.New("nanny: this nanny runs no Python code, " +
+var errPythonRefused = errors.New("this nanny runs no Python code, " +
 	"because the scheduler has programs.senders: nobody or is of an earlier release; " +
 	"to allow it, start the worker with --runtimes=go,python")

@@ -36,12 +36,12 @@ func (n *Nanny) Register(ctx context.Context) (*Plugins, error) {
 		case err == nil:
 			return plugins, nil
 		case errors.As(err, &remote), errors.As(err, &malformed), wire.IsFinal(err):
-			return nil, fmt.Errorf("nanny: register with %s: %w", n.settings.Scheduler, err)
+			return nil, fmt.Errorf("register with %s: %w", n.settings.Scheduler, err)
 		}
 
 		n.log.Debug("failed to reach scheduler, retrying", "scheduler", n.settings.Scheduler, "error", err)
 		if waitErr := wait.Sleep(ctx, retryDelay); waitErr != nil {
-			return nil, fmt.Errorf("nanny: register with %s: %w (%w)", n.settings.Scheduler, err, waitErr)
+			return nil, fmt.Errorf("%w (%w)", err, waitErr)
 		}
 	}
 }

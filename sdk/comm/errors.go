@@ -20,7 +20,7 @@ type AddressError struct {
 
 // Error implements error.
 func (e *AddressError) Error() string {
-	return fmt.Sprintf("comm: address %q: %s", e.Address, e.Reason())
+	return fmt.Sprintf("address %q: %s", e.Address, e.Reason())
 }
 
 // Reason returns the error message without the address, for callers that already mention it.
@@ -65,7 +65,7 @@ func (e *DialError) Error() string {
 		advice = "close some files or raise the open file limit (ulimit -n)"
 	}
 
-	problem := "comm: failed to connect to"
+	problem := "failed to connect to"
 	if e.Timeout() {
 		problem = "Timed out trying to connect to" // same wording as Dask
 	}

@@ -122,7 +122,7 @@ func (t *protocolTransport) Scheme() string { return t.name }
 func (t *protocolTransport) Listen(ctx context.Context, address string) (net.Listener, error) {
 	ln, err := t.protocol.Listen(t.withCertificates(ctx), address)
 	if err == nil && ln == nil {
-		err = fmt.Errorf("comm: protocol %s: Listen(%q) returned a nil listener and no error", t.name, address)
+		err = fmt.Errorf("protocol %s: Listen(%q) returned a nil listener and no error", t.name, address)
 	}
 	return ln, err
 }
@@ -135,7 +135,7 @@ func (t *protocolTransport) Dial(ctx context.Context, address string) (net.Conn,
 
 	conn, err := t.protocol.Dial(t.withCertificates(ctx), address)
 	if err == nil && conn == nil {
-		err = fmt.Errorf("comm: protocol %s: Dial(%q) returned a nil connection and no error", t.name, address)
+		err = fmt.Errorf("protocol %s: Dial(%q) returned a nil connection and no error", t.name, address)
 	}
 	return conn, err
 }
@@ -156,7 +156,7 @@ func (t *protocolTransport) Contact(bound net.Addr) (string, error) {
 
 	host, port, err := SplitHostPort(bound.String(), NoPort)
 	if err != nil {
-		return "", fmt.Errorf("comm: protocol %s: listener address is not host:port, "+
+		return "", fmt.Errorf("protocol %s: listener address is not host:port, "+
 			"so the protocol must implement Contact: %w", t.name, err)
 	}
 

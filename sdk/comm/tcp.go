@@ -176,9 +176,9 @@ func isNumber(s string) bool {
 func bindError(address string, first, last int, err error) error {
 	switch {
 	case !errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("comm: cannot listen on tcp address %q: %w", address, err)
+		return fmt.Errorf("cannot listen on tcp address %q: %w", address, err)
 	case first != last:
-		return fmt.Errorf("comm: cannot listen on tcp address %q: all %d ports in the range are in use; "+
+		return fmt.Errorf("cannot listen on tcp address %q: all %d ports in the range are in use; "+
 			"use a wider range or port 0: %w", address, last-first+1, err)
 	}
 	return &portInUseError{address: address, err: err}
@@ -191,7 +191,7 @@ type portInUseError struct {
 }
 
 func (e *portInUseError) Error() string {
-	return fmt.Sprintf("comm: cannot listen on tcp address %q: port is already in use; "+
+	return fmt.Sprintf("cannot listen on tcp address %q: port is already in use; "+
 		"stop the other process, choose a different port, or use 0 for any free port", e.address)
 }
 
@@ -236,7 +236,7 @@ func (*tcp) Resolve(ctx context.Context, address string) (string, error) {
 func (*tcp) Contact(bound net.Addr) (string, error) {
 	a, ok := bound.(*net.TCPAddr)
 	if !ok {
-		return "", fmt.Errorf("comm: %v (%T) is not a TCP listener address", bound, bound)
+		return "", fmt.Errorf("%v (%T) is not a TCP listener address", bound, bound)
 	}
 	if a.IP.IsUnspecified() {
 		return JoinHostPort(RoutableIP(), a.Port), nil

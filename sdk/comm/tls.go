@@ -35,14 +35,14 @@ func (t *tlsTransport) WithTLS(certificates *security.TLS) Transport {
 // by Dial or by the first read.
 func (t *tlsTransport) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if t.certificates == nil {
-		return nil, &FatalError{field.Errorf("comm: cannot connect to %s: TLS requires certificates, which are found "+
+		return nil, &FatalError{field.Errorf("cannot connect to %s: TLS requires certificates, which are found "+
 			"automatically only for your own clusters on this machine, and none with TLS is running at this address; use "+
 			"tcp:// for a cluster without TLS, start the cluster, or set %s and %s",
 			Join("tls", address), field.Name("Security.CAFile"), field.Name("Security.Client.Cert"))}
 	}
 
 	if err := t.certificates.Check(); err != nil {
-		return nil, &FatalError{fmt.Errorf("comm: cannot connect to %s: %w", Join("tls", address), err)}
+		return nil, &FatalError{fmt.Errorf("cannot connect to %s: %w", Join("tls", address), err)}
 	}
 
 	nc, err := t.tcp.Dial(ctx, address)
@@ -63,7 +63,7 @@ func (t *tlsTransport) Dial(ctx context.Context, address string) (net.Conn, erro
 // Listen implements Transport. Handshakes run in the background, so they do not block Accept.
 func (t *tlsTransport) Listen(ctx context.Context, address string) (net.Listener, error) {
 	if err := t.certificates.Check(); err != nil {
-		return nil, &FatalError{fmt.Errorf("comm: cannot listen on %s: %w", Join("tls", address), err)}
+		return nil, &FatalError{fmt.Errorf("cannot listen on %s: %w", Join("tls", address), err)}
 	}
 
 	l, err := t.tcp.Listen(ctx, address)
@@ -93,7 +93,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 // explainTLS wraps TLS errors that retrying cannot fix in a *FatalError.
 func explainTLS(nc net.Conn, err error) error {
 	if explained := security.ExplainTLS(err); explained != nil {
-		return &FatalError{fmt.Errorf("comm: TLS connection with %s: %w", nc.RemoteAddr(), explained)}
+		return &FatalError{fmt.Errorf("TLS connection with %s: %w", nc.RemoteAddr(), explained)}
 	}
 	return err
 }

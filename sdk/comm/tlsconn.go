@@ -243,7 +243,7 @@ func (c *recordConn) Write(record []byte) (int, error) {
 	defer c.mu.Unlock()
 
 	if len(c.unsent)+len(record) > maxUnsent {
-		return 0, fmt.Errorf("comm: peer %s is not reading; %d bytes are pending", c.RemoteAddr(), len(c.unsent))
+		return 0, fmt.Errorf("peer %s is not reading; %d bytes are pending", c.RemoteAddr(), len(c.unsent))
 	}
 	if c.collecting || len(c.unsent) > 0 {
 		c.unsent = append(c.unsent, record...)

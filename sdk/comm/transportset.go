@@ -60,10 +60,10 @@ func NewSet(ts ...Transport) (*Set, error) {
 	for _, t := range ts {
 		scheme := t.Scheme()
 		if scheme == "" || SchemeName(scheme) != scheme {
-			return nil, fmt.Errorf("comm: transport %T has invalid scheme %q: must be a name without \"://\"", t, scheme)
+			return nil, fmt.Errorf("transport %T has invalid scheme %q: must be a name without \"://\"", t, scheme)
 		}
 		if existing, ok := s.byScheme[scheme]; ok {
-			return nil, fmt.Errorf("comm: duplicate transports for scheme %q: %T and %T; remove one",
+			return nil, fmt.Errorf("duplicate transports for scheme %q: %T and %T; remove one",
 				scheme, existing, t)
 		}
 
@@ -226,7 +226,7 @@ func (s *Set) checkEncryption(t Transport) error {
 	if !s.encryption || isLocal(t.Scheme()) || isEncrypted(t) {
 		return nil
 	}
-	return &FatalError{field.Errorf("comm: protocol %s is not encrypted, but %s requires encryption; use tls",
+	return &FatalError{field.Errorf("protocol %s is not encrypted, but %s requires encryption; use tls",
 		t.Scheme(), field.Name("Security.RequireEncryption"))}
 }
 
@@ -276,6 +276,13 @@ func (s *Set) Listen(ctx context.Context, address string) (*Listener, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// The questions below cannot report that a plugin does not start, and each would start it again.
+	if plugin, ok := t.(interface{ AwaitPlugin(context.Context) error }); ok {
+		if err := plugin.AwaitPlugin(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.checkEncryption(t); err != nil {
 		return nil, err
 	}
@@ -292,7 +299,7 @@ func (s *Set) Listen(ctx context.Context, address string) (*Listener, error) {
 	contact, err := t.Contact(ln.Addr())
 	if err != nil {
 		_ = ln.Close()
-		return nil, fmt.Errorf("comm: no contact address for %s: %w", Join(t.Scheme(), ln.Addr().String()), err)
+		return nil, fmt.Errorf("no contact address for %s: %w", Join(t.Scheme(), ln.Addr().String()), err)
 	}
 
 	if _, isTCP := t.(*tcp); isTCP {

@@ -76,7 +76,7 @@ func (unixTransport) Listen(ctx context.Context, address string) (net.Listener, 
 	if address == "" {
 		var err error
 		if dir, err = os.MkdirTemp("", "gdask-"); err != nil { // 0700
-			return nil, fmt.Errorf("comm: create directory for unix socket: %w", err)
+			return nil, fmt.Errorf("create directory for unix socket: %w", err)
 		}
 		address = filepath.Join(dir, "s")
 	}
@@ -94,14 +94,14 @@ func (unixTransport) Listen(ctx context.Context, address string) (net.Listener, 
 func listenUnix(ctx context.Context, address string) (net.Listener, error) {
 	path, err := filepath.Abs(address)
 	if err != nil {
-		return nil, fmt.Errorf("comm: unix socket %q: %w", address, err)
+		return nil, fmt.Errorf("unix socket %q: %w", address, err)
 	}
 	if err := checkSocketPath(path); err != nil {
 		return nil, err
 	}
 
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return nil, fmt.Errorf("comm: unix socket %q: %w", path, err)
+		return nil, fmt.Errorf("unix socket %q: %w", path, err)
 	}
 
 	var lc net.ListenConfig
@@ -110,12 +110,12 @@ func listenUnix(ctx context.Context, address string) (net.Listener, error) {
 		ln, err = lc.Listen(ctx, "unix", path)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("comm: cannot listen on unix socket %q: %w", path, err)
+		return nil, fmt.Errorf("cannot listen on unix socket %q: %w", path, err)
 	}
 
 	if err := os.Chmod(path, 0o600); err != nil {
 		_ = ln.Close()
-		return nil, fmt.Errorf("comm: unix socket %q: %w", path, err)
+		return nil, fmt.Errorf("unix socket %q: %w", path, err)
 	}
 
 	return ln, nil
@@ -153,7 +153,7 @@ func (unixTransport) Resolve(_ context.Context, address string) (string, error) 
 // Contact implements Transport.
 func (unixTransport) Contact(bound net.Addr) (string, error) {
 	if _, ok := bound.(*net.UnixAddr); !ok {
-		return "", fmt.Errorf("comm: %v (%T) is not a unix listener address", bound, bound)
+		return "", fmt.Errorf("%v (%T) is not a unix listener address", bound, bound)
 	}
 	return bound.String(), nil
 }

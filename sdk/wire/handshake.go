@@ -114,7 +114,7 @@ type HandshakeError struct {
 
 // Error implements error.
 func (e *HandshakeError) Error() string {
-	return fmt.Sprintf("wire: handshake with %s: %v", e.Peer, e.Err)
+	return fmt.Sprintf("handshake with %s: %v", e.Peer, e.Err)
 }
 
 // Unwrap returns the underlying error.
@@ -263,7 +263,7 @@ func (e *VersionError) Error() string {
 	if e.TheirOldest > e.Ours {
 		advice = "upgrade this program"
 	}
-	return fmt.Sprintf("wire: incompatible gdask protocol versions: "+
+	return fmt.Sprintf("incompatible gdask protocol versions: "+
 		"the peer supports %d to %d, this program supports %d to %d; %s",
 		e.TheirOldest, e.Theirs, e.OurOldest, e.Ours, advice)
 }
@@ -280,10 +280,10 @@ func negotiateVersion(theirs, theirOldest, ours, ourOldest int) (int, error) {
 // parseHandshake decodes the peer's handshake.
 func parseHandshake(b []byte) (Peer, error) {
 	if msgp.NextType(b) != msgp.MapType {
-		return Peer{}, fmt.Errorf("wire: handshake is not a map; the peer does not speak the Dask protocol")
+		return Peer{}, fmt.Errorf("handshake is not a map; the peer does not speak the Dask protocol")
 	}
 	if _, err := skip(b); err != nil {
-		return Peer{}, fmt.Errorf("wire: handshake: %w", err)
+		return Peer{}, fmt.Errorf("handshake: %w", err)
 	}
 
 	intField := func(name string) int {

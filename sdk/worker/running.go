@@ -66,7 +66,10 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 	w, err := c.startEngine(ctx, s, engine.Settings{StartOptions: o, Transports: set, Logger: logger})
 	lost := s.failure.started(w) //nolint:contextcheck // the shutdown uses its own timeouts
 	if err != nil {
-		err = fmt.Errorf("worker class %s: %w", s.name, cmp.Or(lost, err))
+		err = cmp.Or(lost, err)
+		if s.name != Threadpool { // which also serves the class that users know as subprocess
+			err = fmt.Errorf("worker class %s: %w", s.name, err)
+		}
 		return nil, errors.Join(err, s.teardown())
 	}
 

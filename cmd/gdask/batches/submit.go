@@ -49,9 +49,9 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 			"With --wait, the tasks' stdout and stderr are printed in the order of the items, and the exit code\n" +
 			"is the same as for `gdask wait`, or 1 if output is missing. With --wait and --json, only the summary\n" +
 			"is printed; use `gdask output --json` for the output.",
-		Example: "  find scans -name '*.tif' | gdask submit --each-line - --wait -- convert {} png/{/.}.png\n" +
+		Example: "  ls scans/* | gdask submit --each-line - --wait -- convert {} png/{/.}.png\n" +
 			"  gdask submit --name grid --csv grid.csv --threads 4 -- ./train --rate {rate}\n" +
-			"  gdask submit --after grid --shell=bash -- 'sort -g scores/* | head -1 > best.txt'",
+			"  gdask submit --after grid --shell=bash -- 'sort -g scores/* | head -1 > best'",
 	}
 
 	s := &submission{command: newCommand(p, cmd, true), environ: environ}

@@ -157,7 +157,7 @@ func Describe(ctx context.Context, path string, environ []string) (d sdk.Descrip
 	if err != nil || d.Kind == "" || d.Name == "" {
 		text := ""
 		if err != nil {
-			text = ": " + strings.TrimSpace(err.Error())
+			text = " (" + strings.TrimSpace(err.Error()) + ")"
 		}
 		return d, fmt.Errorf("not a gdask plugin: running it with the argument \"describe\" did not print a description%s",
 			text)

@@ -5,6 +5,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/pickle"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -48,7 +49,7 @@ func (d driver) Notify(n session.Notice) {
 	case session.ClientRemoved:
 		l.clientRemoved(n.Client.ID)
 	case session.ClientWarning:
-		l.warnClient(n.Client, wire.StringOpaque(n.Text))
+		l.warnClient(n.Client, wire.StringOpaque(textutil.LayOut(n.Text)))
 	case session.RerunWarning:
 		fields := message.OrderedMap{{"message", pickle.Text(n.Text).Bytes()}, {"gdask_problem", n.Problem}, {"gdask_running", n.Running}}
 		if raw, err := fields.MarshalMsg(nil); err == nil { // all three types are supported

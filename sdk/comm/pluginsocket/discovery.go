@@ -144,7 +144,7 @@ func (r *Running) connect(ctx context.Context, scheme string) (*net.UnixConn, er
 		}
 
 		if wait.Sleep(ctx, retryDelay) != nil {
-			return nil, fmt.Errorf("comm: plugin %s is not running on this machine: %w (%w); "+
+			return nil, fmt.Errorf("plugin %s is not running on this machine: %w (%w); "+
 				"it is started by gdask, gdask scheduler, gdask worker, and programs that call cluster.Main",
 				scheme, ctx.Err(), err)
 		}

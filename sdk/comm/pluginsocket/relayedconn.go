@@ -9,7 +9,7 @@ import (
 // connection returns the connection described by a, whose file descriptor is fd.
 func (a *Answer) connection(fd int) (net.Conn, error) {
 	if fd < 0 {
-		return nil, errors.New("comm: plugin did not send a connection")
+		return nil, errors.New("plugin did not send a connection")
 	}
 
 	c, err := connectionOf(fd)
@@ -19,7 +19,7 @@ func (a *Answer) connection(fd int) (net.Conn, error) {
 
 	pair, ok := c.(*net.UnixConn)
 	if !ok {
-		err := errors.New("comm: plugin sent a relayed connection that is not a unix socket")
+		err := errors.New("plugin sent a relayed connection that is not a unix socket")
 		return nil, errors.Join(err, c.Close())
 	}
 

@@ -116,7 +116,7 @@ func (t *Transport) Resolve(ctx context.Context, address string) (string, error)
 func (t *Transport) Contact(bound net.Addr) (string, error) {
 	a, ok := bound.(*listenerAddress)
 	if !ok {
-		return "", fmt.Errorf("comm: %v (%T) is not a listener address for protocol %s", bound, bound, t.name)
+		return "", fmt.Errorf("%v (%T) is not a listener address for protocol %s", bound, bound, t.name)
 	}
 	return a.contact, nil
 }
@@ -174,6 +174,15 @@ func (t *Transport) OwnAddresses() bool {
 	return err == nil && info.OwnAddresses
 }
 
+// AwaitPlugin returns an error if the plugin has failed to start. One that is merely slow gets more time from the next request.
+func (t *Transport) AwaitPlugin(ctx context.Context) error {
+	_, err := t.Info(ctx)
+	if _, isFatal := errors.AsType[*comm.FatalError](err); isFatal {
+		return err
+	}
+	return nil
+}
+
 // Info returns the plugin's description of itself.
 func (t *Transport) Info(ctx context.Context) (Info, error) {
 	cache := t.shared
@@ -196,7 +205,7 @@ func (t *Transport) Info(ctx context.Context) (Info, error) {
 	_ = in.close()
 
 	if response.Info == nil {
-		return Info{}, fmt.Errorf("comm: plugin %s sent an empty info response", t.name)
+		return Info{}, fmt.Errorf("plugin %s sent an empty info response", t.name)
 	}
 
 	cache.mu.Lock()
@@ -228,9 +237,9 @@ func (t *Transport) roundTrip(ctx context.Context, r *Request) (response *Answer
 			_ = in.close()
 			return nil, nil, -1, response.Error.received()
 		case ctx.Err() != nil:
-			return nil, nil, -1, fmt.Errorf("comm: plugin %s did not respond: %w", t.name, ctx.Err())
+			return nil, nil, -1, fmt.Errorf("plugin %s did not respond: %w", t.name, ctx.Err())
 		case !HasEnded(err) || deaths == maxDeaths:
-			return nil, nil, -1, fmt.Errorf("comm: plugin %s exited while handling %s %q: %w",
+			return nil, nil, -1, fmt.Errorf("plugin %s exited while handling %s %q: %w",
 				t.name, r.Operation, r.Address, err)
 		}
 

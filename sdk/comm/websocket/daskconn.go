@@ -115,13 +115,13 @@ func (c *daskConn) readFrames() ([][]byte, error) {
 		return nil, err
 	}
 	if len(count) != 8 {
-		return nil, fmt.Errorf("comm: websocket: expected a frame count, got a %d-byte message; "+
+		return nil, fmt.Errorf("websocket: expected a frame count, got a %d-byte message; "+
 			"the peer does not speak Dask's protocol", len(count))
 	}
 
 	n := binary.LittleEndian.Uint64(count)
 	if n == 0 || n > maxFrames {
-		return nil, fmt.Errorf("comm: websocket: invalid frame count %d: must be between 1 and %d", n, maxFrames)
+		return nil, fmt.Errorf("websocket: invalid frame count %d: must be between 1 and %d", n, maxFrames)
 	}
 	if limit := uint64(c.limits.MaxFrames); n > limit {
 		return nil, &wire.LimitError{What: "frames", Value: n, Limit: limit}
@@ -160,7 +160,7 @@ func (c *daskConn) readBinary(earlier, limit int64) ([]byte, error) {
 	for {
 		size := uint64(len(b)) + uint64(c.in.left) // the sum can overflow an int64
 		if size > uint64(limit) {
-			return nil, fmt.Errorf("comm: websocket: binary message too large: at least %d bytes, the limit is %d",
+			return nil, fmt.Errorf("websocket: binary message too large: at least %d bytes, the limit is %d",
 				size, limit)
 		}
 		if total := uint64(earlier) + size; total > uint64(c.limits.MaxBytes) {
@@ -262,7 +262,7 @@ type messageHead struct {
 	lengths []int // lengths of the frames not yet sent
 }
 
-var errHead = errors.New("comm: websocket: outgoing data is not a valid Dask message")
+var errHead = errors.New("websocket: outgoing data is not a valid Dask message")
 
 // read consumes header bytes from p and returns the rest. It sets lengths once the header
 // is complete.
@@ -286,7 +286,7 @@ func (h *messageHead) read(p []byte) ([]byte, error) {
 	for b := h.bytes[16:]; len(b) > 0; b = b[8:] {
 		length := binary.LittleEndian.Uint64(b)
 		if length > maxMessage {
-			return p, fmt.Errorf("comm: websocket: frame too large: %d bytes, Dask's limit is %d",
+			return p, fmt.Errorf("websocket: frame too large: %d bytes, Dask's limit is %d",
 				length, int64(maxMessage))
 		}
 		h.lengths = append(h.lengths, int(length))

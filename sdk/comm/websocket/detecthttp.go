@@ -29,7 +29,7 @@ func (c *httpConn) NetConn() net.Conn { return c.Conn }
 // Read implements net.Conn.
 func (c *httpConn) Read(p []byte) (int, error) {
 	if c.limit > 0 && c.received >= c.limit {
-		return 0, fmt.Errorf("comm: websocket: the server's HTTP response exceeds the limit of %d bytes; "+
+		return 0, fmt.Errorf("websocket: the server's HTTP response exceeds the limit of %d bytes; "+
 			"check that the address is a scheduler's or a worker's", c.limit)
 	}
 

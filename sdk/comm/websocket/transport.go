@@ -142,7 +142,7 @@ func (t *transport) dialError(address, refusal string, err error) error {
 	var status ws.StatusError
 	switch {
 	case errors.As(err, &status):
-		err = fmt.Errorf("comm: %s: server rejected the WebSocket upgrade: %d %s",
+		err = fmt.Errorf("%s: server rejected the WebSocket upgrade: %d %s",
 			comm.Join(t.scheme, address), int(status), http.StatusText(int(status)))
 		if refusal != "" {
 			err = fmt.Errorf("%w: %s", err, refusal)
@@ -153,7 +153,7 @@ func (t *transport) dialError(address, refusal string, err error) error {
 		}
 		return &comm.FatalError{Err: err}
 	case errors.Is(err, ws.ErrMalformedResponse):
-		err = fmt.Errorf("comm: %s: server does not speak HTTP; "+
+		err = fmt.Errorf("%s: server does not speak HTTP; "+
 			"use the protocol shown in the address that the scheduler prints", comm.Join(t.scheme, address))
 		return &comm.FatalError{Err: err}
 	}

@@ -92,7 +92,11 @@ type StartError struct {
 
 // Error returns the process name, the cause and the last lines of output.
 func (e *StartError) Error() string {
-	return fmt.Sprintf("start %s: %v", e.Name, e.Err) + QuoteLines(e.Stderr)
+	cause := fmt.Sprint(e.Err)
+	if !strings.HasPrefix(cause, "worker class ") { // a class names itself in the errors that it reports
+		cause = fmt.Sprintf("start %s: %s", e.Name, cause)
+	}
+	return cause + QuoteLines(e.Stderr)
 }
 
 // Unwrap returns the cause.

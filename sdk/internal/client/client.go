@@ -201,7 +201,7 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 		if h, ok := errors.AsType[*wire.HandshakeError](err); ok {
 			err = h.Err
 		}
-		return nil, fmt.Errorf("client: cannot connect to the scheduler at %s: %w", address, err)
+		return nil, fmt.Errorf("cannot connect to the scheduler at %s: %w", address, err)
 	}
 
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))

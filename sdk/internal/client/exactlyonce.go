@@ -128,7 +128,7 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 // result converts the outcome of r to what callers expect.
 func (r *request) result(ctx context.Context, o wire.Opaque, err error) (wire.Opaque, error) {
 	if err != nil {
-		return o, explainCall(ctx, fmt.Errorf("client: %s request to the scheduler failed: %w", r.op, err))
+		return o, explainCall(ctx, fmt.Errorf("%s request to the scheduler failed: %w", r.op, err))
 	}
 	return encodeReference(o)
 }

@@ -35,7 +35,7 @@ func DialReadOnly(ctx context.Context, address string, s Settings) (*Client, err
 		if h, ok := errors.AsType[*wire.HandshakeError](err); ok {
 			err = h.Err
 		}
-		return nil, fmt.Errorf("client: cannot connect to the scheduler at %s: %w", address, err)
+		return nil, fmt.Errorf("cannot connect to the scheduler at %s: %w", address, err)
 	}
 
 	c.link.capabilities = readCapabilities(conn, &wire.StreamStart{})

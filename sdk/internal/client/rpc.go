@@ -83,7 +83,7 @@ func (c *Client) call(ctx context.Context, r rule, op string, fields []any) (wir
 	}
 
 	if err != nil {
-		return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
+		return o, fmt.Errorf("%s request to the scheduler failed: %w", op, err)
 	}
 	if reportsErr != nil {
 		return o, fmt.Errorf("client: the scheduler accepted %s, but its reports did not arrive: %w", op, reportsErr)

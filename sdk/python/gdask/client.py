@@ -14,10 +14,10 @@ import distributed
 from dask.typing import no_default
 
 import gdask_compat
-from gdask import commandtasks, notices
+from gdask import commandtasks, notices, tracebacks
 from gdask._adapter import joblibbackend, startup
 from gdask._adapter import weight as weights
-from gdask._clusters import dashboardlink, programinfo, restarts
+from gdask._clusters import dashboardlink, restarts
 from gdask._code import loadedcode, sendmode  # noqa: F401  # loadedcode must see the program's imports from now on
 from gdask._signatures import like
 from gdask_compat.table import PARTS
@@ -120,18 +120,12 @@ class Client(distributed.Client, metaclass=abc.ABCMeta):
         elif mode or weight != 1:
             raise ImportError(f"send and weight do not work with this version of Dask: {gdask_compat.problem(_PART)}")
 
-        try:
+        with tracebacks.shortened:
             super().__init__(
                 address, loop=loop, timeout=timeout, set_as_default=set_as_default, scheduler_file=scheduler_file, security=security,
                 asynchronous=asynchronous, name=name, heartbeat_interval=heartbeat_interval, serializers=serializers,
                 deserializers=deserializers, direct_to_workers=direct_to_workers, connection_limit=connection_limit, **options,
             )  # fmt: skip
-        except programinfo.MissingGuardError as error:
-            raise error.with_traceback(None) from None  # only the script's own line is of interest
-        except OSError as error:
-            if "\n  " in str(error):  # it has hints, which Dask's frames would bury
-                raise error.with_traceback(None) from error.__cause__
-            raise
 
     @classmethod
     def __subclasshook__(cls, other: type) -> Any:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import abc
 from typing import Any
 
-from gdask import command
+from gdask import command, tracebacks
 from gdask._clusterbase import ClusterWithScheduler
 
 
@@ -42,7 +42,8 @@ class Cluster(ClusterWithScheduler, metaclass=_WithPools):
     def __init__(self, manager: str | None = None, *, asynchronous: bool = False, loop: Any = None, **keywords: Any) -> None:
         command.check_platform("gdask.Cluster")
         self.manager = manager
-        self._start_pools({**keywords, "asynchronous": asynchronous, "loop": loop})
+        with tracebacks.shortened:
+            self._start_pools({**keywords, "asynchronous": asynchronous, "loop": loop})
 
     def __repr__(self) -> str:
         text = str(super().__repr__())

@@ -10,7 +10,7 @@ import distributed
 from dask.system import CPU_COUNT
 
 import gdask_compat
-from gdask import command
+from gdask import command, tracebacks
 from gdask._clusterbase import ClusterWithScheduler
 from gdask._clusterbase import client_of as client_of  # released under this name
 from gdask._clusters import commandline, inprocess, programinfo, protocols, pythonoptions, security, workerchoice
@@ -49,22 +49,20 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
     @like(distributed.LocalCluster.__init__)
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         command.check_platform("gdask.localcluster.LocalCluster")
-        given = inspect.signature(distributed.LocalCluster).bind(*arguments, **keywords).arguments
-        given |= given.pop("worker_kwargs", {})
-        self.default_send = given.pop("send", None)
-        sendmode.resolve(self.default_send)  # fails before anything has started
-        _check(given)
+        with tracebacks.shortened:
+            given = inspect.signature(distributed.LocalCluster).bind(*arguments, **keywords).arguments
+            given |= given.pop("worker_kwargs", {})
+            self.default_send = given.pop("send", None)
+            sendmode.resolve(self.default_send)  # fails before anything has started
+            _check(given)
 
-        plan = self._gdask_plan = ClusterPlan(given)
-        if plan.for_pools is not None:
-            self.processes = True
-            self._start_pools(plan.for_pools)
-            return
+            plan = self._gdask_plan = ClusterPlan(given)
+            if plan.for_pools is not None:
+                self.processes = True
+                self._start_pools(plan.for_pools)
+                return
 
-        try:
             super().__init__(**_for_dask(given | plan.defaults, plan))
-        except programinfo.MissingGuardError as error:
-            raise error.with_traceback(None) from None  # only the script's own line is of interest
 
 
 def _check(given: dict[str, Any]) -> None:

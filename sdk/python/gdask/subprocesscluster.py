@@ -12,7 +12,7 @@ from dask.utils import parse_bytes
 from distributed.deploy.utils import nprocesses_nthreads
 from distributed.worker_memory import parse_memory_limit
 
-from gdask import command
+from gdask import command, tracebacks
 from gdask._clusterbase import ClusterWithScheduler
 from gdask._clusters import configuration, subprocessworker, workerchoice
 from gdask._clusters.clusterplan import ClusterPlan
@@ -104,7 +104,8 @@ class SubprocessCluster(ClusterWithScheduler):
         given = {name: value for name, value in arguments.items() if not isinstance(value, (_DefaultInt, _DefaultStr))}
         plan = self._gdask_plan = ClusterPlan(given | options | kwargs)
         if plan.for_pools is not None:
-            self._start_pools(plan.for_pools)
+            with tracebacks.shortened:
+                self._start_pools(plan.for_pools)
             return
 
         def configured(*names: str) -> dict[str, Any]:
@@ -134,9 +135,10 @@ class SubprocessCluster(ClusterWithScheduler):
         if n_workers:
             options.setdefault("memory_limit", parse_memory_limit("auto", 1, n_workers, logger=logger))
 
-        super().__init__(
-            workers=dict.fromkeys(range(n_workers), worker), worker=worker, scheduler={"options": scheduler},
-            silence_logs=silence_logs, **kwargs | configured("name", "security"))
+        with tracebacks.shortened:
+            super().__init__(
+                workers=dict.fromkeys(range(n_workers), worker), worker=worker, scheduler={"options": scheduler},
+                silence_logs=silence_logs, **kwargs | configured("name", "security"))
 
     def _threads_per_worker(self) -> int:
         return int(self._worker_options()["nthreads"])

@@ -42,17 +42,22 @@ type MissingError struct {
 	Reasons []string // why each candidate interpreter was rejected
 	Key     string   // configuration key that selects the interpreter
 	Install string   // command to install the first candidate's missing packages, if applicable
+
+	outside bool // no interpreter was selected, and no environment is active, so installing is not the likely fix
 }
 
 // Error implements error.
 func (e *MissingError) Error() string {
-	hint := "install the packages"
-	if e.Install != "" {
-		hint = "install the packages with: " + e.Install
+	found := "no Python interpreter with dask, distributed and grpcio found (" + strings.Join(e.Reasons, "; ") + ")"
+	choose := fmt.Sprintf("or set %s or %s to an interpreter with the same packages as the clients", e.Key, PythonEnv)
+	switch {
+	case e.outside:
+		return "gdask was started outside a virtual environment; activate the clients' environment, and start gdask again; " +
+			choose + "; " + found
+	case e.Install != "":
+		return found + "; install the packages with: " + e.Install + "; " + choose
 	}
-	return fmt.Sprintf("no Python interpreter with dask, distributed and grpcio found (%s); %s, or set %s or %s to an "+
-		"interpreter with the same packages as the clients",
-		strings.Join(e.Reasons, "; "), hint, e.Key, PythonEnv)
+	return found + "; install the packages; " + choose
 }
 
 // OldestPython is the minimum supported Python version, as required by Dask releases
@@ -99,14 +104,15 @@ func find(ctx context.Context, configured, key string, env []string, needsGRPC b
 	}
 
 	candidates := append([]string{"python3", "python"}, ownEnvironment(env)...)
-	if selected := cmp.Or(configured, lookup(env, PythonEnv), os.Getenv(PythonEnv)); selected != "" {
+	selected := cmp.Or(configured, lookup(env, PythonEnv), os.Getenv(PythonEnv))
+	if selected != "" {
 		if slices.Contains(env, checkedEnv+"="+selected) {
 			return found{path: selected}, nil
 		}
 		candidates = []string{selected}
 	}
 
-	missing := &MissingError{Key: key}
+	missing := &MissingError{Key: key, outside: selected == "" && !hasActiveEnvironment(env)}
 	var withoutGRPC found
 	var lacked string // the last interpreter that was missing packages
 	for _, candidate := range candidates {
@@ -133,6 +139,11 @@ func find(ctx context.Context, configured, key string, env []string, needsGRPC b
 		return withoutGRPC, nil
 	}
 	return found{}, missing
+}
+
+// hasActiveEnvironment does not count conda's base environment, which many shells activate by themselves.
+func hasActiveEnvironment(env []string) bool {
+	return lookup(env, "VIRTUAL_ENV") != "" || cmp.Or(lookup(env, "CONDA_DEFAULT_ENV"), "base") != "base"
 }
 
 // isAlias reports whether a command is another name for an interpreter, as python usually is for python3.

@@ -37,7 +37,7 @@ func TestInterpreter_MissingPythonOrPackages(t *testing.T) {
 	for python, parts := range map[string][]string{
 		old: {old, "distributed 2022.12.1", "2025.4.0 or newer"},
 		lacking: {lacking, "/true/python is missing dask, grpcio)",
-			"install the packages with: /true/python -m pip install 'dask<=20", "' grpcio, or",
+			"install the packages with: /true/python -m pip install 'dask<=20", "' grpcio; or",
 			"plugins.graph.python.cmd", "GDASK_PYTHON"},
 		broken:             {broken, "exit status 1", "bad install"},
 		"no-such-python-9": {"no-such-python-9", "not found"},
@@ -113,6 +113,22 @@ func TestInterpreter_IgnoresTrailingOutput(t *testing.T) {
 	wrapper := fakePython(t, "echo '{}'; echo; echo '"+Marker+"'; echo module unloaded; exit 1")
 	if out, err := Output(t.Context(), wrapper, os.Environ(), "..."); err != nil || out != "{}\n" {
 		t.Errorf("got %q, %v", out, err)
+	}
+}
+
+func TestInterpreter_SaysFirstThatNoEnvironmentIsActive(t *testing.T) {
+	python := fakePython(t, "echo /usr/bin/python3; echo 3.12.1; echo dask")
+	t.Setenv(PythonEnv, "")
+	t.Setenv("PATH", filepath.Dir(python))
+
+	for variable, isOutside := range map[string]bool{
+		"A=b": true, "CONDA_DEFAULT_ENV=base": true, "CONDA_DEFAULT_ENV=work": false, "VIRTUAL_ENV=/work": false, PythonEnv + "=" + python: false,
+	} {
+		_, err := Find(t.Context(), "", "key", []string{variable})
+		if err == nil || strings.HasPrefix(err.Error(), "gdask was started outside a virtual environment;") != isOutside ||
+			strings.Contains(err.Error(), "pip install") == isOutside {
+			t.Errorf("with %s: %v", variable, err)
+		}
 	}
 }
 

@@ -62,6 +62,16 @@ func Explain(runtime string, providers []Provider) string {
 		}
 	}
 
+	// What the others support is beside the point if one should have supported the runtime.
+	if withdrawal != (Withdrawal{}) {
+		text := fmt.Sprintf("%s; worker %s could not start the runtime %s, and tries again after `gdask restart`",
+			withdrawal.Reason, withdrawal.Worker, runtime)
+		if runtime == Python {
+			text += `; to use the client's packages instead, pass send="environment" to gdask.Client`
+		}
+		return text
+	}
+
 	offers = distinct(offers)
 	if len(offers) > maxListed {
 		offers = append(offers[:maxListed], "and others")
@@ -72,16 +82,7 @@ func Explain(runtime string, providers []Provider) string {
 		found = "no pool supports the runtime " + runtime
 	}
 
-	found += " (" + strings.Join(offers, "; ") + ")"
-	if withdrawal != (Withdrawal{}) {
-		found += "; "
-		if runtime == Python {
-			found += `pass send="environment" to gdask.Client, or `
-		}
-		return fmt.Sprintf("%sfix the following problem and run `gdask restart`: worker %s could not start it: %s",
-			found, withdrawal.Worker, withdrawal.Reason)
-	}
-	return found + advise(runtime, distinct(classes), distinct(known))
+	return found + " (" + strings.Join(offers, "; ") + ")" + advise(runtime, distinct(classes), distinct(known))
 }
 
 func (p Provider) describe() string {
@@ -91,7 +92,7 @@ func (p Provider) describe() string {
 	}
 
 	switch {
-	case p.Class != "":
+	case p.Class != "" && !slices.Contains(builtinClasses, p.Class): // subprocess workers report their engine, threadpool
 		return "class " + p.Class + " supports " + names
 	case p.Pool != "":
 		return p.Pool + " supports " + names

@@ -35,9 +35,9 @@ async def reload(scheduler: Any, options: dict[str, bool]) -> dict[str, Any]:
 
 
 def _with_keywords(text: str) -> str:
-    """Rewrite a message that names the command's flags."""
-    text = text.replace("`gdask reload --previous`", "reload(previous=True)")
-    return text.replace("--force", "force=True").replace("--no-surge", "surge=False")
+    """Explain the command's flags that a message names. It may quote a user's error, so it is not edited."""
+    keywords = {"--previous": "previous=True", "--force": "force=True", "--no-surge": "surge=False"}
+    return text + "".join(f"\n  in Python, {flag} is reload({keyword})" for flag, keyword in keywords.items() if flag in text)
 
 
 async def _request(operation: Any, **fields: str) -> dict[str, Any]:

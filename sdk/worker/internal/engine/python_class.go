@@ -46,7 +46,7 @@ func (p *pythonProcess) requestForClasses(ctx context.Context, op string, fields
 	fields = append(fields, "names", names, "configs", configs, "pool", s.Pool, "index", s.Index)
 	reply, err := p.request(ctx, op, fields...)
 	if err != nil {
-		return reply, fmt.Errorf("worker: failed to start Python process: %w", err)
+		return reply, fmt.Errorf("failed to start Python process: %w", err)
 	}
 	return reply, pluginError(reply)
 }

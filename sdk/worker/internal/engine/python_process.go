@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -253,7 +254,7 @@ func (p *pythonProcess) launch(ctx context.Context, binding string) error {
 
 	started, err := p.prepare(ctx)
 	if err != nil {
-		return fmt.Errorf("worker: failed to start Python process: %w", err)
+		return fmt.Errorf("failed to start Python process: %w", err)
 	}
 
 	if sent := p.clientEnvironment.Load(); sent != nil {
@@ -308,8 +309,11 @@ func (p *pythonProcess) install(ctx context.Context, binding string) error {
 
 	dir := filepath.Join(w.directory.Path(), pythonDirectory)
 	path, args, err := command(ctx, dir, p.environ(w.taskEnvironment()))
+	if _, ok := errors.AsType[*interpreter.MissingError](err); ok {
+		return err // its first words say what is wrong
+	}
 	if err != nil {
-		return fmt.Errorf("worker: failed to prepare Python process: %w", err)
+		return fmt.Errorf("failed to prepare Python process: %w", err)
 	}
 
 	p.command.Store(&pythonCommandLine{path: path, args: args})

@@ -28,7 +28,7 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 
 	listener, err := tcpsocket.Listen(ctx, "tcp", w.settings.DashboardAddress)
 	if err != nil {
-		return nil, fmt.Errorf("worker: failed to start dashboard on %s: %w", w.settings.DashboardAddress, err)
+		return nil, fmt.Errorf("failed to start dashboard on %s: %w", w.settings.DashboardAddress, err)
 	}
 
 	mux := http.NewServeMux()

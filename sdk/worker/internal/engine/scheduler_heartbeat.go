@@ -253,7 +253,7 @@ func (f *descriptorMonitor) check(now time.Time) error {
 	case f.since.IsZero():
 		f.since = now
 	case now.Sub(f.since) >= maxTimeWithoutFiles:
-		return fmt.Errorf("worker: unable to accept connections for %v: %w; "+
+		return fmt.Errorf("unable to accept connections for %v: %w; "+
 			"close the files that tasks open, or raise the limit (ulimit -n)",
 			now.Sub(f.since).Round(time.Second), err)
 	}

@@ -48,7 +48,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 
 	// Only a gdask scheduler takes a worker back with its results.
 	if timeout < 0 || c.Peer().GDask == 0 {
-		w.startLeaving(fmt.Errorf("worker: lost connection to scheduler %s: %w", w.Scheduler(), cause))
+		w.startLeaving(fmt.Errorf("lost connection to scheduler %s: %w", w.Scheduler(), cause))
 		return
 	}
 
@@ -76,7 +76,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	err := w.join(ctx)
 	cancel(nil)
 	if err != nil {
-		w.startLeaving(fmt.Errorf("worker: %w (%w); the connection %s %v: %w",
+		w.startLeaving(fmt.Errorf("%w (%w); the connection %s %v: %w",
 			knownerrors.ErrSchedulerLost, cause, options.GaveUp, timeout, err))
 		return
 	}

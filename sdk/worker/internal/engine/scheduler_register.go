@@ -61,7 +61,7 @@ func (w *Worker) join(ctx context.Context) error {
 			if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
 				err = fmt.Errorf("%w (%w)", err, cause)
 			}
-			return fmt.Errorf("worker: failed to join %s: %w", w.Scheduler(), err)
+			return fmt.Errorf("failed to join %s: %w", w.Scheduler(), err)
 		}
 
 		if time.Since(lastWarning) >= joinWarningInterval {

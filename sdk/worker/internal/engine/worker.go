@@ -147,7 +147,7 @@ func withDeathTimeout(ctx context.Context, timeout time.Duration) (context.Conte
 		return ctx, func() {}
 	}
 
-	cause := fmt.Errorf("worker: failed to join within the death timeout of %v", timeout)
+	cause := fmt.Errorf("failed to join within the death timeout of %v", timeout)
 	return context.WithTimeoutCause(ctx, timeout, cause)
 }
 
@@ -333,7 +333,7 @@ func (w *Worker) listen(ctx context.Context) error {
 
 	w.listener, err = w.settings.Transports.Listen(ctx, address)
 	if err != nil {
-		return fmt.Errorf("worker: listen on %s: %w", address, err)
+		return err
 	}
 
 	w.address = w.listener.ContactAddress()
@@ -359,7 +359,7 @@ func (w *Worker) listenAddress() (string, error) {
 
 	address, err := w.settings.Transports.ListenAddressFor(w.settings.Scheduler)
 	if err != nil {
-		return "", fmt.Errorf("worker: invalid scheduler address: %w", err)
+		return "", fmt.Errorf("invalid scheduler address: %w", err)
 	}
 	return address, nil
 }

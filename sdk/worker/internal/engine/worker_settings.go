@@ -120,7 +120,7 @@ const (
 
 func (s Settings) withDefaults() (Settings, error) {
 	if s.Scheduler == "" {
-		return s, errors.New("worker: missing scheduler address; specify one such as tcp://127.0.0.1:8786")
+		return s, errors.New("missing scheduler address; specify one such as tcp://127.0.0.1:8786")
 	}
 	if s.Transports == nil {
 		return s, errors.New("worker: missing transports; provide a comm.Set that supports the scheduler's scheme")

@@ -40,7 +40,7 @@ func openInTemp(reason error) (*lockeddir.Dir, error) {
 	_ = lockeddir.RemoveAbandoned(os.TempDir(), tempPrefix, lockSuffix) // the next worker retries
 	d, err := lockeddir.Make(os.TempDir(), tempPrefix, lockSuffix)
 	if err != nil {
-		return nil, fmt.Errorf("worker: failed to create local directory: %w; %w; set TMPDIR to a writable directory, or "+
+		return nil, fmt.Errorf("failed to create local directory: %w; %w; set TMPDIR to a writable directory, or "+
 			"specify a local directory for the worker", reason, err)
 	}
 	return d, nil
@@ -85,13 +85,13 @@ func openFirstAllowed(parents []string, open func(parent string) (*lockeddir.Dir
 
 func open(parent string) (*lockeddir.Dir, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
-		return nil, fmt.Errorf("worker: failed to create local directory: %w", err)
+		return nil, fmt.Errorf("failed to create local directory: %w", err)
 	}
 
 	_ = lockeddir.RemoveAbandoned(parent, prefix, lockSuffix) // the next worker retries
 	d, err := lockeddir.Make(parent, prefix, lockSuffix)
 	if err != nil {
-		return nil, fmt.Errorf("worker: failed to create local directory: %w", err)
+		return nil, fmt.Errorf("failed to create local directory: %w", err)
 	}
 	return d, nil
 }
