@@ -22,6 +22,7 @@ PINNED = [
     Path("cmd/gdask/version.go"),
     Path("core/docs/operate/kubernetes.md"),
     Path("core/docs/reference/platforms.md"),
+    Path("core/docs/start/dask.md"),
     Path("core/scheduler/dashboard/ui/tests/jupyterlab-requirements.txt"),
     Path("examples/worker-python/gdask-plugin-worker-warm"),
     Path("sdk/python/pyproject.toml"),

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,6 +43,7 @@ func (a *app) clusterCommand() *cobra.Command {
 				return a.runInBackground(cmd.Context(), background)
 			}
 
+			a.noteUnreadFile()
 			s, err := a.loadCluster(cmd.Flags())
 			if err != nil {
 				return err
@@ -103,6 +105,13 @@ func (a *app) loadCluster(f *pflag.FlagSet, unsupported ...settings.Unsupported)
 	a.warn(s, unsupported...)
 
 	return a.check(s, checkClusterCertificates)
+}
+
+// noteUnreadFile is for users who expect a project's file to be found, as other tools find theirs.
+func (a *app) noteUnreadFile() {
+	if _, err := os.Stat("cluster.yaml"); err == nil && len(a.files) == 0 && a.getenv("GDASK_CONFIG") == "" {
+		_, _ = fmt.Fprintln(a.err, "gdask: not reading cluster.yaml; to use it, pass --config cluster.yaml")
+	}
 }
 
 func checkClusterCertificates(s *settings.Settings) error {

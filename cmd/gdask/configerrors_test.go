@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -240,5 +241,23 @@ func TestConfigCheck_MemoryOvercommit(t *testing.T) {
 	path = write(t, "cluster.yaml", "cluster:\n  n-workers: 2\n  memory-limit: 0.5\n")
 	if r := command(t, environ(t), "config", "check", path); r.code != exitOK || r.err != "" {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestConfig_SaysThatAFileIsNotRead(t *testing.T) {
+	env := environ(t)
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("cluster.yaml", []byte("{}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for line, isUnread := range map[string]bool{"": true, "run": true, "--config cluster.yaml": false} {
+		args := append(strings.Fields(line), "--worker-class=missing")
+		if line == "run" {
+			args = append(args, "--", "true")
+		}
+		if r := command(t, env, args...); strings.Contains(r.err, "not reading cluster.yaml") != isUnread {
+			t.Errorf("gdask %s printed:\n%s", args, r.err)
+		}
 	}
 }

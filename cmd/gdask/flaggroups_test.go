@@ -109,7 +109,7 @@ func TestHelp_FitsOnScreen(t *testing.T) {
 func TestHelp_WrapsEveryCommand(t *testing.T) {
 	var check func(c *cobra.Command)
 	check = func(c *cobra.Command) {
-		args := append(strings.Fields(c.CommandPath())[1:], "--help")
+		args := strings.Fields(c.CommandPath() + " --help")[1:]
 		wide := command(t, environ(t, "COLUMNS=100"), args...).out
 		for _, width := range []int{60, 80} {
 			narrow := command(t, environ(t, fmt.Sprint("COLUMNS=", width)), args...).out

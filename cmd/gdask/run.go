@@ -75,6 +75,7 @@ func (a *app) runCommand() *cobra.Command {
 				return err
 			}
 
+			a.noteUnreadFile()
 			s, err := a.loadCluster(cmd.Flags(), settings.WithoutJournal)
 			if err != nil {
 				return err

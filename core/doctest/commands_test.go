@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -143,7 +144,8 @@ func (r *reader) follow(t *testing.T, file string, page *manual.Page) {
 		defer r.hostNetwork.Unlock()
 	}
 
-	terminal, err := manual.Open(dir, t.TempDir(), env, silence)
+	files := t.TempDir()
+	terminal, err := manual.Open(dir, files, env, silence)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,10 +161,37 @@ func (r *reader) follow(t *testing.T, file string, page *manual.Page) {
 		}
 	}
 
+	if file == readme {
+		checkFirstImpression(t, terminal, files)
+	}
+
 	for _, settings := range []string{".gitconfig", ".config/git", ".config/go/env"} {
 		if _, err := os.Stat(filepath.Join(home, settings)); err == nil {
 			t.Errorf("%s changes the user's global settings in ~/%s", file, settings)
 		}
+	}
+}
+
+// checkFirstImpression requires that the steps printed no warning into files, and left no cluster running.
+func checkFirstImpression(t *testing.T, terminal *manual.Terminal, files string) {
+	t.Helper()
+
+	outputs, _ := filepath.Glob(filepath.Join(files, "*.out")) // the pattern is valid
+	var printed string
+	for _, output := range outputs {
+		printed += read(t, output)
+	}
+
+	for _, want := range []string{"\n10000000.0\n", "hello from", "goodbye from", "\n49\n"} {
+		if !strings.Contains("\n"+printed, want) {
+			t.Errorf("the README's steps did not print %q:\n%s", want, printed)
+		}
+	}
+	if warning := regexp.MustCompile(`(?i).*warn.*`).FindString(printed); warning != "" {
+		t.Errorf("the README's steps printed %s", warning)
+	}
+	if err := terminal.Type(manual.Block{Text: "gdask status\n", Fails: true}); err != nil {
+		t.Errorf("the README's steps left a cluster: %v", err)
 	}
 }
 

@@ -136,12 +136,12 @@ func TestPages_ListedInIndex(t *testing.T) {
 	}
 }
 
-func TestPages_OnlyOneNamesReleases(t *testing.T) {
+func TestPages_NameNoEarlierBuilds(t *testing.T) {
 	commits := strings.Fields(read(t, root+"/core/compatibility/testdata/released.txt"))
 	for file := range readPages(t) {
 		for _, commit := range commits {
-			if filepath.Base(file) != "compatibility.md" && strings.Contains(read(t, file), commit) {
-				t.Errorf("%s names %s; describe earlier releases in compatibility.md", file, commit)
+			if strings.Contains(read(t, file), commit) {
+				t.Errorf("%s names %s; describe earlier builds in core/compatibility/EARLIER-BUILDS.md", file, commit)
 			}
 		}
 	}

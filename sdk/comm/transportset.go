@@ -276,13 +276,6 @@ func (s *Set) Listen(ctx context.Context, address string) (*Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-
-	// The questions below cannot report that a plugin does not start, and each would start it again.
-	if plugin, ok := t.(interface{ AwaitPlugin(context.Context) error }); ok {
-		if err := plugin.AwaitPlugin(ctx); err != nil {
-			return nil, err
-		}
-	}
 	if err := s.checkEncryption(t); err != nil {
 		return nil, err
 	}

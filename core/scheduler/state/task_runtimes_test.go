@@ -153,10 +153,10 @@ func TestWithdrawal_LastWorkerFailsTasks(t *testing.T) {
 	s.submit("x y z pinned", restricted("pinned", "a"), "x", "y", "z<-y")
 	s.withdraw("a")
 	s.states("pinned erred", "x processing", "y queued")
-	s.contains(s.said("c: pinned erred"), "among the eligible workers", `send="environment"`, "worker a could not start it: no python3")
+	s.contains(s.said("c: pinned erred"), "among the eligible workers", `send="environment"`, "no python3;", "worker a could not start it")
 	s.withdraw("b")
 	s.states("x erred", "y erred", "z erred")
-	s.contains(s.said("c: z erred"), "runtime python", "class threadpool supports go", "`gdask restart`", "no python3")
+	s.contains(s.said("c: z erred"), "runtime python", "`gdask restart`", "no python3")
 
 	s.leave("a") // restarted after Python was installed
 	s.do(ofClass("a", "threadpool", "go", "python"))
@@ -271,7 +271,7 @@ func TestUnsupportedTasks_ErrorAdvice(t *testing.T) {
 		want    []string
 	}{
 		{"python", ofClass("w", "licence", "go"), []string{"class licence supports go", "current SDK", `list "python" in worker.Runtimes`, "pool of class python"}},
-		{"python", ofClass("w", "threadpool", "go"), []string{"class threadpool supports go", "`runtimes` key"}},
+		{"python", ofClass("w", "threadpool", "go"), []string{"they support go", "`runtimes` key"}},
 		{"go", ofClass("w", "threadpool", "python"), []string{"runtime go", "`runtimes` key"}},
 		{"sqll", ofClass("w", "db", "go", "sql"), []string{"class db supports go, sql", `did you mean "sql"?`}},
 		{"sql", ofClass("w", "threadpool", "go", "python"), []string{"runtime sql", "--worker-class"}},

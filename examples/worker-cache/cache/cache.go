@@ -25,8 +25,18 @@
 //
 // Each worker prints its hits when it stops, and exports them as metrics.
 //
-// Run Python programs with a fixed PYTHONHASHSEED. Otherwise Dask builds some tasks of
-// arrays and dataframes differently each time, and those miss the cache.
+// # Which jobs are found again
+//
+// A task is found again if it and all its inputs are pure and are pickled the same way in each run.
+// Run Python programs with a fixed PYTHONHASHSEED, or Dask builds some tasks of arrays and
+// dataframes differently each time. That covers submit, map, dask.delayed with pure=True, bags,
+// arrays from NumPy or a seeded generator, and dataframes from from_pandas, from_map and read_csv.
+//
+// These tasks, and all that depend on them, run every time:
+//
+//   - Tasks that read a scattered value, and dask.delayed calls without pure=True.
+//   - Tasks of read_parquet with its default reader, which Dask builds differently in each run.
+//     Pass filesystem="arrow", or use from_map with pandas.read_parquet.
 package cache
 
 import (

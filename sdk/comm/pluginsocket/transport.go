@@ -174,15 +174,6 @@ func (t *Transport) OwnAddresses() bool {
 	return err == nil && info.OwnAddresses
 }
 
-// AwaitPlugin returns an error if the plugin has failed to start. One that is merely slow gets more time from the next request.
-func (t *Transport) AwaitPlugin(ctx context.Context) error {
-	_, err := t.Info(ctx)
-	if _, isFatal := errors.AsType[*comm.FatalError](err); isFatal {
-		return err
-	}
-	return nil
-}
-
 // Info returns the plugin's description of itself.
 func (t *Transport) Info(ctx context.Context) (Info, error) {
 	cache := t.shared

@@ -64,8 +64,8 @@ func Explain(runtime string, providers []Provider) string {
 
 	// What the others support is beside the point if one should have supported the runtime.
 	if withdrawal != (Withdrawal{}) {
-		text := fmt.Sprintf("%s; worker %s could not start the runtime %s, and tries again after `gdask restart`",
-			withdrawal.Reason, withdrawal.Worker, runtime)
+		text := fmt.Sprintf("%s; the tasks need the runtime %s, and worker %s could not start it (`gdask restart` tries again)",
+			withdrawal.Reason, runtime, withdrawal.Worker)
 		if runtime == Python {
 			text += `; to use the client's packages instead, pass send="environment" to gdask.Client`
 		}
