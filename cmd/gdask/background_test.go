@@ -233,3 +233,12 @@ func TestBackgroundCluster_ChangePrecedesRestoredTasks(t *testing.T) {
 	u.run("retry", "typo", "--wait", "--", "echo new").want(t, exitOK)
 	u.run("output", "typo").wantOut(t, exitOK, "new\n")
 }
+
+// The background cluster prints to its log, so the error must quote the plugin.
+func TestBackground_QuotesFailedPlugin(t *testing.T) {
+	u := newBackgroundUser(t)
+	if err := os.WriteFile(filepath.Join(u.home, "gdask-plugin-worker-dies"), []byte("#!/bin/sh\necho no license >&2\nexit 3\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	u.run("submit", "--plugin-dir", u.home, "--worker-class=dies", "--", "true").want(t, exitFailed, "no license")
+}

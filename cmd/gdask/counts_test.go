@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/status"
@@ -46,6 +48,7 @@ func checkRandomJob(t *testing.T, random *rand.Rand) {
 
 	threads := 1 + random.IntN(3)
 	options := cluster.LocalOptions{Workers: 2, Threads: threads, WorkerClass: worker.Threadpool}
+	options.Logger = hclog.NewNullLogger()
 	options.Scheduler.Listen = []string{"tcp://127.0.0.1:0"}
 	local, err := cluster.Local(ctx, options)
 	if err != nil {

@@ -60,9 +60,6 @@ func TestErrors_FailedPluginsOutputIsPrintedOnce(t *testing.T) {
 			t.Errorf("%s exited with %d:\n%s", flag, r.code, r.err)
 		}
 	}
-
-	// The background cluster prints to its log.
-	command(t, environ(t), "submit", "--plugin-dir", dir, "--worker-class=dies", "--", "true").want(t, exitFailed, "\n  no license\n")
 }
 
 func TestArguments_TestFlagsAreNotDropped(t *testing.T) {

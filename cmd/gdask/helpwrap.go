@@ -69,15 +69,17 @@ func wrapHelp(text string, width int) string {
 func fill(start, text string, width int) (lines []string) {
 	const minColumn, indentBelow = 30, 10
 
+	words := strings.Fields(text)
 	indent := utf8.RuneCountInString(start)
-	if width-indent < minColumn && indent > indentBelow {
+	isTooLong := func(word string) bool { return max(len(word), minColumn) > width-indent }
+	if slices.ContainsFunc(words, isTooLong) && indent > indentBelow {
 		lines = append(lines, strings.TrimRight(start, " "))
 		indent = indentBelow
 		start = strings.Repeat(" ", indent)
 	}
 
 	line := start
-	for i, word := range strings.Fields(text) {
+	for i, word := range words {
 		if i > 0 && utf8.RuneCountInString(line+word) > width {
 			lines = append(lines, strings.TrimRight(line, " "))
 			line = strings.Repeat(" ", indent)
