@@ -58,6 +58,10 @@ func mergePrefixes(all []Function) []Function {
 func (t *Tree) addFunctions(rows map[string]*Function, callers map[string]bool) {
 	for _, c := range t.children {
 		name, file, _ := c.Describe()
+		if i := strings.LastIndex(file, "/src/gdask_"); i >= 0 { // each worker has its own copy of gdask's Python packages
+			file = file[i+len("/src/"):]
+		}
+
 		id := file + " " + name
 		if rows[id] == nil {
 			rows[id] = &Function{Name: name, File: file}
