@@ -64,9 +64,12 @@ func TestErrors_FailedPluginsOutputIsPrintedOnce(t *testing.T) {
 
 func TestArguments_TestFlagsAreNotDropped(t *testing.T) {
 	env := environ(t)
-	command(t, env, "version", "-test.v").want(t, exitUsage, "unknown flag -test.v")
-	command(t, env, "submit", "--dry-run", "-test.run=A", "--", "true").want(t, exitUsage, "unknown flag -test.run")
-	command(t, env, "submit", "--dry-run", "--stdout", "-test.out", "--", "echo", "-test.v").want(t, exitOK, "echo -test.v")
+	command(t, env, "version", "-test.v", "-test.run=A").want(t, exitOK, "ignoring -test.v;", "ignoring -test.run;")
+
+	r := command(t, env, "submit", "--dry-run", "--stdout", "-test.out", "--", "echo", "-test.v")
+	if !strings.Contains(r.out, "echo -test.v") || strings.Contains(r.err, "ignoring") {
+		t.Errorf("got %+v", r)
+	}
 }
 
 func TestErrors_SuggestTheNextStep(t *testing.T) {

@@ -130,6 +130,8 @@ func TestHelp_WrapsEveryCommand(t *testing.T) {
 		}
 	}
 	check((&app{}).root())
+
+	command(t, environ(t, "COLUMNS=50"), "completion", "zsh", "--help").want(t, exitOK, "\tgdask completion zsh > $(brew --prefix)/share")
 }
 
 func TestHelp_StartDoesNotSuggestRestart(t *testing.T) {

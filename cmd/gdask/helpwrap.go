@@ -36,10 +36,10 @@ func (a *app) helpWidth() int {
 var lastColumn = lazyregexp.New(`^ +(?:.*\S  +)?`)
 
 // wrapHelp fits text to width. It refills the paragraphs that are too wide, and continues an indented line below its last
-// column. Examples stay whole, so that they can be copied.
+// column. Examples stay whole, so that they can be copied. The library's own are indented with a tab.
 func wrapHelp(text string, width int) string {
 	tooWide := func(line string) bool { return utf8.RuneCountInString(line) > width }
-	isIndented := func(line string) bool { return line == "" || line[0] == ' ' }
+	isIndented := func(line string) bool { return line == "" || line[0] == ' ' || line[0] == '\t' }
 
 	var wrapped []string
 	var heading string
@@ -49,7 +49,7 @@ func wrapHelp(text string, width int) string {
 		lines = lines[n:]
 
 		switch first := unit[0]; {
-		case !slices.ContainsFunc(unit, tooWide), heading == "Examples:":
+		case !slices.ContainsFunc(unit, tooWide), heading == "Examples:", first[0] == '\t':
 			wrapped = append(wrapped, unit...)
 		case isIndented(first):
 			columns := lastColumn().FindString(first)

@@ -49,10 +49,8 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 
-	cmd, err := checkTestFlags(args, environ) //nolint:contextcheck // as above
-	if err == nil {
-		cmd, err = root.ExecuteContextC(ctx)
-	}
+	a.warnOfTestFlags(args) //nolint:contextcheck // it runs no command
+	cmd, err := root.ExecuteContextC(ctx)
 	if a.log != nil {
 		err = errors.Join(err, a.log.Close())
 	}

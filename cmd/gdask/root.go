@@ -287,26 +287,22 @@ func (a *app) operator() *operate.Program {
 	}
 }
 
-// checkTestFlags rejects flags such as -test.run, which the flag library would drop as meant for `go test`.
-// With a second dash, it reports them in just the places where they are flags, and not values or a command's arguments.
-func checkTestFlags(args, environ []string) (*cobra.Command, error) {
-	renamed := slices.Clone(args)
+// warnOfTestFlags names flags such as -test.run, which the flag library drops as meant for `go test`.
+// With a second dash, it reports one in just the places where it is a flag, and not a value or a command's argument.
+func (a *app) warnOfTestFlags(args []string) {
 	for i, arg := range args {
-		if strings.HasPrefix(arg, "-test.") {
-			renamed[i] = "-" + arg
+		if !strings.HasPrefix(arg, "-test.") {
+			continue
+		}
+
+		probe := &app{environ: a.environ, out: io.Discard, err: io.Discard}
+		cmd, rest, _ := probe.root().Find(slices.Replace(slices.Clone(args), i, i+1, "-"+arg)) // the real run reports other mistakes
+		unknown, ok := errors.AsType[*pflag.NotExistError](cmd.ParseFlags(rest))
+		if ok && strings.HasPrefix(unknown.GetSpecifiedName(), "test.") && args[0] != cobra.ShellCompRequestCmd {
+			_, _ = textutil.SafeFprintf(a.err, "gdask: warning: ignoring -%s; if it belongs to your command, put -- before that command\n",
+				unknown.GetSpecifiedName())
 		}
 	}
-	if slices.Equal(renamed, args) {
-		return nil, nil //nolint:nilnil // the command is only needed for an error
-	}
-
-	probe := &app{environ: environ, out: io.Discard, err: io.Discard}
-	cmd, rest, _ := probe.root().Find(renamed) // the real run reports any other mistake
-	unknown, ok := errors.AsType[*pflag.NotExistError](cmd.ParseFlags(rest))
-	if ok && strings.HasPrefix(unknown.GetSpecifiedName(), "test.") {
-		return cmd, usagef("unknown flag -%s; if it belongs to your command, put -- before that command", unknown.GetSpecifiedName())
-	}
-	return cmd, nil
 }
 
 // flagError converts a flag parsing error to a usage error, suggesting the closest match

@@ -14,6 +14,8 @@ import (
 	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -185,9 +187,27 @@ func (a *agent) startInOrder(ctx context.Context, releaseStartLock func()) error
 	return nil
 }
 
+// startProtocols reports a comm plugin that fails to start. The scheduler would first ask it questions that cannot
+// fail, and so start it several times.
+func (a *agent) startProtocols(ctx context.Context) error {
+	o := &a.base.options.Scheduler
+	for _, address := range o.Listen {
+		transport, _, _ := o.Transports.Lookup(address) // the scheduler reports an unknown protocol
+		if plugin, ok := transport.(*pluginsocket.Transport); ok {
+			if _, err := plugin.Info(ctx); errors.As(err, new(*comm.FatalError)) { // a slow plugin gets more time
+				return field.Errorf("scheduler: %s: %w", field.Name("Scheduler.Listen"), err)
+			}
+		}
+	}
+	return nil
+}
+
 // startScheduler starts the policies and then the scheduler, which must not accept a request without them.
 func (a *agent) startScheduler(ctx context.Context, releaseStartLock func()) error {
 	if err := a.base.admission.Start(ctx); err != nil {
+		return err
+	}
+	if err := a.startProtocols(ctx); err != nil {
 		return err
 	}
 	if err := a.scheduler.Start(ctx); err != nil {

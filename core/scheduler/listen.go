@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/gdask/gdask/sdk/comm"
-	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/httpserver"
 	"github.com/gdask/gdask/sdk/helper/peeruid"
@@ -113,14 +112,6 @@ func (s *Scheduler) listen(ctx context.Context) error {
 }
 
 func (s *Scheduler) listenOn(ctx context.Context, address string) (*comm.Listener, error) {
-	// Listen first asks a comm plugin questions that cannot fail, and each would start a broken plugin again.
-	transport, _, _ := s.options.Transports.Lookup(address)
-	if plugin, ok := transport.(*pluginsocket.Transport); ok {
-		if _, err := plugin.Info(ctx); errors.As(err, new(*comm.FatalError)) { // a slow plugin gets more time below
-			return nil, err
-		}
-	}
-
 	l, err := s.options.Transports.Listen(ctx, address)
 	if err != nil {
 		return nil, err

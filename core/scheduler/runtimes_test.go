@@ -144,7 +144,7 @@ func TestRuntimes_BroadcastSkipsWithdrawnWorkers(t *testing.T) {
 
 				for range 2 { // during and after the withdrawal
 					if _, err := requestAsDask(t, s, op, fields...); err == nil ||
-						!strings.Contains(err.Error(), "no python3; the tasks need the runtime python") {
+						!strings.Contains(err.Error(), "could not start it: no python3") {
 						t.Errorf("without Python: %v", err)
 					}
 				}

@@ -506,7 +506,7 @@ func TestListen_InvalidAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := other.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "listen on") {
+		if err := other.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "already in use") {
 			t.Fatalf("error %v", err)
 		}
 		<-other.Done()

@@ -343,5 +343,5 @@ func TestReservation_TooLargeWarnsWaitingClient(t *testing.T) {
 
 	future := pid.With(gdask.Options{Threads: 4}).Submit(c, 1)
 	defer future.Release()
-	stderr.wait(t, ctx, "they require 4 threads, but the largest worker has 2 threads; reserve less")
+	stderr.wait(t, ctx, "they require 4 threads, but the largest worker has 2 threads\n  reserve less")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -17,8 +18,17 @@ var (
 		"configuration, so that \"kubectl get pods\" works")
 )
 
-// arguments appends the context and namespace flags to a kubectl command line.
+// builtinDefaults undoes the defaults of a user's kuberc that change what a command prints, or whether it acts.
+// The file's other settings, such as a namespace, an identity or a policy for credential plugins, still apply.
+var builtinDefaults = map[string][]string{
+	"get":    {"--output=", "--show-labels=false", "--all-namespaces=false", "--sort-by="},
+	"delete": {"--dry-run=none", "--force=false", "--now=false", "--grace-period=-1"},
+	"logs":   {"--follow=false", "--previous=false", "--timestamps=false", "--prefix=false", "--all-containers=false"},
+}
+
+// arguments completes a kubectl command line, whose own flags take precedence over builtinDefaults.
 func (c *config) arguments(args ...string) []string {
+	args = slices.Concat(args[:1], builtinDefaults[args[0]], args[1:])
 	if c.Context != "" {
 		args = append(args, "--context="+c.Context)
 	}
@@ -30,15 +40,13 @@ func (c *config) arguments(args ...string) []string {
 
 // kubectl runs a kubectl command and returns its output.
 func (c *config) kubectl(ctx context.Context, input string, args ...string) ([]byte, error) {
-	env, release, err := kubectlEnvironment()
-	if err != nil {
-		return nil, err
+	if args[0] == "delete" {
+		input = "y\n" // a kuberc can make it ask, and kubectl before 1.29 would refuse --interactive=false
 	}
-	defer release()
 
 	cmd := exec.Command("kubectl", c.arguments(args...)...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
 	cmd.Stdin = strings.NewReader(input)
-	cmd.Env = env
+	cmd.Env = process.FullEnvironment(os.Environ(), nil)
 
 	out, err := process.Output(ctx, cmd)
 	if errors.Is(err, exec.ErrNotFound) {

@@ -10,9 +10,9 @@ import (
 const userKuberc = `apiVersion: kubectl.config.k8s.io/v1beta1
 kind: Preference
 defaults:
-- {command: delete, options: [{name: interactive, default: "true"}]}
-- {command: get, options: [{name: show-labels, default: "true"}]}
-- {command: logs, options: [{name: follow, default: "true"}]}
+- {command: delete, options: [{name: interactive, default: "true"}, {name: force, default: "true"}]}
+- {command: get, options: [{name: show-labels, default: "true"}, {name: output, default: wide}, {name: all-namespaces, default: "true"}]}
+- {command: logs, options: [{name: follow, default: "true"}, {name: timestamps, default: "true"}]}
 `
 
 // useKuberc makes text the user's preferences.
@@ -30,36 +30,16 @@ func useKuberc(t *testing.T, text string) {
 	t.Setenv("KUBERC", "")
 }
 
-func TestKuberc_KeepsAllButDefaults(t *testing.T) {
+// TestManager_RealCluster has the real kubectl, but does not run in the gate.
+func TestKubectl_ConfirmsDeletion(t *testing.T) {
 	bin := t.TempDir()
-	if err := os.WriteFile(filepath.Join(bin, "kubectl"), []byte("#!/bin/sh\necho \"$KUBERC\"; cat \"$KUBERC\" || true\n"), 0o700); err != nil {
+	if err := os.WriteFile(filepath.Join(bin, "kubectl"), []byte("#!/bin/sh\nread -r answer; echo $answer \"$@\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	useKuberc(t, userKuberc+"credentialPluginPolicy: DenyAll\n---\noverrides: [{command: delete}]\n")
+	t.Setenv("PATH", bin)
 
-	seen := func() (path, text string) {
-		out, err := new(config).kubectl(t.Context(), "", "delete")
-		if err != nil {
-			t.Fatal(err)
-		}
-		path, text, _ = strings.Cut(string(out), "\n")
-		return path, text
-	}
-
-	for _, selected := range []string{"", filepath.Join(os.Getenv("HOME"), ".kube", "kuberc")} {
-		t.Setenv("KUBERC", selected)
-		path, text := seen()
-		if !strings.Contains(text, "credentialPluginPolicy: DenyAll") || strings.Contains(text, "delete") {
-			t.Errorf("with KUBERC=%s, kubectl read:\n%s", selected, text)
-		}
-		if _, err := os.Stat(path); err == nil {
-			t.Errorf("%s is left", path)
-		}
-	}
-
-	t.Setenv("KUBERC", "off")
-	if path, _ := seen(); path != "off" {
-		t.Errorf("KUBERC=off became %q", path)
+	out, err := new(config).kubectl(t.Context(), "", "delete", "pods", "--grace-period=5")
+	if text := string(out); err != nil || !strings.HasPrefix(text, "y delete ") || !strings.HasSuffix(text, " pods --grace-period=5\n") {
+		t.Errorf("got %q, %v", out, err)
 	}
 }

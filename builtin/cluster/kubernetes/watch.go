@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -51,16 +52,10 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 		return errNoProgram
 	}
 
-	env, release, err := kubectlEnvironment()
-	if err != nil {
-		return err
-	}
-	defer release()
-
 	p, err := process.Start(process.Command{
 		Name:   "kubectl",
 		Path:   path,
-		Env:    env,
+		Env:    process.FullEnvironment(os.Environ(), nil),
 		Logger: hclog.NewNullLogger(),
 		Args: m.config.arguments("get", "pods", "--watch", "--output=name", "--selector="+managedByLabel+"="+managedByValue,
 			fmt.Sprintf("--request-timeout=%v", watchDuration), "-v=6"),

@@ -41,15 +41,18 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 			"task, and print its number. The batch continues after you log out. If no cluster is running, one\n" +
 			"starts in the background. Submitting a named batch again resumes it, and adds its new items.\n\n" +
 			"These placeholders are replaced in the command, --env, --dir and file names:\n\n" +
-			"  {}        the item                 {/}       its base name\n" +
-			"  {.}       without its extension    {/.}      its base name without the extension\n" +
-			"  {#}       its position, from 1     {COLUMN}  a column of --csv\n\n" +
+			"  {}        the item\n" +
+			"  {.}       the item without its extension\n" +
+			"  {/}       its base name\n" +
+			"  {/.}      its base name without the extension\n" +
+			"  {#}       its position, from 1\n" +
+			"  {COLUMN}  a column of --csv\n\n" +
 			"Several ::: lists give all combinations, as {1}, {2} and so on; :::+ pairs a list with the previous one.\n" +
 			"--colsep numbers its columns in the same way.\n\n" +
 			"With --wait, the tasks' stdout and stderr are printed in the order of the items, and the exit code\n" +
 			"is the same as for `gdask wait`, or 1 if output is missing. With --wait and --json, only the summary\n" +
 			"is printed; use `gdask output --json` for the output.",
-		Example: "  ls scans/* | gdask submit --each-line - --wait -- convert {} png/{/.}.png\n" +
+		Example: "  find . -name '*.tif' | gdask submit --each-line - -- convert {} png/{/.}.png\n" +
 			"  gdask submit --name grid --csv grid.csv --threads 4 -- ./train --rate {rate}\n" +
 			"  gdask submit --after grid --shell=bash -- 'sort -g scores/* | head -1 > best'",
 	}

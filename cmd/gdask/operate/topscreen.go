@@ -186,8 +186,12 @@ func prefixRows(s *status.Cluster) [][]string {
 	rest := status.Progress{Tasks: s.Work.Tasks, Done: s.Work.Done, Erred: s.Work.Erred}
 	restTasks := status.Tasks{"processing": s.Tasks["processing"], "erred": s.Tasks["erred"]}
 	for _, k := range slices.SortedStableFunc(slices.Values(s.Prefixes), order) {
-		add(k.Name, k.Progress, k.Tasks, fmt.Sprintf("%.0f%%", 100*k.RecentShare),
-			units.FormatSeconds(k.Runs.MeanSeconds()), digits.Bytes(k.ResultBytes), units.FormatSeconds(k.Runs.LongestSeconds))
+		mean, longest := "-", "-"
+		if k.Runs.Count > 0 {
+			mean = units.FormatSeconds(k.Runs.MeanSeconds())
+			longest = units.FormatSeconds(k.Runs.LongestSeconds)
+		}
+		add(k.Name, k.Progress, k.Tasks, fmt.Sprintf("%.0f%%", 100*k.RecentShare), mean, digits.Bytes(k.ResultBytes), longest)
 
 		rest.Tasks -= k.Progress.Tasks
 		rest.Done -= k.Progress.Done
@@ -243,7 +247,7 @@ func workerRows(workers []status.Worker) [][]string {
 
 // programRows omits a single program, because its row would repeat the cluster totals.
 func programRows(programs []status.Program) [][]string {
-	rows := [][]string{{"THREADS", "QUEUED", "PROGRAM"}}
+	rows := [][]string{{"THREADS", "NOT STARTED", "PROGRAM"}}
 	for _, p := range programs {
 		if len(programs) > 1 {
 			rows = append(rows, []string{fmt.Sprint(p.Threads), fmt.Sprint(p.Queued), p.Name})

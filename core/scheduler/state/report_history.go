@@ -246,6 +246,7 @@ type RunningTask struct {
 	Key                     wire.Key
 	Prefix, Worker, Address string
 	Seconds                 float64
+	seceded                 bool
 }
 
 // Running returns the tasks that are running at time now, in unspecified order. The result
@@ -271,7 +272,7 @@ func (m *Machine) findRunning(now time.Time) []RunningTask {
 		for _, r := range w.executing {
 			if t := m.tasks.Get(r.Key); t != nil && t.processingOn == w && r.Seconds >= 0 && r.Seconds < maxSeconds {
 				elapsed := r.Seconds + max(now.Sub(w.lastHeartbeat).Seconds(), 0)
-				running = append(running, RunningTask{t.key, t.prefix.name, w.registration.Name, w.address, elapsed})
+				running = append(running, RunningTask{t.key, t.prefix.name, w.registration.Name, w.address, elapsed, t.is(flagSeceded)})
 			}
 		}
 	}
@@ -297,6 +298,10 @@ func (m *Machine) Timeline(since, now time.Time) []history.Step {
 	totals := map[cohort]*total{}
 	end := float64(now.UnixMicro()) / 1e6
 	for _, r := range m.Running(now) {
+		if r.seceded { // it uses none of the threads
+			continue
+		}
+
 		start := max(end-r.Seconds, float64(steps[0].Start))
 		c := cohort{r.Prefix, int64(start)}
 		t := totals[c]

@@ -137,9 +137,18 @@ func (m *Machine) ProgramLoads() []status.Program {
 	running := map[*share]int{}
 	threads := map[*share]int{}
 	for t := range m.runningTasks {
-		running[t.lane.share]++
 		if !t.is(flagSeceded) {
+			running[t.lane.share]++
 			threads[t.lane.share] += t.restrictions.threads
+		}
+	}
+
+	// Tasks that have seceded run whether or not a thread is free.
+	for _, w := range m.workers.list {
+		for i := 0; w.seceded > 0 && i < len(w.processing); i++ {
+			if t := w.processing[i]; t.is(flagSeceded) {
+				running[t.lane.share]++
+			}
 		}
 	}
 

@@ -50,7 +50,7 @@ func TestFunctions_WorkersShareGdasksOwn(t *testing.T) {
 	tree := New()
 	for _, worker := range []string{"a", "b"} {
 		file := "/tmp/worker-" + worker + "/python/src/gdask_tasks/calls.py"
-		tree.child(file, describe("run", file, 1)).count++
+		tree.child(file, describe(file, "run", 1)).count++
 	}
 
 	if got := tree.Functions(); len(got) != 1 || got[0] != (Function{Name: "run", File: "gdask_tasks/calls.py", Own: 2, Total: 2}) {

@@ -6,8 +6,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
-// startsOthersText matches the step after which a message quotes a worker class's error or a Python exception.
-var startsOthersText = lazyregexp.New(`\b(?:setup|setup failed|(?:[A-Z]\w*)?(?:Error|Exception)): `)
+// startsOthersText matches the step after which a message quotes a plugin's error or panic, or a Python exception.
+var startsOthersText = lazyregexp.New(`\b(?:setup|setup failed|panic|rejected by admission plugin \S+|(?:[A-Z]\w*)?(?:Error|Exception)): `)
 
 // LayOut gives each message in text a line for its cause, followed by a line for each hint. Messages have the form
 // "what failed: cause; hint; hint". LayOut works on their text, because many come from other processes.

@@ -95,6 +95,9 @@ def _check(given: dict[str, Any]) -> None:
 def _for_dask(given: dict[str, Any], plan: ClusterPlan) -> dict[str, Any]:
     """Adapt keyword arguments so that Dask's LocalCluster works with an out-of-process scheduler."""
     given.pop("admission", None)
+    if given.get("resources") and isinstance(given["resources"], str):
+        raise TypeError(f'resources is {given["resources"]!r}\n  pass a dict, such as {{"GPU": 1}}')
+
     protocol = given.get("protocol")
     host = given.get("host") or given.get("ip")
     inproc = _is_inproc_in_dask(given)

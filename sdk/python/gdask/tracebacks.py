@@ -23,7 +23,9 @@ class _Shortener:
             return
         for link in chain:
             link.__traceback__ = None
-        raise error from error.__cause__
+        if error.__context__ and not _has_other_frames(error.__context__):  # one that the program is handling stays
+            error.__suppress_context__ = True
+        raise error
 
 
 shortened = _Shortener()

@@ -52,8 +52,8 @@ func (e *MissingError) Error() string {
 	choose := fmt.Sprintf("or set %s or %s to an interpreter with the same packages as the clients", e.Key, PythonEnv)
 	switch {
 	case e.outside:
-		return "gdask was started outside a virtual environment; activate the clients' environment, and start gdask again; " +
-			choose + "; " + found
+		return "gdask was started outside a virtual environment; " + found +
+			"; activate the clients' environment, and start gdask again; " + choose
 	case e.Install != "":
 		return found + "; install the packages with: " + e.Install + "; " + choose
 	}

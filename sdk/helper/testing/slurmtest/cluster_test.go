@@ -38,7 +38,8 @@ func TestCluster_LeavesNoSteps(t *testing.T) {
 
 		c.Run("sbatch", "--output=/dev/null", "--wrap", "echo $PPID >"+pipe+"; exec sleep 600")
 		text, _ := os.ReadFile(pipe)
-		if step, _ = strconv.Atoi(strings.TrimSpace(string(text))); step <= 1 {
+		step, _ = strconv.Atoi(strings.TrimSpace(string(text)))
+		if step <= 1 {
 			t.Fatalf("the job's parent is %q", text)
 		}
 		if err := syscall.Kill(step, syscall.SIGSTOP); err != nil { // it now misses the cancellation

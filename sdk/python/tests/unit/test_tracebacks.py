@@ -14,6 +14,7 @@ from gdask._clusters import reloading
     ("Client", ("http://127.0.0.1:1/status",), {}, ValueError),
     ("Client", (), {"memory_limit": "lots"}, ValueError),
     ("Client", (), {"config": "missing.yaml"}, RuntimeError),
+    ("Client", (), {"resources": "GPU=1"}, TypeError),
     ("LocalCluster", (), {"memory_limit": "lots"}, ValueError),
     ("Cluster", ("local",), {"n_worker": 2}, TypeError),
 ])
@@ -33,6 +34,15 @@ def test_other_code_keeps_its_frames_and_causes():
         except ValueError as error:
             raise RuntimeError("failed to start") from error
     assert "in preload" in "".join(traceback.format_exception(caught.value))
+
+
+def test_exception_that_the_program_handles_is_shown():
+    with pytest.raises(TypeError) as caught:
+        try:
+            raise KeyError("the program's")
+        except KeyError:
+            gdask.Client(n_worker=2)
+    assert "the program's" in "".join(traceback.format_exception(caught.value))
 
 
 def test_reload_errors_are_not_edited():

@@ -27,7 +27,7 @@ func TestSettings_Invalid(t *testing.T) {
 				StartOptions: options.StartOptions{Scheduler: "mem://x", ListenAddress: "nix://y"},
 				Transports:   memoryTransport(t),
 			},
-			"listen on nix://y",
+			`address "nix://y"`,
 		},
 		"dashboard": {
 			Settings{StartOptions: options.StartOptions{

@@ -7,7 +7,7 @@ import type { Cluster, Program } from "./types";
 const columns: Column<Program>[] = [
   { title: "Program", class: "text", value: (p) => p.name, cell: (p) => p.name },
   { title: "Threads", class: "n", value: (p) => p.threads, cell: (p) => count(p.threads) },
-  { title: "Queued or waiting", class: "n", value: (p) => p.queued, cell: (p) => count(p.queued) },
+  { title: "Not started", class: "n", value: (p) => p.queued, cell: (p) => count(p.queued) },
 ];
 
 export function Programs({ cluster }: { cluster: Cluster }): JSX.Element | null {
