@@ -191,6 +191,10 @@ func (a *agent) startInOrder(ctx context.Context, releaseStartLock func()) error
 // fail, and so start it several times.
 func (a *agent) startProtocols(ctx context.Context) error {
 	o := &a.base.options.Scheduler
+	if o.Transports == nil { // the scheduler's default has no plugins
+		return nil
+	}
+
 	for _, address := range o.Listen {
 		transport, _, _ := o.Transports.Lookup(address) // the scheduler reports an unknown protocol
 		if plugin, ok := transport.(*pluginsocket.Transport); ok {
