@@ -83,7 +83,8 @@ func TestPythonClass_ErrorIsQuotedExactly(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	env := environ(t, "GDASK_PYTHON="+os.Getenv("GDASK_PYTHON"), "PYTHONPATH="+dir)
+	t.Chdir(dir)
+	env := environ(t, "GDASK_PYTHON="+os.Getenv("GDASK_PYTHON"))
 	r := command(t, env, "--worker-class=model.Model", "--n-workers=1", "--port=0", "--dashboard-address=none")
 	r.want(t, exitFailed, "Error: worker 0 failed to start: worker class model.Model: setup failed: RuntimeError: "+message+"\n")
 }
