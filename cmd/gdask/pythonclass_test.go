@@ -83,8 +83,9 @@ func TestPythonClass_ErrorIsQuotedExactly(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	t.Chdir(dir)
-	env := environ(t, "GDASK_PYTHON="+os.Getenv("GDASK_PYTHON"))
-	r := command(t, env, "--worker-class=model.Model", "--n-workers=1", "--port=0", "--dashboard-address=none")
+	r := spawnChanged(t, func(cmd *exec.Cmd) {
+		cmd.Dir = dir
+		cmd.Env = slices.Concat(cmd.Env, newClassUser(t).pythonEnv(), []string{"GDASK_PYTHON=" + os.Getenv("GDASK_PYTHON")})
+	}, "--worker-class=model.Model", "--n-workers=1", "--port=0", "--dashboard-address=none").result(t)
 	r.want(t, exitFailed, "Error: worker 0 failed to start: worker class model.Model: setup failed: RuntimeError: "+message+"\n")
 }
