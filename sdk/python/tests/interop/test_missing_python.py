@@ -29,7 +29,7 @@ def test_placement_avoids_workers_without_python(caplog):
             client.wait_for_workers(count + 1, timeout=START)
 
         join("first", MISSING)
-        with pytest.raises(RuntimeError, match=f"(?s)runtime python.*gdask restart.*{MISSING}"):
+        with pytest.raises(RuntimeError, match=f"(?s){MISSING}.*runtime python.*gdask restart"):
             client.submit(abs, -1).result(timeout=START)
         with pytest.raises(RuntimeError, match=f"(?s)no worker runs Python.*{MISSING}"):
             client.run(os.getpid)
