@@ -28,7 +28,7 @@ from gdask_compat.table import NEWEST, OLDEST, PARTS, RENAMED, entries, module_o
 ACCEPT = "DASK_GDASK__ACCEPT_DASK"  # sets gdask.accept-dask in dask.config: the newest release to treat as tested
 PREFIX = "gdask does not fully support "  # begins every warning, so that clients recognize workers' warnings
 DISABLED = "gdask.speedups is false in Dask's configuration"  # a reason that needs no warning
-MAX_NAMED = 10  # changed definitions in a warning
+MAX_NAMED = 5  # changed definitions in a warning
 
 _reported: set[str] = set()
 _reporting = threading.Lock()
@@ -96,11 +96,11 @@ def _changes() -> dict[str, str]:
     release = max(_releases().values(), key=release_numbers)
     accept = f", or set {ACCEPT}={release} to treat this release as tested" * _is_within(release)
     speedups = [part for part in parts if not PARTS[part].essential]
-    slower = f"Dask's own code is used instead of gdask's speedups, so {_effects(speedups)}. " * bool(speedups)
-    untested = "All features remain available, but gdask may not follow the change. " * (speedups != parts)
+    slower = f"Dask's own code is used instead of gdask's speedups, so {_effects(speedups)}\n  " * bool(speedups)
+    untested = "All features remain available, but gdask may not follow the change\n  " * (speedups != parts)
     message = (
-        f"{PREFIX}{_installed()}: it was tested with {OLDEST} to {NEWEST}, and {reason}. {slower}{untested}"
-        f"Upgrade gdask, or install dask=={NEWEST} and distributed=={NEWEST}{accept}."
+        f"{PREFIX}{_installed()}: it was tested with {OLDEST} to {NEWEST}\n  {reason}\n  {slower}{untested}"
+        f"Upgrade gdask, or install dask=={NEWEST} and distributed=={NEWEST}{accept}"
     )
     return dict.fromkeys(parts, message)
 

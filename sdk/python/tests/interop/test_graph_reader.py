@@ -65,5 +65,5 @@ def answers(client, function):
 def test_preload_import_error(tmp_path):
     module = tmp_path / "broken.py"
     module.write_text("import no_such_module\n")
-    with pytest.raises(AssertionError, match="--preload.*no_such_module.*\n.*broken.py"):
+    with pytest.raises(AssertionError, match="--preload.*broken.py.*no_such_module"):
         start_scheduler("--preload", str(module))

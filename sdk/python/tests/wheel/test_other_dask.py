@@ -84,7 +84,7 @@ def test_changed_methods_fall_back_with_warning(tmp_path: Path) -> None:
     }, processes=True)  # fmt: skip
     assert found == RIGHT | {"workers": "PythonWorker"}
     assert len(warnings) == 3, warnings
-    assert re.search("FutureState.finish.* has changed.*each call has a higher latency", warnings[0])
+    assert re.search("(?s)FutureState.finish.* has changed.*each call has a higher latency", warnings[0])
     assert "ShuffleRun._flush_comm is missing. As a result, shuffles" in warnings[1]  # from python workers
     assert "FreeKeysEvent.__init__ is missing" in warnings[2]  # from Dask's workers
 
