@@ -124,7 +124,7 @@ func (m *Machine) RunningByPrefix() map[string]int {
 	counts := map[string]int{}
 	for t := range m.runningTasks {
 		name := t.prefix.name
-		if t.prefix.prefixTotals == &m.tasks.listed.others {
+		if !t.prefix.listed {
 			name = history.Others
 		}
 		counts[name]++

@@ -1,10 +1,12 @@
 package state
 
 import (
+	"fmt"
 	"maps"
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -48,4 +50,21 @@ func TestRunning_FollowsHeartbeatsAndThreads(t *testing.T) {
 	s.secede("w", "c-1")
 	report("a-1")
 	check("a", 0, 0)
+}
+
+func TestRunning_UnlistedPrefixesAreOthers(t *testing.T) {
+	s := newScript(t)
+	s.join("w")
+	s.submit("a-1", "a-1")
+
+	// Idle prefixes with more tasks displace the running one.
+	for i := range history.MaxPrefixes {
+		p := s.m.getOrAddPrefix(fmt.Sprint("p", i))
+		p.counts[Memory] = 2
+		s.m.tasks.listPrefix(p)
+	}
+
+	if got := s.m.RunningByPrefix(); !maps.Equal(got, map[string]int{history.Others: 1}) {
+		t.Errorf("got %v", got)
+	}
 }
