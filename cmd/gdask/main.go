@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/rawcalls"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
@@ -29,6 +30,7 @@ const (
 func main() {
 	runtime.MemProfileRate = 0 // linking runtime/pprof enables the heap profile, which nothing reads
 
+	rawcalls.Set(true) // users' functions run in other executables
 	registerFunctions()
 	gdask.DeferProgramID()
 	cluster.Main(func(ctx context.Context) error {

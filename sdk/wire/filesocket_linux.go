@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gdask/gdask/sdk/helper/rawcalls"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/security"
 )
@@ -29,6 +30,7 @@ const (
 type fileSocket struct {
 	socket  *net.UnixConn
 	control []byte // buffer for the descriptors of one read
+	isRaw   bool   // small messages use reading and writing
 	reading rawRead
 	writing rawWrite
 
@@ -54,7 +56,7 @@ func newFileSocket(nc net.Conn) *fileSocket {
 		return nil
 	}
 
-	s := &fileSocket{socket: socket, control: make([]byte, unix.CmsgSpace(4*maxFiles))}
+	s := &fileSocket{socket: socket, control: make([]byte, unix.CmsgSpace(4*maxFiles)), isRaw: rawcalls.Enabled()}
 	s.reading.raw = raw
 	s.reading.try = s.reading.receive
 	s.writing.raw = raw
@@ -66,7 +68,7 @@ func newFileSocket(nc net.Conn) *fileSocket {
 func (s *fileSocket) Read(b []byte) (int, error) {
 	var n, controlBytes, flags int
 	var err error
-	if len(b) > 0 && len(b) <= maxRawCall {
+	if s.isRaw && len(b) > 0 && len(b) <= maxRawCall {
 		n, controlBytes, flags, err = s.reading.run(b, s.control)
 	} else {
 		n, controlBytes, flags, _, err = s.socket.ReadMsgUnix(b, s.control)
@@ -88,7 +90,7 @@ func (s *fileSocket) Read(b []byte) (int, error) {
 
 // Write implements io.Writer. It is not safe for concurrent use.
 func (s *fileSocket) Write(b []byte) (int, error) {
-	if len(b) > maxRawCall {
+	if !s.isRaw || len(b) > maxRawCall {
 		return s.socket.Write(b)
 	}
 	return s.writing.run(b)

@@ -9,13 +9,15 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/rawcalls"
 )
 
 // This file uses raw system calls, which bypass the Go scheduler and are safe for calls
 // that never block. In an otherwise idle process, a regular system call wakes the
 // runtime's sysmon thread for every message, which costs more than the message itself.
 // The runtime's poller still waits for the socket to become ready, so deadlines and Close
-// work as usual.
+// work as usual. Package rawcalls says which processes may do this.
 
 // maxRawCall limits the bytes in a raw call. The call must be short, because it blocks
 // garbage collection from starting.
@@ -29,10 +31,10 @@ type rawTCP struct {
 	writing rawWrite
 }
 
-// withRawCalls returns nc itself unless it is a TCP socket.
+// withRawCalls returns nc itself unless it is a TCP socket, in a process that uses raw calls.
 func withRawCalls(nc net.Conn) io.ReadWriter {
 	socket, ok := nc.(*net.TCPConn)
-	if !ok {
+	if !ok || !rawcalls.Enabled() {
 		return nc
 	}
 	raw, err := socket.SyscallConn()

@@ -12,11 +12,40 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/rawcalls"
 )
+
+func useRawCalls(t *testing.T) {
+	t.Helper()
+	rawcalls.Set(true)
+	t.Cleanup(func() { rawcalls.Set(false) })
+}
+
+// Raw calls would leave the runtime's monitor asleep, and with it the preemption of a user's goroutines.
+func TestRawSyscalls_OffInUserPrograms(t *testing.T) {
+	client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
+	for _, c := range []*Conn{client, server} {
+		c.files.reading.try = nil
+		c.files.writing.try = nil
+	}
+	if _, err := client.files.Write([]byte{0}); err != nil {
+		t.Error(err)
+	}
+	if _, err := server.files.Read([]byte{0}); err != nil {
+		t.Error(err)
+	}
+
+	client, _ = connect(t, "tcp", "127.0.0.1:0")
+	if _, isRaw := client.reader.src.(*rawTCP); isRaw {
+		t.Error("a TCP connection uses raw calls")
+	}
+}
 
 // socketPair returns two connected sockets with small buffers.
 func socketPair(t *testing.T) (a, b *fileSocket) {
 	t.Helper()
+	useRawCalls(t)
 
 	client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
 	for _, c := range []*Conn{client, server} {
@@ -95,7 +124,8 @@ func TestRawTCP_ErrorsMatchPackageNet(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	raw := withRawCalls(near)
+	useRawCalls(t)
+	raw := withRawCalls(near).(*rawTCP)
 	expect := func(op string, call func([]byte) (int, error), want error) {
 		t.Helper()
 		_, err := call([]byte{0})
