@@ -11,8 +11,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state/history"
 )
 
-// logFailure logs task failures at a level that is visible by default. It does nothing if
-// m is nil.
+// logFailure logs task failures at a level that is visible by default, unless their program
+// expects them. It does nothing if m is nil.
 func (l *Loop) logFailure(m *failure.Message) {
 	if m == nil {
 		return
@@ -21,6 +21,8 @@ func (l *Loop) logFailure(m *failure.Message) {
 	level := hclog.Warn
 	if len(m.Task.Deaths) > 0 {
 		level = hclog.Error
+	} else if m.Task.IsExpected {
+		level = hclog.Info
 	}
 
 	client := cmp.Or(m.Task.Client, "unknown")

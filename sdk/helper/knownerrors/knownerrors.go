@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/tinylib/msgp/msgp"
@@ -34,6 +35,16 @@ const permanentName = "gdask.ErrPermanent"
 func IsPermanent(found []byte) (permanent bool) {
 	each(found, func(name string, _ []byte) { permanent = permanent || name == permanentName })
 	return permanent
+}
+
+// IsExpected reports whether a result of [Encode] contains an error that a program has registered, as it does
+// in order to handle it. It calls no user code.
+func IsExpected(found []byte) (expected bool) {
+	each(found, func(name string, _ []byte) {
+		pkg, _, _ := strings.Cut(name, ".")
+		expected = expected || !slices.Contains([]string{"context", "fs", "gdask", "io"}, pkg)
+	})
+	return expected
 }
 
 // These errors classify failed requests for callers in other processes.

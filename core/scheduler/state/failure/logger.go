@@ -49,6 +49,8 @@ var logBackoff = retry.Policy{Initial: initialLogInterval, Max: maxLogInterval}
 // with no cause, or under the zero Kind.
 type logCounter struct {
 	Kind
+	isExpected bool // such failures are logged at a lower level, so they never share a counter with others
+
 	latest   *Task
 	count    int // failures since the last message
 	loggedAt time.Time
@@ -103,10 +105,16 @@ func (l *Logger) Flush(now time.Time) (rest []*Message) {
 func (l *Logger) counterFor(t *Task) *logCounter {
 	want := t.Kind()
 	causes := 0
+	total := 0
 	for _, k := range l.kinds {
+		if k.isExpected != t.IsExpected {
+			continue
+		}
 		if k.Kind == want {
 			return k
 		}
+
+		total++
 		if k.Function == want.Function && k.Client == want.Client {
 			causes++
 		}
@@ -115,17 +123,17 @@ func (l *Logger) counterFor(t *Task) *logCounter {
 	if causes >= maxCauses {
 		want.Cause = ""
 	}
-	if len(l.kinds) >= maxKinds {
+	if total >= maxKinds {
 		want = Kind{}
 	}
 
 	for _, k := range l.kinds {
-		if k.Kind == want {
+		if k.Kind == want && k.isExpected == t.IsExpected {
 			return k
 		}
 	}
 
-	added := &logCounter{Kind: want}
+	added := &logCounter{Kind: want, isExpected: t.IsExpected}
 	l.kinds = append(l.kinds, added)
 	return added
 }

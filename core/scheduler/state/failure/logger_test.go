@@ -90,3 +90,18 @@ func TestLog_RateLimited(t *testing.T) {
 		}
 	}
 }
+
+func TestLog_ExpectedFailuresHideNoOthers(t *testing.T) {
+	var l Logger
+	for i := range 2 * maxKinds {
+		task := failing(fmt.Sprintf("load%c-1", 'a'+i%26), fmt.Sprint("client ", i), "no such user", 0)
+		task.IsExpected = true
+		l.Add(task)
+	}
+
+	for _, task := range []*Task{failing("loada-2", "client 0", "no such user", 0), failing("save-1", "client 0", "disk full", 0)} {
+		if m := l.Add(task); m == nil || m.Task != task || m.Others {
+			t.Errorf("%v: %+v", task.Key, m)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -36,6 +37,7 @@ type Task struct {
 	ErredOn       []string // worker addresses
 	ExceptionText string
 	TracebackText string
+	IsExpected    bool // its program has registered the error
 
 	// Dependents holds the first few wanted tasks that failed because of this one.
 	Dependents []wire.Key
@@ -53,6 +55,7 @@ func NewTask(c *Cause, now time.Time, client string, erredOn []string) *Task {
 		ErredOn:       slices.Clone(erredOn),
 		ExceptionText: textutil.Shorten(c.ExceptionText, maxText),
 		TracebackText: textutil.Shorten(c.TracebackText, maxText),
+		IsExpected:    knownerrors.IsExpected(c.KnownErrors),
 		Deaths:        c.Deaths,
 	}
 }
