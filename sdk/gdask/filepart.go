@@ -27,6 +27,7 @@ type FilePart struct {
 //
 // A gzip or zstd file cannot be read from the middle, so it is one part, which [FilePart.Lines]
 // decompresses. A file with other compression is an error, here if it exceeds size, and otherwise in Lines.
+// A UTF-16 file with a byte order mark is also one part.
 func SplitLines(path string, size int64) ([]FilePart, error) {
 	if size < 1 {
 		return nil, fmt.Errorf("gdask: cannot split %s into parts of %d bytes: the size must be at least 1", path, size)
@@ -43,14 +44,14 @@ func SplitLines(path string, size int64) ([]FilePart, error) {
 	}
 	defer func() { _ = file.Close() }()
 
-	format, err := compressionOf(file)
+	head, format, err := readHead(file)
 	if err != nil {
 		return nil, err
 	}
-	if format != nil {
-		if format.newReader == nil && total > size { // a program can decompress a whole file itself
-			return nil, fmt.Errorf("gdask: split %s: %w", path, format.unsupported())
-		}
+	if format != nil && format.newReader == nil && total > size { // a program can decompress a whole file itself
+		return nil, fmt.Errorf("gdask: split %s: %w", path, format.unsupported())
+	}
+	if format != nil || isUTF16(head) {
 		return []FilePart{{Path: path, Length: total}}, nil
 	}
 
@@ -105,6 +106,7 @@ var compressedWarning sync.Once
 type partReader struct {
 	io.Reader
 	io.Closer
+	head   string       // of the file
 	format *compression // nil for a plain file
 }
 
@@ -118,16 +120,17 @@ func (p FilePart) open() (*partReader, error) {
 		return nil, fmt.Errorf("gdask: %s has %d bytes, but had at least %d when it was split; split it again", p.Path, size, end)
 	}
 
-	format, err := compressionOf(file)
+	head, format, err := readHead(file)
 	if err != nil {
 		_ = file.Close()
 		return nil, err
 	}
-	return &partReader{Reader: io.NewSectionReader(file, p.Offset, p.Length), Closer: file, format: format}, nil
+	return &partReader{Reader: io.NewSectionReader(file, p.Offset, p.Length), Closer: file, head: head, format: format}, nil
 }
 
 // Lines yields the part's lines, of any length and without their line endings. It decompresses a gzip or
-// zstd file. An error is the last value.
+// zstd file, drops a byte order mark, and converts UTF-16 that has one to UTF-8. It refuses archives and
+// files that are compressed twice. An error is the last value.
 func (p FilePart) Lines() iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		r, err := p.open()
@@ -137,22 +140,36 @@ func (p FilePart) Lines() iter.Seq2[string, error] {
 		}
 		defer func() { _ = r.Close() }()
 
-		text, err := decompress(r, r.format)
-		if err != nil {
-			yield("", fmt.Errorf("gdask: read %s: %w", p.Path, err))
-			return
-		}
-		defer func() { _ = text.Close() }() // Read has reported its errors
-
-		lines := bufio.NewScanner(text)
-		lines.Buffer(make([]byte, 64<<10), math.MaxInt)
-		for lines.Scan() && lines.Err() == nil { // after an error, the scanner would yield an incomplete line
-			if !yield(lines.Text(), nil) {
-				return
-			}
-		}
-		if err := lines.Err(); err != nil {
+		if err := p.yieldLines(r, yield); err != nil {
 			yield("", fmt.Errorf("gdask: read %s: %w", p.Path, err))
 		}
 	}
+}
+
+func (p FilePart) yieldLines(r *partReader, yield func(string, error) bool) error {
+	content, err := decompress(r, r.format)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = content.Close() }() // Read has reported its errors
+
+	var text io.Reader = content
+	if r.format == nil {
+		err = checkText(r.head) // the part may not include it
+	}
+	if err == nil && p.Offset == 0 {
+		text, err = decodeText(content)
+	}
+	if err != nil {
+		return err
+	}
+
+	lines := bufio.NewScanner(text)
+	lines.Buffer(make([]byte, 64<<10), math.MaxInt)
+	for lines.Scan() && lines.Err() == nil { // after an error, the scanner would yield an incomplete line
+		if !yield(lines.Text(), nil) {
+			return nil
+		}
+	}
+	return lines.Err()
 }

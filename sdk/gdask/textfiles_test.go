@@ -1,0 +1,121 @@
+package gdask_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/gdask/gdask/sdk/gdask"
+)
+
+func gzipped(t *testing.T, content string) string {
+	t.Helper()
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	must(t, errorOf(io.WriteString(w, content)))
+	must(t, w.Close())
+	return b.String()
+}
+
+func zstdOf(content string) string { return string(zstd.EncodeTo(nil, []byte(content))) }
+
+func inUTF16(t *testing.T, text string, order unicode.Endianness) string {
+	t.Helper()
+	encoded, err := unicode.UTF16(order, unicode.IgnoreBOM).NewEncoder().String(text)
+	must(t, err)
+	return encoded
+}
+
+func splitContent(t *testing.T, content string) []gdask.FilePart {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "file")
+	must(t, os.WriteFile(path, []byte(content), 0o600))
+	parts, err := gdask.SplitLines(path, 700)
+	must(t, err)
+	return parts
+}
+
+func TestLines_ReadsTextAsPeopleSaveIt(t *testing.T) {
+	const mark = "\ufeff"
+	for _, count := range []int{0, 1, 300} {
+		// The second line begins with a character that is not a mark there, and has a newline's byte in UTF-16.
+		want := slices.Repeat([]string{"1,paid 😀", mark + "\u0a0a"}, count)
+		text := strings.Join(want, "\r\n")
+		half := len(text) / 2
+
+		// This frame asks for a window of 2 GiB, and has one raw block.
+		blockHeader := len(text)<<3 | 1
+		longWindow := "\x28\xb5\x2f\xfd\x00\xa8" + string([]byte{byte(blockHeader), byte(blockHeader >> 8), 0}) + text
+
+		for name, content := range map[string]string{
+			"plain":           text,
+			"marked":          mark + text,
+			"marked in gzip":  gzipped(t, mark+text),
+			"marked in zstd":  zstdOf(mark + text),
+			"UTF-16LE":        inUTF16(t, mark+text, unicode.LittleEndian),
+			"UTF-16BE":        inUTF16(t, mark+text, unicode.BigEndian),
+			"UTF-16 in gzip":  gzipped(t, inUTF16(t, mark+text, unicode.LittleEndian)),
+			"padded gzip":     gzipped(t, text[:half]) + gzipped(t, "") + "\x00\x00" + gzipped(t, text[half:]) + strings.Repeat("\x00", 9000),
+			"skippable frame": "\x5e\x2a\x4d\x18\x02\x00\x00\x00ab" + zstdOf(text),
+			"long window":     longWindow,
+		} {
+			got := []string{}
+			for _, part := range splitContent(t, content) {
+				got = append(got, collect(t, part.Lines())...)
+			}
+			checkEqual(t, fmt.Sprint(name, " with ", len(want), " lines"), got, want)
+		}
+	}
+}
+
+func TestLines_KeepsTextThatResemblesAnArchive(t *testing.T) {
+	line := "07070,caf\xe9," + strings.Repeat(" ", 245) + "mustard"
+	checkEqual(t, "lines", collect(t, splitContent(t, line)[0].Lines()), []string{line})
+}
+
+func TestLines_RefusesOtherContentByName(t *testing.T) {
+	text := strings.Repeat("1,paid\n", 300)
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	must(t, w.WriteHeader(&tar.Header{Name: "orders.csv", Size: int64(len(text))}))
+	must(t, errorOf(io.WriteString(w, text)))
+	must(t, w.Close())
+
+	for content, want := range map[string]string{
+		archive.String():                                  "tar archive",
+		gzipped(t, archive.String()):                      "tar archive",
+		zstdOf(archive.String()):                          "tar archive",
+		gzipped(t, gzipped(t, text)):                      "compressed twice, first with gzip",
+		gzipped(t, zstdOf(text)):                          "compressed twice, first with zstd",
+		inUTF16(t, text, unicode.LittleEndian):            "UTF-16",
+		gzipped(t, inUTF16(t, text, unicode.BigEndian)):   "UTF-16",
+		"\xff\xfe\x00\x00a\x00\x00\x00":                   "UTF-32",
+		gzipped(t, "") + "\x00\x00and some other bytes..": "invalid header",
+	} {
+		var stored []byte
+		for _, part := range splitContent(t, content) {
+			var errs []error
+			for _, err := range part.Lines() {
+				errs = append(errs, err)
+			}
+			if len(errs) != 1 || !strings.Contains(fmt.Sprint(errs), want) {
+				t.Errorf("the part at %d gave %.200v, want an error with %q", part.Offset, fmt.Sprint(errs), want)
+			}
+
+			own, err := storedBytes.Call(t.Context(), part)
+			must(t, err)
+			stored = append(stored, own...)
+		}
+		checkEqual(t, "Open returns the stored bytes", string(stored) == content, true)
+	}
+}
