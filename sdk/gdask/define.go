@@ -38,7 +38,7 @@ type Task[A, R any] struct {
 //
 // For several arguments, use a struct with exported fields. The function gets its own copy
 // of the argument, and may modify it. It must not modify its result after returning it.
-// If copying takes longer than the function, the worker warns once; see [Task.ReadOnly].
+// If copying takes much of a worker's time, the worker warns once; see [Task.ReadOnly].
 //
 // If the name is in use or a type is not serializable, [Main] reports an error.
 func Define[A, R any](name string, fn func(context.Context, A) (R, error)) *Task[A, R] {

@@ -74,6 +74,17 @@ func twoWorkerProcesses(t *testing.T) (context.Context, *gdask.Client) {
 	return ctx, newClient(t, ctx, clusterKinds["processes"])
 }
 
+// clientWithStderr starts a cluster, and returns a client whose warnings can be read.
+func clientWithStderr(t *testing.T, o cluster.LocalOptions) (context.Context, *gdask.Client, *lineBuffer) {
+	t.Helper()
+	ctx := testContext(t, 90*time.Second)
+	stderr := newLineBuffer()
+	c, err := gdask.NewClient(ctx, newClient(t, ctx, o).Cluster(), gdask.ClientOptions{Stderr: stderr})
+	must(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	return ctx, c, stderr
+}
+
 // oneWorkerProcess returns options for a cluster with one worker process.
 func oneWorkerProcess() cluster.LocalOptions {
 	return cluster.LocalOptions{Workers: 1, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}}

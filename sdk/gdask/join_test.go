@@ -120,6 +120,7 @@ func TestReduceByKey_EqualsALoop(t *testing.T) {
 			checkReduceByKey(t, ctx, c, parts, all, n)
 		}
 		checkReduceByKey(t, ctx, c, nil, nil, 2)
+		checkReduceByKey(t, ctx, c, nil, nil, 0)
 
 		err := gdask.ReduceByKey(ctx, c, byRecordKey, dropKey, parts, 1)[0].Exception(ctx)
 		checkEqual(t, "a changed key fails", strings.Contains(fmt.Sprint(err), `another "by-record-key" key`), true)
@@ -247,4 +248,52 @@ func TestKey_NaNEqualsNothing(t *testing.T) {
 
 	checkEqual(t, "groups", fmt.Sprint(rowsIn(t, ctx, gdask.ReduceByKey(ctx, c, byValue, firstValue, parts, 1))), "[NaN 1 NaN]")
 	checkEqual(t, "pairs", rowsIn(t, ctx, gdask.Join(ctx, c, leftValue, byValue, parts, byValue, parts)), []float64{1, 1, 1, 1})
+}
+
+var takeValue = gdask.Define("take-value", func(_ context.Context, p gdask.Pair[float64, *float64]) (float64, error) {
+	defer func() { *p.Second = -1 }()
+	return *p.Second, nil
+})
+
+func TestLeftJoin_CopiesAPlainRowBehindItsPointer(t *testing.T) {
+	ctx, c := twoWorkerProcesses(t)
+	parts, err := gdask.Scatter(ctx, c, [][]float64{{1, 1}, {1}}, gdask.ScatterOptions{})
+	must(t, err)
+
+	checkEqual(t, "values", rowsIn(t, ctx, gdask.LeftJoin(ctx, c, takeValue, byValue, parts[:1], byValue, parts[1:])), []float64{1, 1})
+}
+
+type priceList struct {
+	Shop   float64
+	Prices map[int]int
+}
+
+var (
+	byShop    = gdask.DefineKey("by-shop", func(l priceList) float64 { return l.Shop })
+	findPrice = gdask.Define("find-price", func(_ context.Context, p gdask.Pair[float64, priceList]) (int, error) {
+		return p.Second.Prices[7], nil
+	})
+)
+
+func TestJoin_WarnsOfCostlyCopies(t *testing.T) {
+	ctx, c, stderr := clientWithStderr(t, oneWorkerProcess())
+	list := priceList{Prices: map[int]int{}}
+	for article := range 1000 {
+		list.Prices[article] = article
+	}
+
+	orders, err := gdask.Scatter(ctx, c, [][]float64{make([]float64, 5000)}, gdask.ScatterOptions{})
+	must(t, err)
+	lists, err := gdask.Scatter(ctx, c, [][]priceList{{list}}, gdask.ScatterOptions{})
+	must(t, err)
+
+	joinUntilWarned := func(task *gdask.Task[gdask.Pair[float64, priceList], int]) (isWarned bool) {
+		for i := 0; i < 30 && !isWarned; i++ {
+			checkEqual(t, "prices", rowsIn(t, ctx, gdask.Join(ctx, c, task, byValue, orders, byShop, lists)), repeat(7, 5000))
+			isWarned = strings.Contains(stderr.String(), `function "find-price"`)
+		}
+		return isWarned
+	}
+	checkEqual(t, "a warning with ReadOnly", joinUntilWarned(findPrice.ReadOnly()), false)
+	checkEqual(t, "a warning", joinUntilWarned(findPrice), true)
 }

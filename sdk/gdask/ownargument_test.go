@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/sysusage"
 	"github.com/gdask/gdask/sdk/internal/warnings"
 )
 
@@ -129,6 +131,31 @@ func TestTask_WarnsOfCostlyCopies(t *testing.T) {
 	checkEqual(t, "warnings in the explanation", strings.Count(explained(), "ReadOnly"), 1)
 	must(t, c.Close())
 	checkEqual(t, "warnings", strings.Count(stderr.String(), `function "look-up"`), 1)
+}
+
+// keepBusy uses CPU time until its process has used the given amount in all.
+var keepBusy = gdask.Define("keep-busy", func(_ context.Context, total time.Duration) (used time.Duration, err error) {
+	for used < total && err == nil {
+		used, err = sysusage.CPUTime(os.Getpid())
+	}
+	return used, err
+})
+
+func TestTask_DoesNotWarnOfMinorCopies(t *testing.T) {
+	ctx, c, stderr := clientWithStderr(t, oneWorkerProcess())
+	table := makeLookupTable.Submit(ctx, c, 100_000)
+
+	start, err := keepBusy.Do(ctx, c, 4*time.Second)
+	must(t, err)
+	for copying := time.Duration(0); copying < 250*time.Millisecond; {
+		resultOf(t, ctx, gdask.AfterWith(ctx, c, lookUp, table, "5"))
+		now, err := keepBusy.Do(ctx, c, 1)
+		must(t, err)
+		copying = now - start
+	}
+
+	must(t, errorOf(keepBusy.Do(ctx, c, 1)))
+	checkEqual(t, "warnings", stderr.String(), "")
 }
 
 type datedRow struct {

@@ -1,13 +1,13 @@
 package gdask
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
+	"reflect"
+	"sync/atomic"
 
-	"github.com/gdask/gdask/sdk/internal/keyhash"
+	"github.com/gdask/gdask/sdk/internal/splitsum"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -21,25 +21,26 @@ import (
 // each task, which makes many calls.
 //
 // Each partition must fit in a worker's memory, with one row for each of its keys in each part.
-// Release the parts afterward, unless you still need them.
+// Release the parts afterward, unless you still need them. The rules of [Shuffle] apply to parts that are
+// computed again, and to n.
 func ReduceByKey[T any](
 	ctx context.Context, c *Client, key *Key[T], merge *Task[[]T, T], parts []*Future[[]T], n int,
 ) []*Future[[]T] {
-	if err := cmp.Or(merge.single.err, merge.options.checkUnkeyed("ReduceByKey"), key.checkShuffle(c, n)); err != nil {
+	if err := cmp.Or(merge.single.err, merge.options.checkUnkeyed("ReduceByKey"), key.checkShuffle(c, len(parts), n)); err != nil {
 		return []*Future[[]T]{key.reduce.refused(c, wire.StrKey(key.name), err)}
 	}
 
 	name := merge.single.name
 	o := merge.With(Options{Impure: true}).optionsFor(ctx)
-	combined := key.combine.With(o).Map(c, parts, name, n)
+	combined := key.combine.With(o).Map(c, parts, name, splitSpecs(parts, n, nil))
 
 	reduce := key.reduce.With(o)
 	reduce.ctx = ctx
 	return exchange(c, key, shuffleOptions(ctx), combined, n, reduce, name)
 }
 
-func (k *Key[T]) combineRows(ctx context.Context, rows []T, merge string, n int) (*bundle, error) {
-	merged, err := k.mergeByKey(ctx, rows, merge)
+func (k *Key[T]) combineRows(ctx context.Context, rows []T, merge string, spec splitSpec) (*bundle, error) {
+	merged, numbers, err := k.mergeByKey(ctx, rows, merge, &k.latestKeys.inPart)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +49,21 @@ func (k *Key[T]) combineRows(ctx context.Context, rows []T, merge string, n int)
 	if err := task.CheckValue(merged); err != nil {
 		return nil, fmt.Errorf("gdask: result of %q: %w", merge, err)
 	}
-	return k.splitRows(merged, n)
+
+	hashes, err := k.keys.hashes(merged)
+	if err != nil {
+		return nil, err
+	}
+
+	// The sum describes the original rows, since the merged ones depend on their order.
+	rowHashes := make([]uint64, len(rows))
+	for i, number := range numbers {
+		rowHashes[i] = hashes[number]
+	}
+	if err := k.checkRepeatable(ctx, splitsum.Of(rows, rowHashes, spec.N), spec); err != nil {
+		return nil, err
+	}
+	return newBundle(merged, hashes, spec), nil
 }
 
 func (k *Key[T]) reduceRows(ctx context.Context, bundles []*bundle, merge string) ([]T, error) {
@@ -56,90 +71,46 @@ func (k *Key[T]) reduceRows(ctx context.Context, bundles []*bundle, merge string
 	if err != nil {
 		return nil, err
 	}
-	return k.mergeByKey(ctx, rows, merge)
+
+	merged, _, err := k.mergeByKey(ctx, rows, merge, &k.latestKeys.inPartition)
+	return merged, err
 }
 
-// mergeByKey calls the named function for the rows of each key, in the order in which the keys first appear.
-func (k *Key[T]) mergeByKey(ctx context.Context, rows []T, name string) ([]T, error) {
+// mergeByKey calls the named function for the rows of each key. It returns the results in the order in which
+// the keys first appear, and the index of each row's result. It expects as many keys as latestKeys, which it updates.
+func (k *Key[T]) mergeByKey(ctx context.Context, rows []T, name string, latestKeys *atomic.Int64) ([]T, []groupNumber, error) {
 	ctx, caller, cancel := receiveContext(ctx)
 	defer cancel()
 
 	merge, err := definition[*userFunction[[]T, T]](name)
-	if err == nil && !caller.readOnly {
+	if err == nil && !caller.readOnly && needsClone(reflect.TypeFor[T]()) {
 		rows, err = task.Clone(rows)
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	caller.ownsArgument = true
 
-	groups, err := k.group(rows)
+	groups, err := k.group(rows, min(len(rows), int(latestKeys.Load())))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	latestKeys.Store(int64(groups.count()))
 
-	before, after := keyhash.Hash{KeepsBytes: true}, keyhash.Hash{KeepsBytes: true}
-	hash := k.newHasher()
-	merged := make([]T, len(groups.starts)-1)
+	merged := make([]T, groups.count())
+	done := ctx.Done()
 	for i := range merged {
-		own := groups.rowsOf(i)
-		hash(&before, &own[0])
-		if merged[i], err = merge.invokeRow(ctx, caller, own); err != nil {
-			return nil, fmt.Errorf("%s, for the key of row %s: %w", name, abbreviate(own[0]), err)
+		if isClosed(done) {
+			return nil, nil, ctx.Err()
 		}
 
-		hash(&after, &merged[i])
-		if !bytes.Equal(before.Bytes, after.Bytes) {
-			return nil, Permanent(fmt.Errorf("gdask: %q returned a row with another %q key than its arguments have; "+
+		own := groups.rowsOf(i)
+		if merged[i], err = merge.fn(ctx, own); err != nil {
+			return nil, nil, fmt.Errorf("%s, for the key of row %s: %w", name, abbreviate(own[0]), err)
+		}
+		if !groups.table.hasKey(&merged[i], groupNumber(i)) {
+			return nil, nil, Permanent(fmt.Errorf("gdask: %q returned a row with another %q key than its arguments have; "+
 				"copy the key from the first of them", name, k.name))
 		}
 	}
-	return merged, nil
-}
-
-// rowGroups holds rows by key, numbered in the order in which the keys first appear.
-type rowGroups[T any] struct {
-	numbers map[string]int // by keyhash.Hash.Bytes
-	starts  []int          // of each group in rows, followed by the number of rows
-	rows    []T
-}
-
-func (g *rowGroups[T]) rowsOf(group int) []T {
-	end := g.starts[group+1]
-	return g.rows[g.starts[group]:end:end]
-}
-
-// group sorts a shallow copy of rows by key, and keeps the order within each.
-func (k *Key[T]) group(rows []T) (*rowGroups[T], error) {
-	g := &rowGroups[T]{numbers: map[string]int{}, rows: make([]T, len(rows))}
-	h := keyhash.Hash{KeepsBytes: true}
-	hash := k.newHasher()
-
-	groupOf := make([]int, len(rows))
-	var sizes []int
-	for i := range rows {
-		hash(&h, &rows[i])
-		number, ok := g.numbers[string(h.Bytes)]
-		if !ok {
-			number = len(sizes)
-			sizes = append(sizes, 0)
-		}
-		if !ok && !h.HasNaN {
-			g.numbers[string(h.Bytes)] = number
-		}
-		groupOf[i] = number
-		sizes[number]++
-	}
-
-	g.starts = make([]int, len(sizes)+1)
-	for i, size := range sizes {
-		g.starts[i+1] = g.starts[i] + size
-	}
-
-	next := slices.Clone(g.starts)
-	for i, number := range groupOf {
-		g.rows[next[number]] = rows[i]
-		next[number]++
-	}
-	return g, h.Err
+	return merged, groups.numbers, nil
 }

@@ -4,113 +4,10 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"reflect"
 	"slices"
-	"sync"
 
-	"github.com/gdask/gdask/sdk/internal/keyhash"
-	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
-
-// A Key selects the part of a row of type T by which [Shuffle], [ReduceByKey] and [Join] group rows.
-// Create one with [DefineKey].
-type Key[T any] struct {
-	name    string
-	keyType reflect.Type
-
-	// makeHasher implements newHasher. It is a pointer so that Key stays comparable, which is part of its API.
-	makeHasher *func() func(*keyhash.Hash, *T)
-
-	// The tasks of a shuffle. A worker transfers only whole results, so piece makes each part of a bundle a separate one.
-	split   *Function[*bundle]
-	combine *Function[*bundle] // replaces split in ReduceByKey
-	piece   *Function[*bundle]
-	merge   *Function[*bundle]
-	concat  *Function[[]T]
-	reduce  *Function[[]T] // replaces concat in ReduceByKey
-}
-
-// definitions lets a task find the keys and functions that its arguments name. They share the names of registered functions.
-var definitions sync.Map
-
-// definition returns the *Key or *userFunction with the given name.
-func definition[D any](name string) (D, error) {
-	found, _ := definitions.Load(name)
-	d, ok := found.(D)
-	if !ok {
-		return d, fmt.Errorf("gdask: %q is not defined in this process; define it in a package-level variable declaration", name)
-	}
-	return d, nil
-}
-
-// DefineKey registers a function that returns the key of a row, which it must not modify. Like
-// [Define], call it in a package-level variable declaration.
-//
-// K can be a number, string, bool, time.Time, a type with MarshalBinary or MarshalText, or a
-// struct or array of these. Times count as equal if they are the same instant. As in a Go map,
-// a key with a NaN equals no other.
-func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
-	hash, err := keyhash.For(reflect.TypeFor[K]())
-	if err != nil {
-		registrationErrors.add(fmt.Errorf("gdask: key %q: %w", name, err))
-	}
-
-	makeHasher := func() func(*keyhash.Hash, *T) {
-		var current K
-		reflected := reflect.ValueOf(&current).Elem()
-		return func(h *keyhash.Hash, row *T) {
-			current = key(*row)
-			h.Reset()
-			hash(h, reflected)
-		}
-	}
-
-	k := &Key[T]{name: name, keyType: reflect.TypeFor[K](), makeHasher: &makeHasher}
-	k.split = Func[*bundle](name+".split", k.splitRows)
-	k.combine = Func[*bundle](name+".combine-by-key", k.combineRows)
-	k.piece = Func[*bundle](name+".piece", selectPartitions)
-	k.merge = Func[*bundle](name+".merge-pieces", mergeBundles)
-	k.concat = Func[[]T](name, rowsOf[T])
-	k.reduce = Func[[]T](name+".reduce-by-key", k.reduceRows)
-	definitions.LoadOrStore(name, k)
-	return k
-}
-
-// newHasher returns a function that resets h to the key of a row. Each task needs its own.
-func (k *Key[T]) newHasher() func(h *keyhash.Hash, row *T) { return (*k.makeHasher)() }
-
-// splitRows divides a part among n partitions.
-func (k *Key[T]) splitRows(rows []T, n int) (*bundle, error) {
-	var h keyhash.Hash
-	hash := k.newHasher()
-
-	// Count first, so that each piece is allocated once and has no spare capacity.
-	targets := make([]int32, len(rows))
-	counts := make([]int, n)
-	for i := range rows {
-		hash(&h, &rows[i])
-		targets[i] = int32(h.Sum % uint64(n))
-		counts[targets[i]]++
-	}
-
-	pieces := make([]task.Rows[T], n)
-	for i := range pieces {
-		pieces[i] = make([]T, 0, counts[i])
-	}
-	for i, target := range targets {
-		pieces[target] = append(pieces[target], rows[i])
-	}
-
-	b := &bundle{}
-	rowSize := task.Sizeof(slices.Clip(rows)) / int64(max(len(rows), 1))
-	for i, own := range pieces {
-		if len(own) > 0 {
-			b.pieces = append(b.pieces, piece{partition: i, count: len(own), size: rowSize * int64(len(own)), rows: own})
-		}
-	}
-	return b, h.Err
-}
 
 // Shuffle redistributes rows into n partitions, so that all rows with the same key are in the
 // same partition, in their original order. The rows stay on the workers.
@@ -118,21 +15,32 @@ func (k *Key[T]) splitRows(rows []T, n int) (*bundle, error) {
 // A row's partition depends only on its key and on n. Two tables that are shuffled by keys of the same
 // type into the same number of partitions can therefore be paired with [AfterBoth]. See also [Join].
 //
+// A part is computed again if its worker is lost, and must then have the same rows, in any order. If
+// they go to other partitions, as with random keys, the shuffle fails rather than lose and repeat rows. If the keys
+// are the same but other fields have new values, such as timestamps, it warns.
+//
 // Each partition must fit in a worker's memory. Release the parts afterward, unless you still need
-// them. Set options with [Client.Annotate].
+// them. If there are no parts, n may be 0, which gives one empty partition.
+// Set options with [Client.Annotate].
 func Shuffle[T any](ctx context.Context, c *Client, key *Key[T], parts []*Future[[]T], n int) []*Future[[]T] {
-	if err := key.checkShuffle(c, n); err != nil {
+	if err := key.checkShuffle(c, len(parts), n); err != nil {
 		return []*Future[[]T]{key.concat.refused(c, wire.StrKey(key.name), err)}
 	}
 
 	o := shuffleOptions(ctx)
-	concat := key.concat.With(o)
-	concat.ctx = ctx
-	return exchange(c, key, o, key.split.With(o).Map(c, parts, n), n, concat)
+	bundles := key.split.With(o).Map(c, parts, splitSpecs(parts, n, nil))
+	return exchange(c, key, o, bundles, n, key.concatWith(ctx, o))
 }
 
-func (k *Key[T]) checkShuffle(c *Client, n int) error {
-	if n < 1 {
+// concatWith returns the function that makes a partition, whose calls end with ctx.
+func (k *Key[T]) concatWith(ctx context.Context, o Options) *Function[[]T] {
+	concat := k.concat.With(o)
+	concat.ctx = ctx
+	return concat
+}
+
+func (k *Key[T]) checkShuffle(c *Client, parts, n int) error {
+	if n < min(parts, 1) {
 		return fmt.Errorf("gdask: cannot shuffle into %d partitions: must be at least 1", n)
 	}
 	return k.concat.withClientOptions(c).options.checkUnkeyed("Shuffle")
@@ -188,7 +96,7 @@ func exchange[T, R any](
 		}
 	}
 
-	stage(bundles, 0, n)
+	stage(bundles, 0, max(n, 1))
 	return partitions
 }
 

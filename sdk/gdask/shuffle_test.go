@@ -64,7 +64,10 @@ func TestShuffle_GroupsEqualKeysInOrder(t *testing.T) {
 		}
 
 		checkEqual(t, "rows without parts", len(resultOf(t, ctx, gdask.Shuffle(ctx, c, byPageAndDay, nil, 2)[1])), 0)
-		checkEqual(t, "no partitions fail", gdask.Shuffle(ctx, c, byPageAndDay, nil, 0)[0].Exception(ctx) != nil, true)
+		checkEqual(t, "rows of an empty file", len(rowsIn(t, ctx, gdask.Shuffle(ctx, c, byPageAndDay, nil, 0))), 0)
+		for n, parts := range map[int][]*gdask.Future[[]pageView]{0: makeVisits.Map(ctx, c, sequence(1)), -1: nil} {
+			checkEqual(t, "no partitions fail", gdask.Shuffle(ctx, c, byPageAndDay, parts, n)[0].Exception(ctx) != nil, true)
+		}
 	})
 }
 

@@ -103,8 +103,11 @@ func (l *list) decode(d *decoder, v reflect.Value) error {
 		if n > v.Len() {
 			return fmt.Errorf("%d elements do not fit in %s", n, l.typ)
 		}
+	} else if n == 0 {
+		v.Set(reflect.MakeSlice(l.typ, 0, 0))
 	} else {
-		v.Set(reflect.MakeSlice(l.typ, 0, d.capacity(n, l.elem.typ.Size())))
+		v.SetZero()
+		v.Grow(d.capacity(n, l.elem.typ.Size())) // unlike MakeSlice, it does not allocate a header
 	}
 
 	for i := range n {
@@ -120,6 +123,9 @@ func (l *list) decode(d *decoder, v reflect.Value) error {
 		}
 	}
 
+	if v.Kind() == reflect.Slice {
+		v.SetCap(n) // tasks that share an input may each append to it
+	}
 	return nil
 }
 

@@ -6,6 +6,8 @@ import (
 	"reflect"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/gdask/gdask/sdk/internal/promoted"
 )
 
 var protoMethods = &methods{
@@ -45,9 +47,9 @@ func fallbackMethods(t reflect.Type) *methods {
 	switch p := reflect.PointerTo(t); {
 	case t.PkgPath() == "google.golang.org/protobuf/types/dynamicpb": // the receiver would lack the descriptor
 		return nil
-	case p.Implements(protoMethods.encoder) && declares(t, "ProtoReflect"):
+	case p.Implements(protoMethods.encoder) && promoted.IsDeclared(t, "ProtoReflect"):
 		m = protoMethods
-	case p.Implements(jsonMethods.encoder) && p.Implements(jsonMethods.decoder) && declares(t, "MarshalJSON"):
+	case p.Implements(jsonMethods.encoder) && p.Implements(jsonMethods.decoder) && promoted.IsDeclared(t, "MarshalJSON"):
 		m = jsonMethods
 	default:
 		return nil

@@ -9,6 +9,8 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/gdask/gdask/sdk/internal/promoted"
 )
 
 // methods describes a pair of custom encoding and decoding methods.
@@ -86,7 +88,7 @@ var methodsByType typeCache[*methods]
 // declaredMethods is like methodsOf but ignores fallbackMethods.
 func declaredMethods(t reflect.Type) *methods {
 	m := findMethods(t)
-	if m == nil || (t.Kind() == reflect.Struct && !declares(t, m.encoderName)) {
+	if m == nil || (t.Kind() == reflect.Struct && !promoted.IsDeclared(t, m.encoderName)) {
 		return nil
 	}
 	return m

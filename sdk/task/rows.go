@@ -37,6 +37,13 @@ func columnsOf(t reflect.Type) (columns []column) {
 
 func (c column) isText() bool { return c.codec.typ == reflect.TypeFor[string]() }
 
+func (c column) isFloat64() bool { return c.codec.typ == reflect.TypeFor[float64]() }
+
+func (c column) isInt64() bool {
+	t := c.codec.typ
+	return t == reflect.TypeFor[int64]() || (t == reflect.TypeFor[int]() && t.Size() == 8)
+}
+
 func (c column) of(row reflect.Value) reflect.Value {
 	if c.field < 0 {
 		return row
@@ -44,33 +51,49 @@ func (c column) of(row reflect.Value) reflect.Value {
 	return row.Field(c.field)
 }
 
-func (r Rows[T]) text(i int, c column) *string {
-	return (*string)(unsafe.Add(unsafe.Pointer(&r[i]), c.offset))
+func (r Rows[T]) cell(i int, c column) unsafe.Pointer {
+	return unsafe.Add(unsafe.Pointer(&r[i]), c.offset)
 }
+
+func (r Rows[T]) text(i int, c column) *string { return (*string)(r.cell(i, c)) }
 
 // MarshalBinary implements encoding.BinaryMarshaler.
 func (r Rows[T]) MarshalBinary() ([]byte, error) {
-	rows := reflect.ValueOf(r)
 	t := reflect.TypeFor[T]()
 	columns := columnsOf(t)
 
 	e := encoder{notes: true, types: true, compact: true, b: make([]byte, 0, len(r)*int(t.Size())*3/4)}
 	e.b = msgp.AppendArrayHeader(e.b, uint32(len(r)*len(columns)))
 	for _, c := range columns {
-		if c.isText() {
-			if err := r.writeText(&e, c); err != nil {
-				return nil, err
-			}
-			continue
-		}
-
-		for i := range r {
-			if err := c.codec.write(&e, c.of(rows.Index(i))); err != nil {
-				return nil, err
-			}
+		if err := r.writeColumn(&e, c); err != nil {
+			return nil, err
 		}
 	}
 	return e.b, checkLength(len(r) * len(columns))
+}
+
+// writeColumn avoids reflection for the most common types.
+func (r Rows[T]) writeColumn(e *encoder, c column) error {
+	switch {
+	case c.isText():
+		return r.writeText(e, c)
+	case c.isInt64():
+		for i := range r {
+			e.b = msgp.AppendInt64(e.b, *(*int64)(r.cell(i, c)))
+		}
+	case c.isFloat64():
+		for i := range r {
+			e.b = msgp.AppendFloat64(e.b, *(*float64)(r.cell(i, c)))
+		}
+	default:
+		rows := reflect.ValueOf(r)
+		for i := range r {
+			if err := c.codec.write(e, c.of(rows.Index(i))); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // writeText writes a column of strings. After a shuffle they are scattered in memory, so it reads
@@ -108,13 +131,30 @@ func (r *Rows[T]) UnmarshalBinary(data []byte) error {
 
 	columns := columnsOf(reflect.TypeFor[T]())
 	*r = make(Rows[T], cells/len(columns))
-	rows := reflect.ValueOf(*r)
 	for _, c := range columns {
-		for i := range *r {
-			if err := c.codec.read(&d, c.of(rows.Index(i))); err != nil {
-				return err
-			}
+		if err := r.readColumn(&d, c); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// readColumn is the inverse of writeColumn.
+func (r Rows[T]) readColumn(d *decoder, c column) (err error) {
+	switch {
+	case c.isInt64():
+		for i := 0; i < len(r) && err == nil; i++ {
+			*(*int64)(r.cell(i, c)), d.b, err = msgp.ReadInt64Bytes(d.b)
+		}
+	case c.isFloat64():
+		for i := 0; i < len(r) && err == nil; i++ {
+			*(*float64)(r.cell(i, c)), d.b, err = msgp.ReadFloat64Bytes(d.b)
+		}
+	default:
+		rows := reflect.ValueOf(r)
+		for i := 0; i < len(r) && err == nil; i++ {
+			err = c.codec.read(d, c.of(rows.Index(i)))
+		}
+	}
+	return err
 }

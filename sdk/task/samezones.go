@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"sync"
 	"time"
 	"unsafe"
 
+	"github.com/gdask/gdask/sdk/internal/keyhash"
 	"github.com/gdask/gdask/sdk/internal/ownership"
 )
 
@@ -117,10 +119,33 @@ func (z *zoneMatcher) differs(plan *copyPlan, p unsafe.Pointer) bool {
 // warnOfZone is called for a zone whose Location in some process comes from decoding, so that the times which the
 // program makes there have another. A zone without a name is usually parsed, and gets a new Location each time anyway.
 func warnOfZone(warn func(string), text string, l *time.Location) {
-	if text == "UTC" || l.String() == "" || strings.HasPrefix(text, localZone) {
+	if text == "UTC" || l.String() == "" || strings.HasPrefix(text, localZone) || !hasTimeKeyedMaps() {
 		return
 	}
 
 	warn(fmt.Sprintf("gdask: warning: a time in zone %s that is sent to another process is not equal (==) to the same time "+
 		"made there, so lookups can miss it; compare with Equal, or send t.UTC()", l))
+}
+
+// hasTimeKeyedMaps reports whether this executable has a map with times in its keys, without which no lookup can miss.
+var hasTimeKeyedMaps = sync.OnceValue(func() bool {
+	sections, offsets := typelinks()
+	for i, section := range sections {
+		for _, offset := range offsets[i] {
+			if isTimeKeyedMap(typeAt(unsafe.Add(section, offset))) {
+				return true
+			}
+		}
+	}
+	return false
+})
+
+func isTimeKeyedMap(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer { // that is how named types are listed
+		t = t.Elem()
+	}
+	if t.Kind() != reflect.Map || t.Elem() == reflect.TypeFor[keyhash.GroupNumber]() {
+		return false
+	}
+	return hasPart(t.Key(), func(part reflect.Type) bool { return part == timeType })
 }

@@ -4,6 +4,8 @@ import (
 	"reflect"
 	"strings"
 	"time"
+
+	"github.com/gdask/gdask/sdk/internal/promoted"
 )
 
 // Sizer is implemented by values that report their own size in bytes, also as part of another value.
@@ -81,11 +83,13 @@ func (w *sizeWalk) indirect(v reflect.Value, depth int) int64 {
 	var size int64
 	switch v.Kind() {
 	case reflect.String:
-		if w.visit(v, int64(v.Len())) {
+		if w.isNegligible(int64(v.Len())) || w.visit(v, int64(v.Len())) {
 			size = int64(v.Len())
 		}
 	case reflect.Slice:
-		if w.visit(v, int64(v.Len())*int64(t.Elem().Size())) {
+		if backing := int64(v.Cap()) * int64(t.Elem().Size()); w.isNegligible(backing) {
+			size = backing + w.elements(v, depth-1)
+		} else if w.visit(v, int64(v.Len())*int64(t.Elem().Size())) {
 			size = w.backing(v) + w.elements(v, depth-1)
 		}
 	case reflect.Array:
@@ -116,13 +120,12 @@ func asSizer(v reflect.Value) (Sizer, bool) {
 	return reflect.TypeAssert[Sizer](v)
 }
 
+// isNegligible reports whether a block of memory may be counted twice. Recording it would cost more than
+// the rest of a small value, and only matters if it is extrapolated.
+func (w *sizeWalk) isNegligible(size int64) bool { return size < 64 && w.sampling == 0 }
+
 // visit records the memory that v points to, and reports whether it is new.
 func (w *sizeWalk) visit(v reflect.Value, size int64) bool {
-	// Recording a short string costs more than the rest of a small value, and only matters if it is extrapolated.
-	if v.Kind() == reflect.String && size < 64 && w.sampling == 0 {
-		return true
-	}
-
 	before := len(w.seen)
 	w.seen[memoryBlock{v.Pointer(), size}] = true
 	return len(w.seen) > before
@@ -224,7 +227,7 @@ var sizePlans typeCache[*sizePlan]
 func sizePlanOf(t reflect.Type) *sizePlan { return sizePlans.get(t, newSizePlan) }
 
 func newSizePlan(t reflect.Type) *sizePlan {
-	p := &sizePlan{isSizer: reflect.PointerTo(t).Implements(reflect.TypeFor[Sizer]()) && declares(t, "SizeBytes")}
+	p := &sizePlan{isSizer: reflect.PointerTo(t).Implements(reflect.TypeFor[Sizer]()) && promoted.IsDeclared(t, "SizeBytes")}
 	switch t.Kind() {
 	case reflect.String, reflect.Slice, reflect.Array, reflect.Pointer, reflect.Interface, reflect.Map:
 		p.isLeaf = t == reflect.TypeFor[*time.Location]() // zones belong to the process
@@ -239,13 +242,13 @@ func newSizePlan(t reflect.Type) *sizePlan {
 
 func sizedFields(t reflect.Type) (fields []int) {
 	// A future points to its client's state.
-	isFuture := reflect.PointerTo(t).Implements(refType) && declares(t, "TaskKey")
+	isFuture := reflect.PointerTo(t).Implements(refType) && promoted.IsDeclared(t, "TaskKey")
 	if isFuture || synchronizes(t) {
 		return nil
 	}
 
 	// Reading a protobuf message writes to its internal state, and to submessages that are decoded lazily.
-	isMessage := reflect.PointerTo(t).Implements(protoMethods.encoder) && declares(t, "ProtoReflect")
+	isMessage := reflect.PointerTo(t).Implements(protoMethods.encoder) && promoted.IsDeclared(t, "ProtoReflect")
 	_, isLazy := t.FieldByName("XXX_lazyUnmarshalInfo")
 	for f := range t.Fields() {
 		if hasPart(f.Type, synchronizes) && !sizePlanOf(f.Type).isSizer { // a Sizer's locks are its own

@@ -3,18 +3,40 @@ package task
 import (
 	"reflect"
 	"sync"
+	"sync/atomic"
 )
 
 // typeCache holds the results of one analysis of types.
-type typeCache[T any] struct{ results sync.Map }
+type typeCache[T any] struct {
+	entries sync.Map // of *typeEntry[T], by type
+
+	// recent is indexed by a hash of the type's address. Looking in entries would cost more than copying a small value.
+	recent [1 << recentTypeBits]atomic.Pointer[typeEntry[T]]
+}
+
+const recentTypeBits = 8
+
+type typeEntry[T any] struct {
+	typ    reflect.Type
+	result T
+}
 
 // get returns analyze(t), which it calls only if t is new.
 func (c *typeCache[T]) get(t reflect.Type, analyze func(reflect.Type) T) T {
-	result, ok := c.results.Load(t)
-	if !ok {
-		result, _ = c.results.LoadOrStore(t, analyze(t))
+	const golden = 0x9e3779b97f4a7c15
+	slot := &c.recent[uint64(reflect.ValueOf(t).Pointer())*golden>>(64-recentTypeBits)]
+	if e := slot.Load(); e != nil && e.typ == t {
+		return e.result
 	}
-	return result.(T)
+
+	found, ok := c.entries.Load(t)
+	if !ok {
+		found, _ = c.entries.LoadOrStore(t, &typeEntry[T]{typ: t, result: analyze(t)})
+	}
+
+	e := found.(*typeEntry[T])
+	slot.Store(e)
+	return e.result
 }
 
 // hasPart reports whether t, or a field or array element within it, matches. It follows no pointers.

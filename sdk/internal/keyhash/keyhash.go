@@ -8,9 +8,12 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/gdask/gdask/sdk/internal/promoted"
 )
 
 // A Hash accumulates the parts of a value. The zero value is ready to use.
@@ -45,14 +48,67 @@ func For(t reflect.Type) (Func, error) {
 		return hash, nil
 	}
 
-	switch reflect.New(t).Interface().(type) {
-	case encoding.BinaryMarshaler:
+	switch {
+	case isCoveredBy(t, reflect.TypeFor[encoding.BinaryMarshaler]()):
 		return marshaled(encoding.BinaryMarshaler.MarshalBinary), nil
-	case encoding.TextMarshaler:
+	case isCoveredBy(t, reflect.TypeFor[encoding.TextMarshaler]()):
 		return marshaled(encoding.TextMarshaler.MarshalText), nil
 	}
 	return nil, err
 }
+
+// isCoveredBy reports whether the method of a marshaling interface encodes all of t. A method that
+// is promoted from an embedded field encodes only that field.
+func isCoveredBy(t, marshaler reflect.Type) bool {
+	if !reflect.PointerTo(t).Implements(marshaler) {
+		return false
+	}
+	if t.Kind() != reflect.Struct || promoted.IsDeclared(t, marshaler.Method(0).Name) {
+		return true
+	}
+
+	fields := comparedFields(t)
+	if len(fields) != 1 {
+		return false
+	}
+
+	embedded := fields[0].Type
+	if embedded.Kind() == reflect.Pointer {
+		embedded = embedded.Elem()
+	}
+	return embedded.Kind() == reflect.Interface || isCoveredBy(embedded, marshaler)
+}
+
+// comparedFields returns the fields of a struct in which == can find a difference.
+func comparedFields(t reflect.Type) (fields []reflect.StructField) {
+	for f := range t.Fields() {
+		if f.Name != "_" && f.Type.Size() > 0 {
+			fields = append(fields, f)
+		}
+	}
+	return fields
+}
+
+// IsPlain reports whether == can compare keys of type t that were made in different processes. Other keys
+// that [For] accepts have to be compared by their [Hash.Bytes].
+func IsPlain(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Array:
+		return IsPlain(t.Elem())
+	case reflect.Struct:
+		return !slices.ContainsFunc(comparedFields(t), func(f reflect.StructField) bool { return !IsPlain(f.Type) })
+	}
+
+	zero := reflect.Zero(t)
+	return zero.CanInt() || zero.CanUint() || zero.CanFloat() || t.Kind() == reflect.Bool || t.Kind() == reflect.String
+}
+
+// A GroupNumber identifies a key among some rows. The compiler makes a map to it for every key type,
+// but only those of plain keys are used.
+type GroupNumber int32
+
+// Partition returns which of n partitions holds the key with the given [Hash.Sum].
+func Partition(sum uint64, n int) int { return int(sum % uint64(n)) }
 
 func forKind(t reflect.Type) (Func, error) {
 	switch zero := reflect.Zero(t); {
@@ -115,7 +171,7 @@ func forStruct(t reflect.Type) (Func, error) {
 	for i := range fields {
 		var err error
 		if fields[i], err = For(t.Field(i).Type); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("field %s of %s: %w", t.Field(i).Name, t, err)
 		}
 	}
 

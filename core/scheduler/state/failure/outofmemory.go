@@ -77,9 +77,9 @@ func OutOfMemory(k wire.Key, deaths []*Death, allowed int, s Shortage) *Cause {
 // it aims for a third of the limit.
 func (s Shortage) advice(used int64) string {
 	if s.Shuffled {
-		return "All rows with the same key are in one partition. Use more partitions if this one has many keys. " +
-			"If one key has most of its rows, that cannot help: combine the rows first with ReduceByKey, " +
-			"filter out that key, or add a second field to the key."
+		return "All rows with the same key are in one partition. If this one has many keys, pass a larger n to Shuffle " +
+			"or ReduceByKey, or give Join its tables in more parts. If one key has most of its rows, " +
+			"combine them first with ReduceByKey, filter out that key, or pass that table to Join as the left one."
 	}
 
 	parts := int64(4)

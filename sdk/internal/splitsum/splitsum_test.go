@@ -1,0 +1,89 @@
+package splitsum
+
+import (
+	"math/big"
+	"slices"
+	"testing"
+	"time"
+)
+
+type details struct{ Label string }
+
+type row struct {
+	details
+	Count   int16
+	Score   float64
+	At      time.Time
+	Done    bool
+	ID      [4]byte
+	Words   []string
+	Prices  map[int]float32
+	Value   any
+	Amount  *big.Int
+	Next    *row
+	Omitted int `msgpack:"-"`
+	cache   int
+}
+
+// compare puts row i of both runs in partition i.
+func compare[T any](first, second []T) (hasMoved bool, changed []string) {
+	hashes := []uint64{0, 1}
+	return Of(first, hashes, 2).Compare(Of(second, hashes, 2))
+}
+
+func TestCompare_SeesEachKindOfValue(t *testing.T) {
+	for field, r := range map[string]row{
+		"details": {details: details{"a"}},
+		"Count":   {Count: 1},
+		"Score":   {Score: 0.5},
+		"At":      {At: time.Unix(1, 0)},
+		"Done":    {Done: true},
+		"ID":      {ID: [4]byte{3: 1}},
+		"Words":   {Words: []string{""}},
+		"Prices":  {Prices: map[int]float32{1: 2}},
+		"Value":   {Value: []any{details{"a"}}},
+		"Amount":  {Amount: big.NewInt(1)},
+		"Next":    {Next: &row{Next: &row{Count: 1}}},
+	} {
+		if hasMoved, _ := compare([]row{r, {}}, []row{{}, r}); !hasMoved {
+			t.Errorf("%s went to another partition unnoticed", field)
+		}
+		if hasMoved, changed := compare([]row{r, {}}, []row{{}, {}}); hasMoved || !slices.Equal(changed, []string{field}) {
+			t.Errorf("with another %s: %v, %v", field, hasMoved, changed)
+		}
+	}
+
+	if hasMoved, _ := compare([]string{"a", "b"}, []string{"b", "a"}); !hasMoved {
+		t.Error("rows without fields traded partitions unnoticed")
+	}
+}
+
+func TestCompare_SeesARedividedCount(t *testing.T) {
+	if hasMoved, _ := compare([]row{{Count: 3}, {Count: 7}}, []row{{Count: 4}, {Count: 6}}); !hasMoved {
+		t.Error("the counts were accepted")
+	}
+}
+
+func TestCompare_SeesOtherKeys(t *testing.T) {
+	if hasMoved, _ := Of([]row{{}}, []uint64{2}, 2).Compare(Of([]row{{}}, []uint64{4}, 2)); !hasMoved {
+		t.Error("the keys were accepted")
+	}
+}
+
+func TestCompare_IgnoresOrderAndWhatIsNotSent(t *testing.T) {
+	tenth, now := 0.1, time.Now()
+	first := []row{{Words: []string{"a", "b"}, Score: tenth + 0.2, At: now, Omitted: 1, cache: 1}, {Count: 1}, {Count: 2}}
+	second := []row{{Count: 2}, {Count: 1}, {Words: []string{"b", "a"}, Score: 0.3, At: now.UTC()}}
+
+	if hasMoved, changed := Of(first, []uint64{5, 6, 7}, 3).Compare(Of(second, []uint64{7, 6, 5}, 3)); hasMoved || changed != nil {
+		t.Errorf("got %v, %v", hasMoved, changed)
+	}
+}
+
+func TestOf_EndsInACycle(t *testing.T) {
+	r := &row{}
+	r.Next = r
+	if hasMoved, _ := compare([]*row{r, nil}, []*row{r, nil}); hasMoved {
+		t.Error("equal rows differ")
+	}
+}
