@@ -228,12 +228,12 @@ func readFloat(b []byte) (float64, []byte, error) {
 func encodeString(e *encoder, v reflect.Value) error { return e.text(v.String()) }
 
 func decodeString(d *decoder, v reflect.Value) error {
-	b, err := d.content()
+	s, err := d.text()
 	if err != nil {
 		return err
 	}
 
-	v.SetString(string(b))
+	v.SetString(s)
 	return nil
 }
 

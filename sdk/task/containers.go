@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -293,6 +294,8 @@ type decoder struct {
 
 	compact bool // a time without a zone has the previous time's zone; set by Rows
 
+	textBlock []byte // holds the latest short strings, which are never modified; see text
+
 	// inZone keeps the latest time's zone and its description.
 	zone     *time.Location
 	zoneText []byte
@@ -335,6 +338,24 @@ func (d *decoder) content() ([]byte, error) {
 
 	d.b = rest
 	return b, nil
+}
+
+// text returns a copy of the next str or bin. Short ones share a block, since allocating each would take longer
+// than decoding it. The block is small, because any of its strings keeps it in memory.
+func (d *decoder) text() (string, error) {
+	const maxShared, blockSize = 32, 128
+
+	b, err := d.content()
+	if len(b) <= 1 || len(b) > maxShared {
+		return string(b), err
+	}
+
+	if cap(d.textBlock)-len(d.textBlock) < len(b) {
+		d.textBlock = make([]byte, 0, min(blockSize, len(b)+len(d.b)))
+	}
+	start := len(d.textBlock)
+	d.textBlock = append(d.textBlock, b...)
+	return unsafe.String(&d.textBlock[start], len(b)), err
 }
 
 // next returns the next value as msgpack, with any frames inlined.

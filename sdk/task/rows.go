@@ -21,7 +21,11 @@ type column struct {
 	offset uintptr
 }
 
-func columnsOf(t reflect.Type) (columns []column) {
+var columnsByType typeCache[[]column]
+
+func columnsOf(t reflect.Type) []column { return columnsByType.get(t, findColumns) }
+
+func findColumns(t reflect.Type) (columns []column) {
 	special, _ := specialCodec(t)
 	if t.Kind() == reflect.Struct && special == nil && !hasCustomEncoding(t) && layoutOf(t).simple {
 		for _, f := range layoutOf(t).fields {
@@ -142,6 +146,10 @@ func (r *Rows[T]) UnmarshalBinary(data []byte) error {
 // readColumn is the inverse of writeColumn.
 func (r Rows[T]) readColumn(d *decoder, c column) (err error) {
 	switch {
+	case c.isText():
+		for i := 0; i < len(r) && err == nil; i++ {
+			*r.text(i, c), err = d.text()
+		}
 	case c.isInt64():
 		for i := 0; i < len(r) && err == nil; i++ {
 			*(*int64)(r.cell(i, c)), d.b, err = msgp.ReadInt64Bytes(d.b)
