@@ -6,9 +6,9 @@ bench: build plugins ## run the Go benchmarks, then gdask bench with processes a
 	$(BIN)/gdask bench --processes --reference --worker-class mycustom
 	$(BIN)/gdask bench --threads --reference
 
-bench-streams: ## compare the CPU time of a stream, a shuffle and k-means with plain goroutines
-	$(GO) test -run '^$$' -bench Stream -benchtime 1x ./sdk/gdask
-	$(GO) test -run '^$$' -bench 'Shuffle|KMeans' -benchtime 5x ./sdk/gdask
+bench-streams: ## compare the CPU time of streams, shuffles, joins and k-means with plain goroutines
+	$(GO) test -run '^$$' -bench 'Stream$$' -benchtime 1x ./sdk/gdask
+	$(GO) test -run '^$$' -bench 'Shuffle|KMeans|PageRank|ThreeTables|InvertedIndex|ChainedStreams' -benchtime 5x ./sdk/gdask
 
 bench-targets: build ## measure crash recovery, the journal, fair sharing and batches against their targets; TARGETS selects, SCALE=0.01 shrinks
 	$(BIN)/gdask bench --repeats 7 --scale $(or $(SCALE),1) $(or $(TARGETS),crashes journal recovery journal-size sharing commands array command-crashes)

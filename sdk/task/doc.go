@@ -76,8 +76,8 @@
 //
 // A process has one Location for each zone, which all inputs of its tasks use, so equal times in
 // them are equal (==). If it receives a named zone before it has used that zone itself, the times
-// that it makes have another Location. That causes one warning per process and zone, as does
-// passing a time in a named zone as a literal argument.
+// that it makes have another Location. If the program has any map with times in its keys, that
+// causes one warning per process and zone, as does passing a time in a named zone as a literal argument.
 //
 // # Disk
 //
