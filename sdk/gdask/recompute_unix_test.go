@@ -47,6 +47,10 @@ var (
 		}
 		return rows[0], nil
 	})
+	countDealt = gdask.Define("count-dealt", func(ctx context.Context, rows []dealtRow) (dealtRow, error) {
+		sum, err := addDealt.Call(ctx, rows)
+		return dealtRow{Batch: sum.Batch, Count: sum.Count}, err
+	})
 	matchDealt = gdask.Define("match-dealt", func(_ context.Context, p gdask.Pair[int, dealtRow]) (dealtRow, error) { return p.Second, nil })
 	pidOfTask  = gdask.Define("pid-of-task", func(context.Context, int) (int, error) { return os.Getpid(), nil })
 )
@@ -88,6 +92,10 @@ func testRecomputedParts(t *testing.T, o cluster.LocalOptions) {
 			results[job{"Join", differs}] = gdask.Join(ctx, c, matchDealt, byRemainder, batches, byBatch, parts)
 		}
 	}
+
+	// What the merge drops does not matter.
+	results[job{"ReduceByKey", "dropped numbers"}] = gdask.ReduceByKey(ctx, c, byBatch, countDealt, deal.Map(ctx, c, []string{"batches"}), 4)
+
 	for _, futures := range results {
 		all = append(all, futures...)
 	}
@@ -128,6 +136,7 @@ func TestShuffle_RecordsLastAsLongAsItsTasks(t *testing.T) {
 
 	gdask.Release(partitions...)
 	must(t, errorOf(pidOfTask.Do(ctx, c, 0)))
+	must(t, c.SetMetadata(ctx, "late", "forgotten-task", "gdask_splits", "id"))
 	checkEqual(t, "records afterward", recorded(), 0)
 }
 

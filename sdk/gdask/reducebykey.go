@@ -55,12 +55,12 @@ func (k *Key[T]) combineRows(ctx context.Context, rows []T, merge string, spec s
 		return nil, err
 	}
 
-	// The sum describes the original rows, since the merged ones depend on their order.
+	// The merged rows can depend on the order of the original ones, so both are described.
 	rowHashes := make([]uint64, len(rows))
 	for i, number := range numbers {
 		rowHashes[i] = hashes[number]
 	}
-	if err := k.checkRepeatable(ctx, splitsum.Of(rows, rowHashes, spec.N), spec); err != nil {
+	if err := k.checkRepeatable(ctx, spec, splitsum.Of(rows, rowHashes, spec.N), splitsum.Of(merged, hashes, spec.N)); err != nil {
 		return nil, err
 	}
 	return newBundle(merged, hashes, spec), nil

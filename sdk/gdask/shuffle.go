@@ -16,8 +16,8 @@ import (
 // type into the same number of partitions can therefore be paired with [AfterBoth]. See also [Join].
 //
 // A part is computed again if its worker is lost, and must then have the same rows, in any order. If
-// they go to other partitions, as with random keys, the shuffle fails rather than lose and repeat rows. If the keys
-// are the same but other fields have new values, such as timestamps, it warns.
+// keys or values go to other partitions, as with random keys or rows that are numbered in a map's order, the shuffle
+// fails rather than lose and repeat them. If other fields only have new values, such as timestamps, it warns.
 //
 // Each partition must fit in a worker's memory. Release the parts afterward, unless you still need
 // them. If there are no parts, n may be 0, which gives one empty partition.

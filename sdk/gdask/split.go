@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -39,7 +40,7 @@ func (k *Key[T]) splitRows(ctx context.Context, rows []T, spec splitSpec) (*bund
 	if err != nil {
 		return nil, err
 	}
-	if err := k.checkRepeatable(ctx, splitsum.Of(rows, hashes, spec.N), spec); err != nil {
+	if err := k.checkRepeatable(ctx, spec, splitsum.Of(rows, hashes, spec.N)); err != nil {
 		return nil, err
 	}
 	return newBundle(rows, hashes, spec), nil
@@ -88,14 +89,15 @@ const determinismRule = "the functions before a shuffle, and its key, must be de
 // checkRepeatable fails if another run of this task has divided its rows differently. After a worker is lost, the
 // surviving partitions hold rows of the first run, and the recomputed ones would hold rows of this one.
 //
-// Only the scheduler outlasts both runs, so each records its sum there before it returns any rows.
-func (k *Key[T]) checkRepeatable(ctx context.Context, sum splitsum.Sum, spec splitSpec) error {
+// Only the scheduler outlasts both runs, so each records its sums there before it returns any rows. The first sum describes
+// the part, and the last the rows that are sent. Runs that agree in either can be combined.
+func (k *Key[T]) checkRepeatable(ctx context.Context, spec splitSpec, sums ...splitsum.Sum) error {
 	scope := worker.FromContext(ctx)
 	if scope == nil { // the client is recreating the task
 		return nil
 	}
 
-	own, err := json.Marshal(sum)
+	own, err := json.Marshal(sums)
 	if err != nil {
 		return err
 	}
@@ -105,15 +107,18 @@ func (k *Key[T]) checkRepeatable(ctx context.Context, sum splitsum.Sum, spec spl
 	}
 
 	for _, text := range all {
-		var other splitsum.Sum
-		if err := json.Unmarshal([]byte(text), &other); err != nil {
+		var others []splitsum.Sum
+		if err := json.Unmarshal([]byte(text), &others); err != nil {
 			return err
 		}
+		if reflect.DeepEqual(sums[len(sums)-1], others[len(others)-1]) {
+			continue
+		}
 
-		hasMoved, changed := sum.Compare(other)
+		hasMoved, changed := sums[0].Compare(others[0])
 		if hasMoved {
 			return Permanent(fmt.Errorf("gdask: a part of %q was computed again, and its rows now go to other partitions "+
-				"of key %q, so the result would lose and repeat rows; %s", spec.Source, k.name, determinismRule))
+				"of key %q, so the result could lose and repeat rows; %s", spec.Source, k.name, determinismRule))
 		}
 		if changed != nil {
 			_ = Warn(ctx, fmt.Sprintf("%sa part of %q was computed again, and has the same %q keys but other values in %s, "+

@@ -28,6 +28,7 @@ type container struct {
 
 var containers = []container{
 	{problem: "is a tar archive; extract its files", magic: "ustar", offset: 257},
+	{problem: "is a tar archive; extract its files", magic: "\x00 ", offset: 154}, // the end of the oldest format's checksum
 	{problem: "is a cpio archive; extract its files", magic: "07070"},
 	{problem: "is a Parquet file; read it with a Parquet library", magic: "PAR1\x15"},
 	{problem: "is encoded as UTF-32; convert it to UTF-8", magic: "\xff\xfe\x00\x00"},

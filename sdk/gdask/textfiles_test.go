@@ -92,8 +92,9 @@ func TestLines_RefusesOtherContentByName(t *testing.T) {
 	must(t, w.Close())
 
 	for content, want := range map[string]string{
-		archive.String():                                  "tar archive",
-		gzipped(t, archive.String()):                      "tar archive",
+		archive.String():             "tar archive",
+		gzipped(t, archive.String()): "tar archive",
+		strings.Replace(archive.String(), "ustar", "\x00\x00\x00\x00\x00", 1): "tar archive",
 		zstdOf(archive.String()):                          "tar archive",
 		gzipped(t, gzipped(t, text)):                      "compressed twice, first with gzip",
 		gzipped(t, zstdOf(text)):                          "compressed twice, first with zstd",

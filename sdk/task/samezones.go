@@ -144,8 +144,10 @@ func isTimeKeyedMap(t reflect.Type) bool {
 	if t.Kind() == reflect.Pointer { // that is how named types are listed
 		t = t.Elem()
 	}
-	if t.Kind() != reflect.Map || t.Elem() == reflect.TypeFor[keyhash.GroupNumber]() {
+	if t.Kind() != reflect.Map {
 		return false
 	}
-	return hasPart(t.Key(), func(part reflect.Type) bool { return part == timeType })
+
+	isOwn := t.Elem() == reflect.TypeFor[keyhash.GroupNumber]() || t.Key().PkgPath() == "github.com/gdask/gdask/sdk/status"
+	return !isOwn && hasPart(t.Key(), func(part reflect.Type) bool { return part == timeType })
 }

@@ -174,7 +174,7 @@ func TestFor_RandomKeyTypesGroupLikeAMap(t *testing.T) {
 			hash(&summed, v)
 			hash(&encoded, v)
 
-			if encoded.HasNaN == v.Equal(v) {
+			if same := v; encoded.HasNaN == v.Equal(same) {
 				t.Fatalf("%#v: HasNaN is %v", v, encoded.HasNaN)
 			}
 			if encoded.HasNaN {

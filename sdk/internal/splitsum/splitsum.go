@@ -64,18 +64,20 @@ func Of[T any](rows []T, keyHashes []uint64, n int) Sum {
 	}
 
 	s := Sum{Fields: make([]Field, len(fields))}
-	w := walker{adders: map[reflect.Type]*adder{}}
-	adders := make([]adder, len(fields))
+	w := walker{readers: map[reflect.Type]*reader{}, large: map[address]content{}}
+	readers := make([]reader, len(fields))
 	for i := range fields {
 		s.Fields[i].Name = fields[i].Name
-		adders[i] = w.adderOf(fields[i].Type)
+		readers[i] = w.readerOf(fields[i].Type)
 	}
 
 	for i, hash := range keyHashes {
 		s.Keys += hash
 		weight := mix(uint64(keyhash.Partition(hash, n))) | 1
-		for j, add := range adders {
-			add(&s.Fields[j], unsafe.Add(unsafe.Pointer(&rows[i]), fields[j].Offset), weight)
+		for j, read := range readers {
+			c := read(unsafe.Add(unsafe.Pointer(&rows[i]), fields[j].Offset))
+			s.Fields[j].Hashes.add(c.hashes, weight)
+			s.Fields[j].Amounts.add(c.amounts, weight)
 		}
 	}
 	return s

@@ -87,3 +87,44 @@ func TestOf_EndsInACycle(t *testing.T) {
 		t.Error("equal rows differ")
 	}
 }
+
+// A counted value has a cache, which its encoding omits, and counts how often it is encoded.
+type counted struct {
+	Cache []*counted
+	calls *int
+}
+
+func (c counted) MarshalBinary() ([]byte, error) {
+	*c.calls++
+	return make([]byte, 10_000), nil
+}
+
+func TestOf_ReadsASharedValueOnce(t *testing.T) {
+	var calls int
+	shared := &counted{calls: &calls}
+	shared.Cache = []*counted{{calls: &calls}}
+
+	hashes := []uint64{1, 2, 3}
+	sum := Of([]*counted{shared, shared, shared}, hashes, 2)
+	if calls != 1 {
+		t.Errorf("it was encoded %d times", calls)
+	}
+
+	copies := []*counted{{calls: &calls}, {calls: &calls}, {calls: &calls}}
+	if hasMoved, changed := sum.Compare(Of(copies, hashes, 2)); hasMoved || changed != nil {
+		t.Errorf("compared with copies: %v, %v", hasMoved, changed)
+	}
+}
+
+func TestOf_TellsSlicesOfOneArrayApart(t *testing.T) {
+	numbers := make([]int, 1000)
+	if hasMoved, _ := compare([][]int{numbers, numbers[:500]}, [][]int{numbers[:500], numbers}); !hasMoved {
+		t.Error("they traded partitions unnoticed")
+	}
+}
+
+func TestOf_SurvivesAMarshalerThatPanics(t *testing.T) {
+	if hasMoved, _ := compare([]counted{{}, {}}, []counted{{}, {}}); hasMoved {
+		t.Error("equal rows differ")
+	}
+}

@@ -1,179 +1,259 @@
 package splitsum
 
 import (
+	"encoding"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/gdask/gdask/sdk/internal/keyhash"
+	"github.com/gdask/gdask/sdk/internal/promoted"
 )
 
-// An adder adds the numbers and strings within the value at p to f.
-type adder func(f *Field, p unsafe.Pointer, weight uint64)
-
-var scalarAdders = map[reflect.Kind]adder{
-	reflect.Int: addInteger[int], reflect.Uint: addInteger[uint],
-	reflect.Int8: addInteger[int8], reflect.Uint8: addInteger[uint8],
-	reflect.Int16: addInteger[int16], reflect.Uint16: addInteger[uint16],
-	reflect.Int32: addInteger[int32], reflect.Uint32: addInteger[uint32],
-	reflect.Int64: addInteger[int64], reflect.Uint64: addInteger[uint64],
-	reflect.Float32: addFloat[float32], reflect.Float64: addFloat[float64],
-	reflect.String: addString,
+// content adds up the numbers and strings within a value.
+type content struct {
+	hashes  uint64
+	amounts uint64 // of integers
 }
 
-func addInteger[N int | int8 | int16 | int32 | int64 | uint | uint8 | uint16 | uint32 | uint64](f *Field, p unsafe.Pointer, weight uint64) {
+func (c content) plus(other content) content {
+	return content{c.hashes + other.hashes, c.amounts + other.amounts}
+}
+
+// A reader returns the content of the value at p.
+type reader func(p unsafe.Pointer) content
+
+var scalarReaders = map[reflect.Kind]reader{
+	reflect.Int: readInteger[int], reflect.Uint: readInteger[uint],
+	reflect.Int8: readInteger[int8], reflect.Uint8: readInteger[uint8],
+	reflect.Int16: readInteger[int16], reflect.Uint16: readInteger[uint16],
+	reflect.Int32: readInteger[int32], reflect.Uint32: readInteger[uint32],
+	reflect.Int64: readInteger[int64], reflect.Uint64: readInteger[uint64],
+	reflect.Float32: readFloat[float32], reflect.Float64: readFloat[float64],
+	reflect.Bool: readInteger[uint8],
+}
+
+func readInteger[N int | int8 | int16 | int32 | int64 | uint | uint8 | uint16 | uint32 | uint64](p unsafe.Pointer) content {
 	n := uint64(*(*N)(p))
-	f.Hashes.add(mix(n), weight)
-	f.Amounts.add(n, weight)
+	return content{hashes: mix(n), amounts: n}
 }
 
-// addFloat ignores the last digits, which depend on the order of additions.
-func addFloat[N float32 | float64](f *Field, p unsafe.Pointer, weight uint64) {
-	f.Hashes.add(mix(uint64(math.Float32bits(float32(*(*N)(p))))), weight)
+// readFloat ignores the last digits, which depend on the order of additions.
+func readFloat[N float32 | float64](p unsafe.Pointer) content {
+	return content{hashes: mix(uint64(math.Float32bits(float32(*(*N)(p)))))}
 }
 
-func addString(f *Field, p unsafe.Pointer, weight uint64) {
-	f.Hashes.add(xxhash.Sum64String(*(*string)(p)), weight)
+func readTime(p unsafe.Pointer) content {
+	return content{hashes: mix(uint64((*time.Time)(p).UnixNano()))}
 }
 
-func addTime(f *Field, p unsafe.Pointer, weight uint64) {
-	f.Hashes.add(mix(uint64((*time.Time)(p).UnixNano())), weight)
-}
-
-// A walker makes the adders for one call of Of.
+// A walker makes the readers for one call of Of.
 type walker struct {
-	adders map[reflect.Type]*adder // an entry points to nil while its adder is being made
-	depth  int                     // of containers, in the current value
+	readers map[reflect.Type]*reader // an entry points to nil while its reader is being made
+	depth   int                      // of containers, in the current value
+
+	// Many rows can refer to one large value, so the content of each that took much work is kept.
+	work  int // in elements
+	large map[address]content
 }
 
-// maxDepth ends the walk of a cyclic value, which a type with its own encoding may hold.
-const maxDepth = 8
+type address struct {
+	typ    reflect.Type
+	data   unsafe.Pointer
+	length int
+}
 
-func (w *walker) adderOf(t reflect.Type) adder {
-	add, isKnown := w.adders[t]
+const (
+	maxDepth     = 32 // ends the walk of a cycle
+	largeWork    = 64
+	bytesPerWork = 32
+)
+
+func (w *walker) readerOf(t reflect.Type) reader {
+	read, isKnown := w.readers[t]
 	if !isKnown {
-		add = new(adder)
-		w.adders[t] = add
-		*add = w.newAdder(t)
+		read = new(reader)
+		w.readers[t] = read
+		*read = w.newReader(t)
 	}
 
-	if *add == nil { // t is recursive
-		return func(f *Field, p unsafe.Pointer, weight uint64) { (*add)(f, p, weight) }
+	if *read == nil { // t is recursive
+		return func(p unsafe.Pointer) content { return (*read)(p) }
 	}
-	return *add
+	return *read
 }
 
-func (w *walker) newAdder(t reflect.Type) adder {
-	if add := scalarAdders[t.Kind()]; add != nil {
-		return add
-	}
-	if t == reflect.TypeFor[time.Time]() {
-		return addTime
-	}
-	if fields := dataFields(t); fields != nil {
-		return w.structAdder(fields)
+func (w *walker) newReader(t reflect.Type) reader {
+	switch {
+	case scalarReaders[t.Kind()] != nil:
+		return scalarReaders[t.Kind()]
+	case t == reflect.TypeFor[time.Time]():
+		return readTime
+	case t.Kind() == reflect.String:
+		return w.readString
+	case hasOwnEncoding(t):
+		return func(p unsafe.Pointer) content { return w.readEncoded(reflect.NewAt(t, p).Interface()) }
+	case t.Kind() == reflect.Struct:
+		return w.structReader(dataFields(t))
 	}
 
-	add := w.containerAdder(t)
-	if add == nil {
-		return opaqueAdder(t)
+	read := w.containerReader(t)
+	return func(p unsafe.Pointer) content { return w.readOnce(reflect.NewAt(t, p).Elem(), read) }
+}
+
+func (w *walker) readString(p unsafe.Pointer) content {
+	if s := *(*string)(p); len(s) < largeWork*bytesPerWork {
+		return content{hashes: xxhash.Sum64String(s)}
 	}
-	return func(f *Field, p unsafe.Pointer, weight uint64) {
-		if w.depth < maxDepth {
-			w.depth++
-			add(f, reflect.NewAt(t, p).Elem(), weight)
-			w.depth--
-		}
+
+	return w.readOnce(reflect.ValueOf((*string)(p)).Elem(), func(v reflect.Value) content {
+		w.work += largeWork
+		return content{hashes: xxhash.Sum64String(v.String())}
+	})
+}
+
+// readOnce calls read, unless v refers to a large value that was read before.
+func (w *walker) readOnce(v reflect.Value, read func(reflect.Value) content) content {
+	at := address{typ: v.Type()}
+	switch v.Kind() {
+	case reflect.Slice, reflect.String, reflect.Map:
+		at.data = v.UnsafePointer()
+		at.length = v.Len()
+	case reflect.Pointer:
+		at.data = v.UnsafePointer()
 	}
+
+	if c, ok := w.large[at]; ok || w.depth == maxDepth {
+		return c
+	}
+
+	before := w.work
+	w.work++
+	w.depth++
+	c := read(v)
+	w.depth--
+
+	if at.data != nil && w.work-before >= largeWork {
+		w.large[at] = c
+	}
+	return c
+}
+
+// hasOwnEncoding reports whether the fields or elements of t may not be what is sent.
+func hasOwnEncoding(t reflect.Type) bool {
+	return slices.ContainsFunc([]string{"MarshalBinary", "MarshalText", "MarshalMsgpack", "EncodeMsgpack"}, func(method string) bool {
+		return t.Kind() != reflect.Pointer && t.Kind() != reflect.Interface && promoted.IsDeclared(t, method)
+	})
+}
+
+// readEncoded ignores a value that cannot be encoded, since it may never be sent.
+func (w *walker) readEncoded(v any) content {
+	defer func() { _ = recover() }()
+
+	var data []byte
+	switch v := v.(type) {
+	case encoding.BinaryMarshaler:
+		data, _ = v.MarshalBinary()
+	case encoding.TextMarshaler:
+		data, _ = v.MarshalText()
+	}
+	return w.readBytes(data)
+}
+
+func (w *walker) readBytes(b []byte) content {
+	w.work += len(b) / bytesPerWork
+	if len(b) == 0 {
+		return content{}
+	}
+	return content{hashes: xxhash.Sum64(b)}
 }
 
 // dataFields returns the fields of a struct that are sent. Others may be caches, which other goroutines modify.
 func dataFields(t reflect.Type) (fields []reflect.StructField) {
-	if t.Kind() != reflect.Struct {
+	if t.Kind() != reflect.Struct || hasOwnEncoding(t) {
 		return nil
 	}
 
 	for f := range t.Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("msgpack"), ",")
-		if name != "-" && (f.IsExported() || (f.Anonymous && dataFields(f.Type) != nil)) {
+		if name != "-" && (f.IsExported() || (f.Anonymous && f.Type.Kind() == reflect.Struct)) {
 			fields = append(fields, f)
 		}
 	}
 	return fields
 }
 
-func (w *walker) structAdder(fields []reflect.StructField) adder {
-	adders := make([]adder, len(fields))
+func (w *walker) structReader(fields []reflect.StructField) reader {
+	readers := make([]reader, len(fields))
 	for i := range fields {
-		adders[i] = w.adderOf(fields[i].Type)
+		readers[i] = w.readerOf(fields[i].Type)
 	}
 
-	return func(f *Field, p unsafe.Pointer, weight uint64) {
-		for i, add := range adders {
-			add(f, unsafe.Add(p, fields[i].Offset), weight)
+	return func(p unsafe.Pointer) (c content) {
+		for i, read := range readers {
+			c = c.plus(read(unsafe.Add(p, fields[i].Offset)))
 		}
+		return c
 	}
 }
 
-// containerAdder returns nil unless the values of t hold others.
-func (w *walker) containerAdder(t reflect.Type) func(f *Field, v reflect.Value, weight uint64) {
+// containerReader returns a function that reads what the values of t hold or refer to.
+func (w *walker) containerReader(t reflect.Type) func(reflect.Value) content {
 	switch t.Kind() {
 	case reflect.Slice, reflect.Array:
-		if t.Elem().Kind() == reflect.Uint8 {
-			return func(f *Field, v reflect.Value, weight uint64) { f.Hashes.add(xxhash.Sum64(v.Bytes()), weight) }
-		}
-
-		add := w.adderOf(t.Elem())
-		return func(f *Field, v reflect.Value, weight uint64) {
-			for i := range v.Len() {
-				add(f, unsafe.Pointer(v.Index(i).UnsafeAddr()), weight)
-			}
-		}
+		return w.listReader(t.Elem())
 	case reflect.Map:
-		addKey, addValue := w.adderOf(t.Key()), w.adderOf(t.Elem())
-		return func(f *Field, v reflect.Value, weight uint64) {
-			key, value := reflect.New(t.Key()), reflect.New(t.Elem())
-			for it := v.MapRange(); it.Next(); {
-				key.Elem().SetIterKey(it)
-				value.Elem().SetIterValue(it)
-				addKey(f, key.UnsafePointer(), weight)
-				addValue(f, value.UnsafePointer(), weight)
-			}
-		}
+		return w.mapReader(t)
 	case reflect.Pointer:
-		add := w.adderOf(t.Elem())
-		return func(f *Field, v reflect.Value, weight uint64) {
-			if !v.IsNil() {
-				add(f, v.UnsafePointer(), weight)
+		read := w.readerOf(t.Elem())
+		return func(v reflect.Value) content {
+			if v.IsNil() {
+				return content{}
 			}
-		}
-	case reflect.Interface:
-		return func(f *Field, v reflect.Value, weight uint64) {
-			if !v.IsNil() && t.NumMethod() == 0 { // of an error, only the message is sent
-				elem := reflect.New(v.Elem().Type())
-				elem.Elem().Set(v.Elem())
-				w.adderOf(v.Elem().Type())(f, elem.UnsafePointer(), weight)
-			}
+			return read(v.UnsafePointer())
 		}
 	}
-	return nil
+
+	return func(v reflect.Value) content {
+		if t.Kind() != reflect.Interface || t.NumMethod() > 0 || v.IsNil() { // of an error, only the message is sent
+			return content{}
+		}
+
+		elem := reflect.New(v.Elem().Type())
+		elem.Elem().Set(v.Elem())
+		return w.readerOf(v.Elem().Type())(elem.UnsafePointer())
+	}
 }
 
-// opaqueAdder covers the other types that could be keys, such as bool and netip.Addr, and ignores the rest.
-func opaqueAdder(t reflect.Type) adder {
-	hash, err := keyhash.For(t)
-	if err != nil {
-		return func(*Field, unsafe.Pointer, uint64) {}
+func (w *walker) listReader(elem reflect.Type) func(reflect.Value) content {
+	if elem.Kind() == reflect.Uint8 {
+		return func(v reflect.Value) content { return w.readBytes(v.Bytes()) }
 	}
 
-	var h keyhash.Hash
-	return func(f *Field, p unsafe.Pointer, weight uint64) {
-		h.Reset()
-		hash(&h, reflect.NewAt(t, p).Elem())
-		f.Hashes.add(h.Sum, weight)
+	read := w.readerOf(elem)
+	return func(v reflect.Value) (c content) {
+		w.work += v.Len()
+		for i := range v.Len() {
+			c = c.plus(read(unsafe.Pointer(v.Index(i).UnsafeAddr())))
+		}
+		return c
+	}
+}
+
+func (w *walker) mapReader(t reflect.Type) func(reflect.Value) content {
+	readKey, readValue := w.readerOf(t.Key()), w.readerOf(t.Elem())
+	return func(v reflect.Value) (c content) {
+		w.work += v.Len()
+		key, value := reflect.New(t.Key()), reflect.New(t.Elem())
+		for it := v.MapRange(); it.Next(); {
+			key.Elem().SetIterKey(it)
+			value.Elem().SetIterValue(it)
+			c = c.plus(readKey(key.UnsafePointer())).plus(readValue(value.UnsafePointer()))
+		}
+		return c
 	}
 }

@@ -29,6 +29,9 @@ type metadataNode struct {
 	recorded bool // the journal has an assignment to this node's path
 }
 
+// runRecords is the entry under a task's key in which the runs of a Go shuffle's task compare their results.
+const runRecords = "gdask_splits"
+
 // maxMetadataDepth is the maximum length of a path.
 const maxMetadataDepth = 64
 
@@ -181,6 +184,13 @@ func (m *metadata) setMetadata(c *request.Call, path []wire.Key) (any, error) {
 	value := message.Clone(c.Opaque("value"))
 	assignment := record.Assignment{Path: path, Value: record.ValueOf(value)}
 	return nil, c.Commit(func(l *loop.Loop) {
+		// If a task is cancelled and forgotten just before its run's record arrives, nothing would delete that.
+		if len(path) > 1 && path[1] == wire.StrKey(runRecords) {
+			if _, isKnown := l.Machine().State(path[0]); !isKnown {
+				return
+			}
+		}
+
 		m.unrecord(assignment.Key(), m.assign(path, value))
 		l.Session().Record(record.Metadata.Put(assignment.Key(), assignment))
 	})
