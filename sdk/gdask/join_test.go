@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -296,4 +299,48 @@ func TestJoin_WarnsOfCostlyCopies(t *testing.T) {
 	}
 	checkEqual(t, "a warning with ReadOnly", joinUntilWarned(findPrice.ReadOnly()), false)
 	checkEqual(t, "a warning", joinUntilWarned(findPrice), true)
+}
+
+// cancelledCalls counts the calls of awaitCancellation in its process.
+var cancelledCalls atomic.Int64
+
+func awaitCancellation(ctx context.Context, path string) (float64, error) {
+	cancelledCalls.Add(1)
+	err := os.WriteFile(path, nil, 0o600)
+	<-ctx.Done()
+	return 0, err
+}
+
+var (
+	byPath     = gdask.DefineKey("by-path", func(path string) string { return path })
+	awaitMatch = gdask.Define("await-match", func(ctx context.Context, p gdask.Pair[string, string]) (float64, error) {
+		return awaitCancellation(ctx, p.First)
+	})
+	awaitMerge = gdask.Define("await-merge", func(ctx context.Context, paths []string) (string, error) {
+		return paths[0], errorOf(awaitCancellation(ctx, paths[0]))
+	})
+	countCancelledCalls = gdask.Define("count-cancelled-calls", func(context.Context, int) (int64, error) { return cancelledCalls.Swap(0), nil })
+)
+
+func TestKey_CancellationStopsBetweenRows(t *testing.T) {
+	ctx := testContext(t, 60*time.Second)
+	c := newClient(t, ctx, oneWorkerProcess())
+
+	for name, start := range map[string]func(parts []*gdask.Future[[]string]) gdask.AnyFuture{
+		"Join": func(parts []*gdask.Future[[]string]) gdask.AnyFuture {
+			return gdask.Join(ctx, c, awaitMatch, byPath, parts, byPath, parts)[0]
+		},
+		"ReduceByKey": func(parts []*gdask.Future[[]string]) gdask.AnyFuture {
+			return gdask.ReduceByKey(ctx, c, byPath, awaitMerge, parts, 1)[0]
+		},
+	} {
+		paths := []string{filepath.Join(t.TempDir(), "first"), filepath.Join(t.TempDir(), "second")}
+		parts, err := gdask.Scatter(ctx, c, [][]string{paths}, gdask.ScatterOptions{})
+		must(t, err)
+
+		result := start(parts)
+		waitForFile(t, ctx, paths[0])
+		result.Release()
+		checkEqual(t, "calls by "+name, resultOf(t, ctx, countCancelledCalls.Submit(ctx, c, 0)), 1)
+	}
 }

@@ -117,7 +117,7 @@ func TestTask_WarnsOfCostlyCopies(t *testing.T) {
 
 	table := makeLookupTable.Submit(ctx, c, 100_000)
 	useOnBothWorkers := func(task *gdask.Task[gdask.Pair[map[string]int, string], int]) {
-		for i := range 60 {
+		for i := range 120 {
 			on := c.Annotate(gdask.Options{Workers: []string{strconv.Itoa(i % 2)}})
 			checkEqual(t, "the value", resultOf(t, ctx, gdask.AfterWith(ctx, on, task, table, "5")), 5)
 		}

@@ -1,11 +1,16 @@
 package failure
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -102,6 +107,23 @@ func TestLog_ExpectedFailuresHideNoOthers(t *testing.T) {
 	for _, task := range []*Task{failing("loada-2", "client 0", "no such user", 0), failing("save-1", "client 0", "disk full", 0)} {
 		if m := l.Add(task); m == nil || m.Task != task || m.Others {
 			t.Errorf("%v: %+v", task.Key, m)
+		}
+	}
+}
+
+func TestNewTask_ExpectsOnlyAProgramsOwnErrors(t *testing.T) {
+	own := errors.New("no such user")
+	if err := knownerrors.Register(fmt.Sprintf("users.%p", own), own); err != nil {
+		t.Fatal(err)
+	}
+
+	for err, want := range map[error]bool{
+		errors.Join(own, knownerrors.ErrPermanent): true,
+		errors.New("unregistered"):                 false,
+		errors.Join(io.EOF, fs.ErrNotExist, context.DeadlineExceeded, knownerrors.ErrPermanent): false,
+	} {
+		if got := NewTask(&Cause{KnownErrors: knownerrors.Encode(err)}, time.Time{}, "", nil).IsExpected; got != want {
+			t.Errorf("%q: got %v", err, got)
 		}
 	}
 }
