@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"sync"
 	"sync/atomic"
+	"unsafe"
 )
 
 // typeCache holds the results of one analysis of types.
@@ -17,21 +18,22 @@ type typeCache[T any] struct {
 const recentTypeBits = 8
 
 type typeEntry[T any] struct {
-	typ    reflect.Type
-	result T
+	descriptor unsafe.Pointer // of the type
+	result     T
 }
 
 // get returns analyze(t), which it calls only if t is new.
 func (c *typeCache[T]) get(t reflect.Type, analyze func(reflect.Type) T) T {
 	const golden = 0x9e3779b97f4a7c15
-	slot := &c.recent[uint64(reflect.ValueOf(t).Pointer())*golden>>(64-recentTypeBits)]
-	if e := slot.Load(); e != nil && e.typ == t {
+	descriptor := (*[2]unsafe.Pointer)(unsafe.Pointer(&t))[1] // the second word of an interface is its value
+	slot := &c.recent[uint64(uintptr(descriptor))*golden>>(64-recentTypeBits)]
+	if e := slot.Load(); e != nil && e.descriptor == descriptor {
 		return e.result
 	}
 
 	found, ok := c.entries.Load(t)
 	if !ok {
-		found, _ = c.entries.LoadOrStore(t, &typeEntry[T]{typ: t, result: analyze(t)})
+		found, _ = c.entries.LoadOrStore(t, &typeEntry[T]{descriptor: descriptor, result: analyze(t)})
 	}
 
 	e := found.(*typeEntry[T])

@@ -17,6 +17,7 @@ type row struct {
 	Done    bool
 	ID      [4]byte
 	Words   []string
+	Numbers []int32
 	Prices  map[int]float32
 	Value   any
 	Amount  *big.Int
@@ -40,6 +41,7 @@ func TestCompare_SeesEachKindOfValue(t *testing.T) {
 		"Done":    {Done: true},
 		"ID":      {ID: [4]byte{3: 1}},
 		"Words":   {Words: []string{""}},
+		"Numbers": {Numbers: []int32{0, 1}},
 		"Prices":  {Prices: map[int]float32{1: 2}},
 		"Value":   {Value: []any{details{"a"}}},
 		"Amount":  {Amount: big.NewInt(1)},
@@ -61,6 +63,9 @@ func TestCompare_SeesEachKindOfValue(t *testing.T) {
 func TestCompare_SeesARedividedCount(t *testing.T) {
 	if hasMoved, _ := compare([]row{{Count: 3}, {Count: 7}}, []row{{Count: 4}, {Count: 6}}); !hasMoved {
 		t.Error("the counts were accepted")
+	}
+	if hasMoved, _ := compare([][]int16{{1, 2, 3}, {1, 5}}, [][]int16{{1, 2}, {1, 5, 3}}); !hasMoved {
+		t.Error("the lists were accepted")
 	}
 }
 

@@ -102,7 +102,25 @@ func (w *walker) newReader(t reflect.Type) reader {
 	}
 
 	read := w.containerReader(t)
-	return func(p unsafe.Pointer) content { return w.readOnce(reflect.NewAt(t, p).Elem(), read) }
+	general := func(p unsafe.Pointer) content { return w.readOnce(reflect.NewAt(t, p).Elem(), read) }
+	if t.Kind() != reflect.Slice || scalarReaders[t.Elem().Kind()] == nil || t.Elem().Kind() == reflect.Uint8 {
+		return general
+	}
+
+	// Short slices of numbers are common, and reflection would cost more than reading them.
+	readNumber, size := scalarReaders[t.Elem().Kind()], int(t.Elem().Size())
+	return func(p unsafe.Pointer) (c content) {
+		header := *(*[]struct{})(p)
+		if len(header) >= largeWork {
+			return general(p)
+		}
+
+		w.work += len(header)
+		for i := range header {
+			c = c.plus(readNumber(unsafe.Add(unsafe.Pointer(unsafe.SliceData(header)), i*size)))
+		}
+		return c
+	}
 }
 
 func (w *walker) readString(p unsafe.Pointer) content {
