@@ -1,13 +1,10 @@
 package gdask
 
-import (
-	"slices"
+import "slices"
 
-	"github.com/gdask/gdask/sdk/internal/keyhash"
-)
-
-// Keys are numbered in the order in which they first appear.
-type groupNumber = keyhash.GroupNumber
+// A groupNumber identifies a key among some rows. Keys are numbered in the order in which they first appear.
+// Package task knows this name; see isTimeKeyedMap there.
+type groupNumber int32
 
 const noGroup groupNumber = -1
 

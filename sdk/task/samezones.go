@@ -9,7 +9,6 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/gdask/gdask/sdk/internal/keyhash"
 	"github.com/gdask/gdask/sdk/internal/ownership"
 )
 
@@ -148,6 +147,7 @@ func isTimeKeyedMap(t reflect.Type) bool {
 		return false
 	}
 
-	isOwn := t.Elem() == reflect.TypeFor[keyhash.GroupNumber]() || t.Key().PkgPath() == "github.com/gdask/gdask/sdk/status"
+	// The compiler makes a map for the key type of each DefineKey, but one with times is never used.
+	isOwn := t.Elem().String() == "gdask.groupNumber" || t.Key().PkgPath() == "github.com/gdask/gdask/sdk/status"
 	return !isOwn && hasPart(t.Key(), func(part reflect.Type) bool { return part == timeType })
 }

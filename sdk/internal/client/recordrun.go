@@ -2,15 +2,13 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
-	"strconv"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
@@ -82,7 +80,7 @@ func recordOnce(ctx context.Context, t RunningTask, name, value string) ([]strin
 	}
 
 	key := t.Key().String()
-	id := strconv.FormatUint(xxhash.Sum64String(value), 36)
+	id := fmt.Sprintf("%.8x", sha256.Sum256([]byte(value)))
 	if _, err := call("set_metadata", "keys", []string{key, name, id}, "value", value); err != nil {
 		return nil, err
 	}

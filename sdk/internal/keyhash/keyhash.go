@@ -103,10 +103,6 @@ func IsPlain(t reflect.Type) bool {
 	return zero.CanInt() || zero.CanUint() || zero.CanFloat() || t.Kind() == reflect.Bool || t.Kind() == reflect.String
 }
 
-// A GroupNumber identifies a key among some rows. The compiler makes a map to it for every key type,
-// but only those of plain keys are used.
-type GroupNumber int32
-
 // Partition returns which of n partitions holds the key with the given [Hash.Sum].
 func Partition(sum uint64, n int) int { return int(sum % uint64(n)) }
 
