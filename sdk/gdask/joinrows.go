@@ -58,8 +58,13 @@ func defineJoin[A, O any](f *userFunction[A, O]) *Function[[]O] {
 	return Func[[]O](f.name+".join-rows", function.Interface())
 }
 
-// timedPairInterval is prime, so that the timed pairs do not fall in step with a pattern in the rows.
-const timedPairInterval = 61
+const (
+	// timedPairInterval is prime, so that the timed pairs do not fall in step with a pattern in the rows.
+	timedPairInterval = 61
+
+	// pairBaseTime is about what reading the clock and fetching two rows from memory take, which ReadOnly would not save.
+	pairBaseTime = 200 * time.Nanosecond
+)
 
 // invokePairs calls the function for each pair of a join.
 func (f *userFunction[A, R]) invokePairs(ctx context.Context, pairs joinPairs[A]) ([]R, error) {
@@ -108,9 +113,9 @@ func (f *userFunction[A, R]) invokeTimedPair(ctx context.Context, pairs joinPair
 		return result, err
 	}
 
-	copyTime := time.Since(start)
+	prepared := time.Since(start)
 	result, err = f.fn(ctx, pair)
-	f.recordCopies(ctx, n, pair, copyTime, time.Since(start)-copyTime)
+	f.recordCopies(ctx, n, pair, max(0, prepared-pairBaseTime), time.Since(start)-prepared)
 	return result, err
 }
 
