@@ -334,6 +334,7 @@ def main(plugin: Plugin) -> None:
     # handshake: file descriptor 1 becomes standard error.
     saved = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)
+    sys.stdout.reconfigure(line_buffering=True)  # a pipe is otherwise flushed only at exit
     if os.environ.get("GDASK_PLUGIN") != plugin.kind:
         sys.exit(f"This is a gdask {plugin.kind} plugin. It is started by gdask and is not meant to be run directly.")
     for name in plugin.packages:

@@ -46,7 +46,7 @@ class Process:
             text=True,
             errors="replace",
             start_new_session=True,
-            env=os.environ | {"PYTHONPATH": str(pathlib.Path(__file__).parent)} | env,
+            env=os.environ | {"PYTHONPATH": str(pathlib.Path(__file__).parent), "PYTHONUNBUFFERED": ""} | env,
         )
         self.reader = threading.Thread(target=self.follow, daemon=True)
         self.reader.start()
