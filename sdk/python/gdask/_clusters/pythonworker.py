@@ -194,7 +194,8 @@ class PythonWorker(ProcessWorker):
 
     def launch(self) -> Launch:
         """Return how the worker would start now."""
-        config = [section for section in self.handover().pickled if section[0] != "admin"]  # importing gdask.Client changes that one
+        # Importing gdask.Client changes the first of these sections, and creating a client the second.
+        config = [section for section in self.handover().pickled if section[0] not in ("admin", "scheduler")]
         settings = {name: value for name, value in os.environ.items() if name.startswith(programinfo.SETTINGS)}
         return Launch(self._flags(), self._variables(), (config, settings, list(sys.path)), programinfo.surroundings())
 

@@ -2,6 +2,7 @@
 
 import os
 
+import dask
 import pytest
 
 import gdask
@@ -66,6 +67,7 @@ def test_reload_python_class(tmp_path, monkeypatch):
 
 
 def test_reload_class_that_the_program_has_imported(tmp_path, monkeypatch):
+    monkeypatch.setitem(dask.config.config, "scheduler", "threads")  # the client replaces it, and later workers must still join the pool
     monkeypatch.syspath_prepend(tmp_path)
     (tmp_path / "imported_helper.py").write_text("EDITION = 'january'")
     source = "import imported_helper" + MODEL.replace("self.path\n\n", "imported_helper.EDITION\n\n")
