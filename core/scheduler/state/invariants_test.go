@@ -15,7 +15,7 @@ var corruptions = map[string]struct {
 }{
 	"a wrong state count":                 {func(m *Machine, _ func(string) *task) { m.tasks.counts[Memory]++ }, "incorrect task count for state memory"},
 	"a wrong count of tasks with waiters": {func(m *Machine, _ func(string) *task) { m.tasks.needed++ }, "tasks with waiters"},
-	"a task under another key":            {func(_ *Machine, t func(string) *task) { t("mem").key = "z" }, "a different key"},
+	"a task under another key":            {func(_ *Machine, t func(string) *task) { t("mem").key = t("run").key }, "a different key"},
 	"a wrong number of waiters":           {func(_ *Machine, t func(string) *task) { t("run").waiters-- }, "incorrect waiter count"},
 	"a wrong assignment":                  {func(_ *Machine, t func(string) *task) { t("run").processingOn = nil }, "inconsistent with the worker assignment"},
 	"a lost holder": {
