@@ -261,6 +261,7 @@ func (w *world) launchWorker(p *process, port int, name string, threads int, sup
 	o.Memory = new(worker.DefaultMemory())
 	o.Memory.Target = spillAbove / memoryLimit
 	o.Memory.Interval = time.Minute
+	o.Memory.Compression = "none" // by default, it depends on the free space of the real disk
 
 	class := worker.New[struct{}]("simulated", nil, worker.Functions(gdask.Functions()),
 		worker.Runtime(batchRuntime, runBatchTask), worker.Transports(p.transports()), worker.Logger(w.logger(p)))
