@@ -58,3 +58,9 @@ func RegisterNow(register func()) error {
 
 // ForgetWarnings makes clients warn about mismatched future types again.
 func ForgetWarnings() { warnedMismatches.Clear() }
+
+// KeepFirstChoice returns the hash that the first run of the calling task passed.
+func KeepFirstChoice(ctx context.Context, hash uint64) (uint64, error) {
+	kept, err := keepFirstChoice(ctx, frequentKeys{Hashes: []uint64{hash}})
+	return kept.Hashes[0], err
+}

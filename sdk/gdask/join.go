@@ -15,11 +15,11 @@ import (
 //
 // Pass the smaller table as right. Join waits until that has been computed. If it takes at most 32 MiB and
 // a sixteenth of a worker's memory, each worker gets a copy, and the results are in the order of the
-// left rows. Otherwise Join also waits for the left table, and both are shuffled into as many partitions as
-// the longer one has parts. Only results with the same key then keep their order; see also [Shuffle].
+// left rows. Otherwise both tables are shuffled into as many partitions as the longer one has parts.
+// Only results with the same key then keep their order; see also [Shuffle].
 //
-// Each partition of the right table must fit in a worker's memory. If frequent keys add more than an
-// eighth of that memory to a partition of the left table, its results are divided into several parts.
+// Each partition of the right table must fit in a worker's memory. If the left rows of one key exceed an
+// eighth of that memory, their results are spread over several parts, and every partition gets its right rows.
 //
 // If rows contain slices, maps or pointers, each call gets its own copy. Use [Task.ReadOnly] to avoid that.
 //
@@ -64,29 +64,58 @@ func join[L, R, S, O any](
 		return []*Future[[]O]{refusing.refused(c, wire.StrKey(refusing.name), err)}
 	}
 
-	n := 1
-	groups := [][]*Future[[]L]{left}
-	if size, memory := awaitTable(ctx, c, right); !isBroadcast(size, memory) {
-		n = max(len(left), len(right))
-		groups = leftKey.shuffleInGroups(ctx, c, left, n, memory)
-		defer Release(slices.Concat(groups...)...)
+	var tables []*Future[*bundle]
+	if size, memory := awaitTable(ctx, c, right); isBroadcast(size, memory) {
+		o := shuffleOptions(ctx)
+		bundles := rightKey.split.With(o).Map(c, right, splitSpecs(right, 1), frequentKeys{})
+		tables = exchange(c, rightKey, o, bundles, 1, nil, rightKey.merge.With(o))
+	} else {
+		left, tables = shuffleTables(ctx, c, leftKey, left, rightKey, right, memory)
+		defer Release(left...)
 	}
-
-	o := shuffleOptions(ctx)
-	split := rightKey.split.With(o).Map(c, right, splitSpecs(right, n, nil))
-	tables := exchange(c, rightKey, o, split, n, rightKey.merge.With(o))
 	defer Release(tables...)
 
 	match := t.joined.With(t.With(Options{Impure: true}).optionsFor(ctx))
 	match.ctx = ctx
 	spec := joinSpec{LeftKey: leftKey.name, RightKey: rightKey.name, IsLeft: isLeft}
-	results := make([]*Future[[]O], 0, len(left))
-	for partition, own := range groups {
-		for _, rows := range own {
-			results = append(results, match.Submit(c, rows, tables[partition], spec))
-		}
+	results := make([]*Future[[]O], len(left))
+	for i, rows := range left {
+		results[i] = match.Submit(c, rows, tables[i%len(tables)], spec)
 	}
 	return results
+}
+
+// shuffleTables returns as many partitions of each table, so that the matches of a left row are at the same index.
+// workerMemory is 0 if there is no limit.
+func shuffleTables[L, R any](
+	ctx context.Context, c *Client, leftKey *Key[L], left []*Future[[]L], rightKey *Key[R], right []*Future[[]R], workerMemory int64,
+) ([]*Future[[]L], []*Future[*bundle]) {
+	n := max(len(left), len(right))
+	o := shuffleOptions(ctx)
+
+	var frequent any = frequentKeys{}
+	mayBeSkewed := workerMemory > 0 && len(left) > 1
+	if mayBeSkewed {
+		found := leftKey.findFrequentKeys(ctx, c, left, n, workerMemory)
+		defer found.Release()
+		frequent = found
+	}
+
+	leftBundles := leftKey.split.With(o).Map(c, left, splitSpecs(left, n), frequent)
+	rightBundles := rightKey.split.With(o).Map(c, right, splitSpecs(right, n), frequent)
+
+	var leftExtras, rightExtras []*Future[*bundle]
+	if mayBeSkewed {
+		leftExtras = leftKey.frequentRows(c, o, leftBundles, n)
+		defer Release(leftExtras...)
+
+		shared := mergeGroups(c, rightKey.merge.With(o), rightKey.frequentRows(c, o, rightBundles, n), len(right))
+		defer Release(shared...)
+		rightExtras = slices.Repeat(shared, len(left))
+	}
+
+	return exchange(c, leftKey, o, leftBundles, n, leftExtras, leftKey.concatWith(ctx, o)),
+		exchange(c, rightKey, o, rightBundles, n, rightExtras, rightKey.merge.With(o))
 }
 
 // awaitTable waits for the parts of a table. It returns their size, and the average memory limit of the

@@ -22,7 +22,8 @@ type Key[T any] struct {
 	latestKeys *keyCounts
 
 	// The tasks of a shuffle. A worker transfers only whole results, so piece makes each part of a bundle a separate one.
-	measure *Function[partSizes] // precedes split in a Join
+	measure *Function[partSizes]    // precedes choose in a Join
+	choose  *Function[frequentKeys] // precedes split in a Join
 	split   *Function[*bundle]
 	combine *Function[*bundle] // replaces split in ReduceByKey
 	piece   *Function[*bundle]
@@ -62,6 +63,7 @@ func DefineKey[T any, K comparable](name string, key func(T) K) *Key[T] {
 	k := &Key[T]{name: name, keyType: reflect.TypeFor[K](), keys: &keyFunction[T, K]{key: key, hash: hash}}
 	k.latestKeys = &keyCounts{}
 	k.measure = Func[partSizes](name+".measure-partitions", k.measureRows)
+	k.choose = Func[frequentKeys](name+".find-frequent-keys", chooseFrequentKeys)
 	k.split = Func[*bundle](name+".split", k.splitRows)
 	k.combine = Func[*bundle](name+".combine-by-key", k.combineRows)
 	k.piece = Func[*bundle](name+".piece", selectPartitions)

@@ -175,3 +175,20 @@ func TestLoop_DropsItsHistoryAtACheckpoint(t *testing.T) {
 	checkEqual(t, "tasks", s.Tasks.Total(), len(parts))
 	gdask.Release(parts...)
 }
+
+var chooseAtRandom = gdask.Define("choose-at-random", func(ctx context.Context, _ int) ([]dealtRow, error) {
+	hash, err := gdask.KeepFirstChoice(ctx, rand.Uint64())
+	return []dealtRow{{Number: int(hash >> 1), Batch: os.Getpid()}}, err
+})
+
+func TestJoin_KeepsItsFrequentKeysWhenTheyAreComputedAgain(t *testing.T) {
+	ctx := testContext(t, 90*time.Second)
+	c := newClient(t, ctx, oneWorkerProcess())
+	chosen := chooseAtRandom.Map(ctx, c, []int{0})
+	first := rowsIn(t, ctx, keepDealt.AfterEach(ctx, c, chosen))[0]
+
+	loseWorker(t, ctx, c, chosen)
+	second := rowsIn(t, ctx, chosen)[0]
+	checkEqual(t, "computed again", second.Batch != first.Batch, true)
+	checkEqual(t, "choice", second.Number, first.Number)
+}

@@ -32,11 +32,11 @@ func ReduceByKey[T any](
 
 	name := merge.single.name
 	o := merge.With(Options{Impure: true}).optionsFor(ctx)
-	combined := key.combine.With(o).Map(c, parts, name, splitSpecs(parts, n, nil))
+	combined := key.combine.With(o).Map(c, parts, name, splitSpecs(parts, n))
 
 	reduce := key.reduce.With(o)
 	reduce.ctx = ctx
-	return exchange(c, key, shuffleOptions(ctx), combined, n, reduce, name)
+	return exchange(c, key, shuffleOptions(ctx), combined, n, nil, reduce, name)
 }
 
 func (k *Key[T]) combineRows(ctx context.Context, rows []T, merge string, spec splitSpec) (*bundle, error) {
@@ -63,7 +63,7 @@ func (k *Key[T]) combineRows(ctx context.Context, rows []T, merge string, spec s
 	if err := k.checkRepeatable(ctx, spec, splitsum.Of(rows, rowHashes, spec.N), splitsum.Of(merged, hashes, spec.N)); err != nil {
 		return nil, err
 	}
-	return newBundle(merged, hashes, spec), nil
+	return newBundle(merged, partitionRows(merged, hashes, spec.N, frequentKeys{})), nil
 }
 
 func (k *Key[T]) reduceRows(ctx context.Context, bundles []*bundle, merge string) ([]T, error) {

@@ -28,8 +28,8 @@ func Shuffle[T any](ctx context.Context, c *Client, key *Key[T], parts []*Future
 	}
 
 	o := shuffleOptions(ctx)
-	bundles := key.split.With(o).Map(c, parts, splitSpecs(parts, n, nil))
-	return exchange(c, key, o, bundles, n, key.concatWith(ctx, o))
+	bundles := key.split.With(o).Map(c, parts, splitSpecs(parts, n), frequentKeys{})
+	return exchange(c, key, o, bundles, n, nil, key.concatWith(ctx, o))
 }
 
 // concatWith returns the function that makes a partition, whose calls end with ctx.
@@ -58,9 +58,10 @@ func shuffleOptions(ctx context.Context) Options {
 const maxFanOut = 16
 
 // exchange moves the rows of bundles to their n partitions, and calls finish with the bundles of each, followed by args.
-// It releases the bundles.
+// Partition i also gets extras[i], if there is one. It releases the bundles.
 func exchange[T, R any](
-	c *Client, key *Key[T], o Options, bundles []*Future[*bundle], n int, finish *Function[R], args ...any,
+	c *Client, key *Key[T], o Options, bundles []*Future[*bundle], n int, extras []*Future[*bundle],
+	finish *Function[R], args ...any,
 ) []*Future[R] {
 	gathers := Options{Annotations: map[string]any{shuffleAnnotation: true}}
 	cut := key.piece.With(o)
@@ -74,6 +75,9 @@ func exchange[T, R any](
 	stage = func(bundles []*Future[*bundle], first, end int) {
 		defer Release(bundles...)
 		if end-first == 1 {
+			if first < len(extras) {
+				bundles = append(slices.Clip(bundles), extras[first])
+			}
 			partitions = append(partitions, finish.Submit(c, append([]any{bundles}, args...)...))
 			return
 		}

@@ -19,15 +19,12 @@ import (
 type splitSpec struct {
 	N      int
 	Source string // the function that computed the part
-
-	// Diverted lists partitions in ascending order. They get the numbers from N upward, which exchange leaves alone.
-	Diverted []int
 }
 
-func splitSpecs[T any](parts []*Future[[]T], n int, diverted []int) []splitSpec {
+func splitSpecs[T any](parts []*Future[[]T], n int) []splitSpec {
 	specs := make([]splitSpec, len(parts))
 	for i, part := range parts {
-		specs[i] = splitSpec{N: n, Diverted: diverted}
+		specs[i] = splitSpec{N: n}
 		if part.untyped() != nil {
 			specs[i].Source = part.TaskKey().Prefix()
 		}
@@ -35,7 +32,7 @@ func splitSpecs[T any](parts []*Future[[]T], n int, diverted []int) []splitSpec 
 	return specs
 }
 
-func (k *Key[T]) splitRows(ctx context.Context, rows []T, spec splitSpec) (*bundle, error) {
+func (k *Key[T]) splitRows(ctx context.Context, rows []T, spec splitSpec, frequent frequentKeys) (*bundle, error) {
 	hashes, err := k.keys.hashes(rows)
 	if err != nil {
 		return nil, err
@@ -43,20 +40,24 @@ func (k *Key[T]) splitRows(ctx context.Context, rows []T, spec splitSpec) (*bund
 	if err := k.checkRepeatable(ctx, spec, splitsum.Of(rows, hashes, spec.N)); err != nil {
 		return nil, err
 	}
-	return newBundle(rows, hashes, spec), nil
+	return newBundle(rows, partitionRows(rows, hashes, spec.N, frequent)), nil
 }
 
 // partitionRows returns the rows of each of n partitions, given the hashes of their keys.
-func partitionRows[T any](rows []T, hashes []uint64, n int) []task.Rows[T] {
+// The rows with frequent keys follow as partition n, which exchange leaves alone.
+func partitionRows[T any](rows []T, hashes []uint64, n int, frequent frequentKeys) []task.Rows[T] {
 	// Count first, so that each piece is allocated once and has no spare capacity.
 	targets := make([]int32, len(rows))
-	counts := make([]int, n)
+	counts := make([]int, n+1)
 	for i, hash := range hashes {
 		targets[i] = int32(keyhash.Partition(hash, n))
+		if len(frequent.Hashes) > 0 && frequent.contains(hash) {
+			targets[i] = int32(n)
+		}
 		counts[targets[i]]++
 	}
 
-	pieces := make([]task.Rows[T], n)
+	pieces := make([]task.Rows[T], n+1)
 	for i := range pieces {
 		pieces[i] = make([]T, 0, counts[i])
 	}
@@ -66,13 +67,7 @@ func partitionRows[T any](rows []T, hashes []uint64, n int) []task.Rows[T] {
 	return pieces
 }
 
-func newBundle[T any](rows []T, hashes []uint64, spec splitSpec) *bundle {
-	pieces := partitionRows(rows, hashes, spec.N)
-	for _, partition := range spec.Diverted {
-		pieces = append(pieces, pieces[partition])
-		pieces[partition] = nil
-	}
-
+func newBundle[T any](rows []T, pieces []task.Rows[T]) *bundle {
 	b := &bundle{}
 	rowSize := task.Sizeof(slices.Clip(rows)) / int64(max(len(rows), 1))
 	for i, own := range pieces {
@@ -82,6 +77,9 @@ func newBundle[T any](rows []T, hashes []uint64, spec splitSpec) *bundle {
 	}
 	return b
 }
+
+// runRecords names the scheduler's metadata in which the runs of a task compare their results.
+const runRecords = "gdask_splits"
 
 const determinismRule = "the functions before a shuffle, and its key, must be deterministic; " +
 	"derive random values from the row or from a fixed seed, and do not depend on the order of a map"
@@ -101,7 +99,7 @@ func (k *Key[T]) checkRepeatable(ctx context.Context, spec splitSpec, sums ...sp
 	if err != nil {
 		return err
 	}
-	all, err := client.RecordRun(ctx, scope, "gdask_splits", string(own))
+	all, err := client.RecordRun(ctx, scope, runRecords, string(own))
 	if err != nil {
 		return fmt.Errorf("gdask: record how a part of %q is divided by key %q: %w", spec.Source, k.name, err)
 	}

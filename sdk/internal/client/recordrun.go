@@ -34,11 +34,21 @@ const (
 var recordBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: 2 * time.Second}
 
 // RecordRun stores a value about a run of a task, and returns the distinct values that all its runs have stored.
-// Each run writes before it reads, so that of two concurrent runs, at least one sees the other.
+// Each run writes before it reads, so if two runs overlap, at least one sees the other.
 //
 // The values are metadata under the task's key, which every scheduler, including Dask's, deletes when it
 // forgets the task. They are sent through the worker's connections, since a client would cost more than a short task.
 func RecordRun(ctx context.Context, t RunningTask, name, value string) ([]string, error) {
+	return exchangeRecords(ctx, t, name, &value)
+}
+
+// RecordedRuns returns the distinct values that [RecordRun] has stored for a task.
+func RecordedRuns(ctx context.Context, t RunningTask, name string) ([]string, error) {
+	return exchangeRecords(ctx, t, name, nil)
+}
+
+// exchangeRecords stores value, unless it is nil, and returns all stored values.
+func exchangeRecords(ctx context.Context, t RunningTask, name string, value *string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 
@@ -61,7 +71,7 @@ func RecordRun(ctx context.Context, t RunningTask, name, value string) ([]string
 	}
 }
 
-func recordOnce(ctx context.Context, t RunningTask, name, value string) ([]string, error) {
+func recordOnce(ctx context.Context, t RunningTask, name string, value *string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, recordAttemptTimeout)
 	defer cancel()
 
@@ -80,9 +90,11 @@ func recordOnce(ctx context.Context, t RunningTask, name, value string) ([]strin
 	}
 
 	key := t.Key().String()
-	id := fmt.Sprintf("%.8x", sha256.Sum256([]byte(value)))
-	if _, err := call("set_metadata", "keys", []string{key, name, id}, "value", value); err != nil {
-		return nil, err
+	if value != nil {
+		id := fmt.Sprintf("%.8x", sha256.Sum256([]byte(*value)))
+		if _, err := call("set_metadata", "keys", []string{key, name, id}, "value", *value); err != nil {
+			return nil, err
+		}
 	}
 
 	// The default covers a task that was forgotten between the requests.

@@ -49,7 +49,7 @@ var (
 	})
 )
 
-func TestLeftJoin_DividesFrequentKeys(t *testing.T) {
+func TestLeftJoin_SpreadsFrequentKeys(t *testing.T) {
 	const parts, rows = 60, 400
 	ctx := testContext(t, 120*time.Second)
 	c := newClient(t, ctx, cluster.LocalOptions{Workers: 2, Threads: 1, MemoryLimit: "512MiB"})
@@ -77,14 +77,39 @@ func TestLeftJoin_DividesFrequentKeys(t *testing.T) {
 		return partSizes, numbersByUser
 	}
 
-	// Earlier releases return as many parts, and programs may rely on that.
+	// Keys that fit stay in one part, as in earlier releases.
 	sizes, want := join(100, 10)
 	checkEqual(t, "parts of small rows", len(sizes), parts)
 	checkEqual(t, "unknown visits", len(want[-1]), (parts-10)*rows/2)
+	checkEqual(t, "they are in one part", slices.Max(sizes) >= len(want[-1]), true)
 
 	sizes, got := join(16_000, 10)
 	checkEqual(t, "visits by user, in order", got, want)
-	if largest := slices.Max(sizes); largest > 2*rows || len(sizes) > 3*parts {
+	if largest := slices.Max(sizes); largest > 2*rows || len(sizes) != parts {
 		t.Errorf("the largest of %d parts has %d rows", len(sizes), largest)
 	}
+}
+
+var visitsAfterEvent = gdask.Define("visits-after-event", func(ctx context.Context, p visitPart) ([]userVisit, error) {
+	c, err := gdask.TaskClient(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+
+	if err := gdask.NewEvent(c, "joined").Wait(ctx); err != nil {
+		return nil, err
+	}
+	return makeVisitPart.Call(ctx, p)
+})
+
+func TestJoin_DoesNotWaitForTheLeftTable(t *testing.T) {
+	ctx := testContext(t, 60*time.Second)
+	c := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 3, MemoryLimit: "512MiB"})
+	users := makeVisitPart.Map(ctx, c, []visitPart{{Rows: knownUsers, Bytes: 34_000, AnonymousFrom: 1}})
+	left := visitsAfterEvent.Map(ctx, c, []visitPart{{Index: 0, Rows: 10}, {Index: 1, Rows: 10}})
+
+	joined := gdask.LeftJoin(ctx, c, markUnknown, byUser, left, byUser, users)
+	must(t, gdask.NewEvent(c, "joined").Set(ctx))
+	checkEqual(t, "rows", len(rowsIn(t, ctx, joined)), 20)
 }
