@@ -16,8 +16,9 @@ import (
 // A frequent key can make a partition of a join's left table larger than any worker. Its left rows therefore stay
 // with their part, and every partition gets its right rows. Tasks find such keys, so that Join does not wait for the left table.
 
-// frequentKeyShare is how many times larger a worker's memory must be than the rows of a key that is shuffled.
-const frequentKeyShare = 8
+// partitionShare is how many times larger a worker's memory must be than a left partition, whose rows it holds both encoded
+// and decoded. Partitions that fit are left alone, since programs may expect the results of a key in one part.
+const partitionShare = 3
 
 // frequentKeys lists the keys that bypass the exchange.
 type frequentKeys struct {
@@ -69,21 +70,31 @@ func (k *Key[T]) findFrequentKeys(ctx context.Context, c *Client, parts []*Futur
 	sizes := k.measure.With(o).Map(c, parts, n)
 	defer Release(sizes...)
 
-	return k.choose.With(o).Submit(c, sizes, workerMemory/frequentKeyShare)
+	return k.choose.With(o).Submit(c, sizes, n, workerMemory/partitionShare)
 }
 
-// chooseFrequentKeys returns the keys whose rows exceed both limit and the largest part.
-func chooseFrequentKeys(ctx context.Context, sizes []partSizes, limit int64) (frequentKeys, error) {
-	totals := map[uint64]int64{}
+// chooseFrequentKeys returns the keys that make one of n partitions larger than limit.
+func chooseFrequentKeys(ctx context.Context, sizes []partSizes, n int, limit int64) (frequentKeys, error) {
+	var total int64
+	byHash := map[uint64]int64{}
 	for _, s := range sizes {
-		limit = max(limit, s.Total)
+		total += s.Total
 		for hash, size := range s.ByHash {
-			totals[hash] += size
+			byHash[hash] += size
 		}
 	}
 
-	maps.DeleteFunc(totals, func(_ uint64, total int64) bool { return total <= limit })
-	return keepFirstChoice(ctx, frequentKeys{Hashes: slices.Sorted(maps.Keys(totals))})
+	byPartition := make([]int64, n)
+	for hash, size := range byHash {
+		byPartition[keyhash.Partition(hash, n)] += size
+		total -= size
+	}
+
+	others := total / int64(n) // what the remaining keys add to each partition
+	maps.DeleteFunc(byHash, func(hash uint64, size int64) bool {
+		return size <= others || others+byPartition[keyhash.Partition(hash, n)] <= limit
+	})
+	return keepFirstChoice(ctx, frequentKeys{Hashes: slices.Sorted(maps.Keys(byHash))})
 }
 
 // keepFirstChoice returns what an earlier run of this task chose, or else records own. Sizes are estimates that depend on

@@ -83,7 +83,7 @@ func TestLeftJoin_SpreadsFrequentKeys(t *testing.T) {
 	checkEqual(t, "unknown visits", len(want[-1]), (parts-10)*rows/2)
 	checkEqual(t, "they are in one part", slices.Max(sizes) >= len(want[-1]), true)
 
-	sizes, got := join(16_000, 10)
+	sizes, got := join(38_000, 10)
 	checkEqual(t, "visits by user, in order", got, want)
 	if largest := slices.Max(sizes); largest > 2*rows || len(sizes) != parts {
 		t.Errorf("the largest of %d parts has %d rows", len(sizes), largest)
@@ -103,10 +103,11 @@ var visitsAfterEvent = gdask.Define("visits-after-event", func(ctx context.Conte
 	return makeVisitPart.Call(ctx, p)
 })
 
-func TestJoin_DoesNotWaitForTheLeftTable(t *testing.T) {
+func TestJoin_WaitsOnlyUntilTheRightTableIsLarge(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
-	c := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 3, MemoryLimit: "512MiB"})
+	c := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 4, MemoryLimit: "512MiB"})
 	users := makeVisitPart.Map(ctx, c, []visitPart{{Rows: knownUsers, Bytes: 34_000, AnonymousFrom: 1}})
+	users = append(users, visitsAfterEvent.Submit(ctx, c, visitPart{}))
 	left := visitsAfterEvent.Map(ctx, c, []visitPart{{Index: 0, Rows: 10}, {Index: 1, Rows: 10}})
 
 	joined := gdask.LeftJoin(ctx, c, markUnknown, byUser, left, byUser, users)

@@ -18,8 +18,8 @@ import (
 // left rows. Otherwise both tables are shuffled into as many partitions as the longer one has parts.
 // Only results with the same key then keep their order; see also [Shuffle].
 //
-// Each partition of the right table must fit in a worker's memory. If the left rows of one key exceed an
-// eighth of that memory, their results are spread over several parts, and every partition gets its right rows.
+// Each partition of the right table must fit in a worker's memory. If frequent keys would make a left partition
+// exceed a third of that memory, their results are spread over several parts, and every partition gets their right rows.
 //
 // If rows contain slices, maps or pointers, each call gets its own copy. Use [Task.ReadOnly] to avoid that.
 //
@@ -65,7 +65,7 @@ func join[L, R, S, O any](
 	}
 
 	var tables []*Future[*bundle]
-	if size, memory := awaitTable(ctx, c, right); isBroadcast(size, memory) {
+	if isSmall, memory := awaitSmallTable(ctx, c, right); isSmall {
 		o := shuffleOptions(ctx)
 		bundles := rightKey.split.With(o).Map(c, right, splitSpecs(right, 1), frequentKeys{})
 		tables = exchange(c, rightKey, o, bundles, 1, nil, rightKey.merge.With(o))
@@ -118,23 +118,27 @@ func shuffleTables[L, R any](
 		exchange(c, rightKey, o, rightBundles, n, rightExtras, rightKey.merge.With(o))
 }
 
-// awaitTable waits for the parts of a table. It returns their size, and the average memory limit of the
-// workers, which is 0 if there is none. A part that has failed counts as empty, since the join fails either way.
-func awaitTable[T any](ctx context.Context, c *Client, parts []*Future[[]T]) (size, workerMemory int64) {
+// awaitSmallTable waits for the parts of a table until it knows whether every worker can have all of them. It also returns the
+// average memory limit of the workers, which is 0 if there is none. A part that has failed counts as empty, since the join fails either way.
+func awaitSmallTable[T any](ctx context.Context, c *Client, parts []*Future[[]T]) (isSmall bool, workerMemory int64) {
 	defer releaseSlot(ctx, c)()
 
+	var size int64
 	for _, part := range parts {
-		if part.untyped() != nil && part.Exception(ctx) == nil {
-			size += part.untyped().Nbytes()
+		if part.untyped() == nil || part.Exception(ctx) != nil {
+			continue
+		}
+
+		if size == 0 { // only now, since an adaptive cluster may have had no workers
+			c.client.RefreshInfo(ctx)
+			info := c.client.Info()
+			workerMemory = info.Memory / int64(max(info.Workers, 1))
+		}
+
+		size += part.untyped().Nbytes()
+		if size > maxBroadcastBytes || (workerMemory > 0 && size > workerMemory/broadcastShare) {
+			return false, workerMemory
 		}
 	}
-
-	c.client.RefreshInfo(ctx) // only now, since an adaptive cluster may have had no workers
-	info := c.client.Info()
-	return size, info.Memory / int64(max(info.Workers, 1))
-}
-
-// isBroadcast reports whether every worker can have all of a table.
-func isBroadcast(size, workerMemory int64) bool {
-	return size <= maxBroadcastBytes && (workerMemory == 0 || size <= workerMemory/broadcastShare)
+	return true, workerMemory
 }
