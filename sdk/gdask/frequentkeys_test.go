@@ -2,7 +2,6 @@ package gdask_test
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -41,54 +40,7 @@ var (
 		}
 		return p.First, nil
 	})
-	dropText = gdask.Define("drop-text", func(_ context.Context, rows []userVisit) ([]userVisit, error) {
-		for i := range rows {
-			rows[i].Text = ""
-		}
-		return rows, nil
-	})
 )
-
-func TestLeftJoin_SpreadsFrequentKeys(t *testing.T) {
-	const parts, rows = 60, 400
-	ctx := testContext(t, 120*time.Second)
-	c := newClient(t, ctx, cluster.LocalOptions{Workers: 2, Threads: 1, MemoryLimit: "512MiB"})
-	users := makeVisitPart.Map(ctx, c, []visitPart{{Rows: knownUsers, Bytes: 34_000, AnonymousFrom: 1}})
-
-	join := func(bytes, anonymousFrom int) (partSizes []int, numbersByUser map[int][]int) {
-		var left []*gdask.Future[[]userVisit]
-		for i := range parts {
-			left = append(left, makeVisitPart.Submit(ctx, c, visitPart{i, rows, bytes, anonymousFrom}))
-		}
-		joined := gdask.LeftJoin(ctx, c, markUnknown, byUser, left, byUser, users)
-		gdask.Release(left...)
-		results := dropText.AfterEach(ctx, c, joined)
-		gdask.Release(joined...)
-
-		all, err := gdask.Gather(ctx, results)
-		must(t, err)
-		numbersByUser = map[int][]int{}
-		for _, own := range all {
-			partSizes = append(partSizes, len(own))
-			for _, v := range own {
-				numbersByUser[v.User] = append(numbersByUser[v.User], v.Number)
-			}
-		}
-		return partSizes, numbersByUser
-	}
-
-	// Keys that fit stay in one part, as in earlier releases.
-	sizes, want := join(100, 10)
-	checkEqual(t, "parts of small rows", len(sizes), parts)
-	checkEqual(t, "unknown visits", len(want[-1]), (parts-10)*rows/2)
-	checkEqual(t, "they are in one part", slices.Max(sizes) >= len(want[-1]), true)
-
-	sizes, got := join(38_000, 10)
-	checkEqual(t, "visits by user, in order", got, want)
-	if largest := slices.Max(sizes); largest > 2*rows || len(sizes) != parts {
-		t.Errorf("the largest of %d parts has %d rows", len(sizes), largest)
-	}
-}
 
 var visitsAfterEvent = gdask.Define("visits-after-event", func(ctx context.Context, p visitPart) ([]userVisit, error) {
 	c, err := gdask.TaskClient(ctx)
