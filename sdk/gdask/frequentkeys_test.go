@@ -2,6 +2,7 @@ package gdask_test
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -65,4 +66,13 @@ func TestJoin_WaitsOnlyUntilTheRightTableIsLarge(t *testing.T) {
 	joined := gdask.LeftJoin(ctx, c, markUnknown, byUser, left, byUser, users)
 	must(t, gdask.NewEvent(c, "joined").Set(ctx))
 	checkEqual(t, "rows", len(rowsIn(t, ctx, joined)), 20)
+
+	// The scheduler handles the releases before the next submission.
+	gdask.Release(slices.Concat(users, left, joined)...)
+	last := makeVisitPart.Submit(ctx, c, visitPart{})
+	defer last.Release()
+	must(t, gdask.Wait(ctx, last))
+	s, err := c.Admin().Status(ctx)
+	must(t, err)
+	checkEqual(t, "remaining tasks", s.Tasks.Total(), 1)
 }
