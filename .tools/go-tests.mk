@@ -74,7 +74,7 @@ test-long: build ## run what test and the race targets leave out: slow tests of 
 	$(GO_TEST) -parallel 8 -timeout 20m -skip '$(SLOW_COMMAND_TESTS)' ./cmd/gdask
 	$(GO_TEST) -parallel 8 -timeout 20m -run '$(SLOW_COMMAND_TESTS)' ./cmd/gdask
 	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/doctest ./sdk/helper/sharedmemory
-	$(GO_TEST) -run 'TestJoin_ExceedsTheWorkersMemory|TestShuffle_AdvisesOnAKeyThatCannotFit' ./sdk/gdask
+	$(GO_TEST) -run 'TestJoin_ExceedsTheWorkersMemory|TestLeftJoin_SpreadsFrequentKeys|TestShuffle_AdvisesOnAKeyThatCannotFit' ./sdk/gdask
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 	@$(REPORT_KUBERNETES)
 
