@@ -21,14 +21,14 @@ FULL_TESTS := interop:1200 race-long:800 portable-test:750 package-test-default:
   without-speedups:400 versions-test:330 dashboard-test:100 conformance:100 dist:60 wire-check:10 dask-tests-reachable:600
 FULL_ALONE := network-test:150 chaos:30
 
-RELEASE_TESTS := cross:600 dist:600 interop-oldest:300 package-test-oldest:100 package-test-newest:100 newest-go:100
+RELEASE_TESTS := cross:600 dist:600 interop-oldest:300 package-test-oldest:100
 
 GATE := download:20 $(GENERATE) $(GATE_CHECKS) $(GATE_DEMO) $(BUILD) $(GATE_TESTS)
 FULL := $(FULL_SETUP) $(FULL_TESTS) $(FULL_ALONE)
 
 # These steps download packages, so they use the host's network, one at a time. See isolate.sh.
 ONLINE := download tidy-check package-test-wheel package-test-quick package-test-default ecosystem dask-tests-reachable \
-  without-speedups versions-test cross interop-oldest package-test-oldest package-test-newest newest-go
+  without-speedups versions-test cross interop-oldest package-test-oldest
 
 names  = $(foreach step,$(1),$(firstword $(subst :, ,$(step))))
 budget = $(or $(firstword $(patsubst $(1):%,%,$(filter $(1):%,$(STEP_BUDGETS) $(GATE) $(FULL) $(RELEASE_TESTS)))),0)

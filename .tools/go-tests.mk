@@ -4,7 +4,6 @@ FUZZTIME ?= 10s
 EVENTS  ?= 1000000
 TIME    ?= 10m
 CHAOSTIME ?= 60s
-NEWEST_GO ?= go1.27.3
 
 # These packages' tests take longest and mostly wait, so they start first.
 SLOWEST := ./cmd/gdask ./sdk/gdask ./core/cluster
@@ -133,9 +132,5 @@ fuzz: ## fuzz every target for FUZZTIME (default 10s)
 	    echo "== $$d $$f"; $(GO) test -run '^$$' -fuzz "^$$f$$" -fuzztime $(FUZZTIME) $$d </dev/null || exit 1; \
 	  done || exit 1; done
 
-newest-go: ## test the code that depends on Go runtime internals with the release NEWEST_GO
-	@if GOTOOLCHAIN=$(NEWEST_GO) $(GO) version; then GOTOOLCHAIN=$(NEWEST_GO) $(GO) test ./sdk/helper/sharedmemory; \
-	else echo "skipped: $(NEWEST_GO) cannot be downloaded"; fi
-
 .PHONY: test-go race race-long test-long compatible compatible-quick compatible-lists simulate-quick simulate conformance sql-example \
-  chaos network-test network-test-quick fuzz newest-go
+  chaos network-test network-test-quick fuzz

@@ -2,9 +2,8 @@
 
 # A Python interpreter of version gdaskprogram.OldestPython, with NumPy and pandas. If empty, its tests are skipped.
 OLDEST_PYTHON ?=
-# Interpreters that test the package in addition to python3, and the tests they run.
+# An interpreter that tests the package in addition to python3, and the tests that it runs.
 PACKAGE_OLDEST_PYTHON ?=
-PACKAGE_NEWEST_PYTHON ?=
 PACKAGE_TESTS ?= test_package.py test_daskpage.py
 # Interpreters of the supported versions other than python3's, for versions-test.
 OTHER_PYTHONS ?=
@@ -16,7 +15,7 @@ test-python: $(VENV)/.unit-ready ## run only the Python part of make test
 	GDASK_BIN=$(call absolute,$(BIN))/test/gdask $(PYTEST) sdk/python/tests/interop/test_localcluster_plugins.py::test_plugin_class_inherits_program_environment
 	GDASK_BIN=$(call absolute,$(BIN))/test/gdask PYTHONPATH=sdk/python $(PYTEST) sdk/python/tests/versions/test_speedups.py
 
-package-test: package-test-default package-test-oldest package-test-newest ## install the wheel into new environments outside the tree and test it there
+package-test: package-test-default package-test-oldest ## install the wheel into new environments outside the tree and test it there
 
 package-test-wheel:
 	rm -rf $(BIN)/wheel
@@ -31,9 +30,6 @@ package-test-quick: package-test-wheel venv ## run the gate's part of package-te
 
 package-test-oldest: package-test-wheel
 	$(if $(PACKAGE_OLDEST_PYTHON),$(call package-test,$(PACKAGE_OLDEST_PYTHON),requirements-oldest.txt,$(addprefix sdk/python/tests/wheel/,$(PACKAGE_TESTS))),@echo "skipped: PACKAGE_OLDEST_PYTHON is not set")
-
-package-test-newest: package-test-wheel
-	$(if $(PACKAGE_NEWEST_PYTHON),$(call package-test,$(PACKAGE_NEWEST_PYTHON),requirements.txt,$(addprefix sdk/python/tests/wheel/,$(PACKAGE_TESTS))),@echo "skipped: PACKAGE_NEWEST_PYTHON is not set")
 
 package-test = GDASK_TESTED_RELEASE='$(VERSION)' .tools/package-test.sh $(1) $(BIN)/wheel/*.whl sdk/python/$(2) $(3)
 
@@ -113,5 +109,5 @@ else
 	@echo "skipped: the tests of program hosts, because OLDEST_PYTHON is not set"
 endif
 
-.PHONY: test-python package-test package-test-wheel package-test-default package-test-quick package-test-oldest package-test-newest \
+.PHONY: test-python package-test package-test-wheel package-test-default package-test-quick package-test-oldest \
   versions-test ecosystem venv golden interop interop-quick without-speedups interop-oldest

@@ -37,7 +37,7 @@ portable-test: portable venv ## test clusters of that build, then run make test 
 	timeout 900 $(PYTEST) sdk/python/tests/portable
 	$(LIKE_MACOS); make --no-print-directory test BIN=$(BIN)/portable
 
-release-check: ## run what a release must pass in addition: other Python, Dask and Go versions, and other platforms
+release-check: ## run what a release must pass in addition: the oldest Python and Dask, and other platforms
 	@$(MAKE) --no-print-directory --file .ci/steps.mk release-check
 
 .PHONY: dist wheel release cross portable portable-test release-check

@@ -17,11 +17,11 @@ jobs:
           fetch-depth: 0 # make dist clones the repository
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false # a release is built from nothing but its source
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - run: make release
       # Anything after the three numbers, as in v1.0.0-rc.1, must not become the latest release.
       - run: |

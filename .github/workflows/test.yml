@@ -18,10 +18,13 @@ jobs:
           fetch-depth: 0 # the compatibility tests build earlier commits
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
       # The gate needs root for its network namespaces. Git refuses a checkout that belongs to another user.
       - run: sudo chown -R root "$GITHUB_WORKSPACE"
       # Root must use the caches that setup-go restores and saves, and hand them back for that.
@@ -38,9 +41,9 @@ jobs:
           fetch-depth: 0 # the version comes from the tags
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - run: make demo
       - run: make test

@@ -194,4 +194,4 @@ func Quoted(path string) string {
 }
 
 // goVersion is the Go version for new modules: the oldest that the SDK supports.
-const goVersion = "1.26.0"
+const goVersion = "1.27.0"
