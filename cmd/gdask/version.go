@@ -21,7 +21,7 @@ import (
 var version = ""
 
 // newestTestedDask is the newest Dask release that the tests run against.
-const newestTestedDask = "2026.11.0"
+const newestTestedDask = "2027.1.0"
 
 func (a *app) versionCommand() *cobra.Command {
 	var asJSON bool

@@ -6,6 +6,7 @@ MODULES = """
 dask._task_spec
 distributed
 distributed._concurrent_futures_thread
+distributed._warnings_context
 distributed.actor
 distributed.batched
 distributed.client
@@ -52,22 +53,23 @@ distributed.worker_state_machine
 
 # The first release with each checksum of those modules.
 CHECKSUMS = {
-    "b0fe0702130a3171346be631d146e03d": "2025.4.0",
-    "a181928b3de52aaeb3a75062e777c733": "2025.4.1",
-    "78c6b1d67249d5612a6e169d949b66ba": "2025.5.0",
-    "170ba49c20c794815e4e4e48f0260740": "2025.7.0",
-    "ba620f5671ff87de5254c6906c248933": "2025.9.0",
-    "daf9c35cdef83b7eb1a6d5b1498efed2": "2025.9.1",
-    "d0d14ae1e975bf14c385629bb6485990": "2025.10.0",
-    "fba72c6b6212c84c57833d7c22c09bc1": "2025.11.0",
-    "6d831e62016ba67d4d9570582f5aa089": "2025.12.0",
-    "0fe7a014614abe3b24aca2ef111aa9e6": "2026.1.0",
-    "b7c621da601468e767b33c54fb373543": "2026.1.2",
-    "577ca44bf2a2e16c96bba7e0c2380931": "2026.3.0",
-    "289a490ca0a558bf56dcc7d8dd0094e1": "2026.6.0",
-    "2da7ed47e8f8581d41599cc164383645": "2026.7.0",
-    "311a66df42a5d80623fc6649f74ccd6a": "2026.8.0",
-    "9a5e7ab5778d5845627dc0e645c449e7": "2026.11.0",
+    "06e15dbcce023d591d93206e077eaa44": "2025.4.0",
+    "61cdf95a8c63d19ee6a4a98ff108109e": "2025.4.1",
+    "9c6ce03be928958bc4bad88ec2c6ef56": "2025.5.0",
+    "02d9a4f71757ed05dbab1528e5633305": "2025.7.0",
+    "f7237b8ca9925c21e4f25c83d2b289e4": "2025.9.0",
+    "a471853726aa9d94d8f1cb72212d91cf": "2025.9.1",
+    "d69d39b1a4a825e34d699484f620841a": "2025.10.0",
+    "6238da02f85948626d3321accc6a5ffc": "2025.11.0",
+    "90a44fbeac664b5cc668d66f6ce4a05f": "2025.12.0",
+    "3e70a0d4f1a95b7f08e700459ecc0412": "2026.1.0",
+    "4b3e171fbac19eede5e6de77ec39d974": "2026.1.2",
+    "17ad5320f598b75b4a783b9ad69f018c": "2026.3.0",
+    "a30b2aecaedc3666c4c1aa74cfe238af": "2026.6.0",
+    "166fc277928a1d1cbff0b23ddbaa24fe": "2026.7.0",
+    "9d79557f55f7b66d7b6f7b8a4eec1e24": "2026.8.0",
+    "3b13426bd453c48fbe31c0da2599bdf3": "2026.11.0",
+    "556c309f34d3840114b48a0741801832": "2027.1.0",
 }
 
 # The methods that each part overrides: those that it replaces, and those that it always calls.
@@ -140,13 +142,25 @@ dask._task_spec.Task.__init__ 540f577f8a 2025.5.0
 dask._task_spec.Task.__init__ 572a3e2f1a 2025.4.1
 dask._task_spec.Task.__setstate__ ed3a374468 2025.4.0
 dask._task_spec._no_deps b7a021c6b5 2025.4.0
+distributed._warnings_context.CONTEXT_AWARE_WARNINGS d1fc2f5d49 2027.1.0
+distributed._warnings_context._NO_CONTEXT 83a97eb9c8 2027.1.0
+distributed._warnings_context._batched_contexts_var bd0c49f4d3 2027.1.0
+distributed._warnings_context._set_contextvar 737d7f49a6 2027.1.0
+distributed._warnings_context.capture_warning_context 4e68c4c0aa 2027.1.0
+distributed._warnings_context.use_batched_warning_contexts 463522888b 2027.1.0
+distributed._warnings_context.warning_context_for 9ae237afdd 2027.1.0
 distributed.batched.BatchedSend 860c8f3aae 2025.4.0
 distributed.batched.BatchedSend.__init__ 2da440c2bc 2025.4.0
+distributed.batched.BatchedSend.__init__ dc99293456 2027.1.0
 distributed.batched.BatchedSend._background_send 050f8c6515 2025.4.0
+distributed.batched.BatchedSend._background_send c1a8750527 2027.1.0
+distributed.batched.BatchedSend.abort 3f854d4e02 2027.1.0
 distributed.batched.BatchedSend.abort c0820c6a1b 2025.4.0
+distributed.batched.BatchedSend.close a3ca430938 2027.1.0
 distributed.batched.BatchedSend.close ccb262a292 2025.4.0
 distributed.batched.BatchedSend.closed c43cbfa83a 2025.4.0
 distributed.batched.BatchedSend.send 57644bf4d7 2025.4.0
+distributed.batched.BatchedSend.send 70eb461b50 2027.1.0
 distributed.batched.BatchedSend.start bc066a563f 2025.4.0
 distributed.batched.logger 90a3d251ad 2025.4.0
 distributed.client.ALL_COMPLETED 88f7ad0f12 2025.4.0
@@ -156,7 +170,9 @@ distributed.client.Client._ensure_connected 6dd422f33f 2025.4.0
 distributed.client.Client._expand_key 1287a33ce7 2025.4.0
 distributed.client.Client._gather b1ac8b67f8 2025.4.0
 distributed.client.Client._gather bec704b30f 2026.6.0
+distributed.client.Client._gather c0d6741f11 2027.1.0
 distributed.client.Client._graph_to_futures f79b0cc41e 2025.4.0
+distributed.client.Client._handle_report 6bc614e054 2027.1.0
 distributed.client.Client._handle_report 7a5d7a84d4 2025.4.0
 distributed.client.Client._is_finalizing b0f07b6e19 2025.4.0
 distributed.client.Client._reconnect 959afb4a8c 2025.4.0
@@ -200,11 +216,13 @@ distributed.client._MapExpr.deterministic_token 48c71fdfbc 2025.4.0
 distributed.client._MapExpr.keys 1985b99eb2 2025.4.0
 distributed.client._MapExpr.keys ec367f6e85 2026.6.0
 distributed.client._current_client de98fc974a 2025.4.0
+distributed.client._get_global_client 614f1a6fb7 2027.1.0
 distributed.client._get_global_client f15fa6741b 2025.4.0
 distributed.client._global_clients bb1dccae9d 2025.4.0
 distributed.client._wait 4f9ff87597 2025.4.0
 distributed.client.default_client 33a05b3f82 2025.4.0
 distributed.client.futures_of ca602d6e5f 2025.4.0
+distributed.client.futures_of f766f5af7d 2027.1.0
 distributed.client.logger 90a3d251ad 2025.4.0
 distributed.client.wait 8fcd599898 2025.4.0
 distributed.comm.core.Comm.abort 6757716a3b 2025.4.0
@@ -221,6 +239,7 @@ distributed.comm.tcp.TCP.read 8185e0d026 2025.4.0
 distributed.comm.tcp.TCP.write b31229cdb4 2025.4.0
 distributed.comm.tcp._add_frames_header 9bf6b3563b 2025.4.0
 distributed.comm.tcp.convert_stream_closed_error 12a72c7562 2025.4.0
+distributed.comm.tcp.convert_stream_closed_error a0015cfcfb 2027.1.0
 distributed.comm.tcp.read_bytes_rw 1ca4fd276c 2025.4.0
 distributed.comm.utils.OFFLOAD_THRESHOLD c93ba957ec 2025.4.0
 distributed.comm.utils.from_frames 1e8f60bdd9 2025.4.0
@@ -258,12 +277,15 @@ distributed.protocol.compression.maybe_compress b7459e85f4 2025.4.0
 distributed.protocol.core.dumps 3a80468ffe 2025.4.0
 distributed.protocol.core.logger 90a3d251ad 2025.4.0
 distributed.protocol.pickle.HIGHEST_PROTOCOL a335a3a976 2025.4.0
-distributed.protocol.pickle._always_use_pickle_for 6ac4e8dcad 2025.7.0
-distributed.protocol.pickle._always_use_pickle_for 795832ea3e 2025.4.0
+distributed.protocol.pickle._always_use_pickle_for 635c06b667 2025.4.0
+distributed.protocol.pickle._always_use_pickle_for 74d43628b2 2025.7.0
+distributed.protocol.pickle.dumps 5dd22b7a24 2027.1.0
 distributed.protocol.pickle.dumps e4f3ede8cd 2025.4.0
 distributed.protocol.pickle.logger 90a3d251ad 2025.4.0
+distributed.protocol.serialize._is_dumpable e14db4fa5c 2027.1.0
 distributed.protocol.serialize._is_dumpable f6ef221720 2025.4.0
 distributed.protocol.serialize._is_msgpack_serializable 3271becbd8 2025.4.0
+distributed.protocol.serialize._is_msgpack_serializable a6a4ee2245 2027.1.0
 distributed.protocol.serialize.serialize_and_split b8bca3f160 2025.4.0
 distributed.protocol.utils.BIG_BYTES_SHARD_SIZE 2053bb349a 2025.4.0
 distributed.protocol.utils.frame_split_size 4557d91339 2025.4.0
@@ -271,12 +293,12 @@ distributed.protocol.utils.pack_frames_prelude 204328e205 2025.4.0
 distributed.queues.Queue._verify_running 11306bd432 2025.4.0
 distributed.queues.Queue.client 45e51eec6d 2025.4.0
 distributed.queues.Queue.close 2f5fd00e9b 2025.4.0
-distributed.shuffle._arrow._copy_table ef6c6ccb8a 2025.4.0
-distributed.shuffle._arrow.buffers_to_table 3749f25443 2025.4.0
-distributed.shuffle._arrow.convert_shards 83de052515 2025.4.0
-distributed.shuffle._arrow.deserialize_table 1edf42f5a7 2025.4.0
-distributed.shuffle._arrow.read_from_disk 5e4bb02a96 2025.4.0
-distributed.shuffle._arrow.serialize_table 1395272de3 2025.4.0
+distributed.shuffle._arrow._copy_table e3e1aa0a69 2025.4.0
+distributed.shuffle._arrow.buffers_to_table bd663e376f 2025.4.0
+distributed.shuffle._arrow.convert_shards 79e82a0ebc 2025.4.0
+distributed.shuffle._arrow.deserialize_table 98e20e7d4d 2025.4.0
+distributed.shuffle._arrow.read_from_disk e77d80d22b 2025.4.0
+distributed.shuffle._arrow.serialize_table fa34e864db 2025.4.0
 distributed.shuffle._buffer.ShardsBuffer.__init__ 3b29eb63b9 2025.4.0
 distributed.shuffle._buffer.ShardsBuffer._background_task 7ac5f8d03d 2025.4.0
 distributed.shuffle._buffer.ShardsBuffer._process a4fecd3248 2025.4.0
@@ -341,9 +363,9 @@ distributed.shuffle._rechunk.ArrayRechunkRun._shard_partition f3631d2e2d 2025.4.
 distributed.shuffle._rechunk.ArrayRechunkRun.deserialize 51fd0d0a81 2025.4.0
 distributed.shuffle._rechunk.ArrayRechunkRun.read a1c1f654a0 2025.4.0
 distributed.shuffle._rechunk.ArrayRechunkSpec.pick_worker 65180972db 2025.4.0
-distributed.shuffle._rechunk.split_axes b0a2beca03 2025.4.0
+distributed.shuffle._rechunk.split_axes 788e527bbe 2025.4.0
 distributed.shuffle._shuffle.DataFrameShuffleRun e45d3c5a01 2025.4.0
-distributed.shuffle._shuffle.DataFrameShuffleRun.__init__ 296c1cfef9 2025.4.0
+distributed.shuffle._shuffle.DataFrameShuffleRun.__init__ daf1346ee1 2025.4.0
 distributed.shuffle._shuffle.DataFrameShuffleRun._get_assigned_worker c4cfea67b7 2025.4.0
 distributed.shuffle._shuffle.DataFrameShuffleRun._get_output_partition 7d920e2426 2025.4.0
 distributed.shuffle._shuffle.DataFrameShuffleRun._receive a506e33814 2025.4.0
@@ -354,8 +376,8 @@ distributed.shuffle._shuffle.DataFrameShuffleRun.read b4f1f86b6d 2025.4.0
 distributed.shuffle._shuffle.DataFrameShuffleRun.validate_data ac62b958e0 2025.4.0
 distributed.shuffle._shuffle.DataFrameShuffleSpec.pick_worker b6c54502e0 2025.4.0
 distributed.shuffle._shuffle._get_worker_for_range_sharding 129a1df26c 2025.4.0
-distributed.shuffle._shuffle.split_by_partition c173b418b8 2025.4.0
-distributed.shuffle._shuffle.split_by_worker f7d8cde53f 2025.4.0
+distributed.shuffle._shuffle.split_by_partition 520ab95f1b 2025.4.0
+distributed.shuffle._shuffle.split_by_worker c116ce7a14 2025.4.0
 distributed.spans.CONTEXTS_WITH_SPAN_ID 6948164c77 2025.4.0
 distributed.threadpoolexecutor.rejoin 55df372112 2025.4.0
 distributed.threadpoolexecutor.secede aa71d4e4fb 2025.4.0
@@ -378,23 +400,26 @@ distributed.variable.Variable.client 45e51eec6d 2025.4.0
 distributed.variable.Variable.delete 6d9cfcd1a9 2025.4.0
 distributed.worker.WORKER_ANY_RUNNING acfa12fd58 2025.4.0
 distributed.worker.Worker._register_with_scheduler 5cd82ecb31 2025.4.0
+distributed.worker.Worker._register_with_scheduler c827f7d895 2027.1.0
 distributed.worker.Worker._send_worker_status_change f9dbc453b6 2025.4.0
 distributed.worker.Worker._update_latency 01f7c5c79f 2025.4.0
 distributed.worker.Worker.batched_send dc9c7bfe4f 2025.4.0
 distributed.worker.Worker.data 4628707144 2025.4.0
 distributed.worker.Worker.digest_metric f01d16962e 2025.4.0
-distributed.worker.Worker.execute 7a6c794bdc 2025.4.0
-distributed.worker.Worker.get_data 55ecd337ca 2025.4.0
+distributed.worker.Worker.execute 9f7d4b0e13 2025.4.0
+distributed.worker.Worker.execute d948e014e3 2027.1.0
+distributed.worker.Worker.get_data b7dbc0b6d8 2025.4.0
 distributed.worker.Worker.get_metrics 7a0e8925c5 2025.4.0
+distributed.worker.Worker.get_metrics 81893e76f0 2027.1.0
 distributed.worker.Worker.get_profile_metadata 994c426b68 2025.4.0
 distributed.worker.Worker.handle_scheduler 5728f96baf 2025.4.0
 distributed.worker.Worker.log_event b902759ed7 2025.4.0
 distributed.worker.Worker.set_resources 634126f079 2025.4.0
-distributed.worker.Worker.start_unsafe 67914646c2 2025.4.0
-distributed.worker.Worker.start_unsafe a5a160e92e 2026.6.0
+distributed.worker.Worker.start_unsafe 6da4f966fd 2025.4.0
+distributed.worker.Worker.start_unsafe 9cf7f3180d 2026.6.0
 distributed.worker.Worker.status f36ff5dcdc 2025.4.0
 distributed.worker.Worker.update_data 8cdae69cc4 2025.4.0
-distributed.worker._force_close 59c3ea7c2a 2025.4.0
+distributed.worker._force_close e64331697c 2025.4.0
 distributed.worker._run_task 64367c81de 2025.4.0
 distributed.worker._run_task_async 6174499ecd 2025.4.0
 distributed.worker._run_task_simple 0ec2481a75 2025.4.0

@@ -22,7 +22,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-OLDEST, NEWEST = "2025.4.0", "2026.11.0"  # the range of tested releases
+OLDEST, NEWEST = "2025.4.0", "2027.1.0"  # the range of tested releases
 
 
 class Part(NamedTuple):

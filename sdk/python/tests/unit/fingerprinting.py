@@ -24,6 +24,7 @@ from guards import ROOT, SOURCES, guards_of, is_dask
 RELEASES = [
     "2025.4.0", "2025.4.1", "2025.5.0", "2025.5.1", "2025.7.0", "2025.9.0", "2025.9.1", "2025.9.2", "2025.9.3", "2025.10.0", "2025.11.0",
     "2025.12.0", "2026.1.0", "2026.1.1", "2026.1.2", "2026.1.3", "2026.3.0", "2026.6.0", "2026.7.0", "2026.7.1", "2026.8.0", "2026.11.0",
+    "2027.1.0",
 ]  # fmt: skip
 
 # These turn off Dask's management of processes, or hand it to the Go worker, so no change to it can affect them.
