@@ -47,6 +47,11 @@ class StoredLoader(importlib.machinery.SourceFileLoader):
         return self.source_to_code(self.source, self.path)
 
 
+def stored_spec(name: str, path: str, source: bytes) -> importlib.machinery.ModuleSpec | None:
+    loader: Any = StoredLoader(name, path, source)  # the type stubs ask for load_module, which Python 3.15 has removed
+    return importlib.util.spec_from_file_location(name, path, loader=loader)
+
+
 def checksum_of(source: bytes) -> str:
     return "sha256:" + hashlib.sha256(source).hexdigest()
 
@@ -65,7 +70,7 @@ def with_sent_source(name: str, spec: importlib.machinery.ModuleSpec | None) -> 
         found = importlib.machinery.PathFinder.find_spec(name, [os.path.join(copy, *name.split(".")[:-1])])
         if found and found.origin and found.origin.endswith(".py"):
             path = original + found.origin.removeprefix(copy)
-            return importlib.util.spec_from_file_location(name, path, loader=StoredLoader(name, path, source_of(found)))
+            return stored_spec(name, path, source_of(found))
     return spec
 
 
@@ -124,7 +129,7 @@ class Recorder:
         restored.add(name)
         source = base64.b64decode(module["source"])
         file = spec.origin if found in module["instead_of"] and found else module["file"]
-        return importlib.util.spec_from_file_location(name, file, loader=StoredLoader(name, file, source))
+        return stored_spec(name, file, source)
 
     def ask_other_hooks(self, name: str, path: Sequence[str] | None, target: Any) -> importlib.machinery.ModuleSpec | None:
         search = (threading.get_ident(), name)
