@@ -37,6 +37,9 @@ linters:
     - wastedassign
     - whitespace
   settings:
+    modernize:
+      disable:
+        - embedlit # a nested literal shows which fields belong together
     depguard:
       rules:
         everywhere:

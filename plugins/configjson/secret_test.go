@@ -40,8 +40,8 @@ func TestRedactor(t *testing.T) {
 
 	for text, want := range map[string]string{
 		`p@ss'"w "p@ss'\"w" 'p@ss\'"w' p%40ss%27%22w`: `<redacted> "<redacted>" '<redacted>' <redacted>`,
-		"{ private line }":                            "{ <redacted> }",
-		"red <redacted>":                              "<redacted> <redacted>",
+		"{ private line }": "{ <redacted> }",
+		"red <redacted>":   "<redacted> <redacted>",
 	} {
 		if got := r.Text(text); got != want {
 			t.Errorf("%s: got %s, want %s", text, got, want)

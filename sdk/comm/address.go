@@ -18,8 +18,8 @@ const NoPort = -1
 // Split splits "scheme://rest" into its two parts. If address has no scheme, Split
 // returns defaultScheme, or [DefaultScheme] if that is empty.
 func Split(address, defaultScheme string) (scheme, rest string) {
-	if i := strings.LastIndex(address, "://"); i >= 0 { // split at the last separator, as Dask does
-		return address[:i], address[i+len("://"):]
+	if before, after, ok := strings.CutLast(address, "://"); ok { // split at the last separator, as Dask does
+		return before, after
 	}
 	if defaultScheme == "" {
 		defaultScheme = DefaultScheme
@@ -79,14 +79,14 @@ func exampleFor(host string) string {
 // Errors quote the full address.
 func splitHost(address, rest string) (host, port string, err error) {
 	if !strings.HasPrefix(rest, "[") {
-		i := strings.LastIndexByte(rest, ':')
-		if i < 0 {
+		name, number, ok := strings.CutLast(rest, ":")
+		if !ok {
 			return rest, "", nil
 		}
-		if strings.Contains(rest[:i], ":") {
+		if strings.Contains(name, ":") {
 			return "", "", badBrackets(address, "too many colons")
 		}
-		return rest[:i], rest[i+1:], nil
+		return name, number, nil
 	}
 
 	host, tail, ok := strings.Cut(rest[1:], "]")

@@ -29,9 +29,9 @@ func ReadAddress(text string) (string, error) {
 
 	scheme := ""
 	rest := s
-	if i := strings.LastIndex(s, "://"); i >= 0 {
-		scheme = SchemeName(s[:i])
-		rest = s[i+len("://"):]
+	if before, after, ok := strings.CutLast(s, "://"); ok {
+		scheme = SchemeName(before)
+		rest = after
 	}
 	if scheme != "" && !slices.Contains(schemesWithHosts(), scheme) {
 		return Join(scheme, rest), nil

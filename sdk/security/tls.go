@@ -138,7 +138,7 @@ func parseVersion(name field.Name, text string) (uint16, error) {
 
 func (c *certificates) clientConfig() *tls.Config {
 	config := c.base.Clone()
-	config.InsecureSkipVerify = true // skips Go's check, which requires host names; checkServer verifies the chain
+	config.InsecureSkipVerify = true //nolint:gosec // skips Go's check, which requires host names; checkServer verifies the chain
 	config.VerifyConnection = c.checkServer
 	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		latest := c.latest()

@@ -67,14 +67,14 @@ func isConnClosedMessage(line string) bool {
 func ipv6PortHint(host string) string {
 	at := strings.IndexByte(host, '@') + 1
 	user, address := host[:at], host[at:]
-	end := strings.LastIndexByte(address, ':')
-	if end < 0 {
+	ip, port, ok := strings.CutLast(address, ":")
+	if !ok {
 		return ""
 	}
 
-	_, portErr := strconv.ParseUint(address[end+1:], 10, 16)
-	if _, err := netip.ParseAddr(address[:end]); err != nil || portErr != nil {
+	_, portErr := strconv.ParseUint(port, 10, 16)
+	if _, err := netip.ParseAddr(ip); err != nil || portErr != nil {
 		return ""
 	}
-	return fmt.Sprintf("; if %s is the port, write %s[%s]:%[1]s", address[end+1:], user, address[:end])
+	return fmt.Sprintf("; if %s is the port, write %s[%s]:%[1]s", port, user, ip)
 }

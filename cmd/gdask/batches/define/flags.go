@@ -153,8 +153,8 @@ func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
 type gpusFlag struct{ pflag.Value }
 
 func (g gpusFlag) Set(text string) error {
-	if i := strings.LastIndexByte(text, ':'); i >= 0 {
-		return fmt.Errorf("must be a number; to choose a type, use --gpus %s --sbatch=--gres=gpu:%s", text[i+1:], text)
+	if _, count, ok := strings.CutLast(text, ":"); ok {
+		return fmt.Errorf("must be a number; to choose a type, use --gpus %s --sbatch=--gres=gpu:%s", count, text)
 	}
 	return g.Value.Set(text)
 }

@@ -311,8 +311,8 @@ func (w *World) pendingReason() string {
 // pendingKey returns a key that the world is still waiting for, or "".
 func (w *World) pendingKey() wire.Key {
 	reason := w.pendingReason()
-	if i := strings.LastIndex(reason, " waits for "); i >= 0 {
-		return wire.StrKey(reason[i+len(" waits for "):])
+	if _, after, ok := strings.CutLast(reason, " waits for "); ok {
+		return wire.StrKey(after)
 	}
 
 	for _, n := range w.workers {
