@@ -80,7 +80,8 @@ def test_late_response_is_no_broken_link(monkeypatch: pytest.MonkeyPatch) -> Non
                 if "op" in message:  # the peer is free for a moment
                     first.set_result(True)
                 return await first
-            return await asyncio.to_thread(lambda: False)
+            await asyncio.sleep(0)  # a real probe lets the pending attempt finish too
+            return False
 
         links = peerlinks.Links(Mock())
         monkeypatch.setattr(peerlinks, "PROBE_TIMEOUT", 0.01)
