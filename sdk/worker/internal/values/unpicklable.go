@@ -52,7 +52,7 @@ func hasSubstitute(header any) bool {
 // substituteText starts the first frame of a substitute. The next frame, if any, is a traceback.
 const substituteText = "Could not serialize object"
 
-// describeSubstitute returns the first substitute's message and the last line of its traceback.
+// describeSubstitute returns the first substitute's message and the exception in its traceback.
 func describeSubstitute(frames [][]byte) string {
 	for i, f := range frames {
 		if !bytes.HasPrefix(f, []byte(substituteText)) {
@@ -63,8 +63,21 @@ func describeSubstitute(frames [][]byte) string {
 		}
 
 		traceback := strings.TrimSpace(string(frames[i+1]))
-		lastLine := traceback[strings.LastIndexByte(traceback, '\n')+1:]
-		return string(f) + " (" + lastLine + ")"
+		return string(f) + " (" + exceptionLine(traceback) + ")"
 	}
 	return ""
+}
+
+// exceptionLine returns the last line of a traceback, apart from the notes that pickle has added since Python 3.14.
+func exceptionLine(traceback string) string {
+	for {
+		rest, last, ok := strings.CutLast(traceback, "\n")
+		if !ok {
+			return traceback
+		}
+		if !strings.HasPrefix(last, "when serializing ") {
+			return last
+		}
+		traceback = rest
+	}
 }
