@@ -10,6 +10,8 @@ import mmap
 import os
 import threading
 
+from . import memfd
+
 PID, MAPPED, OWN, ALLOCATED = range(4)
 
 _lock = threading.RLock()  # reentrant, because finalizers call add
@@ -21,7 +23,7 @@ def start() -> None:
     global _fields
     with _lock, contextlib.suppress(OSError):  # the worker then lists the mappings
         if _fields is None:
-            with open(os.memfd_create("ledger-gdask", os.MFD_CLOEXEC), "r+b") as file:
+            with open(memfd.create("ledger-gdask"), "r+b") as file:
                 file.truncate(mmap.PAGESIZE)
                 _fields = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")  # mmap keeps a duplicate of the file open
             _fields[PID] = os.getpid()

@@ -19,7 +19,7 @@ import time
 import weakref
 from typing import Any, Optional
 
-from . import ledger
+from . import ledger, memfd
 from .pages import is_unwritten
 from .values import NUMBERS, SCALARS, Framed, MessageEncoder, numpy_if_loaded, type_name
 
@@ -32,27 +32,25 @@ SPARE = 256 << 20  # or to this many bytes if there is no limit
 
 MADV_POPULATE_READ = 22  # Linux 5.14
 
-F_SEAL_FUTURE_WRITE = 0x10  # which Python has no name for: only the mappings that exist may write
-
 
 def seal(file: int) -> None:
     """Keep others from changing a file, and from making it shorter."""
-    fcntl.fcntl(file, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SEAL | F_SEAL_FUTURE_WRITE)
+    fcntl.fcntl(file, memfd.F_ADD_SEALS, memfd.F_SEAL_SHRINK | memfd.F_SEAL_GROW | memfd.F_SEAL_SEAL | memfd.F_SEAL_FUTURE_WRITE)
 
 
 def can_share() -> bool:
     """Tell whether memory can be shared: Linux can seal files from 5.1 on, and the user may have switched it off."""
     if os.environ.get("GDASK_CLUSTER__SHARED_MEMORY", "").strip().lower() in ("false", "no", "off", "0"):
         return False
-    if not hasattr(os, "memfd_create") or sys.maxsize <= 1 << 32:
+    if sys.maxsize <= 1 << 32:
         return False
     try:
-        file = os.memfd_create("gdask", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+        file = memfd.create("gdask", memfd.MFD_CLOEXEC | memfd.MFD_ALLOW_SEALING)
     except OSError:
         return False
     try:
         seal(file)
-    except (AttributeError, OSError):  # fcntl has had the names of seals since Python 3.8, where the C library had them
+    except OSError:
         return False
     finally:
         os.close(file)
@@ -118,7 +116,7 @@ def own(memory: Memory, file: int) -> Memory:
     memory.file = file
     mapped.add(memory)
     with contextlib.suppress(OSError):
-        fcntl.fcntl(file, fcntl.F_GET_SEALS)  # fails for a file on disk
+        fcntl.fcntl(file, memfd.F_GET_SEALS)  # fails for a file on disk
         memory.reported = len(memory)
         ledger.add(mapped=len(memory))
     return memory
@@ -279,7 +277,7 @@ def new_memory(size: int) -> Memory:
 
 
 def _unsealed_memory(size: int) -> Memory:
-    file = os.memfd_create("gdask", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    file = memfd.create("gdask", memfd.MFD_CLOEXEC | memfd.MFD_ALLOW_SEALING)
     try:
         os.ftruncate(file, size)
         memory = Memory(file, size, mmap.MAP_SHARED, mmap.PROT_READ | mmap.PROT_WRITE)

@@ -24,7 +24,7 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from gdask_program import sharedmemory
+from gdask_program import memfd, sharedmemory
 from gdask_program.frames import write_all
 from gdask_tasks.footprint import footprint
 
@@ -76,7 +76,7 @@ class File:
         """Create a file in a directory, or in memory."""
         name = f"gdask-shards-{secrets.token_hex(16)}"
         if directory is None:
-            return cls(os.memfd_create(name), True)
+            return cls(memfd.create(name), True)
         descriptor, path = tempfile.mkstemp(prefix=name, dir=directory)
         os.unlink(path)
         return cls(descriptor, False)

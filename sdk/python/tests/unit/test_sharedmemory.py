@@ -1,10 +1,13 @@
 """Tests of the pool of shared memory."""
 
+import os
+import sys
+
 import pytest
 
 from gdask_program import ledger, sharedmemory
 
-pytestmark = pytest.mark.skipif(not sharedmemory.AVAILABLE, reason="only Linux shares memory")
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux shares memory")
 
 MB = 1 << 20
 
@@ -16,6 +19,16 @@ def pool(monkeypatch):
     pool = sharedmemory.Pool()
     pool.trimming = True  # no thread frees memory by age
     return pool
+
+
+def test_python_without_memfd_create_shares_sealed_memory(pool, monkeypatch):
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    assert sharedmemory.can_share()
+
+    memory = pool.copy(b"a" * MB)
+    assert os.pread(memory.file, 2, 0) == b"aa" and not os.get_inheritable(memory.file)
+    with pytest.raises(PermissionError):
+        os.pwrite(memory.file, b"b", 0)
 
 
 def test_pool_reuses_similar_sizes(pool):

@@ -20,7 +20,7 @@ LINUX_ONLY = {
     fcntl: "F_.*SEAL.*|F_[GS]ETPIPE_SZ",
     mmap: "MAP_POPULATE|MADV_(NO)?HUGEPAGE|MADV_DONTFORK|MADV_REMOVE",
 }
-GLIBC_ONLY = {"malloc_trim", "mallopt", "mallinfo2", "prctl", "gnu_get_libc_version"}
+GLIBC_ONLY = {"malloc_trim", "mallopt", "mallinfo2", "memfd_create", "prctl", "gnu_get_libc_version"}
 SOCKET_BUFFER = 8192
 
 for module, pattern in LINUX_ONLY.items():
