@@ -77,15 +77,28 @@ test-long: build ## run what test and the race targets leave out: slow tests of 
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 	@$(REPORT_KUBERNETES)
 
-COMPATIBLE_TEST = RELEASES=$(call absolute,$(RELEASES)) GDASK_PYTHON=$(VENV_PYTHON) $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 40m ./core/compatibility
+# Released packages accept only the Dask of their time, and the tasks in their journals run only on the Python that pickled them.
+RELEASED_PYTHON ?= python3.11
+RELEASED_VENV   := $(RELEASES)/venv-$(LATEST_RELEASE)
 
-compatible: venv ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
+$(RELEASED_VENV)/.ready:
+	@$(RELEASED_PYTHON) -c '' || { echo "the released commits need Python 3.11; set RELEASED_PYTHON to its path"; exit 1; }
+	.tools/extract-commit.sh $(LATEST_RELEASE) $(RELEASES)/$(LATEST_RELEASE)
+	$(RELEASED_PYTHON) -m venv $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $(RELEASES)/$(LATEST_RELEASE)/sdk/python/requirements.txt
+	.tools/compile-python.sh $(@D)/bin/python
+	touch $@
+
+COMPATIBLE_TEST = RELEASES=$(call absolute,$(RELEASES)) GDASK_PYTHON=$(call absolute,$(RELEASED_VENV))/bin/python \
+  $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 40m ./core/compatibility
+
+compatible: $(RELEASED_VENV)/.ready ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
 	$(COMPATIBLE_TEST) -run '$(RUN)' -skip '$(call except-gate,$(GATE_COMPATIBLE))' -candidate=$(CANDIDATE)
 
-compatible-quick: venv ## check the names of all releases, and mixed versions with the latest
+compatible-quick: $(RELEASED_VENV)/.ready ## check the names of all releases, and mixed versions with the latest
 	$(COMPATIBLE_TEST) -run '$(GATE_COMPATIBLE)'
 
-compatible-lists: venv ## record the commit RELEASED as a release that make compatible checks against
+compatible-lists: $(RELEASED_VENV)/.ready ## record the commit RELEASED as a release that make compatible checks against
 	@test -n "$(RELEASED)" || { echo "missing commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }
 	cd core/compatibility/testdata && mkdir -p $(RELEASED) && touch $(RELEASED)/exceptions.txt && { grep -qx $(RELEASED) released.txt || echo $(RELEASED) >>released.txt; }
 	$(COMPATIBLE_TEST) -run '^TestReleased' -released $(RELEASED)

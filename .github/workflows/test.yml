@@ -21,7 +21,10 @@ jobs:
           go-version: "1.27"
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.15"
+          # The last is the default. The released commits need the first.
+          python-version: |
+            3.11
+            3.15
       - uses: actions/setup-node@v6
         with:
           node-version: "26"

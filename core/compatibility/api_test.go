@@ -178,8 +178,13 @@ func (a *apiPrinter) name(obj *types.TypeName) string {
 	if obj.Pkg() == nil {
 		return obj.Name()
 	}
-	return cmp.Or(a.names[obj], shortPath(obj.Pkg().Path())+"."+obj.Name())
+
+	current := shortPath(obj.Pkg().Path()) + "." + obj.Name()
+	return cmp.Or(a.names[obj], standardAliases[current], current)
 }
+
+// standardAliases has the released names of standard types that Go has since moved.
+var standardAliases = map[string]string{"encoding/json/jsontext.Value": "encoding/json.RawMessage"}
 
 func (a *apiPrinter) describePackage(p *types.Package) {
 	for _, ident := range p.Scope().Names() {

@@ -46,7 +46,7 @@ def members(name: str, cls: type, inherited: bool) -> Entries:
         if not is_ours(base):
             yield f"{name} extends {base.__module__.partition('.')[0]}.{base.__name__}", "yes"
     owners = [c for c in cls.__mro__ if inherited or is_ours(c)]
-    for member in {m for c in owners for m in (*vars(c), *vars(c).get("__annotations__", ()))}:
+    for member in {m for c in owners for m in (*vars(c), *inspect.get_annotations(c))}:
         if member.startswith("_") and member != "__init__":
             continue
         value = getattr(cls, member, None)
