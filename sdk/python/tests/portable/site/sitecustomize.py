@@ -26,6 +26,7 @@ SOCKET_BUFFER = 8192
 for module, pattern in LINUX_ONLY.items():
     for name in filter(re.compile(pattern).fullmatch, dir(module)):
         delattr(module, name)
+os.process_cpu_count = os.cpu_count  # Linux's calls sched_getaffinity
 if selectors := sys.modules.get("selectors"):  # socket has imported it while epoll was there
     selectors.DefaultSelector = selectors.PollSelector
 
