@@ -75,7 +75,9 @@ def run_file(path: str) -> None:
 
     code = compile(source, path, "exec", dont_inherit=True)
     names = sys.modules["__main__"].__dict__
-    names.update(__file__=path, __cached__=None, __loader__=SourceFileLoader("__main__", path))
+    names.update(__file__=path, __loader__=SourceFileLoader("__main__", path))
+    if sys.version_info < (3, 15):
+        names["__cached__"] = None
     exec(code, names)
 
 

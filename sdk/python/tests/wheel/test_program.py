@@ -14,7 +14,7 @@ import pytest
 PROGRAMS = {
     "state.py": """
         import sys
-        print(__name__, __file__, __package__, __cached__, getattr(__spec__, "name", None), type(__loader__).__name__, __builtins__)
+        print(__name__, __file__, __package__, getattr(__spec__, "name", None), type(__loader__).__name__, __builtins__)
         print(sys.argv, sys.path, sys.modules["__main__"].__dict__ is globals(), sorted(set(globals()) - {"__annotations__"}))
         print("distributed" in sys.modules)
         """,

@@ -102,7 +102,7 @@ from gdask import Client
 
 def compiled_again():
     names = ("gdask_compat", "gdask_program.host", "gdask_tasks.host", "gdask_token", "gdask_worker.changes")
-    return [name for name in names if os.path.exists(sys.modules[name].__cached__)]
+    return [name for name in names if os.path.exists(sys.modules[name].__spec__.cached)]
 
 if __name__ == "__main__":
     with Client(n_workers=2, dashboard_address=None) as client:
