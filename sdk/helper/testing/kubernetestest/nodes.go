@@ -99,27 +99,33 @@ func (n *nodes) register(ctx context.Context, name string) error {
 // watch starts and stops pods as directed by the API server.
 func (n *nodes) watch(ctx context.Context) {
 	for ctx.Err() == nil {
-		events, err := n.api.open(ctx, http.MethodGet, "/api/v1/pods?watch=1&fieldSelector=spec.nodeName!=", nil)
-		for d := json.NewDecoder(events); err == nil; {
-			var e event
-			if err = d.Decode(&e); err != nil || e.Type == "ERROR" { // the watch must be restarted
-				break
-			}
-
-			var p pod
-			if err = json.Unmarshal(e.Object, &p); err == nil {
-				n.apply(ctx, e.Type == "DELETED", p)
-			}
-		}
-
-		if events != nil {
-			_ = events.Close()
-		}
-
+		err := n.followPods(ctx)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, io.EOF) {
 			n.fail(err)
 			return
 		}
+	}
+}
+
+// followPods applies the events of one watch, until that must be restarted.
+func (n *nodes) followPods(ctx context.Context) error {
+	events, err := n.api.open(ctx, http.MethodGet, "/api/v1/pods?watch=1&fieldSelector=spec.nodeName!=", nil)
+	if err != nil {
+		return err
+	}
+	defer events.Close()
+
+	for d := json.NewDecoder(events); ; {
+		var e event
+		if err := d.Decode(&e); err != nil || e.Type == "ERROR" {
+			return err
+		}
+
+		var p pod
+		if err := json.Unmarshal(e.Object, &p); err != nil {
+			return err
+		}
+		n.apply(ctx, e.Type == "DELETED", p)
 	}
 }
 
