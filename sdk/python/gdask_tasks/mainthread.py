@@ -175,5 +175,14 @@ def _abandon_loop() -> None:
     loop, _loop = _loop, None
     if loop is not None:
         signal.set_wakeup_fd(-1)  # the child's signals must not reach the parent's handlers
+        loop.set_exception_handler(_exit_if_requested)
         loop.call_soon_threadsafe(forks.exit_with, None)
         getattr(loop, "_ready", deque()).rotate()  # ahead of the parent's callbacks
+
+
+def _exit_if_requested(loop: asyncio.AbstractEventLoop, details: dict[str, Any]) -> None:
+    """Let a child's sys.exit leave a coroutine. Since Python 3.14, asyncio replaces it with an error about the parent's loop."""
+    replaced = getattr(details.get("exception"), "__context__", None)
+    if isinstance(replaced, SystemExit):
+        forks.exit_with(replaced)
+    loop.default_exception_handler(details)
