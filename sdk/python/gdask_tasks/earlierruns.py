@@ -7,6 +7,7 @@ Their uses cause a warning with the next result of each task or actor that may b
 
 from __future__ import annotations
 
+import itertools
 import os
 import pickle
 import shutil
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
     from .processapi import ProcessAPI
 
 NESTED = "nested tasks"  # stands for all modules, since those tasks get the edited code
+
+IMPORT_MODULES = ("importlib._bootstrap", "_frozen_importlib", __name__)
 
 
 @dataclass
@@ -137,11 +140,14 @@ def _check(module: str) -> None:
 def _is_thread_of_worker() -> bool:
     """Return whether the calling thread serves requests, such as client.run, rather than some task's code."""
     scopes = [frame.f_globals for frame, _ in traceback.walk_stack(sys._getframe())]
-    others = [scope for scope in scopes if not sentcode.is_standard(str(getattr(scope.get("__spec__"), "origin", None)))]
-    outermost = str(others[-1].get("__name__"))
-    if outermost in (__name__, sentcode.__name__):  # the import hook is all that is not from the standard library
+
+    # Import hooks, which importlib calls in any order, say nothing about whose thread this is.
+    callers = itertools.takewhile(lambda scope: scope.get("__name__") not in IMPORT_MODULES, reversed(scopes))
+    others = [scope for scope in callers if not sentcode.is_standard(str(getattr(scope.get("__spec__"), "origin", None)))]
+    if not others:
         return False
 
+    outermost = str(others[0].get("__name__"))
     is_server = sentenvironment.is_own(outermost) or outermost.startswith(("distributed.", "tornado."))
     return is_server or threading.current_thread() is threading.main_thread()
 
