@@ -2,11 +2,13 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster/adaptive"
 	"github.com/gdask/gdask/core/cluster/pool"
+	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/scaling"
@@ -146,7 +148,8 @@ func (a *agent) scaleByLoad() (next time.Time) {
 	}
 
 	loads, err := a.scheduler.PoolLoads(ctx, described)
-	if err != nil && a.ctx.Err() == nil {
+	isStopping := a.ctx.Err() != nil || errors.Is(err, loop.ErrClosed) // gdask stop closes the scheduler first
+	if err != nil && !isStopping {
 		a.log.Warn("failed to get load from scheduler, keeping current worker count", "error", err)
 	}
 	if err == nil && a.groups != nil {
