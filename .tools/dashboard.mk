@@ -21,11 +21,11 @@ dashboard-check: dashboard ## lint and type-check the TypeScript, and fail if th
 
 dashboard-test: build $(UI)/node_modules/.package-lock.json ## test the dashboard of a live cluster in Chromium, or in the browser named by CHROMIUM
 	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN)/dashboard-test/gdask-plugin-worker-retry ./examples/worker-retry
-	cd $(UI) && npm run --silent build && GDASK_BIN=$(COMMAND) timeout 600 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/*.test.mjs
+	cd $(UI) && npm run --silent build && GDASK_BIN=$(COMMAND) timeout 600 node --enable-source-maps --test --test-reporter=spec .tests/*.test.mjs
 
 jupyterlab-test: build $(UI)/node_modules/.package-lock.json $(JUPYTERLAB)/.ready ## test the dashboard's panels in JupyterLab with Dask's extension (not part of ci)
 	cd $(UI) && npm run --silent build && GDASK_BIN=$(COMMAND) JUPYTERLAB=$(call absolute,$(JUPYTERLAB)) SCREENSHOTS=$(call absolute,$(BIN))/jupyterlab-test \
-	  timeout 900 node --enable-source-maps --test --test-reporter=spec node_modules/.tests/jupyterlab.mjs
+	  timeout 900 node --enable-source-maps --test --test-reporter=spec .tests/jupyterlab.mjs
 
 $(JUPYTERLAB)/.ready: $(UI)/tests/jupyterlab-requirements.txt
 	python3 -m venv $(JUPYTERLAB)
@@ -34,6 +34,6 @@ $(JUPYTERLAB)/.ready: $(UI)/tests/jupyterlab-requirements.txt
 
 screenshots: dashboard ## regenerate the manual's screenshots
 	$(MAKE) build
-	cd $(UI) && GDASK_BIN=$(COMMAND) node node_modules/.tests/screenshots.mjs "$$CHECKOUT"/core/docs/pictures
+	cd $(UI) && GDASK_BIN=$(COMMAND) node .tests/screenshots.mjs "$$CHECKOUT"/core/docs/pictures
 
 .PHONY: tour manual dashboard dashboard-check dashboard-test jupyterlab-test screenshots

@@ -194,7 +194,7 @@ func namesPackage(base, argument, dir string) bool {
 // runsScriptTest reports whether c runs a whole file of Python or TypeScript tests.
 func (c command) runsScriptTest(file string) bool {
 	if strings.HasSuffix(file, ".test.ts") {
-		return path.Dir(file) == "core/scheduler/dashboard/ui/tests" && slices.Contains(c, "node_modules/.tests/*.test.mjs")
+		return path.Dir(file) == "core/scheduler/dashboard/ui/tests" && slices.Contains(c, ".tests/*.test.mjs")
 	}
 
 	isPytest := c.flag("-m") == "pytest" || slices.Contains(c, ".tools/package-test.sh")

@@ -1,4 +1,4 @@
-// Bundles src into ../web/assets, which Go embeds, and the tests into node_modules/.tests.
+// Bundles src into ../web/assets, which Go embeds, and the tests into .tests, since Node.js runs none in node_modules.
 import { readdirSync, readFileSync } from "node:fs";
 import { build } from "esbuild";
 
@@ -19,7 +19,7 @@ await build({
   entryPoints: readdirSync("tests")
     .filter((name) => name.endsWith(".test.ts") || ["screenshots.ts", "jupyterlab.ts"].includes(name))
     .map((name) => `tests/${name}`),
-  outdir: "node_modules/.tests",
+  outdir: ".tests",
   outExtension: { ".js": ".mjs" },
   bundle: true,
   packages: "external",
