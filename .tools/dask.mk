@@ -29,9 +29,10 @@ dask-tests = status=0; for suite in $(SUITES); do \
 	    --gdask $(COMMAND) --checkout $(call absolute,$(DASKTESTS))/distributed || status=1; \
 	done; exit $$status
 
+# The pinned release's tests turn warnings into errors, so they need the Python and libraries of their time.
 $(DASKTESTS)/.ready: sdk/python/tests/upstream/requirements.txt
 	rm -rf $(DASKTESTS)
-	python3 -m venv $(DASKTESTS)/venv
+	$(RELEASED_PYTHON) -m venv $(DASKTESTS)/venv
 	$(DASKTESTS)/venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
 	git -c advice.detachedHead=false clone --quiet --depth 1 --branch $$(sed -n 's/^distributed==//p' $<) "$(DASK_REPOSITORY)" $(DASKTESTS)/distributed
 	cp $(DASKTESTS)/venv/lib/python3*/site-packages/distributed/_version.py $(DASKTESTS)/distributed/distributed
