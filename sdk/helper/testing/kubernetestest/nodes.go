@@ -113,7 +113,7 @@ func (n *nodes) followPods(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer events.Close()
+	defer func() { _ = events.Close() }()
 
 	for d := json.NewDecoder(events); ; {
 		var e event
