@@ -33,6 +33,9 @@ const (
 
 	// layerStopTimeout limits the exit of a layer. Unless its engine crashed, it is already torn down.
 	layerStopTimeout = 3 * time.Second
+
+	// engineFailureCode is the exit code of an engine whose worker has failed. Other codes are its own crashes.
+	engineFailureCode = 1
 )
 
 // Layers holds the processes of the classes that run beside a worker's engine. The engine stops
@@ -47,6 +50,8 @@ type Layers struct {
 
 	loss atomic.Pointer[LayerError] // the first layer that exited
 	lost chan struct{}              // closed once loss is set
+
+	awaitedLoss sync.Once // by explainExit, which is called several times
 }
 
 type layer struct {
@@ -192,6 +197,19 @@ func (l *Layers) explainStart(ctx context.Context, err error) error {
 	return &process.StartError{Name: "worker", Reason: loss.exit.Reason(), Err: loss, Exit: loss.exit, Stderr: loss.exit.Stderr}
 }
 
+// explainExit returns the exit of a layer that failed, or else the engine's. The engine can exit, even
+// with code 0, before it has told the supervisor why, and before the layer has been reaped.
+func (l *Layers) explainExit(engine process.Exit) process.Exit {
+	if engine.Code == engineFailureCode {
+		l.awaitedLoss.Do(func() { _ = l.awaitLoss(context.Background()) })
+	}
+
+	if loss := l.loss.Load(); loss != nil && loss.exit.Code > 0 {
+		return *loss.exit
+	}
+	return engine
+}
+
 // Close stops the layers. Their engine must have exited. It is safe to call more than once.
 func (l *Layers) Close() {
 	if l.stopWatch != nil {
@@ -246,12 +264,7 @@ func (p *layeredProcess) Exit() process.Exit {
 	if failure := p.failure.Load(); failure != nil && failure.exit != nil {
 		return *failure.exit
 	}
-
-	// The engine can exit, even with code 0, before it has told the supervisor why.
-	if loss := p.layers.loss.Load(); loss != nil && loss.exit.Code > 0 {
-		return *loss.exit
-	}
-	return p.Process.Exit()
+	return p.layers.explainExit(p.Process.Exit())
 }
 
 // Signal sends a signal to all processes, except that layers must outlive the engine's shutdown.
