@@ -378,7 +378,11 @@ func runSeededSteps(t *testing.T, seed uint64, manager string, args ...string) {
 			}
 			only = accepted
 		case action == "crash":
-			r.run("restart", "0").want(t, exitOK)
+			var names []string // which workers remain after scaling down depends on their load
+			for _, v := range r.configuration().Versions {
+				names = append(names, v.Workers...)
+			}
+			r.run("restart", slices.Min(names)).want(t, exitOK)
 		case action == "scale":
 			size = 5 - size
 		case action == "restart" && (isGood || rejected[installed]):
