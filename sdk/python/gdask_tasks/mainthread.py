@@ -181,8 +181,8 @@ def _abandon_loop() -> None:
 
 
 def _exit_if_requested(loop: asyncio.AbstractEventLoop, details: dict[str, Any]) -> None:
-    """Let a child's sys.exit leave a coroutine. Since Python 3.14, asyncio replaces it with an error about the parent's loop."""
+    """Let sys.exit or Ctrl-C end a child in a coroutine. Since Python 3.14, asyncio replaces them with an error about the parent's loop."""
     replaced = getattr(details.get("exception"), "__context__", None)
-    if isinstance(replaced, SystemExit):
+    if isinstance(replaced, (SystemExit, KeyboardInterrupt)):
         forks.exit_with(replaced)
     loop.default_exception_handler(details)

@@ -219,6 +219,13 @@ def test_fork_child_exits_without_reply(client, how):
     assert task(client, abs, -1) == 1
 
 
+def test_interrupted_fork_child_fails(client):
+    def interrupt():
+        raise KeyboardInterrupt
+
+    assert run(client, fork, interrupt) == 1
+
+
 def test_fork_child_prints_without_worker_connection(client):
     def child():
         distributed.print("printed by a child")
