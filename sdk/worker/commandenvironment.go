@@ -8,12 +8,11 @@ import (
 	"os"
 	osexec "os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gdask/gdask/sdk/helper/command"
-	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
 )
@@ -56,15 +55,14 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		}
 	}
 
-	// A script with --exclusive has no number of CPUs of its own, and gets the node's.
-	isJobScript := cmd.Env["ENVIRONMENT"] == "BATCH" && cmd.Env["SLURM_JOB_NAME"] != ""
-	threads := run.ThreadCount()
-	if cpus, err := strconv.Atoi(os.Getenv("SLURM_CPUS_ON_NODE")); err == nil && isJobScript && cmd.Env["SLURM_CPUS_ON_NODE"] == "" {
-		threads = cpus
+	var timeLimit time.Duration
+	if deadline, ok := ctx.Deadline(); ok {
+		timeLimit = time.Until(deadline).Round(time.Second)
 	}
 
-	if item := run.Item(); isJobScript && item != nil && item.Attempt > 1 {
-		taskEnv["SLURM_RESTART_COUNT"] = strconv.Itoa(item.Attempt - 1)
+	threads := run.ThreadCount()
+	if isJobScript(cmd) {
+		threads = addJobVariables(taskEnv, run, cmd, timeLimit)
 	}
 
 	err = c.environments.Apply(cmd, submitted, threads, cmd.Env, taskEnv, exec.AssignedFrom(ctx))
@@ -72,8 +70,8 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		return nil, err
 	}
 
-	if isJobScript {
-		completeJobScript(cmd)
+	if isJobScript(cmd) {
+		completeJobScript(cmd, taskEnv)
 	}
 
 	var releases []func()
@@ -85,8 +83,8 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 
 	for _, acquire := range []func() (func(), error){
 		func() (func(), error) { return c.assignGPUs(ctx, run, cmd) },
-		func() (func(), error) { return cmd.WatchRequeue(submitted) },
-		cmd.UseStoredScript,
+		func() (func(), error) { return func() {}, c.runner.ImitateJob(cmd, submitted, timeLimit) },
+		func() (func(), error) { return cmd.UseStoredScript(ctx) },
 	} {
 		releaseOne, err := acquire()
 		if err != nil {
@@ -101,22 +99,6 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		return nil, err
 	}
 	return release, nil
-}
-
-// completeJobScript adds what sbatch says about the node to a command of gdask submit --sbatch-header. It removes the
-// requests of the worker's job that contradict the script's, since srun would refuse to have both.
-func completeJobScript(cmd *command.Command) {
-	hasMemory := cmd.Env["SLURM_MEM_PER_NODE"]+cmd.Env["SLURM_MEM_PER_CPU"] != ""
-	cmd.Environment = slices.DeleteFunc(cmd.Environment, func(entry string) bool {
-		name, _, _ := strings.Cut(entry, "=")
-		return cmd.Env[name] == "" && (name == "SLURM_TRES_PER_TASK" || (hasMemory && strings.HasPrefix(name, "SLURM_MEM_PER_")))
-	})
-
-	host, _ := os.Hostname()
-	cmd.Environment = process.WithDefaults(cmd.Environment, map[string]string{
-		"HOSTNAME": host, "SLURMD_NODENAME": host, "SLURM_JOB_NODELIST": host, "SLURM_NODELIST": host,
-		"SLURM_PROCID": "0", "SLURM_LOCALID": "0", "SLURM_NODEID": "0", "TMPDIR": "/tmp",
-	})
 }
 
 // wrap applies the class's ProgramCommand.

@@ -52,13 +52,13 @@ func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 	if err != nil {
 		return nil, cmp.Or[error](ctx.Err(), command.CannotStart(err))
 	}
-	defer release()
 
 	if cmd.Out != nil {
-		err := c.runner.Run(ctx, cmd)
-		run.SetCommandReport(cmd.Report)
-		return nil, err
+		defer func() { run.SetCommandReport(cmd.Report) }() // last, since release may add a warning
+		defer release()
+		return nil, c.runner.Run(ctx, cmd)
 	}
+	defer release()
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -19,9 +19,6 @@ import (
 // setupEnv holds the commands that a worker's step runs first. On the command line, other users could read them.
 const setupEnv = "_GDASK_STEP_SETUP"
 
-// SrunDirectoryEnv tells the tasks of an allocation the directory of the srun that keeps their steps on their node.
-const SrunDirectoryEnv = "SLURM_GDASK_SRUN"
-
 var shellName = lazyregexp.New(`^[A-Za-z_]\w*$`)
 
 // stepEnvironment returns the variables to hide from a worker's srun, and those to add. srun would take the job's
@@ -53,7 +50,7 @@ func stepEnvironment(job []string, wrappers string) (hidden []string, added map[
 	}
 
 	if wrappers != "" {
-		fmt.Fprintf(&setup, `export SLURM_GDASK_JOB="$SLURM_JOB_ID" %s=%s PATH=%[2]s:"$PATH"`, SrunDirectoryEnv, shellquote.Quote(wrappers))
+		fmt.Fprintf(&setup, `export SLURM_GDASK_JOB="$SLURM_JOB_ID" %s=%s PATH=%[2]s:"$PATH"`, command.SrunDirectoryEnv, shellquote.Quote(wrappers))
 	}
 
 	origin := command.Origin{Kind: command.FromJob, IsStep: true, Inherited: inherited, Limits: processlimits.Current()}

@@ -5,14 +5,9 @@ package command
 import (
 	"bytes"
 	"context"
-	"os/exec"
-	"slices"
-	"time"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
-
-const scontrolTimeout = 30 * time.Second
 
 var (
 	cancelledStep = lazyregexp.New(`\*\*\* STEP \S+ ON \S+ CANCELLED AT `)
@@ -31,19 +26,15 @@ func (p *running) checkPreemption(ctx context.Context, c *Command) error {
 	}
 
 	job := toMap(c.Environment)["SLURM_JOB_ID"]
+	if c.job != nil {
+		job = c.job.workerJob
+	}
 	if job == "" {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, scontrolTimeout)
-	defer cancel()
-
 	// A script may also cancel its own step, or print an old log.
-	scontrol := exec.CommandContext(ctx, "scontrol", "show", "job", job)
-	scontrol.Env = append(slices.Clip(c.Environment), "SLURM_TIME_FORMAT=standard")
-	scontrol.WaitDelay = time.Second
-
-	output, err := scontrol.Output()
+	output, err := c.askSlurm(ctx, "scontrol", "show", "job", job)
 	if err != nil {
 		detail := "Slurm cancelled a job step, and scontrol could not tell whether it was preempted (" +
 			err.Error() + "); retry the task"

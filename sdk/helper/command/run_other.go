@@ -21,5 +21,5 @@ func (r *Runner) Run(context.Context, *Command) error {
 	return CannotStart(fmt.Errorf("workers on %s cannot run commands; use Linux or macOS", runtime.GOOS))
 }
 
-// Close does nothing.
-func (r *Runner) Close() {}
+// Close releases the runner's resources.
+func (r *Runner) Close() { r.wrappers.close() }

@@ -68,6 +68,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	stopWatching := context.AfterFunc(ctx, func() { p.terminate(cmp.Or(r.killDelay, killDelay)) })
 	defer stopWatching()
 
+	finishJob := p.watchJob(ctx, c)
 	status, err := p.wait()
 	exitCode := status.ExitStatus()
 	if status.Signaled() {
@@ -77,6 +78,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	// A shell reports the signal that killed its child as an exit code.
 	outOfMemory := exitCode == 128+int(unix.SIGKILL) && childexit.CountOOMKills() > oomKills
 	r.finishSession(ctx, p, c, grace)
+	requested := finishJob()
 	release() // the ID may be reused while the result is held
 
 	switch {
@@ -86,9 +88,11 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		return fmt.Errorf("cannot wait for the command: %w", err)
 	case r.shutdown.interrupted(ctx, p, exitCode, cmp.Or(r.killDelay, killDelay)):
 		return ErrInterrupted
+	case requested != nil:
+		return requested
 	}
 
-	unfinished := cmp.Or(c.requeue.check(p.stderrTail), p.checkPreemption(ctx, c))
+	unfinished := cmp.Or(p.checkRefusedRequeue(c), p.checkPreemption(ctx, c))
 	switch {
 	case errors.Is(unfinished, task.ErrReschedule):
 		return unfinished
@@ -153,6 +157,7 @@ func (p *running) exitError(status unix.WaitStatus, exitCode int, outOfMemory bo
 // Close releases the runner's resources.
 func (r *Runner) Close() {
 	r.guard.close()
+	r.wrappers.close()
 	r.shutdown.sentinel.close()
 }
 

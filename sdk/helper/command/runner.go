@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -40,7 +41,8 @@ type Command struct {
 
 	Report Report // set by Runner.Run
 
-	requeue requeueWatch // set by WatchRequeue
+	job        *slurmJob // set by Runner.ImitateJob, if the command stands for a Slurm job
+	scriptArgs []string  // set by UseStoredScript: Args before a class adds its own
 }
 
 // MinExactMemory is the size below which Report.PeakMemory is only an upper bound.
@@ -72,6 +74,7 @@ type Runner struct {
 	killDelay time.Duration // replaces the constant in tests
 	guard     guard
 	shutdown  shutdown
+	wrappers  wrapperCache
 
 	mu         sync.Mutex
 	oomKills   int
@@ -103,6 +106,15 @@ func CannotStart(err error) *Error {
 const defaultPath = "/usr/local/bin:/usr/bin:/bin"
 
 var errNotInPath = errors.New("command not found in PATH")
+
+// resolve makes a path relative to the command's directory. It does not clean the path,
+// which would change the meaning of ".." after a symbolic link.
+func (c *Command) resolve(path string) string {
+	if c.Dir == "" || filepath.IsAbs(path) {
+		return path
+	}
+	return c.Dir + "/" + path
+}
 
 // tail holds the end of a stream.
 type tail []byte

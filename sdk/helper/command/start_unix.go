@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -137,7 +136,7 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 			fd = int(files[1])
 			p.setStderrFile(path)
 		default:
-			fd, err = p.create(path, c.Limits)
+			fd, err = p.create(path, c.Limits, c.Env[AppendEnv] != "")
 			if i == 1 {
 				p.setStderrFile(path)
 			}
@@ -166,13 +165,17 @@ func (p *running) open(path string, flags int, mode uint32) (fd int, err error) 
 	return fd, err
 }
 
-// create creates or truncates a file, and creates its directory if necessary.
-func (p *running) create(path string, limits processlimits.Limits) (int, error) {
+// create opens a file for output, and creates it and its directory if necessary.
+func (p *running) create(path string, limits processlimits.Limits, appends bool) (int, error) {
 	umask, hasUmask := limits[processlimits.Umask]
 	mode := 0o666 &^ uint32(umask)
 	needsMode := hasUmask && errors.Is(unix.Access(path, unix.F_OK), unix.ENOENT)
 
-	const flags = unix.O_WRONLY | unix.O_CREAT | unix.O_TRUNC
+	flags := unix.O_WRONLY | unix.O_CREAT | unix.O_TRUNC
+	if appends {
+		flags = unix.O_WRONLY | unix.O_CREAT | unix.O_APPEND
+	}
+
 	fd, err := p.open(path, flags, mode)
 	if errors.Is(err, unix.ENOENT) {
 		if err := createParents(path, limits); err != nil {
@@ -218,15 +221,6 @@ func isSameFile(a, b string) bool {
 	return err == nil && os.SameFile(first, second)
 }
 
-// resolve makes a path relative to the command's directory. It does not clean the path,
-// which would change the meaning of ".." after a symbolic link.
-func (c *Command) resolve(path string) string {
-	if c.Dir == "" || filepath.IsAbs(path) {
-		return path
-	}
-	return c.Dir + "/" + path
-}
-
 // lookPath finds the program in the command's own PATH. The result is not cached: the
 // search takes microseconds, and an earlier command may have installed another match.
 func (c *Command) lookPath() (string, error) {
@@ -261,12 +255,13 @@ func (c *Command) lookPath() (string, error) {
 
 // isText reports whether a file may be a script, rather than a program for another machine.
 func isText(path string) bool {
-	line, _, _ := strings.Cut(string(readPart(path, nil, false)), "\n")
+	line, _, _ := strings.Cut(string(readPart(path, nil)), "\n")
 	return !strings.Contains(line, "\x00")
 }
 
-// readPart returns the start or the end of a regular file, or nil. If expected is not nil, it must be that file.
-func readPart(path string, expected os.FileInfo, end bool) []byte {
+// readPart returns the start of a regular file, or nil. Given an earlier state of that same file, it returns the
+// end of what has been added since, because the rest is from other attempts.
+func readPart(path string, earlier os.FileInfo) []byte {
 	st, err := os.Stat(path)
 	if err != nil || !st.Mode().IsRegular() {
 		return nil
@@ -278,14 +273,14 @@ func readPart(path string, expected os.FileInfo, end bool) []byte {
 	}
 	defer func() { _ = f.Close() }()
 
-	if st, err = f.Stat(); err != nil || (expected != nil && !os.SameFile(st, expected)) {
+	if st, err = f.Stat(); err != nil || (earlier != nil && !os.SameFile(st, earlier)) {
 		return nil
 	}
 
 	part := make([]byte, tailSize)
 	offset := int64(0)
-	if end {
-		offset = max(0, st.Size()-tailSize)
+	if earlier != nil {
+		offset = max(earlier.Size(), st.Size()-tailSize)
 	}
 
 	n, _ := f.ReadAt(part, offset)
@@ -303,7 +298,7 @@ func (p *running) stderrFileTail() []byte {
 	if p.stderrInfo == nil {
 		return nil
 	}
-	return readPart(p.stderrFile, p.stderrInfo, true)
+	return readPart(p.stderrFile, p.stderrInfo)
 }
 
 // stderrTail returns the end of the command's stderr, wherever that went.

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -78,6 +79,21 @@ func ParseSubmitter(encoded []byte) Submitter {
 		}
 	}
 	return s
+}
+
+// SubmittedVariable returns one variable of the result of [EncodeSubmitter], or "". It is much faster than [ParseSubmitter].
+func SubmittedVariable(encoded []byte, name string) string {
+	for _, start := range []string{"=session=" + name + "=", name + "="} {
+		rest, found := bytes.CutPrefix(encoded, []byte(start))
+		if !found {
+			_, rest, found = bytes.Cut(encoded, []byte("\x00"+start))
+		}
+		if found {
+			value, _, _ := bytes.Cut(rest, []byte{0})
+			return string(value)
+		}
+	}
+	return ""
 }
 
 // sharesSession reports whether the submitter ran on this host, and in the same job as a worker, if any.

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/builtin/cluster/slurm"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
@@ -11,7 +12,7 @@ import (
 var changesPath = lazyregexp.New(`\bPATH=|\b(module|ml|source) |sh +(-l|--login)\b`)
 
 // srunFunction finds the wrapper of slurm-allocation, whatever has happened to PATH.
-const srunFunction = `() { PATH=${` + slurm.SrunDirectoryEnv + `:+$` + slurm.SrunDirectoryEnv + `:}$PATH command srun "$@"; }`
+const srunFunction = `() { PATH=${` + command.SrunDirectoryEnv + `:+$` + command.SrunDirectoryEnv + `:}$PATH command srun "$@"; }`
 
 // keepStepsOnNode keeps the steps of an allocation's tasks on their node if a script changes PATH, or else warns.
 // A script that uses $! gets no function, since that would be the ID of a subshell instead of srun's.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/buildid"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/program/delivery"
@@ -228,7 +229,9 @@ func (w *Worker) registration() *wire.RegisterWorker {
 
 // capabilities returns the value of [wire.WorkerCapabilities].
 func (w *Worker) capabilities() []any {
-	names := []any{wire.ReportsEpoch, wire.DownloadsAhead, wire.Rebinds, wire.Isolates, wire.ReportsAbandonedRuns, delivery.CheckRoomOp}
+	names := []any{
+		wire.ReportsEpoch, wire.DownloadsAhead, wire.Rebinds, wire.Isolates, wire.ReportsAbandonedRuns, delivery.CheckRoomOp, command.Capability,
+	}
 	if w.python.isEnabled() && w.python.startReason() == wire.PythonOnDemand { // see checkAllowed
 		names = append(names, wire.EnforcesPythonBan)
 	}

@@ -1,0 +1,187 @@
+# Stands in for each of Slurm's commands in a task of gdask submit. The task has a job ID that Slurm does not know,
+# and runs in its worker's job. Requests about the task itself go to the worker, and the others go to Slurm with the
+# ID of the worker's job.
+#
+# Bash imports the caller's options if SHELLOPTS is exported, so this script changes none, and works under set -eu.
+# Its variables have a prefix, since an assignment to one that the task has exported would reach the task's steps.
+gdask_name=${0##*/}
+gdask_own=${SLURM_GDASK_TASK_JOB-}
+gdask_real=${SLURM_GDASK_WORKER_JOB-}
+
+gdask_program=
+gdask_dirs=${PATH-}:
+while [ -n "$gdask_dirs" ] && [ -z "$gdask_program" ]; do
+	gdask_dir=${gdask_dirs%%:*}
+	gdask_dirs=${gdask_dirs#*:}
+	if [ -x "$gdask_dir/$gdask_name" ] && [ ! -e "$gdask_dir/gdask-task-prolog" ]; then
+		gdask_program=$gdask_dir/$gdask_name
+	fi
+done
+
+gdask_run() {
+	if [ -z "$gdask_program" ]; then
+		echo "$gdask_name: command not found" >&2
+		exit 127
+	fi
+	exec "$gdask_program" "$@"
+}
+
+gdask_request() {
+	(umask 077 && echo "$*" >>"$SLURM_GDASK_REQUESTS") || exit 1
+}
+
+gdask_is_own() {
+	case $SLURM_GDASK_TASK_IDS in *",$1,"*) return 0 ;; esac
+	return 1
+}
+
+# Replaces the task's IDs in gdask_word with the ID of the worker's job.
+gdask_translate_ids() {
+	[ -n "$gdask_own" ] && [ -n "$gdask_real" ] || return 0
+	gdask_element=${SLURM_ARRAY_JOB_ID-}_${SLURM_ARRAY_TASK_ID-}
+	[ "$gdask_element" != _ ] || gdask_element=$gdask_own
+
+	case $gdask_word in
+	*"$gdask_own"* | *"$gdask_element"*)
+		gdask_word=$(printf '%s\n' "$gdask_word" | sed -E "s/(^|[^0-9])($gdask_element|$gdask_own)([^0-9_]|\$)/\\1$gdask_real\\3/g")
+		;;
+	esac
+}
+
+# Fills in the parts of a file name pattern in gdask_word that Slurm would take from the worker's job.
+gdask_translate_pattern() {
+	[ -n "$gdask_own" ] && [ -n "$gdask_real" ] || return 0
+	gdask_rest=$gdask_word
+	gdask_word=
+
+	while [ "$gdask_rest" != "${gdask_rest#*%}" ]; do
+		gdask_word=$gdask_word${gdask_rest%%%*}
+		gdask_rest=${gdask_rest#*%}
+		gdask_width=${gdask_rest%%[!0-9]*}
+		gdask_rest=${gdask_rest#"$gdask_width"}
+		gdask_letter=${gdask_rest%"${gdask_rest#?}"}
+		gdask_rest=${gdask_rest#?}
+
+		case $gdask_letter in
+		j) gdask_word=$gdask_word$gdask_own ;;
+		J) gdask_word=$gdask_word$gdask_own.%s ;;
+		A) gdask_word=$gdask_word${SLURM_ARRAY_JOB_ID:-$gdask_own} ;;
+		a) gdask_word=$gdask_word$(printf "%0${gdask_width:-1}d" "${SLURM_ARRAY_TASK_ID:-4294967294}") ;;
+		*) gdask_word=$gdask_word%$gdask_width$gdask_letter ;;
+		esac
+	done
+	gdask_word=$gdask_word$gdask_rest
+}
+
+gdask_scontrol() {
+	gdask_words=
+	for gdask_word; do
+		case $gdask_word in -*) ;; *) gdask_words=$gdask_words$gdask_word, ;; esac
+	done
+	gdask_id=${gdask_words%,}
+	case $gdask_id in *[,=]*) gdask_id=${gdask_id##*[,=]} ;; *) gdask_id= ;; esac
+	gdask_is_own "$gdask_id" || return 0
+
+	case $gdask_words in
+	requeue,*)
+		gdask_request requeue
+		exit 0
+		;;
+	requeuehold,*)
+		echo "gdask cannot hold a task; use gdask retry to continue it" >&2
+		kill -KILL 0
+		;;
+	show,job*)
+		gdask_fields=${SLURM_GDASK_JOB_FIELDS-}
+		;;
+	esac
+}
+
+gdask_scancel() {
+	gdask_signal=KILL gdask_target=steps gdask_found= gdask_others= gdask_previous=
+	for gdask_word; do
+		shift
+		case $gdask_previous:$gdask_word in
+		-s:* | --signal:*) gdask_signal=$gdask_word ;;
+		*:--signal=*) gdask_signal=${gdask_word#*=} ;;
+		*:-s?*) gdask_signal=${gdask_word#-s} ;;
+		*:-b | *:--batch) gdask_target=script ;;
+		*:-f | *:--full) gdask_target=all ;;
+		*:[0-9]*)
+			# The ID of an array stands for all of its tasks, unless it is also that of this task.
+			if gdask_is_own "$gdask_word" && { [ "$gdask_word" != "${SLURM_ARRAY_JOB_ID-}" ] || [ "$gdask_word" = "$gdask_own" ]; }; then
+				gdask_found=1
+				continue
+			fi
+			gdask_others=1
+			;;
+		esac
+		gdask_previous=$gdask_word
+		set -- "$@" "$gdask_word"
+	done
+	[ -n "$gdask_found" ] || return 0
+
+	[ -z "$gdask_others" ] || "$gdask_program" "$@" || :
+	gdask_request signal "$gdask_signal" "$gdask_target"
+	sleep 1 # the script must not continue before the worker has read the request
+	exit 0
+}
+
+# A job that the task has submitted inherits the variables, but has an ID of its own.
+case ${SLURM_GDASK_REQUESTS:+task}:${SLURM_JOB_ID-} in
+task: | task:"$gdask_own" | task:"$gdask_real") ;;
+*) gdask_run "$@" ;;
+esac
+
+gdask_fields=
+gdask_takes_command=
+case $gdask_name in
+scontrol) gdask_scontrol "$@" ;;
+scancel) gdask_scancel "$@" ;;
+srun | sbatch | salloc | sbcast | sgather) gdask_takes_command=1 ;;
+esac
+
+# In a command or a path, the task's ID is just a name. So only options are translated, up to the first program or file.
+gdask_previous=
+gdask_in_command=
+for gdask_word; do
+	shift
+	if [ -z "$gdask_takes_command" ]; then
+		gdask_translate_ids
+	elif [ -z "$gdask_in_command" ]; then
+		case $gdask_previous:$gdask_word in
+		-[dj]:* | --jobid:* | --dep*:after* | *:-[dj]?* | *:--jobid=* | *:--dep*=*) gdask_translate_ids ;;
+		-[oei]:* | --output:* | --error:* | --input:* | *:-[oei]?* | *:--output=* | *:--error=* | *:--input=*)
+			[ "$gdask_name" != srun ] || gdask_translate_pattern
+			;;
+		--task-prolog:* | *:--task-prolog=*)
+			case ${SLURM_TASK_PROLOG-} in */gdask-task-prolog)
+				export SLURM_GDASK_NEXT_PROLOG="${gdask_word#--task-prolog=}"
+				gdask_word=${gdask_word%"$SLURM_GDASK_NEXT_PROLOG"}$SLURM_TASK_PROLOG
+				;;
+			esac
+			;;
+		*:-* | -[ACDJpq]:*) ;;
+		*) if [ -f "$gdask_word" ] || command -v "$gdask_word" >/dev/null; then gdask_in_command=1; fi ;;
+		esac
+	fi
+	gdask_previous=$gdask_word
+	set -- "$@" "$gdask_word"
+done
+
+if [ -n "$gdask_own" ] && [ "${SLURM_JOB_ID-}" = "$gdask_own" ]; then
+	unset SLURM_JOB_ID SLURM_JOBID
+	[ -z "$gdask_real" ] || export SLURM_JOB_ID="$gdask_real" SLURM_JOBID="$gdask_real"
+fi
+
+# The steps of another job may run where the task's prolog does not exist.
+case $gdask_name:${SLURM_TASK_PROLOG-} in
+sbatch:*/gdask-task-prolog | salloc:*/gdask-task-prolog)
+	unset SLURM_TASK_PROLOG
+	[ -z "${SLURM_GDASK_NEXT_PROLOG-}" ] || export SLURM_TASK_PROLOG="$SLURM_GDASK_NEXT_PROLOG"
+	;;
+esac
+
+[ -n "$gdask_fields" ] || gdask_run "$@"
+gdask_output=$(gdask_run "$@") || exit
+printf '%s\n\n' "$gdask_output" | sed "$gdask_fields"
