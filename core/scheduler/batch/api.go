@@ -14,7 +14,7 @@ import (
 
 // Version is the version of these requests. The first schedulers report none, and ignore the
 // fields that they do not know.
-const Version = 4
+const Version = 5
 
 // DropMissingFlag is the feature that version 3 added.
 const DropMissingFlag = "--drop-missing"
@@ -22,8 +22,14 @@ const DropMissingFlag = "--drop-missing"
 // KeepOutdatedFlag is the feature that version 4 added.
 const KeepOutdatedFlag = "--keep-outdated"
 
+// CheckpointOptions is the feature that version 5 added. Its workers also wrap Slurm's commands.
+const CheckpointOptions = "#SBATCH --signal and --open-mode=append"
+
 // VersionFor returns the first Version that has the features in SubmitRequest.Needs.
 func VersionFor(needs []string) int {
+	if slices.Contains(needs, CheckpointOptions) {
+		return 5
+	}
 	if slices.Contains(needs, KeepOutdatedFlag) {
 		return 4
 	}
@@ -65,6 +71,9 @@ type SubmitRequest struct {
 
 	// IdentityAliases holds a second digest for the parts that can be written in two ways.
 	IdentityAliases map[string]string
+
+	// Files is a digest of the small text files that the command names. It only tells a sweep from a duplicate.
+	Files string
 
 	After   []string // batches that must succeed first
 	Options Options

@@ -19,6 +19,7 @@ type batch struct {
 	items       *ItemList
 	environment []byte
 	job         string // in which environment was recorded; see jobOf
+	files       string // SubmitRequest.Files, if this scheduler received the request
 	prefix      string
 
 	// These follow from the batch's events.

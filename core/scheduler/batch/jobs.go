@@ -1,7 +1,6 @@
 package batch
 
 import (
-	"bytes"
 	"cmp"
 	"maps"
 	"strconv"
@@ -33,12 +32,25 @@ func earlierJobID(d *record.Batch) string {
 	if specVariable(d.Spec, "SLURM_ARRAY_TASK_COUNT").Text() != "" {
 		return cmp.Or(specVariable(d.Spec, ArrayIDEnv).Text(), strconv.FormatInt(d.Number, 10))
 	}
-	if specVariable(d.Spec, "ENVIRONMENT").Text() == "BATCH" {
-		pattern, _ := placeholder.Pattern(specVariable(d.Spec, "SLURM_JOB_ID").Raw)
-		return strings.TrimSuffix(pattern, "{}")
-	}
-	return ""
+	return earlierScriptID(d.Spec)
 }
+
+func earlierScriptID(spec []byte) string {
+	if specVariable(spec, "ENVIRONMENT").Text() != "BATCH" {
+		return ""
+	}
+	pattern, _ := placeholder.Pattern(specVariable(spec, "SLURM_JOB_ID").Raw)
+	return strings.TrimSuffix(pattern, "{}")
+}
+
+// JobIDOf returns the number from which the IDs of a spec's tasks count up, or "" if it has none.
+func JobIDOf(spec []byte) string {
+	pattern, _ := placeholder.Pattern(specVariable(spec, command.JobIDEnv).Raw)
+	return cmp.Or(specVariable(spec, ArrayIDEnv).Text(), strings.TrimSuffix(pattern, "{}"), earlierScriptID(spec))
+}
+
+// taskIDNames lists the variables in which a spec can have a task's own ID.
+var taskIDNames = []string{command.JobIDEnv, "SLURM_JOB_ID", "SLURM_JOBID"}
 
 // renewedSpec returns the spec of a resubmitted batch, with what its finished tasks have relied on: the job IDs, the
 // files that are named after those, and the size of the array unless it grows.
@@ -56,8 +68,18 @@ func renewedSpec(oldSpec, newSpec []byte, grows bool) []byte {
 	}
 	maps.DeleteFunc(env, isKept)
 	for name, value := range oldEnv {
-		if isKept(name, value) || ((name == "SLURM_JOB_ID" || name == "SLURM_JOBID") && env[name] != nil) {
+		if isKept(name, value) {
 			env[name] = value
+		}
+	}
+
+	// An edit or an upgrade can move the ID to another of these variables.
+	for _, name := range taskIDNames {
+		for _, source := range append([]string{name}, taskIDNames...) {
+			if env[name] != nil && oldEnv[source] != nil {
+				env[name] = oldEnv[source]
+				break
+			}
 		}
 	}
 
@@ -95,9 +117,7 @@ func (m *Machine) renew(b *batch, r *SubmitRequest, grows bool) (hasEnvironment 
 // jobOf returns the run of a job in which an environment was recorded, or "". A requeued job keeps its ID, but not its
 // scratch directory.
 func jobOf(environment []byte) string {
-	getenv := func(name string) string {
-		return cmp.Or(string(variable(environment, "=session="+name)), string(variable(environment, name)))
-	}
+	getenv := func(name string) string { return command.SubmittedVariable(environment, name) }
 
 	job := schedulerfile.CurrentJob(getenv)
 	if restarts := getenv("SLURM_RESTART_COUNT"); job != "" && restarts != "" {
@@ -140,13 +160,4 @@ func (b *batch) unhold() {
 			p.unhold()
 		}
 	}
-}
-
-func variable(environment []byte, name string) []byte {
-	rest, isFirst := bytes.CutPrefix(environment, []byte(name+"="))
-	if !isFirst {
-		_, rest, _ = bytes.Cut(environment, []byte("\x00"+name+"="))
-	}
-	value, _, _ := bytes.Cut(rest, []byte{0})
-	return value
 }

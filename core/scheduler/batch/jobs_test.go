@@ -6,6 +6,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 )
 
@@ -93,5 +94,39 @@ func TestJobOf_DiffersAfterRequeue(t *testing.T) {
 	const first = "=session=SLURM_JOB_ID=5\x00"
 	if job := jobOf([]byte(first)); job != "5" || jobOf([]byte(first+"=session=SLURM_RESTART_COUNT=1\x00")) == job {
 		t.Errorf("got %q for the first run, or the same for both", job)
+	}
+}
+
+func TestRenewedSpec_MovesTheTaskID(t *testing.T) {
+	for _, names := range [][2]string{{"SLURM_JOB_ID", command.JobIDEnv}, {command.JobIDEnv, "SLURM_JOBID"}} {
+		spec := renewedSpec(specWith("", map[string]any{names[0]: "old"}), specWith("", map[string]any{names[1]: "new"}), false)
+		if from, to := specVariable(spec, names[0]).Text(), specVariable(spec, names[1]).Text(); from != "" || to != "old" {
+			t.Errorf("%q: got %q and %q", names, from, to)
+		}
+	}
+}
+
+func TestMachine_TellsSweepFromDuplicate(t *testing.T) {
+	for name, change := range map[string]func(*SubmitRequest){
+		"nothing":     func(*SubmitRequest) {},
+		"script":      func(q *SubmitRequest) { q.Spec = specWith("", map[string]any{command.ScriptEnv: "new"}) },
+		"files":       func(q *SubmitRequest) { q.Files = "new" },
+		"environment": func(q *SubmitRequest) { q.Environment = []byte("A=2\x00") },
+		"threads":     func(q *SubmitRequest) { q.Options.Threads = 2 },
+	} {
+		r := newRig(t)
+		var notes []string
+		for _, id := range []string{"first", "second"} {
+			q := byItem("", 1)
+			q.ID, q.Files, q.Environment = id, "old", []byte("A=1\x00")
+			if id == "second" {
+				change(q)
+			}
+			notes = r.submit(q).Notes
+		}
+
+		if (notes != nil) != (name == "nothing") {
+			t.Errorf("with a change of %s: got %q", name, notes)
+		}
 	}
 }

@@ -176,7 +176,10 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 	d.Number = m.last
 
 	notes := m.likelyMistakes(r)
-	s := m.create(d, items, r.Environment).submitted(false, 0)
+	b := m.create(d, items, r.Environment)
+	b.files = r.Files
+
+	s := b.submitted(false, 0)
 	s.Notes = notes
 	return s, nil
 }

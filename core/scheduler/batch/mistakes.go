@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -25,11 +26,19 @@ func (m *Machine) likelyMistakes(r *SubmitRequest) (notes []string) {
 	}
 
 	b := m.batches[m.unnamed[r.Identity["command"]]]
-	if b != nil && !b.settled && maps.Equal(b.Identity, r.Identity) && sameItems(b.Items, r.Items) {
+	if b != nil && !b.settled && b.isDuplicatedBy(r) {
 		notes = append(notes, fmt.Sprintf("%s is identical and still running, so its items run twice; "+
 			"to stop it, run `gdask cancel %d`; a batch with a --name is resumed instead", b.title(), b.Number))
 	}
 	return notes
+}
+
+// isDuplicatedBy reports whether nothing tells a request's tasks from b's. A sweep can differ in any one of these.
+func (b *batch) isDuplicatedBy(r *SubmitRequest) bool {
+	sameScripts := b.files == r.Files && bytes.Equal(storedScript(b.Spec), storedScript(r.Spec))
+	sameSize := maps.Equal(needs(&b.Options), needs(&r.Options))
+	return maps.Equal(b.Identity, r.Identity) && sameItems(b.Items, r.Items) && sameScripts && sameSize &&
+		bytes.Equal(b.environment, r.Environment)
 }
 
 // WarnOfLegacyWorker adds a warning to a command's outcome from a worker that predates batch contexts.
@@ -37,6 +46,20 @@ func (m *Machine) WarnOfLegacyWorker(o *wire.Outcome) {
 	if b := m.batchOf(o.Task); b != nil && len(b.environment) > 0 {
 		o.Warning = "a worker of an earlier gdask release adds its own variables, ignores your umask and limits, " +
 			"assigns no GPUs and cuts output at 1 MiB; upgrade it or rebuild its plugin"
+	}
+}
+
+// WarnOfIgnoredScript adds a warning to the outcome of a job script from a worker without [command.Capability].
+func (m *Machine) WarnOfIgnoredScript(o *wire.Outcome) {
+	b := m.batchOf(o.Task)
+	if b == nil || o.Warning != "" {
+		return
+	}
+
+	has := func(name string) bool { return len(specVariable(b.Spec, name).Raw) > 0 }
+	if has(command.ScriptEnv) || (has(command.JobIDEnv) && !has("SLURM_JOB_ID")) {
+		o.Warning = "a worker of an earlier gdask release may ignore the stored script, --signal, --open-mode and " +
+			"the task's own SLURM_JOB_ID; upgrade it or rebuild its plugin"
 	}
 }
 
@@ -63,7 +86,7 @@ func AreUnrelated(a, b string) bool {
 // environment or loading a module changes them.
 func otherPaths(a, b []byte) (names []string) {
 	for _, name := range []string{"PATH", "PYTHONPATH", "LD_LIBRARY_PATH", "R_LIBS", "PERL5LIB", "CLASSPATH"} {
-		if !bytes.Equal(variable(a, name), variable(b, name)) {
+		if command.SubmittedVariable(a, name) != command.SubmittedVariable(b, name) {
 			names = append(names, name)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -152,7 +153,7 @@ func (m *Machine) summarize(s Scheduler, batches []*batch) []Summary {
 			Outdated:      m.changedDependencies(b, map[*batch]bool{}),
 			Warning:       b.warning,
 			TaskDirectory: b.TaskDirectory,
-			ArrayIndex:    string(variable(b.environment, "=session=SLURM_ARRAY_TASK_ID")),
+			ArrayIndex:    command.SubmittedVariable(b.environment, "SLURM_ARRAY_TASK_ID"),
 			JobID:         b.JobID,
 			SubmittedIn:   b.job,
 		}

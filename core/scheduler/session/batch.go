@@ -100,6 +100,9 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 	if !w.ReportsStarts {
 		b.machine.WarnOfLegacyWorker(o)
 	}
+	if !w.runsJobScripts {
+		b.machine.WarnOfIgnoredScript(o)
+	}
 
 	// If the worker was given up, its task was started elsewhere, and only then this outcome arrived, the other run may
 	// have overwritten its results. The outcome is then confirmed but not recorded.

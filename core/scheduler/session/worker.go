@@ -9,6 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -29,6 +30,7 @@ type Worker struct {
 	Joined      time.Time // when this registration arrived
 	Principal   string    // the verified identity of its connection
 	state.Capabilities
+	runsJobScripts bool // it has announced command.Capability, which only warnings depend on
 
 	// Registration is the message that it registered with. It is replaced, not changed, when a runtime starts or is
 	// withdrawn, since requests may be reading it.
@@ -75,6 +77,7 @@ func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, conn WorkerLi
 		host:         from.Host,
 	}
 
+	w.runsJobScripts = slices.Contains(announcedCapabilities(m), command.Capability)
 	w.setMetrics(m.Metrics)
 	w.SetLastSeen(now)
 	return w
