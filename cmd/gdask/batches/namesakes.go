@@ -6,6 +6,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"strings"
+
+	"github.com/gdask/gdask/cmd/gdask/batches/connect"
 )
 
 // forEachNamesake runs a command that reads the named batches, once for each cluster that has them. The jobs of an
@@ -17,6 +20,11 @@ func (c *command) forEachNamesake(ctx context.Context, names []string, read func
 	}
 	if len(clusters) <= 1 {
 		return read()
+	}
+
+	if dirs := connect.SubmitDirectories(clusters); len(dirs) > 1 {
+		c.notef("warning: this covers the batches named %s from %d directories: %s; to get only one, run this command in its directory",
+			strings.Join(names, " and "), len(dirs), strings.Join(dirs, ", "))
 	}
 
 	out := c.Out

@@ -122,6 +122,16 @@ func directoryNames(all []Namesake) (names []string) {
 	return names
 }
 
+// SubmitDirectories returns the distinct directories in which the batches of some clusters were submitted.
+func SubmitDirectories(all []Namesake) (dirs []string) {
+	for _, n := range all {
+		if dir := n.batch.Directory; dir != "" && !slices.Contains(dirs, dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}
+
 // Namesakes returns the clusters that have the named batches, unless the session's own has them. They are in the
 // order of their array indexes, and then of their submission. Call it before any other request.
 func (s *Session) Namesakes(ctx context.Context, names []string) ([]Namesake, error) {
