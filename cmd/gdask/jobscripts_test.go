@@ -75,6 +75,51 @@ func TestRetry_StoresScriptOnlyIfSubmitDid(t *testing.T) {
 	s.run("output", "plain").wantOut(t, exitOK, "new\n")
 }
 
+func TestRetry_ChangesSlurmVariables(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	const body = "\necho $SLURM_CPUS_PER_TASK $SLURM_CPUS_ON_NODE $SLURM_JOB_CPUS_PER_NODE ${SLURM_MEM_PER_NODE-none} ${SLURM_MEM_PER_CPU-none}"
+	for _, c := range []struct{ header, submit, retry, want string }{
+		{header: "-c1", retry: "--threads=2 --memory=30MiB", want: "2 2 2 30 none"},
+		{header: "-c2 --mem=20", retry: "--threads=1 --memory=0", want: "1 1 1 none none"},
+		{header: "--mem-per-cpu=20", retry: "--threads=2", want: "2 2 2 none 10"},
+		{header: "--mem=20", submit: "--env=SLURM_CPUS_PER_TASK=7", retry: "--threads=2 --env=SLURM_MEM_PER_NODE=9", want: "7 2 2 9 none"},
+	} {
+		writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH "+c.header+body)
+		r := u.run("submit", strings.Fields("-j2 --sbatch-header "+c.submit+" -- job")...)
+		number := strings.TrimSpace(r.out)
+		u.run("wait", number).want(t, exitOK)
+		u.run("retry", strings.Fields(number+" --all --wait "+c.retry)...).want(t, exitOK)
+		u.run("output", number).wantOut(t, exitOK, c.want+"\n")
+	}
+}
+
+func TestSubmit_SweepIsNoDuplicate(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	s := u.session("DASK_ROOT_CONFIG=/none", filepath.Base(u.state)) // the same for all commands
+	gate, _ := u.gated()
+	for _, value := range []string{"1", "2", "2"} {
+		previous, _ := os.ReadFile(filepath.Join(u.home, "job"))
+		writeIn(t, u.home, "job", gate+"; echo "+value)
+		r := s.run("submit", "--", "sh", "job")
+		if strings.Contains(r.err, "identical") != strings.HasSuffix(string(previous), value) {
+			t.Errorf("after %q: %s", previous, r.err)
+		}
+	}
+}
+
+func TestSubmit_ScriptOfAnotherLanguageKeepsItsName(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	writeIn(t, u.home, "job.pl", "#!/usr/bin/env perl\n#SBATCH -J x\nprint $0 =~ s{.*/}{}r; open(F, '>>', $0); print F '#';")
+	u.run("submit", "--wait", "--sbatch-header", "--", "job.pl").wantOut(t, exitOK, "job.pl", "job.pl changed while it ran")
+	u.run("batches", "1", "--json").want(t, exitOK, "job.pl changed while it ran")
+}
+
 func TestSubmit_RequeueHeaderKeepsLiveOutput(t *testing.T) {
 	t.Parallel()
 
@@ -146,7 +191,9 @@ func TestBackgroundCluster_ReadsAllBatchesOfAName(t *testing.T) {
 
 	s := u.session("", filepath.Base(u.state))
 	s.run("output", "parts").wantOut(t, exitOK, "9\n10\n")
-	s.run("wait", "parts").want(t, 1)
+	if r := s.run("wait", "parts"); r.code != 1 || strings.Contains(r.err, "directories") {
+		t.Errorf("got %+v", r)
+	}
 
 	var listed []struct {
 		JobID string `json:"job_id"`
@@ -160,4 +207,25 @@ func TestBackgroundCluster_ReadsAllBatchesOfAName(t *testing.T) {
 	}
 
 	s.run("retry", "parts").want(t, exitFailed, "leaves out the other batches named parts")
+}
+
+func TestBackgroundCluster_WarnsOfNamesakesFromSeveralDirectories(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	for _, project := range []string{"1", "2"} {
+		s := u.job("90" + project)
+		s.variable += " HOME=" + u.home
+		s.home = filepath.Join(u.home, project)
+		if err := os.Mkdir(s.home, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		s.run("submit", "--name=fit", "--wait", "--", "echo", project).want(t, exitOK)
+		s.run("stop").want(t, exitOK)
+		s.awaitExit()
+	}
+
+	s := u.session("", filepath.Base(u.state))
+	s.run("output", "fit").wantOut(t, exitOK, "1\n2\n", "fit from 2 directories")
+	s.run("wait", "fit").want(t, exitOK, "fit from 2 directories")
 }

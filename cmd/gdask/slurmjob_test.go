@@ -179,3 +179,15 @@ gdask submit --cluster slurm --sbatch-header --wait --timeout 1m -- job.sh | cmp
 	r, _ := runInProject(t, env, "bash "+job)
 	r.wantOut(t, exitOK, "1\n")
 }
+
+func TestAllocation_StepsHaveTheAdvisedID(t *testing.T) {
+	slurmtest.Start(t, 2)
+
+	inJob(t, "--nodes=2 --ntasks-per-node=2", `cat >task.sh <<'END'
+touch $1.on
+until [ $(ls *.on | wc -l) = 2 ]; do sleep 0.1; done
+srun --overlap sh -c 'echo $SLURMD_NODENAME ${SLURM_JOB_ID##*000}' | sed "s/$1$/own/"
+END
+gdask submit --cluster slurm-allocation --array 1-2 --threads 2 --env SLURM_JOB_ID=${SLURM_JOB_ID}000{#} --wait --timeout 1m -- bash task.sh {} | sort`).
+		wantOut(t, exitOK, "node1 own\nnode2 own\n")
+}

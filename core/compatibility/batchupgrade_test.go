@@ -54,3 +54,39 @@ func TestUpgrade_ChangesReleasedBatch(t *testing.T) {
 	run(t, dir, env, current, "stop", address)
 	fails("newer release", released, "batches", "background")
 }
+
+func TestUpgrade_WarnsWhereJobScriptsDiffer(t *testing.T) {
+	t.Parallel()
+
+	current := listingBinary(t, candidate(t))
+	for commit, ignoresScript := range map[string]bool{"8b387ab8": true, "750e7964": false} {
+		released := listingBinary(t, releasedTree(t, commit))
+		env := privateEnv(t)
+		dir := t.TempDir()
+		writeFile(t, filepath.Join(dir, "job.sh"), "#!/bin/sh\n#SBATCH -J x\ntrue || srun tool $SLURM_JOB_ID\n")
+		writeFile(t, filepath.Join(dir, "signal.sh"), "#!/bin/sh\n#SBATCH --signal=USR1\n")
+
+		// It returns the warnings too.
+		submit := func(address, script string) string {
+			out, _ := tryRun(t.Context(), dir, env, "/bin/sh", "-c", `"$0" submit "$1" --sbatch-header --wait -- "$2" 2>&1; echo "code $?"`,
+				current, address, script)
+			return string(out)
+		}
+
+		address := startCluster(t, env, released, "--n-workers=1")
+		out := submit(address, "job.sh")
+		if strings.Contains(out, "ignores the stored script") != ignoresScript || !strings.Contains(out, "SLURM_JOB_ID is not unique") ||
+			!strings.HasSuffix(out, "code 0\n") {
+			t.Errorf("a cluster of %s: %s", commit, out)
+		}
+		if out := submit(address, "signal.sh"); !strings.Contains(out, "does not support #SBATCH --signal") {
+			t.Errorf("a cluster of %s: %s", commit, out)
+		}
+
+		address = startCluster(t, env, current, "scheduler")
+		startWorker(t, env, released, address)
+		if out := submit(address, "job.sh"); !strings.Contains(out, "may ignore the stored script") {
+			t.Errorf("a worker of %s: %s", commit, out)
+		}
+	}
+}

@@ -239,6 +239,9 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 	}
 	s.acceptOutdated(&r.Batch)
 	s.announce(&r)
+	for _, w := range d.IgnoredBy(&r.Batch) {
+		s.notef("warning: %s", w)
+	}
 
 	switch b := &r.Batch; {
 	case s.wait && s.json:

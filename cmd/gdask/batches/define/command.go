@@ -40,9 +40,10 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	direct, indirect, unread := f.readScripts(p, in)
 	scripts := "\n" + strings.Join(direct, "\n")
 	all := slices.Concat([]string{p.command}, direct, indirect)
+	d.Request.Files = digest(all...)
 
-	for name, value := range d.jobVariables {
-		d.addImplicit(env, name, value)
+	if d.jobVariables != nil {
+		d.addJobVariables(env)
 	}
 	for name, value := range d.scriptVariables {
 		d.addImplicit(env, name, value)
@@ -50,9 +51,11 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	d.addArrayVariables(p, env, p.command+scripts, in)
 	d.addJobID(p, env, all, unread, in)
 	d.keepStepsOnNode(p, env, all, in)
-	if text := strings.Join(all, "\n"); strings.Contains(text, "requeue") {
+
+	// After --signal, a library may requeue the task.
+	if text, hasSignal := strings.Join(all, "\n"), env[command.SignalEnv] != nil; hasSignal || strings.Contains(text, "requeue") {
 		d.addImplicit(env, command.RequeuesEnv, "1")
-		d.Requeues = strings.Contains(text, "scontrol") // many scripts only allow or forbid it in their header
+		d.Requeues = hasSignal || strings.Contains(text, "scontrol") // many scripts only allow or forbid it in their header
 	}
 	if d.script != "" && slices.ContainsFunc(all, readsCallStack().MatchString) {
 		d.addImplicit(env, command.NeedsFileEnv, "1")
@@ -106,7 +109,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 		}
 	}
 
-	if err := checkFiles(p.items, dir, files); err != nil {
+	if err := checkFiles(p.items, dir, files, env[command.AppendEnv] != nil); err != nil {
 		if f.header {
 			err = fmt.Errorf("%w, or %%a to the script's --output and --error", err)
 		}
@@ -152,7 +155,7 @@ func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string
 
 // checkFiles returns an error if a task would overwrite a file that another task writes, or
 // that any task reads.
-func checkFiles(it *items, dir placeholder.Template, files map[string]placeholder.Template) error {
+func checkFiles(it *items, dir placeholder.Template, files map[string]placeholder.Template, appends bool) error {
 	if len(files) == 0 {
 		return nil
 	}
@@ -184,7 +187,7 @@ func checkFiles(it *items, dir placeholder.Template, files map[string]placeholde
 				users[key] = current
 			case previous.reads != current.reads:
 				return fmt.Errorf("%q is a task's --stdin, and would be overwritten with output; choose another name", name)
-			case !current.reads && previous != current:
+			case !current.reads && previous != current && !appends:
 				return fmt.Errorf("--%s %q would overwrite the output of task %d; add {#} to the name",
 					stream, name, previous.index)
 			}

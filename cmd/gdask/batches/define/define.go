@@ -103,7 +103,12 @@ type Definition struct {
 	jobID           string            // stands for a Slurm job array; see newJobID
 	jobVariables    map[string]string // from --sbatch-header
 	script          string            // that has the header, as the user named it
+	scriptText      string            // as it was read
 	scriptVariables map[string]string // its path and stored text
+
+	// addJobID sets these.
+	bypassesWrappers bool // the tasks may call Slurm directly, so they keep their worker's job ID
+	needsWrappers    bool // the tasks use their own ID, which only workers with wrappers give them
 }
 
 // Define reads the items and defines the batch. args are the arguments after "--".

@@ -3,13 +3,10 @@ package define
 import (
 	"bytes"
 	"fmt"
-	"math"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
@@ -28,13 +25,7 @@ var (
 
 	scriptName  = lazyregexp.New(`[\w$~{}./-]*\.(sh|bash|env|py|R|pl|jl)\b|\./[\w./-]+`)
 	sourcedFile = lazyregexp.New(`(?m)(?:^|[;&]|\bthen)\s*(?:source|\.) +((?:\$\([^)]*\)|[^\s;&|<>()])+)`)
-	jobIDName   = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
-
-	testsJobID = lazyregexp.New(`-[nzv] +"?\$?\{?SLURM_JOB_?ID`)
 )
-
-// jobPrograms are the programs that pass SLURM_JOB_ID to Slurm.
-var jobPrograms = strings.Fields("srun sbatch salloc scancel scontrol squeue sacct sstat sbcast sgather seff mpirun mpiexec")
 
 // readScripts returns the contents of the small text files that a command names. For an array, indirect has the scripts
 // that those name in turn, and the program if it is a script on the PATH. unread is a script that is named or sourced, but was not found.
@@ -187,70 +178,4 @@ func (d *Definition) addImplicit(env map[string]any, name string, value any) {
 		env[name] = value
 		d.implicit = append(d.implicit, name)
 	}
-}
-
-// newJobID returns a number above Slurm's job IDs, which leaves room for the IDs of all tasks within 31 bits, since
-// scripts use them as seeds. It is random, because the batches of all clusters may share a scratch directory.
-func newJobID() string {
-	const lowest = 1_000_000_000
-	return strconv.Itoa(lowest + rand.IntN(math.MaxInt32-batch.MaxTasks-lowest))
-}
-
-// addJobID gives each task its own SLURM_JOB_ID where sbatch would, because scripts use it to name scratch directories.
-// Tasks that run in the submitter's job keep its ID. scripts includes the command. Without --sbatch-header, the
-// variable is set only if they mention it, since other programs take it to mean that they are in a real job.
-func (d *Definition) addJobID(p *parser, env map[string]any, scripts []string, unread string, in Input) {
-	hasHeader := d.jobVariables != nil
-	if len(p.Ranges) == 0 && !hasHeader {
-		return
-	}
-
-	shared := "tasks share the ID of their worker's job, or have none; for unique file names, use mktemp"
-	if len(p.Ranges) > 0 {
-		shared += " or ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"
-	}
-	text := strings.Join(scripts, "\n")
-	names := slices.DeleteFunc(jobIDName().FindAllString(text, -1), func(name string) bool { return env[name] != nil })
-
-	use := testsJobID().FindString(comment().ReplaceAllString(text, ""))
-	if found := callsOf(scripts, jobPrograms...); found != nil {
-		use = filepath.Base(found[0].word)
-	}
-
-	switch inJob := in.staysInJob(); {
-	case inJob && len(names) > 0:
-		p.warnf("all tasks have this job's %s; if each needs its own, add --env %[1]s=${%[1]s}000{#}", names[0])
-	case use != "" && len(names) > 0:
-		p.warnf("%s is not unique, because %q may need a real job: %s", names[0], use, shared)
-	case hasHeader && use == "" && !inJob:
-		d.inventJobID(env, "SLURM_JOB_ID", "SLURM_JOBID")
-	case len(names) > 0:
-		p.warnf("each task gets its own %s, but Slurm has no job with that ID", names[0])
-		d.inventJobID(env, names...)
-	case unread != "" && env["SLURM_JOB_ID"] == nil:
-		p.warnf("SLURM_JOB_ID is not unique, which matters if %s uses it: %s", unread, shared)
-	}
-}
-
-func (d *Definition) inventJobID(env map[string]any, names ...string) {
-	for _, name := range names {
-		d.addImplicit(env, name, d.withTaskIDs(placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: d.jobID}, {}}}))
-	}
-}
-
-// withTaskIDs turns each job ID that is followed by the index into the task's own ID. As in a Slurm array, those count up from the job's.
-func (d *Definition) withTaskIDs(t placeholder.Template) placeholder.Template {
-	var parts []placeholder.Part
-	for _, part := range t.Parts {
-		if last := len(parts) - 1; part == (placeholder.Part{}) && last >= 0 && strings.HasSuffix(parts[last].Text, d.jobID) {
-			if before := strings.TrimSuffix(parts[last].Text, d.jobID); before != "" {
-				parts = append(parts[:last], placeholder.Part{Text: before}, placeholder.Part{Text: d.jobID})
-			}
-			part.Modifier = placeholder.Offset
-		}
-		parts = append(parts, part)
-	}
-
-	t.Parts = parts
-	return t
 }

@@ -3,39 +3,54 @@
 package define
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 )
 
 func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 	const scratch = "mkdir scratch/$SLURM_JOB_ID\n"
+	const own, shared = "each task gets its own SLURM_JOB_ID…", `SLURM_JOB_ID is not unique, because "srun"…`
+	const ignoredHeader = "#SBATCH lines are ignored; to apply them, add --sbatch-header\n"
 	for _, c := range []struct {
 		job, flags, warning string
 		ids                 int
 	}{
-		{job: "# no srun here\n" + scratch, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
-		{job: `. "$(dirname "$0")/lib.sh"`, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
-		{job: `source $SLURM_SUBMIT_DIR/lib.sh`, warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
+		{job: "# no srun here\n" + scratch, warning: own, ids: 4},
+		{job: `. "$(dirname "$0")/lib.sh"`, warning: own, ids: 4},
+		{job: `source $SLURM_SUBMIT_DIR/lib.sh`, warning: own, ids: 4},
 		{job: "cd lib; source other.sh", warning: "SLURM_JOB_ID is not unique, which matters if other.sh …"},
 		{job: "cd steps; python fit.py", warning: "SLURM_JOB_ID is not unique, which matters if fit.py …"},
 		{job: "# replaces old.sh\ntool ./results"},
 		{job: "source /no/such/modules.sh"},
-		{job: scratch + "srun tool", warning: `SLURM_JOB_ID is not unique, because "srun"…`},
-		{job: `[ -n "$SLURM_JOB_ID" ] && module load x`, warning: "SLURM_JOB_ID is not unique…"},
-		{job: scratch + "echo srun; cd sbatch; cp job.sbatch $OUT", warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
-		{job: scratch + "OUT=results/srun; nice tool logs/sbatch", warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
-		{job: scratch + "timeout 5 /usr/bin/mpirun tool", warning: `SLURM_JOB_ID is not unique, because "mpirun"…`},
-		{job: scratch + `RUN="${RUN:-srun -n1}"; $RUN tool`, warning: `SLURM_JOB_ID is not unique, because "srun"…`},
-		{job: scratch + "trap 'sync; scancel $1' USR1", warning: `SLURM_JOB_ID is not unique, because "scancel"…`},
-		{job: `os.system("srun x" + os.environ["SLURM_JOB_ID"])`, warning: `SLURM_JOB_ID is not unique, because "srun"…`},
-		{job: "bash DIR/inner.slurm", warning: "each task gets its own SLURM_JOB_ID…", ids: 4},
+		{job: scratch + "srun tool", warning: own, ids: 4},
+		{job: `[ -n "$SLURM_JOB_ID" ] && module load x`, warning: "SLURM_JOB_ID is not unique outside Slurm jobs…", ids: 4},
+		{job: scratch + "echo srun; cd sbatch; cp job.sbatch $OUT", warning: own, ids: 4},
+		{job: scratch + "OUT=results/srun; nice tool logs/sbatch", warning: own, ids: 4},
+		{job: scratch + "timeout 5 /usr/bin/mpirun tool", warning: `SLURM_JOB_ID is not unique outside Slurm jobs, because "mpirun"…`, ids: 4},
+		{job: scratch + `RUN="${RUN:-srun -n1}"; $RUN tool`, warning: own, ids: 4},
+		{job: scratch + "trap 'sync; scancel $1' USR1", warning: own, ids: 4},
+		{job: `os.system("srun x" + os.environ["SLURM_JOB_ID"])`, warning: own, ids: 4},
+		{job: scratch + "PATH=/usr/bin:/bin; srun tool && echo done &>log", warning: own, ids: 4},
+		{job: scratch + `export PATH="$HOME/bin:${PATH}:/usr/bin"; srun tool & wait`, warning: own, ids: 4},
+		{job: scratch + "/usr/bin/srun tool", warning: shared},
+		{job: scratch + "PATH=/opt/bin; timeout 5 srun tool", warning: shared},
+		{job: scratch + "PATH=/usr/bin/:$PATH; srun tool & wait", warning: shared},
+		{job: "#!/bin/sh -l\n" + scratch + "srun tool", warning: shared},
+		{job: "#!/bin/sh\n. /etc/profile\n" + scratch + "srun tool", warning: shared},
+		{job: scratch + "module load slurm; exec srun tool", warning: shared},
+		{job: "sbatch <<E\n#SBATCH --dependency=afterok:$SLURM_JOB_ID\nE", warning: `SLURM_JOB_ID is not unique, because "#SBATCH --dependency"…`},
+		{job: "bash DIR/inner.slurm", warning: own, ids: 4},
 		{job: scratch, flags: "--env SLURM_JOB_ID=7", ids: 1},
 		{job: "tool"},
 	} {
@@ -54,12 +69,13 @@ func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			expect(t, c.job, strings.Join(d.Warnings, "\n"), c.warning)
+			expect(t, c.job, strings.TrimPrefix(strings.Join(d.Warnings, "\n"), ignoredHeader), c.warning)
 
 			for index := 1; index <= d.Tasks; index++ {
 				filled, _ := placeholder.Fill(d.Request.Spec, index, d.items.Row(index))
 				spec, _, _ := msgp.ReadMapStrIntfBytes(filled, nil)
-				if id, ok := spec["env"].(map[string]any)["SLURM_JOB_ID"].(string); ok && !slices.Contains(ids, id) {
+				env := spec["env"].(map[string]any)
+				if id, ok := cmp.Or(env["SLURM_JOB_ID"], env[command.JobIDEnv]).(string); ok && !slices.Contains(ids, id) {
 					ids = append(ids, id)
 				}
 			}
@@ -77,4 +93,73 @@ func TestDefine_JobIDOfUnreadCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect(t, "warnings", strings.Join(d.Warnings, "\n"), "SLURM_JOB_ID is not unique, which matters if ./job.sh …")
+}
+
+// firstTask returns the variables of a spec's first task.
+func firstTask(t *testing.T, spec []byte) map[string]any {
+	t.Helper()
+	filled, err := placeholder.Fill(spec, 1, []string{"1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	fields, _, _ := msgp.ReadMapStrIntfBytes(filled, nil)
+	return fields["env"].(map[string]any)
+}
+
+func writeScript(t *testing.T, dir, text string) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(dir, "job.sh"), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDefine_JobIDOfScripts(t *testing.T) {
+	inJob := []string{"SLURM_JOB_ID=5"}
+	for _, c := range []struct {
+		header, body string
+		environ      []string
+		want         string // the keys that have an ID
+	}{
+		{body: "tool", want: "SLURM_JOB_ID " + command.JobIDEnv},
+		{body: "srun tool & wait", want: command.JobIDEnv}, // workers of earlier releases have no wrappers
+		{body: "/usr/bin/srun tool"},
+		{body: "tool", environ: inJob},
+		{header: "--signal=USR1", body: "srun tool", environ: inJob, want: command.JobIDEnv},
+	} {
+		dir := t.TempDir()
+		writeScript(t, dir, "#!/bin/bash -l\n#SBATCH -J x "+c.header+"\n"+c.body)
+		d, err := defineIn(Input{Dir: dir, Environ: c.environ}, "--sbatch-header", "job.sh")
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		env := firstTask(t, d.Request.Spec)
+		keys := slices.DeleteFunc([]string{"SLURM_JOB_ID", command.JobIDEnv}, func(key string) bool { return env[key] == nil })
+		expect(t, c.body, strings.Join(keys, " "), c.want)
+	}
+}
+
+func TestRedefine_KeepsJobIDWhileItWorks(t *testing.T) {
+	dir := t.TempDir()
+	in := Input{Dir: dir}
+	writeScript(t, dir, "#!/bin/bash\n#SBATCH -J x\nsrun tool $SLURM_JOB_ID")
+	d, err := defineIn(in, "--sbatch-header", "job.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	id := firstTask(t, d.Request.Spec)[command.JobIDEnv]
+	for body, want := range map[string]any{"tool $SLURM_JOB_ID": id, "squeue; srun tool": id, "/usr/bin/srun tool": nil} {
+		writeScript(t, dir, "#!/bin/bash\n#SBATCH -J x\n"+body)
+		b := &batch.Definition{Runtime: command.Runtime, Spec: d.Request.Spec, Identity: d.Request.Identity, Items: d.Request.Items}
+
+		var f Flags
+		f.AddCommandFlags(pflag.NewFlagSet("retry", pflag.ContinueOnError))
+		if _, err := f.Redefine(b, []string{"job.sh"}, in); err != nil {
+			t.Fatal(err)
+		}
+		if env := firstTask(t, b.Spec); cmp.Or(env["SLURM_JOB_ID"], env[command.JobIDEnv]) != want {
+			t.Errorf("%q: got %v and %v, want %v", body, env["SLURM_JOB_ID"], env[command.JobIDEnv], want)
+		}
+	}
 }

@@ -38,7 +38,7 @@ func (f *Flags) Redefine(b *batch.Definition, args []string, in Input) (warnings
 		return nil, err
 	}
 
-	d := &Definition{jobID: newJobID(), Request: batch.SubmitRequest{
+	d := &Definition{jobID: cmp.Or(batch.JobIDOf(b.Spec), newJobID()), Request: batch.SubmitRequest{
 		Runtime:  b.Runtime,
 		Items:    b.Items,
 		Identity: map[string]string{},
@@ -153,6 +153,14 @@ func (f *Flags) keepOmitted(d *Definition, b *batch.Definition, hasCommand bool)
 	if hasCommand { // it names its own files
 		delete(oldEnv, command.ScriptEnv)
 		delete(oldEnv, command.ScriptPathEnv)
+		delete(oldEnv, command.FunctionsEnv)
+		delete(oldEnv, command.NeedsJobEnv)
+	}
+	if d.bypassesWrappers {
+		delete(oldEnv, command.JobIDEnv)
+	}
+	if reserved, ok := oldEnv[command.ReservedEnv].(string); ok { // --env fixes a variable's value
+		oldEnv[command.ReservedEnv] = withoutVariables(strings.Fields(reserved), env)
 	}
 
 	keepsUserVariable := false

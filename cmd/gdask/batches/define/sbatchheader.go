@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/builtin/cluster/slurm"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -20,7 +22,7 @@ var placementOptions = strings.Fields("partition account qos constraint prefer r
 	"licenses tmp hint threads-per-core nice comment wckey gres gres-flags")
 
 // defaultOptions describe what every task gets anyway.
-var defaultOptions = strings.Fields("nodes=1 nodes=1-1 ntasks=1 ntasks-per-node=1 export=all requeue= open-mode=truncate")
+var defaultOptions = strings.Fields("nodes=1 nodes=1-1 ntasks=1 ntasks-per-node=1 export=all requeue=")
 
 // optionVariables are the environment variables with which sbatch overrides a script's options, without their prefix SBATCH_.
 var optionVariables = map[string]string{
@@ -28,7 +30,7 @@ var optionVariables = map[string]string{
 	"export": "EXPORT", "gpus": "GPUS", "gpus-per-node": "GPUS_PER_NODE", "gpus-per-task": "GPUS_PER_TASK", "gres": "GRES",
 	"gres-flags": "GRES_FLAGS", "hint": "HINT", "input": "INPUT", "job-name": "JOB_NAME", "mem": "MEM_PER_NODE",
 	"mem-per-cpu": "MEM_PER_CPU", "open-mode": "OPEN_MODE", "output": "OUTPUT", "partition": "PARTITION", "qos": "QOS",
-	"reservation": "RESERVATION", "threads-per-core": "THREADS_PER_CORE", "time": "TIMELIMIT", "wckey": "WCKEY",
+	"reservation": "RESERVATION", "signal": "SIGNAL", "threads-per-core": "THREADS_PER_CORE", "time": "TIMELIMIT", "wckey": "WCKEY",
 }
 
 // header is the translation of a script's #SBATCH lines.
@@ -55,6 +57,7 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 		delete(h.options, name)
 	}
 	h.options["job-name"] = cmp.Or(h.options["job-name"], filepath.Base(args[i]))
+	f.addDefaultLog(d, h)
 
 	var refused, names []string
 	for _, name := range slices.Sorted(maps.Keys(h.options)) {
@@ -75,6 +78,9 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 		return nil, err
 	}
 	d.jobVariables = f.jobVariables(h, in)
+	if h.options["signal"] != "" || h.appends() {
+		d.Request.Needs = append(d.Request.Needs, batch.CheckpointOptions)
+	}
 	return d.storeScript(args, i, script, in), nil
 }
 
@@ -87,6 +93,21 @@ func (h *header) applyVariables(in Input) {
 			h.options[name] = value
 		}
 	}
+}
+
+func (h *header) appends() bool { return strings.EqualFold(h.options["open-mode"], "append") }
+
+// addDefaultLog gives a script that appends its output the file that sbatch would, since the scheduler keeps only the latest attempt's.
+func (f *Flags) addDefaultLog(d *Definition, h *header) {
+	if !h.appends() || h.options["output"] != "" || f.stdout != "" {
+		return
+	}
+
+	h.options["output"] = "slurm-%j.out"
+	if f.array+h.options["array"] != "" {
+		h.options["output"] = "slurm-%A_%a.out"
+	}
+	d.Warnings = append(d.Warnings, "with --open-mode=append, the output goes to "+h.options["output"]+"; to choose another file, set --output")
 }
 
 // translate adds an option to h.flags or h.placement, and reports whether a batch can honor it.
@@ -104,6 +125,11 @@ func (f *Flags) translate(h *header, name, jobID string, in Input) (ok bool) {
 		if f.array == "" {
 			h.flags["array"], h.flags["limit"], _ = strings.Cut(value, "%")
 		}
+	case "open-mode":
+		return h.appends() || strings.EqualFold(value, "truncate")
+	case "signal":
+		_, valid := command.ParseTimeSignal(value)
+		return valid
 	case "cpus-per-task":
 		h.flags["threads"] = value
 	case "chdir":
@@ -206,13 +232,26 @@ func (f *Flags) jobVariables(h *header, in Input) map[string]string {
 		"SLURM_CPUS_PER_TASK":     threads,
 		"SLURM_CPUS_ON_NODE":      threads,
 		"SLURM_JOB_CPUS_PER_NODE": threads,
+		command.SignalEnv:         h.options["signal"],
+	}
+	if mode := h.options["open-mode"]; mode != "" { // srun takes it as the default for its own files
+		variables["SLURM_OPEN_MODE"] = strings.ToLower(mode[:1])
+	}
+	if h.appends() {
+		variables[command.AppendEnv] = "1"
+	}
+	for name := range strings.FieldsSeq("NTASKS NPROCS NNODES JOB_NUM_NODES TASKS_PER_NODE") {
+		variables["SLURM_"+name] = "1"
 	}
 	if value, ok := h.options["exclusive"]; ok && value == "" && in.manager() == slurm.Name { // the worker's job has the whole node
 		delete(variables, "SLURM_CPUS_ON_NODE")
 		delete(variables, "SLURM_JOB_CPUS_PER_NODE")
-	}
-	for name := range strings.FieldsSeq("NTASKS NPROCS NNODES JOB_NUM_NODES TASKS_PER_NODE") {
-		variables["SLURM_"+name] = "1"
+		if !f.set.Changed("threads") {
+			delete(variables, "SLURM_CPUS_PER_TASK")
+		}
+		if h.options["ntasks"]+h.options["ntasks-per-node"] == "" {
+			delete(variables, "SLURM_TASKS_PER_NODE")
+		}
 	}
 	for name := range strings.FieldsSeq("ntasks-per-node gpus gpus-per-node gpus-per-task") {
 		variables["SLURM_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))] = h.options[name]
@@ -230,4 +269,31 @@ func (f *Flags) jobVariables(h *header, in Input) map[string]string {
 
 	maps.DeleteFunc(variables, func(_, value string) bool { return value == "" })
 	return variables
+}
+
+// addJobVariables adds the variables of --sbatch-header to a spec. Workers replace those that describe the task's
+// reservation, which can change later. The values here are for workers of earlier releases.
+func (d *Definition) addJobVariables(env map[string]any) {
+	reserved := []string{"SLURM_CPUS_PER_TASK", "SLURM_GPUS_ON_NODE"}
+	if d.jobVariables["SLURM_MEM_PER_CPU"] == "" && env["SLURM_MEM_PER_CPU"] == nil {
+		reserved = append(reserved, "SLURM_MEM_PER_NODE")
+	}
+	if d.jobVariables["SLURM_TASKS_PER_NODE"] == "" {
+		reserved = append(reserved, "SLURM_TASKS_PER_NODE")
+	}
+	for name := range strings.FieldsSeq("CPUS_ON_NODE JOB_CPUS_PER_NODE MEM_PER_CPU GPUS GPUS_PER_NODE GPUS_PER_TASK") {
+		if d.jobVariables["SLURM_"+name] != "" {
+			reserved = append(reserved, "SLURM_"+name)
+		}
+	}
+
+	d.addImplicit(env, command.ReservedEnv, withoutVariables(reserved, env))
+	for name, value := range d.jobVariables {
+		d.addImplicit(env, name, value)
+	}
+}
+
+// withoutVariables returns the names that env does not have, separated by spaces.
+func withoutVariables(names []string, env map[string]any) string {
+	return strings.Join(slices.DeleteFunc(names, func(name string) bool { return env[name] != nil }), " ")
 }

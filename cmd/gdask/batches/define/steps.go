@@ -31,10 +31,8 @@ func (d *Definition) keepStepsOnNode(p *parser, env map[string]any, scripts []st
 		return
 	}
 	for _, script := range scripts {
-		firstLine, _, _ := strings.Cut(script, "\n")
-		isBash := strings.Contains(firstLine, "bash") || !strings.HasPrefix(firstLine, "#!")
 		for _, c := range callsOf([]string{script}, "srun") {
-			usesFunction := hasFunction && isBash && c.isFirst
+			usesFunction := hasFunction && mayBeBash(script) && c.isFirst
 			if c.word != "srun" || (!usesFunction && changesPath().MatchString(text)) {
 				p.warnf("%s may run on the job's first node instead of its task's; give it --nodelist=$SLURMD_NODENAME", c.word)
 			}

@@ -28,15 +28,25 @@ func findScript(args []string, in Input) (i int, script string) {
 // storeScript stores the text of the script args[i] with the batch, and returns the command that runs it.
 func (d *Definition) storeScript(args []string, i int, script string, in Input) []string {
 	d.script = args[i]
+	d.scriptText = script
 
 	// Like sbatch, this needs neither ./ nor permission to execute. The path is absolute because of --chdir.
 	args = slices.Clone(args)
 	args[i] = filepath.Clean(in.path(args[i]))
 	d.scriptVariables = map[string]string{command.ScriptPathEnv: args[i], command.ScriptEnv: storedText(script)}
-	if first, _, _ := strings.Cut(script, "\n"); i == 0 && strings.HasPrefix(first, "#!") {
-		args = append(strings.Fields(first[2:]), args...)
+	if i == 0 {
+		args = append(interpreterWords(script), args...)
 	}
 	return args
+}
+
+// interpreterWords returns the words of a script's #! line, if it has one.
+func interpreterWords(script string) []string {
+	first, _, _ := strings.Cut(script, "\n")
+	if rest, ok := strings.CutPrefix(first, "#!"); ok {
+		return strings.Fields(rest)
+	}
+	return nil
 }
 
 // replaceScript is storeScript for a retry's command, if the batch has stored a script and the command names one.

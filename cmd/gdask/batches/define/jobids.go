@@ -1,0 +1,127 @@
+package define
+
+import (
+	"math"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gdask/gdask/builtin/cluster/slurm"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/helper/placeholder"
+)
+
+var (
+	jobIDName  = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
+	testsJobID = lazyregexp.New(`-[nzv] +"?\$?\{?SLURM_JOB_?ID`)
+)
+
+// newJobID returns a number above Slurm's job IDs, which leaves room for the IDs of all tasks within 31 bits, since
+// scripts use them as seeds. It is random, because the batches of all clusters may share a scratch directory.
+func newJobID() string {
+	const lowest = 1_000_000_000
+	return strconv.Itoa(lowest + rand.IntN(math.MaxInt32-batch.MaxTasks-lowest))
+}
+
+// addJobID gives each task its own SLURM_JOB_ID where sbatch would, because scripts use it to name scratch directories.
+// scripts includes the command. Without --sbatch-header, the variable is set only if they mention it, since other
+// programs take it to mean that they are in a real job.
+func (d *Definition) addJobID(p *parser, env map[string]any, scripts []string, unread string, in Input) {
+	hasHeader := d.script != ""
+	if len(p.Ranges) == 0 && !hasHeader {
+		return
+	}
+
+	text := strings.Join(scripts, "\n")
+	names := slices.DeleteFunc(jobIDName().FindAllString(text, -1), func(name string) bool { return env[name] != nil })
+	use := findSlurmUse(scripts, d.scriptText, in)
+	d.bypassesWrappers = use.bypass != ""
+	if use.functions != nil {
+		d.addImplicit(env, command.FunctionsEnv, strings.Join(use.functions, " "))
+	}
+
+	advice := "for unique file names, use mktemp"
+	if len(p.Ranges) > 0 {
+		advice += " or ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"
+	}
+	shared := "tasks share the ID of their worker's job, or have none; " + advice
+
+	// A job may collect its tasks' files by its own ID. But a task that gets --signal must requeue only itself.
+	keepsJobID := in.staysInJob() && env[command.SignalEnv] == nil
+
+	switch {
+	case keepsJobID && len(names) > 0:
+		p.warnf("all tasks have this job's %s; if each needs its own, add --env %[1]s=${%[1]s}000{#}", names[0])
+	case use.bypass != "" && len(names) > 0:
+		p.warnf("%s is not unique, because %q may need a real job: %s", names[0], use.bypass, shared)
+	case len(names) > 0 || (hasHeader && !keepsJobID && use.bypass == ""):
+		if len(names) > 0 && use.needsJob != "" && in.manager() != slurm.Name && !in.staysInJob() {
+			p.warnf("%s is not unique outside Slurm jobs, because %q may need a real job: tasks there have none; %s", names[0], use.needsJob, advice)
+		} else if !hasHeader {
+			p.warnf("each task gets its own %s, but Slurm has no job with that ID", names[0])
+		}
+		d.inventJobID(env, use, names)
+	case unread != "" && env["SLURM_JOB_ID"] == nil:
+		p.warnf("SLURM_JOB_ID is not unique, which matters if %s uses it: %s", unread, shared)
+	}
+}
+
+// inventJobID adds the tasks' own IDs to a spec. names are the variables that the scripts mention.
+func (d *Definition) inventJobID(env map[string]any, use slurmUse, names []string) {
+	id := d.withTaskIDs(placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: d.jobID}, {}}})
+	d.addImplicit(env, command.JobIDEnv, id)
+	if use.needsJob != "" {
+		d.addImplicit(env, command.NeedsJobEnv, "1")
+	}
+
+	// Only a worker that has wrappers may set the variables then.
+	if use.callsSlurm || use.needsJob != "" {
+		d.needsWrappers = len(names) > 0
+		return
+	}
+
+	if d.script != "" {
+		names = []string{"SLURM_JOB_ID", "SLURM_JOBID"}
+	}
+	for _, name := range names {
+		d.addImplicit(env, name, id)
+	}
+}
+
+// IgnoredBy returns warnings about the parts of the definition that the cluster of an earlier release ignores.
+func (d *Definition) IgnoredBy(b *batch.Summary) (warnings []string) {
+	if b.Version >= batch.VersionFor([]string{batch.CheckpointOptions}) {
+		return nil
+	}
+
+	const remedy = "; once its batches have finished, stop it with `gdask stop`"
+	if d.script != "" && b.JobID == "" { // the release that began to store scripts also added this field
+		warnings = append(warnings, "the cluster runs an earlier release of gdask, which ignores the stored script, so each task reads "+
+			filepath.Base(d.script)+" when it starts; do not edit it until then"+remedy)
+	}
+	if d.needsWrappers {
+		warnings = append(warnings, "SLURM_JOB_ID is not unique, because the cluster runs an earlier release of gdask"+remedy)
+	}
+	return warnings
+}
+
+// withTaskIDs turns each job ID that is followed by the index into the task's own ID. As in a Slurm array, those count up from the job's.
+func (d *Definition) withTaskIDs(t placeholder.Template) placeholder.Template {
+	var parts []placeholder.Part
+	for _, part := range t.Parts {
+		if last := len(parts) - 1; part == (placeholder.Part{}) && last >= 0 && strings.HasSuffix(parts[last].Text, d.jobID) {
+			if before := strings.TrimSuffix(parts[last].Text, d.jobID); before != "" {
+				parts = append(parts[:last], placeholder.Part{Text: before}, placeholder.Part{Text: d.jobID})
+			}
+			part.Modifier = placeholder.Offset
+		}
+		parts = append(parts, part)
+	}
+
+	t.Parts = parts
+	return t
+}
