@@ -238,13 +238,13 @@ func (c *Command) askSlurm(ctx context.Context, program string, args ...string) 
 	ctx, cancel := context.WithTimeout(ctx, slurmTimeout)
 	defer cancel()
 
+	cmd := exec.CommandContext(ctx, program, args...)
+
 	// The user's defaults, such as SQUEUE_PARTITION, could hide the job.
-	environ := slices.DeleteFunc(slices.Clone(c.Environment), func(entry string) bool {
+	cmd.Env = slices.DeleteFunc(slices.Clone(c.Environment), func(entry string) bool {
 		return strings.HasPrefix(entry, strings.ToUpper(program)+"_")
 	})
-
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = append(environ, "SLURM_TIME_FORMAT=standard")
+	cmd.Env = append(cmd.Env, "SLURM_TIME_FORMAT=standard")
 	cmd.WaitDelay = time.Second
 	return cmd.Output()
 }
