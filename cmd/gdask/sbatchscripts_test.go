@@ -67,14 +67,18 @@ var slurmCalls = []slurmCall{
 	{},
 	{fact: "srun", code: "mkdir -p work/$SLURM_JOB_ID; srun --overlap " + printsOwnID + "; srun --overlap sh -c 'exit 5' || echo $?"},
 	{fact: "srun", code: "PATH=$HOME/bin:$PATH; srun --overlap --export=NONE /bin/" + printsOwnID + " & wait $!"},
+	{fact: "srun", code: `srun --overlap --export=SLURM_CONF /bin/sh -c 'squeue --noheader -o %T -j $SLURM_JOB_ID | sort -u | grep RUNNING'`},
 	{fact: "srun", code: `timeout 60 srun --overlap -J test date +%j"$SLURM_JOB_ID" | grep -c "^[0-9]*$SLURM_JOB_ID$"`},
 	{fact: "srun --output", code: "srun --overlap -u --output step-%j.%3a.log echo step; cat step-$SLURM_JOB_ID.*; rm -f step-$SLURM_JOB_ID.*"},
 	{fact: "/usr/bin/srun", idFact: "/usr/bin/srun", code: "/usr/bin/srun --overlap " + printsOwnID},
-	{fact: "squeue", code: `squeue --noheader -j "$SLURM_JOB_ID" -o %T; squeue --noheader -j "$SLURM_JOB_ID" -o %A | grep -c "^$SLURM_JOB_ID$" || :`},
-	{fact: "squeue -j", code: `squeue --noheader --jobs="$SLURM_JOB_ID" -o %T`},
+	{fact: "squeue", code: `squeue --noheader -j "$me" -o %j || :`},
+	{fact: "squeue -j", code: `squeue --noheader --jobs="$me" -o %T; squeue --noheader -o '%A %T' | grep -c "^$SLURM_JOB_ID R" || :`},
 	{fact: "scontrol show job", code: `scontrol show job "$me" | grep -oE "^JobId=$SLURM_JOB_ID|(JobName|Command|WorkDir)=.*|Restarts=." || :`},
 	{fact: "scontrol show hostnames", code: `scontrol show hostnames "$SLURM_JOB_NODELIST" | grep -c "^$SLURMD_NODENAME$"`},
-	{fact: "sbatch", code: `next=$(sbatch --parsable --hold --dependency=afterany:$SLURM_JOB_ID --wrap true); scancel "$next"; echo submitted "$next"`},
+	{fact: "sbatch", code: `next=$(sbatch --parsable --hold --job-name test --dependency=afterany:$SLURM_JOB_ID --wrap true)
+squeue --noheader -j "$next" -o %E | cut -d: -f1; scancel "$next"`},
+	{fact: "sbatch", code: `next=$(printf '#!/bin/sh\n#SBATCH -d afterany:%s\n' $SLURM_JOB_ID | sbatch --parsable --hold)
+squeue --noheader -j "$next" -o %E | cut -d: -f1; scancel "$next"`},
 	{fact: "scontrol requeue", endsJob: true, code: `echo attempt >>"checkpoint.$SLURM_JOB_ID"
 if [ -z "${SLURM_RESTART_COUNT-}" ]; then scontrol -Q requeue "$me"; exec sleep 60; fi
 cat "checkpoint.$SLURM_JOB_ID"`},

@@ -25,13 +25,6 @@ func addJobVariables(env map[string]string, run *exec.Run, cmd *command.Command,
 		env["SLURM_RESTART_COUNT"] = strconv.Itoa(item.Attempt - 1)
 	}
 
-	// The script has asked for one node, but an allocation can have more. MPI fails if these contradict each other.
-	for _, name := range []string{"SLURM_JOB_NODELIST", "SLURM_NODELIST"} {
-		if node := os.Getenv("SLURMD_NODENAME"); node != "" && cmd.Env[name] == "" {
-			env[name] = node
-		}
-	}
-
 	// A retry or an admission plugin may have changed the reservation since the spec was written.
 	threads := run.ThreadCount()
 	mebibytes := int(Task{run: run}.Memory() >> 20)
@@ -51,6 +44,8 @@ func addJobVariables(env map[string]string, run *exec.Run, cmd *command.Command,
 		switch {
 		case name == "SLURM_CPUS_PER_TASK" && submitted == "" && threads == 1:
 			env[name] = ""
+		case strings.HasSuffix(name, "_NODELIST"):
+			env[name] = os.Getenv("SLURMD_NODENAME")
 		case name == "SLURM_TASKS_PER_NODE":
 			env[name] = strconv.Itoa(max(cpus/threads, 1))
 		case strings.Contains(name, "CPUS"):

@@ -54,7 +54,7 @@ func (c *Command) UseStoredScript(ctx context.Context) (finish func(), err error
 	// A shell reads its file as it goes, so it would run a mix of two versions after an edit.
 	before, _, _ := strings.Cut(strings.Join(c.Args[:i+1], " "), path)
 	interpreter, isNamed := interpreterOf(text, strings.Fields(before))
-	if !strings.HasSuffix(interpreter, "sh") && (isNamed || isExecutable(path)) {
+	if !isShell(interpreter) && (isNamed || isExecutable(path)) {
 		if c.hasSettled(ctx, path, text) {
 			return func() { c.warnIfEdited(path, text) }, nil
 		}
@@ -137,6 +137,8 @@ func interpreterOf(text string, before []string) (interpreter string, isNamed bo
 	firstLine, hasInterpreter := strings.CutPrefix(firstLine, "#!")
 	words := strings.Fields(firstLine)
 	if at := slices.IndexFunc(words, isProgram); hasInterpreter && at >= 0 {
+		// The line can have a launcher too, such as nice.
+		at = max(at, slices.IndexFunc(words, func(word string) bool { return isProgram(word) && isShell(name(word)) }))
 		interpreter = name(words[at])
 		return interpreter, slices.ContainsFunc(before, func(word string) bool { return name(word) == interpreter })
 	}
@@ -148,6 +150,8 @@ func interpreterOf(text string, before []string) (interpreter string, isNamed bo
 	}
 	return "sh", false
 }
+
+func isShell(name string) bool { return strings.HasSuffix(name, "sh") }
 
 func isExecutable(path string) bool {
 	_, err := exec.LookPath(path)

@@ -58,6 +58,7 @@ func TestUseStoredScript_RunsUneditedFileUnlessAShellReadsIt(t *testing.T) {
 		{command: "Rscript --vanilla FILE", text: "#SBATCH -J x\n"},
 		{command: "srun FILE", text: "#!/usr/bin/perl\n", isCopied: true}, // the file is not executable
 		{command: "nice bash FILE", text: "#SBATCH -J x\n", isCopied: true},
+		{command: "/usr/bin/env -S nice bash FILE", text: "#!/usr/bin/env -S nice bash\n", isCopied: true},
 		{command: "/bin/tcsh FILE", text: "#!/bin/tcsh\n", isCopied: true},
 	} {
 		cmd, path := storedCommand(t, c.command, c.text)

@@ -39,6 +39,8 @@ type Command struct {
 		ResumeTimeLimit()
 	}
 
+	Sandboxed bool // a class may put a program before Args that hides some directories
+
 	Report Report // set by Runner.Run
 
 	job        *slurmJob // set by Runner.ImitateJob, if the command stands for a Slurm job

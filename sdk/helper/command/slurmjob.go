@@ -27,7 +27,7 @@ const (
 	RequeuesEnv  = "_GDASK_REQUEUES"  // not empty if the command may call scontrol requeue, even without Slurm
 	SignalEnv    = "_GDASK_SIGNAL"    // see ParseTimeSignal
 	AppendEnv    = "_GDASK_APPEND"    // not empty if Spec.Stdout and Spec.Stderr are appended to
-	ReservedEnv  = "_GDASK_RESERVED"  // the variables that follow the task's threads, memory and GPUs
+	ReservedEnv  = "_GDASK_RESERVED"  // the variables that follow the task's node, threads, memory and GPUs
 )
 
 // Capability is how a worker announces that it knows these keys.
@@ -42,6 +42,7 @@ const requestInterval = 250 * time.Millisecond
 // slurmJob is the Slurm job that a command stands for. ImitateJob sets all fields.
 type slurmJob struct {
 	workerJob string     // the real job's ID; empty if the worker has none
+	own       string     // the invented ID; empty if the task has none
 	ids       []string   // by which the task means itself
 	requests  string     // path of the file to which wrappers and the prolog append lines
 	pathStart string     // directories that must stay at the start of PATH, each followed by a colon
@@ -64,13 +65,14 @@ func (r *Runner) ImitateJob(c *Command, submitted []byte, timeLimit time.Duratio
 	}
 	c.job = j
 
-	w, err := r.wrappers.get(cmp.Or(env["PATH"], defaultPath), needsScontrol)
+	w, err := r.wrappers.get(cmp.Or(env["PATH"], defaultPath), needsScontrol, c.Sandboxed)
 	if err != nil && (needsScontrol || j.signal.Name != "") {
 		return fmt.Errorf("cannot install the wrappers of Slurm's commands: %w", err)
 	}
 
 	set := map[string]string{}
 	own := c.chooseJobID(w, err)
+	j.own = own
 	if own != "" && c.Env["SLURM_JOB_ID"]+c.Env["SLURM_JOBID"] == "" {
 		set["SLURM_JOB_ID"] = own
 		set["SLURM_JOBID"] = own
@@ -123,6 +125,14 @@ func extendsJobID(id, job string) bool {
 	return job != "" && strings.HasPrefix(id, job+"000")
 }
 
+// workerJobName returns how to name the worker's job in a query. The plain ID of one job of an array means all of them.
+func workerJobName() string {
+	if array, index := os.Getenv("SLURM_ARRAY_JOB_ID"), os.Getenv("SLURM_ARRAY_TASK_ID"); array != "" && index != "" {
+		return array + "_" + index
+	}
+	return os.Getenv("SLURM_JOB_ID")
+}
+
 // ownIDs returns the IDs by which a task means itself rather than the job that has submitted it.
 func ownIDs(jobID string, env map[string]string, submitted []byte) []string {
 	submitter := func(name string) string { return SubmittedVariable(submitted, name) }
@@ -151,6 +161,7 @@ func (j *slurmJob) addWrappers(set map[string]string, w wrappers, c *Command, en
 
 	set["PATH"] = w.dir + ":" + cmp.Or(env["PATH"], defaultPath)
 	set["SLURM_GDASK_WORKER_JOB"] = j.workerJob
+	set["SLURM_GDASK_WORKER_NAME"] = workerJobName()
 	set["SLURM_GDASK_TASK_IDS"] = "," + strings.Join(j.ids, ",") + ","
 	set["SLURM_GDASK_REQUESTS"] = j.requests
 
@@ -173,14 +184,14 @@ func (j *slurmJob) addWrappers(set map[string]string, w wrappers, c *Command, en
 // that way, and the number of their restarts.
 func (c *Command) jobFields(own string, env map[string]string, timeLimit time.Duration) string {
 	var script strings.Builder
-	escape := strings.NewReplacer(`\`, `\\`, "|", `\|`, "&", `\&`, "\n", " ")
+	escape := strings.NewReplacer(`\`, `\\`, "#", `\#`, "&", `\&`, "\n", " ")
 	replace := func(field, value string) {
 		if value != "" {
-			fmt.Fprintf(&script, "s|%s=[^ ]*|%[1]s=%s|\n", field, escape.Replace(value))
+			fmt.Fprintf(&script, "s#%s=[^ ]*#%[1]s=%s#\n", field, escape.Replace(value))
 		}
 	}
 
-	fmt.Fprintf(&script, "s|^JobId=[^ ]*|JobId=%s|\n", own)
+	fmt.Fprintf(&script, "s#^JobId=[^ ]*#JobId=%s#\n", own)
 	replace("JobName", env["SLURM_JOB_NAME"])
 	replace("Restarts", env["SLURM_RESTART_COUNT"])
 	if i := slices.Index(c.Args, c.Env[ScriptPathEnv]); i >= 0 {

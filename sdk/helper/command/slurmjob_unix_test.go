@@ -18,6 +18,7 @@ import (
 // fakeSlurm prints how it was called. Its squeue reports the time that the job has left.
 const fakeSlurm = `#!/bin/sh
 case $* in *%L*) echo "${LEFT-UNLIMITED}"; exit ;; esac
+case $* in *fail*) exit 5 ;; *list*) printf '  40 R\n 400 R\n'; exit ;; esac
 echo "${0##*/} in ${SLURM_JOB_ID-none}:" "$@" | tee -a calls
 `
 
@@ -67,16 +68,21 @@ func runJob(ctx context.Context, t *testing.T, r *Runner, c *Command, submitter 
 
 func TestImitateJob_TranslatesOnlyWhatSlurmTakesForAnID(t *testing.T) {
 	for script, want := range map[string]string{
-		"echo $SLURM_JOB_ID $SLURM_JOBID":                              "1000000007 1000000007",
-		"srun --jobid $SLURM_JOB_ID date -d $SLURM_JOB_ID -o %j":       "srun in 40: --jobid 40 date -d 1000000007 -o %j",
-		"srun -J test -o %j.%%j.%3a.%t --error=%A_%J true":             "srun in 40: -J test -o 1000000007.%%j.002.%t --error=1000000006_1000000007.%s true",
-		"sbatch -o %j --export=A=$SLURM_JOB_ID -dafterok:1000000006_2": "sbatch in 40: -o %j --export=A=1000000007 -dafterok:40",
-		"squeue -j 3,$SLURM_JOB_ID,21000000007,1000000006_21":          "squeue in 40: -j 3,40,21000000007,1000000006_21",
-		"scancel $SLURM_JOB_ID.0 $SLURM_ARRAY_JOB_ID":                  "scancel in 40: 40.0 1000000006",
-		"scontrol requeue 1000000006_3":                                "scontrol in 40: requeue 1000000006_3",
-		"SLURM_JOB_ID=41 squeue -j 1000000007":                         "squeue in 41: -j 1000000007", // in a job that the task has submitted
-		"set -eu; export SHELLOPTS; srun 'a  b' ''":                    "srun in 40: a  b ",
-		"PATH=$PWD:$PATH; srun":                                        "srun in 40:",
+		"echo $SLURM_JOB_ID $SLURM_JOBID":                                         "1000000007 1000000007",
+		"srun --jobid $SLURM_JOB_ID date -d $SLURM_JOB_ID -o %j":                  "srun in 40: --jobid 40 date -d 1000000007 -o %j",
+		"srun -J test -o %j.%%j.%3a.%t --error=%A_%J true":                        "srun in 40: -J test -o 1000000007.%%j.002.%t --error=1000000006_1000000007.%s true",
+		"sbatch -o %j --export=A=$SLURM_JOB_ID -dafterok:1000000006_2":            "sbatch in 40: -o %j --export=A=1000000007 -dafterok:40",
+		"squeue -j 3,$SLURM_JOB_ID,21000000007,1000000006_21":                     "squeue in 40: -j 3,40,21000000007,1000000006_21",
+		"sbatch --partition test --dependency afterany:$SLURM_JOB_ID --wrap true": "sbatch in 40: --partition test --dependency afterany:40 --wrap true",
+		"echo '#SBATCH -d afterok:3:1000000007 # x' >next; sbatch next":           "sbatch in 40: --dependency=afterok:3:40 next",
+		"echo '#SBATCH --dependency=afterok:1000000007' | sbatch -H":              "sbatch in 40: --dependency=afterok:40 -H",
+		"echo '#SBATCH -d afterok:3' | { sbatch -H; cat; }":                       "sbatch in 40: -H",
+		"squeue list; squeue fail || echo $?":                                     "  1000000007 R\n 400 R\n5",
+		"scancel $SLURM_JOB_ID.0 $SLURM_ARRAY_JOB_ID":                             "scancel in 40: 40.0 1000000006",
+		"scontrol requeue 1000000006_3":                                           "scontrol in 40: requeue 1000000006_3",
+		"SLURM_JOB_ID=41 squeue -j 1000000007":                                    "squeue in 41: -j 1000000007", // in a job that the task has submitted
+		"set -eu; export SHELLOPTS; srun 'a  b' ''":                               "srun in 40: a  b ",
+		"PATH=$PWD:$PATH; srun":                                                   "srun in 40:",
 	} {
 		r, c, out := jobCommand(t, "40", script, map[string]string{FunctionsEnv: "srun"})
 		if err := runJob(t.Context(), t, r, c); err != nil || out.String() != want+"\n" {
@@ -104,21 +110,51 @@ func TestImitateJob_ChoosesTheID(t *testing.T) {
 	}
 }
 
+func TestImitateJob_NamesOneJobOfAnArray(t *testing.T) {
+	r, c, out := jobCommand(t, "40", "scontrol update jobid=$SLURM_JOB_ID; srun --jobid=$SLURM_JOB_ID", nil)
+	t.Setenv("SLURM_ARRAY_JOB_ID", "40")
+	t.Setenv("SLURM_ARRAY_TASK_ID", "3")
+
+	const want = "scontrol in 40: update jobid=40_3\nsrun in 40: --jobid=40\n"
+	if err := runJob(t.Context(), t, r, c); err != nil || out.String() != want {
+		t.Errorf("got %q and %v", out, err)
+	}
+}
+
+func TestImitateJob_RequeuesByAGivenID(t *testing.T) {
+	r, c, _ := jobCommand(t, "40", "scontrol requeue $SLURM_JOB_ID", map[string]string{"SLURM_JOB_ID": "77", JobIDEnv: "", RequeuesEnv: "1"})
+	if err := runJob(t.Context(), t, r, c); !errors.Is(err, errRequeued) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestImitateJob_ExplainsABypassedWrapper(t *testing.T) {
+	r, c, _ := jobCommand(t, "40", "echo srun: Expired or invalid job $SLURM_JOB_ID >&2", nil)
+	if err := runJob(t.Context(), t, r, c); err != nil || !strings.Contains(c.Report.Warning, "bypassed") {
+		t.Errorf("got %q and %v", c.Report.Warning, err)
+	}
+}
+
 func TestImitateJob_WrapsOnlyInstalledPrograms(t *testing.T) {
 	var cache wrapperCache
 	defer cache.close()
 	t.Setenv("XDG_CACHE_HOME", os.DevNull) // it cannot be created
 
-	if w, err := cache.get(t.TempDir(), false); w.dir != "" || err != nil {
+	if w, err := cache.get(t.TempDir(), false, false); w.dir != "" || err != nil {
 		t.Fatalf("got %+v and %v", w, err)
 	}
 
 	for range 2 {
-		w, err := cache.get(t.TempDir(), true)
+		w, err := cache.get(t.TempDir(), true, false)
 		if files, _ := os.ReadDir(w.dir); err != nil || len(files) != 2 || files[1].Name() != "scontrol" {
 			t.Fatalf("got %v and %v", files, err)
 		}
 		_ = os.RemoveAll(w.dir)
+	}
+
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	if w, err := cache.get("", true, true); err != nil || !strings.HasPrefix(w.dir, cache.temporary) {
+		t.Errorf("for a sandbox, got %+v and %v", w, err)
 	}
 }
 
@@ -150,7 +186,7 @@ func TestImitateJob_PausesTheLimitOfARequeuedTask(t *testing.T) {
 }
 
 func TestImitateJob_SignalsTheScriptOrItsSteps(t *testing.T) {
-	const step = `SLURM_JOB_ID=40 SLURMD_NODENAME=n SLURM_LOCALID=0 SLURM_STEP_ID=7 "$SLURM_TASK_PROLOG" | grep -c 1000000007; `
+	const step = `SLURM_JOB_ID=40 SLURMD_NODENAME=n SLURM_LOCALID=0 SLURM_STEP_ID=7 "$SLURM_TASK_PROLOG" | grep -c ID=1000000007; `
 	const await = "touch ready; until [ -e calls ]; do sleep 0.05; done; cat calls"
 	const trap = "trap 'echo script >calls' USR1; "
 	t.Setenv("SLURMD_NODENAME", "n")

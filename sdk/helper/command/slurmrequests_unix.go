@@ -84,6 +84,10 @@ func (p *running) watchJob(ctx context.Context, c *Command) (finish func() error
 		if w.read > 0 {
 			_ = os.Remove(w.requests) // it is in the temporary directory
 		}
+		if w.own != "" && bytes.Contains(p.stderrTail(), []byte("invalid job "+w.own)) {
+			c.Warn("srun has bypassed gdask's wrapper, probably after a change of PATH; " +
+				"call it by its full path, so that the task keeps the ID of its worker's job")
+		}
 		for _, text := range w.warnings {
 			c.Warn(text)
 		}
@@ -150,7 +154,7 @@ func (w *jobWatch) readRequests(ctx context.Context) {
 func (w *jobWatch) sendTimeSignal(ctx context.Context) {
 	if w.workerJob != "" && !w.askAt.IsZero() && time.Now().After(w.askAt) {
 		w.askAt = time.Now().Add(time.Minute)
-		if output, err := w.c.askSlurm(ctx, "squeue", "--noheader", "--format=%L", "--jobs="+w.workerJob); err == nil {
+		if output, err := w.c.askSlurm(ctx, "squeue", "--noheader", "--format=%L", "--jobs="+workerJobName()); err == nil {
 			w.askAt = time.Time{}
 			if left, _ := units.ParseSlurmTime(strings.TrimSpace(string(output))); left > 0 {
 				w.jobLeft = left + time.Since(w.p.startedAt)

@@ -7,6 +7,7 @@
 gdask_name=${0##*/}
 gdask_own=${SLURM_GDASK_TASK_JOB-}
 gdask_real=${SLURM_GDASK_WORKER_JOB-}
+gdask_real_name=${SLURM_GDASK_WORKER_NAME-} # the same, unless the job is part of an array
 
 gdask_program=
 gdask_dirs=${PATH-}:
@@ -35,7 +36,7 @@ gdask_is_own() {
 	return 1
 }
 
-# Replaces the task's IDs in gdask_word with the ID of the worker's job.
+# Replaces the task's IDs in gdask_word with its argument.
 gdask_translate_ids() {
 	[ -n "$gdask_own" ] && [ -n "$gdask_real" ] || return 0
 	gdask_element=${SLURM_ARRAY_JOB_ID-}_${SLURM_ARRAY_TASK_ID-}
@@ -43,7 +44,7 @@ gdask_translate_ids() {
 
 	case $gdask_word in
 	*"$gdask_own"* | *"$gdask_element"*)
-		gdask_word=$(printf '%s\n' "$gdask_word" | sed -E "s/(^|[^0-9])($gdask_element|$gdask_own)([^0-9_]|\$)/\\1$gdask_real\\3/g")
+		gdask_word=$(printf '%s\n' "$gdask_word" | sed -E "s/(^|[^0-9])($gdask_element|$gdask_own)([^0-9_]|\$)/\\1$1\\3/g")
 		;;
 	esac
 }
@@ -73,6 +74,14 @@ gdask_translate_pattern() {
 	gdask_word=$gdask_word$gdask_rest
 }
 
+# Reads a job script, and sets gdask_word to the option that translates its dependencies, or to nothing.
+gdask_translate_header() {
+	gdask_word=$(sed -n 's/^#SBATCH.*[ ="'\'']\(after[a-z]*:[^ "'\'']*\).*/--dependency=\1/p' | tail -n 1)
+	gdask_header=$gdask_word
+	gdask_translate_ids "$gdask_real_name"
+	[ "$gdask_word" != "$gdask_header" ] || gdask_word=
+}
+
 gdask_scontrol() {
 	gdask_words=
 	for gdask_word; do
@@ -92,7 +101,7 @@ gdask_scontrol() {
 		kill -KILL 0
 		;;
 	show,job*)
-		gdask_fields=${SLURM_GDASK_JOB_FIELDS-}
+		gdask_filter=${SLURM_GDASK_JOB_FIELDS-}
 		;;
 	esac
 }
@@ -128,29 +137,30 @@ gdask_scancel() {
 }
 
 # A job that the task has submitted inherits the variables, but has an ID of its own.
-case ${SLURM_GDASK_REQUESTS:+task}:${SLURM_JOB_ID-} in
-task: | task:"$gdask_own" | task:"$gdask_real") ;;
-*) gdask_run "$@" ;;
-esac
+[ -n "${SLURM_GDASK_REQUESTS-}" ] || gdask_run "$@"
+[ "${SLURM_JOB_ID-}" = "$gdask_real" ] || gdask_is_own "${SLURM_JOB_ID-}" || gdask_run "$@"
 
-gdask_fields=
+gdask_filter= # for sed, to make the output describe the task
 gdask_takes_command=
 case $gdask_name in
 scontrol) gdask_scontrol "$@" ;;
-scancel) gdask_scancel "$@" ;;
+scancel) [ -z "$gdask_own" ] || gdask_scancel "$@" ;;
+squeue | sacct | sstat) [ -z "$gdask_own" ] || [ -z "$gdask_real" ] || gdask_filter="s/^( *)($gdask_real_name|$gdask_real)([ .|,]|\$)/\\1$gdask_own\\3/" ;;
 srun | sbatch | salloc | sbcast | sgather) gdask_takes_command=1 ;;
 esac
 
 # In a command or a path, the task's ID is just a name. So only options are translated, up to the first program or file.
 gdask_previous=
-gdask_in_command=
+gdask_command=
+gdask_reads_input=1
 for gdask_word; do
 	shift
 	if [ -z "$gdask_takes_command" ]; then
-		gdask_translate_ids
-	elif [ -z "$gdask_in_command" ]; then
+		gdask_translate_ids "$gdask_real_name"
+	elif [ -z "$gdask_command" ]; then
 		case $gdask_previous:$gdask_word in
-		-[dj]:* | --jobid:* | --dep*:after* | *:-[dj]?* | *:--jobid=* | *:--dep*=*) gdask_translate_ids ;;
+		-d:* | --dep*:after* | *:-d?* | *:--dep*=*) gdask_translate_ids "$gdask_real_name" ;;
+		-j:* | --jobid:* | *:-j?* | *:--jobid=*) gdask_translate_ids "$gdask_real" ;;
 		-[oei]:* | --output:* | --error:* | --input:* | *:-[oei]?* | *:--output=* | *:--error=* | *:--input=*)
 			[ "$gdask_name" != srun ] || gdask_translate_pattern
 			;;
@@ -161,13 +171,31 @@ for gdask_word; do
 				;;
 			esac
 			;;
-		*:-* | -[ACDJpq]:*) ;;
-		*) if [ -f "$gdask_word" ] || command -v "$gdask_word" >/dev/null; then gdask_in_command=1; fi ;;
+		*:--wrap* | *:--help | *:--usage | *:--version | *:-[hV]) gdask_reads_input= ;;
+		*:-* | -[ACDJpqw]:* | --job-name:* | --partition:* | --account:* | --qos:* | --constraint:* | --comment:* | --wrap:*) ;;
+		*) if [ -f "$gdask_word" ] || command -v "$gdask_word" >/dev/null; then gdask_command=$gdask_word; fi ;;
 		esac
 	fi
 	gdask_previous=$gdask_word
 	set -- "$@" "$gdask_word"
 done
+
+# The task may have written its ID into the script that it submits. An option takes precedence over that.
+if [ "$gdask_name" = sbatch ] && [ -n "$gdask_own" ]; then
+	gdask_word=
+	if [ -f "$gdask_command" ]; then
+		gdask_translate_header <"$gdask_command"
+	elif [ -z "$gdask_command" ] && [ -n "$gdask_reads_input" ]; then
+		gdask_script=$(cat)
+		gdask_translate_header <<-END
+			$gdask_script
+		END
+		exec <<-END
+			$gdask_script
+		END
+	fi
+	set -- ${gdask_word:+"$gdask_word"} "$@"
+fi
 
 if [ -n "$gdask_own" ] && [ "${SLURM_JOB_ID-}" = "$gdask_own" ]; then
 	unset SLURM_JOB_ID SLURM_JOBID
@@ -182,6 +210,9 @@ sbatch:*/gdask-task-prolog | salloc:*/gdask-task-prolog)
 	;;
 esac
 
-[ -n "$gdask_fields" ] || gdask_run "$@"
-gdask_output=$(gdask_run "$@") || exit
-printf '%s\n\n' "$gdask_output" | sed "$gdask_fields"
+[ -n "$gdask_filter" ] || gdask_run "$@"
+
+# The exit code must be the program's, and not that of sed.
+exec 3>&1
+gdask_status=$({ { (gdask_run "$@") 4>&- && echo 0 >&4 || echo $? >&4; } | sed -E "$gdask_filter" >&3; } 4>&1)
+exit "$gdask_status"

@@ -46,7 +46,8 @@ type wrapperCache struct {
 
 // get returns the wrappers for the programs in a PATH, and for scontrol if it is needed without Slurm. It wraps
 // no others, since scripts look for srun to find out whether they can use it.
-func (w *wrapperCache) get(path string, needsScontrol bool) (wrappers, error) {
+// A sandbox need not show the user's cache, but must share the temporary directory.
+func (w *wrapperCache) get(path string, needsScontrol, isSandboxed bool) (wrappers, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -69,10 +70,10 @@ func (w *wrapperCache) get(path string, needsScontrol bool) (wrappers, error) {
 	// The cache comes first, because the nodes of a job usually share it.
 	parent, err := userdirs.Cache("slurm")
 	dir := ""
-	if err == nil {
+	if err == nil && !isSandboxed {
 		dir, err = installWrappers(parent, programs)
 	}
-	if err != nil {
+	if dir == "" {
 		dir, err = w.installTemporarily(programs)
 	}
 	if err != nil {

@@ -43,7 +43,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	d.Request.Files = digest(all...)
 
 	if d.jobVariables != nil {
-		d.addJobVariables(env)
+		d.addJobVariables(env, all)
 	}
 	for name, value := range d.scriptVariables {
 		d.addImplicit(env, name, value)

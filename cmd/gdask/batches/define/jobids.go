@@ -51,14 +51,18 @@ func (d *Definition) addJobID(p *parser, env map[string]any, scripts []string, u
 	shared := "tasks share the ID of their worker's job, or have none; " + advice
 
 	// A job may collect its tasks' files by its own ID. But a task that gets --signal must requeue only itself.
-	keepsJobID := in.staysInJob() && env[command.SignalEnv] == nil
+	hasSignal := env[command.SignalEnv] != nil
+	keepsJobID := in.staysInJob() && !hasSignal
+
+	// A script that calls Slurm works with its worker's ID, and gains nothing from another that it does not use.
+	wantsOwnID := len(names) > 0 || hasSignal || (hasHeader && !use.callsSlurm)
 
 	switch {
 	case keepsJobID && len(names) > 0:
 		p.warnf("all tasks have this job's %s; if each needs its own, add --env %[1]s=${%[1]s}000{#}", names[0])
 	case use.bypass != "" && len(names) > 0:
 		p.warnf("%s is not unique, because %q may need a real job: %s", names[0], use.bypass, shared)
-	case len(names) > 0 || (hasHeader && !keepsJobID && use.bypass == ""):
+	case wantsOwnID && !keepsJobID && use.bypass == "":
 		if len(names) > 0 && use.needsJob != "" && in.manager() != slurm.Name && !in.staysInJob() {
 			p.warnf("%s is not unique outside Slurm jobs, because %q may need a real job: tasks there have none; %s", names[0], use.needsJob, advice)
 		} else if !hasHeader {

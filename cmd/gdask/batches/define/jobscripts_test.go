@@ -21,7 +21,7 @@ import (
 func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 	const scratch = "mkdir scratch/$SLURM_JOB_ID\n"
 	const own, shared = "each task gets its own SLURM_JOB_ID…", `SLURM_JOB_ID is not unique, because "srun"…`
-	const ignoredHeader = "#SBATCH lines are ignored; to apply them, add --sbatch-header\n"
+	const inJobs = "SLURM_JOB_ID is not unique outside Slurm jobs…"
 	for _, c := range []struct {
 		job, flags, warning string
 		ids                 int
@@ -33,23 +33,28 @@ func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 		{job: "cd steps; python fit.py", warning: "SLURM_JOB_ID is not unique, which matters if fit.py …"},
 		{job: "# replaces old.sh\ntool ./results"},
 		{job: "source /no/such/modules.sh"},
-		{job: scratch + "srun tool", warning: own, ids: 4},
-		{job: `[ -n "$SLURM_JOB_ID" ] && module load x`, warning: "SLURM_JOB_ID is not unique outside Slurm jobs…", ids: 4},
+		{job: scratch + "srun tool", warning: inJobs, ids: 4},
+		{job: `[ -n "$SLURM_JOB_ID" ] && module load x`, warning: inJobs, ids: 4},
 		{job: scratch + "echo srun; cd sbatch; cp job.sbatch $OUT", warning: own, ids: 4},
 		{job: scratch + "OUT=results/srun; nice tool logs/sbatch", warning: own, ids: 4},
 		{job: scratch + "timeout 5 /usr/bin/mpirun tool", warning: `SLURM_JOB_ID is not unique outside Slurm jobs, because "mpirun"…`, ids: 4},
-		{job: scratch + `RUN="${RUN:-srun -n1}"; $RUN tool`, warning: own, ids: 4},
-		{job: scratch + "trap 'sync; scancel $1' USR1", warning: own, ids: 4},
-		{job: `os.system("srun x" + os.environ["SLURM_JOB_ID"])`, warning: own, ids: 4},
-		{job: scratch + "PATH=/usr/bin:/bin; srun tool && echo done &>log", warning: own, ids: 4},
-		{job: scratch + `export PATH="$HOME/bin:${PATH}:/usr/bin"; srun tool & wait`, warning: own, ids: 4},
+		{job: scratch + `RUN="${RUN:-srun -n1}"; $RUN tool`, warning: inJobs, ids: 4},
+		{job: scratch + "trap 'sync; scancel $1' USR1", warning: inJobs, ids: 4},
+		{job: `os.system("srun x" + os.environ["SLURM_JOB_ID"])`, warning: inJobs, ids: 4},
+		{job: scratch + "PATH=/usr/bin:/bin; srun tool && echo done &>log", warning: inJobs, ids: 4},
+		{job: scratch + `export PATH="$HOME/bin:${PATH}:/usr/bin"; srun tool & wait`, warning: inJobs, ids: 4},
 		{job: scratch + "/usr/bin/srun tool", warning: shared},
 		{job: scratch + "PATH=/opt/bin; timeout 5 srun tool", warning: shared},
 		{job: scratch + "PATH=/usr/bin/:$PATH; srun tool & wait", warning: shared},
 		{job: "#!/bin/sh -l\n" + scratch + "srun tool", warning: shared},
 		{job: "#!/bin/sh\n. /etc/profile\n" + scratch + "srun tool", warning: shared},
 		{job: scratch + "module load slurm; exec srun tool", warning: shared},
-		{job: "sbatch <<E\n#SBATCH --dependency=afterok:$SLURM_JOB_ID\nE", warning: `SLURM_JOB_ID is not unique, because "#SBATCH --dependency"…`},
+		{job: scratch + "scontrol -Q requeue $SLURM_JOB_ID", warning: own, ids: 4},
+		{job: scratch + "scontrol requeue $SLURM_JOB_ID; scontrol show job", warning: inJobs, ids: 4},
+		{job: scratch + "PATH=/usr/bin; command -v srun && srun tool", warning: shared},
+		{job: "#!/bin/tcsh\nset path = (/usr/bin $path)\n" + scratch + "srun tool", warning: shared},
+		{job: `os.environ["PATH"] = x; os.system("srun x" + os.environ["SLURM_JOB_ID"])`, warning: shared},
+		{job: scratch + "srun tool; gdask submit -- tool", warning: `SLURM_JOB_ID is not unique, because "gdask"…`},
 		{job: "bash DIR/inner.slurm", warning: own, ids: 4},
 		{job: scratch, flags: "--env SLURM_JOB_ID=7", ids: 1},
 		{job: "tool"},
@@ -69,7 +74,7 @@ func TestDefine_JobIDOfArrayTasks(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			expect(t, c.job, strings.TrimPrefix(strings.Join(d.Warnings, "\n"), ignoredHeader), c.warning)
+			expect(t, c.job, strings.Join(d.Warnings, "\n"), c.warning)
 
 			for index := 1; index <= d.Tasks; index++ {
 				filled, _ := placeholder.Fill(d.Request.Spec, index, d.items.Row(index))
@@ -121,8 +126,9 @@ func TestDefine_JobIDOfScripts(t *testing.T) {
 		want         string // the keys that have an ID
 	}{
 		{body: "tool", want: "SLURM_JOB_ID " + command.JobIDEnv},
-		{body: "srun tool & wait", want: command.JobIDEnv}, // workers of earlier releases have no wrappers
-		{body: "/usr/bin/srun tool"},
+		{body: "srun tool"},
+		{body: "srun tool $SLURM_JOB_ID & wait", want: command.JobIDEnv}, // workers of earlier releases have no wrappers
+		{body: "/usr/bin/srun tool $SLURM_JOB_ID"},
 		{body: "tool", environ: inJob},
 		{header: "--signal=USR1", body: "srun tool", environ: inJob, want: command.JobIDEnv},
 	} {

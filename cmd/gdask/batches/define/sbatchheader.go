@@ -85,9 +85,9 @@ func (f *Flags) applyHeader(d *Definition, args []string, in Input) ([]string, e
 }
 
 // applyVariables adds the options that SBATCH_* variables set. As with sbatch, they override the script's, except that
-// the script decides whether memory is per node or per CPU.
+// the script decides whether memory is per node or per CPU, and whether there is a signal, which would kill it otherwise.
 func (h *header) applyVariables(in Input) {
-	excluded := map[string]bool{"mem": h.options["mem-per-cpu"] != "", "mem-per-cpu": h.options["mem"] != ""}
+	excluded := map[string]bool{"mem": h.options["mem-per-cpu"] != "", "mem-per-cpu": h.options["mem"] != "", "signal": h.options["signal"] == ""}
 	for name, variable := range optionVariables {
 		if value := in.getenv("SBATCH_" + variable); value != "" && !excluded[name] {
 			h.options[name] = value
@@ -273,10 +273,13 @@ func (f *Flags) jobVariables(h *header, in Input) map[string]string {
 
 // addJobVariables adds the variables of --sbatch-header to a spec. Workers replace those that describe the task's
 // reservation, which can change later. The values here are for workers of earlier releases.
-func (d *Definition) addJobVariables(env map[string]any) {
+func (d *Definition) addJobVariables(env map[string]any, scripts []string) {
 	reserved := []string{"SLURM_CPUS_PER_TASK", "SLURM_GPUS_ON_NODE"}
 	if d.jobVariables["SLURM_MEM_PER_CPU"] == "" && env["SLURM_MEM_PER_CPU"] == nil {
 		reserved = append(reserved, "SLURM_MEM_PER_NODE")
+	}
+	if callsOf(scripts, mpiLaunchers...) != nil { // it fails if an allocation has more nodes than SLURM_TASKS_PER_NODE lists
+		reserved = append(reserved, "SLURM_NODELIST", "SLURM_JOB_NODELIST")
 	}
 	if d.jobVariables["SLURM_TASKS_PER_NODE"] == "" {
 		reserved = append(reserved, "SLURM_TASKS_PER_NODE")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 )
 
@@ -95,7 +96,7 @@ func TestHeader_TakesOptionsThatOnlyVariablesSet(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	environ := []string{"SBATCH_ARRAY_INX=1-4", "SBATCH_TIMELIMIT=60", "SBATCH_MEM_PER_CPU=5G", "SBATCH_EXPORT=NONE"}
+	environ := []string{"SBATCH_ARRAY_INX=1-4", "SBATCH_TIMELIMIT=60", "SBATCH_MEM_PER_CPU=5G", "SBATCH_EXPORT=NONE", "SBATCH_SIGNAL=USR1"}
 	in := Input{Dir: dir, Environ: environ, Manager: func() string { return "slurm" }}
 	if _, err := defineIn(in, "--sbatch-header", "job.sh"); err == nil || !strings.Contains(err.Error(), "--skip-sbatch=export") {
 		t.Errorf("got %v, want SBATCH_EXPORT to be refused", err)
@@ -109,6 +110,7 @@ func TestHeader_TakesOptionsThatOnlyVariablesSet(t *testing.T) {
 		t.Errorf("got %d tasks with a time limit of %v, want 4 with an hour", d.Tasks, limit)
 	}
 	expect(t, "memory", d.jobVariables["SLURM_MEM_PER_NODE"], "1024")
+	expect(t, "signal", d.jobVariables[command.SignalEnv], "")
 }
 
 func TestHeader_TaskIDsFit31Bits(t *testing.T) {

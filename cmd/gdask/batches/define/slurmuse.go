@@ -1,6 +1,7 @@
 package define
 
 import (
+	"cmp"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -15,13 +16,15 @@ var mpiLaunchers = strings.Fields("mpirun mpiexec")
 
 var (
 	backgroundJob = lazyregexp.New(`(?m)[^&|<>]&($|[^&>])`)
-
-	// generatedDependency matches a line of a job script that the task writes. Slurm reads the ID from there.
-	generatedDependency = lazyregexp.New(`#SBATCH +(-d|--dep)[^\n]*\$`)
+	looksUpSlurm  = lazyregexp.New(`\b(command -[vV]|type)( -\w+)? s[a-z]+`)
+	scontrolCall  = lazyregexp.New(`\bscontrol\b[^\n;|]*`)
 
 	pathAssignment = lazyregexp.New(`(?m)(?:\bPATH=|setenv PATH )(.*?)(\$\{?\w*PATH\b|$)`)
-	resetsPath     = lazyregexp.New(`(?m)sh +(-l|--login)\b|/etc/profile($|[^.])|\b(module|ml) .*slurm`)
 	loadsModules   = lazyregexp.New(`\b(module|ml|source) `)
+
+	// resetsPath matches login shells, Slurm's own module, and assignments in the syntax of other languages than sh.
+	resetsPath = lazyregexp.New(`(?m)sh +(-\w*l\w*|--login)\b|/etc/profile($|[^.])|\b(module|ml) .*slurm|` +
+		`\bpath *= *\(|\bPATH["']?[]}] *=[^=]`)
 )
 
 // slurmUse says what some scripts need so that they work with an invented job ID. Workers translate that ID in
@@ -38,31 +41,40 @@ func findSlurmUse(scripts []string, stored string, in Input) (use slurmUse) {
 	text := strings.Join(scripts, "\n")
 	code := comment().ReplaceAllString(text, "")
 	use.needsJob = testsJobID().FindString(code)
-	if generatedDependency().MatchString(text) {
-		use.bypass = "#SBATCH --dependency"
-	}
+	hidesWrappers := mayHideWrappers(scripts, stored)
+
+	// A function changes what command -v prints. In the background, it runs in a subshell, which would get srun's signals.
+	allowsFunctions := changesPath().MatchString(text) && !looksUpSlurm().MatchString(code)
+	hasBackgroundJob := backgroundJob().MatchString(code)
+
+	// Workers handle requests to requeue by themselves. For anything else, a portable script first checks whether it has an ID.
+	onlyRequeues := !slices.ContainsFunc(scontrolCall().FindAllString(code, -1), func(line string) bool { return !strings.Contains(line, "requeue") })
 
 	programs := slices.Concat(command.SlurmPrograms, mpiLaunchers)
 	for _, script := range scripts {
 		for _, c := range callsOf([]string{script}, programs...) {
 			name := filepath.Base(c.word)
-			isMPI := slices.Contains(mpiLaunchers, name)
 			use.callsSlurm = true
-			if isMPI {
-				use.needsJob = name
+			if name != "scontrol" || !onlyRequeues {
+				use.needsJob = cmp.Or(use.needsJob, name)
 			}
 
-			// In the background, a function runs in a subshell, which would get the signals that are meant for srun.
-			hasFunction := !isMPI && !in.hasFunction(name) && (name != "srun" || !backgroundJob().MatchString(code))
+			isMPI := slices.Contains(mpiLaunchers, name)
+			hasFunction := allowsFunctions && !isMPI && !in.hasFunction(name) && (name != "srun" || !hasBackgroundJob)
 			if hasFunction && !slices.Contains(use.functions, name) {
 				use.functions = append(use.functions, name)
 			}
 
+			hasPath := !isMPI && c.word != name
 			usesFunction := hasFunction && c.isFirst && mayBeBash(script)
-			if use.bypass == "" && ((!isMPI && c.word != name) || (!usesFunction && mayHideWrappers(scripts, stored))) {
-				use.bypass = name
+			if hasPath || (hidesWrappers && !usesFunction) {
+				use.bypass = cmp.Or(use.bypass, name)
 			}
 		}
+	}
+
+	if use.callsSlurm && callsOf(scripts, "gdask") != nil { // it may start workers in the job
+		use.bypass = cmp.Or(use.bypass, "gdask")
 	}
 	return use
 }
