@@ -56,7 +56,8 @@ done`,
 
 func submitWithGDask(manager string) string {
 	return `for dir in */; do (cd $dir && gdask submit --cluster ` + manager + ` --name s${dir%/} --sbatch-header -- job* one "two words" 2>submit.log); done
-for dir in */; do gdask wait --timeout 8m s${dir%/}; gdask batches --json s${dir%/} >$dir/batch.json; done`
+for dir in */; do gdask wait --timeout 8m s${dir%/}; gdask batches --json s${dir%/} >$dir/batch.json; done
+grep -h -e WARN -e ERROR ~/.local/state/gdask/background/*/cluster.log`
 }
 
 // TestSlurm_ScriptsMatchSbatch runs generated scripts under sbatch and gdask. Every difference must be in the manual's table.

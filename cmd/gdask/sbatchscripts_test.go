@@ -202,6 +202,18 @@ wait $!
 		body:     observe + resumes + "srun --overlap python3 library\n",
 	},
 	{
+		language: languages[1],
+		options:  []string{"-t 1 --signal=B:USR1@25 --open-mode=append -o log"},
+		body: observe + resumes + `trap 'scontrol requeue $SLURM_JOB_ID' USR1
+trap : TERM
+srun python3 -c '
+import os, signal, time
+signal.signal(signal.SIGTERM, lambda *_: (os.mknod("checkpoint." + os.environ["SLURM_JOB_ID"]), os._exit(0)))
+time.sleep(200)' 2>/dev/null &
+while [ "$(jobs -r)" ]; do wait; done
+`,
+	},
+	{
 		language: languages[0],
 		options:  []string{"-t 1 --signal=B:TERM@25 -o log"},
 		body:     observe + resumes + "trap 'echo saving; kill $!; exit 7' TERM\nsleep 200 &\nwait\n",

@@ -27,6 +27,11 @@ const (
 // that writes and submits one version after another replaces the file just as the previous task starts.
 const settleTime = 1500 * time.Millisecond
 
+var (
+	startsProcesses = lazyregexp.New(`\b(multiprocessing|ProcessPoolExecutor)\b`)
+	readsOwnName    = lazyregexp.New(`__file__|argv\[0\]`)
+)
+
 // UseStoredScript makes the command run the text of [ScriptEnv], if it has one. Call finish after the command.
 //
 // A shell gets the text directly, so that $0 remains the file's path. Other interpreters run the file itself while it has
@@ -51,10 +56,12 @@ func (c *Command) UseStoredScript(ctx context.Context) (finish func(), err error
 		return func() {}, nil
 	}
 
-	// A shell reads its file as it goes, so it would run a mix of two versions after an edit.
+	// After an edit, a shell would run a mix of two versions, because it reads its file as it goes. So would the new
+	// processes of Python's multiprocessing, but its script's own name matters more if it asks for that.
 	before, _, _ := strings.Cut(strings.Join(c.Args[:i+1], " "), path)
 	interpreter, isNamed := interpreterOf(text, strings.Fields(before))
-	if !isShell(interpreter) && (isNamed || isExecutable(path)) {
+	rereads := isShell(interpreter) || (startsProcesses().MatchString(text) && !readsOwnName().MatchString(text))
+	if !rereads && (isNamed || isExecutable(path)) {
 		if c.hasSettled(ctx, path, text) {
 			return func() { c.warnIfEdited(path, text) }, nil
 		}
@@ -181,7 +188,8 @@ func (c *Command) hasSettled(ctx context.Context, path, text string) bool {
 // warnIfEdited is for a script that has run from its own file.
 func (c *Command) warnIfEdited(path, text string) {
 	if !hasText(path, text) {
-		c.Warn(filepath.Base(path) + " changed while it ran; if its interpreter had not read all of it by then, some of the new text ran")
+		c.Warn(filepath.Base(path) + " changed while it ran, so check its results: R reads a script as it goes, and Python's new processes " +
+			"read it again; to be safe, submit a copy that you do not edit")
 	}
 }
 

@@ -56,6 +56,8 @@ func TestUseStoredScript_RunsUneditedFileUnlessAShellReadsIt(t *testing.T) {
 		{command: "/usr/bin/env python3 FILE", text: "#!/usr/bin/env python3\n"},
 		{command: "python3.12 -u FILE", text: "#!/usr/bin/env -S A=1 python\n"},
 		{command: "Rscript --vanilla FILE", text: "#SBATCH -J x\n"},
+		{command: "python FILE", text: "import multiprocessing; print(__file__)\n"},
+		{command: "python FILE", text: "import multiprocessing\n", isCopied: true},
 		{command: "srun FILE", text: "#!/usr/bin/perl\n", isCopied: true}, // the file is not executable
 		{command: "nice bash FILE", text: "#SBATCH -J x\n", isCopied: true},
 		{command: "/usr/bin/env -S nice bash FILE", text: "#!/usr/bin/env -S nice bash\n", isCopied: true},

@@ -34,7 +34,7 @@ func (p *running) checkPreemption(ctx context.Context, c *Command) error {
 	}
 
 	// A script may also cancel its own step, or print an old log.
-	output, err := c.askSlurm(ctx, "scontrol", "show", "job", job)
+	output, err := askSlurm(ctx, c.Environment, "scontrol", "show", "job", job)
 	if err != nil {
 		detail := "Slurm cancelled a job step, and scontrol could not tell whether it was preempted (" +
 			err.Error() + "); retry the task"

@@ -45,7 +45,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		return CannotStart(err)
 	}
 
-	p := &running{polled: [3]unix.PollFd{{Fd: -1}, {Fd: -1}, {Fd: -1}}, writers: [2]io.Writer{c.Out, c.Err}}
+	p := &running{polled: [3]unix.PollFd{{Fd: -1}, {Fd: -1}, {Fd: -1}}, writers: [2]io.Writer{c.Out, c.Err}, job: c.job}
 	defer func() { closeAll(p.files...) }()
 
 	slot := r.guard.reserve()
@@ -173,6 +173,7 @@ type running struct {
 	stderr     tail
 	stderrFile string
 	stderrInfo os.FileInfo // of stderrFile, before the command started
+	job        *slurmJob   // nil unless the command stands for one
 
 	startedAt      time.Time
 	sentinelDeaths int  // before it started

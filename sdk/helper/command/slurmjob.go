@@ -46,6 +46,7 @@ type slurmJob struct {
 	ids       []string   // by which the task means itself
 	requests  string     // path of the file to which wrappers and the prolog append lines
 	pathStart string     // directories that must stay at the start of PATH, each followed by a colon
+	environ   []string   // for the worker's own calls of Slurm
 	signal    TimeSignal // its name is empty if the script has asked for none
 }
 
@@ -63,6 +64,7 @@ func (r *Runner) ImitateJob(c *Command, submitted []byte, timeLimit time.Duratio
 	if signal, ok := ParseTimeSignal(c.Env[SignalEnv]); ok {
 		j.signal = signal
 	}
+	j.environ = c.Environment
 	c.job = j
 
 	w, err := r.wrappers.get(cmp.Or(env["PATH"], defaultPath), needsScontrol, c.Sandboxed)
@@ -89,6 +91,9 @@ func (r *Runner) ImitateJob(c *Command, submitted []byte, timeLimit time.Duratio
 		}
 		set["SLURM_TASK_PROLOG"] = filepath.Join(w.dir, prologName)
 		set["SLURM_GDASK_NODE"] = os.Getenv("SLURMD_NODENAME")
+	}
+	if j.signal.Name != "" && os.Getenv("SLURM_STEP_ID") != "" { // in an allocation, a step that waited for another task's would miss the signal
+		set["SLURM_OVERLAP"] = "1"
 	}
 	if own != "" && j.workerJob != "" {
 		set["SLURM_GDASK_JOB_FIELDS"] = c.jobFields(own, env, timeLimit)
@@ -193,6 +198,7 @@ func (c *Command) jobFields(own string, env map[string]string, timeLimit time.Du
 
 	fmt.Fprintf(&script, "s#^JobId=[^ ]*#JobId=%s#\n", own)
 	replace("JobName", env["SLURM_JOB_NAME"])
+	replace("Requeue", "1")
 	replace("Restarts", env["SLURM_RESTART_COUNT"])
 	if i := slices.Index(c.Args, c.Env[ScriptPathEnv]); i >= 0 {
 		replace("Command", strings.Join(c.Args[i:], " "))
@@ -206,6 +212,7 @@ func (c *Command) jobFields(own string, env map[string]string, timeLimit time.Du
 	}
 	if timeLimit > 0 {
 		replace("TimeLimit", formatSlurmTime(timeLimit))
+		replace("EndTime", time.Now().Add(timeLimit).Format("2006-01-02T15:04:05"))
 	}
 	return script.String()
 }

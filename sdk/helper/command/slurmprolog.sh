@@ -9,8 +9,10 @@ fi
 if [ -n "${SLURM_GDASK_TASK_JOB-}" ]; then
 	echo "export SLURM_JOB_ID=$SLURM_GDASK_TASK_JOB"
 	echo "export SLURM_JOBID=$SLURM_GDASK_TASK_JOB"
-	case :$PATH: in *:"${0%/*}":*) ;; *) echo "export PATH=${0%/*}:$PATH" ;; esac # as after srun --export=NONE
 fi
+
+# The script may have changed PATH, or srun --export may have dropped it.
+case $PATH in "${0%/*}":*) ;; *) echo "export PATH=${0%/*}:$PATH" ;; esac
 
 # The worker's job also has the steps of other tasks, which must not get this task's signals.
 if [ "$SLURMD_NODENAME/$SLURM_LOCALID" = "${SLURM_GDASK_NODE-}/0" ]; then

@@ -49,7 +49,6 @@ type jobWatch struct {
 	p *running
 
 	read     int       // bytes of the file of requests that have been handled
-	steps    []string  // that the command has started, as JOB.STEP
 	outcome  error     // set by the first request that stops the command
 	stopAt   time.Time // when that request takes effect
 	warnings []string
@@ -135,13 +134,11 @@ func (w *jobWatch) readRequests(ctx context.Context) {
 	for line := range strings.Lines(string(data[w.read:complete])) {
 		switch words := strings.Fields(line); {
 		case w.outcome != nil:
-		case len(words) == 2 && words[0] == "step":
-			w.steps = append(w.steps, words[1])
 		case len(words) == 1 && words[0] == "requeue":
 			w.outcome = errRequeued
 			w.stopAt = time.Now().Add(requeueDelay)
 		case len(words) == 3 && words[0] == "signal" && signalNamed(words[1]) == unix.SIGKILL:
-			w.outcome = &Error{ExitCode: 128 + int(unix.SIGTERM), Status: "scancel", Detail: "the command cancelled its own job"}
+			w.outcome = &Error{ExitCode: 128 + int(unix.SIGTERM), Status: "scancel", Detail: "the command cancelled its own job; other tasks continue"}
 		case len(words) == 3 && words[0] == "signal":
 			w.send(ctx, words[1], words[2])
 		}
@@ -154,7 +151,7 @@ func (w *jobWatch) readRequests(ctx context.Context) {
 func (w *jobWatch) sendTimeSignal(ctx context.Context) {
 	if w.workerJob != "" && !w.askAt.IsZero() && time.Now().After(w.askAt) {
 		w.askAt = time.Now().Add(time.Minute)
-		if output, err := w.c.askSlurm(ctx, "squeue", "--noheader", "--format=%L", "--jobs="+workerJobName()); err == nil {
+		if output, err := askSlurm(ctx, w.environ, "squeue", "--noheader", "--format=%L", "--jobs="+workerJobName()); err == nil {
 			w.askAt = time.Time{}
 			if left, _ := units.ParseSlurmTime(strings.TrimSpace(string(output))); left > 0 {
 				w.jobLeft = left + time.Since(w.p.startedAt)
@@ -200,12 +197,33 @@ func (w *jobWatch) send(ctx context.Context, name, target string) {
 		w.p.signal(signal)
 	}
 
-	// Steps are not the worker's descendants, and srun forwards only a few signals. scancel complains of those that are over.
-	if len(w.steps) > 0 {
-		_, _ = w.c.askSlurm(ctx, "scancel", append([]string{"--quiet", "--signal=" + strconv.Itoa(int(signal))}, w.steps...)...)
-	} else if w.workerJob == "" && target == toSteps {
+	w.signalSteps(ctx, w.steps(), signal)
+	if w.workerJob == "" && target == toSteps {
 		w.warnings = append(w.warnings, "no process got signal "+name+", which is for srun steps, because the worker has no Slurm job; "+
 			"to signal the script, write --signal=B:"+name)
+	}
+}
+
+// steps returns the steps that the prolog has recorded, as JOB.STEP. j may be nil.
+func (j *slurmJob) steps() (steps []string) {
+	if j == nil {
+		return nil
+	}
+
+	data, _ := os.ReadFile(j.requests) // it exists only after the first step or request
+	for line := range strings.Lines(string(data)) {
+		if step, ok := strings.CutPrefix(line, "step "); ok && strings.HasSuffix(step, "\n") {
+			steps = append(steps, strings.TrimSpace(step))
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(steps)))
+}
+
+// signalSteps asks Slurm, since steps are not the worker's descendants, and srun forwards only a few signals.
+func (j *slurmJob) signalSteps(ctx context.Context, steps []string, signal unix.Signal) {
+	if len(steps) > 0 {
+		args := append([]string{"--quiet", "--signal=" + strconv.Itoa(int(signal))}, steps...)
+		_, _ = askSlurm(ctx, j.environ, "scancel", args...) // it complains of the steps that are over
 	}
 }
 
@@ -238,14 +256,14 @@ func signalNamed(name string) unix.Signal {
 }
 
 // askSlurm runs one of Slurm's commands for the worker, and returns its output.
-func (c *Command) askSlurm(ctx context.Context, program string, args ...string) ([]byte, error) {
+func askSlurm(ctx context.Context, environ []string, program string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, slurmTimeout)
 	defer cancel()
 
 	cmd := exec.CommandContext(ctx, program, args...)
 
 	// The user's defaults, such as SQUEUE_PARTITION, could hide the job.
-	cmd.Env = slices.DeleteFunc(slices.Clone(c.Environment), func(entry string) bool {
+	cmd.Env = slices.DeleteFunc(slices.Clone(environ), func(entry string) bool {
 		return strings.HasPrefix(entry, strings.ToUpper(program)+"_")
 	})
 	cmd.Env = append(cmd.Env, "SLURM_TIME_FORMAT=standard")

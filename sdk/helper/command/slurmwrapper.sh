@@ -117,8 +117,7 @@ gdask_scancel() {
 		*:-b | *:--batch) gdask_target=script ;;
 		*:-f | *:--full) gdask_target=all ;;
 		*:[0-9]*)
-			# The ID of an array stands for all of its tasks, unless it is also that of this task.
-			if gdask_is_own "$gdask_word" && { [ "$gdask_word" != "${SLURM_ARRAY_JOB_ID-}" ] || [ "$gdask_word" = "$gdask_own" ]; }; then
+			if gdask_is_own "$gdask_word"; then
 				gdask_found=1
 				continue
 			fi

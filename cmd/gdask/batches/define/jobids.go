@@ -18,6 +18,8 @@ import (
 var (
 	jobIDName  = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
 	testsJobID = lazyregexp.New(`-[nzv] +"?\$?\{?SLURM_JOB_?ID`)
+
+	dependsOnOutcome = lazyregexp.New(`\b(afterok|afternotok|aftercorr):"?\$\{?SLURM_(ARRAY_)?JOB_?ID`)
 )
 
 // newJobID returns a number above Slurm's job IDs, which leaves room for the IDs of all tasks within 31 bits, since
@@ -44,6 +46,11 @@ func (d *Definition) addJobID(p *parser, env map[string]any, scripts []string, u
 		d.addImplicit(env, command.FunctionsEnv, strings.Join(use.functions, " "))
 	}
 
+	if m := dependsOnOutcome().FindStringSubmatch(text); m != nil && !in.staysInJob() {
+		p.warnf("the dependency %s waits for the worker's job, which ends as cancelled even if the task succeeds; "+
+			"use afterany, or submit the next script with gdask submit --after", m[1])
+	}
+
 	advice := "for unique file names, use mktemp"
 	if len(p.Ranges) > 0 {
 		advice += " or ${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"
@@ -61,7 +68,7 @@ func (d *Definition) addJobID(p *parser, env map[string]any, scripts []string, u
 	case keepsJobID && len(names) > 0:
 		p.warnf("all tasks have this job's %s; if each needs its own, add --env %[1]s=${%[1]s}000{#}", names[0])
 	case use.bypass != "" && len(names) > 0:
-		p.warnf("%s is not unique, because %q may need a real job: %s", names[0], use.bypass, shared)
+		p.warnf("%s is not unique, because %q may need a real job%s: %s", names[0], use.bypass, use.cause, shared)
 	case wantsOwnID && !keepsJobID && use.bypass == "":
 		if len(names) > 0 && use.needsJob != "" && in.manager() != slurm.Name && !in.staysInJob() {
 			p.warnf("%s is not unique outside Slurm jobs, because %q may need a real job: tasks there have none; %s", names[0], use.needsJob, advice)

@@ -2,6 +2,7 @@ package define
 
 import (
 	"cmp"
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -33,6 +34,7 @@ type slurmUse struct {
 	callsSlurm bool
 	functions  []string // programs for which a Bash function can safely find the wrapper
 	bypass     string   // a call that may reach Slurm without a wrapper
+	cause      string   // why it may, as the end of a sentence
 	needsJob   string   // something that takes the ID to mean that there is a real job
 }
 
@@ -41,7 +43,7 @@ func findSlurmUse(scripts []string, stored string, in Input) (use slurmUse) {
 	text := strings.Join(scripts, "\n")
 	code := comment().ReplaceAllString(text, "")
 	use.needsJob = testsJobID().FindString(code)
-	hidesWrappers := mayHideWrappers(scripts, stored)
+	pathChange := findHidingCommand(scripts, stored)
 
 	// A function changes what command -v prints. In the background, it runs in a subshell, which would get srun's signals.
 	allowsFunctions := changesPath().MatchString(text) && !looksUpSlurm().MatchString(code)
@@ -65,10 +67,15 @@ func findSlurmUse(scripts []string, stored string, in Input) (use slurmUse) {
 				use.functions = append(use.functions, name)
 			}
 
-			hasPath := !isMPI && c.word != name
 			usesFunction := hasFunction && c.isFirst && mayBeBash(script)
-			if hasPath || (hidesWrappers && !usesFunction) {
-				use.bypass = cmp.Or(use.bypass, name)
+			switch {
+			case use.bypass != "":
+			case !isMPI && c.word != name:
+				use.bypass = name
+				use.cause = " when it is named by its path"
+			case pathChange != "" && !usesFunction:
+				use.bypass = name
+				use.cause = fmt.Sprintf(" after %q has changed PATH", pathChange)
 			}
 		}
 	}
@@ -84,8 +91,8 @@ func mayBeBash(script string) bool {
 	return strings.Contains(firstLine, "bash") || !strings.HasPrefix(firstLine, "#!")
 }
 
-// mayHideWrappers reports whether scripts may remove the wrappers from PATH, or put Slurm's directory before them.
-func mayHideWrappers(scripts []string, stored string) bool {
+// findHidingCommand returns a part of the scripts that may remove the wrappers from PATH, or put Slurm's directory before them.
+func findHidingCommand(scripts []string, stored string) string {
 	srun, err := exec.LookPath("srun")
 	slurmDirs := []string{"/bin", "/usr/bin"}
 	isModule := err == nil && !slices.Contains(slurmDirs, filepath.Dir(srun))
@@ -102,8 +109,11 @@ func mayHideWrappers(scripts []string, stored string) bool {
 		} else if strings.HasPrefix(firstLine, "#!") {
 			code = firstLine + code
 		}
-		if resetsPath().MatchString(code) || (isModule && loadsModules().MatchString(code)) {
-			return true
+		if found := resetsPath().FindString(code); found != "" {
+			return strings.TrimSpace(found)
+		}
+		if found := loadsModules().FindString(code); found != "" && isModule {
+			return strings.TrimSpace(found)
 		}
 
 		for _, m := range pathAssignment().FindAllStringSubmatch(code, -1) {
@@ -112,9 +122,9 @@ func mayHideWrappers(scripts []string, stored string) bool {
 				return slices.Contains(slurmDirs, filepath.Clean(dir)) || strings.Contains(dir, "slurm")
 			}
 			if m[2] == "" || slices.ContainsFunc(added, hasSlurm) {
-				return true
+				return m[0]
 			}
 		}
 	}
-	return false
+	return ""
 }
