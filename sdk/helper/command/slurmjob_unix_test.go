@@ -79,6 +79,7 @@ func TestImitateJob_TranslatesOnlyWhatSlurmTakesForAnID(t *testing.T) {
 		"echo '#SBATCH -d afterok:3' | { sbatch -H; cat; }":                       "sbatch in 40: -H",
 		"squeue list; squeue fail || echo $?":                                     "  1000000007 R\n 400 R\n5",
 		"scancel $SLURM_JOB_ID.0 1000000006_3":                                    "scancel in 40: 40.0 1000000006_3",
+		"scancel --state=PENDING $SLURM_ARRAY_JOB_ID":                             "scancel in 40: --state=PENDING 1000000006",
 		"scontrol requeue 1000000006_3":                                           "scontrol in 40: requeue 1000000006_3",
 		"SLURM_JOB_ID=41 squeue -j 1000000007":                                    "squeue in 41: -j 1000000007", // in a job that the task has submitted
 		"set -eu; export SHELLOPTS; srun 'a  b' ''":                               "srun in 40: a  b ",

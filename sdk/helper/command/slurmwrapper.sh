@@ -114,6 +114,7 @@ gdask_scancel() {
 		-s:* | --signal:*) gdask_signal=$gdask_word ;;
 		*:--signal=*) gdask_signal=${gdask_word#*=} ;;
 		*:-s?*) gdask_signal=${gdask_word#-s} ;;
+		*:-t* | *:--state*) return 0 ;; # it means the other tasks of an array
 		*:-b | *:--batch) gdask_target=script ;;
 		*:-f | *:--full) gdask_target=all ;;
 		*:[0-9]*)
