@@ -4,11 +4,13 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestSubmit_RunsScriptAsSubmitted(t *testing.T) {
@@ -93,6 +95,26 @@ func TestRetry_ChangesSlurmVariables(t *testing.T) {
 		u.run("retry", strings.Fields(number+" --all --wait "+c.retry)...).want(t, exitOK)
 		u.run("output", number).wantOut(t, exitOK, c.want+"\n")
 	}
+}
+
+func TestRetry_ChangesGPUVariables(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	s := u.session("CUDA_VISIBLE_DEVICES=GPU-retry-a,GPU-retry-b", filepath.Base(u.state))
+	writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH --gpus=a100:1\necho $SLURM_GPUS $SLURM_GPUS_ON_NODE")
+	s.run("submit", "--cluster=local", "--sbatch-header", "--wait", "--", "job").wantOut(t, exitOK, "a100:1 1\n")
+	s.run("retry", "1", "--all", "--gpus=2", "--wait").want(t, exitOK)
+	s.run("output", "1").wantOut(t, exitOK, "a100:2 2\n")
+}
+
+func TestSubmit_JobEndsWithTheTimeLimit(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	s := u.session(fmt.Sprint("SLURM_JOB_ID=7 SLURM_JOB_END_TIME=", time.Now().Add(48*time.Hour).Unix()), filepath.Base(u.state)+"@7")
+	writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH --time=3:30:00\necho $(((SLURM_JOB_END_TIME - $(date +%s)) / 3600))")
+	s.run("submit", "--sbatch-header", "--wait", "--", "job").wantOut(t, exitOK, "3\n")
 }
 
 func TestSubmit_SweepIsNoDuplicate(t *testing.T) {

@@ -136,6 +136,41 @@ func TestImitateJob_ExplainsABypassedWrapper(t *testing.T) {
 	}
 }
 
+func TestImitateJob_KeepsAnotherTaskProlog(t *testing.T) {
+	r, c, out := jobCommand(t, "40", `"$SLURM_TASK_PROLOG"; sbatch --wrap true`, nil)
+	if err := os.WriteFile("sbatch", []byte("#!/bin/sh\necho next job has $SLURM_TASK_PROLOG"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	c.Environment = append(c.Environment, "SLURM_TASK_PROLOG=squeue")
+
+	const want = "squeue in 40:\nnext job has squeue\n"
+	if err := runJob(t.Context(), t, r, c); err != nil || out.String() != want {
+		t.Errorf("got %q and %v", out, err)
+	}
+}
+
+func TestImitateJob_RestoresPathAfterALogin(t *testing.T) {
+	for _, needsFile := range []string{"", "1"} {
+		keys := map[string]string{ScriptEnv: "#!/bin/bash -l\n#SBATCH -J x\nexec srun", ScriptPathEnv: "job", NeedsFileEnv: needsFile}
+		r, c, out := jobCommand(t, "40", "", keys)
+		c.Args = []string{"/bin/bash", "-l", "job"}
+		c.Environment = append(c.Environment, "HOME=.")
+		if err := os.WriteFile(".bash_profile", []byte("PATH=$PWD:/usr/bin:/bin"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		if err := r.ImitateJob(c, nil, 0); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.UseStoredScript(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := r.Run(t.Context(), c); err != nil || !strings.HasSuffix(out.String(), "srun in 40:\n") {
+			t.Errorf("got %q and %v", out, err)
+		}
+	}
+}
+
 func TestImitateJob_WrapsOnlyInstalledPrograms(t *testing.T) {
 	var cache wrapperCache
 	defer cache.close()
