@@ -33,7 +33,7 @@ func addJobVariables(env map[string]string, run *exec.Run, cmd *command.Command,
 		devices = int(run.Resource(gpus.Resource))
 	}
 
-	// A script with --exclusive has no number of CPUs of its own, and gets the node's.
+	// A script with --exclusive gets all of the node's CPUs.
 	cpus = threads
 	if onNode, err := strconv.Atoi(os.Getenv("SLURM_CPUS_ON_NODE")); err == nil && cmd.Env["SLURM_CPUS_ON_NODE"] == "" {
 		cpus = onNode

@@ -19,10 +19,11 @@ import (
 // and appends what concerns only the task to a file of requests, which the worker reads while the task runs.
 
 // Like [GracePeriodEnv], these keys in Spec.Env stand for fields. Workers of earlier releases ignore them, so the ID
-// has a key of its own: without wrappers, srun would fail with it.
+// has a separate key: without wrappers, srun would fail with it.
 const (
 	JobIDEnv     = "_GDASK_JOB_ID"    // the task's invented ID
 	NeedsJobEnv  = "_GDASK_NEEDS_JOB" // not empty if the task gets that ID only where its worker has a job
+	JobPathsEnv  = "_GDASK_JOB_PATHS" // the starts of paths that the scripts complete with the ID; they can have variables
 	FunctionsEnv = "_GDASK_FUNCTIONS" // the SlurmPrograms that Bash functions keep wrapped after a change of PATH
 	RequeuesEnv  = "_GDASK_REQUEUES"  // not empty if the command may call scontrol requeue, even without Slurm
 	SignalEnv    = "_GDASK_SIGNAL"    // see ParseTimeSignal
@@ -50,7 +51,7 @@ type slurmJob struct {
 	signal    TimeSignal // its name is empty if the script has asked for none
 }
 
-// ImitateJob makes a command look like a Slurm job of its own, if its spec asks for that.
+// ImitateJob makes a command look like a separate Slurm job, if its spec asks for that.
 // submitted is the result of [EncodeSubmitter]. Requests about the submitter's own job go to Slurm.
 func (r *Runner) ImitateJob(c *Command, submitted []byte, timeLimit time.Duration) error {
 	needsScontrol := c.Env[RequeuesEnv] != ""
@@ -73,7 +74,7 @@ func (r *Runner) ImitateJob(c *Command, submitted []byte, timeLimit time.Duratio
 	}
 
 	set := map[string]string{}
-	own := c.chooseJobID(w, err)
+	own := c.chooseJobID(env, w, err)
 	j.own = own
 	if own != "" && c.Env["SLURM_JOB_ID"]+c.Env["SLURM_JOBID"] == "" {
 		set["SLURM_JOB_ID"] = own
@@ -104,7 +105,7 @@ func (r *Runner) ImitateJob(c *Command, submitted []byte, timeLimit time.Duratio
 }
 
 // chooseJobID returns the task's invented ID, or "" if it keeps the one that it has.
-func (c *Command) chooseJobID(w wrappers, installErr error) string {
+func (c *Command) chooseJobID(env map[string]string, w wrappers, installErr error) string {
 	own, workerJob := c.Env[JobIDEnv], c.job.workerJob
 	switch given := cmp.Or(c.Env["SLURM_JOB_ID"], c.Env["SLURM_JOBID"]); {
 	case extendsJobID(given, workerJob):
@@ -121,6 +122,16 @@ func (c *Command) chooseJobID(w wrappers, installErr error) string {
 	case workerJob != "" && !slices.Contains(w.programs, "srun"):
 		c.Warn("SLURM_JOB_ID is not unique, because srun is not in PATH when the task starts; add its directory before you submit")
 		return ""
+	}
+
+	// Many sites create a scratch directory for each job, in a place where users cannot create one.
+	for start := range strings.FieldsSeq(c.Env[JobPathsEnv]) {
+		path := os.Expand(start, func(name string) string { return env[name] }) + workerJob
+		if _, err := os.Stat(path); err == nil && workerJob != "" && filepath.IsAbs(path) {
+			c.Warn("SLURM_JOB_ID is not unique, because " + start + "$SLURM_JOB_ID exists only for the worker's job; " +
+				"give each task a directory in it with mktemp -d")
+			return ""
+		}
 	}
 	return own
 }
@@ -174,7 +185,7 @@ func (j *slurmJob) addWrappers(set map[string]string, w wrappers, c *Command, en
 	if c.Env[RequeuesEnv] != "" {
 		functions = append(functions, "scontrol")
 	}
-	if c.Env["BASH_FUNC_srun%%"] != "" { // that of gdask submit finds only the allocation's wrapper
+	if c.Env["BASH_FUNC_srun%%"] != "" { // the function from gdask submit finds only the allocation's wrapper
 		functions = append(functions, "srun")
 	}
 	for _, name := range functions {

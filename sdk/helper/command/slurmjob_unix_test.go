@@ -111,6 +111,22 @@ func TestImitateJob_ChoosesTheID(t *testing.T) {
 	}
 }
 
+func TestImitateJob_KeepsTheIDOfASitesDirectory(t *testing.T) {
+	for job, want := range map[string]string{"40": "40\n", "41": "1000000007\n"} {
+		r, c, _ := jobCommand(t, job, "echo $SLURM_JOB_ID >id", map[string]string{JobPathsEnv: "/missing/ ${SITE}/job"})
+		site := t.TempDir()
+		c.Environment = append(c.Environment, "SITE="+site)
+		if err := os.Mkdir(site+"/job40", 0o700); err != nil {
+			t.Fatal(err)
+		}
+
+		err := runJob(t.Context(), t, r, c)
+		if got, _ := os.ReadFile("id"); err != nil || string(got) != want || (c.Report.Warning != "") != (job == "40") {
+			t.Errorf("job %s: got %q, the warning %q and %v", job, got, c.Report.Warning, err)
+		}
+	}
+}
+
 func TestImitateJob_NamesOneJobOfAnArray(t *testing.T) {
 	r, c, out := jobCommand(t, "40", "scontrol update jobid=$SLURM_JOB_ID; srun --jobid=$SLURM_JOB_ID", nil)
 	t.Setenv("SLURM_ARRAY_JOB_ID", "40")

@@ -19,6 +19,7 @@ var (
 	jobIDName  = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
 	testsJobID = lazyregexp.New(`-[nzv] +"?\$?\{?SLURM_JOB_?ID`)
 
+	jobPath          = lazyregexp.New(`([/$][\w/.${}-]*?)\$\{?SLURM_JOB_?ID\b`)
 	dependsOnOutcome = lazyregexp.New(`\b(afterok|afternotok|aftercorr):"?\$\{?SLURM_(ARRAY_)?JOB_?ID`)
 )
 
@@ -75,22 +76,29 @@ func (d *Definition) addJobID(p *parser, env map[string]any, scripts []string, u
 		} else if !hasHeader {
 			p.warnf("each task gets its own %s, but Slurm has no job with that ID", names[0])
 		}
-		d.inventJobID(env, use, names)
+		d.inventJobID(env, use, names, text)
 	case unread != "" && env["SLURM_JOB_ID"] == nil:
 		p.warnf("SLURM_JOB_ID is not unique, which matters if %s uses it: %s", unread, shared)
 	}
 }
 
-// inventJobID adds the tasks' own IDs to a spec. names are the variables that the scripts mention.
-func (d *Definition) inventJobID(env map[string]any, use slurmUse, names []string) {
+// inventJobID adds the tasks' own IDs to a spec. names are the variables that the scripts' text mentions.
+func (d *Definition) inventJobID(env map[string]any, use slurmUse, names []string, text string) {
 	id := d.withTaskIDs(placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: d.jobID}, {}}})
 	d.addImplicit(env, command.JobIDEnv, id)
 	if use.needsJob != "" {
 		d.addImplicit(env, command.NeedsJobEnv, "1")
 	}
 
-	// Only a worker that has wrappers may set the variables then.
+	// Such scripts have worked with their worker's ID. Only that worker can tell whether they would work with another.
 	if use.callsSlurm || use.needsJob != "" {
+		var paths []string
+		for _, m := range jobPath().FindAllStringSubmatch(strings.ReplaceAll(text, `"`, ""), maxScriptWords) {
+			if !slices.Contains(paths, m[1]) {
+				paths = append(paths, m[1])
+			}
+		}
+		d.addImplicit(env, command.JobPathsEnv, strings.Join(paths, " "))
 		d.needsWrappers = len(names) > 0
 		return
 	}

@@ -146,6 +146,18 @@ func TestDefine_JobIDOfScripts(t *testing.T) {
 	}
 }
 
+func TestDefine_ListsPathsThatEndInTheJobID(t *testing.T) {
+	dir := t.TempDir()
+	writeScript(t, dir, "#SBATCH -J x\n"+`cd /lscratch/$SLURM_JOB_ID; srun tool "$SCRATCH"/job.${SLURM_JOBID}/out $SLURM_JOB_ID`)
+	d, err := defineIn(Input{Dir: dir}, "--sbatch-header", "job.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	paths := strings.Fields(firstTask(t, d.Request.Spec)[command.JobPathsEnv].(string))
+	expect(t, "paths", strings.Join(paths, " "), "/lscratch/ $SCRATCH/job.")
+}
+
 func TestRedefine_KeepsJobIDWhileItWorks(t *testing.T) {
 	dir := t.TempDir()
 	in := Input{Dir: dir}

@@ -155,6 +155,7 @@ func (f *Flags) keepOmitted(d *Definition, b *batch.Definition, hasCommand bool)
 		delete(oldEnv, command.ScriptPathEnv)
 		delete(oldEnv, command.FunctionsEnv)
 		delete(oldEnv, command.NeedsJobEnv)
+		delete(oldEnv, command.JobPathsEnv)
 	}
 	if d.bypassesWrappers {
 		delete(oldEnv, command.JobIDEnv)
