@@ -81,8 +81,9 @@ func (c batchCluster) testCancelTasks(t *testing.T, dir string) {
 	c.run(t, dir, "cancel", "many", "--task=1,4-39").want(t, exitOK, "37 tasks cancelled")
 	c.run(t, dir, "batches", "many", "--json").want(t, exitOK, `"cancelled":37`)
 
-	c.run(t, dir, "submit", "--shell", "--", untilGo).want(t, exitOK)
-	twin := c.run(t, dir, "submit", "--shell", "--", untilGo)
+	env := environ(t, "D="+dir) // a duplicate has the same environment
+	command(t, env, "submit", c.address, "--shell", "--", untilGo).want(t, exitOK)
+	twin := command(t, env, "submit", c.address, "--shell", "--", untilGo)
 	twin.want(t, exitOK, "is identical and still running")
 
 	writeIn(t, dir, "go", "")

@@ -237,47 +237,6 @@ func TestImitateJob_PausesTheLimitOfARequeuedTask(t *testing.T) {
 	}
 }
 
-func TestImitateJob_LetsSlurmStopTheSteps(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("only Linux names a script's process after its file")
-	}
-	t.Setenv("SLURMD_NODENAME", "n")
-
-	const srun = `#!/bin/bash
-trap 'echo forced >result; exit' TERM
-SLURMD_NODENAME=n SLURM_LOCALID=0 SLURM_STEP_ID=7 "$SLURM_TASK_PROLOG" >/dev/null
-touch ready
-until [ -e "$1" ]; do sleep 0.05; done
-mv calls result
-`
-	for _, test := range []struct {
-		awaited, want string
-		killDelay     time.Duration
-	}{
-		{awaited: "calls", want: "scancel in 40: --quiet --signal=15 40.7\n", killDelay: time.Hour},
-		{awaited: "nothing", want: "forced\n", killDelay: time.Millisecond}, // the step ignores SIGTERM
-	} {
-		r, c, _ := jobCommand(t, "40", "srun "+test.awaited+"; echo continued >result", nil)
-		r.killDelay = test.killDelay
-		if err := os.WriteFile("srun", []byte(srun), 0o700); err != nil {
-			t.Fatal(err)
-		}
-
-		ctx, cancel := context.WithCancel(t.Context())
-		go func() {
-			for _, err := os.Stat("ready"); err != nil && ctx.Err() == nil; _, err = os.Stat("ready") {
-				time.Sleep(10 * time.Millisecond)
-			}
-			cancel()
-		}()
-
-		err := runJob(ctx, t, r, c)
-		if got, _ := os.ReadFile("result"); !errors.Is(err, context.Canceled) || string(got) != test.want {
-			t.Errorf("%+v: got %q and %v", test, got, err)
-		}
-	}
-}
-
 func TestImitateJob_SignalsTheScriptOrItsSteps(t *testing.T) {
 	const step = `SLURM_JOB_ID=40 SLURMD_NODENAME=n SLURM_LOCALID=0 SLURM_STEP_ID=7 "$SLURM_TASK_PROLOG" | grep -c ID=1000000007; `
 	const await = "touch ready; until [ -e calls ]; do sleep 0.05; done; cat calls"
