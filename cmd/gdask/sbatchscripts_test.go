@@ -123,7 +123,7 @@ func (s sampleScript) text() string {
 	return header + cmp.Or(s.template, s.body)
 }
 
-// generateScripts returns n scripts, and the checkpoint recipes. Every choice occurs if n is the length of the longest list or more.
+// generateScripts returns n random scripts and some fixed ones. Every choice occurs if n is the length of the longest list or more.
 func generateScripts(seed uint64, n int) (scripts []sampleScript) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	calls := deal(r, slurmCalls, n)
@@ -148,7 +148,8 @@ func generateScripts(seed uint64, n int) (scripts []sampleScript) {
 		}
 		scripts = append(scripts, s)
 	}
-	return append(scripts, checkpointRecipes...)
+	interactive := sampleScript{language: languages[4], options: []string{"-o log"}, body: observe + "exit 3\n"}
+	return append(append(scripts, interactive), checkpointRecipes...)
 }
 
 // deal returns n random choices, and repeats none before all have occurred.
@@ -223,7 +224,7 @@ while [ "$(jobs -r)" ]; do wait; done
 		options:  []string{"-t 5 -o log"},
 		call:     slurmCall{endsJob: true},
 		body: observe + `trap 'echo script' USR1
-srun --overlap sh -c 'trap "echo step; exit" USR2; touch ready; sleep 200 & wait' &
+srun --overlap sh -c 'trap "echo step; kill \$!; exit" USR2; (trap "" USR2; touch ready; exec sleep 200) & wait' &
 until [ -e ready ]; do sleep 0.1; done
 scancel --batch --signal=USR1 $SLURM_JOB_ID; sleep 2
 scancel -s USR2 $SLURM_JOB_ID; wait

@@ -123,7 +123,7 @@ gdask submit --cluster slurm --sbatch-header --wait --timeout 1m -- array.sh
 differences real fit-7.env`)
 
 	r, _ := runInProject(t, env, "bash "+job)
-	r.wantOut(t, exitOK, "SLURM_ARRAY_JOB_ID SLURM_JOBID SLURM_JOB_ID\n")
+	r.wantOut(t, exitOK, "PATH SLURM_ARRAY_JOB_ID SLURM_JOBID SLURM_JOB_ID SLURM_TASK_PROLOG\n")
 	if strings.Contains(r.err, "warning") {
 		t.Errorf("got %s", r.err)
 	}

@@ -203,11 +203,11 @@ func (c *Command) jobFields(own string, env map[string]string, timeLimit time.Du
 	escape := strings.NewReplacer(`\`, `\\`, "#", `\#`, "&", `\&`, "\n", " ")
 	replace := func(field, value string) {
 		if value != "" {
-			fmt.Fprintf(&script, "s#%s=[^ ]*#%[1]s=%s#\n", field, escape.Replace(value))
+			fmt.Fprintf(&script, "s#%s=[^ ]*#%[1]s=%s#;", field, escape.Replace(value))
 		}
 	}
 
-	fmt.Fprintf(&script, "s#^JobId=[^ ]*#JobId=%s#\n", own)
+	fmt.Fprintf(&script, "s#^JobId=[^ ]*#JobId=%s#;", own)
 	replace("JobName", env["SLURM_JOB_NAME"])
 	replace("Requeue", "1")
 	replace("Restarts", env["SLURM_RESTART_COUNT"])
