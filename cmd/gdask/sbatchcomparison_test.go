@@ -55,7 +55,9 @@ done`,
 }
 
 func submitWithGDask(manager string) string {
-	return `for dir in */; do (cd $dir && gdask submit --cluster ` + manager + ` --name s${dir%/} --sbatch-header -- job* one "two words" >/dev/null 2>submit.log); done
+	return `for dir in */; do
+  (cd $dir && gdask submit --cluster ` + manager + ` --name s${dir%/} --sbatch-header -- job* one "two words" >/dev/null 2>submit.log)
+done
 for dir in */; do gdask wait --timeout 8m s${dir%/}; gdask batches --json s${dir%/} >$dir/batch.json; done
 grep -h -e WARN -e ERROR ~/.local/state/gdask/background/*/cluster.log | grep -v -e "tasks\? failed" -e "only workers"`
 }

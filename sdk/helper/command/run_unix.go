@@ -65,7 +65,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		c.Started()
 	}
 
-	stopWatching := context.AfterFunc(ctx, func() { p.terminate(cmp.Or(r.killDelay, killDelay)) })
+	stopWatching := context.AfterFunc(ctx, func() { p.terminate(ctx, cmp.Or(r.killDelay, killDelay)) })
 	defer stopWatching()
 
 	finishJob := p.watchJob(ctx, c)

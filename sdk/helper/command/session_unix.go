@@ -24,11 +24,11 @@ func inSession(pid, session int) bool {
 }
 
 // terminate asks the session to exit, and kills it after the delay.
-func (p *running) terminate(delay time.Duration) {
+func (p *running) terminate(ctx context.Context, delay time.Duration) {
 	// On SIGTERM, srun kills its step, which then cannot save its work. So Slurm signals the steps that it can.
 	steps := p.job.steps()
 	if p.beginTermination(delay, len(steps) > 0) {
-		p.job.signalSteps(context.Background(), steps, unix.SIGTERM)
+		p.job.signalSteps(context.WithoutCancel(ctx), steps, unix.SIGTERM)
 	}
 }
 

@@ -68,22 +68,22 @@ func runJob(ctx context.Context, t *testing.T, r *Runner, c *Command, submitter 
 
 func TestImitateJob_TranslatesOnlyWhatSlurmTakesForAnID(t *testing.T) {
 	for script, want := range map[string]string{
-		"echo $SLURM_JOB_ID $SLURM_JOBID":                                         "1000000007 1000000007",
-		"srun --jobid $SLURM_JOB_ID date -d $SLURM_JOB_ID -o %j":                  "srun in 40: --jobid 40 date -d 1000000007 -o %j",
-		"srun -J test -o %j.%%j.%3a.%t --error=%A_%J true":                        "srun in 40: -J test -o 1000000007.%%j.002.%t --error=1000000006_1000000007.%s true",
-		"sbatch -o %j --export=A=$SLURM_JOB_ID -dafterok:1000000006_2":            "sbatch in 40: -o %j --export=A=1000000007 -dafterok:40",
-		"squeue -j 3,$SLURM_JOB_ID,21000000007,1000000006_21":                     "squeue in 40: -j 3,40,21000000007,1000000006_21",
-		"sbatch --partition test --dependency afterany:$SLURM_JOB_ID --wrap true": "sbatch in 40: --partition test --dependency afterany:40 --wrap true",
-		"echo '#SBATCH -d afterok:3:1000000007 # x' >next; sbatch next":           "sbatch in 40: --dependency=afterok:3:40 next",
-		"echo '#SBATCH --dependency=afterok:1000000007' | sbatch -H":              "sbatch in 40: --dependency=afterok:40 -H",
-		"echo '#SBATCH -d afterok:3' | { sbatch -H; cat; }":                       "sbatch in 40: -H",
-		"squeue list; squeue fail || echo $?":                                     "  1000000007 R\n 400 R\n5",
-		"scancel $SLURM_JOB_ID.0 1000000006_3":                                    "scancel in 40: 40.0 1000000006_3",
-		"scancel --state=PENDING $SLURM_ARRAY_JOB_ID":                             "scancel in 40: --state=PENDING 1000000006",
-		"scontrol requeue 1000000006_3":                                           "scontrol in 40: requeue 1000000006_3",
-		"SLURM_JOB_ID=41 squeue -j 1000000007":                                    "squeue in 41: -j 1000000007", // in a job that the task has submitted
-		"set -eu; export SHELLOPTS; srun 'a  b' ''":                               "srun in 40: a  b ",
-		"PATH=$PWD:$PATH; srun":                                                   "srun in 40:",
+		"echo $SLURM_JOB_ID $SLURM_JOBID":                                   "1000000007 1000000007",
+		"srun --jobid $SLURM_JOB_ID date -d $SLURM_JOB_ID -o %j":            "srun in 40: --jobid 40 date -d 1000000007 -o %j",
+		"srun -J test -o %j.%%j.%3a.%t --error=%A_%J true":                  "srun in 40: -J test -o 1000000007.%%j.002.%t --error=1000000006_1000000007.%s true",
+		"sbatch -o %j --export=A=$SLURM_JOB_ID -dafterok:1000000006_2":      "sbatch in 40: -o %j --export=A=1000000007 -dafterok:40",
+		"squeue -j 3,$SLURM_JOB_ID,21000000007,1000000006_21":               "squeue in 40: -j 3,40,21000000007,1000000006_21",
+		"sbatch --qos test --dependency afterany:$SLURM_JOB_ID --wrap true": "sbatch in 40: --qos test --dependency afterany:40 --wrap true",
+		"echo '#SBATCH -d afterok:3:1000000007 # x' >next; sbatch next":     "sbatch in 40: --dependency=afterok:3:40 next",
+		"echo '#SBATCH --dependency=afterok:1000000007' | sbatch -H":        "sbatch in 40: --dependency=afterok:40 -H",
+		"echo '#SBATCH -d afterok:3' | { sbatch -H; cat; }":                 "sbatch in 40: -H",
+		"squeue list; squeue fail || echo $?":                               "  1000000007 R\n 400 R\n5",
+		"scancel $SLURM_JOB_ID.0 1000000006_3":                              "scancel in 40: 40.0 1000000006_3",
+		"scancel --state=PENDING $SLURM_ARRAY_JOB_ID":                       "scancel in 40: --state=PENDING 1000000006",
+		"scontrol requeue 1000000006_3":                                     "scontrol in 40: requeue 1000000006_3",
+		"SLURM_JOB_ID=41 squeue -j 1000000007":                              "squeue in 41: -j 1000000007", // in a job that the task has submitted
+		"set -eu; export SHELLOPTS; srun 'a  b' ''":                         "srun in 40: a  b ",
+		"PATH=$PWD:$PATH; srun":                                             "srun in 40:",
 	} {
 		r, c, out := jobCommand(t, "40", script, map[string]string{FunctionsEnv: "srun"})
 		if err := runJob(t.Context(), t, r, c); err != nil || out.String() != want+"\n" {

@@ -98,7 +98,7 @@ func (w *jobWatch) run(ctx context.Context) {
 	for {
 		w.readRequests(ctx)
 		if w.outcome != nil {
-			w.stop()
+			w.stop(ctx)
 		} else if w.signal.Name != "" && !w.signalled {
 			w.sendTimeSignal(ctx)
 		}
@@ -114,13 +114,13 @@ func (w *jobWatch) run(ctx context.Context) {
 }
 
 // stop carries out a request to requeue or cancel the command.
-func (w *jobWatch) stop() {
+func (w *jobWatch) stop(ctx context.Context) {
 	// The request came in time. If the limit expired while the command is stopping, the task would fail instead.
 	if w.c.TimeLimit != nil {
 		w.c.TimeLimit.PauseTimeLimit()
 	}
 	if !time.Now().Before(w.stopAt) {
-		w.p.terminate(killWait)
+		w.p.terminate(ctx, killWait)
 	}
 }
 
