@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from gdask.scheduler import Scheduler as Scheduler
     from gdask.sshcluster import SSHCluster as SSHCluster
     from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
+    from gdask._resume.block import resumable as resumable
     from gdask.taskoptions import TaskTimeoutError as TaskTimeoutError, with_options as with_options
     from gdask._daskclients import default_client as default_client, get_client as get_client, worker_client as worker_client
     # isort: on
@@ -66,6 +67,7 @@ _MODULES = {
     "current_task": "gdask.customclass",
     "get_worker_class": "gdask.customclass",
     "patch_dask": "gdask.patch",
+    "resumable": "gdask._resume.block",
     "unpatch_dask": "gdask.patch",
     "with_options": "gdask.taskoptions",
 }

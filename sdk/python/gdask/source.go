@@ -9,5 +9,5 @@ const Name = "gdask"
 
 // Source holds the files of the Python package.
 //
-//go:embed *.py _adapter/*.py _clusters/*.py _code/*.py _fast/*.py _session/*.py
+//go:embed *.py _adapter/*.py _clusters/*.py _code/*.py _fast/*.py _resume/*.py _session/*.py
 var Source embed.FS

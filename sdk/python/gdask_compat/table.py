@@ -80,6 +80,16 @@ PARTS = {
         distributed.variable.Variable: delete
         """,
     ),
+    "resumable jobs": Part(
+        "gdask.resumable is unavailable",
+        """
+        dask._task_spec: Alias DataNode Dict GraphNode Task TaskRef _execute_subgraph(inner_dsk, outkey, inkeys, *dependencies)
+        dask._task_spec.Task: get_all_slots() is_coro
+        distributed.sizeof: safe_sizeof
+        """,
+        needs=("client",),
+        essential=True,
+    ),
     "source frames": Part(
         "performance reports lack the program's code",
         """

@@ -25,6 +25,7 @@ class Graph:
     nodes: Mapping[Any, GraphNode]
     order: Mapping[Any, int] = field(default_factory=dict)  # lower runs first
     annotations: Mapping[str, Mapping[Any, Any]] = field(default_factory=dict)  # from layers, by name and then by key
+    specs: Mapping[Any, GraphNode] | None = None  # what workers get instead of the nodes, in the same order
 
 
 def materialize(expr: Any, keys: Collection[Any], order: Mapping[Any, int] | None) -> Graph:

@@ -21,7 +21,7 @@ from distributed.protocol.serialize import serialize, to_serialize
 
 import gdask_compat
 from gdask import notices, taskoptions
-from gdask._adapter import graphs, keysalt, tasks
+from gdask._adapter import graphs, keysalt, resuming, tasks
 from gdask._adapter.connection import Connection
 from gdask._adapter.futures import Future, State
 from gdask._adapter.interrupts import Interrupts
@@ -123,6 +123,8 @@ class Submissions:
         if not self._session.capabilities.takes_tasks:
             if taskoptions.in_use:
                 warnings.warn("gdask.with_options has no effect on this scheduler; use a current gdask scheduler", stacklevel=1)
+            if resuming.jobs and (job := resuming.current()):
+                job.warn("scheduler", "results are not stored with this scheduler; use a current gdask scheduler")
             return dask_submit(expr, keys, *args, **options)
         if args:
             options = inspect.signature(dask_submit).bind(expr, keys, *args, **options).arguments
@@ -144,6 +146,13 @@ class Submissions:
 
         self._code.follow_edits()  # only now, since it may change the salt from which the expression derives its keys
         graph, renamed = self._without_earlier_keys(graph, keys)
+        wanted = [renamed.get(key, key) for key in keys] if renamed else keys
+
+        # Only submit and map, whose futures are never stored, choose the order of their tasks.
+        job = resuming.current() if resuming.jobs and not (actors or options.get("internal_priority") or _is_persisting.get()) else None
+        if job:
+            graph = job.rewrite(self._client, graph, wanted)
+
         try:
             encoded, large = self._encode(graph, annotations, actors)
         except Exception as error:
@@ -151,10 +160,9 @@ class Submissions:
         if large > large_graph_threshold():
             _warn_large_graph(expr)
 
-        wanted = [renamed.get(key, key) for key in keys] if renamed else keys
         message = tasks.message(encoded, wanted, options.get("fifo_timeout", 0), code=self._source_frames(), annotations=annotations)
         self.interrupts.note_submitted(wanted, graph.nodes)  # first, since a task can start before send_tasks returns
-        futures = self.send_tasks(self._speedups.lend(message, large))
+        futures = self.send_tasks(self._speedups.lend(message, large), is_resumable=job is not None)
         return {key: futures[new] for key, new in zip(keys, wanted)} if renamed else futures
 
     def submit_task(self, task: Any, fifo_timeout: float) -> Future:
@@ -215,8 +223,10 @@ class Submissions:
         frames = self._client._get_computation_code(nframes=count + OWN_FRAMES)
         return tuple(frame for frame in frames if not frame.filename.startswith(_PACKAGE))[-count:]
 
-    def send_tasks(self, message: dict[str, Any], has_spec: bool = False) -> dict[Any, Future]:
+    def send_tasks(self, message: dict[str, Any], has_spec: bool = False, is_resumable: bool = False) -> dict[Any, Future]:
         """Send encoded tasks in a new generation, and return their futures."""
+        if resuming.jobs and not is_resumable and (job := resuming.current()):
+            job.note_unstored()
         if self._client._parent_task is not None:
             message["submitting_task"] = self._client._parent_task() or message["submitting_task"]
 
@@ -273,6 +283,8 @@ class Submissions:
     def get(self, dask_get: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         """Compute a graph."""
         with self.interrupts.computing():
+            if resuming.jobs and (job := resuming.current()):
+                return job.compute(self._client, functools.partial(self._speedups.get, dask_get), *args, **options)
             return self._speedups.get(dask_get, *args, **options)
 
     async def gather(

@@ -66,7 +66,7 @@ def encode(
     """
     varying = bool(graph.annotations) or any(map(callable, annotations.values()))
     common = _fields({} if varying else annotations)
-    specs = RunSpecs(graph.nodes, shares, repeats, cached)
+    specs = RunSpecs(graph.specs or graph.nodes, shares, repeats, cached)
     search = taskoptions.Search() if taskoptions.in_use else None
     pack = msgpack.Packer().pack
     tasks = []

@@ -86,11 +86,18 @@ def cluster(side: str, limit: str, directory: Path) -> Iterator[None]:
             with dask.config.set(without_p2p, scheduler=client.get):
                 yield
         return
-    package = importlib.import_module("gdask" if side == "gdask" else "distributed")
+    package = importlib.import_module("distributed" if side == "dask" else "gdask")
     options = {"n_workers": WORKERS, "threads_per_worker": 1, "memory_limit": limit, "dashboard_address": None}
     with package.LocalCluster(**options, local_directory=str(directory)) as workers, package.Client(workers) as client:
         client.register_plugin(CountStarts(directory / "starts"))
         yield
+
+
+def run_job(side: str, job: Callable[[float], Any], scale: float, directory: Path) -> Any:
+    if side != "resumable":
+        return job(scale)
+    with importlib.import_module("gdask").resumable(directory / "progress"):
+        return job(scale)
 
 
 def meet_parent() -> None:
@@ -105,13 +112,13 @@ def time_out(*_: object) -> None:
 def main(side: str, name: str, scale: str, data: str, directory: str) -> None:
     job, limit = workloads(Path(data))[name]
     with cluster(side, limit, Path(directory)):
-        job(WARM_UP)
+        run_job(side, job, WARM_UP, Path(directory))
         meet_parent()
         start = time.perf_counter()
         signal.signal(signal.SIGALRM, time_out)
         signal.alarm(0 if name in GRAPHS else round(TIMEOUT * max(float(scale), 1)))
         try:
-            result = job(float(scale))
+            result = run_job(side, job, float(scale), Path(directory))
         except (distributed.KilledWorker, TimeoutError) as error:
             result = RuntimeError(f"{type(error).__name__}: {error}")
         signal.alarm(0)

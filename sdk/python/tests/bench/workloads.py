@@ -1,12 +1,13 @@
 """Compare large DataFrame and array jobs on Dask, Frisky, gdask and Dask's synchronous scheduler (the floor).
 
 Each run has a new cluster of two single-threaded workers, and the sides take turns. The command fails if
-the results differ, or if gdask does not finish a workload.
+the results differ, or if gdask does not finish a workload. The side "resumable" is gdask inside gdask.resumable.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import pickle
 import select
@@ -27,6 +28,7 @@ from usage import Usage
 HERE = Path(__file__).resolve().parent
 INTERVAL = 0.1  # seconds between samples
 SIDES = ("floor", "dask", "frisky", "gdask")
+OPTIONAL_SIDES = ("resumable",)
 ON_REQUEST = ("graph_100k", "graph_1m")  # these take Dask many minutes
 
 
@@ -36,11 +38,20 @@ class Cost(NamedTuple):
     peak: float  # MB, all processes
     written: float  # MB of spilled values and shards
     killed: float  # workers
+    stored: float  # MB, the most that gdask.resumable had on disk
     first: float  # seconds until the first task; only measured for the large graphs
 
 
-def measure(child: subprocess.Popen[bytes], profile: Profile | None) -> Usage:
-    """Sample the child's process tree between its two reports."""
+def size_of(directory: Path) -> int:
+    size = 0
+    for path in directory.glob("*/*/*"):
+        with contextlib.suppress(FileNotFoundError):
+            size += path.stat().st_size
+    return size
+
+
+def measure(child: subprocess.Popen[bytes], profile: Profile | None, progress: Path) -> tuple[Usage, int]:
+    """Sample the child's process tree and the size of its stored results between its two reports."""
     assert child.stdin and child.stdout
     if not child.stdout.readline():
         raise ChildProcessError
@@ -48,15 +59,17 @@ def measure(child: subprocess.Popen[bytes], profile: Profile | None) -> Usage:
         profile.start(child.pid)
     usage = Usage(child.pid)
     child.stdin.write(b"\n")
+    stored = 0
     while not select.select([child.stdout], [], [], INTERVAL)[0]:
         usage.sample()
+        stored = max(stored, size_of(progress))
     usage.sample()
     if profile:
         profile.stop()
     child.stdin.close()
     if child.wait():
         raise ChildProcessError
-    return usage
+    return usage, stored
 
 
 def run(side: str, name: str, options: argparse.Namespace, profile: Profile | None = None) -> tuple[Cost, Any]:
@@ -66,7 +79,7 @@ def run(side: str, name: str, options: argparse.Namespace, profile: Profile | No
         pipe = subprocess.PIPE
         with subprocess.Popen(command, bufsize=0, stdin=pipe, stdout=pipe, stderr=None if options.verbose else log, env=env) as child:
             try:
-                usage = measure(child, profile)
+                usage, stored = measure(child, profile, Path(directory, "progress"))
             except ChildProcessError:
                 raise SystemExit(f"{name} failed on {side}:\n{Path(log.name).read_text()[-5000:]}") from None
         seconds, result = pickle.loads(Path(directory, "result").read_bytes())
@@ -75,7 +88,7 @@ def run(side: str, name: str, options: argparse.Namespace, profile: Profile | No
     if options.verbose:
         print(f"{name} on {side}:", *usage.by_process(), sep="\n", file=sys.stderr)
     first = result if name in oneworkload.GRAPHS and isinstance(result, float) else 0
-    return Cost(seconds, usage.cpu, usage.peak / 1e6, usage.written / 1e6, killed, first), result
+    return Cost(seconds, usage.cpu, usage.peak / 1e6, usage.written / 1e6, killed, stored / 1e6, first), result
 
 
 def check_equal(actual: Any, expected: Any) -> None:
@@ -97,8 +110,8 @@ def compare(name: str, options: argparse.Namespace) -> dict[str, Cost]:
             if not isinstance(result, Exception):
                 costs[side].append(cost)
                 results.append(result)
-            elif side == "gdask":
-                raise SystemExit(f"{name} failed on gdask: {result}")
+            elif side in ("gdask", "resumable"):
+                raise SystemExit(f"{name} failed on {side}: {result}")
             else:
                 print(f"{name} failed on {side} after {cost.wall:.0f} s and {cost.killed} killed workers: {result!s:.60}", file=sys.stderr)
     if name not in oneworkload.GRAPHS:
@@ -111,22 +124,22 @@ def compare(name: str, options: argparse.Namespace) -> dict[str, Cost]:
 def print_row(name: str, sides: list[str], costs: dict[str, Cost]) -> None:
     cells = [
         ", ".join(f"{costs[side][i]:.{digits}f}".replace("nan", "-") if side in costs else "failed" for side in sides)
-        for i, digits in enumerate((1, 1, 0, 0, 0, 2))
+        for i, digits in enumerate((1, 1, 0, 0, 0, 0, 2))
     ]
     print("|", " | ".join([name, *cells[:-1], cells[-1] if name in oneworkload.GRAPHS else ""]), "|", flush=True)
 
 
-def print_ratios(rows: dict[str, dict[str, Cost]], peer: str) -> None:
-    """Summarize gdask relative to a peer. The large graphs have little data, so they are left out."""
+def print_ratios(rows: dict[str, dict[str, Cost]], peer: str, side: str = "gdask") -> None:
+    """Summarize a side relative to a peer. The large graphs have little data, so they are left out."""
     for field in ("cpu", "wall", "peak"):
         ratios = {
-            name: getattr(costs["gdask"], field) / getattr(costs[peer], field)
+            name: getattr(costs[side], field) / getattr(costs[peer], field)
             for name, costs in rows.items()
-            if name not in oneworkload.GRAPHS and {peer, "gdask"} <= costs.keys()
+            if name not in oneworkload.GRAPHS and {peer, side} <= costs.keys()
         }
         if ratios:
             mean, worst = statistics.geometric_mean(ratios.values()), max(ratios, key=ratios.__getitem__)
-            print(f"{field} relative to {peer.title()}: geometric mean {mean:.2f}, worst {ratios[worst]:.2f} ({worst})")
+            print(f"{field} of {side} relative to {peer}: geometric mean {mean:.2f}, worst {ratios[worst]:.2f} ({worst})")
 
 
 def print_profiles(options: argparse.Namespace) -> None:
@@ -149,14 +162,15 @@ def parse_arguments(temporary: Path) -> argparse.Namespace:
     names = list(oneworkload.workloads(temporary))
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("workloads", nargs="*", default=[name for name in names if name not in ON_REQUEST], help=", ".join(names))
-    parser.add_argument("--sides", type=lambda text: text.split(","), default=SIDES, help="a comma-separated subset of " + ",".join(SIDES))
+    sides = (*SIDES, *OPTIONAL_SIDES)
+    parser.add_argument("--sides", type=lambda text: text.split(","), default=SIDES, help=f"a comma-separated subset of {sides}")
     parser.add_argument("--repeats", type=int, default=3)
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the size of the data")
     parser.add_argument("--data", type=Path, default=temporary, help="directory in which to keep the generated tables")
     parser.add_argument("--profile", action="store_true", help="divide the CPU time above the floor by activity (needs perf and root)")
     parser.add_argument("--verbose", action="store_true", help="show logs and the cost of each process")
     options = parser.parse_args()
-    for unknown in {*options.workloads} - {*names} | {*options.sides} - {*SIDES}:
+    for unknown in {*options.workloads} - {*names} | {*options.sides} - {*sides}:
         parser.error(f"unknown workload or side {unknown!r}; see --help")
     return options
 
@@ -172,8 +186,8 @@ def main() -> None:
             return
 
         print(f"Each cell lists: {', '.join(options.sides)}\n")
-        print("| Workload | Wall time (s) | CPU time (s) | Peak memory (MB) | Written (MB) | Workers killed | First task (s) |")
-        print("| --- " * 7 + "|")
+        print("| Workload | Wall time (s) | CPU time (s) | Peak memory (MB) | Written (MB) | Workers killed | Stored (MB) | First task (s) |")
+        print("| --- " * 8 + "|")
         rows = {}
         for name in options.workloads:
             rows[name] = compare(name, options)
@@ -181,6 +195,7 @@ def main() -> None:
         print()
         print_ratios(rows, "dask")
         print_ratios(rows, "frisky")
+        print_ratios(rows, "gdask", "resumable")
 
 
 if __name__ == "__main__":

@@ -22,6 +22,7 @@ GUARDS = {
     "gdask._fast.*": ["short calls"],
     "gdask._clusters.inprocess": ["in-process workers"],
     "gdask._clusters.protocols": ["token authentication"],
+    "gdask._resume.*": ["resumable jobs", "client"],
     "gdask.*": ["cluster managers"],
     "gdask_compat.*": ["client"],
     "gdask_graph.*": ["graph reader"],

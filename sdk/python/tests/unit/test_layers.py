@@ -25,7 +25,7 @@ def within(name, *packages):
 
 @pytest.mark.parametrize(("part", "users"), [
     ("gdask._fast", ["gdask.client"]),
-    ("gdask._adapter", ["gdask.client", "gdask._fast"]),
+    ("gdask._adapter", ["gdask.client", "gdask._fast", "gdask._resume"]),
     ("gdask._session", ["gdask._adapter", "gdask._fast"]),
     ("gdask.client", ["gdask._clusterbase", "gdask.replacements"]),
 ])  # fmt: skip

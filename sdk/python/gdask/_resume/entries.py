@@ -1,0 +1,155 @@
+"""The format of log lines and stored values. This module also runs on workers; see shipping.py."""
+
+from __future__ import annotations
+
+import base64
+import io
+import json
+import os
+import pickle
+import shutil
+import sys
+import zlib
+from contextlib import suppress
+from typing import Any, BinaryIO
+
+import cloudpickle  # type: ignore[import-untyped]
+from distributed import Future
+
+MAX_INLINE = 512  # bytes; a smaller value is part of its log line, which costs less than a file
+MAX_RESERVE = 1 << 30  # bytes that values leave free for the job's own output, or a tenth of a smaller disk
+MODULE_PREFIX = "gdask-resume-"  # of this code's module name on workers
+
+
+def encode_line(*fields: Any) -> bytes:
+    """Return a log line. It starts with the newline, so that an incomplete line cannot damage the next one."""
+    text = json.dumps(fields, separators=(",", ":")).encode()
+    return b"\n%08x %s" % (zlib.crc32(text), text)
+
+
+def decode_line(line: bytes) -> list[Any] | None:
+    """Return the fields of a line without its newline, or None if it is damaged or incomplete."""
+    checksum, _, text = line.partition(b" ")
+    return json.loads(text) if text and checksum == b"%08x" % zlib.crc32(text) else None
+
+
+def open_private(path: str, flags: int) -> int:
+    """Open a file such that only this user can use it if it is created."""
+    return os.open(path, flags, 0o600)
+
+
+def append_lines(path: str, lines: bytes) -> None:
+    """Append to a log. Closing it every time makes the lines visible to other NFS clients."""
+    with open(path, "ab", opener=open_private) as log:
+        log.write(lines)
+
+
+def check_private(path: str, status: os.stat_result) -> None:
+    """Raise PermissionError if another user can write to a path, since loading a pickle runs code."""
+    if sys.platform == "win32":
+        return
+    if status.st_uid != os.geteuid():
+        raise PermissionError(f"{path} belongs to another user (ID {status.st_uid}); use a directory of your own")
+    if status.st_mode & 0o022:
+        raise PermissionError(f"other users can write to {path} (mode {status.st_mode & 0o777:o}); use a new directory, or run chmod go-w")
+
+
+def write_value(value: Any, path: str) -> dict[str, Any]:
+    """Store a value, in a new file if it is large. Return the description that `read_value` needs."""
+    output = _Output(path)
+    try:
+        pickler = _Pickler(output)
+        pickler.dump(value)
+        output.close()
+    except BaseException:
+        output.discard()
+        raise
+
+    if output.file is None:
+        return {"inline": base64.b64encode(output.start).decode(), "classes": pickler.classes}
+    return {"file": os.path.basename(path), "size": output.size, "crc32": output.checksum, "classes": pickler.classes}
+
+
+def read_value(stored: dict[str, Any], directory: str, classes: dict[str, type]) -> Any:
+    """Load a value from the directory of the run that stored it. `classes` has the program's current classes, by name."""
+    if "inline" in stored:
+        return _Unpickler(io.BytesIO(base64.b64decode(stored["inline"])), classes).load()
+
+    with open(os.path.join(directory, stored["file"]), "rb") as file:
+        check_private(file.name, os.fstat(file.fileno()))
+        return _Unpickler(file, classes).load()
+
+
+def name_of_class(cls: type) -> str:
+    """Return the name under which a stored value refers to a class that workers cannot import."""
+    return f"{cls.__module__}:{cls.__qualname__}"
+
+
+def stored_class(name: str, pickled: bytes) -> Any:
+    """Marks the place of such a class in a pickle. _Unpickler substitutes its own function."""
+    raise NotImplementedError
+
+
+class _Output:
+    """A file that is created only once it has outgrown MAX_INLINE."""
+
+    def __init__(self, path: str) -> None:
+        self.path = path
+        self.file: BinaryIO | None = None
+        self.start = b""  # the content, until the file exists
+        self.size = 0
+        self.checksum = 0
+
+    def write(self, data: Any) -> None:
+        view = data.raw() if type(data) is pickle.PickleBuffer else memoryview(data)
+        self.size += view.nbytes
+        self.checksum = zlib.crc32(view, self.checksum)
+        if self.size <= MAX_INLINE:
+            self.start += view
+            return
+
+        disk = shutil.disk_usage(os.path.dirname(self.path))
+        if disk.total and disk.free - view.nbytes < min(disk.total // 10, MAX_RESERVE):
+            raise OSError(f"the disk is almost full, with {disk.free / 1e6:,.1f} MB free")
+        if self.file is None:
+            self.file = open(self.path, "xb", opener=open_private)
+            self.file.write(self.start)
+        self.file.write(view)
+
+    def close(self) -> None:
+        if self.file:
+            self.file.close()
+
+    def discard(self) -> None:
+        with suppress(OSError):
+            self.close()
+        with suppress(OSError):
+            os.unlink(self.path)
+
+
+class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    def __init__(self, output: _Output) -> None:
+        super().__init__(output, 5)
+        self.classes: list[str] = []  # the names of those that were pickled by value
+
+    def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, Future):
+            raise pickle.PicklingError("it contains a future, which is valid only on this cluster")
+
+        reduced = super().reducer_override(value)
+        if isinstance(value, type) and reduced is not NotImplemented and value.__module__ != "builtins":
+            # In a later run, a copy of the class would fail isinstance and make dataclasses unequal.
+            self.classes.append(name_of_class(value))
+            return stored_class, (name_of_class(value), cloudpickle.dumps(value))
+        return reduced
+
+
+class _Unpickler(pickle.Unpickler):
+    def __init__(self, file: BinaryIO, classes: dict[str, type]) -> None:
+        super().__init__(file)
+        self.classes = classes
+
+    def find_class(self, module: str, name: str) -> Any:
+        if name == stored_class.__name__ and module.startswith((MODULE_PREFIX, __name__)):
+            return lambda name, pickled: self.classes.get(name) or pickle.loads(pickled)
+        return super().find_class(module, name)

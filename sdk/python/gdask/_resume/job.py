@@ -1,0 +1,156 @@
+"""One run of a resumable block, as the clients of this process see it."""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+import weakref
+from collections.abc import Callable
+from contextlib import suppress
+from contextvars import ContextVar
+from typing import Any
+
+from dask.core import flatten
+
+from gdask import notices
+from gdask._adapter.graphs import Graph
+from gdask._resume import report
+from gdask._resume.frontier import Collector
+from gdask._resume.plan import Plan, Planner
+from gdask._resume.runner import LOAD_FAILED
+from gdask._resume.store import Store
+
+PROBE_TIMEOUT = 30  # seconds for all workers to say whether they see the directory
+
+_NOT_STORED = "the results of submit, map and persist are not stored, nor is anything computed from futures; use compute to resume them"
+_WORKER_PROBLEMS = {
+    "pickle": "cannot store the result of {key} ({error}); the job continues, and a later run computes such results again",
+    "write": "worker {worker} cannot store the result of {key} in {root} ({error}); the job continues, but cannot resume such tasks",
+    "hidden": "worker {worker} cannot see {root}, so its results are not stored; use a directory on a shared file system",
+}
+
+# The keys and the plan of the blocking computation that the caller is in.
+_blocking: ContextVar[dict[str, Any] | None] = ContextVar("gdask_blocking", default=None)
+
+
+class Job:
+    """Plans the graphs that clients submit inside a block. It implements gdask._adapter.resuming.Job."""
+
+    def __init__(self, directory: str, ignores_code: bool) -> None:
+        self._warned: set[str] = set()
+        self._store = Store(directory, self.warn)
+        self._planner = Planner(self._store, ignores_code)
+        self._collector = Collector(self._store)
+        self._planning = threading.RLock()
+
+        self._hidden_from: weakref.WeakKeyDictionary[Any, dict[str, bool]] = weakref.WeakKeyDictionary()  # by client and worker
+        self._futures: list[tuple[weakref.ref[Any], list[Any]]] = []  # the client and keys of each computation that did not block
+        self._unclaimed = {slot for slot, entries in self._store.attempts.items() if entries[0].finished_at}  # by this run so far
+        self._has_reported = False
+
+    def warn(self, kind: str, message: str) -> None:
+        """Warn of the first problem of a kind."""
+        if kind not in self._warned:
+            self._warned.add(kind)
+            notices.warn(f"gdask.resumable: {message}")
+
+    def note_unstored(self) -> None:
+        self.warn("a future", _NOT_STORED)
+
+    def compute(self, client: Any, get: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
+        while True:  # each repetition excludes a worker or a kind of task
+            state = {"keys": args[1] if len(args) > 1 else options.get("keys")}
+            token = _blocking.set(state)
+            try:
+                return get(*args, **options)
+            except RuntimeError as error:
+                if not hasattr(error, LOAD_FAILED) or not self._avoid(client, *getattr(error, LOAD_FAILED)):
+                    raise
+                self._planner.occurrences.subtract(state["names"])
+            finally:
+                _blocking.reset(token)
+
+    def _avoid(self, client: Any, label: str, cause: str) -> bool:
+        """Keep a load from failing again. Return False if that has been tried."""
+        hidden_from = self._hidden_from.pop(client, {})
+        if any(is_hidden and not hidden_from.get(worker) for worker, is_hidden in self._probe(client).items()):
+            return True
+        if label in self._planner.unloadable:
+            return False
+
+        self._planner.unloadable.add(label)
+        self.warn("load", f"cannot load a stored result of {label} ({cause}); computing those tasks again")
+        return True
+
+    def rewrite(self, client: Any, graph: Graph, keys: list[Any]) -> Graph:
+        hidden_from = self._probe(client)
+        visible_to = [worker for worker, is_hidden in hidden_from.items() if not is_hidden]
+
+        # Dask passes the keys of a blocking computation as a set, whose order differs between runs.
+        state = _blocking.get() or {}
+        positions = {key: position for position, key in enumerate(flatten([state.get("keys")]))}
+        outputs = sorted(keys, key=lambda key: positions.get(key, 0))
+
+        with self._planning:
+            self._planner.can_load = bool(visible_to) or not hidden_from
+            plan = Plan(self._planner, graph.nodes, outputs)
+            self._collector.follow(plan)
+            self._report(plan)
+
+            state["names"] = [call.name for call in plan.names.calls.values()]
+            self._unclaimed.difference_update((name, self._planner.occurrences[name]) for name in state["names"])
+            self._planner.occurrences.update(state["names"])
+            self._futures.append((weakref.ref(client), keys))
+
+        annotations = dict(graph.annotations)
+        if any(hidden_from.values()):
+            annotations["workers"] = {**annotations.get("workers", {}), **dict.fromkeys(plan.loaded, visible_to)}
+        return Graph(plan.nodes, graph.order, annotations, plan.specs)
+
+    def _report(self, plan: Plan) -> None:
+        for cause in set(plan.names.unstable.values()):
+            self.warn(cause, _NOT_STORED if cause == "a future" else f"tasks that depend on {cause} are not stored")
+
+        if self._unclaimed and plan.names.calls:  # otherwise, the run has passed the point at which the earlier ones stopped
+            print(report.describe(plan, self._planner, not self._has_reported), file=sys.stderr, flush=True)
+            self._has_reported = True
+
+    def _probe(self, client: Any) -> dict[str, bool]:
+        """Return whether the directory is hidden from each worker. Workers that join later report it with their first task."""
+        if client not in self._hidden_from:
+            self._hidden_from[client] = {}
+            directory = self._store.run_directory
+            client.subscribe_topic(directory, self._handle_problem)
+
+            if not client.asynchronous and os.path.isdir(directory):
+                with suppress(Exception):  # a policy may forbid `run`, or a worker may be too busy
+                    replies = client.run(os.path.isdir, directory, on_error="ignore", callback_timeout=PROBE_TIMEOUT)
+                    self._hidden_from[client] = {worker: reply is False for worker, reply in replies.items()}
+
+            if hidden := sorted(worker for worker, is_hidden in self._hidden_from[client].items() if is_hidden):
+                self.warn("hidden", _WORKER_PROBLEMS["hidden"].format(worker=", ".join(hidden), root=self._store.root))
+        return self._hidden_from[client]
+
+    def _handle_problem(self, event: tuple[float, Any]) -> None:
+        kind, worker, key, error = event[1]
+        self.warn(kind, _WORKER_PROBLEMS[kind].format(worker=worker, key=key, error=error, root=self._store.root))
+
+    def finish(self, succeeded: bool) -> None:
+        """End the run, and delete what all runs have stored if it has succeeded."""
+        try:
+            self._collector.stop()
+            for client in list(self._hidden_from):
+                if client.status == "running":
+                    client.unsubscribe_topic(self._store.run_directory)
+
+            if succeeded and self._has_unfinished_futures():  # their tasks may still have to load values
+                self.warn("unfinished", f"futures are still pending, so {self._store.root} is kept; wait for them inside the block")
+            elif succeeded:
+                self._store.delete()
+        finally:
+            self._store.close()
+
+    def _has_unfinished_futures(self) -> bool:
+        states = (client.futures.get(key) for reference, keys in self._futures if (client := reference()) for key in keys)
+        return any(state is not None and state.status == "pending" for state in states)

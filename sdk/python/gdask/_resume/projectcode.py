@@ -1,0 +1,214 @@
+"""Split functions, classes and modules into what identifies them and the code that they run."""
+
+from __future__ import annotations
+
+import dis
+import functools
+import importlib.util
+import os
+import sys
+import types
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from gdask._code import coderoots
+from gdask_compat import importedcode
+
+PACKAGE = "package "  # begins the label of an installed package
+
+_OWN_DIRECTORY = os.path.dirname(os.path.dirname(__file__)) + os.sep
+
+# Attributes of a class that do not affect results, or that Python adds on demand.
+_BOOKKEEPING = frozenset([
+    "__annotate_func__", "__annotations__", "__annotations_cache__", "__dataclass_fields__", "__dict__", "__doc__", "__firstlineno__",
+    "__slotnames__", "__weakref__", "_abc_impl",
+])  # fmt: skip
+
+
+class Definition:
+    """A piece of code that a user may edit or upgrade. Equal ones have the same content."""
+
+    def __init__(self, label: str, identity: Any, module: str, content: Any) -> None:
+        self.label = label  # how reports name it
+        self.module = module  # its source stands in for content that cannot be pickled
+        self.content = content  # returns the objects that it consists of, and other definitions that it uses
+        self._identity = label, identity
+
+    def __hash__(self) -> int:
+        return hash(self._identity)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Definition) and self._identity == other._identity
+
+
+def identify(value: Any) -> tuple[Any, Definition]:
+    """Return what makes a function, class or module the same one after an edit, and its definition."""
+    if isinstance(value, types.ModuleType):
+        return value.__name__.encode(), _module_definition(value.__name__)
+
+    module = str(value.__module__)
+    name = f"{module}:{value.__qualname__}".encode()  # as bytes, names are not taken for paths
+    label = _label(module, value.__qualname__)
+    if isinstance(value, type):
+        if not is_project(module):
+            return name, _module_definition(module)
+        return name, Definition(label, id(value), module, lambda: (_class_content(value), []))
+
+    home = str(value.__globals__.get("__name__"))  # a decorator's wrapper has the name of another module's function
+    is_global = _lookup(module, value.__qualname__) is value
+    if is_global and not is_project(module):
+        return name, _module_definition(module)
+    if is_global or (is_project(home) and "<" not in value.__qualname__ and not value.__closure__):  # as under @delayed
+        return name, Definition(label, id(value), module, lambda: ((_body_of(value, home), _captured(value)), _used_by(value, home)))
+
+    # A program makes many functions from one local definition, so what they capture is an argument.
+    if not is_project(home):
+        return (name, _captured(value), _body_of(value, home)), _module_definition(home)
+
+    body = value.__code__ if value.__name__ == "<lambda>" else None  # nothing else tells lambdas apart
+    identity = id(value.__code__), id(value.__globals__)
+    return (name, _captured(value), body), Definition(label, identity, module, lambda: (value.__code__, _used_by(value, home)))
+
+
+def _body_of(function: types.FunctionType, home: str) -> Any:
+    """Return a function's code. Installed code counts by its place, so that its strings are not taken for paths."""
+    code = function.__code__
+    return code if is_project(home) else f"{home}:{code.co_name}:{code.co_firstlineno}".encode()
+
+
+def meaning_of(code: types.CodeType) -> tuple[Any, ...]:
+    """Return the parts of a code object other than its place in a file."""
+    signature = code.co_argcount, code.co_posonlyargcount, code.co_kwonlyargcount, code.co_flags
+    names = " ".join([*code.co_names, "|", *code.co_varnames, "|", *code.co_freevars]).encode()
+    return signature, names, code.co_code, code.co_consts, getattr(code, "co_exceptiontable", b"")
+
+
+def is_project(module: str) -> bool:
+    """Return whether a module is the program's own, as opposed to part of Python or an installed package."""
+    if module.partition(".")[0] in sys.builtin_module_names:
+        return False
+    file = _file_of(module)
+    return module == "__main__" or (not _is_installed(file) if file else module.partition(".")[0] not in sys.stdlib_module_names)
+
+
+def sources_of(module: str) -> list[bytes]:
+    """Return the content of a module's file and of the project's files that it imports."""
+    if not (file := _file_of(module)):
+        return []
+    roots = [root for root in (Path(entry).resolve() for entry in sys.path) if not coderoots.is_installed(root)]
+    top = module.partition(".")[0]
+    mapped = {top: Path(_file_of(top)).parent} if _file_of(top).endswith("__init__.py") else {}  # an editable package
+    files = {Path(file), *coderoots.imported_files([Path(file)], roots, mapped)}
+    return sorted(file.read_bytes() for file in files if file.is_file())
+
+
+def _label(module: str, name: str) -> str:
+    name = name.rpartition("<locals>.")[2]
+    return name if module == "__main__" else f"{module}.{name}"
+
+
+def _module_definition(module: str) -> Definition:
+    if is_project(module):
+        return Definition(f"module {module}", None, module, lambda: (sources_of(module), []))
+    package = module.partition(".")[0]
+    return Definition(PACKAGE + package, None, module, lambda: (_version_of(package).encode(), []))
+
+
+@functools.cache
+def _version_of(package: str) -> str:
+    spec = getattr(sys.modules.get(package), "__spec__", None) or _find_spec(package)
+    distribution = spec and spec.has_location and importedcode.distribution_of(spec)
+    return distribution.version if distribution else ""
+
+
+@functools.cache
+def _is_installed(file: str) -> bool:
+    return file.startswith(_OWN_DIRECTORY) or coderoots.is_installed(Path(file).resolve())
+
+
+def _file_of(module: str) -> str:
+    if module in sys.modules:
+        return str(getattr(sys.modules[module], "__file__", None) or "")
+    spec = _find_spec(module)
+    return str(spec.origin) if spec and spec.has_location else ""
+
+
+def _find_spec(module: str) -> Any:
+    """Find a module without importing its parents."""
+    parent, _, name = module.rpartition(".")
+    with suppress(Exception):
+        if not parent or module in sys.modules:
+            return importlib.util.find_spec(module)
+        return importlib.machinery.PathFinder.find_spec(name, list(_find_spec(parent).submodule_search_locations))
+    return None
+
+
+def _lookup(module: str, qualified_name: str) -> Any:
+    return functools.reduce(lambda owner, name: getattr(owner, name, None), qualified_name.split("."), sys.modules.get(module))
+
+
+def _class_content(cls: type) -> Any:
+    members = {name: member for name, member in vars(cls).items() if name not in _BOOKKEEPING}
+    for name, member in members.items():
+        if isinstance(member, functools.cached_property):  # it has a lock before Python 3.12
+            members[name] = member.func
+    return cls.__bases__, members
+
+
+def _captured(function: types.FunctionType) -> Any:
+    cells = []
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # not assigned yet
+            cells.append(cell.cell_contents)
+    return cells, function.__defaults__, function.__kwdefaults__, vars(function)
+
+
+def _used_by(function: types.FunctionType, module: str) -> list[Definition]:
+    """Return the globals that a function of the project reads, and the modules that it imports."""
+    if not is_project(module):
+        return [_module_definition(module)]
+    return [definition for code in _nested(function.__code__) for definition in _references(code, module, function.__globals__)]
+
+
+def _nested(code: types.CodeType) -> Iterator[types.CodeType]:
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, types.CodeType):
+            yield from _nested(constant)
+
+
+ENVIRONMENT = Definition("environment variables", None, "os", lambda: (None, []))  # marks the code that reads them
+
+
+def _references(code: types.CodeType, module: str, namespace: dict[str, Any]) -> Iterator[Definition]:
+    if not {"environ", "getenv"}.isdisjoint(code.co_names):
+        yield ENVIRONMENT
+    if "import_module" in code.co_names:
+        yield from (_module_definition(name) for name in code.co_consts if isinstance(name, str) and _file_of(name))
+
+    steps = [step for step in dis.get_instructions(code) if step.opname != "EXTENDED_ARG"]
+    imported = ""
+    for index, step in enumerate(steps):
+        if step.opname == "IMPORT_NAME":
+            level = steps[index - 2].argval
+            imported = importlib.util.resolve_name("." * level + step.argval, namespace.get("__package__"))
+            yield _module_definition(imported)
+        elif step.opname == "IMPORT_FROM" and _file_of(f"{imported}.{step.argval}"):
+            yield _module_definition(f"{imported}.{step.argval}")
+        elif step.opname in ("LOAD_GLOBAL", "LOAD_NAME") and step.argval in namespace:
+            yield _global_definition(module, step.argval, namespace[step.argval], map(steps.__getitem__, range(index + 1, len(steps))))
+
+
+def _global_definition(module: str, name: str, value: Any, following: Iterator[dis.Instruction]) -> Definition:
+    """Return the definition of a global. With `helpers.clean`, a function uses only that part of the module."""
+    for step in following:
+        is_member = isinstance(value, types.ModuleType) and step.opname in ("LOAD_ATTR", "LOAD_METHOD") and step.argval in vars(value)
+        if not is_member or not is_project(value.__name__):
+            break
+        module, name, value = value.__name__, step.argval, vars(value)[step.argval]
+
+    if value is os.environ:  # it differs in every Slurm job
+        return ENVIRONMENT
+    return Definition(_label(module, name), ("global", id(value)), module, lambda: (value, []))

@@ -1,0 +1,219 @@
+"""The directory of a job: its lock, the entries of earlier runs, and the logs of this one."""
+
+from __future__ import annotations
+
+import os
+import re
+import zlib
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+import locket  # type: ignore[import-untyped]
+
+from gdask._resume.entries import append_lines, check_private, decode_line, encode_line
+from gdask._resume.stamps import READ
+
+SUBDIRECTORY = "gdask-resume"
+
+_RUN = re.compile(r"v1-[0-9a-f]{12}")
+_ANY_RUN = re.compile(r"v\d+-[0-9a-f]{12}")
+_OWN_FILE = re.compile(r"[0-9a-f]{16}\.log|(plan|copy)\.log|[0-9a-f]+\.\d+-[0-9a-f]{8}\.value")
+_CLIENT_LOGS = ("plan.log", "copy.log")  # every line is in two files, since the results that depend on it would be lost with it
+
+
+@dataclass
+class Entry:
+    """A task that a run submitted, and its result if it finished."""
+
+    id: str
+    directory: str  # of the run
+
+    # From the client.
+    name: str = ""
+    occurrence: int = 0  # the number of earlier computations of the run that had a task of this name
+    code: str = ""  # a key of Store.code
+    inputs: list[str] = field(default_factory=list)  # the entries from which it was computed
+
+    # From the worker.
+    finished_at: float = 0.0
+    files: list[Any] = field(default_factory=list)  # the use, the path and the stamp of each
+    unchecked: list[str] = field(default_factory=list)
+    value: dict[str, Any] | None = None  # see entries.write_value
+
+
+class Store:
+    """A directory that this process has locked. The constructor raises if it is unsafe or in use."""
+
+    def __init__(self, directory: str, warn: Callable[[str, str], None]) -> None:
+        self.root = os.path.join(directory, SUBDIRECTORY)
+        self.run_directory = os.path.join(self.root, f"v1-{os.urandom(6).hex()}")
+
+        # What earlier runs left. This run never reuses its own results, so that repeated computations behave as usual.
+        self.entries: dict[str, Entry] = {}
+        self.attempts: dict[tuple[str, int], list[Entry]] = defaultdict(list)  # by name and occurrence, newest first
+        self.code: dict[str, list[list[str]]] = {}  # the label and digest of each definition
+
+        self._warn = warn
+        self._offsets: dict[str, int] = {}  # how much of each worker's log has been read
+
+        for path in (directory, self.root):
+            os.makedirs(path, 0o700, exist_ok=True)
+            check_private(path, os.stat(path))
+
+        self._lock = self._acquire_lock(directory)
+        try:
+            self._read_earlier_runs()
+        except BaseException:
+            self.close()
+            raise
+
+        with suppress(OSError):  # `write` reports it
+            os.mkdir(self.run_directory, 0o700)
+
+    def _acquire_lock(self, directory: str) -> Any:
+        lock = locket.lock_file(os.path.join(os.path.realpath(self.root), "lock"), timeout=0)
+        try:
+            lock.acquire()
+        except locket.LockError:
+            raise RuntimeError(f"another job is using {directory}; wait for it to finish, or use another directory") from None
+        except OSError as error:  # some cluster file systems have no locks
+            self._warn("lock", f"cannot lock {directory} ({error}); make sure that no other job uses it")
+            return None
+        return lock
+
+    def _runs(self) -> list[str]:
+        return [os.path.join(self.root, name) for name in sorted(os.listdir(self.root)) if _RUN.fullmatch(name)]
+
+    def _read_earlier_runs(self) -> None:
+        if newer := [name for name in os.listdir(self.root) if _ANY_RUN.fullmatch(name) and not _RUN.fullmatch(name)]:
+            raise RuntimeError(f"{self.root} has results in a newer format ({newer[0]}); upgrade gdask, or delete it to start over")
+
+        for run in self._runs():
+            check_private(run, os.stat(run))
+            lines: dict[bytes, str] = {}
+            for path in (os.path.join(run, name) for name in os.listdir(run) if name.endswith(".log")):
+                try:
+                    with open(path, "rb") as log:
+                        check_private(path, os.fstat(log.fileno()))
+                        lines.update(dict.fromkeys(log.read().split(b"\n"), path))
+                except OSError as error:
+                    self.report_damage(path, error)
+
+            for line, path in lines.items():
+                if fields := decode_line(line):
+                    self._apply(run, *fields)
+                elif line:
+                    self.report_damage(path, "a line has the wrong checksum")
+
+        for entry in sorted(self.entries.values(), key=lambda entry: -entry.finished_at):
+            self.attempts[entry.name, entry.occurrence].append(entry)
+
+    def _apply(self, run: str, kind: str, key: str, *fields: Any) -> None:
+        if kind == "code":
+            self.code[key] = fields[0]
+            return
+
+        entry = self.entries.get(key) or self.entries.setdefault(key, Entry(key, run))
+        if kind == "task":
+            entry.name, entry.occurrence, entry.code, entry.inputs = fields[:4]
+            return
+
+        # A task that ran twice, as after the loss of a worker, may have dependents from either execution.
+        finished_at, files, unchecked, value = fields[:4]
+        earlier_files = files
+        if finished_at > entry.finished_at:
+            earlier_files = entry.files
+            entry.finished_at, entry.files, entry.unchecked, entry.value = finished_at, files, unchecked, value
+        entry.files += [file for file in earlier_files if file[0] == READ]
+
+    def report_damage(self, path: str, cause: object) -> None:
+        """Warn that something stored cannot be used."""
+        self._warn("damage", f"ignoring a damaged entry in {path} ({cause}); what it held is computed again if it is needed")
+
+    def has_value(self, entry: Entry) -> bool:
+        """Return whether an entry's value is stored and intact. This reads all of it."""
+        if entry.value is None or "file" not in entry.value:
+            return entry.value is not None
+
+        path = os.path.join(entry.directory, entry.value["file"])
+        try:
+            checksum = 0
+            with open(path, "rb") as file:
+                check_private(path, os.fstat(file.fileno()))
+                while block := file.read(1 << 20):
+                    checksum = zlib.crc32(block, checksum)
+                if (file.tell(), checksum) == (entry.value["size"], entry.value["crc32"]):
+                    return True
+            self.report_damage(path, "it has the wrong checksum")
+        except FileNotFoundError:  # dropped, since nothing needed it
+            pass
+        except OSError as error:
+            self.report_damage(path, error)
+        return False
+
+    def write(self, lines: list[tuple[Any, ...]]) -> None:
+        """Add the client's lines to this run's logs."""
+        data = b"".join(encode_line(*line) for line in lines)
+        try:
+            for name in _CLIENT_LOGS:
+                append_lines(os.path.join(self.run_directory, name), data)
+        except OSError as error:
+            self._warn("write", f"cannot write to {self.root} ({error}); the job continues, but cannot resume these tasks")
+
+    def new_values(self) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the entry ID and the value of each result that a worker has stored since the last call."""
+        for name in os.listdir(self.run_directory):
+            if not name.endswith(".log") or name in _CLIENT_LOGS:
+                continue
+
+            with open(os.path.join(self.run_directory, name), "rb") as log:
+                log.seek(self._offsets.get(name, 0))
+                data = log.read()
+
+            complete, _, last = data.rpartition(b"\n")
+            data = data if decode_line(last) else complete  # the worker may be writing the last line
+            self._offsets[name] = self._offsets.get(name, 0) + len(data)
+            if data:
+                with suppress(OSError):  # on a full disk, dropping values matters more
+                    append_lines(os.path.join(self.run_directory, _CLIENT_LOGS[1]), data)
+            yield from ((fields[1], fields[5]) for fields in map(decode_line, data.split(b"\n")) if fields and fields[5])
+
+    def delete(self) -> None:
+        """Delete the files of all runs, and leave any others."""
+        self._warn_if_fails(self._delete_runs)
+        with suppress(OSError):
+            os.unlink(os.path.join(self.root, "lock"))
+            os.rmdir(self.root)
+
+    def _delete_runs(self) -> None:
+        for run in self._runs():
+            # Cancelled tasks may still be writing, and cannot find the directory under another name.
+            doomed = os.path.join(self.root, f"v1-{os.urandom(6).hex()}")
+            os.rename(run, doomed)
+            for name in sorted(filter(_OWN_FILE.fullmatch, os.listdir(doomed)), key=lambda name: name not in _CLIENT_LOGS):
+                os.unlink(os.path.join(doomed, name))
+            with suppress(OSError):
+                os.rmdir(doomed)
+
+    def _warn_if_fails(self, action: Callable[[], None]) -> None:
+        try:
+            action()
+        except FileNotFoundError:  # the program has deleted the directory itself
+            pass
+        except OSError as error:
+            self._warn("delete", f"cannot delete the stored results ({error}); delete {self.root}, or the next run reuses them")
+
+    def close(self) -> None:
+        """Let another job use the directory."""
+        if self._lock:
+            self._lock.release()
+
+
+def drop_value(directory: str, value: dict[str, Any] | None) -> None:
+    """Delete a value's file, if it has one. Its entry stays, for checking the results that were computed from it."""
+    if value and "file" in value:
+        with suppress(OSError):
+            os.unlink(os.path.join(directory, value["file"]))
