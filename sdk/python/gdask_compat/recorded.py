@@ -75,6 +75,8 @@ CHECKSUMS = {
 # The methods that each part overrides: those that it replaces, and those that it always calls.
 OVERRIDES = {
     "client": ("""
+dask._task_spec:Task.__call__
+dask._task_spec:Task.__reduce__
 distributed.client:Future.release
 distributed.client:FutureState._get_event
 distributed.client:FutureState.done
@@ -136,10 +138,15 @@ distributed.shuffle._core:ShuffleRun.receive
 
 # The fingerprints of each definition, with the first release that had them.
 FINGERPRINTS = """
+dask._task_spec.GraphNode._verify_values 5dd3c17b03 2025.4.0
+dask._task_spec.GraphNode.dependencies 53fa7cef3e 2025.4.0
+dask._task_spec.Task.__call__ 349c951128 2025.5.0
+dask._task_spec.Task.__call__ ff8e6ffdbf 2025.4.0
 dask._task_spec.Task.__getstate__ b4de81db6b 2025.4.0
 dask._task_spec.Task.__init__ 3171662823 2025.4.0
 dask._task_spec.Task.__init__ 540f577f8a 2025.5.0
 dask._task_spec.Task.__init__ 572a3e2f1a 2025.4.1
+dask._task_spec.Task.__reduce__ 4f53cda18c 2025.4.0
 dask._task_spec.Task.__setstate__ ed3a374468 2025.4.0
 dask._task_spec._no_deps b7a021c6b5 2025.4.0
 distributed._warnings_context.CONTEXT_AWARE_WARNINGS d1fc2f5d49 2027.1.0
