@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 _PART = "client" if "client" in PARTS else "reconnection"
 
 if _hidden := dask.config.get("admin.traceback.shorten", None):  # Dask removes its own frames from the errors of tasks
-    dask.config.update_defaults({"admin": {"traceback": {"shorten": [*_hidden, r"gdask[\\/](client\.py|_adapter|_fast)"]}}})
+    dask.config.update_defaults({"admin": {"traceback": {"shorten": [*_hidden, r"gdask[\\/](client\.py|_adapter|_fast|_resume)"]}}})
 
 
 class _NoAdapter:

@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 import cloudpickle  # type: ignore[import-untyped]
-from dask.task_spec import TaskRef
+from dask._task_spec import TaskRef
 
 from gdask._resume import projectcode
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from dask.task_spec import Task
+from dask._task_spec import Task
 from distributed import get_worker
 from distributed.sizeof import safe_sizeof
 

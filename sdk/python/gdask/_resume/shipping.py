@@ -14,7 +14,7 @@ import os
 import zlib
 from typing import Any
 
-from dask.task_spec import Task
+from dask._task_spec import Task
 
 from gdask._resume import entries, observer, runner, stamps
 

@@ -94,7 +94,7 @@ class Store:
         for run in self._runs():
             check_private(run, os.stat(run))
             lines: dict[bytes, str] = {}
-            for path in (os.path.join(run, name) for name in os.listdir(run) if name.endswith(".log")):
+            for path in (os.path.join(run, name) for name in os.listdir(run) if name.endswith(".log") and _OWN_FILE.fullmatch(name)):
                 try:
                     with open(path, "rb") as log:
                         check_private(path, os.fstat(log.fileno()))
@@ -183,28 +183,20 @@ class Store:
 
     def delete(self) -> None:
         """Delete the files of all runs, and leave any others."""
-        self._warn_if_fails(self._delete_runs)
-        with suppress(OSError):
-            os.unlink(os.path.join(self.root, "lock"))
-            os.rmdir(self.root)
-
-    def _delete_runs(self) -> None:
-        for run in self._runs():
-            # Cancelled tasks may still be writing, and cannot find the directory under another name.
-            doomed = os.path.join(self.root, f"v1-{os.urandom(6).hex()}")
-            os.rename(run, doomed)
-            for name in sorted(filter(_OWN_FILE.fullmatch, os.listdir(doomed)), key=lambda name: name not in _CLIENT_LOGS):
-                os.unlink(os.path.join(doomed, name))
-            with suppress(OSError):
-                os.rmdir(doomed)
-
-    def _warn_if_fails(self, action: Callable[[], None]) -> None:
         try:
-            action()
+            for run in self._runs():
+                for name in sorted(filter(_OWN_FILE.fullmatch, os.listdir(run)), key=lambda name: name not in _CLIENT_LOGS):
+                    os.unlink(os.path.join(run, name))
+                with suppress(OSError):  # a cancelled task has just added a result, which is unusable without the client's logs
+                    os.rmdir(run)
         except FileNotFoundError:  # the program has deleted the directory itself
             pass
         except OSError as error:
             self._warn("delete", f"cannot delete the stored results ({error}); delete {self.root}, or the next run reuses them")
+
+        with suppress(OSError):
+            os.unlink(os.path.join(self.root, "lock"))
+            os.rmdir(self.root)
 
     def close(self) -> None:
         """Let another job use the directory."""

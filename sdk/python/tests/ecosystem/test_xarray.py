@@ -41,3 +41,37 @@ def test_netcdf_parallel_read(client: gdask.Client, weather: xr.Dataset, tmp_pat
         part.to_netcdf(tmp_path / f"{quarter}.nc", engine="scipy")
     with xr.open_mfdataset(sorted(tmp_path.iterdir()), engine="scipy", parallel=True) as files:
         xr.testing.assert_allclose(files.std("time").compute(), weather.std("time"))
+
+
+@pytest.mark.parametrize("writer", ["netcdf", "zarr", "mean"])
+def test_resumed_job(writer: str, client: gdask.Client, tmp_path: pathlib.Path) -> None:
+    for day in range(6):
+        xr.Dataset({"t": (("time", "x"), np.full((1, 4), day))}, coords={"time": [day]}).to_netcdf(tmp_path / f"in{day}.nc")
+    log = tmp_path / "executions.log"
+
+    def double(block: np.ndarray) -> np.ndarray:
+        with open(log, "a") as file:
+            file.write(".")
+            file.flush()
+            if file.tell() == 6:
+                raise ValueError("bad day")
+        return block * 2
+
+    def job() -> float:
+        with gdask.resumable(tmp_path / "progress"), xr.open_mfdataset(str(tmp_path / "in*.nc")) as days:
+            doubled = xr.apply_ufunc(double, days.t, dask="parallelized", output_dtypes=[int])
+            if writer == "netcdf":
+                doubled.to_netcdf(tmp_path / "out.nc")
+                return float(xr.load_dataarray(tmp_path / "out.nc").mean())
+            if writer == "zarr":
+                doubled.to_zarr(tmp_path / "out.zarr", mode="a", consolidated=False)
+                return float(xr.open_zarr(tmp_path / "out.zarr", chunks=None, consolidated=False).t.mean())
+            return float(doubled.mean())
+
+    with pytest.raises(ValueError, match="bad day"):
+        job()
+    for worker in client.nthreads():  # each has one thread, so its earlier tasks have then finished
+        client.submit(int, workers=[worker], pure=False).result()
+
+    assert job() == 5
+    assert len(log.read_text()) == (12 if writer == "netcdf" else 7)  # to_netcdf erases its file

@@ -1,0 +1,339 @@
+"""Tests of what a resumable job stores, checks and reports, without a cluster."""
+
+import json
+import os
+import shutil
+import sqlite3
+import subprocess
+import sys
+import threading
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import numpy as np
+import pyarrow as pa
+import pytest
+from dask._task_spec import DataNode, Task, TaskRef
+
+from gdask._resume.frontier import Frontier
+from gdask._resume.store import Store
+from resuming import define, running
+
+
+@pytest.fixture(autouse=True)
+def in_project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def attempt(nodes, outputs=None, **options):
+    """Run a block that fails at its end, and return the run."""
+    with running(Path("progress").absolute(), **options) as run:
+        run.values = run.compute(nodes, outputs or [node.key for node in nodes], order=str)
+    return run
+
+
+def repeated(nodes, change=lambda: None):
+    """Return the tasks that run again after a change."""
+    attempt(nodes)
+    change()
+    return attempt(nodes).computed
+
+
+def stored_values():
+    return list(Path("progress").glob("*/*/*.value"))
+
+
+def large(*_):
+    return os.urandom(10_000)
+
+
+def draw():
+    return uuid.uuid4().hex
+
+
+def test_identical_calls_keep_their_own_results():
+    nodes = [Task(key, draw) for key in "abc"]
+    with running("progress") as run:
+        first = [run.compute(nodes, list("abc")) for _ in range(2)]
+    with running("progress") as run:
+        assert [run.compute(nodes, list("abc")) for _ in range(2)] == first
+        assert run.computed == []
+        assert len({*first[0], *first[1], *run.compute(nodes, list("abc"))}) == 9
+
+
+def test_added_computation_costs_later_ones_nothing():
+    nodes = [Task("a", large), Task("b", len, TaskRef("a")), Task("c", type, TaskRef("a"))]
+    attempt(nodes, ["b"])
+    with running("progress") as run:
+        run.compute(nodes, ["c"])
+        run.compute(nodes, ["b"])
+    assert run.computed == ["a", "c"]
+
+
+def read(*parts):
+    return Path(*parts).read_text()
+
+
+def test_result_stays_invalid_after_its_input_is_stored_again():
+    nodes = [Task("a", read, "in"), Task("b", str.upper, TaskRef("a"))]
+    Path("in").write_text("old")
+    attempt(nodes, ["b"])
+    Path("in").write_text("new")
+    attempt(nodes, ["a"])
+    run = attempt(nodes, ["b"])
+    assert (run.values, run.computed) == (["NEW"], ["b"])
+
+
+def test_edit_can_be_ignored_after_a_run_without_the_keyword(monkeypatch, capsys):
+    def nodes(body):
+        step = define(monkeypatch, f"def step(i): return {body}").step
+        return [Task(key, step, key) for key in "ab"]
+
+    attempt(nodes("i * 1000"), limit=1)
+    attempt(nodes("i"), limit=0)
+    assert "code changed: steps.step\n  If the edit does not affect" in capsys.readouterr().err
+    assert attempt(nodes("i"), ignores_code=True).values == ["a" * 1000, "b"]
+    assert "as ignore_code_changes asks: steps.step" in capsys.readouterr().err
+
+
+def read_in_thread(*parts):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(read, *parts).result()
+
+
+def read_natively(path):
+    with pa.OSFile(str(path)) as file:
+        return file.read()
+
+
+def read_directory_natively(directory):
+    return read_natively(f"{directory}/in.txt")
+
+
+def read_literal_natively():
+    return read_natively("raw/in.txt")
+
+
+def read_with_program(*parts):
+    return subprocess.check_output(["cat", os.path.join(*parts)])
+
+
+@pytest.mark.parametrize("nodes", [
+    [Task("a", read, "raw", "in.txt")],
+    [Task("a", read_in_thread, "raw", "in.txt")],
+    [Task("a", read_natively, "raw/in.txt")],
+    [Task("a", read_natively, Path("raw/in.txt"))],
+    [Task("a", read_natively, TaskRef("0")), DataNode("0", "raw/in.txt")],
+    [Task("a", read_natively, TaskRef("0")), Task("0", str.lower, "RAW/IN.TXT")],
+    [Task("a", read_literal_natively)],
+    [Task("a", read_directory_natively, "raw")],
+    [Task("a", read_with_program, "raw", "in.txt")],
+])  # fmt: skip
+def test_changed_input_is_noticed_despite_its_size_and_date(nodes):
+    path = Path("raw/in.txt")
+    path.parent.mkdir()
+    path.write_text("old")
+    assert "a" not in repeated(nodes)
+
+    before = path.stat()
+    while path.stat().st_ctime_ns == before.st_ctime_ns:  # the clock of a file system is coarse
+        path.write_text("new")
+        os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert "a" in attempt(nodes).computed
+
+
+def read_optional(name):
+    try:
+        return read(f"{name}.txt")
+    except FileNotFoundError:
+        return ""
+
+
+def test_new_file_is_noticed():
+    Path("raw").mkdir()
+    nodes = [Task("a", read_optional, "raw/extra"), Task("b", os.listdir, "raw"), Task("c", read_optional, "raw/other")]
+    assert repeated(nodes, lambda: Path("raw/extra.txt").write_text("1")) == ["a", "b"]
+
+
+def read_one_of(paths, index):
+    return read(paths[index])
+
+
+def test_shared_list_of_paths_is_not_an_input():
+    paths = [f"{i}.txt" for i in range(5)]
+    for path in paths:
+        Path(path).write_text("old")
+    assert repeated([Task(i, read_one_of, paths, i) for i in range(5)], lambda: Path("3.txt").write_text("newer")) == [3]
+
+
+def write(directory, name):
+    Path(directory, "tmp").write_text(name)
+    os.replace(Path(directory, "tmp"), Path(directory, name))
+
+
+def test_only_changed_outputs_are_written_again(capsys):
+    Path("out").mkdir()
+    nodes = [*(Task(name, write, "out", name) for name in "abc"), Task("d", len, {"directory": "out"})]
+    assert repeated(nodes, lambda: (os.unlink("out/a"), Path("out/b").write_text("edited"))) == ["a", "b"]
+    assert "Computing 1 (b): file changed: out/b\n  Computing 1 (a): file deleted: out/a" in capsys.readouterr().err
+
+
+def append(line):
+    with open("job.log", "a") as log:
+        print(line, file=log)
+
+
+def test_log_may_grow_but_not_lose_lines():
+    nodes = [Task("a", append, "a"), Task("b", append, "b"), Task("c", len, "job.log")]
+    assert repeated(nodes, lambda: append("more")) == []
+    Path("job.log").write_text("a\nother lines\n")
+    assert attempt(nodes).computed == ["b"]
+
+
+def insert(path, number):
+    with closing(sqlite3.connect(path)) as database, database:
+        database.execute(f"create table t{number} (x)")
+
+
+def variable():
+    return os.environ.get("TZ")
+
+
+def test_unchecked_sources_are_stored_and_named(capsys):
+    nodes = [Task("insert-1", insert, "x.db", 1), Task("insert-2", insert, "x.db", 2), Task("variable", variable), Task("sh", os.system, ":")]
+    assert repeated(nodes) == []
+    assert capsys.readouterr().err.splitlines()[1:] == [
+        "  Not checked: databases, object stores, environment variables, other programs, and files that only compiled code opens.",
+        "  Not checked: a database, used by insert",
+        "  Not checked: another program, used by sh",
+        "  Not checked: environment variables, used by variable",
+        "  To start over, delete progress/gdask-resume.",
+    ]
+
+
+def test_values_behind_frontier_are_dropped():
+    nodes = [Task("a", large), Task("b", large, TaskRef("a")), Task("c", large, TaskRef("a")), Task("d", large, TaskRef("b"), TaskRef("c"))]
+    counts = []
+    for _ in nodes:
+        attempt(nodes, ["d"], limit=1)
+        counts.append(len(stored_values()))
+    assert counts == [1, 2, 2, 1]
+
+
+def test_frontier_keeps_inputs_of_unstored_call():
+    frontier = Frontier({"a": [], "unstored": ["a"], "c": ["unstored"], "d": ["unstored"]}, ["c", "d"])
+    assert [frontier.add(key, key.upper()) for key in "acd"] == [[], [], ["A"]]
+
+
+def zeros():
+    return np.zeros(4_000_000)
+
+
+@pytest.mark.parametrize(("source", "users", "count"), [
+    (Task("a", np.zeros, 40_000_000), "b", 0),
+    (Task("a", np.zeros, 4_000_000), "bc", 1),
+    (Task("a", zeros), "b", 1),
+])  # fmt: skip
+def test_only_cheap_library_step_with_one_user_is_not_stored(source, users, count):
+    attempt([source, *(Task(key, len, TaskRef("a")) for key in users)], list(users), limit=1)
+    assert len(stored_values()) == count
+
+
+def test_unpicklable_result_costs_only_its_entry():
+    nodes = [Task("a", threading.Lock), Task("b", bool, TaskRef("a")), Task("c", callable, TaskRef("a"))]
+    attempt(nodes, ["b", "c"], limit=2)
+    assert attempt(nodes, ["b", "c"]).computed == ["a", "c"]
+
+
+def test_full_disk_keeps_room_for_output(monkeypatch):
+    nodes = [Task("a", large), Task("b", len, TaskRef("a"))]
+    usage = shutil.disk_usage(".")._replace(total=10**6, free=105_000)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
+    assert repeated(nodes) == ["a"]
+    assert stored_values() == []
+
+
+@pytest.mark.parametrize(("pattern", "count"), [("*.value", 1), ("plan.log", 0), ("copy.log", 0), ("????????????????.log", 0)])
+def test_damaged_file_costs_at_most_one_entry(pattern, count):
+    nodes = [Task(key, large) for key in "abc"]
+    attempt(nodes)
+    file = next(Path("progress").glob(f"*/*/{pattern}"))
+    file.write_bytes(b"x" * file.stat().st_size)
+    with pytest.warns(UserWarning, match="damaged entry") as caught:
+        assert len(attempt(nodes).computed) == count
+    assert len(caught) == 1
+
+
+def test_directory_has_one_job_at_a_time():
+    with running("progress"):
+        with pytest.raises(RuntimeError, match="another job is using progress"):
+            Store("progress", print)
+    Store("progress", print).close()
+
+
+@pytest.mark.parametrize("pattern", ["progress", "progress/*", "progress/*/v1-*"])
+def test_directory_that_others_can_write_to_is_refused(pattern):
+    attempt([Task("a", large)])
+    path = next(Path().glob(pattern))
+    path.chmod(0o770)
+    with pytest.raises(PermissionError, match="other users can write to"):
+        attempt([Task("a", large)])
+    path.chmod(0o700)
+    assert attempt([Task("a", large)]).computed == []
+
+
+def test_success_deletes_only_own_files():
+    attempt([Task("a", large)])
+    others = [directory / "notes.log" for directory in (Path("progress"), *Path("progress").glob("*"), *Path("progress").glob("*/v1-*"))]
+    for other in others:
+        other.touch()
+    attempt([Task("a", large)], succeeds=True)
+    assert sorted(path for path in Path("progress").rglob("*") if path.is_file()) == sorted(others)
+
+
+def test_newer_format_is_refused():
+    os.makedirs("progress/gdask-resume/v2-0123456789ab", 0o700)
+    os.chmod("progress", 0o700)
+    with pytest.raises(RuntimeError, match="newer format"):
+        attempt([Task("a", large)])
+
+
+def test_version_1_is_read():
+    """The sample is the output of `attempt` for these tasks. It must never change."""
+    for name, text in json.loads((Path(__file__).parent / "testdata" / "resume-v1.json").read_text()).items():
+        path = Path("progress/gdask-resume", name)
+        for directory in reversed(path.parents):
+            directory.mkdir(0o700, exist_ok=True)
+        path.write_bytes(text.encode("latin-1"))
+        path.chmod(0o600)
+
+    run = attempt(VERSION_1)
+    assert (run.values, run.computed) == ([bytes(600), 600], [])
+
+
+VERSION_1 = [Task("a", bytes, 600), Task("b", len, TaskRef("a"))]
+
+
+def test_planning_is_linear():
+    """Counts calls instead of time."""
+
+    def calls_per_task(count):
+        nodes = [Task(("a", i), str, i) for i in range(count)] + [Task(("b", i), len, TaskRef(("a", i))) for i in range(count)]
+        outputs = [node.key for node in nodes[count:]]
+        with running(f"progress{count}") as run:
+            for i in range(0, count, 10):
+                run.compute(nodes[i : i + 10] + nodes[count + i : count + i + 10], outputs[i : i + 10])
+
+        calls = []
+        with running(f"progress{count}", limit=0) as run:
+            sys.setprofile(lambda *_: calls.append(None))
+            try:
+                run.compute(nodes, outputs)
+            finally:
+                sys.setprofile(None)
+        return len(calls) / count
+
+    calls_per_task(10)  # fills caches
+    assert calls_per_task(1000) < 1.1 * calls_per_task(100)
