@@ -79,7 +79,8 @@ def __getattr__(name: str) -> Any:
     if name == "__version__":
         value = _version()
     elif name == "__all__":
-        value = sorted({*_MODULES, *_distributed_names()} - {"Cluster"})  # it would replace an imported distributed.deploy.Cluster
+        # These would replace an imported distributed.deploy.Cluster, or a name of a program that predates them.
+        value = sorted({*_MODULES, *_distributed_names()} - {"Cluster", "resumable"})
     elif _MODULES.get(name) in _WITHOUT_DASK:
         value = getattr(importlib.import_module(_MODULES[name]), name)
     elif name in _MODULES:

@@ -18,10 +18,15 @@ _cell: contextvars.Context | None = None
 
 def warn(message: str, category: type[Warning] = UserWarning) -> None:
     """Warn at the program's innermost line. Unlike warnings.warn, this repeats a message, since each is about another edit."""
+    warnings.warn_explicit(message, category, *location())
+
+
+def location() -> tuple[str, int, str]:
+    """Return the file, line and module of the program's innermost frame."""
     frame = sys._getframe(1)
     while frame.f_back and str(frame.f_globals.get("__name__")).partition(".")[0] in _LIBRARIES:
         frame = frame.f_back
-    warnings.warn_explicit(message, category, frame.f_code.co_filename, frame.f_lineno, str(frame.f_globals.get("__name__")))
+    return frame.f_code.co_filename, frame.f_lineno, str(frame.f_globals.get("__name__"))
 
 
 def start_cell() -> None:

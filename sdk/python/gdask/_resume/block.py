@@ -12,7 +12,7 @@ from dask.callbacks import Callback
 
 import gdask_compat
 
-_NEEDS_CLIENT = "so its results are not stored; create a gdask.Client first"
+_NEEDS_CLIENT = "so its results are not stored; compute them with a gdask.Client"
 
 
 @contextmanager

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import copyreg
 import hashlib
+import itertools
 import json
 import marshal
 import os
@@ -24,6 +25,8 @@ import cloudpickle  # type: ignore[import-untyped]
 from dask._task_spec import TaskRef
 
 from gdask._resume import projectcode
+from gdask._resume.entries import name_of_class
+from gdask._resume.observer import MAX_PATHS
 
 MAX_SCANNED = 10_000  # items; the strings in a longer sequence are data, not paths
 
@@ -37,6 +40,7 @@ _IDENTITIES: dict[tuple[str, str], Callable[[Any], Any]] = {
     ("dask", "SerializableLock"): lambda lock: None,
     ("distributed", "Lock"): lambda lock: None,
     ("distributed", "Semaphore"): lambda semaphore: None,
+    ("typing", "TypeVar"): lambda variable: variable.__name__,
     ("xarray", "SerializableLock"): lambda lock: None,
     ("xarray", "CombinedLock"): lambda lock: None,
     ("xarray", "CachingFileManager"): lambda manager: manager.__getstate__()[:4],  # the opener and its arguments
@@ -57,7 +61,9 @@ class Mention(NamedTuple):
 
 CODE = "code"  # the subject is a projectcode.Definition
 PATH = "path"  # a string that may be a path
+WORD = "word"  # one without a separator or extension, which more often is something else
 UNCHECKED = "unchecked"  # a description for the user
+OPAQUE = "opaque"  # the type of a part that cannot be pickled, and that the digest therefore does not cover
 
 
 def digest_of(*parts: bytes) -> bytes:
@@ -65,14 +71,29 @@ def digest_of(*parts: bytes) -> bytes:
     return hashlib.blake2b(marshal.dumps(parts, 2), digest_size=16).digest()
 
 
+def _local_names() -> frozenset[str]:
+    try:
+        return frozenset(os.listdir())
+    except OSError:
+        return frozenset()
+
+
+def without_excess_paths(mentions: set[Mention]) -> set[Mention]:
+    """Return mentions without their paths if they have too many to check for each task."""
+    if len(mentions) <= MAX_PATHS or len(paths := {mention for mention in mentions if mention.kind in (PATH, WORD)}) <= MAX_PATHS:
+        return mentions
+    are_real = any(os.path.exists(mention.subject) for mention in itertools.islice(paths, MAX_PATHS))
+    return (mentions - paths) | ({Mention(UNCHECKED, f"a list of over {MAX_PATHS} paths")} if are_real else set())
+
+
 class Digester:
     """Computes the digests of the objects in one graph, which must not change meanwhile."""
 
     def __init__(self, shuffle_ids: Iterable[str]) -> None:
         self.mentions: set[Mention] = set()  # `digest` adds to these; the caller replaces the set
-        self.classes: dict[str, type] = {}  # the program's own that were found, by name
+        self.classes: dict[str, type | None] = {}  # the program's own that were found, by name; None if that is ambiguous
         self._shuffle_ids = frozenset(shuffle_ids)  # they derive from Dask's tokens
-        self._local_names = frozenset(os.listdir()) if os.access(os.curdir, os.R_OK) else frozenset()
+        self._local_names = _local_names()
         self._known: dict[int, tuple[Any, bytes, set[Mention]]] = {}  # by ID; holds each object so that its ID is not reused
 
         # A member of a cycle has no digest of its own until the walk returns to the cycle's first member.
@@ -80,7 +101,7 @@ class Digester:
         self._earliest = 0  # the first open position that the current object refers to
 
     def digest(self, value: Any) -> bytes:
-        """Return the digest of any object. Raise if it cannot be pickled."""
+        """Return the digest of any object."""
         kind = type(value)
         if kind in _PLAIN:
             return marshal.dumps(value, 2)
@@ -105,6 +126,7 @@ class Digester:
         is_complete = True
         try:
             digest = digest_of(*self._parts(value))
+            self.mentions = without_excess_paths(self.mentions)
             is_complete = self._earliest == position
             if is_complete:
                 self._known[id(value)] = value, digest, self.mentions
@@ -122,8 +144,10 @@ class Digester:
 
         if (url := _URL.match(text)) and url[1] != "file":
             self.mentions.add(Mention(UNCHECKED, f"{url[0]} URLs"))  # the rest may contain a password
-        elif text in self._local_names or (len(text) < 1024 and _FILE_NAME.fullmatch(text)):
+        elif len(text) < 1024 and _FILE_NAME.fullmatch(text):
             self.mentions.add(Mention(PATH, text.removeprefix("file://")))
+        elif text in self._local_names:
+            self.mentions.add(Mention(WORD, text))
         return marshal.dumps(text, 2)
 
     def digest_key(self, key: Any) -> bytes:
@@ -154,7 +178,8 @@ class Digester:
         if isinstance(value, type):
             if value.__module__.startswith("partd") or value.__name__ == "maybe_buffered_partd":
                 raise UnstableError("a shuffle on disk")  # its tasks share a temporary directory; none can be repeated alone
-            self.classes[f"{value.__module__}:{value.__qualname__}"] = value
+            if projectcode.is_project(str(value.__module__)) and self.classes.setdefault(name_of_class(value), value) is not value:
+                self.classes[name_of_class(value)] = None
         return [b"definition", self.digest(identity)]
 
     def _object_parts(self, value: Any) -> list[bytes]:
@@ -164,15 +189,24 @@ class Digester:
         if identity := _IDENTITIES.get((str(kind.__module__).partition(".")[0], kind.__name__)):
             return [self.digest(kind), self.digest(identity(value))]
         if isinstance(value, os.PathLike) and kind.__module__.startswith("pathlib"):
+            self.mentions.add(Mention(PATH, os.fspath(value)))
             return [b"path", self.digest(os.fspath(value))]
 
         reducer = copyreg.dispatch_table.get(kind) or cloudpickle.Pickler.dispatch_table.get(kind)
-        reduced = reducer(value) if reducer else value.__reduce_ex__(5)
+        try:
+            reduced = reducer(value) if reducer else value.__reduce_ex__(5)
+        except Exception:
+            self.mentions.add(Mention(OPAQUE, kind))
+            return [b"opaque", self.digest(kind)]
+
         if isinstance(reduced, str):  # a global, such as a compiled function or one with a cache
             module = sys.modules.get(getattr(value, "__module__", None) or "")
             return [b"global", reduced.encode(), self.digest(module), self.digest(getattr(value, "__wrapped__", None))]
 
         constructor, arguments, state, items, pairs = (*reduced, None, None, None)[:5]
-        if type(state) is dict and state is getattr(value, "__dict__", None):
-            state = dict(sorted(state.items()))  # the order of attributes has no meaning
-        return [b"object", *map(self.digest, (kind, constructor, arguments, state, items and list(items), pairs and list(pairs)))]
+        if state is getattr(value, "__dict__", NotImplemented):
+            state = dict(sorted(vars(value).items()))  # the order of attributes has no meaning
+        parts = [b"object", *map(self.digest, (kind, constructor, arguments, state, items and list(items), pairs and list(pairs)))]
+        if kind.__module__.startswith("pandas"):
+            self.mentions = {mention for mention in self.mentions if mention.kind != WORD}  # names of columns
+        return parts

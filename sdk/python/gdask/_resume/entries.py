@@ -10,6 +10,7 @@ import pickle
 import shutil
 import sys
 import zlib
+from collections.abc import Container
 from contextlib import suppress
 from typing import Any, BinaryIO
 
@@ -54,11 +55,11 @@ def check_private(path: str, status: os.stat_result) -> None:
         raise PermissionError(f"other users can write to {path} (mode {status.st_mode & 0o777:o}); use a new directory, or run chmod go-w")
 
 
-def write_value(value: Any, path: str) -> dict[str, Any]:
-    """Store a value, in a new file if it is large. Return the description that `read_value` needs."""
+def write_value(value: Any, path: str, classes: Container[str]) -> dict[str, Any]:
+    """Store a value, in a new file if it is large, and return its description. It refers to the program's `classes` by name."""
     output = _Output(path)
     try:
-        pickler = _Pickler(output)
+        pickler = _Pickler(output, classes)
         pickler.dump(value)
         output.close()
     except BaseException:
@@ -80,12 +81,24 @@ def read_value(stored: dict[str, Any], directory: str, classes: dict[str, type])
         return _Unpickler(file, classes).load()
 
 
+def drop_value(directory: str, value: dict[str, Any] | None) -> None:
+    """Delete a value's file, if it has one. Its entry stays, for checking the results that were computed from it."""
+    if value and "file" in value:
+        with suppress(OSError):
+            os.unlink(os.path.join(directory, value["file"]))
+
+
+def fingerprint_of(stored: dict[str, Any] | None) -> Any:
+    """Return a value that is equal for two stored values only if they are."""
+    return stored and (stored.get("inline") or [stored["size"], stored["crc32"]])
+
+
 def name_of_class(cls: type) -> str:
     """Return the name under which a stored value refers to a class that workers cannot import."""
     return f"{cls.__module__}:{cls.__qualname__}"
 
 
-def stored_class(name: str, pickled: bytes) -> Any:
+def stored_class(name: str) -> Any:
     """Marks the place of such a class in a pickle. _Unpickler substitutes its own function."""
     raise NotImplementedError
 
@@ -128,19 +141,20 @@ class _Output:
 
 
 class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
-    def __init__(self, output: _Output) -> None:
+    def __init__(self, output: _Output, known: Container[str]) -> None:
         super().__init__(output, 5)
-        self.classes: list[str] = []  # the names of those that were pickled by value
+        self.known = known
+        self.classes: list[str] = []  # the known ones that the value has
 
     def reducer_override(self, value: Any) -> Any:
         if isinstance(value, Future):
             raise pickle.PicklingError("it contains a future, which is valid only on this cluster")
 
         reduced = super().reducer_override(value)
-        if isinstance(value, type) and reduced is not NotImplemented and value.__module__ != "builtins":
+        if isinstance(value, type) and reduced is not NotImplemented and name_of_class(value) in self.known:
             # In a later run, a copy of the class would fail isinstance and make dataclasses unequal.
             self.classes.append(name_of_class(value))
-            return stored_class, (name_of_class(value), cloudpickle.dumps(value))
+            return stored_class, (name_of_class(value),)
         return reduced
 
 
@@ -151,5 +165,5 @@ class _Unpickler(pickle.Unpickler):
 
     def find_class(self, module: str, name: str) -> Any:
         if name == stored_class.__name__ and module.startswith((MODULE_PREFIX, __name__)):
-            return lambda name, pickled: self.classes.get(name) or pickle.loads(pickled)
+            return self.classes.__getitem__
         return super().find_class(module, name)

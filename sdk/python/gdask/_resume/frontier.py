@@ -7,8 +7,9 @@ from collections import Counter
 from contextlib import suppress
 from typing import Any
 
+from gdask._resume.entries import drop_value
 from gdask._resume.plan import Plan
-from gdask._resume.store import Store, drop_value
+from gdask._resume.store import Store
 
 INTERVAL = 0.05  # seconds between reads of the workers' logs
 
@@ -62,7 +63,8 @@ class Collector:
         for key, entry in plan.valid.items():
             if key not in plan.entry_ids:
                 self._drop(frontier.add(key, (entry.directory, entry.value)))
-        self._expected.update({entry_id: (frontier, key) for key, entry_id in plan.entry_ids.items()})
+        for key, entry_id in plan.entry_ids.items():
+            self._expected[entry_id] = frontier, key  # of two computations that share a call, the later one decides
 
     def stop(self) -> None:
         """Process the remaining lines, and wait for the thread."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import threading
+import warnings
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
@@ -15,18 +16,19 @@ from dask.core import flatten
 
 from gdask import notices
 from gdask._adapter.graphs import Graph
-from gdask._resume import report
+from gdask._resume import report, shuffles
 from gdask._resume.frontier import Collector
-from gdask._resume.plan import Plan, Planner
-from gdask._resume.runner import LOAD_FAILED
+from gdask._resume.plan import Plan, Planner, Submitted
+from gdask._resume.runner import LESSON, UNLOADABLE
 from gdask._resume.store import Store
 
 PROBE_TIMEOUT = 30  # seconds for all workers to say whether they see the directory
 
 _NOT_STORED = "the results of submit, map and persist are not stored, nor is anything computed from futures; use compute to resume them"
 _WORKER_PROBLEMS = {
-    "pickle": "cannot store the result of {key} ({error}); the job continues, and a later run computes such results again",
-    "write": "worker {worker} cannot store the result of {key} in {root} ({error}); the job continues, but cannot resume such tasks",
+    "pickle": "cannot store the result of {key} ({detail}); the job continues, and a later run computes such results again",
+    "write": "worker {worker} cannot store the result of {key} in {root} ({detail}); the job continues, but cannot resume such tasks",
+    "module": "worker {worker} has another version of the module {detail}, so results that use it are not stored; restart the workers",
     "hidden": "worker {worker} cannot see {root}, so its results are not stored; use a directory on a shared file system",
 }
 
@@ -39,13 +41,14 @@ class Job:
 
     def __init__(self, directory: str, ignores_code: bool) -> None:
         self._warned: set[str] = set()
+        self._location = notices.location()  # of the with statement; workers' problems arrive on another thread
         self._store = Store(directory, self.warn)
         self._planner = Planner(self._store, ignores_code)
         self._collector = Collector(self._store)
         self._planning = threading.RLock()
 
         self._hidden_from: weakref.WeakKeyDictionary[Any, dict[str, bool]] = weakref.WeakKeyDictionary()  # by client and worker
-        self._futures: list[tuple[weakref.ref[Any], list[Any]]] = []  # the client and keys of each computation that did not block
+        self._futures: list[tuple[Any, list[Any]]] = []  # the client's futures and the keys of each computation that did not block
         self._unclaimed = {slot for slot, entries in self._store.attempts.items() if entries[0].finished_at}  # by this run so far
         self._has_reported = False
 
@@ -53,7 +56,7 @@ class Job:
         """Warn of the first problem of a kind."""
         if kind not in self._warned:
             self._warned.add(kind)
-            notices.warn(f"gdask.resumable: {message}")
+            warnings.warn_explicit(f"gdask.resumable: {message}", UserWarning, *self._location)
 
     def note_unstored(self) -> None:
         self.warn("a future", _NOT_STORED)
@@ -61,29 +64,31 @@ class Job:
     def compute(self, client: Any, get: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
         while True:  # each repetition excludes a worker or a kind of task
             state = {"keys": args[1] if len(args) > 1 else options.get("keys")}
+            state["blocks"] = options.get("sync", True) and not client.asynchronous
             token = _blocking.set(state)
             try:
                 return get(*args, **options)
             except RuntimeError as error:
-                if not hasattr(error, LOAD_FAILED) or not self._avoid(client, *getattr(error, LOAD_FAILED)):
+                if not hasattr(error, LESSON) or not self._learn(client, *getattr(error, LESSON)):
                     raise
                 self._planner.occurrences.subtract(state["names"])
             finally:
                 _blocking.reset(token)
 
-    def _avoid(self, client: Any, label: str, cause: str) -> bool:
-        """Keep a load from failing again. Return False if that has been tried."""
-        hidden_from = self._hidden_from.pop(client, {})
-        if any(is_hidden and not hidden_from.get(worker) for worker, is_hidden in self._probe(client).items()):
-            return True
-        if label in self._planner.unloadable:
-            return False
+    def _learn(self, client: Any, kind: str, label: str, cause: str) -> bool:
+        """Keep the next plan from failing in the same way. Return False if that has been tried."""
+        if kind == UNLOADABLE:
+            hidden_from = self._hidden_from.pop(client, {})
+            if any(is_hidden and not hidden_from.get(worker) for worker, is_hidden in self._probe(client).items()):
+                return True
+            self.warn("load", f"cannot load a stored result of {label} ({cause}); computing those tasks again")
 
-        self._planner.unloadable.add(label)
-        self.warn("load", f"cannot load a stored result of {label} ({cause}); computing those tasks again")
-        return True
+        is_new = label not in self._store.labels[kind]
+        self._store.labels[kind].add(label)
+        return is_new
 
     def rewrite(self, client: Any, graph: Graph, keys: list[Any]) -> Graph:
+        graph = shuffles.with_separate_transfers(graph)
         hidden_from = self._probe(client)
         visible_to = [worker for worker, is_hidden in hidden_from.items() if not is_hidden]
 
@@ -101,12 +106,24 @@ class Job:
             state["names"] = [call.name for call in plan.names.calls.values()]
             self._unclaimed.difference_update((name, self._planner.occurrences[name]) for name in state["names"])
             self._planner.occurrences.update(state["names"])
-            self._futures.append((weakref.ref(client), keys))
+            if not state.get("blocks"):
+                self._remember(client, keys, plan)
 
         annotations = dict(graph.annotations)
         if any(hidden_from.values()):
             annotations["workers"] = {**annotations.get("workers", {}), **dict.fromkeys(plan.loaded, visible_to)}
         return Graph(plan.nodes, graph.order, annotations, plan.specs)
+
+    def _remember(self, client: Any, keys: list[Any], plan: Plan) -> None:
+        """Note a computation whose futures the program gets."""
+        self._futures.append((client.futures, keys))
+
+        def is_wanted() -> bool:
+            return any(key in client.futures for key in keys)
+
+        entries: dict[Any, Any] = {**plan.entry_ids, **plan.loaded}
+        for key, entry in entries.items():
+            self._planner.submitted[key] = Submitted(plan.names.calls[key].name, entry, is_wanted)
 
     def _report(self, plan: Plan) -> None:
         for cause in set(plan.names.unstable.values()):
@@ -133,8 +150,8 @@ class Job:
         return self._hidden_from[client]
 
     def _handle_problem(self, event: tuple[float, Any]) -> None:
-        kind, worker, key, error = event[1]
-        self.warn(kind, _WORKER_PROBLEMS[kind].format(worker=worker, key=key, error=error, root=self._store.root))
+        kind, worker, key, detail = event[1]
+        self.warn(kind, _WORKER_PROBLEMS[kind].format(worker=worker, key=key, detail=detail, root=self._store.root))
 
     def finish(self, succeeded: bool) -> None:
         """End the run, and delete what all runs have stored if it has succeeded."""
@@ -152,5 +169,5 @@ class Job:
             self._store.close()
 
     def _has_unfinished_futures(self) -> bool:
-        states = (client.futures.get(key) for reference, keys in self._futures if (client := reference()) for key in keys)
+        states = (futures.get(key) for futures, keys in self._futures for key in keys)
         return any(state is not None and state.status == "pending" for state in states)

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from dask._task_spec import Alias, DataNode, Dict, GraphNode, Task, TaskRef
+from dask.utils import M
 
 from gdask._resume import projectcode
-from gdask._resume.digests import CODE, PATH, UNCHECKED, Digester, Mention, UnstableError, digest_of
+from gdask._resume.digests import CODE, OPAQUE, PATH, UNCHECKED, WORD, Digester, Mention, UnstableError, digest_of, without_excess_paths
+from gdask._resume.shuffles import is_barrier
 from gdask_pickle.runspecs import BARRIER_PREFIX
 
-MAX_PATHS = 100  # per task; every task would otherwise check a list of all inputs
+MAX_WORD = 255  # characters in a file name
 
 
 class Code(NamedTuple):
@@ -24,6 +25,7 @@ class Code(NamedTuple):
     definitions: list[list[str]]  # the label and digest of each
     mentions: frozenset[Mention]  # of other kinds
     is_project: bool  # whether any definition is the program's own
+    modules: tuple[tuple[str, str], ...]  # the name and digest of each of the project's modules that they are from
 
 
 @dataclass
@@ -45,11 +47,6 @@ class _Node(NamedTuple):
     mentions: Iterable[Mention]  # those of a literal
 
 
-def is_barrier(key: Any) -> bool:
-    """Return whether a key is that of a P2P shuffle's barrier."""
-    return type(key) is str and key.startswith(BARRIER_PREFIX)
-
-
 class Names:
     """The calls of a graph."""
 
@@ -59,6 +56,7 @@ class Names:
 
         self._digester = Digester(key.removeprefix(BARRIER_PREFIX) for key in nodes if is_barrier(key))
         self.classes = self._digester.classes
+        self._nodes = nodes
         self._named: dict[Any, _Node] = {}
         self._twins: Counter[bytes] = Counter()
         self._definitions: dict[projectcode.Definition, tuple[str, set[Mention]]] = {}
@@ -89,10 +87,14 @@ class Names:
         self._digester.mentions = set()
         try:
             digest = self._expression(node, lambda key: positions.setdefault(key, b"input%d" % len(positions)))
+            if opaque := [subject for kind, subject in self._digester.mentions if kind == OPAQUE]:
+                raise UnstableError(f"an argument that cannot be compared ({opaque[0].__name__})")
         except Exception as error:
             cause = str(error) if isinstance(error, UnstableError) else f"an argument that cannot be compared ({error!r})"
             return b"", list(node.dependencies), {Mention(UNCHECKED, cause)}
-        return digest, [*positions, *node.dependencies.difference(positions)], self._digester.mentions
+
+        unused = (key for key in node.dependencies.difference(positions) if not isinstance(self._nodes.get(key), DataNode))
+        return digest, [*positions, *unused], self._digester.mentions
 
     def _expression(self, node: Any, resolve: Callable[[Any], bytes]) -> bytes:
         """Return the digest of a node or one of its arguments. `resolve` returns the digest that stands for a key."""
@@ -100,6 +102,8 @@ class Names:
         if isinstance(node, TaskRef):
             return resolve(node.key)
         if not isinstance(node, GraphNode):
+            if type(node) is str and len(node) <= MAX_WORD and "://" not in node:  # it may name an output that does not exist yet
+                self._digester.mentions.add(Mention(WORD, node))
             return digest(node)
         if isinstance(node, Alias):
             return resolve(node.target)
@@ -114,6 +118,9 @@ class Names:
             return self._fused(resolve, *arguments)
         if function == ("dask.dataframe.partitionquantiles", "percentiles_summary"):
             arguments = arguments[:-1]  # the seed of set_index's sample derives from a token, and any sample will do
+        elif node.func is M.isin and isinstance(values := self._nodes.get(getattr(arguments[-1], "key", None)), DataNode):
+            is_shuffled = getattr(values.value, "ndim", 0) == 1 and not hasattr(values.value, "index")  # Dask has made a set of a list
+            arguments = (*arguments[:-1], frozenset(values.value)) if is_shuffled else arguments
         elif type(node) is Dict:
             keys = (self._digester.digest_key(key) if type(key) is str else key for key in arguments[::2])
             arguments = (*keys, *arguments[1::2])
@@ -160,31 +167,29 @@ class Names:
 
         mentions.update(*(named.mentions for named in inputs))
         code = self._code_of(frozenset(mention for mention in mentions if mention.kind == CODE))
-        mentions |= code.mentions
-        paths = [subject for kind, subject in mentions if kind == PATH]
+        mentions = without_excess_paths(mentions) | code.mentions
+        takes_words = code.is_project or type(key) is not tuple  # for a step of a collection, they are names of columns
+        paths = [subject for kind, subject in mentions if kind == PATH or (kind == WORD and takes_words)]
         unchecked = [subject for kind, subject in mentions if kind == UNCHECKED]
-        if len(paths) > MAX_PATHS:
-            unchecked += [f"a list of over {MAX_PATHS} paths"] * any(map(os.path.exists, paths[:MAX_PATHS]))
-            paths = []
-        self.calls[key] = Call(name.hex(), code, [call for named in inputs for call in named.calls], tuple(paths), unchecked)
+        self.calls[key] = Call(name.hex(), code, [call for named in inputs for call in named.calls], tuple(set(paths)), unchecked)
 
     def _code_of(self, direct: frozenset[Mention]) -> Code:
         if direct not in self._code:
             found = set(direct)
-            pending = list(direct)
+            pending = _definitions_in(direct)
             definitions = set()
             while pending:
-                kind, subject = pending.pop()
-                if kind == CODE:
-                    digest, mentions = self._definition(subject)
-                    definitions.add((subject.label, digest))
-                    pending += mentions - found
-                    found |= mentions
+                digest, mentions = self._definition(definition := pending.pop())
+                definitions.add((definition.label, digest))
+                pending += _definitions_in(mentions - found)
+                found |= mentions
 
             listed = sorted(map(list, definitions))
-            others = frozenset(mention for mention in found if mention.kind != CODE)
+            others = frozenset(without_excess_paths({mention for mention in found if mention.kind != CODE}))
+            homes = sorted({definition.module for definition in _definitions_in(found)})
+            modules = tuple((module, digest) for module in homes if (digest := projectcode.digest_of_module(module)))
             is_project = any(not label.startswith(projectcode.PACKAGE) for label, _ in listed)
-            self._code[direct] = Code(digest_of(ascii(listed).encode()).hex()[:16], listed, others, is_project)
+            self._code[direct] = Code(digest_of(ascii(listed).encode()).hex()[:16], listed, others, is_project, modules)
         return self._code[direct]
 
     def _definition(self, definition: projectcode.Definition) -> tuple[str, set[Mention]]:
@@ -194,10 +199,19 @@ class Names:
                 content, used = definition.content()
                 mentions.update(Mention(CODE, other) for other in used)
                 digest = self._digester.digest(content)
-            except Exception:  # such as a module's connection, which workers create by importing the module
-                digest = self._digester.digest(projectcode.sources_of(definition.module))
+                unknown = [subject for kind, subject in mentions if kind == OPAQUE]
+            except Exception as error:
+                digest = b""
+                unknown = [type(error)]
 
-            if definition is projectcode.ENVIRONMENT:
+            if unknown:  # such as a module's connection, which workers create by importing the module
+                digest += self._digester.digest(projectcode.sources_of(definition.module))
+            if definition in projectcode.HIDDEN_INPUTS.values() or any(kind.__module__ != "_thread" for kind in unknown):
                 mentions.add(Mention(UNCHECKED, definition.label))
             self._definitions[definition] = digest_of(digest).hex()[:16], mentions
         return self._definitions[definition]
+
+
+def _definitions_in(mentions: Iterable[Mention]) -> list[projectcode.Definition]:
+    """Return definitions in a fixed order, since the digest of a cycle depends on where the walk enters it."""
+    return sorted((subject for kind, subject in mentions if kind == CODE), key=lambda definition: definition.label)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import functools
 import os
+import re
 import stat
 import sys
 import threading
@@ -17,8 +18,23 @@ from contextvars import ContextVar
 from types import FrameType
 from typing import Any
 
-from gdask._resume.stamps import APPENDED, NAMED, READ, TREE, WRITTEN, content_stamp_of, parents_of, stamp_of, stat_of, tail_of, tree_of
+from gdask._resume.stamps import (
+    APPENDED,
+    CREATED,
+    NAMED,
+    READ,
+    RELATIVE,
+    TREE,
+    WRITTEN,
+    content_stamp_of,
+    parents_of,
+    stamp_of,
+    stat_of,
+    tail_of,
+    tree_of,
+)
 
+MAX_PATHS = 100  # that one task or one of its inputs may name; every task would otherwise check a list of all files
 MIN_SERIES = 4  # files with the same directory and extension, of which a task probably uses only some
 
 _UNCHECKED = {
@@ -30,9 +46,10 @@ _UNCHECKED = {
     "os.fork": "another program",
 }
 _THREAD_EVENTS = ("_thread.start_new_thread", "_thread.start_joinable_thread")
-_EVENTS = frozenset(["open", "os.listdir", "os.scandir", "os.rename", "os.link", *_THREAD_EVENTS, *_UNCHECKED])
+_EVENTS = frozenset(["open", "os.listdir", "os.scandir", "os.rename", "os.link", "os.mkdir", "os.remove", *_THREAD_EVENTS, *_UNCHECKED])
 _SYSTEM = ("/proc/", "/sys/", os.path.dirname(functools.__file__) + os.sep)
-_MACHINERY = ("importlib", "_frozen_importlib", "distributed", "gdask", "zict")  # prefixes of the modules whose files are not the task's
+# The packages whose files are not the task's.
+_MACHINERY = re.compile(r"importlib|_frozen_importlib\w*|linecache|distributed|zict|gdask(_tasks|_worker|_program|_compat|-.*)?")
 
 _current: ContextVar[Observer | None] = ContextVar("gdask_observer", default=None)  # asyncio passes it on to other threads
 _running: set[Observer] = set()
@@ -46,7 +63,10 @@ class Observer:
         self._opened: dict[str, tuple[str, Any]] = {}  # the use of each path, and its stamp before it was read
         self._named: dict[str, os.stat_result | None] = {}  # with their status before the task
         self._databases: set[str] = set()
-        self.add_names(names)
+        self._relative: set[str] = set()  # the paths that depend on the working directory
+        for value in names:
+            is_collection = type(value) in (list, tuple, set, dict) and len(value) <= MAX_PATHS
+            self.add_names((value.values() if type(value) is dict else value) if is_collection else [value])
 
     def __enter__(self) -> None:
         _install_hook()
@@ -59,8 +79,14 @@ class Observer:
 
     def add_names(self, values: Iterable[Any]) -> None:
         """Note the values that may be paths."""
-        for path in filter(None, map(_data_path, values)):
-            self._named.setdefault(path, stat_of(path))
+        for path in filter(None, map(self._resolve, values)):
+            if not path.endswith(".py"):  # such as __file__; code is compared by its meaning
+                self._named.setdefault(path, stat_of(path))
+
+    def _resolve(self, name: Any) -> str:
+        if (path := _data_path(name)) and not os.path.isabs(name):
+            self._relative.add(path)
+        return path
 
     def handle(self, event: str, arguments: tuple[Any, ...]) -> None:
         """Note an audit event."""
@@ -73,6 +99,10 @@ class Observer:
             self._open(arguments[0] or os.curdir, os.O_RDONLY)
         elif event in ("os.rename", "os.link"):
             self._open(arguments[1], os.O_WRONLY)
+        elif event == "os.mkdir" and (path := self._resolve(arguments[0])):
+            self._opened[path] = CREATED, True
+        elif event == "os.remove" and arguments[1] == -1 and (path := self._resolve(arguments[0])):
+            self._opened[path] = READ, None  # it must still be missing
         elif event == "subprocess.Popen" and isinstance(arguments[1], (list, tuple)):
             self.add_names(arguments[1][1:])
         elif event == "sqlite3.connect":  # a change would repeat the transactions of all tasks that share the file
@@ -81,11 +111,11 @@ class Observer:
             vars(arguments[0].__self__)["gdask_observer"] = self
 
     def _open(self, name: Any, flags: int) -> None:
-        if not (path := _data_path(name)):
+        if not (path := self._resolve(name)):
             return
 
         use, _ = self._opened.get(path, ("", None))
-        if flags & os.O_APPEND and use != WRITTEN:
+        if flags & os.O_APPEND and not flags & os.O_RDWR and use != WRITTEN:
             self._opened[path] = APPENDED, None
         elif flags & (os.O_WRONLY | os.O_RDWR):
             self._opened[path] = WRITTEN, None
@@ -96,7 +126,7 @@ class Observer:
         """Return whether the task was seen doing more than reading files."""
         return bool(self.unchecked) or any(use != READ for use, _ in self._opened.copy().values())
 
-    def files(self, own_directory: str) -> list[tuple[str, str, Any]]:
+    def files(self, own_directory: str, probes_files: bool) -> list[tuple[str, str, Any]]:
         """Return the use, the path and the stamp of each file, once the task has finished."""
         files = []
         for path, (use, before) in self._opened.copy().items():
@@ -104,9 +134,19 @@ class Observer:
             is_file = status and stat.S_ISREG(status.st_mode)
             if use == READ and (is_file or before is None or os.path.isdir(path)):  # not devices, or what the task has deleted
                 files.append((READ, path, before))
+            elif use == CREATED and os.path.isdir(path):
+                files.append((CREATED, path, True))
             elif status and is_file:
                 files.append((use, path, tail_of(path, status.st_size) if use == APPENDED else stamp_of(status)))
-        return files + self._named_files(own_directory) if self._named else files
+
+        if self._named:
+            files += self._named_files(own_directory)
+        if probes_files:
+            missing = (path for path, before in self._named.items() if not before and not stat_of(path))
+            files += [(NAMED, path, None) for path in missing]
+        if any(path in self._relative for _, path, _ in files):
+            files.append((RELATIVE, os.getcwd(), None))
+        return files
 
     def _named_files(self, own_directory: str) -> list[tuple[str, str, Any]]:
         found = {path: status for path in self._named.keys() - self._databases if (status := stat_of(path))}
@@ -116,12 +156,14 @@ class Observer:
 
         files: list[tuple[str, str, Any]] = []
         for path, status in found.items():
+            before = self._named[path]
             if stat.S_ISREG(status.st_mode) and path not in self._opened and _series_of(path) not in opened_series:
                 files.append((NAMED, path, content_stamp_of(status)))
+                if content_stamp_of(before) not in (None, content_stamp_of(status)):  # either an output, or an input that was replaced
+                    self.unchecked.add("the earlier content of a file that changed while the task ran")
             elif stat.S_ISDIR(status.st_mode) and path not in explained:
                 # A directory that gains files while the task runs is an output, whose state says nothing about this task.
-                before = self._named[path]
-                is_output = before is not None and before.st_mtime_ns != status.st_mtime_ns
+                is_output = before is None or before.st_mtime_ns != status.st_mtime_ns
                 files.append((TREE, path, None if is_output else _cached_tree(path, own_directory, status.st_mtime_ns)))
         return files
 
@@ -137,7 +179,7 @@ def _series_of(path: str) -> tuple[str, str]:
 
 
 def _data_path(name: Any) -> str:
-    """Return an absolute path, or "" for a value that is no path, and for code and system files."""
+    """Return an absolute path, or "" for a value that is no path, and for installed and system files."""
     if not isinstance(name, (str, bytes, os.PathLike)):
         return ""
 
@@ -146,7 +188,7 @@ def _data_path(name: Any) -> str:
         path = os.path.abspath(os.fsdecode(text)) if 0 < len(text) < 4096 else ""
     except Exception:  # from the object's own method, or the working directory was deleted
         return ""
-    is_code = path.endswith((".py", ".pyc")) or "site-packages" in path or "dist-packages" in path
+    is_code = "site-packages" in path or "dist-packages" in path
     return "" if is_code or path.startswith(_SYSTEM) else path
 
 
@@ -173,7 +215,7 @@ def _is_machinery(frame: FrameType | None) -> bool:
     """Return whether the import system or the worker is the caller, as for the files of a shuffle."""
     while frame:
         package = str(frame.f_globals.get("__name__")).partition(".")[0]
-        if package.startswith(_MACHINERY):
+        if _MACHINERY.fullmatch(package):
             return True
         if package not in sys.stdlib_module_names and package != "tornado":
             return False

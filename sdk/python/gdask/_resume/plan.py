@@ -5,30 +5,40 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections import Counter
-from collections.abc import Mapping
-from typing import Any
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
 
 from dask._task_spec import GraphNode, Task
 from dask.utils import key_split
 
-from gdask._resume import runner, validity
-from gdask._resume.names import Call, Names, is_barrier
+from gdask._resume import projectcode, runner, validity
+from gdask._resume.entries import drop_value, fingerprint_of
+from gdask._resume.names import Call, Names
 from gdask._resume.shipping import RemoteTask
-from gdask._resume.store import Entry, Store, drop_value
+from gdask._resume.shuffles import is_barrier
+from gdask._resume.store import Entry, Store
 from gdask._resume.validity import Checker, Problem, Usage
 
 
+class Submitted(NamedTuple):
+    """A call of a computation that did not block. While the scheduler has its key, it ignores other definitions of it."""
+
+    name: str
+    entry: Entry | str  # the one that it loads, or the ID of the one that it stores
+    is_wanted: Callable[[], bool]
+
+
 class Planner:
-    """Plans the computations of one run, in their order."""
+    """What the computations of one run share."""
 
     def __init__(self, store: Store, ignores_code: bool) -> None:
         self.store = store
         self.ignores_code = ignores_code
         self.usage = Usage(store.entries.values())
-        self.unloadable: set[str] = set()  # the labels of tasks whose values a worker has failed to load
         self.can_load = True  # false if no worker can see the directory
         self.occurrences: Counter[str] = Counter()  # the number of computations so far that had each name
+        self.submitted: dict[Any, Submitted] = {}  # by key
 
 
 class Plan:
@@ -38,11 +48,19 @@ class Plan:
         self._planner = planner
         self.names = Names(nodes, outputs)
         self.outputs = outputs
+        self.modules = projectcode.loaded_modules()
 
         self.valid: dict[Any, Entry] = {}  # the entry of each call that an earlier run has finished, by key
         self.problems: dict[Any, Problem] = {}  # why each call that is submitted has to run
         self.loaded: dict[Any, Entry] = {}
         self.entry_ids: dict[Any, str] = {}  # of the calls that run
+        self._shared_ids: dict[Any, str] = {}  # of the calls that a pending computation runs too
+        self._superseded: list[str] = []
+
+        self._users = defaultdict(list)
+        for key, call in self.names.calls.items():
+            for used in call.inputs:
+                self._users[used].append(key)
 
         self.nodes: dict[Any, GraphNode] = {}  # the graph to submit, as the scheduler should see it
         self.specs: dict[Any, GraphNode] = {}  # the same, as workers should run it
@@ -54,7 +72,13 @@ class Plan:
 
     def _find_entry(self, key: Any, call: Call) -> Problem:
         """Look for a valid entry, and return why the call would have to run if it is needed."""
-        attempts = self._planner.store.attempts.get((call.name, self._planner.occurrences[call.name]), ())
+        attempts = self._planner.store.attempts.get((call.name, self._planner.occurrences[call.name]), [])
+        if (submitted := self._planner.submitted.get(key)) and submitted.name == call.name and submitted.is_wanted():
+            if isinstance(submitted.entry, str):
+                self._shared_ids[key] = submitted.entry
+                return Problem(validity.UNFINISHED)
+            attempts = [submitted.entry]
+
         problem = None
         for entry in (entry for entry in attempts if entry.finished_at):
             found = self.checker.problem_of(entry)
@@ -70,6 +94,7 @@ class Plan:
 
     def _cull(self, nodes: Mapping[Any, GraphNode], problems: dict[Any, Problem]) -> None:
         """Walk back from the outputs until each path reaches a stored value."""
+        unrepeatable = self._planner.store.labels[runner.UNREPEATABLE]
         needed = set()
         pending = list(self.outputs)
         while pending:
@@ -80,43 +105,81 @@ class Plan:
             needed.add(key)
             if key in self.valid and self._can_load(key, self.valid[key]):
                 self.loaded[key] = self.valid[key]
-            else:
-                pending += nodes[key].dependencies
-                if key in problems:
-                    self.problems[key] = problems[key]
+                continue
 
+            pending += nodes[key].dependencies
+            if key in self.valid and unrepeatable and key_split(key) in unrepeatable:
+                unloaded = self._supersede(key, problems)
+                needed.difference_update(unloaded)
+                pending += unloaded
+
+        self.problems = {key: problem for key, problem in problems.items() if key in needed and key not in self.loaded}
         self.nodes = {key: Task(key, runner.load_stored_result) if key in self.loaded else nodes[key] for key in nodes if key in needed}
 
     def _can_load(self, key: Any, entry: Entry) -> bool:
-        planner = self._planner
-        return planner.can_load and not (planner.unloadable and key_split(key) in planner.unloadable) and planner.store.has_value(entry)
+        store = self._planner.store
+        unloadable = store.labels[runner.UNLOADABLE]
+        if not self._planner.can_load or (unloadable and key_split(key) in unloadable) or not store.has_value(entry):
+            return False
+        return all(self._classes_of(entry).values())
+
+    def _supersede(self, key: Any, problems: dict[Any, Problem]) -> list[Any]:
+        """Give up all results that were computed from a call's earlier value, and return those that were to be loaded."""
+        entry = self.valid.pop(key)
+        entry.is_superseded = True
+        self._superseded.append(entry.id)
+
+        unloaded = []
+        pending = list(self._users[key])
+        while pending:
+            if self.valid.pop(user := pending.pop(), None):
+                problems[user] = Problem(validity.DIFFERS)
+                pending += self._users[user]
+                unloaded += [user] if self.loaded.pop(user, None) else []
+        return unloaded
 
     def _record(self) -> None:
         """Log the calls that will run, and give the workers their parts."""
         store = self._planner.store
         computation = os.urandom(5).hex()
-        self.entry_ids = {key: f"{computation}.{number}" for number, key in enumerate(self.problems)}
+        self.entry_ids = {key: self._shared_ids.get(key) or f"{computation}.{number}" for number, key in enumerate(self.problems)}
         ids = {key: entry.id for key, entry in self.loaded.items()} | self.entry_ids
 
-        storing = self._storing()
-        self.specs = self.nodes.copy()
-        code = {}
-        lines: list[tuple[Any, ...]] = []
-        for key, entry_id in self.entry_ids.items():
+        lines: list[tuple[Any, ...]] = [("computation", computation, validity.working_directory(), self.modules)]
+        lines += [("superseded", entry_id) for entry_id in self._superseded]
+        lines += {call.code.id: ("code", call.code.id, call.code.definitions) for call in self.names.calls.values()}.values()
+        for key in self.entry_ids.keys() - self._shared_ids:
             call = self.names.calls[key]
-            code[call.code.id] = call.code.definitions
-            lines.append(("task", entry_id, call.name, self._planner.occurrences[call.name], call.code.id, [ids[k] for k in call.inputs]))
-
-            node: Any = self.nodes[key]
+            lines.append(("task", ids[key], call.name, self._planner.occurrences[call.name], call.code.id, [ids[k] for k in call.inputs]))
             if is_barrier(key):  # the scheduler reads it, so it stays as it is, and is valid whenever its inputs are
-                lines.append(("result", entry_id, time.time(), [], [], None))
-            else:
-                assignment = store.run_directory, entry_id, call.paths, storing[key]
-                self.specs[key] = RemoteTask(key, node.func, runner.RecordedTask, node, assignment)
+                lines.append(("result", ids[key], time.time(), [], [], None))
+        store.write(lines)
+
+        self.specs = self.nodes.copy()
+        storing = self._storing()
+        expected = self._expected()
+        classes = frozenset(name for name, cls in self.names.classes.items() if cls)
+        for key in self.entry_ids:
+            node: Any = self.nodes[key]
+            if not is_barrier(key):
+                call = self.names.calls[key]
+                assignment = runner.Assignment(
+                    store.run_directory, ids[key], call.paths, projectcode.FILE_PROBES in call.unchecked, storing[key], classes,
+                    call.code.modules, expected.get(key),
+                )  # fmt: skip
+                self.specs[key] = RemoteTask(key, node.func, runner.RecordedTask, node, tuple(assignment))
 
         for key, entry in self.loaded.items():
-            self.specs[key] = self._load_task(key, entry)
-        store.write([*(("code", *item) for item in code.items()), *lines])
+            arguments = key, entry.value, entry.directory, self._classes_of(entry), store.run_directory
+            self.specs[key] = RemoteTask(key, runner.load_stored_result, runner.load_task, *arguments)
+
+    def _expected(self) -> dict[Any, Any]:
+        """Return what each repeated call must produce again, lest results from two random samples be combined."""
+        leads_to_reused = set(self.loaded)
+        for key in reversed(self.names.calls):
+            if key in self.valid and not leads_to_reused.isdisjoint(self._users[key]):
+                leads_to_reused.add(key)
+        return {key: fingerprint_of(self.valid[key].value) for key in self.problems if key in leads_to_reused}
 
     def _storing(self) -> dict[Any, str]:
         """Return whether each call that runs stores its value."""
@@ -135,11 +198,11 @@ class Plan:
             storing.update(dict.fromkeys(calls[key].inputs, runner.NEVER))
         return storing
 
-    def _load_task(self, key: Any, entry: Entry) -> Task:
-        assert entry.value is not None
+    def _classes_of(self, entry: Entry) -> dict[str, type | None]:
+        """Return the classes that a value needs, as the program has defined them this time."""
         classes = {}
-        for name in entry.value["classes"]:
+        for name in entry.value["classes"] if entry.value else ():
             module, _, attribute = name.partition(":")
-            if isinstance(found := self.names.classes.get(name) or getattr(sys.modules.get(module), attribute, None), type):
-                classes[name] = found
-        return RemoteTask(key, runner.load_stored_result, runner.load_task, key, key_split(key), entry.value, entry.directory, classes)
+            found = self.names.classes.get(name, getattr(sys.modules.get(module), attribute, None))
+            classes[name] = found if isinstance(found, type) else None
+        return classes

@@ -6,6 +6,7 @@ import dis
 import functools
 import importlib.util
 import os
+import re
 import sys
 import types
 from collections.abc import Iterator
@@ -17,7 +18,9 @@ from gdask._code import coderoots
 from gdask_compat import importedcode
 
 PACKAGE = "package "  # begins the label of an installed package
+FILE_PROBES = "the existence and size of files"
 
+_LOOKUPS = ("import_module", "__import__", "globals", "__subclasses__", "eval", "exec")
 _OWN_DIRECTORY = os.path.dirname(os.path.dirname(__file__)) + os.sep
 
 # Attributes of a class that do not affect results, or that Python adds on demand.
@@ -57,10 +60,13 @@ def identify(value: Any) -> tuple[Any, Definition]:
         return name, Definition(label, id(value), module, lambda: (_class_content(value), []))
 
     home = str(value.__globals__.get("__name__"))  # a decorator's wrapper has the name of another module's function
-    is_global = _lookup(module, value.__qualname__) is value
+    namesake = _lookup(module, value.__qualname__)
+    is_global = namesake is value
     if is_global and not is_project(module):
         return name, _module_definition(module)
-    if is_global or (is_project(home) and "<" not in value.__qualname__ and not value.__closure__):  # as under @delayed
+
+    is_decorated = namesake is not None and not isinstance(namesake, types.FunctionType) and not value.__closure__  # as by @delayed
+    if is_global or (is_decorated and is_project(home)):
         return name, Definition(label, id(value), module, lambda: ((_body_of(value, home), _captured(value)), _used_by(value, home)))
 
     # A program makes many functions from one local definition, so what they capture is an argument.
@@ -94,14 +100,37 @@ def is_project(module: str) -> bool:
 
 
 def sources_of(module: str) -> list[bytes]:
-    """Return the content of a module's file and of the project's files that it imports."""
-    if not (file := _file_of(module)):
-        return []
+    """Return the content of a module's or package's files, and of the project's files that they import."""
+    starts = {Path(file)} if (file := _file_of(module)) else set()
+    for directory in getattr(_find_spec(module), "submodule_search_locations", None) or ():
+        starts.update(Path(directory).glob("*.py"))
+
     roots = [root for root in (Path(entry).resolve() for entry in sys.path) if not coderoots.is_installed(root)]
     top = module.partition(".")[0]
     mapped = {top: Path(_file_of(top)).parent} if _file_of(top).endswith("__init__.py") else {}  # an editable package
-    files = {Path(file), *coderoots.imported_files([Path(file)], roots, mapped)}
+    files = starts | coderoots.imported_files(starts, roots, mapped)
     return sorted(file.read_bytes() for file in files if file.is_file())
+
+
+def loaded_modules() -> dict[str, str]:
+    """Return the digest of each of the project's modules that the program has imported, and that of its script."""
+    modules = {name: found.digest for name, found in importedcode.tracker().modules.copy().items() if found.digest and is_project(name)}
+    return {**modules, "__main__": _digest_of_script()}
+
+
+def digest_of_module(module: str) -> str:
+    """Return the digest that workers have for a project's module if they import the same version, or "" if it is unknown."""
+    if module in sys.modules:
+        found = importedcode.tracker().modules.get(module)
+        return found.digest if found and found.digest != importedcode.EDITED and is_project(module) else ""
+    return importedcode.digest_of(spec) if (spec := _find_spec(module)) and is_project(module) else ""
+
+
+@functools.cache
+def _digest_of_script() -> str:
+    with suppress(OSError):
+        return importedcode.digest_of_source(Path(_file_of("__main__")).read_bytes())
+    return ""
 
 
 def _label(module: str, name: str) -> str:
@@ -154,7 +183,8 @@ def _class_content(cls: type) -> Any:
     for name, member in members.items():
         if isinstance(member, functools.cached_property):  # it has a lock before Python 3.12
             members[name] = member.func
-    return cls.__bases__, members
+    fields = [(name, str(field.type).encode()) for name, field in vars(cls).get("__dataclass_fields__", {}).items()]
+    return cls.__bases__, members, fields
 
 
 def _captured(function: types.FunctionType) -> Any:
@@ -179,14 +209,28 @@ def _nested(code: types.CodeType) -> Iterator[types.CodeType]:
             yield from _nested(constant)
 
 
-ENVIRONMENT = Definition("environment variables", None, "os", lambda: (None, []))  # marks the code that reads them
+def _hidden_input(label: str, *names: str) -> dict[str, Definition]:
+    return dict.fromkeys(names, Definition(label, None, "os", lambda: (None, [])))
+
+
+# Marks for code that has inputs which no audit event reveals, by the name of the function that reads them.
+HIDDEN_INPUTS = {
+    **_hidden_input("environment variables", "environ", "getenv"),
+    **_hidden_input(FILE_PROBES, "exists", "isfile", "is_file", "getsize", "getmtime", "stat"),
+    **_hidden_input("code that is looked up while it runs", *_LOOKUPS),
+    **_hidden_input("computations inside the task", "compute", "get_client", "worker_client"),
+}
 
 
 def _references(code: types.CodeType, module: str, namespace: dict[str, Any]) -> Iterator[Definition]:
-    if not {"environ", "getenv"}.isdisjoint(code.co_names):
-        yield ENVIRONMENT
-    if "import_module" in code.co_names:
-        yield from (_module_definition(name) for name in code.co_consts if isinstance(name, str) and _file_of(name))
+    yield from (HIDDEN_INPUTS[name] for name in code.co_names if name in HIDDEN_INPUTS)
+    queried = (name for text in code.co_consts if isinstance(text, str) for name in re.findall(r"@(\w+)", text))  # DataFrame.query
+    yield from (_global_definition(module, name, namespace[name], iter(())) for name in queried if name in namespace)
+    if "import_module" in code.co_names:  # the name may be a package's, followed by a variable
+        names = (name.rstrip(".") for name in code.co_consts if isinstance(name, str))
+        yield from (_module_definition(name) for name in names if name and _find_spec(name))
+    if "globals" in code.co_names or "__subclasses__" in code.co_names:
+        yield _module_definition(module)
 
     steps = [step for step in dis.get_instructions(code) if step.opname != "EXTENDED_ARG"]
     imported = ""
@@ -210,5 +254,5 @@ def _global_definition(module: str, name: str, value: Any, following: Iterator[d
         module, name, value = value.__name__, step.argval, vars(value)[step.argval]
 
     if value is os.environ:  # it differs in every Slurm job
-        return ENVIRONMENT
+        return HIDDEN_INPUTS["environ"]
     return Definition(_label(module, name), ("global", id(value)), module, lambda: (value, []))

@@ -6,22 +6,26 @@ import os
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable
+from typing import Any
 
 from dask.utils import format_time, key_split
 
 from gdask._resume import validity
 from gdask._resume.plan import Plan, Planner
 from gdask._resume.stamps import TREE
+from gdask._resume.store import Entry
 
 MAX_LISTED = 4  # names in a line
 
-_NEVER_CHECKED = "databases, object stores, environment variables, other programs, and files that only compiled code opens"
+_NEVER_CHECKED = "databases, object stores, environment variables, other programs, workers' memory, and files that only compiled code opens"
 _REASONS = {
     validity.UNFINISHED: "not finished before",
     validity.NEW: "new, or with other arguments or inputs",
     validity.DROPPED: "needed again, but not stored",
     validity.LOST: "computed from a result of which there is no record",
-    validity.CODE_CHANGED: "code changed",
+    validity.DIFFERS: "computed from a result that is needed again, and differs in every run",
+    validity.MOVED: "working directory changed",
+    validity.CODE_CHANGED: "code or global variable changed",
     validity.FILE_CHANGED: "file changed",
     validity.FILE_DELETED: "file deleted",
 }
@@ -42,19 +46,29 @@ def describe(plan: Plan, planner: Planner, is_first: bool) -> str:
     if any(problem.kind == validity.CODE_CHANGED for problem in plan.problems.values()):
         lines.append("If the edit does not affect finished results, stop now and pass ignore_code_changes=True to keep them.")
 
-    users = defaultdict(set)
-    unchecked = planner.usage.unchecked
-    for key, entry in reused.items():
-        directories = [f"the directory {_short(path)}" for use, path, _ in entry.files if use == TREE and path in unchecked]
-        for subject in (*entry.unchecked, *plan.names.calls[key].unchecked, *directories):
-            users[subject].add(key_split(key))
-
     if is_first:
         lines.append(f"Not checked: {_NEVER_CHECKED}.")
-    lines += [f"Not checked: {subject}, used by {', '.join(sorted(labels))}" for subject, labels in sorted(users.items())]
+    lines += _unchecked(plan, planner, reused)
     if is_first:
         lines.append(f"To start over, delete {root}.")
     return "\n  ".join(lines)
+
+
+def _unchecked(plan: Plan, planner: Planner, reused: dict[Any, Entry]) -> Iterable[str]:
+    users = defaultdict(set)
+    for key, entry in reused.items():
+        paths = (path for use, path, _ in entry.files if use == TREE and path in planner.usage.unchecked)
+        for subject in (*entry.unchecked, *plan.names.calls[key].unchecked, *(f"the directory {_short(path)}" for path in paths)):
+            users[subject].add(key_split(key))
+    for subject, labels in sorted(users.items()):
+        yield f"Not checked for {', '.join(sorted(labels))}: {subject}"
+
+    # An accessor or a patch takes effect without being named by the task's code.
+    earlier = {id(modules): modules for modules in (planner.store.computation_of(entry).modules for entry in reused.values())}
+    edited = {name for modules in earlier.values() for name, digest in modules.items() if plan.modules.get(name, digest) != digest}
+    if edited and not plan.checker.accepted_edits:
+        names = (name.replace("__main__", "the script") for name in edited)
+        yield f"Not checked: whether the edits to {_listed(names)} affect reused tasks, which name none of the edited code"
 
 
 def _reasons(plan: Plan) -> Iterable[str]:
@@ -79,4 +93,4 @@ def _listed(names: Iterable[str]) -> str:
 
 
 def _short(path: str) -> str:
-    return path.removeprefix(os.getcwd() + os.sep)
+    return path.removeprefix(validity.working_directory() + os.sep)

@@ -4,19 +4,24 @@ from __future__ import annotations
 
 import functools
 import os
+import sys
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Iterator
 from contextlib import suppress
 from typing import Any, NamedTuple
 
 from dask._task_spec import Task
+from dask.utils import key_split
 from distributed import get_worker
 from distributed.sizeof import safe_sizeof
 
-from gdask._resume.entries import append_lines, encode_line, read_value, write_value
+from gdask._resume.entries import append_lines, drop_value, encode_line, fingerprint_of, read_value, write_value
 from gdask._resume.observer import Observer
 
-LOAD_FAILED = "gdask_load_failed"  # the attribute of a load's error that has the name of its task
+# A task that finds the client's plan unworkable logs the lesson for later runs, and fails with it in this attribute of its error.
+LESSON = "gdask_resume_lesson"
+UNLOADABLE = "unloadable"  # tasks with this label store values that workers cannot load
+UNREPEATABLE = "unrepeatable"  # they give another result when they run again
 
 # Whether a task stores its value.
 ALWAYS = "always"
@@ -35,7 +40,11 @@ class Assignment(NamedTuple):
     directory: str  # of the run; it is also the topic for problems
     entry: str
     names: tuple[str, ...]  # the strings in the task that may be paths
+    probes_files: bool  # whether its code tests if files exist
     storing: str  # ALWAYS, NEVER or IF_COSTLY
+    classes: frozenset[str]  # see entries.write_value
+    modules: tuple[tuple[str, str], ...]  # the name and digest of each project module that the task uses, as the client has it
+    expected: Any  # the fingerprint of its earlier value, if results that were computed from that are being reused
 
 
 class RecordedTask(Task):
@@ -70,33 +79,56 @@ class RecordedTask(Task):
         return value
 
     def _store(self, value: Any, observer: Observer, stores_value: bool) -> None:
-        directory, entry, *_ = self.assignment
-        stored = None
-        if stores_value:
-            try:
-                stored = write_value(value, os.path.join(directory, f"{entry}-{os.urandom(4).hex()}.value"))
-            except OSError as error:
-                self._report("write", error)
-            except Exception as error:
-                observer.unchecked.add("an object that cannot be pickled")  # other tasks may change its state
-                self._report("pickle", error)
+        assignment = self.assignment
+        directory = assignment.directory
+        if module := _other_version(assignment.modules):  # the entry would claim to come from the client's code
+            self._report("module", module)
+            return
+
+        stored = self._write(value, observer) if stores_value else None
+        if assignment.expected and stored and fingerprint_of(stored) != assignment.expected:
+            drop_value(directory, stored)
+            raise _lesson(directory, UNREPEATABLE, key_split(self.key), "its result differs from the earlier one")
 
         # Even without a value, the line lets a later run check the results that were computed from this one.
         try:
             observer.add_names([value])
-            line = encode_line("result", entry, time.time(), observer.files(directory), sorted(observer.unchecked), stored)
+            files = observer.files(directory, assignment.probes_files)
+            line = encode_line("result", assignment.entry, time.time(), files, sorted(observer.unchecked), stored)
             append_lines(os.path.join(directory, _LOG), line)
         except Exception as error:
-            self._report("write", error)
+            self._report("write", repr(error))
 
-    def _report(self, kind: str, error: Exception) -> None:
+    def _write(self, value: Any, observer: Observer) -> dict[str, Any] | None:
+        path = os.path.join(self.assignment.directory, f"{self.assignment.entry}-{os.urandom(4).hex()}.value")
+        try:
+            return write_value(value, path, self.assignment.classes)
+        except OSError as error:
+            self._report("write", str(error))
+        except Exception as error:
+            if not (isinstance(value, Iterator) and type(self.key) is tuple):  # a bag's lazy partition, which has done no work yet
+                observer.unchecked.add("changes to a result that cannot be pickled")
+                self._report("pickle", repr(error))
+        return None
+
+    def _report(self, kind: str, detail: str) -> None:
         directory = self.assignment.directory
         kind = kind if os.path.isdir(directory) else "hidden"
         if kind not in (reported := _reported(directory)):
             reported.add(kind)
             with suppress(Exception):
                 worker = get_worker()
-                worker.log_event(directory, [kind, worker.address, str(self.key), f"{type(error).__name__}: {error}"])
+                worker.log_event(directory, [kind, worker.address, str(self.key), detail])
+
+
+def _other_version(modules: tuple[tuple[str, str], ...]) -> str:
+    """Return a module of which this process has imported another version, or ""."""
+    trackers: list[Any] = [finder for finder in sys.meta_path if hasattr(finder, "gdask_tracker")] if modules else []  # see importedcode.py
+    for tracker in trackers:
+        for name, digest in modules:
+            if name in sys.modules and getattr(tracker.modules.get(name), "digest", "") not in ("", digest):
+                return name
+    return ""
 
 
 def _is_cheap(value: Any, inputs: Any, seconds: float) -> bool:
@@ -110,17 +142,24 @@ def _reported(_directory: str) -> set[str]:
     return set()
 
 
-def load_task(key: Any, label: str, stored: dict[str, Any], directory: str, classes: dict[str, type]) -> Task:
-    """Return a task that loads a stored result."""
+def _lesson(directory: str, kind: str, label: str, cause: str) -> RuntimeError:
+    with suppress(OSError):
+        append_lines(os.path.join(directory, _LOG), encode_line(kind, label))
+
+    error = RuntimeError(f"gdask.resumable cannot reuse a result of {label} ({cause}); run the block again, which computes it instead")
+    setattr(error, LESSON, (kind, label, cause))
+    return error
+
+
+def load_task(key: Any, *arguments: Any) -> Task:
+    """Return a task that calls `load_stored_result`."""
     # Like a task that reads a file, it must wait in the scheduler's queue, or all results would be in memory together.
-    return Task(key, functools.partial(load_stored_result, label, stored, directory, classes), _data_producer=True)
+    return Task(key, functools.partial(load_stored_result, key, *arguments), _data_producer=True)
 
 
-def load_stored_result(label: str, stored: dict[str, Any], directory: str, classes: dict[str, type]) -> Any:
-    """Return a stored result, or raise an error from which the client learns what it has to compute."""
+def load_stored_result(key: Any, stored: dict[str, Any], earlier_run: str, classes: dict[str, type], directory: str) -> Any:
+    """Return a value that an earlier run has stored."""
     try:
-        return read_value(stored, directory, classes)
+        return read_value(stored, earlier_run, classes)
     except Exception as cause:
-        error = RuntimeError(f"cannot load a stored result of {label} ({cause!r}); to start over, delete {os.path.dirname(directory)}")
-        setattr(error, LOAD_FAILED, (label, repr(cause)))
-        raise error from None
+        raise _lesson(directory, UNLOADABLE, key_split(key), repr(cause)) from None

@@ -13,6 +13,8 @@ WRITTEN = "written"
 APPENDED = "appended"  # other tasks may append to it too, as to a log
 NAMED = "named"  # a file that the task has the name of, so compiled code may have used it
 TREE = "tree"  # likewise, a directory
+CREATED = "created"  # a directory, which only has to exist
+RELATIVE = "relative"  # the worker's working directory, to which a path that the task used was relative
 
 TAIL = 1024  # bytes at the end of an appended file that must stay in place
 MAX_TREE = 20_000  # files
@@ -61,6 +63,8 @@ def current_stamp(use: str, path: str, size: int) -> Any:
     """Return what a record must have for a path that has not changed. `size` is the recorded size of an appended file."""
     if use == APPENDED:
         return tail_of(path, size)
+    if use == CREATED:
+        return os.path.isdir(path)
     if use == TREE:
         return tree_of(path)
     return content_stamp_of(stat_of(path)) if use == NAMED else stamp_of(stat_of(path))

@@ -9,11 +9,12 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 import locket  # type: ignore[import-untyped]
 
 from gdask._resume.entries import append_lines, check_private, decode_line, encode_line
+from gdask._resume.runner import UNLOADABLE, UNREPEATABLE
 from gdask._resume.stamps import READ
 
 SUBDIRECTORY = "gdask-resume"
@@ -24,12 +25,18 @@ _OWN_FILE = re.compile(r"[0-9a-f]{16}\.log|(plan|copy)\.log|[0-9a-f]+\.\d+-[0-9a
 _CLIENT_LOGS = ("plan.log", "copy.log")  # every line is in two files, since the results that depend on it would be lost with it
 
 
+class Computation(NamedTuple):
+    """The client's state when it submitted a graph."""
+
+    working_directory: str
+    modules: dict[str, str]  # see projectcode.loaded_modules
+
+
 @dataclass
 class Entry:
     """A task that a run submitted, and its result if it finished."""
 
     id: str
-    directory: str  # of the run
 
     # From the client.
     name: str = ""
@@ -38,10 +45,13 @@ class Entry:
     inputs: list[str] = field(default_factory=list)  # the entries from which it was computed
 
     # From the worker.
+    directory: str = ""  # of the run
     finished_at: float = 0.0
     files: list[Any] = field(default_factory=list)  # the use, the path and the stamp of each
     unchecked: list[str] = field(default_factory=list)
     value: dict[str, Any] | None = None  # see entries.write_value
+
+    is_superseded: bool = False  # a later run has computed it again, with another result
 
 
 class Store:
@@ -55,6 +65,8 @@ class Store:
         self.entries: dict[str, Entry] = {}
         self.attempts: dict[tuple[str, int], list[Entry]] = defaultdict(list)  # by name and occurrence, newest first
         self.code: dict[str, list[list[str]]] = {}  # the label and digest of each definition
+        self.computations: dict[str, Computation] = {}  # by the ID of an entry without its number
+        self.labels: dict[str, set[str]] = {UNLOADABLE: set(), UNREPEATABLE: set()}  # see runner.LESSON
 
         self._warn = warn
         self._offsets: dict[str, int] = {}  # how much of each worker's log has been read
@@ -114,20 +126,34 @@ class Store:
     def _apply(self, run: str, kind: str, key: str, *fields: Any) -> None:
         if kind == "code":
             self.code[key] = fields[0]
-            return
-
-        entry = self.entries.get(key) or self.entries.setdefault(key, Entry(key, run))
-        if kind == "task":
+        elif kind == "computation":
+            self.computations[key] = Computation(*fields[:2])
+        elif kind in self.labels:
+            self.labels[kind].add(key)
+        elif kind == "superseded":
+            self._entry(key).is_superseded = True
+        elif kind == "task":
+            entry = self._entry(key)
             entry.name, entry.occurrence, entry.code, entry.inputs = fields[:4]
-            return
+        elif kind == "result":
+            self._add_result(self._entry(key), run, fields)
 
+    def _entry(self, key: str) -> Entry:
+        return self.entries.get(key) or self.entries.setdefault(key, Entry(key))
+
+    def _add_result(self, entry: Entry, run: str, fields: tuple[Any, ...]) -> None:
         # A task that ran twice, as after the loss of a worker, may have dependents from either execution.
+        entry.directory = run
         finished_at, files, unchecked, value = fields[:4]
         earlier_files = files
         if finished_at > entry.finished_at:
             earlier_files = entry.files
             entry.finished_at, entry.files, entry.unchecked, entry.value = finished_at, files, unchecked, value
         entry.files += [file for file in earlier_files if file[0] == READ]
+
+    def computation_of(self, entry: Entry) -> Computation:
+        """Return the computation that an entry belongs to."""
+        return self.computations.get(entry.id.partition(".")[0]) or Computation("", {})
 
     def report_damage(self, path: str, cause: object) -> None:
         """Warn that something stored cannot be used."""
@@ -179,7 +205,8 @@ class Store:
             if data:
                 with suppress(OSError):  # on a full disk, dropping values matters more
                     append_lines(os.path.join(self.run_directory, _CLIENT_LOGS[1]), data)
-            yield from ((fields[1], fields[5]) for fields in map(decode_line, data.split(b"\n")) if fields and fields[5])
+            results = (fields for fields in map(decode_line, data.split(b"\n")) if fields and fields[0] == "result")
+            yield from ((fields[1], fields[5]) for fields in results if fields[5])
 
     def delete(self) -> None:
         """Delete the files of all runs, and leave any others."""
@@ -202,10 +229,3 @@ class Store:
         """Let another job use the directory."""
         if self._lock:
             self._lock.release()
-
-
-def drop_value(directory: str, value: dict[str, Any] | None) -> None:
-    """Delete a value's file, if it has one. Its entry stays, for checking the results that were computed from it."""
-    if value and "file" in value:
-        with suppress(OSError):
-            os.unlink(os.path.join(directory, value["file"]))

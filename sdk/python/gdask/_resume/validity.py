@@ -27,6 +27,8 @@ UNFINISHED = "unfinished"
 NEW = "new"
 DROPPED = "dropped"
 LOST = "lost"  # nothing is known about an input
+DIFFERS = "differs"  # an input is computed again, and does not give the same result
+MOVED = "moved"
 CODE_CHANGED = "code"
 FILE_CHANGED = "file"
 FILE_DELETED = "deleted"
@@ -38,17 +40,15 @@ class Usage:
     def __init__(self, entries: Iterable[Entry]) -> None:
         files = [file for entry in entries for file in entry.files]
         self._logs = {path for use, path, _ in files if use == stamps.APPENDED}
-        self._outputs = stamps.parents_of(path for use, path, _ in files if use in (stamps.WRITTEN, stamps.APPENDED))
 
-        # The directories that are not checked as a whole: too large, filled by compiled code, or known to be read file by file.
+        # The directories that are not checked as a whole: too large, filled by compiled code, or known to be used file by file.
         self.unchecked = {path for use, path, stamp in files if use == stamps.TREE and stamp is None}
-        self.unchecked |= stamps.parents_of(path for use, path, _ in files if use in (stamps.READ, stamps.NAMED))
-        self.unchecked -= self._outputs
+        self.unchecked |= stamps.parents_of(path for use, path, _ in files if use not in (stamps.TREE, stamps.RELATIVE, stamps.CREATED))
 
     def is_checked(self, use: str, path: str) -> bool:
         """Return whether a change to a path affects a task that used it in this way."""
         if use == stamps.TREE:
-            return path not in self._outputs and path not in self.unchecked
+            return path not in self.unchecked or not os.path.isdir(path)
         return use != stamps.NAMED or path not in self._logs
 
 
@@ -59,6 +59,7 @@ class Checker:
         self.accepted_edits: set[str] = set()  # the changed definitions that `ignores_code` let pass
         self._store = store
         self._usage = usage
+        self._working_directory = working_directory()
         self._calls = calls  # by name
         self._ignores_code = ignores_code
         self._verdicts: dict[str, Problem | None] = {}  # by entry ID
@@ -85,8 +86,14 @@ class Checker:
         if not entry.finished_at:
             return Problem(LOST)
 
+        if entry.is_superseded:
+            return Problem(DIFFERS)
+
         for use, path, stamp in entry.files:
-            if self._usage.is_checked(use, path):
+            if use == stamps.RELATIVE:  # a worker's directory usually follows the client's
+                if self._store.computation_of(entry).working_directory != self._working_directory:
+                    return Problem(MOVED)
+            elif self._usage.is_checked(use, path):
                 if self._current_stamp(use, path, stamp[0] if use == stamps.APPENDED and stamp else 0) != stamp:
                     return Problem(FILE_CHANGED if os.path.exists(path) else FILE_DELETED, (path,))
 
@@ -101,6 +108,14 @@ class Checker:
             return Problem(CODE_CHANGED, edits)
         self.accepted_edits.update(edits)
         return None
+
+
+def working_directory() -> str:
+    """Return this process's working directory, or "" if it has been deleted."""
+    try:
+        return os.getcwd()
+    except OSError:
+        return ""
 
 
 def _differences(earlier: list[list[str]], current: list[list[str]]) -> tuple[str, ...]:

@@ -163,7 +163,7 @@ def parse_arguments(temporary: Path) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("workloads", nargs="*", default=[name for name in names if name not in ON_REQUEST], help=", ".join(names))
     sides = (*SIDES, *OPTIONAL_SIDES)
-    parser.add_argument("--sides", type=lambda text: text.split(","), default=SIDES, help=f"a comma-separated subset of {sides}")
+    parser.add_argument("--sides", type=lambda text: text.split(","), default=SIDES, help="separated by commas: " + ",".join(sides))
     parser.add_argument("--repeats", type=int, default=3)
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the size of the data")
     parser.add_argument("--data", type=Path, default=temporary, help="directory in which to keep the generated tables")

@@ -53,7 +53,7 @@ def test_order_of_inputs_counts():
 
 
 PROGRAM = """
-import dataclasses, enum, functools, dask, dask.array as da, dask.bag as db, dask.dataframe as dd, pandas as pd
+import dataclasses, enum, functools, typing, dask, dask.array as da, dask.bag as db, dask.dataframe as dd, pandas as pd
 from gdask._adapter.graphs import materialize
 from gdask._resume.names import Names
 
@@ -61,7 +61,7 @@ WORDS = {"a", "b", "c", "d"}
 Color = enum.Enum("Color", "RED GREEN")
 
 @dataclasses.dataclass
-class Settings:
+class Settings(typing.Generic[typing.TypeVar("T")]):
     words: set
     color: Color = Color.RED
 
@@ -78,6 +78,7 @@ for collection in (
     (da.ones(8, chunks=2) + da.arange(8, chunks=2)).map_blocks(step).sum(),
     db.range(8, npartitions=4).map(step).frequencies(),
     dd.read_csv("in.csv").repartition(npartitions=3).map_partitions(step).shuffle("a", shuffle_method="p2p"),
+    dd.read_csv("in.csv").a.astype(str).isin(list(WORDS)),
 ):
     expr = dask.base.collections_to_expr([collection]).optimize()
     keys = list(dask.core.flatten(expr.__dask_keys__()))
@@ -99,7 +100,9 @@ HELPERS = """
 import threading
 LOCK = threading.Lock()
 RATE = 2
-def used(x): return x * RATE if LOCK else 0
+CONFIG = {"lock": LOCK, "level": 13}
+QUERIED = 14
+def used(x): return x * RATE if CONFIG else x.query("a > @QUERIED")
 def unused(x): return x - 5
 """
 STEPS = """
@@ -127,6 +130,8 @@ def other(): return 11
 @pytest.mark.parametrize(("old", "new", "label"), [
     ("RATE = 2", "RATE = 20", "helpers.RATE"),
     ("x * RATE", "x / RATE", "helpers.used"),
+    ('"level": 13', '"level": 130', "helpers.CONFIG"),
+    ("QUERIED = 14", "QUERIED = 140", "helpers.QUERIED"),
     ("LIMIT = 10", "LIMIT = 12", "steps.LIMIT"),
     ("OFFSET = 3", "OFFSET = 30", "steps.Model"),
     ("x + 4", "x + 40", "steps.Model.predict"),

@@ -61,7 +61,8 @@ class Program:
             writes = (str(self.directory), f"{key}.out") if key in self.writers else ()
             function = getattr(steps, f"step{self.function[key]}")
             nodes.append(DataNode(("argument", key, token), self.argument[key]))
-            nodes.append(Task(("task", key, token), function, key, TaskRef(("argument", key, token)), inputs, reads, writes, self.size[key]))
+            arguments = key, TaskRef(("argument", key, token)), inputs, reads, writes, self.size[key]
+            nodes.append(Task(("task", key, token), function, *arguments))
             nodes.append(Alias(("alias", key, token), ("task", key, token)))
         return nodes, [("alias", key, token) for key in self.outputs]
 

@@ -1,5 +1,6 @@
 """Tests of what a resumable job stores, checks and reports, without a cluster."""
 
+import importlib
 import json
 import os
 import shutil
@@ -93,7 +94,7 @@ def test_edit_can_be_ignored_after_a_run_without_the_keyword(monkeypatch, capsys
 
     attempt(nodes("i * 1000"), limit=1)
     attempt(nodes("i"), limit=0)
-    assert "code changed: steps.step\n  If the edit does not affect" in capsys.readouterr().err
+    assert "variable changed: steps.step\n  If the edit does not affect" in capsys.readouterr().err
     assert attempt(nodes("i"), ignores_code=True).values == ["a" * 1000, "b"]
     assert "as ignore_code_changes asks: steps.step" in capsys.readouterr().err
 
@@ -112,6 +113,10 @@ def read_directory_natively(directory):
     return read_natively(f"{directory}/in.txt")
 
 
+def read_first_natively(paths):
+    return read_natively(paths[-1])
+
+
 def read_literal_natively():
     return read_natively("raw/in.txt")
 
@@ -127,6 +132,7 @@ def read_with_program(*parts):
     [Task("a", read_natively, Path("raw/in.txt"))],
     [Task("a", read_natively, TaskRef("0")), DataNode("0", "raw/in.txt")],
     [Task("a", read_natively, TaskRef("0")), Task("0", str.lower, "RAW/IN.TXT")],
+    [Task("a", read_first_natively, TaskRef("0")), Task("0", str.split, "other raw/in.txt")],
     [Task("a", read_literal_natively)],
     [Task("a", read_directory_natively, "raw")],
     [Task("a", read_with_program, "raw", "in.txt")],
@@ -155,6 +161,68 @@ def test_new_file_is_noticed():
     Path("raw").mkdir()
     nodes = [Task("a", read_optional, "raw/extra"), Task("b", os.listdir, "raw"), Task("c", read_optional, "raw/other")]
     assert repeated(nodes, lambda: Path("raw/extra.txt").write_text("1")) == ["a", "b"]
+
+
+def has(path):
+    return os.path.exists(path)
+
+
+def test_probed_created_and_removed_paths_are_checked():
+    Path("old").touch()
+    nodes = [Task("a", has, "extra"), Task("b", os.mkdir, "made"), Task("c", os.remove, "old"), Task("d", len, "extra")]
+    assert repeated(nodes) == []
+    assert repeated(nodes, lambda: (Path("extra").write_text("1"), os.rmdir("made"), Path("old").touch())) == ["a", "b", "c"]
+
+
+def test_relative_path_depends_on_working_directory(tmp_path, monkeypatch):
+    nodes = [Task("a", read, "in.py"), Task("b", read, tmp_path / "one" / "in.py")]
+    for name in "one", "two":
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "in.py").write_text(name)
+        monkeypatch.chdir(tmp_path / name)
+        with running(tmp_path / "progress") as run:
+            assert run.compute(nodes, ["a", "b"]) == [name, "one"]
+    assert run.computed == ["a"]
+
+
+def test_column_is_not_a_directory():
+    Path("data").mkdir()
+    assert repeated([Task(("getitem", 0), len, "data")], Path("data/new").touch) == []
+
+
+def sample(is_random):
+    return os.urandom(1000) if is_random else bytes(1000)
+
+
+def part(data, size):
+    return data[:size]
+
+
+@pytest.mark.parametrize("is_random", [False, True])
+def test_results_of_two_samples_are_never_combined(is_random):
+    def nodes(size):
+        return [Task("sample", sample, is_random), Task("a", part, TaskRef("sample"), 10), Task("b", part, TaskRef("sample"), size)]
+
+    attempt(nodes(10), ["a", "b"])
+    if is_random:
+        with pytest.raises(RuntimeError, match="cannot reuse a result of sample"):
+            attempt(nodes(20), ["a", "b"])
+        attempt(nodes(20), ["a", "b"], limit=1)  # killed with the new sample and the old a
+
+    run = attempt(nodes(20), ["a", "b"])
+    assert run.values[1].startswith(run.values[0])
+    assert run.computed == (["a", "b"] if is_random else ["sample", "b"])
+
+
+def test_edit_that_no_task_names_is_reported(tmp_path, monkeypatch, capsys):
+    monkeypatch.syspath_prepend(tmp_path)
+    for source in "", "edited = True":
+        Path("accessors.py").write_text(source)
+        monkeypatch.delitem(sys.modules, "accessors", raising=False)
+        importlib.invalidate_caches()
+        importlib.import_module("accessors")
+        attempt([Task("a", draw)])
+    assert "whether the edits to accessors affect reused tasks" in capsys.readouterr().err
 
 
 def read_one_of(paths, index):
@@ -202,13 +270,14 @@ def variable():
 
 
 def test_unchecked_sources_are_stored_and_named(capsys):
-    nodes = [Task("insert-1", insert, "x.db", 1), Task("insert-2", insert, "x.db", 2), Task("variable", variable), Task("sh", os.system, ":")]
+    nodes = [*(Task(f"insert-{i}", insert, "x.db", i) for i in (1, 2)), Task("variable", variable), Task("sh", os.system, ":")]
     assert repeated(nodes) == []
+    never = "databases, object stores, environment variables, other programs, workers' memory"
     assert capsys.readouterr().err.splitlines()[1:] == [
-        "  Not checked: databases, object stores, environment variables, other programs, and files that only compiled code opens.",
-        "  Not checked: a database, used by insert",
-        "  Not checked: another program, used by sh",
-        "  Not checked: environment variables, used by variable",
+        f"  Not checked: {never}, and files that only compiled code opens.",
+        "  Not checked for insert: a database",
+        "  Not checked for sh: another program",
+        "  Not checked for variable: environment variables",
         "  To start over, delete progress/gdask-resume.",
     ]
 

@@ -23,6 +23,7 @@ def test_star_import_includes_distributed() -> None:
     exec("from dask.distributed import *", theirs)
     assert {name for name in getattr(distributed, "__all__", ["wait", *REPLACED]) if ours[name] is not theirs[name]} == REPLACED
     assert {"patch_dask", "as_completed"} <= set(dir(gdask)) & set(ours)
+    assert "resumable" not in ours
 
 
 def test_modules_not_shadowed_by_distributed() -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import importlib
 import os
 import signal
 import subprocess
 import sys
 import threading
 import traceback
+import warnings
 from pathlib import Path
 
 import dask
@@ -89,11 +91,17 @@ def write_parquet(directory, visit):
     return pd.read_parquet(directory / "out").value.tolist()
 
 
+def fused_rechunk(_, visit):
+    with dask.config.set({"array.chunk-size": "5kB"}):  # otherwise, Dask joins small chunks before their transfer
+        return blocks(visit).rechunk((-1, 100), method="p2p").sum(axis=0).compute().tolist()
+
+
 JOBS = {
     "to_parquet": write_parquet,
     "group mean": lambda directory, visit: frames(directory, visit).groupby("group").value.mean(split_out=2).compute().to_dict(),
     "set_index": lambda directory, visit: frames(directory, visit).set_index("value").compute().part.tolist(),
     "rechunk": lambda _, visit: blocks(visit).rechunk((-1, 100), method="p2p").sum(axis=0).compute().tolist(),
+    "fused rechunk": fused_rechunk,
     "bag": lambda _, visit: sorted(db.range(PARTS, PARTS).map(visit).foldby(lambda n: n % 2, max).compute()),
     "delayed": lambda _, visit: dask.delayed(sum)([dask.delayed(visit)(n) for n in range(PARTS)]).compute(),
     "computations": lambda _, visit: [dask.delayed(visit)(n).compute() for n in range(PARTS)],
@@ -208,13 +216,63 @@ def test_result_that_cannot_be_loaded_is_computed(client, progress):
             return int, ("no number",)
 
     def attempt(*functions):
-        source = dask.delayed(lambda: Unloadable())()
+        source = dask.delayed(lambda: [Unloadable()][0])()
         return dask.compute(*(dask.delayed(function)(source) for function in functions), workers=next(iter(client.nthreads())))
 
     with pytest.raises(TypeError), gdask.resumable(progress):
         attempt(len)
     with pytest.warns(UserWarning, match="cannot load a stored result of lambda.*no number"), gdask.resumable(progress):
         assert attempt(bool) == (True,)
+
+
+def test_repeated_random_task_gives_up_earlier_results(client, progress, capsys):
+    def attempt(size):
+        sample = dask.delayed(os.urandom)(1000)
+        return dask.compute(sample[:10], sample[:size])
+
+    with pytest.raises(Abort), gdask.resumable(progress):
+        attempt(20)
+        raise Abort
+    with gdask.resumable(progress):
+        short, long = attempt(30)
+    assert long.startswith(short)
+    assert "differs in every run" in capsys.readouterr().err
+
+
+def test_pending_computations_share_their_tasks(client, progress, capsys):
+    def attempt():
+        event = distributed.Event("shared")
+        event.clear()
+        shared = dask.delayed(lambda: distributed.Event("shared").wait())()
+        futures = [client.compute(dask.delayed(max)(shared, i)) for i in (2, 3)]
+        event.set()
+        return client.gather(futures)
+
+    with pytest.raises(Abort), gdask.resumable(progress):
+        attempt()
+        raise Abort
+    with gdask.resumable(progress):
+        assert attempt() == [2, 3]
+    assert "Computing" not in capsys.readouterr().err
+
+
+def test_result_of_outdated_module_is_not_stored(tmp_path, progress, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
+    (tmp_path / "resumed_helper.py").write_text("def version(): return 1")
+    helper = importlib.import_module("resumed_helper")
+    with gdask.Client(n_workers=1, dashboard_address=None) as client:
+        assert client.submit(helper.version).result() == 1
+        (tmp_path / "resumed_helper.py").write_text("def version(): return 22")
+        importlib.reload(helper)
+
+        with warnings.catch_warnings(record=True) as caught, pytest.raises(Abort), gdask.resumable(progress):
+            assert dask.delayed(helper.version)().compute() == 1
+            until(lambda: any("another version of the module resumed_helper" in str(warning.message) for warning in caught))
+            raise Abort
+
+        client.restart()
+        with gdask.resumable(progress):
+            assert dask.delayed(helper.version)().compute() == 22
 
 
 def test_worker_that_cannot_see_directory_is_named(tmp_path, progress):
