@@ -66,7 +66,7 @@ PYTEST  = $(VENV)/bin/python -m pytest -q
 # The gate runs these parts of the long suites, as the targets named *-quick. A new file is in the full run unless it is listed here.
 # Each of the Python files shares one cluster among its tests.
 GATE_INTEROP := $(patsubst %,sdk/python/tests/interop/test_%.py,interop actors annotations coordination task_values task_worker task_shuffles)
-GATE_PACKAGE := $(patsubst %,sdk/python/tests/wheel/test_%.py,short_calls batching functions graphs stream lost_connections lives simulation)
+GATE_PACKAGE := $(patsubst %,sdk/python/tests/wheel/test_%.py,short_calls batching functions graphs stream lost_connections lives simulation resumable)
 LATEST_RELEASE  := $(shell tail -n 1 core/compatibility/testdata/released.txt)
 GATE_COMPATIBLE := ^TestReleased|^TestCompare_|^TestMixedVersions_/$(LATEST_RELEASE)
 GATE_NETWORK    := ^TestVanishedHost_WorkMoves

@@ -10,6 +10,7 @@ import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
+from dataclasses import dataclass, field
 from typing import Any
 
 from dask.core import flatten
@@ -32,8 +33,17 @@ _WORKER_PROBLEMS = {
     "hidden": "worker {worker} cannot see {root}, so its results are not stored; use a directory on a shared file system",
 }
 
-# The keys and the plan of the blocking computation that the caller is in.
-_blocking: ContextVar[dict[str, Any] | None] = ContextVar("gdask_blocking", default=None)
+
+@dataclass
+class _Get:
+    """A call of a client's `get`, which submits its graph further down the stack."""
+
+    keys: Any  # nested lists; Dask passes them on as a set, whose order differs between runs
+    blocks: bool
+    names: list[str] = field(default_factory=list)  # of its calls, once it is planned
+
+
+_current_get: ContextVar[_Get | None] = ContextVar("gdask_get", default=None)
 
 
 class Job:
@@ -62,18 +72,19 @@ class Job:
         self.warn("a future", _NOT_STORED)
 
     def compute(self, client: Any, get: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
-        while True:  # each repetition excludes a worker or a kind of task
-            state = {"keys": args[1] if len(args) > 1 else options.get("keys")}
-            state["blocks"] = options.get("sync", True) and not client.asynchronous
-            token = _blocking.set(state)
-            try:
-                return get(*args, **options)
-            except RuntimeError as error:
-                if not hasattr(error, LESSON) or not self._learn(client, *getattr(error, LESSON)):
-                    raise
-                self._planner.occurrences.subtract(state["names"])
-            finally:
-                _blocking.reset(token)
+        call = _Get(args[1] if len(args) > 1 else options.get("keys"), options.get("sync", True) and not client.asynchronous)
+        token = _current_get.set(call)
+        try:
+            while True:  # each repetition excludes a worker or a kind of task
+                try:
+                    return get(*args, **options)
+                except RuntimeError as error:
+                    if not hasattr(error, LESSON) or not self._learn(client, *getattr(error, LESSON)):
+                        raise
+                with self._planning:
+                    self._planner.undo(call.names)
+        finally:
+            _current_get.reset(token)
 
     def _learn(self, client: Any, kind: str, label: str, cause: str) -> bool:
         """Keep the next plan from failing in the same way. Return False if that has been tried."""
@@ -88,13 +99,20 @@ class Job:
         return is_new
 
     def rewrite(self, client: Any, graph: Graph, keys: list[Any]) -> Graph:
-        graph = shuffles.with_separate_transfers(graph)
+        try:
+            return self._rewrite(client, shuffles.with_separate_transfers(graph), keys)
+        except Warning:  # the program treats them as errors
+            raise
+        except Exception as error:  # planning inspects arbitrary objects
+            self.warn("plan", f"cannot plan this computation ({error!r}), so it runs without storing or reusing results")
+            return graph
+
+    def _rewrite(self, client: Any, graph: Graph, keys: list[Any]) -> Graph:
         hidden_from = self._probe(client)
         visible_to = [worker for worker, is_hidden in hidden_from.items() if not is_hidden]
 
-        # Dask passes the keys of a blocking computation as a set, whose order differs between runs.
-        state = _blocking.get() or {}
-        positions = {key: position for position, key in enumerate(flatten([state.get("keys")]))}
+        call = _current_get.get() or _Get(keys, blocks=False)
+        positions = {key: position for position, key in enumerate(flatten([call.keys]))}
         outputs = sorted(keys, key=lambda key: positions.get(key, 0))
 
         with self._planning:
@@ -103,10 +121,10 @@ class Job:
             self._collector.follow(plan)
             self._report(plan)
 
-            state["names"] = [call.name for call in plan.names.calls.values()]
-            self._unclaimed.difference_update((name, self._planner.occurrences[name]) for name in state["names"])
-            self._planner.occurrences.update(state["names"])
-            if not state.get("blocks"):
+            call.names = [named.name for named in plan.names.calls.values()]
+            self._unclaimed.difference_update((name, self._planner.occurrences[name]) for name in call.names)
+            self._planner.occurrences.update(call.names)
+            if not call.blocks:
                 self._remember(client, keys, plan)
 
         annotations = dict(graph.annotations)
@@ -165,6 +183,8 @@ class Job:
                 self.warn("unfinished", f"futures are still pending, so {self._store.root} is kept; wait for them inside the block")
             elif succeeded:
                 self._store.delete()
+                if leftovers := report.leftovers(self._planner):
+                    self.warn("leftovers", leftovers)
         finally:
             self._store.close()
 

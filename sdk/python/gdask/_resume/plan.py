@@ -40,6 +40,12 @@ class Planner:
         self.occurrences: Counter[str] = Counter()  # the number of computations so far that had each name
         self.submitted: dict[Any, Submitted] = {}  # by key
 
+    def undo(self, names: list[str]) -> None:
+        """Prepare to plan a computation again, such that it reuses what its first attempt has finished."""
+        self.occurrences.subtract(names)
+        self.store.read_runs([self.store.run_directory])
+        self.usage = Usage(self.store.entries.values())
+
 
 class Plan:
     """What one computation loads and runs."""
@@ -87,7 +93,7 @@ class Plan:
                 return Problem(validity.DROPPED)
             if found.kind == validity.LOST and is_barrier(key):  # its line was written in advance
                 continue
-            if found.kind != validity.CODE_CHANGED:  # the user may yet undo the edit, or decide to ignore it
+            if found.kind in (validity.FILE_CHANGED, validity.DIFFERS):  # the user may yet undo or ignore any other change
                 drop_value(entry.directory, entry.value)
             problem = problem or found
         return problem or Problem(validity.UNFINISHED if attempts else validity.NEW)

@@ -12,7 +12,7 @@ from dask.utils import format_time, key_split
 
 from gdask._resume import validity
 from gdask._resume.plan import Plan, Planner
-from gdask._resume.stamps import TREE
+from gdask._resume.stamps import TREE, WRITTEN, current_stamp
 from gdask._resume.store import Entry
 
 MAX_LISTED = 4  # names in a line
@@ -52,6 +52,15 @@ def describe(plan: Plan, planner: Planner, is_first: bool) -> str:
     if is_first:
         lines.append(f"To start over, delete {root}.")
     return "\n  ".join(lines)
+
+
+def leftovers(planner: Planner) -> str:
+    """Return a warning about outputs that a clean run would not have, as after to_parquet(append=True), or ""."""
+    abandoned = (entry for entry in planner.store.entries.values() if entry.name and not planner.occurrences[entry.name])
+    written = ((path, stamp) for entry in abandoned for use, path, stamp in entry.files if use == WRITTEN)
+    if paths := {_short(path) for path, stamp in written if current_stamp(WRITTEN, path, 0) == stamp}:
+        return f"an earlier run wrote files that this one has not replaced, and that may duplicate its output: {_listed(paths)}"
+    return ""
 
 
 def _unchecked(plan: Plan, planner: Planner, reused: dict[Any, Entry]) -> Iterable[str]:

@@ -61,7 +61,7 @@ class Store:
         self.root = os.path.join(directory, SUBDIRECTORY)
         self.run_directory = os.path.join(self.root, f"v1-{os.urandom(6).hex()}")
 
-        # What earlier runs left. This run never reuses its own results, so that repeated computations behave as usual.
+        # What earlier runs left. Each entry serves one computation, so that repeated ones behave as usual.
         self.entries: dict[str, Entry] = {}
         self.attempts: dict[tuple[str, int], list[Entry]] = defaultdict(list)  # by name and occurrence, newest first
         self.code: dict[str, list[list[str]]] = {}  # the label and digest of each definition
@@ -102,8 +102,11 @@ class Store:
     def _read_earlier_runs(self) -> None:
         if newer := [name for name in os.listdir(self.root) if _ANY_RUN.fullmatch(name) and not _RUN.fullmatch(name)]:
             raise RuntimeError(f"{self.root} has results in a newer format ({newer[0]}); upgrade gdask, or delete it to start over")
+        self.read_runs(self._runs())
 
-        for run in self._runs():
+    def read_runs(self, runs: list[str]) -> None:
+        """Add the entries in the directories of some runs."""
+        for run in filter(os.path.isdir, runs):
             check_private(run, os.stat(run))
             lines: dict[bytes, str] = {}
             for path in (os.path.join(run, name) for name in os.listdir(run) if name.endswith(".log") and _OWN_FILE.fullmatch(name)):
@@ -120,6 +123,7 @@ class Store:
                 elif line:
                     self.report_damage(path, "a line has the wrong checksum")
 
+        self.attempts.clear()
         for entry in sorted(self.entries.values(), key=lambda entry: -entry.finished_at):
             self.attempts[entry.name, entry.occurrence].append(entry)
 

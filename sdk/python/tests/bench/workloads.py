@@ -186,7 +186,8 @@ def main() -> None:
             return
 
         print(f"Each cell lists: {', '.join(options.sides)}\n")
-        print("| Workload | Wall time (s) | CPU time (s) | Peak memory (MB) | Written (MB) | Workers killed | Stored (MB) | First task (s) |")
+        sizes = "Peak memory (MB) | Written (MB) | Workers killed | Stored (MB)"
+        print(f"| Workload | Wall time (s) | CPU time (s) | {sizes} | First task (s) |")
         print("| --- " * 8 + "|")
         rows = {}
         for name in options.workloads:

@@ -18,6 +18,7 @@ import pyarrow as pa
 import pytest
 from dask._task_spec import DataNode, Task, TaskRef
 
+from gdask._adapter.graphs import Graph
 from gdask._resume.frontier import Frontier
 from gdask._resume.store import Store
 from resuming import define, running
@@ -248,6 +249,13 @@ def test_only_changed_outputs_are_written_again(capsys):
     assert "Computing 1 (b): file changed: out/b\n  Computing 1 (a): file deleted: out/a" in capsys.readouterr().err
 
 
+def test_outputs_of_abandoned_tasks_are_named():
+    Path("out").mkdir()
+    attempt([Task(name, write, "out", name) for name in "abc"])
+    with pytest.warns(UserWarning, match="may duplicate its output: out/a$"):
+        attempt([Task("b", write, "out", "b"), Task("c", write, Path("out"), "c")], succeeds=True)
+
+
 def append(line):
     with open("job.log", "a") as log:
         print(line, file=log)
@@ -333,6 +341,13 @@ def test_damaged_file_costs_at_most_one_entry(pattern, count):
     with pytest.warns(UserWarning, match="damaged entry") as caught:
         assert len(attempt(nodes).computed) == count
     assert len(caught) == 1
+
+
+def test_failed_planning_leaves_graph_unchanged(monkeypatch):
+    monkeypatch.setattr("gdask._resume.job.Plan", None)
+    graph = Graph({"a": Task("a", draw)})
+    with running("progress") as run, pytest.warns(UserWarning, match="cannot plan"):
+        assert run.job.rewrite(run.client, graph, ["a"]) is graph
 
 
 def test_directory_has_one_job_at_a_time():

@@ -225,17 +225,23 @@ def test_result_that_cannot_be_loaded_is_computed(client, progress):
         assert attempt(bool) == (True,)
 
 
-def test_repeated_random_task_gives_up_earlier_results(client, progress, capsys):
-    def attempt(size):
+def test_repeated_random_task_gives_up_earlier_results(client, tmp_path, progress, capsys):
+    steps = Steps(tmp_path)
+    worker = next(iter(client.nthreads()))
+
+    def attempt(size, *others):
         sample = dask.delayed(os.urandom)(1000)
-        return dask.compute(sample[:10], sample[:size])
+        return dask.compute(sample[:10], sample[:size], *others, workers=worker, optimize_graph=False)
 
     with pytest.raises(Abort), gdask.resumable(progress):
         attempt(20)
         raise Abort
+    with dask.annotate(priority=10):
+        first = dask.delayed(steps.visit)(1)
     with gdask.resumable(progress):
-        short, long = attempt(30)
+        short, long, _ = attempt(30, first)
     assert long.startswith(short)
+    assert steps.executions() == [1]  # the second plan keeps what the first has finished
     assert "differs in every run" in capsys.readouterr().err
 
 
