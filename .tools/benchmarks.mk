@@ -41,6 +41,9 @@ compare-python: build venv ## compare Dask programs on Dask and on the python wo
 compare-workloads: build venv $(FRISKY)/.ready ## compare large DataFrame and array jobs on Dask, Frisky, gdask and one thread (Linux); WORKLOADS selects
 	GDASK_BIN=$(COMMAND) PYTHONPATH=$(call absolute,$(FRISKY)) $(VENV)/bin/python sdk/python/tests/bench/workloads.py $(WORKLOADS)
 
+compare-resumable: build venv ## measure the cost of gdask.resumable per task, and of planning a resume (Linux)
+	GDASK_BIN=$(COMMAND) PYTHONPATH=sdk/python $(VENV)/bin/python sdk/python/tests/bench/resumecost.py
+
 compare-values: build venv ## compare the cost of shared values and of a short script on Dask and gdask (Linux); ROWS selects
 	$(VENV)/bin/python sdk/python/tests/bench/values.py $(COMMAND) $(ROWS)
 
@@ -84,6 +87,6 @@ compare-network: build venv ## compare data jobs on separate hosts with Dask, an
 	  GDASK_TEST_ARGUMENTS='$(JOBS) $(addprefix --rounds=,$(ROUNDS)) $(addprefix --scale=,$(SCALE))'; \
 	$(call network-tests,-parallel 1 -v -run '^TestCompare_$(RUN)')
 
-.PHONY: bench bench-streams bench-targets bench-scale compare compare-client compare-python compare-workloads compare-values \
+.PHONY: bench bench-streams bench-targets bench-scale compare compare-client compare-python compare-workloads compare-resumable compare-values \
   compare-stopping compare-classes compare-layers compare-release compare-environments compare-schedulers network-bench \
   compare-network
