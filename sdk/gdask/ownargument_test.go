@@ -116,18 +116,21 @@ func TestTask_WarnsOfCostlyCopies(t *testing.T) {
 	}
 
 	table := makeLookupTable.Submit(ctx, c, 100_000)
-	useOnBothWorkers := func(task *gdask.Task[gdask.Pair[map[string]int, string], int]) {
-		for i := range 120 {
+	useOnBothWorkers := func(task *gdask.Task[gdask.Pair[map[string]int, string], int], calls int) {
+		for i := range calls {
 			on := c.Annotate(gdask.Options{Workers: []string{strconv.Itoa(i % 2)}})
 			checkEqual(t, "the value", resultOf(t, ctx, gdask.AfterWith(ctx, on, task, table, "5")), 5)
 		}
 	}
 
-	useOnBothWorkers(lookUp.ReadOnly())
+	useOnBothWorkers(lookUp.ReadOnly(), 120)
 	checkEqual(t, "warnings with ReadOnly", strings.Count(explained(), "ReadOnly"), 0)
 
-	useOnBothWorkers(lookUp)
-	stderr.wait(t, ctx, "ReadOnly")
+	// Each copy is slow under the race detector, so the test makes only as many as it needs.
+	for !strings.Contains(stderr.String(), "ReadOnly") {
+		useOnBothWorkers(lookUp, 2)
+	}
+	useOnBothWorkers(lookUp, 10) // for the other worker to warn too
 	checkEqual(t, "warnings in the explanation", strings.Count(explained(), "ReadOnly"), 1)
 	must(t, c.Close())
 	checkEqual(t, "warnings", strings.Count(stderr.String(), `function "look-up"`), 1)
