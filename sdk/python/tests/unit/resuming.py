@@ -31,6 +31,11 @@ class Client:
         return {"worker": function(*args)}
 
 
+def shipped(spec):
+    """Return a task as a worker gets it."""
+    return pickle.loads(cloudpickle.dumps(spec))
+
+
 class Run:
     """One run of a block, which is killed after `limit` tasks."""
 
@@ -53,7 +58,7 @@ class Run:
                 raise Killed
             ready = [key for key, node in waiting.items() if node.dependencies <= values.keys()]
             key = min(ready, key=order) if order else self.random.choice(sorted(ready, key=str))
-            task = pickle.loads(cloudpickle.dumps(graph.specs[key]))
+            task = shipped(graph.specs[key])
             values[key] = task({used: values[used] for used in waiting.pop(key).dependencies})
             (self.computed if graph.nodes[key] is nodes[key] else self.loaded).append(key)
         return [values[key] for key in outputs]

@@ -19,9 +19,10 @@ import pytest
 from dask._task_spec import DataNode, Task, TaskRef
 
 from gdask._adapter.graphs import Graph
+from gdask._resume.entries import encode_line
 from gdask._resume.frontier import Frontier
 from gdask._resume.store import Store
-from resuming import define, running
+from resuming import define, running, shipped
 
 
 @pytest.fixture(autouse=True)
@@ -297,6 +298,79 @@ def test_values_behind_frontier_are_dropped():
         attempt(nodes, ["d"], limit=1)
         counts.append(len(stored_values()))
     assert counts == [1, 2, 2, 1]
+
+
+def test_input_of_unnamed_task_is_kept():
+    nodes = [Task("a", large), Task("b", len, TaskRef("a")), Task("c", slice, TaskRef("a"), TaskRef("future"))]
+    with running("progress") as run, pytest.warns(UserWarning, match="computed from futures"):
+        specs = run.job.rewrite(run.client, Graph({node.key: node for node in nodes}), ["b", "c"]).specs
+        shipped(specs["b"])({"a": shipped(specs["a"])({})})
+    assert len(stored_values()) == 1
+
+
+def test_task_that_ran_twice_depends_on_both_versions_of_its_input():
+    nodes = {"a": Task("a", read, "in"), "b": Task("b", str.upper, TaskRef("a"))}
+    Path("in").write_text("old")
+    with running(Path("progress").absolute()) as run:
+        specs = run.job.rewrite(run.client, Graph(nodes), ["b"]).specs
+        shipped(specs["b"])({"a": shipped(specs["a"])({})})
+        Path("in").write_text("newer")
+        shipped(specs["a"])({})  # as after the loss of its worker
+    assert attempt(nodes.values(), ["b"]).values == ["NEWER"]
+
+
+def read_in_shared_pool(name):
+    return sys.shared_pool.submit(read, f"{name}.txt").result()
+
+
+def test_thread_of_earlier_task_is_observed(monkeypatch):
+    for name in "ab":
+        Path(f"{name}.txt").write_text("old")
+    with ThreadPoolExecutor(1) as pool:
+        monkeypatch.setattr(sys, "shared_pool", pool, raising=False)
+        nodes = [Task(name, read_in_shared_pool, name) for name in "ab"]
+        assert repeated(nodes, lambda: Path("b.txt").write_text("newer")) == ["b"]
+
+
+def test_identical_outputs_keep_their_positions():
+    def compute(run, keys):
+        graph = Graph({key: Task(key, draw) for key in keys})
+        specs = run.job.compute(run.client, lambda *_: run.job.rewrite(run.client, graph, sorted(keys)), graph, keys).specs
+        return [shipped(specs[key])({}) for key in keys]
+
+    with running("progress") as run:
+        first = compute(run, ["a", "b"])
+    with running("progress") as run:
+        assert compute(run, ["y", "x"]) == first
+
+
+def test_sample_behind_unstored_step_must_repeat_too():
+    def nodes(size):
+        middle = Task("iterator", lambda data: (byte for byte in [data]), TaskRef("sample"))
+        return [Task("sample", sample, True), middle, Task("a", next, TaskRef("iterator")), Task("b", part, TaskRef("sample"), size)]
+
+    attempt(nodes(10), ["a", "b"])
+    with pytest.raises(RuntimeError, match="cannot reuse a result of sample"):
+        attempt(nodes(20), ["a", "b"])
+
+
+def test_line_is_read_once_it_is_complete():
+    store = Store("progress", print)
+    log = Path(store.run_directory, "0123456789abcdef.log")
+    line = encode_line("result", "entry", 1.0, [], [], {"inline": ""})
+    log.write_bytes(line[:20])
+    assert list(store.new_values()) == []
+    log.write_bytes(line)
+    assert list(store.new_values()) == [("entry", {"inline": ""})]
+    assert list(store.new_values()) == []
+    store.close()
+
+
+def test_value_that_others_can_write_to_is_not_loaded():
+    attempt([Task("a", large)])
+    stored_values()[0].chmod(0o602)
+    with pytest.warns(UserWarning, match="other users can write to"):
+        assert attempt([Task("a", large)]).computed == ["a"]
 
 
 def test_frontier_keeps_inputs_of_unstored_call():
