@@ -18,6 +18,8 @@ from contextvars import ContextVar
 from types import FrameType
 from typing import Any
 
+from distributed.utils import thread_state  # type: ignore[attr-defined]
+
 from gdask._resume.stamps import (
     APPENDED,
     CREATED,
@@ -202,13 +204,18 @@ def _audit(event: str, arguments: tuple[Any, ...]) -> None:
         return
 
     observer = _current.get() or vars(threading.current_thread()).get("gdask_observer")
-    if observer is None or _is_machinery(sys._getframe().f_back):
+    if (observer is None and not _may_work_for_task()) or _is_machinery(sys._getframe().f_back):
         return
 
     # A thread that has outlived its task, as in a pool, may be working for any other.
-    for candidate in [observer] if observer in _running else _running.copy():
+    for candidate in [observer] if observer and observer in _running else _running.copy():
         with suppress(Exception):  # the audited call must not fail because of this hook
             candidate.handle(event, arguments)
+
+
+def _may_work_for_task() -> bool:
+    """Return whether a task may have started this thread unseen. Python reports new threads only from 3.12 on."""
+    return sys.version_info < (3, 12) and not hasattr(thread_state, "key") and threading.current_thread() is not threading.main_thread()
 
 
 def _is_machinery(frame: FrameType | None) -> bool:

@@ -101,9 +101,9 @@ def test_edit_can_be_ignored_after_a_run_without_the_keyword(monkeypatch, capsys
     assert "as ignore_code_changes asks: steps.step" in capsys.readouterr().err
 
 
-def read_in_thread(*parts):
+def read_in_thread(name):
     with ThreadPoolExecutor(1) as pool:
-        return pool.submit(read, *parts).result()
+        return pool.submit(read, name.lower()).result()
 
 
 def read_natively(path):
@@ -129,7 +129,7 @@ def read_with_program(*parts):
 
 @pytest.mark.parametrize("nodes", [
     [Task("a", read, "raw", "in.txt")],
-    [Task("a", read_in_thread, "raw", "in.txt")],
+    [Task("a", read_in_thread, "RAW/IN.TXT")],
     [Task("a", read_natively, "raw/in.txt")],
     [Task("a", read_natively, Path("raw/in.txt"))],
     [Task("a", read_natively, TaskRef("0")), DataNode("0", "raw/in.txt")],
