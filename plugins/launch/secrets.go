@@ -33,7 +33,7 @@ func (s Spec) redactor() configjson.Redactor {
 	return configjson.NewRedactor(append(slices.Clip(s.OtherConfigs), s.Config)...)
 }
 
-// Exit returns how the process exited. It is valid only after Done is closed.
+// Exit returns how the process exited. It is valid only after Exited is closed.
 func (p *Process) Exit() process.Exit {
 	exit := p.Process.Exit()
 	exit.Stderr = p.Redactor().Lines(exit.Stderr)
