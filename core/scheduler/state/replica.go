@@ -239,6 +239,11 @@ func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 
 	for i := range t.whoHas.len() {
 		w := t.whoHas.at(i)
+		if w.isClaiming(t.key) { // it may yet answer that it lacks the value, after the confirmed copy has been dropped
+			clear(candidates)
+			return
+		}
+
 		if r.isResponsive(w) {
 			responsive++
 		}

@@ -156,6 +156,25 @@ func TestScatter_SurvivesLateReportOfGather(t *testing.T) {
 	s.states("x memory")
 }
 
+// A second scatter names a worker that has lost the value and has not said so yet.
+func TestScatter_UnconfirmedCopyReplacesNoOther(t *testing.T) {
+	for _, names := range [][2]string{{"v", "w"}, {"w", "v"}} {
+		holder, other := names[0], names[1]
+		s := newScript(t)
+		s.do(labeling(returning(holder)))
+		s.do(labeling(returning(other)))
+		s.do(scatterTo(holder, "x"))
+		s.do(ValuesClaimed{Worker: holder, ValuesClaimed: &wire.ValuesClaimed{}})
+
+		s.do(scatterTo(other, "x"))
+		s.runManager()
+		s.do(ValuesClaimed{Worker: other, ValuesClaimed: &wire.ValuesClaimed{Missing: ks("x")}})
+		if got := s.holding("x"); got != holder {
+			t.Errorf("x is on %q, want %s", got, holder)
+		}
+	}
+}
+
 func TestScatter_ToDrainedWorkerIsRepeated(t *testing.T) {
 	s := newScript(t)
 	s.do(labeling(returning("w")))
