@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
@@ -232,8 +233,14 @@ func (u *user) checkRuns(g guarantee, key string, id int, costs ...cost) {
 
 // awaitCleanup waits until nothing is left of the programs, which have all closed.
 func (w *world) awaitCleanup() {
+	// The scheduler cannot tell a task's client that closed while disconnected from one that was paused with its worker.
+	limit := patience / 2
+	if w.hasPausedWorker {
+		limit += options.DefaultOptions().State.WorkerTTL
+	}
+
 	var key, left string
-	for delay := time.Second; delay < patience/2; delay *= 2 {
+	for delay := time.Second; delay < limit; delay *= 2 {
 		sleep(delay)
 		key, left = w.findLeftover()
 		if left == "" {

@@ -167,6 +167,8 @@ func (w *world) freeze(p *process, d time.Duration) {
 	p.freeze(d)
 	if p == w.schedulerProcess {
 		_ = w.loop.Do(context.Background(), func() { sleep(d) })
+	} else if slices.Contains(w.servers(), p) {
+		w.hasPausedWorker = true
 	}
 }
 

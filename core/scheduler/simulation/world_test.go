@@ -64,6 +64,7 @@ type world struct {
 	loop             *loop.Loop
 	clients          []*client
 	disconnectedAt   time.Time // of the latest reset or new scheduler
+	hasPausedWorker  bool
 
 	mu        sync.Mutex // guards the fields below
 	disks     map[string]*memoryfs.FS
