@@ -96,7 +96,7 @@ class Digester:
         self._local_names = _local_names()
         self._known: dict[int, tuple[Any, bytes, set[Mention]]] = {}  # by ID; holds each object so that its ID is not reused
 
-        # A member of a cycle has no digest of its own until the walk returns to the cycle's first member.
+        # A member of a cycle has no digest until the walk returns to the cycle's first member.
         self._open: dict[int, tuple[int, Any]] = {}  # the position and the object, by ID
         self._earliest = 0  # the first open position that the current object refers to
 

@@ -50,7 +50,7 @@ def check_private(path: str, status: os.stat_result) -> None:
     if sys.platform == "win32":
         return
     if status.st_uid != os.geteuid():
-        raise PermissionError(f"{path} belongs to another user (ID {status.st_uid}); use a directory of your own")
+        raise PermissionError(f"{path} belongs to another user (ID {status.st_uid}); use a directory that you own")
     if status.st_mode & 0o022:
         raise PermissionError(f"other users can write to {path} (mode {status.st_mode & 0o777:o}); use a new directory, or run chmod go-w")
 
@@ -76,9 +76,22 @@ def read_value(stored: dict[str, Any], directory: str, classes: dict[str, type])
     if "inline" in stored:
         return _Unpickler(io.BytesIO(base64.b64decode(stored["inline"])), classes).load()
 
+    # The client has checked the file too, but hours may have passed, and another host has another view of it.
     with open(os.path.join(directory, stored["file"]), "rb") as file:
-        check_private(file.name, os.fstat(file.fileno()))
+        check_value_file(file, stored)
+        file.seek(0)
         return _Unpickler(file, classes).load()
+
+
+def check_value_file(file: BinaryIO, stored: dict[str, Any]) -> None:
+    """Read a value's file to its end, and raise OSError if it is damaged or unsafe to load."""
+    check_private(file.name, os.fstat(file.fileno()))
+
+    checksum = 0
+    while block := file.read(1 << 20):
+        checksum = zlib.crc32(block, checksum)
+    if (file.tell(), checksum) != (stored["size"], stored["crc32"]):
+        raise OSError("it has the wrong checksum")
 
 
 def drop_value(directory: str, value: dict[str, Any] | None) -> None:

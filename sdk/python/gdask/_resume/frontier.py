@@ -12,6 +12,7 @@ from gdask._resume.plan import Plan
 from gdask._resume.store import Store
 
 INTERVAL = 0.05  # seconds between reads of the workers' logs
+STOP_TIMEOUT = 30  # seconds
 
 
 class Frontier:
@@ -67,9 +68,9 @@ class Collector:
             self._expected[entry_id] = frontier, key  # of two computations that share a call, the later one decides
 
     def stop(self) -> None:
-        """Process the remaining lines, and wait for the thread."""
+        """Process the remaining lines. If the file system hangs, leave the thread behind, since it only frees disk space."""
         self._stopped.set()
-        self._thread.join()
+        self._thread.join(STOP_TIMEOUT)
 
     def _run(self) -> None:
         is_last = False

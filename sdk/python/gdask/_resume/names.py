@@ -43,8 +43,8 @@ class _Node(NamedTuple):
     """What a node passes on to its dependents."""
 
     name: bytes
-    calls: list[Any]  # its own key, or that of an alias's target
-    mentions: Iterable[Mention]  # those of a literal
+    calls: list[Any]  # its key; for an alias, the target's key
+    mentions: Iterable[Mention]  # what a literal mentions
 
 
 class Names:
@@ -62,7 +62,7 @@ class Names:
         self._definitions: dict[projectcode.Definition, tuple[str, set[Mention]]] = {}
         self._code: dict[frozenset[Mention], Code] = {}
 
-        # The order is depth first, by position of the arguments. It is the same in every run, unlike that of keys.
+        # The order is depth first, by position of the arguments. Unlike the keys' order, it is the same in every run.
         described: dict[Any, tuple[bytes, list[Any], set[Mention]]] = {}
         pending = list(outputs)[::-1]
         while pending:

@@ -113,7 +113,7 @@ def sources_of(module: str) -> list[bytes]:
 
 
 def loaded_modules() -> dict[str, str]:
-    """Return the digest of each of the project's modules that the program has imported, and that of its script."""
+    """Return the digests of the program's script and of the project's modules that it has imported."""
     modules = {name: found.digest for name, found in importedcode.tracker().modules.copy().items() if found.digest and is_project(name)}
     return {**modules, "__main__": _digest_of_script()}
 

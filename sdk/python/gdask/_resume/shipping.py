@@ -18,7 +18,7 @@ from dask._task_spec import Task
 
 from gdask._resume import entries, observer, runner, stamps
 
-# Workers leave frames out of tracebacks and profiles if their file name contains that of Dask's task module.
+# Workers leave frames out of tracebacks and profiles if their file name contains the path of Dask's task module.
 _FILE_NAME = f"<gdask.resumable, around {os.path.join('dask', '_task_spec')}>"
 
 # Two threads may both execute the source, and then use the module of the first.

@@ -12,7 +12,7 @@ from gdask_pickle.runspecs import BARRIER_PREFIX
 
 
 def is_barrier(key: Any) -> bool:
-    """Return whether a key is that of a shuffle's barrier."""
+    """Return whether a key names a shuffle's barrier."""
     return type(key) is str and key.startswith(BARRIER_PREFIX)
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -13,7 +12,7 @@ from typing import Any, NamedTuple
 
 import locket  # type: ignore[import-untyped]
 
-from gdask._resume.entries import append_lines, check_private, decode_line, encode_line
+from gdask._resume.entries import append_lines, check_private, check_value_file, decode_line, encode_line
 from gdask._resume.runner import UNLOADABLE, UNREPEATABLE
 from gdask._resume.stamps import READ
 
@@ -170,14 +169,9 @@ class Store:
 
         path = os.path.join(entry.directory, entry.value["file"])
         try:
-            checksum = 0
             with open(path, "rb") as file:
-                check_private(path, os.fstat(file.fileno()))
-                while block := file.read(1 << 20):
-                    checksum = zlib.crc32(block, checksum)
-                if (file.tell(), checksum) == (entry.value["size"], entry.value["crc32"]):
-                    return True
-            self.report_damage(path, "it has the wrong checksum")
+                check_value_file(file, entry.value)
+            return True
         except FileNotFoundError:  # dropped, since nothing needed it
             pass
         except OSError as error:

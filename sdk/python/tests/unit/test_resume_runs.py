@@ -12,6 +12,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pyarrow as pa
@@ -20,7 +21,7 @@ from dask._task_spec import DataNode, Task, TaskRef
 
 from gdask._adapter.graphs import Graph
 from gdask._resume.entries import encode_line
-from gdask._resume.frontier import Frontier
+from gdask._resume.frontier import Collector, Frontier
 from gdask._resume.store import Store
 from resuming import define, running, shipped
 
@@ -415,6 +416,29 @@ def test_damaged_file_costs_at_most_one_entry(pattern, count):
     with pytest.warns(UserWarning, match="damaged entry") as caught:
         assert len(attempt(nodes).computed) == count
     assert len(caught) == 1
+
+
+def test_value_damaged_after_planning_is_not_loaded():
+    nodes = {"a": Task("a", large)}
+    attempt(nodes.values())
+    with running("progress") as run:
+        load = shipped(run.job.rewrite(run.client, Graph(nodes), ["a"]).specs["a"])
+        content = bytearray(stored_values()[0].read_bytes())
+        content[5000] ^= 1  # it still unpickles
+        stored_values()[0].write_bytes(content)
+        with pytest.raises(RuntimeError, match="wrong checksum"):
+            load({})
+
+
+def test_hung_file_system_does_not_hold_the_collector(monkeypatch):
+    responds = threading.Event()
+    store = SimpleNamespace(new_values=lambda: responds.wait() and [])
+    monkeypatch.setattr("gdask._resume.frontier.STOP_TIMEOUT", 0.01)
+    with ThreadPoolExecutor() as pool:
+        try:
+            assert pool.submit(Collector(store).stop).result(timeout=30) is None
+        finally:
+            responds.set()
 
 
 def test_failed_planning_leaves_graph_unchanged(monkeypatch):
