@@ -118,30 +118,14 @@ func (l *Layers) startWatching(ctx context.Context, engine *launch.Process) {
 	ctx, l.stopWatch = context.WithCancel(context.WithoutCancel(ctx))
 
 	for _, p := range l.layers {
-		l.watchers.Go(func() { l.watch(ctx, p.name, p, engine) })
+		l.watchers.Go(func() { l.watch(ctx, p, engine) })
 	}
 }
 
-// exitingProcess is the part of a plugin's process that watch needs.
-type exitingProcess interface {
-	supervise.Process
-	Exited() <-chan struct{}
-	Exit() process.Exit
-	Kill()
-}
-
-// watchedLayer is done as soon as its exit status is known. The process itself is done only after
-// the search for its daemons, which can outlast lossDelay, and the engine would then get the blame.
-type watchedLayer struct{ exitingProcess }
-
-// Done implements [supervise.Process].
-func (p watchedLayer) Done() <-chan struct{} { return p.Exited() }
-
-func (l *Layers) watch(ctx context.Context, name string, child, engine exitingProcess) {
-	p := watchedLayer{child}
+func (l *Layers) watch(ctx context.Context, p layer, engine *launch.Process) {
 	frozen := supervise.WaitFrozen(ctx, p, l.FrozenAfter)
 	if frozen != nil {
-		l.Logger.Warn("killing the frozen process of a worker class", "class", name, "error", frozen)
+		l.Logger.Warn("killing the frozen process of a worker class", "class", p.name, "error", frozen)
 		p.Kill()
 	}
 
@@ -152,9 +136,9 @@ func (l *Layers) watch(ctx context.Context, name string, child, engine exitingPr
 	}
 
 	loss := &LayerError{Frozen: frozen != nil, exit: new(p.Exit())}
-	loss.text = fmt.Sprintf("the process of worker class %s exited (%s)", name, loss.exit)
+	loss.text = fmt.Sprintf("the process of worker class %s exited (%s)", p.name, loss.exit)
 	if frozen != nil {
-		loss.text = fmt.Sprintf("%s: %v", options.FrozenLayer(name), frozen)
+		loss.text = fmt.Sprintf("%s: %v", options.FrozenLayer(p.name), frozen)
 	}
 
 	if !l.loss.CompareAndSwap(nil, loss) {
