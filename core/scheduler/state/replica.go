@@ -196,14 +196,16 @@ func (s *shared) isResponsive(w *worker) bool {
 }
 
 // canDrop reports whether w can drop its replica of t. This requires that another
-// responsive worker, which stays if w does, holds a replica, that no task on w needs it, and that t is not an actor.
+// responsive worker, which stays if w does, holds a confirmed replica, that no task on w needs it,
+// and that t is not an actor.
 func (r *replicas) canDrop(t *task, w *worker) bool {
 	if t.whoHas.len() < 2 || t.is(flagActor) || t.whoHas.find(w) == nil || t.isUsedOn(w) || r.mustKeep(w, t) {
 		return false
 	}
 
 	for i := range t.whoHas.len() {
-		if other := t.whoHas.at(i); other != w && r.isResponsive(other) && (other.isStaying() || !w.isStaying()) {
+		other := t.whoHas.at(i)
+		if other != w && r.isResponsive(other) && !other.isClaiming(t.key) && (other.isStaying() || !w.isStaying()) {
 			return true
 		}
 	}
@@ -239,9 +241,9 @@ func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 
 	for i := range t.whoHas.len() {
 		w := t.whoHas.at(i)
-		if w.isClaiming(t.key) { // it may yet answer that it lacks the value, after the confirmed copy has been dropped
-			clear(candidates)
-			return
+		if w.isClaiming(t.key) { // it may yet answer that it lacks the value, so its copy does not count
+			holders--
+			continue
 		}
 
 		if r.isResponsive(w) {

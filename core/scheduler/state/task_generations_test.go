@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -168,10 +169,29 @@ func TestScatter_UnconfirmedCopyReplacesNoOther(t *testing.T) {
 
 		s.do(scatterTo(other, "x"))
 		s.runManager()
+		if s.m.replicas.canDrop(s.m.tasks.Get(wire.StrKey("x")), s.m.workers.byAddress[holder]) {
+			t.Errorf("a drain or a rebalance may drop the confirmed copy on %s", holder)
+		}
+
 		s.do(ValuesClaimed{Worker: other, ValuesClaimed: &wire.ValuesClaimed{Missing: ks("x")}})
 		if got := s.holding("x"); got != holder {
 			t.Errorf("x is on %q, want %s", got, holder)
 		}
+	}
+}
+
+func TestReplicate_DropsSurplusDuringScatter(t *testing.T) {
+	s := newScript(t)
+	for _, name := range []string{"u", "v", "w"} {
+		s.do(labeling(returning(name)))
+		s.do(scatterTo(name, "x"))
+	}
+	s.do(ValuesClaimed{Worker: "v", ValuesClaimed: &wire.ValuesClaimed{}})
+	s.do(ValuesClaimed{Worker: "w", ValuesClaimed: &wire.ValuesClaimed{}})
+
+	s.do(Replicate{ID: 9, Keys: ks("x"), N: 1, Workers: []string{"v", "w"}, Timeout: time.Minute})
+	if got := s.holding("x"); got != "u v" && got != "u w" {
+		t.Errorf("x is on %q, want u and one other worker", got)
 	}
 }
 
