@@ -254,6 +254,22 @@ func TestTrial_DeathBlamesNoTask(t *testing.T) {
 	}
 }
 
+// The verdict stops the canary, and a supervisor that is stopped reports no crash.
+func TestTrial_AwaitsSupervisorOfAbortedCanary(t *testing.T) {
+	for want, end := range map[string]func(*script){
+		"exit code 3":    func(s *script) { s.do(WorkerExit{Address: "new", Pid: 7, ExitCode: 3}) },
+		"its layer died": func(s *script) { s.wait(rejoinTimeout) },
+	} {
+		s := onTrial(t)
+		s.do(WorkerExit{Address: "new", Pid: 7, ExitCode: 1, Reason: failure.Aborted, LastLog: []string{"its layer died"}, FromJob: true})
+		s.lose("new")
+		s.wantEvidence(false, "")
+
+		end(s)
+		s.wantEvidence(false, want)
+	}
+}
+
 func TestTrial_NewJobStartsWithoutEvidence(t *testing.T) {
 	s := onTrial(t)
 	s.submit("x", "x")

@@ -139,10 +139,13 @@ func (m *Machine) confirmExit(w *worker) bool {
 		wait = exitReportTimeout
 	}
 
+	// Only the supervisor knows how the lost process exited. It would never say, if a failed trial stopped it first.
+	isProvisional := w.death.Reason == failure.Aborted && w.isExitReported()
+
 	switch {
 	case w.death.Reported && w.death.expected && !w.death.IsHostFailure():
 		return true
-	case w.death.Reported, m.event.now.Sub(w.lastSeen) >= wait:
+	case w.death.Reported && !isProvisional, m.event.now.Sub(w.lastSeen) >= wait:
 		m.countExit(w)
 		m.updateExitEvent(w, true)
 		return true
