@@ -57,7 +57,6 @@ var pastFailures = map[string]plan{
 	"value arrives after its worker's drain":        {347, []string{"fresh", "scatter"}, []string{"rolling-restart", "drain"}},
 	"all targets of a broadcast are drained":        {2037, []string{"scatter", "forget", "fresh"}, []string{"rolling-restart", "drain", "kill", "restart"}},
 	"repeated set overtakes the resent stream":      {200310, []string{"variable", "nested", "redefine", "graph"}, []string{"crash"}},
-	"task's client closes before a long pause":      {1799411279542, []string{"overrun", "fresh", "nested", "pooled"}, []string{"crash", "cut", "long-pause", "restart", "vanish"}},
 	"scatter to a paused worker":                    {5193, []string{"actor", "scatter"}, []string{"kill", "long-pause"}},
 	"retry before the result's worker is back":      {10, []string{"retry", "variable", "redefine", "scatter"}, []string{"reset", "restart"}},
 	"value is retried while its report is lost":     {125, []string{"scatter", "retry"}, []string{"reset"}},
@@ -69,6 +68,10 @@ var pastFailures = map[string]plan{
 	"broadcast to a worker whose address is reused": {1798928575246, []string{"scatter"}, []string{"late-reboot"}},
 	"lock request arrives after the next worker":    {1798929000084, []string{"pooled", "spill"}, []string{"late-reboot"}},
 	"next worker is asked for the dead one's value": {1798929000133, []string{"dataset", "variable", "once"}, []string{"late-reboot"}},
+
+	"task's client closes before a long pause": {
+		1799411279542, []string{"overrun", "fresh", "nested", "pooled"}, []string{"crash", "cut", "long-pause", "restart", "vanish"},
+	},
 }
 
 func planOf(seed uint64) plan {
