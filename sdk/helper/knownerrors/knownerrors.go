@@ -31,20 +31,20 @@ var ErrPermanent = errors.New("permanent error")
 
 const permanentName = "gdask.ErrPermanent"
 
-// IsPermanent reports whether a result of [Encode] contains ErrPermanent. It calls no user code.
-func IsPermanent(found []byte) (permanent bool) {
-	each(found, func(name string, _ []byte) { permanent = permanent || name == permanentName })
-	return permanent
-}
+// expectedName is the entry that Encode adds for an error that a program has registered. The other entries cannot tell
+// that, since Python and other languages name the classes of all their errors. No class has a space in its name.
+const expectedName = "gdask expected"
 
-// IsExpected reports whether a result of [Encode] contains an error that a program has registered, as it does
+// IsPermanent reports whether a result of [Encode] contains ErrPermanent. It calls no user code.
+func IsPermanent(found []byte) bool { return contains(found, permanentName) }
+
+// IsExpected reports whether a result of [Encode] contains an error that a Go program has registered, as it does
 // in order to handle it. It calls no user code.
-func IsExpected(found []byte) (expected bool) {
-	each(found, func(name string, _ []byte) {
-		pkg, _, _ := strings.Cut(name, ".")
-		expected = expected || !slices.Contains([]string{"context", "fs", "gdask", "io"}, pkg)
-	})
-	return expected
+func IsExpected(found []byte) bool { return contains(found, expectedName) }
+
+func contains(found []byte, want string) (ok bool) {
+	each(found, func(name string, _ []byte) { ok = ok || name == want })
+	return ok
 }
 
 // These errors classify failed requests for callers in other processes.
@@ -100,6 +100,8 @@ type kind struct {
 	name   string
 	encode func(err error) (data []byte, found bool) // searches the chain of err
 	decode func(data []byte) (error, error)
+
+	expected bool // a program has registered it, and not gdask itself
 }
 
 var (
@@ -175,6 +177,7 @@ func add(k kind) error {
 		return fmt.Errorf("error %q is already registered; use a unique name", k.name)
 	}
 
+	k.expected = !strings.HasPrefix(k.name, "gdask.")
 	kinds = append(kinds, k)
 	return nil
 }
@@ -199,12 +202,19 @@ func Encode(err error) []byte {
 	mu.RUnlock()
 
 	var found []byte
+	var expected bool
 	n := uint32(0)
 	for _, k := range all {
 		if data, ok := k.encode(err); ok {
 			found = msgp.AppendBytes(msgp.AppendString(found, k.name), data)
+			expected = expected || k.expected
 			n++
 		}
+	}
+
+	if expected {
+		found = msgp.AppendBytes(msgp.AppendString(found, expectedName), nil)
+		n++
 	}
 
 	if n == 0 {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -124,6 +126,15 @@ func TestNewTask_ExpectsOnlyAProgramsOwnErrors(t *testing.T) {
 	} {
 		if got := NewTask(&Cause{KnownErrors: knownerrors.Encode(err)}, time.Time{}, "", nil).IsExpected; got != want {
 			t.Errorf("%q: got %v", err, got)
+		}
+	}
+}
+
+func TestNewTask_ExpectsNoErrorOfAnotherLanguage(t *testing.T) {
+	for _, class := range []string{"ValueError", "pricing.QuotaError", "io.UnsupportedOperation"} {
+		known := msgp.AppendBytes(msgp.AppendString(msgp.AppendMapHeader(nil, 1), class), nil)
+		if NewTask(&Cause{KnownErrors: known}, time.Time{}, "", nil).IsExpected {
+			t.Errorf("%s counts as expected", class)
 		}
 	}
 }

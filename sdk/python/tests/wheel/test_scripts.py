@@ -117,3 +117,27 @@ def test_start_neither_compiles_nor_hashes(tmp_path: Path, monkeypatch: pytest.M
     done = run(tmp_path, STARTS)
     assert done.stdout == "[]\n", done.stderr
     assert not (tmp_path / "gdask" / "hashes").exists()
+
+
+FAILS_UNREAD = """
+import gdask
+
+class QuotaError(Exception):
+    pass
+
+def save():
+    raise OSError("the disk is full")
+
+def bill():
+    raise QuotaError("over the quota")
+
+if __name__ == "__main__":
+    with gdask.Client(n_workers=1, threads_per_worker=1, dashboard_address=None) as client:
+        gdask.wait([client.submit(save), client.submit(bill)])
+"""
+
+
+def test_failures_that_nobody_reads_are_printed(tmp_path: Path) -> None:
+    done = run(tmp_path, FAILS_UNREAD)
+    assert "the disk is full" in done.stderr
+    assert "over the quota" in done.stderr
