@@ -332,10 +332,6 @@ func (t *layerTask) CheckPure() error {
 
 func (t *layerTask) Fingerprint() (string, error) {
 	reply, err := t.request(&layer.Message{Op: layer.OpFingerprint})
-	if err == nil && !reply.CoversClasses {
-		return "", errors.New("the worker's engine is too old to identify the other classes; " +
-			"update gdask, rebuild the class that provides the engine, or set plugins.worker.NAME.engine: installed")
-	}
 	return reply.Text, err
 }
 

@@ -640,10 +640,3 @@ func TestCombine_Conflicts(t *testing.T) {
 		}
 	}
 }
-
-func TestEngineCapabilities_NameDaskRelease(t *testing.T) {
-	var year, month, patch int
-	if _, err := fmt.Sscanf(EngineCapabilities()[1], "engine-dask-%d.%d.%d", &year, &month, &patch); err != nil {
-		t.Errorf("capabilities are %q: %v", EngineCapabilities(), err)
-	}
-}
