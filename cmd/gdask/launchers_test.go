@@ -20,7 +20,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/cluster/clusterconfig"

@@ -275,7 +275,6 @@ func TestErrors_LineAndAdvice(t *testing.T) {
 		"name: a: b":                                        "1: value contains a colon followed by a space; quote the value",
 		"[cluster]\nn-workers = 2\nname = \"a\"\n":          "1: " + otherFormat,
 		"n-workers = 2\nname = a\n":                         "1: " + otherFormat,
-		"cluster: {limit: :87}":                             "1: a value that starts with a colon must be quoted here; write cluster: {limit: \":87\"}",
 		"name: *mine":                                       "1: value starts with *, which YAML reads as an alias; quote the value",
 	} {
 		file := write(t, t.TempDir()+"/c.yaml", yaml)

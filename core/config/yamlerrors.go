@@ -2,10 +2,11 @@ package config
 
 import (
 	"bytes"
-	"fmt"
+	"cmp"
+	"errors"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
@@ -25,9 +26,11 @@ func firstInvalidLine(lines [][]byte, from int, err error) int {
 		parsed += len(start)
 	}
 
-	named := from
-	_, _ = fmt.Sscanf(err.Error(), "yaml: line %d:", &named) // not all errors name a line
-	return min(named, from)
+	// The context is where the unfinished value starts. Not all errors have one, or name a line at all.
+	if syntax, ok := errors.AsType[*yaml.LoadError](err); ok {
+		return min(cmp.Or(syntax.ContextMark.Line, syntax.Mark.Line, from), from)
+	}
+	return from
 }
 
 // yamlProblem returns the first line that is not valid YAML and advice on fixing it. The
@@ -72,9 +75,6 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 		return line, "missing space after the colon; write " + missingSpace().ReplaceAllString(current, "$1: $2")
 	case assignment().MatchString(current) || section().MatchString(current):
 		return line, otherFormat
-	case leadingColon().MatchString(current) && has("expected node content"):
-		return line, "a value that starts with a colon must be quoted here; write " +
-			leadingColon().ReplaceAllString(current, `$1 "$2"$3`)
 	case has("control characters"):
 		return line, "file contains control characters; save it as UTF-8"
 	case has("',' or"):
@@ -106,9 +106,8 @@ const otherFormat = "configuration files must be YAML or JSON, not TOML or INI; 
 	"    n-workers: 4"
 
 var (
-	section      = lazyregexp.New(`(?m)^\s*\[+[\w.-]+\]+\s*$`)           // [cluster]
-	assignment   = lazyregexp.New(`(?m)^\s*[\w.-]+\s*=`)                 // n-workers = 4
-	leadingColon = lazyregexp.New(`([{,]\s*[\w-]+:)\s+(:[^\s,}]*)(.*)$`) // {dashboard-address: :8787}
+	section    = lazyregexp.New(`(?m)^\s*\[+[\w.-]+\]+\s*$`) // [cluster]
+	assignment = lazyregexp.New(`(?m)^\s*[\w.-]+\s*=`)       // n-workers = 4
 )
 
 // missingSpace matches a key and a value with no space after the colon.

@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
@@ -195,7 +195,7 @@ func scalar(n *yaml.Node) any {
 	if tag == "!!str" && n.Style&quoted == 0 && slices.Contains(noneWords, n.Value) {
 		return unquoted.Value{Text: n.Value, YAML: n.Value}
 	}
-	if tag == "!!str" || tag == "!!timestamp" {
+	if tag == "!!str" || tag == "!!timestamp" || tag == "!!merge" { // << is special only as a key
 		return n.Value
 	}
 

@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/units"

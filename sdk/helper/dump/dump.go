@@ -11,7 +11,7 @@ import (
 	"os"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 )

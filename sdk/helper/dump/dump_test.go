@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/tinylib/msgp/msgp"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
