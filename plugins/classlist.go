@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/plugins/configjson"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // SplitClasses returns the names in a list of worker classes such as "audit,cache,gpu",
@@ -121,7 +122,7 @@ func (c *WorkerClasses) listedBuiltin(plugin catalog.Entry) listedClass {
 		class.kind = engineName
 	case isExecutable(plugin):
 		class.kind = executableClass
-		class.Capabilities = slices.Concat(class.Capabilities, c.builtins[plugin.Name].PluginCapabilities())
+		class.Capabilities = slices.Concat(class.Capabilities, hosting.PluginCapabilities(c.builtins[plugin.Name]))
 	}
 	return class
 }

@@ -11,7 +11,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // A classKind determines where in a list a class may be. The constants are in that order.
@@ -103,7 +105,7 @@ func combineClasses(classes []listedClass) (worker.Description, []error) {
 		descriptions[i] = class.Description
 	}
 
-	combined, err := worker.Combine(descriptions)
+	combined, err := hosting.Combine(descriptions)
 	errs := []error{err}
 
 	needs := slices.IndexFunc(classes, listedClass.requiresPython)
@@ -174,16 +176,16 @@ func chooseEngine(classes []listedClass) (int, error) {
 }
 
 func (c listedClass) canBeLayer() bool {
-	return slices.Contains(c.Capabilities, worker.CapabilityLayer)
+	return slices.Contains(c.Capabilities, pluginhandshake.CapabilityLayer)
 }
 
 // hasEngine reports whether the class has an engine that can run layers.
 func (c listedClass) hasEngine() bool {
-	return slices.Contains(c.Capabilities, worker.CapabilityEngine)
+	return slices.Contains(c.Capabilities, pluginhandshake.CapabilityEngine)
 }
 
 func (c listedClass) requiresPython() bool {
-	return c.kind == pythonClass || slices.Contains(c.Capabilities, worker.CapabilityPythonTasks)
+	return c.kind == pythonClass || slices.Contains(c.Capabilities, pluginhandshake.CapabilityPythonTasks)
 }
 
 func (c listedClass) hasOwnRuntimes() bool {
@@ -242,7 +244,7 @@ func (c listedClass) engineProblem() string {
 // build returns the build of the class's own engine, or "" if it reports none.
 func (c listedClass) build() buildid.ID {
 	for _, capability := range c.Capabilities {
-		if id, ok := strings.CutPrefix(capability, worker.CapabilityEngineBuild); ok {
+		if id, ok := strings.CutPrefix(capability, pluginhandshake.CapabilityEngineBuild); ok {
 			return buildid.ID(id)
 		}
 	}

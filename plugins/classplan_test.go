@@ -6,13 +6,17 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // plannedClasses returns classes whose names say what is special about them.
 func plannedClasses() map[string]listedClass {
-	current := append(worker.EngineCapabilities(), worker.CapabilityLayer, worker.CapabilityPythonNanny)
-	isBuild := func(capability string) bool { return strings.HasPrefix(capability, worker.CapabilityEngineBuild) }
+	current := append(hosting.EngineCapabilities(), pluginhandshake.CapabilityLayer, pluginhandshake.CapabilityPythonNanny)
+	isBuild := func(capability string) bool {
+		return strings.HasPrefix(capability, pluginhandshake.CapabilityEngineBuild)
+	}
 	classes := map[string]listedClass{}
 
 	for name, change := range map[string]func(c *listedClass){
@@ -21,16 +25,18 @@ func plannedClasses() map[string]listedClass {
 		"sql":      func(c *listedClass) { c.Runtimes = append(c.Runtimes, "sql") },
 		"duck":     func(c *listedClass) { c.Runtimes = []string{"sql"} },
 		"box":      func(c *listedClass) { c.Runtimes = []string{"go"} },
-		"eager":    func(c *listedClass) { c.Capabilities = append(c.Capabilities, worker.CapabilityPythonTasks) },
+		"eager":    func(c *listedClass) { c.Capabilities = append(c.Capabilities, pluginhandshake.CapabilityPythonTasks) },
 		"released": func(c *listedClass) { c.Capabilities = nil },
-		"foreign":  func(c *listedClass) { c.Capabilities = []string{worker.CapabilityLayer} },
-		"old-dask": func(c *listedClass) { c.Capabilities = []string{worker.CapabilityLayer, worker.CapabilityEngine} },
-		"old-sdk":  func(c *listedClass) { c.Capabilities = slices.DeleteFunc(c.Capabilities, isBuild) },
-		"new-sdk": func(c *listedClass) {
-			c.Capabilities[slices.IndexFunc(current, isBuild)] = worker.CapabilityEngineBuild + "v9.0.0"
+		"foreign":  func(c *listedClass) { c.Capabilities = []string{pluginhandshake.CapabilityLayer} },
+		"old-dask": func(c *listedClass) {
+			c.Capabilities = []string{pluginhandshake.CapabilityLayer, pluginhandshake.CapabilityEngine}
 		},
-		"limits":     func(c *listedClass) { c.Capabilities = worker.EngineCapabilities() },
-		"functions":  func(c *listedClass) { c.Capabilities = worker.EngineCapabilities() },
+		"old-sdk": func(c *listedClass) { c.Capabilities = slices.DeleteFunc(c.Capabilities, isBuild) },
+		"new-sdk": func(c *listedClass) {
+			c.Capabilities[slices.IndexFunc(current, isBuild)] = pluginhandshake.CapabilityEngineBuild + "v9.0.0"
+		},
+		"limits":     func(c *listedClass) { c.Capabilities = hosting.EngineCapabilities() },
+		"functions":  func(c *listedClass) { c.Capabilities = hosting.EngineCapabilities() },
 		"red":        func(c *listedClass) { c.settings.Env = map[string]string{"COLOR": "red"} },
 		"also-red":   func(c *listedClass) { c.settings.Env = map[string]string{"COLOR": "red"} },
 		"blue":       func(c *listedClass) { c.settings.Env = map[string]string{"COLOR": "blue"} },

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -67,5 +68,5 @@ func (c *WorkerClasses) isForPython(ctx context.Context, plugin catalog.Entry) b
 	if err != nil {
 		return false // starting the worker reports it
 	}
-	return slices.Contains(d.Capabilities, worker.CapabilityPythonTasks)
+	return slices.Contains(d.Capabilities, pluginhandshake.CapabilityPythonTasks)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/launch"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -70,7 +71,7 @@ func (c *WorkerClasses) describeBuiltin(plugin catalog.Entry) worker.Description
 		Kind:         worker.Kind,
 		Name:         plugin.Name,
 		Runtimes:     []string{"python"},
-		Capabilities: []string{worker.CapabilityPythonNanny},
+		Capabilities: []string{pluginhandshake.CapabilityPythonNanny},
 	}
 }
 
@@ -98,7 +99,7 @@ func DescribePythonClass(e catalog.Entry) worker.Description {
 		Version:      e.Python.Version,
 		ConfigSchema: e.Python.Schema,
 		Runtimes:     []string{"go", "python", "command"},
-		Capabilities: []string{worker.CapabilityPythonNanny},
+		Capabilities: []string{pluginhandshake.CapabilityPythonNanny},
 	}
 	if e.Python.Dask != "" {
 		d.Runtimes = []string{"python"}

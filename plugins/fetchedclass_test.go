@@ -24,6 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // binaryFor returns the contents of a Linux binary for a machine that no test runs on.
@@ -280,7 +281,7 @@ func TestRestart_UsesNewlyLockedPath(t *testing.T) {
 	w := f.start(t, "mycustom", fakeclass.Plain)
 	install(first)
 
-	must(t, w.(worker.Restarter).Restart(t.Context(), "upgrade"))
+	must(t, w.(hosting.Restarter).Restart(t.Context(), "upgrade"))
 	if _, err := os.Stat(filepath.Join(first, "ran")); err != nil {
 		t.Errorf("the new file did not run: %v", err)
 	}

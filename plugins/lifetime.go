@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // retireTimeout is how long a worker has to transfer its results and exit once its
@@ -116,7 +117,7 @@ func (c *WorkerClasses) expireWorker(w worker.Handle, restart bool) (running boo
 
 	c.settings.Logger.Info("worker lifetime expired", "worker", w.Name(), "restart", restart)
 
-	if r, ok := w.(worker.Restarter); ok && restart {
+	if r, ok := w.(hosting.Restarter); ok && restart {
 		err := r.Restart(ctx, "worker-lifetime-reached")
 		if err == nil {
 			return true

@@ -17,8 +17,10 @@ import (
 	"github.com/gdask/gdask/plugins/nanny"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // finalDialTimeout is how long a nanny tries to reach a scheduler that its worker has already
@@ -103,12 +105,12 @@ func (c *WorkerClasses) pythonOnNanny(
 	case err != nil: // usually the worker then fails to start, with a better error
 		return false, fmt.Errorf("cannot tell whether worker class %q allows Python code on its nannies: %w",
 			plugin.Name, err)
-	case slices.Contains(d.Capabilities, worker.CapabilityPythonNanny):
+	case slices.Contains(d.Capabilities, pluginhandshake.CapabilityPythonNanny):
 		return true, nil
 	case slices.Contains(d.Runtimes, pythonRuntime):
 		return false, fmt.Errorf("worker class %q may isolate its tasks, so its nannies run no Python code; "+
 			"use a WorkerPlugin instead, or rebuild the class with the capability %q",
-			plugin.Name, worker.CapabilityPythonNanny)
+			plugin.Name, pluginhandshake.CapabilityPythonNanny)
 	}
 
 	return false, nil
@@ -144,7 +146,7 @@ const (
 
 // makeNannyDirectory creates a nanny's directory, with the worker's directory inside it.
 func makeNannyDirectory(o *worker.StartOptions) (path string, remove func() error, err error) {
-	path, remove, err = worker.MakeLocalDirectory(o.LocalDirectory)
+	path, remove, err = hosting.MakeLocalDirectory(o.LocalDirectory)
 	if err != nil {
 		return "", nil, err
 	}
@@ -205,7 +207,7 @@ func (n *workerNanny) prepare(ctx context.Context, o worker.StartOptions, schedu
 	}
 
 	if n.remove != nil {
-		worker.PurgeLeftovers(o.LocalDirectory) // in case the previous process was killed
+		hosting.PurgeLeftovers(o.LocalDirectory) // in case the previous process was killed
 	}
 
 	deathTimeout := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)

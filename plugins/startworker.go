@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // joinTimeout is how long a worker process may be idle before it registers with the
@@ -144,7 +145,7 @@ func (c *WorkerClasses) startInProcess(
 ) (worker.Handle, error) {
 	plugin := list.combinedEntry()
 	class := c.builtins[plugin.Name]
-	class.SetDefaultLogger(c.settings.Logger.Named(plugin.Name))
+	hosting.SetDefaultLogger(class, c.settings.Logger.Named(plugin.Name))
 
 	o.Environment = withEntries(o.Environment, c.withPython(withHashSeed(nil), true))
 
@@ -192,9 +193,9 @@ func (c *WorkerClasses) startProcess(
 		o := end.addTo(o)
 		o.Environment = withEntries(o.Environment, nil)
 
-		delete(o.Environment, worker.BindingEnv)
+		delete(o.Environment, hosting.BindingEnv)
 		if binding != "" {
-			o.Environment[worker.BindingEnv] = binding
+			o.Environment[hosting.BindingEnv] = binding
 		}
 
 		w, err := processes.launch(ctx, o)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // supervisedWorker is the handle of a worker that runs in a separate process. After a
@@ -15,8 +16,8 @@ type supervisedWorker struct {
 }
 
 var (
-	_ worker.Handle    = (*supervisedWorker)(nil)
-	_ worker.Restarter = (*supervisedWorker)(nil)
+	_ worker.Handle     = (*supervisedWorker)(nil)
+	_ hosting.Restarter = (*supervisedWorker)(nil)
 )
 
 // Name returns the worker's name, or its address if it is unnamed.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
@@ -23,6 +24,7 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // A Plugin is a class that a process can serve: a *worker.Class, a [WorkerClass], a
@@ -130,7 +132,9 @@ func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 // serveWorkersOrLayer lets gdask choose whether the class starts a worker or runs as a layer.
 func serveWorkersOrLayer(c *worker.Class) (Description, *pluginprocess.Service) {
 	description, workers := serveWorkers(runtimeClass{c})
-	layer := service.NewLayerServer(c.ServeLayer)
+	layer := service.NewLayerServer(func(ctx context.Context, conn net.Conn) error {
+		return hosting.ServeLayer(ctx, c, conn)
+	})
 
 	return description, &pluginprocess.Service{
 		Config: workers.Config,

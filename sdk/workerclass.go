@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/internal/service"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // A WorkerClass is a worker class that starts its own workers, such as programs written
@@ -57,7 +58,7 @@ func (c runtimeClass) Describe() Description {
 	d := c.Class.Describe()
 	return Description{
 		Version:        d.Version,
-		Capabilities:   slices.Concat(d.Capabilities, c.PluginCapabilities()),
+		Capabilities:   slices.Concat(d.Capabilities, hosting.PluginCapabilities(c.Class)),
 		Runtimes:       d.Runtimes,
 		RuntimeSchemas: d.RuntimeSchemas,
 		ConfigSchema:   d.ConfigSchema,
@@ -73,13 +74,16 @@ func (c runtimeClass) StartWorker(ctx context.Context, o worker.StartOptions) (R
 	return r, nil
 }
 
+// SetDefaultLogger implements loggingClass.
+func (c runtimeClass) SetDefaultLogger(l hclog.Logger) { hosting.SetDefaultLogger(c.Class, l) }
+
 // loggingClass is implemented by classes whose workers can send their logs to the
 // plugin's parent process.
 type loggingClass interface {
 	SetDefaultLogger(l hclog.Logger)
 }
 
-var _ loggingClass = (*worker.Class)(nil)
+var _ loggingClass = runtimeClass{}
 
 // setLogger makes the class's workers log to l, if the class supports it.
 func setLogger(p Plugin, l hclog.Logger) {

@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/textutil"
-	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
 // inspectedPlugin is the output of `gdask plugin inspect --json`.
@@ -83,7 +83,7 @@ func (a *app) printInspected(asJSON bool, p inspectedPlugin) error {
 
 // isEngineDetail reports whether a capability serves only to compare a plugin's engine with gdask's.
 func isEngineDetail(capability string) bool {
-	return strings.HasPrefix(capability, worker.CapabilityEngine+"-")
+	return strings.HasPrefix(capability, pluginhandshake.CapabilityEngine+"-")
 }
 
 // describeManagerConfig describes the configuration of a builtin cluster manager. It

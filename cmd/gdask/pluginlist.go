@@ -139,7 +139,7 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 				p.Runtimes = d.Runtimes
 				p.SuggestsWorkers = slices.Contains(d.Capabilities, worker.CapabilitySuggestsWorkers)
 				isInternal := func(c string) bool {
-					return c == worker.CapabilityPythonNanny || c == worker.CapabilityLayer || c == worker.CapabilityEngine ||
+					return c == pluginhandshake.CapabilityPythonNanny || c == pluginhandshake.CapabilityLayer || c == pluginhandshake.CapabilityEngine ||
 						isEngineDetail(c)
 				}
 				p.capabilities = slices.DeleteFunc(d.Capabilities, isInternal)

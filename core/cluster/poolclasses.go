@@ -18,6 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -214,7 +215,7 @@ func (s *poolSettings) chooseRuntimes(d worker.Description, leavesPython bool) {
 	if leavesPython && len(others) > 0 && len(others) < len(offered) {
 		offered = others
 		s.worker.Runtimes = others
-		if !slices.Contains(d.Capabilities, worker.CapabilityPythonNanny) && len(d.RuntimeSchemas) == 0 {
+		if !slices.Contains(d.Capabilities, pluginhandshake.CapabilityPythonNanny) && len(d.RuntimeSchemas) == 0 {
 			return // the plugin may predate limits, so only its workers can tell
 		}
 	}

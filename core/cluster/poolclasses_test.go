@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/plugins/configjson"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -23,7 +24,7 @@ import (
 type describedWorkers struct{ *fakeWorkers }
 
 func (describedWorkers) DescribeClass(_ context.Context, class string) (worker.Description, error) {
-	d := worker.Description{Runtimes: []string{"go", "python"}, Capabilities: []string{worker.CapabilityPythonNanny}}
+	d := worker.Description{Runtimes: []string{"go", "python"}, Capabilities: []string{pluginhandshake.CapabilityPythonNanny}}
 	switch class {
 	case "remote":
 		return worker.Description{}, errors.New("not installed")

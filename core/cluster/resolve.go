@@ -18,6 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 func (o *LocalOptions) checkMemory() error {
@@ -63,7 +64,7 @@ func (o *LocalOptions) shareSecurity() {
 func WorkerClass(name string) string {
 	names := plugins.SplitClasses(name)
 	for i, entry := range names {
-		names[i] = cmp.Or(worker.Aliases()[entry], entry)
+		names[i] = cmp.Or(hosting.Aliases()[entry], entry)
 	}
 	return strings.Join(names, ",")
 }
@@ -73,7 +74,7 @@ func WorkerClass(name string) string {
 func JoinClasses(names []string) string {
 	names = plugins.SplitClasses(strings.Join(names, ","))
 	for i, name := range names {
-		_, isAlias := worker.Aliases()[name]
+		_, isAlias := hosting.Aliases()[name]
 		if !isAlias && ManagerOf(name) == "" && !strings.ContainsAny(name, ".:") {
 			names[i] = strings.ToLower(name)
 		}

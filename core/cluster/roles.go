@@ -11,6 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // A role is a purpose that a process of this program can serve. One executable can act as
@@ -37,7 +38,7 @@ func roles() []role {
 		// functions. See sdk/worker/internal/programhost.
 		name:         "program host",
 		variables:    []string{process.ProgramSocketEnv, process.ProgramTokenEnv},
-		requested:    worker.ProgramHostRequested,
+		requested:    hosting.ProgramHostRequested,
 		main:         runFunctions,
 		joinsPlugins: true,
 	}, {

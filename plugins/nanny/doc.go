@@ -15,7 +15,7 @@
 // # Python code
 //
 // Dask's nanny plugins and run(nanny=True) require a distributed.Nanny. If the worker
-// class allows it (worker.CapabilityPythonNanny), python.go starts a process that hosts one
+// class allows it (pluginhandshake.CapabilityPythonNanny), python.go starts a process that hosts one
 // when such code first arrives (sdk/python/gdask_worker/nanny.py). That Nanny starts no
 // worker; it requests restarts from this one over Dask's protocol.
 //

@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 	"github.com/gdask/gdask/sdk/worker"
 	"github.com/gdask/gdask/sdk/worker/options"
@@ -81,7 +82,7 @@ func (l *Layers) Add(ctx context.Context, name string, p *launch.Process) (socke
 
 	response, err := workerv1.NewLayerClient(p.Conn()).Listen(ctx, &workerv1.ListenRequest{})
 	if err == nil && response.Socket == "" { // the engine would skip the class
-		err = fmt.Errorf("the response to Listen has no socket; fix the plugin, or remove its capability %q", worker.CapabilityLayer)
+		err = fmt.Errorf("the response to Listen has no socket; fix the plugin, or remove its capability %q", pluginhandshake.CapabilityLayer)
 	}
 	if err != nil {
 		return "", p.StartFailed(ctx, process.ReasonStart, err)

@@ -24,7 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
-	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // closeTimeout limits how long [Client.Close] takes.
@@ -154,7 +154,7 @@ func newClient(o ClientOptions) *Client {
 // The context applies only to starting the cluster and connecting. The client remains
 // open until Close is called.
 func NewClient(ctx context.Context, args ...any) (*Client, error) {
-	if worker.ProgramHostRequested() {
+	if hosting.ProgramHostRequested() {
 		return nil, errors.New("gdask: NewClient called before Main in a process that a worker started to run this " +
 			"program's functions; call gdask.Main or cluster.Main first in main, and create clients in the " +
 			"function passed to it")

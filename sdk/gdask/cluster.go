@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm/transports"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
-	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // A Cluster is a cluster that clients can connect to, such as a LocalCluster from package
@@ -79,7 +79,7 @@ func UseLocalClusters(starter ClusterStarter, transports *comm.Set) {
 }
 
 func (l *localClusterSupport) getStarter() (ClusterStarter, error) {
-	if worker.IsProgramHost() {
+	if hosting.IsProgramHost() {
 		return nil, errors.New("gdask: NewClient called without an address, but a function running on a worker cannot " +
 			"start a cluster; use TaskClient with the function's context, or pass a scheduler address")
 	}

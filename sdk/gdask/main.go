@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/program"
-	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // Main is the entry point for a program that only connects to existing clusters. Programs
@@ -48,7 +48,7 @@ func Main(run func(ctx context.Context) error) {
 	switch {
 	case err != nil:
 		// A registration failed, which is reported below.
-	case worker.ProgramHostRequested():
+	case hosting.ProgramHostRequested():
 		err = serveFunctions()
 		process.KillDaemons() // normally the worker's job, but it may have been killed
 		if err == nil {
@@ -92,5 +92,5 @@ func serveFunctions() error {
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	return worker.ServeProgram(ctx, functions, transports)
+	return hosting.ServeProgram(ctx, functions, transports)
 }

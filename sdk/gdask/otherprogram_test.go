@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/otherbuild"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // strictPlugin is the name of a copy of this test binary that acts as a worker plugin.
@@ -41,7 +42,7 @@ var assigned = gdask.Func[[]string]("assigned", func(ctx context.Context, before
 
 // serveStrictClass is the plugin's main function. It does nothing in other processes.
 func serveStrictClass() {
-	if filepath.Base(os.Args[0]) == strictPlugin && !worker.ProgramHostRequested() {
+	if filepath.Base(os.Args[0]) == strictPlugin && !hosting.ProgramHostRequested() {
 		sdk.Serve(worker.New("strict", func(*struct{}) (worker.Executor, error) { return strict{}, nil }))
 	}
 }

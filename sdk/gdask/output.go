@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // Topics used by Print and Warn, the same as in Dask.
@@ -75,7 +76,7 @@ func (c *Client) startPrinting(ctx context.Context, stdout, stderr io.Writer) er
 
 	// In a worker process, printing other tasks' output would turn it into this task's
 	// output and create a feedback loop.
-	inWorker := worker.IsProgramHost() || os.Getenv(pluginhandshake.CookieEnv) != ""
+	inWorker := hosting.IsProgramHost() || os.Getenv(pluginhandshake.CookieEnv) != ""
 	switch {
 	case c.cluster != nil || inWorker:
 		// Leave stderr nil.

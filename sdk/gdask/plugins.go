@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/program"
 	"github.com/gdask/gdask/sdk/wire"
-	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // A WorkerPlugin is code that runs on every worker alongside its tasks. See package hook
@@ -217,7 +217,7 @@ type outputForwarder struct {
 func (f *outputForwarder) Setup(ctx context.Context, w hook.Worker) error {
 	// Only redirect output in dedicated worker or scheduler processes, never in the
 	// user's own program.
-	if os.Getenv(pluginhandshake.CookieEnv) == "" && !worker.IsProgramHost() {
+	if os.Getenv(pluginhandshake.CookieEnv) == "" && !hosting.IsProgramHost() {
 		return errors.New("cannot forward output: the worker shares its process with other parts of the program; " +
 			"use worker processes")
 	}
@@ -240,7 +240,7 @@ const forwardedProgram = "gdask_program"
 // for stderr.
 func forwardStream(w hook.Worker, stream **os.File, number int) (*stdstreams.Redirection, error) {
 	id := ""
-	if worker.IsProgramHost() {
+	if hosting.IsProgramHost() {
 		id, _ = program.Self() // on error, clients may show lines twice
 	}
 

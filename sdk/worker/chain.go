@@ -44,6 +44,7 @@ func Chain(name string, classes []*Class, options ...ClassOption) *Class {
 
 	c.core = pluginclass.NewWithSchema("worker class", name, chainSchema(classes), c.buildChain)
 	c.core.SetVersion(c.opts.version)
+	c.exposeInternals()
 	return c
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/internal/pluginclass"
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/worker/internal/engine"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -26,18 +27,6 @@ const (
 	Wrap       = "wrap"       // runs tasks behind a command line; an installed plugin named "wrap" takes precedence
 )
 
-// Aliases returns a map from Dask's class names to the names of the built-in worker classes.
-func Aliases() map[string]string {
-	return map[string]string{
-		"Worker":                  Threadpool,
-		"distributed.Worker":      Threadpool,
-		"dask.distributed.Worker": Threadpool,
-		"Nanny":                   Subprocess,
-		"distributed.Nanny":       Subprocess,
-		"dask.distributed.Nanny":  Subprocess,
-	}
-}
-
 // A Class is a worker class. Use [New] to create one. A Class is safe for concurrent use.
 //
 // gdask calls its methods in this order:
@@ -50,6 +39,8 @@ func Aliases() map[string]string {
 //
 // If Configure is never called, workers use the default configuration.
 type Class struct {
+	internalsHolder
+
 	core       *pluginclass.Core[Executor]
 	opts       classOptions
 	configured Executor        // nil pointer to the configuration struct, if that is an Executor
@@ -166,6 +157,7 @@ func New[C any](name string, build func(cfg *C) (Executor, error), options ...Cl
 	}
 
 	c.core.SetVersion(c.opts.version)
+	c.exposeInternals()
 	return c
 }
 
@@ -204,13 +196,13 @@ func (c *Class) Describe() Description {
 
 	wrapsPrograms := slices.ContainsFunc(parts, part.wrapsPrograms)
 	if known && !wrapsPrograms && slices.Contains(d.Runtimes, exec.RuntimePython) {
-		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonNanny)
+		d.Capabilities = append(slices.Clip(d.Capabilities), pluginhandshake.CapabilityPythonNanny)
 	}
 	if slices.ContainsFunc(parts, part.suggestsWorkers) {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilitySuggestsWorkers)
 	}
-	if c.RequiresPython() {
-		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonTasks)
+	if c.opts.python.Required {
+		d.Capabilities = append(slices.Clip(d.Capabilities), pluginhandshake.CapabilityPythonTasks)
 	}
 	return d
 }
@@ -223,10 +215,7 @@ func (c *Class) Validate(config []byte) error { return c.core.Validate(config) }
 // a JSON object, or empty to use the defaults.
 func (c *Class) Configure(config []byte) error { return c.core.Configure(config) }
 
-// SetDefaultLogger sets the logger unless the class was created with one. Plugin
-// processes use it to forward worker logs to gdask. It must be called before the first
-// worker starts.
-func (c *Class) SetDefaultLogger(l hclog.Logger) {
+func (c *Class) setDefaultLogger(l hclog.Logger) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.opts.logger == nil {

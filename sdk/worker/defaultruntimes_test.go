@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
 func TestRuntimes_DefaultsByClass(t *testing.T) {
@@ -32,7 +34,7 @@ func TestRuntimes_DefaultsByClass(t *testing.T) {
 	} {
 		d := c.class.Describe()
 		if got := strings.Join(d.Runtimes, " "); got != c.want ||
-			slices.Contains(d.Capabilities, CapabilityPythonNanny) != c.nanny {
+			slices.Contains(d.Capabilities, pluginhandshake.CapabilityPythonNanny) != c.nanny {
 			t.Errorf("%s: got runtimes %q and capabilities %q, want %q and nanny %v", name, got, d.Capabilities, c.want, c.nanny)
 		}
 	}

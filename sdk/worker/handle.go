@@ -1,10 +1,6 @@
 package worker
 
-import (
-	"context"
-
-	"github.com/gdask/gdask/sdk/worker/internal/localdir"
-)
+import "context"
 
 // A Handle represents a worker started and supervised by this process. It remains valid
 // if the worker's process dies and is replaced.
@@ -30,14 +26,8 @@ type Handle interface {
 	Err() error
 }
 
-// Restarter is implemented by a Handle whose worker can be restarted.
-type Restarter interface {
-	// Restart replaces the worker's process and waits for the new one to register with
-	// the scheduler.
-	Restart(ctx context.Context, reason string) error
-}
-
 // An ExitReport is a supervisor's account of a worker process that has exited or is about to.
+// A program that starts a cluster receives it through Plugins.OnExit of its cluster.LocalOptions.
 type ExitReport struct {
 	Class    string   // worker class
 	Address  string   // worker's contact address, or "" if it exited before it had one
@@ -50,20 +40,4 @@ type ExitReport struct {
 	Expected bool     // the exit was requested or the work was done, so no task is at fault
 	Cause    string   // why the supervisor killed the process; "" if it did not or the fields above explain it
 	Reason   string   // optional one-word cause, such as "frozen" or "panic"
-}
-
-// PurgeLeftovers removes local directories that killed workers left under parent, a
-// StartOptions.LocalDirectory. Every worker does this at startup. gdask also does it on
-// exit, in case no other worker ever starts there.
-func PurgeLeftovers(parent string) { localdir.PurgeLeftovers(parent) }
-
-// MakeLocalDirectory creates a private directory under parent, as workers do at startup.
-// If the process exits without calling remove, [PurgeLeftovers] deletes the directory
-// later.
-func MakeLocalDirectory(parent string) (path string, remove func() error, err error) {
-	d, err := localdir.Open(parent)
-	if err != nil {
-		return "", nil, err
-	}
-	return d.Path(), d.Close, nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/engine"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/internal/layer"
+	"github.com/gdask/gdask/sdk/worker/internal/runtimetable"
 )
 
 // Limits for the requests to a layer whose callers have no context.
@@ -234,7 +235,7 @@ func (c *layerClient) runtimes(ready *layer.Ready, commands *commands, isolates 
 		names = c.described
 	}
 	if len(names) == 0 {
-		names = defaultRuntimes(isolates)
+		names = runtimetable.Default(isolates)
 	}
 
 	interpretsCommands := len(ready.Runtimes) > 0 && ready.Schemas[command.Runtime] == ""
@@ -245,7 +246,7 @@ func (c *layerClient) runtimes(ready *layer.Ready, commands *commands, isolates 
 		if isCalled {
 			*runtime = exec.Runtime{Name: runtime.Name, Call: c.call}
 		}
-		if !isCalled && slices.Contains(defaultRuntimes(false), runtime.Name) {
+		if !isCalled && slices.Contains(runtimetable.Default(false), runtime.Name) {
 			continue
 		}
 

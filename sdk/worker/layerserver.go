@@ -21,6 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/layer"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/child"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
+	"github.com/gdask/gdask/sdk/worker/internal/runtimetable"
 )
 
 var errEngineGone = fmt.Errorf("%w: the worker has exited", context.Canceled)
@@ -48,9 +49,9 @@ type layerServer struct {
 	tasks map[uint64]*layerTask
 }
 
-// ServeLayer runs the class as a layer for the engine at the other end of conn, until that
-// disconnects or ctx is done. It closes conn. Package sdk calls it when gdask asks for a layer.
-func (c *Class) ServeLayer(ctx context.Context, conn net.Conn) error {
+// serveLayer runs the class as a layer for the engine at the other end of conn, until that
+// disconnects or ctx is done. It closes conn.
+func (c *Class) serveLayer(ctx context.Context, conn net.Conn) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -220,7 +221,7 @@ func (s *layerServer) describeRuntimes(ready *layer.Ready) {
 		ready.Calls = append(ready.Calls, m.defines...)
 	}
 
-	isOwn := func(name string) bool { return !slices.Contains(defaultRuntimes(false), name) }
+	isOwn := func(name string) bool { return !slices.Contains(runtimetable.Default(false), name) }
 	if slices.ContainsFunc(ready.Runtimes, isOwn) {
 		ready.Program, _ = program.Self() // without it, its tasks count as the engine's
 	}

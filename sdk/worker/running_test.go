@@ -340,7 +340,7 @@ func TestLogger_SetDuringStart(t *testing.T) {
 	s := newScheduler(t)
 	c := New[struct{}]("plain", nil)
 	var wg sync.WaitGroup
-	wg.Go(func() { c.SetDefaultLogger(hclog.NewNullLogger()) })
+	wg.Go(func() { c.setDefaultLogger(hclog.NewNullLogger()) })
 	wg.Go(func() { _ = c.Describe() })
 
 	wg.Go(func() {
@@ -354,7 +354,7 @@ func TestLogger_SetDuringStart(t *testing.T) {
 	mine := hclog.NewNullLogger()
 	d := New[struct{}]("plain", nil, Logger(mine))
 
-	d.SetDefaultLogger(hclog.Default())
+	d.setDefaultLogger(hclog.Default())
 	if d.opts.logger != mine {
 		t.Error("the class's own logger was replaced")
 	}

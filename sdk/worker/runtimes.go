@@ -18,19 +18,8 @@ import (
 	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/worker/internal/engine"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
+	"github.com/gdask/gdask/sdk/worker/internal/runtimetable"
 )
-
-// CapabilityPythonNanny is the capability of a class whose workers run Python tasks
-// without isolating them, so that their nannies may run Python plugins too. [New] adds it
-// where it applies.
-const CapabilityPythonNanny = "python-nanny"
-
-// BindingEnv is the entry in StartOptions.Environment with which a nanny binds a new worker's Python
-// process to an environment. Tasks do not see it.
-const BindingEnv = engine.BindingEnv
-
-// CapabilityPythonTasks marks a class that was created with [PythonTasks].
-const CapabilityPythonTasks = "python-tasks"
 
 // Runtimes sets the task runtimes that the class supports. The default is "go", for Go
 // functions, "python", for tasks from Dask clients, and "command", for gdask submit; see
@@ -61,46 +50,35 @@ func PythonTasks(
 	}
 }
 
-// RunsPython reports whether the class runs tasks from Dask's Python clients.
-func (c *Class) RunsPython() bool { return slices.Contains(c.Describe().Runtimes, exec.RuntimePython) }
-
-// RequiresPython reports whether the class was created with [PythonTasks].
-func (c *Class) RequiresPython() bool { return c.opts.python.Required }
-
 // runtimes returns the table of runtimes for a worker whose executor is ex.
 func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 	_, isolates := ex.(ProgramCommand)
 	names := c.opts.runtimes
 	if names == nil {
-		names = defaultRuntimes(isolates)
+		names = runtimetable.Default(isolates)
 	} else if !isolates && !c.opts.listsRuntimes {
 		names = append(slices.Clip(names), command.Runtime)
 	}
 
 	table := newRuntimes(names, commands, c.opts.listsRuntimes)
 	for _, f := range c.opts.functions {
-		table = withRuntime(table, f.runtime(ex))
+		table = runtimetable.With(table, f.runtime(ex))
 	}
 	return table
 }
 
-// defaultRuntimes returns the runtimes of a class that lists none.
-func defaultRuntimes(isolates bool) []string {
-	if isolates {
-		return []string{exec.RuntimeGo}
+// combineRuntimes returns the table of runtimes for a worker with the given classes.
+func combineRuntimes(middlewares []*middleware) (exec.Runtimes, error) {
+	var classes []*runtimetable.Class
+	for _, m := range middlewares {
+		classes = append(classes, &runtimetable.Class{
+			Name:          m.name,
+			Runtimes:      m.runtimes,
+			Defines:       m.defines,
+			WrapsPrograms: m.programCommand != nil,
+		})
 	}
-	return []string{exec.RuntimeGo, exec.RuntimePython, command.Runtime}
-}
-
-// withRuntime adds an entry to a table, or replaces the one of the same name.
-func withRuntime(table exec.Runtimes, runtime exec.Runtime) exec.Runtimes {
-	listed := table.Find(runtime.Name)
-	if listed == nil {
-		return append(table, runtime)
-	}
-
-	*listed = runtime
-	return table
+	return runtimetable.Combine(classes)
 }
 
 // newRuntimes returns the table for a list of names; see [commands.runtime] for listed.

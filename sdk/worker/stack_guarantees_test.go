@@ -111,7 +111,7 @@ func TestFingerprint_CoversOtherClassesOfList(t *testing.T) {
 		}
 	}
 
-	asLayer := serveLayer(t, func(conn net.Conn) { _ = fingerprinting().ServeLayer(context.Background(), conn) }, "cache")
+	asLayer := serveLayer(t, func(conn net.Conn) { _ = fingerprinting().serveLayer(context.Background(), conn) }, "cache")
 	asLayer.SettingsHash = "its own"
 	if got := fingerprintUnder(t, New[struct{}]("engine", nil), asLayer, model); got != first {
 		t.Errorf("as a layer, got %s, want %s", got, first)

@@ -51,7 +51,7 @@ func startLayers(t *testing.T, reg *task.Registry, classes ...*Class) (*Running,
 
 	var layers []Layer
 	for _, c := range classes {
-		layers = append(layers, serveLayer(t, func(conn net.Conn) { _ = c.ServeLayer(context.Background(), conn) }, c.Name()))
+		layers = append(layers, serveLayer(t, func(conn net.Conn) { _ = c.serveLayer(context.Background(), conn) }, c.Name()))
 	}
 	return startEngineFor(t, reg, layers...)
 }
@@ -514,8 +514,8 @@ func TestLayer_DeathReportsNoOutcome(t *testing.T) {
 	audit := classWith("audit", Passthrough{})
 
 	r, ss := startEngineFor(t, reg,
-		serveLayer(t, func(conn net.Conn) { _ = forgiving.ServeLayer(context.Background(), conn) }, "forgiving"),
-		serveLayer(t, func(conn net.Conn) { _ = audit.ServeLayer(kill, conn) }, "audit"))
+		serveLayer(t, func(conn net.Conn) { _ = forgiving.serveLayer(context.Background(), conn) }, "forgiving"),
+		serveLayer(t, func(conn net.Conn) { _ = audit.serveLayer(kill, conn) }, "audit"))
 
 	ss.Send(assignment(t, "x", f))
 	for _, op := range fakescheduler.OpsOf(ss.WaitClosed()) {
@@ -583,7 +583,7 @@ func TestLayer_StartFails(t *testing.T) {
 	t.Chdir(t.TempDir())
 	serveClass := func(setup func() error) func(net.Conn) {
 		return func(conn net.Conn) {
-			_ = classWith("c", setupFunc{setup: setup}).ServeLayer(context.Background(), conn)
+			_ = classWith("c", setupFunc{setup: setup}).serveLayer(context.Background(), conn)
 		}
 	}
 
@@ -623,20 +623,5 @@ func TestChain_Configuration(t *testing.T) {
 	err := chain.Validate([]byte(`{"a": {"sise": 1}, "c": {}}`))
 	if err == nil || !strings.Contains(err.Error(), "a: sise") || !strings.Contains(err.Error(), "c: unknown key") {
 		t.Errorf("got %v", err)
-	}
-}
-
-func TestCombine_Conflicts(t *testing.T) {
-	describe := func(name string, options ...ClassOption) Description {
-		return New[struct{}](name, nil, options...).Describe()
-	}
-
-	for want, classes := range map[string][]Description{
-		`a and b both define the runtime "double"`: {describe("a", Runtime("double", double)), describe("b", Runtime("double", double))},
-		"a allows go; b allows python":             {describe("a", Runtimes("go")), describe("b", Runtimes("python"))},
-	} {
-		if _, err := Combine(classes); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
 	}
 }

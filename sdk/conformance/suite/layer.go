@@ -63,7 +63,9 @@ func asLayer(name string, check func(context.Context, *env) error) rule {
 	}
 }
 
-func isLayer(d sdk.Description) bool { return slices.Contains(d.Capabilities, worker.CapabilityLayer) }
+func isLayer(d sdk.Description) bool {
+	return slices.Contains(d.Capabilities, pluginhandshake.CapabilityLayer)
+}
 
 // startsWorkers reports whether the plugin is more than a layer.
 func startsWorkers(d sdk.Description) bool {

@@ -19,6 +19,7 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // license is a class with one token, and the fault selected by mode.
@@ -75,7 +76,7 @@ func onlyLayer(mode string) {
 			return conn.Close()
 		}
 
-		err := class.ServeLayer(ctx, conn)
+		err := hosting.ServeLayer(ctx, class, conn)
 		if mode == "only-layer-lingers" {
 			select {}
 		}
@@ -88,7 +89,7 @@ func onlyLayer(mode string) {
 			Name:         "helper",
 			Version:      "1.0.0",
 			Services:     []string{pluginhandshake.PluginV1, pluginhandshake.LayerV1},
-			Capabilities: []string{worker.CapabilityLayer},
+			Capabilities: []string{pluginhandshake.CapabilityLayer},
 			Runtimes:     class.Describe().Runtimes,
 		},
 		Config:   class,

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
-	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 // programHelper is the main function of a program host with the fault selected by mode.
@@ -57,7 +57,7 @@ func programHelper(mode string) {
 
 	transports, err := comm.NewSet(comm.TCP())
 	if err == nil {
-		err = worker.ServeProgram(context.Background(), registry, transports)
+		err = hosting.ServeProgram(context.Background(), registry, transports)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

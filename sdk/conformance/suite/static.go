@@ -14,7 +14,6 @@ import (
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
-	"github.com/gdask/gdask/sdk/worker"
 )
 
 // staticRules check the executable file, and the program's behavior when it is not
@@ -139,7 +138,7 @@ func checkComplete(d sdk.Description, kind string) error {
 		service[kind] = pluginhandshake.LayerV1
 		if !isLayer(d) {
 			errs = append(errs, fmt.Errorf("capabilities %q do not include %q, which a class needs if it serves only %s",
-				d.Capabilities, worker.CapabilityLayer, pluginhandshake.LayerV1))
+				d.Capabilities, pluginhandshake.CapabilityLayer, pluginhandshake.LayerV1))
 		}
 	}
 

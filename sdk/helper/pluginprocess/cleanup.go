@@ -32,7 +32,7 @@ func (l leftovers) remove() {
 
 	schedulerfile.RemoveAbandoned()
 	if nanny := os.Getenv(process.NannyDirectoryEnv); filepath.IsAbs(nanny) {
-		// This repeats worker.PurgeLeftovers, which only worker plugins link.
+		// This repeats hosting.PurgeLeftovers, which only worker plugins link.
 		_ = lockeddir.RemoveAbandoned(filepath.Dir(nanny), "worker-", ".lock")
 	}
 

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/conformance/suite"
 	"github.com/gdask/gdask/sdk/task"
-	"github.com/gdask/gdask/sdk/worker"
+	"github.com/gdask/gdask/sdk/worker/hosting"
 )
 
 func main() {
@@ -30,5 +30,5 @@ func serve() error {
 	if err != nil {
 		return err
 	}
-	return worker.ServeProgram(context.Background(), functions, transports)
+	return hosting.ServeProgram(context.Background(), functions, transports)
 }

@@ -1,4 +1,4 @@
-// Package instance exposes the parts of a worker class that package workertest needs.
+// Package instance exposes the parts of a worker class that packages hosting and workertest need.
 package instance
 
 import (
