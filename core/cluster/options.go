@@ -6,7 +6,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/scheduler"
-	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/worker"
@@ -124,7 +123,7 @@ type LocalOptions struct {
 	// run in this process and Security has no certificates.
 	Scheduler scheduler.Options
 	Worker    worker.Options
-	Plugins   plugins.Settings
+	Plugins   PluginSettings
 
 	// Logger receives log messages from the cluster, the scheduler and the workers. If
 	// nil, warnings are written to stderr.
