@@ -6,26 +6,14 @@
 package main
 
 import (
-	"context"
-	"os"
 	"slices"
 	"testing"
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 )
 
-// TestMain calls cluster.Main because the worker processes re-execute the test binary.
-func TestMain(m *testing.M) {
-	remove := testdirs.Use()
-	cluster.Main(func(context.Context) error {
-		code := m.Run()
-		remove()
-		os.Exit(code)
-		return nil
-	})
-}
+func TestMain(m *testing.M) { cluster.RunTests(m) }
 
 func TestDigits_RecognizesDrawings(t *testing.T) {
 	client, err := gdask.NewClient(t.Context())

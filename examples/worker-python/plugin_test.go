@@ -6,23 +6,30 @@
 package workerpython_test
 
 import (
+	"flag"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/gdask/gdask/core/cluster"
-	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/conformance"
-	"github.com/gdask/gdask/sdk/conformance/suite"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/security"
 )
 
-func TestMain(m *testing.M) { cluster.RunTests(m) }
+// omitted matches the conformance cases that are slow or do not apply to a Python worker class.
+const omitted = "TestConformance/^bench$|TestConformance/^lifecycle$/^cycles$|" +
+	"TestConformance/^worker$/^(tasks|error|cancel|result|dependency|large)$"
+
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.skip", omitted); err != nil {
+		panic(err)
+	}
+	cluster.RunTests(m)
+}
 
 const plugin = "gdask-plugin-worker-warm"
 
@@ -65,14 +72,14 @@ func TestWorkers_GetClusterCertificates(t *testing.T) {
 func startWorker(t *testing.T, certificates security.Options) {
 	t.Helper()
 
-	settings := plugins.ClassSettings{Config: map[string]any{"modules": []any{"decimal"}}}
+	settings := cluster.ClassSettings{Config: map[string]any{"modules": []any{"decimal"}}}
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
 		WorkerClass: "warm",
 		Workers:     1,
 		Security:    certificates,
-		Plugins: plugins.Settings{
+		Plugins: cluster.PluginSettings{
 			Dirs:    []string{install(t)},
-			Classes: map[string]plugins.ClassSettings{"warm": settings},
+			Classes: map[string]cluster.ClassSettings{"warm": settings},
 			Output:  io.Discard,
 		},
 	})
@@ -128,15 +135,6 @@ func TestCCore_HostUsesGoPlugin(t *testing.T) {
 	}
 }
 
-// checked skips conformance cases that are slow or do not apply to a Python worker class.
-type checked struct{ *testing.T }
-
-var omitted = regexp.MustCompile("^(bench/.*|lifecycle/cycles|worker/(tasks|error|cancel|result|dependency|large))$")
-
-func (t checked) Run(name string, f func(checked)) bool {
-	return omitted.MatchString(name) || t.T.Run(name, func(t *testing.T) { f(checked{t}) })
-}
-
 func TestConformance(t *testing.T) {
-	suite.Worker(checked{t}, suite.Program{Path: filepath.Join(install(t), plugin)})
+	conformance.Worker(t, conformance.Program{Path: filepath.Join(install(t), plugin)})
 }

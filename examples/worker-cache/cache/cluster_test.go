@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,11 +11,8 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/cluster"
-	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/helper/otherbuild"
-	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -25,19 +21,12 @@ var served = map[string]*worker.Class{"cache": Class}
 
 const pluginPrefix = "gdask-plugin-worker-"
 
-// TestMain calls cluster.Main because program hosts re-execute the test binary.
 func TestMain(m *testing.M) {
 	if name, ok := strings.CutPrefix(filepath.Base(os.Args[0]), pluginPrefix); ok {
 		sdk.Serve(served[name])
 	}
 
-	remove := testdirs.Use()
-	cluster.Main(func(context.Context) error {
-		code := m.Run()
-		remove()
-		os.Exit(code)
-		return nil
-	})
+	cluster.RunTests(m)
 }
 
 // cachedCluster returns the options for clusters that share one cache. The plugin is
@@ -50,18 +39,24 @@ func cachedCluster(t *testing.T, name string, workers int) cluster.LocalOptions 
 		t.Fatal(err)
 	}
 
+	executable, err := os.ReadFile(self)
+	if err != nil {
+		t.Fatal(err)
+	}
+	executable = append(executable, "plugin"...) // changes the checksum; the loader ignores trailing bytes
+
 	directory := t.TempDir()
-	if err := otherbuild.Copy(self, filepath.Join(directory, pluginPrefix+name), "plugin"); err != nil {
+	if err := os.WriteFile(filepath.Join(directory, pluginPrefix+name), executable, 0o700); err != nil {
 		t.Fatal(err)
 	}
 
 	prefixes := []string{"sample", "no-value", "identity", "total", "input", "simulate"}
-	settings := plugins.ClassSettings{Config: map[string]any{"directory": directory, "prefixes": prefixes}}
+	settings := cluster.ClassSettings{Config: map[string]any{"directory": directory, "prefixes": prefixes}}
 	return cluster.LocalOptions{
 		WorkerClass: name,
 		Workers:     workers,
 		Threads:     1,
-		Plugins:     plugins.Settings{Dirs: []string{directory}, Classes: map[string]plugins.ClassSettings{name: settings}},
+		Plugins:     cluster.PluginSettings{Dirs: []string{directory}, Classes: map[string]cluster.ClassSettings{name: settings}},
 	}
 }
 

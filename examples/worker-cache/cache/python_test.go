@@ -14,9 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gdask/gdask/builtin/graph/python"
 	"github.com/gdask/gdask/core/cluster"
-	"github.com/gdask/gdask/plugins/graphplugin"
+	"github.com/gdask/gdask/core/cluster/clusterconfig"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -89,15 +88,10 @@ func TestCache_PythonResultsSurviveRestart(t *testing.T) {
 
 	for _, run := range []string{"1", "2"} {
 		t.Run("cluster "+run, func(t *testing.T) {
-			seed := "PYTHONHASHSEED=" + run // differs between the runs, as it does by default
-			reader := graphplugin.New(graphplugin.Settings{
-				Script: python.Program{}.Script,
-				Env:    append(python.Environment(os.Environ()), seed),
-			})
-			defer func() { _ = reader.Close(t.Context()) }()
+			t.Setenv("PYTHONHASHSEED", run) // differs between the runs, as it does by default
 
-			options.Scheduler.GraphReader = reader
-			c, err := cluster.Local(t.Context(), options)
+			// Unlike cluster.Local, this starts a scheduler that can read the graphs of Dask's client.
+			c, err := clusterconfig.File("", func(o *cluster.LocalOptions) { *o = options }).StartCluster(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -108,7 +102,7 @@ func TestCache_PythonResultsSurviveRestart(t *testing.T) {
 
 			script := exec.CommandContext(ctx, os.Getenv("GDASK_PYTHON"),
 				"testdata/client.py", c.SchedulerAddress(), directory, run)
-			script.Env = append(os.Environ(), "PYTHONPATH="+packages, seed)
+			script.Env = append(os.Environ(), "PYTHONPATH="+packages)
 			script.Stdout = t.Output()
 
 			script.Stderr = t.Output()

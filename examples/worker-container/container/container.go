@@ -94,7 +94,7 @@ func (*container) Filter() worker.TaskFilter { return worker.TaskFilter{Runtimes
 
 // Execute runs a command that stays within the directories.
 func (c *container) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
-	if err := c.mounts.checkStreams(t.Spec()); err != nil {
+	if err := c.mounts.checkStreams(t); err != nil {
 		return worker.Result{}, err
 	}
 

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/core/cluster"
-	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/conformance"
 	"github.com/gdask/gdask/sdk/gdask"
 )
@@ -67,9 +66,9 @@ func TestContainer_RunsFunctionsAndCommands(t *testing.T) {
 		WorkerClass: "container",
 		Workers:     1,
 		Threads:     1,
-		Plugins: plugins.Settings{
+		Plugins: cluster.PluginSettings{
 			Dirs:    []string{filepath.Dir(conformance.Build(t, "..", "container"))},
-			Classes: map[string]plugins.ClassSettings{"container": {Config: config}},
+			Classes: map[string]cluster.ClassSettings{"container": {Config: config}},
 		},
 	})
 	if err != nil {

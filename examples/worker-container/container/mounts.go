@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/task"
-	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 // mounts maps each directory in a container to its path on the host, which has no symbolic links.
@@ -64,8 +64,8 @@ func (m mounts) options() (options []string) {
 }
 
 // checkStreams returns an error unless the files in a command's spec are in the directories.
-func (m mounts) checkStreams(spec wire.Opaque) error {
-	value, err := task.DecodeValue(spec, nil)
+func (m mounts) checkStreams(t worker.Task) error {
+	value, err := task.DecodeValue(t.Spec(), nil)
 	fields, ok := value.(map[string]any)
 	if !ok {
 		return cmp.Or(err, errors.New("the command's spec is not a mapping"))

@@ -16,13 +16,14 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/sdk"
-	"github.com/gdask/gdask/sdk/helper/gpus"
 	"github.com/gdask/gdask/sdk/worker"
 )
 
@@ -120,7 +121,28 @@ func (g *gpu) available(ctx context.Context, info worker.Info) (devices []string
 		return nil, "", fmt.Errorf("cannot list GPUs with nvidia-smi: %w%s; set %s or plugins.worker.gpu.config.devices",
 			err, strings.TrimRight(" "+string(out), " \n"), visibleDevices)
 	}
-	return gpus.ParseListing(string(out)), "nvidia-smi", nil
+	return parseListing(string(out)), "nvidia-smi", nil
+}
+
+var uuidSyntax = regexp.MustCompile(`(GPU|MIG)-[\w/-]+`)
+
+// parseListing returns the devices in the output of nvidia-smi -L. A GPU that is divided into MIG
+// instances counts as those, which follow it in the output.
+func parseListing(text string) (devices []string) {
+	uuids := uuidSyntax.FindAllString(text, -1)
+	isMIG := func(uuid string) bool { return strings.HasPrefix(uuid, "MIG-") }
+	hasInstances := slices.ContainsFunc(uuids, isMIG)
+
+	for i, uuid := range uuids {
+		isDivided := !isMIG(uuid) && i+1 < len(uuids) && isMIG(uuids[i+1])
+		switch {
+		case !hasInstances:
+			devices = append(devices, strconv.Itoa(i))
+		case !isDivided: // CUDA accepts only UUIDs for instances
+			devices = append(devices, uuid)
+		}
+	}
+	return devices
 }
 
 // endsDeviceList reports whether an entry names no GPU, which makes CUDA ignore the rest of the

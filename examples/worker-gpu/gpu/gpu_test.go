@@ -10,8 +10,6 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/core/cluster"
-	"github.com/gdask/gdask/examples/worker-retry/retry"
-	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/conformance"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/worker"
@@ -65,6 +63,17 @@ func TestDevice_Selection(t *testing.T) {
 	}
 }
 
+func TestDevice_MIGInstancesReplaceTheirGPU(t *testing.T) {
+	const listing = `GPU 0: NVIDIA A100 (UUID: GPU-a0)
+  MIG 3g.20gb Device 0: (UUID: MIG-b0)
+  MIG 3g.20gb Device 1: (UUID: MIG-b1)
+GPU 1: NVIDIA A100 (UUID: GPU-a1)`
+
+	if got, want := parseListing(listing), []string{"MIG-b0", "MIG-b1", "GPU-a1"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 func TestDevice_Invalid(t *testing.T) {
 	for _, config := range []string{`{"devices": ["0,1"]}`, `{"devices": ["0", "0"]}`, `{"devices": [""]}`} {
 		if err := Class.Validate([]byte(config)); err == nil {
@@ -74,12 +83,13 @@ func TestDevice_Invalid(t *testing.T) {
 }
 
 func TestDevice_SuggestsWorkersInChain(t *testing.T) {
-	chain := worker.Chain("stack", []*worker.Class{retry.Class, Class})
+	plain := worker.New[struct{}]("plain", nil)
+	chain := worker.Chain("stack", []*worker.Class{plain, Class})
 	n, err := chain.SuggestWorkers(t.Context(), []byte(`{"gpu": {"devices": ["0", "1", "2"]}}`), nil)
 	if n != 3 || err != nil || !slices.Contains(chain.Describe().Capabilities, worker.CapabilitySuggestsWorkers) {
 		t.Errorf("got %d, %v and the capabilities %v", n, err, chain.Describe().Capabilities)
 	}
-	if slices.Contains(retry.Class.Describe().Capabilities, worker.CapabilitySuggestsWorkers) {
+	if slices.Contains(plain.Describe().Capabilities, worker.CapabilitySuggestsWorkers) {
 		t.Error("a class without the method has the capability")
 	}
 }
@@ -92,7 +102,7 @@ func TestDevice_VisibleToTasksAndCommands(t *testing.T) {
 	c, err := cluster.Local(t.Context(), cluster.LocalOptions{
 		WorkerClass: "gpu",
 		Threads:     1,
-		Plugins:     plugins.Settings{Dirs: []string{filepath.Dir(conformance.Build(t, "..", "gpu"))}},
+		Plugins:     cluster.PluginSettings{Dirs: []string{filepath.Dir(conformance.Build(t, "..", "gpu"))}},
 	})
 	if err != nil {
 		t.Fatal(err)

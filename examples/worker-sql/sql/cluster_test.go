@@ -12,7 +12,6 @@ import (
 
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler"
-	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/conformance"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/scaling"
@@ -38,15 +37,15 @@ var (
 func clusterOptions(t *testing.T) cluster.LocalOptions {
 	t.Helper()
 
-	settings := plugins.ClassSettings{Config: map[string]any{"path": filepath.Join(t.TempDir(), "test.db")}}
+	settings := cluster.ClassSettings{Config: map[string]any{"path": filepath.Join(t.TempDir(), "test.db")}}
 	return cluster.LocalOptions{
 		WorkerClass: "sql",
 		Workers:     2,
 		Threads:     1,
 		Scheduler:   scheduler.Options{DashboardAddress: "none"},
-		Plugins: plugins.Settings{
+		Plugins: cluster.PluginSettings{
 			Dirs:    []string{filepath.Dir(conformance.Build(t, "..", "sql"))},
-			Classes: map[string]plugins.ClassSettings{"sql": settings},
+			Classes: map[string]cluster.ClassSettings{"sql": settings},
 		},
 	}
 }
