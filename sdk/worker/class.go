@@ -113,8 +113,7 @@ func NoExecute() ClassOption { return func(o *classOptions) { o.noExecute = true
 // script imply it.
 func OwnEngine() ClassOption { return func(o *classOptions) { o.ownEngine = true } }
 
-// Transports sets the comm protocols that workers can use. The default is the set
-// provided by package transports.
+// Transports sets the comm protocols that workers can use. The default is the built-in ones.
 func Transports(set *comm.Set) ClassOption { return func(o *classOptions) { o.transports = set } }
 
 // Logger sets the logger that workers use. By default, logs are discarded.

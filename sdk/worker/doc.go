@@ -3,9 +3,28 @@
 // that classes have in common: registering with the scheduler, fetching inputs, storing
 // results, and handing them off at shutdown.
 //
+// This is a complete plugin, whose class reports slow tasks:
+//
+//	type timer struct {
+//		Slow time.Duration `json:"slow" default:"1m" doc:"report tasks that take longer"`
+//	}
+//
+//	func (e *timer) Execute(ctx context.Context, t worker.Task) (worker.Result, error) {
+//		start := time.Now()
+//		result, err := t.Run(ctx)
+//		if elapsed := time.Since(start); elapsed > e.Slow {
+//			fmt.Println(t, "took", elapsed)
+//		}
+//		return result, err
+//	}
+//
+//	func main() {
+//		sdk.Serve(worker.New("timer", func(e *timer) (worker.Executor, error) { return e, nil }))
+//	}
+//
 // # What a class needs
 //
-// Most classes use only these names, and pass their Class to sdk.Serve:
+// Most classes use only these names:
 //
 //   - [New] defines a class, and [Version] gives it a version.
 //   - [Executor] has the one required method, Execute. Embed [Passthrough] to omit it.
@@ -15,7 +34,8 @@
 //   - [Resources] and [Metrics] add resources and Prometheus metrics to the worker.
 //   - [ProgramCommand] wraps the processes that run tasks, and [Runtime] adds a kind of task.
 //
-// The other names serve rarer needs, or are for programs that start workers, such as gdask.
+// The other interfaces and each [ClassOption] serve rarer needs. A class does not need [Options],
+// [StartOptions], [Running], [Handle] or [ExitReport], which are for programs that start workers.
 //
 // # Where tasks run
 //

@@ -67,8 +67,8 @@ import (
 // JSON lacks are "NaN", "Infinity" and "-Infinity".
 //
 // An error is appended to [Task.Stderr], and failures are grouped by its first line. To report an
-// exit code other than 1, return a *command.Error from sdk/helper/command. Read-only users can see
-// its Status, but not its Detail.
+// exit code other than 1, return a *gdask.CommandError. Read-only users can see its Status, but
+// not its Detail.
 func Runtime(name string, fn any) ClassOption {
 	return func(o *classOptions) {
 		f, err := newRuntimeFunction(name, fn)
