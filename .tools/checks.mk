@@ -30,7 +30,7 @@ download: venv $(RELEASED_VENV)/.ready tools $(UI)/node_modules/.package-lock.js
 	for m in . $(MODULES) examples/worker-sql; do $(GO) -C $$m mod download; done
 	-$(GO) mod tidy -diff
 	$(WORKSPACE) $(GO) list -deps -test ./... $(addprefix ./,$(addsuffix /...,$(MODULES) examples/worker-sql)) >/dev/null
-	for commit in $$(cat core/compatibility/testdata/released.txt); do \
+	for commit in $$(cat core/tests/compatibility/testdata/released.txt); do \
 	  .tools/extract-commit.sh $$commit $(RELEASES)/$$commit; $(GO) -C $(RELEASES)/$$commit mod download; done
 
 .PHONY: lint-python vet format-check generate-check tidy-check tools download

@@ -5,8 +5,8 @@ tour: build ## demonstrate and check the features of local clusters, from Go and
 	GDASK_BIN=$(COMMAND) examples/localcluster/commands.sh
 
 manual: build venv ## run the commands in README.md and core/docs, and check their output
-	GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) $(GO) test -tags manual -vet=off -count=1 -timeout 40m -parallel 2 ./core/doctest \
-	  -run '^($(shell grep -l '^//go:build manual' core/doctest/*_test.go | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd'|' -))$$'
+	GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) $(GO) test -tags manual -vet=off -count=1 -timeout 40m -parallel 2 ./core/tests/doctest \
+	  -run '^($(shell grep -l '^//go:build manual' core/tests/doctest/*_test.go | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | paste -sd'|' -))$$'
 
 $(UI)/node_modules/.package-lock.json: $(UI)/package-lock.json
 	cd $(UI) && npm ci --ignore-scripts --loglevel=error

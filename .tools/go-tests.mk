@@ -13,11 +13,11 @@ SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/sta
   ./core/scheduler/message ./core/scheduler/options ./core/scheduler/statefile ./core/config ./plugins/configjson ./plugins/lockfile \
   ./cmd/gdask/batches/define ./cmd/gdask/pages ./cmd/gdask/skeleton ./sdk/internal/configstruct ./sdk/status \
   $(addprefix ./sdk/helper/,dump field heap keytable pickle placeholder ring textutil units/...) \
-  ./core ./core/compatibility ./cmd/gdask-vet/...
+  ./core/tests ./core/tests/compatibility ./cmd/gdask-vet/...
 # These packages test concurrent code within one process.
 IN_PROCESS := ./core/scheduler ./core/scheduler/loop ./core/scheduler/journal ./sdk/internal/client ./sdk/worker/internal/engine ./sdk/wire
 # These packages test through child processes, which are the test binary again. The race detector would instrument all of them.
-COMMANDS := ./cmd/gdask $(addprefix ./cmd/gdask/,bench chaos install) ./core/cluster/settings ./core/doctest ./sdk/conformance/...
+COMMANDS := ./cmd/gdask $(addprefix ./cmd/gdask/,bench chaos install) ./core/cluster/settings ./core/tests/doctest ./sdk/conformance/...
 SIMULATION := ./core/scheduler/simulation
 # make test leaves out the examples, the simulation and the tools for developers, each of which links most of gdask.
 AUXILIARY := ./examples/... ./cmd/gdask-vet/... ./cmd/scalebench ./cmd/gdask/bench ./cmd/gdask/chaos ./sdk/conformance/... $(SIMULATION)
@@ -72,7 +72,7 @@ test-long: build ## run what test and the race targets leave out: slow tests of 
 	$(GO_TEST) -parallel 8 -timeout 20m $(filter-out ./cmd/gdask,$(LONG_PACKAGES))
 	$(GO_TEST) -parallel 8 -timeout 20m -skip '$(SLOW_COMMAND_TESTS)' ./cmd/gdask
 	$(GO_TEST) -parallel 8 -timeout 20m -run '$(SLOW_COMMAND_TESTS)' ./cmd/gdask
-	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/doctest ./sdk/helper/sharedmemory
+	$(GO_TEST) -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/tests/doctest ./sdk/helper/sharedmemory
 	$(GO_TEST) -run 'TestJoin_ExceedsTheWorkersMemory|TestLeftJoin_SpreadsFrequentKeys|TestShuffle_AdvisesOnAKeyThatCannotFit' ./sdk/gdask
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 	@$(REPORT_KUBERNETES)
@@ -90,7 +90,7 @@ $(RELEASED_VENV)/.ready:
 	touch $@
 
 COMPATIBLE_TEST = RELEASES=$(call absolute,$(RELEASES)) GDASK_PYTHON=$(call absolute,$(RELEASED_VENV))/bin/python \
-  $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 40m ./core/compatibility
+  $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 40m ./core/tests/compatibility
 
 compatible: $(RELEASED_VENV)/.ready ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
 	$(COMPATIBLE_TEST) -run '$(RUN)' -skip '$(call except-gate,$(GATE_COMPATIBLE))' -candidate=$(CANDIDATE)
@@ -100,7 +100,7 @@ compatible-quick: $(RELEASED_VENV)/.ready ## check the names of all releases, an
 
 compatible-lists: $(RELEASED_VENV)/.ready ## record the commit RELEASED as a release that make compatible checks against
 	@test -n "$(RELEASED)" || { echo "missing commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }
-	cd core/compatibility/testdata && mkdir -p $(RELEASED) && touch $(RELEASED)/exceptions.txt && { grep -qx $(RELEASED) released.txt || echo $(RELEASED) >>released.txt; }
+	cd core/tests/compatibility/testdata && mkdir -p $(RELEASED) && touch $(RELEASED)/exceptions.txt && { grep -qx $(RELEASED) released.txt || echo $(RELEASED) >>released.txt; }
 	$(COMPATIBLE_TEST) -run '^TestReleased' -released $(RELEASED)
 
 simulate-quick: ## run the simulation of the whole system with its fixed seeds
@@ -134,7 +134,7 @@ network-test-quick: build plugins venv ## run the gate's part of network-test
 
 network-tests = if unshare --net --mount --pid --fork ip link add test type bridge; then \
 	  GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) GDASK_TEST_SOURCE="$$CHECKOUT" \
-	    $(GO) test -tags network -vet=off -count=1 -timeout 30m $(1) ./core/networktest; \
+	    $(GO) test -tags network -vet=off -count=1 -timeout 30m $(1) ./core/tests/networktest; \
 	else \
 	  echo "$(if $(CI),failed,skipped): $@ needs Linux, root, iproute2 and util-linux"; test -z "$(CI)"; \
 	fi

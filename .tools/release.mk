@@ -33,7 +33,7 @@ LIKE_MACOS = GO='$(GO)'; source .tools/portable/environment.sh
 portable-test: portable venv ## test clusters of that build, then run make test with that code and macOS's TMPDIR; Python's Linux-only features are hidden too
 	$(WORKSPACE) $(GO) build -overlay $(BIN)/portable/overlay.json -ldflags '$(LDFLAGS)' -o $(BIN)/portable/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
 	$(LIKE_MACOS); export GDASK_BIN=$(call absolute,$(BIN))/portable/gdask GDASK_PYTHON=$(VENV_PYTHON); \
-	$(GO) test -tags portable -vet=off -count=1 -timeout 10m ./core/portable; \
+	$(GO) test -tags portable -vet=off -count=1 -timeout 10m ./core/tests/portable; \
 	timeout 900 $(PYTEST) sdk/python/tests/portable
 	$(LIKE_MACOS); make --no-print-directory test BIN=$(BIN)/portable
 

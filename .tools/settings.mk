@@ -67,7 +67,7 @@ PYTEST  = $(VENV)/bin/python -m pytest -q
 # Each of the Python files shares one cluster among its tests.
 GATE_INTEROP := $(patsubst %,sdk/python/tests/interop/test_%.py,interop actors annotations coordination task_values task_worker task_shuffles)
 GATE_PACKAGE := $(patsubst %,sdk/python/tests/wheel/test_%.py,short_calls batching functions graphs stream lost_connections lives simulation resumable)
-LATEST_RELEASE  := $(shell tail -n 1 core/compatibility/testdata/released.txt)
+LATEST_RELEASE  := $(shell tail -n 1 core/tests/compatibility/testdata/released.txt)
 GATE_COMPATIBLE := ^TestReleased|^TestCompare_|^TestMixedVersions_/$(LATEST_RELEASE)
 GATE_NETWORK    := ^TestVanishedHost_WorkMoves
 # The full run sets EXCEPT_GATE, to leave those parts out.

@@ -4,7 +4,7 @@
 # note is required unless the status is same or "only in gdask". Write it as complete sentences.
 # python: true puts a feature on the page. The sections on clusters map Dask's API to the Go API and the command line.
 # tests lists Go tests as directory.Function (just Function for sdk/gdask) and Python tests as file::function.
-# core/features_test.go checks that every listed test exists.
+# core/tests/features_test.go checks that every listed test exists.
 
 # The main differences for users who migrate from Dask. Keep each to one line on the page.
 differences:

@@ -24,7 +24,7 @@ func TestReleasedGoAPI_NewTypesAreImportable(t *testing.T) {
 	today := goAPI(t, candidate(t), release{latest, was})
 
 	if found := newPrivateTypeUses(t, was, today); len(found) > 0 {
-		t.Errorf("%s\nKeep these out of the public API, or move the types to a package in core/compatibility/testdata/public.txt\n"+
+		t.Errorf("%s\nKeep these out of the public API, or move the types to a package in core/tests/compatibility/testdata/public.txt\n"+
 			"and export them.", strings.Join(found, "\n"))
 	}
 }

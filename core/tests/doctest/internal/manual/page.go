@@ -1,5 +1,5 @@
 // Package manual parses the pages of the manual and runs the commands they contain. It is
-// used by the tests in core/doctest.
+// used by the tests in core/tests/doctest.
 package manual
 
 import (

@@ -1,6 +1,6 @@
 //go:build unix
 
-package core_test
+package tests_test
 
 import (
 	"os"
@@ -34,7 +34,7 @@ func scratchCheckout(t *testing.T, name string) string {
 	}
 
 	included, _ := filepath.Glob(".tools/*.mk") // the pattern is valid
-	for _, file := range append(included, "Makefile", ".tools/examples.work", "core/compatibility/testdata/released.txt") {
+	for _, file := range append(included, "Makefile", ".tools/examples.work", "core/tests/compatibility/testdata/released.txt") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

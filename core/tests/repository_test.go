@@ -1,4 +1,4 @@
-package core_test
+package tests_test
 
 import (
 	"fmt"
@@ -18,7 +18,7 @@ const modulePath = "github.com/gdask/gdask"
 
 // TestMain runs the tests from the repository root, because they inspect the whole tree.
 func TestMain(m *testing.M) {
-	if err := os.Chdir(".."); err != nil {
+	if err := os.Chdir("../.."); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

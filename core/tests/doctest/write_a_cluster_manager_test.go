@@ -20,6 +20,6 @@ func TestTmuxManager_Conformance(t *testing.T) {
 		}
 	})
 
-	manager := conformance.BuildCluster(t, "../../examples/cluster-tmux", "tmux")
+	manager := conformance.BuildCluster(t, "../../../examples/cluster-tmux", "tmux")
 	conformance.Cluster(t, conformance.Program{Path: manager, Env: []string{"TMUX_TMPDIR=" + sockets}})
 }

@@ -1,4 +1,4 @@
-package core_test
+package tests_test
 
 import (
 	"go/ast"
@@ -16,7 +16,7 @@ import (
 )
 
 // benchmarkTest matches the tests that only measure, for make network-bench and make compare-network.
-var benchmarkTest = regexp.MustCompile(`^core/networktest/.* Test(Target|Compare)_`)
+var benchmarkTest = regexp.MustCompile(`^core/tests/networktest/.* Test(Target|Compare)_`)
 
 // TestCI_RunsEveryTest fails for a test that neither the gate nor the full run would run. It reads
 // their commands from a dry run of make, so there is no second list to keep up to date.
@@ -56,7 +56,7 @@ func TestCI_RunsEveryTest(t *testing.T) {
 }
 
 func TestCI_ReadsSelections(t *testing.T) {
-	const plain, tagged = "core/style_test.go", "core/portable/cluster_test.go"
+	const plain, tagged = "core/tests/style_test.go", "core/tests/portable/cluster_test.go"
 	const script = "sdk/python/tests/unit/test_token.py"
 
 	for _, test := range []struct {
@@ -66,11 +66,11 @@ func TestCI_ReadsSelections(t *testing.T) {
 		{"A=b go test ./...", plain, true},
 		{"go test -short ./...", plain, false},
 		{"go test ./sdk/... ./core/docs", plain, false},
-		{"go test -run '^TestOther' ./core", plain, false},
-		{"go test -skip 'Other|^TestName' ./core", plain, false},
+		{"go test -run '^TestOther' ./core/tests", plain, false},
+		{"go test -skip 'Other|^TestName' ./core/tests", plain, false},
 		{"go vet ./...", plain, false},
 		{"go test ./...", tagged, false},
-		{"if true; then go test -tags portable ./core/portable; fi", tagged, true},
+		{"if true; then go test -tags portable ./core/tests/portable; fi", tagged, true},
 		{"go test ./...", "examples/worker-minimal/main_test.go", false},
 		{"python -m pytest sdk/python/tests/unit", script, true},
 		{"python -m pytest sdk/python/tests/unit --ignore=" + script, script, false},

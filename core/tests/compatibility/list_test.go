@@ -19,7 +19,7 @@ import (
 var released = flag.String("released", "", "`commit` to write the lists for")
 
 // thisTree is the root of the source tree that contains these tests.
-const thisTree = "../.."
+const thisTree = "../../.."
 
 // list maps the name of each item that users can rely on, such as a flag, to its definition.
 type list map[string]string
@@ -117,7 +117,7 @@ func checkList(t *testing.T, name string, read lister) {
 			broken := was.broken(read(t, candidate(t), release{commit, was}), readExceptions(t, commit))
 			if len(broken) > 0 {
 				t.Errorf("%s\nUsers rely on these. Restore them, or leave an alias. If the released behavior was wrong,\n"+
-					"add the entry and the reason to core/compatibility/testdata/%s/exceptions.txt.", strings.Join(broken, "\n"), commit)
+					"add the entry and the reason to core/tests/compatibility/testdata/%s/exceptions.txt.", strings.Join(broken, "\n"), commit)
 			}
 		})
 	}

@@ -137,7 +137,7 @@ func (c *testCluster) gdask(subcommand string, args ...string) string {
 
 // startPython runs a function of testdata/jobs.py on the client's host.
 func (c *testCluster) startPython(args ...string) {
-	script := sourceRoot + "/core/networktest/testdata/jobs.py"
+	script := sourceRoot + "/core/tests/networktest/testdata/jobs.py"
 	c.network.Local.Start(append([]string{"env", "PYTHONPATH=" + sourceRoot + "/sdk/python", python, script}, args...)...)
 }
 

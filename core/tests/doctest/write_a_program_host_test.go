@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-const javascript = "../../examples/program-node/functions.js"
+const javascript = "../../../examples/program-node/functions.js"
 
 var (
 	program = gdask.ProgramFile(javascript)

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gdask/gdask/core/doctest/internal/manual"
+	"github.com/gdask/gdask/core/tests/doctest/internal/manual"
 )
 
 // silence is how long a command may run without output. Go compiles silently, and the

@@ -14,11 +14,11 @@ import (
 
 	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/config"
-	"github.com/gdask/gdask/core/doctest/internal/manual"
+	"github.com/gdask/gdask/core/tests/doctest/internal/manual"
 )
 
 // root is the repository root, relative to the tests.
-const root = "../.."
+const root = "../../.."
 
 const (
 	readme = root + "/README.md"
@@ -137,11 +137,11 @@ func TestPages_ListedInIndex(t *testing.T) {
 }
 
 func TestPages_NameNoEarlierBuilds(t *testing.T) {
-	commits := strings.Fields(read(t, root+"/core/compatibility/testdata/released.txt"))
+	commits := strings.Fields(read(t, root+"/core/tests/compatibility/testdata/released.txt"))
 	for file := range readPages(t) {
 		for _, commit := range commits {
 			if strings.Contains(read(t, file), commit) {
-				t.Errorf("%s names %s; describe earlier builds in core/compatibility/EARLIER-BUILDS.md", file, commit)
+				t.Errorf("%s names %s; describe earlier builds in core/tests/compatibility/EARLIER-BUILDS.md", file, commit)
 			}
 		}
 	}
@@ -182,7 +182,7 @@ func TestPages_SnippetsTested(t *testing.T) {
 
 			for piece := range strings.SplitSeq(b.Text, "\n\n") {
 				if !strings.Contains(code, withoutSpace(piece)) {
-					t.Errorf("%s:%d: snippet is not tested; add it to core/doctest/%s or to a file under examples:\n%s",
+					t.Errorf("%s:%d: snippet is not tested; add it to core/tests/doctest/%s or to a file under examples:\n%s",
 						file, b.Line, testFile(file), piece)
 				}
 			}

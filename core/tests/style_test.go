@@ -1,4 +1,4 @@
-package core_test
+package tests_test
 
 import (
 	"go/ast"

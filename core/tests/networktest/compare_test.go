@@ -112,7 +112,7 @@ func (c *testCluster) countCopies(what string, size int64, limit float64, action
 
 func (c *testCluster) runCopies(function string, size int) {
 	c.network.Local.Output(c.ctx, "env", "PYTHONPATH="+sourceRoot+"/sdk/python",
-		python, sourceRoot+"/core/networktest/testdata/copies.py", function, strconv.Itoa(size))
+		python, sourceRoot+"/core/tests/networktest/testdata/copies.py", function, strconv.Itoa(size))
 }
 
 func (c *testCluster) broadcast(size int) {

@@ -1,4 +1,4 @@
-package core_test
+package tests_test
 
 import (
 	"bytes"
@@ -89,7 +89,7 @@ var importRules = []importRule{
 	},
 	{
 		below:  "",
-		except: testHelpers + " core/doctest/internal/manual", // runs the manual's commands in tests
+		except: testHelpers + " core/tests/doctest/internal/manual", // runs the manual's commands in tests
 		deny:   []string{"/" + testHelpers, "/sdk/worker/internal/fakescheduler", "/plugins/internal/fakeclass"},
 		reason: "these packages are only for tests",
 	},

@@ -18,7 +18,7 @@ func TestAliases_DocumentTheirFields(t *testing.T) {
 		"core/scheduler/scheduler.go": {scheduler.Options{}, scheduler.Programs{}},
 		"sdk/worker/options.go":       {worker.StartOptions{}, worker.Options{}, worker.Layer{}, worker.Memory{}, worker.Tuning{}},
 	} {
-		source, err := os.ReadFile("../../" + file)
+		source, err := os.ReadFile("../../../" + file)
 		if err != nil {
 			t.Fatal(err)
 		}
