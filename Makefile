@@ -63,7 +63,7 @@ ci-full: ## run all tests that the gate leaves out
 
 # The names are literal, so that directories given on the command line are kept.
 clean: ## remove build output and environments from the checkout
-	rm -rf bin dist .venv .venv-oldest .venv-ecosystem .venv-jupyterlab .venv-sent .venv-versions $(UI)/node_modules $(UI)/.tests
+	rm -rf bin dist .venv .venv-oldest .venv-ecosystem .venv-journals .venv-jupyterlab .venv-sent .venv-versions $(UI)/node_modules $(UI)/.tests
 
 .PHONY: help build plugins always demo test lint fmt generate pages ci ci-full clean
 

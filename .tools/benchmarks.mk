@@ -58,12 +58,12 @@ compare-layers: build venv ## check the CPU time that combined worker classes co
 	$(VENV)/bin/python sdk/python/tests/bench/layers.py $(COMMAND) $(call absolute,$(BIN))/layerbench
 
 # Builds the commit RELEASED in $(RELEASES)/$$commit.
-build-released = commit=$$(git rev-parse --short=8 '$(RELEASED)'); \
+build-released = commit=$$(git rev-parse --short=9 '$(RELEASED)'); \
   .tools/extract-commit.sh $$commit $(RELEASES)/$$commit; \
   $(GO) -C $(RELEASES)/$$commit build -buildvcs=false -ldflags "-X main.version=$$commit" -o bin/ ./cmd/gdask
 
-compare-release compare-environments: RELEASED ?= $(LATEST_RELEASE)
-compare-release: build ## compare task rate, latency, startup and idle memory with the latest release, or with the commit RELEASED
+compare-release compare-environments: RELEASED ?= $(BASELINE)
+compare-release: build ## compare task rate, latency, startup and idle memory with the baseline, or with the commit RELEASED
 	$(build-released); \
 	python3 sdk/python/tests/bench/release.py $(call absolute,$(RELEASES))/$$commit/bin/gdask $(COMMAND) $(if $(ROUNDS),--rounds=$(ROUNDS))
 

@@ -26,11 +26,11 @@ $(TOOLS)/golangci-lint $(TOOLS)/msgp &: .tools/go.mod .tools/go.sum
 	@touch $(TOOLS)/golangci-lint $(TOOLS)/msgp
 
 # The manual's examples run go mod tidy offline. It also reads the tests of dependencies, which only tidy itself downloads.
-download: venv $(RELEASED_VENV)/.ready tools $(UI)/node_modules/.package-lock.json ## download all that the tests need, including the released commits' modules
+download: venv $(JOURNALS)/.ready tools $(UI)/node_modules/.package-lock.json ## download all that the tests need, including the baseline's modules
 	for m in . $(MODULES) examples/worker-sql; do $(GO) -C $$m mod download; done
 	-$(GO) mod tidy -diff
 	$(WORKSPACE) $(GO) list -deps -test ./... $(addprefix ./,$(addsuffix /...,$(MODULES) examples/worker-sql)) >/dev/null
-	for commit in $$(cat core/tests/compatibility/testdata/released.txt); do \
-	  .tools/extract-commit.sh $$commit $(RELEASES)/$$commit; $(GO) -C $(RELEASES)/$$commit mod download; done
+	.tools/extract-commit.sh $(BASELINE) $(RELEASES)/$(BASELINE)
+	$(GO) -C $(RELEASES)/$(BASELINE) mod download
 
 .PHONY: lint-python vet format-check generate-check tidy-check tools download

@@ -77,31 +77,28 @@ test-long: build ## run what test and the race targets leave out: slow tests of 
 	$(if $(STATIC),$(MAKE) --old-file=build bench-scale SIZES=4 DASK_SIZES=none TASK_TIME=1ms TIMEOUT=5m ROWS='join status tree named-worker time-limit dashboard retire lose')
 	@$(REPORT_KUBERNETES)
 
-# Released packages accept only the Dask of their time, and the tasks in their journals run only on the Python that pickled them.
+# The tasks in stored journals run only on the version of Python that pickled them.
 RELEASED_PYTHON ?= python3.11
-RELEASED_VENV   := $(RELEASES)/venv-$(LATEST_RELEASE)
 
-$(RELEASED_VENV)/.ready:
-	@$(RELEASED_PYTHON) -c '' || { echo "the released commits need Python 3.11; set RELEASED_PYTHON to its path"; exit 1; }
-	.tools/extract-commit.sh $(LATEST_RELEASE) $(RELEASES)/$(LATEST_RELEASE)
+$(JOURNALS)/.ready: sdk/python/requirements.txt
+	@$(RELEASED_PYTHON) -c '' || { echo "the stored journals need Python 3.11; set RELEASED_PYTHON to its path"; exit 1; }
 	$(RELEASED_PYTHON) -m venv $(@D)
-	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $(RELEASES)/$(LATEST_RELEASE)/sdk/python/requirements.txt
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -c $< distributed grpcio pathspec
 	.tools/compile-python.sh $(@D)/bin/python
 	touch $@
 
-COMPATIBLE_TEST = RELEASES=$(call absolute,$(RELEASES)) GDASK_PYTHON=$(call absolute,$(RELEASED_VENV))/bin/python \
-  $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 40m ./core/tests/compatibility
+COMPATIBLE_TEST = RELEASES=$(call absolute,$(RELEASES)) GDASK_BIN=$(COMMAND) GDASK_PYTHON=$(VENV_PYTHON) \
+  JOURNAL_PYTHON=$(call absolute,$(JOURNALS))/bin/python \
+  $(GO_TEST) -tags compatible -count=1 -parallel 2 -timeout 60m ./core/tests/compatibility
 
-compatible: $(RELEASED_VENV)/.ready ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
-	$(COMPATIBLE_TEST) -run '$(RUN)' -skip '$(call except-gate,$(GATE_COMPATIBLE))' -candidate=$(CANDIDATE)
+compatible: build venv $(JOURNALS)/.ready ## check the baseline's names, plugins, manual and examples, and all stored data; RUN selects tests, and PAGES pages
+	$(COMPATIBLE_TEST) -run '$(RUN)' -skip '$(call except-gate,$(GATE_COMPATIBLE))' -pages='$(PAGES)'
 
-compatible-quick: $(RELEASED_VENV)/.ready ## check the names of all releases, and mixed versions with the latest
+compatible-quick: venv $(JOURNALS)/.ready ## check the baseline's names and plugins, and all stored data
 	$(COMPATIBLE_TEST) -run '$(GATE_COMPATIBLE)'
 
-compatible-lists: $(RELEASED_VENV)/.ready ## record the commit RELEASED as a release that make compatible checks against
-	@test -n "$(RELEASED)" || { echo "missing commit: make compatible-lists RELEASED=1a2b3c4d"; exit 1; }
-	cd core/tests/compatibility/testdata && mkdir -p $(RELEASED) && touch $(RELEASED)/exceptions.txt && { grep -qx $(RELEASED) released.txt || echo $(RELEASED) >>released.txt; }
-	$(COMPATIBLE_TEST) -run '^TestReleased' -released $(RELEASED)
+compatible-fixtures: venv $(JOURNALS)/.ready ## record the files that the baseline stores, after naming a new one
+	$(COMPATIBLE_TEST) -run '^TestRecord$$' -record=$(BASELINE)
 
 simulate-quick: ## run the simulation of the whole system with its fixed seeds
 	$(GO_TEST) -count=1 $(SIMULATION)
@@ -145,5 +142,5 @@ fuzz: ## fuzz every target for FUZZTIME (default 10s)
 	    echo "== $$d $$f"; $(GO) test -run '^$$' -fuzz "^$$f$$" -fuzztime $(FUZZTIME) $$d </dev/null || exit 1; \
 	  done || exit 1; done
 
-.PHONY: test-go race race-long test-long compatible compatible-quick compatible-lists simulate-quick simulate conformance sql-example \
+.PHONY: test-go race race-long test-long compatible compatible-quick compatible-fixtures simulate-quick simulate conformance sql-example \
   chaos network-test network-test-quick fuzz

@@ -11,6 +11,7 @@ ECOSYSTEM  := .venv-ecosystem
 JUPYTERLAB := .venv-jupyterlab
 VERSIONS   := .venv-versions
 DASKTESTS  := .dask-tests
+JOURNALS   := .venv-journals
 # The environment that make compare-environments sends.
 SENT := .venv-sent
 # Where released commits are extracted and built.
@@ -18,7 +19,7 @@ RELEASES := $(BIN)/released
 # Where the Dask releases that make fingerprints reads are downloaded.
 DASKRELEASES := $(BIN)/dask-releases
 
-$(foreach name,BIN TOOLS WHEELS VENV OLDEST ECOSYSTEM JUPYTERLAB VERSIONS DASKTESTS SENT RELEASES DASKRELEASES, \
+$(foreach name,BIN TOOLS WHEELS VENV OLDEST ECOSYSTEM JUPYTERLAB VERSIONS DASKTESTS JOURNALS SENT RELEASES DASKRELEASES, \
   $(if $(filter-out 1,$(words $($(name))) $(words x$($(name))x)),$(error $(name) must be a path without spaces, got "$($(name))")))
 $(if $(findstring :,$(CURDIR)),$(error search paths cannot contain the colon in "$(CURDIR)"; move the checkout))
 
@@ -27,6 +28,9 @@ export CHECKOUT := $(CURDIR)
 absolute = $(if $(filter /%,$(1)),,"$$CHECKOUT"/)$(1)
 COMMAND     := $(call absolute,$(BIN))/gdask
 VENV_PYTHON := $(call absolute,$(VENV))/bin/python
+
+# The release whose documented programs must keep working.
+BASELINE := $(shell cat core/tests/compatibility/baseline.txt)
 
 GO      ?= go
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
@@ -67,8 +71,7 @@ PYTEST  = $(VENV)/bin/python -m pytest -q
 # Each of the Python files shares one cluster among its tests.
 GATE_INTEROP := $(patsubst %,sdk/python/tests/interop/test_%.py,interop actors annotations coordination task_values task_worker task_shuffles)
 GATE_PACKAGE := $(patsubst %,sdk/python/tests/wheel/test_%.py,short_calls batching functions graphs stream lost_connections lives simulation resumable)
-LATEST_RELEASE  := $(shell tail -n 1 core/tests/compatibility/testdata/released.txt)
-GATE_COMPATIBLE := ^TestReleased|^TestCompare_|^TestMixedVersions_/$(LATEST_RELEASE)
+GATE_COMPATIBLE := ^Test(Names|Stored|Plugins|BaselineCompiles)_
 GATE_NETWORK    := ^TestVanishedHost_WorkMoves
 # The full run sets EXCEPT_GATE, to leave those parts out.
 except-gate = $(if $(EXCEPT_GATE),$(1))

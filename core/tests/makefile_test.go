@@ -34,7 +34,7 @@ func scratchCheckout(t *testing.T, name string) string {
 	}
 
 	included, _ := filepath.Glob(".tools/*.mk") // the pattern is valid
-	for _, file := range append(included, "Makefile", ".tools/examples.work", "core/tests/compatibility/testdata/released.txt") {
+	for _, file := range append(included, "Makefile", ".tools/examples.work", "core/tests/compatibility/baseline.txt") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -1,18 +1,15 @@
 package compatibility_test
 
 import (
-	"bytes"
-	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"go/importer"
 	"go/token"
 	"go/types"
 	"io"
+	"maps"
 	"os"
 	"path"
-	"regexp"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -20,248 +17,207 @@ import (
 
 const modulePath = "github.com/gdask/gdask"
 
-// goAPI lists the exported API of the public packages in a source tree. Types are listed
-// under their released names, which differ from the current ones if a type has moved and
-// left an alias behind.
-func goAPI(t *testing.T, tree string, against release) list {
-	t.Helper()
+// These mark the properties that isCompatible lets a definition change.
+const (
+	pointerReceiver = "pointer "
+	isComparable    = ", comparable"
+)
 
-	packages := loadPackages(t, tree)
-	released := against.list
-	names := releasedNames(packages, released)
-	for {
-		api := &apiPrinter{names: names, entries: list{}, described: map[*types.TypeName]bool{}}
-		for _, p := range packages.public {
-			api.describePackage(p)
-		}
-		if !findRenamed(t, released, api) {
-			return api.entries
-		}
-	}
+// A goAPI describes the exported names of a tree's public packages, with the fields and methods of their types.
+type goAPI struct {
+	names names
+
+	// objects holds what the packages export, by names such as worker.Task.
+	objects map[string]types.Object
+
+	// typeNames holds the name under which signatures show a type. It is one that both trees export,
+	// so that a type can move behind an alias, and an internal type can gain one.
+	typeNames map[*types.TypeName]string
+
+	// importable holds the types that this tree exports, directly or through an alias.
+	importable map[*types.TypeName]bool
+
+	// internalUses lists, for each name, the types in its definition that are not importable.
+	internalUses map[string][]string
+
+	// current is the name whose definition is being formatted.
+	current string
 }
 
-type loadedPackages struct {
-	public []*types.Package
-	load   func(path string) (*types.Package, error)
-}
-
-// loadPackages loads types from the compiler's export data, so the result does not depend
-// on the Go version used by an earlier run.
-func loadPackages(t *testing.T, tree string) loadedPackages {
+// goAPIs describes the given packages in two trees, so that they can be compared.
+func goAPIs(t *testing.T, baseline, tree string, packages []string) (was, is *goAPI) {
 	t.Helper()
 
-	args := []string{"list", "-trimpath", "-export", "-deps", "-json=ImportPath,Export,DepOnly"}
-	out := run(t, tree, nil, "go", append(args, publicPackages(t, tree)...)...)
-	exports := map[string]string{}
-	var public []string
-	for dec := json.NewDecoder(bytes.NewReader(out)); ; {
-		var p struct {
-			ImportPath, Export string
-			DepOnly            bool
-		}
-		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			t.Fatal(err)
-		}
-
-		exports[p.ImportPath] = p.Export
-		if !p.DepOnly {
-			public = append(public, p.ImportPath)
-		}
-	}
-
-	imports := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
-		if exports[path] == "" {
-			return nil, fmt.Errorf("package %s not found", path)
-		}
-		return os.Open(exports[path])
+	// A package that became public after the baseline may be missing from it.
+	existing := slices.DeleteFunc(slices.Clone(packages), func(dir string) bool {
+		_, err := os.Stat(filepath.Join(baseline, dir))
+		return err != nil
 	})
 
-	loaded := loadedPackages{load: imports.Import}
-	for _, path := range public {
-		p, err := imports.Import(path)
+	before := exportedObjects(t, baseline, existing)
+	after := exportedObjects(t, tree, packages)
+	return describeAPI(before, after), describeAPI(after, before)
+}
+
+// exportedObjects loads packages from the compiler's export data.
+func exportedObjects(t *testing.T, tree string, packages []string) map[string]types.Object {
+	t.Helper()
+
+	args := []string{"list", "-trimpath", "-export", "-deps", "-f={{.ImportPath}} {{.Export}}"}
+	for _, dir := range packages {
+		args = append(args, "./"+dir)
+	}
+
+	exports := map[string]string{}
+	for line := range strings.Lines(string(run(t, tree, nil, "go", args...))) {
+		importPath, file, _ := strings.Cut(strings.TrimSpace(line), " ")
+		exports[importPath] = file
+	}
+
+	imports := importer.ForCompiler(token.NewFileSet(), "gc", func(importPath string) (io.ReadCloser, error) {
+		return os.Open(exports[importPath])
+	})
+
+	objects := map[string]types.Object{}
+	for _, dir := range packages {
+		p, err := imports.Import(path.Join(modulePath, dir))
 		if err != nil {
 			t.Fatal(err)
 		}
-		loaded.public = append(loaded.public, p)
-	}
-	return loaded
-}
 
-func shortPath(importPath string) string {
-	return strings.TrimPrefix(strings.TrimPrefix(importPath, modulePath), "/")
-}
-
-func ours(p *types.Package) bool {
-	return p != nil && (p.Path() == modulePath || strings.HasPrefix(p.Path(), modulePath+"/"))
-}
-
-// releasedNames maps types to their names in the released list. A type that has moved is
-// found through the alias at its old location.
-func releasedNames(packages loadedPackages, released list) map[*types.TypeName]string {
-	names := map[*types.TypeName]string{}
-	for name, is := range released {
-		dir, ident, _ := strings.Cut(path.Base(name), ".")
-		if !strings.HasPrefix(is, "type ") || strings.HasPrefix(is, "type = ") {
-			continue
-		}
-
-		p, err := packages.load(path.Join(modulePath, path.Dir(name), dir))
-		if err != nil {
-			continue
-		}
-
-		obj, ok := p.Scope().Lookup(ident).(*types.TypeName)
-		if !ok {
-			continue
-		}
-
-		if n, ok := types.Unalias(obj.Type()).(*types.Named); ok {
-			moved := n.Origin().Obj()
-			if names[moved] == "" || !obj.IsAlias() {
-				names[moved] = name
+		for _, name := range p.Scope().Names() {
+			if token.IsExported(name) {
+				objects[p.Name()+"."+name] = p.Scope().Lookup(name)
 			}
 		}
 	}
-
-	return names
+	return objects
 }
 
-var typeName = regexp.MustCompile(`\w[\w./-]*\.\w+`)
-
-// findRenamed detects renames of types that user code cannot refer to by name: unexported
-// types and types in non-public packages. It infers the new name from the declarations
-// that use the type, and reports whether it added anything to api.names.
-func findRenamed(t *testing.T, released list, api *apiPrinter) (found bool) {
-	t.Helper()
-
-	known := map[string]bool{}
-	for _, name := range api.names {
-		known[name] = true
+func describeAPI(objects, otherTree map[string]types.Object) *goAPI {
+	a := &goAPI{
+		names:        names{},
+		objects:      objects,
+		typeNames:    map[*types.TypeName]string{},
+		importable:   map[*types.TypeName]bool{},
+		internalUses: map[string][]string{},
 	}
 
-	byName := map[string]*types.TypeName{}
-	for obj := range api.described {
-		byName[api.name(obj)] = obj
-	}
-
-	for key, was := range released {
-		is, ok := api.entries[key]
-		if !ok || is == was || typeName.ReplaceAllString(is, "") != typeName.ReplaceAllString(was, "") {
+	for _, name := range slices.Sorted(maps.Keys(objects)) {
+		named := namedType(objects[name])
+		if named == nil {
 			continue
 		}
 
-		old := typeName.FindAllString(was, -1)
-		now := typeName.FindAllString(is, -1)
-		for i := range old {
-			if obj := byName[now[i]]; obj != nil && old[i] != now[i] && !known[old[i]] && api.names[obj] == "" &&
-				released[old[i]] != "" && !nameable(t, old[i]) {
-				api.names[obj] = old[i]
-				known[old[i]] = true
-				found = true
-			}
+		a.importable[named.Obj()] = true
+		if otherTree[name] != nil && a.typeNames[named.Obj()] == "" {
+			a.typeNames[named.Obj()] = name
 		}
 	}
 
-	return found
-}
-
-// apiPrinter lists packages and every gdask type reachable from them.
-type apiPrinter struct {
-	names     map[*types.TypeName]string
-	entries   list
-	described map[*types.TypeName]bool
-}
-
-func (a *apiPrinter) name(obj *types.TypeName) string {
-	if obj.Pkg() == nil {
-		return obj.Name()
+	for name, object := range objects {
+		a.describe(name, object)
 	}
-
-	current := shortPath(obj.Pkg().Path()) + "." + obj.Name()
-	return cmp.Or(a.names[obj], standardAliases[current], current)
+	return a
 }
 
-// standardAliases has the released names of standard types that Go has since moved.
-var standardAliases = map[string]string{"encoding/json/jsontext.Value": "encoding/json.RawMessage"}
-
-func (a *apiPrinter) describePackage(p *types.Package) {
-	for _, ident := range p.Scope().Names() {
-		obj := p.Scope().Lookup(ident)
-		key := shortPath(p.Path()) + "." + ident
-		if !obj.Exported() {
-			continue
-		}
-
-		switch obj := obj.(type) {
-		case *types.Const:
-			a.entries[key] = "const " + a.typ(obj.Type())
-			if ident != "Version" { // changes with every release
-				a.entries[key] += " = " + obj.Val().ExactString()
-			}
-		case *types.Var:
-			a.entries[key] = "var " + a.typ(obj.Type())
-		case *types.Func:
-			a.entries[key] = a.typ(obj.Type())
-		case *types.TypeName:
-			if text := a.typ(obj.Type()); text != key && !strings.HasPrefix(text, key+"[") {
-				a.entries[key] = "type = " + text
-			}
-		}
+// namedType returns the type of gdask that an object declares or aliases, or nil.
+func namedType(object types.Object) *types.Named {
+	_, isType := object.(*types.TypeName)
+	named, isNamed := types.Unalias(object.Type()).(*types.Named)
+	if !isType || !isNamed || !isOurs(named.Obj().Pkg()) {
+		return nil
 	}
+	return named.Origin()
 }
 
-// describe lists a type with its exported fields and methods.
-func (a *apiPrinter) describe(t *types.Named) {
-	if a.described[t.Obj()] {
+func isOurs(p *types.Package) bool {
+	return p != nil && strings.HasPrefix(p.Path(), modulePath+"/")
+}
+
+func (a *goAPI) describe(name string, object types.Object) {
+	a.current = name
+	if named := namedType(object); named != nil {
+		a.describeType(name, named)
 		return
 	}
 
-	a.described[t.Obj()] = true
+	switch object := object.(type) {
+	case *types.Const:
+		a.names[name] = "const " + a.typ(object.Type())
+		if object.Name() != "Version" { // changes with every release
+			a.names[name] += " = " + object.Val().ExactString()
+		}
+	case *types.Var:
+		a.names[name] = "var " + a.typ(object.Type())
+	case *types.Func:
+		a.names[name] = a.typ(object.Type())
+	case *types.TypeName:
+		a.names[name] = "type = " + a.typ(object.Type())
+	}
+}
 
-	key := a.name(t.Obj())
+func (a *goAPI) describeType(name string, t *types.Named) {
 	var kind string
 	switch u := t.Underlying().(type) {
 	case *types.Struct:
 		kind = "struct"
-		for f := range u.Fields() {
-			if f.Exported() {
-				a.entries[key+"."+f.Name()] = a.field(u, f)
-			}
-		}
 	case *types.Interface:
 		kind = a.interfaceKind(u)
 	default:
 		kind = a.typ(u)
 	}
 
-	a.entries[key] = "type " + a.typeParams(t.TypeParams()) + kind
+	a.names[name] = "type " + a.typeParams(t.TypeParams()) + kind
 	if types.Comparable(t) && !types.IsInterface(t) {
-		a.entries[key+"=="] = "comparable"
+		a.names[name] += isComparable
 	}
-	a.describeMethods(key, t)
+
+	a.describeFields(name, t)
+	a.describeMethods(name, t)
 }
 
 // interfaceKind lists all methods, because adding one breaks existing implementations. An
 // interface with an unexported method cannot be implemented outside its package.
-func (a *apiPrinter) interfaceKind(u *types.Interface) string {
-	var names []string
+func (a *goAPI) interfaceKind(u *types.Interface) string {
+	var methods []string
 	for m := range u.Methods() {
 		if !m.Exported() {
 			return "interface that others cannot implement"
 		}
-		names = append(names, m.Name())
+		methods = append(methods, m.Name())
 	}
-	slices.Sort(names)
+	slices.Sort(methods)
 
 	if !u.IsMethodSet() {
 		return a.typ(u)
 	}
-	return "interface{" + strings.Join(names, ", ") + "}"
+	return "interface{" + strings.Join(methods, ", ") + "}"
 }
 
-func (a *apiPrinter) describeMethods(key string, t *types.Named) {
+// describeFields lists the exported fields of a struct, including those of the structs that it embeds by value.
+func (a *goAPI) describeFields(name string, t types.Type) {
+	s, ok := t.Underlying().(*types.Struct)
+	if !ok {
+		return
+	}
+
+	// The struct's own fields come last, since they hide promoted ones.
+	for f := range s.Fields() {
+		if f.Embedded() {
+			a.describeFields(name, f.Type())
+		}
+	}
+
+	for i := range s.NumFields() {
+		if f := s.Field(i); f.Exported() {
+			a.current = name + "." + f.Name()
+			a.names[a.current] = a.field(s, i)
+		}
+	}
+}
+
+func (a *goAPI) describeMethods(name string, t *types.Named) {
 	value := types.NewMethodSet(t)
 	all := value
 	if !types.IsInterface(t) {
@@ -269,26 +225,37 @@ func (a *apiPrinter) describeMethods(key string, t *types.Named) {
 	}
 
 	for m := range all.Methods() {
-		if m.Obj().Exported() {
-			text := "method " + a.typ(m.Type())
-			if value.Lookup(m.Obj().Pkg(), m.Obj().Name()) == nil {
-				text = "pointer " + text
-			}
-			a.entries[key+"."+m.Obj().Name()] = text
+		if !m.Obj().Exported() {
+			continue
 		}
+
+		a.current = name + "." + m.Obj().Name()
+		text := "method " + a.typ(m.Type())
+		if value.Lookup(m.Obj().Pkg(), m.Obj().Name()) == nil {
+			text = pointerReceiver + text
+		}
+		a.names[a.current] = text
 	}
 }
 
-func (a *apiPrinter) field(s *types.Struct, f *types.Var) string {
-	text := a.typ(f.Type())
-	if f.Embedded() {
-		text = "embedded " + text
+// newInternalTypeUses describes the new names whose definitions have types that users cannot import.
+// A new alias is exempt, because it only gives a name to a type that internal code has defined.
+func newInternalTypeUses(was, is *goAPI) []string {
+	isNewAlias := func(name string) bool {
+		typeName, ok := is.objects[name].(*types.TypeName)
+		return ok && typeName.IsAlias() && was.objects[name] == nil
 	}
 
-	for i := range s.NumFields() {
-		if s.Field(i) == f && s.Tag(i) != "" {
-			text += " `" + s.Tag(i) + "`"
+	var found []string
+	for name, used := range is.internalUses {
+		if _, existed := was.names[name]; existed || slices.ContainsFunc(withOwners(name), isNewAlias) {
+			continue
+		}
+		for _, typ := range used {
+			found = append(found, fmt.Sprintf("%s uses %s, which users cannot import", name, typ))
 		}
 	}
-	return text
+
+	slices.Sort(found)
+	return slices.Compact(found)
 }

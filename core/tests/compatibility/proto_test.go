@@ -16,12 +16,12 @@ var (
 	protoMethod  = regexp.MustCompile(`^rpc (\w+) ?(\(.*)$`)
 )
 
-// protoFiles lists the declarations in a source tree's .proto files, from which plugins
+// protoNames lists the declarations in a source tree's .proto files, from which plugins
 // in every language are generated.
-func protoFiles(t *testing.T, tree string) list {
+func protoNames(t *testing.T, tree string) names {
 	t.Helper()
 
-	l := list{}
+	l := names{}
 	err := fs.WalkDir(os.DirFS(tree+"/sdk/proto"), ".", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".proto") {
 			return err
@@ -39,7 +39,7 @@ func protoFiles(t *testing.T, tree string) list {
 
 // readProto adds a file's fields, enum values and methods to l under their fully
 // qualified names.
-func readProto(t *testing.T, text string, l list) {
+func readProto(t *testing.T, text string, l names) {
 	t.Helper()
 
 	text = protoComment.ReplaceAllString(text, "")

@@ -1,6 +1,7 @@
 package compatibility_test
 
 import (
+	"cmp"
 	"fmt"
 	"go/types"
 	"slices"
@@ -9,7 +10,7 @@ import (
 
 // typ formats a type without the names of aliases, parameters and type parameters, which
 // callers do not depend on.
-func (a *apiPrinter) typ(t types.Type) string {
+func (a *goAPI) typ(t types.Type) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Basic:
 		return types.Typ[t.Kind()].Name()
@@ -27,8 +28,8 @@ func (a *apiPrinter) typ(t types.Type) string {
 		return "func" + a.typeParams(t.TypeParams()) + a.signature(t)
 	case *types.Struct:
 		var fields []string
-		for f := range t.Fields() {
-			fields = append(fields, f.Name()+" "+a.field(t, f))
+		for i := range t.NumFields() {
+			fields = append(fields, t.Field(i).Name()+" "+a.field(t, i))
 		}
 		return "struct{" + strings.Join(fields, "; ") + "}"
 	case *types.Interface:
@@ -48,12 +49,28 @@ func (a *apiPrinter) typ(t types.Type) string {
 	}
 }
 
-func (a *apiPrinter) named(t *types.Named) string {
-	if ours(t.Obj().Pkg()) {
-		a.describe(t.Origin())
+// field includes the tag, which names the field in JSON and in configuration files.
+func (a *goAPI) field(s *types.Struct, i int) string {
+	return strings.TrimSpace(a.typ(s.Field(i).Type()) + " " + s.Tag(i))
+}
+
+// typeName returns the same name for all internal types, since they can be renamed and moved freely.
+func (a *goAPI) typeName(object *types.TypeName) string {
+	if object.Pkg() == nil {
+		return object.Name()
+	}
+	if !isOurs(object.Pkg()) {
+		return object.Pkg().Path() + "." + object.Name()
 	}
 
-	text := a.name(t.Origin().Obj())
+	if !a.importable[object] {
+		a.internalUses[a.current] = append(a.internalUses[a.current], object.Pkg().Name()+"."+object.Name())
+	}
+	return cmp.Or(a.typeNames[object], "INTERNAL")
+}
+
+func (a *goAPI) named(t *types.Named) string {
+	text := a.typeName(t.Origin().Obj())
 	if t.TypeArgs().Len() == 0 {
 		return text
 	}
@@ -65,7 +82,7 @@ func (a *apiPrinter) named(t *types.Named) string {
 	return text + "[" + strings.Join(args, ", ") + "]"
 }
 
-func (a *apiPrinter) constraint(t *types.Interface) string {
+func (a *goAPI) constraint(t *types.Interface) string {
 	if t.Empty() {
 		return "any"
 	}
@@ -84,7 +101,7 @@ func (a *apiPrinter) constraint(t *types.Interface) string {
 	return "interface{" + strings.Join(parts, "; ") + "}"
 }
 
-func (a *apiPrinter) typeParams(params *types.TypeParamList) string {
+func (a *goAPI) typeParams(params *types.TypeParamList) string {
 	if params.Len() == 0 {
 		return ""
 	}
@@ -96,7 +113,7 @@ func (a *apiPrinter) typeParams(params *types.TypeParamList) string {
 	return "[" + strings.Join(constraints, ", ") + "]"
 }
 
-func (a *apiPrinter) signature(s *types.Signature) string {
+func (a *goAPI) signature(s *types.Signature) string {
 	var params []string
 	for p := range s.Params().Variables() {
 		params = append(params, a.typ(p.Type()))

@@ -136,17 +136,6 @@ func TestPages_ListedInIndex(t *testing.T) {
 	}
 }
 
-func TestPages_NameNoEarlierBuilds(t *testing.T) {
-	commits := strings.Fields(read(t, root+"/core/tests/compatibility/testdata/released.txt"))
-	for file := range readPages(t) {
-		for _, commit := range commits {
-			if strings.Contains(read(t, file), commit) {
-				t.Errorf("%s names %s; describe earlier builds in core/tests/compatibility/EARLIER-BUILDS.md", file, commit)
-			}
-		}
-	}
-}
-
 // The name gdask is not ours on any package index, so pip would install someone else's code.
 func TestPages_DoNotInstallFromPackageIndex(t *testing.T) {
 	installByName := regexp.MustCompile(`pip3?\s+install\s+(-\S+\s+)*["']?gdask\b`)

@@ -1,4 +1,4 @@
-// Program runs against a cluster started by a different version of gdask.
+// Program is a Go program that uses the main features of the client, and prints their results.
 package main
 
 import (
