@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/fsutil"
+	"github.com/gdask/gdask/sdk/helper/textfile"
 )
 
 // document is a parsed YAML or JSON file. Its values are strings, [unquoted.Value],
@@ -41,8 +42,8 @@ func parseDocument(path string, text []byte, lastWins bool) (*document, error) {
 		return nil, d.exceeds(0, errTooLarge)
 	}
 
-	text, line := toUTF8(text)
-	if line > 0 {
+	text = textfile.Decode(text)
+	if line := firstInvalidUTF8(text); line > 0 {
 		return nil, d.errorAt(line, "invalid UTF-8; save the file in UTF-8 encoding")
 	}
 	text = stripPasteArtifacts(text)

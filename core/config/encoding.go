@@ -2,43 +2,21 @@ package config
 
 import (
 	"bytes"
-	"encoding/binary"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
-// toUTF8 converts a file to UTF-8 without a byte order mark. It also accepts UTF-16,
-// which Windows uses. line is the first line with an invalid encoding, or 0 if there is
-// none.
-func toUTF8(text []byte) (utf8Text []byte, line int) {
-	orders := []struct {
-		mark  string
-		bytes binary.ByteOrder
-	}{
-		{"\xff\xfe", binary.LittleEndian},
-		{"\xfe\xff", binary.BigEndian},
-	}
-	for _, order := range orders {
-		if rest, ok := bytes.CutPrefix(text, []byte(order.mark)); ok {
-			units := make([]uint16, len(rest)/2)
-			for i := range units {
-				units[i] = order.bytes.Uint16(rest[2*i:])
-			}
-			return []byte(string(utf16.Decode(units))), 0
+// firstInvalidUTF8 returns the first line of text that is not valid UTF-8, or 0 if there is none.
+func firstInvalidUTF8(text []byte) int {
+	number := 1
+	for line := range bytes.Lines(text) {
+		if !utf8.Valid(line) {
+			return number
 		}
+		number++
 	}
-
-	text = bytes.TrimPrefix(text, []byte("\ufeff"))
-	line = 1
-	for part := range bytes.Lines(text) {
-		if !utf8.Valid(part) {
-			return nil, line
-		}
-		line++
-	}
-	return text, 0
+	return 0
 }
 
 var (

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"math"
 	"os"
 	"path/filepath"
 	"sync"
 
+	"github.com/gdask/gdask/sdk/helper/textfile"
 	"github.com/gdask/gdask/sdk/internal/warnings"
 )
 
@@ -23,7 +23,8 @@ type FilePart struct {
 
 // SplitLines divides a text file into parts of about size bytes, each extended to
 // the end of its last line. It reads only around the boundaries, and so cannot tell whether a
-// newline is inside a quoted CSV field. An empty file has no parts.
+// newline is inside a quoted CSV field. A file whose lines end in CR is read once in full, to see that
+// it has no LF. An empty file has no parts.
 //
 // A gzip or zstd file cannot be read from the middle, so it is one part, which [FilePart.Lines]
 // decompresses. A file with other compression is an error, here if it exceeds size, and otherwise in Lines.
@@ -51,14 +52,19 @@ func SplitLines(path string, size int64) ([]FilePart, error) {
 	if format != nil && format.newReader == nil && total > size { // a program can decompress a whole file itself
 		return nil, fmt.Errorf("gdask: split %s: %w", path, format.unsupported())
 	}
-	if format != nil || isUTF16(head) {
+	if format != nil || isConverted(head) {
 		return []FilePart{{Path: path, Length: total}}, nil
+	}
+
+	separator, err := textfile.Separator(io.NewSectionReader(file, 0, total))
+	if err != nil {
+		return nil, fmt.Errorf("gdask: split %s: %w", path, err)
 	}
 
 	var parts []FilePart
 	for offset := int64(0); offset < total; {
 		last := offset + min(size, total-offset) - 1
-		rest, err := bufio.NewReader(io.NewSectionReader(file, last, total-last)).ReadBytes('\n')
+		rest, err := bufio.NewReader(io.NewSectionReader(file, last, total-last)).ReadBytes(separator)
 		if err != nil && (!errors.Is(err, io.EOF) || len(rest) == 0) {
 			return nil, fmt.Errorf("gdask: split %s: %w", path, err)
 		}
@@ -105,10 +111,12 @@ var compressedWarning sync.Once
 // partReader reads the stored bytes of a [FilePart].
 type partReader struct {
 	io.Reader
-	io.Closer
+	file   *os.File
 	head   string       // of the file
 	format *compression // nil for a plain file
 }
+
+func (r *partReader) Close() error { return r.file.Close() }
 
 func (p FilePart) open() (*partReader, error) {
 	file, size, err := openRegular(p.Path)
@@ -125,12 +133,15 @@ func (p FilePart) open() (*partReader, error) {
 		_ = file.Close()
 		return nil, err
 	}
-	return &partReader{Reader: io.NewSectionReader(file, p.Offset, p.Length), Closer: file, head: head, format: format}, nil
+	return &partReader{Reader: io.NewSectionReader(file, p.Offset, p.Length), file: file, head: head, format: format}, nil
 }
 
-// Lines yields the part's lines, of any length and without their line endings. It decompresses a gzip or
-// zstd file, drops a byte order mark, and converts UTF-16 that has one to UTF-8. It refuses archives and
-// files that are compressed twice. An error is the last value.
+// Lines yields the part's lines, of any length and without their line endings. Lines end in LF or CRLF, or in CR if no
+// LF separates the file's lines. An error is the last value.
+//
+// Lines decompresses a gzip or zstd file, converts UTF-16 that has a byte order mark to UTF-8, and drops such marks at
+// the start of any line. It refuses files that are compressed twice, and those with a NUL among their first 512 bytes,
+// such as archives.
 func (p FilePart) Lines() iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		r, err := p.open()
@@ -147,6 +158,11 @@ func (p FilePart) Lines() iter.Seq2[string, error] {
 }
 
 func (p FilePart) yieldLines(r *partReader, yield func(string, error) bool) error {
+	layout, err := p.layout(r)
+	if err != nil {
+		return err
+	}
+
 	content, err := decompress(r, r.format)
 	if err != nil {
 		return err
@@ -154,22 +170,39 @@ func (p FilePart) yieldLines(r *partReader, yield func(string, error) bool) erro
 	defer func() { _ = content.Close() }() // Read has reported its errors
 
 	var text io.Reader = content
-	if r.format == nil {
-		err = checkText(r.head) // the part may not include it
-	}
-	if err == nil && p.Offset == 0 {
-		text, err = decodeText(content)
-	}
-	if err != nil {
-		return err
+	if layout.isConverted {
+		text = textfile.NewReader(content)
 	}
 
-	lines := bufio.NewScanner(text)
-	lines.Buffer(make([]byte, 64<<10), math.MaxInt)
-	for lines.Scan() && lines.Err() == nil { // after an error, the scanner would yield an incomplete line
-		if !yield(lines.Text(), nil) {
+	lines := textfile.NewLineReader(text, layout.separator)
+	for {
+		line, err := lines.Next()
+		if err == io.EOF { //nolint:errorlint // readers do not wrap it
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if !yield(string(line), nil) {
 			return nil
 		}
 	}
-	return lines.Err()
+}
+
+// layout returns the layout of the part's file, or an error if the file is not text.
+func (p FilePart) layout(r *partReader) (textLayout, error) {
+	if p.Offset == 0 || r.format != nil {
+		return readLayout(r.file, r.format)
+	}
+	if err := checkText(r.head); err != nil {
+		return textLayout{}, err
+	}
+
+	// The previous part ends in the separator, so this one need not read the whole file to see that it has no LF.
+	var previous [1]byte
+	_, err := r.file.ReadAt(previous[:], p.Offset-1)
+	if previous[0] == '\r' {
+		return textLayout{separator: '\r'}, err
+	}
+	return textLayout{separator: '\n'}, err
 }

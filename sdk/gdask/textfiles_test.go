@@ -16,6 +16,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/testing/savedtext"
 )
 
 func gzipped(t *testing.T, content string) string {
@@ -48,8 +49,8 @@ func splitContent(t *testing.T, content string) []gdask.FilePart {
 func TestLines_ReadsTextAsPeopleSaveIt(t *testing.T) {
 	const mark = "\ufeff"
 	for _, count := range []int{0, 1, 300} {
-		// The second line begins with a character that is not a mark there, and has a newline's byte in UTF-16.
-		want := slices.Repeat([]string{"1,paid 😀", mark + "\u0a0a"}, count)
+		// The second line has a character that is not a mark there, and a newline's byte in UTF-16.
+		want := slices.Repeat([]string{"1,paid 😀", "\u0a0a" + mark}, count)
 		text := strings.Join(want, "\r\n")
 		half := len(text) / 2
 
@@ -76,6 +77,51 @@ func TestLines_ReadsTextAsPeopleSaveIt(t *testing.T) {
 			checkEqual(t, fmt.Sprint(name, " with ", len(want), " lines"), got, want)
 		}
 	}
+}
+
+// checkEverySplit checks that content has the given lines, whatever the size of its parts.
+func checkEverySplit(t *testing.T, path, content string, want []string) {
+	t.Helper()
+	must(t, os.WriteFile(path, []byte(content), 0o600))
+
+	var checked []gdask.FilePart
+	for size := range int64(len(content)) {
+		parts, err := gdask.SplitLines(path, size+1)
+		must(t, err)
+		if slices.Equal(parts, checked) {
+			continue
+		}
+		checked = parts
+
+		var got []string
+		for _, part := range parts {
+			got = append(got, collect(t, part.Lines())...)
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("%q in parts of %d bytes gives %q, want %q", content, size+1, got, want)
+		}
+	}
+}
+
+func TestLines_SameForEverySplit(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	for file := range savedtext.Files(1, 20) {
+		checkEverySplit(t, path, file.Content, file.Lines)
+	}
+
+	for content, want := range map[string][]string{
+		"a\rb\n":                    {"a", "b"},
+		"a\rb\r\n":                  {"a", "b"},
+		"1%\r2%\nb\n3%\r4%\n5%\r6%": {"1%\r2%", "b", "3%\r4%", "5%\r6%"},
+		"caf\xe9\n\xff\xfea\n":      {"caf\xe9", "\xff\xfea"},
+		gzipped(t, "a\rb\r"):        {"a", "b"},
+	} {
+		checkEverySplit(t, path, content, want)
+	}
+}
+
+func TestSplitLines_SplitsAtCR(t *testing.T) {
+	checkEqual(t, "parts", len(splitContent(t, strings.Repeat("1,paid\r", 300))), 3)
 }
 
 func TestLines_KeepsTextThatResemblesAnArchive(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/helper/textfile"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -170,7 +171,7 @@ func (t *table) addRow(record []string, line int) error {
 
 	for i, field := range record {
 		switch {
-		case strings.HasPrefix(field, bom) && i == 0:
+		case strings.HasPrefix(field, textfile.ByteOrderMark) && i == 0:
 			return errors.New("a byte order mark starts another file here; remove it and that file's header")
 		case t.header[i] != "":
 			t.rows = append(t.rows, field...)

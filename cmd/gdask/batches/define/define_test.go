@@ -16,6 +16,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/testing/savedtext"
 )
 
 // defineIn splits flags at spaces, and passes args unchanged.
@@ -60,6 +61,8 @@ func expect(t *testing.T, what any, got, want string) {
 	}
 }
 
+const bom = "\ufeff"
+
 func toUTF16(text string, bigEndian bool) string {
 	var b []byte
 	for _, u := range utf16.Encode([]rune(bom + text)) {
@@ -100,6 +103,25 @@ func TestDefine_EquivalentInputs(t *testing.T) {
 	}
 }
 
+func TestDefine_ItemsAreTheLinesThatAreNotBlank(t *testing.T) {
+	for file := range savedtext.Files(1, 20) {
+		want := ""
+		for _, line := range file.Lines {
+			if line != "" {
+				want += line + "\x00"
+			}
+		}
+
+		d, err := define(file.Content, "--each-line -", "true")
+		if err != nil {
+			t.Fatalf("%s: %q: %v", file.Name, file.Content, err)
+		}
+		if got := string(d.Request.Items.Rows); got != want {
+			t.Errorf("%s: %q gives %q, want %q", file.Name, file.Content, got, want)
+		}
+	}
+}
+
 func TestDefine(t *testing.T) {
 	const lines, csv = "--each-line - ", "--csv - "
 	long := strings.Repeat("x", 1<<17)
@@ -124,8 +146,10 @@ func TestDefine(t *testing.T) {
 		{long, lines, "{}", long},
 		{"a\n\nb\x00", lines, "e", "error: standard input, line 3: …NUL"},
 		{"a\nb\rc\n", lines, "e", "error: standard input, line 2: …carriage return"},
-		{toUTF16("a\nb", false) + "\x00\xd8", lines, "e", "error: standard input, line 2: …UTF-16"},
-		{"\xff\xfea\n", lines, "e|{}", `e ''"$(printf '\377')"''"$(printf '\376')"'a'`},
+		{toUTF16("a\nb", false)[2:], lines, "e", "error: standard input, line 1: …NUL"},
+		{"\xff\xfe\x00\x00a\x00\x00\x00", lines, "e", "error: standard input, line 1: …NUL"},
+		{"caf\xe9\n", lines, "e|{}", `e 'caf'"$(printf '\351')"''`},
+		{"\xff\xfea\x00", lines + "-0", "e|{}", `e ''"$(printf '\377')"''"$(printf '\376')"'a'`},
 		{"a\nb\x00 \x00", lines + "-0", "e|{}", "e 'a\nb'\ne ' '"},
 		{"d/{#}.c\n", lines, "e|{}|{.}|{/}|{/.}|{//}|x{#}{#}", "e d/{#}.c d/{#} {#}.c {#} d x11"},
 		{"a\n", lines, `e|{print $1}|${HOME}|${#}|{"k":"{}"}|x{2}|{{}}`,

@@ -3,7 +3,6 @@ package define
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -11,15 +10,12 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/garbage"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/helper/textfile"
 )
-
-const bom = "\ufeff"
 
 // items holds a batch's items, and what error messages need to locate them.
 type items struct {
@@ -46,9 +42,9 @@ func (f *Flags) readItems(in Input) (*items, error) {
 
 		if name == "-" {
 			it.source = "standard input"
-			data, err = readAll(in.Stdin, it.source, batch.MaxItemBytes)
+			data, err = readAll(in.Stdin, it.source, batch.MaxItemBytes, !f.null)
 		} else {
-			data, err = readFile(in.path(in.expandHome(name)), batch.MaxItemBytes)
+			data, err = readFile(in.path(in.expandHome(name)), batch.MaxItemBytes, !f.null)
 		}
 
 		if err != nil {
@@ -63,24 +59,36 @@ func (f *Flags) readItems(in Input) (*items, error) {
 	return it, err
 }
 
-func readFile(name string, limit int) ([]byte, error) {
+// readFile returns a file's content, which it decodes if isText is set.
+func readFile(name string, limit int, isText bool) ([]byte, error) {
 	file, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = file.Close() }()
 
-	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() && info.Size() <= int64(limit) {
-		data, err := os.ReadFile(name) // allocates only once
-		return garbage.Exempt(data), err
+	info, err := file.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Size() > int64(limit) {
+		return readAll(file, name, limit, isText)
 	}
-	return readAll(file, name, limit)
+
+	data := bytes.NewBuffer(garbage.Exempt(make([]byte, 0, info.Size()+bytes.MinRead))) // allocates only once
+	_, err = data.ReadFrom(decodeIf(isText, file))
+	return data.Bytes(), err
+}
+
+func decodeIf(isText bool, r io.Reader) io.Reader {
+	if isText {
+		return textfile.NewReader(r)
+	}
+	return r
 }
 
 // readAll is like io.ReadAll, but does not hold two copies of a long input.
-func readAll(r io.Reader, name string, limit int) ([]byte, error) {
+func readAll(r io.Reader, name string, limit int, isText bool) ([]byte, error) {
 	const minBlock, maxBlock = 64 << 10, 8 << 20
 
+	r = decodeIf(isText, r)
 	var blocks [][]byte
 	size := 0
 	for {
@@ -172,12 +180,9 @@ func parseArray(text string) (ranges []batch.Range, _ error) {
 }
 
 // parse returns the items in data, which it overwrites. Its errors start with the line.
-func (it *items) parse(data []byte, f *Flags) (_ batch.Items, err error) {
+func (it *items) parse(data []byte, f *Flags) (batch.Items, error) {
 	if f.null {
-		return it.split(data, 0)
-	}
-	if data, err = decodeText(data); err != nil {
-		return batch.Items{}, err
+		return it.splitAtNUL(data), nil
 	}
 	if i := bytes.IndexByte(data, 0); i >= 0 {
 		return batch.Items{}, fmt.Errorf(
@@ -187,82 +192,55 @@ func (it *items) parse(data []byte, f *Flags) (_ batch.Items, err error) {
 	if f.csv != "" {
 		return it.parseCSV(data)
 	}
-
-	if text := bytes.TrimRight(data, "\r\n"); !bytes.Contains(text, []byte("\n")) {
-		return it.split(text, '\r')
-	}
-	return it.split(data, '\n')
+	return it.splitLines(data)
 }
 
 func lineAt(data []byte, offset int) int { return 1 + bytes.Count(data[:offset], []byte("\n")) }
 
-// split makes a row of each line that is not blank, in place.
-func (it *items) split(data []byte, separator byte) (batch.Items, error) {
-	rows := data[:0]
-	number := int32(0)
-	it.lines = garbage.Exempt(make([]int32, 0, bytes.Count(data, []byte{separator})+1))
+// splitLines makes a row of each line that is not blank, in place.
+func (it *items) splitLines(data []byte) (batch.Items, error) {
+	separator, _ := textfile.Separator(bytes.NewReader(data)) // reading memory cannot fail
+	lines := textfile.NewLineReader(bytes.NewReader(data), separator)
 
-	for line := range bytes.SplitSeq(data, []byte{separator}) {
-		number++
-
-		if separator != 0 {
-			line = bytes.TrimPrefix(bytes.TrimRight(line, "\r"), []byte(bom)) // concatenated files have several
-			if bytes.IndexByte(line, '\r') >= 0 {
-				return batch.Items{}, fmt.Errorf(
-					"line %d: contains a carriage return; use one kind of line ending, or --null if it is part of the item",
-					number)
-			}
-			if len(bytes.TrimLeft(line, " \t")) == 0 {
-				continue
-			}
+	rows := data[:0] // rows never overtake the reader
+	it.reserveLines(data, separator)
+	for number := int32(1); ; number++ {
+		line, err := lines.Next()
+		if err != nil { // io.EOF
+			return batch.Items{Columns: 1, Rows: rows}, nil
 		}
 
-		if len(line) > 0 {
-			rows = append(rows, line...)
-			rows = append(rows, 0)
-			it.lines = append(it.lines, number)
+		if bytes.IndexByte(line, '\r') >= 0 {
+			return batch.Items{}, fmt.Errorf(
+				"line %d: contains a carriage return; use one kind of line ending, or --null if it is part of the item",
+				number)
+		}
+		if len(bytes.TrimLeft(line, " \t")) > 0 {
+			rows = it.appendRow(rows, line, number)
 		}
 	}
-
-	return batch.Items{Columns: 1, Rows: rows}, nil
 }
 
-// decodeText removes a byte order mark, and converts UTF-16 to UTF-8.
-func decodeText(data []byte) ([]byte, error) {
-	var order binary.ByteOrder = binary.LittleEndian
-	if bytes.HasPrefix(data, []byte("\xfe\xff")) {
-		order = binary.BigEndian
-	} else if !bytes.HasPrefix(data, []byte("\xff\xfe")) {
-		return bytes.TrimPrefix(data, []byte(bom)), nil
-	}
-
-	// A name in another encoding can start with the same bytes. In UTF-16, a newline has a NUL.
-	if len(data) > 2 && bytes.IndexByte(data, 0) < 0 {
-		if len(data)%2 == 0 && data[len(data)-1] != '\n' {
-			return nil, errors.New("line 1: cannot tell whether this is UTF-16; end the file with a newline")
+// splitAtNUL makes a row of each item that is not empty, in place.
+func (it *items) splitAtNUL(data []byte) batch.Items {
+	rows := data[:0]
+	number := int32(0)
+	it.reserveLines(data, 0)
+	for item := range bytes.SplitSeq(data, []byte{0}) {
+		number++
+		if len(item) > 0 {
+			rows = it.appendRow(rows, item, number)
 		}
-		return data, nil
 	}
+	return batch.Items{Columns: 1, Rows: rows}
+}
 
-	out := make([]byte, 0, len(data)/2)
-	for data = data[2:]; len(data) > 1; data = data[2:] {
-		r := rune(order.Uint16(data))
-		if utf16.IsSurrogate(r) {
-			if len(data) < 4 {
-				break
-			}
-			r = utf16.DecodeRune(r, rune(order.Uint16(data[2:])))
-			if r == utf8.RuneError {
-				break
-			}
-			data = data[2:]
-		}
-		out = utf8.AppendRune(out, r)
-	}
+func (it *items) reserveLines(data []byte, separator byte) {
+	it.lines = garbage.Exempt(make([]int32, 0, bytes.Count(data, []byte{separator})+1))
+}
 
-	if len(data) > 0 {
-		return nil, fmt.Errorf("line %d: invalid UTF-16; save the file as UTF-8", lineAt(out, len(out)))
-	}
-
-	return out, nil
+func (it *items) appendRow(rows, item []byte, line int32) []byte {
+	it.lines = append(it.lines, line)
+	rows = append(rows, item...)
+	return append(rows, 0)
 }

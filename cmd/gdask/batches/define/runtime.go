@@ -141,10 +141,7 @@ func (p fieldParser) read(in Input, name string, s schema) (string, error) {
 		return "", fmt.Errorf("the file name %s cannot have placeholders, because it is read once for all tasks", name)
 	}
 
-	data, err := readFile(in.path(in.expandHome(name)), maxFieldFile)
-	if err == nil && s.kind() != placeholder.Bytes {
-		data, err = decodeText(data)
-	}
+	data, err := readFile(in.path(in.expandHome(name)), maxFieldFile, s.kind() != placeholder.Bytes)
 	return string(data), err
 }
 

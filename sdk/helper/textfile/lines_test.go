@@ -1,0 +1,53 @@
+package textfile
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"github.com/gdask/gdask/sdk/helper/testing/savedtext"
+)
+
+// readLines returns the lines of a file that arrives one byte at a time.
+func readLines(t *testing.T, content string) (lines []string) {
+	t.Helper()
+	open := func() io.Reader { return NewReader(iotest.OneByteReader(strings.NewReader(content))) }
+	separator, err := Separator(open())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	r := NewLineReader(open(), separator)
+	for {
+		line, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return lines
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines = append(lines, string(line))
+	}
+}
+
+func TestLineReader_ShortReads(t *testing.T) {
+	for file := range savedtext.Files(1, 20) {
+		if got := readLines(t, file.Content); !slices.Equal(got, file.Lines) {
+			t.Errorf("%s: %q gives %q, want %q", file.Name, file.Content, got, file.Lines)
+		}
+	}
+}
+
+func TestLineReader_LineEndsAtEndOfBuffer(t *testing.T) {
+	for _, ending := range []string{"\n", "\r\n", "\r"} {
+		for length := bufferSize - 3; length <= bufferSize+1; length++ {
+			want := []string{strings.Repeat("x", length), "b"}
+			if got := readLines(t, want[0]+ending+ByteOrderMark+"b"+ending); !slices.Equal(got, want) {
+				t.Errorf("%d bytes and %q give %.10q", length, ending, got)
+			}
+		}
+	}
+}
