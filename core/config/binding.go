@@ -31,8 +31,9 @@ type Key struct {
 	name          string         // dotted path
 	targets       []any          // pointers to the bound variables
 	initial       any            // the default as users write it; nil if not set
-	null          any            // the meaning of null; nil to keep a lower layer's value
-	unset         bool           // null means that the key is not set
+	null          any            // the meaning of null in all sources; nil for the default
+	nullInDask    any            // the meaning of null in Dask's configuration; nil to keep a lower layer's value
+	unset         bool           // an empty value means that the key is not set
 	isText        bool           // the variables are strings
 	anyText       bool           // "None" and "none" are ordinary values
 	words         []string       // allowed values; see [Key.OneOf]
@@ -115,16 +116,16 @@ func (k *Keys) Fraction(name, description string, targets ...*float64) *Key {
 	})
 }
 
-// Bytes adds a key for a size such as "64MiB". A bare number means bytes, and null and
-// false mean 0.
+// Bytes adds a key for a size such as "64MiB". A bare number means bytes. false means 0,
+// and so does null in Dask's configuration.
 func (k *Keys) Bytes(name, description string, targets ...*int64) *Key {
-	return Var(k, name, description, Bytes, targets...).Null(0)
+	return Var(k, name, description, Bytes, targets...).NullInDask(0)
 }
 
 // Duration adds a key for a duration such as "500ms" or "5 minutes". A bare number means
-// seconds, and null means 0.
+// seconds, and null in Dask's configuration means 0.
 func (k *Keys) Duration(name, description string, targets ...*time.Duration) *Key {
-	return Var(k, name, description, Duration, targets...).Null(0)
+	return Var(k, name, description, Duration, targets...).NullInDask(0)
 }
 
 // List adds a key for a list of strings. The string "a,b" is a list of two.

@@ -57,7 +57,7 @@ func (s *sample) keys() *Keys {
 	k.Int("cluster.n-workers", "number of workers", &s.workers).Default(nil).AtLeast(0)
 	k.Bool("cluster.strict", "refuse more", &s.strict)
 	k.Number("distributed.scheduler.worker-saturation", "tasks for each thread", &s.saturation).Positive(", or inf")
-	k.Fraction("distributed.worker.memory.target", "fraction of the limit", &s.target).Null(0)
+	k.Fraction("distributed.worker.memory.target", "fraction of the limit", &s.target).NullInDask(0)
 	k.Bytes("cluster.limit", "bytes of memory", &s.limit)
 	k.Duration("distributed.comm.timeouts.connect", "time for a connection", &s.timeout, &s.again)
 	k.List("plugins.dirs", "directories", &s.dirs).Path()
@@ -155,7 +155,7 @@ cluster: { n_workers: 4, strict: yes, limit: 2GiB, environ: { B: 2 } }
 distributed:
   scheduler: { worker-saturation: .inf }
   worker: { memory: { target: false }, resources: { GPU: 2 } }
-  comm: { timeouts: { connect: null } }
+  comm: { timeouts: { connect: 0 } }
 plugins:
   dirs: [/a, /b]
   worker:
@@ -190,7 +190,7 @@ func TestLoad_Null(t *testing.T) {
 		write(t, dir+"/a.yaml", "name: yours\ncluster: {n-workers: 3}\ndistributed: {worker: {memory: {target: 0.5}}}"),
 		write(t, dir+"/b.yaml", "name: null\ncluster: {n-workers: null}\ndistributed: {worker: {memory: {target: null}}}"),
 	}}
-	if s, _ := load(t, sources); s.name != "yours" || s.target != 0 || s.workers != 0 { // n-workers may be "not set"
+	if s, _ := load(t, sources); s.name != "mine" || s.target != 0.6 || s.workers != 0 {
 		t.Errorf("%+v", s)
 	}
 }

@@ -11,16 +11,23 @@ import (
 )
 
 // Default sets the default as users would write it, for keys whose variables use another
-// representation. If v is nil, the key is unset by default and null unsets it.
+// representation. If v is nil, the key is unset by default.
 func (k *Key) Default(v any) *Key {
 	k.initial = v
 	k.unset = v == nil
 	return k
 }
 
-// Null sets the value that null and None stand for. By default they keep a lower layer's value.
+// Null sets the value that null and None stand for, instead of the default.
 func (k *Key) Null(v any) *Key {
 	k.null = v
+	return k.NullInDask(v)
+}
+
+// NullInDask sets the value that null and None stand for in Dask's configuration, where they often turn something
+// off. Without it, they keep a lower layer's value there.
+func (k *Key) NullInDask(v any) *Key {
+	k.nullInDask = v
 	return k
 }
 

@@ -24,6 +24,7 @@ type layer struct {
 	errs     []error
 	invalid  []string // keys with an error
 	extra    []unknownKey
+	nulls    []string // keys whose default the layer selects
 }
 
 // unknownKey is a key that its parent mapping does not have.
@@ -126,9 +127,14 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 			continue
 		}
 
+		if l.selectsDefault(v, c) {
+			l.nulls = append(l.nulls, path)
+			continue
+		}
+
 		v = l.value(path, v, c)
 		if v == nil && (c.key == nil || !c.key.unset) {
-			continue // null keeps a lower layer's value
+			continue // keep a lower layer's value
 		}
 
 		if _, exists := out[key]; exists {
@@ -147,10 +153,7 @@ func (l *layer) value(path string, v any, c *node) any {
 	}
 
 	v = asYAML(v)
-	if v == nil && c.key != nil {
-		return c.key.null
-	}
-	if v == nil && c.short != nil {
+	if v == nil && (c.key != nil || c.short != nil) {
 		return nil
 	}
 	if v == nil {
@@ -201,38 +204,22 @@ func asYAML(v any) any {
 // orNull returns the written value, replacing null and None with what they stand for. It
 // returns nil, which keeps a lower layer's value, if the value is empty.
 func (k *Key) orNull(v any) any {
-	switch x := v.(type) {
-	case nil:
+	if k.isNull(v) {
 		return k.none()
-	case unquoted.Value:
-		if x.Text == "" {
-			return nil
-		}
-		if x.YAML == nil || k.isNone(x.Text) {
-			return k.none()
-		}
-
-		if isContainer(x.YAML) {
-			if k.isText {
-				return x.Text
-			}
-			return x.YAML
-		}
-	case string:
-		if k.isNone(x) {
-			return k.none()
-		}
 	}
 
-	return v
-}
-
-// none returns the value that null stands for, or nil if the key requires a value.
-func (k *Key) none() any {
-	if _, err := k.read(k.null); err != nil {
+	x, ok := v.(unquoted.Value)
+	switch {
+	case !ok:
+		return v
+	case x.Text == "":
 		return nil
+	case !isContainer(x.YAML):
+		return v
+	case k.isText:
+		return x.Text
 	}
-	return k.null
+	return x.YAML
 }
 
 func isContainer(v any) bool {
@@ -241,11 +228,6 @@ func isContainer(v any) bool {
 		return true
 	}
 	return false
-}
-
-// isNone reports whether text means Python's None instead of a literal string.
-func (k *Key) isNone(text string) bool {
-	return !k.anyText && slices.Contains(noneWords, text) && !slices.Contains(k.words, text)
 }
 
 // failMapping records an error for a value given where a mapping is expected.

@@ -93,6 +93,7 @@ func (l *loader) merge(top *layer, m map[string]any) {
 	top.keys = l.keys
 	normalized := top.normalize("", m, &l.keys.root)
 	top.reportUnknown()
+	l.restoreDefaults(top.nulls)
 
 	if top.fromDask {
 		for _, key := range l.ignoredDaskKeys {

@@ -143,8 +143,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	})
 	k.Text("cluster.worker-dashboard-address",
 		`host:port for each worker's /health, /ready and /metrics endpoints; "" disables them`,
-		&o.Worker.DashboardAddress).
-		Null("").Check(func(v any) string {
+		&o.Worker.DashboardAddress).Check(func(v any) string {
 		if _, err := worker.ReadDashboardAddress(v.(string)); err != nil {
 			return "must be host:port, such as 127.0.0.1:0 for a free port"
 		}

@@ -126,14 +126,14 @@ func (p *poolSettings) keys(k *config.Keys) {
 	k.Int("threads-per-worker", "number of tasks each worker runs concurrently", &p.Threads).
 		OrElse("cluster.threads-per-worker").AtLeast(1)
 	config.Var(k, "memory-limit", "memory limit per worker, in the same format as cluster.memory-limit", memoryLimit,
-		&p.MemoryLimit).OrElse("cluster.memory-limit")
+		&p.MemoryLimit).OrElse("cluster.memory-limit").Null("0")
 	config.Map(k, "resources", "resource amounts per worker, by name, such as GPU: 2", resourceAmount, &p.Resources).
 		CaseSensitive().OrElse("distributed.worker.resources")
 
 	config.Var(k, "time-limit",
 		"how long each worker may run before it is replaced, such as 4h, or 04:00:00 as in Slurm; 0 for no limit",
 		p.readTimeLimit, &p.TimeLimit).
-		Null(0).Accepts(acceptsTimeLimit()).AtLeast(0)
+		Accepts(acceptsTimeLimit()).AtLeast(0)
 	p.adapt.keys(k, "adapt", "cluster.adapt")
 }
 

@@ -189,7 +189,7 @@ scheduler: { watchdog: 0, dump_directory: /var/dumps, unsatisfiable: wait, clien
 distributed:
   admin: { log-length: 7, low-level-log-length: 5 }
   scheduler:
-    worker-ttl: null
+    worker-ttl: 0
     idle-timeout: 5 minutes
     worker-saturation: .inf
     bandwidth: 1 GB

@@ -70,15 +70,15 @@ func (s *Settings) memoryKeys(k *config.Keys) {
 	const prefix = "distributed.worker.memory."
 	k.Fraction(prefix+"target",
 		"fraction of the memory limit that results may use before some are spilled to disk; false for no limit",
-		&m.Target).Null(0)
+		&m.Target).NullInDask(0)
 	k.Fraction(prefix+"spill", "fraction of the memory limit that the whole process may use before results are spilled to "+
-		"disk; false for no limit", &m.Spill).Null(0)
+		"disk; false for no limit", &m.Spill).NullInDask(0)
 	k.Fraction(prefix+"pause",
 		"fraction of the memory limit above which a worker stops starting tasks; false for no limit", &m.Pause).
-		Null(0)
+		NullInDask(0)
 	k.Fraction(prefix+"terminate",
 		"fraction of the memory limit above which a worker process is killed and restarted; false for no limit",
-		&m.Terminate, &state.Terminate).Null(0)
+		&m.Terminate, &state.Terminate).NullInDask(0)
 	k.Fraction(prefix+"transfer", "fraction of the memory limit that incoming transfers may use; false for no limit",
 		&m.Transfer)
 
