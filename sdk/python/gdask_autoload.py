@@ -1,8 +1,9 @@
 """Load token support when a Dask worker or nanny starts, in programs that do not import gdask.
 
 A preload in Dask's configuration would replace the site's preloads, and travel with that
-configuration to machines without gdask. So gdask_autoload.pth imports this module in every
-interpreter of the environment instead, and it must import nothing slow.
+configuration to machines without gdask. So every interpreter of the environment imports this module
+instead, and it must import nothing slow. Python 3.15 and later read gdask_autoload.start, and then skip
+the import in gdask_autoload.pth.
 """
 
 import sys
@@ -60,6 +61,10 @@ def _load_before_start(server: "Any") -> None:
         return await original(self, *args, **options)
 
     server.start = start
+
+
+def entry_point() -> None:
+    """Do nothing. A .start file must name a function, but only the import runs once if Python reads the file twice."""
 
 
 sys.meta_path.insert(0, _Finder())

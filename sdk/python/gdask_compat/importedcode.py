@@ -23,6 +23,7 @@ EDITED = "edited"  # replaces the hash of a module whose file has changed since 
 
 # Small distributions are hashed too, since one may be a copy of the project that a client is editing.
 SMALL_RECORD = 64 << 10  # bytes
+ENTRY_POINT = r"^\s*\w+(?=[\w.]*:[\w.]+\s*$)"  # matches the top-level module in a line of a .start file
 
 NEVER_COMPARED = {
     "sitecustomize", "usercustomize", "_distutils_hack", "_virtualenv", "gdask", "gdask_autoload", "gdask_bundled", "gdask_compat",
@@ -214,9 +215,10 @@ def _editable_hooks(distribution: Distribution) -> set[str]:
     """Return the modules that an editable install imports at startup. They hold its paths on this host, and none of its code."""
     hooks: set[str] = set()
     if re.search(rb'"editable":\s*true', _metadata_file(distribution, "direct_url.json")):
-        for name in re.findall(r"(?m)^[^,/\n]+\.pth(?=,)", os.fsdecode(_metadata_file(distribution, "RECORD"))):
-            startup = _metadata_file(distribution, os.path.join(os.pardir, name))
-            hooks.update(re.findall(r"\bimport\s+(\w+)", os.fsdecode(startup)))
+        for name in re.findall(r"(?m)^[^,/\n]+\.(?:pth|start)(?=,)", os.fsdecode(_metadata_file(distribution, "RECORD"))):
+            startup = os.fsdecode(_metadata_file(distribution, os.path.join(os.pardir, name)))
+            hooks.update(re.findall(r"\bimport\s+(\w+)", startup))
+            hooks.update(module.strip() for module in re.findall(f"(?m){ENTRY_POINT}", startup))
     return hooks
 
 

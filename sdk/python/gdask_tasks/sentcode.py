@@ -1,7 +1,7 @@
 """Give the code that a client sent precedence in this interpreter.
 
 The process that runs tasks imports this module, and every Python that a task starts runs a copy of it as sitecustomize or
-from a .pth file. So they all find the same code, and this file can import only from the standard library.
+from a .pth or .start file. So they all find the same code, and this file can import only from the standard library.
 """
 
 from __future__ import annotations

@@ -29,6 +29,9 @@ for path in (first / "both.py", first / "mine.py", second / "both.py", second / 
 (second / "tool.py").write_text("class cli:\n    def main():\n        import mine\n        print(mine.__file__)\n        return 3")
 (second / "tool-1.dist-info").mkdir()
 (second / "tool-1.dist-info" / "entry_points.txt").write_text("[console_scripts]\nmy-tool = tool:cli.main [extra]\n[other]\nno = tool:cli")
+(second / "started.py").write_text("calls = []\ndef run(): calls.append(1)")
+(first / "a.pth").write_text("import started; started.imported = True")
+(second / "b.start").write_text("started:run")
 sys.path.insert(sys.path.index(str(first)), str(second))
 
 sys.modules["gdask"] = types.ModuleType("gdask")
@@ -42,7 +45,8 @@ print(json.dumps({"send": "environment", "python": python, "path": ["0"], "layer
 // taskScript checks what a task would see, and prints the interpreter's prefix.
 const taskScript = `
 import ctypes, importlib.util, multiprocessing, os, shutil, sqlite3, ssl, subprocess, sys
-import both, only
+import both, only, started
+assert started.imported and started.calls == [1] * (sys.version_info >= (3, 15)), started.calls
 assert both.WHERE == "user", both
 assert not importlib.util.find_spec("dask") and not importlib.util.find_spec("of_worker")
 assert subprocess.check_output(["/bin/sh", "-c", "echo $LD_LIBRARY_PATH,$PYTHONHOME"]) == b"/of/worker,\n"

@@ -26,7 +26,7 @@ const (
 	venvsDir = ".venvs"
 )
 
-// startupModule is imported by a .pth file whenever an interpreter starts with the sent packages.
+// startupModule is imported by a .pth or .start file whenever an interpreter starts with the sent packages.
 // Its arguments are the site directories, and the order of sys.path.
 const startupModule = `"""Written by gdask to give this interpreter the client's sys.path."""
 
@@ -50,6 +50,10 @@ sys.path[:] = [entry for entry in sys.path if entry not in path] + path
 import _gdask_sentcode
 
 _gdask_sentcode.install()
+
+
+def entry_point() -> None:
+    """Do nothing. A .start file must name a function, but the import has done the work, and only once."""
 `
 
 // mainSite returns the site directory that every interpreter finds in a virtual environment.
@@ -74,12 +78,15 @@ func (c *clientPython) unpackOptions() environment.UnpackOptions {
 		}
 		defer func() { _ = root.Close() }()
 
-		// Python reads .pth files in alphabetical order.
+		// Other packages' startup code may need the client's sys.path, so the module must run first. Python runs the
+		// imports of .pth files in alphabetical order, and then the .start files. A .start file with the same name as
+		// the .pth file would disable its import, and so delay the module.
 		return errors.Join(
 			root.MkdirAll(c.mainSite(), 0o755),
 			replaceFile(root, c.mainSite()+"/_gdask_startup.py", []byte(module), 0o444),
 			replaceFile(root, c.mainSite()+"/_gdask_sentcode.py", []byte(gdasktasks.SentCode), 0o444),
 			replaceFile(root, c.mainSite()+"/00-gdask.pth", []byte("import _gdask_startup\n"), 0o444),
+			replaceFile(root, c.mainSite()+"/00-gdask-entry.start", []byte("_gdask_startup:entry_point\n"), 0o444),
 		)
 	}
 

@@ -23,7 +23,8 @@ from urllib.parse import urlparse
 from urllib.request import url2pathname
 
 from gdask._code import coderoots
-from gdask._code.installedfiles import is_hidden, read_text
+from gdask._code.installedfiles import STARTUP_SUFFIXES, is_hidden, read_text
+from gdask_compat import importedcode
 
 SUFFIXES = (*EXTENSION_SUFFIXES, *SOURCE_SUFFIXES, *BYTECODE_SUFFIXES)  # in order of precedence
 MAX_CANDIDATES = 200  # entries of one directory of a project
@@ -75,9 +76,9 @@ class Distribution:
         site = metadata.parent
         record = [row[0] for row in csv.reader(read_text(f"{metadata}/RECORD").splitlines()) if row]
         files = [name for name in record if not re.search(r"^/|__pycache__/|\.dist-info/", name) and not is_hidden(name)]
-        startup = "\n".join(read_text(f"{site}/{name}") for name in files if name.endswith(".pth"))
-        imports = " ".join(re.findall(r"(?m)^import\s.*", startup))
-        hooks = {name for name in files if name.endswith(".pth") or name.removesuffix(".py") in re.findall(r"\w+", imports)}
+        startup = "\n".join(read_text(f"{site}/{name}") for name in files if name.endswith(STARTUP_SUFFIXES))
+        imports = " ".join(re.findall(rf"(?m)^import\s.*|{importedcode.ENTRY_POINT}", startup))
+        hooks = {name for name in files if name.endswith(STARTUP_SUFFIXES) or name.removesuffix(".py") in re.findall(r"\w+", imports)}
         self._installed = {site / name: name for name in files if name not in hooks}
         if record and not imports and not self._installed:
             return

@@ -6,6 +6,8 @@ import os
 from collections.abc import Container, Iterator
 from typing import Any
 
+STARTUP_SUFFIXES = (".pth", ".start")  # of the files in a site directory that Python reads when it starts
+
 
 class Layers:
     """The files to send, by layer. Each name belongs to the first layer that adds it."""

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from gdask._code import installedconda, installedpython, secretfiles
-from gdask._code.installedfiles import Layers, is_hidden, is_module, read_text, walk
+from gdask._code.installedfiles import STARTUP_SUFFIXES, Layers, is_hidden, is_module, read_text, walk
 
 _METADATA = (".dist-info", ".egg-info")
 
@@ -199,7 +199,7 @@ class _Site:
             is_published = self.directory.startswith("/usr/lib")  # by a Linux distribution
             return self.top_owners[top] if is_published or not self._withhold(path) else None
 
-        is_code = is_module(path) or (path == top and path.endswith((".pth", ".egg")))
+        is_code = is_module(path) or (path == top and path.endswith((*STARTUP_SUFFIXES, ".egg")))
         is_resource = top in importable and top not in recorded_directories and not self._withhold(path)
         if not is_code and not is_resource:
             return None
@@ -216,7 +216,10 @@ class _Site:
             return True
         if directory:
             return layer in self.local and self._withhold(path)
-        return name.endswith(".pth") and _names_other_directories(f"{self.directory}/{name}")
+
+        # A .start file replaces the import lines of the .pth file with its name, and may need that file's directories.
+        stem, suffix = os.path.splitext(name)
+        return suffix in STARTUP_SUFFIXES and _names_other_directories(f"{self.directory}/{stem}.pth")
 
     def _withhold(self, path: str) -> bool:
         """Return whether to leave out a file that no index has published, and record it if it may hold secrets."""

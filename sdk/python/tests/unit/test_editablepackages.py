@@ -21,19 +21,20 @@ def write(directory, *names):
     return directory
 
 
-@pytest.fixture
-def editable(tmp_path, monkeypatch):
+@pytest.fixture(params=[("hook.pth", "import hook"), ("hook.start", "# a comment\nhook:install\n")], ids=["pth", "start"])
+def editable(request, tmp_path, monkeypatch):
     """A project that `install` installs with a hook, and a program elsewhere."""
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     app = write(tmp_path / "app", "main.py")
     project = write(tmp_path / "project", "pyproject.toml")
     site = write(tmp_path / "site-packages", "dist-1.dist-info/METADATA", "dist-1.dist-info/entry_points.txt")
+    startup_file, startup_text = request.param
 
     def install(specs, *installed, hook=""):
         write(site, *installed)
         (site / "hook.py").write_text(hook)
-        (site / "hook.pth").write_text("import hook")
-        (site / "dist-1.dist-info/RECORD").write_text("".join(f"{name},,\n" for name in ("hook.py", "hook.pth", *installed)))
+        (site / startup_file).write_text(startup_text)
+        (site / "dist-1.dist-info/RECORD").write_text("".join(f"{name},,\n" for name in ("hook.py", startup_file, *installed)))
         (site / "dist-1.dist-info/direct_url.json").write_text(json.dumps({"url": project.as_uri(), "dir_info": {"editable": True}}))
 
         def find_spec(name, path=None, target=None):

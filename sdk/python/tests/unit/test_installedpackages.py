@@ -101,6 +101,12 @@ def test_nested_site_directory_stays_in_place(tmp_path, describe):
     assert list(layers) == ["a 1"] and "a-1.dist-info/entry_points.txt" in layers["a 1"]
 
 
+def test_start_file_is_sent_unless_its_pth_file_is_left_out(tmp_path, describe):
+    site = tmp_path / SITE
+    write(site, {"alone.start": "a:b", "outside.start": "a:b", "outside.pth": str(tmp_path)})
+    assert describe(site)[1] == {"alone.start (unrecorded)": {"alone.start"}}
+
+
 def test_files_without_a_record(tmp_path, describe):
     site = tmp_path / SITE
     write(site, {"old-2.egg-info/top_level.txt": "old", "old/__init__.py": "", "old/table.csv": "", "notes.txt": "", "data/x.csv": ""})

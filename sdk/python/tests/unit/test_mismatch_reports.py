@@ -30,12 +30,15 @@ def test_hook_that_asks_all_others(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("editable", [True, False])
-def test_hook_of_an_editable_package_is_not_compared(tmp_path, monkeypatch, editable):
+@pytest.mark.parametrize(
+    ("file", "line"), [("rates.pth", "import rates_loader; rates_loader.init('rates_built')"), ("rates.start", "rates_loader:init")]
+)
+def test_hook_of_an_editable_package_is_not_compared(tmp_path, monkeypatch, editable, file, line):
     metadata = tmp_path / "rates-1.dist-info"
     metadata.mkdir()
     (metadata / "direct_url.json").write_text(json.dumps({"dir_info": {"editable": editable}}))
-    (metadata / "RECORD").write_text("rates.pth,,\nrates_loader.py,,\nrates_built.py,,\n")
-    (tmp_path / "rates.pth").write_text("import rates_loader; rates_loader.init('rates_built')")
+    (metadata / "RECORD").write_text(f"{file},,\nrates_loader.py,,\nrates_built.py,,\n")
+    (tmp_path / file).write_text(line)
 
     tracker = importedcode.Tracker()
     monkeypatch.setattr(sys, "meta_path", [tracker, importlib.machinery.PathFinder])

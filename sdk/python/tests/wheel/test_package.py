@@ -47,7 +47,9 @@ def test_command_reports_release(gdask_command: str) -> None:
 def test_wheel_excludes_test_files() -> None:
     files = importlib.metadata.files("gdask") or []
     packages = {f.parts[0] for f in files if ".." not in f.parts and ".dist-info" not in f.parts[0]} - {"__pycache__"}
-    assert packages == {"gdask", "gdask_autoload.pth", "gdask_autoload.py", "gdask_compat", "gdask_pickle", "gdask_token"}
+    assert packages == {
+        "gdask", "gdask_autoload.pth", "gdask_autoload.py", "gdask_autoload.start", "gdask_compat", "gdask_pickle", "gdask_token",
+    }  # fmt: skip
     assert {f.name for f in files if ".." in f.parts} == {"gdask"}  # the binary, and no Dask config file
     assert not any("test" in str(f) or f.suffix == ".go" for f in files)
 
