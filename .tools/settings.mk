@@ -71,7 +71,7 @@ PYTEST  = $(VENV)/bin/python -m pytest -q
 # Each of the Python files shares one cluster among its tests.
 GATE_INTEROP := $(patsubst %,sdk/python/tests/interop/test_%.py,interop actors annotations coordination task_values task_worker task_shuffles)
 GATE_PACKAGE := $(patsubst %,sdk/python/tests/wheel/test_%.py,short_calls batching functions graphs stream lost_connections lives simulation resumable)
-GATE_COMPATIBLE := ^Test(Names|Stored|Plugins|BaselineCompiles)_
+GATE_COMPATIBLE := ^Test(Names|Stored|Plugins|Peers|BaselineCompiles)_
 GATE_NETWORK    := ^TestVanishedHost_WorkMoves
 # The full run sets EXCEPT_GATE, to leave those parts out.
 except-gate = $(if $(EXCEPT_GATE),$(1))

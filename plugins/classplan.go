@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/supervise"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
+	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
 	"github.com/gdask/gdask/sdk/worker/hosting"
 )
@@ -64,6 +66,9 @@ func planClasses(classes []listedClass) (classPlan, error) {
 
 	var err error
 	plan.engine, err = chooseEngine(classes)
+	if err == nil && plan.engine != installedEngine {
+		err = classes[plan.engine].checkProtocol()
+	}
 	return plan, errors.Join(append(errs, err)...)
 }
 
@@ -236,16 +241,32 @@ func (c listedClass) engineProblem() string {
 	case !c.hasEngine():
 		return "it has no engine"
 	case !c.anyBuild && !c.build().SameEngine(buildid.Self()):
-		return fmt.Sprintf("its engine's build is %s, and gdask's is %s", cmp.Or(c.build(), "an earlier release"), buildid.Self())
+		return fmt.Sprintf("its engine's build is %s, and gdask's is %s", c.build(), buildid.Self())
 	}
 	return ""
 }
 
+// checkProtocol returns an error if the scheduler would refuse the class's own engine.
+func (c listedClass) checkProtocol() error {
+	version := cmp.Or(c.capability(pluginhandshake.CapabilityEngineProtocol), "1")
+	if !c.hasEngine() || version == strconv.Itoa(wire.ProtocolVersion) { // a worker without the SDK speaks Dask's protocol
+		return nil
+	}
+
+	return fmt.Errorf("worker class %s needs its own engine, which has gdask protocol version %s, but this gdask has version %d; "+
+		"rebuild the plugin with the SDK of this gdask, and install it again", c.Name, version, wire.ProtocolVersion)
+}
+
 // build returns the build of the class's own engine, or "" if it reports none.
 func (c listedClass) build() buildid.ID {
+	return buildid.ID(c.capability(pluginhandshake.CapabilityEngineBuild))
+}
+
+// capability returns the rest of the capability that starts with prefix, or "" if the class has none.
+func (c listedClass) capability(prefix string) string {
 	for _, capability := range c.Capabilities {
-		if id, ok := strings.CutPrefix(capability, pluginhandshake.CapabilityEngineBuild); ok {
-			return buildid.ID(id)
+		if value, ok := strings.CutPrefix(capability, prefix); ok {
+			return value
 		}
 	}
 	return ""

@@ -20,20 +20,24 @@ func plannedClasses() map[string]listedClass {
 	classes := map[string]listedClass{}
 
 	for name, change := range map[string]func(c *listedClass){
-		"audit":    func(*listedClass) {},
-		"gpu":      func(*listedClass) {},
-		"sql":      func(c *listedClass) { c.Runtimes = append(c.Runtimes, "sql") },
-		"duck":     func(c *listedClass) { c.Runtimes = []string{"sql"} },
-		"box":      func(c *listedClass) { c.Runtimes = []string{"go"} },
-		"eager":    func(c *listedClass) { c.Capabilities = append(c.Capabilities, pluginhandshake.CapabilityPythonTasks) },
-		"released": func(c *listedClass) { c.Capabilities = nil },
-		"foreign":  func(c *listedClass) { c.Capabilities = []string{pluginhandshake.CapabilityLayer} },
-		"old-dask": func(c *listedClass) {
+		"audit":   func(*listedClass) {},
+		"gpu":     func(*listedClass) {},
+		"sql":     func(c *listedClass) { c.Runtimes = append(c.Runtimes, "sql") },
+		"duck":    func(c *listedClass) { c.Runtimes = []string{"sql"} },
+		"box":     func(c *listedClass) { c.Runtimes = []string{"go"} },
+		"eager":   func(c *listedClass) { c.Capabilities = append(c.Capabilities, pluginhandshake.CapabilityPythonTasks) },
+		"no-sdk":  func(c *listedClass) { c.Capabilities = nil },
+		"foreign": func(c *listedClass) { c.Capabilities = []string{pluginhandshake.CapabilityLayer} },
+		"v1-layer": func(c *listedClass) {
 			c.Capabilities = []string{pluginhandshake.CapabilityLayer, pluginhandshake.CapabilityEngine}
 		},
 		"old-sdk": func(c *listedClass) { c.Capabilities = slices.DeleteFunc(c.Capabilities, isBuild) },
 		"new-sdk": func(c *listedClass) {
 			c.Capabilities[slices.IndexFunc(current, isBuild)] = pluginhandshake.CapabilityEngineBuild + "v9.0.0"
+		},
+		"v1-functions": func(c *listedClass) { c.Capabilities = []string{pluginhandshake.CapabilityEngine} },
+		"v9-functions": func(c *listedClass) {
+			c.Capabilities = []string{pluginhandshake.CapabilityEngine, pluginhandshake.CapabilityEngineProtocol + "9"}
 		},
 		"limits":     func(c *listedClass) { c.Capabilities = hosting.EngineCapabilities() },
 		"functions":  func(c *listedClass) { c.Capabilities = hosting.EngineCapabilities() },
@@ -73,16 +77,16 @@ func TestPlan_ChoosesEngine(t *testing.T) {
 		"audit":                      "audit",
 		"audit=auto":                 "audit",
 		"audit=installed":            "",
-		"released":                   "released",
+		"no-sdk":                     "no-sdk",
 		"foreign":                    "",
-		"old-dask":                   "",
+		"v1-layer":                   "",
 		"old-sdk":                    "",
 		"old-sdk=own":                "old-sdk",
 		"new-sdk":                    "",
 		"threadpool":                 "",
 		"audit,gpu":                  "gpu",
 		"audit,foreign,old-sdk":      "audit",
-		"foreign,old-dask":           "",
+		"foreign,v1-layer":           "",
 		"audit,sql,gpu":              "sql",
 		"limits,sql":                 "limits",
 		"audit=own,gpu":              "audit",
@@ -106,7 +110,7 @@ func TestPlan_ReportsConflicts(t *testing.T) {
 	for list, want := range map[string]string{
 		"audit,gpu,audit":         "audit is listed twice",
 		"audit,threadpool":        "threadpool cannot be combined with audit",
-		"released,audit":          "released cannot be combined with audit, because its version 1.0.0 does not support lists; rebuild it",
+		"no-sdk,audit":            "no-sdk cannot be combined with audit, because its version 1.0.0 does not support lists; rebuild it",
 		"subprocess,audit":        "subprocess only selects the engine, so it cannot come before audit",
 		"pkg.Model,audit":         "list it after audit",
 		"sql,duck":                `sql and duck both define the runtime "sql"`,
@@ -120,7 +124,10 @@ func TestPlan_ReportsConflicts(t *testing.T) {
 		"never,always":            "never and always have different restart settings",
 		"foreign=own":             "has no engine",
 		"limits=installed":        "needs its own engine",
-		"released=installed":      "rebuild it",
+		"no-sdk=installed":        "rebuild it",
+		"v1-layer=own":            "v1-layer needs its own engine, which has gdask protocol version 1",
+		"v1-functions,audit":      "v1-functions needs its own engine, which has gdask protocol version 1",
+		"v9-functions":            "protocol version 9, but this gdask has version 2; rebuild the plugin",
 		"audit=mine":              "must be auto, own or installed",
 	} {
 		if _, err := planOf(list); err == nil || !strings.Contains(err.Error(), want) {

@@ -13,7 +13,7 @@ import (
 
 // RuntimesWithoutClientCode returns the value for o.Runtimes that turns off Python and commands,
 // whose tasks carry their code, unless the class or the options ask for them. Such a limit also
-// binds the nanny, and plugins of earlier releases.
+// binds the nanny.
 func (c *WorkerClasses) RuntimesWithoutClientCode(
 	ctx context.Context, class string, o worker.StartOptions,
 ) ([]string, error) {

@@ -13,7 +13,7 @@ import (
 )
 
 // ForJob returns the settings for a job, with the lock file's current checksums. LockFile
-// stays set for error messages, and for jobs that run an older release.
+// stays set for error messages.
 func (s Settings) ForJob() (Settings, error) {
 	locked, err := s.readLock()
 	if err != nil {

@@ -30,7 +30,7 @@ type File struct {
 
 	isGone bool // it is a Python class whose own file was missing
 
-	class *classFiles // nil unless it is a Python class; a pointer, because released programs may compare Files
+	class *classFiles // nil unless it is a Python class
 
 	builds atomic.Pointer[map[string]*File] // for other platforms; set by learnBuilds and VersionStore.Open
 	lock   os.FileInfo                      // of the lock file that named them, or nil; set by Installed

@@ -33,7 +33,7 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 	case c.successors.replacing <- struct{}{}:
 		defer func() { <-c.successors.replacing }()
 	default:
-		return nil // workers of older releases repeat the request
+		return nil // the replacement has already begun
 	}
 
 	return c.replaceProcess(ctx, func(ctx context.Context, worker string, isCurrent func() bool) (string, error) {

@@ -11,7 +11,7 @@ import (
 
 // settingsJSON is the encoding of Settings sent to other processes. Plain JSON would turn
 // 3.10 into 3.1, so Written holds such configurations as originally typed, by plugin kind
-// and name. Older releases ignore it.
+// and name.
 type settingsJSON struct {
 	plainSettings
 

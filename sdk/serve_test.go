@@ -343,7 +343,7 @@ func TestServe_InvalidPlugins(t *testing.T) {
 func TestServe_WorkersUseClassLogger(t *testing.T) {
 	var log bytes.Buffer
 	class := testClass()
-	setLogger(class, hclog.New(&hclog.LoggerOptions{Output: &log}))
+	setLogger(runtimeClass{class}, hclog.New(&hclog.LoggerOptions{Output: &log}))
 
 	o := worker.StartOptions{Scheduler: "tcp://127.0.0.1:1"}
 	o.DeathTimeout = time.Millisecond

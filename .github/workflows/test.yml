@@ -15,7 +15,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # the compatibility tests build earlier commits
+          fetch-depth: 0 # the compatibility tests build the baseline
       - uses: actions/setup-go@v7
         with:
           go-version: "1.27"

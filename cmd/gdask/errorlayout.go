@@ -28,8 +28,8 @@ func errorText(err error) string {
 	return textutil.EscapeError(err)
 }
 
-// layOutOwnError lays out the error that ends a command. Released Python packages, which run the hidden commands,
-// choose an exception's type by the cluster's part.
+// layOutOwnError lays out the error that ends a command. The Python package, which runs the hidden commands,
+// chooses an exception's type by the cluster's part.
 func layOutOwnError(message string, isHidden bool) string {
 	found := ownNames().FindStringSubmatch(message)
 	cluster, fileAndLine := found[1], found[2]

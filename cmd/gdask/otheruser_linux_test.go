@@ -125,7 +125,7 @@ func TestOtherUser_WorkerDoesNotRegister(t *testing.T) {
 			if err != nil {
 				return
 			}
-			_ = wire.NewPlainConn(nc, wire.Settings{}).SendValue(map[string]any{"compression": nil, "gdask": 1, "gdask-oldest": 1})
+			_ = wire.NewPlainConn(nc, wire.Settings{}).SendValue(map[string]any{"compression": nil, "gdask": wire.ProtocolVersion})
 			_, _ = received.ReadFrom(nc)
 			_ = nc.Close()
 		}

@@ -39,7 +39,7 @@ func (a *app) schedulerCommand() *cobra.Command {
 		Long: "Run a scheduler for Go and Python workers and clients. The scheduler and dashboard addresses are\n" +
 			"printed at startup.\n\n" +
 			"The scheduler keeps a journal in its state directory. After Ctrl-C, SIGTERM, SIGHUP or a crash, workers\n" +
-			"and programs wait, and a new scheduler at the same address, even a newer release, continues their tasks.\n" +
+			"and programs wait, and a new scheduler at the same address, with the same protocol version, continues their tasks.\n" +
 			"Use `gdask stop` to shut down the scheduler together with its workers, or --start-empty to start\n" +
 			"without the saved state.",
 		Args: arguments(0, 0, ""),

@@ -150,7 +150,7 @@ func (w *worker) register(ctx context.Context) (_ *wire.Conn, heartbeatInterval 
 		return nil, 0, err
 	}
 
-	w.isGDask = conn.Peer().GDask > 0
+	w.isGDask = conn.Peer().GDask
 	w.executing = map[*wire.ComputeTask]time.Time{}
 	w.results = map[wire.Key]bool{}
 
@@ -170,7 +170,7 @@ func (w *worker) register(ctx context.Context) (_ *wire.Conn, heartbeatInterval 
 		m.Runtimes = []string{"go", "command"}
 		m.Platform = runtime.GOOS + "/" + runtime.GOARCH
 		m.Extra, err = wire.OpaqueOf(map[string]any{
-			wire.WorkerRunsBatches: true, "gdask_reservable_memory": workerMemory, "gdask_hostname": hostOf(w.index),
+			"gdask_reservable_memory": workerMemory, "gdask_hostname": hostOf(w.index),
 			"gdask_lifetime": 86_400.0, "gdask_seconds_left": 86_400.0 - float64(w.index),
 		})
 		if err != nil {

@@ -59,7 +59,7 @@ func (r *reloader) staleModules(ctx context.Context, p *workerPool, id *poolIden
 }
 
 func parseModules(report string) (loaded map[string]loadedModule) {
-	_ = json.Unmarshal([]byte(report), &loaded) // Dask's workers and earlier releases send none
+	_ = json.Unmarshal([]byte(report), &loaded) // Dask's workers send none
 	return loaded
 }
 

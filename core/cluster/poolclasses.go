@@ -190,8 +190,7 @@ func (s *PoolOptions) checkRuntimes(d worker.Description, inherited []string) er
 
 		advice := textutil.DidYouMean(name, d.Runtimes)
 		if name == pythonRuntime || name == command.Runtime {
-			advice = `; rebuild the plugin with the current SDK, and if it implements ProgramCommand ` +
-				`or calls worker.Runtimes, list "` + name + `" in worker.Runtimes`
+			advice = `; if it implements ProgramCommand or calls worker.Runtimes, list "` + name + `" in worker.Runtimes`
 		} else if advice == "" {
 			advice = "; remove it, or use another class"
 		}
@@ -216,7 +215,7 @@ func (s *poolSettings) chooseRuntimes(d worker.Description, leavesPython bool) {
 		offered = others
 		s.worker.Runtimes = others
 		if !slices.Contains(d.Capabilities, pluginhandshake.CapabilityPythonNanny) && len(d.RuntimeSchemas) == 0 {
-			return // the plugin may predate limits, so only its workers can tell
+			return // a plugin without the SDK may ignore the limit, so only its workers can tell
 		}
 	}
 

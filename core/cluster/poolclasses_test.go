@@ -28,7 +28,7 @@ func (describedWorkers) DescribeClass(_ context.Context, class string) (worker.D
 	switch class {
 	case "remote":
 		return worker.Description{}, errors.New("not installed")
-	case "old":
+	case "goonly":
 		return worker.Description{Runtimes: []string{"go"}}, nil
 	case "old-python":
 		d.Capabilities = nil
@@ -126,8 +126,8 @@ func TestPoolClasses_PythonOptInIfProgramsBanned(t *testing.T) {
 }
 
 func TestPoolClasses_AdviceWithoutPython(t *testing.T) {
-	_, _, err := startDescribed(t, LocalOptions{WorkerClass: "old", Worker: worker.Options{Runtimes: []string{"python"}}})
-	if want := `Worker.Runtimes lists "python", but worker class old offers only go; rebuild`; err == nil ||
+	_, _, err := startDescribed(t, LocalOptions{WorkerClass: "goonly", Worker: worker.Options{Runtimes: []string{"python"}}})
+	if want := `Worker.Runtimes lists "python", but worker class goonly offers only go; if it implements`; err == nil ||
 		!strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}

@@ -98,8 +98,8 @@ func TestInterrupt_BusyProgram(t *testing.T) {
 func TestRole_FromEnvironment(t *testing.T) {
 	const (
 		user = "the user's program\n"
-		host = "/no/socket"                   // unreachable
-		job  = `: no worker plugin "missing"` // follows the names of the worker and its host
+		host = "/no/socket"                                             // unreachable
+		job  = `: worker plugin "missing": request to scheduler failed` // follows the names of the worker and its host
 	)
 
 	var wg sync.WaitGroup

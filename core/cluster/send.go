@@ -250,7 +250,7 @@ func (set *pluginSet) addClasses(ctx context.Context, spec *environment.Spec, cl
 }
 
 // checkTaskSettings returns an error if a pool might ignore the spec's working directory or variables. A worker
-// never reads the manifest of its own Python, so Dask's workers and plugins of earlier releases could not refuse it.
+// never reads the manifest of its own Python, so Dask's workers and a plugin's own implementation could not refuse it.
 func (set *pluginSet) checkTaskSettings(spec *environment.Spec) error {
 	if spec.Directory == "" && len(spec.Variables) == 0 {
 		return nil

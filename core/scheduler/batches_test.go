@@ -154,16 +154,16 @@ func TestBatch_ShutdownCancelsAndKeeps(t *testing.T) {
 func TestBatch_WaitsForCapableWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.State.FailFast, o.State.FailFastGrace = true, time.Nanosecond })
-		old := batchWorker(t, 1)
-		old.Extra = wire.Opaque{}
+		plain := batchWorker(t, 1)
+		plain.Extra = wire.Opaque{}
 
-		register(t, s, old)
+		registerWith(t, s, dialAsDask(t, s), false, plain)
 		if b := submitBatch(t, s, arrayOf("a", 1)); b.State != status.BatchQueued ||
 			!strings.Contains(b.Reason, "no connected worker runs batches") {
 			t.Fatalf("got %+v", b)
 		}
 
-		w, _ := register(t, s, batchWorker(t, 2))
+		w, _ := registerWith(t, s, dialAsDask(t, s), false, batchWorker(t, 2))
 		w.send(finishBatchTask(next[*wire.ComputeTask](w)))
 		if b := batchState(t, s, "a", testTimeout); b.State != status.BatchDone {
 			t.Errorf("got %+v", b)

@@ -68,7 +68,7 @@ func TestGather_ForwardsFramesAndRetriesBusy(t *testing.T) {
 func TestGather_RecomputesLostKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		_, w := serveData(t, s, nil)
+		_, w := serveDataOn(t, s, dialAsDask(t, s), nil) // the engine would report the loss itself
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
 
@@ -348,8 +348,8 @@ func TestData_UsesClientSerializers(t *testing.T) {
 func TestScatter_FailureDeletesValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, shortTimeouts)
-		d, w := serveData(t, s, nil)
-		newWorker(t, s, "tcp://127.0.0.1:1", 1) // nothing listens at this address
+		d, w := serveDataOn(t, s, dialAsDask(t, s), nil) // the engine stores nothing before it is claimed
+		newWorker(t, s, "tcp://127.0.0.1:1", 1)          // nothing listens at this address
 		newClient(t, s, "c")
 
 		_, err := request(t, s, "scatter", "client", "c", "data", message.KeyMap{{wire.StrKey("x"), 1}, {wire.StrKey("y"), 2}})

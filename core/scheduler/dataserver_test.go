@@ -36,6 +36,12 @@ type dataServer struct {
 // when the test finishes.
 func serveData(t testing.TB, s *Scheduler, data map[wire.Key]wire.Opaque) (*dataServer, *peer) {
 	t.Helper()
+	return serveDataOn(t, s, dial(t, s), data)
+}
+
+// serveDataOn is like serveData, for a worker that registers on conn.
+func serveDataOn(t testing.TB, s *Scheduler, conn *wire.Conn, data map[wire.Key]wire.Opaque) (*dataServer, *peer) {
+	t.Helper()
 
 	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")
 	if err != nil {
@@ -71,7 +77,7 @@ func serveData(t testing.TB, s *Scheduler, data map[wire.Key]wire.Opaque) (*data
 		_ = s.Close(context.Background())
 		d.wg.Wait()
 	})
-	return d, newWorkerWith(t, s, l.ContactAddress(), 1, true)
+	return d, newWorkerWith(t, s, conn, l.ContactAddress(), 1, true)
 }
 
 func (d *dataServer) serve(c *wire.Conn) {

@@ -20,7 +20,6 @@ func TestEnvironmentOffer_RefusedOnlyIfNoWorkerHasRoom(t *testing.T) {
 		"full goOnly":  "the store is full",
 		"full roomy":   "",
 		"roomy full":   "",
-		"full earlier": "",
 		"full failing": "",
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -33,9 +32,6 @@ func TestEnvironmentOffer_RefusedOnlyIfNoWorkerHasRoom(t *testing.T) {
 					Status:       "running",
 					NThreads:     1,
 					Environments: kind != "goOnly",
-				}
-				if kind != "earlier" {
-					m.Extra, _ = wire.OpaqueOf(map[string]any{wire.WorkerCapabilities: []any{delivery.CheckRoomOp}})
 				}
 				register(t, s, m)
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/graph"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -78,7 +79,7 @@ func TestGraph_UnreadableFailsKeys(t *testing.T) {
 			return nil, errors.New("no such module: pandas")
 		})
 
-		for want, reader := range map[string]GraphReader{"install Python 3": nil, "no such module: pandas": broken} {
+		for want, reader := range map[string]options.GraphReader{"install Python 3": nil, "no such module: pandas": broken} {
 			s := start(t, func(set *Options) { set.GraphReader = reader })
 			c := newClient(t, s, "c")
 			c.send(pythonGraph("x", "k"))

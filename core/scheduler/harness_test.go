@@ -159,7 +159,10 @@ func (p *peer) run() {
 				if a, ok := m.(*wire.AcquireReplicas); ok && p.copies {
 					p.stream.Send(copiesOf(a))
 				}
-				if r, ok := m.(*wire.StealRequest); ok && r.StimulusID == "probe-claim" { // a scatter waits for this
+				if _, ok := m.(*wire.ClaimValues); ok { // a scatter waits for this, or for the probe
+					p.stream.Send(&wire.ValuesClaimed{})
+				}
+				if r, ok := m.(*wire.StealRequest); ok && r.StimulusID == "probe-claim" {
 					p.stream.Send(&wire.StealResponse{Key: r.Key, State: "memory", StimulusID: r.StimulusID})
 					continue
 				}
@@ -234,15 +237,15 @@ func newClient(t testing.TB, s *Scheduler, id string) *peer {
 // newWorker registers a running worker.
 func newWorker(t testing.TB, s *Scheduler, address string, threads int) *peer {
 	t.Helper()
-	return newWorkerWith(t, s, address, threads, false)
+	return newWorkerWith(t, s, dial(t, s), address, threads, false)
 }
 
 // newWorkerWith is like newWorker, but copies controls whether the worker acknowledges
-// replication requests.
-func newWorkerWith(t testing.TB, s *Scheduler, address string, threads int, copies bool) *peer {
+// replication requests. With a connection from dialAsDask, it is a plugin's own implementation.
+func newWorkerWith(t testing.TB, s *Scheduler, conn *wire.Conn, address string, threads int, copies bool) *peer {
 	t.Helper()
 
-	p, reply := registerWith(t, s, copies, &wire.RegisterWorker{
+	p, reply := registerWith(t, s, conn, copies, &wire.RegisterWorker{
 		Address:        address,
 		Status:         "running",
 		NThreads:       threads,
@@ -261,13 +264,13 @@ func newWorkerWith(t testing.TB, s *Scheduler, address string, threads int, copi
 
 func register(t testing.TB, s *Scheduler, m *wire.RegisterWorker) (*peer, map[string]any) {
 	t.Helper()
-	return registerWith(t, s, false, m)
+	return registerWith(t, s, dial(t, s), false, m)
 }
 
-func registerWith(t testing.TB, s *Scheduler, copies bool, m *wire.RegisterWorker) (*peer, map[string]any) {
+func registerWith(t testing.TB, s *Scheduler, conn *wire.Conn, copies bool, m *wire.RegisterWorker) (*peer, map[string]any) {
 	t.Helper()
 
-	p := &peer{t: t, s: s, name: "worker " + m.Address, conn: dial(t, s), copies: copies}
+	p := &peer{t: t, s: s, name: "worker " + m.Address, conn: conn, copies: copies}
 	if err := p.conn.Send(m); err != nil {
 		t.Fatal(err)
 	}

@@ -270,8 +270,9 @@ func TestStream_WorkerMessages(t *testing.T) {
 		next[*wire.KeyInMemory](c)
 		next[*wire.KeyInMemory](c)
 
-		w.send(&wire.RequestRefreshWhoHas{Keys: []wire.Key{b.Key}})
-		if m := next[*wire.RefreshWhoHas](w); len(m.WhoHas) != 1 || m.WhoHas[0].Addresses[0] != address {
+		other := newWorker(t, s, "tcp://127.0.0.1:1002", 1)
+		other.send(&wire.RequestRefreshWhoHas{Keys: []wire.Key{b.Key}})
+		if m := next[*wire.RefreshWhoHas](other); len(m.WhoHas) != 1 || m.WhoHas[0].Addresses[0] != address {
 			t.Errorf("who has %v", m.WhoHas)
 		}
 
@@ -287,7 +288,7 @@ func TestStream_WorkerMessages(t *testing.T) {
 		})
 
 		w.send(&wire.CloseStream{})
-		eventually(t, s, "the worker is gone", func() bool { return s.loop.Session().NumWorkers() == 0 })
+		eventually(t, s, "the worker is gone", func() bool { return s.loop.Session().Worker(address) == nil })
 	})
 }
 

@@ -12,15 +12,14 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 )
 
-// Programs could register these paths before the dashboard started using them.
-func TestPluginPages_ProgramOverridesNewerPages(t *testing.T) {
+func TestPluginPages_ProgramReplacesPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "mine") })
 		s := start(t, func(o *Options) {
 			withDashboard(o)
-			o.DashboardHandlers = map[string]http.Handler{"/ready": own, "/events/": own, "/info/kind/": own}
+			o.DashboardHandlers = map[string]http.Handler{"/ready": own, "/events/": own, "/health": own}
 		})
-		for _, path := range []string{"/ready", "/events", "/info/kind/x.html"} {
+		for _, path := range []string{"/ready", "/events/x", "/health"} {
 			if _, body := get(t, s, path); body != "mine" {
 				t.Errorf("%s: %s", path, body)
 			}

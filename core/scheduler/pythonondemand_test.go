@@ -44,12 +44,13 @@ func joinWithNanny(t *testing.T, s *Scheduler, versions wire.Opaque, nannyFields
 	worker, nanny = serveRecordingPeer(t, s), serveRecordingPeer(t, s)
 	toNanny := mustRequest(t, s, "register_nanny", append(nannyFields, "address", nanny.address, hook.PythonField, true)...)
 
-	extra, err := wire.OpaqueOf(message.OrderedMap{{wire.WorkerRunsBatches, true}, {wire.WorkerClass, "subprocess"}})
+	start := wire.PythonOnDemand
+	if !versions.IsNil() {
+		start = wire.PythonDedicated
+	}
+	extra, err := wire.OpaqueOf(message.OrderedMap{{wire.WorkerPythonStart, start}, {wire.WorkerClass, "subprocess"}})
 	if err != nil {
 		t.Fatal(err)
-	}
-	if !versions.IsNil() {
-		extra = wire.Opaque{} // a worker from before Python started on demand
 	}
 	_, toWorker := register(t, s, &wire.RegisterWorker{
 		Address:  worker.address,
@@ -81,7 +82,7 @@ var runPickle = message.OrderedMap{{"op", "run"}, {"function", []byte("pickle")}
 func TestSendersNobody_NoPythonReachesAPlainWorker(t *testing.T) {
 	s := start(t, func(o *Options) { o.Programs.Senders = "nobody" })
 	registerPythonPlugins(t, s, "early")
-	worker, nanny := joinWithNanny(t, s, wire.Opaque{})
+	worker, nanny := joinWithNanny(t, s, wire.Opaque{}, wire.WorkerPythonStart, wire.PythonOnDemand)
 	registerPythonPlugins(t, s, "late")
 
 	for _, fields := range [][]any{
@@ -105,7 +106,7 @@ func TestSendersNobody_NoPythonReachesAPlainWorker(t *testing.T) {
 func TestSendersNobody_NannyOfAPythonWorkerGetsItsPlugins(t *testing.T) {
 	s := start(t, func(o *Options) { o.Programs.Senders = "nobody" })
 	mustRequest(t, s, "register_nanny_plugin", "name", "p", "plugin", []byte("pickle"))
-	_, nanny := joinWithNanny(t, s, packages(t, "2026.1.0", "3.12"))
+	_, nanny := joinWithNanny(t, s, packages(t, "2026.1.0", "3.12"), wire.WorkerPythonStart, wire.PythonOnDemand)
 
 	eventually(t, s, "the nanny gets a request", func() bool { return len(nanny.ops) > 0 })
 	nanny.expect(t, "plugin_add")

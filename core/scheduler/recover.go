@@ -22,7 +22,6 @@ import (
 	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/helper/wait"
-	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -121,7 +120,6 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	s.journal = j
 	s.mu.Unlock()
 
-	s.awaitOldRelease(locking)
 	old, err := statefile.ReadOld(found.State, s.oldStatePaths(&entry)...)
 	if err != nil {
 		return unreadableState(err)
@@ -241,19 +239,6 @@ func (s *Scheduler) removeOldBatches(parent string) {
 		}
 		if err := store.RemoveIfExpired(filepath.Join(parent, e.Name())); err != nil {
 			s.log.Debug("failed to delete old batches", "error", err)
-		}
-	}
-}
-
-// awaitOldRelease waits for a scheduler of a release without a journal to exit. It releases
-// the port before it writes its state file, and holds no lock, but it stays published.
-func (s *Scheduler) awaitOldRelease(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
-	defer cancel()
-
-	for schedulerfile.Find(s.Address()) != nil {
-		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
-			return
 		}
 	}
 }

@@ -33,12 +33,6 @@ func newKeepingWorker(t *testing.T, s *Scheduler) *keepingWorker {
 	m.NThreads = 1
 	m.Runtimes = append(m.Runtimes, "go")
 
-	var err error
-	m.Extra, err = wire.OpaqueOf(map[string]any{specparts.Capability: true, wire.WorkerRunsBatches: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-
 	p, _ := register(t, s, m)
 	return &keepingWorker{peer: p, parts: specparts.Store{}}
 }

@@ -22,8 +22,6 @@ const startEmptyAdvice = "--start-empty (scheduler.start-empty) moves the saved 
 // moveStateAside moves everything that this scheduler would restore. It returns the records of
 // the cluster's pools, which must carry over: nothing else would ever cancel their jobs.
 func (s *Scheduler) moveStateAside(ctx context.Context, entry *statefile.Entry) ([]record.Record, error) {
-	s.awaitOldRelease(ctx)
-
 	directory := entry.Journal()
 	pools := s.savedPools(ctx, directory)
 	journals := []string{directory}

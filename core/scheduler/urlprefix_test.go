@@ -149,12 +149,12 @@ func TestDashboard_LinkTemplate(t *testing.T) {
 
 func TestDashboard_InvalidOptionsFailStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		page := map[string]http.Handler{"/status": http.NotFoundHandler()}
+		page := map[string]http.Handler{"/info/": http.NotFoundHandler()}
 		for want, change := range map[string]func(*Options){
 			"environment variable NOBODY_HAS_THIS is not set": func(o *Options) { o.DashboardLink = "http://{NOBODY_HAS_THIS}/" },
 			"missing }":                       func(o *Options) { o.DashboardLink = "http://{host/" },
 			`invalid dashboard prefix "/a b"`: func(o *Options) { o.DashboardPrefix = "a b" },
-			"page /status already exists":     func(o *Options) { o.DashboardHandlers = page },
+			"page /info/ already exists":      func(o *Options) { o.DashboardHandlers = page },
 			`did you mean "run_function"?`:    func(o *Options) { o.BlockedHandlers = []string{"run_functoin"} },
 			`entry "models"`: func(o *Options) {
 				o.DashboardHandlers = map[string]http.Handler{"models": http.NotFoundHandler()}

@@ -18,7 +18,7 @@ var gdaskImport = regexp.MustCompile("(?m)(?:^|\\bimport\\b|[(;])\\s*(?:[\\w.]+\
 // compiler cannot, because most internal packages have no "internal" in their paths.
 func TestPublicImports_CodeThatUsersCopy(t *testing.T) {
 	public := readPublicImports(t)
-	repository := os.DirFS("../..")
+	repository := os.DirFS(".")
 
 	for _, root := range []string{"examples", "cmd/gdask/skeleton/templates", "core/docs", "README.md"} {
 		imports := 0
@@ -61,7 +61,7 @@ func TestPublicImports_RecognizesEveryForm(t *testing.T) {
 func readPublicImports(t *testing.T) (packages []string) {
 	t.Helper()
 
-	text, err := os.ReadFile("public.txt")
+	text, err := os.ReadFile("core/tests/public.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

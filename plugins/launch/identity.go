@@ -76,7 +76,7 @@ func (p *Process) identify(ctx context.Context) (services []string, err error) {
 		return nil, startFailed(err)
 	}
 
-	services, err = p.chooseServices(ctx, d)
+	services, err = p.chooseServices(d)
 	if err != nil {
 		return nil, startFailed(err)
 	}

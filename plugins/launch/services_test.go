@@ -66,12 +66,9 @@ func TestServices_HighestCommonVersion(t *testing.T) {
 	for _, c := range []struct{ served, said, refused string }{
 		{pluginhandshake.WorkerV1, pluginhandshake.PluginV1 + " " + pluginhandshake.WorkerV1, ""},
 		{workerV2 + " " + pluginhandshake.WorkerV1, pluginhandshake.PluginV1 + " " + workerV2 + " " + pluginhandshake.WorkerV1, ""},
-		{pluginhandshake.WorkerV1, "", ""}, // earlier releases ignored the list
-		{pluginhandshake.WorkerV1, "worker", ""},
-		{pluginhandshake.WorkerV1, workerV2, ""},
 		{workerV2, pluginhandshake.PluginV1 + " " + workerV2, fmt.Sprintf(update, workerV2) + "gdask to 9.1.0 or newer"},
-		{"gdask.worker.v0.Worker", "gdask.worker.v0.Worker", fmt.Sprintf(update, "gdask.worker.v0.Worker") + "the plugin"},
-		{workerV2, "", "does not serve gdask.worker.v1.Worker; update the plugin"},
+		{"gdask.worker.v0.Worker", pluginhandshake.PluginV1 + " gdask.worker.v0.Worker", fmt.Sprintf(update, "gdask.worker.v0.Worker") + "the plugin"},
+		{workerV2, pluginhandshake.PluginV1, "does not serve gdask.worker.v1.Worker; update the plugin"},
 	} {
 		s, _ := spec(t, "services")
 		s.Env = append(s.Env, servedEnv+"="+c.served, saidEnv+"="+c.said)

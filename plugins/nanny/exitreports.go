@@ -63,7 +63,7 @@ func (n *Nanny) sendReport(ctx context.Context, e worker.ExitReport) error {
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 
-	if c.Peer().GDask == 0 {
+	if !c.Peer().GDask {
 		return nil // Dask's scheduler does not support this operation
 	}
 

@@ -71,12 +71,11 @@ func (n *Nanny) requestHandOver(ctx context.Context, worker string, step HandOve
 	defer func() { _ = c.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 
-	if c.Peer().GDask == 0 {
+	if !c.Peer().GDask {
 		return wire.Opaque{}, fmt.Errorf("a Dask scheduler cannot hand results to a successor: %w", errors.ErrUnsupported)
 	}
 
-	// An older scheduler rejects the unknown fields, and the empty list keeps it from choosing workers itself.
-	m, err := wire.NewRequest("retire_workers", "workers", []string{}, "address", worker, "replacement", string(step), "binding", binding)
+	m, err := wire.NewRequest("retire_workers", "address", worker, "replacement", string(step), "binding", binding)
 	if err != nil {
 		return wire.Opaque{}, err
 	}

@@ -138,7 +138,7 @@ func (n *Nanny) switchEnvironment(m wire.Opaque) error {
 
 type requesterKey struct{}
 
-// Requester returns the address of the worker that asks for a switch. Workers of earlier releases omit it.
+// Requester returns the address of the worker that asks for a switch.
 func Requester(ctx context.Context) string {
 	address, _ := ctx.Value(requesterKey{}).(string)
 	return address

@@ -355,5 +355,5 @@ var errNoPython = errors.New("this worker does not run Python tasks, so its nann
 	"use a worker class and pool with the python runtime")
 
 var errPythonRefused = errors.New("this nanny runs no Python code, " +
-	"because the scheduler has programs.senders: nobody or is of an earlier release; " +
+	"because the scheduler has programs.senders: nobody; " +
 	"to allow it, start the worker with --runtimes=go,python")

@@ -14,7 +14,6 @@ func TestWorkerError_LostScheduler(t *testing.T) {
 		want bool
 	}{
 		"by field":      {&workerv1.WorkerInfo{Error: "any wording", SchedulerLost: true}, true},
-		"older plugin":  {&workerv1.WorkerInfo{Error: "the connection ended (EOF) and could not be made again within 5m0s"}, true},
 		"another error": {&workerv1.WorkerInfo{Error: "out of disk space"}, false},
 	} {
 		err := errorOf(c.info)

@@ -28,7 +28,7 @@ func (l *Lock) TryLock(ctx context.Context) (bool, error) { return l.s.TryAcquir
 
 // Context returns a context for work that needs the lock. Call it after acquiring the lock. It is cancelled
 // with a cause that matches [ErrLockLost] before the scheduler can pass the lock on, and with [ErrNotHeld] by
-// Unlock. Schedulers of earlier releases give no notice, so with them it is cancelled only afterward, if at all.
+// Unlock.
 func (l *Lock) Context(parent context.Context) (context.Context, context.CancelFunc) {
 	return l.s.Context(parent)
 }

@@ -57,7 +57,7 @@ func (a Admin) RestartWorkers(
 }
 
 // RestartWorkersKeepingResults is like [Admin.RestartWorkers], but restarts none of the workers if a result that only
-// they hold cannot be copied to another. Schedulers of earlier releases restart them regardless.
+// they hold cannot be copied to another.
 func (a Admin) RestartWorkersKeepingResults(
 	ctx context.Context, workers []string, timeout time.Duration,
 ) (map[string]RestartOutcome, error) {
@@ -75,7 +75,7 @@ type RestartReport struct {
 
 // DrainAndRestartWorkers is like [Admin.RestartWorkers], but first waits for the workers' tasks. The timeout applies to
 // that wait, and again to the restart. It restarts none of the workers if that would lose a value that cannot be
-// recomputed. Schedulers of earlier releases treat it as [Admin.RestartWorkersKeepingResults].
+// recomputed.
 func (a Admin) DrainAndRestartWorkers(ctx context.Context, workers []string, timeout time.Duration) (RestartReport, error) {
 	return a.restartWorkers(ctx, workers, timeout, "keep_results", true, "rolling", true)
 }

@@ -264,10 +264,6 @@ func (o *Options) taskDef(k wire.Key, actor bool) wire.TaskDef {
 
 // addCall adds the call and annotations to def, whose key must already be set.
 func (c *Client) addCall(def wire.TaskDef, o *Options, call *task.Call) (_ wire.TaskDef, err error) {
-	if o.RetryDelay > 0 && c.client.Info().RetriesImmediately {
-		return def, errors.New("gdask: the scheduler does not support RetryDelay; upgrade it, or remove the option")
-	}
-
 	if o.hasAnnotations() {
 		if def.Annotations, err = o.annotations(def.Key.String()); err != nil {
 			return def, err

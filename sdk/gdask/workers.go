@@ -54,7 +54,7 @@ func (a Admin) changePool(ctx context.Context, op, pool string, o any) error {
 
 // awaitWorkers waits for any of the given workers that are absent; nil means all.
 func (c *Client) awaitWorkers(ctx context.Context, workers []string) {
-	// Older schedulers lack the operation, and the caller's next request reports any other failure.
+	// Dask's scheduler lacks the operation, and the caller's next request reports any other failure.
 	_, _ = c.client.Call(ctx, "await_workers", optionalField("workers", workers)...)
 }
 

@@ -37,7 +37,7 @@ func Blocked(op, role string, blocked []string) error {
 var operations = map[string]string{
 	"Scheduler": `
 adapt adaptive_target add_keys amm_handler batch_cancel batch_live_output batch_retry batch_submit batch_tasks batches
-batch_cancel_tasks batch_definition batch_delete batch_start_group batch_version batch_read_output batch_write_output
+batch_cancel_tasks batch_definition batch_delete batch_start_group batch_read_output batch_write_output
 await_workers benchmark_hardware broadcast call_stack change_environment check_idle cluster_logs
 connection_stream coordination_abandon coordination_confirm coordination_epoch multi_lock_claim semaphore_claim
 dump_cluster_state_to_url dump_state echo event_clear event_is_set event_set event_wait
@@ -54,7 +54,7 @@ set_restrictions shuffle_barrier shuffle_get shuffle_get_or_create shuffle_restr
 status stop_task_metadata subscribe_worker_status terminate unregister unregister_nanny_plugin
 unregister_scheduler_plugin unregister_worker_plugin update_data uploads uploads_enable uploads_remove
 variable_get variable_set versions who_has
-configuration reload reload_previous gdask_link_healed gdask_relay worker_exited worker_logs worker_runtime workers_to_close`,
+configuration reload gdask_link_healed gdask_relay worker_exited worker_logs worker_runtime workers_to_close`,
 	"Worker": `
 actor_attribute actor_execute benchmark_disk benchmark_memory benchmark_network call_stack connection_stream
 dump_state echo free_keys gather gdask_output gdask_page get_data get_logs get_monitor_info get_story identity keys ping plugin-add

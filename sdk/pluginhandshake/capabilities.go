@@ -11,6 +11,9 @@ const (
 	// CapabilityEngineBuild is followed by the build of gdask that the class's own engine comes from.
 	CapabilityEngineBuild = "engine-build-"
 
+	// CapabilityEngineProtocol is followed by that engine's wire.ProtocolVersion. Engines of version 1 lack it.
+	CapabilityEngineProtocol = "engine-protocol-"
+
 	// CapabilityPythonNanny marks a class whose workers run Python tasks without isolating them, so
 	// that their nannies may run Python plugins too.
 	CapabilityPythonNanny = "python-nanny"

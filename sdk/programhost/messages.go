@@ -226,7 +226,7 @@ const (
 
 	// NotReceived means that the run did not start, because the program host could not
 	// open the descriptors sent with the message. The worker resends the run, and sends
-	// no descriptors for a minute. Result.Failure is also set, for older workers.
+	// no descriptors for a minute. Result.Failure is also set.
 	NotReceived = "not-received"
 )
 

@@ -24,8 +24,7 @@ func ExplainTLS(err error) error {
 	var problem error
 	switch {
 	case errors.Is(err, errNoReaders):
-		problem = errors.New("check that the address is a scheduler's, " +
-			"and upgrade the scheduler if it is of an older release")
+		problem = errors.New("check that the address is a scheduler's")
 	case errors.As(err, &plain):
 		problem = errors.New("peer is not using TLS; use tls:// on both sides, or tcp:// on both sides")
 	case errors.As(err, &authority):

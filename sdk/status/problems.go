@@ -15,8 +15,7 @@ func WorkerPart(name, address string) Part {
 	return Part{Text: name, Page: "info/worker/" + url.PathEscape(address) + ".html"}
 }
 
-// Problems derives a list of problems from the other fields. They also appear in Reasons,
-// unless the scheduler predates that field.
+// Problems derives a list of problems from the other fields. They also appear in Reasons.
 func (s *Cluster) Problems() (problems []Reason) {
 	if n := s.Tasks.Unfinished(); len(s.Workers) == 0 && n > 0 {
 		reason := NewReason("no-workers", Problem, "%v cannot run because there are no workers", units.Count(n, "task"))

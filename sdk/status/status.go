@@ -39,7 +39,7 @@ type Cluster struct {
 	Address     string   `json:"address"`
 	Dashboard   string   `json:"dashboard"`      // status page URL; empty if disabled
 	Version     string   `json:"version"`        // gdask version
-	Build       string   `json:"build"`          // the scheduler's build of gdask; empty for earlier releases
+	Build       string   `json:"build"`          // the scheduler's build of gdask
 	TimeSeconds float64  `json:"time_seconds"`   // Unix time on the scheduler's clock
 	Uptime      float64  `json:"uptime_seconds"` // scheduler uptime
 	Threads     int      `json:"threads"`        // total across all workers
@@ -110,7 +110,7 @@ type Worker struct {
 	DrainReason string `json:"drain_reason,omitempty"`
 
 	// Build is the build of gdask that the worker's engine comes from. It is empty for Dask
-	// workers and earlier releases.
+	// workers.
 	Build string `json:"build"`
 
 	// Class and ClassVersion identify the worker class. Built-in classes report the gdask

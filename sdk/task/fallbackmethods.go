@@ -41,7 +41,7 @@ var jsonMethods = &methods{
 func (m *methods) isFallback() bool { return m == protoMethods || m == jsonMethods }
 
 // fallbackMethods returns the protobuf or JSON methods of a type that would be rejected without them, or nil.
-// All other types must keep the encoding that earlier releases read.
+// All other types must keep the encoding that stored values have.
 func fallbackMethods(t reflect.Type) *methods {
 	var m *methods
 	switch p := reflect.PointerTo(t); {

@@ -15,7 +15,7 @@ import (
 )
 
 // Times are encoded as msgpack timestamps, with the zone in a note. Timestamps without a
-// note, which Python programs and older releases send, are decoded as local time.
+// note, which Python programs send, are decoded as local time.
 
 // timeNote is the prefix of a time's note. It is followed by the zone description; see zoneOf.
 const timeNote = "time:"

@@ -29,7 +29,10 @@ func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	handshakes := &c.connections.handshakes
 	entry := handshakes.enter(nc)
 	err := c.establish(ctx, s.HandshakeTimeout, func(ctx context.Context) error {
-		return c.accept(ctx, s.Access)
+		if err := c.accept(ctx, s.Access); err != nil || c.packageError == nil {
+			return err
+		}
+		return c.refusePackage()
 	})
 	handshakes.leave(entry)
 	if err != nil {
@@ -54,9 +57,7 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 		return &UnauthenticatedError{Reason: errReader}
 	}
 
-	// Only schedulers offer a proof, since only they are reached through tunnels.
 	c.requiresProof = !access.AdmitsAll()
-	c.serverProof.offers = c.requiresProof && c.readers.admits
 
 	var challenge []byte
 	if anonymous || !access.Authenticated(c.nc) {
@@ -75,7 +76,7 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 	if challenge == nil {
 		// The peer needs no token to be admitted. It is challenged anyway if it announced the
 		// read-only token, or if it wants this server to prove the token in return.
-		wantsServerProof := c.serverProof.offers && c.serverProof.peerRequested
+		wantsServerProof := c.requiresProof && c.serverProof.peerRequested
 		if !c.readers.readOnly && !wantsServerProof {
 			return nil
 		}

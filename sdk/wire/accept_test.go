@@ -392,9 +392,9 @@ func TestAuth_UnidentifiedLocalPeers(t *testing.T) {
 	none := security.Options{TokenFile: "/no/such/file"}
 	open := security.Options{AllowUnauthenticated: true}
 	for name, k := range map[string]struct {
-		server, client            security.Options
-		tunnel, worker, wasProven bool
-		refused                   string // substring of the client's error; "" if accepted
+		server, client                    security.Options
+		tunnel, worker, isDask, wasProven bool
+		refused                           string // substring of the client's error; "" if accepted
 	}{
 		"token":                         {server: token, client: token},
 		"no token":                      {server: token, client: none, refused: "requires the cluster token"},
@@ -404,9 +404,11 @@ func TestAuth_UnidentifiedLocalPeers(t *testing.T) {
 		"open scheduler, open client":   {server: open, client: open},
 		"tunnel":                        {server: token, client: token, tunnel: true},
 		"tunnel, another token":         {server: token, client: other, tunnel: true, refused: "different token"},
-		"worker of an earlier release":  {server: open, client: token, worker: true},
+		"worker that proves nothing":    {server: open, client: token, worker: true, refused: "did not prove"},
+		"worker behind a tunnel":        {server: token, client: token, worker: true, tunnel: true},
+		"Dask's worker":                 {isDask: true, client: token, worker: true},
 		"another server on a proven one's port": {
-			server:    open,
+			isDask:    true,
 			client:    token,
 			worker:    true,
 			wasProven: true,
@@ -421,7 +423,7 @@ func TestAuth_UnidentifiedLocalPeers(t *testing.T) {
 			}
 			defer l.Close()
 
-			connect := func(server security.Options) error {
+			connect := func(server security.Options, isDask bool) error {
 				var served sync.WaitGroup
 				defer served.Wait()
 
@@ -442,7 +444,11 @@ func TestAuth_UnidentifiedLocalPeers(t *testing.T) {
 
 				served.Go(func() {
 					defer nc.Close()
-					_, _ = AcceptConn(t.Context(), nc, Settings{Access: server.Access(), AdmitsReaders: !k.worker})
+					if isDask {
+						_ = NewPlainConn(nc, Settings{}).SendValue(map[string]any{"compression": nil})
+					} else {
+						_, _ = AcceptConn(t.Context(), nc, Settings{Access: server.Access(), AdmitsReaders: !k.worker})
+					}
 					_, _ = io.Copy(io.Discard, nc)
 				})
 
@@ -451,11 +457,11 @@ func TestAuth_UnidentifiedLocalPeers(t *testing.T) {
 			}
 
 			if k.wasProven {
-				if err := connect(token); err != nil {
+				if err := connect(token, false); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if err := connect(k.server); (err == nil) != (k.refused == "") ||
+			if err := connect(k.server, k.isDask); (err == nil) != (k.refused == "") ||
 				(err != nil && (!IsFinal(err) || !strings.Contains(err.Error(), k.refused))) {
 				t.Errorf("got %v, want %q", err, k.refused)
 			}

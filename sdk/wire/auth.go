@@ -10,7 +10,6 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/sdk/helper/peeruid"
-	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -24,7 +23,8 @@ func (c *Conn) awaitProof(access *security.Access, challenge []byte) error {
 
 	proof, isProof := parseProof(b)
 	if !isProof {
-		return c.rejectRequest(b)
+		err := c.rejectRequest(b, refusal{class: "PermissionError", text: daskRefusal()})
+		return errors.Join(&UnauthenticatedError{Reason: errNoProof}, err)
 	}
 
 	confirmation, err := c.checkProof(access, challenge, proof)
@@ -32,8 +32,6 @@ func (c *Conn) awaitProof(access *security.Access, challenge []byte) error {
 	switch {
 	case errors.Is(err, security.ErrOtherToken):
 		verdict = "this program uses a different token"
-	case errors.Is(err, errReader):
-		verdict = errReader.Error()
 	case err != nil:
 		verdict = "the server cannot verify tokens; see its log for details"
 	}
@@ -46,30 +44,21 @@ func (c *Conn) awaitProof(access *security.Access, challenge []byte) error {
 	return errors.Join(err, sendErr)
 }
 
-// checkProof verifies a proof of the token or the read-only token, and returns the
-// server's own proof. Older releases prove a read-only token without announcing it.
+// checkProof verifies a proof of the token that the peer has announced, and returns the server's own proof.
 func (c *Conn) checkProof(
 	access *security.Access, challenge []byte, proof security.Proof,
 ) (confirmation []byte, err error) {
-	if !c.readers.readOnly {
-		if err = access.CheckProof(challenge, proof); err == nil {
-			return access.Confirm(challenge, proof), nil
+	if c.readers.readOnly {
+		if access, err = access.ForReaders(); err != nil {
+			return nil, err
+		}
+		if challenge, err = security.BindChallenge(c.nc, challenge); err != nil {
+			return nil, err
 		}
 	}
 
-	c.readers.readOnly = true
-	if access, err = access.ForReaders(); err != nil {
-		return nil, err
-	}
-	if challenge, err = security.BindChallenge(c.nc, challenge); err != nil {
-		return nil, err
-	}
 	if err = access.CheckProof(challenge, proof); err != nil {
 		return nil, err
-	}
-
-	if !c.readers.admits {
-		return nil, errReader
 	}
 	return access.Confirm(challenge, proof), nil
 }
@@ -92,9 +81,8 @@ const (
 	admitsReadersField = "gdask-admits-readers" // server handshake
 
 	// wantsProofField, in the client's handshake, has the same effect on a server whose
-	// handshake has offersProofField.
-	wantsProofField  = "gdask-wants-proof"
-	offersProofField = "gdask-offers-proof"
+	// handshake has requiresProofField.
+	wantsProofField = "gdask-wants-proof"
 )
 
 // provenServers holds the addresses of the local servers that have proved the token to this
@@ -111,9 +99,8 @@ func (c *Conn) needsServerProof(access *security.Access) bool {
 // authenticate completes the client side of the handshake: it responds to any challenge,
 // and checks that the server is not another local user's.
 //
-// If mayBeWorker is set, a server that the system cannot identify needs no proof, unless one
-// at its address gave one before. Its address came from a verified scheduler, and workers of
-// earlier releases, which include installed plugins, never challenge such a client.
+// If mayBeWorker is set, a Dask worker that the system cannot identify needs no proof, unless a server at its address gave
+// one before. Its address came from a verified scheduler, and it can give none without gdask_token.
 func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err error) {
 	challenge := c.challenge
 	address := c.nc.RemoteAddr().String()
@@ -137,7 +124,7 @@ func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err erro
 	err = access.CheckServer(c.nc)
 	other, ok := errors.AsType[*security.OtherUserError](err)
 	unidentified := ok && other.UID == peeruid.Unknown
-	if unidentified && mayBeWorker && c.serverProof.requested {
+	if unidentified && mayBeWorker && !c.peer.GDask && c.serverProof.requested {
 		if _, proven := provenServers.Load(address); !proven {
 			return nil
 		}
@@ -161,7 +148,7 @@ func (c *Conn) readChallenge() ([]byte, error) {
 // from a server that would admit it without one.
 type serverProofHandshake struct {
 	requested, peerRequested bool // wantsProofField
-	offers, peerOffers       bool // offersProofField
+	peerOffers               bool // the peer is a gdask server that has a token
 }
 
 // prove responds to a server's challenge and waits for the verdict. The confirmed result
@@ -235,21 +222,13 @@ func daskRefusal() string {
 		security.WhyOwnUserIsUnknown()
 }
 
-// refusalError presents daskRefusal as a Python exception.
-type refusalError struct{}
-
-func (refusalError) Error() string  { return daskRefusal() }
-func (refusalError) Pickle() []byte { return pickle.Error("PermissionError", daskRefusal()) }
-
 var errNoProof = errors.New("it sent a request instead of a token proof, as Dask clients and workers do")
 
-// rejectRequest rejects an unauthenticated peer's first request in a form that Dask
-// displays to the user.
-func (c *Conn) rejectRequest(b []byte) error {
-	refused := &UnauthenticatedError{Reason: errNoProof}
+// rejectRequest answers a Python peer's first request with an error, in a form that Dask displays to the user.
+func (c *Conn) rejectRequest(b []byte, reason refusal) error {
 	in, err := c.decoder.incoming(b)
 	if err != nil || len(in.Msgs) == 0 {
-		return refused
+		return nil //nolint:nilerr // there is nothing to answer, and the peer is rejected anyway
 	}
 
 	m := in.Msgs[0]
@@ -257,30 +236,34 @@ func (c *Conn) rejectRequest(b []byte) error {
 	// Dask's nanny does not display errors from this call, but it does display the error
 	// of the worker that it starts next.
 	if m.Op() == "register_nanny" {
-		err = c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}})
-		return errors.Join(refused, err)
+		return c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}})
 	}
 
 	switch m.(type) {
 	case *RegisterWorker:
-		err = c.SendValue(&RegisterWorkerReply{Status: "error", Message: daskRefusal()})
+		return c.SendValue(&RegisterWorkerReply{Status: "error", Message: reason.text})
 	case *RegisterClient:
-		err = c.SendBatch([]Msg{&StreamStart{Error: daskRefusal()}})
-	default:
-		if in.Reply {
-			err = c.SendValue(FailureOf(refusalError{}))
-		}
+		return c.SendBatch([]Msg{&StreamStart{Error: reason.text}})
 	}
 
-	return errors.Join(refused, err)
+	if in.Reply {
+		return c.SendValue(FailureOf(reason))
+	}
+	return nil
 }
 
 // LogRefusal logs a connection that AcceptConn rejected. Warnings are rate limited so
 // that unauthenticated peers cannot flood the log.
 func LogRefusal(l hclog.Logger, access *security.Access, peer net.Addr, err error) {
-	var refused *UnauthenticatedError
-	if errors.As(err, &refused) && access != nil && access.ShouldReport() {
-		l.Warn("connection rejected; suppressing further warnings for one minute", "peer", peer, "reason", refused)
+	var reason error
+	if refused, ok := errors.AsType[*UnauthenticatedError](err); ok {
+		reason = refused
+	} else if version, ok := errors.AsType[*VersionError](err); ok {
+		reason = version
+	}
+
+	if reason != nil && access != nil && access.ShouldReport() {
+		l.Warn("connection rejected; suppressing further warnings for one minute", "peer", peer, "reason", reason)
 		return
 	}
 	l.Debug("handshake failed", "peer", peer, "error", err)

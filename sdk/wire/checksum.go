@@ -86,7 +86,7 @@ func (r *summingReader) Read(b []byte) (int, error) {
 
 // getData calls get_data, and verifies the response if it has a checksum.
 func (c *Conn) getData(address string, req GetData, reply *GetDataReply) error {
-	if c.Peer().GDask == 0 { // Dask's workers reject unknown fields
+	if !c.Peer().GDask { // Dask's workers reject unknown fields
 		req.Generations = nil
 	}
 

@@ -80,9 +80,9 @@ type Conn struct {
 
 	readers               readerHandshake
 	serverProof           serverProofHandshake
-	refusesRuntimeUpdates bool // see Settings.RefusesRuntimeUpdates
-	runtimeUpdates        bool // see TakesRuntimeUpdates
-	stripsNotes           bool // see StripsNotes
+	refusesRuntimeUpdates bool          // see Settings.RefusesRuntimeUpdates
+	runtimeUpdates        bool          // see TakesRuntimeUpdates
+	packageError          *VersionError // set by the handshake if the peer is a Python package with another version
 }
 
 // ValueConn is implemented by the net.Conn of an in-process transport, which passes Go
@@ -107,7 +107,7 @@ func newConn(ctx context.Context, nc net.Conn, s Settings, mayBeWorker bool) (*C
 		if s.Access.ReadOnly() {
 			return nil, errors.Join(&security.ReadOnlyError{Operation: "an in-process connection"}, nc.Close())
 		}
-		return &Conn{nc: nc, values: v, peer: Peer{GDask: protocolVersion}}, nil
+		return &Conn{nc: nc, values: v, peer: Peer{GDask: true}}, nil
 	}
 
 	return NewPlainConn(nc, s).greet(ctx, s, mayBeWorker)
@@ -129,11 +129,6 @@ func (c *Conn) greet(ctx context.Context, s Settings, mayBeWorker bool) (*Conn, 
 	})
 	if err != nil {
 		return nil, err
-	}
-
-	// Even releases that cannot read notes forward values unchanged.
-	if c.peer.GDask > 0 {
-		c.ReadNotes()
 	}
 
 	return c, nil

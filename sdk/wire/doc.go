@@ -10,7 +10,7 @@
 // proof is valid and an error message otherwise. The connection then proceeds normally.
 // Python clients and workers authenticate the same way if the gdask_token package is
 // installed. A scheduler sets gdask-wants-token in its handshake to indicate that it
-// challenges unknown peers. If it also sets gdask-offers-proof, a peer that it would not
+// challenges unknown peers. A peer that it would not
 // challenge can set gdask-wants-proof to receive gdask-challenge as the next message.
 //
 // Messages are typed structs with generated msgp code. Payloads that only the endpoints

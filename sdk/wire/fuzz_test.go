@@ -84,8 +84,8 @@ func FuzzHandshake(f *testing.F) {
 	f.Add([]byte("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c, _ := newMemoryConn(data)
-		if c.readHandshake() == nil && c.peer.GDask > protocolVersion {
-			t.Fatalf("agreed on %+v", c.peer)
+		if c.readHandshake() == nil && c.peer.GDask != (c.writer.peer == readsAll) {
+			t.Fatalf("%+v gets the encodings %v", c.peer, c.writer.peer)
 		}
 	})
 }

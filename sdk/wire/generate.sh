@@ -1,7 +1,6 @@
 #!/bin/sh
 # Generates the msgpack code of the message structs in $1.go and makes it read
 # fields as Python writes them (see msgpack.go), which the generator has no option for.
-# StreamStart keeps the value receivers that it was released with.
 set -eu
 out="$1_gen.go"
 msgp -io=false -tests=false -file "$1.go" -o "$out" >/dev/null
@@ -15,7 +14,6 @@ sed -i.bak \
 	-e 's/msgp\.ReadBytesBytes(/readBytes(/' \
 	-e 's/msgp\.ReadArrayHeaderBytes(/readListHeader(/' \
 	-e 's/msgp\.Skip(/skip(/' \
-	-e 's/^func (z \*StreamStart) M/func (z StreamStart) M/' \
 	-e 's/msgp\.Require(b, z\.Msgsize())/b/' "$out"
 rm "$out.bak"
 chmod 644 "$out"

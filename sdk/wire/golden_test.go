@@ -155,7 +155,7 @@ func TestGolden_Handshake(t *testing.T) {
 	if err := c.readHandshake(); err != nil {
 		t.Fatal(err)
 	}
-	if c.peer.GDask != 0 {
+	if c.peer.GDask {
 		t.Errorf("a Dask peer is taken for one of gdask: %+v", c.peer)
 	}
 	if dir := os.Getenv("GDASK_GOLDEN_OUT"); dir != "" {

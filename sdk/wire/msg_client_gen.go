@@ -1764,7 +1764,7 @@ func (z *ResumeClient) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
 	zb0001Len := uint32(7)
@@ -1938,7 +1938,7 @@ func (z *StreamStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z StreamStart) Msgsize() (s int) {
+func (z *StreamStart) Msgsize() (s int) {
 	s = 1 + 8 + msgp.StringPrefixSize + len(z.Warning) + 6 + msgp.StringPrefixSize + len(z.Error) + 12 + 1 + 8 + msgp.StringPrefixSize + len(z.Epoch.Cluster) + 7 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.Lost) + 17 + msgp.Float64Size + 13 + msgp.StringPrefixSize + len(z.Source) + 18 + msgp.BoolSize
 	return
 }

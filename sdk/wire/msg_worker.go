@@ -136,10 +136,10 @@ type RegisterWorkerReply struct {
 	// Grace is the number of seconds for which the scheduler keeps an absent worker. gdask only.
 	Grace float64 `msg:"gdask_grace,omitempty"`
 
-	// Generations reports that the scheduler accepts [WorkerTracksGenerations]. gdask only.
+	// Generations reports that the scheduler sends [ClaimValues]. gdask only.
 	Generations bool `msg:"gdask_generations,omitempty"`
 
-	// AbandonedRuns reports that the scheduler accepts [ReportsAbandonedRuns]. gdask only.
+	// AbandonedRuns reports that the scheduler accepts the message [AbandonedRuns]. gdask only.
 	AbandonedRuns bool `msg:"gdask_abandoned_runs,omitempty"`
 
 	// ReplacesInterrupted asks the worker to report [AbandonedRuns.TaintedBy]. gdask only.
@@ -149,8 +149,7 @@ type RegisterWorkerReply struct {
 	Received int64 `msg:"gdask_received,omitempty"`
 
 	// HolderLastSeen is set if the worker was rejected because another has its name or address, and may be dead. The
-	// worker tries again for as long as the value stays the same. Earlier releases send the time of the holder's last
-	// message. gdask only.
+	// worker tries again for as long as the value stays the same. gdask only.
 	HolderLastSeen int64 `msg:"gdask_holder_last_seen,omitempty"`
 }
 

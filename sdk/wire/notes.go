@@ -14,9 +14,6 @@ import (
 // read notes receive the bare value.
 const notePrefix = "__Go__"
 
-// notesField is the handshake field that advertises support for notes.
-const notesField = "gdask-notes"
-
 // AppendNote appends a note to b. The caller must append the annotated value next.
 func AppendNote(b []byte, note string) []byte {
 	b = msgp.AppendMapHeader(b, 1)
@@ -80,14 +77,9 @@ func (o Opaque) WithoutNotes() Opaque {
 	return plain
 }
 
-// StripsNotes reports whether values lose their notes when the peer fetches them from a worker.
-func (c *Conn) StripsNotes() bool { return c.stripsNotes }
-
 // ReadNotes declares that the peer can read notes, or forwards values to peers that can.
 // [NewConn] and [AcceptConn] negotiate this automatically. It must not be called
 // concurrently with writes.
 func (c *Conn) ReadNotes() {
-	if c.writer != nil { // in-process connections have no writer
-		c.writer.notes = true
-	}
+	c.writer.notes = true
 }

@@ -311,7 +311,6 @@ func OutputTopic(program string) string { return outputTopic + program }
 
 // TaskOutputTopic is the topic on which workers publish what a Python task has printed. The
 // scheduler sends each event to the client of the task in its "key" field, on another topic.
-// No client subscribes to this one, so schedulers of earlier releases discard its events.
 const TaskOutputTopic = outputTopic + "tasks"
 
 // OutputShownEnv is the environment variable that holds the address of a scheduler whose

@@ -58,7 +58,7 @@ func NewPool(dial DialFunc, s Settings, limit int) *Pool {
 // to the pool.
 func (p *Pool) Call(ctx context.Context, address string, req Msg, reply Body) error {
 	return p.withConn(ctx, address, req.Op(), func(c *Conn) error {
-		if m, ok := req.(*UpdateData); ok && m.Placement != 0 && c.Peer().GDask == 0 { // Dask rejects unknown fields
+		if m, ok := req.(*UpdateData); ok && m.Placement != 0 && !c.Peer().GDask { // Dask rejects unknown fields
 			return call(c, address, &UpdateData{Data: m.Data}, reply)
 		}
 		return call(c, address, req, reply)

@@ -1,7 +1,11 @@
 package wire
 
+// WorkerEnforcesPythonBan is the entry in a registration's extra field with which a worker announces that it
+// refuses Python code unless its scheduler allows it. A worker that was configured to start Python does not.
+const WorkerEnforcesPythonBan = "gdask_enforces_python_ban"
+
 // WorkerPythonStart is the entry in a registration's extra field that says why a worker starts
-// Python. Nannies send it in register_nanny. Earlier releases omit it.
+// Python. Nannies send it in register_nanny.
 const WorkerPythonStart = "gdask_python_start"
 
 // Values of WorkerPythonStart.

@@ -24,7 +24,7 @@ func (c *Conn) ReadOnly() bool { return c.readers.readOnly }
 func (c *Conn) proveReadOnly(access *security.Access) error {
 	if !c.readers.peerAdmits {
 		return &security.ReadOnlyError{
-			Operation: "connecting to a worker, a nanny, a Dask scheduler or a scheduler of an older release",
+			Operation: "connecting to a worker, a nanny or a Dask scheduler",
 		}
 	}
 

@@ -22,27 +22,24 @@ const (
 
 var errNoRelay = errors.New("wire: only connections between processes can be relayed, and only by a gdask scheduler")
 
-// encodings describes what one end of a connection can read.
-type encodings struct {
-	version            int // see Peer.GDask
-	largeValues, notes bool
-}
-
-// advertised returns the encodings for this side's handshake.
-func (c *Conn) advertised() encodings {
+// advertisedVersion returns the version for this side's handshake. It is 0 on behalf of a peer with Dask's encodings.
+func (c *Conn) advertisedVersion() int {
 	if c.onBehalfOf == nil {
-		return encodings{version: protocolVersion, largeValues: true, notes: true}
+		return ProtocolVersion
 	}
-	return c.onBehalfOf.peerEncodings()
+	return c.onBehalfOf.peerVersion()
 }
 
-func (c *Conn) peerEncodings() encodings {
-	return encodings{version: c.peer.GDask, largeValues: c.writer.peer == readsAll, notes: c.writer.notes}
+func (c *Conn) peerVersion() int {
+	if c.peer.GDask {
+		return ProtocolVersion
+	}
+	return 0
 }
 
 // requestRelay turns c, a connection to a scheduler, into a connection to a worker.
 func (c *Conn) requestRelay(worker, from string) error {
-	if c.ByReference() || c.peer.GDask == 0 {
+	if c.ByReference() || !c.peer.GDask {
 		return errNoRelay
 	}
 
@@ -57,9 +54,8 @@ func (c *Conn) requestRelay(worker, from string) error {
 	}
 
 	c.peer, err = parseHandshake(reply.Raw)
-	c.writer.peer = readerFor(&c.peer, reply.Raw)
-	c.writer.notes = c.peer.GDask > 0 // as in newConn
-	c.writer.shared.socket = nil      // file descriptors do not pass through
+	c.chooseEncodings()
+	c.writer.shared.socket = nil // file descriptors do not pass through
 	c.reader.shared.socket = nil
 	c.relayed = true
 	return err
@@ -88,11 +84,7 @@ func (c *Conn) Relay(ctx context.Context, worker *Conn) {
 	stop := context.AfterFunc(ctx, closeBoth)
 	defer stop()
 
-	reads := worker.peerEncodings()
-	reply := map[string]any{"status": "OK", "gdask": reads.version}
-	if reads.largeValues {
-		reply[largeValuesField] = true
-	}
+	reply := map[string]any{"status": "OK", versionField: worker.peerVersion()}
 	if err := c.SendValue(reply); err != nil {
 		return
 	}

@@ -193,7 +193,7 @@ func TestRelay_AdvertisesEncodingsOfRequester(t *testing.T) {
 	handshake := worker.appendHandshake(nil, nil)
 
 	peer, err := parseHandshake(handshake)
-	if err != nil || readerFor(&peer, handshake) != readsMsgpack || fieldOf(handshake, notesField) != nil {
+	if err != nil || peer.GDask {
 		t.Errorf("handshake %q, error %v", handshake, err)
 	}
 }

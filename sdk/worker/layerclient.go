@@ -124,7 +124,7 @@ func (s *stack) addLayer(ctx context.Context, l Layer, others []string, original
 	m, err := c.setUp(ctx, s.commands, original)
 	if err != nil {
 		c.close()
-		return legacyWrapClassError(l.Name, "setup", err)
+		return wrapClassError(l.Name, "setup", err)
 	}
 
 	if l.FrozenAfter > 0 {

@@ -59,7 +59,7 @@ func (p part) describe(commands *commands) *middleware {
 func (p part) setUp(ctx context.Context, commands *commands) (*middleware, error) {
 	if s, ok := p.ex.(Setup); ok {
 		if err := s.Setup(ctx); err != nil {
-			return nil, legacyWrapClassError(p.class.Name(), "setup", err)
+			return nil, wrapClassError(p.class.Name(), "setup", err)
 		}
 	}
 
@@ -171,16 +171,16 @@ func (m *middleware) callTeardown() (err error) {
 	defer cancel()
 
 	if err := m.teardown(ctx); err != nil {
-		return legacyWrapClassError(m.name, "teardown", err)
+		return wrapClassError(m.name, "teardown", err)
 	}
 	return nil
 }
 
-// legacyWrapClassError says in which class and step err occurred, unless its text already does.
+// wrapClassError says in which class and step err occurred, unless its text already does.
 //
 // It has to look at the text. A Go layer adds this prefix to its class's errors, a layer in another language need not,
 // and layer.Error has no field that tells them apart.
-func legacyWrapClassError(class, step string, err error) error {
+func wrapClassError(class, step string, err error) error {
 	prefix := fmt.Sprintf("worker class %s: %s", class, step)
 	if strings.HasPrefix(err.Error(), prefix) {
 		return err

@@ -11,7 +11,9 @@ import (
 	"slices"
 	"strings"
 
+	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskgraph "github.com/gdask/gdask/sdk/python/gdask_graph"
+	gdaskpickle "github.com/gdask/gdask/sdk/python/gdask_pickle"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
 	"github.com/gdask/gdask/sdk/python/interpreter"
 )
@@ -31,7 +33,12 @@ type Program struct {
 // *interpreter.MissingError.
 func (p Program) Script(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
 	return interpreter.Plugin(ctx, p.Python, interpreterKey, env, dir, gdaskgraph.Name+".server",
-		map[string]fs.FS{gdaskgraph.Name: gdaskgraph.Source, gdaskplugin.Name: gdaskplugin.Source})
+		map[string]fs.FS{
+			gdaskgraph.Name:  gdaskgraph.Source,
+			gdaskplugin.Name: gdaskplugin.Source,
+			gdaskcompat.Name: gdaskcompat.Source,
+			gdaskpickle.Name: gdaskpickle.Source,
+		})
 }
 
 // interpreterKey is the configuration key that selects the interpreter.

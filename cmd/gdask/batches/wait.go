@@ -259,7 +259,7 @@ func (c *command) result(ctx context.Context, b *batch.Summary, withFailures boo
 }
 
 // stateOf returns "outdated" for a named batch that has succeeded with inputs that have changed since. The scheduler
-// calls it done, because earlier clients would wait forever for a state that they do not know.
+// calls it done, because each command decides with --keep-outdated whether that matters.
 func stateOf(b *batch.Summary) string {
 	if b.State == status.BatchDone && b.Named && len(b.Outdated) > 0 {
 		return "outdated"

@@ -24,7 +24,7 @@ func TestProblems_FullDisk(t *testing.T) {
 		"running": "worker 0 cannot spill results to disk: no space left on device",
 	} {
 		s := &status.Cluster{Workers: []status.Worker{{Name: "0", Status: state, DiskProblem: "no space left on device"}}}
-		if got := strings.Join(problemsOf(s), "\n"); got != want {
+		if got := strings.Join(sentences(s.Problems(), status.Problem), "\n"); got != want {
 			t.Errorf("%s: %s", state, got)
 		}
 	}
@@ -32,7 +32,7 @@ func TestProblems_FullDisk(t *testing.T) {
 
 func TestProblems_IgnoredTimeout(t *testing.T) {
 	s := &status.Cluster{Workers: []status.Worker{{Name: "0", Status: "running", OverdueFunctions: "slow-1 (for 3s)"}}}
-	if got := problemsOf(s); len(got) != 1 || got[0] != "worker 0 is still running functions that timed out: slow-1 (for 3s)" {
+	if got := sentences(s.Problems(), status.Problem); len(got) != 1 || got[0] != "worker 0 is still running functions that timed out: slow-1 (for 3s)" {
 		t.Errorf("%q", got)
 	}
 }

@@ -133,6 +133,11 @@ func (q *Query) Run(ctx context.Context, args []string, f func(context.Context, 
 		Stdout:     io.Discard,
 		Stderr:     io.Discard,
 	})
+	if version, ok := errors.AsType[*wire.VersionError](err); ok && version.Theirs < wire.ProtocolVersion {
+		return fmt.Errorf("the scheduler at %s has gdask protocol version %d, but this command has version %d; "+
+			"stop the scheduler with a signal, which keeps its state, and start it with this gdask; "+
+			"for the background cluster, `gdask batches background` says how", address, version.Theirs, wire.ProtocolVersion)
+	}
 	if err != nil {
 		return q.explainTimeout(timeoutCtx, err)
 	}

@@ -181,8 +181,8 @@ func (k *prefixCounts) shows(p *status.Prefix) bool {
 	return k.all || p.Progress.Tasks > 0 || p.Tasks.Unfinished() > 0
 }
 
-// count counts a prefix's part of the current work. With k.all, or if the scheduler is too old
-// to report that, it counts all tasks since the scheduler started.
+// count counts a prefix's part of the current work. With k.all, or if it has no part
+// in that, it counts all tasks since the scheduler started.
 func (k *prefixCounts) count(p *status.Prefix) progress.Prefix {
 	if c := p.Progress; !k.all && c.Tasks > 0 {
 		return progress.Prefix{Name: p.Name, Total: c.Tasks, Done: c.Done + c.Erred, Erred: c.Erred}

@@ -56,28 +56,17 @@ func formatPool(v diagnosis.Versions, pool string) string {
 	return " " + strings.Join(slices.Compact(all), ", ")
 }
 
-// unreportedBuild is shown for releases from before builds had an identity.
-const unreportedBuild = "unreported"
-
-// buildOf returns the build of a worker's engine, or "" for a Dask worker and for one that has not joined.
-func buildOf(w status.Worker) string {
-	if w.Build == "" && w.Class != "" {
-		return unreportedBuild
-	}
-	return w.Build
-}
-
-// buildWarning names the workers whose build is not the scheduler's, or returns "". Builds work
-// together, so this does not affect exit codes.
+// buildWarning names the workers whose build is not the scheduler's, or returns "". Builds of one
+// protocol version work together, so this does not affect exit codes.
 func buildWarning(s *status.Cluster) string {
 	others := map[string][]string{}
 	for _, w := range s.Workers {
-		if build := buildOf(w); build != "" && !buildid.ID(w.Build).Same(buildid.ID(s.Build)) {
-			others[build] = append(others[build], w.Name)
+		if w.Build != "" && !buildid.ID(w.Build).Same(buildid.ID(s.Build)) { // only gdask's engine has a build
+			others[w.Build] = append(others[w.Build], w.Name)
 		}
 	}
 
-	if len(others) == 0 || s.Build == "" { // an earlier scheduler does not pass on its workers' builds
+	if len(others) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("the scheduler runs gdask build %s, but workers run other builds: %s; to upgrade them, restart "+
@@ -90,7 +79,7 @@ func schedulerBuild(s *status.Cluster) string {
 	if buildid.Self().Same(buildid.ID(s.Build)) {
 		return s.Build
 	}
-	return fmt.Sprintf("%s, but this command is %s", cmp.Or(s.Build, unreportedBuild), buildid.Self())
+	return fmt.Sprintf("%s, but this command is %s", s.Build, buildid.Self())
 }
 
 // warnOfBuilds names the processes that a restart has not upgraded.

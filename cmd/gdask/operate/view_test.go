@@ -24,6 +24,7 @@ func example() (*status.Cluster, []scaling.Pool) {
 	s := &status.Cluster{
 		Exits:       status.Exits{Count: 2, Latest: []status.Exit{exit}},
 		Name:        "mine",
+		Build:       "exe-1",
 		Address:     "tcp://10.0.0.1:8786",
 		Dashboard:   "http://10.0.0.1:8787/status",
 		Uptime:      200,
@@ -59,6 +60,8 @@ func example() (*status.Cluster, []scaling.Pool) {
 			{Name: "gpu-1", Address: "tcp://10.0.0.3:2", Status: "paused", Memory: 4 << 30, MemoryLimit: 4 << 30},
 		},
 	}
+
+	s.Reasons = s.Problems()
 
 	return s, []scaling.Pool{
 		{
@@ -96,7 +99,7 @@ func TestView_Text(t *testing.T) {
 	want := `Cluster:   mine
 Scheduler: tcp://10.0.0.1:8786, up for 3m20s, 1 client
 Dashboard: http://10.0.0.1:8787/status
-Build:     unreported, but this command is ` + string(buildid.Self()) + `
+Build:     exe-1, but this command is ` + string(buildid.Self()) + `
 Workers:   3 with 3 threads, using 9.00 GiB of 12.0 GiB of memory
 Restarts:  2 unplanned worker exits; most recently worker cpu-0, 1m15s ago: signal: killed
 Tasks:     3 processing, 1 no-worker, 2 erred, 40 in memory (3.00 GiB)
@@ -106,7 +109,6 @@ cpu   1        1        manual            local    subprocess  -
 gpu   2        4        adaptive, 1 to 4  slurm    subprocess  1 queued (the partition is full), 1 starting
 
 Problems:
-  1 task cannot run on any current worker; run ` + "`gdask explain KEY`" + ` for details
   worker gpu-0 has been unresponsive for 1m15s
   worker gpu-1 is paused because it is using 4.00 GiB of 4.00 GiB of memory
   the scheduler itself is busy 95% of the time
@@ -401,16 +403,18 @@ func TestView_ClassVersions(t *testing.T) {
 	}
 
 	s.Workers[2].ClassVersion = "1.10.0"
+	s.Reasons = diagnosis.OfDeployment(s, pools, nil)
 	want := "workers in pool gpu run different versions of mycustom: 1.10.0 (gpu-1) and 1.2.0 (gpu-0); run `gdask reload"
 	if v := newClusterView(s, pools, nil); !strings.Contains(v.text(0), want) ||
 		!strings.Contains(v.text(0), "subprocess 1.10.0, 1.2.0") {
 		t.Errorf("got\n%s", v.text(0))
 	}
-	if got := workerTable(newWorkerViews(s, pools)); !strings.Contains(got, "tcp://10.0.0.3:2  1.10.0   unreported  0") {
+	if got := workerTable(newWorkerViews(s, pools)); !strings.Contains(got, "tcp://10.0.0.3:2  1.10.0   -      0") {
 		t.Errorf("got\n%s", got)
 	}
 
 	s.Workers[2].Class = "another" // different classes are not a version mismatch
+	s.Reasons = diagnosis.OfDeployment(s, pools, nil)
 	if v := newClusterView(s, pools, nil); strings.Contains(v.text(0), "different versions") {
 		t.Errorf("got\n%s", v.text(0))
 	}
@@ -464,17 +468,17 @@ func TestView_WarnsOfOtherBuilds(t *testing.T) {
 		{Name: "plugin", Class: "mycustom", Build: "exe-1/sdk-2"},
 		{Name: "dask"},
 		{Name: "stale", Class: "threadpool", Build: "aaa/sdk-2"},
-		{Name: "released", Class: "threadpool"},
+		{Name: "own", Class: "contract"},
 	}}
 
 	v := newClusterView(s, nil, nil)
-	if !strings.Contains(v.BuildWarning, "builds: aaa/sdk-2 (stale) and unreported (released); ") {
+	if !strings.Contains(v.BuildWarning, "builds: aaa/sdk-2 (stale); ") {
 		t.Errorf("the warning is %q", v.BuildWarning)
 	}
 	if text := v.text(0); !strings.Contains(text, "(stale)") || len(v.Problems) > 0 {
 		t.Errorf("want a warning that does not fail --check, got:\n%s", text)
 	}
-	if table := workerTable(newWorkerViews(s, nil)); strings.Count(table, "unreported") != 1 || !strings.Contains(table, "aaa/sdk-2") {
+	if table := workerTable(newWorkerViews(s, nil)); !strings.Contains(table, "aaa/sdk-2") {
 		t.Errorf("the workers are:\n%s", table)
 	}
 }

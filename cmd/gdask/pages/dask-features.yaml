@@ -39,7 +39,7 @@ sections:
     - name: Version checks
       status: differs
       note: gdask rejects peers with an incompatible protocol version or an [unsupported Dask release](../start/dask.md). Dask only warns.
-      tests: sdk/wire.TestHandshake_VersionNegotiation sdk/wire.TestHandshake_VersionMismatchError test_versions.py::test_client_too_old_rejected
+      tests: sdk/wire.TestVersion_RefusesOtherGoPeers sdk/wire.TestVersion_TellsOtherPythonPackagesWhy test_versions.py::test_client_too_old_rejected
     - name: Client heartbeats
       status: same
       tests: core/scheduler.TestHeartbeats sdk/internal/client.TestReconnect_SilentScheduler

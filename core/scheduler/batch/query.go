@@ -147,7 +147,6 @@ func (m *Machine) summarize(s Scheduler, batches []*batch) []Summary {
 			ID:            b.ID,
 			Command:       b.Command,
 			Options:       b.Options,
-			Version:       Version,
 			Identity:      b.Identity,
 			Directory:     b.Directory,
 			Outdated:      m.changedDependencies(b, map[*batch]bool{}),

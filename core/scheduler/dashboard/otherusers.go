@@ -39,7 +39,7 @@ func (d *Dashboard) rejectOtherUsers(pages http.Handler) http.Handler {
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, d.options.Prefix)
-		forAll := path == "/health" || path == "/metrics" || (path == "/ready" && d.options.Handlers[path] == nil)
+		forAll := (path == "/health" || path == "/metrics" || path == "/ready") && d.options.Handlers[path] == nil
 		switch {
 		case forAll || hasLinkKey(r.Context()) || d.mayRead(r):
 			pages.ServeHTTP(w, r)

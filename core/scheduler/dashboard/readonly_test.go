@@ -60,7 +60,7 @@ func TestReadOnlyToken_AllowedRoutes(t *testing.T) {
 			}
 		}
 
-		routes := slices.Concat(slices.Collect(maps.Keys(d.fixedPages())), slices.Collect(maps.Keys(d.replaceablePages())),
+		routes := slices.Concat(slices.Collect(maps.Keys(d.pages())),
 			strings.Fields("api/v1 api/v1/get_workers api/v1/adaptive_target api/v1/check_idle"))
 		for _, route := range routes {
 			check(http.MethodGet, route, slices.Contains(readOnlyPages, route) && d.options.Handlers["/"+route] == nil)

@@ -70,8 +70,10 @@ func (d *Dashboard) routes() (*pageMux, error) {
 		mux.mux.Handle("GET /{$}", redirect(strings.TrimPrefix(d.options.Prefix, "/")+"/status"))
 	}
 
-	for path, h := range d.fixedPages() {
-		mux.Handle("GET /"+path, h)
+	for path, h := range d.pages() {
+		if d.options.Handlers["/"+path] == nil {
+			mux.Handle("GET /"+path, h)
+		}
 	}
 
 	if d.options.API {
@@ -84,21 +86,16 @@ func (d *Dashboard) routes() (*pageMux, error) {
 		}
 	}
 
-	for path, h := range d.replaceablePages() {
-		if mux.patternOf("/"+path) == "" {
-			mux.Handle("GET /"+path, h)
-		}
-	}
 	return mux, nil
 }
 
-// fixedPages returns the pages whose paths programs cannot override.
-func (d *Dashboard) fixedPages() map[string]http.Handler {
+// pages returns the built-in pages by their paths.
+func (d *Dashboard) pages() map[string]http.Handler {
 	jsonIndex := d.htmlPage(func(context.Context, pageRequest) (page, error) {
 		return page{template: "json", title: "JSON"}, nil
 	})
 
-	return map[string]http.Handler{
+	pages := map[string]http.Handler{
 		"{$}":            redirect("status"),
 		"info":           redirect(workersPath),
 		"info/{$}":       redirect("main/workers.html"),
@@ -137,13 +134,7 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 		"json/exceptions.json":  jsonFunc(d.failedTasksJSON),
 		"sitemap.json":          fixedJSON(message.OrderedMap{{"paths", d.sitemap()}}),
 		"individual-plots.json": fixedJSON(panelIndex()),
-	}
-}
 
-// replaceablePages returns the pages that programs may override, since a program's
-// handler may predate the built-in page.
-func (d *Dashboard) replaceablePages() map[string]http.Handler {
-	pages := map[string]http.Handler{
 		graphPath:               d.htmlPage(d.bounded.page("graph", "Graph")),
 		eventsPath:              d.htmlPage(d.eventsPage),
 		"info/main/tasks.html":  d.htmlPage(d.taskListPage),

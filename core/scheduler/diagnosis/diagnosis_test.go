@@ -261,7 +261,7 @@ func TestResources_Missing(t *testing.T) {
 func TestEnvironments_NamesWaitingProgram(t *testing.T) {
 	for binding, want := range map[string][]string{"mine": nil, "other": {status.WaitingForEnvironment}} {
 		c := newCluster(t, 1, func(_ int, w *worker) {
-			w.Environments = true
+			w.Capabilities.Environments = true
 			w.Binding = binding
 		})
 		c.apply(state.AddClient{ID: c.client, Program: "main.py", Python: wire.PythonProgram{Environment: "mine"}})
@@ -310,7 +310,7 @@ func TestSlowClient_Detected(t *testing.T) {
 }
 
 func TestSlowClient_IgnoresBatchLimit(t *testing.T) {
-	c := newCluster(t, 2, func(_ int, w *worker) { w.RunsBatches = true })
+	c := newCluster(t, 2, func(_ int, w *worker) { w.Capabilities.RunsBatches = true })
 	for i := range 20 {
 		key := wire.StrKey(fmt.Sprint("scans#3-", i))
 		c.work[key] = work{seconds: 1}

@@ -131,7 +131,7 @@ const maxWarnedRejections = 1000
 // warnOfRejection tells a Python client about each distinct rejection, since its program may never read the futures.
 // A warning also reaches Dask's own client. Go clients log rejections themselves.
 func (r *clientReader) warnOfRejection(rejection *admission.Error) {
-	if r.conn.Peer().GDask > 0 || r.warned[*rejection] {
+	if r.conn.Peer().GDask || r.warned[*rejection] {
 		return
 	}
 

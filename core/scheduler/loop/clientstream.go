@@ -63,7 +63,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	}
 
 	start := &wire.StreamStart{Epoch: l.session.Epoch(), Lost: l.session.Incomplete(), Generations: true}
-	if c.Peer().GDask > 0 {
+	if c.Peer().GDask {
 		start.LockGrace = lockGrace.Seconds()
 		if socket := tcpsocket.Of(c.NetConn()); socket != nil {
 			start.Source = socket.RemoteAddr().String()
@@ -87,7 +87,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 		return
 	}
 
-	if c.Peer().GDask == 0 { // a Python client reads nothing while its program holds the GIL
+	if !c.Peer().GDask { // a Python client reads nothing while its program holds the GIL
 		c.SetWriteTimeout(pythonWriteTimeout)
 	}
 	r.stream = wire.NewStream(c)
@@ -356,7 +356,7 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		r.interner.Intern(len(tasks), func(i int) *wire.TaskDef { return &tasks[i] })
 	}
 
-	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // sent by a Python client
+	if !m.ExprSer.IsNil() || !r.conn.Peer().GDask { // sent by a Python client
 		if len(tasks) >= largeGraphThreshold {
 			sharedmemory.FreeUnused() // do not cache the message's memory
 			runtime.GC()              // the new tasks can reuse the memory that decoding needed

@@ -35,7 +35,7 @@ func (k *peerConn) queue(m wire.Msg) {
 }
 
 func originOf(c *wire.Conn) session.Origin {
-	return session.Origin{Host: comm.PeerHost(c.NetConn()), GDask: c.Peer().GDask > 0}
+	return session.Origin{Host: comm.PeerHost(c.NetConn()), GDask: c.Peer().GDask}
 }
 
 // busyAfter is how long a peer must be silent before it is presumed too busy to read.

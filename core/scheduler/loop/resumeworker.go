@@ -71,7 +71,6 @@ func (k *workerConn) serveResumed(st *wire.Stream, r resumption) error {
 	defer close(r.done)
 	l := k.l
 
-	r.conn.ReadNotes()
 	r.reply.Received = st.Interrupt()
 	err := l.sendRegistrationReply(r.conn, r.reply)
 	if err != nil {

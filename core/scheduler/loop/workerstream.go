@@ -17,10 +17,6 @@ import (
 // ServeWorker registers a worker and reads its stream until the stream closes. If the connection
 // breaks, it continues on those that ResumeWorker receives.
 func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
-	if c.Peer().GDask > 0 { // it forwards arguments to programs, which may be newer
-		c.ReadNotes()
-	}
-
 	k := &workerConn{peerConn: peerConn{l: l, conn: c}, byRef: c.ByReference(), closed: make(chan struct{})}
 	k.sharesMemory = c.SharesMemory()
 	k.resumptions = make(chan resumption)

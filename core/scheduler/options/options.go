@@ -52,8 +52,8 @@ type Options struct {
 	DashboardLink string
 
 	// DashboardHandlers adds handlers to the HTTP server, keyed by a path such as
-	// /models/. Like the built-in pages, they are protected against cross-site requests
-	// and other local users, but not against other hosts that can reach the server.
+	// /models/. One with the path of a built-in page replaces it. Like those pages, they are protected against
+	// cross-site requests and other local users, but not against other hosts that can reach the server.
 	DashboardHandlers httpserver.Pages
 
 	// DashboardHosts lists the host names under which the HTTP server is reached through

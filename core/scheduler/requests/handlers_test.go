@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/hook"
 )
 
-// operations lists the operations that older peers may request. None may be removed.
+// operations lists the operations that peers may request. Removing one needs a new protocol version.
 const operations = `
 adapt adaptive_target add_keys amm_handler benchmark_hardware broadcast call_stack
 check_idle cluster_logs dump_cluster_state_to_url dump_state echo errors event_clear event_is_set
@@ -53,7 +53,7 @@ func TestHandlers_Blockable(t *testing.T) {
 // addNothing lists the operations that admission plugins are not asked about, and those whose handlers ask themselves.
 const addNothing = `
 adapt adaptive_target add_keys amm_handler await_workers batch_cancel batch_cancel_tasks batch_definition batch_delete
-batch_live_output batch_read_output batch_retry batch_start_group batch_submit batch_tasks batch_version
+batch_live_output batch_read_output batch_retry batch_start_group batch_submit batch_tasks
 batch_write_output batches benchmark_hardware call_stack change_environment check_idle cluster_logs
 coordination_abandon coordination_confirm coordination_epoch dump_cluster_state_to_url dump_state echo errors
 event_clear event_is_set event_set event_wait events explain gather gdask_link_healed get_cluster_state get_error_cause
@@ -67,7 +67,7 @@ semaphore_claim semaphore_close semaphore_refresh_leases semaphore_register sema
 set_metadata set_resources shuffle_barrier shuffle_get shuffle_get_or_create shuffle_restrict_task start_task_metadata
 status stop_task_metadata terminate unregister unregister_nanny_plugin unregister_scheduler_plugin
 unregister_worker_plugin uploads uploads_remove variable_get variable_set versions who_has worker_exited worker_logs
-worker_runtime configuration reload reload_previous
+worker_runtime configuration reload
 `
 
 func TestAdmission_CoversEveryOperation(t *testing.T) {

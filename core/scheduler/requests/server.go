@@ -270,14 +270,14 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 	c := r.Conn
 	switch m := in.Msgs[0].(type) {
 	case *wire.RegisterClient:
-		if p := c.Peer(); p.GDask == 0 && !p.SendsTasks {
+		if p := c.Peer(); !p.GDask && !p.SendsTasks {
 			s.prepareGraphReader()
 		}
 		s.recognizeReturningPeer(uploads.Peer{Client: m.Client})
 		s.scheduler.Loop.ServeClient(c, m)
 		return true
 	case *wire.RegisterWorker:
-		s.recognizeReturningPeer(session.WorkerPeer(m))
+		s.recognizeReturningPeer(session.WorkerPeer(m, c.Peer().GDask))
 		s.scheduler.Loop.AwaitReturningPeers()
 		s.scheduler.Loop.ServeWorker(c, m)
 		return true

@@ -123,7 +123,7 @@ func TestAdmitRequest_RejectsEarlierConnection(t *testing.T) {
 
 func TestBatch_IgnoresAndReportsSupersededSuccess(t *testing.T) {
 	h := newBatchHarness(t)
-	w, task := h.assign(map[string]any{wire.WorkerReportsStarts: true})
+	w, task := h.assign(map[string]any{})
 	h.reportOutcome(w, &wire.Outcome{Task: task.Item.Task, Status: "exit code 1"})
 
 	late, _ := h.join(&wire.RegisterWorker{Address: "tcp://late:1", Name: wire.StringOpaque("late"), Status: "running", NThreads: 1})
@@ -135,13 +135,13 @@ func TestBatch_IgnoresAndReportsSupersededSuccess(t *testing.T) {
 
 func TestBatch_WarnsOfAbandonedAttempt(t *testing.T) {
 	h := newBatchHarness(t)
-	w, task := h.assign(map[string]any{wire.WorkerReportsStarts: true})
+	w, task := h.assign(map[string]any{})
 	h.Apply(WorkerEvent(w.Address, &wire.TaskStarted{Key: task.Key, RunID: task.RunID}))
 	w.ttlViolation = "it was unreachable"
 	h.RemoveWorker(w, w.ttlViolation)
 	h.FinishTurn()
 
-	w, task = h.assign(map[string]any{wire.WorkerReportsStarts: true})
+	w, task = h.assign(map[string]any{})
 	h.reportOutcome(w, &wire.Outcome{Task: task.Item.Task})
 	page, _, _ := h.Batches().Tasks(h.machine, batch.TasksRequest{Batch: "a"})
 	if got := page.Tasks[0]; got.State != batch.Done || !strings.Contains(got.Warning, "unreachable worker") {

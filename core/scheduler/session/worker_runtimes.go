@@ -144,8 +144,7 @@ func (s *Session) limitPython(w *Worker) {
 	w.pythonStart = pythonStartOf(w)
 	onDemand := w.pythonStart == wire.PythonOnDemand
 
-	// Python tasks and requests carry their code. Workers of an earlier release run it even if they
-	// did not offer to.
+	// Python tasks and requests carry their code.
 	onlyPython := w.Runs(runtimes.Python) && len(w.Registration.Runtimes) < 2
 	pythonRequested := onlyPython || (w.StartedPython() && !onDemand)
 	if s.config.RefusesCode && !pythonRequested {

@@ -139,7 +139,7 @@ func (h *eventSequence) joining() Event {
 	case 3:
 		a.Name = "name"
 	case 4: // some values are large for it
-		a.GDask = true
+		a.Capabilities.GDask = true
 		a.MemoryLimit = 1 << 30
 	}
 

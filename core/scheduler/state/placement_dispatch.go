@@ -18,7 +18,7 @@ import (
 // task's dependencies must be in memory.
 func (p *placement) place(t *task) {
 	rs := t.restrictions
-	namesPythonHost := rs.program == pythonRuntime // workers of an earlier release would start Python for it
+	namesPythonHost := rs.program == pythonRuntime // such a task would reach a worker's Python process
 	if p.config.RefusesCommands && (rs.runtime == runtimes.Command || namesPythonHost) {
 		t.setCause(failure.Unsupported(t.key, "the runtime "+rs.runtime, runtimes.CommandsRefused))
 		p.transitions.recommend(t, Erred)

@@ -12,7 +12,7 @@ import (
 
 func (s *script) joinWithMemory(name string, limit int64) {
 	s.t.Helper()
-	s.do(AddWorker{Address: name, NThreads: 1, Status: "running", MemoryLimit: limit, GDask: true, Runtimes: []string{"go", "python"}})
+	s.do(AddWorker{Address: name, NThreads: 1, Status: "running", MemoryLimit: limit, Capabilities: Capabilities{GDask: true}, Runtimes: []string{"go", "python"}})
 }
 
 func TestNextUses_FollowGraphOrder(t *testing.T) {

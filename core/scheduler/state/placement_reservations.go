@@ -379,7 +379,7 @@ func (rs *restrictions) describeShortage(workers []*worker) string {
 		case r != SecondsResource && !slices.ContainsFunc(workers, func(w *worker) bool {
 			return w.registration.ReservableMemory > 0
 		}):
-			return "Dask workers and older gdask workers cannot reserve threads or memory"
+			return "Dask workers cannot reserve threads or memory"
 		case r == SecondsResource:
 			return "no worker has more than " + units.FormatDuration(time.Duration(most)*time.Second)
 		default:

@@ -79,7 +79,7 @@ var scanCases = map[string]scanCase{
 	},
 	"environment": {
 		worker: func(i int, w *AddWorker) {
-			w.Environments = true
+			w.Capabilities.Environments = true
 			w.Binding = []string{wire.OwnEnvironment, strings.Repeat("a", 64)}[i%2]
 		},
 		run: needs(nil),

@@ -17,7 +17,7 @@ func (s *script) joinGDask(names ...string) {
 	for _, n := range names {
 		s.do(AddWorker{
 			Address: n, Nanny: "nanny-" + n, NThreads: 1, Status: "running", Runtimes: []string{"python", "command"},
-			Capabilities: Capabilities{GDask: true, RunsBatches: true, ReportsStarts: true},
+			Capabilities: Capabilities{GDask: true, Engine: true, RunsBatches: true},
 		})
 	}
 }

@@ -85,9 +85,8 @@ func TestClaims_LeaveWorkersOfAnotherClientsEdit(t *testing.T) {
 func TestClaims_LeaveWorkerToWaitingTasks(t *testing.T) {
 	s := newScript(t)
 	s.do(boundTo("b", unbound("v")))
-	downloading := boundTo("a", unbound("w"))
-	downloading.Capabilities.DownloadsAhead = true
-	s.do(downloading)
+	s.do(boundTo("a", unbound("w")))
+	s.slowDownloads = true
 	s.senders("b", "c")
 	s.claim("b", ClaimNone)
 	s.submitAs("c", "x", "x")

@@ -15,7 +15,7 @@ func pythonVersions(version string) wire.Opaque {
 
 // unbound returns a worker with a nanny that has not started Python.
 func unbound(name string) AddWorker {
-	return AddWorker{Address: name, NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true, Environments: true}, Nanny: "nanny-" + name}
+	return AddWorker{Address: name, NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true, Engine: true, Environments: true}, Nanny: "nanny-" + name}
 }
 
 func boundTo(environment string, w AddWorker) AddWorker {
@@ -91,17 +91,17 @@ func TestEnvironments_OtherPythonVersion(t *testing.T) {
 	s := newScript(t)
 	s.do(AddClient{ID: "c", Python: wire.PythonProgram{Version: "3.11"}})
 	s.do(AddWorker{Address: "dask", NThreads: 1, Status: "running", Versions: pythonVersions("3.12")})
-	s.do(AddWorker{Address: "old", NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true}})
-	s.do(SetWorkerPools{Pools: []WorkerPool{{Workers: []string{"old"}, Maximum: 5}}})
+	s.do(AddWorker{Address: "own", NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true}})
+	s.do(SetWorkerPools{Pools: []WorkerPool{{Workers: []string{"own"}, Maximum: 5}}})
 
 	s.submit("x", "x")
-	if got := s.run("old", "x").Program; got != "" {
-		t.Errorf("a released worker received the program %q", got)
+	if got := s.run("own", "x").Program; got != "" {
+		t.Errorf("a worker without gdask's engine received the program %q", got)
 	}
 	s.skip()
 
-	s.do(StartedRuntime{Worker: "old", Runtime: "python", Versions: pythonVersions("3.12")})
-	s.expect("old: free x", "old: give up x")
+	s.do(StartedRuntime{Worker: "own", Runtime: "python", Versions: pythonVersions("3.12")})
+	s.expect("own: free x")
 	s.wait(time.Second)
 	s.contains(s.said("c: x erred"), "Python 3.11", "Python 3.12", `send="environment"`)
 
@@ -295,9 +295,8 @@ func TestEnvironments_SwitchKeepsCopiedResults(t *testing.T) {
 
 func TestEnvironments_DownloadPrecedesSwitch(t *testing.T) {
 	s := newScript(t)
-	w := boundTo("a", unbound("w"))
-	w.Capabilities.DownloadsAhead = true
-	s.do(w)
+	s.slowDownloads = true
+	s.do(boundTo("a", unbound("w")))
 	s.senders("a", "b")
 	s.submitAs("b", "y", "y")
 	s.wait(time.Second)

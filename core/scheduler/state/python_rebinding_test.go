@@ -12,7 +12,6 @@ import (
 func rebindable(t *testing.T) *script {
 	w := boundTo("a", unbound("w"))
 	w.NThreads = 3
-	w.Capabilities.Rebinds = true
 	w.Versions = pythonVersions("3.11")
 
 	s := newScript(t)

@@ -60,8 +60,8 @@ func (w partitionWorkers) Of(key wire.Key) string {
 // slowShuffleInput is how long a task may take to send its shards before status mentions it.
 const slowShuffleInput = time.Minute
 
-// SlowShuffle describes the first worker that is slow to send its shards, if there is one. Dask workers and workers from
-// earlier releases give no other sign of a broken link.
+// SlowShuffle describes the first worker that is slow to send its shards, if there is one. Dask workers
+// give no other sign of a broken link.
 func (m *Machine) SlowShuffle() []status.Reason {
 	for _, id := range slices.Sorted(maps.Keys(m.shuffles.active)) {
 		barrier := m.shuffles.active[id].barrier

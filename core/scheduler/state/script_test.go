@@ -23,6 +23,8 @@ type script struct {
 	requested map[string]*wire.StealRequest // latest steal requests, by key
 	ends      []string                      // operation results; see done
 	reason    string                        // Reason field of the latest result
+
+	slowDownloads bool // the test reports the downloads of environments; otherwise they finish immediately
 }
 
 func newScript(t *testing.T, change ...func(*Config)) *script {
@@ -73,6 +75,13 @@ func (s *script) do(e Event) {
 		}
 	}
 	s.note(out)
+
+	for _, m := range slices.Clone(out.WorkerMessages) { // the next event reuses the slice
+		if download, ok := m.Msg.(*wire.DownloadEnvironment); ok && !s.slowDownloads {
+			binding, _ := s.m.Binding(m.Address)
+			s.do(ReportBinding{Worker: m.Address, Binding: binding, Downloaded: download.ID})
+		}
+	}
 }
 
 func (s *script) note(out Output) {
@@ -88,7 +97,9 @@ func (s *script) note(out Output) {
 		if r, ok := m.Msg.(*wire.StealRequest); ok {
 			s.requested[r.Key.String()] = r
 		}
-		say("%s: %s", m.Address, messageText(m.Msg))
+		if _, ok := m.Msg.(*wire.DownloadEnvironment); !ok || s.slowDownloads {
+			say("%s: %s", m.Address, messageText(m.Msg))
+		}
 	}
 
 	for _, m := range out.ClientMessages {

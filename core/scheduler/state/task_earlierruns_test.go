@@ -15,7 +15,7 @@ func writing(t *testing.T, change ...func(*AddWorker)) *script {
 	w.NThreads = 2
 	w.Name = "first"
 	w.ServerID = "process"
-	w.Capabilities.ReportsAbandonedRuns = true
+	w.Capabilities.Engine = true
 	for _, f := range change {
 		f(&w)
 	}
@@ -306,7 +306,7 @@ func TestEarlierRun_IgnoresResponseToAnotherRequest(t *testing.T) {
 func TestEarlierRun_ReturningWorkerNamesForgottenTask(t *testing.T) {
 	s := writing(t)
 	returning := unbound("returning")
-	returning.Capabilities.ReportsAbandonedRuns = true
+	returning.Capabilities.Engine = true
 	returning.Running = []wire.RunningTask{{Key: wire.StrKey("write-2"), RunID: 7}}
 	s.do(returning)
 

@@ -11,7 +11,7 @@ import (
 // joinIsolating adds the worker "a", which has no memory limit.
 func (s *script) joinIsolating() {
 	s.t.Helper()
-	s.do(AddWorker{Address: "a", NThreads: 4, Status: "running", Capabilities: Capabilities{GDask: true, Isolates: true}})
+	s.do(AddWorker{Address: "a", NThreads: 4, Status: "running", Capabilities: Capabilities{GDask: true, Engine: true}})
 }
 
 func (s *script) replaceIsolating() {

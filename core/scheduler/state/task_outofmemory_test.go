@@ -18,7 +18,7 @@ func (s *script) joinLimited(worker string, limit int64) {
 		NThreads:     4,
 		Status:       "running",
 		MemoryLimit:  limit,
-		Capabilities: Capabilities{GDask: true, RunsAlone: true},
+		Capabilities: Capabilities{GDask: true, Engine: true},
 		Nanny:        "nanny-" + worker,
 	})
 }
@@ -26,7 +26,12 @@ func (s *script) joinLimited(worker string, limit int64) {
 func (s *script) startAlone(worker, key string) {
 	s.t.Helper()
 	s.reserves(worker, key, s.m.workers.byAddress[worker].registration.MemoryLimit)
-	s.do(StartedAlone{Worker: worker, RunID: s.run(worker, key).RunID})
+
+	run := s.run(worker, key)
+	if run.Isolation != nil {
+		s.do(Isolated{Worker: worker, Isolated: &wire.Isolated{Key: run.Key, RunID: run.RunID}})
+	}
+	s.do(StartedAlone{Worker: worker, RunID: run.RunID})
 }
 
 func (s *script) reserves(worker, key string, want int64) {
@@ -63,9 +68,15 @@ func TestOOM_FailsOnlyIfAlone(t *testing.T) {
 			s.startAlone("b", "y")
 			s.skip()
 			die(s, "b")
+			if name == "late report" { // it was taken for a crash beside x, so y gets a turn of its own
+				s.joinLimited("d", 1024*mebibyte)
+				s.startAlone("d", "y")
+				s.skip()
+				die(s, "d")
+			}
 			s.states("x no-worker", "y erred", "z erred")
 
-			s.contains(s.said("c: z erred"), "KilledWorker: 2 workers died while processing task y, which does not fit",
+			s.contains(s.said("c: z erred"), "KilledWorker: ", " workers died while processing task y, which does not fit",
 				"needs at least 0.95 GiB", "limit is 1.00 GiB", "4 times as many chunks", `chunks="128MiB"`)
 			if note := s.m.tasks.Get(wire.StrKey("y")).cause().Message(wire.StrKey("y")).Exception.Text(); !strings.Contains(note, "VThe task needs") {
 				t.Errorf("Python receives %q", note)
@@ -111,7 +122,7 @@ func TestOOM_ProgramReportsUsage(t *testing.T) {
 		s.do(Reschedule{Worker: "a", Reschedule: &wire.Reschedule{Key: wire.StrKey("y"), Death: &wire.WorkerDeath{
 			ProgramName: "p",
 			OutOfMemory: true,
-			Cause:       "the program used 1.10 GiB, and the worker and its programs used 1.25 GiB in total",
+			UsedBytes:   1280 * mebibyte,
 		}}})
 	}
 

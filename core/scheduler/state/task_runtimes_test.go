@@ -270,7 +270,7 @@ func TestUnsupportedTasks_ErrorAdvice(t *testing.T) {
 		worker  AddWorker
 		want    []string
 	}{
-		{"python", ofClass("w", "licence", "go"), []string{"class licence supports go", "current SDK", `list "python" in worker.Runtimes`, "pool of class python"}},
+		{"python", ofClass("w", "licence", "go"), []string{"class licence supports go", `list "python" in worker.Runtimes`, "pool of class python"}},
 		{"python", ofClass("w", "threadpool", "go"), []string{"they support go", "`runtimes` key"}},
 		{"go", ofClass("w", "threadpool", "python"), []string{"runtime go", "`runtimes` key"}},
 		{"sqll", ofClass("w", "db", "go", "sql"), []string{"class db supports go, sql", `did you mean "sql"?`}},

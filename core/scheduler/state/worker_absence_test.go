@@ -100,7 +100,7 @@ func TestAbsence_NewRegistrationIsNoDeath(t *testing.T) {
 func TestAbsence_NewRegistrationKeepsValueDuringClaim(t *testing.T) {
 	s := newScript(t)
 	e := returning("w")
-	e.Capabilities = Capabilities{GDask: true, Generations: true}
+	e.Capabilities = Capabilities{GDask: true, Engine: true}
 	s.do(e)
 	s.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: wire.StrKey("x"), Addresses: []string{"w"}}}})
 

@@ -114,7 +114,7 @@ type Retire struct {
 	// receives no tasks until the worker has left, so that it has room for the results.
 	Replaced bool
 
-	// Binding is the successor's environment if the replacement is a switch. Nannies of earlier releases omit it.
+	// Binding is the successor's environment if the replacement is a switch.
 	Binding string
 
 	StimulusID string

@@ -23,7 +23,7 @@ func onlyCopy(t *testing.T, others ...string) *script {
 }
 
 func gdaskProcess(address, status string) AddWorker {
-	return AddWorker{Address: address, ServerID: address, Nanny: "nanny-" + address, NThreads: 1, Status: status, GDask: true}
+	return AddWorker{Address: address, ServerID: address, Nanny: "nanny-" + address, NThreads: 1, Status: status, Capabilities: Capabilities{GDask: true}}
 }
 
 // drain starts operation 1, which drains u for a minute.

@@ -14,7 +14,7 @@ func abandoning(t *testing.T, threads int) *script {
 	w := unbound("w")
 	w.NThreads = threads
 	w.Resources = wire.Resources{"GPU": 1}
-	w.Capabilities.ReportsAbandonedRuns = true
+	w.Capabilities.Engine = true
 
 	s := newScript(t)
 	s.do(w)
@@ -177,7 +177,8 @@ func TestSwitch_LetsCancelledRunFinish(t *testing.T) {
 	s.senders("b")
 	s.submitAs("b", "other", "other")
 	s.now = s.now.Add(time.Hour)
-	if texts := s.warningsOf(Tick{}); len(texts) != 1 || !strings.Contains(texts["b"], "gdask interrupt --cancelled cancelled") {
+	s.warningsOf(Tick{})
+	if texts := s.warningsOf(ReportBinding{Worker: "w", Binding: "a", Downloaded: "b"}); len(texts) != 1 || !strings.Contains(texts["b"], "gdask interrupt --cancelled cancelled") {
 		t.Errorf("the warnings are %q", texts)
 	}
 	s.expectReplacement(false)

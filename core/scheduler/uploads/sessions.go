@@ -67,7 +67,7 @@ type Peer struct {
 	Address      string
 	ID           string
 	Pid          int
-	ReportsEpoch bool       // false for Dask workers and those of releases without a journal
+	ReportsEpoch bool       // only gdask's engine does
 	LastEpoch    wire.Epoch // of its previous scheduler
 }
 

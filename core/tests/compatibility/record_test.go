@@ -3,6 +3,7 @@
 package compatibility_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -15,11 +16,10 @@ import (
 
 var recordedCommit = flag.String("record", "", "`commit` whose missing fixtures TestRecord writes")
 
-// TestRecord builds a commit, and adds the files that it stores to the fixtures. It keeps those that exist.
+// TestRecord checks that the baseline has all its fixtures. With -record, it builds that commit instead, and adds the
+// files that it stores to those that exist.
 func TestRecord(t *testing.T) {
-	if *recordedCommit == "" {
-		t.Skip("run make compatible-fixtures to record fixtures")
-	}
+	commit := cmp.Or(*recordedCommit, baselineCommit(t))
 
 	for name, record := range map[string]func(t *testing.T, tree, fixture string){
 		"journal":      recordJournal,
@@ -27,14 +27,17 @@ func TestRecord(t *testing.T) {
 		"plugins.lock": recordLockFile,
 		"results":      recordResults,
 	} {
+		fixture := filepath.Join(fixtures, commit, name)
+		if _, err := os.Stat(fixture); err == nil {
+			continue
+		}
+		if *recordedCommit == "" {
+			t.Fatalf("%s is missing; run make compatible-fixtures", fixture)
+		}
+
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-
-			fixture := filepath.Join(fixtures, *recordedCommit, name)
-			if _, err := os.Stat(fixture); err == nil {
-				t.Skipf("%s exists", fixture)
-			}
-			record(t, commitTree(t, *recordedCommit), fixture)
+			record(t, commitTree(t, commit), fixture)
 		})
 	}
 }
@@ -64,19 +67,22 @@ func recordJournal(t *testing.T, tree, fixture string) {
 // batchRows names each task of the recorded batch after the state in which it is left.
 const batchRows = "state\ndone\nfailed\nrunning\n"
 
-// recordBatches terminates a background cluster during a batch. A finished batch would expire after a week.
-// The tasks print "old" during the recording, and "new" once its home directory is gone.
-func recordBatches(t *testing.T, tree, fixture string) {
-	c := newBackgroundCluster(t, command(t, tree))
+// recordingFile is in the home directory for as long as the tasks of startRows print "old". After that, they print "new".
+const recordingFile = "rows.csv"
+
+// startRows submits a batch, and waits until its tasks are in the states that batchRows names.
+func startRows(t *testing.T, c *backgroundCluster) {
+	t.Helper()
+
 	config := filepath.Join(c.home, "cluster.yaml")
-	rows := filepath.Join(c.home, "rows.csv")
+	rows := filepath.Join(c.home, recordingFile)
 	started := filepath.Join(c.home, "started")
 	writeFile(t, config, "cluster: {n-workers: 1, threads-per-worker: 3}\n")
 	writeFile(t, rows, batchRows)
 
-	script := fmt.Sprintf(`if ! test -d %s; then echo new $STATE; `+
+	script := fmt.Sprintf(`if ! test -e %s; then echo new $STATE; `+
 		`elif test {state} = running; then touch %s; exec sleep 600; `+
-		`else echo old $STATE; test {state} = done; fi`, c.home, started)
+		`else echo old $STATE; test {state} = done; fi`, rows, started)
 	c.run(t, "--config="+config, "submit", "background", "--name=rows", "--csv="+rows, "--env=STATE={state}", "--shell", "--", script)
 
 	eventually(t, nil, func() bool {
@@ -84,8 +90,12 @@ func recordBatches(t *testing.T, tree, fixture string) {
 		out, _ := tryRun(t.Context(), "/", c.env, c.gdask, "output", "background", "rows") // the output decides
 		return err == nil && strings.Count(string(out), "old ") == 2
 	})
+}
 
-	// Unlike gdask stop, a signal does not cancel the running task.
+// signal sends a signal to the cluster's process. Unlike gdask stop, that does not cancel the running tasks.
+func (c *backgroundCluster) signal(t *testing.T, signal os.Signal) {
+	t.Helper()
+
 	pid := c.started(t).Pid
 	if pid <= 0 {
 		t.Fatal("cluster.json has no process ID")
@@ -93,11 +103,19 @@ func recordBatches(t *testing.T, tree, fixture string) {
 
 	scheduler, err := os.FindProcess(pid)
 	if err == nil {
-		err = scheduler.Signal(syscall.SIGTERM)
+		err = scheduler.Signal(signal)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// recordBatches terminates a background cluster during a batch. A finished batch would expire after a week.
+func recordBatches(t *testing.T, tree, fixture string) {
+	c := newBackgroundCluster(t, command(t, tree))
+	startRows(t, c)
+
+	c.signal(t, syscall.SIGTERM)
 	eventually(t, nil, func() bool { return len(glob(t, c.directory(), "*/batches/journal/*.open")) == 0 })
 
 	// Batches do not need the scheduler's own state, which has its credentials.

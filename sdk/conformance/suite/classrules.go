@@ -39,7 +39,7 @@ func (e *env) startWithFunctions(ctx context.Context) (*session, error) {
 		return nil, err
 	}
 
-	// A class may have been built with the functions of an earlier release.
+	// The class's executable may lack this suite's functions.
 	if e.program.TaskProgram != "" {
 		if p.session.program, err = e.offerProgram(p.scheduler); err != nil {
 			return nil, err

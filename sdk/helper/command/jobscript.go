@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// Like [GracePeriodEnv], these keys in Spec.Env stand for fields. Workers of earlier releases ignore them.
+// Like [GracePeriodEnv], these keys in Spec.Env stand for fields.
 const (
 	ScriptEnv     = "_GDASK_SCRIPT"      // the text to run instead of the file
 	ScriptPathEnv = "_GDASK_SCRIPT_PATH" // that file, as Spec.Args names it

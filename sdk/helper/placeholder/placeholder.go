@@ -55,7 +55,6 @@ const (
 var Modifiers = []string{"/.", "//", "/", ".", ""}
 
 // Offset is a modifier of the index. It turns the part before it into a number that counts up from the first task.
-// Workers that predate it append the index to that number, which is unique too.
 const Offset = "+"
 
 // A Part is a placeholder, or the literal Text if that is not empty.

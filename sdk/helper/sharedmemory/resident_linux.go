@@ -92,8 +92,8 @@ func (c *measurements) usageOf(pid int, resident int64) usage {
 	return m.usage
 }
 
-// listMappings measures a process that may not keep a ledger, such as a program from an
-// older release. The segments that it created are the only writable ones.
+// listMappings measures a process that may not keep a ledger, such as a program host in
+// another language. The segments that it created are the only writable ones.
 func listMappings(pid int) (u usage, hasLedger bool) {
 	list, err := os.Open(procfs.Process(pid).Path("maps"))
 	if err != nil {

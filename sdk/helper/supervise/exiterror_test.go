@@ -59,7 +59,6 @@ func TestExitReport_WorkError(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeLauncher()
 			n.setup = func(number int, f *fakeProcess) {
-				f.maxRSS = 1000
 				if number > 1 {
 					return
 				}
@@ -71,7 +70,6 @@ func TestExitReport_WorkError(t *testing.T) {
 			}
 
 			set := n.settings()
-			set.MemoryLimit = 1000
 			s := n.start(t, set)
 			advance(2 * time.Second)
 			e := n.unexpectedExits()[0]

@@ -29,7 +29,6 @@ type fakeProcess struct {
 	signal    func(f *fakeProcess, sig os.Signal) // if nil, SIGTERM terminates the process
 	cleanedUp chan struct{}                       // if not nil, Close blocks until it is closed
 	stderr    []string                            // reported by Exit
-	maxRSS    int64                               // reported by Exit
 	started   time.Time                           // reference time for recorded calls
 	mu        sync.Mutex                          // guards the fields below
 	exit      process.Exit
@@ -63,7 +62,7 @@ func (f *fakeProcess) exitWith(code int, sig string) {
 	}
 
 	f.dead = true
-	f.exit = process.Exit{Code: code, Signal: sig, MaxRSS: f.maxRSS, Stderr: f.stderr, Panicked: code == 2}
+	f.exit = process.Exit{Code: code, Signal: sig, Stderr: f.stderr, Panicked: code == 2}
 	close(f.done)
 }
 

@@ -176,39 +176,20 @@ func TestMemory_DetectsOOM(t *testing.T) {
 	kill := func(f *fakeProcess) { f.exitWith(-1, syscall.SIGKILL.String()) }
 	for _, tt := range []struct {
 		name  string
-		limit int64
 		setup func(f *fakeProcess)
 		want  bool
 	}{
-		{"killed after a peak near its limit", 1000, func(f *fakeProcess) {
-			f.maxRSS = 900
-			kill(f)
-		}, false},
-		{"killed far from it", 1000, func(f *fakeProcess) {
-			f.maxRSS = 899
-			kill(f)
-		}, false},
-		{"killed without a limit", 0, func(f *fakeProcess) {
-			f.maxRSS = 1 << 40
-			kill(f)
-		}, false},
-		{"ended by another signal near its limit", 1000, func(f *fakeProcess) {
-			f.maxRSS = 900
-			f.exitWith(-1, "aborted")
-		}, false},
-		{"exited near its limit", 1000, func(f *fakeProcess) {
-			f.maxRSS = 900
-			f.exitWith(1, "")
-		}, false},
-		{"the runtime said so", 0, func(f *fakeProcess) {
+		{"killed", kill, false},
+		{"aborted", func(f *fakeProcess) { f.exitWith(-1, "aborted") }, false},
+		{"the runtime said so", func(f *fakeProcess) {
 			f.stderr = []string{"a", "fatal error: runtime: out of memory", "b"}
 			f.exitWith(2, "")
 		}, true},
-		{"a log line said so", 0, func(f *fakeProcess) {
+		{"a log line said so", func(f *fakeProcess) {
 			f.stderr = []string{"[INFO] out of memory"}
 			f.exitWith(1, "")
 		}, false},
-		{"another fatal error", 0, func(f *fakeProcess) {
+		{"another fatal error", func(f *fakeProcess) {
 			f.stderr = []string{"fatal error: all goroutines are asleep"}
 			f.exitWith(2, "")
 		}, false},
@@ -218,7 +199,6 @@ func TestMemory_DetectsOOM(t *testing.T) {
 				n := newFakeLauncher()
 				n.setup = func(_ int, f *fakeProcess) { tt.setup(f) }
 				set := n.settings()
-				set.MemoryLimit = tt.limit
 				set.Policy.Mode = Never
 				s := n.start(t, set)
 

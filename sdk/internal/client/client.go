@@ -238,7 +238,7 @@ func (c *Client) setUpRoutes(conn *wire.Conn) {
 		Scheduler: c.dialled,
 		Fixed:     c.settings.DirectToWorkers,
 		InCluster: sameHost || c.settings.Worker != "",
-		Lossy:     conn.StripsNotes(),
+		Lossy:     !conn.Peer().GDask,
 		Go:        c.Go,
 	}
 	c.actors = &actor.Caller{Pool: c.pool, Scheduler: c.dialled, WatchInterval: c.settings.FetchCheckInterval, Router: c.routes}

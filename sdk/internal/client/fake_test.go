@@ -40,8 +40,8 @@ type fakeScheduler struct {
 type fakeStream struct {
 	id       string
 	conn     *wire.Conn
-	received chan wire.Msg // excludes heartbeats, and resume-client unless the scheduler has an epoch
-	epoch    wire.Epoch    // if zero, it acts as a scheduler that ignores resume-client
+	received chan wire.Msg // excludes heartbeats, and resume-client and confirm-messages unless the scheduler has an epoch
+	epoch    wire.Epoch    // if zero, it answers resume-client as for an unknown client, and confirms nothing
 	silent   chan struct{} // close to stop replying to heartbeats
 }
 
@@ -157,9 +157,18 @@ func (f *fakeScheduler) stream(c *wire.Conn, id string) {
 }
 
 func (s *fakeStream) handle(m wire.Msg) {
-	if _, ok := m.(*wire.ResumeClient); ok && s.epoch.IsZero() {
-		return
+	switch m.(type) {
+	case *wire.ResumeClient:
+		if s.epoch.IsZero() {
+			_ = s.conn.SendBatch([]wire.Msg{&wire.ClientResumed{}})
+			return
+		}
+	case *wire.ConfirmMessages:
+		if s.epoch.IsZero() {
+			return
+		}
 	}
+
 	if _, ok := m.(*wire.HeartbeatClient); !ok {
 		s.received <- m
 		return

@@ -33,7 +33,7 @@ var operations = rulesByName([]operationGroup{
 
 	// These only read.
 	{rule{follows: withdrawals, repeat: repeatAlways}, `
-		adaptive_target await_workers batch_definition batch_live_output batch_read_output batch_tasks batch_version
+		adaptive_target await_workers batch_definition batch_live_output batch_read_output batch_tasks
 		batches call_stack check_idle cluster_logs configuration dump_state echo errors event_is_set event_wait events
 		explain gather get_cluster_state get_error_cause get_logs get_metadata get_runspec get_story
 		get_task_prefix_states get_task_status get_task_stream get_task_stream_index has_what history job_logs logs
@@ -44,7 +44,7 @@ var operations = rulesByName([]operationGroup{
 	{rule{follows: withdrawals, repeat: repeatAlways}, `
 		adapt amm_handler batch_cancel batch_cancel_tasks batch_delete batch_retry batch_start_group batch_submit
 		change_environment dump_cluster_state_to_url event_clear event_set managed_workers multi_lock_release
-		program_remove rebalance register_nanny_plugin register_scheduler_plugin register_worker_plugin reload reload_previous replicate
+		program_remove rebalance register_nanny_plugin register_scheduler_plugin register_worker_plugin reload replicate
 		scale semaphore_close semaphore_release set_metadata set_resources set_restrictions start_task_metadata
 		terminate unregister_nanny_plugin unregister_scheduler_plugin unregister_worker_plugin uploads_enable
 		uploads_remove variable_set`},

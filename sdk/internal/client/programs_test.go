@@ -57,13 +57,14 @@ func TestPrograms_TasksOutliveClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		for _, outlives := range []bool{false, true} {
-			c, _ := f.dial(Settings{})
+			c, s := f.dial(Settings{})
 			graph := Graph{Tasks: tasks("a", "b"), Program: "one"}
 			graph.Tasks[1].Program = "two"
 
 			fs := c.Submit(graph)
 			if outlives {
 				c.FireAndForget(&fs[0])
+				s.send(t, &wire.MessagesConfirmed{Received: 2})
 			}
 
 			closed := make(chan error, 1)

@@ -70,7 +70,7 @@ func (c *Client) fetchRuntimes() *runtimeTable {
 		})
 	}
 
-	if err != nil { // older schedulers do not have the request
+	if err != nil { // Dask's scheduler lacks the request
 		return &runtimeTable{expires: time.Now().Add(runtimesBackoff)}
 	}
 

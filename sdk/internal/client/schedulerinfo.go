@@ -3,33 +3,15 @@ package client
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
-	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
-	"github.com/gdask/gdask/sdk/wire"
 )
 
 // clusterInfo holds the client's view of the cluster.
 type clusterInfo struct {
 	info Info
 	file string // scheduler file that the client read or wrote
-
-	retryWarning sync.Once
-}
-
-// warnIfPermanentIgnored warns once if the scheduler reports a permanent error without knowing what that is. The caller
-// must not hold c.mu.
-func (c *Client) warnIfPermanentIgnored(msgs []wire.Msg) {
-	for _, m := range msgs {
-		erred, ok := m.(*wire.TaskErred)
-		if ok && knownerrors.IsPermanent(erred.KnownErrors) && c.Info().RetriesImmediately {
-			c.cluster.retryWarning.Do(func() {
-				c.settings.Logger.Warn("this scheduler retries tasks even after a permanent error; upgrade it")
-			})
-		}
-	}
 }
 
 // Info is a summary of the cluster.
@@ -39,8 +21,6 @@ type Info struct {
 	Memory  int64 // total memory limit in bytes; 0 if any worker is unlimited
 
 	DashboardLink string // "" if the scheduler has no dashboard
-
-	RetriesImmediately bool // the scheduler lacks wire.SchedulerDelaysRetries
 }
 
 // Info returns the summary from the scheduler's most recent response; see [Client.WatchCluster].
@@ -101,7 +81,6 @@ func summarize(identity map[string]any) Info {
 	workers, _ := identity["workers"].(map[string]any)
 	var info Info
 	info.DashboardLink, _ = identity["gdask_dashboard"].(string)
-	info.RetriesImmediately = identity[wire.SchedulerDelaysRetries] != true
 
 	if len(workers) == 0 {
 		info.Workers = int(toInt(identity["n_workers"]))

@@ -103,7 +103,7 @@ func (c *Client) connect(ctx context.Context) (*connection, error) {
 func (c *Client) register(n *connection) error {
 	conn := n.conn
 	m := &wire.RegisterClient{Client: c.id, Worker: c.settings.Worker}
-	if conn.Peer().GDask > 0 { // Dask's scheduler rejects unknown fields
+	if conn.Peer().GDask { // Dask's scheduler rejects unknown fields
 		m.Process = describeProcess()
 		m.Weight = c.settings.Weight
 	}
@@ -256,10 +256,8 @@ func (c *Client) heartbeat(missed int) int {
 	c.mu.Lock()
 	current := c.link.current
 	if current != nil && c.err == nil {
-		c.sendHeartbeat()
-		if c.link.outbox.mode == byCount {
-			c.requestConfirmation()
-		}
+		current.stream.Send(&wire.HeartbeatClient{})
+		c.requestConfirmation()
 	}
 	c.mu.Unlock()
 

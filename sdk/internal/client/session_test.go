@@ -154,9 +154,6 @@ func TestReconnect(t *testing.T) {
 			t.Errorf("wants %q", m.Keys)
 		}
 
-		receive[*wire.ReportKey](t, s)
-		receive[*wire.ReportKey](t, s)
-
 		s.send(t, f.inMemory("a"), &wire.CancelledKeys{Keys: []wire.Key{wire.StrKey("b")}, Reason: "unknown"})
 		if err := fs[0].Exception(t.Context()); err != nil {
 			t.Error(err)

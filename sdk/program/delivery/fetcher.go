@@ -57,7 +57,7 @@ const maxAttempts = 3
 
 // FindPlugin asks which file to run for a worker class, retrying for the duration of
 // timeout while the scheduler is unreachable. It returns nil if the scheduler does not
-// start jobs of that class, or rejects the request, as older releases do.
+// start jobs of that class, or rejects the request, as Dask's does.
 func (f *Fetcher) FindPlugin(ctx context.Context, class, version string, timeout time.Duration) (*Plugin, error) {
 	request := &Find{
 		Class:   class,

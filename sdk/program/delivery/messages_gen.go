@@ -1161,7 +1161,7 @@ func (z *Plugin) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z Read) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *Read) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(6)
@@ -1285,7 +1285,7 @@ func (z *Read) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Read) Msgsize() (s int) {
+func (z *Read) Msgsize() (s int) {
 	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.Int64Size + 4 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Ticket) + 5 + msgp.StringPrefixSize + len(z.Peer) + 7 + msgp.StringPrefixSize + len(z.Failed)
 	return
 }

@@ -77,8 +77,6 @@ func (s *Sender) SendBaseEnvironment(ctx context.Context, id string) error {
 		switch {
 		case err != nil:
 			return err
-		case !reply.Environment:
-			return errors.New("the scheduler is too old to receive Python environments; upgrade it")
 		case len(reply.Missing) == 0:
 			return nil
 		}

@@ -125,7 +125,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         try:
             async with rpc(self.address, connection_args=self.security.get_connection_args("client")) as scheduler:
                 await scheduler.managed_workers()
-        except Exception:  # an earlier release, or a blocked handler; such tasks then wait with a warning
+        except Exception:  # a blocked handler; such tasks then wait with a warning
             logger.debug("the scheduler did not accept managed_workers", exc_info=True)
 
     async def _start_services(self) -> None:

@@ -265,7 +265,7 @@ class Coordinator:
         except Exception as error:
             if _is_lost(comm, error):
                 raise
-            return ""  # an older scheduler
+            return ""  # the handler is blocked
 
     async def _call(self, comm: Comm, operation: str, fields: Fields) -> Any:
         message = {"serializers": self._rpc.serializers, "deserializers": self._rpc.deserializers, **fields}

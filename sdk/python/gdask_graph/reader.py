@@ -115,7 +115,7 @@ class Builder:
         self.actors = actors
         self.lists_steps = lists_steps
         self.packed: dict = {}
-        self.specs = RunSpecs(graph, shares=True, repeats=True)
+        self.specs = RunSpecs(graph)
 
     def tasks(self) -> Iterator[Task]:
         """One task after the other, since their run specs may take most of the memory."""

@@ -43,15 +43,11 @@ class Large(NamedTuple):
 class RunSpecs:
     """The run specs of one graph, which must be sent in the order of its tasks."""
 
-    def __init__(
-        self, nodes: Mapping[Any, GraphNode], shares: bool, repeats: bool = False, cached: Callable[[Any], bytes | None] | None = None,
-    ) -> None:
-        """`shares` and `repeats` say that the scheduler accepts SHARED and REPEATED. `cached` is passed to TaskPickler."""
+    def __init__(self, nodes: Mapping[Any, GraphNode], cached: Callable[[Any], bytes | None] | None = None) -> None:
+        """`cached` is passed to TaskPickler."""
         self._nodes = nodes
         self._pickler = TaskPickler(cached)
-        self._shares = shares
-        self._shares_definitions = shares and len(nodes) >= MIN_GROUP_SIZE
-        self._repeats = repeats
+        self._shares_definitions = len(nodes) >= MIN_GROUP_SIZE
         self._parts: dict[int, tuple[int, Part]] = {}  # each part that was sent and its number, by its id
         self._sent: dict[int, tuple[int, int]] = {}  # the number of a part and the position in it, by the id of a buffer
         self._templates: dict[Any, Template] = {}  # by key
@@ -115,11 +111,6 @@ class RunSpecs:
     def _encode(self, pickled: Pickle) -> Spec:
         """Encode a pickle. The first task that uses a part carries it."""
         data, buffers, part, offset = pickled
-        if part and not self._shares:
-            data = data[:offset] + part.data + data[offset:]
-            buffers = [*part.buffers, *buffers]
-            part = None
-
         frames = buffers and list(map(_frame, buffers))
         if part is None:
             return {"pickled-obj": data, "compression": [None] * len(frames)}, frames
@@ -131,7 +122,7 @@ class RunSpecs:
         header: dict[str, Any] = {SHARED: (number, 1 + len(part.buffers), offset, data)}
         carried = [part.data]
         for position, buffer in enumerate(part.buffers, 1):
-            if self._repeats and id(buffer) in self._sent:
+            if id(buffer) in self._sent:
                 header.setdefault(REPEATED, []).append((position, *self._sent[id(buffer)]))
                 carried.append(b"")
             else:

@@ -185,7 +185,7 @@ def watch_host(plugin: Plugin) -> None:
     """Stop when the host has closed its end of the lifeline, as the end of its process does."""
     if number := os.environ.get("GDASK_LIFELINE"):
         wait_for_end_of_file(int(number))
-    else:  # an older host: being given to another parent says the same, later
+    else:  # being given to another parent says the same, later
         while not plugin.host_has_died() and not plugin.stopping.wait(1):
             pass
     plugin.host_is_gone = not plugin.stopping.is_set()

@@ -2,8 +2,6 @@
 
 Python tasks call the execute methods directly. For other tasks, the Go worker and the classes
 alternate; see sdk/worker/internal/engine/python_class.go.
-
-The gdask package may be of an earlier release, so this module relies on nothing that it has gained since.
 """
 
 from __future__ import annotations

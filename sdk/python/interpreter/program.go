@@ -45,11 +45,10 @@ func (p *Program) Variables(env []string) []string {
 	// Encoding cannot fail for these types.
 	command, _ := json.Marshal(p.Command)
 	description, _ := json.Marshal(map[string]any{
-		"files":      struct{}{},
-		"path":       p.Path,
-		"pythonpath": []string{"", ""},
-		"main":       nil,
-		"config":     []string{},
+		"files":  struct{}{},
+		"path":   p.Path,
+		"main":   nil,
+		"config": []string{},
 	})
 
 	return process.WithOverrides(p.Interpreter(env), map[string]string{

@@ -6,7 +6,7 @@ import (
 )
 
 // Origin says where a published scheduler runs and how long it lasts, so that commands can
-// choose among several. It is empty for schedulers of earlier releases.
+// choose among several.
 type Origin struct {
 	Host string `json:"host,omitempty"`
 	Job  string `json:"job,omitempty"` // see CurrentJob

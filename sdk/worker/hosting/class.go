@@ -3,11 +3,13 @@ package hosting
 import (
 	"context"
 	"net"
+	"strconv"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/helper/buildid"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
+	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker"
 	"github.com/gdask/gdask/sdk/worker/internal/instance"
 )
@@ -27,7 +29,11 @@ func Aliases() map[string]string {
 // EngineCapabilities describes the engine in this executable. A plugin whose engine is another build than
 // gdask's runs as a layer on gdask's engine instead.
 func EngineCapabilities() []string {
-	return []string{pluginhandshake.CapabilityEngine, pluginhandshake.CapabilityEngineBuild + string(buildid.Self())}
+	return []string{
+		pluginhandshake.CapabilityEngine,
+		pluginhandshake.CapabilityEngineBuild + string(buildid.Self()),
+		pluginhandshake.CapabilityEngineProtocol + strconv.Itoa(wire.ProtocolVersion),
+	}
 }
 
 // PluginCapabilities returns the capabilities that a class has when it is served as a plugin,

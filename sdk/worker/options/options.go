@@ -143,11 +143,6 @@ type Options struct {
 // cover a scheduler upgrade.
 const DefaultDeathTimeout = 5 * time.Minute
 
-// GaveUp appears in the error of a worker that exited because its scheduler did not
-// return in time. Releases that predate the scheduler_lost field of the worker contract
-// recognize that case by this string, so it must not change.
-const GaveUp = "could not be made again within"
-
 // DefaultOptions returns Dask's defaults, which apply to fields that are zero or nil.
 func DefaultOptions() Options {
 	return Options{Memory: new(DefaultMemory()), Tuning: DefaultTuning()}

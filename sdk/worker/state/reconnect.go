@@ -128,7 +128,7 @@ func (m *Machine) clearAll() {
 	sortTasks(all)
 
 	for _, t := range all {
-		if t.State == Memory { // an older scheduler may have adopted it
+		if t.State == Memory { // an earlier scheduler may have adopted it
 			m.out.Send = append(m.out.Send, &wire.ReleaseWorkerData{Key: t.Key, StimulusID: m.stimulus})
 			m.release(t)
 		} else {

@@ -70,6 +70,19 @@ func (s *Session) readStartupInfo() *startupInfo {
 	return c
 }
 
+// explainVersion says how to replace a background cluster with another protocol version. That is the user's
+// decision, because it interrupts the running tasks.
+func (s *Session) explainVersion(version *wire.VersionError) error {
+	c := s.readStartupInfo()
+	if c == nil || version.Theirs > wire.ProtocolVersion {
+		return fmt.Errorf("cannot use the background cluster: %w", version)
+	}
+
+	return fmt.Errorf("the background cluster has gdask protocol version %d, but this command has version %d; "+
+		"its batches continue, and it exits when it is idle; to upgrade it now, run `kill %d` and repeat this command, "+
+		"which keeps finished tasks and starts running ones again", version.Theirs, wire.ProtocolVersion, c.Pid)
+}
+
 // isAlive reports whether the cluster's process exists. The caller must hold the lock,
 // since a probe looks like a cluster to other probes.
 func (s *Session) isAlive(ctx context.Context) (bool, error) {

@@ -209,7 +209,6 @@ func (s *Session) namePath(r *request) string {
 }
 
 // linkPaths returns the links to the jobs that last submitted r: one with this job's array index, if it has any, and any job.
-// Earlier releases wrote only the latter.
 func (s *Session) linkPaths(r *request) []string {
 	if index := s.arrayIndex(); index != "" {
 		return []string{s.namePath(r) + "." + url.PathEscape(index), s.namePath(r)}

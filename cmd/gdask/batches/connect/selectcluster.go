@@ -33,7 +33,7 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 
 		// Batches that the user sent there on purpose can still be found.
 		hasBatches := (s.need != Start || len(r.batches) > 0) && len(s.probe(ctx, f, r.batches)) > 0
-		inOtherJob := f.Origin.Host != "" && f.Origin.Job != job // earlier releases publish no origin
+		inOtherJob := f.Origin.Job != job
 		return !hasBatches || (s.need == Start && inOtherJob)
 	})
 	if len(others) == 0 {

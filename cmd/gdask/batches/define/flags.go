@@ -75,7 +75,7 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 	f.options = AddOptionFlags(set)
 }
 
-// setGracePeriod passes the value to the workers in the command's environment, which those of all releases accept.
+// setGracePeriod passes the value to the workers in the command's environment, which the batch stores.
 func (f *Flags) setGracePeriod(text string) error {
 	_, err := units.ParseDuration(text)
 	f.gracePeriod = command.GracePeriodEnv + "=" + text

@@ -57,7 +57,7 @@ func (f *Flags) readCommand(args []string, in Input) (command []string, it *item
 }
 
 // combineWithFile returns the combinations of a --colsep file's lines with the lists. A command that names columns,
-// but only the file's, gets ::: as an argument, as it did in earlier releases.
+// but only the file's, gets ::: as an argument.
 func (f *Flags) combineWithFile(command, lists []string, in Input) (_ []string, it *items, err error) {
 	file, err := f.readItems(in)
 	if err != nil || file.Count == 0 {
@@ -200,7 +200,7 @@ func (f *Flags) appendItems(p *parser, args []string) []string {
 		return args
 	}
 
-	// An earlier release passed ::: to the program. Most programs failed on it, but these succeeded with other output.
+	// These programs succeed with any arguments, so nothing else would show that ::: was meant as text.
 	if args[0] == "echo" || args[0] == "printf" {
 		p.warnf("the items after ::: are appended to the command; write {} where they belong, or pass ::: on by adding --array 1")
 	}

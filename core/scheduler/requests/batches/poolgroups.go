@@ -30,7 +30,7 @@ func prepareWorkers(c *request.Call, reference string, o *batch.Options) (warnin
 		return "", nil
 	}
 
-	// Earlier releases send no request, which must not move a batch to other workers.
+	// A command that was given the address sends no request, which must not move a batch to other workers.
 	if starter, ok := c.Pools().(GroupStarter); ok && o.Request.Group == "" {
 		err := c.Read(func(l *loop.Loop) {
 			if reference == "" || !machine(l).KeepRequest(reference, o) {

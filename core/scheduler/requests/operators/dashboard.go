@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
@@ -134,9 +133,7 @@ func (d dashboardRequests) WorkerOutput(ctx context.Context, address string) []d
 	defer cancel()
 
 	responses, _ := d.CallAll(ctx, nannies, "get_logs", "gdask_output", true) // the log is useful without it
-
-	// A nanny of an earlier release responds with its own log.
-	return slices.DeleteFunc(readLogLines(responses[0]), func(l dashboard.LogLine) bool { return l.Level != "" })
+	return readLogLines(responses[0])
 }
 
 // WorkerPage implements dashboard.Requests.

@@ -35,7 +35,7 @@ func warnReplaced(s *session.Session, u *uploads.Upload) {
 
 	keepsSubmodules := func(w *session.Worker) bool { return w.StartedPython() && !w.Registration.Environments }
 	if len(replaced) > 0 && u.IsArchive() && u.Environment == "" && slices.ContainsFunc(s.ListWorkers(), keepsSubmodules) {
-		warn(sender, "stale archive", "The uploaded file %s has changed, but Dask workers and those of earlier gdask releases "+
+		warn(sender, "stale archive", "The uploaded file %s has changed, but Dask workers "+
 			"keep the submodules that they imported from the previous version")
 	}
 }

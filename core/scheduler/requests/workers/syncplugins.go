@@ -152,7 +152,7 @@ func (w *Workers) SyncPlugins(worker *session.Worker, registered bool) {
 		})
 	}
 	if registered && !isReturning(worker) {
-		if session.WorkerPeer(worker.Registration).LastEpoch.IsZero() { // another process may have had the address
+		if session.WorkerPeer(worker.Registration, worker.GDask).LastEpoch.IsZero() { // another process may have had the address
 			s.Loop.Session().Uploads().Forget(worker.Address)
 		}
 

@@ -8,14 +8,10 @@ import (
 )
 
 func TestOutOfMemory_UsedBytes(t *testing.T) {
-	for name, death := range map[string]wire.WorkerDeath{
-		"field":        {UsedBytes: 1280 << 20, Cause: "reworded"},
-		"older worker": {Cause: "the program used 1.10 GiB, and the worker and its programs used 1.25 GiB in total"},
-	} {
-		cause := OutOfMemory(wire.StrKey("x"), []*Death{{WorkerDeath: death}}, 0, Shortage{Limit: 1 << 30})
-		if got := cause.Message(cause.Key).Exception.Text(); !strings.Contains(got, "needs at least 1.25 GiB") {
-			t.Errorf("%s: got %q", name, got)
-		}
+	death := &Death{WorkerDeath: wire.WorkerDeath{UsedBytes: 1280 << 20}}
+	cause := OutOfMemory(wire.StrKey("x"), []*Death{death}, 0, Shortage{Limit: 1 << 30})
+	if got := cause.Message(cause.Key).Exception.Text(); !strings.Contains(got, "needs at least 1.25 GiB") {
+		t.Errorf("got %q", got)
 	}
 }
 

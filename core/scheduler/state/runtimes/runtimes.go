@@ -110,16 +110,16 @@ func advise(runtime string, classes, known []string) string {
 	case Python, Command:
 		plugins := slices.DeleteFunc(classes, func(class string) bool { return slices.Contains(builtinClasses, class) })
 		if len(plugins) == 0 {
-			return "; " + limit + ", or add workers of the default class with a current `gdask worker`"
+			return "; " + limit + ", or add workers of the default class with `gdask worker`"
 		}
 
 		if runtime == Command {
 			return fmt.Sprintf("; add a pool of the default class; %s; or, if class %s should allow commands, "+
-				`its author must list "command" in worker.Runtimes with the current SDK`, limit, strings.Join(plugins, " or "))
+				`its author must list "command" in worker.Runtimes`, limit, strings.Join(plugins, " or "))
 		}
 
 		return fmt.Sprintf("; add a pool of class python; %s; or, if class %s should allow Python tasks, "+
-			`its author must list "python" in worker.Runtimes with the current SDK`, limit, strings.Join(plugins, " or "))
+			`its author must list "python" in worker.Runtimes`, limit, strings.Join(plugins, " or "))
 	}
 
 	if hint := textutil.DidYouMean(runtime, known); hint != "" {

@@ -47,14 +47,11 @@ func (w *World) chooseRuntime(t *wire.TaskDef) {
 }
 
 // announcePython adds the Python runtime to a registration.
-func (n *worker) announcePython(m *wire.RegisterWorker, extra map[string]any) {
+func (n *worker) announcePython(m *wire.RegisterWorker) {
 	m.Nanny = wire.StringOpaque("nanny-" + n.clusterName)
 	m.Runtimes = append(m.Runtimes, pythonRuntime)
 	m.Environments = true
 	m.Binding = n.reportedBinding()
-	if !n.released {
-		extra[wire.WorkerCapabilities] = []any{wire.ReportsEpoch, wire.DownloadsAhead, wire.Rebinds, wire.Isolates}
-	}
 }
 
 func (n *worker) reportedBinding() string {
@@ -157,7 +154,7 @@ func (s *scheduler) checkCordons() {
 	for _, ses := range s.list {
 		n := ses.worker
 		_, to := s.machine.Binding(n.address)
-		if to == "" || to == wire.OwnEnvironment || n.released || w.Scripted {
+		if to == "" || to == wire.OwnEnvironment || w.Scripted {
 			continue
 		}
 

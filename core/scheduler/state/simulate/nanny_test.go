@@ -129,7 +129,6 @@ func (r *replacement) startSuccessor() {
 		n.threads = old.threads
 		n.resources = old.resources
 		n.runtimes = old.runtimes
-		n.released = old.released
 		n.python = false
 		n.process = pythonProcess{binding: r.binding, boundAt: w.now + restartDelay}
 	})

@@ -179,7 +179,7 @@ func (w *World) reportLoss(what string) {
 	}
 }
 
-// checkRepetition reports a second run, unless a released worker has cancelled runs by registering again.
+// checkRepetition reports a second run, unless a worker has cancelled runs by registering again.
 func (r *taskRun) checkRepetition(runs int) {
 	w := r.executor.worker.world
 	if runs > 1 && !w.rejoined {

@@ -72,7 +72,7 @@ func (n *worker) requestFromPeer(peer *worker, keys []wire.Key, then func(respon
 	s := w.scheduler
 	w.after(connectTimeout, func() {
 		relayIsUp := !s.process.closed() && !n.route.isCut() && !peer.route.isCut() && s.sessions[peer.address] != nil
-		if n.python || n.released || !relayIsUp {
+		if n.python || !relayIsUp {
 			then(response{err: errFrozen})
 			return
 		}

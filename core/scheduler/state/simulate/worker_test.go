@@ -48,7 +48,6 @@ type worker struct {
 	dead          bool
 	vanished      bool // with its host, so nothing refuses connections
 	givenUp       bool // see giveUp
-	released      bool // it reports no starts, and neither resumes its stream nor uses the relay
 	memoryLimit   int64
 	outOfMemory   bool      // why it is dead
 	replaced      bool      // its nanny has stopped it
@@ -78,7 +77,6 @@ func (w *World) startWorkerWith(d time.Duration, adjust func(*worker)) *worker {
 		priorities:   map[int64][]float64{},
 		runResources: map[int64]wire.Resources{},
 		dask:         newDaskInputs(),
-		released:     w.chance(20) || (w.scenario.brokenLink && w.chance(50)),
 		route:        &route{},
 		cutUntil:     map[*worker]time.Duration{},
 		memoryLimit:  1 << (30 + i%3/2),
@@ -97,7 +95,6 @@ func (w *World) startWorkerWith(d time.Duration, adjust func(*worker)) *worker {
 	if w.Scripted {
 		n.threads = w.Threads
 		n.python = false
-		n.released = false
 	}
 	if w.scenario.environments {
 		n.nanny = &nanny{downloadEnds: map[string]time.Duration{}}
@@ -125,6 +122,7 @@ func (w *World) startWorkerWith(d time.Duration, adjust func(*worker)) *worker {
 	})
 
 	n.machine.SetReportFreedKeys(n.python)
+	n.machine.SetReportAbandoned(!n.python)
 	n.executor = executor{worker: n, limit: n.threads}
 	if w.chance(50) {
 		n.program = &programHost{}
@@ -215,10 +213,6 @@ func (n *worker) flush() {
 // send sends a message to the scheduler if the worker is connected. If the message
 // resulted from a single event, it must be consistent with the state machine.
 func (n *worker) send(m wire.Msg, alone bool) {
-	if _, isStart := m.(*wire.TaskStarted); isStart && n.released {
-		return
-	}
-
 	hasStream := n.link != nil || n.resumable
 	if !hasStream && n.joining != nil {
 		n.sinceSnapshot = append(n.sinceSnapshot, m)
@@ -266,6 +260,7 @@ func (n *worker) join() {
 	m := n.registration()
 	m.Held, m.Running = n.machine.Snapshot()
 	m.Stopping = n.machine.Stopping()
+	m.Abandoned = n.machine.AbandonedKeys()
 	m.Outcomes = n.machine.UnsavedOutcomes()
 	slices.SortFunc(m.Held, func(a, b wire.KeySize) int { return cmp.Compare(a.Key, b.Key) })
 	m.HeldGenerations = n.machine.Generations(m.Held)
@@ -290,22 +285,14 @@ func (n *worker) registration() *wire.RegisterWorker {
 		return m
 	}
 
-	extra := map[string]any{"gdask_reservable_memory": reservableMemory, wire.WorkerRunsBatches: true}
-	if n.world.scenario.outOfMemory {
-		extra["gdask_runs_alone"] = true
-	}
-	if !n.released {
-		extra[wire.WorkerReportsStarts] = true
-		extra[wire.WorkerTracksGenerations] = true
-		extra[wire.WorkerCapabilities] = []any{wire.ReportsEpoch, wire.Isolates}
-	}
+	extra := map[string]any{"gdask_reservable_memory": reservableMemory}
 	if !n.epoch.IsZero() {
 		extra["gdask_last_epoch"] = map[string]any{"cluster": n.epoch.Cluster, "number": n.epoch.Number}
 	}
 
 	m.Runtimes = append(slices.Clone(n.runtimes), commandRuntime)
 	if n.world.scenario.environments {
-		n.announcePython(m, extra)
+		n.announcePython(m)
 	}
 	m.Extra = must(wire.OpaqueOf(extra))
 	return m
@@ -330,7 +317,7 @@ func (n *worker) registered(ses *workerSession, l *link, epoch wire.Epoch) {
 		n.joining = nil
 		n.link = l
 		n.stream = ses
-		n.resumable = !n.python && !n.released && !n.world.scenario.noGrace
+		n.resumable = !n.python && !n.world.scenario.noGrace
 		if !ses.gone {
 			n.givenUp = false
 		}

@@ -86,6 +86,11 @@ def check_state(address, *checks):
             assert client.get_dataset("own_key").result() == "own-key"
 
 
+def import_in_task(address):
+    with gdask.Client(address) as client:
+        client.submit(lambda: __import__("gdask").__name__).result()
+
+
 def cache_result(address):
     with gdask.Client(address) as client:
         assert client.submit(pow, 2, 10).result() == 1024

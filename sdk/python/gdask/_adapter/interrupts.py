@@ -119,5 +119,5 @@ class Interrupts:
         except Exception:
             return None
 
-        # Dask workers and workers of earlier releases reply with None.
+        # Dask workers reply with None.
         return None if None in replies.values() else set().union(*replies.values())

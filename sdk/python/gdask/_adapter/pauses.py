@@ -27,9 +27,3 @@ async def is_paused(rpc: PooledRPCCall) -> bool:
     except (OSError, asyncio.TimeoutError) as error:
         return isinstance(error, asyncio.TimeoutError)
     return False
-
-
-# gdask_compat has the same function, but in a task that package may be from an earlier release.
-def is_stalled(error: BaseException) -> bool:
-    """Return whether Dask gave up on a connection that was not refused, as it does with TLS during a pause."""
-    return isinstance(error.__cause__, asyncio.TimeoutError) and str(error).startswith("Timed out trying to connect")

@@ -11,8 +11,8 @@ from typing import Any
 
 import distributed.client
 
+from gdask import _protocol
 from gdask._adapter.weight import describe_program
-from gdask._session.capabilities import Capabilities
 from gdask._session.link import Epoch, SchedulerLink
 from gdask._session.outbox import Message
 
@@ -50,17 +50,17 @@ class Registration:
         self._link = link
         self._weight = weight
         self._environment = ""  # of the attempt in progress
-        self._capabilities: Capabilities | None = None  # set when that attempt gets its reply
+        self._is_gdask: bool | None = None  # set when that attempt gets its reply
         self._has_refused = False  # the client has refused a scheduler since it last connected
 
-    async def connect(self, dask_connect: Callable[[], Awaitable[None]], environment: str) -> Capabilities | None:
-        """Have Dask open the stream. Return the scheduler's capabilities, or None if there is no new stream."""
+    async def connect(self, dask_connect: Callable[[], Awaitable[None]], environment: str) -> bool | None:
+        """Have Dask open the stream. Return whether the scheduler is gdask's, or None if there is no new stream."""
         _wrap_connect()
-        for arguments in (self._client.connection_args, self._client.rpc.connection_args):  # the scheduler need not start Python
-            arguments["handshake_overrides"] = {**arguments.get("handshake_overrides", {}), "gdask-sends-tasks": True}
+        for arguments in (self._client.connection_args, self._client.rpc.connection_args):
+            arguments["handshake_overrides"] = {**arguments.get("handshake_overrides", {}), "gdask-sends-tasks": _protocol.VERSION}
 
         self._environment = environment
-        self._capabilities = None
+        self._is_gdask = None
         token = _current.set(self)
         try:
             await dask_connect()
@@ -70,7 +70,7 @@ class Registration:
             raise _not_a_scheduler(self._client.scheduler.address) from None
         finally:
             _current.reset(token)
-        return self._capabilities
+        return self._is_gdask
 
     async def open(self, connecting: Awaitable[Any], address: str, timeout: float | None) -> Any:
         """Return the stream's connection. Only the first has a deadline, since a known scheduler may pause for any time."""
@@ -112,15 +112,13 @@ class Registration:
         del comm.read
         try:
             messages = await comm.read(*args, **options)
-            identity = {}
-            if "gdask" in comm.remote_info:  # Dask has asked for the identity, but ignores a failure
-                identity = self._client._scheduler_identity or await self._client.scheduler.identity(n_workers=0)
+            if "gdask" in comm.remote_info:
                 self._check(messages[0])
         except BaseException:  # Dask would leave the connection open
             comm.abort()
             raise
 
-        self._capabilities = Capabilities.read(comm.remote_info, identity, messages[0])
+        self._is_gdask = "gdask" in comm.remote_info
         return messages
 
     def _check(self, start: Message) -> None:
@@ -144,6 +142,20 @@ class Registration:
         raise error
 
 
+def _check_version(comm: Any) -> None:
+    """Refuse a gdask scheduler with another protocol version. Dask raises ImportError for such a mismatch too, and stops reconnecting."""
+    theirs = comm.remote_info.get("gdask", _protocol.VERSION)
+    if theirs == _protocol.VERSION:
+        return
+
+    advice = "upgrade the package to the cluster's release"
+    if theirs < _protocol.VERSION:
+        advice = "restart the cluster with this release of gdask; if this program starts it, check that GDASK_BIN is unset or current"
+    problem = f"this gdask package has protocol version {_protocol.VERSION}, but the cluster at {comm.peer_address} has version {theirs}"
+    comm.abort()
+    raise ImportError(f"{problem}; {advice}")
+
+
 @functools.cache
 def _wrap_connect() -> None:
     module: Any = distributed.client
@@ -156,6 +168,7 @@ def _wrap_connect() -> None:
             return await connecting
 
         comm = await registration.open(connecting, address, timeout)
+        _check_version(comm)
         comm.write = functools.partial(registration.write, comm)
         comm.read = functools.partial(registration.read, comm)
         return comm

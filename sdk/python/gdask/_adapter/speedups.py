@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import Any
 
 from gdask._adapter.futures import Future
-from gdask._session.capabilities import Capabilities
 from gdask._session.outbox import Message
 
 
@@ -15,7 +14,7 @@ class Speedups:
 
     future_class = Future
 
-    def replace_stream(self, capabilities: Capabilities) -> bool:
+    def replace_stream(self, is_gdask: bool) -> bool:
         """Return whether Dask's new stream was replaced by one that any thread may use, and that has `abort_threadsafe`."""
         return False
 

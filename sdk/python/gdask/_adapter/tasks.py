@@ -16,6 +16,7 @@ from gdask import taskoptions
 from gdask._adapter import shuffleplan
 from gdask._adapter.graphs import Graph
 from gdask._adapter.packed import Packed
+from gdask_compat import steps
 from gdask_pickle import size_of
 from gdask_pickle.runspecs import BARRIER_PREFIX, LARGE_TASK, RunSpecs
 
@@ -56,17 +57,15 @@ def message(tasks: list[dict[str, Any]], keys: Collection[Any], fifo_timeout: An
 
 
 def encode(
-    graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any], shares: bool = False, repeats: bool = False,
-    cached: Callable[[Any], bytes | None] | None = None,
+    graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any], cached: Callable[[Any], bytes | None] | None = None
 ) -> tuple[list[dict[str, Any]], int]:
     """Return the encoded tasks of a graph, and the total size in bytes of the large ones.
 
-    `annotations` apply to all tasks, unless a layer overrides them. `shares` says that the scheduler
-    accepts run specs with shared parts, and `repeats` that those may have frames in common. `cached` may know the pickle of a function.
+    `annotations` apply to all tasks, unless a layer overrides them. `cached` may know the pickle of a function.
     """
     varying = bool(graph.annotations) or any(map(callable, annotations.values()))
     common = _fields({} if varying else annotations)
-    specs = RunSpecs(graph.specs or graph.nodes, shares, repeats, cached)
+    specs = RunSpecs(graph.specs or graph.nodes, cached)
     search = taskoptions.Search() if taskoptions.in_use else None
     pack = msgpack.Packer().pack
     tasks = []
@@ -97,8 +96,6 @@ def encode(
 
 def add_steps(graph: Graph, tasks: list[dict[str, Any]]) -> None:
     """Name the calls that Dask has fused into a graph's encoded tasks, so that admission plugins see them."""
-    from gdask_compat import steps  # a worker plugin of an earlier release lacks it
-
     for (key, node), task in zip(graph.nodes.items(), tasks):
         if names := steps.other_names_of(node, key):
             task["steps"] = names

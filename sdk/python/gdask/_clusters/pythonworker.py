@@ -268,7 +268,7 @@ class PythonWorker(ProcessWorker):
     def _reported(self, name: str) -> Any:
         """Return a field from the current task process's report, or None if the worker is not running."""
         reports = self._reports() if self.status == Status.running else []
-        if job := self._job:  # the hosts of earlier releases report no name
+        if job := self._job:
             reports = [each for each in reversed(reports) if each.get("name") == str(self.name) or each.get("address") == job.address]
         return reports[0].get(name) if reports else None
 

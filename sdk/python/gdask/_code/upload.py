@@ -132,8 +132,8 @@ class _Upload:
         reply = await self._call("program_offer", manifest_size=self._packed["size"], **identity)
         if not (isinstance(reply, dict) and reply.get("environment")):
             raise RuntimeError(
-                f"scheduler {self._client.scheduler.address} cannot receive code, because it is Dask's or an older gdask; "
-                "upgrade it, or connect without send="
+                f"scheduler {self._client.scheduler.address} cannot receive code, because it is Dask's; "
+                "use gdask's, or connect without send="
             )
         return reply
 

@@ -34,13 +34,13 @@ _OPERATIONS = {
     Rule("withdrawals", "reconnect"): "restart_workers",
     Rule("withdrawals", "always"): """
         adapt adaptive_target amm_handler await_workers batch_cancel batch_cancel_tasks batch_definition batch_delete batch_live_output
-        batch_read_output batch_retry batch_start_group batch_submit batch_tasks batch_version batches call_stack change_environment
+        batch_read_output batch_retry batch_start_group batch_submit batch_tasks batches call_stack change_environment
         check_idle cluster_logs configuration dump_cluster_state_to_url dump_state echo errors event_clear event_is_set event_set
         event_wait events explain gather get_cluster_state get_error_cause get_logs get_metadata get_runspec get_story
         get_task_prefix_states get_task_status get_task_stream get_task_stream_index has_what history job_logs logs managed_workers
         multi_lock_release nbytes ncores ncores_running performance_report pools processing profile program_remove programs publish_get
         publish_list publish_wait_flush queue_qsize rebalance register_nanny_plugin register_scheduler_plugin register_worker_plugin
-        reload reload_previous replicate runtimes scale semaphore_close semaphore_release semaphore_value set_metadata set_resources
+        reload replicate runtimes scale semaphore_close semaphore_release semaphore_value set_metadata set_resources
         set_restrictions start_task_metadata status terminate unregister_nanny_plugin unregister_scheduler_plugin unregister_worker_plugin
         uploads uploads_enable uploads_remove variable_get variable_set versions who_has worker_logs
     """,

@@ -231,15 +231,6 @@ def test_setting_disables_speedups_silently() -> None:
         assert check(PARTS) == (SPEEDUPS, [])
 
 
-def test_released_part_names() -> None:
-    assert check(["client weights", "reconnection", "sent environments"]) == (set(), [])
-
-
-def test_unknown_part_disabled() -> None:
-    off, (message,) = check(["a future part"])
-    assert off == {"a future part"} and "gdask version" in message
-
-
 def test_python_workers_need_only_names(monkeypatch: pytest.MonkeyPatch) -> None:
     from gdask._clusters.pythonworker import PythonWorker
     from gdask._clusters.workerchoice import choose

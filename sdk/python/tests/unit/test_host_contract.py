@@ -1,4 +1,4 @@
-"""Pins sdk/python/CONTRACT.md. Released plugins embed the other side, so expectations may only be added."""
+"""Pins sdk/python/CONTRACT.md."""
 
 import base64
 import json
@@ -13,12 +13,12 @@ from dask._task_spec import Task
 import gdask_program
 from gdask._clusters import programinfo
 from gdask._clusters.pythonworker import PythonWorker
-from gdask_pickle.runspecs import RunSpecs
 from gdask_plugin import parentprogram
+from test_runspecs import Encoded
 
 VARIABLE = "GDASK_PYTHON_WORKER_PROGRAM"
 SECTION = pickle.dumps({"team": {"shape": (2, 3)}})
-INLINE = {"files": {}, "path": ["/project"], "pythonpath": ["/project", None], "main": None, "config": [base64.b64encode(SECTION).decode()]}
+INLINE = {"files": {}, "path": ["/project"], "main": None, "config": [base64.b64encode(SECTION).decode()]}
 
 
 def read(file):
@@ -28,9 +28,9 @@ def read(file):
     return pickle.loads(os.pread(number, found.st_size, 0))
 
 
-def test_worker_environment_has_version_1_fields(monkeypatch):
+def test_worker_environment_has_description(monkeypatch):
     monkeypatch.setattr("gdask.command.find", lambda: "gdask")
-    monkeypatch.setattr("gdask.pythonworker.ChildProcess", lambda arguments, environment, *_: environment)
+    monkeypatch.setattr("gdask._clusters.pythonworker.ChildProcess", lambda arguments, environment, *_: environment)
     environment = PythonWorker("tcp://127.0.0.1:1", name=0)._spawn(None, None)
 
     assert environment["GDASK_PYTHON"] == environment["GDASK_PYTHON_WORKER_CHECKED"] == sys.executable
@@ -39,49 +39,45 @@ def test_worker_environment_has_version_1_fields(monkeypatch):
     assert "DASK_INTERNAL_INHERIT_CONFIG" in environment
 
     passed = json.loads(environment[VARIABLE])
-    assert passed.keys() == {"version", *INLINE}
-    assert (passed["version"], passed["pythonpath"]) == (3, ["", ""])
+    assert passed.keys() == INLINE.keys()
     assert passed["files"].keys() == {"description", "stdout", "stderr", "report"}
     assert passed["main"]["sys_argv"] == sys.argv and sys.path[-1] in passed["path"]
     assert any("distributed" in pickle.loads(base64.b64decode(section)) for section in passed["config"])
 
 
-def test_description_large_uses_version_2():
+def test_large_description_is_only_a_file():
     config = [("large", pickle.dumps({"large": "x" * 100_000}))]
     with programinfo.described(config, {}, for_worker=True) as (variables, _):
         passed = json.loads(variables[VARIABLE])
-        assert passed.keys() == {"description"}
-        description = read(passed["description"])
+        assert passed.keys() == {"files"}
+        description = read(passed["files"]["description"])
     assert description.keys() == {"path", "main", "config"} and description["config"] == config
 
 
-@pytest.mark.parametrize("version", [1, 2, 3])
-def test_host_reads_every_version(version, monkeypatch):
-    passed = INLINE
-    if version > 1:
-        number = programinfo.unnamed_file()
-        os.write(number, pickle.dumps({"path": ["/project"], "main": None, "config": [("team", SECTION)]}))
-        passed = {"description": [number, os.fstat(number).st_dev, os.fstat(number).st_ino]}
-    if version > 2:
-        passed = INLINE | {"version": 3, "files": passed, "pythonpath": ["", ""], "a later field": 1}
+@pytest.mark.parametrize("is_inherited", [True, False])
+def test_host_reads_file_or_else_variable(is_inherited, monkeypatch):
+    number = programinfo.unnamed_file()
+    os.write(number, pickle.dumps({"path": ["/project"], "main": None, "config": [("team", SECTION)]}))
+    passed = {"files": {"description": [number, os.fstat(number).st_dev, os.fstat(number).st_ino]}}
+    if not is_inherited:
+        os.close(number)
+        passed = INLINE | passed
     monkeypatch.setenv(VARIABLE, json.dumps(passed))
-    monkeypatch.setenv("PYTHONPATH", "/project")
     monkeypatch.setattr("dask.config.config", config := {})
 
     program = parentprogram.find.__wrapped__()
     program.take_config()
     assert (program.described["path"], config) == (["/project"], {"team": {"shape": (2, 3)}})
-    assert ("PYTHONPATH" in os.environ) == (version > 1)
 
 
 @pytest.mark.parametrize(("count", "length"), [(1, 1000), (100, 1000), (3, 200_000)])
 def test_run_specs_reference_no_gdask_module(count, length):
     shared = "x" * length
     nodes = {("t", i): Task(("t", i), lambda i, text: i + len(text), i, shared) for i in range(count)}
-    for key, (header, buffers) in zip(nodes, RunSpecs(nodes, shares=False)):
-        texts = [value for _, value, _ in pickletools.genops(header["pickled-obj"]) if isinstance(value, str)]
+    for key, (data, frames) in zip(nodes, Encoded.of(list(nodes.values())).pickles, strict=True):
+        texts = [value for _, value, _ in pickletools.genops(data) if isinstance(value, str)]
         assert not [text for text in texts if text.startswith(("gdask.", "gdask_"))]
-        assert pickle.loads(header["pickled-obj"], buffers=buffers)() == key[1] + length
+        assert pickle.loads(data, buffers=frames)() == key[1] + length
 
 
 def test_current_task_fields():

@@ -10,7 +10,6 @@ import distributed
 import pytest
 
 import gdask
-from gdask._aliases import ALIASES
 from gdask_compat.table import entries
 from guards import ROOT, SOURCES
 from test_imports import imported_names
@@ -39,10 +38,6 @@ def test_no_import_cycle():
     graph = {module: {other for other in MODULES if any(within(name, other) for name in IMPORTS[module])} for module in MODULES}
     assert "gdask.replacements" in graph["gdask.patch"]
     graphlib.TopologicalSorter(graph).prepare()  # raises a CycleError that lists the modules
-
-
-def test_package_uses_no_alias():
-    assert {name for names in IMPORTS.values() for name in names if within(name, "gdask") and name.split(".")[1] in ALIASES} == set()
 
 
 def test_session_has_no_dask_clock_or_io():

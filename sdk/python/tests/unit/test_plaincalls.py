@@ -49,7 +49,7 @@ def test_plain_calls_match_pickle(function):
 def test_map_matches_graph(function):
     calls = {f"f-{n}": (n, "x" * n) for n in range(40)}
     graph = graphs.Graph({key: Task(key, function, *args) for key, args in calls.items()}, dict(zip(calls, range(40))))
-    expected, _ = tasks.encode(graph, {}, (), shares=True, cached=functions.stateless_pickle)
+    expected, _ = tasks.encode(graph, {}, (), cached=functions.stateless_pickle)
 
     assert on_the_wire(plaincalls.encode_map(list(calls), functions.pickled(function), calls.values())) == on_the_wire(expected)
     assert plaincalls.encode_map(["f-1"], functions.pickled(function), [("x" * 1000,)]) is None

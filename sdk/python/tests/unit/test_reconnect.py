@@ -17,7 +17,9 @@ from distributed.comm import CommClosedError, listen
 from distributed.protocol import Serialized
 
 import gdask
+from gdask import _protocol
 from gdask._adapter import adapter, connection, reconnect
+from gdask._session import generations
 
 WAIT = 60  # seconds
 
@@ -26,7 +28,7 @@ class SilentScheduler:
     """Registers clients and lets them resume, but never answers a heartbeat."""
 
     def __init__(self) -> None:
-        self.handshake: dict[str, Any] = {"gdask": 1}
+        self.handshake: dict[str, Any] = {"gdask": _protocol.VERSION}
         self.stream: Any = None  # the connection of the latest client
         self.received: list[dict[str, Any]] = []
         self.epoch = {"cluster": "x", "number": 2}
@@ -35,7 +37,7 @@ class SilentScheduler:
         self.may_register.set()
 
     def operations(self) -> list[str]:
-        return [message["op"] for message in self.received if message["op"] != "subscribe-topic"]
+        return [message["op"] for message in self.received if message["op"] not in ("subscribe-topic", generations.OPERATION)]
 
     async def restart(self, **resumed: Any) -> None:
         """Break the connection, and wait until the client has begun to resend messages."""
@@ -54,7 +56,12 @@ class SilentScheduler:
             await comm.write([{"op": "stream-start", "gdask_epoch": self.epoch}])
             while not comm.closed():
                 for message in await comm.read():
+                    if message["op"] == "send-small-results":  # belongs to the connection, not to the session
+                        continue
+
                     self.received.append(message)
+                    if generation := message.get("gdask_generation") or message.get("generation"):
+                        await comm.write([{"op": generations.OPERATION, "generation": generation}])
                     if message["op"] == "resume-client":
                         await comm.write([{"op": "client-resumed", **self.resumed}])
                     elif message["op"] == "close-stream":
@@ -279,11 +286,11 @@ async def test_send_accepts_any_form_of_actors(scheduler: SilentScheduler, clien
 async def test_resume_after_removal_skips_fire_and_forget(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     held = client.submit(abs, -1)
     distributed.fire_and_forget(client.submit(abs, client.submit(abs, -2)))
-    await until(lambda: scheduler.operations().count("client-releases-keys") == 2)
+    await until(lambda: sum(len(message["keys"]) for message in scheduler.received if message["op"] == "client-releases-keys") == 2)
 
     await scheduler.restart(known=False, received=count(scheduler), unknown=[held.key])
     assert scheduler.operations() == ["resume-client", "update-graph"]
-    assert list(scheduler.received[-1]["keys"]) == [held.key]
+    assert resent_keys(scheduler) == [held.key]
 
 
 @with_client

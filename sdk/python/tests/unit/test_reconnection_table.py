@@ -11,7 +11,7 @@ import pytest
 from distributed.comm import CommClosedError, listen
 from distributed.protocol import Serialized
 
-from gdask import Client
+from gdask import Client, _protocol
 from gdask._adapter import tasks
 from gdask._session import generations
 from test_reconnect import WAIT, until
@@ -43,7 +43,7 @@ class Scheduler:
                 await comm.write({"type": "Scheduler", "workers": {}})
 
             self.stream = comm
-            await self.send({"op": "stream-start", "gdask_epoch": self.epoch, "gdask_generations": True})
+            await self.send({"op": "stream-start", "gdask_epoch": self.epoch})
             while not comm.closed():
                 for message in await comm.read():
                     await self.handle(message)
@@ -57,7 +57,7 @@ class Scheduler:
             case "resume-client":
                 self.resume_requests.put_nowait(message["keys"])
                 return
-            case "confirm-messages" | "heartbeat-client":  # they are not counted, and only a step confirms
+            case "confirm-messages" | "heartbeat-client" | "send-small-results":  # they are not counted, and only a step confirms
                 return
             case "update-graph":
                 self.generation = message["gdask_generation"]
@@ -195,7 +195,7 @@ class Run:
 async def outcome_of(scenario):
     scheduler = Scheduler()
     async with listen("tcp://127.0.0.1:0", scheduler.serve, deserialize=False) as listener:
-        listener.on_connection = functools.partial(listener.on_connection, handshake_overrides={"gdask": 1})
+        listener.on_connection = functools.partial(listener.on_connection, handshake_overrides={"gdask": _protocol.VERSION})
         async with Client(listener.contact_address, asynchronous=True, timeout=WAIT, set_as_default=False) as client:
             client._periodic_callbacks["heartbeat"].stop()
             run = Run(scenario, scheduler, client)

@@ -10,6 +10,7 @@ import pytest
 from distributed.comm import CommClosedError, listen
 
 import gdask
+from gdask import _protocol
 from gdask._adapter import requests
 from gdask._session import generations, ordering
 from gdask_compat import crashsafequeues
@@ -40,7 +41,7 @@ class Scheduler:
                 await comm.write({"type": "Scheduler", "workers": {}})
 
             self.stream = comm
-            await comm.write([{"op": "stream-start", "gdask_epoch": {"cluster": "x", "number": 1}, "gdask_generations": True}])
+            await comm.write([{"op": "stream-start", "gdask_epoch": {"cluster": "x", "number": 1}}])
             while True:
                 for message in await comm.read():
                     await comm.write(list(self.replies_to(message)))
@@ -55,7 +56,7 @@ class Scheduler:
         self.fault = ""
 
     def replies_to(self, message):
-        self.received += message["op"] not in ("resume-client", "confirm-messages", "heartbeat-client")
+        self.received += message["op"] not in ("resume-client", "confirm-messages", "heartbeat-client", "send-small-results")
         match message["op"]:
             case "resume-client":
                 yield {"op": "client-resumed", "known": True, "received": self.received, "unknown": [], "unfinished": []}
@@ -73,7 +74,7 @@ class Scheduler:
 async def connected():
     scheduler = Scheduler()
     async with listen("tcp://127.0.0.1:0", scheduler.serve, deserialize=False) as listener:
-        listener.on_connection = functools.partial(listener.on_connection, handshake_overrides={"gdask": 1})
+        listener.on_connection = functools.partial(listener.on_connection, handshake_overrides={"gdask": _protocol.VERSION})
         async with gdask.Client(listener.contact_address, asynchronous=True, timeout=WAIT, set_as_default=False) as client:
             yield scheduler, client
 

@@ -71,19 +71,19 @@ class Encoded:
         self.encode(nodes)
 
     @classmethod
-    def of(cls, tasks: list[Task], repeats: bool = True) -> Encoded:
+    def of(cls, tasks: list[Task]) -> Encoded:
         """Encode separate calls, which are named after their functions unless they have a key."""
         for i, task in enumerate(tasks):
             task.key = task.key or f"{funcname(task.func)}-{i}"
         encoded = cls.__new__(cls)
-        encoded.encode({task.key: task for task in tasks}, repeats)
+        encoded.encode({task.key: task for task in tasks})
         return encoded
 
-    def encode(self, nodes: dict[Any, Task], repeats: bool = True) -> None:
-        self.sent = list(RunSpecs(nodes, shares=True, repeats=repeats))
+    def encode(self, nodes: dict[Any, Task]) -> None:
+        self.sent = list(RunSpecs(nodes))
         self.size = sum(size_of(*spec) for spec in self.sent)
         self.pickles, parts = [], []
-        for (header, frames), (whole, _) in zip(self.sent, RunSpecs(nodes, shares=False), strict=True):
+        for header, frames in self.sent:
             data = header.get("pickled-obj")
             if SHARED in header:
                 number, carried, offset, rest = header[SHARED]
@@ -91,7 +91,6 @@ class Encoded:
                 for position, earlier, source in header.get(REPEATED, ()):
                     parts[number][position] = parts[earlier][source]
                 data, frames = rest[:offset] + bytes(parts[number][0]) + rest[offset:], parts[number][1:] + frames[carried:]
-            assert data == whole["pickled-obj"]  # what an older scheduler gets
             self.pickles.append((data, frames))
 
     def results(self, loads: Loads) -> list[Any]:
@@ -243,11 +242,9 @@ def test_large_objects_found_anywhere(make: Callable[[Any, int], Task], loads: L
 def test_combinations_of_large_objects_sent_once() -> None:
     folds, models = [KINDS["array"](n) for n in range(4)], [KINDS["DataFrame"](n) for n in range(4)]
     tasks = [Task(None, everything, fold, model) for fold in folds for model in models]
-    graph, older = Encoded.of(tasks), Encoded.of(tasks, repeats=False)
+    graph = Encoded.of(tasks)
     assert graph.size < 1.1 * size_alone(folds, models)
-    assert not any(REPEATED in header for header, _ in older.sent)
-    for encoded in graph, older:
-        assert [(fold[0], model.a[0]) for fold, model in encoded.results(pickle.loads)] == [(a, b) for a in range(4) for b in range(4)]
+    assert [(fold[0], model.a[0]) for fold, model in graph.results(pickle.loads)] == [(a, b) for a in range(4) for b in range(4)]
 
 
 def test_large_object_inside_shared_objects_sent_once() -> None:

@@ -49,7 +49,6 @@ TRANSITIONS = {
 # The states in which each event returns True.
 TRUE_IN = {
     "answer": [RESUMING, SUSPENDED],
-    "pong": [PROBING, RESUMING],
     "lose": [PROBING, ACTIVE, RESUMING, SUSPENDED],
 }
 
@@ -85,7 +84,6 @@ def test_transitions(state: State, event: str) -> None:
         pytest.param("lose", True, {"lost_at": 12.5, "connection": 1, "restarted_on": None}, id="lost connection"),
         pytest.param("lose connect request answer resend-7 resent", None, {"state": ACTIVE, "connection": 2}, id="resume"),
         pytest.param("lose connect request lose connect request answer", True, {"connection": 3}, id="lost again while resuming"),
-        pytest.param("lose connect request pong", True, {"holding": True}, id="replaced by an older scheduler"),
         pytest.param("restart lose", True, {"connection": 1, "restarted_on": 1}, id="restart"),
         pytest.param("restart lose connect", None, {"connection": 2, "restarted_on": 1}, id="restart applies to one connection"),
         pytest.param("shutdown lose", False, {"state": PLAIN}, id="shutdown"),

@@ -4,10 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gdask._session.capabilities import Capabilities
 from gdask._session.session import ResumeReply, Session
-
-GDASK = Capabilities(is_gdask=True, repeats_generations=True)
 
 
 @pytest.mark.parametrize(("kept_graphs", "reply", "resent", "lost"), [
@@ -24,7 +21,7 @@ def test_broken_connection(kept_graphs, reply, resent, lost):
         lives[key] = SimpleNamespace(status="pending", generation=session.generations.next())
         return session.record({"op": "update-graph", "keys": [key], "gdask_generation": lives[key].generation}, is_connected=True)
 
-    session.connected(GDASK, lives, kept_graphs)
+    session.connected(True, lives, kept_graphs)
     assert session.resumed(ResumeReply(False, 0, [], []), lives, [], lambda _: "") is None
     assert submit("confirmed")
     session.confirmed(1, [])
@@ -32,7 +29,7 @@ def test_broken_connection(kept_graphs, reply, resent, lost):
 
     assert session.connection_lost(now=0)
     assert submit("held") == ()
-    assert session.connected(GDASK, lives, kept_graphs) == {"op": "resume-client", "keys": list(lives)}
+    assert session.connected(True, lives, kept_graphs) == {"op": "resume-client", "keys": list(lives)}
 
     recovery = session.resumed(reply, lives, [], lambda _: "")
     assert [message["keys"][0] for message in recovery.messages] == resent
@@ -55,14 +52,14 @@ def test_key_that_the_scheduler_has_lost(status, is_submitted_again, lost):
         lives["x"] = SimpleNamespace(status="pending", generation=session.generations.next())
         return {"op": "update-graph", "keys": ["x"], "gdask_generation": lives["x"].generation}
 
-    session.connected(GDASK, lives, kept_graphs=0)
+    session.connected(True, lives, kept_graphs=0)
     session.resumed(ResumeReply(False, 0, [], []), lives, [], lambda _: "")
     session.record(submission(), is_connected=True)
     session.confirmed(1, [])
     lives["x"].status = status
 
     assert session.connection_lost(now=0)
-    assert session.connected(GDASK, lives, kept_graphs=0)["keys"] == ["x"]
+    assert session.connected(True, lives, kept_graphs=0)["keys"] == ["x"]
 
     # The reply is about the earlier life, since the new submission has not been sent or even recorded.
     queued = [submission()] if is_submitted_again else []
@@ -73,7 +70,7 @@ def test_key_that_the_scheduler_has_lost(status, is_submitted_again, lost):
 @pytest.mark.parametrize("received", range(5))
 def test_connection_breaks_within_a_burst(received):
     session = Session()
-    session.connected(GDASK, {}, kept_graphs=10_000)
+    session.connected(True, {}, kept_graphs=10_000)
     session.resumed(ResumeReply(False, 0, [], []), {}, [], lambda _: "")
 
     def graph(*keys):
@@ -85,7 +82,7 @@ def test_connection_breaks_within_a_burst(received):
 
     lives = {"a": SimpleNamespace(status="pending", generation=3), "b": SimpleNamespace(status="pending", generation=1)}
     assert session.connection_lost(now=0)
-    session.connected(GDASK, lives, kept_graphs=10_000)
+    session.connected(True, lives, kept_graphs=10_000)
 
     unknown = {0: ["a", "b"], 3: ["a"]}.get(received, [])
     recovery = session.resumed(ResumeReply(True, received, unknown, []), lives, [], lambda _: "")

@@ -7,7 +7,6 @@ import logging
 import os
 import socket
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import dask.config
@@ -264,15 +263,6 @@ def test_failed_first_worker_starts_once(file, tmp_path):
     with pytest.raises(RuntimeError, match="^worker 0 failed to start"):
         gdask.LocalCluster(n_workers=1, preload=preload)
     assert starts.read_text() == "start\n"
-
-
-def test_released_packages_get_no_reply_about_a_failure(file, gdask_command):
-    planned = json.dumps({"worker-class": "python", "workers": 1, "nthreads": 1})
-    variables = {"GDASK_PYTHON_WORKER_VARIABLES": "{}", "GDASK_PYTHON": sys.executable}
-    preload = file("import os\nos._exit(3)", "preload.py")
-    arguments = [gdask_command, "python-cluster", "--planned", planned, "--port=0", "--preload", preload]
-    done = subprocess.run(arguments, env=os.environ | variables, capture_output=True, text=True, timeout=WAIT, check=False)
-    assert done.stdout == "" and " failed to start: worker 0 " in done.stderr, done.stderr
 
 
 def test_reload_keeps_a_file_from_the_environment(file):

@@ -27,9 +27,9 @@ def test_star_import_includes_distributed() -> None:
 
 
 def test_modules_not_shadowed_by_distributed() -> None:
-    from gdask import diagnostics, security
+    from gdask import diagnostics, scheduler
 
-    assert (diagnostics.__name__, security.__name__) == ("distributed.diagnostics", "gdask._clusters.security")
+    assert (diagnostics.__name__, scheduler.__name__) == ("distributed.diagnostics", "gdask.scheduler")
     with pytest.raises(AttributeError, match="module 'gdask' has no attribute 'nothing'"):
         _ = gdask.nothing
 

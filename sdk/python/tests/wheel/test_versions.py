@@ -12,6 +12,7 @@ from distributed.versions import VersionMismatchWarning
 
 import gdask
 from conftest import WAIT
+from gdask import _protocol
 
 
 def test_python_version_mismatch_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -36,3 +37,13 @@ def test_dask_version_mismatch_message(monkeypatch: pytest.MonkeyPatch) -> None:
         sentence = f"this client has distributed 2031.5.0, but the workers have {distributed.__version__}; older .* the same version"
         with pytest.warns(VersionMismatchWarning, match=sentence), gdask.Client(cluster.scheduler_address):
             pass
+
+
+@pytest.mark.parametrize(("change", "advice"), [(-1, "upgrade the package"), (1, "restart the cluster")])
+def test_other_protocol_version_rejected(change: int, advice: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with gdask.LocalCluster(n_workers=0, dashboard_address=None) as cluster:
+        with monkeypatch.context() as m:
+            m.setattr(_protocol, "VERSION", _protocol.VERSION + change)
+            with pytest.raises(ImportError, match=f"package has protocol version {_protocol.VERSION}, .*; {advice}"):
+                gdask.Client(cluster.scheduler_address)
+        gdask.Client(cluster.scheduler_address).close()

@@ -19,7 +19,6 @@ func TestLongOutput_SchedulerReplies(t *testing.T) {
 	}{
 		"lost connection": {context.Canceled, "", true},
 		"closing":         {wire.FailureOf(knownerrors.ErrNotHandled), "", true},
-		"older release":   {wire.FailureOf(knownerrors.ErrUnknownOperation), "", false},
 		"refusal":         {wire.FailureOf(errors.New("the disk is full")), "output not stored", false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -278,9 +278,6 @@ func TestBatchTask_OutcomesListedUntilSaved(t *testing.T) {
 			<-finish
 			return 1, nil
 		})
-		if _, ok := ss.Registration.Extra.Field(wire.WorkerRunsBatches); !ok {
-			t.Error("the worker does not announce batches")
-		}
 
 		ss.Send(batchTask(1), batchTask(2), batchTask(3))
 		finish <- struct{}{}

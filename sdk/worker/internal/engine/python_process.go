@@ -199,7 +199,7 @@ func (p *pythonProcess) startReason() string {
 }
 
 var errPythonRefused = errors.New("worker: this worker runs no Python code, " +
-	"because the scheduler has programs.senders: nobody or is of an earlier release; " +
+	"because the scheduler has programs.senders: nobody; " +
 	"to allow it, start the worker with --runtimes=go,python")
 
 // checkAllowed returns an error if clients may not use the process. They can connect to the worker

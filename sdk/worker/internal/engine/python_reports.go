@@ -23,7 +23,7 @@ import (
 // runtime if the scheduler must not rely on it. A scheduler that cannot be told about a
 // failed start is offered only a process that started with the worker.
 func (p *pythonProcess) completeRegistration(m *wire.RegisterWorker, scheduler *wire.Conn) {
-	p.allowedOnDemand.Store(scheduler.TakesRuntimeUpdates() || scheduler.Peer().GDask == 0)
+	p.allowedOnDemand.Store(scheduler.TakesRuntimeUpdates() || !scheduler.Peer().GDask)
 
 	if started := p.started.Load(); started != nil && p.checkAllowed() == nil {
 		m.Versions = started.versions
@@ -33,7 +33,7 @@ func (p *pythonProcess) completeRegistration(m *wire.RegisterWorker, scheduler *
 	}
 	m.Python = slices.Contains(m.Runtimes, exec.RuntimePython)
 
-	if !p.isEnabled() || scheduler.Peer().GDask == 0 {
+	if !p.isEnabled() || !scheduler.Peer().GDask {
 		return
 	}
 

@@ -280,7 +280,7 @@ func (p *pythonProcess) assignPlugins(scheduler wire.Peer, reply *wire.RegisterW
 
 	p.plugins = reply.PythonPlugins
 	p.pluginPrograms = reply.PluginPrograms
-	if scheduler.GDask == 0 { // Dask has only Python plugins
+	if !scheduler.GDask { // Dask has only Python plugins
 		p.plugins = reply.WorkerPlugins
 	}
 }

@@ -22,7 +22,7 @@ var errDaskScheduler = errors.New("the scheduler is a Dask scheduler, which supp
 
 // checkScheduler returns an error if the worker cannot run any of the scheduler's tasks.
 func (w *Worker) checkScheduler(ctx context.Context, peer wire.Peer) error {
-	if peer.GDask > 0 {
+	if peer.GDask {
 		return nil
 	}
 	if !w.python.isEnabled() {
@@ -47,7 +47,7 @@ func (w *Worker) schedulerTakesRuntimeUpdates() bool {
 // isGDaskScheduler reports whether the most recent scheduler is a gdask scheduler.
 func (w *Worker) isGDaskScheduler() bool {
 	c := w.session.conn.Load()
-	return c == nil || c.Peer().GDask > 0
+	return c == nil || c.Peer().GDask
 }
 
 // sendsResults reports whether the most recent scheduler relays small results to clients, and whether it
@@ -57,7 +57,7 @@ func (w *Worker) sendsResults() (sends, byReference bool) {
 	if c == nil {
 		return false, false
 	}
-	return c.Peer().GDask > 0, c.ByReference()
+	return c.Peer().GDask, c.ByReference()
 }
 
 // adaptForDask rewrites messages into the form that Dask's scheduler requires.

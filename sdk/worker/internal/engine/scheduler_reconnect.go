@@ -15,7 +15,6 @@ import (
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
-	"github.com/gdask/gdask/sdk/worker/options"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
@@ -47,12 +46,12 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	timeout := w.settings.Rejoin
 
 	// Only a gdask scheduler takes a worker back with its results.
-	if timeout < 0 || c.Peer().GDask == 0 {
+	if timeout < 0 || !c.Peer().GDask {
 		w.startLeaving(fmt.Errorf("lost connection to scheduler %s: %w", w.Scheduler(), cause))
 		return
 	}
 
-	// Python's LocalCluster recognizes this warning by its scheduler and timeout fields, and released packages by its text.
+	// Python's LocalCluster recognizes this warning by its scheduler and timeout fields.
 	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting",
 		"scheduler", w.Scheduler(), "error", cause, "timeout", timeout.String())
 
@@ -76,8 +75,8 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	err := w.join(ctx)
 	cancel(nil)
 	if err != nil {
-		w.startLeaving(fmt.Errorf("%w (%w); the connection %s %v: %w",
-			knownerrors.ErrSchedulerLost, cause, options.GaveUp, timeout, err))
+		w.startLeaving(fmt.Errorf("%w (%w); the connection could not be made again within %v: %w",
+			knownerrors.ErrSchedulerLost, cause, timeout, err))
 		return
 	}
 	w.installPlugins()
@@ -280,7 +279,7 @@ func (w *Worker) resumeOrRegister(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 // requestResumption returns a reply without a status if the scheduler does not support the request.
 func (w *Worker) requestResumption(c *wire.Conn, stream *wire.Stream) (*wire.RegisterWorkerReply, error) {
 	reply := new(wire.RegisterWorkerReply)
-	if c.Peer().GDask == 0 {
+	if !c.Peer().GDask {
 		return reply, nil
 	}
 

@@ -76,7 +76,7 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 	// The stream is published inside the inbox, after the unsent messages. If it were published first, afterBatch could
 	// send newer messages ahead of them.
 	w.inbox.Do(func(s *taskState) {
-		s.machine.SetReportFreedKeys(c.Peer().GDask == 0)
+		s.machine.SetReportFreedKeys(!c.Peer().GDask)
 		s.machine.SetReportAbandoned(w.session.reportsAbandonedRuns.Load())
 		s.machine.SetReplaceInterrupted(w.session.replacesInterrupted.Load())
 		w.enterEpoch(s, epoch)
@@ -84,7 +84,7 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 			s.unsent = s.machine.UnlistedOutcomes()
 		}
 
-		if s.imports != nil && c.Peer().GDask > 0 {
+		if s.imports != nil && c.Peer().GDask {
 			stream.Send(s.imports)
 		}
 		stream.Send(s.machine.TakeAbandonedReport()...) // first, or the failure of a timeout would start its retry

@@ -138,8 +138,7 @@ func TestRegister_RejectionNotRetried(t *testing.T) {
 	}
 }
 
-// futureHandshake returns the handshake of a newer scheduler that no longer supports this
-// version.
+// futureHandshake returns the handshake of a newer scheduler.
 func futureHandshake(t *testing.T) []byte {
 	t.Helper()
 
@@ -153,8 +152,7 @@ func futureHandshake(t *testing.T) []byte {
 		t.Fatal(err)
 	}
 
-	b = bytes.ReplaceAll(b[:n], []byte("gdask\x01"), []byte("gdask\x09"))
-	return bytes.ReplaceAll(b, []byte("gdask-oldest\x01"), []byte("gdask-oldest\x09"))
+	return bytes.ReplaceAll(b[:n], append([]byte("gdask"), wire.ProtocolVersion), []byte("gdask\x09"))
 }
 
 func TestRegister_VersionMismatchNotRetried(t *testing.T) {
@@ -190,8 +188,8 @@ func TestRegister_VersionMismatchNotRetried(t *testing.T) {
 		StartOptions: startOptions("tcp://"+ln.Addr().String(), t.TempDir()),
 		Transports:   tcpTransport(t),
 	})
-	if err == nil || !strings.Contains(err.Error(), "incompatible gdask protocol versions") ||
-		!strings.Contains(err.Error(), "; upgrade this program") || calls.Load() != 1 {
+	if err == nil || !strings.Contains(err.Error(), "protocol version 9") ||
+		!strings.Contains(err.Error(), "; upgrade gdask here") || calls.Load() != 1 {
 		t.Errorf("after %d calls: %v", calls.Load(), err)
 	}
 }

@@ -67,7 +67,7 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 		return nil
 	}
 
-	// Programs built with earlier releases cannot use the relay.
+	// The worker passes on what it fetches through the relay.
 	if w.pool.Relayed(g.Peer) {
 		return nil
 	}
@@ -306,7 +306,6 @@ func (w *Worker) updateData(m *wire.UpdateData, inProcess bool) any {
 
 	stored := w.storeItems(items)
 	if !stored {
-		// Clients of older releases match this wording.
 		err := fmt.Errorf("worker %s cannot accept values while disconnected from its scheduler; try again",
 			w.address)
 		return wire.FailureOf(knownerrors.Mark(err, knownerrors.ErrWorkerDisconnected))
@@ -382,7 +381,7 @@ func (w *Worker) recordTransfer(peer string, nbytes int64, took time.Duration) {
 // unknown, but Dask would take it literally.
 func (w *Worker) bandwidth() float64 {
 	measured := w.transfers.bandwidth.get()
-	if c := w.session.conn.Load(); measured == 0 && (c == nil || c.Peer().GDask == 0) {
+	if c := w.session.conn.Load(); measured == 0 && (c == nil || !c.Peer().GDask) {
 		return assumedBandwidth
 	}
 	return measured

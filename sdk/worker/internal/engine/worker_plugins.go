@@ -54,7 +54,7 @@ func newPlugins(w *Worker) plugins {
 // assignPlugins records the plugins that the scheduler assigned at registration. Plugins
 // from a Dask scheduler are pickled Python objects and are ignored.
 func (w *Worker) assignPlugins(scheduler wire.Peer, assigned wire.Opaque, programs map[string]string) {
-	if scheduler.GDask == 0 {
+	if !scheduler.GDask {
 		return
 	}
 

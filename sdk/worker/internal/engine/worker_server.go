@@ -63,7 +63,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		if call, ok := m.(*wire.UnknownMsg); ok && call.Name == actors.OpExecute {
 			// A caller may send the same call again, and the method must run only once.
 			reply = w.actors.Replies.Once(call, func() any { return w.executeActorCall(call) })
-			if f, failed := reply.(*wire.Failure); failed && c.Peer().GDask == 0 {
+			if f, failed := reply.(*wire.Failure); failed && !c.Peer().GDask {
 				reply = actorcall.PythonFailure("RuntimeError", f.ExceptionText)
 			}
 			break

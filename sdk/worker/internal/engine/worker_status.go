@@ -133,7 +133,7 @@ func (w *Worker) handleStatusRequest(status string) {
 		switch {
 		case status == statusDraining:
 			d.draining = true
-		case d.draining: // earlier releases end a drain with the status from before it, which may no longer be true
+		case d.draining: // any other status ends the drain; the worker knows best whether it is paused
 			d.draining = false
 		case status == statusRunning || status == statusPaused: // Dask's protocol also lets a scheduler pause a worker
 			d.paused = status == statusPaused

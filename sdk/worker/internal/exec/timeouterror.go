@@ -27,9 +27,9 @@ type timeoutError struct {
 	stack   Stack   // where a Python function was
 }
 
-// legacyTimeoutText matches the start of a timeout error from a program host that sends no knownerrors.TaskTimeout:
-// one built with an older release or with gdask_program.
-var legacyTimeoutText = lazyregexp.New(`^timeout of \S+ s (exceeded|passed)(: |$)`)
+// hostTimeoutText matches the start of a timeout error from a program host that sends no knownerrors.TaskTimeout,
+// such as one that uses gdask_program.
+var hostTimeoutText = lazyregexp.New(`^timeout of \S+ s (exceeded|passed)(: |$)`)
 
 // TimeoutError returns the error for a run that exceeded its timeout. The cause is the
 // function's own error, or nil. Its methods are user code that may panic, so they are not
@@ -60,7 +60,7 @@ func (e *timeoutError) Error() string {
 		return detail // it already reports this timeout
 	}
 
-	detail = legacyTimeoutText().ReplaceAllString(detail, "")
+	detail = hostTimeoutText().ReplaceAllString(detail, "")
 	if detail == "" || detail == context.DeadlineExceeded.Error() {
 		return message
 	}

@@ -143,7 +143,7 @@ func newMemory(m *worker.Memory) *Memory {
 		MonitorIntervalMs: m.Interval.Milliseconds(),
 	}
 
-	if strings.EqualFold(m.Compression, "always") { // older workers would reject it
+	if strings.EqualFold(m.Compression, "always") { // the contract's field has no such value
 		x.SpillCompression = "auto"
 		x.AlwaysCompress = true
 	}

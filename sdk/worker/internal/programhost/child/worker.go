@@ -102,7 +102,7 @@ func (l *workerLog) Accept(_ string, level hclog.Level, msg string, args ...any)
 	}
 
 	fields := map[string]any{"level": level.String(), "text": logs.Text(msg, args)}
-	if len(args) > 0 { // earlier workers read only the text
+	if len(args) > 0 {
 		fields["message"] = msg
 		fields["fields"] = string(logs.EncodeFields(args))
 	}

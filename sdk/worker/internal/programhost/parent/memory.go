@@ -188,7 +188,7 @@ func (h *programHost) limitHeap(limit int64) {
 // memoryLimitError is the reason for killing a program host that used too much memory. Sizes are in bytes.
 type memoryLimitError struct{ program, total, limit int64 }
 
-// Error implements error. Schedulers of older releases read the total from this wording.
+// Error implements error.
 func (e *memoryLimitError) Error() string {
 	return fmt.Sprintf("the program used %s, and the worker and its programs used %s in total "+
 		"(memory limit %s); give workers more memory, or split the data into smaller chunks",

@@ -239,7 +239,7 @@ func (h *programHost) get(vs []*Value, m *programhost.ToHost) ([]programhost.Val
 		m.NoFiles = true
 		err = c.roundTrip(m)
 	}
-	if errors.Is(err, wire.ErrFilesLost) { // the program predates NoFiles
+	if errors.Is(err, wire.ErrFilesLost) { // the program host ignores NoFiles
 		return nil, err
 	}
 
