@@ -212,8 +212,8 @@ func (e *encoder) pythonFrame(typ string, shape []int, data []byte) {
 func (e *encoder) daskFrame(class string, subHeader, data []byte) {
 	e.placeholder(len(e.frames))
 
-	dot := strings.LastIndexByte(class, '.')
-	pickledClass := pickle.Class(class[:dot], class[dot+1:]).Bytes()
+	module, name, _ := strings.CutLast(class, ".")
+	pickledClass := pickle.Class(module, name).Bytes()
 
 	h := msgp.AppendMapHeader(nil, 5)
 	h = msgp.AppendString(h, "serializer")

@@ -147,8 +147,8 @@ func (p *Pool) tryWithConn(ctx context.Context, address, op string, once bool, f
 		linkBroke := stopWatching()
 		cancelled := !stop()
 
-		var remote *RemoteError
-		healthy := !cancelled && (err == nil || errors.As(err, &remote))
+		_, isRemote := errors.AsType[*RemoteError](err)
+		healthy := !cancelled && (err == nil || isRemote)
 		wrongRoute := linkBroke || (c.relayed && !p.Relayed(address))
 		p.release(address, c, healthy && !wrongRoute)
 

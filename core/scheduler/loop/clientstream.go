@@ -423,8 +423,7 @@ func (r *clientReader) failGraph(m *wire.UpdateGraph, err error) {
 		ExceptionText: err.Error(),
 	}
 
-	var unread *graph.Error
-	if errors.As(err, &unread) && len(unread.Exception) > 0 {
+	if unread, ok := errors.AsType[*graph.Error](err); ok && len(unread.Exception) > 0 {
 		failure.Exception = wire.BytesOpaque(unread.Exception)
 		failure.TracebackText = unread.TracebackText
 		if len(unread.Traceback) > 0 {

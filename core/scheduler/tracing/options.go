@@ -130,11 +130,11 @@ func RedactEndpoint(endpoint string) string {
 		}
 	}
 
-	if at := strings.LastIndexByte(shown, '@'); at >= 0 {
+	if _, rest, ok := strings.CutLast(shown, "@"); ok {
 		if scheme, _, _ := strings.Cut(shown, "://"); scheme == "http" || scheme == "https" {
-			return scheme + "://" + shown[at+1:]
+			return scheme + "://" + rest
 		}
-		return shown[at+1:]
+		return rest
 	}
 	return shown
 }

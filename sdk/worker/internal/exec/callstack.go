@@ -101,12 +101,8 @@ func parseGoroutineID(header string) (uint64, bool) {
 
 // parseParentID returns the ID of the goroutine that created the one in stack.
 func parseParentID(stack string) (uint64, bool) {
-	i := strings.LastIndex(stack, "\ncreated by ")
-	if i < 0 {
-		return 0, false
-	}
-
-	line, _, _ := strings.Cut(stack[i+1:], "\n")
+	_, creator, _ := strings.CutLast(stack, "\ncreated by ")
+	line, _, _ := strings.Cut(creator, "\n")
 	_, rest, ok := strings.Cut(line, " in ")
 	if !ok {
 		return 0, false

@@ -167,8 +167,8 @@ var shuffleMarks = []string{"distributed.shuffle", "shuffle_transfer", "merge_tr
 
 func (r *Run) checkPurePython() error {
 	name := keyName(r.key)
-	dash := strings.LastIndexByte(name, '-')
-	if dash < 0 || !isToken(name[dash+1:]) || impureName().MatchString(name) {
+	_, token, ok := strings.CutLast(name, "-")
+	if !ok || !isToken(token) || impureName().MatchString(name) {
 		return errKeyNotDerived
 	}
 
