@@ -49,7 +49,7 @@ func TestNanny_RunsPythonUnlessIsolated(t *testing.T) {
 		}
 
 		runs, refusal := c.pythonOnNanny(t.Context(), plugin, launch.Spec{},
-			worker.StartOptions{Options: worker.Options{Runtimes: tt.runtimes}})
+			worker.StartOptions{Runtimes: tt.runtimes})
 		if runs != tt.runs || (refusal != nil) != tt.refuses {
 			t.Errorf("%s with runtimes %q: runs Python: %v, refusal: %v", tt.class, tt.runtimes, runs, refusal)
 		}

@@ -41,7 +41,7 @@ func TestReplacement_Sequential(t *testing.T) {
 		start := time.Now()
 		var workers []*replacedWorker
 		for _, takes := range []time.Duration{time.Second, time.Second, time.Minute, time.Second} {
-			w := &replacedWorker{takes: takes, retiringWorker: retiringWorker{done: make(chan struct{})}}
+			w := &replacedWorker{takes: takes, done: make(chan struct{})}
 			workers = append(workers, w)
 			c.enforceLifetime(w, c.newWorkerDeadline(0))
 		}

@@ -58,7 +58,7 @@ func TestStartTimeout_ExtendsLimits(t *testing.T) {
 	})
 
 	c := newCluster(o, nil, nil, nil)
-	p := c.newWorkerPool(poolSettings{owner: c.base, PoolOptions: PoolOptions{Manager: "slurm", WorkerClass: o.WorkerClass}}, nil, clustermanager.Pool{}, nil)
+	p := c.newWorkerPool(poolSettings{owner: c.base, Manager: "slurm", WorkerClass: o.WorkerClass}, nil, clustermanager.Pool{}, nil)
 	defer p.cancel()
 	if p.spec().machineSettings.JoinTimeout != 15*time.Minute || !strings.Contains(p.spec().machineSettings.JoinAdvice, keys) {
 		t.Errorf("jobs have %v: %s", p.spec().machineSettings.JoinTimeout, p.spec().machineSettings.JoinAdvice)

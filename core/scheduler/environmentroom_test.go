@@ -36,7 +36,7 @@ func TestEnvironmentOffer_RefusedOnlyIfNoWorkerHasRoom(t *testing.T) {
 				register(t, s, m)
 			}
 
-			spec := &environment.Spec{Description: environment.Description{Python: json.RawMessage(`{"version": "3.11"}`)}}
+			spec := &environment.Spec{Python: json.RawMessage(`{"version": "3.11"}`)}
 			packed, err := environment.Pack(t.Context(), s.options.Programs.Store, spec, nil)
 			if err != nil {
 				t.Fatal(err)

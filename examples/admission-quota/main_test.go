@@ -34,7 +34,7 @@ func TestQuota_LimitsPriorities(t *testing.T) {
 		{limits, admission.Authenticated{User: "root"}, 10},
 		{limits, admission.Authenticated{Certificate: "team", User: "ann"}, 5},
 	} {
-		g := &admission.Group{Settings: admission.Settings{Priority: 10}}
+		g := &admission.Group{Priority: 10}
 		r := &admission.Request{Kind: admission.Graph, Sender: admission.Sender{Authenticated: c.sender}, Groups: []*admission.Group{g}}
 		if err := configured(t, c.config).Admit(t.Context(), r); err != nil || g.Priority != c.want {
 			t.Errorf("%+v: got %v, %v", c, g.Priority, err)
@@ -45,7 +45,7 @@ func TestQuota_LimitsPriorities(t *testing.T) {
 func TestQuota_FollowsTheParentsSender(t *testing.T) {
 	p := configured(t, `{"max-priority": 1, "users": {"ann": 7, "root": 100}}`)
 	for want, sender := range map[float64]*admission.Sender{7: {Authenticated: admission.Authenticated{User: "ann"}}, 1: nil} {
-		g := &admission.Group{Settings: admission.Settings{Priority: 10}}
+		g := &admission.Group{Priority: 10}
 		r := &admission.Request{Kind: admission.Graph, Parent: &admission.Parent{Sender: sender}, Groups: []*admission.Group{g}}
 		r.Sender.Authenticated.User = "root"
 

@@ -44,12 +44,12 @@ func TestRuntimes_Restricted(t *testing.T) {
 	s := newScheduler(t)
 	class := New[struct{}]("c", nil)
 
-	s.start(class, StartOptions{Options: Options{Runtimes: []string{"go"}}})
+	s.start(class, StartOptions{Runtimes: []string{"go"}})
 	if m := s.NextSession().Registration; m.Python || !slices.Equal(m.Runtimes, []string{"go"}) {
 		t.Errorf("registered with runtimes %q and python %v", m.Runtimes, m.Python)
 	}
 
-	_, err := class.Start(t.Context(), StartOptions{Scheduler: s.Address, Options: Options{Runtimes: []string{"sql"}}})
+	_, err := class.Start(t.Context(), StartOptions{Scheduler: s.Address, Runtimes: []string{"sql"}})
 	if err == nil || !strings.Contains(err.Error(), `runtime "sql" is not supported`) {
 		t.Errorf("got %v", err)
 	}

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func newTestManager(t *testing.T) *manager {
 	t.Helper()
-	m, err := newManager(&config{jobSettings: jobSettings{Image: kubernetestest.Image, Executable: "/bin/sh"}})
+	m, err := newManager(&config{Image: kubernetestest.Image, Executable: "/bin/sh"})
 	if err != nil {
 		t.Fatal(err)
 	}

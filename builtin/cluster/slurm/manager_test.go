@@ -269,7 +269,7 @@ func testJobExits(t *testing.T) {
 func TestManager_UnwritableOutput(t *testing.T) {
 	slurmtest.EachRelease(t, func(t *testing.T) {
 		c := slurmtest.Start(t, 1)
-		m := newTestManager(t, config{jobSettings: jobSettings{Options: []string{"--hold"}}})
+		m := newTestManager(t, config{Options: []string{"--hold"}})
 		if err := m.Submit(t.Context(), newPool("exit 0"), newJobs(1, 1)); err != nil {
 			t.Fatal(err)
 		}
@@ -366,7 +366,7 @@ func TestManager_UserOptions(t *testing.T) {
 		t.Errorf("sbatch has a variable for another kind of memory limit: %v", err)
 	}
 
-	m := newTestManager(t, config{jobSettings: jobSettings{Options: []string{"--mem-per-cpu=60M", "-t 10"}}})
+	m := newTestManager(t, config{Options: []string{"--mem-per-cpu=60M", "-t 10"}})
 	if err := m.Submit(t.Context(), pool, newJobs(1, 1)); err != nil {
 		t.Fatal(err)
 	}

@@ -89,7 +89,7 @@ func TestOptions_UserOverrides(t *testing.T) {
 func TestOptions_RejectsReserved(t *testing.T) {
 	for _, o := range []string{"--array=1-3", "-a1-3", "--arr 1-3", "-oout", "-Qo out", "--err=x", "--job=mine",
 		"-Jmine", "--export=NONE", "--export-file=x", "-W", "-HW", "--wrap=true", "--requeue"} {
-		c := config{jobSettings: jobSettings{Options: []string{o}}}
+		c := config{Options: []string{o}}
 		if err := c.check(); err == nil || !strings.Contains(err.Error(), "is reserved by gdask") {
 			t.Errorf("%q: %v", o, err)
 		}
@@ -158,7 +158,7 @@ func TestOptions_SelectCluster(t *testing.T) {
 				t.Setenv(name, value)
 			}
 
-			m, err := newManager(&config{jobSettings: jobSettings{Options: c.options}, LogDirectory: noLogs})
+			m, err := newManager(&config{Options: c.options, LogDirectory: noLogs})
 			if err != nil {
 				t.Fatal(err)
 			}

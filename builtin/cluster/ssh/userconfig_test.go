@@ -73,7 +73,7 @@ func TestUserConfig_UnrelatedOptions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			useConfig(t, hosts, "Host host0\n"+lines)
-			m, printed := start(t, config{jobSettings: jobSettings{Hosts: []string{"host0"}}})
+			m, printed := start(t, config{Hosts: []string{"host0"}})
 			submit(t, m, clustermanager.Pool{}, "echo works", "1")
 			if got := await(t, m, "1", clustermanager.Ended); got.Cause != clustermanager.Succeeded ||
 				!strings.Contains(printed.String(), "works") {
@@ -116,7 +116,7 @@ func TestJumpHost_NoPrompt(t *testing.T) {
 	t.Setenv("DISPLAY", ":0")
 	hosts := sshtest.Start(t, 2)
 	useConfig(t, hosts, "Host host0\nUserKnownHostsFile /dev/null\nHost host1\nProxyJump host0")
-	m, _ := start(t, config{jobSettings: jobSettings{Hosts: []string{"host1"}}})
+	m, _ := start(t, config{Hosts: []string{"host1"}})
 	submit(t, m, clustermanager.Pool{}, "exit 0", "1")
 
 	got := await(t, m, "1", clustermanager.Ended)
@@ -133,7 +133,7 @@ func TestJumpHost_NoPrompt(t *testing.T) {
 func TestJumpHost_ClosesWithJob(t *testing.T) {
 	hosts := sshtest.Start(t, 2)
 	useConfig(t, hosts, "Host host1\nProxyJump host0")
-	m, _ := start(t, config{jobSettings: jobSettings{Hosts: []string{"host1"}}})
+	m, _ := start(t, config{Hosts: []string{"host1"}})
 	submit(t, m, clustermanager.Pool{}, "exec sleep 1000", "1")
 	await(t, m, "1", clustermanager.Running)
 

@@ -157,7 +157,7 @@ func TestOutput_ExcludesProgressBar(t *testing.T) {
 	var out bytes.Buffer
 	terminal := sink{w: &out, terminal: true, width: func() int { return 80 }}
 	s := screen{stdout: terminal, stderr: terminal, hasBar: true}
-	all := []batch.Summary{{Batch: status.Batch{Name: "scans", Tasks: 10, Done: 4, Failed: 1, Running: 2, SecondsLeft: 70}}}
+	all := []batch.Summary{{Name: "scans", Tasks: 10, Done: 4, Failed: 1, Running: 2, SecondsLeft: 70}}
 	for _, data := range []string{"one\n", "tw", "o\n"} {
 		s.showProgress(all)
 		if err := s.write(&s.stdout, []byte(data)); err != nil {

@@ -116,7 +116,7 @@ func TestRestart_KeepsJobs(t *testing.T) {
 		}, []string{"job-1", "job-2", "job-3"}, nil},
 		"a stray is cancelled, and its ID is not reused": {func(w *world, e *Restore) {
 			e.Target = 3
-			w.jobs["job-3"] = &fakeJob{JobStatus: clustermanager.JobStatus{ID: "job-3", State: clustermanager.Queued}}
+			w.jobs["job-3"] = &fakeJob{ID: "job-3", State: clustermanager.Queued}
 		}, []string{"job-1", "job-2", "job-4"}, nil},
 		"a cancellation is repeated": {func(_ *world, e *Restore) {
 			e.Target = 1

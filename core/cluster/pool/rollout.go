@@ -421,7 +421,7 @@ func (p *Pool) failRollout(job, reason string) {
 func (p *Pool) finishRollout() {
 	hasSurplus := len(p.activeWorkers()) > p.target
 	p.endTrial()
-	p.rollout = rollout{Rollout: Rollout{Untested: p.rollout.untested()}}
+	p.rollout = rollout{Untested: p.rollout.untested()}
 	for _, w := range p.workers {
 		if w.outdated || (hasSurplus && w.refusals > 0) {
 			p.rollout.Kept = append(p.rollout.Kept, fmt.Sprintf("worker %s was left running: %s", w.name, w.refusal))

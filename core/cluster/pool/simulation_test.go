@@ -260,7 +260,7 @@ func (w *world) submit(jobs []clustermanager.Job) error {
 			return errors.New("job submit limit")
 		}
 
-		job := &fakeJob{JobStatus: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued}, worker: j.Worker, version: w.version}
+		job := &fakeJob{ID: j.ID, State: clustermanager.Queued, worker: j.Worker, version: w.version}
 		w.jobs[j.ID] = job
 		w.after(w.soon(), func() { w.startJob(job) })
 	}

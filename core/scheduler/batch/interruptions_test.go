@@ -20,7 +20,7 @@ func (r *rig) firstTask() Task {
 func TestEnded_BoundsAttemptsAcrossRestarts(t *testing.T) {
 	timeLimit := &failure.Death{Reason: failure.TimeLimit}
 	preempted := &failure.Death{Reason: failure.Preempted}
-	memory := &failure.Death{WorkerDeath: wire.WorkerDeath{OutOfMemory: true}}
+	memory := &failure.Death{OutOfMemory: true}
 	unknown := &failure.Death{}
 
 	for name, c := range map[string]struct {

@@ -225,7 +225,7 @@ func (d *driver) removeAllOwners(t *testing.T) {
 		d.m.Apply(d.now, FlagClear{Caller{Ticket: d.next}, name})
 		d.m.Apply(d.now, VariableDelete{name})
 		if q := d.m.queues[name]; q != nil {
-			d.m.Apply(d.now, QueueGet{Caller: Caller{Ticket: d.next + 1, Owner: Owner{Client: "Z"}}, Name: name, All: true})
+			d.m.Apply(d.now, QueueGet{Ticket: d.next + 1, Owner: Owner{Client: "Z"}, Name: name, All: true})
 		}
 	}
 

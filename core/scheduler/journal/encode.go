@@ -252,7 +252,7 @@ func (e *encoder) graph(g *record.Graph) {
 	for i := range g.Tasks {
 		if err := e.task(&g.Tasks[i]); err != nil {
 			reason := fmt.Sprintf("the scheduler restarted, and task %s could not be saved: %v", g.Tasks[i].Key, err)
-			lost = append(lost, &record.Amend{Key: g.Tasks[i].Key, Amendment: record.Amendment{Lost: reason}})
+			lost = append(lost, &record.Amend{Key: g.Tasks[i].Key, Lost: reason})
 		}
 	}
 

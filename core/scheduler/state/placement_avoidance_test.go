@@ -126,7 +126,7 @@ func TestRest_LastsUntilWorkerSucceeds(t *testing.T) {
 	s.joinOn("a", "bad")
 	s.failNext("bad", minFailureStreak)
 
-	want := []Rest{{Location: Location{Worker: "bad", Host: "a"}, Failures: minFailureStreak, LastFailure: wire.BatchTask{Batch: 1}}}
+	want := []Rest{{Worker: "bad", Host: "a", Failures: minFailureStreak, LastFailure: wire.BatchTask{Batch: 1}}}
 	if got := s.m.TakeNewRests(); !slices.Equal(got, want) || !slices.Equal(s.m.Rests(), want) {
 		t.Fatalf("got %+v", got)
 	}

@@ -150,7 +150,7 @@ func TestTrial_RevertInterruptsOnlyHungCanary(t *testing.T) {
 			}
 			s.submit("x-2", onWorker("x-2", "new"))
 
-			s.do(SetTrial{Members: trial.Members{Stable: []string{"old"}, Candidates: []trial.Candidate{{Name: "new", Job: "job", Rejected: !c.isKept}}}})
+			s.do(SetTrial{Stable: []string{"old"}, Candidates: []trial.Candidate{{Name: "new", Job: "job", Rejected: !c.isKept}}})
 			s.do(Retire{ID: 1, Address: "new", Timeout: time.Hour, Leaves: c.isForced})
 			s.wait(hungAfter / 2)
 			s.wantDone("")

@@ -34,7 +34,7 @@ func TestChoose_Rules(t *testing.T) {
 		name, movedTo, file         string
 		released, running, shutDown bool
 	}
-	withFile := Query{Owner: Owner{SchedulerFile: "f"}}
+	withFile := Query{SchedulerFile: "f"}
 
 	for name, c := range map[string]struct {
 		saved []saved
@@ -48,7 +48,7 @@ func TestChoose_Rules(t *testing.T) {
 		"only, released":        {[]saved{{name: "a:1", released: true}}, withFile, "a:1"},
 		"only, running":         {[]saved{{name: "a:1", running: true}}, Query{}, "b:1"},
 		"only, other file":      {[]saved{{name: "a:1", file: "g"}}, withFile, "b:1"},
-		"only, other kind":      {[]saved{{name: "a:1"}}, Query{Owner: Owner{IsCluster: true}}, "b:1"},
+		"only, other kind":      {[]saved{{name: "a:1"}}, Query{IsCluster: true}, "b:1"},
 		"only, named":           {[]saved{{name: "mine"}}, Query{}, "b:1"},
 		"start empty":           {[]saved{{name: "a:1"}}, Query{NoGuess: true}, "b:1"},
 		"random port":           {[]saved{{name: "a:1"}}, Query{IsRandom: true}, "b:1"},
@@ -159,7 +159,7 @@ func TestChoose_SharesFileWithRunningScheduler(t *testing.T) {
 }
 
 func TestChoose_RecognizesShutDownCluster(t *testing.T) {
-	q := Query{Base: t.TempDir(), Addresses: []string{"b:1"}, Owner: Owner{Listen: "b:1", IsCluster: true}}
+	q := Query{Base: t.TempDir(), Addresses: []string{"b:1"}, Listen: "b:1", IsCluster: true}
 	directory := filepath.Join(q.Base, "schedulers")
 	putLog(t, newEntry(directory, "a:1"), "")
 	for _, name := range []string{"a", "b"} {

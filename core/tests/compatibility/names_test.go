@@ -186,7 +186,7 @@ func commandNames(page string) names {
 		}
 
 		if item := flagItem.FindStringSubmatch(line); item != nil {
-			for _, flag := range strings.Fields(item[1] + " " + item[2]) {
+			for flag := range strings.FieldsSeq(item[1] + " " + item[2]) {
 				found[strings.TrimSpace(command+" "+flag)] = ""
 			}
 		}

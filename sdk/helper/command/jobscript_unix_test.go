@@ -35,7 +35,7 @@ func TestShellCommand_RecognizesOnlyShellsThatTakeAScript(t *testing.T) {
 func TestUseStoredScript_CopiesNextToTheFileIfItCan(t *testing.T) {
 	dir := t.TempDir()
 	for path, want := range map[string]string{dir + "/job.py": dir, dir + "/removed/job.py": filepath.Clean(os.TempDir())} {
-		c := &Command{Err: io.Discard, Spec: Spec{Args: []string{"python", path + ".cfg", path}, Env: map[string]string{ScriptPathEnv: path, ScriptEnv: "text"}}}
+		c := &Command{Err: io.Discard, Args: []string{"python", path + ".cfg", path}, Env: map[string]string{ScriptPathEnv: path, ScriptEnv: "text"}}
 		remove, err := c.UseStoredScript(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -238,7 +238,7 @@ func BenchmarkTrue(b *testing.B) {
 	start := cpuTime()
 
 	for b.Loop() {
-		c := &Command{Spec: Spec{Args: []string{"true", "x"}}, Out: io.Discard, Err: io.Discard}
+		c := &Command{Args: []string{"true", "x"}, Out: io.Discard, Err: io.Discard}
 		_ = environments.Apply(c, nil, 1)
 		if err := r.Run(context.Background(), c); err != nil {
 			b.Fatal(err)

@@ -208,7 +208,7 @@ func TestDetectExit_NeedsOrderlyCloseAndRefusal(t *testing.T) {
 	c.useLease()
 
 	exited := func(cause error) bool {
-		n := &connection{conn: c.latest().conn, direct: true, capabilities: capabilities{lockGrace: time.Hour}}
+		n := &connection{conn: c.latest().conn, direct: true, lockGrace: time.Hour}
 		c.detectExit(n, cause)
 		return n.exited.Load()
 	}

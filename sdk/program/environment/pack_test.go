@@ -43,7 +43,7 @@ func newLayer(t *testing.T, role Role, files ...string) LayerSpec {
 }
 
 func newSpec(layers ...LayerSpec) *Spec {
-	return &Spec{Description: Description{Send: "code", Name: "p", Python: json.RawMessage(`{"version": "3.11", "a": 1}`)}, Layers: layers}
+	return &Spec{Send: "code", Name: "p", Python: json.RawMessage(`{"version": "3.11", "a": 1}`), Layers: layers}
 }
 
 func newStore(t *testing.T) program.StoreOptions {

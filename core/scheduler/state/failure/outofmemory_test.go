@@ -8,7 +8,7 @@ import (
 )
 
 func TestOutOfMemory_UsedBytes(t *testing.T) {
-	death := &Death{WorkerDeath: wire.WorkerDeath{UsedBytes: 1280 << 20}}
+	death := &Death{UsedBytes: 1280 << 20}
 	cause := OutOfMemory(wire.StrKey("x"), []*Death{death}, 0, Shortage{Limit: 1 << 30})
 	if got := cause.Message(cause.Key).Exception.Text(); !strings.Contains(got, "needs at least 1.25 GiB") {
 		t.Errorf("got %q", got)
@@ -21,11 +21,11 @@ func TestFromRecord_InferredOutOfMemory(t *testing.T) {
 		"fields": {
 			ExceptionText: "reworded",
 			memoryNote:    note,
-			Deaths:        []*Death{{WorkerDeath: wire.WorkerDeath{Inferred: true}}},
+			Deaths:        []*Death{{Inferred: true}},
 		},
 		"older journal": {
 			ExceptionText: "KilledWorker: 1 worker died\n" + note,
-			Deaths:        []*Death{{WorkerDeath: wire.WorkerDeath{Cause: "probably out of memory: the worker last used"}}},
+			Deaths:        []*Death{{Cause: "probably out of memory: the worker last used"}},
 		},
 	} {
 		got := FromRecord(saved.Record())

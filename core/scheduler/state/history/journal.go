@@ -275,7 +275,7 @@ func (h *History) restoreRuns(s *record.State) {
 		}
 
 		for _, t := range r.Workers {
-			x.cells = append(x.cells, &cell{Cell: Cell{Prefix: t.Prefix, Worker: t.Worker, Runs: status.Runs(t.Runs)}})
+			x.cells = append(x.cells, &cell{Prefix: t.Prefix, Worker: t.Worker, Runs: status.Runs(t.Runs)})
 		}
 
 		if !r.Open {

@@ -78,7 +78,7 @@ func TestEstimate_UnmeasuredPrefixes(t *testing.T) {
 		start := time.Unix(1, 0)
 		w.Begin(start)
 		w.Sample(start.Add(20*time.Second), 1)
-		first := Prefix{Tally: Tally{Done: 20, Runs: 20, Seconds: 20}, Unfinished: 20}
+		first := Prefix{Done: 20, Runs: 20, Seconds: 20, Unfinished: 20}
 		if seconds, guess := w.SecondsLeft(start.Add(20*time.Second), []Prefix{first, c.later}, 1); math.Round(seconds) != c.seconds || guess != c.guess {
 			t.Errorf("%s: got %g s, guess %v", name, seconds, guess)
 		}

@@ -80,7 +80,7 @@ func smallTarget(bytes float64) options.StartOptions {
 	const limit = 1 << 40
 	memory := options.DefaultMemory()
 	memory.Target = bytes / limit
-	return options.StartOptions{MemoryLimit: limit, Options: options.Options{Memory: &memory}}
+	return options.StartOptions{MemoryLimit: limit, Memory: &memory}
 }
 
 func isHosted(w *Worker, key string) (is bool) {
