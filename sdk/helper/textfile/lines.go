@@ -9,29 +9,32 @@ import (
 
 const bufferSize = 64 << 10
 
-// Separator returns the byte that ends the lines of a whole, decoded text. It stops reading just after the first LF.
+// Separator returns the byte that ends the lines of a whole, decoded text. It stops reading soon after the first LF.
 //
 // The separator is CR only if no LF separates lines. Otherwise a CR inside a line is data, as in a log with progress
-// bars. An LF as the last byte separates nothing, and editors add one to any file.
+// bars. An LF after the last text separates nothing, and editors add one to any file.
 func Separator(text io.Reader) (byte, error) {
 	r := bufio.NewReader(text)
-	separator := byte('\n')
+	var sawCR, sawLF, textFollowsCR bool
 	for {
 		piece, err := r.ReadSlice('\n')
-		if bytes.IndexByte(piece, '\r') >= 0 {
-			separator = '\r'
+		if content := bytes.TrimRight(piece, "\r\n"); len(content) > 0 {
+			if sawLF {
+				return '\n', nil
+			}
+			textFollowsCR = sawCR || bytes.IndexByte(content, '\r') >= 0
 		}
-		if errors.Is(err, bufio.ErrBufferFull) {
-			continue
-		}
+		sawCR = sawCR || bytes.IndexByte(piece, '\r') >= 0
+		sawLF = sawLF || err == nil
 
-		if err == nil {
-			_, err = r.Peek(1)
+		switch {
+		case sawLF && !textFollowsCR, errors.Is(err, io.EOF) && !sawCR:
+			return '\n', nil
+		case errors.Is(err, io.EOF):
+			return '\r', nil
+		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
+			return '\n', err
 		}
-		if err == io.EOF { //nolint:errorlint // readers do not wrap it
-			return separator, nil
-		}
-		return '\n', err
 	}
 }
 

@@ -51,3 +51,20 @@ func TestLineReader_LineEndsAtEndOfBuffer(t *testing.T) {
 		}
 	}
 }
+
+func TestLineReader_LineEndsAfterLastText(t *testing.T) {
+	for content, want := range map[string][]string{
+		"a\rb\n":         {"a", "b"},
+		"a\rb\r\n":       {"a", "b"},
+		"a\rb\n\n":       {"a", "b"},
+		"a\rb\r\n\r\n":   {"a", "b", ""},
+		"a\r\n\n\n":      {"a", "", ""},
+		"a\r\r\n":        {"a"},
+		"a\rb\n\nc\n":    {"a\rb", "", "c"},
+		"a\rb\r\nc\rd\n": {"a\rb", "c\rd"},
+	} {
+		if got := readLines(t, content); !slices.Equal(got, want) {
+			t.Errorf("%q gives %q, want %q", content, got, want)
+		}
+	}
+}
