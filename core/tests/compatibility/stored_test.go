@@ -207,15 +207,16 @@ func TestStored_BatchContinues(t *testing.T) {
 		c.wantOutput(t, "old done", "old failed")
 
 		c.finishInterruptedTask(t)
-		c.run(t, "retry", "background", "rows")
-		c.run(t, "wait", "background", "rows")
-		c.wantOutput(t, "old done", "new failed", "new running")
 
 		var status struct{ Threads int }
 		decodeJSON(t, []byte(c.run(t, "status", c.started(t).Address, "--json")), &status)
 		if status.Threads != 3 {
 			t.Errorf("the cluster has %d threads, but was launched with 3", status.Threads)
 		}
+
+		c.run(t, "retry", "background", "rows")
+		c.run(t, "wait", "background", "rows")
+		c.wantOutput(t, "old done", "new failed", "new running")
 	})
 }
 
