@@ -35,7 +35,7 @@ func TestLargeValues_ConsumedBeforeNextLoad(t *testing.T) {
 func TestLargeValues_LeaveNoThreadUnused(t *testing.T) {
 	s := newScript(t)
 	s.m.config.WorkerSaturation = 0.9
-	s.do(AddWorker{Address: "w", NThreads: 2, Status: "running", MemoryLimit: 1 << 30, Capabilities: Capabilities{GDask: true}, Runtimes: []string{"go", "python"}})
+	s.do(AddWorker{Address: "w", NThreads: 2, Status: "running", MemoryLimit: 1 << 30, Runtimes: []string{"go", "python"}})
 	s.data("in", "w", 16<<20)
 
 	s.submit("sum", "sum<-in")

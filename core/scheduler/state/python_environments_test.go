@@ -15,7 +15,8 @@ func pythonVersions(version string) wire.Opaque {
 
 // unbound returns a worker with a nanny that has not started Python.
 func unbound(name string) AddWorker {
-	return AddWorker{Address: name, NThreads: 1, Status: "running", Capabilities: Capabilities{GDask: true, Engine: true, Environments: true}, Nanny: "nanny-" + name}
+	capabilities := Capabilities{GDask: true, Engine: true, Environments: true}
+	return AddWorker{Address: name, NThreads: 1, Status: "running", Capabilities: capabilities, Nanny: "nanny-" + name}
 }
 
 func boundTo(environment string, w AddWorker) AddWorker {

@@ -178,7 +178,8 @@ func TestSwitch_LetsCancelledRunFinish(t *testing.T) {
 	s.submitAs("b", "other", "other")
 	s.now = s.now.Add(time.Hour)
 	s.warningsOf(Tick{})
-	if texts := s.warningsOf(ReportBinding{Worker: "w", Binding: "a", Downloaded: "b"}); len(texts) != 1 || !strings.Contains(texts["b"], "gdask interrupt --cancelled cancelled") {
+	if texts := s.warningsOf(ReportBinding{Worker: "w", Binding: "a", Downloaded: "b"}); len(texts) != 1 ||
+		!strings.Contains(texts["b"], "gdask interrupt --cancelled cancelled") {
 		t.Errorf("the warnings are %q", texts)
 	}
 	s.expectReplacement(false)

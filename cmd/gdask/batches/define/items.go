@@ -206,7 +206,7 @@ func (it *items) splitLines(data []byte) (batch.Items, error) {
 	it.reserveLines(data, separator)
 	for number := int32(1); ; number++ {
 		line, err := lines.Next()
-		if err != nil { // io.EOF
+		if errors.Is(err, io.EOF) { // reading memory has no other error
 			return batch.Items{Columns: 1, Rows: rows}, nil
 		}
 
