@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -57,7 +58,10 @@ func TestVersion_RefusesOtherGoPeers(t *testing.T) {
 }
 
 func TestVersion_TellsOtherPythonPackagesWhy(t *testing.T) {
-	for version, advice := range map[any]string{true: "upgrade the package", ProtocolVersion + 1: "upgrade the cluster"} {
+	for version, advice := range map[any]string{
+		true:                "has protocol version 1, but the cluster has version " + strconv.Itoa(ProtocolVersion) + "; upgrade the package",
+		ProtocolVersion + 1: "upgrade the cluster",
+	} {
 		peer, _, verdict := meet(t, map[string]any{sendsTasksField: version})
 
 		request, _ := NewRequest("identity", "reply", true)

@@ -79,3 +79,17 @@ func TestRegister_Invalid(t *testing.T) {
 		}
 	}
 }
+
+func TestIsExpected_AnyErrorOfTheProgram(t *testing.T) {
+	programs, gdasks := errors.New("the program's"), errors.New("gdask's")
+	if err := errors.Join(Register("gdasktools.ErrMine", programs), Register("gdask.ErrLate", gdasks)); err != nil {
+		t.Fatal(err)
+	}
+
+	if IsExpected(Encode(gdasks)) {
+		t.Error("gdask's own error counts as expected")
+	}
+	if !IsExpected(Encode(errors.Join(programs, gdasks))) {
+		t.Error("gdask's error hides the program's")
+	}
+}

@@ -68,3 +68,12 @@ func TestLineReader_LineEndsAfterLastText(t *testing.T) {
 		}
 	}
 }
+
+func TestSeparator_CRInAnyBuffer(t *testing.T) {
+	for _, before := range []int{1, 4095, 4096, 10_000} {
+		text := strings.Repeat("a", before) + "\r" + strings.Repeat("b", 10_000) + "\n"
+		if got, err := Separator(strings.NewReader(text)); got != '\r' || err != nil {
+			t.Errorf("a CR after %d bytes gives %q, %v", before, got, err)
+		}
+	}
+}
