@@ -48,7 +48,7 @@ func checkPackageVersion(handshake []byte) *VersionError {
 		return nil
 	}
 
-	version := max(intField(handshake, sendsTasksField), 1)
+	version := intField(handshake, sendsTasksField)
 	if version == ProtocolVersion {
 		return nil
 	}
@@ -77,7 +77,7 @@ type refusal struct{ class, text string }
 func (r refusal) Error() string  { return r.text }
 func (r refusal) Pickle() []byte { return pickle.Error(r.class, r.text) }
 
-// intField returns a field of a map, or 0 unless it is a number.
+// intField returns a field of a map, or 0 unless it is a number or true, which counts as 1.
 func intField(b []byte, name string) int {
 	f, _, err := readNumber(fieldOf(b, name))
 	if err != nil {
