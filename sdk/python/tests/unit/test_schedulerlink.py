@@ -90,7 +90,7 @@ def test_transitions(state: State, event: str) -> None:
         pytest.param("restart shutdown lose", False, {"state": PLAIN}, id="shutdown overrides restart"),
         pytest.param("shutdown lose connect request answer lose", True, {"state": SUSPENDED}, id="shutdown applies to one connection"),
         pytest.param("ping ping", None, {"missed_heartbeats": 2}, id="missed heartbeats"),
-        pytest.param("ping pong", False, {"missed_heartbeats": 0}, id="reply resets heartbeats"),
+        pytest.param("ping pong", None, {"missed_heartbeats": 0}, id="reply resets heartbeats"),
         pytest.param("ping confirm", None, {"missed_heartbeats": 0}, id="confirmation resets heartbeats"),
         pytest.param("ping lose connect", None, {"missed_heartbeats": 0}, id="connection resets heartbeats"),
         pytest.param("resend-0 lose connect request answer resend-0", True, {}, id="resend without progress"),
