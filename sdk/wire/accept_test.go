@@ -154,7 +154,8 @@ func TestAuth_RejectsForeignServers(t *testing.T) {
 		ofServer, client security.Options
 		refused          bool
 	}{
-		"one that asks for no token": {known, token, token, true},
+		"one that asks for no token": {known, token, token, peeruid.IdentifiesTCP()}, // otherwise the client asks for a proof
+		"one that cannot prove it":   {known, other, token, true},
 		"one that accepts everybody": {far, everybody, token, true},
 		"one that this side trusts":  {far, everybody, everybody, false},
 		"one with the token":         {far, token, token, false},
