@@ -28,7 +28,7 @@ $(TOOLS)/golangci-lint $(TOOLS)/msgp &: .tools/go.mod .tools/go.sum
 # The manual's examples run go mod tidy offline. It also reads the tests of dependencies, which only tidy itself downloads.
 download: venv $(JOURNALS)/.ready tools $(UI)/node_modules/.package-lock.json ## download all that the tests need, including the baseline's modules
 	for m in . $(MODULES) examples/worker-sql; do $(GO) -C $$m mod download; done
-	-$(GO) mod tidy -diff
+	-for m in . $(MODULES); do $(GO) -C $$m mod tidy -diff; done
 	$(WORKSPACE) $(GO) list -deps -test ./... $(addprefix ./,$(addsuffix /...,$(MODULES) examples/worker-sql)) >/dev/null
 	.tools/extract-commit.sh $(BASELINE) $(RELEASES)/$(BASELINE)
 	$(GO) -C $(RELEASES)/$(BASELINE) mod download
