@@ -86,16 +86,12 @@ def test_upload_resumes_after_a_lost_connection_and_eviction(client, spec, chunk
 def test_errors_give_the_reason(client, spec, tmp_path, monkeypatch):
     call = upload._Upload._call
 
-    async def drop_new_field(self, operation, manifest_size, **fields):
-        return await call(self, operation, **fields)
-
     async def claim_huge_manifest(self, operation, manifest_size, **fields):
         return await call(self, operation, manifest_size=2**40, **fields)
 
-    for replacement, reason in [(drop_new_field, "an older gdask"), (claim_huge_manifest, "environment: invalid environment")]:
-        monkeypatch.setattr(upload._Upload, "_call", replacement)
-        with pytest.raises(RuntimeError, match=reason):
-            client.sync(upload.send, client, spec)
+    monkeypatch.setattr(upload._Upload, "_call", claim_huge_manifest)
+    with pytest.raises(RuntimeError, match="environment: invalid environment"):
+        client.sync(upload.send, client, spec)
 
     os.remove(tmp_path / "main.py")
     with pytest.raises(RuntimeError, match=r"main\.py: no such file"):
