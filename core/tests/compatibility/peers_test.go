@@ -41,11 +41,12 @@ func TestPeers_OfBaselineAreRefused(t *testing.T) {
 	scheduler := start(t, env, command(t, thisTree(t)), "scheduler", "--port=0", "--dashboard-address=none")
 	address := scheduler.says(t, "Scheduler at:")
 
-	start(t, env, command(t, baseline), "worker", address).refuses(t, "upgrade this program")
-	scheduler.says(t, "restart the peer with this release")
-
-	start(t, env, command(t, baseline), "status", address).refuses(t, "upgrade this program")
 	startPython(t, env, baseline, "tasks", address).refuses(t, "ImportError", "upgrade the package")
+	scheduler.says(t, "upgrade that Python package")
+
+	// These can abandon their own handshake once they have read the scheduler's, which then never learns their version.
+	start(t, env, command(t, baseline), "worker", address).refuses(t, "upgrade this program")
+	start(t, env, command(t, baseline), "status", address).refuses(t, "upgrade this program")
 }
 
 func TestPeers_RefuseSchedulerOfBaseline(t *testing.T) {
