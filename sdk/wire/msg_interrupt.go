@@ -16,7 +16,7 @@ type AbandonedRuns struct {
 	Runs []AbandonedRun `msg:"runs"`
 
 	// TaintedBy is the first task that was interrupted in the worker's Python process, if the registration reply has
-	// ReplacesInterrupted. The worker then returns its Python tasks, except nested ones, until it is replaced.
+	// ReplacesInterrupted. The worker then returns its Python tasks until it is replaced.
 	TaintedBy Key `msg:"tainted_by,omitempty"`
 }
 
@@ -30,13 +30,29 @@ type AbandonedRun struct {
 
 	// Interrupted means that it was told to stop. If it does not, only replacing the worker ends it.
 	Interrupted bool `msg:"interrupted,omitempty"`
+
+	// Held means that its Python function gets the exception only after [InterruptRuns.Release].
+	Held bool `msg:"held,omitempty"`
 }
 
 // InterruptRuns (scheduler to worker, "gdask-interrupt-runs") stops the abandoned runs of keys. It has no effect on a
 // run whose result is wanted, so it follows the [FreeKeys] that cancels a task.
 type InterruptRuns struct {
 	Keys []Key `msg:"keys"`
+
+	// Release gives up the worker's Python process, so that its held interrupts are delivered.
+	Release bool `msg:"release,omitempty"`
 }
+
+// AbandonKeys (client to scheduler, "gdask-abandon-keys") says that the program has stopped waiting for tasks, as after
+// Ctrl-C. Its later tasks of their functions wait for them.
+type AbandonKeys struct {
+	Keys    []Key `msg:"keys"`
+	Reclaim bool  `msg:"reclaim,omitempty"` // instead, it wants them after all
+}
+
+// Op implements Msg.
+func (*AbandonKeys) Op() string { return "gdask-abandon-keys" }
 
 // Op implements Msg.
 func (*AbandonedRuns) Op() string { return "gdask-abandoned-runs" }

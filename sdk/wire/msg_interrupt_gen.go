@@ -7,11 +7,111 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
+func (z *AbandonKeys) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Reclaim == false {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "keys"
+		o = append(o, 0xa4, 0x6b, 0x65, 0x79, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
+		for za0001 := range z.Keys {
+			o, err = z.Keys[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Keys", za0001)
+				return
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "reclaim"
+			o = append(o, 0xa7, 0x72, 0x65, 0x63, 0x6c, 0x61, 0x69, 0x6d)
+			o = msgp.AppendBool(o, z.Reclaim)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *AbandonKeys) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "keys":
+			var zb0002 uint32
+			zb0002, bts, err = readListHeader(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Keys")
+				return
+			}
+			if cap(z.Keys) >= int(zb0002) {
+				z.Keys = (z.Keys)[:zb0002]
+			} else {
+				z.Keys = make([]Key, zb0002)
+			}
+			for za0001 := range z.Keys {
+				bts, err = z.Keys[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Keys", za0001)
+					return
+				}
+			}
+		case "reclaim":
+			z.Reclaim, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Reclaim")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *AbandonKeys) Msgsize() (s int) {
+	s = 1 + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Keys {
+		s += z.Keys[za0001].Msgsize()
+	}
+	s += 8 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *AbandonedRun) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.TimedOut == false {
 		zb0001Len--
@@ -20,6 +120,10 @@ func (z *AbandonedRun) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Interrupted == false {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Held == false {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -55,6 +159,11 @@ func (z *AbandonedRun) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "interrupted"
 			o = append(o, 0xab, 0x69, 0x6e, 0x74, 0x65, 0x72, 0x72, 0x75, 0x70, 0x74, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Interrupted)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "held"
+			o = append(o, 0xa4, 0x68, 0x65, 0x6c, 0x64)
+			o = msgp.AppendBool(o, z.Held)
 		}
 	}
 	return
@@ -114,6 +223,12 @@ func (z *AbandonedRun) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Interrupted")
 				return
 			}
+		case "held":
+			z.Held, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Held")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -128,7 +243,7 @@ func (z *AbandonedRun) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *AbandonedRun) Msgsize() (s int) {
-	s = 1 + 4 + z.Key.Msgsize() + 8 + msgp.IntSize + 10 + z.Resources.Msgsize() + 8 + msgp.Float64Size + 10 + msgp.BoolSize + 12 + msgp.BoolSize
+	s = 1 + 4 + z.Key.Msgsize() + 8 + msgp.IntSize + 10 + z.Resources.Msgsize() + 8 + msgp.Float64Size + 10 + msgp.BoolSize + 12 + msgp.BoolSize + 5 + msgp.BoolSize
 	return
 }
 
@@ -233,15 +348,33 @@ func (z *AbandonedRuns) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *InterruptRuns) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 1
-	// string "keys"
-	o = append(o, 0x81, 0xa4, 0x6b, 0x65, 0x79, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
-	for za0001 := range z.Keys {
-		o, err = z.Keys[za0001].MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Keys", za0001)
-			return
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Release == false {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "keys"
+		o = append(o, 0xa4, 0x6b, 0x65, 0x79, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Keys)))
+		for za0001 := range z.Keys {
+			o, err = z.Keys[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Keys", za0001)
+				return
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "release"
+			o = append(o, 0xa7, 0x72, 0x65, 0x6c, 0x65, 0x61, 0x73, 0x65)
+			o = msgp.AppendBool(o, z.Release)
 		}
 	}
 	return
@@ -284,6 +417,12 @@ func (z *InterruptRuns) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "release":
+			z.Release, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Release")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -302,5 +441,6 @@ func (z *InterruptRuns) Msgsize() (s int) {
 	for za0001 := range z.Keys {
 		s += z.Keys[za0001].Msgsize()
 	}
+	s += 8 + msgp.BoolSize
 	return
 }

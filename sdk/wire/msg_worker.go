@@ -142,7 +142,7 @@ type RegisterWorkerReply struct {
 	// AbandonedRuns reports that the scheduler accepts the message [AbandonedRuns]. gdask only.
 	AbandonedRuns bool `msg:"gdask_abandoned_runs,omitempty"`
 
-	// ReplacesInterrupted asks the worker to report [AbandonedRuns.TaintedBy]. gdask only.
+	// ReplacesInterrupted asks the worker to hold its interrupts; see [AbandonedRun.Held]. gdask only.
 	ReplacesInterrupted bool `msg:"gdask_replaces_interrupted,omitempty"`
 
 	// Received is the number of stream messages received, in response to ResumeWorker.

@@ -58,6 +58,7 @@ var ops = map[string]func() Msg{
 	"gdask-isolated":             func() Msg { return new(Isolated) },
 	"gdask-abandoned-runs":       func() Msg { return new(AbandonedRuns) },
 	"gdask-interrupt-runs":       func() Msg { return new(InterruptRuns) },
+	"gdask-abandon-keys":         func() Msg { return new(AbandonKeys) },
 	"gdask-outcome":              func() Msg { return new(Outcome) },
 	"gdask-outcomes-saved":       func() Msg { return new(OutcomesSaved) },
 	"gdask-resume-worker":        func() Msg { return new(ResumeWorker) },

@@ -226,6 +226,8 @@ func (r *clientReader) handle(m wire.Msg) {
 		r.apply(state.ClientDesiresKeys{Client: r.clientIDOrSender(m.Client), Keys: m.Keys})
 	case *wire.CancelKeys:
 		r.apply(state.CancelKeys{Client: r.id, Keys: m.Keys, Force: m.Force, Interrupt: m.Interrupt, Reason: m.Reason, Msg: m.Msg})
+	case *wire.AbandonKeys:
+		r.apply(state.AbandonKeys{Client: r.id, Keys: m.Keys, Reclaim: m.Reclaim})
 	case *wire.ReportKey:
 		r.apply(state.ReportKey{Client: r.id, Key: m.Key})
 	case *wire.ClientGeneration:

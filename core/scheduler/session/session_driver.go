@@ -81,7 +81,7 @@ type (
 		Text   string
 	}
 
-	// RerunWarning is a warning for a Python client whose cancelled tasks are still running. gdask's client shows
+	// RerunWarning is a warning for a Python client whose new tasks wait for abandoned ones. gdask's client shows
 	// Problem, with its own call that interrupts them. Dask's shows Text.
 	RerunWarning struct {
 		Client        *Client

@@ -118,7 +118,7 @@ func (s *Session) WarnOnce(c *Client, subject, text string) bool {
 	return true
 }
 
-// warnOfRerun tells a client that its new tasks may overlap those that it has cancelled. Python has its own filters for
+// warnOfRerun tells a client that its new tasks wait for those that it has abandoned. Python has its own filters for
 // repeated warnings, and a notebook needs this one again for each cell that is run again.
 func (s *Session) warnOfRerun(r state.Rerun) {
 	c := s.Client(r.Client)
@@ -126,8 +126,8 @@ func (s *Session) warnOfRerun(r state.Rerun) {
 		return
 	}
 
-	problem := fmt.Sprintf("cancelled %s tasks are still running, and may write the same files as the ones just submitted", r.Function)
-	text := fmt.Sprintf("%s; to interrupt them, run `gdask interrupt --cancelled %s`", problem, r.Function)
+	problem := fmt.Sprintf("new tasks wait for the abandoned %s tasks, since both could write the same files", r.Function)
+	text := fmt.Sprintf("%s; those are interrupted after a minute, or now with `gdask interrupt --cancelled %s`", problem, r.Function)
 	if c.Python.Version == "" {
 		s.WarnOnce(c, text, text)
 	} else {

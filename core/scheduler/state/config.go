@@ -51,7 +51,7 @@ type Config struct {
 	// InterruptGrace is how long an interrupted run may continue before its worker is replaced. The default is 5 seconds.
 	InterruptGrace time.Duration
 
-	// ReplaceAfterInterrupt replaces a worker whenever one of its Python tasks was interrupted or has timed out.
+	// ReplaceAfterInterrupt replaces a worker whenever one of its Python tasks was interrupted or has timed out. It is on by default.
 	ReplaceAfterInterrupt bool
 
 	// Watchdog is how long a task can go without progress before it is reported. The
@@ -80,23 +80,24 @@ type Config struct {
 // Dask's defaults.
 func DefaultConfig() Config {
 	return Config{
-		AllowedFailures:      3,
-		WorkerSaturation:     1.1,
-		UnknownTaskDuration:  500 * time.Millisecond,
-		DefaultDataSize:      1024,
-		Bandwidth:            100e6,
-		WorkerTTL:            5 * time.Minute,
-		FailFast:             true,
-		FailFastGrace:        time.Second,
-		TransitionLogLength:  1000,
-		FailedTasksLength:    100,
-		PipelineDuration:     2 * time.Millisecond,
-		PipelineTasks:        256,
-		PipelineBytes:        64 << 20,
-		WorkStealing:         true,
-		WorkStealingInterval: time.Second,
-		InterruptGrace:       5 * time.Second,
-		Watchdog:             5 * time.Minute,
+		AllowedFailures:       3,
+		WorkerSaturation:      1.1,
+		UnknownTaskDuration:   500 * time.Millisecond,
+		DefaultDataSize:       1024,
+		Bandwidth:             100e6,
+		WorkerTTL:             5 * time.Minute,
+		FailFast:              true,
+		FailFastGrace:         time.Second,
+		TransitionLogLength:   1000,
+		FailedTasksLength:     100,
+		PipelineDuration:      2 * time.Millisecond,
+		PipelineTasks:         256,
+		PipelineBytes:         64 << 20,
+		WorkStealing:          true,
+		WorkStealingInterval:  time.Second,
+		InterruptGrace:        5 * time.Second,
+		ReplaceAfterInterrupt: true,
+		Watchdog:              5 * time.Minute,
 		MemoryManager: MemoryManagerConfig{
 			Start:          true,
 			Interval:       2 * time.Second,

@@ -101,6 +101,7 @@ type currentEvent struct {
 	value    Event      // nil between events
 	count    uint64     // number of events so far
 
+	abandons  bool                   // the tasks that it cancels count as abandoned; see task_reruns.go
 	cancelled map[*worker][]wire.Key // collects the tasks that an interrupt takes from workers; otherwise nil
 }
 
@@ -142,7 +143,7 @@ func New(c Config) *Machine {
 	m.distributions.byTask = map[*task]*distribution{}
 	m.backoffs = heap.New(func(a, b *delayedRetry) bool { return a.due.Before(b.due) })
 	m.stops.runs = map[wire.Key]*stoppingRun{}
-	m.earlier = earlierRuns{byKey: map[wire.Key]*earlierRun{}, functions: map[clientFunction][]*cancelledFunction{}}
+	m.earlier = earlierRuns{byKey: map[wire.Key]*earlierRun{}, functions: map[clientFunction][]*abandonedFunction{}}
 	m.workers.lostAt = map[string]*worker{}
 	m.clients = clientIndex{byID: map[string]*client{}}
 
@@ -194,6 +195,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	m.event.wall = now
 	m.event.stimulus = ""
 	m.event.value = e
+	m.event.abandons = false
 	m.event.count++
 	earlierMessages := len(m.output.WorkerMessages)
 	e.apply(m)
@@ -343,7 +345,7 @@ type Output struct {
 	// ClientWarnings tells clients that their tasks could not be interrupted, or what that has cost.
 	ClientWarnings []ClientWarning
 
-	// Reruns tells clients that their new tasks may run at the same time as those that they have cancelled.
+	// Reruns tells clients that their new tasks wait for those that they have abandoned.
 	Reruns []Rerun
 
 	// BrokenLinks describes the links between workers that were found to be broken, for logging.

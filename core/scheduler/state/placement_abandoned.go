@@ -3,14 +3,15 @@ package state
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
 // A run is abandoned if it continues although its task was cancelled or has timed out. Its task may be forgotten, so only
-// the worker's reports tell that it still occupies threads and resources. It may never end, so only a task of its own key
-// waits for it; see task_earlierruns.go.
+// the worker's reports tell that it still occupies threads and resources. For the tasks that wait for it, see
+// task_earlierruns.go.
 
 // abandonedRuns describes a worker's abandoned runs.
 type abandonedRuns struct {
@@ -19,6 +20,10 @@ type abandonedRuns struct {
 	threads   int            // that they occupy together
 	resources wire.Resources // that they hold together
 	taintedBy wire.Key       // the interrupted task, if Config.ReplaceAfterInterrupt applies to the worker
+
+	// These are zero while the worker holds no interrupt.
+	expectedWait time.Duration // a generous estimate for the tasks that it had when it began to
+	isReleased   bool          // it has been told to deliver them
 
 	lastCancel   clock.Time    // when a task was last taken from the worker, whose run may not be reported yet
 	cutOff       clock.Time    // when a switch stops waiting for the runs; zero until one waits, and after a run was added
@@ -68,6 +73,13 @@ func (e AbandonedRuns) apply(m *Machine) {
 		for name, n := range r.Resources {
 			a.resources[name] += n
 		}
+	}
+
+	if !w.holdsInterrupts() {
+		a.expectedWait = 0
+		a.isReleased = false
+	} else if a.expectedWait == 0 {
+		a.expectedWait = max(2*m.placement.longestTask(w), time.Second)
 	}
 
 	if len(a.runs) > 0 || w.isTainted() {

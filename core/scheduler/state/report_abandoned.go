@@ -56,7 +56,9 @@ func (m *Machine) reasonFor(w *worker, r abandonedRun) status.Reason {
 	switch {
 	case !r.Interrupted:
 		return reason.WithAdvice("Stop it with `gdask interrupt --cancelled`.")
-	case m.isStuck(r) && obstacle != "":
+	case r.Held && obstacle == "":
+		return reason.WithAdvice("It gets its interrupt once the worker's other tasks have finished.")
+	case (m.isStuck(r) || r.Held) && obstacle != "":
 		return reason.WithAdvice(fmt.Sprintf("The worker stays because %s.", obstacle))
 	case m.isStuck(r) && w.python.failure != "":
 		return reason.WithAdvice(fmt.Sprintf("The worker is being replaced again. The last attempt failed: %s.", w.python.failure))

@@ -193,8 +193,12 @@ func (x *explainer) waiting(t *task) {
 		x.addLine("%v failed, and will be retried in %v", t.key, left)
 		return
 	}
-	if t.waitingOn == 0 && x.m.earlier.delays(t) {
-		x.addLine("%v is waiting for its earlier run on worker %s to end", t.key, x.m.earlier.byKey[t.key].worker.registration.Name)
+	if r := x.m.earlier.byKey[t.key]; t.waitingOn == 0 && r != nil {
+		x.addLine("%v is waiting for its earlier run on worker %s to end", t.key, r.worker.registration.Name)
+		return
+	}
+	if f := x.m.earlier.blocking(t); t.waitingOn == 0 && f != nil {
+		x.addLine("%v is waiting for the %s tasks that its client has abandoned, such as %v", t.key, f.name, f.tasks[0].key)
 		return
 	}
 

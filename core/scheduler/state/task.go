@@ -37,6 +37,8 @@ const (
 	flagRunning                    // a heartbeat has shown for how long it has been running
 	flagLargeValues                // counted in its worker's largeTasks
 	flagInherited                  // its current generation began under an earlier scheduler
+	flagAbandoned                  // its client has stopped waiting for it; see task_reruns.go
+	flagAwaitsAbandoned            // it was last kept from starting by abandoned tasks of its function
 )
 
 // taskIndex holds all known tasks and their counters.
@@ -122,6 +124,7 @@ type rareFields struct {
 	// Failures, worker deaths and retries update these.
 	retries         int              // remaining retries
 	retried         int              // failed attempts, excluding deaths
+	displaced       int              // how often it was taken from a worker for the interrupt of another task
 	backoff         *delayedRetry    // the wait before its next retry, if that is not over
 	renewed         bool             // renewGeneration has run, so the journal must record the generation
 	cause           *failure.Cause   // why the task erred

@@ -21,6 +21,7 @@ type CancelKeys struct {
 }
 
 func (e CancelKeys) apply(m *Machine) {
+	m.event.abandons = true
 	c := m.clients.byID[e.Client]
 	var stack []*task
 	for _, k := range e.Keys {

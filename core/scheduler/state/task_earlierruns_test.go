@@ -120,30 +120,50 @@ func TestEarlierRun_SurvivesAnotherRegistration(t *testing.T) {
 	s.states("write-1 processing")
 }
 
-func TestEarlierRun_WaitEndsWithWarning(t *testing.T) {
+func (s *script) wantOverlapError(key, reason string) {
+	s.t.Helper()
+	s.states(key + " erred")
+	s.contains(s.m.tasks.Get(wire.StrKey(key)).cause().ExceptionText, reason)
+}
+
+// interruptsDuring ticks for a while, and returns the orders to interrupt that were sent.
+func (s *script) interruptsDuring(d time.Duration) (orders []wire.InterruptRuns) {
+	for end := s.now.Add(d); s.now.Before(end); {
+		s.now = s.now.Add(time.Second)
+		orders = append(orders, s.interruptsOf(Tick{})...)
+	}
+	return orders
+}
+
+func (s *script) interruptsOf(e Event) (orders []wire.InterruptRuns) {
+	s.m.Apply(s.now, e)
+	for _, sent := range s.m.Drain().WorkerMessages {
+		if order, ok := sent.Msg.(*wire.InterruptRuns); ok {
+			orders = append(orders, *order)
+		}
+	}
+	return orders
+}
+
+func TestEarlierRun_TaskFailsIfTheRunCannotBeStopped(t *testing.T) {
 	s := writing(t, withoutNanny)
 	s.timeOutWrite()
 
-	waited, warnings := s.waitForStart()
-	if waited != cancelledRunGrace+s.m.config.InterruptGrace {
+	if waited, _ := s.waitForStart(); waited != cancelledRunGrace+s.m.config.InterruptGrace {
 		t.Errorf("waited for %v", waited)
 	}
-	if len(warnings) != 1 || !strings.Contains(warnings[0], "both may now write the same files") {
-		t.Errorf("the warnings are %q", warnings)
-	}
+	s.wantOverlapError("write-1", "it has no nanny")
 }
 
-func TestEarlierRun_GoFunctionGetsAnotherTimeoutPeriod(t *testing.T) {
-	for timeout, want := range map[float64]time.Duration{0.1: minOverrunWait, 30: 30 * time.Second, 3600: cancelledRunGrace} {
-		s := writing(t)
-		s.m.tasks.Get(cancelledWrite.Key).rare.timeout = timeout
-		s.abandon(wire.AbandonedRun{Key: cancelledWrite.Key, Threads: 1, TimedOut: true})
-		s.fail("w", "write-1")
+func TestEarlierRun_RetryStopsGoFunction(t *testing.T) {
+	s := writing(t)
+	s.abandon(wire.AbandonedRun{Key: cancelledWrite.Key, Threads: 1, TimedOut: true})
+	s.fail("w", "write-1")
 
-		if waited, warnings := s.waitForStart(); waited != want || len(warnings) != 1 {
-			t.Errorf("with a timeout of %g s, waited for %v, with the warnings %q", timeout, waited, warnings)
-		}
+	if orders := s.interruptsDuring(3 * time.Second); len(orders) != 1 || names(orders[0].Keys) != "write-1" {
+		t.Errorf("the orders are %+v", orders)
 	}
+	s.states("write-1 waiting")
 }
 
 func TestEarlierRun_WaitsWhileItsWorkerIsReplaced(t *testing.T) {
@@ -164,13 +184,16 @@ func TestEarlierRun_RerunWaitsForCancelledRun(t *testing.T) {
 
 	s.submitAs("b", "other write-2", "other", "write-2")
 	s.submitAs("a", "write-1", "write-1")
-	waited, warnings := s.waitForStart()
-	if waited != cancelledRunGrace {
-		t.Errorf("waited for %v", waited)
+	s.now = s.now.Add(s.m.config.InterruptGrace)
+	s.contains(s.warningsOf(Tick{})["a"], "`gdask interrupt --cancelled write`")
+
+	if orders := s.interruptsDuring(cancelledRunGrace - 7*time.Second); len(orders) > 0 {
+		t.Errorf("it is stopped early: %+v", orders)
 	}
-	if len(warnings) != 2 || !strings.Contains(warnings[0], "`gdask interrupt --cancelled write`") {
-		t.Errorf("the warnings are %q", warnings)
+	if orders := s.interruptsDuring(3 * time.Second); len(orders) != 1 {
+		t.Errorf("the orders at the limit are %+v", orders)
 	}
+	s.states("write-1 waiting")
 }
 
 func TestEarlierRun_RerunOvertakesTheReport(t *testing.T) {
@@ -197,63 +220,6 @@ func TestEarlierRun_UnlistedRunIsForgotten(t *testing.T) {
 	s.wait(time.Second)
 	if e := s.m.earlier; len(e.byKey)+len(e.list)+len(e.functions) > 0 {
 		t.Errorf("left: %+v", e)
-	}
-}
-
-// reruns applies events, and returns the keys that the warnings about reruns name.
-func (s *script) reruns(events ...Event) (running string) {
-	for _, e := range events {
-		s.now = s.now.Add(time.Millisecond)
-		s.m.Apply(s.now, e)
-		for _, r := range s.m.Drain().Reruns {
-			running += r.Client + ": " + names(r.Running)
-		}
-	}
-	return running
-}
-
-func TestRerun_Warning(t *testing.T) {
-	submit := func(client, key string) Event {
-		g := graph(key, key)
-		g.Client = client
-		return g
-	}
-	report := func(runs ...wire.AbandonedRun) Event {
-		return AbandonedRuns{Worker: "w", AbandonedRuns: &wire.AbandonedRuns{Runs: runs}}
-	}
-	cancel := CancelKeys{Client: "a", Keys: ks("write-1")}
-	listed := report(cancelledWrite)
-	recent := report(wire.AbandonedRun{Key: cancelledWrite.Key, Threads: 1, Seconds: 0.095})
-	pause := slices.Repeat([]Event{Tick{}}, int(replacementTime/time.Millisecond)) // each event takes a millisecond
-	ticks := slices.Repeat([]Event{Tick{}}, 10)
-
-	for name, c := range map[string]struct {
-		events []Event
-		want   string
-	}{
-		"same function":           {[]Event{cancel, listed, submit("a", "write-2")}, "a: write-1"},
-		"before the report":       {[]Event{cancel, submit("a", "write-2"), listed}, "a: write-1"},
-		"only once":               {[]Event{cancel, listed, submit("a", "write-2"), submit("a", "write-3")}, "a: write-1"},
-		"after a cancelled wait":  {[]Event{cancel, listed, submit("a", "write-1"), cancel, submit("a", "write-2")}, "a: write-1"},
-		"before the cancellation": {[]Event{submit("a", "write-2"), cancel, listed}, ""},
-		"same key":                {[]Event{cancel, listed, submit("a", "write-1")}, ""},
-		"other function":          {[]Event{cancel, listed, submit("a", "read-2")}, ""},
-		"other client":            {[]Event{cancel, listed, submit("b", "write-2")}, ""},
-		"after the end":           {[]Event{cancel, listed, report(), submit("a", "write-2")}, ""},
-		"short run":               {[]Event{cancel, recent, submit("a", "write-2"), report()}, ""},
-		"once it is not short":    {append([]Event{cancel, recent, submit("a", "write-2")}, ticks...), "a: write-1"},
-		"only a cancelled wait":   {[]Event{cancel, listed, submit("a", "write-1"), cancel, Tick{}}, ""},
-		"fused with another":      {[]Event{cancel, listed, submit("a", "prepare-write-2")}, "a: write-1"},
-		"replaced futures":        {slices.Concat(pause, []Event{submit("a", "write-2"), cancel, listed}), "a: write-1"},
-		"cancelled much later":    {slices.Concat(pause, []Event{submit("a", "write-2")}, pause, []Event{cancel, listed}), ""},
-		"other client's futures":  {slices.Concat(pause, []Event{submit("b", "write-2"), cancel, listed}), ""},
-		"never listed":            {[]Event{cancel, submit("a", "write-2"), Tick{}}, ""},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if got := writing(t).reruns(c.events...); got != c.want {
-				t.Errorf("got %q, want %q", got, c.want)
-			}
-		})
 	}
 }
 

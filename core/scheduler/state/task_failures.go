@@ -26,6 +26,7 @@ func (t *task) setCause(c *failure.Cause) { t.rareFields().cause = c }
 
 // toErred marks t and its dependents as erred and notifies their clients.
 func (m *Machine) toErred(t *task) {
+	m.event.abandons = true
 	c := t.cause()
 	if len(m.shuffles.active) > 0 {
 		m.shuffles.recordFailure(t)

@@ -26,8 +26,6 @@ type prefix struct {
 	lastUse       uint64 // value of listedPrefixes.uses when it last got a new group or task
 	listed        bool   // it is reported by name
 
-	lastSubmission submission // set by noteSubmitted
-
 	// Finished runs and heartbeats update the estimates.
 	meanDuration       float64     // moving average of recent runs, in seconds
 	typicalDuration    float64     // like meanDuration, but rises slowly

@@ -1,181 +1,334 @@
 package state
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/clock"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A job that is built again usually has new keys, so nothing says which of its tasks repeat the cancelled ones that are
-// still running. Waiting for all of them would delay unrelated calls of the same function. The client is warned instead.
+// A job that is built again usually has new keys, so nothing says which of its tasks repeat those of the earlier job. A task
+// therefore waits for all tasks of its function that its client had abandoned by the time of its submission. A client abandons
+// tasks by cancelling them, through a failure that leaves them unneeded, or with AbandonKeys. Dropping a future does not.
 //
-// Dask names a fused task after all of its functions, so tasks count as the same function if their prefixes share a word.
+// An abandoned task counts until its run has ended. Until then it is either an earlierRun, or a task with flagAbandoned for
+// which the program still has a future. Only the former can be stopped.
+//
+// Nested tasks are exempt, because the abandoned task may be the one that waits for them.
 
-// minCancelledTime is how long a run must outlast its cancellation to be worth a warning. Programs drop the futures of
-// short tasks all the time.
-const minCancelledTime = 100 * time.Millisecond
+// rerunNoticeDelay is how long tasks wait before their client is told why.
+const rerunNoticeDelay = time.Second
 
-// replacementTime is how long before a cancellation a submission counts as its replacement. In `futures = client.map(...)`,
-// the new tasks are submitted before the old futures are released.
-const replacementTime = 500 * time.Millisecond
-
-// clientFunction identifies one client's tasks with the same prefix, or with the same word in it.
+// clientFunction identifies one client's tasks with the same prefix, or with the same function in it.
 type clientFunction struct{ client, name string }
 
-// submission is the latest graph that had tasks of a prefix.
-type submission struct {
-	client     string
-	event      uint64
-	generation int64 // which is also the wall time in nanoseconds
-}
-
-// replaces reports whether s has just taken the place of t, as opposed to being part of the same job.
-func (s submission) replaces(t *task, wall time.Time) bool {
-	isRecent := wall.Sub(time.Unix(0, s.generation)) < replacementTime
-	return isRecent && s.client == t.lane.share.client && time.Duration(s.generation-t.generation) > replacementTime
-}
-
-// cancelledFunction exists while such tasks have cancelled runs.
-type cancelledFunction struct {
+// abandonedFunction exists while a client's abandoned tasks of one prefix may run.
+type abandonedFunction struct {
 	clientFunction
-	runs        int           // number of earlier runs that refer to it
-	unmentioned []*earlierRun // those that their workers have listed, and that no warning has named
-	submitted   uint64        // the number of the last event that submitted another of its tasks
+	names  []clientFunction // its keys in earlierRuns.functions
+	prefix *prefix
+	tasks  []abandonedTask // oldest first; updateAbandoned removes those at the front that have ended
+
+	// These describe the wait. They are zero while no task waits.
+	waiting     []wire.Key // the tasks with flagAwaitsAbandoned; some may have been released since
+	since       clock.Time // when the first began to wait
+	progress    clock.Time // when an abandoned task was last seen to end, or else the same as since
+	outcomes    uint64     // of the prefix at that time
+	isAnnounced bool
 }
 
-// Rerun tells a client that it has submitted tasks of a function whose cancelled tasks are still running.
+type abandonedTask struct {
+	key   wire.Key
+	after int64 // tasks of later generations wait for it
+}
+
+// Rerun tells a client that its new tasks wait for the abandoned ones of their function.
 type Rerun struct {
 	Client, Function string
-	Running          []wire.Key
+	Running          []wire.Key // the cancelled runs; empty if the program still has the futures
 }
 
-func (m *Machine) noteCancellation(r *earlierRun, t *task) {
-	f := m.earlier.function(clientFunction{client: t.lane.share.client, name: t.prefix.name})
-	f.runs++
-	r.function = f
-	r.ignoresUntil = m.event.count
-
-	if last := t.prefix.lastSubmission; last.replaces(t, m.event.wall) {
-		r.ignoresUntil = last.event - 1
-		f.submitted = max(f.submitted, last.event)
+// functionNames returns the names by which t is related to other tasks. Dask names the fused tasks of a collection after all
+// of their functions, and an edit may add one.
+func functionNames(t *task) (names []clientFunction) {
+	words := []string{t.prefix.name}
+	if _, isString := t.key.Str(); !isString {
+		words = slices.Compact(slices.Sorted(slices.Values(append(strings.Split(t.prefix.name, "-"), t.prefix.name))))
 	}
-	m.cancelledRunContinues(r) // the task may have been waiting for an even earlier run on the same worker
-}
 
-// words returns the keys of a prefix in earlierRuns.functions.
-func (id clientFunction) words() (words []clientFunction) {
-	for word := range strings.SplitSeq(id.name, "-") {
-		words = append(words, clientFunction{client: id.client, name: word})
+	for _, word := range words {
+		names = append(names, clientFunction{client: t.lane.share.client, name: word})
 	}
-	return words
+	return names
 }
 
-// function returns the entry of a prefix, and adds it if necessary.
-func (e *earlierRuns) function(id clientFunction) *cancelledFunction {
-	words := id.words()
-	for _, f := range e.functions[words[0]] {
+// abandonedFunctionOf returns the entry of t's client and prefix, or nil.
+func (e *earlierRuns) abandonedFunctionOf(t *task) *abandonedFunction {
+	id := clientFunction{client: t.lane.share.client, name: t.prefix.name}
+	for _, f := range e.functions[id] {
 		if f.clientFunction == id {
 			return f
 		}
 	}
+	return nil
+}
 
-	f := &cancelledFunction{clientFunction: id}
-	for _, word := range words {
-		e.functions[word] = append(e.functions[word], f)
+// abandon makes later tasks of t's function wait for t.
+func (m *Machine) abandon(t *task) *abandonedFunction {
+	e := &m.earlier
+	f := e.abandonedFunctionOf(t)
+	if f == nil {
+		f = &abandonedFunction{clientFunction: clientFunction{client: t.lane.share.client, name: t.prefix.name}, names: functionNames(t), prefix: t.prefix}
+		e.abandoned = append(e.abandoned, f)
+		for _, name := range f.names {
+			e.functions[name] = append(e.functions[name], f)
+		}
 	}
+
+	f.tasks = append(f.tasks, abandonedTask{key: t.key, after: m.tasks.lastGeneration})
 	return f
 }
 
-func (e *earlierRuns) forgetCancellation(r *earlierRun) {
-	f := r.function
-	if f == nil {
+// noteCancellation handles the run of a task that nobody wants anymore.
+func (m *Machine) noteCancellation(r *earlierRun, t *task) {
+	switch {
+	case t.is(flagAbandoned):
+		t.clear(flagAbandoned)
+		r.function = m.earlier.abandonedFunctionOf(t)
+	case m.event.abandons && !t.isNested():
+		r.function = m.abandon(t)
+	}
+}
+
+// AbandonKeys reports that a client has stopped waiting for tasks although it may still have their futures, or takes that back.
+// It also applies to their unfinished inputs.
+type AbandonKeys struct {
+	Client  string
+	Keys    []wire.Key
+	Reclaim bool
+}
+
+func (e AbandonKeys) apply(m *Machine) {
+	if e.Reclaim {
+		m.reclaim(m.existingTasks(e.Keys))
 		return
 	}
 
-	f.runs--
-	if f.runs > 0 {
-		return
+	walkInputs(m.existingTasks(e.Keys), func(t *task) bool {
+		if !t.state.active() || t.is(flagAbandoned) || t.lane.share.client != e.Client || t.isNested() {
+			return false
+		}
+		t.set(flagAbandoned)
+		m.abandon(t)
+		return true
+	})
+}
+
+func (m *Machine) existingTasks(keys []wire.Key) (tasks []*task) {
+	for _, k := range keys {
+		if t := m.tasks.Get(k); t != nil {
+			tasks = append(tasks, t)
+		}
 	}
-	for _, word := range f.words() {
-		e.functions[word] = slices.DeleteFunc(e.functions[word], func(other *cancelledFunction) bool { return other == f })
-		if len(e.functions[word]) == 0 {
-			delete(e.functions, word)
+	return tasks
+}
+
+// walkInputs calls visit for tasks, and for the dependencies of those for which it returns true.
+func walkInputs(stack []*task, visit func(*task) bool) {
+	for len(stack) > 0 {
+		t := stack[len(stack)-1]
+		stack = stack[:len(stack)-1]
+		if visit(t) {
+			for _, e := range t.dependencies {
+				stack = append(stack, e.task)
+			}
 		}
 	}
 }
 
-// cancelledRunContinues handles a run that its worker may have listed. The next submission may have overtaken the list.
-func (m *Machine) cancelledRunContinues(r *earlierRun) {
-	f := r.function
-	if f == nil || r.listed() == nil {
+// reclaim records that tasks and their inputs are part of current work again.
+func (m *Machine) reclaim(tasks []*task) {
+	walkInputs(tasks, func(t *task) bool {
+		wasAbandoned := t.is(flagAbandoned)
+		t.clear(flagAbandoned)
+		return wasAbandoned
+	})
+
+	for _, f := range m.earlier.abandoned {
+		m.updateAbandoned(f)
+	}
+}
+
+// noteSubmitted reclaims the abandoned tasks that a new graph shares or depends on.
+func (m *Machine) noteSubmitted(keys []wire.Key, created []*task) {
+	if len(m.earlier.abandoned) == 0 {
 		return
 	}
 
-	f.unmentioned = slices.DeleteFunc(f.unmentioned, func(other *earlierRun) bool { return other.isOver || other == r })
-	f.unmentioned = append(f.unmentioned, r)
-	m.warnOfRerun(f)
+	shared := m.existingTasks(keys)
+	for _, t := range created {
+		for _, e := range t.dependencies {
+			shared = append(shared, e.task)
+		}
+	}
+	m.reclaim(shared)
 }
 
-// noteSubmitted looks for reruns among a client's new tasks.
-func (m *Machine) noteSubmitted(client string, created []*task) {
-	mayRerun := len(m.earlier.functions) > 0
-	if mayRerun {
-		m.runTransitions() // so that the tasks that wait for their own earlier runs are active
+// awaitsAbandonedTasks reports whether a task that is ready must stay in the waiting state.
+func (m *Machine) awaitsAbandonedTasks(t *task) bool {
+	f := m.earlier.blocking(t)
+	if f == nil {
+		t.clear(flagAwaitsAbandoned)
+		return false
 	}
 
-	for _, t := range created {
-		if t.prefix.lastSubmission.event == m.event.count {
+	if len(f.waiting) == 0 {
+		f.since = m.event.now
+		f.progress = m.event.now
+		for _, r := range m.runsOf(f) {
+			m.probeEarlierRun(r)
+		}
+	}
+	t.set(flagAwaitsAbandoned)
+	f.waiting = append(f.waiting, t.key)
+	return true
+}
+
+// blocking returns the function whose abandoned tasks t must wait for, or nil.
+func (e *earlierRuns) blocking(t *task) *abandonedFunction {
+	if len(e.abandoned) == 0 || t.is(flagAbandoned) || t.isNested() {
+		return nil
+	}
+
+	for _, name := range functionNames(t) {
+		for _, f := range e.functions[name] {
+			if len(f.tasks) > 0 && f.tasks[0].after < t.generation {
+				return f
+			}
+		}
+	}
+	return nil
+}
+
+// runsOf returns the cancelled runs of f that may be in progress.
+func (m *Machine) runsOf(f *abandonedFunction) (runs []*earlierRun) {
+	for _, r := range m.earlier.list {
+		if r.function == f && !r.isOver {
+			runs = append(runs, r)
+		}
+	}
+	return runs
+}
+
+// updateAbandoned removes f's oldest tasks if they have ended, and has the tasks that waited for them placed again.
+func (m *Machine) updateAbandoned(f *abandonedFunction) {
+	if len(f.tasks) == 0 {
+		return
+	}
+
+	oldest := f.tasks[0].after
+	for len(f.tasks) > 0 && !m.mayStillRun(f, f.tasks[0].key) {
+		f.tasks = f.tasks[1:]
+	}
+	if len(f.tasks) > 0 && f.tasks[0].after == oldest {
+		return
+	}
+
+	for _, t := range m.takeWaiting(f) {
+		m.transitions.recommend(t, Processing)
+	}
+}
+
+func (m *Machine) mayStillRun(f *abandonedFunction, k wire.Key) bool {
+	if r := m.earlier.byKey[k]; r != nil && r.function == f {
+		return true
+	}
+
+	t := m.tasks.Get(k)
+	if t != nil && !t.state.active() {
+		t.clear(flagAbandoned)
+	}
+	return t != nil && t.is(flagAbandoned)
+}
+
+// takeWaiting ends the wait for f, and returns the tasks that were still in it.
+func (m *Machine) takeWaiting(f *abandonedFunction) []*task {
+	tasks := slices.DeleteFunc(m.existingTasks(f.waiting), func(t *task) bool { return !t.awaitsAbandonedTasks() })
+	f.waiting = nil
+	f.isAnnounced = false
+	return tasks
+}
+
+func (t *task) awaitsAbandonedTasks() bool {
+	return t.is(flagAwaitsAbandoned) && t.state == Waiting && t.waitingOn == 0
+}
+
+// checkReruns is called on every tick.
+func (m *Machine) checkReruns() {
+	e := &m.earlier
+	for _, f := range e.abandoned {
+		m.updateAbandoned(f)
+
+		isAwaited := slices.ContainsFunc(f.waiting, func(k wire.Key) bool {
+			t := m.tasks.Get(k)
+			return t != nil && t.awaitsAbandonedTasks()
+		})
+		if isAwaited {
+			m.checkAwaitedFunction(f)
+		} else {
+			m.takeWaiting(f)
+		}
+	}
+
+	e.abandoned = slices.DeleteFunc(e.abandoned, func(f *abandonedFunction) bool {
+		if len(f.tasks) > 0 {
+			return false
+		}
+		for _, name := range f.names {
+			e.functions[name] = slices.DeleteFunc(e.functions[name], func(other *abandonedFunction) bool { return other == f })
+			if len(e.functions[name]) == 0 {
+				delete(e.functions, name)
+			}
+		}
+		return true
+	})
+}
+
+// checkAwaitedFunction announces the wait for f, and enforces its limits.
+func (m *Machine) checkAwaitedFunction(f *abandonedFunction) {
+	var running []wire.Key
+	obstacle := ""
+	for _, r := range m.runsOf(f) {
+		if r.since.Sub(f.since) > 0 && r.listed() == nil {
+			m.probeEarlierRun(r)
 			continue
 		}
 
-		t.prefix.lastSubmission = submission{client: client, event: m.event.count, generation: t.generation}
-		if mayRerun {
-			m.noteRerun(clientFunction{client: client, name: t.prefix.name})
-		}
-	}
-}
-
-func (m *Machine) noteRerun(id clientFunction) {
-	for _, word := range id.words() {
-		for _, f := range m.earlier.functions[word] {
-			f.submitted = m.event.count
-			m.warnOfRerun(f)
-		}
-	}
-}
-
-// checkReruns is called on every tick, for the runs that were too recent when their function was submitted again.
-func (m *Machine) checkReruns() {
-	checked := map[*cancelledFunction]bool{}
-	for _, r := range m.earlier.list {
-		if f := r.function; f != nil && len(f.unmentioned) > 0 && !checked[f] {
-			checked[f] = true
-			m.warnOfRerun(f)
-		}
-	}
-}
-
-// warnOfRerun names the runs that were cancelled before f's last submission, unless a task of their own key waits for them.
-func (m *Machine) warnOfRerun(f *cancelledFunction) {
-	var running []wire.Key
-	f.unmentioned = slices.DeleteFunc(f.unmentioned, func(r *earlierRun) bool {
-		if r.isOver || r.listed() == nil {
-			return true
-		}
-		if t := m.tasks.Get(r.key); t != nil && t.state.active() {
-			r.ignoresUntil = m.event.count
-		}
-		if f.submitted <= r.ignoresUntil || m.event.now.Sub(r.listed().since) < minCancelledTime {
-			return false
-		}
-
 		running = append(running, r.key)
-		return true
-	})
+		if why := m.awaitEarlierRun(r, f.since); why != "" {
+			obstacle = why
+		}
+	}
 
-	if len(running) > 0 {
+	// Tasks that are still wanted cannot be stopped. They get as long as they keep finishing.
+	if outcomes := uint64(f.prefix.stateEntries[Memory] + f.prefix.stateEntries[Erred]); outcomes != f.outcomes {
+		f.outcomes = outcomes
+		f.progress = m.event.now
+	}
+	if t := m.tasks.Get(f.tasks[0].key); t != nil && t.is(flagAbandoned) && m.event.now.Sub(f.progress) >= cancelledRunGrace {
+		obstacle = fmt.Sprintf("task %s is unfinished after a minute, and the program has stopped waiting for it but still has its future; "+
+			"cancel the earlier futures, or wait for them", t.key.Short())
+	}
+
+	if obstacle != "" {
+		for _, t := range m.takeWaiting(f) {
+			m.refuseOverlap(t, obstacle)
+		}
+	} else if !f.isAnnounced && m.event.now.Sub(f.since) >= rerunNoticeDelay {
+		f.isAnnounced = true
 		m.output.Reruns = append(m.output.Reruns, Rerun{Client: f.client, Function: f.name, Running: running})
 	}
 }

@@ -94,7 +94,7 @@ func (e UpdateGraph) apply(m *Machine) {
 	for _, t := range unfinished {
 		m.transitions.recommend(t, Waiting)
 	}
-	m.noteSubmitted(s.client, created)
+	m.noteSubmitted(e.Keys, created)
 }
 
 // submitter returns the task that submitted a graph, or nil, and the share that the graph belongs

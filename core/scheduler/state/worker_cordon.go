@@ -18,7 +18,7 @@ func (w *worker) isCordonedFor(t *task) bool {
 
 	s := w.python.switching
 	othersRunIt := t.restrictions.isUnrestricted() && (s == nil || !s.takesNested)
-	return !t.isNested() || len(w.processing) == 0 || othersRunIt
+	return !t.isNested() || len(w.processing) == 0 || othersRunIt || (t.usesPython() && (w.abandoned.isReleased || w.isTainted()))
 }
 
 // finishesTasks reports whether w is in a drain that waits for its tasks. Dask's workers start no task while they drain.

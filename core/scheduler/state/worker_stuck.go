@@ -16,8 +16,8 @@ import (
 // A stuck run that holds the GIL has frozen its process: no other Python task can finish, and no result can leave. The
 // switch then gives up whatever can be computed again.
 //
-// With Config.ReplaceAfterInterrupt, any interrupt taints its worker, which is replaced in the same way. It starts no more
-// Python tasks, so it stays cordoned even while it cannot be replaced.
+// With Config.ReplaceAfterInterrupt, an interrupt taints its worker, which is replaced in the same way; see worker_interrupts.go.
+// It starts no more Python tasks, so it stays cordoned even if the replacement fails.
 
 // cancelledRunGrace is how long a switch of environments, or a task of the same key, waits for a run that nothing stops.
 const cancelledRunGrace = time.Minute
@@ -34,7 +34,7 @@ func (s *shared) mayFinish(r abandonedRun) bool {
 
 // isStuck reports whether r has ignored an interrupt for too long.
 func (s *shared) isStuck(r abandonedRun) bool {
-	return r.Interrupted && s.event.now.Sub(r.since) >= s.config.InterruptGrace
+	return r.Interrupted && !r.Held && s.event.now.Sub(r.since) >= s.config.InterruptGrace
 }
 
 // isFrozen reports whether an interrupted run holds the GIL. If another task is using a CPU, that may be the one.
@@ -72,7 +72,13 @@ func (m *Machine) replaceIfStuck(w *worker) {
 		m.operations.scheduleRetirementCheck(w)
 	}
 
-	if s.requested() || !w.isStaying() || m.recovery != nil { // during a recovery, its actors are not known yet
+	if s.requested() || m.recovery != nil { // during a recovery, its actors are not known yet
+		return
+	}
+	if !w.isStaying() {
+		if w.holdsInterrupts() && w.actors == 0 {
+			m.releaseInterruptsIfDue(w)
+		}
 		return
 	}
 
@@ -81,7 +87,8 @@ func (m *Machine) replaceIfStuck(w *worker) {
 		m.warnOfObstacle(w, obstacle)
 	}
 
-	if !w.isTainted() && (!isStuck || obstacle != "" || m.awaitsNeighbors(w)) {
+	isHeld := w.holdsInterrupts() && obstacle == ""
+	if !w.isTainted() && !isHeld && (!isStuck || obstacle != "" || m.awaitsNeighbors(w)) {
 		if s != nil && s.stopsRuns {
 			m.placement.environments.endSwitch(s)
 			m.placement.workersChanged()
@@ -96,6 +103,12 @@ func (m *Machine) replaceIfStuck(w *worker) {
 	s.stopsRuns = true
 	s.takesNested = true
 	s.frozen = isStuck && w.isFrozen()
+	if isHeld || w.isTainted() { // a task that got past an expired cordon would be displaced or returned
+		s.deadline = m.event.now.Add(minCordonTime)
+	}
+	if isHeld {
+		m.releaseInterruptsIfDue(w)
+	}
 	m.requestSwitchIfIdle(s)
 }
 

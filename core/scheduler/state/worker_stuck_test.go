@@ -250,17 +250,6 @@ func TestTainted_IsReplacedOnceItsRunsHaveFinished(t *testing.T) {
 	s.expectReplacement(true)
 }
 
-func TestTainted_NeighborsOwnerIsWarned(t *testing.T) {
-	s := abandoning(t, 2)
-	s.submitAs("a", "predict", "predict")
-	s.taint()
-
-	finished := &wire.TaskFinished{Key: wire.StrKey("predict"), RunID: s.run("w", "predict").RunID}
-	if texts := s.warningsOf(TaskFinished{Worker: "w", TaskFinished: finished}); !strings.Contains(texts["a"], "a predict task") {
-		t.Errorf("the warnings are %q", texts)
-	}
-}
-
 func TestTainted_SuccessorNeedsNoEnvironment(t *testing.T) {
 	s := abandoning(t, 1)
 	s.submitAs("a", "first", "first")

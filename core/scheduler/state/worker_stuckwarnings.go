@@ -20,26 +20,25 @@ func (m *Machine) warnOfObstacle(w *worker, obstacle string) {
 	}
 
 	for _, r := range w.abandoned.runs {
-		if !m.isStuck(r) {
+		if !m.isStuck(r) && !r.Held {
 			continue
 		}
 
 		text := fmt.Sprintf("task %s did not stop and is still running on worker %s, because %s",
 			r.Key.Short(), w.registration.Name, obstacle)
+		if r.Held {
+			text = fmt.Sprintf("task %s is still running on worker %s: an interrupt could damage that process for later tasks, "+
+				"and the worker must stay because %s", r.Key.Short(), w.registration.Name, obstacle)
+		}
+		if r.Held && r.TimedOut { // the scheduler has forgotten whose task it was
+			m.warnPythonClients(nil, text)
+		}
 		for _, i := range w.abandoned.interrupters {
 			if slices.Contains(i.keys, r.Key) {
 				m.warnClient(i.client, text)
 			}
 		}
 	}
-}
-
-// warnOfTaintedResult tells the owner of a task that has outlasted an interrupt in its process. Discarding the result
-// instead would repeat its side effects, and with frequent timeouts, a long task would never finish.
-func (m *Machine) warnOfTaintedResult(t *task, w *worker) {
-	m.warnClient(submitterOf(t), fmt.Sprintf("a %s task was running on worker %s when task %s was interrupted there, so its result "+
-		"may depend on half-changed state in modules; to rule that out, give each worker one thread",
-		t.key.Prefix(), w.registration.Name, w.abandoned.taintedBy.Short()))
 }
 
 // warnOfCancelledRuns says that a switch of environments waits for its worker's cancelled runs, or cuts them off.

@@ -13,7 +13,9 @@ _LIBRARIES = ("gdask", "gdask_compat", "distributed", "dask", "importlib", "cont
 T = TypeVar("T")
 
 cells = 0  # the number of notebook cells that have started
+cell_failures: dict[int, type] = {}  # the class of the exception that has ended each cell, by its number
 _cell: contextvars.Context | None = None
+_last_error = id(getattr(sys, "last_value", None))
 
 
 def warn(message: str, category: type[Warning] = UserWarning) -> None:
@@ -31,7 +33,10 @@ def location() -> tuple[str, int, str]:
 
 def start_cell() -> None:
     """Remember the context of the running cell, by which Jupyter decides where output appears."""
-    global _cell, cells
+    global _cell, _last_error, cells
+    if id(error := getattr(sys, "last_value", None)) != _last_error:
+        _last_error = id(error)
+        cell_failures[cells] = type(error)
     cells += 1
     _cell = contextvars.copy_context()
 

@@ -32,7 +32,7 @@ from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 from gdask_worker import unpickling
 
-from . import codeidentity, comparing, importreports, mainthread, memory, messages, rebinding, shardstore, spilling, stopping, taskworker
+from . import codeidentity, comparing, importreports, mainthread, memory, messages, rebinding, shardstore, spilling, stopping, taskworker, threads
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .movable import is_movable
@@ -190,6 +190,7 @@ class Process:
         self.loop = mainthread.start()
         memory.tune()
         self.heap = memory.Heap(welcome["threads"])
+        threads.watch(self.current_run)
         self.add_threads(welcome["connections"])
 
     def connect(self, hello: dict[str, Any]) -> messages.Connection:
@@ -257,7 +258,8 @@ class Process:
 
     def cancel(self, run: int) -> None:
         """Keep a run from starting. As in Dask, this lets a running task finish."""
-        if self.find_run(run):
+        if running := self.find_run(run):
+            running.is_cancelled = True
             return
         with self.cancelling:
             self.cancelled[run] = None

@@ -55,7 +55,7 @@ class Run:
 
     __slots__ = (
         "id", "key", "start", "seceded", "secede_hooks", "thread", "unreadable", "client", "hidden_error", "caller", "is_interrupted",
-        "courtesy_ends", "_message", "_frames",
+        "courtesy_ends", "is_cancelled", "_message", "_frames",
     )
 
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
@@ -72,8 +72,16 @@ class Run:
         self.caller: Thread | Task[Any] | None = None  # the thread or asyncio task that is in its function; set by stopping.call
         self.is_interrupted = False  # the exception that stops it has been raised
         self.courtesy_ends = 0.0  # monotonic time; set when that exception first waits for stopping.COURTESY
+        self.is_cancelled = False  # while it was running, or it has timed out
         self._message = message
         self._frames = frames
+
+    def free_slot(self) -> None:
+        """Let other tasks use this run's thread slot, while it only waits."""
+        if not self.seceded:
+            self.seceded = True
+            self.thread.report(self.id, "seceded")
+            self.thread.return_unstarted()
 
     @property
     def is_actor(self) -> bool:
@@ -86,6 +94,10 @@ class Run:
     @property
     def annotations(self) -> dict[str, Any]:
         return messages.load_annotations(self._message.get("annotations"), self._frames)
+
+    @property
+    def may_be_retried(self) -> bool:
+        return bool(self._message.get("annotations") and self.annotations.get("retries"))
 
     @property
     def assigned(self) -> dict[str, str]:

@@ -29,11 +29,7 @@ task_threads: set[int] = set()  # native IDs; each thread adds its own
 def wait(run: Run) -> None:
     """Wait for the processes of the calling thread's run. Other tasks can use its slot meanwhile."""
     while processes := _started_since(run.start):  # they may start others meanwhile
-        if not run.seceded:
-            run.seceded = True
-            run.thread.report(run.id, "seceded")
-            run.thread.return_unstarted()
-
+        run.free_slot()
         for process in processes:
             while _is_running(process):
                 time.sleep(POLL_INTERVAL)

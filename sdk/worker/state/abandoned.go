@@ -21,8 +21,8 @@ type abandonedRuns struct {
 	hasTimer   bool                // a reportAbandoned event is pending
 
 	// An interrupt can leave the state of Python modules half changed.
-	firstInterrupted wire.Key // set by the first Interrupted event
-	isReplaced       bool     // the scheduler replaces such a worker; set by SetReplaceInterrupted
+	firstInterrupted wire.Key // set when the scheduler releases the interrupts
+	isReplaced       bool     // the scheduler replaces such a worker, which holds them until then; set by SetReplaceInterrupted
 	reportedTaint    wire.Key // what it was last told
 }
 
@@ -32,6 +32,7 @@ type abandonedRun struct {
 	overdue     *Overdue // set instead of task
 	since       int64    // when it was interrupted, or else abandoned
 	interrupted bool
+	isPython    bool
 	isCommand   bool // cancelling it kills its processes, so it needs no interrupt
 	isDue       bool // it has outlasted abandonedReportDelay
 }
@@ -39,10 +40,7 @@ type abandonedRun struct {
 // reportAbandoned is the event that ends abandonedReportDelay.
 type reportAbandoned struct{}
 
-// Interrupted reports that a Python function is about to get an exception, because of a timeout or Output.Interrupt.
-type Interrupted struct{ Key wire.Key }
-
-// SetReplaceInterrupted controls whether [Interrupted] takes the worker out of service.
+// SetReplaceInterrupted controls whether Python functions get their interrupts only when the scheduler releases them.
 func (m *Machine) SetReplaceInterrupted(on bool) { m.abandoned.isReplaced = on }
 
 // TaintedBy returns the task whose interrupt has taken the worker out of service, or "".
@@ -53,11 +51,19 @@ func (m *Machine) TaintedBy() wire.Key {
 	return m.abandoned.firstInterrupted
 }
 
+// HoldsInterrupts reports whether Python functions must not get the interrupts of timeouts and Output.Interrupt yet.
+func (m *Machine) HoldsInterrupts() bool {
+	return m.abandoned.isReplaced && m.abandoned.firstInterrupted == ""
+}
+
+func (m *Machine) isHeld(r *abandonedRun) bool {
+	return r.interrupted && r.isPython && m.HoldsInterrupts()
+}
+
 // returnIfTainted gives a ready task back to the scheduler if it must not run in this process, and reports whether it did.
-// The scheduler cannot prevent this, since the task may have been waiting for the interrupted one's thread. Nested tasks
-// still run, or the tasks that wait for them could not finish, and the worker could not be replaced.
+// The scheduler learns of the taint only afterward.
 func (m *Machine) returnIfTainted(t *Task) bool {
-	if m.TaintedBy() == "" || t.Msg.Runtime != "python" || t.priority[1] < 0 {
+	if m.TaintedBy() == "" || t.Msg.Runtime != "python" {
 		return false
 	}
 
@@ -120,7 +126,7 @@ func (m *Machine) abandonedRunOf(t *Task) *abandonedRun {
 		return m.abandoned.runs[i]
 	}
 
-	r := &abandonedRun{key: t.Key, task: t, since: m.now, isCommand: t.Msg.Runtime == "command"}
+	r := &abandonedRun{key: t.Key, task: t, since: m.now, isPython: t.Msg.Runtime == "python", isCommand: t.Msg.Runtime == "command"}
 	m.abandoned.runs = append(m.abandoned.runs, r)
 	return r
 }
@@ -141,9 +147,9 @@ func (t *Task) awaitsAbandonedRun() bool {
 }
 
 // interrupt handles [wire.InterruptRuns].
-func (m *Machine) interrupt(keys []wire.Key) {
+func (m *Machine) interrupt(e *wire.InterruptRuns) {
 	for _, r := range m.abandoned.runs {
-		if r.interrupted || r.isCommand || r.isWantedAgain() || !slices.Contains(keys, r.key) {
+		if r.interrupted || r.isCommand || r.isWantedAgain() || !slices.Contains(e.Keys, r.key) {
 			continue
 		}
 
@@ -153,6 +159,17 @@ func (m *Machine) interrupt(keys []wire.Key) {
 			r.task.foreign = true // a function that catches the interrupt may return a partial result
 			m.out.Interrupt = append(m.out.Interrupt, r.key)
 		}
+	}
+
+	// The runs may have ended meanwhile, which leaves the process intact.
+	if i := slices.IndexFunc(m.abandoned.runs, m.isHeld); i >= 0 && e.Release {
+		for _, r := range m.abandoned.runs {
+			if m.isHeld(r) {
+				r.since = m.now
+			}
+		}
+		m.abandoned.firstInterrupted = m.abandoned.runs[i].key
+		m.sendAbandoned() // ahead of the tasks that it returns
 	}
 }
 
@@ -172,7 +189,9 @@ func (m *Machine) sendAbandoned() {
 		switch {
 		case r.isWantedAgain():
 		case r.isDue:
-			runs = append(runs, r.describe(m.now))
+			run := r.describe(m.now)
+			run.Held = m.isHeld(r)
+			runs = append(runs, run)
 		case !a.hasTimer:
 			a.hasTimer = true
 			m.out.Timers = append(m.out.Timers, Timer{After: delay, Event: reportAbandoned{}})
@@ -181,7 +200,7 @@ func (m *Machine) sendAbandoned() {
 
 	isSame := func(x, y wire.AbandonedRun) bool {
 		return x.Key == y.Key && x.Threads == y.Threads && len(x.Resources) == len(y.Resources) &&
-			x.TimedOut == y.TimedOut && x.Interrupted == y.Interrupted && x.Seconds >= y.Seconds
+			x.TimedOut == y.TimedOut && x.Interrupted == y.Interrupted && x.Held == y.Held && x.Seconds >= y.Seconds
 	}
 	if isNewlyTainted || !slices.EqualFunc(runs, a.reported, isSame) {
 		a.reported = runs

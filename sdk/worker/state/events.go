@@ -11,7 +11,7 @@ import (
 // *wire.RefreshWhoHas, *wire.StealRequest, *wire.RemoveWorker, *wire.ClaimValues or
 // *wire.Isolated, *wire.InterruptRuns, *wire.OutcomesSaved) or one of the following:
 //
-//   - task events: *Done, *Revoked, *Secede, *Rejoin, *EndOverdue, *ReleaseOverdue, Interrupted, SetPrefetch
+//   - task events: *Done, *Revoked, *Secede, *Rejoin, *EndOverdue, *ReleaseOverdue, SetPrefetch
 //   - transfer events: *Gathered, *PeerRetry, FindMissing, *StageData, *UpdateData, NotHeld
 //   - memory and disk events: *MemorySample, *Spilled, *SpillFailed, *Unspilled, []Lost,
 //     ForceResume

@@ -285,7 +285,7 @@ func (m *Machine) Handle(e Event) error {
 		m.stimulus = cmp.Or(e.StimulusID, "remove-worker")
 		m.removePeer(e.Worker)
 	case *wire.InterruptRuns:
-		m.interrupt(e.Keys)
+		m.interrupt(e)
 	case *wire.Isolated:
 		m.isolation.unconfirmed = false
 	case *wire.OutcomesSaved:
@@ -312,9 +312,6 @@ func (m *Machine) handleOther(e Event) error {
 		m.endOverdue(e.Function)
 	case *ReleaseOverdue:
 		m.releaseOverdue(e.Function)
-	case Interrupted:
-		m.abandoned.firstInterrupted = cmp.Or(m.abandoned.firstInterrupted, e.Key)
-		m.sendAbandoned() // ahead of the task's failure, or the scheduler could send the retry here
 	case reportAbandoned:
 		m.abandoned.hasTimer = false
 	case *UpdateData:

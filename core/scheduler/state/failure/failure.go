@@ -166,6 +166,11 @@ func ActorLost(k wire.Key) *Cause {
 		fmt.Sprintf("Worker holding Actor was lost: the state of %s is gone; create the actor again", k))
 }
 
+// Overlap returns the cause for a task that would have run beside an earlier one.
+func Overlap(k wire.Key, obstacle string) *Cause {
+	return builtin("RuntimeError", k, fmt.Sprintf("task %s was not started, since it could write the same files as an earlier task: %s", k.Short(), obstacle))
+}
+
 // InputsTooLarge returns the cause for a task whose inputs exceed the worker's memory
 // limit. It uses Dask's wording so that users can search for existing advice. last
 // indicates that the task has no dependents.

@@ -1,4 +1,4 @@
-"""Say which cancelled tasks are still running, after Ctrl-C during `compute` or when others are submitted, or interrupt them."""
+"""Say which cancelled tasks are still running, after Ctrl-C during `compute` or when others wait for them, or interrupt them."""
 
 from __future__ import annotations
 
@@ -57,6 +57,10 @@ class Interrupts:
         finally:
             _computing.reset(token)
 
+    def is_computing(self) -> bool:
+        """Return whether the caller is inside `computing`."""
+        return _computing.get() is not None
+
     def note_submitted(self, wanted: Collection[Any], keys: Collection[Any]) -> None:
         """Record a submission."""
         if computation := _computing.get():
@@ -86,8 +90,11 @@ class Interrupts:
         if self._cell != notices.cells:
             self._cell = notices.cells
             self._shown = {}
-        self._overlapped.extend(message["gdask_running"])
-        text = f"{message['gdask_problem']}. {self._advice(message['gdask_running'])}"
+        self._overlapped.extend(message["gdask_running"] or ())
+        advice = "To go on now, cancel the earlier futures with interrupt=True"
+        if message["gdask_running"]:
+            advice = f"Those are interrupted after a minute. {self._advice(message['gdask_running'])}"
+        text = f"{message['gdask_problem']}. {advice}"
         return warnings.warn_explicit(text, UserWarning, "gdask", 0, "gdask", self._shown)
 
     def _report_running(self, keys: Collection[Any]) -> None:

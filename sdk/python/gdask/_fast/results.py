@@ -27,8 +27,16 @@ class Future(PlainFuture):
         client = self.client
         if isinstance(state, State) and not client.asynchronous:
             seconds = parse_timedelta(timeout, "s")
-            if not state.done() and not client._gdask.connection.block(_wait_in_thread, state, client._gdask.speedups, seconds):
-                raise distributed.TimeoutError(f"timed out after {seconds} s.")
+            abandoned = client._gdask.submissions.abandoned
+            if abandoned.marked:
+                abandoned.before_wait(self)
+
+            try:
+                if not state.done() and not client._gdask.connection.block(_wait_in_thread, state, client._gdask.speedups, seconds):
+                    raise distributed.TimeoutError(f"timed out after {seconds} s.")
+            except KeyboardInterrupt:
+                abandoned.after_ctrl_c(self)
+                raise
 
             client._gdask.code.comparison.report()
             pickled = state.small_result  # read once, because another thread may withdraw it

@@ -58,11 +58,6 @@ func (w *Worker) handle(s *taskState, event any) {
 	case *state.Revoked:
 		s.prefetch.AddReturned()
 		w.apply(s, e)
-	case state.Interrupted:
-		w.apply(s, e)
-		if s.machine.TaintedBy() != "" {
-			w.revoke(s, executingKeys(s.machine)...) // runs that were submitted ahead would start when this one ends
-		}
 	case *state.Done:
 		s.prefetch.Add(e.Stop - e.Start)
 
@@ -207,6 +202,8 @@ func (w *Worker) afterBatch(s *taskState) {
 
 // updateRuns cancels runs, grants slots to rejoining runs, and submits new ones.
 func (w *Worker) updateRuns(s *taskState, out *state.Output) {
+	w.executor.HoldInterrupts(s.machine.HoldsInterrupts())
+
 	// An interrupt includes the cancellation. Python would wait for the GIL once for each of two messages.
 	for _, k := range out.Interrupt {
 		if r := runOf(s, k); r != nil {

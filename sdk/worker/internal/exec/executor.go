@@ -90,6 +90,7 @@ type Executor struct {
 	done     chan struct{}       // closed once closed is set and awaited is 0
 
 	finished, failed atomic.Int64
+	held             heldInterrupts
 }
 
 // New returns a new Executor. It starts no goroutines.

@@ -57,6 +57,9 @@ type Run struct {
 	// returnedNothing is set if the function was called and returned nil or no value.
 	returnedNothing atomic.Bool
 
+	// isHeld is set once the executor has held its interrupt.
+	isHeld atomic.Bool
+
 	// slotGranted is closed when a task waiting in Rejoin gets a slot. It may be accessed
 	// only with exclusive access to the state machine.
 	slotGranted chan struct{}
@@ -352,6 +355,7 @@ func (r *Run) FinishGoexit() { r.finish(time.Unix(0, r.startedAt.Load()), nil, E
 // Complete finishes a run with the given start and stop times. It returns the event to
 // post to the state machine, or nil if there is none.
 func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
+	r.dropInterrupt()
 	if r.limit != nil {
 		if overdue := r.limit.finish(); overdue {
 			r.finishOverdue(value, err)

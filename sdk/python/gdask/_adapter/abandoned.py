@@ -1,0 +1,169 @@
+"""Tell the scheduler which tasks the program has given up, so that later tasks of their functions wait for them.
+
+The scheduler sees cancellations itself; see core/scheduler/state/task_reruns.go. It cannot see that a wait has ended with
+Ctrl-C or with a task's error, after which the program often keeps its futures until it has submitted their replacements.
+"""
+
+from __future__ import annotations
+
+import functools
+import time
+from collections.abc import Callable, Collection, Iterable
+from typing import Any
+
+import distributed
+from dask.utils import key_split
+from distributed.diagnostics.progressbar import TextProgressBar
+
+from gdask import notices
+
+SETTLE_DELAY = 0.25  # seconds after a submission by which the futures that it replaces have been dropped
+FEW_MARKS = 100  # that a wait for one future has time to look at
+SEARCH_SHARE = 0.02  # of its time that a program which handles errors may spend on marking futures that it then keeps
+
+
+class Abandoned:
+    """The futures that one client has stopped waiting for.
+
+    After an error, a program that keeps the other futures is handling it. So those marks last only until it has submitted again.
+    """
+
+    def __init__(self, client: Any, release_now: Callable[[], None]) -> None:
+        self._client = client
+        self._release_now = release_now
+        self.marked: dict[Any, bool] = {}  # by key: whether the mark holds even if the program keeps the future
+        self._failed: list[Any] = []  # the keys whose exceptions have been raised, and so refer to the frames that hold the futures
+        self._submitted_at = 0.0  # of the last submission since an error; 0 if there was none
+        self._next_search = 0.0
+        self._cell = notices.cells  # of the last submission
+        self._cell_start = 0  # the generation of that cell's first submission
+        self._interrupted_cell = -1  # the last in which after_ctrl_c was called
+        _watch_other_waits()
+
+    def after_ctrl_c(self, awaited: Any, is_whole_job: bool = False) -> None:
+        """Mark the futures of an interrupted wait. One that has none may be for any of them."""
+        self._interrupted_cell = notices.cells
+        futures = _futures_in(awaited)
+        self._mark(self._job_of(futures, is_whole_job) if futures else self._unfinished(), is_final=True)
+
+    def after_error(self, awaited: Any, is_whole_job: bool = False) -> None:
+        """Mark the other futures of a wait, if it has raised the error of a task."""
+        start = time.monotonic()
+        futures = _futures_in(awaited)
+        failed = [future.key for future in futures if future.status == "error"]
+        if not failed or (len(futures) == 1 and start < self._next_search):
+            return
+
+        if keys := self._job_of(futures, is_whole_job):
+            self._failed += failed
+            self._mark(keys, is_final=False)
+        self._next_search = start + (time.monotonic() - start) / SEARCH_SHARE
+
+    def before_wait(self, awaited: Any) -> None:
+        """Take back the marks of futures that the program waits for again. Call this only if there are any marks."""
+        if self._submitted_at:
+            self._settle()
+
+        futures = _futures_in(awaited)
+        self._reclaim([future.key for future in futures if future.key in self.marked])
+        if len(self.marked) <= len(futures) + FEW_MARKS:  # so that later waits need not come here
+            unfinished = {key for key in self.marked.copy() if (state := self._client.futures.get(key)) and not state.done()}
+            self.marked = {key: is_final for key, is_final in self.marked.copy().items() if key in unfinished}
+
+    def before_submission(self, generation: int) -> None:
+        """Call this before each submission, with the number of the previous one."""
+        if self._cell != notices.cells:
+            self._start_cell(generation)
+        if not self._failed:
+            return
+
+        if not self._submitted_at:
+            for state in filter(None, map(self._client.futures.get, self._failed)):
+                if state.exception is not None:
+                    state.exception.__traceback__ = state.traceback
+            self._client.loop.add_callback(self._settle_when_quiet)
+        self._submitted_at = time.monotonic()
+
+    def _start_cell(self, generation: int) -> None:
+        """A notebook keeps the frames of an error that has ended a cell, and with them the futures."""
+        ending = notices.cell_failures.get(self._cell)
+        if ending is KeyboardInterrupt and self._interrupted_cell != self._cell:  # in a wait that only the program knows, such as a loop that sleeps
+            states = self._client.futures.copy()
+            self._mark([key for key in self._unfinished() if getattr(states.get(key), "generation", 0) > self._cell_start], is_final=True)
+        if self._failed and any(cell >= self._cell for cell in notices.cell_failures):
+            self.marked = dict.fromkeys(self.marked.copy(), True)
+            self._failed = []
+
+        self._cell = notices.cells
+        self._cell_start = generation
+
+    def _settle_when_quiet(self) -> None:
+        remaining = self._submitted_at + SETTLE_DELAY - time.monotonic()
+        if remaining > 0:
+            self._client.loop.call_later(remaining, self._settle_when_quiet)
+        elif self._submitted_at:
+            self._settle()
+
+    def _settle(self) -> None:
+        self._submitted_at = 0.0
+        self._failed = []
+        self._release_now()
+        self._reclaim([key for key, is_final in self.marked.copy().items() if not is_final])
+
+    def _unfinished(self) -> list[Any]:
+        return [key for key, state in self._client.futures.copy().items() if not state.done()]
+
+    def _job_of(self, futures: Collection[Any], is_whole_job: bool) -> list[Any]:
+        """Return the unfinished keys of the futures' functions, since a loop waits for a job's futures one by one."""
+        if is_whole_job:
+            return [future.key for future in futures if not future.done()]
+        names = {key_split(future.key) for future in futures}
+        return [key for key in self._unfinished() if key_split(key) in names]
+
+    def _mark(self, keys: Collection[Any], is_final: bool) -> None:
+        self.marked.update((key, is_final or self.marked.get(key, False)) for key in keys)
+        self._send(keys, reclaim=False)
+
+    def _reclaim(self, keys: Iterable[Any]) -> None:
+        self._send([key for key in keys if self.marked.pop(key, None) is not None and key in self._client.futures], reclaim=True)
+
+    def _send(self, keys: Collection[Any], reclaim: bool) -> None:
+        client = self._client
+        if keys and client.status == "running" and client._worker is None and client._gdask.session.is_gdask:
+            client._send_to_scheduler({"op": "gdask-abandon-keys", "keys": list(keys), "reclaim": reclaim})
+
+
+def _futures_in(awaited: Any) -> Collection[Any]:
+    return [future for future in distributed.futures_of(awaited) if isinstance(future, distributed.Future)]
+
+
+@functools.cache
+def _watch_other_waits() -> None:
+    """Watch the two waits of Dask that block without calling the client."""
+    next_completed = distributed.as_completed.__next__
+    show_progress = TextProgressBar.__init__
+
+    def report(futures: Iterable[Any]) -> None:
+        futures = [future for future in futures if isinstance(future, distributed.Future)]
+        for client in {future.client for future in futures}:
+            if isinstance(abandoned := getattr(getattr(vars(client).get("_gdask"), "submissions", None), "abandoned", None), Abandoned):
+                abandoned.after_ctrl_c([future for future in futures if future.client is client])
+
+    @functools.wraps(next_completed)
+    def watched_next(self: Any) -> Any:
+        try:
+            return next_completed(self)
+        except KeyboardInterrupt:
+            report(list(self.futures))
+            raise
+
+    @functools.wraps(show_progress)
+    def watched_progress(self: Any, keys: Any, *args: Any, **options: Any) -> None:
+        try:
+            show_progress(self, keys, *args, **options)
+        except KeyboardInterrupt:
+            report(keys)
+            raise
+
+    distributed.as_completed.__next__ = watched_next  # type: ignore[method-assign]
+    TextProgressBar.__init__ = watched_progress  # type: ignore[method-assign]
