@@ -43,7 +43,9 @@ def is_patched() -> bool:
 
 def _replace_classes() -> None:
     import gdask_compat
+    from gdask_pickle import lazyimports
 
+    lazyimports.install()
     if gdask_compat.usable("cluster managers"):
         from gdask import replacements
 

@@ -20,7 +20,7 @@ from contextlib import suppress
 from importlib.machinery import ModuleSpec, PathFinder
 from typing import Any
 
-from gdask_compat import importedcode
+from gdask_compat import importedcode, importstatements
 
 from . import sentcode
 
@@ -193,13 +193,6 @@ def _words_of_script() -> frozenset[str]:
 @functools.lru_cache(4096)
 def words_of_source(source: bytes) -> frozenset[str]:
     """Return the names that a module imports anywhere, or may pass to importlib."""
-    names = []
-    with suppress(SyntaxError):  # it cannot be imported either
-        for node in ast.walk(ast.parse(source)):
-            if isinstance(node, ast.alias):
-                names.append(node.name)
-            elif isinstance(node, ast.ImportFrom):
-                names.append(node.module or "")
-            elif isinstance(node, ast.Constant) and isinstance(node.value, str):
-                names.append(node.value)
-    return words_in(names)
+    constants = (node.value for node in ast.walk(importstatements.parse(source)) if isinstance(node, ast.Constant))
+    imported = (name.removesuffix("*") for name in importstatements.imports_in(source))
+    return words_in([*imported, *(value for value in constants if isinstance(value, str))])

@@ -13,7 +13,7 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-_IMPORT = re.compile(r"(?m)(?:^|[:;])[ \t]*(?:from[ \t]+([\w.]+)[ \t]+)?import[ \t]*(\([^)]*\)|(?<=[ \t])(?:\\\n|[^\n#;])+)")
+from gdask_compat.importstatements import imports_in
 
 
 def is_installed(path: Path) -> bool:
@@ -81,13 +81,12 @@ def imported_files(starts: Iterable[Path], roots: list[Path], mapped: dict[str, 
 def _imports(file: Path) -> Iterator[tuple[Path | None, str]]:
     """Yield the modules that a file may import, each with the directory that it is relative to, if any."""
     try:
-        source = file.read_text(encoding="utf-8", errors="replace")
+        source = file.read_bytes()
     except OSError:
         return
 
-    for origin, names in _IMPORT.findall(source):  # many times faster than parsing
-        level = len(origin) - len(origin.lstrip("."))
+    for name in imports_in(source):
+        level = len(name) - len(name.lstrip("."))
         package = file.parents[min(level, len(file.parents)) - 1] if level else None
-        for name in re.findall(r"[\w.]+|\*", re.sub(r"#.*|\bas\s+\w+", "", names)):
-            parts = [part for part in f"{origin}.{name}".split(".") if part]
-            yield from ((package, ".".join(parts[: i + 1])) for i in range(len(parts)))
+        parts = name[level:].split(".")
+        yield from ((package, ".".join(parts[: i + 1])) for i in range(len(parts)))

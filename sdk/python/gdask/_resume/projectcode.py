@@ -16,6 +16,7 @@ from typing import Any
 
 from gdask._code import coderoots
 from gdask_compat import importedcode
+from gdask_pickle import lazyimports
 
 PACKAGE = "package "  # begins the label of an installed package
 FILE_PROBES = "the existence and size of files"
@@ -199,6 +200,8 @@ def _used_by(function: types.FunctionType, module: str) -> list[Definition]:
     """Return the globals that a function of the project reads, and the modules that it imports."""
     if not is_project(module):
         return [_module_definition(module)]
+
+    lazyimports.resolve_globals(function)  # a placeholder would hide the code behind it
     return [definition for code in _nested(function.__code__) for definition in _references(code, module, function.__globals__)]
 
 
@@ -225,7 +228,7 @@ HIDDEN_INPUTS = {
 def _references(code: types.CodeType, module: str, namespace: dict[str, Any]) -> Iterator[Definition]:
     yield from (HIDDEN_INPUTS[name] for name in code.co_names if name in HIDDEN_INPUTS)
     queried = (name for text in code.co_consts if isinstance(text, str) for name in re.findall(r"@(\w+)", text))  # DataFrame.query
-    yield from (_global_definition(module, name, namespace[name], iter(())) for name in queried if name in namespace)
+    yield from (_global_definition(module, name, lazyimports.resolve(namespace, name), iter(())) for name in queried if name in namespace)
     if "import_module" in code.co_names:  # the name may be a package's, followed by a variable
         names = (name.rstrip(".") for name in code.co_consts if isinstance(name, str))
         yield from (_module_definition(name) for name in names if name and _find_spec(name))
@@ -251,7 +254,7 @@ def _global_definition(module: str, name: str, value: Any, following: Iterator[d
         is_member = isinstance(value, types.ModuleType) and step.opname in ("LOAD_ATTR", "LOAD_METHOD") and step.argval in vars(value)
         if not is_member or not is_project(value.__name__):
             break
-        module, name, value = value.__name__, step.argval, vars(value)[step.argval]
+        module, name, value = value.__name__, step.argval, lazyimports.resolve(vars(value), step.argval)
 
     if value is os.environ:  # it differs in every Slurm job
         return HIDDEN_INPUTS["environ"]

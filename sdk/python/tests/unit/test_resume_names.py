@@ -167,6 +167,23 @@ def test_module_that_task_imports_counts_by_source(body, tmp_path, monkeypatch):
     assert code(1) == code(1) != code(2)
 
 
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="needs lazy imports")
+@pytest.mark.parametrize("source", ["lazy import late\ndef step(): late.value", "lazy from late import value\ndef step(): value"])
+def test_lazy_import_counts_like_any_other(source, tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    (tmp_path / "late.py").write_text("lazy from deeper import value")
+
+    def code(value):
+        (tmp_path / "deeper.py").write_text(f"value = {value}")
+        try:
+            return call_of(define(monkeypatch, source).step).code.id
+        finally:
+            del sys.modules["late"], sys.modules["deeper"]
+
+    assert code(1) == code(1) != code(2)
+
+
 def test_captured_values_and_lambdas_are_arguments():
     def scaler(factor):
         def scale(x):
