@@ -178,6 +178,9 @@ type Run struct {
 	Priority    []float64   `msg:"priority,omitempty,allownil"`
 	Annotations wire.Opaque `msg:"annotations,omitzero"`
 
+	// Modules is the ID of the description of a Python task's program.
+	Modules string `msg:"modules,omitempty"`
+
 	// Actor indicates that the result is an object that stays in the program host and
 	// whose methods are called through requests.
 	Actor bool `msg:"actor,omitempty"`

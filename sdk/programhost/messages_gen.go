@@ -1421,8 +1421,8 @@ func (z *Result) Msgsize() (s int) {
 func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.Inputs == nil {
 		zb0001Len--
@@ -1440,17 +1440,21 @@ func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Actor == false {
+	if z.Modules == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Assigned == nil {
+	if z.Actor == false {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Origin == nil {
+	if z.Assigned == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Origin == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1543,11 +1547,16 @@ func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "modules"
+			o = append(o, 0xa7, 0x6d, 0x6f, 0x64, 0x75, 0x6c, 0x65, 0x73)
+			o = msgp.AppendString(o, z.Modules)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "actor"
 			o = append(o, 0xa5, 0x61, 0x63, 0x74, 0x6f, 0x72)
 			o = msgp.AppendBool(o, z.Actor)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "assigned"
 			o = append(o, 0xa8, 0x61, 0x73, 0x73, 0x69, 0x67, 0x6e, 0x65, 0x64)
 			o = msgp.AppendMapHeader(o, uint32(len(z.Assigned)))
@@ -1556,7 +1565,7 @@ func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, za0004)
 			}
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "origin"
 			o = append(o, 0xa6, 0x6f, 0x72, 0x69, 0x67, 0x69, 0x6e)
 			if z.Origin == nil {
@@ -1704,6 +1713,12 @@ func (z *Run) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Annotations")
 				return
 			}
+		case "modules":
+			z.Modules, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Modules")
+				return
+			}
 		case "actor":
 			z.Actor, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
@@ -1778,7 +1793,7 @@ func (z *Run) Msgsize() (s int) {
 	for za0001 := range z.Inputs {
 		s += 1 + 4 + z.Inputs[za0001].Key.Msgsize() + 7 + msgp.Uint64Size + 6 + z.Inputs[za0001].Value.Msgsize()
 	}
-	s += 8 + msgp.Float64Size + 9 + msgp.ArrayHeaderSize + (len(z.Priority) * (msgp.Float64Size)) + 12 + z.Annotations.Msgsize() + 6 + msgp.BoolSize + 9 + msgp.MapHeaderSize
+	s += 8 + msgp.Float64Size + 9 + msgp.ArrayHeaderSize + (len(z.Priority) * (msgp.Float64Size)) + 12 + z.Annotations.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Modules) + 6 + msgp.BoolSize + 9 + msgp.MapHeaderSize
 	if z.Assigned != nil {
 		for za0003, za0004 := range z.Assigned {
 			_ = za0004

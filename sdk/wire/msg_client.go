@@ -129,6 +129,15 @@ type ClientDesiresKeys struct {
 	Client string `msg:"client,omitempty"`
 }
 
+// DescribeModules (client to scheduler, "gdask-modules") says what the client's later Python tasks expect of the
+// program's modules. Only Python reads the description. gdask only.
+type DescribeModules struct {
+	Description []byte `msg:"description"`
+}
+
+// Op implements Msg.
+func (*DescribeModules) Op() string { return "gdask-modules" }
+
 // HeartbeatClient (client to scheduler, "heartbeat-client") reports that the client is alive.
 type HeartbeatClient struct{}
 

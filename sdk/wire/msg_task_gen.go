@@ -598,8 +598,8 @@ func (z *CapturedOutput) Msgsize() (s int) {
 func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(23)
-	var zb0001Mask uint32 /* 23 bits */
+	zb0001Len := uint32(24)
+	var zb0001Mask uint32 /* 24 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -609,45 +609,49 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Timeout == 0 {
+	if z.Modules == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.InputSizes == nil {
+	if z.Timeout == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.Memory == 0 {
+	if z.InputSizes == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8000
 	}
-	if z.Isolation == nil {
+	if z.Memory == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x10000
 	}
-	if z.Item == nil {
+	if z.Isolation == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.Client == "" {
+	if z.Item == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40000
 	}
-	if z.EarlierAttempts == 0 {
+	if z.Client == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80000
 	}
-	if z.Generation == 0 {
+	if z.EarlierAttempts == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x100000
 	}
-	if z.InputGenerations == nil {
+	if z.Generation == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x200000
 	}
-	if z.NextUses == nil {
+	if z.InputGenerations == nil {
 		zb0001Len--
 		zb0001Mask |= 0x400000
+	}
+	if z.NextUses == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -730,11 +734,16 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.Program)
 		}
 		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "gdask_modules"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6d, 0x6f, 0x64, 0x75, 0x6c, 0x65, 0x73)
+			o = msgp.AppendString(o, z.Modules)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "timeout"
 			o = append(o, 0xa7, 0x74, 0x69, 0x6d, 0x65, 0x6f, 0x75, 0x74)
 			o = msgp.AppendFloat64(o, z.Timeout)
 		}
-		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "input_sizes"
 			o = append(o, 0xab, 0x69, 0x6e, 0x70, 0x75, 0x74, 0x5f, 0x73, 0x69, 0x7a, 0x65, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.InputSizes)))
@@ -742,12 +751,12 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendInt64(o, z.InputSizes[za0001])
 			}
 		}
-		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "gdask_memory"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6d, 0x65, 0x6d, 0x6f, 0x72, 0x79)
 			o = msgp.AppendInt64(o, z.Memory)
 		}
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "gdask_isolation"
 			o = append(o, 0xaf, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x69, 0x73, 0x6f, 0x6c, 0x61, 0x74, 0x69, 0x6f, 0x6e)
 			if z.Isolation == nil {
@@ -762,7 +771,7 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendBool(o, z.Isolation.ProgramOnly)
 			}
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "gdask_item"
 			o = append(o, 0xaa, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x69, 0x74, 0x65, 0x6d)
 			if z.Item == nil {
@@ -775,22 +784,22 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
 			// string "gdask_client"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x63, 0x6c, 0x69, 0x65, 0x6e, 0x74)
 			o = msgp.AppendString(o, z.Client)
 		}
-		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "gdask_earlier_attempts"
 			o = append(o, 0xb6, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72, 0x5f, 0x61, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74, 0x73)
 			o = msgp.AppendInt(o, z.EarlierAttempts)
 		}
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "gen"
 			o = append(o, 0xa3, 0x67, 0x65, 0x6e)
 			o = msgp.AppendInt64(o, z.Generation)
 		}
-		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
 			// string "input_gens"
 			o = append(o, 0xaa, 0x69, 0x6e, 0x70, 0x75, 0x74, 0x5f, 0x67, 0x65, 0x6e, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.InputGenerations)))
@@ -798,7 +807,7 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendInt64(o, z.InputGenerations[za0002])
 			}
 		}
-		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
 			// string "next_uses"
 			o = append(o, 0xa9, 0x6e, 0x65, 0x78, 0x74, 0x5f, 0x75, 0x73, 0x65, 0x73)
 			if z.NextUses == nil {
@@ -918,6 +927,12 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.Program, bts, err = readSharedText(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Program")
+				return
+			}
+		case "gdask_modules":
+			z.Modules, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Modules")
 				return
 			}
 		case "timeout":
@@ -1139,7 +1154,7 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ComputeTask) Msgsize() (s int) {
-	s = 3 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 9 + z.Priority.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 9 + z.RunSpec.Msgsize() + 22 + z.ResourceRestrictions.Msgsize() + 6 + msgp.BoolSize + 12 + z.Annotations.Msgsize() + 8 + z.SpanID.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 8 + msgp.Float64Size + 12 + msgp.ArrayHeaderSize + (len(z.InputSizes) * (msgp.Int64Size)) + 13 + msgp.Int64Size + 16
+	s = 3 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size + 9 + z.Priority.Msgsize() + 12 + msgp.StringPrefixSize + len(z.StimulusID) + 8 + z.WhoHas.Msgsize() + 7 + z.Nbytes.Msgsize() + 9 + z.RunSpec.Msgsize() + 22 + z.ResourceRestrictions.Msgsize() + 6 + msgp.BoolSize + 12 + z.Annotations.Msgsize() + 8 + z.SpanID.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 14 + msgp.StringPrefixSize + len(z.Modules) + 8 + msgp.Float64Size + 12 + msgp.ArrayHeaderSize + (len(z.InputSizes) * (msgp.Int64Size)) + 13 + msgp.Int64Size + 16
 	if z.Isolation == nil {
 		s += msgp.NilSize
 	} else {

@@ -59,6 +59,7 @@ var ops = map[string]func() Msg{
 	"gdask-abandoned-runs":       func() Msg { return new(AbandonedRuns) },
 	"gdask-interrupt-runs":       func() Msg { return new(InterruptRuns) },
 	"gdask-abandon-keys":         func() Msg { return new(AbandonKeys) },
+	"gdask-modules":              func() Msg { return new(DescribeModules) },
 	"gdask-outcome":              func() Msg { return new(Outcome) },
 	"gdask-outcomes-saved":       func() Msg { return new(OutcomesSaved) },
 	"gdask-resume-worker":        func() Msg { return new(ResumeWorker) },

@@ -228,6 +228,8 @@ func (r *clientReader) handle(m wire.Msg) {
 		r.apply(state.CancelKeys{Client: r.id, Keys: m.Keys, Force: m.Force, Interrupt: m.Interrupt, Reason: m.Reason, Msg: m.Msg})
 	case *wire.AbandonKeys:
 		r.apply(state.AbandonKeys{Client: r.id, Keys: m.Keys, Reclaim: m.Reclaim})
+	case *wire.DescribeModules:
+		r.apply(state.DescribeModules{Client: r.id, Description: m.Description})
 	case *wire.ReportKey:
 		r.apply(state.ReportKey{Client: r.id, Key: m.Key})
 	case *wire.ClientGeneration:

@@ -32,6 +32,8 @@ type client struct {
 	python        wire.PythonProgram // version and environment of its Python tasks; zero for a Go client
 	pythonProgram string             // python as a string
 
+	modules *programModules // for its next Python tasks; set by DescribeModules
+
 	submitted    bool                   // it has sent a graph
 	cancelled    cancellation           // its latest cancellations, which share one event in the history
 	batchBacklog int                    // tasks that its batch could run but has not added; set by AddBatchTasks

@@ -66,11 +66,12 @@ type taskIndex struct {
 type task struct {
 	// newTask and defineTask set these.
 	key          wire.Key
-	runSpec      wire.Opaque   // what the worker runs; empty for pure data
-	prefix       *prefix       // statistics of the tasks with its name
-	group        *group        // statistics of the tasks with its name and token
-	restrictions *restrictions // which workers may run it, and the queue that it waits in; nil for pure data
-	lane         *lane         // its scheduling class, which changeLane may replace; nil for pure data
+	runSpec      wire.Opaque     // what the worker runs; empty for pure data
+	prefix       *prefix         // statistics of the tasks with its name
+	group        *group          // statistics of the tasks with its name and token
+	restrictions *restrictions   // which workers may run it, and the queue that it waits in; nil for pure data
+	modules      *programModules // what a Python task expects of its program's modules; usually nil
+	lane         *lane           // its scheduling class, which changeLane may replace; nil for pure data
 
 	dependencies []edge                // tasks whose results it needs
 	dependents   []edge                // tasks that need its result

@@ -8,8 +8,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func submissionBy(client, spec string, keys ...string) UpdateGraph {
-	g := graph(spec, keys...)
+func submissionBy(client, wants string, defs ...any) UpdateGraph {
+	g := graph(wants, defs...)
 	g.Client = client
 	return g
 }
@@ -36,7 +36,7 @@ func TestRerun_WaitsOnlyForAbandonedTasksOfItsFunction(t *testing.T) {
 		"another client's tasks":  {[]Event{AbandonKeys{Client: "b", Keys: ks("write-1")}, rerun}, "write-2 processing"},
 		"reclaimed":               {[]Event{abandon, rerun, reclaim}, "write-2 processing"},
 		"shared by the rerun":     {[]Event{abandon, submissionBy("a", "write-1 write-2", "write-1", "write-2")}, "write-2 processing"},
-		"input of the rerun":      {[]Event{abandon, submissionBy("a", "sum:write-1 write-2", "sum", "write-2")}, "write-2 processing"},
+		"input of the rerun":      {[]Event{abandon, submissionBy("a", "sum write-2", "sum<-write-1", "write-2")}, "write-2 processing"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := writing(t)
@@ -78,7 +78,7 @@ func TestRerun_AsksForRunsThatAreNotListed(t *testing.T) {
 
 func TestRerun_WaitsForWhatAFailureHasCancelled(t *testing.T) {
 	s := abandoning(t, 4)
-	s.submitAs("a", "write-1 bad all:write-1,bad", "all")
+	s.submitAs("a", "all", "write-1", "bad", "all<-write-1,bad")
 	s.fail("w", "bad")
 	s.submitAs("a", "write-2", "write-2")
 	s.states("write-2 waiting")
@@ -101,7 +101,7 @@ func TestRerun_RelatesFusedTasks(t *testing.T) {
 	s := abandoning(t, 4)
 	submit := func(name string) wire.Key {
 		g := submissionBy("a", name, name)
-		g.Tasks[0].Key = wire.MustKey([]any{name, 0})
+		g.Tasks[0].Key = wire.TupleKey(wire.StrKey(name), wire.IntKey(0))
 		g.Keys[0] = g.Tasks[0].Key
 		s.do(g)
 		return g.Keys[0]

@@ -48,6 +48,7 @@ func (e UpdateGraph) apply(m *Machine) {
 	created := m.createTasks(e.Tasks, programs, priority, s)
 	for _, t := range created {
 		t.generation = generation
+		t.modules = c.modulesFor(parent)
 		t.clear(flagInherited)
 		t.setLineage(e.Lineage)
 	}

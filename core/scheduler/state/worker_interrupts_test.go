@@ -33,7 +33,7 @@ func TestHeldInterrupt_WaitsForNeighbors(t *testing.T) {
 	s.abandon(heldRun)
 	s.submitAs("a", "next", "next")
 	wantRelease(t, s.interruptsDuring(cancelledRunGrace/2), false)
-	s.states("neighbor processing, next queued")
+	s.states("neighbor processing", "next queued")
 
 	s.finish("w", "neighbor")
 	wantRelease(t, s.interruptsDuring(time.Second), true)

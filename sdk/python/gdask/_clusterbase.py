@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import time
 import warnings
 from collections.abc import Generator, Mapping
 from contextlib import suppress
@@ -80,11 +81,13 @@ class ClusterWithScheduler(SpecCluster):
 
     manager: str | None = None
     scheduler: Any
+    _gdask_started = 1  # on the monotonic clock, in nanoseconds
     _gdask_plan: ClusterPlan | None = None  # a subclass sets it before the cluster starts
     _pools: Pools | None = None  # set by _start_pools
     _configured_adaptive: distributed.Adaptive | None = None
 
     def __init__(self, scheduler: dict[str, Any], workers: dict[Any, Any], worker: dict[str, Any], **options: Any) -> None:
+        self._gdask_started = time.monotonic_ns()
         if _has_string_names(worker["cls"]):
             workers = {str(name): spec for name, spec in workers.items()}
         cls = PoolScheduler if self._gdask_plan and self._gdask_plan.configured.allows_pool else Scheduler
@@ -93,6 +96,7 @@ class ClusterWithScheduler(SpecCluster):
     def _start_pools(self, keywords: Mapping[str, Any]) -> None:
         """Start `gdask python-cluster`, so that the pools run in the same code as under the gdask command."""
         gdask_compat.require("cluster managers", "Start the cluster with the gdask command instead.")
+        self._gdask_started = time.monotonic_ns()
         keywords = dict(keywords)
         of_loop = {name: keywords.pop(name) for name in ("asynchronous", "loop") if name in keywords}
 

@@ -6,8 +6,10 @@ at import, because the files may change afterwards. The scheduler sends the text
 
 from __future__ import annotations
 
+import codecs
 import functools
 import hashlib
+import importlib.util
 import os
 import re
 import struct
@@ -29,6 +31,13 @@ NEVER_COMPARED = {
     "sitecustomize", "usercustomize", "_distutils_hack", "_virtualenv", "gdask", "gdask_autoload", "gdask_bundled", "gdask_compat",
     "gdask_graph", "gdask_pickle", "gdask_plugin", "gdask_program", "gdask_tasks", "gdask_token", "gdask_worker",
 }  # fmt: skip
+
+# Matches a string literal, which is kept, or else the comments and blank lines at the end of a line. Tokenizing would slow down imports.
+_COMMENTS = re.compile(
+    rb"""(\"\"\"(?:[^"\\]|\\.|"(?!""))*\"\"\"|\'\'\'(?:[^'\\]|\\.|'(?!''))*\'\'\'|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')"""
+    rb"""|[ \t]*(?:#[^\n]*)?(?:\n[ \t]*(?:#[^\n]*)?)*(\n)""",
+    re.DOTALL,
+)
 _METADATA = re.compile(r"([^-]+)-([^-]+)(?:-py.*)?\.(?:dist|egg)-info")
 
 
@@ -45,18 +54,20 @@ class Imported(NamedTuple):
 
     digest: str  # empty if it was not hashed
     distribution: Distribution | None
+    code: str = ""  # like digest, without comments
 
 
 class Tracker:
     """An import hook that records modules, and leaves finding and loading them to the other hooks."""
 
-    gdask_tracker = 1  # the version of this interface; a process can have several copies of this file
+    gdask_tracker = 2  # the version of this interface; a process can have several copies of this file
 
     def __init__(self) -> None:
         self.modules: dict[str, Imported] = {}
         self.changes = 0  # of `modules`
         self.versions: dict[str, list[int]] = {}  # the value of `changes` for each version of a module
         self.listeners: list[Callable[[ModuleSpec, Distribution | None, bool], None]] = []  # called with each record
+        self.before_import: Callable[[ModuleSpec], None] | None = None  # may change the spec, or raise an error
         self._skipped = set(NEVER_COMPARED)  # top-level packages whose submodules need no record
         self._scanned: set[str] = set()
         self._searches: set[tuple[int, str]] = set()  # in progress, by thread and module
@@ -68,7 +79,9 @@ class Tracker:
 
         spec = self.find(name, path, target)
         if spec is not None:
-            with suppress(Exception):  # an import must never fail because of this hook
+            if self.before_import:
+                self.before_import(spec)
+            with suppress(Exception):  # an import must never fail because of its record
                 self._record(spec, is_importing=True)
         return spec
 
@@ -116,7 +129,7 @@ class Tracker:
         found = {name: module for name, module in self.modules.copy().items() if name in sys.modules}
         return {
             "environment": os.environ.get("GDASK_PYTHON_WORKER_ENVIRONMENT", ""),
-            "modules": {name: module.digest for name, module in found.items() if module.digest},
+            "modules": {name: module.code for name, module in found.items() if module.code},
             "packages": {module.distribution.name: module.distribution.version for module in found.values() if module.distribution},
         }
 
@@ -133,20 +146,24 @@ class Tracker:
             return
 
         if is_editable(distribution) or (is_importing and distribution and _is_small(distribution)):
-            digest = EDITED if not is_importing and _was_edited(spec) else digest_of(spec)
+            module = Imported(EDITED, distribution, EDITED) if not is_importing and _was_edited(spec) else _hashed(source_of(spec), distribution)
             self._skipped.discard(spec.name)
         else:
-            digest = ""
+            module = Imported("", distribution)
             self._skipped.add(spec.name)
 
-        self._store(spec.name, Imported(digest, distribution))
+        self._store(spec.name, module)
         for listener in self.listeners:
             listener(spec, distribution, is_importing)
 
-    def set_digest(self, name: str, digest: str) -> None:
-        """Correct the hash of a module that has changed without an import, or has survived a failed one."""
+    def set_source(self, name: str, source: bytes) -> None:
+        """Correct the hashes of a module that has changed without an import, or has survived a failed one."""
         if (known := self.modules.get(name)) and known.digest:
-            self._store(name, Imported(digest, known.distribution))
+            self._store(name, _hashed(source, known.distribution))
+
+    def restore(self, name: str, module: Imported) -> None:
+        """Undo `set_source`."""
+        self._store(name, module)
 
     def _store(self, name: str, module: Imported) -> None:
         if self.modules.get(name) != module:
@@ -174,12 +191,45 @@ def is_standard(origin: str) -> bool:
     return origin in ("built-in", "frozen") or (origin.startswith(library) and f"-packages{os.sep}" not in origin.removeprefix(library))
 
 
-def digest_of(spec: ModuleSpec) -> str:
-    """Return the hash of a module's source as it is now, or "" if it has none. Compiled modules differ by platform."""
+def find_source(name: str) -> ModuleSpec | None:
+    """Return the spec that this process would import a module from, without importing its packages."""
+    top, *rest = name.split(".")
+    with suppress(Exception):  # other import hooks can raise anything
+        spec = sys.modules[top].__spec__ if top in sys.modules else tracker().find(top)
+        if spec is None or not rest:
+            return spec
+
+        for directory in spec.submodule_search_locations or ():
+            for path in (os.path.join(directory, *rest, "__init__.py"), os.path.join(directory, *rest) + ".py"):
+                if os.path.isfile(path):
+                    return importlib.util.spec_from_file_location(name, path)
+    return None
+
+
+def source_of(spec: ModuleSpec | None) -> bytes | None:
+    """Return a module's source as it is now, if it has any. Compiled modules differ by platform."""
     with suppress(OSError, AttributeError):
-        if spec.origin and spec.origin.endswith(".py"):
-            return digest_of_source(spec.loader.get_data(spec.origin))  # type: ignore[union-attr]  # also reads from zip files
-    return ""
+        if spec and spec.origin and spec.origin.endswith(".py"):
+            return bytes(spec.loader.get_data(spec.origin))  # type: ignore[union-attr]  # also reads from zip files
+    return None
+
+
+def digest_of(spec: ModuleSpec) -> str:
+    """Return the hash of a module's source as it is now, or "" if it has none."""
+    source = source_of(spec)
+    return "" if source is None else digest_of_source(source)
+
+
+def _hashed(source: bytes | None, distribution: Distribution | None) -> Imported:
+    return Imported("" if source is None else digest_of_source(source), distribution, code_of(source))
+
+
+def code_of(source: bytes | None) -> str:
+    """Return a hash of a module's source that ignores comments and blank lines, or "" if it has none."""
+    if source is None:
+        return ""
+    text = b"\n" + source.removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n") + b"\n"
+    return digest_of_source(b"".join(filter(None, _COMMENTS.split(text))))
 
 
 def digest_of_source(source: bytes) -> str:

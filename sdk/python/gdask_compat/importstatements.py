@@ -32,6 +32,17 @@ def imports_in(source: bytes) -> frozenset[str]:
     return frozenset(names)
 
 
+def modules_in(source: bytes, module: str, is_package: bool) -> set[str]:
+    """Return the absolute names that a module may import, with those of their packages."""
+    names: set[str] = set()
+    for name in imports_in(source):
+        level = len(name) - len(name.lstrip("."))
+        package = module.split(".")[: max(0, module.count(".") + 1 + is_package - level)] if level else []
+        parts = [*package, *name[level:].split(".")]
+        names.update(".".join(parts[: i + 1]) for i in range(len(parts)))
+    return names
+
+
 def parse(source: bytes) -> ast.Module:
     """Return the syntax tree of a module, which is empty if Python cannot import it either."""
     with warnings.catch_warnings():

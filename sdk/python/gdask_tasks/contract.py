@@ -56,6 +56,7 @@ class RunSpec(TypedDict, total=False):
     timeout: float
     priority: tuple[float, ...]
     annotations: Any
+    modules: str
     actor: bool
     assigned: dict[str, str]
     origin: Origin

@@ -37,6 +37,7 @@ from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .movable import is_movable
 from .profiles import Profile, call_stacks
+from .programmodules import Modules
 from .progressfile import dump_stacks_on_signal
 from .run import Run
 from .slices import Slices
@@ -102,6 +103,7 @@ class Process:
         self.pending_replies: dict[int, concurrent.futures.Future[Any]] = {}
         self.pid = os.getpid()
         self.imports: importreports.Reporter = importreports.Reporter(self)
+        self.modules = Modules(self)
 
     # API for tasks, documented in processapi.py
 
@@ -452,6 +454,7 @@ class Process:
 
     def load(self, run: Run) -> Callable[[], Any]:
         """Unpickle a task and its inputs, and return a function that runs it."""
+        self.modules.admit(run)
         try:
             task = messages.load_value(run._message["call"], run._frames)
         except Exception as e:
@@ -468,6 +471,8 @@ class Process:
                 run.unreadable = i["key"]
                 raise
 
+        if inputs:
+            self.modules.admit(run, inputs.values())
         annotations = run.annotations if run._message.get("annotations") else None
         execute: Any = self.execute_in_span if annotations and "span" in annotations else self.execute
         return functools.partial(execute, run, task, inputs, annotations)

@@ -81,7 +81,7 @@ class Reporter:
             if foreign := sentenvironment.foreign_modules(self._process.welcome["local_directory"]):
                 self._warn_foreign(foreign)
 
-            report: dict[str, Any] = self._tracker.report()
+            report: dict[str, Any] = self._tracker.report() | {"checks_tasks": True}
             if self._warnings:
                 report["warnings"] = list(self._warnings)
             if report != self._sent:
@@ -111,9 +111,9 @@ class Reporter:
 
 def explain(error: BaseException, worker: str) -> None:
     """Add the worker, its interpreter and the fix to a ModuleNotFoundError, and the fix to a FileNotFoundError."""
-    is_sent = os.environ.get("GDASK_PYTHON_WORKER_ENVIRONMENT")
+    is_sent = sentenvironment.is_in_use()
     unpickling.explain_missing_module(error, worker, NOT_SENT if is_sent else unpickling.SEND_CODE)
-    if isinstance(error, FileNotFoundError) and sentenvironment.root:
+    if isinstance(error, FileNotFoundError) and sentenvironment.root and not sentenvironment.loaded_file():
         _explain_missing_file(error)
 
 

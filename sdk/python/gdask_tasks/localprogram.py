@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import logging
 import os
+import pickle
 import sys
 from typing import TYPE_CHECKING, Any
 
@@ -41,6 +42,7 @@ class LocalProgram:
                 os.dup2(self.files[name], number)
                 os.close(self.files[name])
 
+        self.pin_modules()
         try:
             if postpone_main and self.parent.described["main"]:
                 self.postpone()
@@ -51,6 +53,18 @@ class LocalProgram:
         except BaseException:
             os.dup2(self.log.fileno(), 2)  # lets the worker report why it failed to start
             raise
+
+    def pin_modules(self) -> None:
+        """Have the script import the program's versions of its modules, although their files may have been edited since."""
+        sources = self.parent.described.pop("sources", None)
+        if path := sentenvironment.loaded_file():
+            with open(path, "rb") as file:
+                _, sources = pickle.load(file)
+
+        if sources and not sentenvironment.is_in_use():
+            from . import programmodules
+
+            programmodules.pin(sources)
 
     def postpone(self) -> None:
         described = self.parent.described

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from asyncio import Task
 
     from .contract import RunSpec
+    from .programmodules import Program
     from .tracing import Thread
 
 # The run whose context the caller has. It propagates to other threads when a task copies its context.
@@ -55,7 +56,7 @@ class Run:
 
     __slots__ = (
         "id", "key", "start", "seceded", "secede_hooks", "thread", "unreadable", "client", "hidden_error", "caller", "is_interrupted",
-        "courtesy_ends", "is_cancelled", "_message", "_frames",
+        "courtesy_ends", "is_cancelled", "program", "modules", "_message", "_frames",
     )
 
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
@@ -73,6 +74,8 @@ class Run:
         self.is_interrupted = False  # the exception that stops it has been raised
         self.courtesy_ends = 0.0  # monotonic time; set when that exception first waits for stopping.COURTESY
         self.is_cancelled = False  # while it was running, or it has timed out
+        self.program: Program | None = None  # whose modules it runs with; set once it may start
+        self.modules: Collection[str] = ()  # of the classes of its inputs, if the program needs to know
         self._message = message
         self._frames = frames
 
@@ -82,6 +85,12 @@ class Run:
             self.seceded = True
             self.thread.report(self.id, "seceded")
             self.thread.return_unstarted()
+
+    def pickled_call(self) -> bytes:
+        """Return the encoded function and arguments, without their large buffers."""
+        call = self._message["call"]
+        parts = messages.parts_of({messages.SERIALIZED: next(iter(call.values()))}, self._frames)
+        return b"".join(parts[:1] if messages.PICKLED in call else parts[:2])
 
     @property
     def is_actor(self) -> bool:

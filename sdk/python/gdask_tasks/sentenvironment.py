@@ -23,7 +23,13 @@ _checked: set[str] = set()  # the modules that foreign_modules has seen
 
 def is_in_use() -> bool:
     """Return whether this process serves an environment that a client sent."""
-    return bool(os.environ.get("GDASK_PYTHON_WORKER_ENVIRONMENT"))
+    return bool(os.environ.get("GDASK_PYTHON_WORKER_ENVIRONMENT")) and not loaded_file()
+
+
+def loaded_file() -> str:
+    """Return the only file of an environment that stands for the worker's own after an edit, or "" if it is another."""
+    path = os.path.join(root, "gdask-loaded.pickle")
+    return path if root and os.path.exists(path) else ""
 
 
 def apply() -> None:

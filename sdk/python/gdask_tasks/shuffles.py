@@ -15,7 +15,7 @@ from distributed.shuffle._disk import DiskShardsBuffer
 from distributed.shuffle._worker_plugin import ShuffleWorkerPlugin, _ShuffleRunManager
 
 import gdask_compat
-from gdask_tasks import outages
+from gdask_tasks import outages, partsums
 from gdask_tasks.shardstore import Budget
 
 if TYPE_CHECKING:
@@ -60,6 +60,12 @@ class ShufflePlugin(ShuffleWorkerPlugin):
         await self.dask_barrier(shuffle_id=shuffle_id, run_id=run_id)
         if check := getattr(self.shuffle_runs._active_runs.get(shuffle_id), "raise_if_unsent", None):
             check()
+
+    def add_partition(self, data: Any, *args: Any, **kwargs: Any) -> Any:
+        """Add an input to its shuffle, unless that would combine it with results of a different one."""
+        if run := self.process.current_run():
+            partsums.check_part(self.process, run.key, data)
+        return super().add_partition(data, *args, **kwargs)
 
     def get_or_create_shuffle(self, *args: Any, **kwargs: Any) -> Any:
         """Return the shuffle run to which a task adds its partition.

@@ -16,7 +16,7 @@ from gdask_program import forks
 from gdask_program.failures import encode_errors
 from gdask_program.frames import FILES_LOST
 
-from . import earlierruns, importreports, messages, outages, results, stopping, subprocesses, taskworker, threads
+from . import earlierruns, importreports, messages, outages, partsums, results, stopping, subprocesses, taskworker, threads
 from .processapi import ProcessAPI
 from .progressfile import ProgressFile
 from .run import Run
@@ -207,6 +207,8 @@ class TaskThread:
                 threads.wait(run, was_interrupted=False)
             if run.hidden_error:
                 raise run.hidden_error
+            if type(value) is dict:
+                partsums.check_result(process, run.key, value)
 
             result = results.describe(run, value, start, self.memory_target)
             if "kept" in result:

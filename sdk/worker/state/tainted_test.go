@@ -14,28 +14,33 @@ func pythonTask(k int, graphPriority float64) *wire.ComputeTask {
 	return c
 }
 
-func TestTainted_ReturnsPythonTasksAfterItsReport(t *testing.T) {
-	m := New(Config{NThreads: 1})
+// withHeldInterrupt returns a machine that holds the interrupt of task 1.
+func withHeldInterrupt(t *testing.T) *Machine {
+	m := New(Config{NThreads: 2})
 	m.SetReportAbandoned(true)
 	m.SetReplaceInterrupted(true)
-	apply(t, m, pythonTask(1, 1), pythonTask(2, 1))
+	apply(t, m, pythonTask(1, 1), cancelOf(1), interruptOf(1))
+	m.ReportAbandonedNow()
 
-	if err := m.Handle(Interrupted{Key: key(1)}); err != nil { // in one batch with the failure
-		t.Fatal(err)
+	report := sent[*wire.AbandonedRuns](t, apply(t, m, Unpause{}))
+	if len(report.Runs) != 1 || !report.Runs[0].Held || report.TaintedBy != "" || !m.HoldsInterrupts() {
+		t.Fatalf("the report is %+v", report)
 	}
-	o := apply(t, m, &Done{Key: key(1), Failure: &Failure{Text: "timeout"}})
-	if report, ok := o.Send[0].(*wire.AbandonedRuns); !ok || report.TaintedBy != key(1) {
+	return m
+}
+
+func TestTainted_ReturnsPythonTasksAfterItsReport(t *testing.T) {
+	m := withHeldInterrupt(t)
+	o := apply(t, m, &wire.InterruptRuns{Release: true}, pythonTask(2, 1), pythonTask(3, -1))
+	if report, ok := o.Send[0].(*wire.AbandonedRuns); !ok || report.TaintedBy != key(1) || report.Runs[0].Held || m.HoldsInterrupts() {
 		t.Errorf("the first message is %+v", o.Send[0])
 	}
-	if !slices.Equal(rescheduled(o), []wire.Key{key(2)}) || len(o.Execute) > 0 {
+	if !slices.Equal(rescheduled(o), []wire.Key{key(3), key(2)}) || len(o.Execute) > 0 {
 		t.Errorf("%v are returned, and %d tasks start", rescheduled(o), len(o.Execute))
 	}
 
-	for _, c := range []*wire.ComputeTask{pythonTask(3, -1), task(4, 0)} { // a nested task and a Go task
-		if o := apply(t, m, c); len(o.Execute) != 1 {
-			t.Errorf("task %v does not start", c.Key)
-		}
-		apply(t, m, &Done{Key: c.Key, Data: 1})
+	if o := apply(t, m, task(4, 0)); len(o.Execute) != 1 {
+		t.Error("a Go task does not start")
 	}
 
 	m.SetReportAbandoned(true) // as for a new scheduler
@@ -44,22 +49,19 @@ func TestTainted_ReturnsPythonTasksAfterItsReport(t *testing.T) {
 	}
 }
 
-func TestTainted_ReportsTheRunThatIsCleaningUp(t *testing.T) {
-	m := New(Config{NThreads: 1})
-	m.SetReportAbandoned(true)
-	m.SetReplaceInterrupted(true)
-	keys := []wire.Key{key(1)}
-	apply(t, m, pythonTask(1, 1), &wire.FreeKeys{Keys: keys}, &wire.InterruptRuns{Keys: keys})
-
-	if report := sent[*wire.AbandonedRuns](t, apply(t, m, Interrupted{Key: key(1)})); len(report.Runs) != 1 {
-		t.Errorf("the report is %+v", report)
+func TestTainted_NotIfTheRunHasEndedBeforeTheRelease(t *testing.T) {
+	m := withHeldInterrupt(t)
+	apply(t, m, &Done{Key: key(1), Data: 1})
+	if o := apply(t, m, &wire.InterruptRuns{Release: true}, pythonTask(2, 1)); len(o.Execute) != 1 || m.TaintedBy() != "" {
+		t.Errorf("%d tasks start, and the worker is tainted by %q", len(o.Execute), m.TaintedBy())
 	}
 }
 
 func TestTainted_OnlyIfTheSchedulerAsks(t *testing.T) {
-	m := New(Config{NThreads: 1})
+	m := New(Config{NThreads: 2})
 	m.SetReportAbandoned(true)
-	if o := apply(t, m, Interrupted{Key: key(1)}, pythonTask(2, 1)); len(o.Execute) != 1 || len(o.Send) > 0 {
+	apply(t, m, pythonTask(1, 1), cancelOf(1), interruptOf(1))
+	if o := apply(t, m, &wire.InterruptRuns{Release: true}, pythonTask(2, 1)); len(o.Execute) != 1 || m.HoldsInterrupts() {
 		t.Errorf("%d tasks start, and the messages are %+v", len(o.Execute), o.Send)
 	}
 }

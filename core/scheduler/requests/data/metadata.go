@@ -29,7 +29,7 @@ type metadataNode struct {
 	recorded bool // the journal has an assignment to this node's path
 }
 
-// runRecords is the entry under a task's key in which the runs of a Go shuffle's task compare their results.
+// runRecords is the entry under a task's key in which the runs of a shuffle's task compare their results.
 const runRecords = "gdask_splits"
 
 // maxMetadataDepth is the maximum length of a path.
@@ -39,6 +39,7 @@ func (m *metadata) handlers() request.Handlers {
 	return request.Handlers{
 		"set_metadata": request.WithKeys(m.setMetadata),
 		"get_metadata": request.WithKeys(m.getMetadata),
+		"check_split":  m.checkSplit,
 	}
 }
 

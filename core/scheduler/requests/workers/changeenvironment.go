@@ -11,14 +11,15 @@ import (
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/program"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // changeEnvironment moves a client that has loaded an edit to the environment that it has just sent. The request lists
 // the client's earlier bindings, oldest first. The response has the names of their tasks, which new ones must avoid.
-// It may be repeated.
+// Without an environment, the client stays where it is. It may be repeated.
 func (w *Workers) changeEnvironment(c *request.Call) (any, error) {
 	id := c.Text("environment")
-	if !program.ValidID(id) {
+	if id != "" && !program.ValidID(id) {
 		return nil, fmt.Errorf("invalid environment ID %.70q", id)
 	}
 
@@ -36,15 +37,30 @@ func (w *Workers) changeEnvironment(c *request.Call) (any, error) {
 		}
 
 		// The plugins come first, since workers start to switch as soon as the client has moved.
-		w.copyPlugins(l.Session(), client, cmp.Or(c.Text("plugins_of"), client.Python.Environment), id)
-		w.removeCopies(l, client, earlier, id)
-		l.Session().MoveClient(client, id)
+		if id != "" {
+			w.copyPlugins(l.Session(), client, cmp.Or(c.Text("plugins_of"), client.Python.Environment), id)
+			w.removeCopies(l, client, earlier, id)
+			l.Session().MoveClient(client, id)
+		}
 
 		status = "OK"
 		others := slices.DeleteFunc(slices.Clone(earlier), func(binding string) bool { return binding == id })
 		names = append(names, l.Machine().TaskNames(others)...)
 	})
 	return message.NewResponse(message.OrderedMap{{"status", status}, {"names", names}}), err
+}
+
+// taskModules returns what a task expects of its program's modules.
+func taskModules(c *request.Call) (any, error) {
+	key, _, err := wire.ParseKey(c.Opaque("key").Raw)
+	if err != nil {
+		return nil, err
+	}
+
+	var id string
+	var description []byte
+	err = c.Read(func(l *loop.Loop) { id, description = l.Machine().ModulesOf(key) })
+	return message.NewResponse(message.OrderedMap{{"id", id}, {"description", description}}), err
 }
 
 // copyPlugins gives an environment the plugins and files of another: the client's current one, or

@@ -1,6 +1,7 @@
 package workers
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -33,14 +34,18 @@ func (p *pluginList) idOf(name, environment string) uploads.ID {
 
 // register is like add, and records the plugin in the journal.
 func (p *pluginList) register(c *request.Call, u *uploads.Upload, idempotent bool) (added bool, err error) {
+	var refusal error
 	err = c.Commit(func(l *loop.Loop) {
+		if refusal = checkReplaced(l.Session(), u); refusal != nil {
+			return
+		}
+
 		added = p.add(u, idempotent)
 		if added {
 			l.Session().Uploads().Register(l.Session().Now(), u)
-			warnReplaced(l.Session(), u)
 		}
 	})
-	return added, err
+	return added, cmp.Or(err, refusal)
 }
 
 // unregister removes a plugin from the list and the journal, and reports the state it had.

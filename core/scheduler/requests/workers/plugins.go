@@ -150,6 +150,7 @@ func (w *Workers) pluginHandlers() request.Handlers {
 		"register_nanny_plugin":    w.nannyPlugins.register,
 		"unregister_nanny_plugin":  w.nannyPlugins.unregister,
 		"change_environment":       w.changeEnvironment,
+		"task_modules":             taskModules,
 		"register_nanny":           w.nannyPlugins.registerNanny,
 	}
 }

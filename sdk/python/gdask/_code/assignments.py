@@ -4,23 +4,32 @@ from __future__ import annotations
 
 import ast
 import functools
+import itertools
+import operator
 import re
 import sys
+import traceback
 import types
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from gdask._code import coderoots, definitions
+from gdask_compat import importedcode
 
 MAX_OBJECTS = 1000  # whose attributes are compared, per module; the outermost come first
+MAX_ITEMS = 200  # in a list or dictionary whose items are compared
+MAX_WATCHED = 250  # places that each submission looks at; the others are searched as time permits
 
 _SCALARS = frozenset((type(None), bool, int, float, str))
 _LEAVES = _SCALARS | {types.FunctionType, types.ModuleType, types.GetSetDescriptorType, dict, list, tuple}  # a shortcut for common types
+_CODE = (types.FunctionType, types.ModuleType)
+_LAZY = "lazy"  # the mark of a lazy import, which its first use replaces
 _LINE = re.compile(r"""(?m)^([ \t]*)(?=\w)(?:(?:class|def) (\w+)|(\w+) *(?::[^=\n]+)?= *((?:[-\d"']|True|False|None)[^\\\n]*)$)""")
 _DYNAMIC = re.compile(rb"\b(?:globals|locals|vars)\(\)|\bexec\(|\bmodules\[|import \*")  # may bind any name
 _SETTER = re.compile(rb"(?m)^([ \t]+)(?:def __(?:post_)?init__|@\w+\.setter\s+def)\b.*\n(?:\1[ \t)].*\n|[ \t\r]*\n)*")  # with its body
+_MUTATION = rb"\b%s(?:\[[^\n]*\]\s*[-+|]?=(?!=)|\.(?:add|append|clear|extend|insert|pop\w*|remove|setdefault|sort|update)\()"
 
 # The marks of the attributes of a module and the objects in it, by the prefix of their names, such as "" or "Settings.".
 Marks = dict[str, dict[str, Any]]
@@ -34,6 +43,7 @@ class Globals:
         self._source = source
         self._found = found or marks_of(values)  # at the end of the import, or else some time after it
         self._state: set[str] = set()  # the dotted names that is_setting has rejected
+        self._settings: set[str] = set()  # those that it has accepted
 
     @functools.cached_property
     def _expected(self) -> Marks:
@@ -53,30 +63,105 @@ class Globals:
         for prefix, marks in marks_of(self._values).items():
             expected = self._expected.get(prefix, marks)
             if marks != expected and not prefix.startswith(tuple(f"{name}." for name in changes)):  # otherwise it is another object
-                names = [name for name in expected | marks if marks.get(name) != expected.get(name)]
+                names = [name for name in expected | marks if marks.get(name) != expected.get(name) != _LAZY]
                 changes.update((f"{prefix}{name}", marks.get(name, "deleted")) for name in names)
         return [(name, mark) for name, mark in changes.items() if name not in self._state]
 
     def is_setting(self, dotted: str, sources: Collection[bytes]) -> bool:
-        """Return whether only the program assigns a name. Otherwise it is state, such as a cache, and is no longer compared."""
+        """Return whether tasks should see a name's new value. Otherwise it is state, such as a cache, which each process has for itself."""
+        if dotted not in self._settings:
+            (self._state if self._is_state(dotted, sources) else self._settings).add(dotted)
+        return dotted in self._settings
+
+    def _is_state(self, dotted: str, sources: Collection[bytes]) -> bool:
         owner, _, name = dotted.rpartition(".")
         word = re.escape(name).encode()
+        initial = self._expected.get(f"{owner}." if owner else "", {}).get(name)
         statements = definitions.bindings(self._source, owner or name)
-        is_state = _occurs(rb"(?<!\bself)\.%s\s*[-+|]?=(?!=)" % word, sources)
+
+        if not owner and (not statements or type(self._values.get(name)) is types.ModuleType):  # an import assigns a module to its package
+            return True
+        if owner and name.startswith("_") and not _occurs(rb"\b%s\b" % word, sources):  # Python and libraries keep their notes there
+            return True
+        if isinstance(initial, _Items) and initial.identity == id(_lookup(self._values, dotted)):
+            return initial.is_empty or (_occurs(_MUTATION % word, sources) and not _is_named_by_caller(name))
 
         if not owner:
-            is_submodule = type(self._values.get(name)) is types.ModuleType  # an import assigns it to its package
-            own_store = rb"\bglobal\s[\w, \t]*\b%s\b|\bglobals\(\)|\bmodules\[" % word
-            is_state = is_state or is_submodule or not statements or _occurs(own_store, [self._source])
-        elif name.startswith("_") and not _occurs(rb"\b%s\b" % word, sources):  # Python and libraries keep their notes there
-            is_state = True
-        elif not is_state and not any(isinstance(statement, ast.ClassDef) for statement in statements):
+            is_own = _occurs(rb"\bglobal\s[\w, \t]*\b%s\b|\bglobals\(\)|\bmodules\[" % word, [self._source])
+        else:
             methods = (_SETTER.sub(b"", source) for source in sources)  # those store what the program gives them
-            is_state = _occurs(rb"\bself\.%s\s*(?::[^=\n]+|[-+|])?=(?!=)|cached\w*\s+def %s\b" % (word, word), methods)
+            is_class = any(isinstance(statement, ast.ClassDef) for statement in statements)
+            is_own = not is_class and _occurs(rb"\bself\.%s\s*(?::[^=\n]+|[-+|])?=(?!=)|cached\w*\s+def %s\b" % (word, word), methods)
 
-        if is_state:
-            self._state.add(dotted)
-        return not is_state
+        if not is_own and (not _occurs(rb"(?<!\bself)\.%s\s*[-+|]?=(?!=)" % word, sources) or _is_named_by_caller(name)):
+            return False
+
+        # A function of the project assigns it, which tasks may call too. Caches, flags and counters start empty, unlike a default.
+        is_default = type(initial) is tuple and bool(initial[0]) and initial[0] is not True
+        return name.startswith("_") or not is_default or _occurs(rb"\b%s\s*[-+*|]=" % word, sources)
+
+    def places(self) -> Iterator[tuple[Any, Any]]:
+        """Yield the container and key of each value that is or could become a setting."""
+        owners: list[tuple[str, Any]] = [("", self._values)]
+        for prefix, container in owners:  # grows during the loop
+            for name, value in list(container.items()):
+                dotted = f"{prefix}{name}"
+                if dotted in self._state or str(name).startswith("__") or (type(value) in _CODE and dotted not in self._settings):
+                    continue
+
+                yield container, name
+                if type(value) is dict and len(value) <= MAX_ITEMS:
+                    owners.append((f"{dotted}.", value))
+                elif type(value) is list and len(value) <= MAX_ITEMS:
+                    yield from ((value, i) for i in range(len(value)))
+                elif f"{dotted}." in self._expected and isinstance(attributes := getattr(value, "__dict__", None), Mapping):
+                    owners.append((f"{dotted}.", attributes))
+
+
+class Watch:
+    """Notices assignments, quickly enough to be asked for each task."""
+
+    def __init__(self, modules: Iterable[Globals]) -> None:
+        places = list(itertools.islice(itertools.chain.from_iterable(module.places() for module in modules), MAX_WATCHED))
+        self._containers = [container for container, _ in places]
+        self._keys = [key for _, key in places]
+
+        values = [_item(container, key) for container, key in places]
+        self._scalars = [value for value in values if type(value) in _SCALARS]  # kept, or a new value could get the address of one
+        self._sized = [value for value in values if type(value) in (dict, list, set) and len(value) <= MAX_ITEMS]
+        self._seen = [*map(id, values), *map(len, self._sized)]
+
+    def has_changed(self) -> bool:
+        """Return whether one of the places has another value."""
+        try:
+            return self._seen != [*map(id, map(operator.getitem, self._containers, self._keys)), *map(len, self._sized)]
+        except LookupError:
+            return True
+
+
+class _Items(NamedTuple):
+    """The mark of a list, set or dictionary."""
+
+    identity: int
+    is_empty: bool
+    marks: Any
+
+
+def _item(container: Any, key: Any) -> Any:
+    with suppress(LookupError):
+        return container[key]
+    return None
+
+
+def _lookup(values: dict[str, Any], dotted: str) -> Any:
+    first, *rest = dotted.split(".")
+    return functools.reduce(lambda owner, name: getattr(owner, name, None), rest, values.get(first))
+
+
+def _is_named_by_caller(name: str) -> bool:
+    """Return whether one of the program's functions that led to this submission uses a name. Tasks do not run those."""
+    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
+    return any(name in frame.f_code.co_names and _is_users(str(frame.f_globals.get("__name__"))) for frame in frames)
 
 
 def _constants(source: bytes) -> Iterator[tuple[str, str, str]]:
@@ -134,11 +219,16 @@ def _attributes(value: Any, module: str | None) -> dict[str, Any] | None:
 @functools.cache
 def _is_users(module: str) -> bool:
     file = getattr(sys.modules.get(module), "__file__", None)
-    return isinstance(file, str) and not coderoots.is_installed(Path(file).resolve())
+    return isinstance(file, str) and module.partition(".")[0] not in importedcode.NEVER_COMPARED and not coderoots.is_installed(Path(file).resolve())
 
 
-def _mark(value: Any) -> Any:
-    """Return a stand-in for a value that does not keep large objects alive. Only a scalar's is a tuple."""
+def _mark(value: Any, depth: int = 3) -> Any:
+    """Return a stand-in for a value that does not keep large objects alive. Only a scalar's is a plain tuple."""
+    if type(value) in (dict, list, set) and depth and len(value) <= MAX_ITEMS:
+        items = [*value.copy(), *value.copy().values()] if type(value) is dict else value.copy()
+        return _Items(id(value), not value, [_mark(item, depth - 1) for item in items])
+    if type(value).__name__ == "lazy_import":
+        return _LAZY
     if type(value) is not types.FunctionType:
         return (value,) if type(value) in _SCALARS else id(value)
     if value.__defaults__ or value.__kwdefaults__:

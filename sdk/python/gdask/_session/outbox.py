@@ -83,6 +83,8 @@ class Outbox:
             self.markers.append(message)
         elif operation == "subscribe-topic":
             self.topics[message["topic"]] = message
+        elif operation == "gdask-modules":  # a new scheduler needs the latest one too
+            self.topics[operation] = message
         elif operation == "unsubscribe-topic":
             self.topics.pop(message["topic"], None)
 

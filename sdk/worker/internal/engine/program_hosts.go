@@ -229,6 +229,10 @@ func (w *Worker) handleProgramRequest(ctx context.Context, program string, r *pr
 	case opImports:
 		w.reportImports(r.Body)
 		return wire.Opaque{}, nil
+	case opScheduler:
+		if program == PythonHost {
+			return w.askScheduler(ctx, r.Body)
+		}
 	case opOutput:
 		return wire.Opaque{}, w.sendTaskOutput(r.Body)
 	case opHold:

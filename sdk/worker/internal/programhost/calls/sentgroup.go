@@ -168,6 +168,7 @@ func (c *call) message() (m programhost.Run, err error) {
 		Timeout:     msg.Timeout,
 		Priority:    msg.Priority,
 		Annotations: msg.Annotations,
+		Modules:     msg.Modules,
 		Actor:       msg.Actor,
 		Assigned:    c.assigned,
 	}

@@ -1,0 +1,60 @@
+package state
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A Python client describes its program's modules, and a worker checks them before it runs one of the client's tasks. The
+// scheduler only keeps each description with the tasks that were submitted under it. It is not journaled, so the
+// recovered tasks get the one that their client sends when it returns.
+
+// programModules is one such description. It never changes.
+type programModules struct {
+	id          string
+	description []byte
+}
+
+// DescribeModules sets the description for a client's later tasks. An empty one removes it.
+type DescribeModules struct {
+	Client      string
+	Description []byte
+}
+
+func (e DescribeModules) apply(m *Machine) {
+	c := m.getOrAddClient(e.Client)
+	c.modules = nil
+	if len(e.Description) == 0 {
+		return
+	}
+
+	sum := sha256.Sum256(e.Description)
+	c.modules = &programModules{id: hex.EncodeToString(sum[:8]), description: e.Description}
+	if c.submitted || m.journal == nil {
+		return
+	}
+
+	for t := range m.tasks.All() {
+		if t.is(flagInherited) && t.modules == nil && t.lane != nil && t.lane.share.client == e.Client {
+			t.modules = c.modules
+		}
+	}
+}
+
+// modulesFor returns the description for the tasks of a graph. A nested graph has that of its parent.
+func (c *client) modulesFor(parent *task) *programModules {
+	if parent != nil {
+		return parent.modules
+	}
+	return c.modules
+}
+
+// ModulesOf returns the description of a task's program and its ID. Both are empty if there is none.
+func (m *Machine) ModulesOf(k wire.Key) (id string, description []byte) {
+	if t := m.tasks.Get(k); t != nil && t.modules != nil {
+		return t.modules.id, t.modules.description
+	}
+	return "", nil
+}

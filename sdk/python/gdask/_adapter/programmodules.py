@@ -1,0 +1,192 @@
+"""Describe the program's own modules, so that workers can check them before each task; see gdask_tasks/programmodules.py."""
+
+from __future__ import annotations
+
+import hashlib
+import linecache
+import os
+import pickle
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import dask.config
+
+from gdask import notices
+from gdask._code import assignments, coderoots, definitions, loadedcode
+from gdask_compat import importedcode, importstatements
+from gdask_compat.settingvalues import Setting, describe
+
+ALLOW_DIFFERENCES = "gdask.client.allow-code-differences"
+LOADED_FILE = "gdask-loaded.pickle"  # makes an environment a version of the workers' own
+MAX_VALUE = 50 << 20  # bytes of an assigned value that is sent
+
+# Looking for assignments takes a share of the time. Unused time is saved, so that a few submissions in a row each get a search.
+SEARCH_SHARE = 0.005
+SEARCH_CREDIT = 5.0  # seconds
+SEARCH_OVERHEAD = 0.0002  # seconds that are added to each search, which limits their number in a loop
+MAX_SEARCH_COST = 0.01  # seconds; a longer search may have parsed modules, so it counts in full only if the previous one was as long
+
+_tracker = importedcode.tracker()
+
+# The hashes under which workers have reported each module, by scheduler address and environment.
+_imported: defaultdict[tuple[str, str], defaultdict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+ANY_MODULE = ""  # in those, says that workers have run code whose imports are unknown
+
+
+def is_checked() -> bool:
+    """Return whether tasks must run the program's code."""
+    return not dask.config.get(ALLOW_DIFFERENCES, False)
+
+
+def loaded_sources() -> dict[str, bytes]:
+    """Return the sources that the program's own workers must import, whatever happens to the files."""
+    return {version.name: version.source for version in loadedcode.program.versions()} if is_checked() else {}
+
+
+def note_imported(address: str, environment: str, modules: Mapping[str, str]) -> None:
+    """Record what a worker has imported."""
+    for name, code in modules.items():
+        _imported[address, environment][name].add(code)
+
+
+class ProgramModules:
+    """What one client's tasks expect of the program's modules."""
+
+    def __init__(self) -> None:
+        self.codes: dict[str, str] = {}  # the hash of each module that the program has loaded or has a statement for
+        self.has_plugins = False  # they may have given the workers other files on purpose
+        self.is_unsent = False  # the scheduler lacks the current description
+
+        self._sources: dict[str, bytes] = {}  # of the loaded modules
+        self._unloaded: list[loadedcode.Version] = []
+        self._settings: dict[Setting, tuple[Any, str, bytes | None]] = {}  # the mark, token and pickle of each assigned value
+        self._watch = assignments.Watch(())
+        self._seen: Any = None  # the state of the imports at the last search
+        self._searched_cell = -1  # at the last search for unloaded modules
+        self._next_search = 0.0
+        self._search_time = 0.0  # of the previous search
+        self._file: Any = None  # of the last environment
+
+    def may_have_changed(self) -> bool:
+        """Return whether `update` has anything to do. This is fast enough to call for each task."""
+        return self._seen != (_tracker.changes, notices.cells) or time.monotonic() >= self._next_search or self._watch.has_changed()
+
+    def has_assignment(self) -> bool:
+        """Return whether the program has assigned one of the watched places since the last update."""
+        return self._watch.has_changed()
+
+    def update(self) -> list[str]:
+        """Look at the program again, and return the names of the modules and settings whose meaning has changed."""
+        start = time.thread_time()
+        is_first = self._seen is None
+        versions = loadedcode.program.versions() if is_checked() else []
+        self._seen = _tracker.changes, notices.cells
+
+        changed = self._update_modules(versions) + self._update_settings()
+        self._watch = loadedcode.program.watch() if versions else assignments.Watch(())
+
+        spent = time.thread_time() - start + SEARCH_OVERHEAD
+        cost = min(spent, max(self._search_time, MAX_SEARCH_COST))
+        self._search_time = spent
+        self._next_search = max(self._next_search, time.monotonic() - SEARCH_CREDIT) + min(cost / SEARCH_SHARE, SEARCH_CREDIT)
+        return [] if is_first else changed
+
+    def _update_modules(self, versions: list[loadedcode.Version]) -> list[str]:
+        sources = {version.name: version.source for version in versions}
+        is_stale = any(loadedcode.stamp_of(version.file) != version.stamp for version in self._unloaded)
+        if is_stale or sources != self._sources or self._searched_cell != notices.cells:
+            self._searched_cell = notices.cells
+            self._unloaded = _unloaded_modules(versions) if is_checked() else []
+
+        codes = {version.name: version.code for version in (*self._unloaded, *versions)}
+        changed = [name for name, code in codes.items() if self.codes.get(name, code) != code]
+        self.is_unsent = self.is_unsent or codes != self.codes
+        self.codes = codes
+        self._sources = sources
+        return changed
+
+    def _update_settings(self) -> list[str]:
+        settings = {}
+        for module, name, mark in loadedcode.program.assigned() if is_checked() else ():
+            setting = Setting(module, name)
+            known = self._settings.get(setting)
+            settings[setting] = known if known and known[0] == mark else (mark, *describe(setting.get()))
+
+        tokens = [{setting: found[1] for setting, found in each.items()} for each in (settings, self._settings)]
+        changed = sorted({str(setting) for setting, _ in tokens[0].items() ^ tokens[1].items()})
+        self._settings = settings
+        self.is_unsent = self.is_unsent or bool(changed)
+        return changed
+
+    def message(self, is_own: bool, is_sent: bool) -> dict[str, Any]:
+        """Return the message for the scheduler. Sources and values go only to the program's own cluster, or with `send`."""
+        self.is_unsent = False
+        settings = {
+            tuple(setting): (token, pickled if (is_own or is_sent) and len(pickled or b"") <= MAX_VALUE else None)
+            for setting, (_, token, pickled) in self._settings.items()
+        }
+        codes = {} if is_sent else self.codes
+        sources = self._sources if is_own and not is_sent else {}
+        described = {"codes": codes, "sources": sources, "settings": settings, "has_plugins": self.has_plugins, "is_own": is_own}
+        return {"op": "gdask-modules", "description": pickle.dumps(described) if codes or settings else b""}
+
+    def is_outdated_on(self, address: str, environment: str, since: int, is_busy: bool) -> bool:
+        """Return whether workers that started after `since` may have imported other versions. A restart loses their caches."""
+        imported = _imported[address, environment]
+        if any(imported[name] - {code} for name, code in self.codes.items() if name in imported) and not self.has_plugins:
+            return True
+
+        reloaded = [name for name, when in loadedcode.program.changed_at.copy().items() if when > since and name in self.codes]
+        return bool(reloaded) and (is_busy or ANY_MODULE in imported or bool(_script()))  # workers import the script as they start
+
+    def environment_spec(self) -> dict[str, Any]:
+        """Return an environment that is the workers' own, but started again. Its file lives until the next call."""
+        self._file = tempfile.TemporaryDirectory(prefix="gdask-loaded-")
+        path = Path(self._file.name, LOADED_FILE)
+        version = hashlib.sha256(repr(sorted(self.codes.items())).encode()).hexdigest()
+        path.write_bytes(pickle.dumps((version, self._sources if _script() else {})))
+
+        layer = {"name": "code", "role": "code", "files": [[LOADED_FILE, str(path)]]}
+        return {"send": "code", "name": "edited", "python": {"version": "{}.{}".format(*sys.version_info)}, "path": ["."], "layers": [layer]}
+
+
+def _script() -> str:
+    file = getattr(sys.modules.get("__main__"), "__file__", None)
+    return file if isinstance(file, str) and "ipykernel" not in sys.modules else ""
+
+
+def _unloaded_modules(loaded: list[loadedcode.Version]) -> list[loadedcode.Version]:
+    """Return the project's modules that only functions import, which the program may never run itself."""
+    versions = list(loaded)
+    seen = {*sys.stdlib_module_names, *importedcode.NEVER_COMPARED, *sys.modules.copy()}
+
+    def add(names: Iterable[str]) -> None:
+        new = set(names) - seen
+        seen.update(new)
+        versions.extend(filter(None, map(_read_own, sorted(new))))
+
+    add(_imports_of_main())
+    for version in versions:  # grows during the loop
+        add(importstatements.modules_in(version.source, version.name, os.path.basename(version.file) == "__init__.py"))
+    return versions[len(loaded) :]
+
+
+def _read_own(name: str) -> loadedcode.Version | None:
+    spec = importedcode.find_source(name)
+    if spec and spec.origin and spec.origin.endswith(".py") and not coderoots.is_installed(Path(spec.origin)):
+        with suppress(OSError):
+            return loadedcode.Version.read(name, spec.origin)
+    return None
+
+
+def _imports_of_main() -> list[str]:
+    """Return the modules that the script imports, or that the cells of a notebook's functions do."""
+    values = getattr(sys.modules.get("__main__"), "__dict__", {})
+    files = {_script()} if _script() else {code.co_filename for code in definitions.code_of("__main__", values)}
+    return [name for file in files for name in importstatements.modules_in("".join(linecache.getlines(file)).encode(), "__main__", False)]

@@ -1,0 +1,58 @@
+"""Read, compare and assign the settings of a program's modules. Clients and workers must do so in the same way."""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import importlib
+import types
+from typing import Any, NamedTuple
+
+DELETED = object()  # the value of a name that does not exist
+_UNPICKLABLE = "a value of type "
+
+
+class Setting(NamedTuple):
+    """A name in a module, such as "RATE" or "Settings.rate"."""
+
+    module: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.module}.{self.name}"
+
+    def _place(self) -> tuple[Any, str]:
+        *path, last = self.name.split(".")
+        return functools.reduce(lambda owner, name: getattr(owner, name, DELETED), path, importlib.import_module(self.module)), last
+
+    def get(self) -> Any:
+        """Return the value in this process."""
+        owner, name = self._place()
+        return vars(owner).get(name, DELETED) if isinstance(owner, (type, types.ModuleType)) else getattr(owner, name, DELETED)
+
+    def set(self, value: Any) -> None:
+        """Assign or delete it in this process."""
+        owner, name = self._place()
+        if value is not DELETED:
+            setattr(owner, name, value)
+        elif self.get() is not DELETED:
+            delattr(owner, name)
+
+
+def describe(value: Any) -> tuple[str, bytes | None]:
+    """Return a token that is equal for equal values, and the value's pickle if it has one."""
+    import cloudpickle
+
+    if value is DELETED:
+        return "deleted", b""
+    try:
+        pickled = bytes(cloudpickle.dumps(value))
+    except Exception:  # such as a connection, which each process opens for itself
+        return f"{_UNPICKLABLE}{type(value).__qualname__}", None
+
+    content = pickled
+    if type(value) is types.FunctionType:  # its pickle may be only its name
+        content = repr((value.__code__.co_name, value.__code__.co_code, describe((value.__defaults__, value.__kwdefaults__))[0])).encode()
+    elif type(value) in (set, frozenset):
+        content = repr(sorted(map(repr, value))).encode()
+    return hashlib.sha256(content).hexdigest()[:16], pickled

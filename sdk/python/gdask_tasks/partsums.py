@@ -1,0 +1,133 @@
+"""Fail a shuffle whose result would combine two runs of a part that differ.
+
+Each task that divides a part reports a checksum of its rows and their destinations, whatever their order. The scheduler
+compares it with that of the task's earlier run; see core/scheduler/requests/data/splits.go.
+"""
+
+from __future__ import annotations
+
+import sys
+import zlib
+from collections.abc import Hashable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from .processapi import ProcessAPI
+
+MIXER = 0x9E3779B97F4A7C15  # odd, so that no multiplication loses a difference
+BLOCK = 1 << 15  # rows whose hashes stay in the CPU's cache
+MASK = (1 << 64) - 1
+
+_DIVIDING = ("group-", "split-")  # in the names of the tasks of task-based shuffles and broadcast joins
+_SCALARS = frozenset((type(None), bool, int, float, str, bytes))
+
+
+def check_part(process: ProcessAPI, key: Any, part: Any) -> None:
+    """Check the input of a P2P shuffle, which has a column of destinations."""
+    if _is_pandas(part):
+        _report(process, key, sum_of_rows(part))
+
+
+def check_result(process: ProcessAPI, key: Any, groups: Mapping[Hashable, Any]) -> None:
+    """Check a task's result if it holds the rows of a part by destination."""
+    if type(key) is not tuple or not any(word in str(key[0]) for word in _DIVIDING):
+        return
+
+    total = 0
+    for destination, rows in groups.items():
+        if _is_pandas(rows):
+            own = sum_of_rows(rows)
+        elif type(rows) is list and "shuffle-group-" in key[0]:  # of a bag
+            own = sum(zlib.crc32(repr(_plain(row)).encode(errors="replace")) + 1 for row in rows)
+        else:
+            return
+        total += own * (2 * zlib.crc32(repr(_plain(destination)).encode()) + 1)
+    _report(process, key, total & MASK)
+
+
+def _report(process: ProcessAPI, key: Any, checksum: int) -> None:
+    reply = process.request("scheduler", {"op": "check_split", "key": key, "checksum": f"{checksum:x}"})
+    if reply and reply["mixes_runs"]:
+        raise RuntimeError(
+            f"the part of a shuffle that task {key} divides was computed again and now differs, while results of its first run are in use, "
+            "so rows could be lost and repeated. Derive random values from the row or a fixed seed, pass the time as an argument, and do "
+            "not read data that changes; or release the results, and compute the whole shuffle again")
+
+
+def _is_pandas(value: Any) -> bool:
+    pandas = sys.modules.get("pandas")
+    return pandas is not None and isinstance(value, (pandas.DataFrame, pandas.Series))
+
+
+def _plain(value: Any) -> Any:
+    """Return the parts of a value whose text is the same in every process."""
+    if type(value) in (tuple, list):
+        return list(map(_plain, value))
+    if type(value) is dict:
+        return list(map(_plain, value.items()))
+    return value if type(value) in _SCALARS or type(value).__module__ in ("numpy", "datetime", "decimal", "uuid") else None
+
+
+def sum_of_rows(frame: Any) -> int:
+    """Return a checksum of a DataFrame or Series. An index counts only if it has a name, since others number the rows."""
+    import numpy
+
+    columns = [column for _, column in frame.items()] if frame.ndim == 2 else [frame]
+    columns += [frame.index.get_level_values(i) for i, name in enumerate(frame.index.names) if name is not None]
+    arrays = [numbers for column in columns for numbers in _numbers(column)] if len(frame) else []
+
+    mixer = numpy.uint64(MIXER)
+    total = 0
+    for start in range(0, len(frame), BLOCK):
+        rows = numpy.ones(min(BLOCK, len(frame) - start), "u8")
+        for numbers in arrays:
+            rows += numbers[start : start + BLOCK]
+            rows *= mixer
+        rows ^= rows >> numpy.uint64(32)  # a plain sum would not notice two rows that trade values
+        rows *= rows
+        total += int(rows.sum())
+    return total & MASK
+
+
+def _numbers(column: Any) -> Iterator[Any]:
+    """Yield arrays of unsigned integers that stand for a column's values."""
+    import numpy
+    import pandas
+
+    dtype = column.dtype
+    if isinstance(dtype, numpy.dtype) and dtype.kind in "biufmM" and dtype.itemsize <= 8:
+        yield column.to_numpy().view(f"u{dtype.itemsize}")
+    elif isinstance(dtype, pandas.CategoricalDtype):
+        yield from (numbers.take(column.array.codes, mode="clip") for numbers in _numbers(dtype.categories) if len(numbers))
+        yield (column.array.codes < 0).view("u1")
+    elif isinstance(column.array, pandas.arrays.ArrowExtensionArray) and pandas.api.types.is_string_dtype(dtype):
+        yield from _ends_of_strings(column.array)
+    elif dtype.kind in "biuf" and hasattr(dtype, "numpy_dtype"):  # it can hold missing values
+        yield column.to_numpy(dtype.numpy_dtype, na_value=0).view(f"u{dtype.numpy_dtype.itemsize}")
+    elif isinstance(dtype, pandas.DatetimeTZDtype):
+        yield column.array.asi8.view("u8")
+    elif pandas.api.types.infer_dtype(column) in ("string", "bytes", "date", "datetime", "decimal", "integer", "floating"):
+        yield pandas.util.hash_array(column.to_numpy(object))
+
+
+def _ends_of_strings(array: Any) -> Iterator[Any]:
+    """Yield each string's length, and its first and last eight bytes. Hashing all of it would take as long as the shuffle."""
+    import numpy
+    import pyarrow
+
+    strings = pyarrow.array(array).cast(pyarrow.large_binary())
+    strings = strings.combine_chunks() if isinstance(strings, pyarrow.ChunkedArray) else strings
+    strings = strings.fill_null(b"") if strings.null_count else strings
+    _, offsets, data = strings.buffers()
+    bounds = numpy.frombuffer(offsets, "i8")[strings.offset : strings.offset + len(strings) + 1]
+    lengths = numpy.diff(bounds)
+    yield lengths.view("u8")
+
+    content = numpy.zeros(bounds[-1] - bounds[0] + 8, "u1")
+    content[:-8] = numpy.frombuffer(data or b"", "u1")[bounds[0] : bounds[-1]]
+    words = numpy.ndarray(len(content) - 7, "<u8", content, strides=(1,))
+    starts = bounds[:-1] - bounds[0]
+    masks = numpy.array([(1 << 8 * size) - 1 for size in range(9)], "u8").take(lengths, mode="clip")
+    yield words[starts] & masks
+    if lengths.max() > 8:
+        yield words[starts + numpy.maximum(lengths - 8, 0)] & masks

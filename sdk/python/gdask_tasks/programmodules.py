@@ -1,0 +1,221 @@
+"""Run each task with its program's modules and settings, or fail it first. gdask/_adapter/programmodules.py describes them.
+
+Only the modules that a task reaches count: those that its pickle names, and those that they import.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import pickle
+import sys
+import threading
+import time
+import types
+from collections.abc import Collection, Iterable, Mapping
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from typing import TYPE_CHECKING, Any
+
+from gdask_compat import importedcode, importstatements
+from gdask_compat.settingvalues import DELETED, Setting, describe
+
+if TYPE_CHECKING:
+    from .processapi import ProcessAPI
+    from .run import Run
+
+MAX_PROGRAMS = 64  # descriptions that are kept
+SETTING_PATIENCE = 60  # seconds for which a task waits for running ones that need another value
+POLL_INTERVAL = 0.005  # seconds
+OPT_OUT = "If the difference is deliberate, set gdask.client.allow-code-differences in Dask's configuration"
+
+_tracker = importedcode.tracker()
+
+
+class _LoadedSource(SourceFileLoader):
+    """Loads the version of a module that the program has, at the path of a file that has changed since."""
+
+    def __init__(self, spec: ModuleSpec, source: bytes) -> None:
+        super().__init__(spec.name, str(spec.origin))
+        self._source = source
+
+    def get_data(self, path: str) -> bytes:
+        return self._source if path == self.path else super().get_data(path)
+
+    def get_code(self, fullname: str) -> types.CodeType:
+        return compile(self._source, self.path, "exec", dont_inherit=True)
+
+
+def pin(sources: Mapping[str, bytes]) -> None:
+    """Import these versions until a task says otherwise. This is for the imports of the program's script."""
+    _tracker.before_import = lambda spec: _substitute(spec, sources.get(spec.name))
+
+
+def _substitute(spec: ModuleSpec, source: bytes | None) -> None:
+    if source is not None and importedcode.code_of(importedcode.source_of(spec)) not in ("", importedcode.code_of(source)):
+        spec.loader = _LoadedSource(spec, source)
+
+
+class Program:
+    """One version of a program's modules and settings."""
+
+    def __init__(self, description: bytes | None, uploads: str) -> None:
+        described = pickle.loads(description) if description else {}
+        self.codes: dict[str, str] = described.get("codes", {})
+        self.sources: dict[str, bytes] = described.get("sources", {})
+        self.settings: dict[Setting, tuple[str, bytes | None]] = {Setting(*name): value for name, value in described.get("settings", {}).items()}
+        self.is_own = bool(described.get("is_own"))
+        self._uploads = uploads if described.get("has_plugins") else None
+        self._differing: tuple[int, list[str]] = (-1, [])  # with the tracker's changes at that time
+        self._users: dict[str, frozenset[str]] = {}
+
+    def is_uploaded(self, spec: ModuleSpec | None) -> bool:
+        """Return whether the program may have given a module to the workers itself, which then need not be the one that it runs."""
+        return bool(self._uploads and spec and str(spec.origin).startswith(self._uploads))
+
+    def differing(self) -> list[str]:
+        """Return the modules of which this process has, or would import, another version."""
+        if self._differing[0] != _tracker.changes:
+            self._differing = _tracker.changes, [name for name in self.codes if self._differs(name)]
+        return self._differing[1]
+
+    def _differs(self, name: str) -> bool:
+        imported = _tracker.modules.get(name) if name in sys.modules else None
+        if name in self.sources and name not in sys.modules:
+            return False
+        code = imported.code if imported and imported.code else importedcode.code_of(importedcode.source_of(importedcode.find_source(name)))
+        return code not in ("", self.codes[name]) and not self.is_uploaded(importedcode.find_source(name))
+
+    def users_of(self, module: str) -> frozenset[str]:
+        """Return a module and those that import it, directly or not."""
+        if module not in self._users:
+            users = {module}
+            while more := {name for name, imports in self._imports.items() if name not in users and not users.isdisjoint(imports)}:
+                users |= more
+            self._users[module] = frozenset(users)
+        return self._users[module]
+
+    @functools.cached_property
+    def _imports(self) -> dict[str, set[str]]:
+        imports = {}
+        for name in self.codes or [name for name, module in _tracker.modules.copy().items() if module.digest]:
+            spec = importedcode.find_source(name)
+            source = self.sources.get(name) or importedcode.source_of(spec) or b""
+            is_package = bool(spec and spec.submodule_search_locations is not None)
+            imports[name] = importstatements.modules_in(source, name, is_package) | {name.rpartition(".")[0]}
+        return imports
+
+
+class Modules:
+    """The programs whose tasks this process has run, and the settings that it has assigned for them."""
+
+    def __init__(self, process: ProcessAPI) -> None:
+        self._process = process
+        self._programs: dict[str | None, Program] = {None: Program(None, "")}  # by ID
+        self._assigned: dict[Setting, tuple[str, Any]] = {}  # the token of the current value, and the value that it has replaced
+        self._lock = threading.RLock()  # held to change either
+        self._pinned = _tracker.before_import
+        _tracker.before_import = self._before_import
+
+    def admit(self, run: Run, inputs: Iterable[Any] = ()) -> None:
+        """Prepare the modules for a run, or raise the reason why it cannot run here. The classes of its inputs count too."""
+        identifier = run._message.get("modules")
+        program = run.program = self._programs.get(identifier) or self._fetch(run, str(identifier))
+        if not (program.settings or self._assigned or (program.codes and program.differing())):
+            return
+
+        run.modules = {*run.modules, *(str(type(value).__module__) for value in inputs)}
+        for name in program.differing():
+            if _reaches(run, program.users_of(name)):
+                raise self._mismatch(name, program)
+
+        deadline = time.monotonic() + SETTING_PATIENCE
+        while blocked := self._assign(run, program):
+            if time.monotonic() >= deadline:
+                raise RuntimeError(
+                    f"task {run.key} has waited a minute on worker {self._worker} for running tasks that need another value of {blocked}; "
+                    "pass the value as an argument instead of assigning it")
+            time.sleep(POLL_INTERVAL)
+
+    @property
+    def _worker(self) -> str:
+        return self._process.welcome["worker"]
+
+    def _fetch(self, run: Run, identifier: str) -> Program:
+        reply = self._process.request("scheduler", {"op": "task_modules", "key": run.key})
+        program = Program(reply["description"], os.path.dirname(self._process.welcome["local_directory"]) + os.sep)
+        if reply["id"] == identifier:  # otherwise the task has been cancelled
+            with self._lock:
+                if len(self._programs) > MAX_PROGRAMS:
+                    del self._programs[next(filter(None, self._programs))]
+                self._programs[identifier] = program
+        return program
+
+    def _before_import(self, spec: ModuleSpec) -> None:
+        run = self._process.current_run()
+        program = run.program if run else None
+        if program is None or spec.name not in program.codes:
+            if self._pinned and not str(spec.origin).startswith(os.path.dirname(self._process.welcome["local_directory"]) + os.sep):
+                self._pinned(spec)
+        elif spec.name not in sys.modules and not program.is_uploaded(spec):
+            _substitute(spec, program.sources.get(spec.name))
+            if importedcode.code_of(importedcode.source_of(spec)) not in ("", program.codes[spec.name]):
+                raise self._mismatch(spec.name, program)
+
+    def _mismatch(self, module: str, program: Program) -> RuntimeError:
+        origin = getattr(importedcode.find_source(module), "origin", None)
+        step = "Submit the task again, or call client.restart()" if program.is_own else 'Connect with send="code" to run this program\'s version'
+        return RuntimeError(f"module {module} on worker {self._worker} ({origin}) differs from this program's, so the task was not run. {step}. {OPT_OUT}")
+
+    def _assign(self, run: Run, program: Program) -> Setting | None:
+        """Give the settings that a run reaches its program's values. Return one that a running task still needs."""
+        with self._lock:
+            reached = [setting for setting in {*program.settings, *self._assigned} if _reaches(run, program.users_of(setting.module))]
+            changes = [setting for setting in sorted(reached) if not self._has(setting, program)]
+
+            # An entry sends the runs that start from now on here, so that none can slip in between the search and the assignment.
+            run.program = None
+            for setting in changes:
+                self._assigned.setdefault(setting, ("", setting.get()))
+            for other in list(self._process.running.values()):
+                for setting in changes if other.program and other.program is not program else ():
+                    if _reaches(other, (other.program if other.program.codes else program).users_of(setting.module)):
+                        return setting
+
+            run.program = program
+            for setting in changes:
+                self._change(setting, program)
+            return None
+
+    def _has(self, setting: Setting, program: Program) -> bool:
+        """Return whether a setting is as a program needs it. Tasks may change what was assigned for them."""
+        current = self._assigned.get(setting, ("",))[0]
+        if setting not in program.settings:
+            return not current
+        token = program.settings[setting][0]
+        return current == token or (not current and describe(setting.get())[0] == token)
+
+    def _change(self, setting: Setting, program: Program) -> None:
+        _, original = self._assigned.pop(setting)
+        setting.set(original)
+        if self._has(setting, program):
+            return
+
+        token, pickled = program.settings[setting]
+        value = pickle.loads(pickled) if pickled else DELETED
+        if pickled is None or (type(value) is types.FunctionType and describe(value)[0] != token):
+            step = "Pass it as an argument, or edit the file" + ("" if program.is_own else ', or connect with send="code"')
+            raise RuntimeError(f"the program has assigned {setting}, which does not reach worker {self._worker}, so the task was not run. {step}. {OPT_OUT}")
+
+        self._assigned[setting] = token, original
+        setting.set(value)
+
+
+def _reaches(run: Run, modules: Collection[str]) -> bool:
+    """Return whether a run's pickle names one of the modules, or a package and the rest as in `from package import module`."""
+    pickled = run.pickled_call()
+
+    def is_named(name: str) -> bool:
+        text = name.encode()
+        return name in run.modules or (len(text) < 256 and b"\x8c%c%s" % (len(text), text) in pickled)
+
+    return any(is_named(name) or ("." in name and all(map(is_named, name.rpartition(".")[::2]))) for name in modules)
