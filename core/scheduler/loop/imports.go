@@ -39,21 +39,22 @@ func (l *Loop) reportImports(w *session.Worker, key wire.Key) {
 
 	client, _ := l.Machine().Provenance(key)
 	if c := l.session.Client(client); c != nil && c.Link() != nil {
-		clientConnOf(c).sendImports(w)
+		clientConnOf(c).sendImports(w, false)
 	}
 }
 
 // reportHolderImports sends the report of a worker that holds a result, which may have been
 // computed for another client that uses the same key.
 func (k *clientConn) reportHolderImports(key wire.Key) {
-	_, holder := k.l.Machine().Provenance(key)
+	client, holder := k.l.Machine().Provenance(key)
 	if w := k.l.session.Worker(holder); w != nil {
-		k.sendImports(w)
+		k.sendImports(w, client != k.client.ID)
 	}
 }
 
-// sendImports sends a worker's report, unless the client has it or has not subscribed.
-func (k *clientConn) sendImports(w *session.Worker) {
+// sendImports sends a worker's report, unless the client has it or has not subscribed. isShared means that the result
+// is another client's, so the worker has not checked this one's modules.
+func (k *clientConn) sendImports(w *session.Worker, isShared bool) {
 	report := workerConnOf(w).imports
 	if k.imports == nil || report == nil || report.sentTo[k.imports] {
 		return
@@ -70,6 +71,7 @@ func (k *clientConn) sendImports(w *session.Worker) {
 	fields, err := wire.OpaqueOf(message.OrderedMap{
 		{"worker", w.Address},
 		{"report", &report.message},
+		{"shared", isShared},
 		{"warned", append([]string{}, slices.Sorted(maps.Keys(k.warnedPackages))...)},
 	})
 	if err != nil {

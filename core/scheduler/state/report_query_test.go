@@ -278,6 +278,7 @@ func TestConfig_InvalidUsesDefault(t *testing.T) {
 	want.FailFast = false
 	want.FailFastGrace = 0
 	want.WorkStealing = false
+	want.ReplaceAfterInterrupt = false
 	want.Watchdog = 0
 	want.MemoryManager.Start = false
 	want.MemoryManager.ReduceReplicas = false

@@ -146,7 +146,8 @@ class Tracker:
             return
 
         if is_editable(distribution) or (is_importing and distribution and _is_small(distribution)):
-            module = Imported(EDITED, distribution, EDITED) if not is_importing and _was_edited(spec) else _hashed(source_of(spec), distribution)
+            is_edited = not is_importing and _was_edited(spec)
+            module = Imported(EDITED, distribution, EDITED) if is_edited else _hashed(source_of(spec), distribution)
             self._skipped.discard(spec.name)
         else:
             module = Imported("", distribution)

@@ -32,7 +32,7 @@ from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 from gdask_worker import unpickling
 
-from . import codeidentity, comparing, importreports, mainthread, memory, messages, rebinding, shardstore, spilling, stopping, taskworker, threads
+from . import codeidentity, comparing, importreports, mainthread, memory, messages, rebinding, shardstore, spilling, stopping, taskworker
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .movable import is_movable
@@ -42,6 +42,7 @@ from .progressfile import dump_stacks_on_signal
 from .run import Run
 from .slices import Slices
 from .taskthread import TaskThread
+from .threads import watch_threads
 from .values import Actors, Values
 
 if TYPE_CHECKING:
@@ -192,7 +193,7 @@ class Process:
         self.loop = mainthread.start()
         memory.tune()
         self.heap = memory.Heap(welcome["threads"])
-        threads.watch(self.current_run)
+        watch_threads(self.current_run)
         self.add_threads(welcome["connections"])
 
     def connect(self, hello: dict[str, Any]) -> messages.Connection:

@@ -6,6 +6,7 @@ compares it with that of the task's earlier run; see core/scheduler/requests/dat
 
 from __future__ import annotations
 
+import re
 import sys
 import zlib
 from collections.abc import Hashable, Iterator, Mapping
@@ -13,25 +14,42 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from .processapi import ProcessAPI
+    from .run import Run
 
 MIXER = 0x9E3779B97F4A7C15  # odd, so that no multiplication loses a difference
 BLOCK = 1 << 15  # rows whose hashes stay in the CPU's cache
 MASK = (1 << 64) - 1
 
-_DIVIDING = ("group-", "split-")  # in the names of the tasks of task-based shuffles and broadcast joins
+
+# Matches the names of the dividing tasks of task-based shuffles and broadcast joins, also if they are fused with earlier steps.
+_DIVIDING = re.compile(r"group-.*shuffle|shuffle-group-|split-broadcastjoin")
 _SCALARS = frozenset((type(None), bool, int, float, str, bytes))
 
 
-def check_part(process: ProcessAPI, key: Any, part: Any) -> None:
-    """Check the input of a P2P shuffle, which has a column of destinations."""
-    if _is_pandas(part):
-        _report(process, key, sum_of_rows(part))
+def note_part(run: Run | None, part: Any) -> None:
+    """Record the input of a P2P shuffle, which has a column of destinations. No output is read until the run has succeeded."""
+    if run is not None and _is_pandas(part):
+        run.part_sum = (run.part_sum or 0) + sum_of_rows(part)
 
 
-def check_result(process: ProcessAPI, key: Any, groups: Mapping[Hashable, Any]) -> None:
-    """Check a task's result if it holds the rows of a part by destination."""
-    if type(key) is not tuple or not any(word in str(key[0]) for word in _DIVIDING):
+def check(process: ProcessAPI, run: Run, result: Any) -> None:
+    """Raise RuntimeError if a run has divided a part that must not take the place of the earlier one."""
+    checksum = _sum_of_groups(run.key, result) if type(result) is dict else run.part_sum
+    if checksum is None:
         return
+
+    reply = process.request("scheduler", {"op": "check_split", "key": run.key, "checksum": f"{checksum & MASK:x}"})
+    if reply and reply["mixes_runs"]:
+        raise RuntimeError(
+            f"the input of shuffle task {run.key} was computed again and now differs, while results of its first run are in use, so "
+            "rows could be lost and repeated. Derive random values from the row or a fixed seed, pass the time as an argument, and do "
+            "not read data that changes; or release the results, and compute the whole shuffle again")
+
+
+def _sum_of_groups(key: Any, groups: Mapping[Hashable, Any]) -> int | None:
+    """Return a checksum of a task's result if it holds the rows of a part by destination."""
+    if type(key) is not tuple or not _DIVIDING.search(str(key[0])):
+        return None
 
     total = 0
     for destination, rows in groups.items():
@@ -40,18 +58,9 @@ def check_result(process: ProcessAPI, key: Any, groups: Mapping[Hashable, Any]) 
         elif type(rows) is list and "shuffle-group-" in key[0]:  # of a bag
             own = sum(zlib.crc32(repr(_plain(row)).encode(errors="replace")) + 1 for row in rows)
         else:
-            return
+            return None
         total += own * (2 * zlib.crc32(repr(_plain(destination)).encode()) + 1)
-    _report(process, key, total & MASK)
-
-
-def _report(process: ProcessAPI, key: Any, checksum: int) -> None:
-    reply = process.request("scheduler", {"op": "check_split", "key": key, "checksum": f"{checksum:x}"})
-    if reply and reply["mixes_runs"]:
-        raise RuntimeError(
-            f"the part of a shuffle that task {key} divides was computed again and now differs, while results of its first run are in use, "
-            "so rows could be lost and repeated. Derive random values from the row or a fixed seed, pass the time as an argument, and do "
-            "not read data that changes; or release the results, and compute the whole shuffle again")
+    return total
 
 
 def _is_pandas(value: Any) -> bool:

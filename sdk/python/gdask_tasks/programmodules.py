@@ -62,7 +62,7 @@ class Program:
         described = pickle.loads(description) if description else {}
         self.codes: dict[str, str] = described.get("codes", {})
         self.sources: dict[str, bytes] = described.get("sources", {})
-        self.settings: dict[Setting, tuple[str, bytes | None]] = {Setting(*name): value for name, value in described.get("settings", {}).items()}
+        self.settings = {Setting(*name): value for name, value in described.get("settings", {}).items()}  # a token, and a pickle or None
         self.is_own = bool(described.get("is_own"))
         self._uploads = uploads if described.get("has_plugins") else None
         self._differing: tuple[int, list[str]] = (-1, [])  # with the tracker's changes at that time
@@ -163,8 +163,11 @@ class Modules:
 
     def _mismatch(self, module: str, program: Program) -> RuntimeError:
         origin = getattr(importedcode.find_source(module), "origin", None)
-        step = "Submit the task again, or call client.restart()" if program.is_own else 'Connect with send="code" to run this program\'s version'
-        return RuntimeError(f"module {module} on worker {self._worker} ({origin}) differs from this program's, so the task was not run. {step}. {OPT_OUT}")
+        step = 'Connect with send="code" to run the program\'s version'
+        if program.is_own:
+            step = "Submit it again, or call client.restart()"
+        return RuntimeError(
+            f"module {module} on worker {self._worker} ({origin}) differs from this program's, so the task cannot run. {step}. {OPT_OUT}")
 
     def _assign(self, run: Run, program: Program) -> Setting | None:
         """Give the settings that a run reaches its program's values. Return one that a running task still needs."""
@@ -204,7 +207,9 @@ class Modules:
         value = pickle.loads(pickled) if pickled else DELETED
         if pickled is None or (type(value) is types.FunctionType and describe(value)[0] != token):
             step = "Pass it as an argument, or edit the file" + ("" if program.is_own else ', or connect with send="code"')
-            raise RuntimeError(f"the program has assigned {setting}, which does not reach worker {self._worker}, so the task was not run. {step}. {OPT_OUT}")
+            raise RuntimeError(
+                f"the program has assigned {setting}, which does not reach worker {self._worker}, so the task cannot run. "
+                f"{step}. {OPT_OUT}")
 
         self._assigned[setting] = token, original
         setting.set(value)

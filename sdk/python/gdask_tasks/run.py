@@ -56,7 +56,7 @@ class Run:
 
     __slots__ = (
         "id", "key", "start", "seceded", "secede_hooks", "thread", "unreadable", "client", "hidden_error", "caller", "is_interrupted",
-        "courtesy_ends", "is_cancelled", "program", "modules", "_message", "_frames",
+        "courtesy_ends", "is_cancelled", "program", "modules", "part_sum", "_message", "_frames",
     )
 
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
@@ -76,6 +76,7 @@ class Run:
         self.is_cancelled = False  # while it was running, or it has timed out
         self.program: Program | None = None  # whose modules it runs with; set once it may start
         self.modules: Collection[str] = ()  # of the classes of its inputs, if the program needs to know
+        self.part_sum: int | None = None  # of what it has added to P2P shuffles
         self._message = message
         self._frames = frames
 

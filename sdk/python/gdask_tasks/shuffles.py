@@ -62,9 +62,8 @@ class ShufflePlugin(ShuffleWorkerPlugin):
             check()
 
     def add_partition(self, data: Any, *args: Any, **kwargs: Any) -> Any:
-        """Add an input to its shuffle, unless that would combine it with results of a different one."""
-        if run := self.process.current_run():
-            partsums.check_part(self.process, run.key, data)
+        """Add an input to its shuffle."""
+        partsums.note_part(self.process.current_run(), data)
         return super().add_partition(data, *args, **kwargs)
 
     def get_or_create_shuffle(self, *args: Any, **kwargs: Any) -> Any:

@@ -207,8 +207,8 @@ class TaskThread:
                 threads.wait(run, was_interrupted=False)
             if run.hidden_error:
                 raise run.hidden_error
-            if type(value) is dict:
-                partsums.check_result(process, run.key, value)
+            if type(value) is dict or run.part_sum is not None:
+                partsums.check(process, run, value)
 
             result = results.describe(run, value, start, self.memory_target)
             if "kept" in result:

@@ -27,7 +27,7 @@ _POOL_LOOPS = {"concurrent.futures.thread": "_worker", "multiprocessing.pool": "
 _owners: weakref.WeakKeyDictionary[threading.Thread, int] = weakref.WeakKeyDictionary()  # the ID of the run that each stems from
 
 
-def watch(current_run: Callable[[], Run | None]) -> None:
+def watch_threads(current_run: Callable[[], Run | None]) -> None:
     """Record which run creates each thread, directly or through other threads."""
     initialize = threading.Thread.__init__
 

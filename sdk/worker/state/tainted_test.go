@@ -31,12 +31,14 @@ func withHeldInterrupt(t *testing.T) *Machine {
 
 func TestTainted_ReturnsPythonTasksAfterItsReport(t *testing.T) {
 	m := withHeldInterrupt(t)
-	o := apply(t, m, &wire.InterruptRuns{Release: true}, pythonTask(2, 1), pythonTask(3, -1))
+	o := apply(t, m, &wire.InterruptRuns{Release: true})
 	if report, ok := o.Send[0].(*wire.AbandonedRuns); !ok || report.TaintedBy != key(1) || report.Runs[0].Held || m.HoldsInterrupts() {
 		t.Errorf("the first message is %+v", o.Send[0])
 	}
-	if !slices.Equal(rescheduled(o), []wire.Key{key(3), key(2)}) || len(o.Execute) > 0 {
-		t.Errorf("%v are returned, and %d tasks start", rescheduled(o), len(o.Execute))
+	for _, c := range []*wire.ComputeTask{pythonTask(2, 1), pythonTask(3, -1)} { // the second is nested
+		if o := apply(t, m, c); !slices.Equal(rescheduled(o), []wire.Key{c.Key}) || len(o.Execute) > 0 {
+			t.Errorf("%v are returned, and %d tasks start", rescheduled(o), len(o.Execute))
+		}
 	}
 
 	if o := apply(t, m, task(4, 0)); len(o.Execute) != 1 {

@@ -87,7 +87,7 @@ class Abandoned:
     def _start_cell(self, generation: int) -> None:
         """A notebook keeps the frames of an error that has ended a cell, and with them the futures."""
         ending = notices.cell_failures.get(self._cell)
-        if ending is KeyboardInterrupt and self._interrupted_cell != self._cell:  # in a wait that only the program knows, such as a loop that sleeps
+        if ending is KeyboardInterrupt and self._interrupted_cell != self._cell:  # in the program's own wait, such as a loop that sleeps
             states = self._client.futures.copy()
             self._mark([key for key in self._unfinished() if getattr(states.get(key), "generation", 0) > self._cell_start], is_final=True)
         if self._failed and any(cell >= self._cell for cell in notices.cell_failures):

@@ -77,6 +77,11 @@ class ProgramModules:
         """Return whether `update` has anything to do. This is fast enough to call for each task."""
         return self._seen != (_tracker.changes, notices.cells) or time.monotonic() >= self._next_search or self._watch.has_changed()
 
+    def compare(self, imported: Mapping[str, str]) -> None:
+        """Have the next submission look again if a worker has imported another version."""
+        if any(self.codes.get(name, code) != code for name, code in imported.items()):
+            self._next_search = 0.0
+
     def has_assignment(self) -> bool:
         """Return whether the program has assigned one of the watched places since the last update."""
         return self._watch.has_changed()
@@ -153,7 +158,8 @@ class ProgramModules:
         path.write_bytes(pickle.dumps((version, self._sources if _script() else {})))
 
         layer = {"name": "code", "role": "code", "files": [[LOADED_FILE, str(path)]]}
-        return {"send": "code", "name": "edited", "python": {"version": "{}.{}".format(*sys.version_info)}, "path": ["."], "layers": [layer]}
+        python = {"version": f"{sys.version_info.major}.{sys.version_info.minor}"}
+        return {"send": "code", "name": "edited", "python": python, "path": ["."], "layers": [layer]}
 
 
 def _script() -> str:

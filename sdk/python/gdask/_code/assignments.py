@@ -93,12 +93,22 @@ class Globals:
             is_class = any(isinstance(statement, ast.ClassDef) for statement in statements)
             is_own = not is_class and _occurs(rb"\bself\.%s\s*(?::[^=\n]+|[-+|])?=(?!=)|cached\w*\s+def %s\b" % (word, word), methods)
 
-        if not is_own and (not _occurs(rb"(?<!\bself)\.%s\s*[-+|]?=(?!=)" % word, sources) or _is_named_by_caller(name)):
+        is_assigned = is_own or _occurs(rb"\b(?:%s)\.%s\s*[-+|]?=(?!=)" % (self._names_of(owner, sources), word), sources)
+        if not is_assigned or (not is_own and _is_named_by_caller(name)):
             return False
 
         # A function of the project assigns it, which tasks may call too. Caches, flags and counters start empty, unlike a default.
-        is_default = type(initial) is tuple and bool(initial[0]) and initial[0] is not True
+        if type(initial) is tuple:
+            is_default = bool(initial[0]) and initial[0] is not True
+        else:
+            is_default = not is_own and initial is not None and not getattr(initial, "is_empty", False)
         return name.startswith("_") or not is_default or _occurs(rb"\b%s\s*[-+*|]=" % word, sources)
+
+    def _names_of(self, owner: str, sources: Collection[bytes]) -> bytes:
+        """Return a pattern for the names by which sources refer to this module, or to an object in it."""
+        name = re.escape((owner or str(self._values.get("__name__"))).rpartition(".")[2]).encode()
+        aliases = [alias for source in sources for alias in re.findall(rb"\b%s\s+as\s+(\w+)" % name, source)]
+        return b"|".join([name, *aliases, *([rb"cls|__class__|self\)"] if owner else [])])
 
     def places(self) -> Iterator[tuple[Any, Any]]:
         """Yield the container and key of each value that is or could become a setting."""
@@ -219,7 +229,8 @@ def _attributes(value: Any, module: str | None) -> dict[str, Any] | None:
 @functools.cache
 def _is_users(module: str) -> bool:
     file = getattr(sys.modules.get(module), "__file__", None)
-    return isinstance(file, str) and module.partition(".")[0] not in importedcode.NEVER_COMPARED and not coderoots.is_installed(Path(file).resolve())
+    is_gdask = module.partition(".")[0] in importedcode.NEVER_COMPARED
+    return isinstance(file, str) and not is_gdask and not coderoots.is_installed(Path(file).resolve())
 
 
 def _mark(value: Any, depth: int = 3) -> Any:

@@ -59,7 +59,7 @@ def pack(spec: Spec) -> Packed:
     return packed
 
 
-async def send(client: Any, spec: Spec, pool: Any = None) -> str:
+async def send(client: Any, spec: Spec, pool: Any = None, is_quiet: bool = False) -> str:
     """Make sure that the client's scheduler has the environment, and return its ID.
 
     The client need not be registered. If the scheduler has everything, another call with the same
@@ -72,7 +72,7 @@ async def send(client: Any, spec: Spec, pool: Any = None) -> str:
         packed = await asyncio.to_thread(pack, spec)
         known.append((spec, packed))
 
-    await _Upload(client, pool or client.rpc, spec, packed).run()
+    await _Upload(client, pool or client.rpc, spec, packed).run(is_quiet)
     return str(packed["id"])
 
 
@@ -91,7 +91,7 @@ class _Upload:
         self._offsets: dict[str, int] = {}  # how much the scheduler has of each file that it asked for
         self._sent = 0  # bytes
 
-    async def run(self) -> None:
+    async def run(self, is_quiet: bool) -> None:
         is_new = False
         missing: list[str] = []
         failure: Exception | None = None
@@ -112,7 +112,7 @@ class _Upload:
                 except (OSError, RuntimeError) as error:
                     failure = error
 
-        if is_new or reply.get("new"):
+        if (is_new or reply.get("new")) and not is_quiet:
             progressbar.write(self._summary())
 
     async def _call(self, operation: str, **fields: Any) -> Any:

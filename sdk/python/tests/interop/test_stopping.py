@@ -406,11 +406,28 @@ class TestReplaceAfterInterrupt:
         assert isinstance(future.exception(START), gdask.TaskTimeoutError)
         assert len(set(starts(tmp_path))) == 2
 
-    def test_neighbor_finishes_with_its_nested_task(self, client, tmp_path):
+    def test_interrupt_waits_for_the_neighbor_and_its_nested_task(self, cluster, client, tmp_path):
         neighbor = start(client, jobs.late_parent, tmp_path / "neighbor", "two")
         start(client, jobs.spoil, tmp_path, "two").cancel(interrupt=True)
-        until((tmp_path / "cleaned").exists, what="the finally block")
+        until(lambda: "gets its interrupt once" in " ".join(cluster.command("status").split()), what="the interrupt to be held")
+        assert not (tmp_path / "cleaned").exists()
 
         (tmp_path / "neighbor" / "finish").touch()
         assert [neighbor.result(START)] == starts(tmp_path)
+        until((tmp_path / "cleaned").exists, what="the finally block")
         assert not client.submit(jobs.is_spoiled, 0, workers=["two"], pure=False).result(START)
+
+
+class TestDisplacedNeighbors:
+    grace = "1s"
+    replace = "true"
+
+    @pytest.mark.filterwarnings("ignore:.*is stopped and runs again")
+    def test_neighbor_runs_again_in_a_new_process(self, client, tmp_path):
+        neighbor = start(client, jobs.late_parent, tmp_path / "neighbor", "two")
+        start(client, jobs.spoil, tmp_path, "two").cancel(interrupt=True)
+        until(lambda: len(starts(tmp_path / "neighbor")) == 2, what="the second run")
+
+        (tmp_path / "neighbor" / "finish").touch()
+        assert [neighbor.result(START)] != starts(tmp_path)
+        assert (tmp_path / "cleaned").exists()

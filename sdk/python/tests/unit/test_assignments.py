@@ -26,6 +26,27 @@ _model = None
 def model():
     global _model
     _model = CACHE["model"] = object()
+
+LIMITS = {"eu": {"rows": 1}}
+REGISTRY = {"a": 1}
+SIZE = 3
+NEXT = 1
+STARTED = False
+
+def register(name):
+    REGISTRY[name] = 1
+
+def set_size(size):
+    global SIZE
+    SIZE = size
+
+def count():
+    global NEXT
+    NEXT += 1
+
+def start():
+    global STARTED
+    STARTED = True
 '''
 
 
@@ -37,9 +58,12 @@ def model():
     ("model()", "", []),
     ("", "model()", []),
     ("", "shared = 1", []),
+    ("", "COLUMNS.append('b'); LIMITS['eu']['rows'] = 2", ["COLUMNS", "LIMITS"]),
+    ("", "REGISTRY['b'] = 2; count(); start()", []),
+    ("", "set_size(5)", ["SIZE"]),
 ])  # fmt: skip
 def test_settings_differ_from_state(before, after, want):
-    values = {}
+    values = {"__name__": "pricing"}
     exec(SOURCE, values)
     exec(before, values)
     watched = assignments.Globals(values, SOURCE)
@@ -130,8 +154,14 @@ def load(tmp_path, monkeypatch):
         file = tmp_path.resolve() / f"{name}.py"
         file.write_text(FILTERS)
         names.append(name)
-        reported = {}
-        return importlib.import_module(name), lambda: loadedcode.program.check() or loadedcode.program.assigned([str(file)], reported)
+
+        def assigned():
+            loadedcode.program.check()
+            with monkeypatch.context() as patch:  # this file's text would count as the project's
+                patch.setattr(loadedcode.program, "_modules", {name: loadedcode.program._modules[name]})
+                return [f"{module}.{dotted}" for module, dotted, _ in loadedcode.program.assigned()]
+
+        return importlib.import_module(name), assigned
 
     yield load
     for name in names:
@@ -160,7 +190,6 @@ def test_assignment_right_after_the_import(load, statement, want):
     module, assigned = load()
     exec(statement, vars(module))
     assert assigned() == [f"filters.{name}" for name in want]
-    assert assigned() == []
     assert type(module.__spec__) is importlib.machinery.ModuleSpec
 
 
@@ -186,3 +215,13 @@ def test_class_constant_assigned_before_gdask_was_imported(statement, want):
     values = {"__name__": __name__}
     exec(FILTERS + statement, values)
     assert [name for name, _ in assignments.Globals(values, FILTERS.encode()).changed()] == want
+
+
+@pytest.mark.parametrize("statement", ["RATE = 3", "del HOME", "COLUMNS[0] = 'b'", "COLUMNS.append('b')", "LIMITS['eu']['rows'] = 2"])
+def test_watch_notices_an_assignment(statement):
+    values = {}
+    exec(SOURCE, values)
+    watch = assignments.Watch([assignments.Globals(values, SOURCE)])
+    assert not watch.has_changed()
+    exec(statement, values)
+    assert watch.has_changed()

@@ -10,6 +10,7 @@ import zipfile
 import pytest
 
 from gdask import mismatches
+from gdask._adapter.programmodules import ProgramModules
 from gdask_compat import importedcode
 from gdask_worker import unpickling
 
@@ -57,7 +58,7 @@ def test_modules_that_are_not_sent_are_compared(tmp_path, monkeypatch):
 
     snapshot = types.SimpleNamespace(stamps={str(tmp_path.resolve() / "was_sent.py")})
     monkeypatch.setitem(sys.modules, "was_sent", importlib.import_module("was_sent"))
-    comparison = mismatches.Comparison()
+    comparison = mismatches.Comparison(ProgramModules())
     comparison.renew(types.SimpleNamespace(mode="code", environment="a", snapshot=snapshot))
 
     report = {"modules": {"was_sent": "other", "was_zipped": "other"}, "packages": {}}
@@ -70,7 +71,7 @@ def test_modules_that_are_not_sent_are_compared(tmp_path, monkeypatch):
 def test_hints_are_in_the_message_on_python_310(monkeypatch):
     for module in (unpickling, mismatches):
         monkeypatch.setattr(module, "sys", types.SimpleNamespace(version_info=(3, 10), executable="python"))
-    comparison = mismatches.Comparison()
+    comparison = mismatches.Comparison(ProgramModules())
     comparison._known = {(): mismatches.Mismatch("a", True, "", "module a differs")}
 
     error = ModuleNotFoundError("No module named 'a'", name="a")
@@ -79,3 +80,14 @@ def test_hints_are_in_the_message_on_python_310(monkeypatch):
         error = pickle.loads(pickle.dumps(error))
         comparison.explain(error)
     assert [str(error).count(part) for part in ("No module named", "The fix.", "module a differs")] == [1, 1, 1]
+
+
+@pytest.mark.parametrize(("edited", "is_same"), [
+    (b'# new\n\nx = "a # b"  # why\r\n\r\n  # more\r\ny = """\n\n# c\n"""', True),
+    (b'x = "a # d"\ny = """\n\n# c\n"""\n', False),
+    (b'x = "a # b"\ny = """\n# c\n"""\n', False),
+    (b'x = "a # b"\ny = """\n\n# d\n"""\n', False),
+    (b'x = "a # b"\n y = """\n\n# c\n"""\n', False),
+])  # fmt: skip
+def test_only_comments_and_blank_lines_are_ignored(edited, is_same):
+    assert (importedcode.code_of(edited) == importedcode.code_of(b'x = "a # b"\ny = """\n\n# c\n"""\n')) == is_same

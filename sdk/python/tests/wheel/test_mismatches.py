@@ -110,7 +110,52 @@ def importing(name: str):
     return lambda: __import__(name).value()
 
 
-def test_reloaded_module_warns_once_before_result(cluster, client, warned, name, on):
+ON_GDASK = {"workers": ["gdask"], "pure": False}
+
+
+def test_differing_module_fails_only_the_tasks_that_reach_it(cluster, client, warned, name, tmp_path):
+    (cluster.shared / f"user_{name}.py").write_text(f"def value(path):\n    path.touch()\n    import {name}\n    return {name}.value()\n")
+    write(cluster.shared, name, 2)
+    module, user = map(importlib.import_module, (name, f"user_{name}"))
+    assert client.submit(module.value, **ON_GDASK).result(WAIT) == 2
+
+    (cluster.shared / f"{name}.py").write_text("# a comment\n" + (cluster.shared / f"{name}.py").read_text())
+    importlib.reload(module)
+    assert client.submit(module.value, **ON_GDASK).result(WAIT) == 2
+    thing = client.scatter(module.Thing(), workers=["gdask"])
+
+    write(cluster.shared, name, 30)
+    importlib.reload(module)
+    for call in (module.value,), (user.value, tmp_path / "ran"), (lambda: module.value(),), (repr, thing):
+        with pytest.raises(RuntimeError, match=f'module {name} on worker .* differs.*send="code"'):
+            client.submit(*call, **ON_GDASK).result(WAIT)
+    assert client.submit(abs, -1, **ON_GDASK).result(WAIT) == 1
+    assert not (tmp_path / "ran").exists() and not warned()
+
+    with dask.config.set({"gdask.client.allow-code-differences": True}), gdask.Client(cluster.scheduler.address) as other:
+        assert other.submit(module.value, **ON_GDASK).result(WAIT) == 2
+    assert not warned()
+
+
+def test_differing_module_is_not_imported(cluster, client, name):
+    write(cluster.theirs, name, 2)
+    write(cluster.ours, name, 30)
+    importlib.import_module(name)
+    with pytest.raises(RuntimeError, match="differs"):
+        client.submit(lambda halves: __import__("".join(halves)).value(), [name[:3], name[3:]], **ON_GDASK).result(WAIT)
+
+
+def test_assignment_is_refused_and_not_sent(cluster, client, name):
+    (cluster.shared / f"{name}.py").write_text("PASSWORD = 'none'\ndef value(): return PASSWORD\n")
+    module = importlib.import_module(name)
+    module.PASSWORD = "open sesame"
+    with pytest.raises(RuntimeError, match=f"has assigned {name}.PASSWORD"):
+        client.submit(module.value, **ON_GDASK).result(WAIT)
+    assert b"sesame" not in client._gdask.session.link.outbox.topics["gdask-modules"]["description"]
+
+
+def test_reloaded_module_warns_once_before_result(cluster, client, warned, name):
+    on = {"workers": ["dask"], "pure": False}
     write(cluster.shared, name, 2)
     module = importlib.import_module(name)
     assert client.submit(module.value, **on).result(WAIT) == 2
@@ -128,7 +173,8 @@ def test_reloaded_module_warns_once_before_result(cluster, client, warned, name,
     assert not warned()
 
 
-def test_program_with_old_module_warns(cluster, client, warned, name, on):
+def test_program_with_old_module_warns(cluster, client, warned, name):
+    on = {"workers": ["dask"], "pure": False}
     write(cluster.shared, name, 2)
     module = importlib.import_module(name)
     write(cluster.shared, name, 30)

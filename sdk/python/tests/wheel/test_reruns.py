@@ -1,11 +1,15 @@
-"""A retry or rerun never silently runs beside the attempt that it replaces."""
+"""A retry or rerun never runs beside the attempt that it replaces."""
 
 import multiprocessing
 import os
+import signal
 import subprocess
 import sys
+import threading
 import time
+import traceback
 import warnings
+from concurrent.futures import ThreadPoolExecutor
 
 import psutil
 import pytest
@@ -99,7 +103,8 @@ def test_retry_waits_for_the_attempts_processes(client, jobs, tmp_path, kind, bl
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux says which thread has started a process")
-def test_stopped_task_does_not_wait_for_other_tasks_processes(jobs, tmp_path):
+def test_stopped_task_does_not_wait_for_other_tasks_processes(jobs, tmp_path, monkeypatch):
+    monkeypatch.setenv("GDASK_SCHEDULER__REPLACE_AFTER_INTERRUPT", "false")
     with new_client(n_workers=1, threads_per_worker=3) as client:
         before = client.submit(lambda: subprocess.Popen(["sleep", "1000"]).pid).result(WAIT)
         until(lambda: client.submit(lambda: time.time() > psutil.Process(before).create_time() + 1.1, pure=False).result(WAIT))
@@ -129,7 +134,8 @@ def test_retry_waits_while_the_worker_exits(client, tmp_path):
     assert client.submit(gdask.with_options(convert, timeout=2), tmp_path / "pid", retries=1).result(WAIT) is False
 
 
-def test_leftover_process_does_not_keep_the_thread(jobs, tmp_path):
+def test_leftover_process_does_not_keep_the_thread(jobs, tmp_path, monkeypatch):
+    monkeypatch.setenv("GDASK_SCHEDULER__REPLACE_AFTER_INTERRUPT", "false")
     with new_client(n_workers=1, threads_per_worker=1) as client, warnings.catch_warnings():
         warnings.filterwarnings("ignore", "task .* did not stop")
         actor = client.submit(list, actor=True).result(WAIT)  # so that the worker cannot be replaced
@@ -148,20 +154,132 @@ def test_rerun_waits_for_its_cancelled_run(client, jobs, tmp_path, warned):
     until(lambda: warned("waits up to a minute"), what="the warning")
     (tmp_path / "finish").touch()
     assert again.result(WAIT) is False
-    assert warned("may write the same files") == []
 
 
-def test_other_calls_of_the_function_get_a_warning(client, jobs, tmp_path, warned):
+def test_other_calls_of_the_function_wait(client, jobs, tmp_path, warned):
     client.wait_for_workers(2)
     started(client.submit(jobs.write, tmp_path, 1), tmp_path).cancel()
-    other = started(client.submit(jobs.write, tmp_path, 2), tmp_path, 2)
-    until(lambda: warned("cancelled write tasks are still running"), what="the warning")
+    other = client.submit(jobs.write, tmp_path, 2)
+    until(lambda: warned("wait for the abandoned write tasks"), what="the announcement")
     assert len(warned("call client.interrupt_leftovers()")) == 1
 
+    (earlier,) = tmp_path.glob("running-*")
     client.interrupt_leftovers()
-    started(other, tmp_path, 1)
+    until(lambda: not earlier.exists(), what="the interrupt")
+    (tmp_path / "finish").touch()
+    assert other.result(WAIT) is False
+
+
+def test_dropped_futures_delay_nothing(client, jobs, tmp_path, warned):
+    client.wait_for_workers(2)
+    started(client.submit(jobs.write, tmp_path, 1), tmp_path).release()
+    other = started(client.submit(jobs.write, tmp_path, 2), tmp_path, 2)
+    (tmp_path / "finish").touch()
+    assert other.result(WAIT) is True and not warned("write")
+
+
+WAITS = {
+    "gather": lambda futures: futures[0].client.gather(futures),
+    "result": lambda futures: futures[0].result(),
+    "wait": gdask.wait,
+    "as_completed": lambda futures: list(gdask.as_completed(futures)),
+}
+BLOCKING = {"block", "__next__"}  # functions that are on the stack during those
+
+
+def press_ctrl_c_in(wait, futures):
+    main = threading.main_thread().ident
+
+    def press():
+        until(lambda: BLOCKING & {call.name for call in traceback.extract_stack(sys._current_frames()[main])}, what="the wait")
+        signal.pthread_kill(main, signal.SIGINT)
+
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    presser = threading.Thread(target=press)
+    presser.start()
+    with pytest.raises(KeyboardInterrupt):
+        wait(futures)
+    presser.join()
+    signal.signal(signal.SIGINT, previous)
+
+
+@pytest.mark.parametrize("wait", WAITS)
+def test_rerun_waits_after_ctrl_c(client, jobs, tmp_path, warned, wait):
+    client.wait_for_workers(2)
+    futures = started(client.map(jobs.write, [tmp_path] * 2, [1, 2]), tmp_path, 2)
+    press_ctrl_c_in(WAITS[wait], futures)
+
+    again = client.submit(jobs.write, tmp_path, 3)
+    until(lambda: warned("wait for the abandoned write tasks"), what="the announcement")
+    (tmp_path / "finish").touch()
+    assert again.result(WAIT) is False
+    assert len(client.gather(futures)) == 2
+
+
+def test_waiting_again_takes_ctrl_c_back(client, jobs, tmp_path):
+    client.wait_for_workers(2)
+    futures = started([client.submit(jobs.write, tmp_path, 1)], tmp_path)
+    press_ctrl_c_in(gdask.wait, futures)
+    with pytest.raises(gdask.TimeoutError):
+        futures[0].result(0.01)
+
+    other = started(client.submit(jobs.write, tmp_path, 2), tmp_path, 2)
     (tmp_path / "finish").touch()
     assert other.result(WAIT) is True
+
+
+@pytest.mark.parametrize("wait", ["gather", "result"])
+@pytest.mark.parametrize("keeps_futures", [False, True])
+def test_rerun_after_an_error_waits_unless_the_program_handles_it(client, jobs, tmp_path, warned, wait, keeps_futures):
+    client.wait_for_workers(2)
+    futures = started(client.map(jobs.write, [None, tmp_path], [wait + str(keeps_futures)] * 2), tmp_path)
+    try:
+        WAITS[wait](futures)
+    except AttributeError:
+        kept = futures if keeps_futures else None
+
+    futures = client.map(jobs.write, [tmp_path], [2])
+    if kept:
+        started(futures, tmp_path, 2)
+    else:
+        until(lambda: warned("wait for the abandoned write tasks"), what="the announcement")
+    (tmp_path / "finish").touch()
+    assert client.gather(futures) == [keeps_futures]
+
+
+@pytest.mark.parametrize(("kind", "ending"), [("thread", "timeout"), ("pool", "timeout"), ("thread", "error"), ("pool", "error")])
+def test_retry_waits_for_the_attempts_threads(client, tmp_path, kind, ending):
+    def upload():
+        time.sleep(3)
+        (tmp_path / "uploaded").touch()
+
+    def attempt():
+        if (tmp_path / "pid").exists():
+            return (tmp_path / "uploaded").exists() or not psutil.pid_exists(int((tmp_path / "pid").read_text()))
+
+        (tmp_path / "pid").write_text(str(os.getpid()))
+        _ = threading.Thread(target=upload).start() if kind == "thread" else ThreadPoolExecutor().submit(upload)
+        while ending == "timeout":
+            time.sleep(0.01)
+        raise OSError("the first attempt fails")
+
+    start_python(client)
+    function = gdask.with_options(attempt, timeout=1) if ending == "timeout" else attempt
+    assert client.submit(function, retries=1).result(WAIT)
+
+
+def test_retry_does_not_wait_for_daemons_and_idle_pools(client, tmp_path):
+    def attempt():
+        if (tmp_path / "tried").exists():
+            return True
+
+        (tmp_path / "tried").touch()
+        threading.Thread(target=threading.Event().wait, daemon=True).start()
+        os.kept_pool = ThreadPoolExecutor()
+        os.kept_pool.submit(abs, 1).result()
+        raise OSError("the first attempt fails")
+
+    assert client.submit(attempt, retries=1).result(WAIT)
 
 
 @pytest.mark.parametrize("configuration", ["{}", "pools: {only: {n-workers: 2}}"])

@@ -1,0 +1,39 @@
+"""Tests of the checksum of a shuffle's part."""
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from gdask_tasks.partsums import BLOCK, sum_of_rows
+
+COLUMNS = {
+    "int": pd.Series([1, 2, 3, 4]),
+    "float": pd.Series([0.5, 1.0, np.nan, 2.0]),
+    "float32": pd.Series([0.5, 1.0, np.nan, 2.0], dtype="f4"),
+    "nullable": pd.Series([1, None, 3, 4], dtype="Int64"),
+    "arrow": pd.Series([1, None, 3, 4], dtype="int64[pyarrow]"),
+    "string": pd.Series(["", "a long name, number 1", None, "a long name, number 2"], dtype="string[pyarrow]"),
+    "object": pd.Series(["a", "b", None, "d"], dtype=object),
+    "category": pd.Series(["a", "b", None, "d"], dtype="category"),
+    "time": pd.Series(pd.date_range("2027", periods=4)),
+    "zoned": pd.Series(pd.date_range("2027", periods=4, tz="UTC")),
+}
+
+
+@pytest.mark.parametrize("kind", COLUMNS)
+def test_rows_count_with_their_destinations_in_any_order(kind):
+    part = pd.DataFrame({"value": COLUMNS[kind], "to": [0, 1, 1, 0]})
+    assert sum_of_rows(part) == sum_of_rows(part.iloc[[2, 0, 3, 1]].reset_index(drop=True))
+    assert sum_of_rows(part[1:]) == sum_of_rows(pd.concat([part[3:], part[1:3]]))
+    assert sum_of_rows(part) != sum_of_rows(part.assign(to=[1, 0, 0, 1]))
+    assert sum_of_rows(part) != sum_of_rows(part.assign(to=[0, 0, 1, 1]))
+    assert sum_of_rows(part[:0]) == 0
+
+
+def test_every_block_and_a_named_index_count():
+    part = pd.DataFrame({"to": 0}, index=pd.Index(np.arange(BLOCK + 1), name="id"))
+    assert sum_of_rows(part) != sum_of_rows(part.rename(index={BLOCK: -1}))
+
+
+def test_objects_without_a_stable_form_are_left_out():
+    assert len({sum_of_rows(pd.DataFrame({"value": [object(), {"a", "b"}], "to": [0, 1]})) for _ in range(2)}) == 1

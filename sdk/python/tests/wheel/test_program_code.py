@@ -1,0 +1,161 @@
+"""A task on a program's own cluster runs the modules and settings that the program has."""
+
+import subprocess
+import sys
+import textwrap
+
+import pytest
+
+from conftest import TEST
+
+PRICING = """
+import os, time
+RATE = 2
+RATES = {"eu": 2}
+connection = None
+_model = None
+
+def price(x):
+    return x * RATE
+
+def regional(x):
+    return x * RATES["eu"]
+
+def slow_price(x):
+    before = RATE
+    time.sleep(0.2)
+    return x * before * (before == RATE)
+
+def model():
+    global _model
+    _model = _model or os.getpid()
+    return _model
+
+def fee():
+    import fees
+    return fees.FEE
+"""
+
+PREAMBLE = """
+import importlib, os, pathlib, threading, warnings
+import dask, dask.bag as db, gdask, pricing, pytest
+warnings.simplefilter("error", UserWarning)
+
+def edit(file, old, new):
+    path = pathlib.Path(file)
+    path.write_text(path.read_text().replace(old, new))
+
+def new_client(**options):
+    return gdask.Client(n_workers=1, threads_per_worker=2, host="127.0.0.1", dashboard_address=None, **options)
+
+def call(function, *args):
+    return gdask.get_client().submit(function, *args, pure=False).result()
+"""
+
+
+@pytest.fixture(params=["script", "prompt"])
+def run(tmp_path, request):
+    """Return a function that runs a program. Workers import a script as they start, but not what was typed."""
+    (tmp_path / "pricing.py").write_text(PRICING)
+    (tmp_path / "fees.py").write_text("FEE = 1\n")
+
+    def run(body):
+        source = f"{PREAMBLE}\nif __name__ == '__main__':\n{textwrap.indent(textwrap.dedent(body), '    ')}"
+        (tmp_path / "main.py").write_text(source)
+        command = [sys.executable, "main.py"] if request.param == "script" else [sys.executable, "-c", source]
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TEST, check=False)
+        assert done.returncode == 0 and "Warning" not in done.stderr, done.stderr
+
+    return run
+
+
+def test_reloaded_module_is_followed(run):
+    run("""
+        with new_client() as client:
+            old = client.submit(pricing.price, 10)
+            kept = db.from_sequence([1]).map(pricing.price).persist()
+            assert (old.result(), kept.compute()) == (20, [2])
+
+            for before, rate in (2, 300), (300, 7):
+                edit("pricing.py", f"RATE = {before}", f"RATE = {rate}")
+                importlib.reload(pricing)
+                assert client.submit(pricing.price, 10).result() == 10 * rate
+                assert db.from_sequence([1]).map(pricing.price).persist().compute() == [rate]
+            assert (old.result(), kept.compute()) == (20, [2])
+            assert call(lambda: pricing.__file__) == pricing.__file__
+    """)
+
+
+def test_edit_that_is_not_loaded_has_no_effect(run):
+    run("""
+        with new_client() as client:
+            edit("pricing.py", "RATE = 2", "RATE = 300")
+            assert call(pricing.price, 10) == 20
+            client.restart()
+            assert call(pricing.price, 10) == 20
+    """)
+
+
+def test_module_that_only_tasks_import_is_followed(run):
+    run("""
+        with new_client() as client:
+            assert call(pricing.fee) == 1
+            edit("fees.py", "1", "25")
+            assert call(pricing.fee) == 25
+    """)
+
+
+def test_comments_and_caches_keep_the_workers(run):
+    run("""
+        with new_client() as client:
+            loaded = call(pricing.model)
+            edit("pricing.py", "RATE = 2", "# in percent\\nRATE = 2  # for now")
+            importlib.reload(pricing)
+            assert pricing.model() != loaded == call(pricing.model) == call(os.getpid)
+    """)
+
+
+def test_assignments_reach_only_later_tasks(run):
+    run("""
+        with new_client() as client:
+            process = call(os.getpid)
+            futures = []
+            for pricing.RATE in 2, 5, 6, 2:
+                futures.append(client.submit(pricing.slow_price, 10))
+            assert client.gather(futures) == [20, 50, 60, 20]
+
+            pricing.RATES["eu"] = 9
+            assert call(pricing.regional, 10) == 90
+            assert call(lambda: gdask.get_client().submit(pricing.regional, 1).result()) == 9
+            assert call(os.getpid) == process
+    """)
+
+
+def test_assignment_that_cannot_be_sent_fails_only_the_modules_tasks(run):
+    run("""
+        with new_client() as client:
+            pricing.connection = threading.Lock()
+            with pytest.raises(RuntimeError, match="has assigned pricing.connection"):
+                call(pricing.price, 1)
+            assert call(abs, -1) == 1
+
+            client.run(lambda: setattr(pricing, "connection", threading.Lock()))
+            assert call(pricing.price, 1) == 2
+    """)
+
+
+def test_uploaded_file_takes_precedence(run):
+    run("""
+        with new_client() as client:
+            edit("pricing.py", "RATE = 2", "RATE = 300")
+            client.upload_file("pricing.py")
+            assert call(pricing.price, 10) == 3000
+    """)
+
+
+def test_setting_allows_differences(run):
+    run("""
+        with dask.config.set({"gdask.client.allow-code-differences": True}), new_client() as client:
+            pricing.RATE = 5
+            assert call(pricing.price, 10) == 20
+    """)
