@@ -177,16 +177,20 @@ func TestWorkerClass_IsNeverDroppedSilently(t *testing.T) {
 	u := newClassUser(t)
 	u.start("run", "--n-workers=1", "--worker-class=audit", "--worker-class=mark", "--",
 		"env", commandEnv+"=", constructorEnv+"=Local", u.self, "").result(t).
-		want(t, exitOK, "to use both, pass --worker-class=audit,mark", "starts its own cluster", "class=mark")
+		want(t, exitFailed, "to use both, pass --worker-class=audit,mark", "would not run under mark")
 
 	if python := os.Getenv("GDASK_PYTHON"); python != "" {
 		const source = `import gdask
-gdask.LocalCluster(n_workers=0, dashboard_address=None).close()
+try:
+    gdask.LocalCluster(n_workers=0, dashboard_address=None)
+except TypeError as error:
+    print(error)
+gdask.LocalCluster(n_workers=0, dashboard_address=None, worker_class="dask").close()
 with gdask.Client(n_workers=3) as client:
     print([worker["gdask_class"] for worker in client.scheduler_info()["workers"].values()])`
 		u.env = append(u.env, u.pythonEnv()...)
 		u.start("run", "--n-workers=1", "--worker-class=mark", "--", python, "-c", source).result(t).
-			want(t, exitOK, "do not run under mark", "ignoring n_workers", "['mark']")
+			want(t, exitOK, "would not run under mark", "ignoring n_workers", "['mark']")
 
 		u.file = write(t, "cluster.yaml", "worker-class: mark")
 		u.pythonProgram("LocalCluster(processes=False, **options)").want(t, exitFailed, "conflicts with worker class mark")

@@ -9,7 +9,7 @@ import (
 )
 
 // RunClassEnv tells the program of `gdask run` the custom worker class of its cluster, so that
-// it can warn if it starts another cluster without that class.
+// it does not start another cluster without that class.
 const RunClassEnv = "GDASK_PROGRAM_WORKER_CLASS"
 
 // useSelectedClass gives workers without a class the custom one that gdask's configuration
@@ -30,8 +30,7 @@ func (o *LocalOptions) useSelectedClass() error {
 
 	class := JoinClasses(names)
 	if !HasCustomClass(class) {
-		o.warnAboutRunClass()
-		return nil
+		return checkRunClass(class)
 	}
 
 	needed := []string{"worker-config", "worker-secrets", "plugins.dirs", "plugins.strict"}
@@ -45,17 +44,17 @@ func (o *LocalOptions) useSelectedClass() error {
 
 	o.WorkerClass = class
 	o.useLockFile()
-	o.warnAboutRunClass()
-	return nil
+	return checkRunClass(class)
 }
 
-// warnAboutRunClass warns if `gdask run` started this program with another class than that in o.
-func (o *LocalOptions) warnAboutRunClass() {
+// checkRunClass returns an error if `gdask run` started this program with another class than the selected one. The
+// program cannot adopt that class, since it lacks the settings.
+func checkRunClass(selected string) error {
 	class := os.Getenv(RunClassEnv)
-	if class == "" || class == WorkerClass(o.WorkerClass) {
-		return
+	if class == "" || class == WorkerClass(selected) {
+		return nil
 	}
 
-	o.logger().Warn("this program starts its own cluster, whose tasks do not run under the worker class of `gdask run`; "+
-		"call gdask.NewClient without a cluster, or set LocalOptions.WorkerClass", "class", class)
+	return fmt.Errorf("cluster: this program starts its own cluster, whose tasks would not run under %s, the worker class of `gdask run`; "+
+		"call gdask.NewClient without a cluster, or set LocalOptions.WorkerClass (to worker.Subprocess for the default)", class)
 }

@@ -103,7 +103,7 @@ class ClusterWithScheduler(SpecCluster):
         configured = self._gdask_plan and self._gdask_plan.configured
         options = ClusterOptions(self.manager, keywords, configured.overrides if configured else {})
         if configuration.class_of_run() and keywords.get("worker_class") is None:
-            configuration.Configuration({"config": keywords.get("config")}).warn_about_run()
+            configuration.Configuration({"config": keywords.get("config")}).check_class_of_run()
 
         self.scheduler = None
         self._pools = Pools(self, configured.python_pools if configured else None)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-import warnings
 from collections.abc import Mapping
 from typing import Any
 
@@ -26,10 +25,10 @@ def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str
     if not jobqueue or not isinstance(cluster, jobqueue.JobQueueCluster):
         return dict(options)
 
-    if selected := configuration.class_for_dask({}):
-        warnings.warn(
-            f"dask-jobqueue starts Dask workers, so tasks do not run under worker class {selected}, which gdask's configuration "
-            'selects; use gdask.Cluster("slurm") instead', stacklevel=2)
+    if options.get("worker_class") != "dask" and (selected := configuration.class_of_run() or configuration.class_for_dask({})):
+        raise TypeError(
+            f"dask-jobqueue starts Dask workers, but gdask's configuration selects worker class {selected}; "
+            'use gdask.Cluster("slurm"), or pass scheduler_options={"worker_class": "dask"} to run without that class')
 
     host = options.get("host")
     interface = options.get("interface")

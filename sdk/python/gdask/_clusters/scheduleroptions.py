@@ -45,6 +45,8 @@ _KNOWN = _FLAGS | _KEYS | set(_UNSUPPORTED) | _IGNORED | _ADDRESS | _AFTER_START
 def check(options: Mapping[str, Any]) -> None:
     """Raise TypeError for unknown keywords, and warn about unsupported ones."""
     for name, value in options.items():
+        if name == "worker_class" and value == "dask":  # for dask-jobqueue, whose clusters have no such keyword
+            continue
         commandline.check_keyword("the gdask scheduler", name, _KNOWN)
         if name in _UNSUPPORTED and value:
             warnings.warn(f"the gdask scheduler ignores {name}={value!r}; {_UNSUPPORTED[name]}", stacklevel=4)

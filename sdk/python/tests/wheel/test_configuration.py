@@ -122,6 +122,13 @@ def test_adapt_until_scaled(cls, file):
         assert not getattr(cluster, "_adaptive", None)
 
 
+def test_configured_class_is_not_replaced_by_dask_workers(file):
+    config = file("worker-class: python")
+    with pytest.raises(TypeError, match="selects worker class python, which does not support executor"):
+        gdask.LocalCluster(config=config, n_workers=0, executor="offload")
+    gdask.LocalCluster(config=config, n_workers=0, executor="offload", worker_class="dask").close()
+
+
 def test_security_keyword_overrides_file(file):
     with gdask.LocalCluster(config=file("security: true"), security=False, n_workers=1) as cluster:
         assert cluster.scheduler_address.startswith("tcp://")
