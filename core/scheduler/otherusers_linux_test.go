@@ -12,6 +12,10 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/usermetrics"
+	"github.com/gdask/gdask/sdk/security"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // dialAsNobody connects from a socket owned by the "nobody" user. It requires root.
@@ -27,6 +31,56 @@ func dialAsNobody(ctx context.Context, network, address string) (net.Conn, error
 	c, err := new(net.Dialer).DialContext(ctx, network, address)
 	_, back := unix.SetfsuidRetUid(own)
 	return c, errors.Join(err, back)
+}
+
+func TestMetrics_OmitNamesForOtherUsers(t *testing.T) {
+	useSockets(t)
+	if os.Getuid() != 0 {
+		t.Log("only root can connect as another user, so nothing is checked")
+		return
+	}
+
+	const token = "a-token-that-is-long-enough-for-a-test"
+	s := start(t, func(o *Options) {
+		withDashboard(o)
+		o.Security.Token = token
+	})
+	newRequester(t, s).must("semaphore_register", "name", "private-name", "max_leases", 1)
+
+	heartbeat := &wire.HeartbeatWorker{Address: "tcp://127.0.0.1:1001"}
+	heartbeat.Metrics.Extra = map[string]any{usermetrics.Field: usermetrics.Encode([]usermetrics.Metric{{Name: "private_metric"}})}
+	newWorker(t, s, heartbeat.Address, 1)
+	pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
+	defer func() { _ = pool.Close() }()
+	if err := pool.Call(t.Context(), s.Address(), heartbeat, &wire.HeartbeatReply{}); err != nil {
+		t.Fatal(err)
+	}
+
+	other := &http.Transport{DialContext: dialAsNobody, DisableKeepAlives: true}
+	for presented, want := range map[string]bool{"": false, token + "x": false, token: true, security.ReadOnlyToken(token): true} {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, strings.TrimSuffix(s.DashboardLink(), "status")+"metrics", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Authorization", "Bearer "+presented)
+
+		response, err := other.RoundTrip(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(response.Body)
+		_ = response.Body.Close()
+
+		text := string(body)
+		if err != nil || !strings.Contains(text, `dask_scheduler_workers{state="idle"}`) {
+			t.Fatalf("token %q: %v\n%s", presented, err, text)
+		}
+		for _, name := range []string{"private-name", "private_metric"} {
+			if strings.Contains(text, name) != want {
+				t.Errorf("token %q: has %s: %v, want %v", presented, name, !want, want)
+			}
+		}
+	}
 }
 
 func TestDashboard_RejectsOtherUsers(t *testing.T) {

@@ -31,7 +31,7 @@ const (
 //     NBytesByPrefix.
 //   - The built-in dashboard pages, except for profiles, call stacks and worker dashboards.
 //
-// Everything else is refused, and workers and nannies do not accept the token. Readers see the names
+// Everything else is refused, and workers accept the token only for /metrics. Readers see the names
 // and progress of batches, but not their commands, items, environments or output.
 //
 // The token restricts any client that presents it, even a client with other credentials. Such a client

@@ -27,11 +27,27 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// metricsHandler serves /metrics. Each scheduler has its own registry, since several can
-// run in one process.
+// publicLabels lists the labels whose values gdask chooses. Other local users get only the built-in metrics that have
+// no other label, because names that users choose can reveal their data.
+var publicLabels = []string{"code", "cost_multiplier", "level", "reason", "state", "type"}
+
+// metricsHandler serves /metrics, which is complete only for those who may view the other pages.
 func (d *Dashboard) metricsHandler() http.Handler {
+	complete := serveCollector(newCollector(d, false))
+	public := serveCollector(newCollector(d, true))
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if d.mayRead(r) {
+			complete.ServeHTTP(w, r)
+		} else {
+			public.ServeHTTP(w, r)
+		}
+	})
+}
+
+// serveCollector uses its own registry, since several schedulers can run in one process.
+func serveCollector(c *collector) http.Handler {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(newCollector(d), collectors.NewGoCollector(),
+	registry.MustRegister(c, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry, Timeout: pageTimeout})
 }
@@ -148,13 +164,18 @@ var metrics = []struct {
 // collector derives all metrics from a single read of the scheduler state per scrape.
 type collector struct {
 	d            *Dashboard
-	descriptions map[string]*prometheus.Desc
+	isPublic     bool                        // it serves other local users
+	descriptions map[string]*prometheus.Desc // of the built-in metrics that it serves
 }
 
-func newCollector(d *Dashboard) *collector {
-	c := &collector{d: d, descriptions: map[string]*prometheus.Desc{}}
+func newCollector(d *Dashboard, isPublic bool) *collector {
+	isPrivate := func(label string) bool { return !slices.Contains(publicLabels, label) }
+
+	c := &collector{d: d, isPublic: isPublic, descriptions: map[string]*prometheus.Desc{}}
 	for _, m := range metrics {
-		c.descriptions[m.name] = prometheus.NewDesc(m.name, m.help, m.labels, nil)
+		if !isPublic || !slices.ContainsFunc(m.labels, isPrivate) {
+			c.descriptions[m.name] = prometheus.NewDesc(m.name, m.help, m.labels, nil)
+		}
 	}
 	return c
 }
@@ -175,7 +196,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 
 	e := emitter{out: out, descriptions: c.descriptions}
-	e.emitWorkerMetrics(s.status)
+	if !c.isPublic {
+		e.emitWorkerMetrics(s.status)
+	}
 	e.load(&s.load)
 	e.peers(&s)
 	e.tasks(s.tasks)
@@ -259,11 +282,16 @@ func (e emitter) counter(name string, value float64, labels ...string) {
 }
 
 func (e emitter) emit(name string, kind prometheus.ValueType, value float64, labels []string) {
+	description := e.descriptions[name]
+	if description == nil { // not for this reader
+		return
+	}
+
 	values := make([]string, len(labels))
 	for i, label := range labels {
 		values[i] = textutil.MetricLabel(label)
 	}
-	e.out <- prometheus.MustNewConstMetric(e.descriptions[name], kind, value, values...)
+	e.out <- prometheus.MustNewConstMetric(description, kind, value, values...)
 }
 
 func (e emitter) cluster(s *status.Cluster) {

@@ -16,7 +16,7 @@ or set cluster.dashboard-allow-other-users: true in its configuration.
 
 const refusalAdvice = `With the cluster's token or its read-only token (gdask token --read-only), open /login and enter it as the password.
 Programs can send either token in an "Authorization: Bearer TOKEN" header.
-/health, /ready and /metrics are available to all users.
+/health, /ready and /metrics are available to all users, but /metrics omits names and custom metrics.
 `
 
 // refusalWithoutKey replaces refusal on systems that cannot identify local users.
@@ -41,7 +41,7 @@ func (d *Dashboard) rejectOtherUsers(pages http.Handler) http.Handler {
 		path := strings.TrimPrefix(r.URL.Path, d.options.Prefix)
 		forAll := (path == "/health" || path == "/metrics" || path == "/ready") && d.options.Handlers[path] == nil
 		switch {
-		case forAll || hasLinkKey(r.Context()) || d.mayRead(r):
+		case forAll || d.mayRead(r):
 			pages.ServeHTTP(w, r)
 		case path == "/login" || strings.Contains(r.Header.Get("Accept"), "text/html"): // a browser
 			promptForToken(w, text)
@@ -51,8 +51,12 @@ func (d *Dashboard) rejectOtherUsers(pages http.Handler) http.Handler {
 	})
 }
 
+// mayRead reports whether the sender of r may view the dashboard's pages.
 func (d *Dashboard) mayRead(r *http.Request) bool {
-	if token := presentedToken(r); isReadOnly(r.Context()) || (token != "" && d.options.Access.CheckToken(token)) {
+	if d.options.OtherUsers || hasLinkKey(r.Context()) {
+		return true
+	}
+	if token := httpserver.Token(r); isReadOnly(r.Context()) || (token != "" && d.options.Access.CheckToken(token)) {
 		return true
 	}
 	c := httpserver.Conn(r)

@@ -58,17 +58,6 @@ func rejectReader(w http.ResponseWriter, r *http.Request) {
 	write(w, http.StatusForbidden, plainText, []byte(text))
 }
 
-// presentedToken returns the token of a request: a bearer token, or the password that a
-// browser asked for. Browsers send that password only to this host and port, whereas
-// they would send a cookie to other users' servers on the same host too.
-func presentedToken(r *http.Request) string {
-	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
-		return token
-	}
-	_, password, _ := r.BasicAuth()
-	return strings.TrimSpace(password)
-}
-
 // promptForToken makes a browser prompt for the token and repeat the request.
 func promptForToken(w http.ResponseWriter, text string) {
 	w.Header().Set("WWW-Authenticate", `Basic realm="gdask: enter the token as the password", charset="UTF-8"`)
@@ -77,7 +66,7 @@ func promptForToken(w http.ResponseWriter, text string) {
 
 // serveLogin prompts for a token even if the browser has access without one.
 func (d *Dashboard) serveLogin(w http.ResponseWriter, r *http.Request) {
-	if token := presentedToken(r); isReadOnly(r.Context()) || (token != "" && d.options.Access.CheckToken(token)) {
+	if token := httpserver.Token(r); isReadOnly(r.Context()) || (token != "" && d.options.Access.CheckToken(token)) {
 		redirect("status")(w, r)
 		return
 	}
@@ -87,7 +76,7 @@ func (d *Dashboard) serveLogin(w http.ResponseWriter, r *http.Request) {
 // withReadOnlyAccess restricts the requests that present a read-only token, whoever sends them.
 func (d *Dashboard) withReadOnlyAccess(pages http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch token := presentedToken(r); {
+		switch token := httpserver.Token(r); {
 		case !security.IsReadOnlyToken(token):
 			pages.ServeHTTP(w, r)
 		case d.options.Access.CheckReadOnlyToken(token):

@@ -8,6 +8,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/waitingconns"
@@ -76,4 +77,15 @@ func Forwarded(r *http.Request) (peer string, forwarded bool) {
 	peer = cmp.Or(h.Get("X-Forwarded-For"), h.Get("X-Real-Ip"), h.Get("Forwarded"))
 	forwarded = peer != "" || h.Get("Via") != "" || h.Get("X-Forwarded-Host") != ""
 	return cmp.Or(peer, "unknown peer"), forwarded
+}
+
+// Token returns the token of a request: a bearer token, or the password that a
+// browser asked for. Browsers send that password only to this host and port, whereas
+// they would send a cookie to other users' servers on the same host too.
+func Token(r *http.Request) string {
+	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
+		return token
+	}
+	_, password, _ := r.BasicAuth()
+	return strings.TrimSpace(password)
 }

@@ -44,7 +44,11 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	})
 	mux.HandleFunc("GET /metrics", func(rw http.ResponseWriter, r *http.Request) {
 		page := newMetricsPage()
-		(&collector{w}).collect(page)
+		c := &collector{w}
+		c.collect(page)
+		if w.mayReadNames(r) {
+			c.collectCustom(page)
+		}
 		page.ServeHTTP(rw, r)
 	})
 
@@ -69,6 +73,17 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	}()
 
 	return d, nil
+}
+
+// mayReadNames reports whether the sender of r could also view the scheduler's dashboard.
+func (w *Worker) mayReadNames(r *http.Request) bool {
+	access := w.settings.Transports.Access()
+	if access.MayRead(httpserver.Conn(r)) {
+		return true
+	}
+
+	token := httpserver.Token(r)
+	return token != "" && (access.CheckReadOnlyToken(token) || access.CheckToken(token))
 }
 
 // services returns the registration field that advertises the dashboard port.

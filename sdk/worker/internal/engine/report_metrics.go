@@ -19,12 +19,16 @@ import (
 // collector gathers Prometheus metrics, using Dask's names and help strings.
 type collector struct{ worker *Worker }
 
-func (c *collector) collect(out *metricsPage) {
+// collectCustom adds the metrics of worker classes and programs, which choose their names and labels.
+func (c *collector) collectCustom(out *metricsPage) {
 	custom := map[string][]usermetrics.Metric{"": c.worker.plugins.userMetrics.metrics()}
 	for _, m := range usermetrics.Merge(custom) {
 		out.add(m)
 	}
+}
 
+// collect adds the built-in metrics. Other local users can read them, so they must contain no text that a user chose.
+func (c *collector) collect(out *metricsPage) {
 	c.collectTasks(out)
 	c.collectMemory(out)
 	c.collectTransfers(out)
