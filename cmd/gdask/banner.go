@@ -26,7 +26,8 @@ func (a *app) banner(ctx context.Context, c *cluster.LocalCluster, journaled boo
 	plugins := c.Plugins(ctx) // first, so that the banner appears in one piece
 
 	_, _ = textutil.SafeFprintf(a.out, "%s\n\n  Scheduler at:  %s\n", c, c.SchedulerAddress())
-	if link := c.DashboardLink(); link != "" {
+	link, linkAdvice := a.printableLink(c.DashboardLink())
+	if link != "" {
 		_, _ = textutil.SafeFprintf(a.out, "  Dashboard at:  %s\n", link)
 	}
 
@@ -67,6 +68,6 @@ func (a *app) banner(ctx context.Context, c *cluster.LocalCluster, journaled boo
 		effect = "suspend the cluster, or run `gdask stop` to shut it down"
 	}
 
-	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\nInterrupt (Ctrl-C) to %s.\n",
-		connectInstructions(c.Transports(), c.SchedulerAddress(), c.Security(), class), effect)
+	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\n%sInterrupt (Ctrl-C) to %s.\n",
+		connectInstructions(c.Transports(), c.SchedulerAddress(), c.Security(), class, a.printsToTerminal()), linkAdvice, effect)
 }

@@ -92,7 +92,7 @@ func (v batchViews) page(path string, parts ...string) {
 func TestBatch_Views(t *testing.T) {
 	r := begin(t, environ(t, security.TokenEnv+"="+batchViewsToken), "--no-processes", "--n-workers=1", "--threads-per-worker=2",
 		"--dashboard-address=127.0.0.1:0", "--port=0", "--log-level=debug")
-	v := batchViews{t, r.waitForOutput(t, "Scheduler at:"), strings.TrimSuffix(r.waitForOutput(t, "Dashboard at:"), "/status")}
+	v := batchViews{t, r.waitForOutput(t, "Scheduler at:"), strings.TrimSuffix(r.dashboardLink(t), "/status")}
 	r.waitForOutput(t, "Interrupt (Ctrl-C)")
 
 	submit := func(code int, args ...string) {
@@ -181,7 +181,7 @@ func TestErrorsPage_CountsBatchFailures(t *testing.T) {
 
 	r := begin(t, environ(t, security.TokenEnv+"="+batchViewsToken), "--no-processes", "--n-workers=1", "--threads-per-worker=1",
 		"--dashboard-address=127.0.0.1:0", "--port=0")
-	v := batchViews{t, r.waitForOutput(t, "Scheduler at:"), strings.TrimSuffix(r.waitForOutput(t, "Dashboard at:"), "/status")}
+	v := batchViews{t, r.waitForOutput(t, "Scheduler at:"), strings.TrimSuffix(r.dashboardLink(t), "/status")}
 	r.waitForOutput(t, "Interrupt (Ctrl-C)")
 
 	v.as(batchViewsToken, "submit", "--name=old", "--wait", "--", "false").want(t, exitFailed)

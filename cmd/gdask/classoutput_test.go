@@ -32,7 +32,7 @@ func TestLogs_IncludeClassOutput(t *testing.T) {
 	r := begin(t, environ(t, "MODEL=small"), "--config", file, "--plugin-dir", dir, "--worker-class=demo",
 		"--n-workers=1", "--dashboard-address=:0")
 	address := r.waitForOutput(t, "Scheduler at:")
-	root := strings.TrimSuffix(r.waitForOutput(t, "Dashboard at:"), "status")
+	root := strings.TrimSuffix(r.dashboardLink(t), "status")
 	r.waitForOutput(t, "Interrupt (Ctrl-C)")
 	r.err.await(t, "worker 0: loading", r.done)
 

@@ -308,8 +308,33 @@ or from Python (on other machines, set the same GDASK_TOKEN):
 
   from gdask import Client; client = Client("tcp://10.0.0.7:8786")
 `
-	if got := connectInstructions(protocols, "tcp://10.0.0.7:8786", security.Options{Token: "t"}, "gpu"); got != want {
+	if got := connectInstructions(protocols, "tcp://10.0.0.7:8786", security.Options{Token: "t"}, "gpu", true); got != want {
 		t.Errorf("it says\n%s, want\n%s", got, want)
+	}
+}
+
+func TestConnectHint_KeepsTokenOutOfLogs(t *testing.T) {
+	const token = "the-token-of-this-test-cluster"
+	for _, args := range [][]string{{"scheduler", "--port=0"}, {"--no-processes", "--n-workers=1"}} {
+		r := begin(t, environ(t, security.TokenEnv+"="+token), append(args, "--host=0.0.0.0", "--no-dashboard")...)
+		address := r.waitForOutput(t, "Scheduler at:")
+		if !comm.IsLoopback(address) { // otherwise this machine has no network, and nobody needs the token
+			r.waitForOutput(t, "gdask token "+address)
+		}
+
+		r.close(t)
+		if printed := r.out.String() + r.err.String(); strings.Contains(printed, token) {
+			t.Errorf("%v printed the token:\n%s", args, printed)
+		}
+	}
+
+	protocols, err := comm.NewSet(comm.TCP())
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := connectInstructions(protocols, "tcp://10.0.0.7:8786", security.Options{Token: token}, "", false)
+	if strings.Contains(got, token) || !strings.Contains(got, "gdask token tcp://10.0.0.7:8786") {
+		t.Errorf("it says\n%s", got)
 	}
 }
 
@@ -336,7 +361,7 @@ func TestConnectHint_MatchesSecurity(t *testing.T) {
 		{"secure://10.0.0.7:8786", withToken, false, true},
 		{"secure://10.0.0.7:8786", certificates, false, false},
 	} {
-		got := connectInstructions(protocols, c.address, c.security, "")
+		got := connectInstructions(protocols, c.address, c.security, "", true)
 		shell := "  GDASK_SCHEDULER_ADDRESS=" + c.address + " go run .\n"
 		if c.token {
 			shell = "  GDASK_TOKEN=t" + shell[1:]

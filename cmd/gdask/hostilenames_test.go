@@ -76,7 +76,7 @@ func startHostileCluster(t *testing.T) *hostileCluster {
 	h := &hostileCluster{printed: new(transcript)}
 	h.cluster = begin(t, environ(t), "--n-workers=0", "--dashboard-address=127.0.0.1:0", "--log-level=info")
 	h.address = h.cluster.waitForOutput(t, "Scheduler at:")
-	h.dashboard = strings.TrimSuffix(h.cluster.waitForOutput(t, "Dashboard at:"), "/status")
+	h.dashboard = strings.TrimSuffix(h.cluster.dashboardLink(t), "/status")
 	h.worker = begin(t, environ(t), "worker", h.address, "--nthreads=1", "--name", hostile, "--log-level=info")
 	pid, err := strconv.Atoi(strings.TrimSuffix(h.worker.waitForOutput(t, "(process "), ")"))
 	if err != nil {

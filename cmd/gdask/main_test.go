@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -22,6 +23,7 @@ import (
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/admission"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/helper/testing/testdirs"
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -390,6 +392,21 @@ func (r *running) waitForExit(t *testing.T) {
 func (r *running) waitForOutput(t *testing.T, text string) string {
 	t.Helper()
 	return r.out.await(t, text, r.done)
+}
+
+// dashboardLink waits for the dashboard, and returns a link that opens it. The printed one lacks any key.
+func (r *running) dashboardLink(t *testing.T) string {
+	t.Helper()
+	link := r.waitForOutput(t, "Dashboard at:")
+	if peeruid.IdentifiesTCP() {
+		return link
+	}
+
+	if strings.Contains(link, "/key-") {
+		t.Errorf("the link %s was printed to a pipe", link)
+	}
+	status := command(t, environ(t), "status", r.waitForOutput(t, "Scheduler at:"))
+	return regexp.MustCompile(`https?://\S+/status`).FindString(status.out)
 }
 
 // expectExit waits for the command and checks that it exited cleanly.

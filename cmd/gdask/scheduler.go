@@ -172,11 +172,11 @@ func (a *app) serveScheduler(
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
 	if scheduler.NeedsToken(transports, credentials, s.Address()) || transports.IsReadable(s.Address()) {
 		_, _ = fmt.Fprintf(a.out, "Run programs on this cluster %s",
-			connectInstructions(transports, s.Address(), credentials, ""))
+			connectInstructions(transports, s.Address(), credentials, "", a.printsToTerminal()))
 	}
 
-	if link := s.DashboardLink(); link != "" {
-		_, _ = fmt.Fprintf(a.out, "Dashboard at: %s\n", link)
+	if link, advice := a.printableLink(s.DashboardLink()); link != "" {
+		_, _ = fmt.Fprintf(a.out, "Dashboard at: %s\n%s", link, advice)
 	}
 
 	defer service.FreeMemoryWhenIdle(ctx)()

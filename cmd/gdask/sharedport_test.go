@@ -53,7 +53,7 @@ func TestCluster_SinglePortBehindProxy(t *testing.T) {
 	compute(t, address, 1)
 
 	// The printed link has a key on systems that need one.
-	_, link, _ := strings.Cut(s.waitForOutput(t, "Dashboard at:"), ":"+port)
+	_, link, _ := strings.Cut(s.dashboardLink(t), ":"+port)
 	key, _, _ := strings.Cut(link, "/status")
 	page, err := (&http.Client{Timeout: testTimeout}).Get(proxy.URL + "/team/cluster" + key + "/info/main/workers.html")
 	if err != nil {

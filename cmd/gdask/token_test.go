@@ -24,7 +24,7 @@ func TestToken_ReadOnly(t *testing.T) {
 				"--no-processes", "--n-workers=1", "--threads-per-worker=1",
 				"--dashboard-address=127.0.0.1:0", "--log-level=error")
 			address := r.waitForOutput(t, "Scheduler at:")
-			dashboard := strings.TrimSuffix(r.waitForOutput(t, "Dashboard at:"), "/status")
+			dashboard := strings.TrimSuffix(r.dashboardLink(t), "/status")
 			r.waitForOutput(t, "Interrupt (Ctrl-C)")
 			owner := connect(t, t.Context(), address)
 			defer owner.Close()

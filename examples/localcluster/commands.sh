@@ -19,8 +19,9 @@ start() {
   done
   sed -n '1s/^/  /p; /at:/p' "$log"
   address=$(sed -n 's/^ *Scheduler at: *//p' "$log")
-  dashboard=$(sed -n 's/^ *Dashboard at: *//p' "$log")
   [ -n "$address" ] || fail "cluster failed to start: $(cat "$log")"
+  # On macOS the link has an access key, which the log omits.
+  dashboard=$("$gdask" status "$address" | grep -o 'http://[^ ]*/status' || true)
 }
 
 # stop interrupts the cluster, like Ctrl-C, and waits for it to exit.

@@ -139,7 +139,7 @@ type TokenError struct {
 
 // Error implements error.
 func (e *TokenError) Error() string {
-	return fmt.Sprintf("the server requires the cluster token: %s; set %s to the token that the cluster printed, "+
+	return fmt.Sprintf("the server requires the cluster token: %s; set %s to the output of `gdask token`, "+
 		"set %s to a copy of the scheduler user's ~/.config/gdask/token, "+
 		"or configure the cluster with allow-unauthenticated: true to let anyone who can connect run code",
 		e.Problem, TokenEnv, TokenFileEnv)

@@ -217,7 +217,7 @@ func daskRefusal() string {
 	}
 
 	return "this gdask cluster only accepts local processes of the same user and clients with a certificate or its token; set " +
-		"GDASK_TOKEN to the token that the cluster printed, and install the gdask Python package, which Dask needs to " +
+		"GDASK_TOKEN to the output of `gdask token`, and install the gdask Python package, which Dask needs to " +
 		"send it (in Python: import gdask_token; for nannies: --preload-nanny gdask_token)" +
 		security.WhyOwnUserIsUnknown()
 }

@@ -124,8 +124,8 @@ func AddListenFlags(f *pflag.FlagSet) {
 	f.String("protocol", "",
 		"connection `protocol`: tcp, tls, ws, wss, unix, inproc or a comm plugin (default tcp, or tls with certificates)")
 	f.String("host", "",
-		"`address` to listen on; 0.0.0.0 lets other machines connect using certificates or the token printed "+
-			"at startup (default 127.0.0.1)")
+		"`address` to listen on; 0.0.0.0 lets other machines connect using certificates or the token "+
+			"(default 127.0.0.1)")
 }
 
 // AddInterfaceFlag adds --interface.

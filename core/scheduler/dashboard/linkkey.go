@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/peeruid"
 	"github.com/gdask/gdask/sdk/helper/secrets"
 )
@@ -72,3 +73,8 @@ func (d *Dashboard) OwnerLink(host string) string {
 	}
 	return link
 }
+
+// WithoutLinkKey returns a result of [Dashboard.OwnerLink] without its key, for logs.
+func WithoutLinkKey(link string) string { return keyedPage().ReplaceAllString(link, "/status") }
+
+var keyedPage = lazyregexp.New(keyMarker + `[A-Z2-7]{26,}/status$`) // the form of rand.Text

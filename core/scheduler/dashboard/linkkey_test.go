@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"crypto/rand"
 	"io"
 	"net/http"
 	"strings"
@@ -67,6 +68,17 @@ func TestLinkKey_RequiredIfUsersUnknown(t *testing.T) {
 
 		if err := d.Close(t.Context()); err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+func TestLinkKey_RemovedForLogs(t *testing.T) {
+	for link, want := range map[string]string{
+		"http://a:1/foo" + keyMarker + rand.Text() + "/status": "http://a:1/foo/status",
+		"http://a:1/key-A/status":                              "http://a:1/key-A/status", // a prefix
+	} {
+		if got := WithoutLinkKey(link); got != want {
+			t.Errorf("%s: got %s, want %s", link, got, want)
 		}
 	}
 }

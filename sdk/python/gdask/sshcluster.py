@@ -17,7 +17,7 @@ from distributed.deploy.spec import SpecCluster
 from distributed.security import Security
 
 from gdask import command
-from gdask._clusters import configuration, daskconfig, pythonworker, scheduleroptions, security, workerchoice
+from gdask._clusters import configuration, dashboardlink, daskconfig, pythonworker, scheduleroptions, security, workerchoice
 from gdask.scheduler import ClosesWithCluster
 
 logger = logging.getLogger("distributed.deploy.ssh")  # so that existing logging configuration applies
@@ -193,7 +193,7 @@ async def _wait_for(process: Any, sign: str, host: str) -> str:
     """Return the first line of output that contains `sign`."""
     last: collections.deque[str] = collections.deque(maxlen=20)
     async for line in process.proc.stdout:
-        logger.info(line.rstrip())
+        logger.info(dashboardlink.without_key(line.rstrip()))
         last.append(line)
         if sign in line:
             return str(line)
@@ -203,4 +203,4 @@ async def _wait_for(process: Any, sign: str, host: str) -> str:
 async def _log(process: Any) -> None:
     """Log the output until EOF. If it were not read, the process would eventually block on a write."""
     async for line in process.proc.stdout:
-        logger.info(line.rstrip())
+        logger.info(dashboardlink.without_key(line.rstrip()))

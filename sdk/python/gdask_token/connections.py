@@ -157,6 +157,6 @@ def _user_of(comm: Any) -> int | None:
 def _refusal(comm: Comm, problem: str) -> TokenError:
     return TokenError(
         f"the cluster at {comm.peer_address} requires a token ({problem}); "
-        "set GDASK_TOKEN to the token that the cluster printed, or GDASK_TOKEN_FILE to a copy of "
+        "set GDASK_TOKEN to the output of `gdask token`, or GDASK_TOKEN_FILE to a copy of "
         "the cluster owner's ~/.config/gdask/token"
     )

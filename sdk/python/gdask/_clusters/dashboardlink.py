@@ -14,6 +14,11 @@ def without_missing(html: str) -> str:
     return _MISSING.sub("", html)
 
 
+def without_key(line: str) -> str:
+    """Return a line of the scheduler's output, for a log."""
+    return _KEYED_PAGE.sub("/status", line)
+
+
 def with_key(link: str, schedulers_link: str) -> str:
     """Return a link that Dask has formatted, with any prefix and key from the link that the scheduler reported."""
     # Keep Dask's host, which this client can reach. A link with another port leads to a proxy, whose path does not apply.

@@ -57,7 +57,9 @@ def scheduler(user):
     with subprocess.Popen(command, env=user, stdout=subprocess.PIPE, text=True) as process:
         try:
             printed = (line.split()[-1] for line in process.stdout if line.startswith(("Scheduler at:", "Dashboard at:")))
-            yield next(printed), next(printed)
+            address, public = next(printed), next(printed)
+            assert "/key-" not in public
+            yield address, re.search(r"http://\S+/status", succeeds(user, GDASK, "status", address))[0]
         finally:
             process.kill()
 
