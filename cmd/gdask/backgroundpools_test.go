@@ -107,6 +107,20 @@ func TestBackgroundPools_RetryKeepsSlurmRequest(t *testing.T) {
 	}
 }
 
+func TestBackgroundPools_EncryptLaterJobs(t *testing.T) {
+	slurmtest.Start(t, 2)
+	u := newBackgroundUser(t)
+	script, awaitStart := u.gated()
+	u.run("submit", "--name=local", "--", "sh", "-c", script).want(t, exitOK)
+	awaitStart()
+
+	u.submitIn(u.home, []string{"GDASK_CLUSTER__HOST=127.0.0.2"}, "--cluster=slurm", "--", "true").want(t, exitOK)
+	spawn(t, "workers", u.cluster().Address).result(t).want(t, exitOK, "tcp://", "tls://")
+
+	writeIn(t, u.home, "open", "")
+	u.run("wait", "local").want(t, exitOK)
+}
+
 func TestBackgroundPools_ShareMaximum(t *testing.T) {
 	slurm := slurmtest.Start(t, 2)
 	u := newBackgroundUser(t)

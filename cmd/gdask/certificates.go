@@ -15,7 +15,7 @@ func (a *app) certificatesCommand() *cobra.Command {
 		Short:  "Generate scheduler, worker and client certificates for a cluster as JSON",
 		Hidden: true,
 		Long: "Generate scheduler, worker and client certificates for a cluster and print them as JSON, including\n" +
-			"the private keys. They are valid for 30 days. Keep the output secret: it grants access to the cluster.",
+			"the private keys. Keep the output secret: it grants access to the cluster.",
 		Args: arguments(0, 0, ""),
 		RunE: func(*cobra.Command, []string) error {
 			o, err := security.Temporary()

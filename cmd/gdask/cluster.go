@@ -224,6 +224,7 @@ func (a *app) withCluster(
 func (a *app) runClusterFor(
 	ctx context.Context, s *settings.Settings, journaled bool, use func(*cluster.LocalCluster) error,
 ) error {
+	s.MayAddPools = a.groups != nil
 	o, err := s.StartOptions()
 	if err != nil {
 		return err

@@ -90,7 +90,7 @@ func TestSlurm_NextAllocationHasAllWorkers(t *testing.T) {
 	inAllocation(t, home+`trap - EXIT; submit --array 1-6
 until [ $(gdask workers | grep -c running) = 3 ]; do sleep 0.1; done
 scancel --signal=TERM $SLURM_JOB_ID
-while gdask workers | grep -q tcp:; do sleep 0.1; done`).want(t, exitOK)
+while gdask workers | grep -q tls:; do sleep 0.1; done`).want(t, exitOK)
 	inAllocation(t, home+"touch go; submit --array 1-6 --wait --timeout 30s").want(t, exitOK, "6 done")
 }
 

@@ -23,9 +23,9 @@ func (a *app) sshCommand() *cobra.Command {
 		Long: "Run a scheduler and a dashboard on this machine and a worker on each HOST, until interrupted with\n" +
 			"Ctrl-C. `ssh HOST` must log in without prompting; ~/.ssh/config is honored. Nothing needs to be\n" +
 			"installed on the hosts, because gdask copies itself there. List a host twice to run two workers.\n\n" +
-			"The scheduler accepts connections from other machines that present the token given to the workers.\n" +
-			"Use --security to encrypt the connections.",
-		Example: "  gdask ssh node1 me@node2\n  gdask ssh --hostfile hosts.txt --worker-class python --security",
+			"Connections are encrypted with generated certificates, which your programs on this machine find\n" +
+			"automatically. To use the token without encryption instead, pass --protocol=tcp.",
+		Example: "  gdask ssh node1 me@node2\n  gdask ssh --hostfile hosts.txt --worker-class python",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, hosts []string) error {
 			if hostFile != "" {

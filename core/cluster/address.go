@@ -104,7 +104,7 @@ func (o *LocalOptions) checkContact(pools []PoolOptions) error {
 	case o.ContactAddress == "":
 		return nil
 	case !strings.Contains(o.ContactAddress, "://"):
-		return field.Errorf("cluster: %s is %q; include the protocol and port, as in tcp://gdask-cluster:8786",
+		return field.Errorf("cluster: %s is %q; include the protocol and port, as in tls://gdask-cluster:8786",
 			option, o.ContactAddress)
 	case !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.onThisMachine() }):
 		return field.Errorf("cluster: %s has no effect, because all workers run on this machine; remove it or set %s",

@@ -97,7 +97,7 @@ func Check(ctx context.Context, o LocalOptions) error {
 
 // unappliedPlugins returns the plugins of a plan that is only checked. It validates the scheduler's options too.
 func unappliedPlugins(o LocalOptions) (*pluginSet, error) {
-	p, err := newPlan(o, machine.LocalCapacity())
+	p, err := newEncryptedPlan(o, machine.LocalCapacity(), false)
 	if err := cmp.Or(err, p.checkProgram()); err != nil {
 		return nil, err
 	}

@@ -70,8 +70,8 @@ func (o *LocalOptions) chooseIdentity() error {
 		return err
 	}
 	previousAddress := saved.Address
-	if previous.Listen == listen {
-		previousAddress = previous.Address
+	if withSchemeOf(listen, previous.Listen) == listen {
+		previousAddress = withSchemeOf(listen, previous.Address)
 	}
 
 	name := cmp.Or(givenName, previous.ClusterName, saved.Name, o.Name)
@@ -110,11 +110,20 @@ func readIdentity(stateDirectory, givenName, listen string) (saved identity, pat
 	if err != nil {
 		return saved, "", err
 	}
-	path = filepath.Join(directory, url.PathEscape(givenName+"@"+listen)+".cluster.json")
+	pathFor := func(listen string) string {
+		return filepath.Join(directory, url.PathEscape(givenName+"@"+listen)+".cluster.json")
+	}
+
+	// A cluster stays the same when it starts or stops using TLS.
+	path = pathFor(listen)
+	if other := pathFor(statefile.ToggleTLS(listen)); !pathExists(path) && pathExists(other) {
+		path = other
+	}
 
 	text, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(text, &saved)
+		saved.Address = withSchemeOf(listen, saved.Address)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return saved, "", field.Errorf("cluster: %s: read the cluster's name and port from %s: %w; "+
@@ -127,6 +136,14 @@ func readIdentity(stateDirectory, givenName, listen string) (saved identity, pat
 			field.Name("Scheduler.StateDirectory"), path, saved.Version, identityVersion)
 	}
 	return saved, path, nil
+}
+
+// withSchemeOf returns address with the protocol of listen, if one has tcp and the other tls.
+func withSchemeOf(listen, address string) string {
+	if other := statefile.ToggleTLS(address); comm.SchemeName(other) == comm.SchemeName(listen) {
+		return other
+	}
+	return address
 }
 
 // chooseAddress returns the previous address if it has a journal or is free, and

@@ -235,7 +235,7 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 // newCluster returns an unstarted cluster with the given components.
 func newCluster(o LocalOptions, pools []poolSettings, s schedulerServer, classes workerClasses) *LocalCluster {
 	admission, _ := plugins.NewAdmissionPlugins(plugins.Settings{Logger: o.Logger})
-	set := &pluginSet{plan: plan{o, pools}, classes: classes, admission: admission, python: new(workersPython), log: o.newLog()}
+	set := &pluginSet{plan: plan{options: o, pools: pools}, classes: classes, admission: admission, python: new(workersPython), log: o.newLog()}
 	set.ownPools()
 	return &LocalCluster{newAgent(set, s)}
 }

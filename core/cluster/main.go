@@ -22,7 +22,7 @@
 // # Restarts
 //
 // With [LocalOptions].Scheduler.StateDirectory, a cluster continues after a crash or
-// [LocalCluster.Suspend]. To keep generated certificates, use security.KeptTemporary. With the unix
+// [LocalCluster.Suspend]. Use security.KeptTemporary instead of security.Temporary. With the unix
 // protocol, specify the socket's path. A changed worker count or adaptive range takes precedence over
 // the saved size. The jobs of a cluster manager plugin are adopted if the plugin can list them.
 //

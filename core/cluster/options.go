@@ -102,7 +102,7 @@ type LocalOptions struct {
 	SchedulerPort int
 
 	// ContactAddress is where jobs on other machines connect to the scheduler, such as
-	// "tcp://gdask-cluster:8786". The default is this machine's IP address. Set it if that
+	// "tls://gdask-cluster:8786". The default is this machine's IP address. Set it if that
 	// address can change when the cluster restarts, as it does in a pod.
 	ContactAddress string
 
@@ -110,6 +110,10 @@ type LocalOptions struct {
 	// The default is tls if certificates are configured and tcp otherwise, or inproc if
 	// all workers run in this process and none of Host, Interface and SchedulerPort is
 	// set.
+	//
+	// If a Manager starts workers on other machines, the cluster generates certificates and
+	// uses tls, unless this field or an address names another protocol, or Security has
+	// certificates or allows unauthenticated connections.
 	Protocol string
 
 	// Security holds the certificates and access control settings for all cluster

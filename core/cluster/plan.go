@@ -16,6 +16,8 @@ import (
 type plan struct {
 	options LocalOptions
 	pools   []poolSettings // empty if the scheduler's workers are started by others, or for each batch
+
+	generatedCertificates bool // set by newEncryptedPlan
 }
 
 // newPlan validates options and applies their defaults, some of which depend on the machine.

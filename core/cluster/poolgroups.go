@@ -304,6 +304,10 @@ func (g *poolGroups) listenForJobs(ctx context.Context, wanted string) (string, 
 	}
 
 	scheme, _ := comm.Split(g.scheduler.Address(), "")
+	if g.agent.base.generatedCertificates {
+		scheme = "tls"
+	}
+
 	_, port, err := comm.SplitHostPort(g.scheduler.Address(), 0)
 	if err != nil {
 		return "", err

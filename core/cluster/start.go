@@ -39,7 +39,7 @@ func startLocal(ctx context.Context, o LocalOptions, groups *Groups, python work
 		o.Send = "" // each group reports it
 	}
 
-	p, err := newPlan(o, machine.LocalCapacity())
+	p, err := newEncryptedPlan(o, machine.LocalCapacity(), groups != nil)
 	if err := cmp.Or(err, p.checkProgram()); err != nil {
 		return nil, err
 	}
@@ -47,6 +47,9 @@ func startLocal(ctx context.Context, o LocalOptions, groups *Groups, python work
 		return nil, err
 	}
 	if err := p.options.chooseIdentity(); err != nil {
+		return nil, err
+	}
+	if err := p.keepCertificates(); err != nil {
 		return nil, err
 	}
 

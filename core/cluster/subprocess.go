@@ -83,14 +83,20 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 	}
 
 	o.Manager = cmp.Or(o.Manager, subprocessManagerName)
-	p, err := newPlan(o, machine.LocalCapacity())
+	p, err := newEncryptedPlan(o, machine.LocalCapacity(), false)
 	if err != nil {
 		return nil, err
 	}
 	if err := p.options.chooseIdentity(); err != nil {
 		return nil, err
 	}
+	if err := p.keepCertificates(); err != nil {
+		return nil, err
+	}
 	o.Name = p.options.Name
+	if p.generatedCertificates { // the scheduler's process would generate others
+		o.Security = p.options.Security
+	}
 
 	c := &SubprocessCluster{
 		options:     p.options,

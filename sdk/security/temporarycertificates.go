@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// temporaryLifetime is the validity period of the certificates that Temporary generates.
-const temporaryLifetime = 30 * 24 * time.Hour
+// temporaryLifetime is the validity period of the certificates that Temporary generates. A running
+// cluster cannot renew them, so it must exceed any cluster's life.
+const temporaryLifetime = 10 * 365 * 24 * time.Hour
 
 // Temporary returns options that require encryption, with newly generated certificates
 // for a cluster started by this process. The certificates exist only in the memory of the
-// cluster's processes. They are valid for 30 days, so a cluster that runs longer needs
-// certificate files.
+// cluster's processes. They are valid for ten years.
 //
 // Each role has its own certificate, and the client certificate cannot be used to act as
 // a scheduler or worker. The CA's key is discarded, so no further certificates can be
@@ -91,8 +91,8 @@ func (a *authority) sign(role Role, usages []x509.ExtKeyUsage) (Certificate, err
 	return Certificate{Cert: encodePEM("CERTIFICATE", der), Key: encodePEM("PRIVATE KEY", private)}, err
 }
 
-// newTemplate returns a certificate template that is backdated by an hour to allow for
-// clock skew.
+// newTemplate returns a certificate template that is backdated by a day to allow for
+// clock skew, including a host whose clock was set in the wrong time zone.
 func newTemplate(name string) *x509.Certificate {
 	now := time.Now()
 	serialLimit := new(big.Int).Lsh(big.NewInt(1), 127)
@@ -101,7 +101,7 @@ func newTemplate(name string) *x509.Certificate {
 	return &x509.Certificate{
 		SerialNumber: serial.Add(serial, big.NewInt(1)),
 		Subject:      pkix.Name{CommonName: name},
-		NotBefore:    now.Add(-time.Hour),
+		NotBefore:    now.Add(-24 * time.Hour),
 		NotAfter:     now.Add(temporaryLifetime),
 	}
 }

@@ -66,7 +66,7 @@ func TestTLS_ValidatesCertificatesAtStart(t *testing.T) {
 		}
 	})
 
-	if err := old.CheckCertificate(Worker); err == nil || !strings.Contains(err.Error(), "to 2000-01-31; renew it") {
+	if err := old.CheckCertificate(Worker); err == nil || !strings.Contains(err.Error(), "to 2009-12-29; renew it") {
 		t.Errorf("an expired certificate: %v", err)
 	}
 	if err := new(Options).CheckCertificate(Worker); err != nil {

@@ -622,7 +622,7 @@ sections:
       tests: core/scheduler.TestDashboard_AllPages
     - name: Access control for other local users
       status: only in gdask
-      note: Other users can access only `/health`, `/ready` and `/metrics`, unless `--dashboard-allow-other-users` is set.
+      note: Other users can access only `/health`, `/ready` and `/metrics` without names, unless `--dashboard-allow-other-users` is set.
       tests: core/scheduler.TestDashboard_RejectsOtherUsers
     - name: '`/metrics`'
       status: same
@@ -937,7 +937,7 @@ sections:
     - name: '`security=True`, `Security.temporary()`'
       python: true
       status: same
-      note: Generates an ECDSA key and a certificate for each role, valid for 30 days.
+      note: Generates an ECDSA key and a certificate for each role, valid for ten years.
       tests: TestEncryption_NoPlaintext cmd/gdask.TestCertificates_TemporaryFoundBySameUser
     - name: Certificate rotation without a restart
       status: only in gdask

@@ -82,7 +82,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		className, &o.WorkerClass).
 		Check(rejectNonClass).Matches(classPattern, classHint).AcceptsContainer("array")
 	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; `+
-		`"" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
+		`"" means tls if encryption is required or workers start on other machines, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
 		Matches(protocolPattern, protocolHint)
 
 	config.Var(k, "log-level", "minimum log level: trace, debug, info, warn, error or off", logLevel, &s.LogLevel).
@@ -124,7 +124,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	k.Text("cluster.host", `address to listen on; "" means 127.0.0.1`, &o.Host)
 	k.Text("cluster.interface", "network interface, such as eth0, whose address is used instead of cluster.host",
 		&o.Interface)
-	k.Text("cluster.contact-address", `address at which jobs on other machines connect to the scheduler, such as tcp://gdask-cluster:8786; `+
+	k.Text("cluster.contact-address", `address at which jobs on other machines connect to the scheduler, such as tls://gdask-cluster:8786; `+
 		`"" means this machine's IP address`, &o.ContactAddress)
 	k.Int("cluster.scheduler-port", "scheduler port; 0 means a free port, or 8786 for gdask scheduler", &o.SchedulerPort).
 		Check(func(v any) string {
@@ -166,7 +166,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		})
 	k.Bool("cluster.dashboard-allow-other-users",
 		"allow other users on the scheduler's machine, such as a proxy's service "+
-			"account, to access the whole dashboard; /health, /ready and /metrics are always accessible",
+			"account, to access the whole dashboard; they can always access /health, /ready, and /metrics without names",
 		&o.Scheduler.DashboardAllowOtherUsers)
 
 	k.Text("cluster.local-directory", `directory for worker files; "" means temporary-directory`, &o.Worker.LocalDirectory).

@@ -20,8 +20,8 @@ func (s *Settings) securityKeys(k *config.Keys) {
 		}
 		return config.Bool(v)
 	}
-	config.Var(k, "security", "encrypt a local cluster's connections with certificates that are generated at startup and "+
-		"valid for 30 days; a standalone scheduler's certificates are reused by the next scheduler at the same address",
+	config.Var(k, "security", "encrypt a cluster's connections with generated certificates, which a restarted scheduler reuses; "+
+		"a cluster that starts workers on other machines always does so, unless protocol or certificates are set",
 		parseSecurity, &s.temporaryCertificates)
 
 	const prefix = "distributed.comm."

@@ -84,3 +84,21 @@ func TestPrint_OmitsPrivateKeys(t *testing.T) {
 		t.Errorf("%v, %s", err, &out)
 	}
 }
+
+func TestEncryption_OnlyProtocolIsAChoice(t *testing.T) {
+	for yaml, want := range map[string]string{
+		"":                "",
+		"security: false": "",
+		"distributed: {comm: {default-scheme: tcp}}": "",
+		"distributed: {comm: {default-scheme: ws}}":  "ws",
+		"protocol: tcp": "tcp",
+	} {
+		s, err := configured(t, "cluster: {manager: ssh}\n"+yaml)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if o, err := s.ClusterOptions(); err != nil || o.Protocol != want || o.Host != "" {
+			t.Errorf("%q: got protocol %q and host %q, %v; want protocol %q", yaml, o.Protocol, o.Host, err, want)
+		}
+	}
+}

@@ -62,6 +62,9 @@ type Settings struct {
 	// were ignored.
 	Unused error
 
+	// MayAddPools is set by the launcher of a cluster with [cluster.Groups], whose later pools may be on other machines.
+	MayAddPools bool
+
 	keyTree *config.Keys
 	loaded  *config.Loaded // the source of each value
 	sources config.Sources
@@ -285,7 +288,8 @@ func portOf(address string) string {
 	return port
 }
 
-// withProtocol returns the options with the default protocol filled in.
+// withProtocol returns the options with the default protocol filled in, unless that is left to a cluster that may have
+// remote workers.
 func (s *Settings) withProtocol() cluster.LocalOptions {
 	o := s.Options
 	if o.Protocol != "" || strings.Contains(o.Host, "://") {
@@ -295,6 +299,11 @@ func (s *Settings) withProtocol() cluster.LocalOptions {
 	o.Protocol = cmp.Or(s.defaultProtocol, comm.DefaultScheme)
 	if o.Protocol == comm.DefaultScheme && (o.Security.RequireEncryption || s.temporaryCertificates) {
 		o.Protocol = "tls"
+	}
+
+	// Keys with their default values choose nothing, since files often repeat them.
+	if o.Protocol == comm.DefaultScheme && !o.Security.HasCertificates() && (s.MayAddPools || s.HasRemoteWorkers()) {
+		o.Protocol = ""
 	}
 	return o
 }

@@ -101,7 +101,25 @@ func (q *Query) atSameAddress(entries []Entry) (here []Entry) {
 	for _, address := range q.Addresses {
 		here = append(here, filter(entries, func(e Entry) bool { return !q.IsRandom && e.Address == address })...)
 	}
-	return append(here, filter(entries, q.isSameCluster)...)
+	here = append(here, filter(entries, q.isSameCluster)...)
+
+	// A cluster uses TLS or not depending on its workers, which may change.
+	return append(here, filter(entries, func(e Entry) bool {
+		e.Listen = ToggleTLS(e.Listen)
+		hasSamePort := !q.IsRandom && slices.Contains(q.Addresses, ToggleTLS(e.Address))
+		return e.IsCluster && (q.isSameCluster(e) || (hasSamePort && (q.IsCluster || q.Listen == "")))
+	})...)
+}
+
+// ToggleTLS exchanges the protocols tcp and tls in an address. It leaves others unchanged.
+func ToggleTLS(address string) string {
+	if rest, ok := strings.CutPrefix(address, "tcp://"); ok {
+		return "tls://" + rest
+	}
+	if rest, ok := strings.CutPrefix(address, "tls://"); ok {
+		return "tcp://" + rest
+	}
+	return address
 }
 
 // match returns the entries that belong to the scheduler, the best first.

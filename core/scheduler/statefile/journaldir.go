@@ -88,7 +88,8 @@ func (e *Entry) HasState() bool {
 // HasMoved reports whether the entry's last scheduler is known to have had another address or host.
 func (e *Entry) HasMoved(addresses []string) bool {
 	host, _ := os.Hostname()
-	return e.HasState() && (!slices.Contains(addresses, e.Address) || (e.Host != "" && e.Host != host))
+	isSame := slices.Contains(addresses, e.Address) || (e.IsCluster && slices.Contains(addresses, ToggleTLS(e.Address)))
+	return e.HasState() && (!isSame || (e.Host != "" && e.Host != host))
 }
 
 // IsNew reports whether no scheduler has left a trace of the entry.

@@ -53,7 +53,7 @@ def for_cluster(
 
 
 def temporary() -> Security:
-    """Generate in-memory certificates for a cluster's scheduler, workers and clients, valid for 30 days."""
+    """Generate in-memory certificates for a cluster's scheduler, workers and clients."""
     printed = subprocess.run([command.find(), "certificates"], stdout=subprocess.PIPE, check=True).stdout
     return from_command(json.loads(printed))
 

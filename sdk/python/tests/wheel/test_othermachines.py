@@ -87,7 +87,7 @@ def test_client_presents_token(start: Start, home: Path, tmp_path: Path, monkeyp
 
 def test_client_missing_token_error(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     address = start()
-    with pytest.raises(gdask_token.TokenError, match="no token found.*set GDASK_TOKEN to the token that the cluster printed"):
+    with pytest.raises(gdask_token.TokenError, match="no token found.*set GDASK_TOKEN to the output of `gdask token`"):
         gdask.Client(address)
     monkeypatch.setenv("GDASK_TOKEN", "x" * 32)
     with pytest.raises(gdask_token.TokenError, match="this program uses a different token") as refused:
@@ -201,8 +201,10 @@ exec %s sh -c "$*"
 """
 
 
-def test_token_passed_to_remote_workers(
-    gdask_command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machines: tuple[list[str], list[str], str]
+@pytest.mark.parametrize(("flags", "scheme"), [([], "tls"), (["--protocol=tcp"], "tcp")])
+def test_credentials_passed_to_remote_workers(
+    gdask_command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machines: tuple[list[str], list[str], str],
+    flags: list[str], scheme: str,
 ) -> None:
     here, there, host = machines
     (tmp_path / "ssh").write_text(SSH % " ".join(there))
@@ -210,11 +212,11 @@ def test_token_passed_to_remote_workers(
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     monkeypatch.setenv("GDASK_PYTHON", sys.executable)
     command = [gdask_command, "ssh", "10.99.0.2", "--host", host, "--port=0", "--worker-class=python", "--dashboard-address=none"]
-    cluster = subprocess.Popen([*here, *command], stdout=subprocess.PIPE, text=True)
+    cluster = subprocess.Popen([*here, *command, *flags], stdout=subprocess.PIPE, text=True)
     try:
         assert cluster.stdout
         printed = "".join(itertools.takewhile(lambda line: "Interrupt" not in line, cluster.stdout))
-        assert "Worker 0:      tcp://10.99.0.2:" in printed
+        assert f"Worker 0:      {scheme}://10.99.0.2:" in printed
     finally:
         cluster.terminate()
         cluster.communicate()
@@ -280,7 +282,7 @@ class Explosive:
 def test_worker_missing_token_exits(start: Start, installed: None) -> None:
     worker = dask_worker(start(), "--no-nanny")
     _, log = worker.communicate()
-    assert "set GDASK_TOKEN to the token that the cluster printed" in log
+    assert "set GDASK_TOKEN to the output of `gdask token`" in log
     assert worker.returncode != 0
 
 
@@ -315,6 +317,17 @@ def test_nanny_propagates_token_and_preloads(start: Start, installed: None, monk
         worker.terminate()
         _, log = worker.communicate()
     assert "preload: colorsys" in log and "gdask_token" not in log
+
+
+def test_jobqueue_refuses_configured_class(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    jobqueue = pytest.importorskip("dask_jobqueue")
+    monkeypatch.setenv("GDASK_WORKER_CLASS", "sandbox")
+    options = {"host": "127.0.0.1", "dashboard_address": False}
+    with pytest.raises(RuntimeError, match="selects worker class sandbox"):
+        jobqueue.SLURMCluster(cores=1, memory="1GB", scheduler_cls=gdask.Scheduler, scheduler_options=options)
+
+    options["worker_class"] = "dask"
+    jobqueue.SLURMCluster(cores=1, memory="1GB", scheduler_cls=gdask.Scheduler, scheduler_options=options).close()
 
 
 def test_jobs_without_certificates_load_token_support(home: Path) -> None:
