@@ -36,8 +36,8 @@ func (s *shared) mustKeep(w *worker, t *task) bool { return w.canary == nil && s
 
 // needsStableReplica reports whether t is irreplaceable, and would be left to canaries if the draining workers left.
 func (s *shared) needsStableReplica(t *task) bool {
-	for i := range t.whoHas.len() {
-		if w := t.whoHas.at(i); w.isStaying() && w.canary == nil {
+	for w := range t.confirmedHolders {
+		if w.isStaying() && w.canary == nil {
 			return false
 		}
 	}

@@ -390,7 +390,7 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 			if r.dropsCopied() && q.replicas.canDrop(t, r.worker) {
 				q.replicas.drop(t, r.worker)
 			}
-		case q.replicas.incomingReplicas(t) > 0:
+		case q.replicas.incomingReplicas(t) > 0, q.replicas.awaitsConfirmation(t):
 			copying++
 		case room == 0: // a later check requests it
 			copying++
@@ -421,22 +421,35 @@ func (r *replicas) wantedReplicas(t *task) int {
 	return n
 }
 
-// hasEnough reports whether the wanted replicas are on responsive workers that are not leaving.
+// hasEnough reports whether the wanted replicas are confirmed on responsive workers that are not leaving.
 func (r *replicas) hasEnough(t *task) bool {
 	missing := r.wantedReplicas(t)
-	for i := 0; i < t.whoHas.len() && missing > 0; i++ {
-		if w := t.whoHas.at(i); w.isStaying() && r.isResponsive(w) {
+	for w := range t.confirmedHolders {
+		if w.isStaying() && r.isResponsive(w) {
 			missing--
 		}
+		if missing <= 0 {
+			break
+		}
 	}
-	return missing == 0
+	return missing <= 0
 }
 
-// activeReplicas returns the number of replicas on workers that are not leaving, whether
+// awaitsConfirmation reports whether a responsive worker that is not leaving has yet to confirm its copy of t.
+func (r *replicas) awaitsConfirmation(t *task) bool {
+	for i := range t.whoHas.len() {
+		if w := t.whoHas.at(i); w.isClaiming(t.key) && w.isStaying() && r.isResponsive(w) {
+			return true
+		}
+	}
+	return false
+}
+
+// activeReplicas returns the number of confirmed replicas on workers that are not leaving, whether
 // or not they are responsive.
 func (t *task) activeReplicas() (n int) {
-	for i := range t.whoHas.len() {
-		if w := t.whoHas.at(i); w.isStaying() && w.contact == Connected {
+	for w := range t.confirmedHolders {
+		if w.isStaying() && w.contact == Connected {
 			n++
 		}
 	}
