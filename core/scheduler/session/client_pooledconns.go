@@ -21,6 +21,9 @@ type pooledConn struct {
 	worker string       // the server ID that it named, if any
 	closed bool         // set by ConnClosed
 	orphan bool         // set by peerRemoved once no possible sender remains
+
+	// awaitsWorkers is set by ConnClosed if its sender may be a worker that has yet to register after a restart.
+	awaitsWorkers bool
 }
 
 // ConnClosed reports that a connection on which coordination requests arrived has closed.
@@ -34,10 +37,30 @@ func (s *Session) ConnClosed(o coord.Owner) {
 	c.closed = true
 
 	// After a restart, a task's request can arrive, and its connection break, before its worker has registered.
-	if c.orphan || (s.machine.CountAwaited() == 0 && !s.mayHaveSender(c)) {
+	c.awaitsWorkers = s.machine.CountAwaited() > 0
+	if c.orphan || (!c.awaitsWorkers && !s.mayHaveSender(c)) {
 		s.releaseSenders(coord.SendersGone{Latest: []coord.Caller{c.latest}})
 	} else if !s.coordination.machine.Owns(o) {
 		delete(s.coordination.pooledConns, o)
+	}
+}
+
+// expirePooledConns releases the closed connections whose senders did not return after a restart. A worker that dies
+// before it has registered again is never removed, so peerRemoved does not see it.
+func (s *Session) expirePooledConns() {
+	if s.machine.CountAwaited() > 0 {
+		return
+	}
+
+	var gone []coord.Caller
+	for _, c := range s.coordination.pooledConns {
+		if c.awaitsWorkers && !s.mayHaveSender(c) {
+			gone = append(gone, c.latest)
+		}
+		c.awaitsWorkers = false
+	}
+	if len(gone) > 0 {
+		s.releaseSenders(coord.SendersGone{Latest: gone})
 	}
 }
 
@@ -82,7 +105,9 @@ func (s *Session) mayHaveSender(c *pooledConn) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(s.sortedWorkers, func(w *Worker) bool { return w.host == host && !w.Joined.After(c.opened) })
+	return slices.ContainsFunc(s.sortedWorkers, func(w *Worker) bool {
+		return w.host == host && (w.predatesScheduler || !w.Joined.After(c.opened))
+	})
 }
 
 // releaseSenders forgets connections, and releases what they own.

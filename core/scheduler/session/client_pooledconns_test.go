@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
@@ -346,5 +348,53 @@ func TestPooledConn_RequestOvertakesWorkerAfterRestart(t *testing.T) {
 		h.run(10 * time.Second)
 		holder.close()
 		next.expect("waits")
+	}
+}
+
+// lockedBeforeRegistration has a task take a multi-lock, and lose its connection, before its worker has returned to a new scheduler.
+func lockedBeforeRegistration(t *testing.T, named string) (h *harness, next *pooled) {
+	saved := new(record.State)
+	saved.Apply(record.Workers.Put("tcp://slow:1", record.Worker{Name: "slow"}))
+
+	h = newHarness(t, withGrace)
+	h.Recover(wire.Epoch{Cluster: "a", Number: 2}, Saved{State: saved})
+	holder, next := h.pooledConn(1, "h", named), h.pooledConn(2, "elsewhere", "")
+	holder.multiLock("a")
+	next.multiLock("b")
+
+	holder.close()
+	h.run(5 * time.Second)
+	next.expect("waits")
+	return h, next
+}
+
+func TestPooledConn_WorkerDiesBeforeItReturns(t *testing.T) {
+	for _, named := range []string{"slow", ""} {
+		h, next := lockedBeforeRegistration(t, named)
+		h.joinFrom("h", "successor")
+		h.run(time.Minute)
+		next.expect("ok")
+	}
+}
+
+func TestPooledConn_WorkerThatReturnsLateKeepsLock(t *testing.T) {
+	for _, named := range []string{"slow", ""} {
+		h, next := lockedBeforeRegistration(t, named)
+
+		extra, err := msgp.AppendIntf(nil, map[string]any{lastEpochField: map[string]any{"cluster": "a", "number": 1}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := &wire.RegisterWorker{Address: "tcp://slow:1", ServerID: "slow", NThreads: 1, Status: "running", Extra: wire.Opaque{Raw: extra}}
+		w := NewWorker(h.Now(), m, Origin{Host: "h", GDask: true}, new(fakeConn))
+		if refusal := h.AddWorker(w); refusal != "" {
+			t.Fatal(refusal)
+		}
+
+		h.run(time.Minute)
+		next.expect("waits")
+
+		h.giveUp(w)
+		next.expect("ok")
 	}
 }

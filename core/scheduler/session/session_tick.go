@@ -43,6 +43,7 @@ func (s *Session) Tick() {
 	s.expireAbsences()
 	s.scanWorkers()
 	s.expireClients()
+	s.expirePooledConns()
 	s.tickUploads()
 
 	s.Apply(state.Tick{BatchBacklog: s.hasBatchBacklog()})

@@ -223,6 +223,7 @@ func (s *Session) checkLastEpoch(w *Worker, e *state.AddWorker) {
 		s.continueShuffles(w, false)
 	// It comes from an earlier scheduler of this cluster.
 	default:
+		w.predatesScheduler = true
 		e.LostClients = s.journal.lostClients[e.Address]
 		e.KeptShuffles = w.GDask && s.journal.incomplete == "" // otherwise the journal may lack participants
 		s.continueShuffles(w, e.KeptShuffles)

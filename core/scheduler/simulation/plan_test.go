@@ -72,6 +72,9 @@ var pastFailures = map[string]plan{
 	"task's client closes before a long pause": {
 		1799411279542, []string{"overrun", "fresh", "nested", "pooled"}, []string{"crash", "cut", "long-pause", "restart", "vanish"},
 	},
+	"multi-lock's holder dies before it registers again": {
+		1799124980643, []string{"pooled"}, []string{"cut", "kill", "long-pause", "power-loss"},
+	},
 }
 
 func planOf(seed uint64) plan {
