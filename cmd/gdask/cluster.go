@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/core/config/flagvalue"
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/security"
@@ -259,6 +260,7 @@ func (a *app) runClusterFor(
 		return errors.Join(err, closeWithTimeout(ctx, reader.Close))
 	}
 
+	acceptedwork.Disown(lc) // a command stops on request; only `gdask run` waits, and does so itself
 	err = use(lc)
 	closeErr := lc.Close() //nolint:contextcheck // it has its own deadline
 

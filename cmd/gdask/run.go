@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"debug/buildinfo"
 	"errors"
@@ -23,6 +24,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/cluster/settings"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/progress"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
@@ -58,6 +60,7 @@ func (a *app) runCommand() *cobra.Command {
 		Short: "Run a program on a temporary cluster",
 		Long: "Start a cluster with the same flags and configuration as `gdask`, run a program that connects to\n" +
 			"it, and shut the cluster down when the program exits. The command exits with the program's code.\n" +
+			"If that is 0, it first waits for unfinished batches and fire-and-forget tasks, and fails if they cannot run.\n" +
 			"The cluster keeps no journal, even if the configuration names a state directory.\n\n" +
 			"The scheduler address is passed in GDASK_SCHEDULER_ADDRESS and, for Python, DASK_SCHEDULER_ADDRESS.\n" +
 			"Certificates are passed in Dask's environment variables. Signals are forwarded to the program.\n" +
@@ -204,9 +207,19 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 
 	signals := catchSignals()
 	startErr := cmd.Start()
+	var droppedErr error
 	if startErr == nil {
-		stop := signals.forwardTo(programCtx, cmd.Process)
+		workCtx, drop := context.WithCancelCause(programCtx)
+		defer drop(nil)
+
+		// A signal also ends the wait below, even if the program handles it and exits with 0.
+		stop := signals.forwardTo(programCtx, cmd.Process, func() { drop(acceptedwork.ErrInterrupted) })
 		_ = cmd.Wait() // ProcessState has the details
+		if !cmd.ProcessState.Success() {
+			drop(acceptedwork.ErrFailed)
+		}
+
+		droppedErr = acceptedwork.Wait(workCtx, acceptedwork.AskerOf(lc), cmd.Stderr)
 		stop()
 	}
 	signals.release()
@@ -223,10 +236,18 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	if workersErr != nil {
 		return fmt.Errorf("cluster %s failed to start: %w", lc.Name(), workersErr)
 	}
-	if code := exitCode(cmd.ProcessState); code != exitOK {
+
+	code := exitCode(cmd.ProcessState)
+	if droppedErr != nil {
+		_, _ = textutil.SafeFprintf(r.app.err, "gdask: %v\n", droppedErr)
+		if errors.Is(droppedErr, acceptedwork.ErrInterrupted) {
+			code = cmp.Or(code, operate.ExitInterrupted)
+		}
+		code = cmp.Or(code, exitFailed)
+	}
+	if code != exitOK {
 		return &programEnd{code}
 	}
-
 	return nil
 }
 

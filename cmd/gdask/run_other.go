@@ -15,7 +15,7 @@ func catchSignals() caughtSignals { return caughtSignals{} }
 func (caughtSignals) release() {}
 
 // forwardTo kills the program when ctx is done.
-func (caughtSignals) forwardTo(ctx context.Context, program *os.Process) (stop func()) {
+func (caughtSignals) forwardTo(ctx context.Context, program *os.Process, _ func()) (stop func()) {
 	after := context.AfterFunc(ctx, func() { _ = program.Kill() })
 	return func() { after() }
 }

@@ -107,7 +107,7 @@ func TestRun_SignalsWaitForProgram(t *testing.T) {
 	if err := program.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer signals.forwardTo(t.Context(), program.Process)()
+	defer signals.forwardTo(t.Context(), program.Process, func() {})()
 
 	_ = program.Wait() // ProcessState has the details
 	if code := exitCode(program.ProcessState); code != 128+int(syscall.SIGUSR1) {

@@ -35,8 +35,8 @@ func (c caughtSignals) release() {
 }
 
 // forwardTo forwards signals to the program until stop is called. Cancellation of ctx is
-// forwarded as SIGTERM.
-func (c caughtSignals) forwardTo(ctx context.Context, program *os.Process) (stop func()) {
+// forwarded as SIGTERM. It calls onEnd for each signal that asks a process to exit.
+func (c caughtSignals) forwardTo(ctx context.Context, program *os.Process, onEnd func()) (stop func()) {
 	done := make(chan struct{})
 	exited := make(chan struct{})
 	go func() {
@@ -46,6 +46,9 @@ func (c caughtSignals) forwardTo(ctx context.Context, program *os.Process) (stop
 		for {
 			select {
 			case s := <-c:
+				if s != syscall.SIGUSR1 && s != syscall.SIGUSR2 {
+					onEnd()
+				}
 				if !fromTerminal(s) {
 					_ = program.Signal(s) // the program may have exited
 				}

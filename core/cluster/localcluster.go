@@ -2,12 +2,14 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"time"
 
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -54,9 +56,17 @@ func (o LocalOptions) StartCluster(ctx context.Context) (gdask.ClosableCluster, 
 	return c, nil
 }
 
-// Close stops the workers and then the scheduler. Anything still running after 30 seconds
-// is killed. Close deletes the journal, if there is one. Later calls wait for the first to
-// finish.
+// Close waits for fire-and-forget tasks and batches, as [gdask.FireAndForget] describes. It
+// stops the workers and then the scheduler, and kills anything still running 30 seconds later.
+// Close deletes the journal, if there is one. Later calls wait for the first to finish.
+func (c *LocalCluster) Close() error {
+	if err := acceptedwork.Finish(c); err != nil {
+		return errors.Join(err, c.agent.Close())
+	}
+	return c.agent.Close()
+}
+
+// Close stops the cluster, whatever it is running.
 func (a *agent) Close() error { return a.stop(false) }
 
 // Suspend stops the cluster for a restart. Clients and the jobs of batch systems wait for
@@ -64,8 +74,14 @@ func (a *agent) Close() error { return a.stop(false) }
 // crash. Workers on this machine exit. Suspend returns an error if the journal could not
 // be written.
 //
-// Without a journal, Suspend is the same as Close. Only the first call to either method
-// takes effect.
+// Without a journal, Suspend is like Close, but does not wait for any task. Only the first
+// call to either method takes effect.
+func (c *LocalCluster) Suspend() error {
+	acceptedwork.Disown(c)
+	return c.agent.Suspend()
+}
+
+// Suspend stops the cluster, and keeps its journal if it has one.
 func (a *agent) Suspend() error { return a.stop(a.options.hasJournal()) }
 
 // OnClose registers a function that releases something in the cluster's options, such as a log

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/sdk"
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/pluginprocess"
 	"github.com/gdask/gdask/sdk/helper/process"
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
@@ -115,6 +116,8 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 		}
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
+
+	acceptedwork.Disown(c) // the parent waits for its work
 
 	// Sending fails if the parent has exited, in which case the cluster stops immediately.
 	if err := out.SendMsg(wrapperspb.String(c.SchedulerAddress())); err == nil {

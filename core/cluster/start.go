@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -90,7 +91,10 @@ func startLocal(ctx context.Context, o LocalOptions, groups *Groups, python work
 	if err := a.start(ctx, releaseStartLock); err != nil {
 		return nil, err
 	}
-	return &LocalCluster{a}, nil
+
+	c := &LocalCluster{a}
+	acceptedwork.Own(c, acceptedwork.AskerOf(c))
+	return c, nil
 }
 
 // start applies the first plan, and waits until its workers are ready. If anything fails, it shuts everything down.

@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/plugins/launch"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/printer"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/supervise"
@@ -119,6 +120,7 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 		return nil, err
 	}
 
+	acceptedwork.Own(c, acceptedwork.AskerOf(c))
 	return c, nil
 }
 
@@ -252,10 +254,18 @@ func (c *SubprocessCluster) launch(ctx context.Context, config []byte) (supervis
 	return s, nil
 }
 
-// Close stops the workers and then the scheduler. Anything still running after 30 seconds
-// is killed. Later calls wait for the first to finish. If the scheduler had already
-// exited unexpectedly, the error describes how.
+// Close waits for fire-and-forget tasks and batches, as [gdask.FireAndForget] describes. It
+// stops the workers and then the scheduler, and kills anything still running 30 seconds later.
+// Later calls wait for the first to finish. If the scheduler had already exited unexpectedly,
+// the error describes how.
 func (c *SubprocessCluster) Close() error {
+	if err := acceptedwork.Finish(c); err != nil {
+		return errors.Join(err, c.stop())
+	}
+	return c.stop()
+}
+
+func (c *SubprocessCluster) stop() error {
 	c.mu.Lock()
 	first := c.status == running
 	if first {

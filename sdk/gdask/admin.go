@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"runtime/debug"
 
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/dump"
 )
 
@@ -92,9 +93,10 @@ func Version() string {
 func (a Admin) Cancel(fs ...AnyFuture) { cancelFutures(fs, true) }
 
 // Shutdown stops the scheduler and all workers, which fails every client's futures, and
-// then closes this client. The context applies only to the request to the scheduler;
-// [Client.Close] has its own timeout.
+// then closes this client. It does not wait for fire-and-forget tasks or batches.
+// The context applies only to the request to the scheduler; [Client.Close] has its own timeout.
 func (a Admin) Shutdown(ctx context.Context) error {
+	acceptedwork.Disown(a.c.cluster) // its Close must not wait
 	if a.c.ownCluster != nil {
 		return a.c.Close()
 	}

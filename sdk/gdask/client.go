@@ -384,8 +384,8 @@ func parseTarget(args []any) (connectionTarget, error) {
 }
 
 // Close closes the client, and also the cluster if NewClient started it. Pending futures
-// fail with [ErrClosed]. Closing the client takes at most 30 seconds. Subsequent calls do
-// nothing.
+// fail with [ErrClosed]. Closing the client takes at most 30 seconds. The cluster first finishes
+// its fire-and-forget tasks and batches; see [FireAndForget]. Subsequent calls do nothing.
 //
 //nolint:contextcheck,nolintlint // Close has its own timeout; the linter flags it based on its callers
 func (c *Client) Close() error {

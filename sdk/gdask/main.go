@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/pluginhandshake"
@@ -22,7 +23,8 @@ import (
 //	func main() { gdask.Main(run) }
 //
 // If run returns an error, or a [Func] registration failed, Main prints the error and
-// exits with code 1.
+// exits with code 1. If it returns nil, Main waits for the [FireAndForget] tasks of the
+// clusters that the program has started and not closed.
 //
 // On the first interrupt or SIGTERM, Main cancels the context passed to run and prints a
 // message to stderr. A second signal, at least a second later, terminates the process
@@ -62,7 +64,7 @@ func Main(run func(ctx context.Context) error) {
 			program.PrepareSelf()
 		}
 		ctx, stop := interruptible()
-		err = run(ctx)
+		err = finishAcceptedWork(run(ctx))
 		openClients.reportRefusedCalls()
 		stop()
 	}
@@ -71,6 +73,19 @@ func Main(run func(ctx context.Context) error) {
 		_, _ = fmt.Fprintln(os.Stderr, textutil.EscapeError(err))
 		os.Exit(1) //nolint:forbidigo // Main acts as the program's main function
 	}
+}
+
+// finishAcceptedWork waits for the clusters that the program has left open, unless it has failed with runErr.
+func finishAcceptedWork(runErr error) error {
+	if runErr != nil {
+		acceptedwork.Abort(acceptedwork.ErrFailed)
+	}
+
+	err := acceptedwork.FinishAll()
+	if err != nil && runErr == nil {
+		return errors.New("gdask: the program ended with unfinished tasks") // FinishAll has printed which
+	}
+	return runErr
 }
 
 var programIDDeferred atomic.Bool

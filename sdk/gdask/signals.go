@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
@@ -40,6 +41,7 @@ func interruptible() (ctx context.Context, stop func()) {
 
 	go func() { // exits when signals is closed
 		message, status := awaitSecondInterrupt(signals, func() {
+			acceptedwork.Abort(acceptedwork.ErrInterrupted) // before the program reacts by closing its cluster
 			cancel()
 			announceClosing()
 		})

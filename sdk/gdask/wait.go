@@ -53,6 +53,10 @@ func Release[F AnyFuture](fs ...F) {
 // FireAndForget makes the cluster run the futures' tasks to completion even if the
 // futures are released first, in which case the results are discarded. A [Task] keeps the deadline
 // of the context that it was submitted with; to avoid that, use [context.WithoutCancel].
+//
+// A program's own cluster waits for these tasks when it is closed, or when the function passed to
+// [Main] returns nil. After an interrupt or a panic, or if no worker can run them, it drops them,
+// and Close returns an error. [Admin.Shutdown] does not wait.
 func FireAndForget[F AnyFuture](fs ...F) {
 	defer runtime.KeepAlive(fs)
 

@@ -38,7 +38,7 @@ var operations = map[string]string{
 	"Scheduler": `
 adapt adaptive_target add_keys amm_handler batch_cancel batch_live_output batch_retry batch_submit batch_tasks batches
 batch_cancel_tasks batch_definition batch_delete batch_start_group batch_read_output batch_write_output
-await_workers benchmark_hardware broadcast call_stack change_environment check_idle check_split task_modules cluster_logs
+accepted_work await_workers benchmark_hardware broadcast call_stack change_environment check_idle check_split task_modules cluster_logs
 connection_stream coordination_abandon coordination_confirm coordination_epoch multi_lock_claim semaphore_claim
 dump_cluster_state_to_url dump_state echo event_clear event_is_set event_set event_wait
 errors events explain feed gather get_cluster_state get_error_cause get_logs get_metadata get_runspec get_story

@@ -319,6 +319,9 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	l := r.l
 	tasks := m.Tasks
 	stimulus := ""
+	if !r.counts {
+		defer l.unconfirmedGraphs.begin()()
+	}
 
 	// This comes first, because the parent may finish and be forgotten while the graph is read.
 	if err := r.findParent(m); err != nil {

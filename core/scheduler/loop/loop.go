@@ -93,6 +93,8 @@ type connections struct {
 	heartbeatInterval atomic.Int64 // of workers, for use outside the loop
 	backlogCheck      *time.Timer  // see state.Output.CheckBacklogsIn
 
+	unconfirmedGraphs unconfirmedGraphs // updated by the clients' readers
+
 	workerGate, programGate gate // see session.AdmissionChanged
 }
 

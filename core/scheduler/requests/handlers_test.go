@@ -52,7 +52,7 @@ func TestHandlers_Blockable(t *testing.T) {
 
 // addNothing lists the operations that admission plugins are not asked about, and those whose handlers ask themselves.
 const addNothing = `
-adapt adaptive_target add_keys amm_handler await_workers batch_cancel batch_cancel_tasks batch_definition batch_delete
+accepted_work adapt adaptive_target add_keys amm_handler await_workers batch_cancel batch_cancel_tasks batch_definition batch_delete
 batch_live_output batch_read_output batch_retry batch_start_group batch_submit batch_tasks
 batch_write_output batches benchmark_hardware call_stack change_environment check_idle cluster_logs
 coordination_abandon coordination_confirm coordination_epoch dump_cluster_state_to_url dump_state echo errors

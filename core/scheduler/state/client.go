@@ -16,6 +16,7 @@ type clientIndex struct {
 	byID           map[string]*client // added by getOrAddClient, also for a client that has not connected
 	pendingErrors  []pendingError     // errors that wait for a worker's exit report
 	rejectedGraphs []rejectedGraph    // the latest that admission plugins have rejected, oldest first
+	refused        refusedTasks       // set by releaseFireAndForget
 }
 
 // client is the scheduler's record of a client and the results it wants.
@@ -102,6 +103,7 @@ func (m *Machine) releaseFireAndForget(t *task) {
 		return
 	}
 	if c := m.clients.byID[fireAndForget]; c != nil && c.removeWant(t) {
+		m.clients.refused.recordIfRefused(t)
 		m.releaseIfUnneeded(t)
 	}
 }

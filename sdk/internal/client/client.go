@@ -20,6 +20,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/internal/lease"
 	"github.com/gdask/gdask/sdk/program/delivery"
@@ -334,6 +335,7 @@ func (c *Client) Close(ctx context.Context) error {
 // failLocked fails the client and all of its pending futures with err. The caller must
 // hold c.mu.
 func (c *Client) failLocked(err error) {
+	acceptedwork.RemoveSender(c)
 	c.lease.EndAll(err)
 	c.err = err
 	c.link.current = nil

@@ -33,7 +33,7 @@ var operations = rulesByName([]operationGroup{
 
 	// These only read.
 	{rule{follows: withdrawals, repeat: repeatAlways}, `
-		adaptive_target await_workers batch_definition batch_live_output batch_read_output batch_tasks
+		accepted_work adaptive_target await_workers batch_definition batch_live_output batch_read_output batch_tasks
 		batches call_stack check_idle cluster_logs configuration dump_state echo errors event_is_set event_wait events
 		explain gather get_cluster_state get_error_cause get_logs get_metadata get_runspec get_story
 		get_task_prefix_states get_task_status get_task_stream get_task_stream_index has_what history job_logs logs

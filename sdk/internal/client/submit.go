@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -203,6 +204,9 @@ func (c *Client) FireAndForget(f *Future) {
 	defer c.mu.Unlock()
 
 	if !f.state.neverSent {
+		if !c.hasDetachedTasks && c.err == nil {
+			acceptedwork.AddSender(c)
+		}
 		c.hasDetachedTasks = true
 		c.send(&wire.ClientDesiresKeys{Keys: []wire.Key{f.state.key}, Client: fireAndForget})
 	}

@@ -20,7 +20,7 @@ from distributed.utils import Log, Logs
 
 import gdask_compat
 from gdask import notices
-from gdask._clusters import configuration, cutoff, dashboardlink, reloading
+from gdask._clusters import closing, configuration, cutoff, dashboardlink, reloading
 from gdask._clusters.clusteroptions import ClusterOptions
 from gdask._clusters.clusterprocess import ClusterProcess
 from gdask._clusters.pools import ADAPT_OPTIONS, Pools
@@ -71,7 +71,7 @@ class _ConfiguredAdaptive(distributed.Adaptive):
         SpecCluster.scale(cast(SpecCluster, self.cluster), n)
 
 
-class ClusterWithScheduler(SpecCluster):
+class ClusterWithScheduler(closing.FinishesWork):
     """A SpecCluster that runs a gdask scheduler.
 
     Use it as the second base class. It then follows the Dask cluster manager in the method
@@ -307,7 +307,8 @@ class ClusterWithScheduler(SpecCluster):
     async def _close(self) -> None:
         running = set()
         is_running = self.status == Status.running and self.scheduler_comm and self.scheduler.status == Status.running
-        if is_running and getattr(self, "processes", True):  # otherwise the workers are Dask's, which do not say
+        is_aborted = self._gdask_work == closing.Work.DROPPED  # a program that ends normally has no use for what still runs
+        if is_running and is_aborted and getattr(self, "processes", True):  # without processes the workers are Dask's, which do not say
             running = await cutoff.running_tasks(self.scheduler_comm)
 
         await self._close_processes()

@@ -23,7 +23,7 @@ from distributed.security import Security
 
 import gdask_token  # noqa: F401  # for the Dask workers and nannies that cluster managers create in this process
 from gdask import command
-from gdask._clusters import daskconfig, jobqueue, programinfo, scheduleroptions, security
+from gdask._clusters import closing, daskconfig, jobqueue, programinfo, scheduleroptions, security
 from gdask._clusters.childprocess import ChildProcess
 from gdask._clusters.commandoutput import MESSAGE, NOTE, show
 from gdask._clusters.serverprocess import ServerProcess
@@ -87,6 +87,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self._started: asyncio.Future[None] = self._loop.create_future()
         self._exited = self._loop.create_future()
 
+        closing.adopt(self._cluster())
         self.options = jobqueue.prepare(self._cluster(), self.options)
         self.security = self.options["security"]
 

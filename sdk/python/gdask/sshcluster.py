@@ -17,7 +17,7 @@ from distributed.deploy.spec import SpecCluster
 from distributed.security import Security
 
 from gdask import command
-from gdask._clusters import configuration, dashboardlink, daskconfig, pythonworker, scheduleroptions, security, workerchoice
+from gdask._clusters import closing, configuration, dashboardlink, daskconfig, pythonworker, scheduleroptions, security, workerchoice
 from gdask.scheduler import ClosesWithCluster
 
 logger = logging.getLogger("distributed.deploy.ssh")  # so that existing logging configuration applies
@@ -56,6 +56,7 @@ class Scheduler(ClosesWithCluster, ssh.Scheduler):
 
         options = {"host": None if self.kwargs.get("interface") else "0.0.0.0", **self.kwargs}
         cluster = _cluster_of(self)
+        closing.adopt(cluster)
         given = cluster.security if cluster and cluster.security.get_tls_config_for_role("client")["cert"] else options.get("security")
         options["security"] = security.for_cluster(given, options["host"], options.get("interface"), options.get("protocol"))
         if cluster:

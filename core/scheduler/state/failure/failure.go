@@ -21,6 +21,7 @@ type Cause struct {
 	Deaths                       []*Death // worker deaths blamed on the task
 	KnownErrors                  []byte   // see package knownerrors
 	Failed                       *Task    // history record of the task; nil until the task is erred
+	Unrunnable                   bool     // no worker could run the task; not journaled
 
 	memoryNote string // the part of ExceptionText that states how much memory the task needs, if any
 	message    string // ExceptionText without the class, for built-in exceptions; not journaled
@@ -121,15 +122,15 @@ func countProcesses(count int, deaths []*Death) string {
 // Unrunnable returns the cause for a task that no worker can run. requirements describes
 // what the task needs, and found describes what the workers offer.
 func Unrunnable(k wire.Key, requirements, found string) *Cause {
-	return builtin("RuntimeError", k, fmt.Sprintf("no worker can run task %s, which requires %s: %s; start a worker that "+
-		"meets these requirements, or change the task's restrictions", k, requirements, found))
+	return Unsupported(k, requirements, found+"; start a worker that meets these requirements, or change the task's restrictions")
 }
 
 // Unsupported returns the cause for a task whose runtime the cluster does not support.
 // problem includes the fix.
 func Unsupported(k wire.Key, requirements, problem string) *Cause {
-	return builtin("RuntimeError", k,
-		fmt.Sprintf("no worker can run task %s, which requires %s: %s", k, requirements, problem))
+	c := builtin("RuntimeError", k, fmt.Sprintf("no worker can run task %s, which requires %s: %s", k, requirements, problem))
+	c.Unrunnable = true
+	return c
 }
 
 // NoWorkerTimeout returns the cause for a task that timed out waiting for an eligible
@@ -157,7 +158,9 @@ func NoWorkerTimeout(unrunnable *Cause, waited time.Duration, named []string, re
 
 	arguments = append(arguments, pickle.Float(waited.Seconds()))
 	text := fmt.Sprintf("%s: waited for %v: %s", class, waited, unrunnable.message)
-	return pickled(unrunnable.Key, pickle.Call("distributed.scheduler", class, arguments...), text)
+	c := pickled(unrunnable.Key, pickle.Call("distributed.scheduler", class, arguments...), text)
+	c.Unrunnable = true
+	return c
 }
 
 // ActorLost returns the cause for an actor whose worker was lost.

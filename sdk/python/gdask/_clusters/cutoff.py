@@ -1,4 +1,4 @@
-"""Say which running tasks the closing of a cluster cuts off."""
+"""Say which running tasks a cluster cuts off when it closes after an exception or Ctrl-C."""
 
 from __future__ import annotations
 
