@@ -84,6 +84,57 @@ func TestRun_ProgramStopsCluster(t *testing.T) {
 	}
 }
 
+// spawnRunOfScript runs a shell script in dir, in which "$0" is the gdask command.
+func spawnRunOfScript(t *testing.T, dir, script string) *child {
+	t.Helper()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return spawnRun(t, nil, "env", commandEnv+"=1", "sh", "-c", `cd "$1" && `+script, self, dir)
+}
+
+const submitGated = `"$0" submit -- sh -c 'until [ -e gate ]; do sleep 0.05; done; touch saved'`
+
+func TestRun_WaitsForBatches(t *testing.T) {
+	dir := t.TempDir()
+	c := spawnRunOfScript(t, dir, submitGated)
+	c.err.await(t, "waiting for 1 batch task to finish", c.done)
+	if err := os.WriteFile(filepath.Join(dir, "gate"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	c.expectExit(t, exitOK)
+	if _, err := os.Stat(filepath.Join(dir, "saved")); err != nil || strings.Contains(c.err.String(), "warning") {
+		t.Errorf("%v; standard error has %q", err, c.err)
+	}
+}
+
+func TestRun_DropsBatches(t *testing.T) {
+	for name, test := range map[string]struct {
+		script, reason string
+		code           int
+	}{
+		"failure":   {submitGated + "; exit 3", "the program failed", 3},
+		"interrupt": {submitGated, "interrupted", 130},
+		"no worker": {`"$0" submit --resources GPU=1 -- true`, "GPU", exitFailed},
+		"blocked":   {`"$0" submit --name first -- false; "$0" submit --after first -- true`, "must run after", exitFailed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := spawnRunOfScript(t, t.TempDir(), test.script)
+			if name == "interrupt" {
+				c.err.await(t, "waiting for", c.done)
+				c.signal(t, syscall.SIGINT)
+			}
+
+			c.expectExit(t, test.code)
+			if _, reason, _ := strings.Cut(c.err.String(), "gdask: dropping 1 batch task: "); !strings.Contains(reason, test.reason) {
+				t.Errorf("standard error has %q", c.err)
+			}
+		})
+	}
+}
+
 func TestRun_ForwardsSignals(t *testing.T) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGUSR1} {
 		c := spawnRun(t, nil, "sh", "-c", `trap "echo end; exit 5" INT TERM USR1; echo ready; while :; do sleep 0.05; done`)

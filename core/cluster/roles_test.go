@@ -43,6 +43,8 @@ func runMain(name string) {
 		Main(program)
 	case "gdask.Main":
 		gdask.Main(program)
+	case "forget":
+		Main(forgetAndReturn)
 	case "sdk.Serve":
 		sdk.Serve(worker.New("mine", func(*struct{}) (worker.Executor, error) { return nil, nil }))
 	case "busy": // run until stdin is closed, ignoring cancellation

@@ -161,8 +161,9 @@ sections:
       status: same
       tests: ExampleProgress TestTasks test_progress.py::test_progress_persisted_array
     - name: '`fire_and_forget`'
-      status: same
-      tests: TestTasks
+      status: differs
+      note: A program's own cluster finishes these tasks before it closes, unless the program has failed, is interrupted or calls `shutdown`.
+      tests: TestTasks TestClose_FinishesFireAndForget test_closing.py::test_normal_close_finishes_tasks
     - name: '`get_client`, `get_worker`, `worker_client`, `secede`, `rejoin`'
       status: same
       tests: ExampleTaskClient TestTasks TestEndToEnd sdk/worker/state.TestSecede_FreesSlotAndRejoinWaits

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/acceptedwork"
 	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // workloads holds the operations that programs repeat. Each checks its own observations.
@@ -253,11 +255,30 @@ func (u *user) forget() {
 
 	hasFinished := func(m *model) bool { return m.finishes[id] > 0 }
 	for submitted && !withModel(u.checker, hasFinished) {
+		if u.clusterMayClose() && !withModel(u.checker, hasFinished) {
+			u.fail(guaranteeFireAndForget, key, "closing the cluster would not wait for %s of %s", key, u.name)
+			return
+		}
+
 		if wait.Sleep(u.ctx, time.Second) != nil {
 			u.fail(guaranteeFireAndForget, key, "%s of %s never finished", key, u.name)
 			return
 		}
 	}
+}
+
+// clusterMayClose reports whether the scheduler tells the cluster's owner that no accepted work is left.
+func (u *user) clusterMayClose() bool {
+	ctx, cancel := context.WithTimeout(u.ctx, time.Second)
+	defer cancel()
+
+	pool := wire.NewPool(u.client.process.transports().Dial, wire.Settings{}, 0)
+	defer pool.Close()
+
+	reply, err := pool.CallOnce(ctx, schedulerAddress, must(wire.NewRequest(acceptedwork.Op)))
+	field, _ := reply.Field("tasks")
+	tasks, ok := field.AsString()
+	return err == nil && ok && tasks == ""
 }
 
 func (u *user) nested() {

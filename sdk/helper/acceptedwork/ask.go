@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
@@ -55,6 +57,9 @@ func AskerOf(c Cluster) Asker {
 		reply, err := pool.CallOnce(ctx, address, request)
 		if errors.Is(err, context.Canceled) {
 			err = errStopped
+		}
+		if unencoded, ok := reply.Ref.(msgp.Marshaler); ok { // from a scheduler in this process
+			reply, err = wire.BodyOpaque(unencoded)
 		}
 
 		field := func(name string) string {

@@ -52,7 +52,7 @@ func acceptedWork(c *request.Call) (any, error) {
 		}
 
 		if isDue || !c.Bool("wait", false) || time.Since(start) >= maxHold {
-			return message.OrderedMap{{"tasks", r.Tasks}, {"problem", r.Problem}, {"final", isFinal}}, nil
+			return message.NewResponse(message.OrderedMap{{"tasks", r.Tasks}, {"problem", r.Problem}, {"final", isFinal}}), nil
 		}
 		if err := wait.Sleep(c.Ctx, delay); err != nil {
 			return nil, err
