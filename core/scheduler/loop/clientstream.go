@@ -319,7 +319,7 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	l := r.l
 	tasks := m.Tasks
 	stimulus := ""
-	if !r.counts {
+	if !r.counts && !r.conn.Peer().GDask {
 		defer l.unconfirmedGraphs.begin()()
 	}
 

@@ -45,7 +45,8 @@ class FinishesWork(SpecCluster):
     def close(self, timeout: Any = None) -> Any:
         """Wait for fire-and-forget tasks and batches, unless an exception is propagating, and close the cluster."""
         # Dask's client closes its cluster for `shutdown`, and after gdask.Client has waited.
-        if any(frame.f_globals.get("__name__") == "distributed.client" and frame.f_code.co_name in ("_shutdown", "_close") for frame in _callers()):
+        of_client = {frame.f_code.co_name for frame in _callers() if frame.f_globals.get("__name__") == "distributed.client"}
+        if of_client & {"_shutdown", "_close"}:
             settle(self)
 
         close = super().close
@@ -155,7 +156,7 @@ class _Wait:
         try:
             while not ends(waiting):
                 if not ends(asyncio.run_coroutine_threadsafe(asyncio.sleep(0), loop)):
-                    raise RuntimeError(f"cannot wait for fire-and-forget tasks: the cluster's event loop has been blocked for {REPLY_TIMEOUT} s")
+                    raise RuntimeError(f"cannot wait for fire-and-forget tasks: the event loop has been blocked for {REPLY_TIMEOUT} s")
         except BaseException as error:  # usually Ctrl-C
             waiting.cancel()
             ends(asyncio.run_coroutine_threadsafe(self._drop(error), loop))
@@ -230,8 +231,9 @@ class _Wait:
         for client in self._clients():
             connection = client._gdask.connection if "_gdask" in vars(client) else None
             if connection and connection.has_unconfirmed_changes():
-                confirmed = asyncio.run_coroutine_threadsafe(connection.confirm_changes(timeout or client._timeout), client.loop.asyncio_loop)
-                await asyncio.wait([asyncio.wrap_future(confirmed)], timeout=(timeout or client._timeout) + COUNT_TIMEOUT)
+                seconds = timeout or client._timeout
+                confirmed = asyncio.run_coroutine_threadsafe(connection.confirm_changes(seconds), client.loop.asyncio_loop)
+                await asyncio.wait([asyncio.wrap_future(confirmed)], timeout=seconds + COUNT_TIMEOUT)
 
     def _release_futures(self) -> None:
         """Give up the tasks that only the program's futures want, as closing does, so that they do not delay the rest."""

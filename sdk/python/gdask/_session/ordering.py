@@ -33,8 +33,8 @@ _OPERATIONS = {
     """,
     Rule("withdrawals", "reconnect"): "restart_workers",
     Rule("withdrawals", "always"): """
-        accepted_work adapt adaptive_target amm_handler await_workers batch_cancel batch_cancel_tasks batch_definition batch_delete batch_live_output
-        batch_read_output batch_retry batch_start_group batch_submit batch_tasks batches call_stack change_environment
+        accepted_work adapt adaptive_target amm_handler await_workers batch_cancel batch_cancel_tasks batch_definition batch_delete
+        batch_live_output batch_read_output batch_retry batch_start_group batch_submit batch_tasks batches call_stack change_environment
         check_idle cluster_logs configuration dump_cluster_state_to_url dump_state echo errors event_clear event_is_set event_set
         event_wait events explain gather get_cluster_state get_error_cause get_logs get_metadata get_runspec get_story
         get_task_prefix_states get_task_status get_task_stream get_task_stream_index has_what history job_logs logs managed_workers

@@ -10,7 +10,7 @@ import pytest
 from conftest import WAIT, without_timing_output
 
 PRELUDE = """
-import asyncio, os, sys, time
+import asyncio, os, signal, sys, time
 import distributed
 import gdask
 from gdask import Client, LocalCluster, fire_and_forget
@@ -37,6 +37,7 @@ def forget(client, function=save, **options):
     fire_and_forget(client.map(function, range(10), **options))
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job inherits that it is ignored
 """
 
 
@@ -44,9 +45,7 @@ class Program:
     def __init__(self, directory, body):
         self.directory = directory
         (directory / "main.py").write_text(PRELUDE + textwrap.indent(textwrap.dedent(body), "    "))
-        self.process = subprocess.Popen(
-            [sys.executable, "main.py"], cwd=directory, stderr=subprocess.PIPE, text=True,
-            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
+        self.process = subprocess.Popen([sys.executable, "main.py"], cwd=directory, stderr=subprocess.PIPE, text=True)
 
     def await_notice(self):
         return next(line for line in self.process.stderr if line.startswith("gdask: "))
@@ -130,7 +129,7 @@ def test_wait_is_announced_once(run, tmp_path):
     assert program.finish() == (0, 10, "")
 
 
-@pytest.mark.parametrize("body", ["with Client(**SMALL) as client: forget(client, gated)", "client = Client(**SMALL); forget(client, gated)"])
+@pytest.mark.parametrize("body", ["with Client(**SMALL) as client: forget(client, gated)", "forget(Client(**SMALL), gated)"])
 def test_interrupt_ends_wait(run, body):
     program = run(body)
     program.await_notice()
@@ -143,7 +142,7 @@ FAILING = {
     "cluster": "with LocalCluster(**SMALL) as cluster, Client(cluster) as client: forget(client, gated); sys.exit(1)",
     "uncaught": "client = Client(**SMALL); forget(client, gated); 1 / 0",
     "finally": "client = Client(**SMALL)\ntry: forget(client, gated); 1 / 0\nfinally: client.close()",
-    "async": "async def main():\n async with Client(asynchronous=True, **SMALL) as client: forget(client, gated); 1 / 0\nasyncio.run(main())",
+    "async": "async def main():\n async with Client(asynchronous=True, **SMALL) as c: forget(c, gated); 1 / 0\nasyncio.run(main())",
 }
 
 

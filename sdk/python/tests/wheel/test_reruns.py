@@ -285,8 +285,9 @@ def test_retry_does_not_wait_for_daemons_and_idle_pools(client, tmp_path):
 @pytest.mark.parametrize("configuration", ["{}", "pools: {only: {n-workers: 2}}"])
 def test_interrupted_closing_counts_running_tasks(jobs, tmp_path, warned, configuration):
     (tmp_path / "cluster.yaml").write_text(configuration)
-    with pytest.raises(KeyboardInterrupt), gdask.LocalCluster(config=tmp_path / "cluster.yaml", n_workers=2, threads_per_worker=1) as cluster:
-        with gdask.Client(cluster) as client:
+    with pytest.raises(KeyboardInterrupt):
+        cluster = gdask.LocalCluster(config=tmp_path / "cluster.yaml", n_workers=2, threads_per_worker=1)
+        with cluster, gdask.Client(cluster) as client:
             started(client.map(jobs.write, [tmp_path] * 3, range(3)), tmp_path, 2)
             raise KeyboardInterrupt
     assert len(warned("2 tasks were still running when the cluster closed (write)")) == 1
