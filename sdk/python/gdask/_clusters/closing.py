@@ -39,6 +39,7 @@ class Work(enum.Enum):
 class FinishesWork(SpecCluster):
     """A cluster with a gdask scheduler, which waits for its accepted work when it is closed normally."""
 
+    scheduler: Any
     _gdask_work = Work.OPEN
     _gdask_pid = 0  # of the process that started the scheduler
 
@@ -61,7 +62,7 @@ class FinishesWork(SpecCluster):
         await finish_then(self, self, lambda: leave(kind, error, frames), error)
 
 
-def adopt(cluster: SpecCluster | None) -> None:
+def adopt(cluster: Any) -> None:
     """Make the cluster of a gdask scheduler wait, even if its class is another library's."""
     if cluster is None:
         return
@@ -221,8 +222,9 @@ class _Wait:
     def _clients(self) -> list[Any]:
         """Return this program's open clients of the cluster."""
         cluster = self._cluster
+        clients: list[Any] = list(distributed.Client._instances)
         return [
-            client for client in list(distributed.Client._instances)
+            client for client in clients
             if client.status in ("running", "connecting") and client.loop.asyncio_loop.is_running()
             and (client.cluster is cluster or getattr(client.scheduler, "address", "") == cluster.scheduler_address)]
 
