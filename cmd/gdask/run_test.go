@@ -116,13 +116,14 @@ func TestRun_DropsBatches(t *testing.T) {
 		code           int
 	}{
 		"failure":   {submitGated + "; exit 3", "the program failed", 3},
+		"handled":   {submitGated + `; trap "exit 0" INT; echo waiting for a signal >&2; while :; do sleep 0.05; done`, "interrupted", 130},
 		"interrupt": {submitGated, "interrupted", 130},
 		"no worker": {`"$0" submit --resources GPU=1 -- true`, "GPU", exitFailed},
 		"blocked":   {`"$0" submit --name first -- false; "$0" submit --after first -- true`, "must run after", exitFailed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := spawnRunOfScript(t, t.TempDir(), test.script)
-			if name == "interrupt" {
+			if test.reason == "interrupted" {
 				c.err.await(t, "waiting for", c.done)
 				c.signal(t, syscall.SIGINT)
 			}

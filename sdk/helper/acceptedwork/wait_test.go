@@ -58,3 +58,25 @@ func TestFinish_PanicOnlyCounts(t *testing.T) {
 	}()
 	panic("the program fails")
 }
+
+// lateSender's task reaches the scheduler only when it is awaited.
+type lateSender struct{ hasArrived bool }
+
+func (s *lateSender) AwaitConfirmation(context.Context) { s.hasArrived = true }
+
+func TestFinish_CountsWhatOpenClientsHaveSent(t *testing.T) {
+	sender := new(lateSender)
+	AddSender(sender)
+	defer RemoveSender(sender)
+
+	cluster := new(int)
+	Own(cluster, func(context.Context, bool) (Report, error) {
+		if !sender.hasArrived {
+			t.Error("the scheduler was asked first")
+		}
+		return Report{}, nil
+	})
+	if err := Finish(cluster); err != nil {
+		t.Error(err)
+	}
+}

@@ -156,5 +156,6 @@ def test_scheduler_plugin_exception_is_logged(caplog: pytest.LogCaptureFixture, 
     with gdask.Client(n_workers=0, dashboard_address=None) as client:
         monkeypatch.setattr(logging.getLogger("distributed.scheduler"), "handlers", [caplog.handler])
         client.register_plugin(Provenance())
-        distributed.fire_and_forget(client.submit(abs, 1))
+        future = client.submit(abs, 1)
         until(lambda: "AttributeError: cannot read TaskState.run_spec.args" in caplog.text, what="the plugin's exception")
+        future.release()
