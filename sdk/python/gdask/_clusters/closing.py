@@ -73,6 +73,11 @@ def adopt(cluster: Any) -> None:
     cluster._gdask_pid = os.getpid()
 
 
+def own_cluster(client: Any) -> Any:
+    """Return the cluster that closes with an open client, or None."""
+    return client.cluster if client.status in ("running", "connecting") and client._start_arg is None else None
+
+
 def settle(cluster: Any) -> None:
     """Let a cluster close without waiting."""
     if _is_open(cluster):
