@@ -3,6 +3,7 @@ package gdask
 import (
 	"context"
 	"reflect"
+	"slices"
 
 	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/task"
@@ -34,6 +35,8 @@ type graphTask struct {
 	program  *Program
 	options  Options
 	actor    bool
+	isNamed  bool // the user has chosen its key
+	isRandom bool // its key is random, or derives from a random one
 	inputs   []*graphTask
 
 	// Futures and actors among the arguments. Referencing them here keeps their results
@@ -74,7 +77,14 @@ func (f *Function[R]) Delay(args ...any) *Delayed[R] {
 		t.mismatches = f.fn.Mismatches(args)
 		t.key, t.err = f.key(t.call, openClients.defaultSetup())
 	}
+
+	t.isNamed = f.options.namesKeys()
+	t.isRandom = !t.isNamed && (f.options.Impure || f.actor || t.hasRandomInput())
 	return &Delayed[R]{t}
+}
+
+func (t *graphTask) hasRandomInput() bool {
+	return slices.ContainsFunc(t.inputs, func(input *graphTask) bool { return input.isRandom })
 }
 
 func (t *graphTask) addReference(r task.Reference) {

@@ -149,6 +149,11 @@ func (t *graphTask) taskDef(c *Client) (wire.TaskDef, error) {
 	if def.Program, err = t.program.ID(); err != nil {
 		return def, err
 	}
+
+	// Building the same call again would give it other inputs if their keys are random.
+	if t.isNamed && !t.hasRandomInput() {
+		def.CallDigests = c.callDigests(t.call, def.Program)
+	}
 	return c.addCall(def, &opt, t.call)
 }
 
@@ -190,6 +195,7 @@ func (g *Graph) Set(key string, d AnyDelayed) {
 
 	t := *d.graphTask()
 	t.key = k
+	t.isNamed = true
 	g.tasks[k] = &t
 }
 

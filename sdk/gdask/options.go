@@ -18,7 +18,7 @@ import (
 type Options struct {
 	// Key is the task's key. If empty, the key is the function's name followed by a hash
 	// of the arguments, or by a random string if the call is impure. For Map, Key is a prefix: the keys are "key-0", "key-1", and so
-	// on.
+	// on. While a key is in use, a different call with the same key fails.
 	Key string
 
 	// Keys specifies one key for each call in a Map.

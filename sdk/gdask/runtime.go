@@ -193,6 +193,9 @@ func (s *runtimeSubmission[R]) taskDef(value any, key wire.Key) (def wire.TaskDe
 	def = s.options.taskDef(key, false)
 	def.Runtime = s.name
 	def.RunSpec = spec.Encoded
+	if s.options.namesKeys() {
+		def.CallDigests = digestsOf(append([][]byte{[]byte(s.name), spec.Encoded.Raw}, spec.Encoded.Frames...)...)
+	}
 
 	for _, d := range spec.Dependencies {
 		def.Dependencies = append(def.Dependencies, d.TaskKey())

@@ -244,6 +244,10 @@ func (f *Function[R]) taskDef(c *Client, args []any, nextKey func() wire.Key) (w
 		}
 		return def, err
 	}
+
+	if f.options.namesKeys() {
+		def.CallDigests = c.callDigests(call, def.Program)
+	}
 	return c.addCall(def, &f.options, call)
 }
 

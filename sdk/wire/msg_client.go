@@ -110,6 +110,10 @@ type TaskDef struct {
 	Timeout      float64   `msg:"timeout,omitempty"` // seconds per run; 0 means no timeout
 	Annotations  Opaque    `msg:"annotations,omitzero"`
 	Steps        []string  `msg:"steps,omitempty,allownil"` // names of other calls that Dask has fused into it; only for admission plugins
+
+	// CallDigests identify the call if the user has named its key. Two definitions of a key are different calls if
+	// both have digests, and they share none.
+	CallDigests []int64 `msg:"call_digests,omitempty,allownil"`
 }
 
 // ClientReleasesKeys (client to scheduler, "client-releases-keys") reports that the

@@ -2060,8 +2060,8 @@ func (z SubscribeTopic) Msgsize() (s int) {
 func (z *TaskDef) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(15)
-	var zb0001Mask uint16 /* 15 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -2115,8 +2115,12 @@ func (z *TaskDef) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
+	if z.CallDigests == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -2218,6 +2222,14 @@ func (z *TaskDef) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Steps)))
 			for za0003 := range z.Steps {
 				o = msgp.AppendString(o, z.Steps[za0003])
+			}
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "call_digests"
+			o = append(o, 0xac, 0x63, 0x61, 0x6c, 0x6c, 0x5f, 0x64, 0x69, 0x67, 0x65, 0x73, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.CallDigests)))
+			for za0004 := range z.CallDigests {
+				o = msgp.AppendInt64(o, z.CallDigests[za0004])
 			}
 		}
 	}
@@ -2386,6 +2398,30 @@ func (z *TaskDef) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "call_digests":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.CallDigests = nil
+			} else {
+				var zb0005 uint32
+				zb0005, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "CallDigests")
+					return
+				}
+				if z.CallDigests != nil && cap(z.CallDigests) >= int(zb0005) {
+					z.CallDigests = (z.CallDigests)[:zb0005]
+				} else {
+					z.CallDigests = make([]int64, zb0005)
+				}
+				for za0004 := range z.CallDigests {
+					z.CallDigests[za0004], bts, err = readInt64(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "CallDigests", za0004)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -2400,7 +2436,7 @@ func (z *TaskDef) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *TaskDef) Msgsize() (s int) {
-	s = 1 + 4 + z.Key.Msgsize() + 9 + z.RunSpec.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 13 + msgp.ArrayHeaderSize
+	s = 3 + 4 + z.Key.Msgsize() + 9 + z.RunSpec.Msgsize() + 8 + msgp.StringPrefixSize + len(z.Runtime) + 8 + msgp.StringPrefixSize + len(z.Program) + 13 + msgp.ArrayHeaderSize
 	for za0001 := range z.Dependencies {
 		s += z.Dependencies[za0001].Msgsize()
 	}
@@ -2412,6 +2448,7 @@ func (z *TaskDef) Msgsize() (s int) {
 	for za0003 := range z.Steps {
 		s += msgp.StringPrefixSize + len(z.Steps[za0003])
 	}
+	s += 13 + msgp.ArrayHeaderSize + (len(z.CallDigests) * (msgp.Int64Size))
 	return
 }
 

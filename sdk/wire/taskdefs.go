@@ -55,3 +55,10 @@ func (z TaskDefs) Msgsize() int {
 	}
 	return n
 }
+
+// KeyOfOtherCall returns the message with which clients and the scheduler refuse a call whose CallDigests differ from
+// those of its key.
+func KeyOfOtherCall(k Key) string {
+	return fmt.Sprintf("key %s already belongs to a different call; use another key, or first release the futures and "+
+		"datasets that have this key or depend on it", k)
+}

@@ -43,6 +43,7 @@ func TestCodec_SampleCoversGraphFields(t *testing.T) {
 	g.Python = "python:3.13:1f9" // newer than the files in testdata
 	g.Lineage = "{}"
 	g.KeyGeneration = 1 << 60
+	g.Tasks[0].CallDigests = []int64{0, -1 << 63}
 	data := &record.Data{Keys: []wire.Key{"scattered"}, KeyGeneration: 7}
 	records := append(sample(), data, &record.Want{Client: "c", Keys: data.Keys}, g, record.Platforms.Delete("z"))
 	wantState(t, recovered(t, stored(t, records...)).State, records...)

@@ -401,6 +401,8 @@ func (d *decoder) task(t *wire.TaskDef) {
 				resource = d.name()
 				t.Resources[resource] = 0
 			}
+		case tagCallDigest:
+			t.CallDigests = append(t.CallDigests, d.n)
 		case tagActor:
 			t.Actor = d.n != 0
 		case tagTimeout:

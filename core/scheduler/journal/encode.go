@@ -67,6 +67,7 @@ const (
 	tagSameFrame  = 138 // repeats a tagSharedFrame, counted from 0 in each group
 
 	tagKeyGeneration = 139 // of a graph's tasks or of scattered keys
+	tagCallDigest    = 140
 )
 
 // bufferSize is how much is collected for a frame, and the size from which values are
@@ -285,6 +286,10 @@ func (e *encoder) task(t *wire.TaskDef) error {
 			e.text(tagResource, name)
 			e.float(tagAmount, t.Resources[name])
 		}
+	}
+
+	for _, digest := range t.CallDigests {
+		e.field(tagCallDigest, digest)
 	}
 
 	e.flag(tagActor, t.Actor)

@@ -112,7 +112,8 @@ func (e Recover) apply(m *Machine) {
 	}
 
 	for _, c := range record.KeyConflicts.All(e.State) {
-		m.getOrAddClient(c.Value.Client).addRejection(c.Value.Key, rejection{origin: c.Value.Origin, admission: c.Value.Admission})
+		why := rejection{origin: c.Value.Origin, admission: c.Value.Admission, isOtherCall: c.Value.OtherCall}
+		m.getOrAddClient(c.Value.Client).addRejection(c.Value.Key, why)
 	}
 
 	m.recoverHistory(e.State, r.tasks)

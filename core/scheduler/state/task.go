@@ -109,6 +109,7 @@ type rareFields struct {
 	origin      string       // ID of the client that it is attributed to; empty while that is the client of its lane
 	graph       *tracedGraph // graph that submitted the task; nil unless Config.Trace is set
 	lineage     string       // who submitted it, for admission plugins; empty if there were none
+	callDigests []int64      // as in wire.TaskDef
 
 	suspectAncestors []wire.Key // tasks that submitted it, and because of which it runs alone; set by inheritSuspicion
 

@@ -2,9 +2,6 @@ package state
 
 import (
 	"testing"
-	"time"
-
-	"github.com/gdask/gdask/sdk/wire"
 )
 
 // Other workers hold only handles, which do not keep an actor alive.
@@ -76,32 +73,4 @@ func TestActor_MissingOnWorker(t *testing.T) {
 	s.replica("v", "a")
 	s.do(MissingData{Worker: "w", Keys: ks("a")})
 	s.states("a erred")
-}
-
-func TestUpdateGraph_WarnsOfChangedDependencies(t *testing.T) {
-	s := newScript(t)
-	warned := func(defs ...any) int {
-		t.Helper()
-		s.now = s.now.Add(time.Millisecond)
-		s.m.Apply(s.now, graph("z", defs...))
-		return len(s.m.Drain().Warnings)
-	}
-	if n := warned("x", "y", "z<-x,y"); n != 0 {
-		t.Errorf("%d warnings of new tasks", n)
-	}
-
-	again := taskDef("z<-y,x,y")
-	again.RunSpec = wire.StringOpaque("g")
-	if n := warned("x", "y", again); n != 0 {
-		t.Errorf("%d warnings of tasks with the same inputs", n)
-	}
-
-	for _, def := range []string{"z<-x", "z", "z<-x,q"} {
-		if n := warned("x", def); n != 1 {
-			t.Errorf("%s: %d warnings", def, n)
-		}
-	}
-	if i, _ := s.m.Task(ks("z")[0]); len(i.Dependencies) != 2 {
-		t.Errorf("the first definition did not stay: %v", i.Dependencies)
-	}
 }

@@ -9,25 +9,26 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// Clients that send an environment salt their keys with it, but explicit keys can still collide.
+// A key that the user has named can be submitted for two different calls, or from two sent environments.
 // The first task keeps its key. The other is never created, and neither are its dependents. Their
 // client holds futures for them, so the keys remain errors for that client until it releases them.
 
 // rejection is why a client's key has no task. Keys that an admission plugin has rejected are kept in the same way.
 type rejection struct {
-	origin    wire.Key             // the rejected key itself, or one that it depends on; empty in the zero value
-	admission *wire.AdmissionError // nil if another environment holds origin
+	origin      wire.Key             // the rejected key itself, or one that it depends on; empty in the zero value
+	admission   *wire.AdmissionError // nil if another task holds origin
+	isOtherCall bool                 // that task is a different call; otherwise it belongs to another environment
 }
 
-// rejectConflicts returns e without the tasks whose keys belong to another environment, and without
+// rejectConflicts returns e without the tasks whose keys belong to another environment or call, and without
 // their dependents. It fails the keys that c wants among them.
 func (m *Machine) rejectConflicts(c *client, e UpdateGraph, programs graphPrograms) UpdateGraph {
 	python, _ := wire.ParsePythonProgram(programs.python)
-	if python.Environment == "" && !m.placement.environments.anySent() && len(c.rejections) == 0 {
+	if python.Environment == "" && !m.placement.environments.anySent() && len(c.rejections) == 0 && !hasNamedKey(e.Tasks) {
 		return e
 	}
 
-	rejected := m.findConflicts(c, e.Tasks, python)
+	rejected := m.findConflicts(c, e.Tasks, programs, python.Environment)
 	if len(rejected) == 0 && len(c.rejections) == 0 {
 		return e
 	}
@@ -43,8 +44,17 @@ func (m *Machine) rejectConflicts(c *client, e UpdateGraph, programs graphProgra
 	return e
 }
 
-// findConflicts returns the keys of defs that another environment holds.
-func (m *Machine) findConflicts(c *client, defs []wire.TaskDef, python wire.PythonProgram) (rejected map[wire.Key]rejection) {
+func hasNamedKey(defs []wire.TaskDef) bool {
+	for i := range defs {
+		if len(defs[i].CallDigests) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// findConflicts returns the keys of defs that another environment or call holds.
+func (m *Machine) findConflicts(c *client, defs []wire.TaskDef, programs graphPrograms, environment string) (rejected map[wire.Key]rejection) {
 	for i := range defs {
 		d := &defs[i]
 		c.removeRejection(d.Key) // the holder may be gone
@@ -56,16 +66,17 @@ func (m *Machine) findConflicts(c *client, defs []wire.TaskDef, python wire.Pyth
 
 		sent := ""
 		if isPythonTask(d) {
-			sent = python.Environment
+			sent = environment
 		}
-		if t.restrictions.sentID() == sent {
+		isSameEnvironment := t.restrictions.sentID() == sent
+		if isSameEnvironment && !t.isOtherCall(d, programs.of(d)) {
 			continue
 		}
 
 		if rejected == nil {
 			rejected = map[wire.Key]rejection{}
 		}
-		rejected[d.Key] = rejection{origin: d.Key}
+		rejected[d.Key] = rejection{origin: d.Key, isOtherCall: isSameEnvironment}
 	}
 
 	if rejected == nil && len(c.rejections) > 0 {
@@ -74,11 +85,30 @@ func (m *Machine) findConflicts(c *client, defs []wire.TaskDef, python wire.Pyth
 	return rejected
 }
 
-// rejectDependents adds the new tasks that depend on a rejected key, of this graph or an earlier one.
+// isOtherCall reports whether d is known to be a different call than t.
+func (t *task) isOtherCall(d *wire.TaskDef, program string) bool {
+	if t.rare == nil || len(t.rare.callDigests) == 0 || len(d.CallDigests) == 0 {
+		return false
+	}
+
+	// Python versions share results, but their digests of one function differ.
+	if isPythonTask(d) && t.usesPython() && t.restrictions.program != program {
+		return false
+	}
+	return !slices.ContainsFunc(d.CallDigests, func(digest int64) bool { return slices.Contains(t.rare.callDigests, digest) })
+}
+
+// rejectDependents adds the tasks that depend on a rejected key, of this graph or an earlier one.
 func (m *Machine) rejectDependents(c *client, defs []wire.TaskDef, rejected map[wire.Key]rejection) {
+	// An existing task with such a key has the result for the other call's input.
+	includesExisting := false
+	for _, why := range rejected {
+		includesExisting = includesExisting || why.isOtherCall
+	}
+
 	dependents := map[wire.Key][]wire.Key{}
 	for i := range defs {
-		if t := m.tasks.Get(defs[i].Key); t == nil || !t.hasRunSpec() {
+		if t := m.tasks.Get(defs[i].Key); t == nil || !t.hasRunSpec() || includesExisting {
 			for _, k := range defs[i].Dependencies {
 				dependents[k] = append(dependents[k], defs[i].Key)
 			}
@@ -114,6 +144,8 @@ func (m *Machine) reportRejection(c *client, k wire.Key) bool {
 	cause := failure.KeyConflict(why.origin)
 	if why.admission != nil {
 		cause = failure.NotAdmitted(why.origin, why.admission)
+	} else if why.isOtherCall {
+		cause = failure.KeyOfOtherCall(why.origin)
 	}
 	m.output.sendToClient(c, cause.Message(k))
 	return true
@@ -126,7 +158,7 @@ func (c *client) addRejection(k wire.Key, why rejection) {
 	}
 	c.rejections[k] = why
 
-	saved := record.KeyConflict{Client: c.id, Key: k, Origin: why.origin, Admission: why.admission}
+	saved := record.KeyConflict{Client: c.id, Key: k, Origin: why.origin, Admission: why.admission, OtherCall: why.isOtherCall}
 	c.journal.add(record.KeyConflicts.Put(c.id+" "+string(k), saved))
 }
 

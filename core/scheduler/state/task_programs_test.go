@@ -3,7 +3,6 @@ package state
 import (
 	"strings"
 	"testing"
-	"time"
 	"unsafe"
 
 	"github.com/gdask/gdask/sdk/wire"
@@ -133,24 +132,6 @@ func TestProgram_Interned(t *testing.T) {
 	y, _ := s.m.Task(wire.StrKey("y"))
 	if x.Program == "" || unsafe.StringData(x.Program) != unsafe.StringData(y.Program) {
 		t.Errorf("the programs are %q and %q, in different memory", x.Program, y.Program)
-	}
-}
-
-// With a user-specified key, a rebuilt program would otherwise silently get the old
-// build's result.
-func TestProgram_WarnsOfKeyConflict(t *testing.T) {
-	m := New(DefaultConfig())
-	submit := func(program string) []string {
-		m.Apply(time.Unix(1e9, 0), UpdateGraph{Client: "c", Program: program, Tasks: []wire.TaskDef{goDef("x")}, Keys: ks("x")})
-		return m.Drain().Warnings
-	}
-	for _, c := range []struct {
-		program string
-		want    int
-	}{{"old", 0}, {"old", 0}, {"rebuilt", 1}} {
-		if got := submit(c.program); len(got) != c.want || (c.want > 0 && !strings.Contains(got[0], "a different program")) {
-			t.Errorf("program %s: warnings %q, want %d", c.program, got, c.want)
-		}
 	}
 }
 

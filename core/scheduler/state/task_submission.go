@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -162,7 +161,6 @@ func (m *Machine) createTasks(defs []wire.TaskDef, programs graphPrograms, prior
 
 		// Keys identify results, so a key that is already defined or scattered is shared, not replaced.
 		if t.hasRunSpec() || t.state != Released {
-			m.warnIfRedefined(t, d, programs.of(d))
 			continue
 		}
 
@@ -198,6 +196,9 @@ func (m *Machine) defineTask(t *task, d *wire.TaskDef, programs graphPrograms, g
 	}
 	if !d.Annotations.IsNil() {
 		t.rareFields().annotations = d.Annotations
+	}
+	if len(d.CallDigests) > 0 {
+		t.rareFields().callDigests = d.CallDigests
 	}
 }
 
@@ -271,57 +272,6 @@ func (t *task) dependsOn(d *task) bool {
 		}
 	}
 	return false
-}
-
-// warnIfRedefined warns if a task is resubmitted with different dependencies or a
-// different program, which means that two distinct tasks share a key. The first
-// definition is kept.
-func (m *Machine) warnIfRedefined(t *task, d *wire.TaskDef, program string) {
-	if !t.hasRunSpec() || t.is(flagNewInGraph) || len(m.output.Warnings) >= 100 {
-		return
-	}
-
-	rs := t.restrictions
-	if rs != nil && rs.program != program && (rs.environment == nil || !isPythonTask(d)) { // Python versions share results
-		m.output.Warnings = append(m.output.Warnings, fmt.Sprintf(
-			"key %s was resubmitted by a different program or build; keeping the first definition: release its futures first, "+
-				"or let gdask generate the key", t.key))
-		return
-	}
-
-	if t.hasDependencies(d.Dependencies) {
-		return
-	}
-
-	m.output.Warnings = append(m.output.Warnings, fmt.Sprintf(
-		"key %s was resubmitted with different dependencies (%d now, %d before); keeping the first definition: use a unique "+
-			"key for each task", t.key, len(d.Dependencies), len(t.dependencies)))
-}
-
-// hasDependencies reports whether keys are exactly the task's dependencies, ignoring duplicates.
-func (t *task) hasDependencies(keys []wire.Key) bool {
-	if len(keys) < len(t.dependencies) {
-		return false
-	}
-
-	found := make(map[wire.Key]bool, len(t.dependencies)) // whether the dependency was found in keys
-	for i := range t.dependencies {
-		found[t.dependencies[i].task.key] = false
-	}
-
-	missing := len(found)
-	for _, k := range keys {
-		counted, ok := found[k]
-		if !ok {
-			return false
-		}
-		if !counted {
-			found[k] = true
-			missing--
-		}
-	}
-
-	return missing == 0
 }
 
 // nextGraphPriority returns the middle part of a new graph's priorities. Later graphs run

@@ -64,14 +64,15 @@ type keyState struct {
 	key        wire.Key
 	futures    int32 // number of unreleased futures
 	status     Status
-	inTable    bool      // it is the key's latest state
-	received   bool      // the program has read its result or error
-	neverSent  bool      // the task failed before it was sent
-	hasSpec    bool      // see Future.MarkRuntimeTask
-	version    uint32    // incremented on each status change
-	resumed    bool      // it was unfinished at a reconnect, and has not finished since
-	generation int64     // of the message that told the scheduler of it
-	earlier    *keyState // previous state of the key, which may be the same life; nil once that has no use
+	inTable    bool        // it is the key's latest state
+	received   bool        // the program has read its result or error
+	neverSent  bool        // the task failed before it was sent
+	hasSpec    bool        // see Future.MarkRuntimeTask
+	version    uint32      // incremented on each status change
+	resumed    bool        // it was unfinished at a reconnect, and has not finished since
+	generation int64       // of the message that told the scheduler of it
+	earlier    *keyState   // previous state of the key, which may be the same life; nil once that has no use
+	calls      *namedCalls // of the submission that created it; nil if that named no key
 	nbytes     int64
 	workers    []string
 	resultType string

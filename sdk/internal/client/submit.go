@@ -38,6 +38,7 @@ func (c *Client) Submit(g Graph) []Future {
 	}
 
 	futures := make([]Future, n)
+	check := newCallCheck(g.Tasks)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,11 +51,17 @@ func (c *Client) Submit(g Graph) []Future {
 	generation := c.generations.next()
 
 	known := 0
+	isAnyRefused := false
 	for i := range futures {
 		k := g.key(i)
 		s := c.reusableState(k)
 		if s == nil {
 			s = c.newState(k, generation)
+			s.calls = check.calls
+		} else if other := check.otherCall(k, s.calls); other != "" {
+			known++
+			isAnyRefused = true
+			s = failedState(k, c.refused.add(k.Prefix(), errors.New("gdask: "+wire.KeyOfOtherCall(other))))
 		} else {
 			known++
 			s.futures++
@@ -65,6 +72,15 @@ func (c *Client) Submit(g Graph) []Future {
 		futures[i].state = s
 	}
 
+	if isAnyRefused {
+		g.Wanted = []wire.Key{}
+		for i := range futures {
+			if s := futures[i].state; !s.neverSent {
+				g.Wanted = append(g.Wanted, s.key)
+			}
+		}
+	}
+
 	if known < n || (n == 0 && len(g.Tasks) > 0) {
 		c.sendGraph(g, generation)
 	}
@@ -73,9 +89,10 @@ func (c *Client) Submit(g Graph) []Future {
 }
 
 // reportReuse reports the first submission that gets an outcome which the program has already read. Unless it
-// kept the future on purpose, whether the task runs again depends on the garbage collector.
+// kept the future on purpose, whether the task runs again depends on the garbage collector. Naming a key asks for that.
 func (c *Client) reportReuse(s *keyState) {
-	if s.received && !c.keys.reportedReuse && c.settings.ResultReused != nil {
+	isNamed := s.calls != nil && s.calls.digests[s.key] != nil
+	if s.received && !isNamed && !c.keys.reportedReuse && c.settings.ResultReused != nil {
 		c.keys.reportedReuse = true
 		c.settings.ResultReused(s.key)
 	}

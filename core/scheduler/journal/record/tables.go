@@ -28,13 +28,14 @@ type Client struct {
 // KeyConflicts holds the keys that clients have futures for but could not submit, by client ID and key.
 var KeyConflicts = newTable[KeyConflict]("key-conflict")
 
-// KeyConflict is a key that was rejected because another environment held it or by an admission plugin, or a key that it depends on.
+// KeyConflict is a key that was rejected because another environment or call held it or by an admission plugin, or a key that it depends on.
 type KeyConflict struct {
 	Client string   `msgpack:"client"`
 	Key    wire.Key `msgpack:"key"`
 	Origin wire.Key `msgpack:"origin"` // the key that was held or rejected
 
-	Admission *wire.AdmissionError `msgpack:"admission,omitempty"` // nil for a conflict
+	Admission *wire.AdmissionError `msgpack:"admission,omitempty"`  // nil for a conflict
+	OtherCall bool                 `msgpack:"other_call,omitempty"` // the holder is another call, not another environment
 }
 
 // Weights holds the weights of the programs that have tasks, by client ID. They outlast the

@@ -196,6 +196,12 @@ func NotAdmitted(k wire.Key, err *wire.AdmissionError) *Cause {
 	return &Cause{Key: k, Exception: wire.BytesOpaque(err.Pickle()), ExceptionText: err.Error(), KnownErrors: knownerrors.Encode(err)}
 }
 
+// KeyOfOtherCall returns the cause for a task whose key, which the user named, belongs to a different call.
+// Python's client recognizes the text; see namedcalls.py.
+func KeyOfOtherCall(k wire.Key) *Cause {
+	return builtin("ValueError", k, wire.KeyOfOtherCall(k))
+}
+
 // KeyConflict returns the cause for a task whose key belongs to a task of another environment.
 func KeyConflict(k wire.Key) *Cause {
 	return builtin("RuntimeError", k, fmt.Sprintf("key %s belongs to a task of another Python environment, whose result may differ; "+

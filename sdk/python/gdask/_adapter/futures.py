@@ -21,7 +21,7 @@ class State(FutureState):
     object per task makes the garbage collector run more often.
     """
 
-    __slots__ = ("_callbacks", "_is_done", "futures", "generation", "has_spec", "parent", "small_result")
+    __slots__ = ("_callbacks", "_is_done", "calls", "futures", "generation", "has_spec", "parent", "small_result")
 
     def __init__(self, key: Any, generation: int, has_spec: bool) -> None:
         super().__init__(key)
@@ -31,6 +31,7 @@ class State(FutureState):
         self.small_result: bytes | None = None  # kept pickled so that each caller gets a separate copy
         self.has_spec = has_spec  # the task was submitted with submit_runtime
         self.parent: Any = None  # the key of the task that has submitted it, unless it was submitted again
+        self.calls: Any = None  # the calldigests.Calls of the submission that created it, if that named any key
         self._callbacks: list[Callable[[State], None]] = []
 
     def _get_event(self) -> State:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from gdask._adapter import namedcalls
 from gdask._adapter.futures import Future, State
 from gdask._adapter.speedups import Speedups
 from gdask._code import tracebacks
@@ -57,9 +58,13 @@ class Lives:
         state = self._client.futures.get(key)
         if state is None or state.status == "cancelled":
             return False
-        if state.status == "error" and isinstance(state.exception, AdmissionError):  # there is no task, and the plugin may accept it now
-            return False
+        if state.status == "error" and (isinstance(state.exception, AdmissionError) or namedcalls.is_refusal(state.exception)):
+            return False  # there is no task, and it may be accepted now
         return not self._generations.may_be_cancelled(state)
+
+    def calls_of(self, key: Key) -> Any:
+        """Return the named calls of the submission that began a key's life, or None if they are unknown or that life is over."""
+        return getattr(self._client.futures.get(key), "calls", None) if self.is_reusable(key) else None
 
     @contextmanager
     def hiding(self, key: Key) -> Iterator[None]:

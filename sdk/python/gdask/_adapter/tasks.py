@@ -101,6 +101,13 @@ def add_steps(graph: Graph, tasks: list[dict[str, Any]]) -> None:
             task["steps"] = names
 
 
+def add_calls(graph: Graph, tasks: list[dict[str, Any]], calls: Mapping[Any, tuple[int, ...]]) -> None:
+    """Identify the calls whose keys the user has named, so that the scheduler can tell them from others."""
+    for key, task in zip(graph.nodes, tasks):
+        if digests := calls.get(key):
+            task["call_digests"] = digests
+
+
 def fields_of(key: Any, annotations: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of a single task with these annotations."""
     return _fields(_annotations_of(key, annotations, Graph({})))
