@@ -9,6 +9,7 @@ The main modules import only those below them:
 
     host.py         the Process, which handles the worker's messages and holds the values
     values.py       those values, each of which is one object; arrived.py decodes them, and comparing.py detects changes
+    pandascopies.py  gives each task its own copy of their pandas objects
     taskthread.py   the threads that run tasks
     rebinding.py    moves the process to an edited version of the sent code
     editroutes.py   predicts whether running tasks need the earlier version

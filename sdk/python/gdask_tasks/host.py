@@ -39,6 +39,7 @@ from .movable import is_movable
 from .profiles import Profile, call_stacks
 from .programmodules import Modules
 from .progressfile import dump_stacks_on_signal
+from .results import ordinary
 from .run import Run
 from .slices import Slices
 from .taskthread import TaskThread
@@ -189,6 +190,7 @@ class Process:
         if welcome.get("profile_interval"):
             start_thread(self.profile.record, welcome["profile_interval"])
 
+        pandascopies.protect_fused_steps()
         taskworker.started(self)
         self.loop = mainthread.start()
         memory.tune()
@@ -463,6 +465,7 @@ class Process:
             raise
 
         inputs = {}
+        stored = []  # keys of the inputs with pandas objects that other tasks may use
         for i in run._message.get("inputs") or ():
             handle = i.get("handle")
             try:
@@ -471,11 +474,15 @@ class Process:
                 unpickling.mark(e)
                 run.unreadable = i["key"]
                 raise
+            if handle and "pandas" in sys.modules and self.values.holds_pandas(handle, inputs[i["key"]]):
+                stored.append(i["key"])
 
         if inputs:
             self.modules.admit(run, inputs.values())
         annotations = run.annotations if run._message.get("annotations") else None
         execute: Any = self.execute_in_span if annotations and "span" in annotations else self.execute
+        if stored:  # copied for each call, since a worker class may repeat it
+            return lambda: execute(run, task, inputs | {key: pandascopies.copy_of(inputs[key], {}) for key in stored}, annotations)
         return functools.partial(execute, run, task, inputs, annotations)
 
     def execute_in_span(self, run: Run, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any]) -> Any:
@@ -493,7 +500,9 @@ class Process:
     async def execute_async(self, run: Run, task: Any, inputs: dict[Any, Any]) -> Any:
         try:
             return await stopping.call_async(run, task, inputs)
-        except Exception as e:
+        except BaseException as e:
             if self.is_forked():  # the event loop would keep the exception, and the child would exit with code 0
                 forks.exit_with(e)
-            raise
+            if isinstance(e, Exception) or (run.id in stopping.requested and not isinstance(e, (SystemExit, KeyboardInterrupt))):
+                raise
+            raise ordinary(e) from None  # it would stop the event loop, or count as a cancellation

@@ -9,6 +9,9 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
+from distributed.protocol.serialize import to_serialize
+
+from gdask_tasks.results import ordinary
 from gdask_tasks.run import context_run
 
 _actor: ContextVar[Any] = ContextVar("actor", default=None)
@@ -27,13 +30,23 @@ def follow_actors(worker: Any, finished: Callable[[Any], None]) -> None:
 
     async def execute_as(actor: Any = None, **fields: Any) -> Any:
         _actor.set(actor)  # each request has its own context
-        reply = await execute(actor=actor, **fields)
+        try:
+            reply = await execute(actor=actor, **fields)
+        except Exception:
+            raise
+        except BaseException as e:  # from an async method; it would stop the event loop, or leave the caller waiting
+            reply = {"status": "error", "exception": to_serialize(ordinary(e))}
         finished(actor)
         return reply
 
     def call_as(actor: Any, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         _actor.set(actor)  # a copy of the whole context would hide what earlier methods have set in this thread
-        return function(*args, **kwargs)
+        try:
+            return function(*args, **kwargs)
+        except Exception:
+            raise
+        except BaseException as e:
+            raise ordinary(e) from None
 
     worker.handlers["actor_execute"] = execute_as
     worker.executors["actor"].submit = lambda *args, **kwargs: submit(call_as, _actor.get(), *args, **kwargs)

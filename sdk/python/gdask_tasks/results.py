@@ -106,14 +106,20 @@ def is_internal(file: str) -> bool:
     return file.startswith(OWN_FILES[0]) or OWN_FILES[1] in file or file == forks.__file__
 
 
+def ordinary(error: BaseException) -> Exception:
+    """Return an error that clients can raise. Any other would exit their process, or pass by the code that waits for it."""
+    if isinstance(error, Exception):
+        return error
+    return RuntimeError(f"the task raised {error!r}").with_traceback(error.__traceback__)
+
+
 def describe_error(run: int, error: BaseException, start: int) -> Result:
     """Return the result of a run that raised an exception. Must be called from the except block."""
     result: Result = {"run": run, "start": start, "stop": time.time_ns()}
     if isinstance(error, Reschedule):
         return {**result, "outcome": "reschedule"}
-    if isinstance(error, (SystemExit, KeyboardInterrupt)):  # re-raising these would exit the client
-        error = RuntimeError(f"the task raised {error!r}").with_traceback(error.__traceback__)
 
+    error = ordinary(error)
     message = error_message(error)
     traceback = error.__traceback__
     while traceback is not None and is_internal(traceback.tb_frame.f_code.co_filename):

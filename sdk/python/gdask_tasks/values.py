@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from . import pandascopies
 from .arrived import Arrived
 
 # A run waits this many intervals for an input that another connection is receiving. They are
@@ -26,6 +27,7 @@ class Values(Mapping[Any, Any]):
         self.handles: dict[Any, int] = {}  # by key
         self.keys_of: dict[int, Any] = {}  # by handle
         self.actors: set[int] = set()  # handles of actors, which never leave this process
+        self.without_pandas: set[int] = set()  # handles of the containers that `holds_pandas` has searched in vain
 
         self.lock = threading.Lock()  # guards by_handle and the fields below
         self.arrival = threading.Condition(self.lock)
@@ -56,6 +58,7 @@ class Values(Mapping[Any, Any]):
         del value  # after unlocking, since its finalizer may read other values
 
         self.actors.discard(handle)
+        self.without_pandas.discard(handle)
         key = self.keys_of.pop(handle, None)
         if self.handles.get(key) == handle:
             del self.handles[key]
@@ -83,6 +86,16 @@ class Values(Mapping[Any, Any]):
             if self.by_handle.get(handle) is value:
                 self.by_handle[handle] = loaded
         return loaded
+
+    def holds_pandas(self, handle: int, value: Any) -> bool:
+        """Return whether tasks need copies of a value. Many may use one large container, so it is searched only once."""
+        if handle in self.without_pandas:
+            return False
+
+        found = pandascopies.holds_pandas(value)
+        if not found and isinstance(value, pandascopies.CONTAINERS):
+            self.without_pandas.add(handle)
+        return found
 
     def for_sending(self, handle: int) -> tuple[Any, bool]:
         """Return a stored value, and whether nothing else refers to it, so that a copy could take its place."""
