@@ -36,6 +36,7 @@ from . import codeidentity, comparing, importreports, mainthread, memory, messag
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .movable import is_movable
+from .pandascopies import copy_of, protect_fused_steps
 from .profiles import Profile, call_stacks
 from .programmodules import Modules
 from .progressfile import dump_stacks_on_signal
@@ -190,7 +191,7 @@ class Process:
         if welcome.get("profile_interval"):
             start_thread(self.profile.record, welcome["profile_interval"])
 
-        pandascopies.protect_fused_steps()
+        protect_fused_steps()
         taskworker.started(self)
         self.loop = mainthread.start()
         memory.tune()
@@ -482,7 +483,7 @@ class Process:
         annotations = run.annotations if run._message.get("annotations") else None
         execute: Any = self.execute_in_span if annotations and "span" in annotations else self.execute
         if stored:  # copied for each call, since a worker class may repeat it
-            return lambda: execute(run, task, inputs | {key: pandascopies.copy_of(inputs[key], {}) for key in stored}, annotations)
+            return lambda: execute(run, task, inputs | {key: copy_of(inputs[key], {}) for key in stored}, annotations)
         return functools.partial(execute, run, task, inputs, annotations)
 
     def execute_in_span(self, run: Run, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any]) -> Any:

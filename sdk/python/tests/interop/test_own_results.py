@@ -55,7 +55,7 @@ def test_fused_steps_get_their_own_frames(client):
         return part
 
     table = dd.from_pandas(pd.DataFrame({"a": [1] * 10}), npartitions=2) + 0
-    first, second = (table.map_partitions(function, meta=table._meta.copy()).a for function in (double, lambda part: double(part)))
+    first, second = (table.map_partitions(function, meta=table._meta.copy()).a for function in (double, lambda part: double(part) + 0))
     assert (first + second).sum().compute() == 40
 
     steps = Task("a", pd.DataFrame, {"a": [1]}), Task("b", double, TaskRef("a")), Task("c", double, TaskRef("a"))
@@ -74,7 +74,8 @@ def test_other_state_is_still_shared(client):
 
     stored = client.submit(make)
     client.submit(lambda value: value["log"].append(1), stored).result()
-    assert client.submit(lambda value: (value["log"], type(value["table"]).__name__, value["table"].source), stored).result() == ([1], "Table", "file")
+    seen = client.submit(lambda value: (value["log"], type(value["table"]).__name__, value["table"].source), stored)
+    assert seen.result() == ([1], "Table", "file")
 
     class Holder:
         def __init__(self, value):

@@ -67,9 +67,10 @@ SCRIPT = "RATE = {}; real = {}\ndef f(x): return x.real * RATE and f(x)"
 
 @pytest.mark.parametrize(("a", "b"), [
     ({0, 8}, {8, 0}), ({"a": 1, "b": 2}, {"b": 2, "a": 1}), (["ab"] * 2, ["ab", "".join("ab")]), (float("nan"), float("nan")),
-    (Model(1), used(Model(1))), (Stamped(1), Stamped(1)), (Counted(1), Counted(1)), (ring(3), ring(3)), (threading.Lock(), threading.Lock()),
+    (Model(1), used(Model(1))), (Stamped(1), Stamped(1)), (Counted(1), Counted(1)), (ring(3), ring(3)),
     (np.arange(6).reshape(2, 3), np.asfortranarray(np.arange(6).reshape(2, 3))), (np.array([Model(1)]), np.array([Model(1)])),
-    (pd.DataFrame({"a": [1], "b": [2]}), pd.DataFrame({"a": [1]}).assign(b=2)), (scaler(1), scaler(1)), (print, gdask.with_options(print, timeout=1)),
+    (pd.DataFrame({"a": [1], "b": [2]}), pd.DataFrame({"a": [1]}).assign(b=2)), (scaler(1), scaler(1)),
+    (print, gdask.with_options(print, timeout=1)), (threading.Lock(), threading.Lock()),
     (in_script(SCRIPT.format(1, 1)), in_script(SCRIPT.format(1, 2))),
 ])  # fmt: skip
 def test_equal_arguments(a, b):
@@ -77,9 +78,10 @@ def test_equal_arguments(a, b):
 
 
 @pytest.mark.parametrize("make", [
-    int, str, bytes, Model, scaler, np.int64, np.array, np.ones, range, datetime.timedelta, lambda n: {"a": [{n}]}, lambda n: pathlib.Path(str(n)),
-    lambda n: collections.OrderedDict(a=n), lambda n: collections.Counter([n]), lambda n: functools.partial(print, end=n), lambda n: [min, max][n - 1],
-    lambda n: pd.DataFrame({"a": [str(n)]}), lambda n: pd.DataFrame({n: [1]}), lambda n: pd.Series([1], [n]), lambda n: pd.Timestamp(n),
+    int, str, bytes, Model, scaler, np.int64, np.array, np.ones, range, datetime.timedelta, lambda n: {"a": [{n}]},
+    lambda n: collections.OrderedDict(a=n), lambda n: collections.Counter([n]), lambda n: functools.partial(print, end=n),
+    lambda n: [min, max][n - 1], lambda n: pathlib.Path(str(n)),
+    lambda n: pd.DataFrame({"a": [str(n)]}), lambda n: pd.DataFrame({n: [1]}), lambda n: pd.Series([1], [n]), pd.Timestamp,
     lambda n: np.array([n], "M8[s]"), lambda n: Model(n).__repr__, lambda n: TaskRef(("x", n)), lambda n: in_script(SCRIPT.format(n, 1)),
     lambda n: in_script(f"def f(): return {n}"), lambda n: in_script(f"class f:\n def run(self): return {n}")(),
 ])  # fmt: skip
