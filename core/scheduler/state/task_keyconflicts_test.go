@@ -104,3 +104,17 @@ func TestScatter_ReplacesReleasedInput(t *testing.T) {
 	s.lose("w")
 	s.states("x forgotten", "y forgotten")
 }
+
+func TestNamedKey_IsSharedByPythonVersions(t *testing.T) {
+	s := newScript(t)
+	for i, version := range []string{"3.14", "3.15"} {
+		s.do(AddClient{ID: version, Python: wire.PythonProgram{Version: version}})
+		d := named("x", int64(i))
+		d.Runtime = pythonRuntime
+		s.do(graphOf(version, "x", d))
+	}
+
+	if n := s.m.tasks.Get(wire.StrKey("x")).whoWants.len(); n != 2 {
+		t.Errorf("%d clients want the key, want 2", n)
+	}
+}

@@ -7,10 +7,12 @@ its names, so it gets the same pickle and token as without `lazy`.
 from __future__ import annotations
 
 import copyreg
+import dis
 import functools
 import gc
 import sys
 import types
+import weakref
 from contextlib import suppress
 from typing import Any
 
@@ -18,6 +20,8 @@ import cloudpickle  # type: ignore[import-untyped]
 
 _LAZY: Any = getattr(types, "LazyImportType", None)
 _RECREATE = "(exec(statement, scope := {}), scope[name])[1]"  # workers may lack this package
+
+_globals: weakref.WeakKeyDictionary[types.CodeType, list[str]] = weakref.WeakKeyDictionary()
 
 
 @functools.cache
@@ -42,12 +46,18 @@ def resolve_globals(function: types.FunctionType) -> None:
         return
 
     scope = function.__globals__
-    names = _names_in(function.__code__)
-    for name in filter(scope.__contains__, names):
-        if type(scope[name]) is _LAZY and name not in cloudpickle.cloudpickle._extract_code_globals(function.__code__):
-            continue  # an attribute of the same name
+    for name in filter(scope.__contains__, globals_of(function.__code__)):
         if type(value := resolve(scope, name)) is types.ModuleType:
-            _resolve_submodules(value, names)
+            _resolve_submodules(value, _names_in(function.__code__))
+
+
+def globals_of(code: types.CodeType) -> list[str]:
+    """Return the global names that code reads. Its co_names also has attributes."""
+    if (names := _globals.get(code)) is None:
+        names = [step.argval for step in dis.get_instructions(code) if step.opname in ("LOAD_GLOBAL", "LOAD_NAME")]
+        names += [name for inner in code.co_consts if type(inner) is types.CodeType for name in globals_of(inner)]
+        names = _globals[code] = sorted(set(names))
+    return names
 
 
 def resolve(scope: dict[str, Any], name: str) -> Any:

@@ -16,7 +16,6 @@ import types
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-import cloudpickle  # type: ignore[import-untyped]
 from dask._task_spec import Alias, DataNode, GraphNode, Task, TaskRef
 
 from gdask_pickle import lazyimports
@@ -26,6 +25,7 @@ Calls = dict[Any, tuple[int, ...]]  # by key; two calls differ if they share no 
 
 HASH = re.compile("[0-9a-f]{32}")
 _GENERATED = re.compile("[0-9a-f]{8}(?:[0-9a-f]{24}|-[0-9a-f]{4}-4[0-9a-f]{3}-)")  # a token or a UUID
+_USUAL = re.compile(f"-{_GENERATED.pattern}")  # faster to search for
 _RANDOM = re.compile("[0-9a-f]{8}-?[0-9a-f]{4}-?4[0-9a-f]{3}-?[89ab][0-9a-f]{3}-?[0-9a-f]{12}")
 _CONTAINERS = (list, tuple, set, frozenset, dict)
 _KNOWN_PICKLES = sys.stdlib_module_names | {"numpy", "pandas"}  # packages whose objects pickle only their values
@@ -34,7 +34,8 @@ _KNOWN_PICKLES = sys.stdlib_module_names | {"numpy", "pandas"}  # packages whose
 def of_graph(nodes: Mapping[Any, GraphNode], also_named: Iterable[Any] = ()) -> Calls:
     """Return the digests of the tasks whose keys Dask has not generated, except for fused ones, whose form depends on the graph."""
     names = [key[0] if type(key) is tuple and key else key for key in nodes]
-    chosen = {name for name in set(names) if type(name) is not str or not _GENERATED.search(name)}
+    unusual = {name for name in set(names) if type(name) is not str or not _USUAL.search(name)}
+    chosen = {name for name in unusual if type(name) is not str or not _GENERATED.search(name)}
     named = [key for key, name in zip(nodes, names) if name in chosen] if chosen else []
     named += filter(nodes.__contains__, also_named)
     if not named:
@@ -190,7 +191,7 @@ class _Digester:
 
         lazyimports.resolve_globals(value)
         scope = value.__globals__
-        names = sorted(cloudpickle.cloudpickle._extract_code_globals(value.__code__))
+        names = lazyimports.globals_of(value.__code__)
         used = {name: scope[name] for name in names if name in scope and (not name.startswith("_") or callable(scope[name]))}
         cells = [cell.cell_contents for cell in value.__closure__ or ()]
         return _hashed(*map(self._argument, (value.__code__, value.__defaults__, value.__kwdefaults__, *cells, *used.values())))
