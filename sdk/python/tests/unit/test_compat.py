@@ -20,10 +20,10 @@ from gdask_compat.table import NEWEST, OLDEST, PARTS
 from guards import ROOT, SOURCES, guards_of, is_dask
 
 SPEEDUPS = {"batched shards", "direct TCP", "short calls", "small results"}
-NOT_OF_DASK = {  # of the standard library, pandas, dask-jobqueue and gdask_program
+NOT_OF_DASK = {  # of the standard library, cloudpickle, pandas, dask-jobqueue and gdask_program
     "_current_frames", "_exit", "_getframe", "_inheriting", "_run_exitfuncs", "_run_module_as_main", "_get_worker_security", "_job_kwargs",
     "_args_from_interpreter_flags", "_dask_task", "_concat_same_type", "_set_running_loop", "_data", "_mgr", "_is_owned",
-    "_current_exceptions", "_acquire_restore", "_release_save",
+    "_current_exceptions", "_acquire_restore", "_release_save", "_function_getstate",
 }  # fmt: skip
 
 nodes_of = functools.cache(lambda tree: list(ast.walk(tree)))
