@@ -153,7 +153,7 @@ func (s *Settings) stateKeys(k *config.Keys) {
 
 	k.Duration("scheduler.interrupt-grace", "how long an interrupted task may continue before its worker is replaced",
 		&o.InterruptGrace).Positive("")
-	k.Bool("scheduler.replace-after-interrupt", "replace a worker after a Python task on it was interrupted or has timed out",
+	k.Bool("scheduler.replace-after-interrupt", "interrupt a Python task only once its worker has no others, and then replace the worker",
 		&o.ReplaceAfterInterrupt)
 
 	const prefix = "distributed.scheduler."

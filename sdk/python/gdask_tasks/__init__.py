@@ -15,6 +15,8 @@ The main modules import only those below them:
     editroutes.py   predicts whether running tasks need the earlier version
     earlierruns.py  keeps those edits from the tasks that were already running
     importreports.py  tells clients which modules and packages their tasks ran with
+    programmodules.py  checks or provides the modules and settings that a task's program has
+    partsums.py     checksums of the parts that shuffles divide
     codeidentity.py  hashes the code that a task can reach, for worker classes that cache results
     forwarding.py   the Dask operations that the Go worker does not implement
     startup.py      preloads, and loading the subclasses of gdask.WorkerClass
@@ -25,7 +27,7 @@ The main modules import only those below them:
     missedoptions.py  warns of a task that lacks its function's options
     output.py       sends what tasks print to their clients
     stopping.py     interrupts a running task; safepoints.py says where, and tracing.py gets its thread to do it
-    subprocesses.py  waits for the processes that an interrupted task has left running
+    subprocesses.py  waits for the processes that an interrupted task has left running, and threads.py for its threads
     processapi.py   the part of the Process that these modules use
     run.py          one execution of a task
 """
