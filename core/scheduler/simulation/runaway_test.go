@@ -77,7 +77,7 @@ type overrun struct {
 	end     time.Time
 }
 
-// overrun runs a key again, after a timeout or a cancellation, while its first run continues.
+// overrun runs a key or its function again, after a timeout or a cancellation, while its first run continues.
 func (u *user) overrun() {
 	c := u.client.Client
 	id := u.newID()
@@ -94,6 +94,9 @@ func (u *user) overrun() {
 		u.maybeSleep()
 		cancelled.Cancel()
 		u.maybeSleep()
+		if u.either() {
+			options.Key = fmt.Sprintf("overrun-%d.", u.newID())
+		}
 	}
 
 	f := keep(u, overrunning.With(options).Submit(c, id, d))

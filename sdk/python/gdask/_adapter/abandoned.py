@@ -7,8 +7,13 @@ Ctrl-C or with a task's error, after which the program often keeps its futures u
 from __future__ import annotations
 
 import functools
+import gc
+import sys
 import time
+import traceback
 from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from types import TracebackType
 from typing import Any
 
 import distributed
@@ -33,6 +38,7 @@ class Abandoned:
         self._release_now = release_now
         self.marked: dict[Any, bool] = {}  # by key: whether the mark holds even if the program keeps the future
         self._failed: list[Any] = []  # the keys whose exceptions have been raised, and so refer to the frames that hold the futures
+        self._has_new_marks = False  # since the last submission
         self._submitted_at = 0.0  # of the last submission since an error; 0 if there was none
         self._next_search = 0.0
         self._cell = notices.cells  # of the last submission
@@ -55,6 +61,7 @@ class Abandoned:
             return
 
         if keys := self._job_of(futures, is_whole_job):
+            _clear_library_frames(sys.exc_info()[2])  # Dask keeps that of its gather until all futures are done
             self._failed += failed
             self._mark(keys, is_final=False)
         self._next_search = start + (time.monotonic() - start) / SEARCH_SHARE
@@ -67,22 +74,42 @@ class Abandoned:
         futures = _futures_in(awaited)
         self._reclaim([future.key for future in futures if future.key in self.marked])
         if len(self.marked) <= len(futures) + FEW_MARKS:  # so that later waits need not come here
-            unfinished = {key for key in self.marked.copy() if (state := self._client.futures.get(key)) and not state.done()}
-            self.marked = {key: is_final for key, is_final in self.marked.copy().items() if key in unfinished}
+            self.marked = self._unfinished_marks()
 
     def before_submission(self, generation: int) -> None:
         """Call this before each submission, with the number of the previous one."""
         if self._cell != notices.cells:
             self._start_cell(generation)
+        if self._has_new_marks:
+            self._has_new_marks = False
+            self._free_frames()
         if not self._failed:
             return
 
         if not self._submitted_at:
-            for state in filter(None, map(self._client.futures.get, self._failed)):
-                if state.exception is not None:
-                    state.exception.__traceback__ = state.traceback
             self._client.loop.add_callback(self._settle_when_quiet)
         self._submitted_at = time.monotonic()
+
+    def _free_frames(self) -> None:
+        """Keep the frames of a wait that has ended from holding futures which the program is about to drop."""
+        states = self._client.futures
+        if not self._unfinished_marks():
+            return
+
+        for state in filter(None, map(states.get, self._failed)):
+            if state.exception is not None:
+                state.exception.__traceback__ = state.traceback
+        _clear_library_frames(getattr(sys, "last_traceback", None))
+        if any(self.marked.copy().values()):
+            gc.collect()  # the coroutine of an interrupted wait leaves cycles
+
+    def _unfinished_marks(self) -> dict[Any, bool]:
+        states = self._client.futures
+        return {key: is_final for key, is_final in self.marked.copy().items() if (state := states.get(key)) and not state.done()}
+
+    def held_keys(self) -> list[Any]:
+        """Return the keys of the unfinished futures that the program still has, although it has given them up."""
+        return [key for key, is_final in self._unfinished_marks().items() if is_final]
 
     def _start_cell(self, generation: int) -> None:
         """A notebook keeps the frames of an error that has ended a cell, and with them the futures."""
@@ -122,6 +149,7 @@ class Abandoned:
 
     def _mark(self, keys: Collection[Any], is_final: bool) -> None:
         self.marked.update((key, is_final or self.marked.get(key, False)) for key in keys)
+        self._has_new_marks = bool(self.marked)
         self._send(keys, reclaim=False)
 
     def _reclaim(self, keys: Iterable[Any]) -> None:
@@ -131,6 +159,13 @@ class Abandoned:
         client = self._client
         if keys and client.status == "running" and client._worker is None and client._gdask.session.is_gdask:
             client._send_to_scheduler({"op": "gdask-abandon-keys", "keys": list(keys), "reclaim": reclaim})
+
+
+def _clear_library_frames(frames: TracebackType | None) -> None:
+    for frame, _ in traceback.walk_tb(frames):
+        if str(frame.f_globals.get("__name__")).partition(".")[0] in ("distributed", "gdask"):
+            with suppress(RuntimeError):  # it is still running
+                frame.clear()
 
 
 def _futures_in(awaited: Any) -> Collection[Any]:

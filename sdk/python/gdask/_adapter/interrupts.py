@@ -15,6 +15,7 @@ import dask.config
 from dask.utils import key_split
 
 from gdask import notices
+from gdask._adapter.abandoned import Abandoned
 from gdask._adapter.lives import Lives
 
 COUNT_TIMEOUT = 1  # seconds for which Ctrl-C waits for the workers' lists of running tasks
@@ -35,9 +36,11 @@ _computing: ContextVar[Computation | None] = ContextVar("gdask_computing", defau
 class Interrupts:
     """One client's reaction to Ctrl-C."""
 
-    def __init__(self, client: Any, lives: Lives) -> None:
+    def __init__(self, client: Any, lives: Lives, abandoned: Abandoned) -> None:
         self._client = client
         self._lives = lives
+        self._abandoned = abandoned
+        self._has_waited = False  # a message has said that new tasks wait, since the last interrupt_leftovers
         self._leftovers: set[Any] = set()  # the keys of the tasks that Ctrl-C has left running
         self._overlapped: deque[Any] = deque(maxlen=MAX_OVERLAPPED)  # the keys that warnings of reruns have named
         self._shown: dict[Any, Any] = {}  # the warnings of reruns since the last Ctrl-C, for Python's filter of repeats
@@ -75,11 +78,15 @@ class Interrupts:
             self._lives.interrupt_unshared(computation.wanted)
 
     def interrupt_leftovers(self) -> None:
-        """Stop the cancelled tasks that a warning has mentioned."""
+        """Stop the cancelled tasks that a message has mentioned, and the abandoned ones that new tasks wait for."""
         leftovers, self._leftovers = self._leftovers, set()
         while self._overlapped:
             leftovers.add(self._overlapped.pop())
         self._lives.interrupt_released(leftovers)
+
+        if self._has_waited:
+            self._has_waited = False
+            self._lives.interrupt_unshared(self._abandoned.held_keys())
 
     def show_warning(self, show: Callable[[Any], Any], event: tuple[float, Any]) -> Any:
         """Show a warning from the cluster. The one about a rerun gets this client's way to interrupt the earlier tasks."""
@@ -91,7 +98,8 @@ class Interrupts:
             self._cell = notices.cells
             self._shown = {}
         self._overlapped.extend(message["gdask_running"] or ())
-        advice = "To go on now, cancel the earlier futures with interrupt=True"
+        self._has_waited = True
+        advice = "The program still has their futures. To cancel and interrupt them, call client.interrupt_leftovers()"
         if message["gdask_running"]:
             advice = f"Those are interrupted after a minute. {self._advice(message['gdask_running'])}"
         text = f"{message['gdask_problem']}. {advice}"

@@ -216,6 +216,18 @@ def test_rerun_waits_after_ctrl_c(client, jobs, tmp_path, warned, wait):
     assert len(client.gather(futures)) == 2
 
 
+def test_leftovers_include_futures_that_the_program_still_has(client, jobs, tmp_path, warned):
+    client.wait_for_workers(2)
+    futures = started([client.submit(jobs.write, tmp_path, 1)], tmp_path)
+    press_ctrl_c_in(gdask.wait, futures)
+    again = client.submit(jobs.write, tmp_path, 2)
+    until(lambda: warned("still has their futures"), what="the announcement")
+
+    client.interrupt_leftovers()
+    (tmp_path / "finish").touch()
+    assert futures[0].cancelled() and again.result(WAIT) is False
+
+
 def test_waiting_again_takes_ctrl_c_back(client, jobs, tmp_path):
     client.wait_for_workers(2)
     futures = started([client.submit(jobs.write, tmp_path, 1)], tmp_path)
