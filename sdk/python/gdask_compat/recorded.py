@@ -183,7 +183,6 @@ distributed.client.Client._handle_report 6bc614e054 2027.1.0
 distributed.client.Client._handle_report 7a5d7a84d4 2025.4.0
 distributed.client.Client._is_finalizing b0f07b6e19 2025.4.0
 distributed.client.Client._reconnect 959afb4a8c 2025.4.0
-distributed.client.Client._release_key 3e2032243a 2025.4.0
 distributed.client.Client._retry a2e506a0df 2025.4.0
 distributed.client.Client._send_to_scheduler 767d8922f2 2025.4.0
 distributed.client.Client.map 3788c8ff5f 2025.4.0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import hashlib
 import importlib
 import types
@@ -23,7 +22,10 @@ class Setting(NamedTuple):
 
     def _place(self) -> tuple[Any, str]:
         *path, last = self.name.split(".")
-        return functools.reduce(lambda owner, name: getattr(owner, name, DELETED), path, importlib.import_module(self.module)), last
+        owner: Any = importlib.import_module(self.module)
+        for name in path:
+            owner = getattr(owner, name, DELETED)
+        return owner, last
 
     def get(self) -> Any:
         """Return the value in this process."""
@@ -41,7 +43,7 @@ class Setting(NamedTuple):
 
 def describe(value: Any) -> tuple[str, bytes | None]:
     """Return a token that is equal for equal values, and the value's pickle if it has one."""
-    import cloudpickle
+    import cloudpickle  # type: ignore[import-untyped]
 
     if value is DELETED:
         return "deleted", b""

@@ -1,4 +1,4 @@
-"""Run each task with its program's modules and settings, or fail it first. gdask/_adapter/programmodules.py describes them.
+"""Run each task with its program's modules and settings, or fail it first. gdask._code.programmodules.py describes them.
 
 Only the modules that a task reaches count: those that its pickle names, and those that they import.
 """

@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from asyncio import Task
 
     from .contract import RunSpec
-    from .programmodules import Program
     from .tracing import Thread
 
 # The run whose context the caller has. It propagates to other threads when a task copies its context.
@@ -74,7 +73,7 @@ class Run:
         self.is_interrupted = False  # the exception that stops it has been raised
         self.courtesy_ends = 0.0  # monotonic time; set when that exception first waits for stopping.COURTESY
         self.is_cancelled = False  # while it was running, or it has timed out
-        self.program: Program | None = None  # whose modules it runs with; set once it may start
+        self.program: Any = None  # the programmodules.Program whose modules it runs with; set once it may start
         self.modules: Collection[str] = ()  # of the classes of its inputs, if the program needs to know
         self.part_sum: int | None = None  # of what it has added to P2P shuffles
         self._message = message

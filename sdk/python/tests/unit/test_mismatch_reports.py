@@ -10,7 +10,7 @@ import zipfile
 import pytest
 
 from gdask import mismatches
-from gdask._adapter.programmodules import ProgramModules
+from gdask._code.programmodules import ProgramModules
 from gdask_compat import importedcode
 from gdask_worker import unpickling
 

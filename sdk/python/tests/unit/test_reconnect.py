@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager, suppress
 from types import SimpleNamespace
 from typing import Any
 
+import dask.config
 import distributed
 import pytest
 from distributed.client import FutureCancelledError
@@ -100,7 +101,8 @@ def with_client(test: Callable[[SilentScheduler, Any, SimpleNamespace], Awaitabl
             async with connected() as (scheduler, client):
                 await test(scheduler, client, clock)
 
-        asyncio.run(main())
+        with dask.config.set({"gdask.client.allow-code-differences": True}):  # so that the test modules are not described
+            asyncio.run(main())
 
     return run
 

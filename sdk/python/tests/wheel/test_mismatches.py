@@ -126,7 +126,7 @@ def test_differing_module_fails_only_the_tasks_that_reach_it(cluster, client, wa
 
     write(cluster.shared, name, 30)
     importlib.reload(module)
-    for call in (module.value,), (user.value, tmp_path / "ran"), (lambda: module.value(),), (repr, thing):
+    for call in (module.value,), (user.value, tmp_path / "ran"), (lambda: module.value(1),), (repr, thing):
         with pytest.raises(RuntimeError, match=f'module {name} on worker .* differs.*send="code"'):
             client.submit(*call, **ON_GDASK).result(WAIT)
     assert client.submit(abs, -1, **ON_GDASK).result(WAIT) == 1
