@@ -56,13 +56,18 @@ type Rerun struct {
 func functionNames(t *task) (names []clientFunction) {
 	words := []string{t.prefix.name}
 	if _, isString := t.key.Str(); !isString {
-		words = slices.Compact(slices.Sorted(slices.Values(append(strings.Split(t.prefix.name, "-"), t.prefix.name))))
+		words = append(words, slices.DeleteFunc(strings.Split(t.key.Name(), "-"), isToken)...)
+		words = slices.Compact(slices.Sorted(slices.Values(words)))
 	}
 
 	for _, word := range words {
 		names = append(names, clientFunction{client: t.lane.share.client, name: word})
 	}
 	return names
+}
+
+func isToken(word string) bool {
+	return word == "" || (strings.Trim(word, "0123456789abcdef") == "" && strings.ContainsAny(word, "0123456789"))
 }
 
 // abandonedFunctionOf returns the entry of t's client and prefix, or nil.

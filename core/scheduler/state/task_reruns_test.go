@@ -108,7 +108,7 @@ func TestRerun_RelatesFusedTasks(t *testing.T) {
 	}
 
 	s.do(CancelKeys{Client: "a", Keys: []wire.Key{submit("read-write-1")}})
-	for name, want := range map[string]State{"read-clean-write-2": Waiting, "sum-3": Processing} {
+	for name, want := range map[string]State{"clean-from_sequence-write-2": Waiting, "sum-1": Processing} {
 		if got, _ := s.m.State(submit(name)); got != want {
 			t.Errorf("%s is %v, want %v", name, got, want)
 		}

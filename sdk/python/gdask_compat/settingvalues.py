@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import importlib
 import types
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 DELETED = object()  # the value of a name that does not exist
@@ -34,10 +37,18 @@ class Setting(NamedTuple):
 
     def set(self, value: Any) -> None:
         """Assign or delete it in this process."""
-        owner, name = self._place()
-        if value is not DELETED:
-            setattr(owner, name, value)
-        elif self.get() is not DELETED:
+        _assign(*self._place(), value)
+
+    def keep(self) -> Callable[[], None]:
+        """Return a function that gives the current object its current value back, even if that object has been replaced by then."""
+        return functools.partial(_assign, *self._place(), self.get())
+
+
+def _assign(owner: Any, name: str, value: Any) -> None:
+    if value is not DELETED:
+        setattr(owner, name, value)
+    else:
+        with suppress(AttributeError):
             delattr(owner, name)
 
 

@@ -10,6 +10,7 @@ import re
 import sys
 import zlib
 from collections.abc import Hashable, Iterator, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ def note_part(run: Run | None, part: Any) -> None:
 
 def check(process: ProcessAPI, run: Run, result: Any) -> None:
     """Raise RuntimeError if a run has divided a part that must not take the place of the earlier one."""
-    checksum = _sum_of_groups(run.key, result) if type(result) is dict else run.part_sum
+    checksum = _sum_of_groups(run.key, result) if run.part_sum is None else run.part_sum
     if checksum is None:
         return
 
@@ -112,11 +113,12 @@ def _numbers(column: Any) -> Iterator[Any]:
     elif isinstance(column.array, pandas.arrays.ArrowExtensionArray) and pandas.api.types.is_string_dtype(dtype):
         yield from _ends_of_strings(column.array)
     elif dtype.kind in "biuf" and hasattr(dtype, "numpy_dtype"):  # it can hold missing values
-        yield column.to_numpy(dtype.numpy_dtype, na_value=0).view(f"u{dtype.numpy_dtype.itemsize}")
+        yield column.to_numpy(dtype.numpy_dtype, na_value=dtype.numpy_dtype.type(0).item()).view(f"u{dtype.numpy_dtype.itemsize}")
     elif isinstance(dtype, pandas.DatetimeTZDtype):
         yield column.array.asi8.view("u8")
     elif pandas.api.types.infer_dtype(column) in ("string", "bytes", "date", "datetime", "decimal", "integer", "floating"):
-        yield pandas.util.hash_array(column.to_numpy(object))
+        with suppress(ValueError, TypeError, ArithmeticError):  # such as a lone surrogate, in every run
+            yield pandas.util.hash_array(column.to_numpy(object))
 
 
 def _ends_of_strings(array: Any) -> Iterator[Any]:

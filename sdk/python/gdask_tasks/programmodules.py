@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 import types
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from typing import TYPE_CHECKING, Any
 
@@ -111,8 +111,9 @@ class Modules:
     def __init__(self, process: ProcessAPI) -> None:
         self._process = process
         self._programs: dict[str | None, Program] = {None: Program(None, "")}  # by ID
-        self._assigned: dict[Setting, tuple[str, Any]] = {}  # the token of the current value, and the value that it has replaced
+        self._assigned: dict[Setting, tuple[str, Callable[[], None]]] = {}  # the token of the current value, and what undoes it
         self._lock = threading.RLock()  # held to change either
+        self._latest_own: Program | None = None  # that has sent its sources
         self._pinned = _tracker.before_import
         _tracker.before_import = self._before_import
 
@@ -148,11 +149,14 @@ class Modules:
                 if len(self._programs) > MAX_PROGRAMS:
                     del self._programs[next(filter(None, self._programs))]
                 self._programs[identifier] = program
+                self._latest_own = program if program.sources else self._latest_own
         return program
 
     def _before_import(self, spec: ModuleSpec) -> None:
         run = self._process.current_run()
         program = run.program if run else None
+        if program is None and self._latest_own:  # as in another thread, which unpickles a result
+            program = self._latest_own if spec.name in self._latest_own.sources else None
         if program is None or spec.name not in program.codes:
             if self._pinned and not str(spec.origin).startswith(os.path.dirname(self._process.welcome["local_directory"]) + os.sep):
                 self._pinned(spec)
@@ -178,13 +182,16 @@ class Modules:
             # An entry sends the runs that start from now on here, so that none can slip in between the search and the assignment.
             run.program = None
             for setting in changes:
-                self._assigned.setdefault(setting, ("", setting.get()))
+                self._assigned.setdefault(setting, ("", lambda: None))
             for other in list(self._process.running.values()):
                 for setting in changes if other.program and other.program is not program else ():
                     if _reaches(other, (other.program if other.program.codes else program).users_of(setting.module)):
                         return setting
 
+            # An object is put back before its attributes get new values, and after they have their old ones.
             run.program = program
+            for setting in reversed(changes):
+                self._assigned.pop(setting)[1]()
             for setting in changes:
                 self._change(setting, program)
             return None
@@ -198,20 +205,18 @@ class Modules:
         return current == token or (not current and describe(setting.get())[0] == token)
 
     def _change(self, setting: Setting, program: Program) -> None:
-        _, original = self._assigned.pop(setting)
-        setting.set(original)
         if self._has(setting, program):
             return
 
         token, pickled = program.settings[setting]
         value = pickle.loads(pickled) if pickled else DELETED
         if pickled is None or (type(value) is types.FunctionType and describe(value)[0] != token):
-            step = "Pass it as an argument, or edit the file" + ("" if program.is_own else ', or connect with send="code"')
+            reason = "cannot be pickled, or is too large" if program.is_own else 'is sent only with send="code", and if it can be pickled'
             raise RuntimeError(
-                f"the program has assigned {setting}, which does not reach worker {self._worker}, so the task cannot run. "
-                f"{step}. {OPT_OUT}")
+                f"the program has assigned {setting}, which the task may read, but worker {self._worker} has another value. It {reason}; "
+                f"pass it as an argument, or edit the file. {OPT_OUT}")
 
-        self._assigned[setting] = token, original
+        self._assigned[setting] = token, setting.keep()
         setting.set(value)
 
 

@@ -31,6 +31,8 @@ _USES_FILES = re.compile(rb"""\.py["']|sys\.path|pkgutil""")
 
 def rebind(process: ProcessAPI, imports: Reporter, request: dict[str, Any]) -> dict[str, Any]:
     """Handle the request "rebind"; see sdk/programhost/CONTRACT.md."""
+    if sentenvironment.loaded_file():
+        return {"declined": "it may have imported an edited module"}
     changed = _changed_paths(sentenvironment.root, request["root"])
 
     _imp.acquire_lock()  # every search for a module takes this lock, so none can come between the check and the move

@@ -207,7 +207,7 @@ class TaskThread:
                 threads.wait(run, was_interrupted=False)
             if run.hidden_error:
                 raise run.hidden_error
-            if type(value) is dict or run.part_sum is not None:
+            if issubclass(type(value), dict) or run.part_sum is not None:
                 partsums.check(process, run, value)
 
             result = results.describe(run, value, start, self.memory_target)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import sys
 import threading
 import time
 import traceback
@@ -34,7 +35,8 @@ def watch_threads(current_run: Callable[[], Run | None]) -> None:
     @functools.wraps(initialize)
     def recording(thread: threading.Thread, *args: Any, **options: Any) -> None:
         run = current_run()
-        if run and options.get("daemon") is None:  # as in a script, so that only a deliberate daemon counts as one
+        creator = sys._getframe(2 if isinstance(thread, threading.Timer) else 1)
+        if run and options.get("daemon") is None and _is_project(creator):  # as in a script, so that only a deliberate daemon counts as one
             options["daemon"] = False
         initialize(thread, *args, **options)
         if owner := (run.id if run else _owners.get(threading.current_thread())):
@@ -58,7 +60,7 @@ def _busy_thread(run: Run, was_interrupted: bool) -> threading.Thread | None:
     """An interrupted run may have been waiting for any thread, such as a shared pool's. Others have only their own."""
     for thread in threading.enumerate():
         owner = _owners.get(thread)
-        is_own = owner == run.id and not thread.daemon
+        is_own = owner == run.id
         top = profile.current_frames().get(thread.ident or 0) if is_own or was_interrupted else None
         if top is None:
             continue
@@ -70,7 +72,7 @@ def _busy_thread(run: Run, was_interrupted: bool) -> threading.Thread | None:
         loop = next((frame for frame in frames if _POOL_LOOPS.get(str(frame.f_globals.get("__name__"))) == frame.f_code.co_name), None)
         if loop is top:
             continue
-        if is_own or (loop is not None and owner is not None) or any(map(_is_project, frames)):
+        if (is_own and not thread.daemon) or (loop and owner) or (was_interrupted and any(map(_is_project, frames))):
             return thread
     return None
 

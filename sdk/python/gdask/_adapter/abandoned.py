@@ -11,6 +11,7 @@ import gc
 import sys
 import time
 import traceback
+import weakref
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from types import TracebackType
@@ -24,7 +25,10 @@ from gdask import notices
 
 SETTLE_DELAY = 0.25  # seconds after a submission by which the futures that it replaces have been dropped
 FEW_MARKS = 100  # that a wait for one future has time to look at
+MAX_SETTLE_DELAY = 1.0  # seconds after the first one, if submissions keep coming
 SEARCH_SHARE = 0.02  # of its time that a program which handles errors may spend on marking futures that it then keeps
+
+_unsettled: weakref.WeakSet[Abandoned] = weakref.WeakSet()  # those that have had a submission since an error
 
 
 class Abandoned:
@@ -87,7 +91,8 @@ class Abandoned:
             return
 
         if not self._submitted_at:
-            self._client.loop.add_callback(self._settle_when_quiet)
+            _unsettled.add(self)
+            self._client.loop.add_callback(self._settle_when_quiet, time.monotonic() + MAX_SETTLE_DELAY)
         self._submitted_at = time.monotonic()
 
     def _free_frames(self) -> None:
@@ -124,14 +129,15 @@ class Abandoned:
         self._cell = notices.cells
         self._cell_start = generation
 
-    def _settle_when_quiet(self) -> None:
-        remaining = self._submitted_at + SETTLE_DELAY - time.monotonic()
+    def _settle_when_quiet(self, deadline: float) -> None:
+        remaining = min(self._submitted_at + SETTLE_DELAY, deadline) - time.monotonic()
         if remaining > 0:
-            self._client.loop.call_later(remaining, self._settle_when_quiet)
+            self._client.loop.call_later(remaining, self._settle_when_quiet, deadline)
         elif self._submitted_at:
             self._settle()
 
     def _settle(self) -> None:
+        _unsettled.discard(self)
         self._submitted_at = 0.0
         self._failed = []
         self._release_now()
@@ -161,6 +167,12 @@ class Abandoned:
             client._send_to_scheduler({"op": "gdask-abandon-keys", "keys": list(keys), "reclaim": reclaim})
 
 
+def of_client(client: Any) -> Abandoned | None:
+    """Return the abandoned futures of a client, unless it is Dask's."""
+    found = getattr(getattr(vars(client).get("_gdask"), "submissions", None), "abandoned", None)
+    return found if isinstance(found, Abandoned) else None
+
+
 def _clear_library_frames(frames: TracebackType | None) -> None:
     for frame, _ in traceback.walk_tb(frames):
         if str(frame.f_globals.get("__name__")).partition(".")[0] in ("distributed", "gdask"):
@@ -181,12 +193,14 @@ def _watch_other_waits() -> None:
     def report(futures: Iterable[Any]) -> None:
         futures = [future for future in futures if isinstance(future, distributed.Future)]
         for client in {future.client for future in futures}:
-            if isinstance(abandoned := getattr(getattr(vars(client).get("_gdask"), "submissions", None), "abandoned", None), Abandoned):
+            if abandoned := of_client(client):
                 abandoned.after_ctrl_c([future for future in futures if future.client is client])
 
     @functools.wraps(next_completed)
     def watched_next(self: Any) -> Any:
         try:
+            for abandoned in list(_unsettled) if _unsettled else ():
+                abandoned.before_wait(())
             return next_completed(self)
         except KeyboardInterrupt:
             report(list(self.futures))

@@ -7,7 +7,7 @@ The client always has the current ones.
 from __future__ import annotations
 
 import contextvars
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -46,6 +46,12 @@ def _materialize(expr: Any, keys: Collection[Any], order: Mapping[Any, int] | No
             nodes = cull(nodes, keys)
         nodes = mapkeywords.with_own_keys(expr, nodes)
     return Graph(nodes, order or dask.order.order(dsk=nodes), annotations)
+
+
+def sample(graph: Graph) -> Iterator[GraphNode]:
+    """Yield one task of each layer or function."""
+    nodes = graph.nodes.items()
+    yield from {key[0] if type(key) is tuple and key else id(getattr(node, "func", None)): node for key, node in nodes}.values()
 
 
 def cull(nodes: Mapping[Any, GraphNode], keys: Collection[Any]) -> dict[Any, GraphNode]:

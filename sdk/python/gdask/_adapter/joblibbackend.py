@@ -1,9 +1,14 @@
-"""Make joblib raise the error of a task that never ran, such as a rejection. Its Dask backend would wait forever."""
+"""Make joblib raise the error of a task that never ran, such as a rejection. Its Dask backend would wait forever.
+
+It also abandons the tasks of a failed call, which the backend only forgets.
+"""
 
 from __future__ import annotations
 
 import sys
 from typing import Any
+
+from gdask._adapter.abandoned import of_client
 
 
 def report_errors() -> None:
@@ -23,4 +28,14 @@ def report_errors() -> None:
         future.add_done_callback(report)
         return future
 
+    abort = backend.abort_everything
+
+    def abort_everything(self: Any, *args: Any, **options: Any) -> Any:
+        with self.waiting_futures.lock:
+            unfinished = [future for future in self.waiting_futures.futures if not future.done()]
+        if unfinished and (abandoned := of_client(self.client)):
+            abandoned.after_ctrl_c(unfinished, is_whole_job=True)
+        return abort(self, *args, **options)
+
     setattr(backend, name, submit)
+    backend.abort_everything = abort_everything

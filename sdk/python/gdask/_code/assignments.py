@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import argparse
 import ast
+import collections
+import dis
 import functools
 import itertools
 import operator
@@ -10,26 +13,28 @@ import re
 import sys
 import traceback
 import types
-from collections.abc import Collection, Iterable, Iterator, Mapping
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gdask._code import coderoots, definitions
-from gdask_compat import importedcode
+
+if TYPE_CHECKING:
+    from gdask._code.taskreach import Uses
 
 MAX_OBJECTS = 1000  # whose attributes are compared, per module; the outermost come first
 MAX_ITEMS = 200  # in a list or dictionary whose items are compared
+MAX_ARRAY = 16 << 10  # bytes of a NumPy array whose content is compared
+MAX_WATCHED_ARRAYS = 4
 MAX_WATCHED = 250  # places that each submission looks at; the others are searched as time permits
 
 _SCALARS = frozenset((type(None), bool, int, float, str))
 _LEAVES = _SCALARS | {types.FunctionType, types.ModuleType, types.GetSetDescriptorType, dict, list, tuple}  # a shortcut for common types
-_CODE = (types.FunctionType, types.ModuleType)
+_CONTAINERS = (dict, list, set, collections.OrderedDict, collections.defaultdict)
 _LAZY = "lazy"  # the mark of a lazy import, which its first use replaces
 _LINE = re.compile(r"""(?m)^([ \t]*)(?=\w)(?:(?:class|def) (\w+)|(\w+) *(?::[^=\n]+)?= *((?:[-\d"']|True|False|None)[^\\\n]*)$)""")
 _DYNAMIC = re.compile(rb"\b(?:globals|locals|vars)\(\)|\bexec\(|\bmodules\[|import \*")  # may bind any name
-_SETTER = re.compile(rb"(?m)^([ \t]+)(?:def __(?:post_)?init__|@\w+\.setter\s+def)\b.*\n(?:\1[ \t)].*\n|[ \t\r]*\n)*")  # with its body
-_MUTATION = rb"\b%s(?:\[[^\n]*\]\s*[-+|]?=(?!=)|\.(?:add|append|clear|extend|insert|pop\w*|remove|setdefault|sort|update)\()"
 
 # The marks of the attributes of a module and the objects in it, by the prefix of their names, such as "" or "Settings.".
 Marks = dict[str, dict[str, Any]]
@@ -42,8 +47,6 @@ class Globals:
         self._values = values
         self._source = source
         self._found = found or marks_of(values)  # at the end of the import, or else some time after it
-        self._state: set[str] = set()  # the dotted names that is_setting has rejected
-        self._settings: set[str] = set()  # those that it has accepted
 
     @functools.cached_property
     def _expected(self) -> Marks:
@@ -62,98 +65,98 @@ class Globals:
         changes: dict[str, Any] = {}
         for prefix, marks in marks_of(self._values).items():
             expected = self._expected.get(prefix, marks)
-            if marks != expected and not prefix.startswith(tuple(f"{name}." for name in changes)):  # otherwise it is another object
+            if replaced := next((name for name in changes if prefix.startswith(f"{name}.")), None):  # it is part of another object
+                changes[replaced] = changes[replaced], marks
+            elif marks != expected:
                 names = [name for name in expected | marks if marks.get(name) != expected.get(name) != _LAZY]
                 changes.update((f"{prefix}{name}", marks.get(name, "deleted")) for name in names)
-        return [(name, mark) for name, mark in changes.items() if name not in self._state]
 
-    def is_setting(self, dotted: str, sources: Collection[bytes]) -> bool:
-        """Return whether tasks should see a name's new value. Otherwise it is state, such as a cache, which each process has for itself."""
-        if dotted not in self._settings:
-            (self._state if self._is_state(dotted, sources) else self._settings).add(dotted)
-        return dotted in self._settings
+        # Python and imports add these.
+        return [(name, mark) for name, mark in changes.items() if not _is_bookkeeping(name, _lookup(self._values, name))]
 
-    def _is_state(self, dotted: str, sources: Collection[bytes]) -> bool:
+    def is_setting(self, dotted: str, uses: Uses) -> bool:
+        """Return whether tasks need a name's new value, because they read it and do not assign it themselves."""
         owner, _, name = dotted.rpartition(".")
-        word = re.escape(name).encode()
-        initial = self._expected.get(f"{owner}." if owner else "", {}).get(name)
-        statements = definitions.bindings(self._source, owner or name)
-
-        if not owner and (not statements or type(self._values.get(name)) is types.ModuleType):  # an import assigns a module to its package
-            return True
-        if owner and name.startswith("_") and not _occurs(rb"\b%s\b" % word, sources):  # Python and libraries keep their notes there
-            return True
-        if isinstance(initial, _Items) and initial.identity == id(_lookup(self._values, dotted)):
-            return initial.is_empty or (_occurs(_MUTATION % word, sources) and not _is_named_by_caller(name))
-
-        if not owner:
-            is_own = _occurs(rb"\bglobal\s[\w, \t]*\b%s\b|\bglobals\(\)|\bmodules\[" % word, [self._source])
-        else:
-            methods = (_SETTER.sub(b"", source) for source in sources)  # those store what the program gives them
-            is_class = any(isinstance(statement, ast.ClassDef) for statement in statements)
-            is_own = not is_class and _occurs(rb"\bself\.%s\s*(?::[^=\n]+|[-+|])?=(?!=)|cached\w*\s+def %s\b" % (word, word), methods)
-
-        is_assigned = is_own or _occurs(rb"\b(?:%s)\.%s\s*[-+|]?=(?!=)" % (self._names_of(owner, sources), word), sources)
-        if not is_assigned or (not is_own and _is_named_by_caller(name)):
+        if not uses.may_read(dotted.partition(".")[0]):
             return False
+        if _is_assigned_by_caller(name):
+            return True
 
-        # A function of the project assigns it, which tasks may call too. Caches, flags and counters start empty, unlike a default.
-        if type(initial) is tuple:
-            is_default = bool(initial[0]) and initial[0] is not True
-        else:
-            is_default = not is_own and initial is not None and not getattr(initial, "is_empty", False)
-        return name.startswith("_") or not is_default or _occurs(rb"\b%s\s*[-+*|]=" % word, sources)
+        initial = self._expected.get(f"{owner}." if owner else "", {}).get(name)
+        if isinstance(initial, _Items) and initial.identity == id(_lookup(self._values, dotted)):
+            return name not in uses.mutates and not (name.startswith("_") and (owner or not initial.marks))
+        if not owner:
+            return name not in uses.assigns
 
-    def _names_of(self, owner: str, sources: Collection[bytes]) -> bytes:
-        """Return a pattern for the names by which sources refer to this module, or to an object in it."""
-        name = re.escape((owner or str(self._values.get("__name__"))).rpartition(".")[2]).encode()
-        aliases = [alias for source in sources for alias in re.findall(rb"\b%s\s+as\s+(\w+)" % name, source)]
-        return b"|".join([name, *aliases, *([rb"cls|__class__|self\)"] if owner else [])])
+        # A library's base class keeps its own state in the object, as do Python and libraries under private names.
+        holder = _lookup(self._values, owner)
+        bases = (holder if isinstance(holder, type) else type(holder)).__mro__[1:-1]
+        is_foreign = (name.startswith("_") and not name.endswith("__")) or not all(coderoots.is_users(base.__module__) for base in bases)
+        is_own = name in uses.own_attributes and not isinstance(holder, type)
+        return name not in uses.assigns and not is_own and (name in uses.reads or not is_foreign)
 
-    def places(self) -> Iterator[tuple[Any, Any]]:
-        """Yield the container and key of each value that is or could become a setting."""
+    def places(self, uses: Uses | None) -> Iterator[tuple[Any, Any]]:
+        """Yield the container and key of each value that could be a setting."""
         owners: list[tuple[str, Any]] = [("", self._values)]
         for prefix, container in owners:  # grows during the loop
             for name, value in list(container.items()):
-                dotted = f"{prefix}{name}"
-                if dotted in self._state or str(name).startswith("__") or (type(value) in _CODE and dotted not in self._settings):
+                if str(name).startswith("__") or type(value) is types.ModuleType:
+                    continue
+                if uses and (not (prefix or name in uses.reads) or (name in uses.assigns and not _is_assigned_by_caller(name))):
+                    continue
+                if uses and prefix and name in uses.own_attributes:
                     continue
 
-                yield container, name
-                if type(value) is dict and len(value) <= MAX_ITEMS:
-                    owners.append((f"{dotted}.", value))
-                elif type(value) is list and len(value) <= MAX_ITEMS:
-                    yield from ((value, i) for i in range(len(value)))
-                elif f"{dotted}." in self._expected and isinstance(attributes := getattr(value, "__dict__", None), Mapping):
-                    owners.append((f"{dotted}.", attributes))
+                yield container.values if type(container) is _Indexed else container, name
+                dotted = f"{prefix}{name}."
+                if type(value) in _CONTAINERS and len(value) <= MAX_ITEMS and dotted.count(".") < 4 and not (uses and name in uses.mutates):
+                    owners.append((dotted, value if isinstance(value, dict) else _Indexed(value)))
+                elif dotted in self._expected or (not prefix and _has_users_attributes(type(value))):
+                    if isinstance(attributes := getattr(value, "__dict__", None), Mapping):
+                        owners.append((dotted, attributes))
+
+
+class _Indexed:
+    """Presents a list like a dictionary. A set has no places."""
+
+    def __init__(self, values: Any) -> None:
+        self.values = values
+
+    def items(self) -> Iterable[tuple[int, Any]]:
+        return enumerate(self.values) if type(self.values) is list else ()
 
 
 class Watch:
     """Notices assignments, quickly enough to be asked for each task."""
 
-    def __init__(self, modules: Iterable[Globals]) -> None:
-        places = list(itertools.islice(itertools.chain.from_iterable(module.places() for module in modules), MAX_WATCHED))
+    def __init__(self, modules: Iterable[Globals], uses: Uses | None = None) -> None:
+        places = list(itertools.islice(itertools.chain.from_iterable(module.places(uses) for module in modules), MAX_WATCHED))
         self._containers = [container for container, _ in places]
         self._keys = [key for _, key in places]
 
         values = [_item(container, key) for container, key in places]
         self._scalars = [value for value in values if type(value) in _SCALARS]  # kept, or a new value could get the address of one
-        self._sized = [value for value in values if type(value) in (dict, list, set) and len(value) <= MAX_ITEMS]
-        self._seen = [*map(id, values), *map(len, self._sized)]
+        is_state = [bool(uses and key in uses.mutates) for key in self._keys]
+        contents = [value for value, skips in zip(values, is_state) if not skips]
+        self._sized = [value for value in contents if type(value) in _CONTAINERS and len(value) <= MAX_ITEMS]
+        self._arrays = list(filter(_is_small_array, contents))[:MAX_WATCHED_ARRAYS]
+        self._seen = self._look()
+
+    def _look(self) -> list[int] | None:
+        try:
+            return [*map(id, map(operator.getitem, self._containers, self._keys)), *map(len, self._sized), *map(zlib.crc32, self._arrays)]
+        except (LookupError, ValueError):
+            return None
 
     def has_changed(self) -> bool:
         """Return whether one of the places has another value."""
-        try:
-            return self._seen != [*map(id, map(operator.getitem, self._containers, self._keys)), *map(len, self._sized)]
-        except LookupError:
-            return True
+        return self._look() != self._seen
 
 
 class _Items(NamedTuple):
-    """The mark of a list, set or dictionary."""
+    """The mark of a container or an array."""
 
     identity: int
-    is_empty: bool
     marks: Any
 
 
@@ -168,10 +171,25 @@ def _lookup(values: dict[str, Any], dotted: str) -> Any:
     return functools.reduce(lambda owner, name: getattr(owner, name, None), rest, values.get(first))
 
 
-def _is_named_by_caller(name: str) -> bool:
-    """Return whether one of the program's functions that led to this submission uses a name. Tasks do not run those."""
-    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()))
-    return any(name in frame.f_code.co_names and _is_users(str(frame.f_globals.get("__name__"))) for frame in frames)
+def _is_bookkeeping(dotted: str, value: Any) -> bool:
+    name = dotted.rpartition(".")[2]
+    return type(value) is types.ModuleType or (name.startswith("__") and type(value) is not types.FunctionType)
+
+
+def _is_small_array(value: Any) -> bool:
+    is_array = type(value) is getattr(sys.modules.get("numpy"), "ndarray", None)
+    return is_array and value.nbytes <= MAX_ARRAY and value.flags.c_contiguous and value.dtype.kind in "biufc"
+
+
+def _is_assigned_by_caller(name: str) -> bool:
+    """Return whether one of the program's functions that led to this submission assigns an attribute. Tasks do not run those."""
+    frames = (frame for frame, _ in traceback.walk_stack(sys._getframe()) if name in frame.f_code.co_names)
+    return any(coderoots.is_users(str(frame.f_globals.get("__name__"))) and name in _stored_attributes(frame.f_code) for frame in frames)
+
+
+@functools.lru_cache(256)
+def _stored_attributes(code: types.CodeType) -> set[str]:
+    return {step.argval for step in dis.get_instructions(code) if step.opname == "STORE_ATTR"}
 
 
 def _constants(source: bytes) -> Iterator[tuple[str, str, str]]:
@@ -185,10 +203,6 @@ def _constants(source: bytes) -> Iterator[tuple[str, str, str]]:
             scopes.append((len(indent), f"{scopes[-1][1]}{definition}."))
         else:
             yield scopes[-1][1], name, text
-
-
-def _occurs(pattern: bytes, sources: Iterable[bytes]) -> bool:
-    return any(map(re.compile(pattern).search, sources))
 
 
 def marks_of(values: dict[str, Any]) -> Marks:
@@ -213,7 +227,7 @@ def _attributes(value: Any, module: str | None) -> dict[str, Any] | None:
     kind = type(value)  # isinstance would wake lazy proxies
     if issubclass(kind, type):
         return vars(value).copy() if vars(value).get("__module__") == module else None
-    if kind is not types.SimpleNamespace and not _is_users(str(getattr(kind, "__module__", ""))):
+    if not _has_users_attributes(kind):
         return None
 
     attributes = {}
@@ -226,22 +240,21 @@ def _attributes(value: Any, module: str | None) -> dict[str, Any] | None:
     return attributes
 
 
-@functools.cache
-def _is_users(module: str) -> bool:
-    file = getattr(sys.modules.get(module), "__file__", None)
-    is_gdask = module.partition(".")[0] in importedcode.NEVER_COMPARED
-    return isinstance(file, str) and not is_gdask and not coderoots.is_installed(Path(file).resolve())
+def _has_users_attributes(kind: type) -> bool:
+    return kind in (types.SimpleNamespace, argparse.Namespace) or coderoots.is_users(str(getattr(kind, "__module__", "")))
 
 
 def _mark(value: Any, depth: int = 3) -> Any:
     """Return a stand-in for a value that does not keep large objects alive. Only a scalar's is a plain tuple."""
-    if type(value) in (dict, list, set) and depth and len(value) <= MAX_ITEMS:
-        items = [*value.copy(), *value.copy().values()] if type(value) is dict else value.copy()
-        return _Items(id(value), not value, [_mark(item, depth - 1) for item in items])
+    if type(value) in _CONTAINERS and depth and len(value) <= MAX_ITEMS:
+        items = [*value.copy(), *value.copy().values()] if isinstance(value, dict) else value.copy()
+        return _Items(id(value), [_mark(item, depth - 1) for item in items])
+    if _is_small_array(value):
+        return _Items(id(value), [zlib.crc32(value)])
     if type(value).__name__ == "lazy_import":
         return _LAZY
     if type(value) is not types.FunctionType:
-        return (value,) if type(value) in _SCALARS else id(value)
+        return (value, type(value)) if type(value) in _SCALARS else id(value)
     if value.__defaults__ or value.__kwdefaults__:
         return [id(value), *map(_mark, value.__defaults__ or ()), *map(_mark, (value.__kwdefaults__ or {}).values())]
     return id(value)

@@ -13,6 +13,7 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
+from gdask_compat.importedcode import NEVER_COMPARED
 from gdask_compat.importstatements import imports_in
 
 
@@ -30,6 +31,14 @@ def _installation() -> tuple[tuple[str, ...], set[str]]:
     libraries = [sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib", vars=base), os.path.join(sys.base_prefix, "DLLs")]
     directories = [*site.getsitepackages(), sysconfig.get_path("scripts")]
     return tuple(os.path.realpath(library) + os.sep for library in libraries), set(map(os.path.realpath, directories))
+
+
+@functools.cache
+def is_users(module: str) -> bool:
+    """Return whether an imported module is the program's script or one of its own modules."""
+    file = getattr(sys.modules.get(module), "__file__", None)
+    is_gdask = module.partition(".")[0] in NEVER_COMPARED
+    return module == "__main__" or (isinstance(file, str) and not is_gdask and not is_installed(Path(file).resolve()))
 
 
 def first_entries(directory: Path, limit: int) -> list[Path]:

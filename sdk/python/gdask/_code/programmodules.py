@@ -9,8 +9,9 @@ import pickle
 import sys
 import tempfile
 import time
+import types
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -18,9 +19,10 @@ from typing import Any
 import dask.config
 
 from gdask import notices
-from gdask._code import assignments, coderoots, definitions, loadedcode
+from gdask._code import assignments, coderoots, definitions, loadedcode, taskreach
 from gdask_compat import importedcode, importstatements
 from gdask_compat.settingvalues import Setting, describe
+from gdask_pickle.single import PLAIN
 
 ALLOW_DIFFERENCES = "gdask.client.allow-code-differences"
 LOADED_FILE = "gdask-loaded.pickle"  # makes an environment a version of the workers' own
@@ -66,12 +68,30 @@ class ProgramModules:
         self._sources: dict[str, bytes] = {}  # of the loaded modules
         self._unloaded: list[loadedcode.Version] = []
         self._settings: dict[Setting, tuple[Any, str, bytes | None]] = {}  # the mark, token and pickle of each assigned value
+        self._marks: dict[Setting, Any] = {}  # of everything that had been assigned at the last search
+        self._roots = taskreach.Roots()
+        self._last_function: Any = None  # the code of the last one that was added to those
+        self._uses: taskreach.Uses | None = None  # of the tasks; worked out only once something has been assigned
         self._watch = assignments.Watch(())
         self._seen: Any = None  # the state of the imports at the last search
         self._searched_cell = -1  # at the last search for unloaded modules
         self._next_search = 0.0
         self._search_time = 0.0  # of the previous search
         self._file: Any = None  # of the last environment
+
+    def note_call(self, function: Any, arguments: Collection[Any]) -> None:
+        """Record a submitted call. This is fast for a loop over one function."""
+        code = function.__code__ if type(function) is types.FunctionType and not function.__closure__ else None
+        is_known = code is self._last_function is not None and self._seen == (_tracker.changes, notices.cells)
+        self._last_function = code
+        if not (is_known and PLAIN.issuperset(map(type, arguments))):
+            self.note_tasks(arguments if is_known else [function, *arguments])
+
+    def note_tasks(self, objects: Iterable[Any]) -> None:
+        """Record the functions and classes in some tasks."""
+        if (self.codes or self._seen != (_tracker.changes, notices.cells)) and self._roots.add(objects) and self._uses:
+            self._uses = None
+            self._next_search = 0.0
 
     def may_have_changed(self) -> bool:
         """Return whether `update` has anything to do. This is fast enough to call for each task."""
@@ -94,7 +114,7 @@ class ProgramModules:
         self._seen = _tracker.changes, notices.cells
 
         changed = self._update_modules(versions) + self._update_settings()
-        self._watch = loadedcode.program.watch() if versions else assignments.Watch(())
+        self._watch = loadedcode.program.watch(self._uses) if versions else assignments.Watch(())
 
         spent = time.thread_time() - start + SEARCH_OVERHEAD
         cost = min(spent, max(self._search_time, MAX_SEARCH_COST))
@@ -112,21 +132,33 @@ class ProgramModules:
         codes = {version.name: version.code for version in (*self._unloaded, *versions)}
         changed = [name for name, code in codes.items() if self.codes.get(name, code) != code]
         self.is_unsent = self.is_unsent or codes != self.codes
+        self._uses = self._uses if codes == self.codes else None
         self.codes = codes
         self._sources = sources
         return changed
 
     def _update_settings(self) -> list[str]:
-        settings = {}
-        for module, name, mark in loadedcode.program.assigned() if is_checked() else ():
-            setting = Setting(module, name)
-            known = self._settings.get(setting)
-            settings[setting] = known if known and known[0] == mark else (mark, *describe(setting.get()))
+        assigned = loadedcode.program.assigned() if is_checked() else []
+        if is_new_analysis := bool(assigned and not self._uses):
+            self._uses = taskreach.uses_of(self._roots.words, [*self._sources.values(), *(version.source for version in self._unloaded)])
 
+        settings = {}
+        marks = {}
+        for module, values, name, mark in assigned:
+            setting = Setting(module, name)
+            marks[setting] = mark
+            known = self._settings.get(setting)
+            known = known if known and known[0] == mark else None
+            if self._uses and ((known and not is_new_analysis) or values.is_setting(name, self._uses)):
+                settings[setting] = known or (mark, *describe(setting.get()))
+
+        # A setting may also be new because a task now reads it, which changes nothing for the earlier ones.
         tokens = [{setting: found[1] for setting, found in each.items()} for each in (settings, self._settings)]
-        changed = sorted({str(setting) for setting, _ in tokens[0].items() ^ tokens[1].items()})
+        differing = {setting for setting, _ in tokens[0].items() ^ tokens[1].items()}
+        changed = sorted(str(setting) for setting in differing if marks.get(setting) != self._marks.get(setting))
         self._settings = settings
-        self.is_unsent = self.is_unsent or bool(changed)
+        self._marks = marks
+        self.is_unsent = self.is_unsent or bool(differing)
         return changed
 
     def message(self, is_own: bool, is_sent: bool) -> dict[str, Any]:

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from gdask._code import assignments, loadedcode
+from gdask._code import assignments, loadedcode, taskreach
 
 SOURCE = b'''
 import os
@@ -33,6 +33,12 @@ SIZE = 3
 NEXT = 1
 STARTED = False
 
+UNREAD = 1
+
+def task(self):
+    self.RATE = model(), register("a"), count(), start()
+    return RATE, COLUMNS, HOME, MODE, HELP, MISSING, shared, LIMITS, SIZE
+
 def register(name):
     REGISTRY[name] = 1
 
@@ -57,7 +63,8 @@ def start():
     ("", "COLUMNS = ['b']; HOME = 'c'; model = len", ["COLUMNS", "HOME", "model"]),
     ("model()", "", []),
     ("", "model()", []),
-    ("", "shared = 1", []),
+    ("", "shared = 1; UNREAD = 2", ["shared"]),
+    ("", "RATE = 2.0", ["RATE"]),
     ("", "COLUMNS.append('b'); LIMITS['eu']['rows'] = 2", ["COLUMNS", "LIMITS"]),
     ("", "REGISTRY['b'] = 2; count(); start()", []),
     ("", "set_size(5)", ["SIZE"]),
@@ -69,8 +76,8 @@ def test_settings_differ_from_state(before, after, want):
     watched = assignments.Globals(values, SOURCE)
     exec(after, values)
 
-    sources = [SOURCE, b"def connect(self):\n    self.RATE = pricing.shared = 1"]
-    assert [name for name, _ in watched.changed() if watched.is_setting(name, sources)] == want
+    uses = taskreach.uses_of(["task"], [SOURCE])
+    assert [name for name, _ in watched.changed() if watched.is_setting(name, uses)] == want
 
 
 FILTERS = """
@@ -157,9 +164,9 @@ def load(tmp_path, monkeypatch):
 
         def assigned():
             loadedcode.program.check()
-            with monkeypatch.context() as patch:  # this file's text would count as the project's
-                patch.setattr(loadedcode.program, "_modules", {name: loadedcode.program._modules[name]})
-                return [f"{module}.{dotted}" for module, dotted, _ in loadedcode.program.assigned()]
+            uses = taskreach.uses_of(["Strict", "keep", "load", "model", "weights", "reset", "options", "Access"], [FILTERS.encode()])
+            found = loadedcode.program.assigned()
+            return [f"{name}.{dotted}" for module, values, dotted, _ in found if module == name and values.is_setting(dotted, uses)]
 
         return importlib.import_module(name), assigned
 
@@ -225,3 +232,17 @@ def test_watch_notices_an_assignment(statement):
     assert not watch.has_changed()
     exec(statement, values)
     assert watch.has_changed()
+
+
+def test_tasks_reach_what_a_decorator_has_registered():
+    source = b"""
+HANDLERS = {}
+def register(function):
+    HANDLERS[function.__name__] = function
+@register
+def double(x): return x * FACTOR
+def other(): return UNREAD
+def task(name): return HANDLERS[name](1)
+"""
+    uses = taskreach.uses_of(["task"], [source])
+    assert uses.may_read("FACTOR") and not uses.may_read("UNREAD") and "HANDLERS" in uses.mutates

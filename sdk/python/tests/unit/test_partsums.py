@@ -12,6 +12,7 @@ COLUMNS = {
     "float32": pd.Series([0.5, 1.0, np.nan, 2.0], dtype="f4"),
     "nullable": pd.Series([1, None, 3, 4], dtype="Int64"),
     "arrow": pd.Series([1, None, 3, 4], dtype="int64[pyarrow]"),
+    "arrow bool": pd.Series([True, None, False, True], dtype="bool[pyarrow]"),
     "string": pd.Series(["", "a long name, number 1", None, "a long name, number 2"], dtype="string[pyarrow]"),
     "object": pd.Series(["a", "b", None, "d"], dtype=object),
     "category": pd.Series(["a", "b", None, "d"], dtype="category"),

@@ -34,6 +34,7 @@ JOBS = {
     "tasks": lambda table: table.shuffle("salt", shuffle_method="tasks"),
     "set_index": lambda table: table.set_index("salt", divisions=[0, 250, 500, 750, 1000]),
     "merge": lambda table: table.merge(dd.from_pandas(pd.DataFrame({"salt": range(1000)}), npartitions=8), on="salt", broadcast=False),
+    "stages": lambda table: table.shuffle("salt", shuffle_method="tasks", max_branch=3),
     "bag": lambda table: db.Bag.groupby(table.to_bag(format="dict"), lambda row: row["salt"], shuffle="tasks"),
 }
 

@@ -31,6 +31,26 @@ def model():
     _model = _model or os.getpid()
     return _model
 
+class Config:
+    def __init__(self, rate):
+        self.rate = rate
+
+config = Config(1)
+submitted = 0
+currency, margin = "usd", 0
+
+def configured():
+    return config.rate
+
+def query():
+    return connection is not None
+
+def margin_in(wanted):
+    global currency, margin
+    if currency != wanted:
+        currency, margin = wanted, 7
+    return margin
+
 def fee():
     import fees
     return fees.FEE
@@ -131,16 +151,36 @@ def test_assignments_reach_only_later_tasks(run):
     """)
 
 
-def test_assignment_that_cannot_be_sent_fails_only_the_modules_tasks(run):
+def test_assignment_that_cannot_be_sent_fails_tasks_that_read_it(run):
     run("""
         with new_client() as client:
             pricing.connection = threading.Lock()
+            assert call(pricing.price, 1) == 2
             with pytest.raises(RuntimeError, match="has assigned pricing.connection"):
-                call(pricing.price, 1)
+                call(pricing.query)
             assert call(abs, -1) == 1
 
             client.run(lambda: setattr(pricing, "connection", threading.Lock()))
-            assert call(pricing.price, 1) == 2
+            assert call(pricing.query)
+    """)
+
+
+def test_replaced_object_and_its_attributes(run):
+    run("""
+        with new_client() as client:
+            for statement in "config.rate = 2", "config = Config(3)", "config.rate = 4", "config = Config(1)":
+                exec(statement, vars(pricing))
+                assert call(pricing.configured) == pricing.config.rate
+    """)
+
+
+def test_state_stays_in_its_process(run):
+    run("""
+        with new_client() as client:
+            assert pricing.margin_in("eur") == call(pricing.margin_in, "eur") == 7
+            key = client.submit(pricing.price, 1).key
+            pricing.submitted += 1
+            assert client.submit(pricing.price, 1).key == key
     """)
 
 
