@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from gdask_program.allocators import IdleRelease
 
-    from .contract import Failure, Result, RunSpec, ToHost
+    from .contract import Result, RunSpec, ToHost
     from .memory import Heap
 
 SHORT_TASK = 0.01  # maximum seconds that a task may take for others to be queued behind it
@@ -219,25 +219,18 @@ class TaskThread:
                 self.return_unstarted()  # the worker may not want them to run in this process anymore
                 subprocesses.wait(run)
                 threads.wait(run, was_interrupted=True)
+            may_run_again = run.id in stopping.requested or threads.wait_after_failure(run, e)
             importreports.explain(e, process.welcome["worker"])
             runs_again = isinstance(run.hidden_error, Reschedule) or outages.caused(e, run)
             result = results.describe_error(run.id, Reschedule() if runs_again else e, start)
-            if "failure" in result and run.id not in stopping.requested:
-                self.await_threads(run, result["failure"])
+            if "failure" in result and not may_run_again:
+                result["failure"]["errors"] = encode_errors({"gdask.ErrPermanent": b""})
             if "failure" in result and hasattr(run, "unreadable"):
                 result["failure"]["input"] = run.unreadable
             taskworker.finished(run, result, e)
 
         self.progress.end()
         return result
-
-    def await_threads(self, run: Run, failure: Failure) -> None:
-        """Wait for the threads of a failed run if its task may run again. If they continue, it must not."""
-        if run.is_cancelled:
-            threads.wait(run, was_interrupted=False)
-        elif run.may_be_retried and (name := threads.wait(run, was_interrupted=False, patience=threads.FAILURE_PATIENCE)):
-            failure["text"] += f" (not retried, because its thread {name} is still running after a minute; join it, or make it a daemon)"
-            failure["errors"] = encode_errors({"gdask.ErrPermanent": b""})
 
 
 def prefix_of(key: Any) -> Any:

@@ -56,6 +56,17 @@ def wait(run: Run, was_interrupted: bool, patience: float | None = None) -> str:
     return ""
 
 
+def wait_after_failure(run: Run, error: BaseException) -> bool:
+    """Wait for the threads of a failed run if its task may run again, and return whether they have ended."""
+    if not run.is_cancelled and not run.may_be_retried:
+        return True
+
+    if name := wait(run, was_interrupted=False, patience=None if run.is_cancelled else FAILURE_PATIENCE):
+        note = f"The task is not retried, because its thread {name} is still running after a minute; join it, or make it a daemon."
+        vars(error)["__notes__"] = [*getattr(error, "__notes__", ()), note]  # add_note needs Python 3.11
+    return not name
+
+
 def _busy_thread(run: Run, was_interrupted: bool) -> threading.Thread | None:
     """An interrupted run may have been waiting for any thread, such as a shared pool's. Others have only their own."""
     for thread in threading.enumerate():

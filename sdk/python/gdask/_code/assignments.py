@@ -45,6 +45,7 @@ class Globals:
 
     def __init__(self, values: dict[str, Any], source: bytes, found: Marks | None = None) -> None:
         self._values = values
+        self._name = str(values.get("__name__"))
         self._source = source
         self._found = found or marks_of(values)  # at the end of the import, or else some time after it
 
@@ -77,7 +78,7 @@ class Globals:
     def is_setting(self, dotted: str, uses: Uses) -> bool:
         """Return whether tasks need a name's new value, because they read it and do not assign it themselves."""
         owner, _, name = dotted.rpartition(".")
-        if not uses.may_read(dotted.partition(".")[0]):
+        if not uses.may_read(self._name, dotted.partition(".")[0]):
             return False
         if _is_assigned_by_caller(name):
             return True
@@ -102,9 +103,9 @@ class Globals:
             for name, value in list(container.items()):
                 if str(name).startswith("__") or type(value) is types.ModuleType:
                     continue
-                if uses and (not (prefix or name in uses.reads) or (name in uses.assigns and not _is_assigned_by_caller(name))):
+                if uses and not prefix and not uses.may_read(self._name, name):
                     continue
-                if uses and prefix and name in uses.own_attributes:
+                if uses and (name in uses.assigns or (prefix and name in uses.own_attributes)) and not _is_assigned_by_caller(name):
                     continue
 
                 yield container.values if type(container) is _Indexed else container, name

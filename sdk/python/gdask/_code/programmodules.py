@@ -140,7 +140,7 @@ class ProgramModules:
     def _update_settings(self) -> list[str]:
         assigned = loadedcode.program.assigned() if is_checked() else []
         if is_new_analysis := bool(assigned and not self._uses):
-            self._uses = taskreach.uses_of(self._roots.words, [*self._sources.values(), *(version.source for version in self._unloaded)])
+            self._uses = taskreach.uses_of(self._roots.words, self._sources | {version.name: version.source for version in self._unloaded})
 
         settings = {}
         marks = {}

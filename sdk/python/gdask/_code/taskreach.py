@@ -1,7 +1,7 @@
 """Find which names of the program's modules its tasks may read, and which they assign themselves.
 
 This goes by words, whichever module defines them. A name that tasks only read is a setting. One that they assign is state,
-such as a cache, which each process has for itself.
+such as a cache, which each process has for itself. A module that is used as a value, as in `getattr`, has the word "*module".
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import functools
 import gc
 import types
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -24,10 +24,10 @@ from gdask_pickle.single import PLAIN, is_importable
 MAX_VISITED = 5000  # objects of one submission
 MAX_ITEMS = 50  # of one container
 
-_LEAVES = PLAIN | {types.ModuleType, types.BuiltinFunctionType}
+_LEAVES = PLAIN | {types.BuiltinFunctionType}
 _MUTATORS = {"add", "append", "appendleft", "clear", "discard", "extend", "insert", "move_to_end", "pop", "popitem", "remove", "setdefault",
              "sort", "update"}  # fmt: skip
-_REFLECTION = {"getattr", "globals", "vars", "__dict__"}  # with these, a task can read a name that it does not spell
+_OWN_GLOBALS = {"eval", "exec", "globals"}  # with these, code can read any name of its module
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 
@@ -53,6 +53,9 @@ class Roots:
         if issubclass(kind, type):
             self.words.update(value.__qualname__.split("."))
             return [*vars(value).values(), *value.__bases__] if value.__module__ == "__main__" else []
+        if kind is types.ModuleType:
+            self.words.add(_whole(value.__name__))
+            return []
         if issubclass(kind, (distributed.Future, distributed.Client)):
             return []
         if kind in (list, tuple):
@@ -67,7 +70,13 @@ class Roots:
 
         names = set(_names_in(value.__code__))
         self.words |= names
-        return [*parts, *(value.__globals__[name] for name in names if name in value.__globals__)]
+        used = [value.__globals__[name] for name in names if name in value.__globals__]
+        is_reflective = not names.isdisjoint(("getattr", "vars", "__dict__"))
+        return [*parts, *(part for part in used if is_reflective or type(part) is not types.ModuleType)]
+
+
+def _whole(module: str) -> str:
+    return f"*{module.rpartition('.')[2]}"
 
 
 def _names_in(code: types.CodeType) -> Iterator[str]:
@@ -86,17 +95,19 @@ class Uses:
     own_attributes: set[str] = field(default_factory=set)  # that methods assign
     mutates: set[str] = field(default_factory=set)  # containers
 
-    def may_read(self, name: str) -> bool:
-        """Return whether the code may read a name."""
-        return name in self.reads or not _REFLECTION.isdisjoint(self.reads)
+    def may_read(self, module: str, name: str) -> bool:
+        """Return whether the code may read a module's global."""
+        return name in self.reads or _whole(module) in self.reads
 
 
-def uses_of(roots: Collection[str], sources: Iterable[bytes]) -> Uses:
+def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Uses:
     """Return what the code that some words lead to does."""
     definitions: defaultdict[str, list[Uses]] = defaultdict(list)
-    for module in map(_definitions, sources):
-        for name, uses in module:
+    for module, source in sources.items():
+        for name, uses in _definitions(source):
             definitions[name].append(uses)
+            if not _OWN_GLOBALS.isdisjoint(uses.reads):
+                definitions[name].append(Uses({_whole(module)}))
 
     # A decorator may put its function into a container that tasks read. Every import does so, so that is no assignment.
     reads = _closure(roots, definitions).reads
@@ -141,7 +152,8 @@ def _in_block(statements: Iterable[ast.AST]) -> Iterator[tuple[str, Uses]]:
         elif isinstance(node, ast.ClassDef):
             yield from _in_class(node)
         elif isinstance(node, (ast.Import, ast.ImportFrom)):
-            yield from ((alias.asname, Uses({alias.name})) for alias in node.names if alias.asname)
+            for alias in (alias for alias in node.names if alias.asname):
+                yield from ((str(alias.asname), Uses({alias.name})), (f"*{alias.asname}", Uses({_whole(alias.name)})))
         elif isinstance(node, (ast.If, ast.Try, ast.With, ast.ExceptHandler)):
             if "__main__" not in ast.unparse(getattr(node, "test", ast.Pass())):
                 yield from _in_block(child for child in ast.iter_child_nodes(node) if isinstance(child, (ast.stmt, ast.ExceptHandler)))
@@ -173,7 +185,9 @@ def _uses_in(*nodes: ast.AST) -> Uses:
     uses = Uses()
     declared: set[str] = set()
     stored: set[str] = set()
-    for node in (part for root in nodes for part in ast.walk(root)):
+    parts = [part for root in nodes for part in ast.walk(root)]
+    owners = {id(part.value) for part in parts if isinstance(part, ast.Attribute) and part.attr != "__dict__"}
+    for node in parts:
         is_stored = not isinstance(getattr(node, "ctx", ast.Load()), ast.Load)
         if isinstance(node, ast.Global):
             declared.update(node.names)
@@ -186,6 +200,8 @@ def _uses_in(*nodes: ast.AST) -> Uses:
         elif isinstance(node, ast.alias):
             uses.reads.add(node.name)
 
+        if isinstance(node, (ast.Name, ast.Attribute)) and id(node) not in owners:
+            uses.reads.add(_whole(_word_of(node)))
         if (isinstance(node, ast.Subscript) and is_stored) or (isinstance(node, ast.Attribute) and node.attr in _MUTATORS):
             uses.mutates.add(_word_of(node.value))
 

@@ -76,7 +76,7 @@ def test_settings_differ_from_state(before, after, want):
     watched = assignments.Globals(values, SOURCE)
     exec(after, values)
 
-    uses = taskreach.uses_of(["task"], [SOURCE])
+    uses = taskreach.uses_of(["task"], {"pricing": SOURCE})
     assert [name for name, _ in watched.changed() if watched.is_setting(name, uses)] == want
 
 
@@ -164,7 +164,7 @@ def load(tmp_path, monkeypatch):
 
         def assigned():
             loadedcode.program.check()
-            uses = taskreach.uses_of(["Strict", "keep", "load", "model", "weights", "reset", "options", "Access"], [FILTERS.encode()])
+            uses = taskreach.uses_of(["Strict", "keep", "load", "model", "weights", "reset", "options", "Access"], {name: FILTERS.encode()})
             found = loadedcode.program.assigned()
             return [f"{name}.{dotted}" for module, values, dotted, _ in found if module == name and values.is_setting(dotted, uses)]
 
@@ -244,5 +244,13 @@ def double(x): return x * FACTOR
 def other(): return UNREAD
 def task(name): return HANDLERS[name](1)
 """
-    uses = taskreach.uses_of(["task"], [source])
-    assert uses.may_read("FACTOR") and not uses.may_read("UNREAD") and "HANDLERS" in uses.mutates
+    uses = taskreach.uses_of(["task"], {"m": source})
+    assert uses.may_read("m", "FACTOR") and not uses.may_read("m", "UNREAD") and "HANDLERS" in uses.mutates
+
+
+@pytest.mark.parametrize(("body", "modules"), [
+    ("getattr(c, name)", {"app.conf"}), ("eval(name)", {"m"}), ("getattr(name, name), c.OTHER", set()),
+])  # fmt: skip
+def test_reflection_reaches_only_its_module(body, modules):
+    uses = taskreach.uses_of(["task"], {"m": f"import app.conf as c\ndef task(name): return {body}".encode()})
+    assert {module for module in ("app.conf", "m", "other") if uses.may_read(module, "RATE")} == modules
