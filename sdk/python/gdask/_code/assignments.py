@@ -14,7 +14,7 @@ import sys
 import traceback
 import types
 import zlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -32,6 +32,7 @@ MAX_WATCHED = 250  # places that each submission looks at; the others are search
 _SCALARS = frozenset((type(None), bool, int, float, str))
 _LEAVES = _SCALARS | {types.FunctionType, types.ModuleType, types.GetSetDescriptorType, dict, list, tuple}  # a shortcut for common types
 _CONTAINERS = (dict, list, set, collections.OrderedDict, collections.defaultdict)
+_NAMESPACES = (types.SimpleNamespace, argparse.Namespace)  # libraries' classes whose attributes are all the user's
 _LAZY = "lazy"  # the mark of a lazy import, which its first use replaces
 _LINE = re.compile(r"""(?m)^([ \t]*)(?=\w)(?:(?:class|def) (\w+)|(\w+) *(?::[^=\n]+)?= *((?:[-\d"']|True|False|None)[^\\\n]*)$)""")
 _DYNAMIC = re.compile(rb"\b(?:globals|locals|vars)\(\)|\bexec\(|\bmodules\[|import \*")  # may bind any name
@@ -44,7 +45,7 @@ class Globals:
     """The globals of one version of a module, and the attributes of the user's classes and instances among them."""
 
     def __init__(self, values: dict[str, Any], source: bytes, found: Marks | None = None) -> None:
-        self._values = values
+        self.values = values
         self._name = str(values.get("__name__"))
         self._source = source
         self._found = found or marks_of(values)  # at the end of the import, or else some time after it
@@ -64,7 +65,7 @@ class Globals:
     def changed(self) -> list[tuple[str, Any]]:
         """Return the dotted names that have been assigned or deleted, each with a stand-in for its value."""
         changes: dict[str, Any] = {}
-        for prefix, marks in marks_of(self._values).items():
+        for prefix, marks in marks_of(self.values).items():
             expected = self._expected.get(prefix, marks)
             if replaced := next((name for name in changes if prefix.startswith(f"{name}.")), None):  # it is part of another object
                 changes[replaced] = changes[replaced], marks
@@ -73,7 +74,7 @@ class Globals:
                 changes.update((f"{prefix}{name}", marks.get(name, "deleted")) for name in names)
 
         # Python and imports add these.
-        return [(name, mark) for name, mark in changes.items() if not _is_bookkeeping(name, _lookup(self._values, name))]
+        return [(name, mark) for name, mark in changes.items() if not _is_bookkeeping(name, _lookup(self.values, name))]
 
     def is_setting(self, dotted: str, uses: Uses) -> bool:
         """Return whether tasks need a name's new value, because they read it and do not assign it themselves."""
@@ -84,21 +85,21 @@ class Globals:
             return True
 
         initial = self._expected.get(f"{owner}." if owner else "", {}).get(name)
-        if isinstance(initial, _Items) and initial.identity == id(_lookup(self._values, dotted)):
+        if isinstance(initial, _Items) and initial.identity == id(_lookup(self.values, dotted)):
             return name not in uses.mutates and not (name.startswith("_") and (owner or not initial.marks))
         if not owner:
             return name not in uses.assigns
 
         # A library's base class keeps its own state in the object, as do Python and libraries under private names.
-        holder = _lookup(self._values, owner)
-        bases = (holder if isinstance(holder, type) else type(holder)).__mro__[1:-1]
+        holder = _lookup(self.values, owner)
+        bases = () if type(holder) in _NAMESPACES else (holder if isinstance(holder, type) else type(holder)).__mro__[1:-1]
         is_foreign = (name.startswith("_") and not name.endswith("__")) or not all(coderoots.is_users(base.__module__) for base in bases)
         is_own = name in uses.own_attributes and not isinstance(holder, type)
         return name not in uses.assigns and not is_own and (name in uses.reads or not is_foreign)
 
     def places(self, uses: Uses | None) -> Iterator[tuple[Any, Any]]:
         """Yield the container and key of each value that could be a setting."""
-        owners: list[tuple[str, Any]] = [("", self._values)]
+        owners: list[tuple[str, Any]] = [("", self.values)]
         for prefix, container in owners:  # grows during the loop
             for name, value in list(container.items()):
                 if str(name).startswith("__") or type(value) is types.ModuleType:
@@ -130,7 +131,7 @@ class _Indexed:
 class Watch:
     """Notices assignments, quickly enough to be asked for each task."""
 
-    def __init__(self, modules: Iterable[Globals], uses: Uses | None = None) -> None:
+    def __init__(self, modules: Sequence[Globals], uses: Uses | None = None) -> None:
         places = list(itertools.islice(itertools.chain.from_iterable(module.places(uses) for module in modules), MAX_WATCHED))
         self._containers = [container for container, _ in places]
         self._keys = [key for _, key in places]
@@ -140,6 +141,7 @@ class Watch:
         is_state = [bool(uses and key in uses.mutates) for key in self._keys]
         contents = [value for value, skips in zip(values, is_state) if not skips]
         self._sized = [value for value in contents if type(value) in _CONTAINERS and len(value) <= MAX_ITEMS]
+        self._sized += [module.values for module in modules[:MAX_WATCHED]]  # for new globals
         self._arrays = list(filter(_is_small_array, contents))[:MAX_WATCHED_ARRAYS]
         self._seen = self._look()
 
@@ -242,7 +244,7 @@ def _attributes(value: Any, module: str | None) -> dict[str, Any] | None:
 
 
 def _has_users_attributes(kind: type) -> bool:
-    return kind in (types.SimpleNamespace, argparse.Namespace) or coderoots.is_users(str(getattr(kind, "__module__", "")))
+    return kind in _NAMESPACES or coderoots.is_users(str(getattr(kind, "__module__", "")))
 
 
 def _mark(value: Any, depth: int = 3) -> Any:

@@ -507,28 +507,19 @@ def test_cluster_with_send_follows_edits_and_names_actors(notebook):
     assert "use gdask.Client" in notebook.run("plain.close()").printed
 
 
-def test_without_send_each_edit_is_reported_with_its_result(notebook):
+def test_without_send_each_edit_is_followed(notebook):
     notebook.start(local())
     assert notebook.quietly("kept = client.submit(pricing.price, 10)\nkept.result()") == 20
 
-    for old, new, code in [
-        ("RATE = 2", "RATE = 3", "client.submit(pricing.price, 10).result()"),  # the client has this result already
-        ("x * RATE", "RATE * x", "client.submit(pricing.price, 10, pure=False).result()"),
-        ("x - 1", "x - 7", "client.gather(client.map(pricing.price, [10], pure=False))[0]"),
+    for old, new, code, expected in [
+        ("RATE = 2", "RATE = 3", "client.submit(pricing.price, 10).result()", 30),  # the client has the earlier result
+        ("x * RATE", "x * RATE + 1", "client.gather(client.map(pricing.price, [10], pure=False))[0]", 31),
+        ("RATE = 3", "RATE = 4", "import dask\ndask.delayed(pricing.price)(10).compute()", 41),
+        ("return x + 1", "return x + 5", "list(client.run(pricing.fee, 10).values())", [15]),
     ]:
         notebook.edit(old, new)
-        cell = notebook.run(code)
-        assert cell.value == 20 and cell.printed.count("MismatchWarning") == 1
-        assert "module pricing differs" in cell.printed and 'send="code"' in cell.printed
-
-    for code in ("client.submit(pricing.price, 10).result()", "import dask\ndask.delayed(pricing.price)(10).compute()"):
-        printed = notebook.run(code).printed
-        assert printed.count("MismatchWarning") == 1 and "asyncio" not in printed
-
-    notebook.edit("x + 1", "x + 5")
-    assert "module pricing differs" in notebook.run("client.run(pricing.fee, 10);").printed
-    assert notebook.quietly("client.restart()\nclient.submit(pricing.price, 10).result()") == 30
-    notebook.quietly("client.run(pricing.fee, 10);")
+        assert notebook.quietly(code) == expected
+    assert notebook.quietly("kept.result()") == 20
 
 
 def test_client_created_after_autoreload_does_not_warn(notebook):

@@ -9,8 +9,9 @@ import pytest
 from conftest import TEST
 
 PRICING = """
-import os, time
+import argparse, os, time
 RATE = 2
+args = argparse.Namespace(rate=1)
 RATES = {"eu": 2}
 connection = None
 _model = None
@@ -41,6 +42,9 @@ currency, margin = "usd", 0
 
 def configured():
     return config.rate
+
+def optional():
+    return args.rate, globals().get("BONUS")
 
 def query():
     return connection is not None
@@ -171,6 +175,17 @@ def test_replaced_object_and_its_attributes(run):
             for statement in "config.rate = 2", "config = Config(3)", "config.rate = 4", "config = Config(1)":
                 exec(statement, vars(pricing))
                 assert call(pricing.configured) == pricing.config.rate
+    """)
+
+
+def test_namespace_and_new_global(run):
+    run("""
+        with new_client() as client:
+            assert call(pricing.optional) == (1, None)
+            pricing.args.rate = 2
+            assert call(pricing.optional) == (2, None)
+            pricing.BONUS = 4
+            assert call(pricing.optional) == (2, 4)
     """)
 
 
