@@ -84,7 +84,8 @@ type Options struct {
 	// afterward, but the function keeps running and holds its thread and Resources for a
 	// grace period equal to the timeout, clamped to between one second and one minute.
 	// They are then given to other tasks, even if the function is still running. "gdask
-	// status" lists such functions.
+	// status" lists such functions. A retry starts only once the function has returned or
+	// its worker has been replaced; if neither happens within two minutes, the task fails.
 	//
 	// The timeout does not advance while the worker is suspended, as by "scontrol suspend".
 	Timeout time.Duration
