@@ -59,7 +59,7 @@ func (o LocalOptions) StartCluster(ctx context.Context) (gdask.ClosableCluster, 
 // Close waits for fire-and-forget tasks and batches, as [gdask.FireAndForget] describes. It
 // stops the workers and then the scheduler, and kills anything still running 30 seconds later.
 // Close deletes the journal, if there is one. Later calls wait for the first to finish.
-func (c *LocalCluster) Close() error {
+func (c LocalCluster) Close() error {
 	if err := acceptedwork.Finish(c); err != nil {
 		return errors.Join(err, c.agent.Close())
 	}
@@ -76,7 +76,7 @@ func (a *agent) Close() error { return a.stop(false) }
 //
 // Without a journal, Suspend is like Close, but does not wait for any task. Only the first
 // call to either method takes effect.
-func (c *LocalCluster) Suspend() error {
+func (c LocalCluster) Suspend() error {
 	acceptedwork.Disown(c)
 	return c.agent.Suspend()
 }

@@ -121,7 +121,7 @@ sections:
       python: true
       status: differs
       note: The graph is rejected with an error that lists the keys in the cycle.
-      tests: core/scheduler/state.TestUpdateGraph_CancelsUnrunnableTasks core/scheduler/state.TestUpdateGraph_WarnsOfChangedDependencies
+      tests: core/scheduler/state.TestUpdateGraph_CancelsUnrunnableTasks
 
 - section: Futures
   features:
@@ -163,7 +163,7 @@ sections:
     - name: '`fire_and_forget`'
       status: differs
       note: A program's own cluster finishes these tasks before it closes, unless the program has failed, is interrupted or calls `shutdown`.
-      tests: TestTasks TestClose_FinishesFireAndForget test_closing.py::test_normal_close_finishes_tasks
+      tests: TestTasks core/cluster.TestClose_FinishesFireAndForget test_closing.py::test_normal_close_finishes_tasks
     - name: '`get_client`, `get_worker`, `worker_client`, `secede`, `rejoin`'
       status: same
       tests: ExampleTaskClient TestTasks TestEndToEnd sdk/worker/state.TestSecede_FreesSlotAndRejoinWaits

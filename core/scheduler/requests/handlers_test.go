@@ -67,7 +67,7 @@ semaphore_claim semaphore_close semaphore_refresh_leases semaphore_register sema
 set_metadata set_resources shuffle_barrier shuffle_get shuffle_get_or_create shuffle_restrict_task start_task_metadata
 status stop_task_metadata terminate unregister unregister_nanny_plugin unregister_scheduler_plugin
 unregister_worker_plugin uploads uploads_remove variable_get variable_set versions who_has worker_exited worker_logs
-worker_runtime configuration reload
+worker_runtime configuration reload check_split task_modules
 `
 
 func TestAdmission_CoversEveryOperation(t *testing.T) {
@@ -80,8 +80,8 @@ func TestAdmission_CoversEveryOperation(t *testing.T) {
 
 // fromWorkers lists the operations that only workers and their supervisors request.
 const fromWorkers = `
-add_keys batch_write_output gdask_link_healed heartbeat_worker missing_workers program_have register_nanny shuffle_barrier
-shuffle_get shuffle_get_or_create shuffle_restrict_task unregister worker_exited worker_runtime
+add_keys batch_write_output check_split gdask_link_healed heartbeat_worker missing_workers program_have register_nanny shuffle_barrier
+shuffle_get shuffle_get_or_create shuffle_restrict_task task_modules unregister worker_exited worker_runtime
 `
 
 func TestHandlers_HaveClientRules(t *testing.T) {

@@ -49,7 +49,7 @@ type owned struct {
 
 // Own makes [Finish] wait for a cluster, which must be a pointer.
 func Own(cluster any, ask Asker) {
-	o := &owned{cluster: cluster, ask: ask}
+	o := &owned{cluster: identity(cluster), ask: ask}
 	o.ctx, o.cancel = context.WithCancelCause(context.Background())
 
 	program.mu.Lock()
@@ -75,7 +75,16 @@ func Disown(cluster any) {
 
 // indexOf returns the position of a cluster, or -1. The caller must hold program.mu.
 func indexOf(cluster any) int {
-	return slices.IndexFunc(program.clusters, func(o *owned) bool { return o.cluster == cluster })
+	id := identity(cluster)
+	return slices.IndexFunc(program.clusters, func(o *owned) bool { return o.cluster == id })
+}
+
+// identity returns what a cluster has in common with its copies, which a method with a value receiver gets.
+func identity(cluster any) any {
+	if c, ok := cluster.(Cluster); ok {
+		return c.Done()
+	}
+	return cluster
 }
 
 // AddSender makes [Finish] wait for a client's messages first, until [RemoveSender] is called.

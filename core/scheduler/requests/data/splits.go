@@ -41,7 +41,8 @@ func (m *metadata) checksumOf(path []wire.Key) string {
 
 	node := m.root
 	for _, k := range path {
-		if node = node.children[k]; node == nil {
+		node = node.children[k]
+		if node == nil {
 			return ""
 		}
 	}

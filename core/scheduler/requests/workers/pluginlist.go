@@ -36,7 +36,8 @@ func (p *pluginList) idOf(name, environment string) uploads.ID {
 func (p *pluginList) register(c *request.Call, u *uploads.Upload, idempotent bool) (added bool, err error) {
 	var refusal error
 	err = c.Commit(func(l *loop.Loop) {
-		if refusal = checkReplaced(l.Session(), u); refusal != nil {
+		refusal = checkReplaced(l.Session(), u)
+		if refusal != nil {
 			return
 		}
 
