@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -13,18 +14,20 @@ import (
 type runawayTask struct {
 	started, released chan struct{}
 	hasStarted        atomic.Bool
+	process           *process // set before started is closed
 }
 
 // endless ignores cancellation. Only its first run waits, or faults could spread it over all threads.
-var endless = gdask.Func[int]("endless", func() int {
+var endless = gdask.Func[int]("endless", func(ctx context.Context) int {
 	if r := current.Load().runawayTask.Load(); !r.hasStarted.Swap(true) {
+		_, r.process = processOf(ctx)
 		close(r.started)
 		<-r.released
 	}
 	return 0
 })
 
-// runaway cancels a task that keeps its thread, and then needs the results of others, one of them under the same key.
+// runaway cancels a task that keeps its thread, and then needs the results of others. One has the same key, and is refused.
 func (u *user) runaway() {
 	r := &runawayTask{started: make(chan struct{}), released: make(chan struct{})}
 	if !u.runawayTask.CompareAndSwap(nil, r) {
@@ -44,12 +47,21 @@ func (u *user) runaway() {
 	u.maybeSleep()
 
 	again := u.submit(c, "runaway", 1)
-	var dependents []*gdask.Future[int]
+	var others []*gdask.Future[int]
 	for i := range 10 {
-		dependents = append(dependents, u.submit(c, fmt.Sprintf("after-runaway-%d.", i), i, again))
+		others = append(others, u.submit(c, fmt.Sprintf("after-runaway-%d.", i), i))
 	}
-	for i, f := range dependents {
-		u.expect(guaranteeBusyThread, f, mix(i, 1))
+	for i, f := range others {
+		u.expect(guaranteeBusyThread, f, mix(i))
+	}
+
+	_, err := again.Result(u.ctx)
+	if err != nil && strings.Contains(err.Error(), "could write the same files") {
+		return
+	}
+	overlaps := !r.process.isDead.Load()
+	if u.succeeded(guaranteeOverlap, again.Key(), err) && overlaps && !u.mayHaveCost(u.start, repeatedRuns, lostSubmissions, unknownRuns) {
+		u.fail(guaranteeOverlap, again.Key(), "%s of %s started while its earlier run was in progress", again.Key(), u.name)
 	}
 }
 

@@ -102,12 +102,17 @@ func (u *user) release() {
 
 // submit submits a task under a key, with the result mix(id, inputs...).
 func (u *user) submit(c *gdask.Client, key string, id int, inputs ...any) *gdask.Future[int] {
-	u.logf("submits %s with ID %d", key, id)
-	function := pick(u.rng, node, stubborn).With(gdask.Options{Key: key})
-	return keep(u, function.Submit(c, append([]any{id, u.duration()}, inputs...)...))
+	return u.submitCall(c, u.rng, key, id, inputs...)
 }
 
-// submitNode submits a node of a fixed graph with its inputs, and returns its result. A node always has the same key.
+// submitCall is like submit, and lets rng choose the function and the duration.
+func (u *user) submitCall(c *gdask.Client, rng *rand.Rand, key string, id int, inputs ...any) *gdask.Future[int] {
+	u.logf("submits %s with ID %d", key, id)
+	function := pick(rng, node, stubborn).With(gdask.Options{Key: key})
+	return keep(u, function.Submit(c, append([]any{id, logUniform(rng, time.Microsecond, time.Second)}, inputs...)...))
+}
+
+// submitNode submits a node of a fixed graph with its inputs, and returns its result. A node always has the same key and call.
 func (u *user) submitNode(c *gdask.Client, base, n int) (*gdask.Future[int], int) {
 	shape := u.random(fmt.Sprint("node", n))
 	var inputs []any
@@ -120,7 +125,7 @@ func (u *user) submitNode(c *gdask.Client, base, n int) (*gdask.Future[int], int
 		inputs = append(inputs, input)
 		values = append(values, value)
 	}
-	return u.submit(c, fmt.Sprintf("node-%d.", base+n), base+n, inputs...), mix(base+n, values...)
+	return u.submitCall(c, shape, fmt.Sprintf("node-%d.", base+n), base+n, inputs...), mix(base+n, values...)
 }
 
 // graph shares its keys with the other client, and often releases them while they run.

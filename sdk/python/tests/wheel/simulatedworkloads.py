@@ -97,8 +97,8 @@ class User:
     def log(self, text):
         self.world.log(f"{self.name} {text}")
 
-    def duration(self):
-        return math.exp(self.rng.uniform(math.log(0.0001), math.log(0.03)))
+    def duration(self, rng=None):
+        return math.exp((rng or self.rng).uniform(math.log(0.0001), math.log(0.03)))
 
     def either(self):
         return self.rng.random() < 0.5
@@ -119,16 +119,16 @@ class User:
     def key(self, name):
         return f"{self.name}-{name}"
 
-    def submit(self, key, number, *inputs, client=None):
+    def submit(self, key, number, *inputs, client=None, rng=None):
         """Submit a task under a key, with the result mix(number, *inputs)."""
         self.log(f"submits {key} with number {number}")
-        return self.keep((client or self.client).submit(node, number, self.duration(), *inputs, key=key))
+        return self.keep((client or self.client).submit(node, number, self.duration(rng), *inputs, key=key))
 
     def submit_node(self, client, prefix, n):
         """Submit a node of a fixed graph with its inputs, and return its future and its result."""
         shape = random.Random(f"{self.world.name} node {n}")
         inputs = [self.submit_node(client, prefix, shape.randrange(n)) for _ in range(min(n, shape.randrange(3)))]
-        future = self.submit(f"{prefix}-node-{n}", n, *(future for future, _ in inputs), client=client)
+        future = self.submit(f"{prefix}-node-{n}", n, *(future for future, _ in inputs), client=client, rng=shape)
         for dependency, _ in inputs:
             if self.either():
                 dependency.release()

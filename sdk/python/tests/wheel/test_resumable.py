@@ -266,7 +266,7 @@ def test_result_of_outdated_module_is_not_stored(tmp_path, progress, monkeypatch
     monkeypatch.syspath_prepend(tmp_path)
     (tmp_path / "resumed_helper.py").write_text("def version(): return 1")
     helper = importlib.import_module("resumed_helper")
-    with gdask.Client(n_workers=1, dashboard_address=None) as client:
+    with dask.config.set({"gdask.client.allow-code-differences": True}), gdask.Client(n_workers=1, dashboard_address=None) as client:
         assert client.submit(helper.version).result() == 1
         (tmp_path / "resumed_helper.py").write_text("def version(): return 22")
         importlib.reload(helper)
