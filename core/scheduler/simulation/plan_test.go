@@ -57,6 +57,7 @@ var pastFailures = map[string]plan{
 	"value arrives after its worker's drain":        {347, []string{"fresh", "scatter"}, []string{"rolling-restart", "drain"}},
 	"all targets of a broadcast are drained":        {2037, []string{"scatter", "forget", "fresh"}, []string{"rolling-restart", "drain", "kill", "restart"}},
 	"repeated set overtakes the resent stream":      {200310, []string{"variable", "nested", "redefine", "graph"}, []string{"crash"}},
+	"worker without Python cannot be replaced":      {1376, []string{"runaway"}, []string{"long-pause", "rolling-restart"}},
 	"scatter to a paused worker":                    {5193, []string{"actor", "scatter"}, []string{"kill", "long-pause"}},
 	"retry before the result's worker is back":      {10, []string{"retry", "variable", "redefine", "scatter"}, []string{"reset", "restart"}},
 	"value is retried while its report is lost":     {125, []string{"scatter", "retry"}, []string{"reset"}},
