@@ -106,7 +106,10 @@ class Run:
 
     @property
     def may_be_retried(self) -> bool:
-        return bool(self._message.get("annotations") and self.annotations.get("retries"))
+        try:
+            return bool(self._message.get("annotations") and self.annotations.get("retries"))
+        except Exception:  # the run has failed for that reason, before its call
+            return False
 
     @property
     def assigned(self) -> dict[str, str]:

@@ -66,8 +66,8 @@ class Abandoned:
 
         if keys := self._job_of(futures, is_whole_job):
             _clear_library_frames(sys.exc_info()[2])  # Dask keeps that of its gather until all futures are done
-            self._failed += failed
             self._mark(keys, is_final=False)
+            self._failed += failed  # last, or _settle could clear it and leave the marks
         self._next_search = start + (time.monotonic() - start) / SEARCH_SHARE
 
     def before_wait(self, awaited: Any) -> None:
@@ -90,10 +90,11 @@ class Abandoned:
         if not self._failed:
             return
 
-        if not self._submitted_at:
+        is_first = not self._submitted_at
+        self._submitted_at = time.monotonic()  # the callback may run at once, and does nothing without this
+        if is_first:
             _unsettled.add(self)
             self._client.loop.add_callback(self._settle_when_quiet, time.monotonic() + MAX_SETTLE_DELAY)
-        self._submitted_at = time.monotonic()
 
     def _free_frames(self) -> None:
         """Keep the frames of a wait that has ended from holding futures which the program is about to drop."""

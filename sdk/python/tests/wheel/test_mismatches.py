@@ -227,7 +227,8 @@ def test_result_of_another_program(cluster, client, warned, name):
         assert held.result(WAIT) == 2
         warned()
 
-        assert client.submit(importlib.import_module(name).value, key=name).result(WAIT) == 2
+        importlib.import_module(name)
+        assert client.submit(importing(name), key=name).result(WAIT) == 2
         assert [name in text for text in warned()] == [True]
 
 
