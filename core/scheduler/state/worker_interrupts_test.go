@@ -39,6 +39,14 @@ func TestHeldInterrupt_WaitsForNeighbors(t *testing.T) {
 	wantRelease(t, s.interruptsDuring(time.Second), true)
 }
 
+// A cancellation without an interrupt lets a run finish, so it must not be cut off in the middle of a file.
+func TestHeldInterrupt_WaitsForCancelledRuns(t *testing.T) {
+	s := abandoning(t, 3)
+	wantRelease(t, s.interruptsOf(listing(heldRun, cancelledWrite)), false)
+	wantRelease(t, s.interruptsDuring(cancelledRunGrace/2), false)
+	wantRelease(t, s.interruptsOf(listing(heldRun)), true)
+}
+
 func TestHeldInterrupt_KeepsTheFailureOfItsTimeout(t *testing.T) {
 	s := abandoning(t, 1)
 	s.submitAs("a", "load", "load")

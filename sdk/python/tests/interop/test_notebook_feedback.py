@@ -129,36 +129,21 @@ def test_tracebacks_name_own_files(notebook):
     assert "ZeroDivisionError" in notebook.run("str(client.get_worker_logs())").value
 
 
-def test_assignment_warns_once(notebook):
-    assert "assignment to pricing.RATE" in notebook.run("pricing.RATE = 300\nclient.submit(pricing.price, 1).result()").printed
-    assert notebook.quietly("client.submit(pricing.price, 1).result()") == 2
+def test_assignment_is_sent(notebook):
+    assert notebook.quietly("pricing.RATE = 300\nclient.submit(pricing.price, 1).result()") == 300
     assert notebook.quietly("pricing.RATE = 2\nclient.submit(pricing.price, 1).result()") == 2
 
 
-def test_skipped_search_for_assignments_happens_at_close(notebook, address):
-    cell = notebook.run(f"""
+def test_assignment_is_sent_by_a_busy_client(notebook, address):
+    assert notebook.quietly(f"""
 with gdask.Client({address!r}, send="code", set_as_default=False) as busy:
     busy.submit(pricing.price, 1).result()
-    busy._gdask.code._next_search = float("inf")  # as after many submissions
+    busy._gdask.code.modules._next_search = float("inf")  # as after many submissions
     pricing.RATE = 400
-    busy.submit(pricing.price, 2).result()
+    price = busy.submit(pricing.price, 2).result()
 pricing.RATE = 2
-""")
-    assert "assignment to pricing.RATE" in cell.printed
-
-
-def test_close_survives_a_warning_filter(notebook, address):
-    assert notebook.run(f"""
-import warnings
-with warnings.catch_warnings(), gdask.Client({address!r}, send="code", set_as_default=False) as busy:
-    busy.submit(pricing.price, 1).result()
-    busy._gdask.code._next_search = float("inf")
-    pricing.RATE = 500
-    busy.submit(pricing.price, 2).result()
-    warnings.simplefilter("error", UserWarning)
-pricing.RATE = 2
-busy.status
-""").value == "closed"
+price
+""") == 800
 
 
 def test_renamed_class_is_explained(notebook):
