@@ -81,6 +81,7 @@ class ClusterWithScheduler(closing.FinishesWork):
 
     manager: str | None = None
     scheduler: Any
+    _gdask_saw_ctrl_c = False  # one of its clients was waiting for tasks at the time
     _gdask_started = 1  # on the monotonic clock, in nanoseconds
     _gdask_plan: ClusterPlan | None = None  # a subclass sets it before the cluster starts
     _pools: Pools | None = None  # set by _start_pools
@@ -307,7 +308,7 @@ class ClusterWithScheduler(closing.FinishesWork):
     async def _close(self) -> None:
         running = set()
         is_running = self.status == Status.running and self.scheduler_comm and self.scheduler.status == Status.running
-        is_aborted = self._gdask_work == closing.Work.DROPPED  # a program that ends normally has no use for what still runs
+        is_aborted = self._gdask_work == closing.Work.DROPPED or self._gdask_saw_ctrl_c  # otherwise nobody needs what still runs
         if is_running and is_aborted and getattr(self, "processes", True):  # without processes the workers are Dask's, which do not say
             running = await cutoff.running_tasks(self.scheduler_comm)
 

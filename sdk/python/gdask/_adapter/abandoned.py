@@ -53,6 +53,8 @@ class Abandoned:
     def after_ctrl_c(self, awaited: Any, is_whole_job: bool = False) -> None:
         """Mark the futures of an interrupted wait. One that has none may be for any of them."""
         self._interrupted_cell = notices.cells
+        if hasattr(self._client.cluster, "_gdask_saw_ctrl_c"):
+            self._client.cluster._gdask_saw_ctrl_c = True
         futures = _futures_in(awaited)
         self._mark(self._job_of(futures, is_whole_job) if futures else self._unfinished(), is_final=True)
 

@@ -63,6 +63,7 @@ class ProgramModules:
     def __init__(self) -> None:
         self.codes: dict[str, str] = {}  # the hash of each module that the program has loaded or has a statement for
         self.has_plugins = False  # they may have given the workers other files on purpose
+        self.has_snapshot = False  # `gdask run` has sent the project's files, so edits that the program has not loaded do not count
         self.is_unsent = False  # the scheduler lacks the current description
 
         self._sources: dict[str, bytes] = {}  # of the loaded modules
@@ -127,7 +128,7 @@ class ProgramModules:
         is_stale = any(loadedcode.stamp_of(version.file) != version.stamp for version in self._unloaded)
         if is_stale or sources != self._sources or self._searched_cell != notices.cells:
             self._searched_cell = notices.cells
-            self._unloaded = _unloaded_modules(versions) if is_checked() else []
+            self._unloaded = _unloaded_modules(versions) if is_checked() and not self.has_snapshot else []
 
         codes = {version.name: version.code for version in (*self._unloaded, *versions)}
         changed = [name for name, code in codes.items() if self.codes.get(name, code) != code]
@@ -170,7 +171,8 @@ class ProgramModules:
         }
         codes = {} if is_sent else self.codes
         sources = self._sources if is_own and not is_sent else {}
-        described = {"codes": codes, "sources": sources, "settings": settings, "has_plugins": self.has_plugins, "is_own": is_own}
+        described = {"codes": codes, "sources": sources, "settings": settings, "has_plugins": self.has_plugins}
+        described["is_own"] = is_own and not self.has_snapshot  # then a restart does not help
         return {"op": "gdask-modules", "description": pickle.dumps(described) if codes or settings else b""}
 
     def is_outdated_on(self, address: str, environment: str, since: int, is_busy: bool) -> bool:
