@@ -110,16 +110,27 @@ def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Uses:
                 definitions[name].append(Uses({_whole(module)}))
 
     # A decorator may put its function into a container that tasks read. Every import does so, so that is no assignment.
-    reads = _closure(roots, definitions).reads
-    registered = [name[1:] for name, decorators in definitions.items() if name[:1] == "@" and _fills(decorators, definitions, reads)]
+    fillers = _fillers(_closure(roots, definitions).reads, definitions)
+    registered = [name[1:] for name, uses in definitions.items() if name[:1] == "@" and any(each.reads & fillers for each in uses)]
     found = _closure([*roots, *registered], definitions)
     found.mutates |= _closure([""], definitions).mutates
     return found
 
 
-def _fills(decorators: list[Uses], definitions: dict[str, list[Uses]], containers: set[str]) -> bool:
-    words = {word for uses in decorators for word in uses.reads}
-    return not containers.isdisjoint(_closure(words, definitions).mutates)
+def _fillers(containers: set[str], definitions: dict[str, list[Uses]]) -> set[str]:
+    """Return the words that lead to a change of one of the containers. One search serves all decorators."""
+    readers: defaultdict[str, list[str]] = defaultdict(list)
+    for name, all_uses in definitions.items():
+        for word in set().union(*(uses.reads for uses in all_uses)):
+            readers[word].append(name)
+
+    found = {name for name, all_uses in definitions.items() if any(uses.mutates & containers for uses in all_uses)}
+    pending = list(found)
+    while pending:
+        new = set(readers.get(pending.pop(), ())) - found
+        found |= new
+        pending += new
+    return found
 
 
 def _closure(roots: Iterable[str], definitions: dict[str, list[Uses]]) -> Uses:
