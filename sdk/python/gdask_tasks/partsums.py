@@ -9,18 +9,17 @@ from __future__ import annotations
 import re
 import sys
 import zlib
-from collections.abc import Hashable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Hashable, Mapping
 from typing import TYPE_CHECKING, Any
+
+from gdask_compat.columnnumbers import MIXER, of_column
 
 if TYPE_CHECKING:
     from .processapi import ProcessAPI
     from .run import Run
 
-MIXER = 0x9E3779B97F4A7C15  # odd, so that no multiplication loses a difference
 BLOCK = 1 << 15  # rows whose hashes stay in the CPU's cache
 MASK = (1 << 64) - 1
-
 
 # Matches the names of the dividing tasks of task-based shuffles and broadcast joins, also if they are fused with earlier steps.
 _DIVIDING = re.compile(r"group-.*shuffle|shuffle-group-|split-broadcastjoin")
@@ -84,7 +83,7 @@ def sum_of_rows(frame: Any) -> int:
 
     columns = [column for _, column in frame.items()] if frame.ndim == 2 else [frame]
     columns += [frame.index.get_level_values(i) for i, name in enumerate(frame.index.names) if name is not None]
-    arrays = [numbers for column in columns for numbers in _numbers(column)] if len(frame) else []
+    arrays = [numbers for column in columns for numbers in of_column(column)] if len(frame) else []
 
     mixer = numpy.uint64(MIXER)
     total = 0
@@ -97,48 +96,3 @@ def sum_of_rows(frame: Any) -> int:
         rows *= rows
         total += int(rows.sum())
     return total & MASK
-
-
-def _numbers(column: Any) -> Iterator[Any]:
-    """Yield arrays of unsigned integers that stand for a column's values."""
-    import numpy
-    import pandas
-
-    dtype = column.dtype
-    if isinstance(dtype, numpy.dtype) and dtype.kind in "biufmM" and dtype.itemsize <= 8:
-        yield column.to_numpy().view(f"u{dtype.itemsize}")
-    elif isinstance(dtype, pandas.CategoricalDtype):
-        yield from (numbers.take(column.array.codes, mode="clip") for numbers in _numbers(dtype.categories) if len(numbers))
-        yield (column.array.codes < 0).view("u1")
-    elif isinstance(column.array, pandas.arrays.ArrowExtensionArray) and pandas.api.types.is_string_dtype(dtype):
-        yield from _ends_of_strings(column.array)
-    elif dtype.kind in "biuf" and hasattr(dtype, "numpy_dtype"):  # it can hold missing values
-        yield column.to_numpy(dtype.numpy_dtype, na_value=dtype.numpy_dtype.type(0).item()).view(f"u{dtype.numpy_dtype.itemsize}")
-    elif isinstance(dtype, pandas.DatetimeTZDtype):
-        yield column.array.asi8.view("u8")
-    elif pandas.api.types.infer_dtype(column) in ("string", "bytes", "date", "datetime", "decimal", "integer", "floating"):
-        with suppress(ValueError, TypeError, ArithmeticError):  # such as a lone surrogate, in every run
-            yield pandas.util.hash_array(column.to_numpy(object))
-
-
-def _ends_of_strings(array: Any) -> Iterator[Any]:
-    """Yield each string's length, and its first and last eight bytes. Hashing all of it would take as long as the shuffle."""
-    import numpy
-    import pyarrow
-
-    strings = pyarrow.array(array).cast(pyarrow.large_binary())
-    strings = strings.combine_chunks() if isinstance(strings, pyarrow.ChunkedArray) else strings
-    strings = strings.fill_null(b"") if strings.null_count else strings
-    _, offsets, data = strings.buffers()
-    bounds = numpy.frombuffer(offsets, "i8")[strings.offset : strings.offset + len(strings) + 1]
-    lengths = numpy.diff(bounds)
-    yield lengths.view("u8")
-
-    content = numpy.zeros(bounds[-1] - bounds[0] + 8, "u1")
-    content[:-8] = numpy.frombuffer(data or b"", "u1")[bounds[0] : bounds[-1]]
-    words = numpy.ndarray(len(content) - 7, "<u8", content, strides=(1,))
-    starts = bounds[:-1] - bounds[0]
-    masks = numpy.array([(1 << 8 * size) - 1 for size in range(9)], "u8").take(lengths, mode="clip")
-    yield words[starts] & masks
-    if lengths.max() > 8:
-        yield words[starts + numpy.maximum(lengths - 8, 0)] & masks

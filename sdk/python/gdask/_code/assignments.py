@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import ast
-import collections
 import dis
 import functools
 import itertools
@@ -18,20 +17,19 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from gdask._code import coderoots, definitions
+from gdask._code import coderoots, contents, definitions
 
 if TYPE_CHECKING:
     from gdask._code.taskreach import Uses
 
 MAX_OBJECTS = 1000  # whose attributes are compared, per module; the outermost come first
-MAX_ITEMS = 200  # in a list or dictionary whose items are compared
-MAX_ARRAY = 16 << 10  # bytes of a NumPy array whose content is compared
+MAX_ITEMS = 200  # in a list or dictionary whose items each have a mark, and can be watched
+MAX_ARRAY = 16 << 10  # bytes of a NumPy array whose content can be watched
 MAX_WATCHED_ARRAYS = 4
 MAX_WATCHED = 250  # places that each submission looks at; the others are searched as time permits
 
 _SCALARS = frozenset((type(None), bool, int, float, str))
 _LEAVES = _SCALARS | {types.FunctionType, types.ModuleType, types.GetSetDescriptorType, dict, list, tuple}  # a shortcut for common types
-_CONTAINERS = (dict, list, set, collections.OrderedDict, collections.defaultdict)
 _NAMESPACES = (types.SimpleNamespace, argparse.Namespace)  # libraries' classes whose attributes are all the user's
 _LAZY = "lazy"  # the mark of a lazy import, which its first use replaces
 _LINE = re.compile(r"""(?m)^([ \t]*)(?=\w)(?:(?:class|def) (\w+)|(\w+) *(?::[^=\n]+)?= *((?:[-\d"']|True|False|None)[^\\\n]*)$)""")
@@ -111,7 +109,7 @@ class Globals:
 
                 yield container.values if type(container) is _Indexed else container, name
                 dotted = f"{prefix}{name}."
-                if type(value) in _CONTAINERS and len(value) <= MAX_ITEMS and dotted.count(".") < 4 and not (uses and name in uses.mutates):
+                if _is_small_container(value) and dotted.count(".") < 4 and not (uses and name in uses.mutates):
                     owners.append((dotted, value if isinstance(value, dict) else _Indexed(value)))
                 elif dotted in self._expected or (not prefix and _has_users_attributes(type(value))):
                     if isinstance(attributes := getattr(value, "__dict__", None), Mapping):
@@ -139,10 +137,10 @@ class Watch:
         values = [_item(container, key) for container, key in places]
         self._scalars = [value for value in values if type(value) in _SCALARS]  # kept, or a new value could get the address of one
         is_state = [bool(uses and key in uses.mutates) for key in self._keys]
-        contents = [value for value, skips in zip(values, is_state) if not skips]
-        self._sized = [value for value in contents if type(value) in _CONTAINERS and len(value) <= MAX_ITEMS]
+        settings = [value for value, skips in zip(values, is_state) if not skips]
+        self._sized = [value for value in settings if type(value) in contents.CONTAINERS]
         self._sized += [module.values for module in modules[:MAX_WATCHED]]  # for new globals
-        self._arrays = list(filter(_is_small_array, contents))[:MAX_WATCHED_ARRAYS]
+        self._arrays = list(filter(_is_small_array, settings))[:MAX_WATCHED_ARRAYS]
         self._seen = self._look()
 
     def _look(self) -> list[int] | None:
@@ -157,7 +155,7 @@ class Watch:
 
 
 class _Items(NamedTuple):
-    """The mark of a container or an array."""
+    """The mark of a container, an array or a table."""
 
     identity: int
     marks: Any
@@ -177,6 +175,10 @@ def _lookup(values: dict[str, Any], dotted: str) -> Any:
 def _is_bookkeeping(dotted: str, value: Any) -> bool:
     name = dotted.rpartition(".")[2]
     return type(value) is types.ModuleType or (name.startswith("__") and type(value) is not types.FunctionType)
+
+
+def _is_small_container(value: Any) -> bool:
+    return type(value) in contents.CONTAINERS and len(value) <= MAX_ITEMS
 
 
 def _is_small_array(value: Any) -> bool:
@@ -249,15 +251,16 @@ def _has_users_attributes(kind: type) -> bool:
 
 def _mark(value: Any, depth: int = 3) -> Any:
     """Return a stand-in for a value that does not keep large objects alive. Only a scalar's is a plain tuple."""
-    if type(value) in _CONTAINERS and depth and len(value) <= MAX_ITEMS:
+    if type(value) in _SCALARS:
+        return value, type(value)
+    if depth and _is_small_container(value):
         items = [*value.copy(), *value.copy().values()] if isinstance(value, dict) else value.copy()
         return _Items(id(value), [_mark(item, depth - 1) for item in items])
-    if _is_small_array(value):
-        return _Items(id(value), [zlib.crc32(value)])
     if type(value).__name__ == "lazy_import":
         return _LAZY
     if type(value) is not types.FunctionType:
-        return (value, type(value)) if type(value) in _SCALARS else id(value)
+        summary = contents.summary_of(value)
+        return id(value) if summary is None else _Items(id(value), summary)
     if value.__defaults__ or value.__kwdefaults__:
         return [id(value), *map(_mark, value.__defaults__ or ()), *map(_mark, (value.__kwdefaults__ or {}).values())]
     return id(value)

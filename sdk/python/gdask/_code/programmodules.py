@@ -20,6 +20,7 @@ import dask.config
 
 from gdask import notices
 from gdask._code import assignments, coderoots, definitions, loadedcode, taskreach
+from gdask._code.searchbudget import SearchBudget
 from gdask_compat import importedcode, importstatements
 from gdask_compat.settingvalues import Setting, describe
 from gdask_pickle.single import PLAIN
@@ -27,12 +28,6 @@ from gdask_pickle.single import PLAIN
 ALLOW_DIFFERENCES = "gdask.client.allow-code-differences"
 LOADED_FILE = "gdask-loaded.pickle"  # makes an environment a version of the workers' own
 MAX_VALUE = 50 << 20  # bytes of an assigned value that is sent
-
-# Looking for assignments takes a share of the time. Unused time is saved, so that a few submissions in a row each get a search.
-SEARCH_SHARE = 0.005
-SEARCH_CREDIT = 5.0  # seconds
-SEARCH_OVERHEAD = 0.0002  # seconds that are added to each search, which limits their number in a loop
-MAX_SEARCH_COST = 0.01  # seconds; a longer search may have parsed modules, so it counts in full only if the previous one was as long
 
 _tracker = importedcode.tracker()
 
@@ -65,6 +60,7 @@ class ProgramModules:
         self.has_plugins = False  # they may have given the workers other files on purpose
         self.has_snapshot = False  # `gdask run` has sent the project's files, so edits that the program has not loaded do not count
         self.is_unsent = False  # the scheduler lacks the current description
+        self.searches = SearchBudget()
 
         self._sources: dict[str, bytes] = {}  # of the loaded modules
         self._unloaded: list[loadedcode.Version] = []
@@ -75,15 +71,18 @@ class ProgramModules:
         self._uses: taskreach.Uses | None = None  # of the tasks; worked out only once something has been assigned
         self._watch = assignments.Watch(())
         self._seen: Any = None  # the state of the imports at the last search
+        self._has_no_modules = False  # at the last search; only an import or a cell can change that
         self._searched_cell = -1  # at the last search for unloaded modules
-        self._next_search = 0.0
-        self._search_time = 0.0  # of the previous search
         self._file: Any = None  # of the last environment
 
     def note_call(self, function: Any, arguments: Collection[Any]) -> None:
         """Record a submitted call. This is fast for a loop over one function."""
+        is_current = self._seen == (_tracker.changes, notices.cells)
+        if is_current and not self.codes:
+            return
+
         code = function.__code__ if type(function) is types.FunctionType and not function.__closure__ else None
-        is_known = code is self._last_function is not None and self._seen == (_tracker.changes, notices.cells)
+        is_known = code is self._last_function is not None and is_current
         self._last_function = code
         if not (is_known and PLAIN.issuperset(map(type, arguments))):
             self.note_tasks(arguments if is_known else [function, *arguments])
@@ -92,16 +91,18 @@ class ProgramModules:
         """Record the functions and classes in some tasks."""
         if (self.codes or self._seen != (_tracker.changes, notices.cells)) and self._roots.add(objects) and self._uses:
             self._uses = None
-            self._next_search = 0.0
+            self.searches.renew()
 
     def may_have_changed(self) -> bool:
         """Return whether `update` has anything to do. This is fast enough to call for each task."""
-        return self._seen != (_tracker.changes, notices.cells) or time.monotonic() >= self._next_search or self._watch.has_changed()
+        if self._seen != (_tracker.changes, notices.cells):
+            return True
+        return not self._has_no_modules and (self.searches.is_due() or self._watch.has_changed())
 
     def compare(self, imported: Mapping[str, str]) -> None:
         """Have the next submission look again if a worker has imported another version."""
         if any(self.codes.get(name, code) != code for name, code in imported.items()):
-            self._next_search = 0.0
+            self.searches.renew()
 
     def has_assignment(self) -> bool:
         """Return whether the program has assigned one of the watched places since the last update."""
@@ -117,10 +118,10 @@ class ProgramModules:
         changed = self._update_modules(versions) + self._update_settings()
         self._watch = loadedcode.program.watch(self._uses) if versions else assignments.Watch(())
 
-        spent = time.thread_time() - start + SEARCH_OVERHEAD
-        cost = min(spent, max(self._search_time, MAX_SEARCH_COST))
-        self._search_time = spent
-        self._next_search = max(self._next_search, time.monotonic() - SEARCH_CREDIT) + min(cost / SEARCH_SHARE, SEARCH_CREDIT)
+        if changed:  # a program that changes something in a loop has each change found
+            self.searches.renew()
+        self.searches.spend(time.thread_time() - start)
+        self._has_no_modules = not self.codes and is_checked()
         return [] if is_first else changed
 
     def _update_modules(self, versions: list[loadedcode.Version]) -> list[str]:

@@ -27,6 +27,7 @@ MAX_ITEMS = 50  # of one container
 _LEAVES = PLAIN | {types.BuiltinFunctionType}
 _MUTATORS = {"add", "append", "appendleft", "clear", "discard", "extend", "insert", "move_to_end", "pop", "popitem", "remove", "setdefault",
              "sort", "update"}  # fmt: skip
+_INDEXERS = {"at", "flat", "iat", "iloc", "loc"}  # of arrays and tables
 _OWN_GLOBALS = {"eval", "exec", "globals"}  # with these, code can read any name of its module
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
@@ -222,6 +223,6 @@ def _uses_in(*nodes: ast.AST) -> Uses:
 
 
 def _word_of(node: ast.AST) -> str:
-    while isinstance(node, ast.Subscript):
+    while isinstance(node, ast.Subscript) or (isinstance(node, ast.Attribute) and node.attr in _INDEXERS):
         node = node.value
     return node.id if isinstance(node, ast.Name) else node.attr if isinstance(node, ast.Attribute) else ""

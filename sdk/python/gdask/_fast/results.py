@@ -38,7 +38,7 @@ class Future(PlainFuture):
                 abandoned.after_ctrl_c(self)
                 raise
 
-            client._gdask.code.comparison.report()
+            client._gdask.code.after_wait()
             pickled = state.small_result  # read once, because another thread may withdraw it
             if pickled is not None and state.status == "finished":
                 return pickle.loads(pickled)

@@ -138,7 +138,7 @@ def test_assignment_is_sent_by_a_busy_client(notebook, address):
     assert notebook.quietly(f"""
 with gdask.Client({address!r}, send="code", set_as_default=False) as busy:
     busy.submit(pricing.price, 1).result()
-    busy._gdask.code.modules._next_search = float("inf")  # as after many submissions
+    busy._gdask.code.modules.searches.is_due = lambda: False  # as after many submissions
     pricing.RATE = 400
     price = busy.submit(pricing.price, 2).result()
 pricing.RATE = 2

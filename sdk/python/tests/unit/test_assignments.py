@@ -80,6 +80,50 @@ def test_settings_differ_from_state(before, after, want):
     assert [name for name, _ in watched.changed() if watched.is_setting(name, uses)] == want
 
 
+TABLES = b"""
+import collections, numpy as np, pandas as pd
+CODES = {f"c{i}": [i, "x"] for i in range(1000)}
+WORDS = set(CODES)
+COUNTS = collections.Counter(a=1)
+WEIGHTS = np.ones((300, 300)).T
+HUGE = np.zeros(1 << 23, "i1")
+RATES = pd.DataFrame({"rate": [1.0, 2.0], "name": ["a", "b"], "tag": pd.Series([None, ()], dtype=object)})
+SHEETS = {"eu": pd.Series([1, 2], dtype="Int64")}
+SEEN = pd.Series([0, 0])
+LOOP = list(range(300))
+LOOP += [LOOP, LOOP]
+
+def task():
+    SEEN.iloc[0] = 1
+    return CODES, WORDS, COUNTS, WEIGHTS, HUGE, RATES, SHEETS, LOOP
+"""
+
+
+@pytest.mark.parametrize(("statement", "want"), [
+    ("task(); RATES.values, RATES.sum(numeric_only=True), RATES.loc[1], RATES.T; kept = list(CODES.items())", []),
+    ("CODES['c777'][0] += 0.5", ["CODES"]),
+    ("CODES['other'] = CODES.pop('c999')", ["CODES"]),
+    ("CODES['c1'].insert(0, 0); CODES['c0'].pop()", ["CODES"]),
+    ("WORDS.discard('c5'); WORDS.add('d5'); COUNTS['a'] += 1; LOOP[7] = 0", ["WORDS", "COUNTS", "LOOP"]),
+    ("WEIGHTS[123, 45] = 2; HUGE[5000:6000] = 1", ["WEIGHTS", "HUGE"]),
+    ("RATES.loc[1, 'rate'] = 3", ["RATES"]),
+    ("RATES.loc[1, 'name'] = 'c'", ["RATES"]),
+    ("RATES.loc[0, 'tag'] = 1", ["RATES"]),
+    ("RATES.columns = ['a', 'b', 'c']", ["RATES"]),
+    ("RATES.index = [5, 6]", ["RATES"]),
+    ("RATES['rate'] = [2.0, 1.0]", ["RATES"]),
+    ("SHEETS['eu'][0] = 7", ["SHEETS"]),
+])  # fmt: skip
+def test_change_inside_a_large_value_or_table(statement, want):
+    values = {"__name__": "tables"}
+    exec(TABLES, values)
+    watched = assignments.Globals(values, TABLES)
+    exec(statement, values)
+
+    uses = taskreach.uses_of(["task"], {"tables": TABLES})
+    assert [name for name, _ in watched.changed() if watched.is_setting(name, uses)] == want
+
+
 FILTERS = """
 import collections, dataclasses, enum, functools, logging, types, typing
 

@@ -36,5 +36,18 @@ def test_every_block_and_a_named_index_count():
     assert sum_of_rows(part) != sum_of_rows(part.rename(index={BLOCK: -1}))
 
 
+@pytest.mark.parametrize("length", [1, 8, 9, 16, 17, 24, 25, 70])
+def test_every_byte_of_a_string_counts(length):
+    strings = ["a" * length, *("a" * place + "b" + "a" * (length - place - 1) for place in range(length))]
+    assert len({sum_of_rows(pd.Series(["x" * 20, string, ""], dtype="string[pyarrow]")) for string in strings}) == len(strings)
+
+
+def test_long_strings_count_in_any_order():
+    random = np.random.default_rng(1)
+    strings = pd.Series([random.bytes(size).hex() for size in [200_000, *random.integers(0, 3000, 500)]], dtype="string[pyarrow]")
+    assert sum_of_rows(strings) == sum_of_rows(strings.sample(frac=1, random_state=1))
+    assert sum_of_rows(strings) != sum_of_rows(strings.str[:8] + strings.str[16:24] + strings.str[8:16] + strings.str[24:])
+
+
 def test_objects_without_a_stable_form_are_left_out():
     assert len({sum_of_rows(pd.DataFrame({"value": [object(), {"a", "b"}], "to": [0, 1]})) for _ in range(2)}) == 1

@@ -155,6 +155,23 @@ def test_assignments_reach_only_later_tasks(run):
     """)
 
 
+def test_change_inside_a_large_value_is_sent(run):
+    run("""
+        pathlib.Path("tables.py").write_text("RATES = dict.fromkeys(range(100_000), 0)\\ndef rate(key): return RATES[key]")
+        import tables
+
+        with new_client() as client:
+            futures = []
+            for tables.RATES[77] in range(20):
+                futures.append(client.submit(tables.rate, 77))
+            assert client.gather(futures) == list(range(20))
+
+            client.gather([client.submit(abs, i) for i in range(100)])
+            tables.RATES[78] = 5
+            assert call(tables.rate, 78) == 5
+    """)
+
+
 def test_assignment_that_cannot_be_sent_fails_tasks_that_read_it(run):
     run("""
         with new_client() as client:
