@@ -236,7 +236,7 @@ class Process:
                 self.handle_request(*arguments)
 
         if message.get("answer"):
-            self.receive_reply(message["answer"])
+            self.receive_reply(message["answer"], message["frames"], message.get("files_lost", False))
         if message.get("stop"):
             start_thread(self.stop, message["stop"]["patience"])  # shutdown may send requests to the worker
 
@@ -280,12 +280,15 @@ class Process:
             self.cancelled.pop(run, None)
         return True
 
-    def receive_reply(self, reply: Answer) -> None:
+    def receive_reply(self, reply: Answer, frames: list[Any], files_lost: bool) -> None:
         future = self.pending_replies.pop(reply["id"], None)
-        if future is not None and reply.get("error"):
-            future.set_exception(RuntimeError(reply["error"]))
-        elif future is not None:
-            future.set_result(reply.get("body"))
+        if future is None:
+            return
+
+        if error := FILES_LOST if files_lost else reply.get("error"):
+            future.set_exception(RuntimeError(error))
+        else:
+            future.set_result(messages.load_body(reply.get("body"), frames))
 
     def handle_request(self, request: Request, frames: list[Any], files_lost: bool) -> None:
         """Handle a request from the worker. Some are slow, so those that expect a reply get their own thread."""
@@ -306,7 +309,7 @@ class Process:
             elif request["op"] == RUN_STACK:
                 body = stopping.stack_of(self.find_run(request["run"]))
             elif request["op"] in self.operations:
-                body = self.operations[request["op"]](request.get("body"))
+                body = self.operations[request["op"]](messages.load_body(request.get("body"), frames))
             else:
                 raise RuntimeError(f"the Python task process does not support operation {request['op']}")
             message.pack({"answer": {"id": request["id"], "body": body}})

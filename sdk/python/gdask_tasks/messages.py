@@ -128,6 +128,13 @@ def load_value(value: Any, parts: list[Any]) -> Any:
     return {key: load_value(item, parts) for key, item in value.items()}
 
 
+def load_body(body: Any, parts: list[Any]) -> Any:
+    """Return the plain body of a request or reply, which the worker puts in a frame if it is large."""
+    if type(body) is not dict or body.keys() != {SERIALIZED}:
+        return body
+    return unpack(parts[body[SERIALIZED] + 1])
+
+
 def load_annotations(value: Any, parts: list[Any]) -> dict[str, Any]:
     """Return a task's annotations from a message."""
     annotations: dict[str, Any] = load_value(value, parts) or {}

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from .run import Run
 
 MAX_PROGRAMS = 64  # descriptions that are kept
+MAX_PROGRAM_BYTES = 64 << 20  # of those, apart from the latest
 SETTING_PATIENCE = 60  # seconds for which a task waits for running ones that need another value
 POLL_INTERVAL = 0.005  # seconds
 OPT_OUT = "If the difference is deliberate, set gdask.client.allow-code-differences in Dask's configuration"
@@ -60,6 +61,7 @@ class Program:
 
     def __init__(self, description: bytes | None, uploads: str) -> None:
         described = pickle.loads(description) if description else {}
+        self.size = len(description or b"")
         self.codes: dict[str, str] = described.get("codes", {})
         self.sources: dict[str, bytes] = described.get("sources", {})
         self.settings = {Setting(*name): value for name, value in described.get("settings", {}).items()}  # a token, and a pickle or None
@@ -146,7 +148,7 @@ class Modules:
         program = Program(reply["description"], os.path.dirname(self._process.welcome["local_directory"]) + os.sep)
         if reply["id"] == identifier:  # otherwise the task has been cancelled
             with self._lock:
-                if len(self._programs) > MAX_PROGRAMS:
+                while len(self._programs) > MAX_PROGRAMS or sum(kept.size for kept in self._programs.values()) > MAX_PROGRAM_BYTES:
                     del self._programs[next(filter(None, self._programs))]
                 self._programs[identifier] = program
                 self._latest_own = program if program.sources else self._latest_own

@@ -81,6 +81,14 @@ def test_get_worker_in_tasks_and_run(client):
     client.get_versions(check=True)
 
 
+def test_long_list_of_keys(client):
+    address = next(iter(client.scheduler_info()["workers"]))
+    futures = client.map(abs, range(600), key=[("k" * 500, i) for i in range(600)], workers=[address])
+    client.gather(futures)
+    found = client.run(lambda dask_worker: list(dask_worker.data), workers=[address])
+    assert {future.key for future in futures} <= set(found[address])
+
+
 def test_plugins_and_uploaded_files(client, tmp_path):
     class Watcher(WorkerPlugin):
         def setup(self, worker):

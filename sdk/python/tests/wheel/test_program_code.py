@@ -172,6 +172,16 @@ def test_change_inside_a_large_value_is_sent(run):
     """)
 
 
+def test_large_project(run):
+    run("""
+        pathlib.Path("texts.py").write_text(f"def size(): return len('{'x' * 3_000_000}')")
+        import texts
+
+        with new_client():
+            assert call(texts.size) == 3_000_000
+    """)
+
+
 def test_assignment_that_cannot_be_sent_fails_tasks_that_read_it(run):
     run("""
         with new_client() as client:
