@@ -61,7 +61,7 @@ func (o *LocalOptions) chosenScheme() string {
 	return chosen
 }
 
-// keepCertificates replaces generated certificates with those of the cluster's earlier process, which its jobs and
+// keepCertificates replaces generated certificates with the ones from the cluster's earlier process, which its jobs and
 // clients still use. It must follow chooseIdentity.
 func (p *plan) keepCertificates() error {
 	o := &p.options

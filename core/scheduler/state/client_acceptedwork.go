@@ -18,7 +18,7 @@ type refusedTasks struct {
 	reason string // of the first
 }
 
-// recordIfRefused records a fire-and-forget task that has ended, if it never ran.
+// recordIfRefused records a fire-and-forget task that has failed without running.
 func (r *refusedTasks) recordIfRefused(t *task) {
 	if t.state == Erred && t.cause().Unrunnable {
 		r.count++

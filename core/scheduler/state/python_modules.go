@@ -43,7 +43,7 @@ func (e DescribeModules) apply(m *Machine) {
 	}
 }
 
-// modulesFor returns the description for the tasks of a graph. A nested graph has that of its parent.
+// modulesFor returns the description for the tasks of a graph. A nested graph inherits its parent's.
 func (c *client) modulesFor(parent *task) *programModules {
 	if parent != nil {
 		return parent.modules

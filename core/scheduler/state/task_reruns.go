@@ -10,11 +10,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A job that is built again usually has new keys, so nothing says which of its tasks repeat those of the earlier job. A task
+// A job that is built again usually has new keys, so nothing says which of its tasks repeat the earlier job's. A task
 // therefore waits for all tasks of its function that its client had abandoned by the time of its submission. A client abandons
 // tasks by cancelling them, through a failure that leaves them unneeded, or with AbandonKeys. Dropping a future does not.
 //
-// An abandoned task counts until its run has ended. Until then it is either an earlierRun, or a task with flagAbandoned for
+// An abandoned task counts until its run has stopped. Until then it is either an earlierRun, or a task with flagAbandoned for
 // which the program still has a future. Only the former can be stopped.
 //
 // Nested tasks are exempt, because the abandoned task may be the one that waits for them.
@@ -30,7 +30,7 @@ type abandonedFunction struct {
 	clientFunction
 	names  []clientFunction // its keys in earlierRuns.functions
 	prefix *prefix
-	tasks  []abandonedTask // oldest first; updateAbandoned removes those at the front that have ended
+	tasks  []abandonedTask // oldest first; updateAbandoned removes the stopped ones at the front
 
 	// These describe the wait. They are zero while no task waits.
 	waiting     []wire.Key // the tasks with flagAwaitsAbandoned; some may have been released since
@@ -228,7 +228,7 @@ func (m *Machine) runsOf(f *abandonedFunction) (runs []*earlierRun) {
 	return runs
 }
 
-// updateAbandoned removes f's oldest tasks if they have ended, and has the tasks that waited for them placed again.
+// updateAbandoned removes f's oldest tasks if they have stopped, and has the tasks that waited for them placed again.
 func (m *Machine) updateAbandoned(f *abandonedFunction) {
 	if len(f.tasks) == 0 {
 		return

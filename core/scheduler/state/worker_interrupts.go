@@ -81,7 +81,7 @@ func (w *worker) wasAskedToStop(k wire.Key) bool {
 	return slices.ContainsFunc(w.abandoned.interrupters, func(i interrupter) bool { return slices.Contains(i.keys, k) })
 }
 
-// displace takes t from w. It runs again once its run there, if any, has ended.
+// displace takes t from w. It runs again once its run there, if any, has stopped.
 func (m *Machine) displace(t *task, w *worker, isNeighbor bool) {
 	if isNeighbor {
 		t.rareFields().displaced++

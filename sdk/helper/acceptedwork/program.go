@@ -117,7 +117,7 @@ func Abort(cause error) {
 }
 
 // Finish calls [Wait] for a cluster that is about to close, unless it is not owned. It also prints the error, since
-// that of a deferred Close is lost.
+// a deferred Close's is lost.
 func Finish(cluster any) error {
 	program.mu.Lock()
 	i := indexOf(cluster)

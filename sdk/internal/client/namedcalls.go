@@ -12,7 +12,7 @@ import (
 // namedCalls holds the wire.TaskDef.CallDigests of one submission, by key.
 type namedCalls struct{ digests map[wire.Key][]int64 }
 
-// callCheck compares the calls of a graph with those of earlier submissions.
+// callCheck compares a graph's calls with the ones submitted earlier.
 type callCheck struct {
 	calls        *namedCalls // nil if the user has named no key of the graph
 	dependencies map[wire.Key][]wire.Key

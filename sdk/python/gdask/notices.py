@@ -13,7 +13,7 @@ _LIBRARIES = ("gdask", "gdask_compat", "distributed", "dask", "importlib", "cont
 T = TypeVar("T")
 
 cells = 0  # the number of notebook cells that have started
-cell_failures: dict[int, type] = {}  # the class of the exception that has ended each cell, by its number
+cell_failures: dict[int, type] = {}  # the class of the exception that has aborted each cell, by its number
 _cell: contextvars.Context | None = None
 _last_error = id(getattr(sys, "last_value", None))
 

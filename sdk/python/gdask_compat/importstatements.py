@@ -33,7 +33,7 @@ def imports_in(source: bytes) -> frozenset[str]:
 
 
 def modules_in(source: bytes, module: str, is_package: bool) -> set[str]:
-    """Return the absolute names that a module may import, with those of their packages."""
+    """Return the absolute names that a module may import, including their parent packages."""
     names: set[str] = set()
     for name in imports_in(source):
         level = len(name) - len(name.lstrip("."))

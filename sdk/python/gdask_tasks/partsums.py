@@ -1,7 +1,7 @@
 """Fail a shuffle whose result would combine two runs of a part that differ.
 
 Each task that divides a part reports a checksum of its rows and their destinations, whatever their order. The scheduler
-compares it with that of the task's earlier run; see core/scheduler/requests/data/splits.go.
+compares it with the one from the task's earlier run; see core/scheduler/requests/data/splits.go.
 """
 
 from __future__ import annotations

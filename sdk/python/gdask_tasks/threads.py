@@ -57,7 +57,7 @@ def wait(run: Run, was_interrupted: bool, patience: float | None = None) -> str:
 
 
 def wait_after_failure(run: Run, error: BaseException) -> bool:
-    """Wait for the threads of a failed run if its task may run again, and return whether they have ended."""
+    """Wait for the threads of a failed run if its task may run again, and return whether they have finished."""
     if not run.is_cancelled and not run.may_be_retried:
         return True
 

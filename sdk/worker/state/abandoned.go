@@ -161,7 +161,7 @@ func (m *Machine) interrupt(e *wire.InterruptRuns) {
 		}
 	}
 
-	// The runs may have ended meanwhile, which leaves the process intact.
+	// The runs may have finished meanwhile, which leaves the process intact.
 	if i := slices.IndexFunc(m.abandoned.runs, m.isHeld); i >= 0 && e.Release {
 		for _, r := range m.abandoned.runs {
 			if m.isHeld(r) {

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// checkSplit compares the checksum of a part of a Python shuffle with that of the task's earlier run. The new one takes its
+// checkSplit compares the checksum of a part of a Python shuffle with the one from the task's earlier run. The new one takes its
 // place, unless results of both would be combined. It is metadata, so that it is journaled and goes with its task.
 func (m *metadata) checkSplit(c *request.Call) (any, error) {
 	key, _, err := wire.ParseKey(c.Opaque("key").Raw)

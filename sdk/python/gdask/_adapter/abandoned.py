@@ -1,7 +1,7 @@
 """Tell the scheduler which tasks the program has given up, so that later tasks of their functions wait for them.
 
-The scheduler sees cancellations itself; see core/scheduler/state/task_reruns.go. It cannot see that a wait has ended with
-Ctrl-C or with a task's error, after which the program often keeps its futures until it has submitted their replacements.
+The scheduler sees cancellations itself; see core/scheduler/state/task_reruns.go. It cannot see that a wait was cut short by
+Ctrl-C or by a task's error, after which the program often keeps its futures until it has submitted their replacements.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class Abandoned:
             return
 
         if keys := self._job_of(futures, is_whole_job):
-            _clear_library_frames(sys.exc_info()[2])  # Dask keeps that of its gather until all futures are done
+            _clear_library_frames(sys.exc_info()[2])  # Dask keeps its gather's frame until all futures are done
             self._mark(keys, is_final=False)
             self._failed += failed  # last, or _settle could clear it and leave the marks
         self._next_search = start + (time.monotonic() - start) / SEARCH_SHARE
@@ -93,13 +93,13 @@ class Abandoned:
             return
 
         is_first = not self._submitted_at
-        self._submitted_at = time.monotonic()  # the callback may run at once, and does nothing without this
+        self._submitted_at = time.monotonic()  # the callback may run immediately, and does nothing without this
         if is_first:
             _unsettled.add(self)
             self._client.loop.add_callback(self._settle_when_quiet, time.monotonic() + MAX_SETTLE_DELAY)
 
     def _free_frames(self) -> None:
-        """Keep the frames of a wait that has ended from holding futures which the program is about to drop."""
+        """Keep the frames of an aborted wait from holding futures which the program is about to drop."""
         states = self._client.futures
         if not self._unfinished_marks():
             return
@@ -120,7 +120,7 @@ class Abandoned:
         return [key for key, is_final in self._unfinished_marks().items() if is_final]
 
     def _start_cell(self, generation: int) -> None:
-        """A notebook keeps the frames of an error that has ended a cell, and with them the futures."""
+        """A notebook keeps the frames of an error that has aborted a cell, and with them the futures."""
         ending = notices.cell_failures.get(self._cell)
         if ending is KeyboardInterrupt and self._interrupted_cell != self._cell:  # in the program's own wait, such as a loop that sleeps
             states = self._client.futures.copy()

@@ -91,7 +91,7 @@ class _Digester:
         return [key for key in node.dependencies if key in self._nodes and _RANDOM.search(str(key))]
 
     def _add_random(self, pending: list[Any]) -> None:
-        """Add the forms of tasks after those of their inputs. A chain can be too long for recursion."""
+        """Add the forms of tasks, inputs first. A chain can be too long for recursion."""
         entered = set()
         while pending:
             key = pending.pop()

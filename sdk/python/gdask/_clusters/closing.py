@@ -268,7 +268,7 @@ def _say(text: str) -> None:
 
 
 def _finish_at_exit(threads_only: bool = False) -> None:
-    # In an interactive session, the last exception is only that of an earlier command.
+    # In an interactive session, the last exception belongs to an earlier command.
     error: BaseException | None = None if hasattr(sys, "ps1") else getattr(sys, "last_value", None)
 
     for cluster in list(SpecCluster._instances):
