@@ -57,7 +57,7 @@ func (z TaskDefs) Msgsize() int {
 }
 
 // KeyOfOtherCall returns the message with which clients and the scheduler refuse a call whose CallDigests differ from
-// those of its key.
+// the ones that its key already has.
 func KeyOfOtherCall(k Key) string {
 	return fmt.Sprintf("key %s already belongs to a different call; use another key, or first release the futures and "+
 		"datasets that have this key or depend on it", k)

@@ -117,7 +117,7 @@ func Abort(cause error) {
 }
 
 // Finish calls [Wait] for a cluster that is about to close, unless it is not owned. It also prints the error, since
-// a deferred Close's is lost.
+// a deferred Close would lose it.
 func Finish(cluster any) error {
 	program.mu.Lock()
 	i := indexOf(cluster)
