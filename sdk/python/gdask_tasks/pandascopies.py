@@ -12,11 +12,15 @@ from typing import Any
 
 from dask import _task_spec
 
+from .lazycopies import LazyDict, LazyList, copy_lazily
+
 CONTAINERS = (list, tuple, dict)
 
 # Searching all records of a bag's partition would take as long as the task, so deeper levels are sampled.
 MAX_SEARCHED = 256  # containers per level
 MAX_DEPTH = 8
+
+MAX_EAGER = 16  # items of a list or dict that are copied whether or not the task uses them
 
 
 def _classes() -> tuple[type, ...]:
@@ -61,6 +65,12 @@ def copy_of(value: Any, copies: dict[int, Any]) -> Any:
 
 
 def _copy_container(value: Any, copies: dict[int, Any]) -> Any:
+    if len(value) > MAX_EAGER:
+        if not holds_pandas(value):
+            return value
+        if type(value) in (dict, list, LazyDict, LazyList):
+            return copy_lazily(value, functools.partial(copy_of, copies=copies))
+
     items = list(value.items() if isinstance(value, dict) else enumerate(value))
     changed = {place: new for place, item in items if (new := copy_of(item, copies)) is not item}
     if not changed:
