@@ -103,7 +103,7 @@ def task():
     ("task(); RATES.values, RATES.sum(numeric_only=True), RATES.loc[1], RATES.T; kept = list(CODES.items())", []),
     ("CODES['c777'][0] += 0.5", ["CODES"]),
     ("CODES['other'] = CODES.pop('c999')", ["CODES"]),
-    ("CODES['c1'].insert(0, 0); CODES['c0'].pop()", ["CODES"]),
+    ("CODES['c1'].insert(0, CODES['c0'].pop())", ["CODES"]),
     ("WORDS.discard('c5'); WORDS.add('d5'); COUNTS['a'] += 1; LOOP[7] = 0", ["WORDS", "COUNTS", "LOOP"]),
     ("WEIGHTS[123, 45] = 2; HUGE[5000:6000] = 1", ["WEIGHTS", "HUGE"]),
     ("RATES.loc[1, 'rate'] = 3", ["RATES"]),
@@ -275,6 +275,13 @@ def test_watch_notices_an_assignment(statement):
     watch = assignments.Watch([assignments.Globals(values, SOURCE)])
     assert not watch.has_changed()
     exec(statement, values)
+    assert watch.has_changed()
+
+
+def test_watch_notices_a_new_item_in_a_large_container():
+    values = {"CODES": dict.fromkeys(range(1000))}
+    watch = assignments.Watch([assignments.Globals(values, b"")])
+    values["CODES"]["new"] = 1
     assert watch.has_changed()
 
 

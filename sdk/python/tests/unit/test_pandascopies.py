@@ -56,11 +56,12 @@ def test_large_container_keeps_the_changes_of_its_task(kind):
     frames = [pd.DataFrame({"a": [i]}) for i in range(40)]
     own = pandascopies.copy_of(dict(enumerate(frames)) if kind is dict else frames, {})
     own[3]["a"] = -1
+    assigned = pandascopies.copy_of(own, {})
     pickled = pickle.loads(pickle.dumps(own))
     assert type(pickled) is kind and pickled[3]["a"][0] == pandascopies.copy_of(own, {})[3]["a"][0] == -1
 
-    own[5] = added = pd.DataFrame()
-    assert own[5] is added and own[3]["a"][0] == -1
+    assigned[5] = added = pd.DataFrame()
+    assert assigned[5] is added and assigned[3]["a"][0] == -1
 
 
 def test_large_container_copies_only_what_is_used():
