@@ -80,7 +80,7 @@ def test_equal_arguments(a, b):
 @pytest.mark.parametrize("make", [
     int, str, bytes, Model, scaler, np.int64, np.array, np.ones, range, datetime.timedelta, lambda n: {"a": [{n}]},
     lambda n: collections.OrderedDict(a=n), lambda n: collections.Counter([n]), lambda n: functools.partial(print, end=n),
-    lambda n: [min, max][n - 1], lambda n: pathlib.Path(str(n)),
+    lambda n: [min, max][n - 1], lambda n: {"a": n, "b": 3 - n}, lambda n: pathlib.Path(str(n)),
     lambda n: pd.DataFrame({"a": [str(n)]}), lambda n: pd.DataFrame({n: [1]}), lambda n: pd.Series([1], [n]), pd.Timestamp,
     lambda n: np.array([n], "M8[s]"), lambda n: Model(n).__repr__, lambda n: TaskRef(("x", n)), lambda n: in_script(SCRIPT.format(n, 1)),
     lambda n: in_script(f"def f(): return {n}"), lambda n: in_script(f"class f:\n def run(self): return {n}")(),
