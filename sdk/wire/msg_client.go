@@ -111,6 +111,9 @@ type TaskDef struct {
 	Annotations  Opaque    `msg:"annotations,omitzero"`
 	Steps        []string  `msg:"steps,omitempty,allownil"` // names of other calls that Dask has fused into it; only for admission plugins
 
+	// Functions names the user's functions in the tasks of this one's group, which their keys may omit. One task of a group has it.
+	Functions []string `msg:"functions,omitempty,allownil"`
+
 	// CallDigests identify the call if the user has named its key. Two definitions of a key are different calls if
 	// both have digests, and they share none.
 	CallDigests []int64 `msg:"call_digests,omitempty,allownil"`
@@ -136,7 +139,7 @@ type ClientDesiresKeys struct {
 // DescribeModules (client to scheduler, "gdask-modules") says what the client's later Python tasks expect of the
 // program's modules. Only Python reads the description. gdask only.
 type DescribeModules struct {
-	Description []byte `msg:"description"`
+	Description [][]byte `msg:"description"` // in parts, most of which are the same as in the previous one
 }
 
 // Op implements Msg.

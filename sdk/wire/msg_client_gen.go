@@ -810,7 +810,10 @@ func (z *DescribeModules) MarshalMsg(b []byte) (o []byte, err error) {
 	// map header, size 1
 	// string "description"
 	o = append(o, 0x81, 0xab, 0x64, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
-	o = msgp.AppendBytes(o, z.Description)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Description)))
+	for za0001 := range z.Description {
+		o = msgp.AppendBytes(o, z.Description[za0001])
+	}
 	return
 }
 
@@ -833,10 +836,23 @@ func (z *DescribeModules) UnmarshalMsg(bts []byte) (o []byte, err error) {
 		}
 		switch msgp.UnsafeString(field) {
 		case "description":
-			z.Description, bts, err = readBytes(bts, z.Description)
+			var zb0002 uint32
+			zb0002, bts, err = readListHeader(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Description")
 				return
+			}
+			if cap(z.Description) >= int(zb0002) {
+				z.Description = (z.Description)[:zb0002]
+			} else {
+				z.Description = make([][]byte, zb0002)
+			}
+			for za0001 := range z.Description {
+				z.Description[za0001], bts, err = readBytes(bts, z.Description[za0001])
+				if err != nil {
+					err = msgp.WrapError(err, "Description", za0001)
+					return
+				}
 			}
 		default:
 			bts, err = skip(bts)
@@ -852,7 +868,10 @@ func (z *DescribeModules) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *DescribeModules) Msgsize() (s int) {
-	s = 1 + 12 + msgp.BytesPrefixSize + len(z.Description)
+	s = 1 + 12 + msgp.ArrayHeaderSize
+	for za0001 := range z.Description {
+		s += msgp.BytesPrefixSize + len(z.Description[za0001])
+	}
 	return
 }
 
@@ -2060,8 +2079,8 @@ func (z SubscribeTopic) Msgsize() (s int) {
 func (z *TaskDef) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(16)
-	var zb0001Mask uint16 /* 16 bits */
+	zb0001Len := uint32(17)
+	var zb0001Mask uint32 /* 17 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -2115,9 +2134,13 @@ func (z *TaskDef) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.CallDigests == nil {
+	if z.Functions == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8000
+	}
+	if z.CallDigests == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -2225,11 +2248,19 @@ func (z *TaskDef) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "functions"
+			o = append(o, 0xa9, 0x66, 0x75, 0x6e, 0x63, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Functions)))
+			for za0004 := range z.Functions {
+				o = msgp.AppendString(o, z.Functions[za0004])
+			}
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "call_digests"
 			o = append(o, 0xac, 0x63, 0x61, 0x6c, 0x6c, 0x5f, 0x64, 0x69, 0x67, 0x65, 0x73, 0x74, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.CallDigests)))
-			for za0004 := range z.CallDigests {
-				o = msgp.AppendInt64(o, z.CallDigests[za0004])
+			for za0005 := range z.CallDigests {
+				o = msgp.AppendInt64(o, z.CallDigests[za0005])
 			}
 		}
 	}
@@ -2398,26 +2429,50 @@ func (z *TaskDef) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "functions":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Functions = nil
+			} else {
+				var zb0005 uint32
+				zb0005, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Functions")
+					return
+				}
+				if z.Functions != nil && cap(z.Functions) >= int(zb0005) {
+					z.Functions = (z.Functions)[:zb0005]
+				} else {
+					z.Functions = make([]string, zb0005)
+				}
+				for za0004 := range z.Functions {
+					z.Functions[za0004], bts, err = readText(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Functions", za0004)
+						return
+					}
+				}
+			}
 		case "call_digests":
 			if msgp.IsNil(bts) {
 				bts = bts[1:]
 				z.CallDigests = nil
 			} else {
-				var zb0005 uint32
-				zb0005, bts, err = readListHeader(bts)
+				var zb0006 uint32
+				zb0006, bts, err = readListHeader(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "CallDigests")
 					return
 				}
-				if z.CallDigests != nil && cap(z.CallDigests) >= int(zb0005) {
-					z.CallDigests = (z.CallDigests)[:zb0005]
+				if z.CallDigests != nil && cap(z.CallDigests) >= int(zb0006) {
+					z.CallDigests = (z.CallDigests)[:zb0006]
 				} else {
-					z.CallDigests = make([]int64, zb0005)
+					z.CallDigests = make([]int64, zb0006)
 				}
-				for za0004 := range z.CallDigests {
-					z.CallDigests[za0004], bts, err = readInt64(bts)
+				for za0005 := range z.CallDigests {
+					z.CallDigests[za0005], bts, err = readInt64(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "CallDigests", za0004)
+						err = msgp.WrapError(err, "CallDigests", za0005)
 						return
 					}
 				}
@@ -2447,6 +2502,10 @@ func (z *TaskDef) Msgsize() (s int) {
 	s += 20 + msgp.BoolSize + 10 + z.Resources.Msgsize() + 6 + msgp.BoolSize + 8 + msgp.Float64Size + 12 + z.Annotations.Msgsize() + 6 + msgp.ArrayHeaderSize
 	for za0003 := range z.Steps {
 		s += msgp.StringPrefixSize + len(z.Steps[za0003])
+	}
+	s += 10 + msgp.ArrayHeaderSize
+	for za0004 := range z.Functions {
+		s += msgp.StringPrefixSize + len(z.Functions[za0004])
 	}
 	s += 13 + msgp.ArrayHeaderSize + (len(z.CallDigests) * (msgp.Int64Size))
 	return

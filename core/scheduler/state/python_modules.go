@@ -2,7 +2,9 @@ package state
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
+	"unique"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -14,13 +16,26 @@ import (
 // programModules is one such description. It never changes.
 type programModules struct {
 	id          string
-	description []byte
+	description []unique.Handle[string] // a program that assigns a setting in a loop repeats all other parts
+}
+
+func newProgramModules(parts [][]byte) *programModules {
+	modules := &programModules{}
+	hash := sha256.New()
+	for _, part := range parts {
+		hash.Write(binary.AppendUvarint(nil, uint64(len(part))))
+		hash.Write(part)
+		modules.description = append(modules.description, unique.Make(string(part)))
+	}
+
+	modules.id = hex.EncodeToString(hash.Sum(nil)[:8])
+	return modules
 }
 
 // DescribeModules sets the description for a client's later tasks. An empty one removes it.
 type DescribeModules struct {
 	Client      string
-	Description []byte
+	Description [][]byte
 }
 
 func (e DescribeModules) apply(m *Machine) {
@@ -30,8 +45,7 @@ func (e DescribeModules) apply(m *Machine) {
 		return
 	}
 
-	sum := sha256.Sum256(e.Description)
-	c.modules = &programModules{id: hex.EncodeToString(sum[:8]), description: e.Description}
+	c.modules = newProgramModules(e.Description)
 	if c.submitted || m.journal == nil {
 		return
 	}
@@ -52,9 +66,14 @@ func (c *client) modulesFor(parent *task) *programModules {
 }
 
 // ModulesOf returns the description of a task's program and its ID. Both are empty if there is none.
-func (m *Machine) ModulesOf(k wire.Key) (id string, description []byte) {
-	if t := m.tasks.Get(k); t != nil && t.modules != nil {
-		return t.modules.id, t.modules.description
+func (m *Machine) ModulesOf(k wire.Key) (id string, description []string) {
+	t := m.tasks.Get(k)
+	if t == nil || t.modules == nil {
+		return "", nil
 	}
-	return "", nil
+
+	for _, part := range t.modules.description {
+		description = append(description, part.Value())
+	}
+	return t.modules.id, description
 }

@@ -29,6 +29,7 @@ type clientFunction struct{ client, name string }
 type abandonedFunction struct {
 	clientFunction
 	names  []clientFunction // its keys in earlierRuns.functions
+	named  *group           // the latest whose names were added
 	prefix *prefix
 	tasks  []abandonedTask // oldest first; updateAbandoned removes the stopped ones at the front
 
@@ -51,12 +52,13 @@ type Rerun struct {
 	Running          []wire.Key // the cancelled runs; empty if the program still has the futures
 }
 
-// functionNames returns the names by which t is related to other tasks. Dask names the fused tasks of a collection after all
+// functionNames returns the names by which t is related to other tasks. Dask names the fused tasks of a collection after some
 // of their functions, and an edit may add one.
 func functionNames(t *task) (names []clientFunction) {
 	words := []string{t.prefix.name}
 	if _, isString := t.key.Str(); !isString {
 		words = append(words, slices.DeleteFunc(strings.Split(t.key.Name(), "-"), isToken)...)
+		words = append(words, t.group.functions...)
 		words = slices.Compact(slices.Sorted(slices.Values(words)))
 	}
 
@@ -86,10 +88,17 @@ func (m *Machine) abandon(t *task) *abandonedFunction {
 	e := &m.earlier
 	f := e.abandonedFunctionOf(t)
 	if f == nil {
-		f = &abandonedFunction{clientFunction: clientFunction{client: t.lane.share.client, name: t.prefix.name}, names: functionNames(t), prefix: t.prefix}
+		f = &abandonedFunction{clientFunction: clientFunction{client: t.lane.share.client, name: t.prefix.name}, prefix: t.prefix}
 		e.abandoned = append(e.abandoned, f)
-		for _, name := range f.names {
-			e.functions[name] = append(e.functions[name], f)
+	}
+
+	if f.named != t.group {
+		f.named = t.group
+		for _, name := range functionNames(t) {
+			if !slices.Contains(f.names, name) {
+				f.names = append(f.names, name)
+				e.functions[name] = append(e.functions[name], f)
+			}
 		}
 	}
 

@@ -48,6 +48,19 @@ func TestRerun_WaitsOnlyForAbandonedTasksOfItsFunction(t *testing.T) {
 	}
 }
 
+func TestRerun_WaitsForAFunctionThatItsKeyOmits(t *testing.T) {
+	for function, want := range map[string]State{"write": Waiting, "read": Processing} {
+		s := writing(t)
+		s.cancelWrite()
+
+		fused := wire.TupleKey(wire.StrKey("add-1f"), wire.IntKey(0))
+		s.do(UpdateGraph{Client: "a", Keys: []wire.Key{fused}, Tasks: []wire.TaskDef{{Key: fused, Functions: []string{function}}}})
+		if got := s.m.tasks.Get(fused).state; got != want {
+			t.Errorf("a task that calls %s is %v, want %v", function, got, want)
+		}
+	}
+}
+
 func TestRerun_StartsWhenTheRunEnds(t *testing.T) {
 	s := writing(t)
 	s.cancelWrite()

@@ -197,6 +197,9 @@ func (m *Machine) defineTask(t *task, d *wire.TaskDef, programs graphPrograms, g
 	if !d.Annotations.IsNil() {
 		t.rareFields().annotations = d.Annotations
 	}
+	if len(d.Functions) > 0 {
+		t.group.functions = d.Functions
+	}
 	if len(d.CallDigests) > 0 {
 		t.rareFields().callDigests = d.CallDigests
 	}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import sys
 import time
 import warnings
 from collections.abc import Generator, Mapping
@@ -89,6 +90,7 @@ class ClusterWithScheduler(closing.FinishesWork):
 
     def __init__(self, scheduler: dict[str, Any], workers: dict[Any, Any], worker: dict[str, Any], **options: Any) -> None:
         self._gdask_started = time.monotonic_ns()
+        self._gdask_earlier_error = sys.exc_info()[1]
         if _has_string_names(worker["cls"]):
             workers = {str(name): spec for name, spec in workers.items()}
         cls = PoolScheduler if self._gdask_plan and self._gdask_plan.configured.allows_pool else Scheduler
@@ -98,6 +100,7 @@ class ClusterWithScheduler(closing.FinishesWork):
         """Start `gdask python-cluster`, so that the pools run in the same code as under the gdask command."""
         gdask_compat.require("cluster managers", "Start the cluster with the gdask command instead.")
         self._gdask_started = time.monotonic_ns()
+        self._gdask_earlier_error = sys.exc_info()[1]
         keywords = dict(keywords)
         of_loop = {name: keywords.pop(name) for name in ("asynchronous", "loop") if name in keywords}
 

@@ -1,6 +1,6 @@
 """Run each task with its program's modules and settings, or fail it first. gdask._code.programmodules.py describes them.
 
-Only the modules that a task reaches count: those that its pickle names, and those that they import.
+Only the modules that a task reaches count: those that its pickle or its inputs name, and those that they import.
 """
 
 from __future__ import annotations
@@ -12,11 +12,15 @@ import sys
 import threading
 import time
 import types
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from typing import TYPE_CHECKING, Any
 
+from distributed.exceptions import Reschedule
+
 from gdask_compat import importedcode, importstatements
+from gdask_compat.referents import definitions_in
 from gdask_compat.settingvalues import DELETED, Setting, describe
 
 if TYPE_CHECKING:
@@ -25,7 +29,12 @@ if TYPE_CHECKING:
 
 MAX_PROGRAMS = 64  # descriptions that are kept
 MAX_PROGRAM_BYTES = 64 << 20  # of those, apart from the latest
-SETTING_PATIENCE = 60  # seconds for which a task waits for running ones that need another value
+MAX_SEARCHED = 200  # objects inside a task's inputs
+
+# Seconds for which a task waits for a running one that needs another value of a setting, before it returns to the scheduler.
+SETTING_PATIENCE = 60
+SECEDED_PATIENCE = 0.2  # such a task may be waiting for the thread, for its nested tasks
+
 POLL_INTERVAL = 0.005  # seconds
 OPT_OUT = "If the difference is deliberate, set gdask.client.allow-code-differences in Dask's configuration"
 
@@ -59,12 +68,14 @@ def _substitute(spec: ModuleSpec, source: bytes | None) -> None:
 class Program:
     """One version of a program's modules and settings."""
 
-    def __init__(self, description: bytes | None, uploads: str) -> None:
-        described = pickle.loads(description) if description else {}
-        self.size = len(description or b"")
+    def __init__(self, parts: Sequence[bytes], uploads: str) -> None:
+        described = pickle.loads(parts[-1]) if parts else {}  # it refers to the other parts by index
+        self.size = sum(map(len, parts))
         self.codes: dict[str, str] = described.get("codes", {})
-        self.sources: dict[str, bytes] = described.get("sources", {})
-        self.settings = {Setting(*name): value for name, value in described.get("settings", {}).items()}  # a token, and a pickle or None
+        self.sources = {name: parts[index] for name, index in described.get("sources", {}).items()}
+        self.settings: dict[Setting, tuple[str, bytes | None]] = {}  # a token, and a pickle if the value was sent
+        for name, (token, index) in described.get("settings", {}).items():
+            self.settings[Setting(*name)] = token, None if index is None else parts[index]
         self.is_own = bool(described.get("is_own"))
         self._uploads = uploads if described.get("has_plugins") else None
         self._differing: tuple[int, list[str]] = (-1, [])  # with the tracker's changes at that time
@@ -112,32 +123,44 @@ class Modules:
 
     def __init__(self, process: ProcessAPI) -> None:
         self._process = process
-        self._programs: dict[str | None, Program] = {None: Program(None, "")}  # by ID
+        self._programs: dict[str | None, Program] = {None: Program((), "")}  # by ID
         self._assigned: dict[Setting, tuple[str, Callable[[], None]]] = {}  # the token of the current value, and what undoes it
         self._lock = threading.RLock()  # held to change either
+        self._announced: set[Setting] = set()  # tasks have waited long for these
         self._latest_own: Program | None = None  # that has sent its sources
         self._pinned = _tracker.before_import
         _tracker.before_import = self._before_import
 
-    def admit(self, run: Run, inputs: Iterable[Any] = ()) -> None:
-        """Prepare the modules for a run, or raise the reason why it cannot run here. The classes of its inputs count too."""
+    def admit(self, run: Run, inputs: Collection[Any] = ()) -> None:
+        """Prepare the modules for a run, or raise the reason why it cannot run here. The functions and classes in its inputs count too."""
         identifier = run._message.get("modules")
         program = run.program = self._programs.get(identifier) or self._fetch(run, str(identifier))
         if not (program.settings or self._assigned or (program.codes and program.differing())):
             return
 
-        run.modules = {*run.modules, *(str(type(value).__module__) for value in inputs)}
+        run.modules = {*run.modules, *(str(found.__module__) for found in definitions_in(inputs, MAX_SEARCHED + len(inputs)))}
         for name in program.differing():
             if _reaches(run, program.users_of(name)):
                 raise self._mismatch(name, program)
 
-        deadline = time.monotonic() + SETTING_PATIENCE
-        while blocked := self._assign(run, program):
-            if time.monotonic() >= deadline:
-                raise RuntimeError(
-                    f"task {run.key} has waited a minute on worker {self._worker} for running tasks that need another value of {blocked}; "
-                    "pass the value as an argument instead of assigning it")
+        start = time.monotonic()
+        while conflict := self._assign(run, program):
+            setting, other = conflict
+            waited = time.monotonic() - start
+            if waited >= SETTING_PATIENCE:
+                self._announce(setting)
+            if waited >= (SECEDED_PATIENCE if other.seceded else SETTING_PATIENCE) or run.is_cancelled:
+                raise Reschedule
             time.sleep(POLL_INTERVAL)
+
+    def _announce(self, setting: Setting) -> None:
+        if setting in self._announced:
+            return
+
+        self._announced.add(setting)
+        text = f"tasks take turns on a worker, since they need different values of {setting}; pass it as an argument to run them together"
+        with suppress(RuntimeError, OSError):  # the scheduler is unreachable
+            self._process.request("log-event", {"topic": "warn", "msg": {"message": pickle.dumps(text)}})
 
     @property
     def _worker(self) -> str:
@@ -175,8 +198,8 @@ class Modules:
         return RuntimeError(
             f"module {module} on worker {self._worker} ({origin}) differs from this program's, so the task cannot run. {step}. {OPT_OUT}")
 
-    def _assign(self, run: Run, program: Program) -> Setting | None:
-        """Give the settings that a run reaches its program's values. Return one that a running task still needs."""
+    def _assign(self, run: Run, program: Program) -> tuple[Setting, Run] | None:
+        """Give the settings that a run reaches its program's values. Return one that another run still needs, and that run."""
         with self._lock:
             reached = [setting for setting in {*program.settings, *self._assigned} if _reaches(run, program.users_of(setting.module))]
             changes = [setting for setting in sorted(reached) if not self._has(setting, program)]
@@ -188,7 +211,7 @@ class Modules:
             for other in list(self._process.running.values()):
                 for setting in changes if other.program and other.program is not program else ():
                     if _reaches(other, (other.program if other.program.codes else program).users_of(setting.module)):
-                        return setting
+                        return setting, other
 
             # An object is put back before its attributes get new values, and after they have their old ones.
             run.program = program

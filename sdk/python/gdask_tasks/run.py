@@ -74,7 +74,7 @@ class Run:
         self.courtesy_ends = 0.0  # monotonic time; set when that exception first waits for stopping.COURTESY
         self.is_cancelled = False  # while it was running, or it has timed out
         self.program: Any = None  # the programmodules.Program whose modules it runs with; set once it may start
-        self.modules: Collection[str] = ()  # of the classes of its inputs, if the program needs to know
+        self.modules: Collection[str] = ()  # of the functions and classes in its inputs, if the program needs to know
         self.part_sum: int | None = None  # of what it has added to P2P shuffles
         self._message = message
         self._frames = frames

@@ -35,6 +35,10 @@ type abandonedRun struct {
 	isPython    bool
 	isCommand   bool // cancelling it kills its processes, so it needs no interrupt
 	isDue       bool // it has outlasted abandonedReportDelay
+
+	// These are set by mustAskScheduler, while the run's interrupt is held.
+	returned map[wire.Key]bool // the tasks that were given back since its report
+	isKnown  bool              // one of them was assigned again, so the scheduler has seen that report
 }
 
 // reportAbandoned is the event that ends abandonedReportDelay.
@@ -63,13 +67,37 @@ func (m *Machine) isHeld(r *abandonedRun) bool {
 // returnIfTainted gives a ready task back to the scheduler if it must not run in this process, and reports whether it did.
 // The scheduler learns of the taint only afterward.
 func (m *Machine) returnIfTainted(t *Task) bool {
-	if m.TaintedBy() == "" || t.Msg.Runtime != "python" {
+	if t.Msg.Runtime != "python" || (m.TaintedBy() == "" && !m.mustAskScheduler(t)) {
 		return false
 	}
 
 	m.out.Send = append(m.out.Send, &wire.Reschedule{Key: t.Key})
 	m.release(t)
 	return true
+}
+
+// mustAskScheduler reports whether the scheduler may have assigned t without knowing of a held interrupt, and reports that run
+// if so. A task that is submitted right after an interrupt would otherwise see what the run has left half done.
+func (m *Machine) mustAskScheduler(t *Task) (must bool) {
+	for _, r := range m.abandoned.runs {
+		r.isKnown = r.isKnown || r.returned[t.Key]
+		if r.isKnown || !m.isHeld(r) || !m.abandoned.isReported {
+			r.returned = nil
+			continue
+		}
+
+		if r.returned == nil {
+			r.returned = map[wire.Key]bool{}
+		}
+		r.returned[t.Key] = true
+		r.isDue = true
+		must = true
+	}
+
+	if must {
+		m.sendAbandoned()
+	}
+	return must
 }
 
 // SetReportAbandoned controls whether the machine sends [wire.AbandonedRuns]. It must be called for each new stream.

@@ -51,6 +51,24 @@ func TestTainted_ReturnsPythonTasksAfterItsReport(t *testing.T) {
 	}
 }
 
+func TestHeldInterrupt_ReturnsTasksUntilTheSchedulerKnows(t *testing.T) {
+	m := New(Config{NThreads: 3})
+	m.SetReportAbandoned(true)
+	m.SetReplaceInterrupted(true)
+	apply(t, m, pythonTask(1, 1), cancelOf(1), interruptOf(1))
+
+	o := apply(t, m, pythonTask(2, 1))
+	if report, ok := o.Send[0].(*wire.AbandonedRuns); !ok || !report.Runs[0].Held || len(rescheduled(o)) != 1 || len(o.Execute) > 0 {
+		t.Fatalf("the messages are %+v, and %d tasks start", o.Send, len(o.Execute))
+	}
+
+	for _, k := range []int{2, 3} { // as for a worker that cannot be replaced
+		if o := apply(t, m, pythonTask(k, 1)); len(o.Execute) != 1 {
+			t.Errorf("task %d does not start, although the scheduler has assigned it after the report", k)
+		}
+	}
+}
+
 func TestTainted_NotIfTheRunHasEndedBeforeTheRelease(t *testing.T) {
 	m := withHeldInterrupt(t)
 	apply(t, m, &Done{Key: key(1), Data: 1})

@@ -58,9 +58,14 @@ func taskModules(c *request.Call) (any, error) {
 	}
 
 	var id string
-	var description []byte
+	var description []string
 	err = c.Read(func(l *loop.Loop) { id, description = l.Machine().ModulesOf(key) })
-	return message.NewResponse(message.OrderedMap{{"id", id}, {"description", description}}), err
+
+	parts := make([]any, len(description))
+	for i, part := range description {
+		parts[i] = []byte(part)
+	}
+	return message.NewResponse(message.OrderedMap{{"id", id}, {"description", parts}}), err
 }
 
 // copyPlugins gives an environment the plugins and files of another: the client's current one, or

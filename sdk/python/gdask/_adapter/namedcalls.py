@@ -6,10 +6,12 @@ share one state with the new ones.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from gdask._adapter.calldigests import Calls
+from dask._task_spec import Task, parse_input
+
+from gdask._adapter.calldigests import Calls, of_graph
 from gdask._adapter.graphs import cull
 
 _REFUSAL = "already belongs to a different call"  # as in sdk/wire/taskdefs.go
@@ -28,6 +30,18 @@ def check(calls: Calls, nodes: Mapping[Any, Any], held: Iterable[tuple[Any, Call
         for key in filter(live.__contains__, changed):
             raise ValueError(
                 f"key {key} {_REFUSAL}; use another key, or first release the futures and datasets that have this key or depend on it")
+
+
+def check_map(keys: list[Any], iterables: Sequence[Any]) -> None:
+    """Raise ValueError if `map` gives one key to calls with different arguments. Dask would run only the last."""
+    if len(set(keys)) == len(keys):
+        return
+
+    first: dict[Any, Calls] = {}
+    for key, *arguments in zip(keys, *iterables):
+        call = of_graph({key: Task(key, tuple, *map(parse_input, arguments))}, [key])
+        if first.setdefault(key, call) != call:
+            raise ValueError(f"key {key} {_REFUSAL} of this map; give each call its own key")
 
 
 def is_refusal(error: Any) -> bool:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import math
 import operator
+import types
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 import msgpack
-from dask.utils import format_bytes
+from dask.utils import format_bytes, funcname
 from distributed.protocol.serialize import Pickled, ToPickle
 from distributed.utils import thread_state  # type: ignore[attr-defined]
 
@@ -16,12 +17,15 @@ from gdask import taskoptions
 from gdask._adapter import shuffleplan
 from gdask._adapter.graphs import Graph
 from gdask._adapter.packed import Packed
+from gdask._code import coderoots
 from gdask_compat import steps
+from gdask_compat.referents import definitions_in
 from gdask_pickle import size_of
 from gdask_pickle.runspecs import BARRIER_PREFIX, LARGE_TASK, RunSpecs
 
 MAX_GRAPH_SIZE = 1 << 30  # bytes; the scheduler's limit for the part of a message that it decodes
 TASK_OVERHEAD = 100  # bytes per task in that part, apart from keys
+MAX_SEARCHED = 2000  # objects of a task, for its functions
 
 
 def _number(value: Any) -> float:
@@ -99,6 +103,15 @@ def add_steps(graph: Graph, tasks: list[dict[str, Any]]) -> None:
     for (key, node), task in zip(graph.nodes.items(), tasks):
         if names := steps.other_names_of(node, key):
             task["steps"] = names
+
+
+def add_functions(graph: Graph, tasks: list[dict[str, Any]]) -> None:
+    """Name the user's functions in one task of each layer. A rerun must wait for them, and the key of a fused task omits them."""
+    layers = {key[0]: (node, task) for (key, node), task in zip(graph.nodes.items(), tasks) if type(key) is tuple and key}
+    for node, task in layers.values():
+        found = (each for each in definitions_in([node], MAX_SEARCHED) if type(each) is types.FunctionType or "__call__" in vars(each))
+        if names := {funcname(each) for each in found if coderoots.is_users(str(each.__module__))}:
+            task["functions"] = sorted(names)
 
 
 def add_calls(graph: Graph, tasks: list[dict[str, Any]], calls: Mapping[Any, tuple[int, ...]]) -> None:

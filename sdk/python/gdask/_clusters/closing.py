@@ -51,7 +51,7 @@ class FinishesWork(SpecCluster):
             settle(self)
 
         close = super().close
-        return finish_then(self, self, lambda: close(timeout), current_error(), timeout)
+        return finish_then(self, self, lambda: close(timeout), current_error(self), timeout)
 
     def __exit__(self, kind: Any, error: Any, frames: Any) -> None:
         leave = super().__exit__
@@ -97,12 +97,15 @@ def _callers() -> Iterator[FrameType]:
         frame = frame.f_back
 
 
-def current_error() -> BaseException | None:
+def current_error(closer: Any) -> BaseException | None:
     """Return the exception because of which `close` is being called, as in a finally block.
 
-    One that an outer function is handling does not count: a whole program can run as the fallback for an ImportError.
+    One that an outer function is handling does not count: a whole program can run as the fallback for an ImportError. Neither
+    does one that was being handled when the client or cluster was created.
     """
     _, error, frames = sys.exc_info()
+    if error is getattr(closer, "_gdask_earlier_error", None):
+        return None
     if frames is None or isinstance(error, _INTERRUPTS):
         return error
 

@@ -18,9 +18,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gdask._code import coderoots, contents, definitions
+from gdask._code.nameuses import whole
 
 if TYPE_CHECKING:
-    from gdask._code.taskreach import Uses
+    from gdask._code.taskreach import Reach
 
 MAX_OBJECTS = 1000  # whose attributes are compared, per module; the outermost come first
 MAX_ITEMS = 200  # in a list or dictionary whose items each have a mark, and can be watched
@@ -74,46 +75,57 @@ class Globals:
         # Python and imports add these.
         return [(name, mark) for name, mark in changes.items() if not _is_bookkeeping(name, _lookup(self.values, name))]
 
-    def is_setting(self, dotted: str, uses: Uses) -> bool:
+    def is_setting(self, dotted: str, uses: Reach) -> bool:
         """Return whether tasks need a name's new value, because they read it and do not assign it themselves."""
         owner, _, name = dotted.rpartition(".")
         if not uses.may_read(self._name, dotted.partition(".")[0]):
             return False
+        if owner and not self._may_read_attribute(dotted, uses):
+            return False
         if _is_assigned_by_caller(name):
             return True
 
+        holder = _lookup(self.values, owner) if owner else None
         initial = self._expected.get(f"{owner}." if owner else "", {}).get(name)
         if isinstance(initial, _Items) and initial.identity == id(_lookup(self.values, dotted)):
-            return name not in uses.mutates and not (name.startswith("_") and (owner or not initial.marks))
+            is_private = name.startswith("_") and (owner or not initial.marks)
+            return not (is_private or uses.is_mutated(self._name, name) or _is_own(holder, name, uses.mutates))
         if not owner:
-            return name not in uses.assigns
+            return name not in uses.assigns and not (initial is None and "globals" in uses.mutates)
 
         # A library's base class keeps its own state in the object, as do Python and libraries under private names.
-        holder = _lookup(self.values, owner)
         bases = () if type(holder) in _NAMESPACES else (holder if isinstance(holder, type) else type(holder)).__mro__[1:-1]
         is_foreign = (name.startswith("_") and not name.endswith("__")) or not all(coderoots.is_users(base.__module__) for base in bases)
-        is_own = name in uses.own_attributes and not isinstance(holder, type)
+        is_own = not isinstance(holder, type) and _is_own(holder, name, uses.assigns)
         return name not in uses.assigns and not is_own and (name in uses.reads or not is_foreign)
 
-    def places(self, uses: Uses | None) -> Iterator[tuple[Any, Any]]:
+    def _may_read_attribute(self, dotted: str, uses: Reach) -> bool:
+        """Return whether tasks name an attribute, or let code have the whole object. Python itself reads a class's."""
+        *owners, name = dotted.split(".")
+        if name in uses.reads or isinstance(_lookup(self.values, ".".join(owners)), type):
+            return True
+        return not uses.reads.isdisjoint(map(whole, (self._name, "self", *owners)))
+
+    def places(self, uses: Reach | None) -> Iterator[tuple[Any, Any]]:
         """Yield the container and key of each value that could be a setting."""
-        owners: list[tuple[str, Any]] = [("", self.values)]
-        for prefix, container in owners:  # grows during the loop
+        owners: list[tuple[str, Any, Any]] = [("", self.values, None)]  # the last is the object whose attributes those are
+        for prefix, container, holder in owners:  # grows during the loop
             for name, value in list(container.items()):
                 if str(name).startswith("__") or type(value) is types.ModuleType:
                     continue
                 if uses and not prefix and not uses.may_read(self._name, name):
                     continue
-                if uses and (name in uses.assigns or (prefix and name in uses.own_attributes)) and not _is_assigned_by_caller(name):
+                if uses and (name in uses.assigns or _is_own(holder, name, uses.assigns)) and not _is_assigned_by_caller(name):
                     continue
 
                 yield container.values if type(container) is _Indexed else container, name
                 dotted = f"{prefix}{name}."
-                if _is_small_container(value) and dotted.count(".") < 4 and not (uses and name in uses.mutates):
-                    owners.append((dotted, value if isinstance(value, dict) else _Indexed(value)))
+                if _is_small_container(value) and dotted.count(".") < 4:
+                    if not (uses and (uses.is_mutated(self._name, name) or _is_own(holder, name, uses.mutates))):
+                        owners.append((dotted, value if isinstance(value, dict) else _Indexed(value), None))
                 elif dotted in self._expected or (not prefix and _has_users_attributes(type(value))):
                     if isinstance(attributes := getattr(value, "__dict__", None), Mapping):
-                        owners.append((dotted, attributes))
+                        owners.append((dotted, attributes, value))
 
 
 class _Indexed:
@@ -129,7 +141,7 @@ class _Indexed:
 class Watch:
     """Notices assignments, quickly enough to be asked for each task."""
 
-    def __init__(self, modules: Sequence[Globals], uses: Uses | None = None) -> None:
+    def __init__(self, modules: Sequence[Globals], uses: Reach | None = None) -> None:
         places = list(itertools.islice(itertools.chain.from_iterable(module.places(uses) for module in modules), MAX_WATCHED))
         self._containers = [container for container, _ in places]
         self._keys = [key for _, key in places]
@@ -170,6 +182,12 @@ def _item(container: Any, key: Any) -> Any:
 def _lookup(values: dict[str, Any], dotted: str) -> Any:
     first, *rest = dotted.split(".")
     return functools.reduce(lambda owner, name: getattr(owner, name, None), rest, values.get(first))
+
+
+def _is_own(holder: Any, name: str, words: set[str]) -> bool:
+    """Return whether the words include an attribute of self in the class of an object, or in the class that it is."""
+    classes = (holder if issubclass(type(holder), type) else type(holder)).__mro__
+    return any(f"{each.__name__}.{name}" in words for each in classes)
 
 
 def _is_bookkeeping(dotted: str, value: Any) -> bool:

@@ -68,7 +68,7 @@ class ProgramModules:
         self._marks: dict[Setting, Any] = {}  # of everything that had been assigned at the last search
         self._roots = taskreach.Roots()
         self._last_function: Any = None  # the code of the last one that was added to those
-        self._uses: taskreach.Uses | None = None  # of the tasks; worked out only once something has been assigned
+        self._uses: taskreach.Reach | None = None  # of the tasks; worked out only once something has been assigned
         self._watch = assignments.Watch(())
         self._seen: Any = None  # the state of the imports at the last search
         self._has_no_modules = False  # at the last search; only an import or a cell can change that
@@ -153,6 +153,8 @@ class ProgramModules:
             known = known if known and known[0] == mark else None
             if self._uses and ((known and not is_new_analysis) or values.is_setting(name, self._uses)):
                 settings[setting] = known or (mark, *describe(setting.get()))
+                if not _can_send(settings[setting][2]) and _may_be_state(setting, self._uses):
+                    del settings[setting]
 
         # A setting may also be new because a task now reads it, which changes nothing for the earlier ones.
         tokens = [{setting: found[1] for setting, found in each.items()} for each in (settings, self._settings)]
@@ -166,15 +168,22 @@ class ProgramModules:
     def message(self, is_own: bool, is_sent: bool) -> dict[str, Any]:
         """Return the message for the scheduler. Sources and values go only to the program's own cluster, or with `send`."""
         self.is_unsent = False
-        settings = {
-            tuple(setting): (token, pickled if (is_own or is_sent) and len(pickled or b"") <= MAX_VALUE else None)
-            for setting, (_, token, pickled) in self._settings.items()
-        }
+        parts: list[bytes] = []  # the scheduler stores each only once, however many descriptions have it
+
+        def add(part: bytes) -> int:
+            parts.append(part)
+            return len(parts) - 1
+
+        settings = {}
+        for setting, (_, token, pickled) in self._settings.items():
+            is_sendable = (is_own or is_sent) and _can_send(pickled)
+            settings[tuple(setting)] = token, add(pickled or b"") if is_sendable else None
+
         codes = {} if is_sent else self.codes
-        sources = self._sources if is_own and not is_sent else {}
+        sources = {name: add(source) for name, source in self._sources.items()} if is_own and not is_sent else {}
         described = {"codes": codes, "sources": sources, "settings": settings, "has_plugins": self.has_plugins}
         described["is_own"] = is_own and not self.has_snapshot  # then a restart does not help
-        return {"op": "gdask-modules", "description": pickle.dumps(described) if codes or settings else b""}
+        return {"op": "gdask-modules", "description": [*parts, pickle.dumps(described)] if codes or settings else []}
 
     def is_outdated_on(self, address: str, environment: str, since: int, is_busy: bool) -> bool:
         """Return whether workers that started after `since` may have imported other versions. A restart loses their caches."""
@@ -195,6 +204,16 @@ class ProgramModules:
         layer = {"name": "code", "role": "code", "files": [[LOADED_FILE, str(path)]]}
         python = {"version": f"{sys.version_info.major}.{sys.version_info.minor}"}
         return {"send": "code", "name": "edited", "python": python, "path": ["."], "layers": [layer]}
+
+
+def _can_send(pickled: bytes | None) -> bool:
+    return pickled is not None and len(pickled) <= MAX_VALUE
+
+
+def _may_be_state(setting: Setting, uses: taskreach.Reach) -> bool:
+    """Return whether tasks may make a value themselves. Such a value is sent if possible, and otherwise taken for a resource."""
+    owner, _, name = setting.name.rpartition(".")
+    return type(setting.get()) is defaultdict or (bool(owner) and uses.may_change(name))
 
 
 def _script() -> str:

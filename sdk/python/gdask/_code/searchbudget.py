@@ -12,7 +12,7 @@ MAX_FIRST_COST = 0.01  # seconds; a longer search may have parsed modules, so it
 
 # Unused time is saved, so that a few submissions in a row each get a search.
 MIN_CREDIT = 5.0  # seconds
-MIN_BURST = 5  # searches
+MIN_BURST = 3  # searches
 
 
 class _Bucket:

@@ -113,6 +113,12 @@ def test_named_key_is_refused_for_other_call(cluster, client, submit):
     assert first.result() == 1
 
 
+def test_map_refuses_one_key_for_two_calls(client):
+    with pytest.raises(ValueError, match="different call of this map"):
+        client.map(abs, [-3, -4], key=["twice", "twice"])
+    assert client.gather(client.map(abs, [-3, -3], key=["twice", "twice"])) == [3, 3]
+
+
 def test_named_key_with_uuid_is_refused(client):
     key = f"x-{uuid.uuid4()}"
     first = client.submit(abs, 1, key=key)

@@ -278,6 +278,101 @@ def test_watch_notices_an_assignment(statement):
     assert watch.has_changed()
 
 
+@pytest.mark.parametrize(("body", "is_sent"), [
+    ("return STORE[key]", True),
+    ("return cached(STORE, key)", False),
+    ("return cached(key=key, cache=STORE)", False),
+    ("return through(STORE)", False),
+    ("return memoized(key)", False),
+    ("store = STORE; store[key] = 1", False),
+    ("return cached({}, STORE)", True),
+    ("return with_copy(STORE)", True),
+    ("part = STORE[key]; part['x'] = 1", True),
+    ("return shadows(), STORE", True),
+    ("return shadows(), [STORE for STORE in key], lambda STORE: STORE", False),
+    ("return [STORE for STORE in STORE]", True),
+    ("key.STORE = {}; key.STORE['x'] = 1; return STORE", True),
+])  # fmt: skip
+def test_container_is_sent_if_tasks_only_read_it(body, is_sent):
+    source = f"""
+STORE = {{}}
+STORE["default"] = 1
+def cached(cache, key): return cache.setdefault(key, 1)
+def through(mapping): return cached(mapping, 1)
+def with_copy(options):
+    options = dict(options)
+    options["x"] = 1
+def shadows():
+    STORE = {{}}
+    STORE["x"] = 1
+    return STORE
+def memo(store):
+    def wrapper(key): store[key] = 1
+    return lambda function: wrapper
+@memo(STORE)
+def memoized(key): pass
+def task(key): {body}
+""".encode()
+    values = {"__name__": "m"}
+    exec(source, values)
+    watched = assignments.Globals(values, source)
+    values["STORE"]["new"] = 2
+    assert [name for name, _ in watched.changed()] == ["STORE"]
+    assert watched.is_setting("STORE", taskreach.uses_of(["task"], {"m": source})) == is_sent
+
+
+def test_registration_by_another_module_is_no_assignment():
+    sources = {"m": b"STORE = {}\ndef task(): return STORE", "other": b"import m\nm.STORE['x'] = 1"}
+    uses = taskreach.uses_of(["task"], sources)
+    assert uses.is_mutated("m", "STORE") and not uses.is_mutated("other", "STORE")
+
+
+@pytest.mark.parametrize(("body", "want"), [
+    ("app.scale", ["app.scale"]),
+    ("vars(app)", ["app.scale", "app.jobs"]),
+    ("app.describe()", ["app.scale", "app.jobs"]),
+    ("globals().update(DB=1), DB", ["app.scale", "app.jobs"]),
+    ("DB", ["DB"]),
+])  # fmt: skip
+def test_only_what_tasks_may_read_is_sent(body, want):
+    source = f"""
+class App:
+    def __init__(self): self.scale, self.jobs = 1, []
+    def describe(self): return {"vars(self)" if "describe" in body else 1}
+app = App()
+def task(): return {body}
+""".encode()
+    values = {"__name__": __name__}
+    exec(source, values)
+    watched = assignments.Globals(values, source)
+    exec("app.scale = 2; app.jobs.append(1); DB = 2", values)
+
+    uses = taskreach.uses_of(["task"], {__name__: source})
+    assert {name for name, _ in watched.changed() if watched.is_setting(name, uses)} == set(want)
+
+
+@pytest.mark.parametrize(("body", "is_sent"), [
+    ("order.rate = 0", True), ("Order().reset()", True), ("settings.reset()", False), ("settings.rate = 0", False),
+])  # fmt: skip
+def test_assignment_to_another_object_hides_no_setting(body, is_sent):
+    source = f"""
+class Settings:
+    def __init__(self): self.rate = 1
+    def {"reset" if "settings" in body else "other"}(self): self.rate = 0
+class Order:
+    def {"reset" if "Order" in body else "unused"}(self): self.rate = 0
+settings = Settings()
+def task(order):
+    {body}
+    return settings.rate
+""".encode()
+    values = {"__name__": __name__}
+    exec(source, values)
+    watched = assignments.Globals(values, source)
+    exec("settings.rate = 2", values)
+    assert watched.is_setting("settings.rate", taskreach.uses_of(["task"], {__name__: source})) == is_sent
+
+
 def test_watch_notices_a_new_item_in_a_large_container():
     values = {"CODES": dict.fromkeys(range(1000))}
     watch = assignments.Watch([assignments.Globals(values, b"")])

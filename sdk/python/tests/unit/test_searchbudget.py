@@ -30,12 +30,12 @@ def submit(monkeypatch):
 
 @pytest.mark.parametrize("cost", [0.0001, 0.005, 0.2])
 def test_first_submissions_search_and_so_does_one_after_a_wait(submit, cost):
-    assert submit(5, cost) == 5
+    assert submit(3, cost) == 3
     submit(1000, cost)
     assert submit(3, cost, waits=True) == 3
 
     submit.budget.renew()
-    assert submit(5, cost) == 5
+    assert submit(3, cost) == 3
 
 
 @pytest.mark.parametrize("waits", [False, True])

@@ -68,6 +68,11 @@ def run(tmp_path):
 NORMAL = {
     "with": "with Client(**SMALL) as client: forget(client)",
     "close": "client = Client(**SMALL); forget(client); client.close(); os._exit(0)",
+    "close in a fallback": """
+        try:
+            open("missing")
+        except OSError:
+            client = Client(**SMALL); forget(client); client.close(); os._exit(0)""",
     "exit": "client = Client(**SMALL); forget(client)",
     "exit with threads": "client = Client(processes=False, **SMALL); forget(client)",
     "exit with Dask's workers": "client = Client(worker_class='dask', **SMALL); forget(client)",

@@ -151,7 +151,7 @@ def test_assignment_is_refused_and_not_sent(cluster, client, name):
     module.PASSWORD = "open sesame"
     with pytest.raises(RuntimeError, match=f"has assigned {name}.PASSWORD"):
         client.submit(module.value, **ON_GDASK).result(WAIT)
-    assert b"sesame" not in client._gdask.session.link.outbox.topics["gdask-modules"]["description"]
+    assert b"sesame" not in b"".join(client._gdask.session.link.outbox.topics["gdask-modules"]["description"])
 
 
 def test_reloaded_module_warns_once_before_result(cluster, client, warned, name):

@@ -9,7 +9,7 @@ import pytest
 from conftest import TEST
 
 PRICING = """
-import argparse, os, time
+import argparse, collections, os, threading, time
 RATE = 2
 args = argparse.Namespace(rate=1)
 RATES = {"eu": 2}
@@ -54,6 +54,23 @@ def margin_in(wanted):
     if currency != wanted:
         currency, margin = wanted, 7
     return margin
+
+owner = None
+locks = collections.defaultdict(threading.Lock)
+
+def start_process():
+    global owner
+    owner = os.getpid()
+
+def is_own():
+    with locks["a"]:
+        return owner == os.getpid()
+
+def nested_price(x):
+    import gdask
+    time.sleep(0.3)  # so that the next task takes the other thread
+    with gdask.worker_client() as client:
+        return client.submit(price, x, pure=False).result()
 
 def fee():
     import fees
@@ -223,6 +240,34 @@ def test_state_stays_in_its_process(run):
             key = client.submit(pricing.price, 1).key
             pricing.submitted += 1
             assert client.submit(pricing.price, 1).key == key
+    """)
+
+
+def test_what_a_plugin_sets_up_stays_in_its_process(run):
+    run("""
+        with new_client() as client:
+            pricing.start_process()
+            client.register_worker_callbacks(pricing.start_process)
+            assert pricing.is_own() and call(pricing.is_own)
+    """)
+
+
+def test_waiting_for_another_value_leaves_threads_to_nested_tasks(run):
+    run("""
+        with new_client() as client:
+            futures = []
+            for pricing.RATE in 3, 4, 5, 6:
+                futures.append(client.submit(pricing.nested_price, 10))
+            assert client.gather(futures) == [30, 40, 50, 60]
+    """)
+
+
+def test_function_in_an_input_gets_the_assignment(run):
+    run("""
+        with new_client() as client:
+            pricing.RATE = 5
+            functions = client.scatter([{"price": pricing.price}])[0]
+            assert call(lambda found: next(iter(found.values()))(1), functions) == 5
     """)
 
 

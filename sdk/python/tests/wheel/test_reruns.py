@@ -170,6 +170,24 @@ def test_other_calls_of_the_function_wait(client, jobs, tmp_path, warned):
     assert other.result(WAIT) is False
 
 
+def test_rerun_of_a_fused_function_waits(client, jobs, tmp_path, warned):
+    import dask.array as da
+
+    write = jobs.write
+
+    def save(block):
+        return block + write(tmp_path)
+
+    save.__module__ = "__main__"
+    saved = da.zeros(1).map_blocks(save, meta=da.zeros(1)._meta)
+    client.wait_for_workers(2)
+    started(client.compute(saved + 1), tmp_path).cancel()
+    rerun = client.compute(saved * 2)
+    until(lambda: warned("wait for the abandoned"), what="the announcement")
+    (tmp_path / "finish").touch()
+    assert rerun.result(WAIT) == 0
+
+
 def test_dropped_futures_delay_nothing(client, jobs, tmp_path, warned):
     client.wait_for_workers(2)
     started(client.submit(jobs.write, tmp_path, 1), tmp_path).release()
