@@ -61,6 +61,46 @@ func (o *LocalOptions) chosenScheme() string {
 	return chosen
 }
 
+// continuePrevious gives p the identity and the certificates of the cluster's earlier process. o has the options of p as given.
+func (p *plan) continuePrevious(o LocalOptions) error {
+	if err := p.options.chooseIdentity(); err != nil {
+		return err
+	}
+
+	// Even if it no longer has remote pools, their workers must reconnect to hand over their results.
+	if !p.generatedCertificates && o.chosenScheme() == "" && p.options.wasEncrypted() {
+		o.Protocol = "tls"
+		o.Scheduler.StateDirectory = p.options.Scheduler.StateDirectory
+		encrypted, err := newEncryptedPlan(o, machine.LocalCapacity(), true)
+		if err != nil {
+			return err
+		}
+
+		*p = encrypted
+		if err := p.options.chooseIdentity(); err != nil {
+			return err
+		}
+	}
+	return p.keepCertificates()
+}
+
+// wasEncrypted reports whether the cluster continues a journal that was served with generated certificates.
+func (o *LocalOptions) wasEncrypted() bool {
+	if !o.hasJournal() || o.Security.HasCertificates() || o.Security.AllowUnauthenticated {
+		return false
+	}
+
+	directory, _ := statefile.Directory(o.Scheduler.StateDirectory) // fails only for the default directory
+	entry, err := o.journalEntry()
+	return err == nil && entry.HasState() && strings.HasPrefix(entry.Address, "tls://") &&
+		pathExists(statefile.CertificatesPath(directory, entry.CertificatesAddress(entry.Listen)))
+}
+
+// journalEntry returns the entry that chooseIdentity has selected.
+func (o *LocalOptions) journalEntry() (statefile.Entry, error) {
+	return statefile.Choose(statefile.Query{Base: o.Scheduler.StateDirectory, Name: o.Scheduler.JournalName, Addresses: o.Scheduler.Listen})
+}
+
 // keepCertificates replaces generated certificates with the ones from the cluster's earlier process, which its jobs and
 // clients still use. It must follow chooseIdentity.
 func (p *plan) keepCertificates() error {
@@ -70,7 +110,7 @@ func (p *plan) keepCertificates() error {
 	}
 
 	directory, _ := statefile.Directory(o.Scheduler.StateDirectory) // fails only for the default directory
-	entry, err := statefile.Choose(statefile.Query{Base: o.Scheduler.StateDirectory, Name: o.Scheduler.JournalName, Addresses: o.Scheduler.Listen})
+	entry, err := o.journalEntry()
 	if err != nil {
 		return err
 	}

@@ -72,8 +72,7 @@ func TestEncryption_RestartKeepsJournalAndCertificates(t *testing.T) {
 			o.Protocol = protocol
 			p, err := newEncryptedPlan(o, machine.LocalCapacity(), false)
 			succeed(t, err)
-			succeed(t, p.options.chooseIdentity())
-			succeed(t, p.keepCertificates())
+			succeed(t, p.continuePrevious(o))
 
 			s := &p.options.Scheduler
 			claim(statefile.Query{Owner: s.JournalOwner, Name: s.JournalName, Addresses: s.Listen})
@@ -86,13 +85,15 @@ func TestEncryption_RestartKeepsJournalAndCertificates(t *testing.T) {
 		plain := start("tcp")
 		first := start("")
 		second := start("")
+		o.Manager = ""
+		local := start("")
 		plainAgain := start("tcp")
 
 		address := strings.TrimPrefix(plain.options.Scheduler.Listen[0], "tcp")
 		for i, c := range []struct {
 			plan   plan
 			scheme string
-		}{{first, "tls"}, {second, "tls"}, {plainAgain, "tcp"}} {
+		}{{first, "tls"}, {second, "tls"}, {local, "tls"}, {plainAgain, "tcp"}} {
 			got := &c.plan.options.Scheduler
 			if got.JournalName != plain.options.Scheduler.JournalName || got.Listen[0] != c.scheme+address {
 				t.Errorf("restart %d has journal %s at %s, want %s at %s",

@@ -47,10 +47,7 @@ func startLocal(ctx context.Context, o LocalOptions, groups *Groups, python work
 	if err := p.options.chooseStateDirectory(ctx); err != nil {
 		return nil, err
 	}
-	if err := p.options.chooseIdentity(); err != nil {
-		return nil, err
-	}
-	if err := p.keepCertificates(); err != nil {
+	if err := p.continuePrevious(o); err != nil {
 		return nil, err
 	}
 

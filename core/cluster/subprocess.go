@@ -88,10 +88,7 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 	if err != nil {
 		return nil, err
 	}
-	if err := p.options.chooseIdentity(); err != nil {
-		return nil, err
-	}
-	if err := p.keepCertificates(); err != nil {
+	if err := p.continuePrevious(o); err != nil {
 		return nil, err
 	}
 	o.Name = p.options.Name
