@@ -29,7 +29,6 @@ type clientFunction struct{ client, name string }
 type abandonedFunction struct {
 	clientFunction
 	names  []clientFunction // its keys in earlierRuns.functions
-	named  *group           // the latest whose names were added
 	prefix *prefix
 	tasks  []abandonedTask // oldest first; updateAbandoned removes the stopped ones at the front
 
@@ -58,11 +57,11 @@ func functionNames(t *task) (names []clientFunction) {
 	words := []string{t.prefix.name}
 	if _, isString := t.key.Str(); !isString {
 		words = append(words, slices.DeleteFunc(strings.Split(t.key.Name(), "-"), isToken)...)
-		words = append(words, t.group.functions...)
-		words = slices.Compact(slices.Sorted(slices.Values(words)))
 	}
+	words = append(words, t.group.functions...)
+	slices.Sort(words)
 
-	for _, word := range words {
+	for _, word := range slices.Compact(words) {
 		names = append(names, clientFunction{client: t.lane.share.client, name: word})
 	}
 	return names
@@ -92,13 +91,10 @@ func (m *Machine) abandon(t *task) *abandonedFunction {
 		e.abandoned = append(e.abandoned, f)
 	}
 
-	if f.named != t.group {
-		f.named = t.group
-		for _, name := range functionNames(t) {
-			if !slices.Contains(f.names, name) {
-				f.names = append(f.names, name)
-				e.functions[name] = append(e.functions[name], f)
-			}
+	for _, name := range functionNames(t) {
+		if !slices.Contains(f.names, name) {
+			f.names = append(f.names, name)
+			e.functions[name] = append(e.functions[name], f)
 		}
 	}
 

@@ -197,8 +197,10 @@ func (m *Machine) defineTask(t *task, d *wire.TaskDef, programs graphPrograms, g
 	if !d.Annotations.IsNil() {
 		t.rareFields().annotations = d.Annotations
 	}
-	if len(d.Functions) > 0 {
-		t.group.functions = d.Functions
+	for _, name := range d.Functions {
+		if !slices.Contains(t.group.functions, name) {
+			t.group.functions = append(t.group.functions, name)
+		}
 	}
 	if len(d.CallDigests) > 0 {
 		t.rareFields().callDigests = d.CallDigests

@@ -62,7 +62,8 @@ def _container(kind: type, forms: list[Any]) -> Any:
     return _hashed(kind.__name__, forms)
 
 
-def _is_fused(node: Any) -> bool:
+def is_fused(node: Any) -> bool:
+    """Return whether Dask has made a task out of several."""
     return isinstance(node, Task) and getattr(node.func, "__name__", "") == "_execute_subgraph"
 
 
@@ -78,7 +79,7 @@ class _Digester:
     def digests_of(self, key: Any) -> tuple[int, ...]:
         """Return a digest with the keys of a task's inputs. If those are random, return another with their calls."""
         node = self._nodes[key]
-        if _is_fused(node) or (isinstance(node, Alias) and _is_fused(self._nodes.get(node.target))):
+        if is_fused(node) or (isinstance(node, Alias) and is_fused(self._nodes.get(node.target))):
             return ()
 
         by_keys = _digest(self._node(node, {}))
@@ -99,7 +100,7 @@ class _Digester:
             if key in self._random:
                 continue
             if key in entered:
-                self._random[key] = ("fused",) if _is_fused(node) else _hashed(self._node(node, self._random))
+                self._random[key] = ("fused",) if is_fused(node) else _hashed(self._node(node, self._random))
             else:
                 entered.add(key)
                 pending += [key, *self._random_inputs(node)]

@@ -14,7 +14,7 @@ from distributed.protocol.serialize import Pickled, ToPickle
 from distributed.utils import thread_state  # type: ignore[attr-defined]
 
 from gdask import taskoptions
-from gdask._adapter import shuffleplan
+from gdask._adapter import calldigests, shuffleplan
 from gdask._adapter.graphs import Graph
 from gdask._adapter.packed import Packed
 from gdask._code import coderoots
@@ -107,7 +107,13 @@ def add_steps(graph: Graph, tasks: list[dict[str, Any]]) -> None:
 
 def add_functions(graph: Graph, tasks: list[dict[str, Any]]) -> None:
     """Name the user's functions in one task of each layer. A rerun must wait for them, and the key of a fused task omits them."""
-    layers = {key[0]: (node, task) for (key, node), task in zip(graph.nodes.items(), tasks) if type(key) is tuple and key}
+    layers = {}
+    for (key, node), task in zip(graph.nodes.items(), tasks):
+        if type(key) is tuple:
+            layers[key[:1]] = node, task
+        elif calldigests.is_fused(node):
+            layers[key] = node, task
+
     for node, task in layers.values():
         found = (each for each in definitions_in([node], MAX_SEARCHED) if type(each) is types.FunctionType or "__call__" in vars(each))
         if names := {funcname(each) for each in found if coderoots.is_users(str(each.__module__))}:
