@@ -133,9 +133,9 @@ def _parameters(function: _Function, inner: _Scope, outer: _Scope) -> Iterator[t
     """Pair each positional parameter with the word for its position, and with its default."""
     names = [parameter.arg for parameter in (*function.args.posonlyargs, *function.args.args)]
     for name, default in zip(reversed(names), reversed(function.args.defaults)):
-        yield inner[name], _word(default, outer)
+        yield inner.get(name, ""), _word(default, outer)
     for position, name in enumerate(name for name in names if name not in ("self", "cls")):
-        yield inner[name], f"{getattr(function, 'name', '')}:{position}"
+        yield inner.get(name, ""), f"{getattr(function, 'name', '')}:{position}"
 
 
 def _aliases(node: ast.Call | ast.Assign, scope: _Scope) -> Iterator[tuple[str, str]]:
@@ -164,8 +164,9 @@ def _word(node: ast.AST, scope: _Scope) -> str:
     root = node.value
     while isinstance(root, ast.Attribute):
         root = root.value
-    is_global = isinstance(root, ast.Name) and (root.id not in scope or root.id == "cls")
-    return node.attr if is_global else f".{node.attr}"
+    is_global = isinstance(root, ast.Name) and root.id not in scope
+    is_class = _last_name(getattr(node.value, "func", node.value)) in ("cls", "__class__", "type")
+    return node.attr if is_global or is_class else f".{node.attr}"
 
 
 def _last_name(node: ast.AST) -> str:

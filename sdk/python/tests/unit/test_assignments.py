@@ -353,6 +353,7 @@ def task(): return {body}
 
 @pytest.mark.parametrize(("body", "is_sent"), [
     ("order.rate = 0", True), ("Order().reset()", True), ("settings.reset()", False), ("settings.rate = 0", False),
+    ("type(order).rate = 0", False),
 ])  # fmt: skip
 def test_assignment_to_another_object_hides_no_setting(body, is_sent):
     source = f"""
