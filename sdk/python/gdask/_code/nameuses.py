@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ast
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
@@ -51,8 +51,15 @@ class Uses:
 
     def follow_aliases(self) -> None:
         """Add the containers that are changed under another name."""
-        while more := {source for alias, source in self.aliases if alias in self.mutates} - self.mutates:
-            self.mutates |= more
+        sources: defaultdict[str, set[str]] = defaultdict(set)
+        for alias, source in self.aliases:
+            sources[alias].add(source)
+
+        pending = list(self.mutates)
+        while pending:
+            new = sources[pending.pop()] - self.mutates
+            self.mutates |= new
+            pending += new
 
 
 def uses_in(*nodes: ast.AST) -> Uses:

@@ -43,7 +43,11 @@ def is_checked() -> bool:
 
 def loaded_sources() -> dict[str, bytes]:
     """Return the sources that the program's own workers must import, whatever happens to the files."""
-    return {version.name: version.source for version in loadedcode.program.versions()} if is_checked() else {}
+    return {version.name: version.source for version in _loaded_modules()}
+
+
+def _loaded_modules() -> list[loadedcode.Version]:
+    return [version for version in loadedcode.program.versions() if not loadedcode.is_dask(version.name)] if is_checked() else []
 
 
 def note_imported(address: str, environment: str, modules: Mapping[str, str]) -> None:
@@ -112,7 +116,7 @@ class ProgramModules:
         """Look at the program again, and return the names of the modules and settings whose meaning has changed."""
         start = time.thread_time()
         is_first = self._seen is None
-        versions = loadedcode.program.versions() if is_checked() else []
+        versions = _loaded_modules()
         self._seen = _tracker.changes, notices.cells
 
         changed = self._update_modules(versions) + self._update_settings()
@@ -227,7 +231,7 @@ def _unloaded_modules(loaded: list[loadedcode.Version]) -> list[loadedcode.Versi
     seen = {*sys.stdlib_module_names, *importedcode.NEVER_COMPARED, *sys.modules.copy()}
 
     def add(names: Iterable[str]) -> None:
-        new = set(names) - seen
+        new = {name for name in names if not loadedcode.is_dask(name)} - seen
         seen.update(new)
         versions.extend(filter(None, map(_read_own, sorted(new))))
 

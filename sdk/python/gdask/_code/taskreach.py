@@ -98,7 +98,7 @@ def _attributes_used_whole(code: types.CodeType) -> set[str]:
 class Reach(Uses):
     """What the tasks do with names, and what workers do as they import the modules."""
 
-    imports_mutate: dict[str, set[str]] = field(default_factory=dict)  # by module
+    filled_by: dict[str, set[str]] = field(default_factory=dict)  # by container, some of the modules whose imports change it
 
     def may_change(self, name: str) -> bool:
         """Return whether tasks assign or change an attribute with this name of any object."""
@@ -106,7 +106,7 @@ class Reach(Uses):
 
     def is_mutated(self, module: str, name: str) -> bool:
         """Return whether workers change a module's container themselves. What its own import does is no change."""
-        return name in self.mutates or any(name in names for other, names in self.imports_mutate.items() if other != module)
+        return name in self.mutates or any(other != module for other in self.filled_by.get(name, ()))
 
 
 def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Reach:
@@ -122,7 +122,26 @@ def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Reach:
     fillers = _fillers(_closure(roots, definitions).reads, definitions)
     registered = [name[1:] for name, uses in definitions.items() if name[:1] == "@" and any(each.reads & fillers for each in uses)]
     found = _closure([*roots, *registered, *_HOOKS], definitions)
-    found.imports_mutate = {module: _closure([f"import {module}"], definitions).mutates for module in sources}
+    found.filled_by = _filled_by(sources, definitions)
+    return found
+
+
+def _filled_by(modules: Collection[str], definitions: dict[str, list[Uses]]) -> dict[str, set[str]]:
+    """Return the modules whose imports change each container. Two per word suffice, so that one search serves all modules."""
+    mutated = _closure([f"import {module}" for module in modules], definitions).mutates
+    origins: defaultdict[str, set[str]] = defaultdict(set)
+    found: defaultdict[str, set[str]] = defaultdict(set)
+    pending = [(f"import {module}", module) for module in modules]
+    while pending:
+        word, module = pending.pop()
+        if module in origins[word] or len(origins[word]) == 2:
+            continue
+
+        origins[word].add(module)
+        for uses in definitions.get(word, ()):
+            pending += ((read, module) for read in uses.reads if read in definitions)
+            for container in (*uses.mutates, *(source for alias, source in uses.aliases if alias in mutated)):
+                found[container].add(module)
     return found
 
 

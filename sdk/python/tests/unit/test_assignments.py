@@ -322,9 +322,10 @@ def task(key): {body}
 
 
 def test_registration_by_another_module_is_no_assignment():
-    sources = {"m": b"STORE = {}\ndef task(): return STORE", "other": b"import m\nm.STORE['x'] = 1"}
-    uses = taskreach.uses_of(["task"], sources)
-    assert uses.is_mutated("m", "STORE") and not uses.is_mutated("other", "STORE")
+    sources = {"m": b"STORE = {}\ndef task(): return STORE", "other": b"import m\nm.add(m.STORE)"}
+    sources["m"] += b"\ndef add(store): store['x'] = 1\nadd(STORE)"
+    assert taskreach.uses_of(["task"], sources).is_mutated("m", "STORE")
+    assert not taskreach.uses_of(["task"], {"m": sources["m"]}).is_mutated("m", "STORE")
 
 
 @pytest.mark.parametrize(("body", "want"), [
