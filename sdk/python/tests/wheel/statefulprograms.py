@@ -123,10 +123,10 @@ class StatefulProgram(RuleBasedStateMachine):
     @rule(index=INDEXES, tasks=st.sampled_from([1, 8]))
     def increment(self, index: int, tasks: int) -> None:
         value = self.value(index)
-        if value.kind == "DataFrame":  # not safe to modify concurrently
-            tasks = 1
-
         objects = set(self.client.gather(self.client.map(self.tasks["increment"], range(tasks), value=value.future, pure=False)))
+        if value.kind == "DataFrame":  # unlike in Dask, each task has changed its own copy
+            return
+
         assert len(objects) == 1, "concurrent tasks got different objects"
         for place in range(tasks):
             value.counts[place] += 1
