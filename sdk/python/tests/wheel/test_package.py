@@ -80,7 +80,7 @@ def test_import_loads_few_modules() -> None:
     ours = set(run("-c", f"import sys; from gdask import Client, LocalCluster, SubprocessCluster; {loaded}").split())
     dasks = set(run("-c", f"import sys, distributed, distributed.deploy; {loaded}").split())
     standard = sys.stdlib_module_names | {m for m in ours if m.startswith("_sysconfigdata")}  # its name depends on the platform
-    assert ours - dasks - standard == {"gdask", "gdask_compat", "gdask_token"}
+    assert ours - dasks - standard == {"gdask", "gdask_compat", "gdask_pickle", "gdask_token"}
 
 
 @pytest.fixture
