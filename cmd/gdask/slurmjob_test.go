@@ -89,7 +89,7 @@ func TestAllocation_ContinuesWithoutBrokenNode(t *testing.T) {
 
 	r := inJob(t, "--nodes=3", `printf '#!/bin/sh\ncase $SLURMD_NODENAME in $BROKEN) exit 9; esac\nexec "$SELF" "$@"\n' >start; chmod +x start
 export GDASK_PLUGINS__CLUSTER__SLURM_ALLOCATION__CONFIG__EXECUTABLE=$PWD/start BROKEN=node2
-gdask run --cluster slurm-allocation --no-dashboard -- "$SELF" workers --json | grep -c '"address": "tcp'
+gdask run --cluster slurm-allocation --no-dashboard -- "$SELF" workers --json | grep -c '"address": "tls'
 gdask submit --cluster slurm-allocation --wait --timeout 1m --shell=sh -- 'until grep -q without log; do sleep 0.1; done' 2>log
 cat log >&2
 BROKEN=* gdask run --cluster slurm-allocation --no-dashboard -- true || echo failed`)

@@ -23,6 +23,8 @@ from gdask_compat import importedcode, importstatements
 from gdask_compat.referents import definitions_in
 from gdask_compat.settingvalues import DELETED, Setting, describe
 
+from . import sentenvironment
+
 if TYPE_CHECKING:
     from .processapi import ProcessAPI
     from .run import Run
@@ -56,8 +58,11 @@ class _LoadedSource(SourceFileLoader):
 
 
 def pin(sources: Mapping[str, bytes]) -> None:
-    """Import these versions until a task says otherwise. This is for the imports of the program's script."""
-    _tracker.before_import = lambda spec: _substitute(spec, sources.get(spec.name))
+    """Import these versions until a task says otherwise. This is for the imports of the program's script.
+
+    A worker class gets its modules from their files, since `reload` chooses its version.
+    """
+    _tracker.before_import = lambda spec: None if sentenvironment.runs_operator_code else _substitute(spec, sources.get(spec.name))
 
 
 def _substitute(spec: ModuleSpec, source: bytes | None) -> None:

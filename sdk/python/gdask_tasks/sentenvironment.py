@@ -18,6 +18,7 @@ copy = ""  # this process's copy of it, if that has the working directory
 _finder: sentcode.Finder | None = None  # None without sent code
 _roots: set[str] = set()  # every value that root has had, also with links resolved
 _own_path: list[str] = []  # the worker's PYTHONPATH, which the environment may hide
+runs_operator_code = False  # set by operator_code
 _checked: set[str] = set()  # the modules that foreign_modules has seen
 
 
@@ -74,14 +75,18 @@ def operator_code() -> Iterator[None]:
 
     Afterwards, their names mean the client's modules again. The operator's code keeps what it has imported.
     """
+    global runs_operator_code
     directory = os.getcwd() if copy else ""
     if directory:
         os.chdir(os.environ[sentcode.WORKER_DIRECTORY])
 
+    was_running = runs_operator_code
+    runs_operator_code = True
     try:
         with _own_modules_first():
             yield
     finally:
+        runs_operator_code = was_running
         if directory:
             os.chdir(directory)
 

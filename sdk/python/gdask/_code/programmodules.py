@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import cloudpickle  # type: ignore[import-untyped]
 import dask.config
 
 from gdask import notices
@@ -47,7 +48,13 @@ def loaded_sources() -> dict[str, bytes]:
 
 
 def _loaded_modules() -> list[loadedcode.Version]:
-    return [version for version in loadedcode.program.versions() if not loadedcode.is_dask(version.name)] if is_checked() else []
+    """Return the modules that workers must import themselves. Those that are pickled by value travel with each task."""
+    if not is_checked():
+        return []
+
+    by_value = tuple(f"{name}." for name in cloudpickle.list_registry_pickle_by_value())
+    versions = loadedcode.program.versions()
+    return [version for version in versions if not loadedcode.is_dask(version.name) and not f"{version.name}.".startswith(by_value)]
 
 
 def note_imported(address: str, environment: str, modules: Mapping[str, str]) -> None:
@@ -144,7 +151,7 @@ class ProgramModules:
         return changed
 
     def _update_settings(self) -> list[str]:
-        assigned = loadedcode.program.assigned() if is_checked() else []
+        assigned = [found for found in loadedcode.program.assigned() if found[0] in self._sources] if self._sources else []
         if is_new_analysis := bool(assigned and not self._uses):
             self._uses = taskreach.uses_of(self._roots.words, self._sources | {version.name: version.source for version in self._unloaded})
 
