@@ -3,7 +3,6 @@
 import os
 import subprocess
 import sys
-import warnings
 import zipfile
 
 import distributed
@@ -34,24 +33,20 @@ def write_archive(path, value):
     return str(path)
 
 
-def test_replacing_another_programs_file_warns_both(address, tmp_path):
+def test_replacing_another_programs_file_is_refused(address, tmp_path):
     file = tmp_path / "shared_name.py"
-    with warnings.catch_warnings(record=True) as caught, gdask.Client(address) as first, gdask.Client(address) as second:
-        warnings.simplefilter("always")
+    with gdask.Client(address) as first, gdask.Client(address) as second:
 
-        def upload(client, text):
-            file.write_text(text)
+        def upload(client, value):
+            file.write_text(f"X = {value}")
             client.upload_file(str(file))
-            for each in (first, second):  # a result follows the warnings on the same stream
-                each.submit(abs, 1, pure=False).result(START)
-            return [str(w.message) for w in caught if file.name in str(w.message)]
 
-        assert upload(first, "X = 0") == upload(first, "X = 1") == upload(second, "X = 1") == []
-        upload(second, "X = 2")
-        messages = upload(first, "X = 3")
-
-    assert len(set(messages)) == len(messages) == 2
-    assert all('send="code"' in message for message in messages)
+        upload(first, 0)
+        upload(first, 1)
+        upload(second, 1)
+        with pytest.raises(RuntimeError, match='send="code"'):
+            upload(second, 2)
+        assert first.submit(lambda: __import__("shared_name").X, pure=False).result(START) == 1
 
 
 def test_changed_archive_replaces_submodules(address, tmp_path):

@@ -82,8 +82,8 @@ def test_input_slice_not_copied(on):
     assert on[0](place_finder(lambda a: a), small_part).result(timeout=START)[0] != file
 
 
-@pytest.mark.parametrize("make", [lambda: np.zeros(N), lambda: pd.Series(np.zeros(N))], ids=["array", "Series"])
-def test_writes_private_to_task(on, make):
+@pytest.mark.parametrize(("make", "is_stored"), [(lambda: np.zeros(N), 1), (lambda: pd.Series(np.zeros(N)), 0)], ids=["array", "Series"])
+def test_writes_private_to_task(on, make, is_stored):
     def write(numbers, x):
         numbers[N - 1] = x
         return numbers
@@ -96,8 +96,9 @@ def test_writes_private_to_task(on, make):
     assert on[0](last, changed).result(timeout=START) == 1
     assert on[0](last, value).result(timeout=START) == 0
     assert last(on[0](write, value, 2).result(timeout=START)) == 2  # on the original worker, after the move
-    # The other worker never sees that write. It sees its own, since the test profile keeps idle inputs mapped.
-    assert on[1](last, value).result(timeout=START) == 1
+    # The other worker never sees that write. It sees its own, since the test profile keeps idle inputs mapped,
+    # unless the task has written to its own copy of a pandas object.
+    assert on[1](last, value).result(timeout=START) == is_stored
 
 
 def test_pages_not_reused_while_mapped(client, on):
