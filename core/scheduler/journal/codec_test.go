@@ -48,9 +48,10 @@ func TestCodec_SampleCoversGraphFields(t *testing.T) {
 	records := append(sample(), data, &record.Want{Client: "c", Keys: data.Keys}, g, record.Platforms.Delete("z"))
 	wantState(t, recovered(t, stored(t, records...)).State, records...)
 
+	// Only admission plugins need Steps, and they are not asked again. Functions serves abandonment, which is not journaled.
 	for _, v := range []reflect.Value{reflect.ValueOf(*g), reflect.ValueOf(g.Tasks[0])} {
 		for field, value := range v.Fields() {
-			if value.IsZero() && field.Name != "Steps" { // only admission plugins need it, and they are not asked again
+			if value.IsZero() && field.Name != "Steps" && field.Name != "Functions" {
 				t.Errorf("%s.%s needs a tag in the journal's format", v.Type(), field.Name)
 			}
 		}
