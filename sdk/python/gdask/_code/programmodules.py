@@ -48,7 +48,7 @@ def loaded_sources() -> dict[str, bytes]:
 
 
 def _loaded_modules() -> list[loadedcode.Version]:
-    """Return the modules that workers must import themselves. Those that are pickled by value travel with each task."""
+    """Return the modules that workers must import themselves. A module that is pickled by value is part of each task."""
     if not is_checked():
         return []
 

@@ -85,7 +85,7 @@ def _names_in(code: types.CodeType) -> Iterator[str]:
 
 @functools.lru_cache(1024)
 def _attributes_used_whole(code: types.CodeType) -> set[str]:
-    """Return the words of the attributes that some code loads other than to get one of their own attributes."""
+    """Return the words of the attributes that some code uses as values, such as `b` in `f(a.b)` but not in `a.b.c`."""
     words = set()
     for step, following in itertools.pairwise(dis.get_instructions(code)):
         is_owner = following.opname in ("LOAD_ATTR", "LOAD_METHOD") and following.argval != "__dict__"
