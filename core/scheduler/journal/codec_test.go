@@ -44,14 +44,14 @@ func TestCodec_SampleCoversGraphFields(t *testing.T) {
 	g.Lineage = "{}"
 	g.KeyGeneration = 1 << 60
 	g.Tasks[0].CallDigests = []int64{0, -1 << 63}
+	g.Tasks[0].Functions = []string{"load", "clean"}
 	data := &record.Data{Keys: []wire.Key{"scattered"}, KeyGeneration: 7}
 	records := append(sample(), data, &record.Want{Client: "c", Keys: data.Keys}, g, record.Platforms.Delete("z"))
 	wantState(t, recovered(t, stored(t, records...)).State, records...)
 
-	// Only admission plugins need Steps, and they are not asked again. Functions serves abandonment, which is not journaled.
 	for _, v := range []reflect.Value{reflect.ValueOf(*g), reflect.ValueOf(g.Tasks[0])} {
 		for field, value := range v.Fields() {
-			if value.IsZero() && field.Name != "Steps" && field.Name != "Functions" {
+			if value.IsZero() && field.Name != "Steps" { // only admission plugins need it, and they are not asked again
 				t.Errorf("%s.%s needs a tag in the journal's format", v.Type(), field.Name)
 			}
 		}

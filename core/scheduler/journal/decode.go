@@ -403,6 +403,8 @@ func (d *decoder) task(t *wire.TaskDef) {
 			}
 		case tagCallDigest:
 			t.CallDigests = append(t.CallDigests, d.n)
+		case tagFunction:
+			t.Functions = append(t.Functions, d.name())
 		case tagActor:
 			t.Actor = d.n != 0
 		case tagTimeout:

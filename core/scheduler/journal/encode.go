@@ -48,6 +48,7 @@ const (
 	tagAnnotations     = 40
 	tagAnnotationFrame = 41
 	tagSharedFrame     = 42 // a frame of a run spec that later tasks of the group may repeat
+	tagFunction        = 43
 )
 
 // These fields hold a number.
@@ -290,6 +291,10 @@ func (e *encoder) task(t *wire.TaskDef) error {
 
 	for _, digest := range t.CallDigests {
 		e.field(tagCallDigest, digest)
+	}
+
+	for _, name := range t.Functions {
+		e.text(tagFunction, name)
 	}
 
 	e.flag(tagActor, t.Actor)
