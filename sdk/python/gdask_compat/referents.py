@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import gc
 import types
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 MAX_ITEMS = 100  # of one container
 
-_LEAVES = frozenset((type(None), bool, int, float, str, bytes, types.ModuleType, types.BuiltinFunctionType))
+_LEAVES = frozenset((type(None), bool, int, float, complex, str, bytes, types.BuiltinFunctionType))
 
 
-def definitions_in(objects: Iterable[Any], limit: int) -> Iterator[Any]:
-    """Yield the functions and classes among the first `limit` objects that a breadth-first search finds."""
+def search(objects: Iterable[Any], limit: int, parts_of: Callable[[Any], list[Any]]) -> Iterator[Any]:
+    """Yield the first `limit` objects of a breadth-first search, apart from plain values."""
     pending = list(objects)
-    seen: set[int] = set()
+    seen: set[int] = set()  # pending keeps them alive
     for value in pending:  # grows during the loop
         kind = type(value)
         if kind in _LEAVES or id(value) in seen:
@@ -24,9 +24,24 @@ def definitions_in(objects: Iterable[Any], limit: int) -> Iterator[Any]:
             return
 
         seen.add(id(value))
-        if kind is types.FunctionType or issubclass(kind, type):
-            yield value
-        elif kind is list or kind is tuple:
-            pending += value[:MAX_ITEMS]
-        else:
-            pending += [kind, *gc.get_referents(value)[: 2 * MAX_ITEMS]]
+        yield value
+        pending += parts_of(value)
+
+
+def contents_of(value: Any) -> list[Any]:
+    """Return the first items of a container, or the class and attributes of an instance."""
+    kind = type(value)
+    return list(value[:MAX_ITEMS]) if kind is list or kind is tuple else [kind, *gc.get_referents(value)[: 2 * MAX_ITEMS]]
+
+
+def definitions_in(objects: Iterable[Any], limit: int) -> Iterator[Any]:
+    """Yield the functions and classes among the first `limit` objects inside some others."""
+    return filter(_is_definition, search(objects, limit, _data_in))
+
+
+def _is_definition(value: Any) -> bool:
+    return type(value) is types.FunctionType or issubclass(type(value), type)
+
+
+def _data_in(value: Any) -> list[Any]:
+    return [] if _is_definition(value) or type(value) is types.ModuleType else contents_of(value)

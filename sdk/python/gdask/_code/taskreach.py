@@ -9,7 +9,6 @@ from __future__ import annotations
 import ast
 import dis
 import functools
-import gc
 import itertools
 import types
 from collections import defaultdict
@@ -21,13 +20,11 @@ import distributed
 
 from gdask._code import coderoots
 from gdask._code.nameuses import FUNCTIONS, Uses, uses_in, whole
-from gdask_compat import importstatements
-from gdask_pickle.single import PLAIN, is_importable
+from gdask_compat import importstatements, referents
+from gdask_pickle.single import is_importable
 
 MAX_VISITED = 5000  # objects of one submission
-MAX_ITEMS = 50  # of one container
 
-_LEAVES = PLAIN | {types.BuiltinFunctionType}
 _OWN_GLOBALS = {"eval", "exec", "globals"}  # with these, code can read any name of its module
 _HOOKS = ("__getattr__", "dask_setup")  # functions of a module that workers call without any task naming them
 
@@ -41,39 +38,41 @@ class Roots:
     def add(self, objects: Iterable[Any]) -> bool:
         """Add the functions and classes in some objects, and return whether any is new."""
         before = len(self.words)
-        pending = list(objects)
-        seen: dict[int, Any] = {}
-        for value in pending:  # grows during the loop
-            if type(value) not in _LEAVES and id(value) not in seen and len(seen) < MAX_VISITED:
-                seen[id(value)] = value
-                pending += self._parts(value)
+        for value in referents.search(objects, MAX_VISITED, _parts):
+            self.words.update(_words(value))
         return len(self.words) > before
 
-    def _parts(self, value: Any) -> list[Any]:
-        kind = type(value)
-        if issubclass(kind, type):
-            self.words.update(value.__qualname__.split("."))
-            return [*vars(value).values(), *value.__bases__] if value.__module__ == "__main__" else []
-        if kind is types.ModuleType:
-            self.words.add(whole(value.__name__))
-            return []
-        if issubclass(kind, (distributed.Future, distributed.Client)):
-            return []
-        if kind in (list, tuple):
-            return list(value[:MAX_ITEMS])
-        if kind is not types.FunctionType:
-            return [kind, *gc.get_referents(value)[: 2 * MAX_ITEMS]]
 
-        self.words.update(value.__qualname__.split("."))
-        parts = [value.__closure__, value.__defaults__, value.__kwdefaults__, vars(value)]
-        if is_importable(value) or not coderoots.is_users(str(value.__module__)):
-            return parts
+def _words(value: Any) -> Iterable[str]:
+    kind = type(value)
+    if kind is types.ModuleType:
+        return [whole(value.__name__)]
+    if kind is types.FunctionType and _is_sent_by_value(value):
+        return [*value.__qualname__.split("."), *_names_in(value.__code__), *_attributes_used_whole(value.__code__)]
+    return value.__qualname__.split(".") if kind is types.FunctionType or issubclass(kind, type) else ()
 
-        names = set(_names_in(value.__code__))
-        self.words |= names | _attributes_used_whole(value.__code__)
-        used = [value.__globals__[name] for name in names if name in value.__globals__]
-        is_reflective = not names.isdisjoint(("getattr", "vars", "__dict__"))
-        return [*parts, *(part for part in used if is_reflective or type(part) is not types.ModuleType)]
+
+def _parts(value: Any) -> list[Any]:
+    kind = type(value)
+    if issubclass(kind, type):
+        return [*vars(value).values(), *value.__bases__] if value.__module__ == "__main__" else []
+    if kind is types.ModuleType or issubclass(kind, (distributed.Future, distributed.Client)):
+        return []
+    if kind is not types.FunctionType:
+        return referents.contents_of(value)
+
+    parts = [value.__closure__, value.__defaults__, value.__kwdefaults__, vars(value)]
+    if not _is_sent_by_value(value):
+        return parts
+
+    names = set(_names_in(value.__code__))
+    used = [value.__globals__[name] for name in names if name in value.__globals__]
+    is_reflective = not names.isdisjoint(("getattr", "vars", "__dict__"))
+    return [*parts, *(part for part in used if is_reflective or type(part) is not types.ModuleType)]
+
+
+def _is_sent_by_value(function: types.FunctionType) -> bool:
+    return not is_importable(function) and coderoots.is_users(str(function.__module__))
 
 
 def _names_in(code: types.CodeType) -> Iterator[str]:
