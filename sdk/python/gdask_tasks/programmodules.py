@@ -35,6 +35,7 @@ MAX_SEARCHED = 200  # objects inside a task's inputs
 
 # Seconds for which a task waits for a running one that needs another value of a setting, before it returns to the scheduler.
 SETTING_PATIENCE = 60
+SETTING_DEADLINE = 3600  # it fails if it finds the same run in its way after this long
 SECEDED_PATIENCE = 0.2  # such a task may be waiting for the thread, for its nested tasks
 
 POLL_INTERVAL = 0.005  # seconds
@@ -151,10 +152,17 @@ class Modules:
         start = time.monotonic()
         while conflict := self._assign(run, program):
             setting, other = conflict
-            waited = time.monotonic() - start
-            if waited >= SETTING_PATIENCE:
+            now = time.monotonic()
+            other.delayed = other.delayed or {}
+            delay = now - other.delayed.setdefault(run.key, start)  # over all its attempts
+            if delay >= SETTING_DEADLINE:
+                del other.delayed[run.key]
+                raise RuntimeError(
+                    f"task {other.key} on worker {self._worker} needs another value of {setting}, and has kept this task waiting for "
+                    f"{SETTING_DEADLINE} seconds, which is the limit; pass the value as an argument, or submit this task afterward")
+            if delay >= SETTING_PATIENCE:
                 self._announce(setting)
-            if waited >= (SECEDED_PATIENCE if other.seceded else SETTING_PATIENCE) or run.is_cancelled:
+            if now - start >= (SECEDED_PATIENCE if other.seceded else SETTING_PATIENCE) or run.is_cancelled:
                 raise Reschedule
             time.sleep(POLL_INTERVAL)
 

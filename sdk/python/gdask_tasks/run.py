@@ -55,7 +55,7 @@ class Run:
 
     __slots__ = (
         "id", "key", "start", "seceded", "secede_hooks", "thread", "unreadable", "client", "hidden_error", "caller", "is_interrupted",
-        "courtesy_ends", "is_cancelled", "program", "modules", "part_sum", "_message", "_frames",
+        "courtesy_ends", "is_cancelled", "program", "modules", "delayed", "part_sum", "_message", "_frames",
     )
 
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
@@ -75,6 +75,7 @@ class Run:
         self.is_cancelled = False  # while it was running, or it has timed out
         self.program: Any = None  # the programmodules.Program whose modules it runs with; set once it may start
         self.modules: Collection[str] = ()  # of the functions and classes in its inputs, if the program needs to know
+        self.delayed: dict[Any, float] | None = None  # by key, since when a task has waited for it, over a setting
         self.part_sum: int | None = None  # of what it has added to P2P shuffles
         self._message = message
         self._frames = frames

@@ -262,6 +262,32 @@ def test_waiting_for_another_value_leaves_threads_to_nested_tasks(run):
     """)
 
 
+def test_waiting_for_another_value_has_a_deadline(run):
+    run("""
+        def shorten():
+            from gdask_tasks import programmodules
+            programmodules.SETTING_PATIENCE, programmodules.SETTING_DEADLINE = 0.05, 0.3
+            warnings.filterwarnings("ignore", "tasks take turns")
+
+        def endless(started, stop):
+            started.set()
+            stop.wait()
+            return pricing.price(1)
+
+        with new_client() as client:
+            shorten()
+            client.run(shorten)
+            started, stop = gdask.Event(), gdask.Event()
+            first = client.submit(endless, started, stop)
+            started.wait()
+            pricing.RATE = 5
+            with pytest.raises(RuntimeError, match="task endless-.* needs another value of pricing.RATE.* 0.3 seconds"):
+                call(pricing.price, 10)
+            stop.set()
+            assert (first.result(), call(pricing.price, 10)) == (2, 50)
+    """)
+
+
 def test_function_in_an_input_gets_the_assignment(run):
     run("""
         with new_client() as client:
