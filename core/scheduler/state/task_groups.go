@@ -16,7 +16,7 @@ import (
 type group struct {
 	name           string    // the part of the key that its tasks share
 	prefix         *prefix   // the prefix that all of them have
-	functions      []string  // as in wire.TaskDef; set by defineTask, and not journaled
+	functions      []string  // as in wire.TaskDef; set by defineTask
 	tasks          int       // number of known tasks; the group is removed at 0
 	counts         Counts    // number of tasks in each state; updated by setState
 	nbytes         int64     // total size of the results in memory

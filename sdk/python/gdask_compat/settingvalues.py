@@ -52,6 +52,11 @@ def _assign(owner: Any, name: str, value: Any) -> None:
             delattr(owner, name)
 
 
+def is_only_named(value: Any, pickled: bytes) -> bool:
+    """Return whether a value is a function whose pickle has its name, and neither its code nor its defaults."""
+    return type(value) is types.FunctionType and b"_make_function" not in pickled
+
+
 def describe(value: Any) -> tuple[str, bytes | None]:
     """Return a token that is equal for equal values, and the value's pickle if it has one."""
     import cloudpickle  # type: ignore[import-untyped]
@@ -64,7 +69,7 @@ def describe(value: Any) -> tuple[str, bytes | None]:
         return f"{_UNPICKLABLE}{type(value).__qualname__}", None
 
     content = pickled
-    if type(value) is types.FunctionType:  # its pickle may be only its name
+    if is_only_named(value, pickled):
         content = repr((value.__code__.co_name, value.__code__.co_code, describe((value.__defaults__, value.__kwdefaults__))[0])).encode()
     elif type(value) in (set, frozenset):
         content = repr(sorted(map(repr, value))).encode()

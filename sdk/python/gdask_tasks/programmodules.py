@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 import types
+from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from importlib.machinery import ModuleSpec, SourceFileLoader
@@ -21,7 +22,7 @@ from distributed.exceptions import Reschedule
 
 from gdask_compat import importedcode, importstatements
 from gdask_compat.referents import definitions_in
-from gdask_compat.settingvalues import DELETED, Setting, describe
+from gdask_compat.settingvalues import DELETED, Setting, describe, is_only_named
 
 from . import sentenvironment
 
@@ -41,6 +42,7 @@ SECEDED_PATIENCE = 0.2  # such a task may be waiting for the thread, for its nes
 POLL_INTERVAL = 0.005  # seconds
 OPT_OUT = "If the difference is deliberate, set gdask.client.allow-code-differences in Dask's configuration"
 
+_CACHED = type(functools.cache(abs))
 _tracker = importedcode.tracker()
 
 
@@ -80,8 +82,10 @@ class Program:
         self.codes: dict[str, str] = described.get("codes", {})
         self.sources = {name: parts[index] for name, index in described.get("sources", {}).items()}
         self.settings: dict[Setting, tuple[str, bytes | None]] = {}  # a token, and a pickle if the value was sent
-        for name, (token, index) in described.get("settings", {}).items():
+        self.caches: dict[Setting, list[str]] = {}  # the names of the cached functions that may read each setting
+        for name, (token, index, caches) in described.get("settings", {}).items():
             self.settings[Setting(*name)] = token, None if index is None else parts[index]
+            self.caches[Setting(*name)] = caches
         self.is_own = bool(described.get("is_own"))
         self._uploads = uploads if described.get("has_plugins") else None
         self._differing: tuple[int, list[str]] = (-1, [])  # with the tracker's changes at that time
@@ -131,7 +135,8 @@ class Modules:
         self._process = process
         self._programs: dict[str | None, Program] = {None: Program((), "")}  # by ID
         self._assigned: dict[Setting, tuple[str, Callable[[], None]]] = {}  # the token of the current value, and what undoes it
-        self._lock = threading.RLock()  # held to change either
+        self._caches: defaultdict[Setting, set[str]] = defaultdict(set)  # all that programs have named; see Program.caches
+        self._lock = threading.RLock()  # held to change any of these
         self._announced: set[Setting] = set()  # tasks have waited long for these
         self._latest_own: Program | None = None  # that has sent its sources
         self._pinned = _tracker.before_import
@@ -187,6 +192,8 @@ class Modules:
                 while len(self._programs) > MAX_PROGRAMS or sum(kept.size for kept in self._programs.values()) > MAX_PROGRAM_BYTES:
                     del self._programs[next(filter(None, self._programs))]
                 self._programs[identifier] = program
+                for setting, names in program.caches.items():
+                    self._caches[setting].update(names)
                 self._latest_own = program if program.sources else self._latest_own
         return program
 
@@ -231,6 +238,7 @@ class Modules:
             for setting in reversed(changes):
                 self._assigned.pop(setting)[1]()
             for setting in changes:
+                self._clear_caches(setting, program)
                 self._change(setting, program)
             return None
 
@@ -248,14 +256,29 @@ class Modules:
 
         token, pickled = program.settings[setting]
         value = pickle.loads(pickled) if pickled else DELETED
-        if pickled is None or (type(value) is types.FunctionType and describe(value)[0] != token):
+        if pickled is None:
             reason = "cannot be pickled, or is too large" if program.is_own else 'is sent only with send="code", and if it can be pickled'
-            raise RuntimeError(
-                f"the program has assigned {setting}, which the task may read, but worker {self._worker} has another value. It {reason}; "
-                f"pass it as an argument, or edit the file. {OPT_OUT}")
+            raise self._not_sent(setting, reason)
+        if is_only_named(value, pickled) and describe(value)[0] != token:
+            raise self._not_sent(setting, "is a function whose code or defaults were changed in place, which a pickle omits")
 
         self._assigned[setting] = token, setting.keep()
         setting.set(value)
+
+    def _not_sent(self, setting: Setting, reason: str) -> RuntimeError:
+        return RuntimeError(
+            f"the program has assigned {setting}, which the task may read, but worker {self._worker} has another value. It {reason}; "
+            f"pass it as an argument, or edit the file. {OPT_OUT}")
+
+    def _clear_caches(self, setting: Setting, program: Program) -> None:
+        """Clear the caches of functools that may hold results for another value of a setting."""
+        names = self._caches[setting]
+        for module in filter(None, map(sys.modules.get, program.users_of(setting.module))) if names else ():
+            for owner in (module, *(value for value in vars(module).copy().values() if issubclass(type(value), type))):
+                for value in (vars(owner)[name] for name in names if name in vars(owner)):
+                    function = value.__func__ if type(value) in (classmethod, staticmethod) else value
+                    if type(function) is _CACHED:
+                        function.cache_clear()
 
 
 def _reaches(run: Run, modules: Collection[str]) -> bool:

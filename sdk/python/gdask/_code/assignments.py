@@ -12,8 +12,9 @@ import re
 import sys
 import traceback
 import types
+import weakref
 import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -147,7 +148,8 @@ class Watch:
         self._keys = [key for _, key in places]
 
         values = [_item(container, key) for container, key in places]
-        self._scalars = [value for value in values if type(value) in _SCALARS]  # kept, or a new value could get the address of one
+        self._freed: list[Any] = []  # after two assignments, a new value can have the address of the first
+        self._handles = [_handle(value, self._freed.append) for value in values if not _is_array(value)]
         is_state = [bool(uses and key in uses.mutates) for key in self._keys]
         settings = [value for value, skips in zip(values, is_state) if not skips]
         self._sized = [value for value in settings if type(value) in contents.CONTAINERS]
@@ -163,7 +165,7 @@ class Watch:
 
     def has_changed(self) -> bool:
         """Return whether one of the places has another value."""
-        return self._look() != self._seen
+        return self._look() != self._seen or bool(self._freed)
 
 
 class _Items(NamedTuple):
@@ -199,9 +201,12 @@ def _is_small_container(value: Any) -> bool:
     return type(value) in contents.CONTAINERS and len(value) <= MAX_ITEMS
 
 
+def _is_array(value: Any) -> bool:
+    return type(value) is getattr(sys.modules.get("numpy"), "ndarray", None)
+
+
 def _is_small_array(value: Any) -> bool:
-    is_array = type(value) is getattr(sys.modules.get("numpy"), "ndarray", None)
-    return is_array and value.nbytes <= MAX_ARRAY and value.flags.c_contiguous and value.dtype.kind in "biufc"
+    return _is_array(value) and value.nbytes <= MAX_ARRAY and value.flags.c_contiguous and value.dtype.kind in "biufc"
 
 
 def _is_assigned_by_caller(name: str) -> bool:
@@ -278,10 +283,16 @@ def _mark(value: Any, depth: int = 3) -> Any:
         return _LAZY
     if type(value) is not types.FunctionType:
         summary = contents.summary_of(value)
-        return id(value) if summary is None else _Items(id(value), summary)
-    if value.__defaults__ or value.__kwdefaults__:
-        return [id(value), *map(_mark, value.__defaults__ or ()), *map(_mark, (value.__kwdefaults__ or {}).values())]
-    return id(value)
+        return [id(value), _handle(value)] if summary is None else _Items(id(value), summary)
+    return [id(value), _handle(value), *map(_mark, value.__defaults__ or ()), *map(_mark, (value.__kwdefaults__ or {}).values())]
+
+
+def _handle(value: Any, on_free: Callable[[Any], Any] | None = None) -> Any:
+    """Return what tells an object from a later one at its address: a weak reference, or else the object itself, which then stays there.
+
+    Comparing two handles of one address runs none of the program's code.
+    """
+    return weakref.ref(value, on_free) if type(value).__weakrefoffset__ else value
 
 
 def _literal(expression: Any) -> Any:

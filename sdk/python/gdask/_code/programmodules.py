@@ -173,7 +173,7 @@ class ProgramModules:
         changed = sorted(str(setting) for setting in differing if marks.get(setting) != self._marks.get(setting))
         self._settings = settings
         self._marks = marks
-        self.is_unsent = self.is_unsent or bool(differing)
+        self.is_unsent = self.is_unsent or bool(differing or (settings and is_new_analysis))  # it may have found other caches
         return changed
 
     def message(self, is_own: bool, is_sent: bool) -> dict[str, Any]:
@@ -188,7 +188,8 @@ class ProgramModules:
         settings = {}
         for setting, (_, token, pickled) in self._settings.items():
             is_sendable = (is_own or is_sent) and _can_send(pickled)
-            settings[tuple(setting)] = token, add(pickled or b"") if is_sendable else None
+            caches = self._uses.caches_of(*setting) if self._uses else []
+            settings[tuple(setting)] = token, add(pickled or b"") if is_sendable else None, caches
 
         codes = {} if is_sent else self.codes
         sources = {name: add(source) for name, source in self._sources.items()} if is_own and not is_sent else {}

@@ -26,6 +26,7 @@ from gdask_pickle.single import is_importable
 MAX_VISITED = 5000  # objects of one submission
 
 _OWN_GLOBALS = {"eval", "exec", "globals"}  # with these, code can read any name of its module
+_CACHES = {"cache", "lru_cache"}
 _HOOKS = ("__getattr__", "dask_setup")  # functions of a module that workers call without any task naming them
 
 
@@ -98,10 +99,15 @@ class Reach(Uses):
     """What the tasks do with names, and what workers do as they import the modules."""
 
     filled_by: dict[str, set[str]] = field(default_factory=dict)  # by container, some of the modules whose imports change it
+    cached: dict[str, set[str]] = field(default_factory=dict)  # by name, what each function with a cache of functools reads
 
     def may_change(self, name: str) -> bool:
         """Return whether tasks assign or change an attribute with this name of any object."""
         return any(word.endswith(f".{name}") and not word.startswith("self.") for word in (*self.assigns, *self.mutates))
+
+    def caches_of(self, module: str, dotted: str) -> list[str]:
+        """Return the names of the cached functions whose results may depend on a setting."""
+        return sorted(name for name, reads in self.cached.items() if Uses(reads).may_read(module, dotted.partition(".")[0]))
 
     def is_mutated(self, module: str, name: str) -> bool:
         """Return whether workers change a module's container themselves. What its own import does is no change."""
@@ -122,6 +128,8 @@ def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Reach:
     registered = [name[1:] for name, uses in definitions.items() if name[:1] == "@" and any(each.reads & fillers for each in uses)]
     found = _closure([*roots, *registered, *_HOOKS], definitions)
     found.filled_by = _filled_by(sources, definitions)
+    cached = [name for name in found.reads if any(uses.reads & _CACHES for uses in definitions.get(f"@{name}", ()))]
+    found.cached = {name: _closure([name], definitions).reads for name in cached}
     return found
 
 
@@ -220,6 +228,6 @@ def _in_class(node: ast.ClassDef) -> Iterator[tuple[str, Uses]]:
             uses.assigns.add(f"self.{method.name}")
         if method.name not in ("__init__", "__post_init__") and "setter" not in decorators:  # those store what the program gives them
             uses.name_self(node.name)
-        yield method.name, uses
+        yield from ((method.name, uses), (f"@{method.name}", Uses(decorators & _CACHES)))
         if method.name.startswith("__") or node.bases:
             yield node.name, uses

@@ -9,7 +9,7 @@ import pytest
 from conftest import TEST
 
 PRICING = """
-import argparse, collections, os, threading, time
+import argparse, collections, functools, os, threading, time
 RATE = 2
 args = argparse.Namespace(rate=1)
 RATES = {"eu": 2}
@@ -71,6 +71,29 @@ def nested_price(x):
     time.sleep(0.3)  # so that the next task takes the other thread
     with gdask.worker_client() as client:
         return client.submit(price, x, pure=False).result()
+
+def scale(x, factor=1):
+    return x * factor
+
+def scaled(x):
+    return scale(x)
+
+@functools.cache
+def table():
+    return [price(x) for x in range(3)]
+
+@functools.lru_cache(maxsize=1)
+def weights():
+    return time.monotonic_ns()
+
+class Tariff:
+    @staticmethod
+    @functools.cache
+    def base():
+        return price(100)
+
+def quote():
+    return table()[1], Tariff.base(), weights()
 
 def fee():
     import fees
@@ -169,6 +192,53 @@ def test_assignments_reach_only_later_tasks(run):
             assert call(pricing.regional, 10) == 90
             assert call(lambda: gdask.get_client().submit(pricing.regional, 1).result()) == 9
             assert call(os.getpid) == process
+    """)
+
+
+def test_assigned_functions_that_share_their_bytecode(run):
+    run("""
+        def times(factor):
+            return lambda x: x * factor
+
+        with new_client() as client:
+            for pricing.scale in (lambda x: x * 2.5), (lambda x: x * 3.5), times(4), times(5):
+                assert call(pricing.scaled, 2) == pricing.scaled(2)
+    """)
+
+
+def test_defaults_that_are_changed_in_place_are_refused(run):
+    run("""
+        with new_client() as client:
+            pricing.scale.__defaults__ = (3,)
+            with pytest.raises(RuntimeError, match="assigned pricing.scale.* changed in place"):
+                call(pricing.scaled, 2)
+    """)
+
+
+def test_value_at_the_address_of_an_earlier_one(run):
+    run("""
+        import decimal
+
+        with new_client() as client:
+            futures = []
+            for i in range(10):
+                pricing.RATE = pricing.scale = None
+                pricing.RATE = decimal.Decimal(i)
+                futures.append(client.submit(pricing.price, 1))
+            for i in range(10):
+                pricing.scale = None
+                pricing.scale = lambda x, i=[i]: i[0]
+                futures.append(client.submit(pricing.scaled, 1))
+            assert client.gather(futures) == 2 * list(range(10))
+    """)
+
+
+def test_assignment_clears_only_the_caches_that_depend_on_it(run):
+    run("""
+        with new_client() as client:
+            loaded = call(pricing.quote)[2]
+            for pricing.RATE in 5, 7, 2:
+                assert call(pricing.quote) == (pricing.RATE, 100 * pricing.RATE, loaded)
     """)
 
 
