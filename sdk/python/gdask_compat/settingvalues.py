@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import ast
 import functools
 import hashlib
 import importlib
 import types
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -15,20 +16,17 @@ _UNPICKLABLE = "a value of type "
 
 
 class Setting(NamedTuple):
-    """A name in a module, such as "RATE" or "Settings.rate"."""
+    """A name in a module, such as "RATE" or "Settings.rate". It may lead through items; see `item_step`."""
 
     module: str
     name: str
 
     def __str__(self) -> str:
-        return f"{self.module}.{self.name}"
+        return f"{self.module}.{self.name}".replace(".[", "[")
 
     def _place(self) -> tuple[Any, str]:
         *path, last = self.name.split(".")
-        owner: Any = importlib.import_module(self.module)
-        for name in path:
-            owner = getattr(owner, name, DELETED)
-        return owner, last
+        return follow(importlib.import_module(self.module), path), last
 
     def get(self) -> Any:
         """Return the value in this process."""
@@ -42,6 +40,21 @@ class Setting(NamedTuple):
     def keep(self) -> Callable[[], None]:
         """Return a function that gives the current object its current value back, even if that object has been replaced by then."""
         return functools.partial(_assign, *self._place(), self.get())
+
+
+def item_step(key: Any) -> str:
+    """Return the part of a dotted name that stands for an item. Its key must be a string or an integer."""
+    return f"[{key!r}]".replace(".", r"\x2e")
+
+
+def follow(owner: Any, steps: Iterable[str]) -> Any:
+    """Return what some attributes and items lead to, or DELETED."""
+    for step in steps:
+        try:
+            owner = owner[ast.literal_eval(step[1:-1])] if step.startswith("[") else getattr(owner, step)
+        except (AttributeError, LookupError, TypeError):
+            return DELETED
+    return owner
 
 
 def _assign(owner: Any, name: str, value: Any) -> None:

@@ -22,11 +22,23 @@ _NESTED = frozenset((*CONTAINERS, tuple))
 _PLAIN = frozenset((type(None), bool, int, float, str, bytes))
 
 
+def without_subclass(value: Any) -> Any:
+    """Return the items of a container's subclass in a plain one, and any other value itself."""
+    kind = type(value)
+    if kind in _NESTED or not issubclass(kind, (dict, list, tuple)):
+        return value
+    if issubclass(kind, dict):
+        return dict(dict.items(value))
+    return list.copy(value) if issubclass(kind, list) else tuple(tuple.__iter__(value))
+
+
 def summary_of(value: Any) -> Any:
     """Return a small value that changes with the content, or None for any other kind of object."""
     kind = type(value)
     if kind in CONTAINERS:
         return _of_container(value)
+    if kind is bytearray:
+        return zlib.crc32(value if len(value) <= MAX_CELLS else value[:: len(value) // MAX_CELLS + 1])
     if kind is getattr(sys.modules.get("numpy"), "ndarray", None):
         return value.shape, value.dtype.str, _of_array(value)
 

@@ -225,7 +225,8 @@ def _can_send(pickled: bytes | None) -> bool:
 def _may_be_state(setting: Setting, uses: taskreach.Reach) -> bool:
     """Return whether tasks may make a value themselves. Such a value is sent if possible, and otherwise taken for a resource."""
     owner, _, name = setting.name.rpartition(".")
-    return type(setting.get()) is defaultdict or (bool(owner) and uses.may_change(name))
+    kind = type(setting.get())
+    return (kind is not dict and issubclass(kind, dict)) or (bool(owner) and uses.may_change(name))
 
 
 def _script() -> str:

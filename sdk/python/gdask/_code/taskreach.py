@@ -99,6 +99,7 @@ class Reach(Uses):
     """What the tasks do with names, and what workers do as they import the modules."""
 
     filled_by: dict[str, set[str]] = field(default_factory=dict)  # by container, some of the modules whose imports change it
+    changed_anywhere: set[str] = field(default_factory=set)  # the containers that any of the project's code changes by name
     cached: dict[str, set[str]] = field(default_factory=dict)  # by name, what each function with a cache of functools reads
 
     def may_change(self, name: str) -> bool:
@@ -128,6 +129,7 @@ def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Reach:
     registered = [name[1:] for name, uses in definitions.items() if name[:1] == "@" and any(each.reads & fillers for each in uses)]
     found = _closure([*roots, *registered, *_HOOKS], definitions)
     found.filled_by = _filled_by(sources, definitions)
+    found.changed_anywhere = _last_names({word for all_uses in definitions.values() for uses in all_uses for word in uses.mutates})
     cached = [name for name in found.reads if any(uses.reads & _CACHES for uses in definitions.get(f"@{name}", ()))]
     found.cached = {name: _closure([name], definitions).reads for name in cached}
     return found

@@ -2,6 +2,7 @@
 
 import importlib
 import sys
+import types
 
 import pytest
 
@@ -402,3 +403,48 @@ def task(name): return HANDLERS[name](1)
 def test_reflection_reaches_only_its_module(body, modules):
     uses = taskreach.uses_of(["task"], {"m": f"import app.conf as c\ndef task(name): return {body}".encode()})
     assert {module for module in ("app.conf", "m", "other") if uses.may_read(module, "RATE")} == modules
+
+
+@pytest.mark.parametrize(("definition", "read", "statement", "want"), [
+    ("D = {'x.y': C()}", "D['x.y'].a", "D['x.y'].a = 3", "D.['x\\x2ey'].a"),
+    ("D = [0, (C(),)]", "D[1][0].a", "D[1][0].a = 3", "D.[1].[0].a"),
+    ("D = {'d': types.SimpleNamespace(a=1)}", "D['d'].a", "D['d'].a = 3", "D.['d'].a"),
+    ("D = ([1], 2)", "D[0][0]", "D[0][0] = 3", "D"),
+    ("D = Options(a=1)", "D['a']", "D['a'] = 3", "D"),
+    ("D = collections.UserDict(a=1)", "D['a']", "D['a'] = 3", "D.data"),
+    ("D = bytearray(1)", "D[0]", "D[0] = 3", "D"),
+    ("def D(): pass\nD.a = 1", "D.a", "D.a = 3", "D.a"),
+    ("def D(): pass\nD.calls = 0", "D()", "D.calls += 1", None),
+    ("D = Options(a=1)", "D.get('b')", "D['b'] = 3", "D"),
+    ("D = None", "D.pi", "import math as D", "D"),
+    ("_D = {}\ndef register(name): _D[name] = 3", "_D.get('a')", "register('a')", "_D"),
+    ("_D = {}\nmemoize = lambda f: f", "memoize(_D)", "_D['a'] = 3", None),
+    ("D = collections.UserDict()", "D.setdefault('a', 1)", "D['a'] = 3", None),
+    ("D = {'x': C()}", "D['x'].count()", "D['x'].count()", None),
+])  # fmt: skip
+def test_change_behind_a_container_or_function(definition, read, statement, want):
+    source = f"""
+import collections, types
+class C:
+    def __init__(self): self.a = 1
+    def count(self): self.a += 1
+class Options(dict): pass
+{definition}
+def task(): return {read}
+""".encode()
+    values = {"__name__": __name__}
+    exec(source, values)
+    watched = assignments.Globals(values, source)
+    uses = taskreach.uses_of(["task"], {__name__: source})
+    watch = assignments.Watch([watched], uses)
+    exec(statement, values)
+
+    assert [name for name, _ in watched.changed() if watched.is_setting(name, uses)] == ([want] if want else [])
+    assert watch.has_changed() or not want or "bytearray" in definition
+
+
+def test_imported_submodule_is_no_assignment():
+    values = {"__name__": "os"}
+    watched = assignments.Globals(values, b"")
+    values.update(path=types.ModuleType("os.path"), backend=types.ModuleType("numpy"))
+    assert [name for name, _ in watched.changed()] == ["backend"]

@@ -40,6 +40,11 @@ config = Config(1)
 submitted = 0
 currency, margin = "usd", 0
 
+REGIONS = {"eu.west": [Config(1)]}
+
+def in_region():
+    return REGIONS["eu.west"][0].rate
+
 def configured():
     return config.rate
 
@@ -289,6 +294,14 @@ def test_replaced_object_and_its_attributes(run):
             for statement in "config.rate = 2", "config = Config(3)", "config.rate = 4", "config = Config(1)":
                 exec(statement, vars(pricing))
                 assert call(pricing.configured) == pricing.config.rate
+    """)
+
+
+def test_object_inside_a_container(run):
+    run("""
+        with new_client() as client:
+            for pricing.REGIONS["eu.west"][0].rate in 2, 3, 1:
+                assert call(pricing.in_region) == pricing.in_region()
     """)
 
 
