@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import dataclasses
 import functools
 import hashlib
 import importlib
@@ -58,11 +59,13 @@ def follow(owner: Any, steps: Iterable[str]) -> Any:
 
 
 def _assign(owner: Any, name: str, value: Any) -> None:
+    """Store an attribute as the program's object has it, even in a frozen dataclass."""
+    kind: Any = object if dataclasses.is_dataclass(type(owner)) else type(owner)
     if value is not DELETED:
-        setattr(owner, name, value)
+        kind.__setattr__(owner, name, value)
     else:
         with suppress(AttributeError):
-            delattr(owner, name)
+            kind.__delattr__(owner, name)
 
 
 def is_only_named(value: Any, pickled: bytes) -> bool:

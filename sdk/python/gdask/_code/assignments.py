@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from gdask._code import coderoots, contents, definitions, valuemarks
-from gdask._code.nameuses import whole
+from gdask._code.nameuses import ANY_NAME, whole
 from gdask._code.valuemarks import Marks, marks_of
 from gdask_compat.settingvalues import follow, item_step
 
@@ -83,26 +83,31 @@ class Globals:
         if _is_assigned_by_caller(name):
             return True
 
+        if "[" in owner and uses.may_change(name):  # tasks get such an object from a loop or a lookup, under any name
+            return False
+
         holder = _lookup(self.values, owner) if owner else None
         initial = self._expected.get(f"{owner}." if owner else "", {}).get(name)
         if isinstance(initial, valuemarks.Items) and initial.identity == id(_lookup(self.values, dotted)):
             is_private = name.startswith("_") and (owner or not initial.marks) and name not in uses.changed_anywhere  # a library's cache
-            word = owner.rpartition(".")[2] if isinstance(holder, valuemarks.WRAPPERS) else name
-            return not (is_private or uses.is_mutated(self._name, word) or _is_own(holder, name, uses.mutates))
+            words = [name, *_own_words(holder, name), *_own_words(_lookup(self.values, dotted), "")]
+            if isinstance(holder, valuemarks.WRAPPERS):
+                words += [owner.rpartition(".")[2], *_own_words(holder, "")]
+            return not (is_private or any(uses.is_mutated(self._name, word) for word in words))
         if not owner:
             return name not in uses.assigns and not (initial is None and "globals" in uses.mutates)
 
         # A library's base class keeps its own state in the object, as do Python and libraries under private names.
         bases = () if type(holder) in valuemarks.NAMESPACES else (holder if isinstance(holder, type) else type(holder)).__mro__[1:-1]
         is_foreign = (name.startswith("_") and not name.endswith("__")) or not all(coderoots.is_users(base.__module__) for base in bases)
-        is_own = not isinstance(holder, type) and _is_own(holder, name, uses.assigns)
+        is_own = not isinstance(holder, type) and (_is_own(holder, name, uses.assigns) or _is_own(holder, ANY_NAME, uses.assigns))
         return name not in uses.assigns and not is_own and (name in uses.reads or not is_foreign)
 
     def _may_read_attribute(self, dotted: str, uses: Reach) -> bool:
         """Return whether tasks name an attribute, or let code have the whole object. Python itself reads a class's."""
         *owners, name = dotted.split(".")
         holder = _lookup(self.values, ".".join(owners))
-        if name in uses.reads or isinstance(holder, type):
+        if name in uses.reads or isinstance(holder, (type, *valuemarks.WRAPPERS)):
             return True
         return type(holder) is not types.FunctionType and not uses.reads.isdisjoint(map(whole, (self._name, "self", *owners)))
 
@@ -182,9 +187,12 @@ def _lookup(values: dict[str, Any], dotted: str) -> Any:
 
 
 def _is_own(holder: Any, name: str, words: set[str]) -> bool:
-    """Return whether the words include an attribute of self in the class of an object, or in the class that it is."""
-    classes = (holder if issubclass(type(holder), type) else type(holder)).__mro__
-    return any(f"{each.__name__}.{name}" in words for each in classes)
+    return not words.isdisjoint(_own_words(holder, name))
+
+
+def _own_words(holder: Any, name: str) -> list[str]:
+    """Return the words for an attribute of self in the class of an object, or in the class that it is."""
+    return [f"{each.__name__}.{name}" for each in (holder if issubclass(type(holder), type) else type(holder)).__mro__]
 
 
 def _can_watch_items(value: Any) -> bool:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import ast
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+ANY_NAME = "?"  # of an attribute that `setattr` assigns under a computed name
 
 _COMPREHENSIONS = (ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
 _MUTATORS = {"add", "append", "appendleft", "clear", "discard", "extend", "insert", "move_to_end", "pop", "popitem", "remove", "setdefault",
              "sort", "update"}  # fmt: skip
+_GETTERS = {"get", "items", "setdefault", "values"}  # they return parts of a container, not copies
 _INDEXERS = {"at", "flat", "iat", "iloc", "loc"}  # of arrays and tables
 
 # The word of each local variable, such as "load:cache". It is empty for one that is bound twice, since it may refer to a copy.
@@ -30,10 +32,12 @@ class Uses:
 
     reads: set[str] = field(default_factory=set)
 
-    # In these, "Model.x" is an attribute of self, and ".x" one of an unknown object. A plain name is a global, or an attribute of one.
+    # In these, "Model.x" is an attribute of self, "Model." is self, and ".x" is an attribute of an unknown object.
+    # A plain name is a global, or an attribute of one.
     assigns: set[str] = field(default_factory=set)
     mutates: set[str] = field(default_factory=set)  # containers; "globals" stands for globals()
     aliases: set[tuple[str, str]] = field(default_factory=set)  # a local variable or a parameter, and what it is given
+    parts: set[tuple[str, str]] = field(default_factory=set)  # the same, or a function's result, and what it is taken from
 
     def may_read(self, module: str, name: str) -> bool:
         """Return whether the code may read a module's global."""
@@ -48,25 +52,29 @@ class Uses:
         self.assigns = set(map(named, self.assigns))
         self.mutates = set(map(named, self.mutates))
         self.aliases = {(alias, named(source)) for alias, source in self.aliases}
+        self.parts = {(part, named(source)) for part, source in self.parts}
 
-    def follow_aliases(self) -> None:
-        """Add the containers that are changed under another name."""
+    def changed_through(self, links: Iterable[tuple[str, str]]) -> set[str]:
+        """Return the containers that are changed, also under the names that some aliases or parts give them."""
         sources: defaultdict[str, set[str]] = defaultdict(set)
-        for alias, source in self.aliases:
+        for alias, source in links:
             sources[alias].add(source)
 
-        pending = list(self.mutates)
+        changed = set(self.mutates)
+        pending = list(changed)
         while pending:
-            new = sources[pending.pop()] - self.mutates
-            self.mutates |= new
+            new = sources[pending.pop()] - changed
+            changed |= new
             pending += new
+        return changed
 
 
 def uses_in(*nodes: ast.AST) -> Uses:
     """Return what some statements or expressions of a module do, including the functions that they define."""
     uses = Uses()
     parts = list(_walk(nodes, uses))
-    owners = {id(node.value) for node, _ in parts if isinstance(node, ast.Attribute) and node.attr != "__dict__"}
+    attributes = (node for node, _ in parts if isinstance(node, ast.Attribute))
+    owners = {id(_indexed(node.value)) for node in attributes if node.attr != "__dict__" and node.attr not in _GETTERS}
     declared = {name for node, _ in parts if isinstance(node, ast.Global) for name in node.names}
 
     for node, scope in parts:
@@ -85,13 +93,29 @@ def uses_in(*nodes: ast.AST) -> Uses:
         elif isinstance(node, (ast.Call, ast.Assign)):
             uses.aliases.update(pair for pair in _aliases(node, scope) if all(pair))
 
-        if isinstance(node, (ast.Name, ast.Attribute)) and id(node) not in owners and not is_stored:
+        is_local = isinstance(node, ast.Name) and node.id in scope and node.id != "self"  # whatever gave it its value has used that whole
+        if isinstance(node, (ast.Name, ast.Attribute)) and id(node) not in owners and not is_stored and not is_local:
             uses.reads.add(whole(_last_name(node)))
-        if (isinstance(node, ast.Subscript) and is_stored) or (isinstance(node, ast.Attribute) and node.attr in _MUTATORS):
-            uses.mutates.add(_container(node.value, scope))
+        if changed := _changed_by(node, is_stored, scope):
+            uses.mutates.add(_container(changed, scope))
+        if isinstance(node, ast.Call) and _last_name(node.func) in ("setattr", "__setattr__") and len(node.args) == 3:
+            owner, name, _ = node.args
+            uses.assigns.add(_word(ast.Attribute(owner, str(name.value) if isinstance(name, ast.Constant) else ANY_NAME), scope))
+        uses.parts.update(pair for pair in _parts(node, scope) if all(pair))
 
     uses.mutates.discard("")
     return uses
+
+
+def _changed_by(node: ast.AST, is_stored: bool, scope: _Scope) -> ast.AST | None:
+    """Return the expression whose value a node changes in place."""
+    if isinstance(node, (ast.Subscript, ast.Attribute)) and (is_stored or getattr(node, "attr", "") in _MUTATORS):
+        return node.value
+    if isinstance(node, ast.keyword) and node.arg == "out":
+        return node.value
+    if isinstance(node, ast.AugAssign) and not scope:  # it may be another module's container, under an imported name
+        return node.target
+    return None
 
 
 def _walk(roots: tuple[ast.AST, ...], uses: Uses) -> Iterator[tuple[ast.AST, _Scope]]:
@@ -131,6 +155,7 @@ def _scope_of(function: _Function, body: list[ast.stmt] | list[ast.expr], outer:
             pending += ast.iter_child_nodes(node)
 
     scope.update((name, f"{getattr(function, 'name', '')}:{name}" if count == 1 else "") for name, count in bindings.items())
+    scope["return"] = f"{getattr(function, 'name', '')}:return"
     for name in declared:
         scope.pop(name, None)
     return scope
@@ -153,6 +178,30 @@ def _aliases(node: ast.Call | ast.Assign, scope: _Scope) -> Iterator[tuple[str, 
         yield from ((f"{function}:{keyword.arg}", _word(keyword.value, scope)) for keyword in node.keywords)
 
 
+def _parts(node: ast.AST, scope: _Scope) -> Iterator[tuple[str, str]]:
+    if isinstance(node, ast.Return) and node.value:
+        yield scope.get("return", ""), _origin(node.value, scope)
+    elif isinstance(node, (ast.Assign, ast.For)):
+        targets, value = (node.targets, node.value) if isinstance(node, ast.Assign) else ([node.target], node.iter)
+        names = (part for target in targets for part in getattr(target, "elts", [target]) if isinstance(part, ast.Name))
+        yield from ((scope.get(name.id, ""), _origin(value, scope)) for name in names)
+
+
+def _origin(node: ast.AST, scope: _Scope) -> str:
+    """Return the word of the container or function from which an expression takes its value."""
+    if not isinstance(node := _indexed(node), ast.Call):
+        return _word(node, scope)
+    if isinstance(node.func, ast.Attribute) and node.func.attr in _GETTERS:
+        return _origin(node.func.value, scope)
+    return f"{_last_name(node.func)}:return"
+
+
+def _indexed(node: ast.AST) -> ast.AST:
+    while isinstance(node, ast.Subscript):
+        node = node.value
+    return node
+
+
 def _container(node: ast.AST, scope: _Scope) -> str:
     """Return the word of the outermost container that an expression indexes."""
     while isinstance(node, ast.Subscript) or (isinstance(node, ast.Attribute) and node.attr in _INDEXERS):
@@ -162,14 +211,14 @@ def _container(node: ast.AST, scope: _Scope) -> str:
 
 def _word(node: ast.AST, scope: _Scope) -> str:
     if isinstance(node, ast.Name):
-        return scope.get(node.id, node.id)
+        return "self." if node.id == "self" else scope.get(node.id, node.id)
     if not isinstance(node, ast.Attribute):
         return ""
     if isinstance(node.value, ast.Name) and node.value.id == "self":
         return f"self.{node.attr}"
 
     root = node.value
-    while isinstance(root, ast.Attribute):
+    while isinstance(root, (ast.Attribute, ast.Subscript)):
         root = root.value
     is_global = isinstance(root, ast.Name) and root.id not in scope
     is_class = _last_name(getattr(node.value, "func", node.value)) in ("cls", "__class__", "type")

@@ -9,6 +9,7 @@ import pickle
 import sys
 import tempfile
 import time
+import traceback
 import types
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
@@ -189,6 +190,7 @@ class ProgramModules:
         for setting, (_, token, pickled) in self._settings.items():
             is_sendable = (is_own or is_sent) and _can_send(pickled)
             caches = self._uses.caches_of(*setting) if self._uses else []
+            caches = caches if caches and self._clears_caches() else []
             settings[tuple(setting)] = token, add(pickled or b"") if is_sendable else None, caches
 
         codes = {} if is_sent else self.codes
@@ -196,6 +198,13 @@ class ProgramModules:
         described = {"codes": codes, "sources": sources, "settings": settings, "has_plugins": self.has_plugins}
         described["is_own"] = is_own and not self.has_snapshot  # then a restart does not help
         return {"op": "gdask-modules", "description": [*parts, pickle.dumps(described)] if codes or settings else []}
+
+    def _clears_caches(self) -> bool:
+        """Return whether the program has a call that clears a cache. Without one, its own caches keep their results too."""
+        cells = getattr(sys.modules.get("__main__"), "_ih", ())  # IPython's input history
+        callers = (frame for frame, _ in traceback.walk_stack(sys._getframe()) if coderoots.is_users(str(frame.f_globals.get("__name__"))))
+        texts = (*cells, *linecache.getlines(_script()), *(frame.f_code.co_names for frame in callers))
+        return any("cache_clear" in text for text in texts) or any(b"cache_clear" in source for source in self._sources.values())
 
     def is_outdated_on(self, address: str, environment: str, since: int, is_busy: bool) -> bool:
         """Return whether workers that started after `since` may have imported other versions. A restart loses their caches."""
@@ -224,9 +233,8 @@ def _can_send(pickled: bytes | None) -> bool:
 
 def _may_be_state(setting: Setting, uses: taskreach.Reach) -> bool:
     """Return whether tasks may make a value themselves. Such a value is sent if possible, and otherwise taken for a resource."""
-    owner, _, name = setting.name.rpartition(".")
     kind = type(setting.get())
-    return (kind is not dict and issubclass(kind, dict)) or (bool(owner) and uses.may_change(name))
+    return (kind is not dict and issubclass(kind, dict)) or uses.may_change(setting.name.rpartition(".")[2])
 
 
 def _script() -> str:

@@ -19,13 +19,15 @@ from typing import Any
 import distributed
 
 from gdask._code import coderoots
-from gdask._code.nameuses import FUNCTIONS, Uses, uses_in, whole
+from gdask._code.nameuses import ANY_NAME, FUNCTIONS, Uses, uses_in, whole
 from gdask_compat import importstatements, referents
 from gdask_pickle.single import is_importable
 
 MAX_VISITED = 5000  # objects of one submission
 
 _OWN_GLOBALS = {"eval", "exec", "globals"}  # with these, code can read any name of its module
+_SETTERS = {"__init__", "__post_init__", "__setattr__", "__setitem__", "__setstate__", "__delattr__", "__delitem__"}  # for the program
+_CONTAINERS = {"dict", "list", "set", "object"}  # base classes that call no other methods
 _CACHES = {"cache", "lru_cache"}
 _HOOKS = ("__getattr__", "dask_setup")  # functions of a module that workers call without any task naming them
 
@@ -99,16 +101,20 @@ class Reach(Uses):
     """What the tasks do with names, and what workers do as they import the modules."""
 
     filled_by: dict[str, set[str]] = field(default_factory=dict)  # by container, some of the modules whose imports change it
+    may_mutate: set[str] = field(default_factory=set)  # like mutates, with the containers whose items are changed
     changed_anywhere: set[str] = field(default_factory=set)  # the containers that any of the project's code changes by name
     cached: dict[str, set[str]] = field(default_factory=dict)  # by name, what each function with a cache of functools reads
 
     def may_change(self, name: str) -> bool:
-        """Return whether tasks assign or change an attribute with this name of any object."""
-        return any(word.endswith(f".{name}") and not word.startswith("self.") for word in (*self.assigns, *self.mutates))
+        """Return whether tasks assign or change an attribute with this name of any object, or an item of such a container."""
+        words = (*self.assigns, *self.may_mutate)
+        return name in self.may_mutate or any(word.endswith(f".{name}") and not word.startswith("self.") for word in words)
 
     def caches_of(self, module: str, dotted: str) -> list[str]:
         """Return the names of the cached functions whose results may depend on a setting."""
-        return sorted(name for name, reads in self.cached.items() if Uses(reads).may_read(module, dotted.partition(".")[0]))
+        first, last = dotted.partition(".")[0], dotted.rpartition(".")[2]
+        readers = ((name, reads) for name, reads in self.cached.items() if Uses(reads).may_read(module, first))
+        return sorted(name for name, reads in readers if last in reads or whole(first) in reads or whole(module) in reads)
 
     def is_mutated(self, module: str, name: str) -> bool:
         """Return whether workers change a module's container themselves. What its own import does is no change."""
@@ -137,7 +143,7 @@ def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Reach:
 
 def _filled_by(modules: Collection[str], definitions: dict[str, list[Uses]]) -> dict[str, set[str]]:
     """Return the modules whose imports change each container. Two per word suffice, so that one search serves all modules."""
-    mutated = _closure([f"import {module}" for module in modules], definitions).mutates
+    mutated = _closure([f"import {module}" for module in modules], definitions).may_mutate
     origins: defaultdict[str, set[str]] = defaultdict(set)
     found: defaultdict[str, set[str]] = defaultdict(set)
     pending = [(f"import {module}", module) for module in modules]
@@ -149,7 +155,7 @@ def _filled_by(modules: Collection[str], definitions: dict[str, list[Uses]]) -> 
         origins[word].add(module)
         for uses in definitions.get(word, ()):
             pending += ((read, module) for read in uses.reads if read in definitions)
-            for container in (*uses.mutates, *(source for alias, source in uses.aliases if alias in mutated)):
+            for container in (*uses.mutates, *(source for alias, source in uses.aliases | uses.parts if alias in mutated)):
                 found[container].add(module)
     return found
 
@@ -184,8 +190,10 @@ def _closure(roots: Iterable[str], definitions: dict[str, list[Uses]]) -> Reach:
             found.assigns |= uses.assigns
             found.mutates |= uses.mutates
             found.aliases |= uses.aliases
+            found.parts |= uses.parts
 
-    found.follow_aliases()
+    found.mutates = found.changed_through(found.aliases)
+    found.may_mutate = found.changed_through(found.aliases | found.parts)
     return found
 
 
@@ -228,8 +236,10 @@ def _in_class(node: ast.ClassDef) -> Iterator[tuple[str, Uses]]:
         decorators = uses_in(*method.decorator_list).reads
         if any("cached" in word for word in decorators):
             uses.assigns.add(f"self.{method.name}")
-        if method.name not in ("__init__", "__post_init__") and "setter" not in decorators:  # those store what the program gives them
+        if method.name != "__getattr__":
+            uses.assigns.discard(f"self.{ANY_NAME}")
+        if method.name not in _SETTERS and "setter" not in decorators:
             uses.name_self(node.name)
         yield from ((method.name, uses), (f"@{method.name}", Uses(decorators & _CACHES)))
-        if method.name.startswith("__") or node.bases:
+        if method.name.startswith("__") or not _CONTAINERS.issuperset(map(ast.unparse, node.bases)):
             yield node.name, uses

@@ -409,6 +409,7 @@ def test_reflection_reaches_only_its_module(body, modules):
     ("D = {'x.y': C()}", "D['x.y'].a", "D['x.y'].a = 3", "D.['x\\x2ey'].a"),
     ("D = [0, (C(),)]", "D[1][0].a", "D[1][0].a = 3", "D.[1].[0].a"),
     ("D = {'d': types.SimpleNamespace(a=1)}", "D['d'].a", "D['d'].a = 3", "D.['d'].a"),
+    ("D = {'x': C()}", "[vars(each) for each in D.values()]", "D['x'].b = 3", "D.['x'].b"),
     ("D = ([1], 2)", "D[0][0]", "D[0][0] = 3", "D"),
     ("D = Options(a=1)", "D['a']", "D['a'] = 3", "D"),
     ("D = collections.UserDict(a=1)", "D['a']", "D['a'] = 3", "D.data"),
@@ -440,7 +441,7 @@ def task(): return {read}
     exec(statement, values)
 
     assert [name for name, _ in watched.changed() if watched.is_setting(name, uses)] == ([want] if want else [])
-    assert watch.has_changed() or not want or "bytearray" in definition
+    assert watch.has_changed() or not want or "bytearray" in definition or ".b = " in statement
 
 
 def test_imported_submodule_is_no_assignment():
@@ -448,3 +449,65 @@ def test_imported_submodule_is_no_assignment():
     watched = assignments.Globals(values, b"")
     values.update(path=types.ModuleType("os.path"), backend=types.ModuleType("numpy"))
     assert [name for name, _ in watched.changed()] == ["backend"]
+
+
+SIGNAL = "class Signal:\n    def __init__(self): self.receivers = []\n    def connect(self, f): self.receivers.append(f)\n"
+
+
+@pytest.mark.parametrize(("definition", "statement"), [
+    (SIGNAL + "HOOKS = Signal()", "HOOKS.connect(abs)"),
+    (SIGNAL + "HOOKS = {'pre': Signal()}", "HOOKS['pre'].connect(abs)"),
+    ("HOOKS = {'pre': []}\ndef on(kind):\n    hooks = HOOKS.get(kind)\n    hooks.append(abs)", "on('pre')"),
+    ("HOOKS = [[]]\ndef first(): return HOOKS[0]\ndef on():\n    hooks = first()\n    hooks.append(abs)", "on()"),
+    ("class Hooks(list):\n    def on(self, f): self.append(f)\nHOOKS = Hooks()", "HOOKS.on(abs)"),
+    ("HOOKS = []", "HOOKS += [abs]"),
+])  # fmt: skip
+@pytest.mark.parametrize("is_plugin", [True, False])
+def test_what_an_import_registers_is_not_sent_too(definition, statement, is_plugin):
+    sources = {__name__: f"{definition}\ndef task(): return list(HOOKS), HOOKS.receivers".encode()}
+    sources["plugin"] = statement.encode() if is_plugin else b""
+    values = {"__name__": __name__}
+    exec(sources[__name__], values)
+    watched = assignments.Globals(values, sources[__name__])
+    exec(statement, values)
+
+    [(name, _)] = watched.changed()
+    assert watched.is_setting(name, taskreach.uses_of(["task"], sources)) != is_plugin
+
+
+@pytest.mark.parametrize(("definition", "body"), [
+    ("class Pool(list):\n    def give(self): self.append(1)\nS = Pool()", "S.give()"),
+    ("class Memo(collections.UserDict):\n    def __missing__(self, key): self[key] = 1\nS = Memo()", "S[1]"),
+    ("class Names(dict):\n    __setattr__ = dict.__setitem__\nS = Names()", "S.calls = 1"),
+    ("S = {'a': types.SimpleNamespace(calls=0)}", "S['a'].calls += 1; S['a'].calls"),
+    ("S = [types.SimpleNamespace(calls=0)]", "for each in S: each.calls = each.calls + 1"),
+    ("class Lazy:\n    def __getattr__(self, name): setattr(self, name, 1)\nS = Lazy()", "S.pid"),
+    ("class Lazy:\n    def load(self): object.__setattr__(self, 'db', 1)\nS = Lazy()", "S.load(), S.db"),
+    ("S = [0]\ndef fill(**options): options['out'][0] = 1", "fill(out=S)"),
+])  # fmt: skip
+def test_what_a_local_call_of_the_task_changes_is_state(definition, body):
+    source = f"import collections, types\n{definition}\ndef task():\n    {body}".encode()
+    values = {"__name__": __name__}
+    exec(source, values)
+    watched = assignments.Globals(values, source)
+    values["task"]()
+
+    [(name, _)] = watched.changed()
+    assert not watched.is_setting(name, taskreach.uses_of(["task"], {__name__: source}))
+
+
+def test_attribute_of_an_item_that_tasks_do_not_read():
+    source = b"import types\nJOBS = {'a': types.SimpleNamespace(size=1, future=None)}\ndef task(m): return JOBS[m].size"
+    values = {"__name__": __name__}
+    exec(source, values)
+    watched = assignments.Globals(values, source)
+    exec("JOBS['a'].size = JOBS['a'].future = 2", values)
+
+    uses = taskreach.uses_of(["task"], {__name__: source, "driver": f"import {__name__} as m".encode()})
+    assert [name for name, _ in watched.changed() if watched.is_setting(name, uses)] == ["JOBS.['a'].size"]
+
+
+def test_cache_depends_only_on_what_it_reads():
+    source = b"@functools.cache\ndef model(): return load()\ndef load(): return config.path\ndef task(): return model(), config.limit"
+    uses = taskreach.uses_of(["task"], {"m": source})
+    assert (uses.caches_of("m", "config.path"), uses.caches_of("m", "config.limit")) == (["model"], [])

@@ -9,7 +9,7 @@ import pytest
 from conftest import TEST
 
 PRICING = """
-import argparse, collections, functools, os, threading, time
+import argparse, collections, dataclasses, functools, os, threading, time
 RATE = 2
 args = argparse.Namespace(rate=1)
 RATES = {"eu": 2}
@@ -44,6 +44,22 @@ REGIONS = {"eu.west": [Config(1)]}
 
 def in_region():
     return REGIONS["eu.west"][0].rate
+
+@dataclasses.dataclass(frozen=True)
+class Plan:
+    steps: list
+
+plan = Plan([])
+
+def steps():
+    return plan.steps
+
+POOLS = {"main": []}
+
+def borrow():
+    pool = POOLS["main"]
+    pool.append(pool.pop() if pool else threading.Lock())
+    return len(pool)
 
 def configured():
     return config.rate
@@ -243,7 +259,17 @@ def test_assignment_clears_only_the_caches_that_depend_on_it(run):
         with new_client() as client:
             loaded = call(pricing.quote)[2]
             for pricing.RATE in 5, 7, 2:
+                pricing.table.cache_clear()
                 assert call(pricing.quote) == (pricing.RATE, 100 * pricing.RATE, loaded)
+    """)
+
+
+def test_assignment_keeps_the_caches_that_the_program_keeps(run):
+    run("""
+        with new_client() as client:
+            before = call(pricing.quote)
+            pricing.RATE = 5
+            assert call(pricing.quote) == before
     """)
 
 
@@ -302,6 +328,21 @@ def test_object_inside_a_container(run):
         with new_client() as client:
             for pricing.REGIONS["eu.west"][0].rate in 2, 3, 1:
                 assert call(pricing.in_region) == pricing.in_region()
+    """)
+
+
+def test_list_in_a_frozen_dataclass(run):
+    run("""
+        with new_client() as client:
+            pricing.plan.steps.append("tax")
+            assert call(pricing.steps) == ["tax"]
+    """)
+
+
+def test_pool_of_connections_stays_in_its_process(run):
+    run("""
+        with new_client() as client:
+            assert pricing.borrow() == call(pricing.borrow) == 1
     """)
 
 
