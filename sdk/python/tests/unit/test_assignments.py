@@ -376,6 +376,14 @@ def task(order):
     assert watched.is_setting("settings.rate", taskreach.uses_of(["task"], {__name__: source})) == is_sent
 
 
+def test_watch_notices_an_object_at_the_same_address():
+    values = {"scale": lambda: 1}
+    watch = assignments.Watch([assignments.Globals(values, b"")])
+    values["scale"] = None
+    values["scale"] = lambda: 2
+    assert watch.has_changed()
+
+
 def test_watch_notices_a_new_item_in_a_large_container():
     values = {"CODES": dict.fromkeys(range(1000))}
     watch = assignments.Watch([assignments.Globals(values, b"")])
@@ -417,6 +425,9 @@ def test_reflection_reaches_only_its_module(body, modules):
     ("def D(): pass\nD.a = 1", "D.a", "D.a = 3", "D.a"),
     ("def D(): pass\nD.calls = 0", "D()", "D.calls += 1", None),
     ("D = Options(a=1)", "D.get('b')", "D['b'] = 3", "D"),
+    ("class Names(dict):\n    def __setattr__(self, k, v): self[k] = v\nD = Names(a=1)", "D['a']", "D.a = 3", "D"),
+    ("class S(C):\n    def update(self, k): setattr(self, k, 3)\nD = S()", "D.a, {}.update()", "D.update('a')", "D.a"),
+    ("def D(): pass\nD.__wrapped__ = abs\nD.cache = {}", "D.cache", "D.cache[1] = 1", None),
     ("D = None", "D.pi", "import math as D", "D"),
     ("_D = {}\ndef register(name): _D[name] = 3", "_D.get('a')", "register('a')", "_D"),
     ("_D = {}\nmemoize = lambda f: f", "memoize(_D)", "_D['a'] = 3", None),
