@@ -15,7 +15,7 @@ T = TypeVar("T")
 cells = 0  # the number of notebook cells that have started
 cell_failures: dict[int, type] = {}  # the class of the exception that has aborted each cell, by its number
 _cell: contextvars.Context | None = None
-_last_error = id(getattr(sys, "last_value", None))
+_last_error = 0  # its ID
 
 
 def warn(message: str, category: type[Warning] = UserWarning) -> None:
@@ -31,12 +31,12 @@ def location() -> tuple[str, int, str]:
     return frame.f_code.co_filename, frame.f_lineno, str(frame.f_globals.get("__name__"))
 
 
-def start_cell() -> None:
-    """Remember the context of the running cell, by which Jupyter decides where output appears."""
+def start_cell(last_error: BaseException | None = None) -> None:
+    """Remember the context of the running cell, by which Jupyter decides where output appears, and what has aborted the last one."""
     global _cell, _last_error, cells
-    if id(error := getattr(sys, "last_value", None)) != _last_error:
-        _last_error = id(error)
-        cell_failures[cells] = type(error)
+    if last_error is not None and id(last_error) != _last_error:  # a widget's callback starts like a cell, but leaves no result
+        cell_failures[cells] = type(last_error)
+    _last_error = id(last_error)
     cells += 1
     _cell = contextvars.copy_context()
 

@@ -6,7 +6,7 @@ import copy
 import functools
 import gc
 import sys
-from collections import Counter
+from collections import Counter, deque
 from itertools import compress
 from typing import Any
 
@@ -14,7 +14,7 @@ from dask import _task_spec
 
 from .lazycopies import LazyDict, LazyList, copy_lazily
 
-CONTAINERS = (list, tuple, dict)
+CONTAINERS = (list, tuple, dict, deque)
 
 # Searching all records of a bag's partition would take as long as the task, so deeper levels are sampled.
 MAX_SEARCHED = 256  # containers per level
@@ -32,7 +32,7 @@ def _classes() -> tuple[type, ...]:
 
 
 def holds_pandas(value: Any) -> bool:
-    """Return whether a value is a pandas object, or has one inside its lists, tuples and dicts."""
+    """Return whether a value is a pandas object, or has one inside its lists, tuples, dicts and deques."""
     classes = _classes()
     if not classes or not isinstance(value, CONTAINERS):
         return isinstance(value, classes)

@@ -6,7 +6,6 @@ Ctrl-C or by a task's error, after which the program often keeps its futures unt
 
 from __future__ import annotations
 
-import functools
 import gc
 import sys
 import time
@@ -19,7 +18,6 @@ from typing import Any
 
 import distributed
 from dask.utils import key_split
-from distributed.diagnostics.progressbar import TextProgressBar
 
 from gdask import notices
 
@@ -28,7 +26,17 @@ FEW_MARKS = 100  # that a wait for one future has time to look at
 MAX_SETTLE_DELAY = 1.0  # seconds after the first one, if submissions keep coming
 SEARCH_SHARE = 0.02  # of its time that a program which handles errors may spend on marking futures that it then keeps
 
-_unsettled: weakref.WeakSet[Abandoned] = weakref.WeakSet()  # those that have had a submission since an error
+unsettled: weakref.WeakSet[Abandoned] = weakref.WeakSet()  # those with marks from an error
+iterations: weakref.WeakSet[Iteration] = weakref.WeakSet()
+
+
+class Iteration:
+    """The unfinished futures of an `as_completed`, which Dask holds even after the program has dropped that."""
+
+    def __init__(self, iterator: Any) -> None:
+        self.iterator = weakref.ref(iterator)
+        self.futures = iterator.futures
+        iterations.add(self)
 
 
 class Abandoned:
@@ -48,7 +56,6 @@ class Abandoned:
         self._cell = notices.cells  # of the last submission
         self._cell_start = 0  # the generation of that cell's first submission
         self._interrupted_cell = -1  # the last in which after_ctrl_c was called
-        _watch_other_waits()
 
     def after_ctrl_c(self, awaited: Any, is_whole_job: bool = False) -> None:
         """Mark the futures of an interrupted wait. One that has none may be for any of them."""
@@ -70,6 +77,7 @@ class Abandoned:
             _clear_library_frames(sys.exc_info()[2])  # Dask keeps its gather's frame until all futures are done
             self._mark(keys, is_final=False)
             self._failed += failed  # last, or _settle could clear it and leave the marks
+            unsettled.add(self)
         self._next_search = start + (time.monotonic() - start) / SEARCH_SHARE
 
     def before_wait(self, awaited: Any) -> None:
@@ -81,6 +89,11 @@ class Abandoned:
         self._reclaim([future.key for future in futures if future.key in self.marked])
         if len(self.marked) <= len(futures) + FEW_MARKS:  # so that later waits need not come here
             self.marked = self._unfinished_marks()
+
+    def before_next(self, futures: Iterable[Any]) -> None:
+        """Call this if there was an error, with some futures of an `as_completed`. A loop that continues has handled it."""
+        if self._submitted_at or any(future.key in self.marked for future in futures):
+            self._settle()
 
     def before_submission(self, generation: int) -> None:
         """Call this before each submission, with the number of the previous one."""
@@ -95,7 +108,6 @@ class Abandoned:
         is_first = not self._submitted_at
         self._submitted_at = time.monotonic()  # the callback may run immediately, and does nothing without this
         if is_first:
-            _unsettled.add(self)
             self._client.loop.add_callback(self._settle_when_quiet, time.monotonic() + MAX_SETTLE_DELAY)
 
     def _free_frames(self) -> None:
@@ -128,6 +140,7 @@ class Abandoned:
         if self._failed and any(cell >= self._cell for cell in notices.cell_failures):
             self.marked = dict.fromkeys(self.marked.copy(), True)
             self._failed = []
+            unsettled.discard(self)
 
         self._cell = notices.cells
         self._cell_start = generation
@@ -140,10 +153,13 @@ class Abandoned:
             self._settle()
 
     def _settle(self) -> None:
-        _unsettled.discard(self)
+        unsettled.discard(self)
         self._submitted_at = 0.0
         self._failed = []
         self._release_now()
+
+        dropped = (future.key for each in list(iterations) if each.iterator() is None for future in list(each.futures))
+        self.marked.update((key, True) for key in dropped if key in self.marked)
         self._reclaim([key for key, is_final in self.marked.copy().items() if not is_final])
 
     def _unfinished(self) -> list[Any]:
@@ -166,7 +182,8 @@ class Abandoned:
 
     def _send(self, keys: Collection[Any], reclaim: bool) -> None:
         client = self._client
-        if keys and client.status == "running" and client._worker is None and client._gdask.session.is_gdask:
+        is_open = client.status in ("running", "connecting")  # Ctrl-C in the middle of a read makes the client reconnect
+        if keys and is_open and client._worker is None and client._gdask.session.is_gdask:
             client._send_to_scheduler({"op": "gdask-abandon-keys", "keys": list(keys), "reclaim": reclaim})
 
 
@@ -185,37 +202,3 @@ def _clear_library_frames(frames: TracebackType | None) -> None:
 
 def _futures_in(awaited: Any) -> Collection[Any]:
     return [future for future in distributed.futures_of(awaited) if isinstance(future, distributed.Future)]
-
-
-@functools.cache
-def _watch_other_waits() -> None:
-    """Watch the two waits of Dask that block without calling the client."""
-    next_completed = distributed.as_completed.__next__
-    show_progress = TextProgressBar.__init__
-
-    def report(futures: Iterable[Any]) -> None:
-        futures = [future for future in futures if isinstance(future, distributed.Future)]
-        for client in {future.client for future in futures}:
-            if abandoned := of_client(client):
-                abandoned.after_ctrl_c([future for future in futures if future.client is client])
-
-    @functools.wraps(next_completed)
-    def watched_next(self: Any) -> Any:
-        try:
-            for abandoned in list(_unsettled) if _unsettled else ():
-                abandoned.before_wait(())
-            return next_completed(self)
-        except KeyboardInterrupt:
-            report(list(self.futures))
-            raise
-
-    @functools.wraps(show_progress)
-    def watched_progress(self: Any, keys: Any, *args: Any, **options: Any) -> None:
-        try:
-            show_progress(self, keys, *args, **options)
-        except KeyboardInterrupt:
-            report(keys)
-            raise
-
-    distributed.as_completed.__next__ = watched_next  # type: ignore[method-assign]
-    TextProgressBar.__init__ = watched_progress  # type: ignore[method-assign]

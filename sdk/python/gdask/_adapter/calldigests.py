@@ -23,7 +23,7 @@ from gdask_pickle.single import PLAIN, is_importable
 
 Calls = dict[Any, tuple[int, ...]]  # by key; two calls differ if they share no digest
 
-HASH = re.compile("[0-9a-f]{32}")
+HASH = re.compile("(?<![0-9a-f])[0-9a-f]{32}(?![0-9a-f])")
 _GENERATED = re.compile("[0-9a-f]{8}(?:[0-9a-f]{24}|-[0-9a-f]{4}-4[0-9a-f]{3}-)")  # a token or a UUID
 _USUAL = re.compile(f"-{_GENERATED.pattern}")  # faster to search for
 _RANDOM = re.compile("[0-9a-f]{8}-?[0-9a-f]{4}-?4[0-9a-f]{3}-?[89ab][0-9a-f]{3}-?[0-9a-f]{12}")

@@ -15,7 +15,8 @@ def test_finds_frame_in_long_or_cyclic_containers():
     frame = pd.DataFrame({"a": [1]})
     cycle = [frame]
     cycle.append(cycle)
-    for value in [*range(9999), frame], [(i, frame) for i in range(9999)], cycle, [collections.OrderedDict(k=frame)]:
+    others = [collections.OrderedDict(k=frame)], collections.deque([frame])
+    for value in [*range(9999), frame], [(i, frame) for i in range(9999)], cycle, *others:
         assert pandascopies.holds_pandas(value)
         assert pandascopies.copy_of(value, {}) is not value
 

@@ -1,5 +1,7 @@
 """A retry or rerun never runs beside the attempt that it replaces."""
 
+import concurrent.futures
+import contextlib
 import multiprocessing
 import os
 import signal
@@ -205,11 +207,15 @@ WAITS = {
 BLOCKING = {"block", "__next__"}  # functions that are on the stack during those
 
 
-def press_ctrl_c_in(wait, futures):
+def press_ctrl_c_in(wait, futures, blocking=BLOCKING):
     main = threading.main_thread().ident
 
     def press():
-        until(lambda: BLOCKING & {call.name for call in traceback.extract_stack(sys._current_frames()[main])}, what="the wait")
+        def is_waiting():
+            names = {call.name for call in traceback.extract_stack(sys._current_frames()[main])}
+            return blocking & names and "start" not in names  # starting this thread waits too
+
+        until(is_waiting, what="the wait")
         signal.pthread_kill(main, signal.SIGINT)
 
     previous = signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -232,6 +238,80 @@ def test_rerun_waits_after_ctrl_c(client, jobs, tmp_path, warned, wait):
     (tmp_path / "finish").touch()
     assert again.result(WAIT) is False
     assert len(client.gather(futures)) == 2
+
+
+@pytest.mark.parametrize("wait", [
+    lambda futures: futures[0].result(),
+    lambda futures: futures[0].exception(),
+    concurrent.futures.wait,
+    lambda futures: list(concurrent.futures.as_completed(futures)),
+])  # fmt: skip
+def test_rerun_waits_after_ctrl_c_in_an_executor(client, jobs, tmp_path, warned, wait):
+    client.wait_for_workers(2)
+    executor = client.get_executor()
+    futures = started([executor.submit(jobs.write, tmp_path, part) for part in (1, 2)], tmp_path, 2)
+    press_ctrl_c_in(wait, futures, blocking={"exception", "wait"})
+
+    again = executor.submit(jobs.write, tmp_path, 3)
+    until(lambda: warned("wait for the abandoned write tasks"), what="the announcement")
+    (tmp_path / "finish").touch()
+    assert again.result(WAIT) is False
+
+
+def test_rerun_waits_after_ctrl_c_has_broken_the_connection(jobs, tmp_path, warned):
+    with new_client(n_workers=1) as client:
+        futures = started([client.submit(jobs.write, tmp_path, 1)], tmp_path)
+        abandoned = client._gdask.submissions.abandoned
+        reconnect = client._ensure_connected
+
+        async def interrupted_meanwhile(*args, **options):
+            abandoned.after_ctrl_c(futures)
+            return await reconnect(*args, **options)
+
+        client._ensure_connected = interrupted_meanwhile
+        client.loop.add_callback(client.scheduler_comm.abort)
+        until(lambda: abandoned.marked, what="the interrupt")
+
+        again = client.submit(jobs.write, tmp_path, 2)
+        until(lambda: warned("wait for the abandoned write tasks"), what="the announcement")
+        (tmp_path / "finish").touch()
+        assert again.result(WAIT) is False
+
+
+@pytest.mark.parametrize("with_results", [False, True])
+def test_rerun_waits_after_an_error_has_ended_as_completed(client, jobs, tmp_path, warned, with_results):
+    def run(directories):
+        futures = started(client.map(jobs.write, directories, [with_results] * 2), tmp_path)
+        for future in gdask.as_completed(futures, with_results=with_results):
+            future.result()
+
+    client.wait_for_workers(2)
+    with contextlib.suppress(AttributeError):
+        run([None, tmp_path])
+
+    again = gdask.as_completed(client.map(jobs.write, [tmp_path], [2]), with_results=True, timeout=0)
+    with pytest.raises(gdask.TimeoutError):
+        next(again)
+    until(lambda: warned("wait for the abandoned write tasks"), what="the announcement")
+    (tmp_path / "finish").touch()
+    until(again.has_ready, what="the rerun")
+    assert next(again)[1] is False
+
+
+def test_search_that_skips_an_error_and_drops_its_losers_delays_nothing(client, jobs, tmp_path):
+    client.wait_for_workers(2)
+    winner = tmp_path / "winner"
+    winner.mkdir()
+    for future in gdask.as_completed(started(client.map(jobs.write, [None, tmp_path, winner], ["search"] * 3), tmp_path)):
+        try:
+            future.result()
+            break
+        except AttributeError:
+            (winner / "finish").touch()
+
+    other = started(client.submit(jobs.write, tmp_path, 2), tmp_path, 2)
+    (tmp_path / "finish").touch()
+    assert other.result(WAIT) is True
 
 
 def test_leftovers_include_futures_that_the_program_still_has(client, jobs, tmp_path, warned):
