@@ -113,7 +113,8 @@ class Future(concurrent.futures.Future[Any]):
 
     def result(self, timeout: float | None = None) -> Any:
         """Wait for the task, and return its result."""
-        self.exception(timeout)
+        if self.exception(timeout) is not None and (abandoned := of_client(self._waiters.future.client)):
+            abandoned.after_error(self._waiters.future)
         try:
             return super().result()
         finally:

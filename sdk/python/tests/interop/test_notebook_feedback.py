@@ -170,3 +170,36 @@ def test_script_shows_output_once_and_its_failing_line(address, tmp_path, is_loc
     assert done.stdout == ("from the task\n" if is_local else "")
     assert done.stderr.count("from the task") == (0 if is_local else 1)
     assert "return 1 / 0" in done.stderr
+
+
+@pytest.mark.parametrize("submitter", ["client", "client.get_executor()"])
+def test_rerun_of_a_failed_cell_waits_although_it_has_the_futures(notebook, tmp_path, submitter):
+    notebook.run(f"""
+import pathlib, time
+directory = pathlib.Path({str(tmp_path)!r})
+
+def write(own, directory=directory):
+    if own is None:
+        raise ValueError
+    others = list(directory.glob("running-*"))
+    (directory / own).touch()
+    while not (directory / "finish").exists():
+        time.sleep(0.01)
+    (directory / own).unlink()
+    return len(others)
+""")
+    with pytest.raises(AssertionError, match="ValueError"):
+        notebook.run(f"""
+futures = [{submitter}.submit(write, own) for own in (None, "running-1")]
+while not (directory / "running-1").exists():
+    time.sleep(0.01)
+futures[0].result()
+""")
+
+    cell = notebook.run(f"""
+with warnings.catch_warnings():
+    warnings.showwarning = lambda *_: (directory / "finish").touch()  # once the wait is announced
+    overlapping = {submitter}.submit(write, "running-2").result({START / 2})
+overlapping
+""")
+    assert cell.value == 0
