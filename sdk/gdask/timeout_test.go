@@ -44,11 +44,17 @@ func TestTimeout_IgnoredByFunction(t *testing.T) {
 				timeout = 3 * time.Second
 			}
 
-			limited := deaf.With(gdask.Options{Timeout: timeout, Retries: 2})
+			// A retry starts once the attempt's worker has been replaced. One in this process cannot be, so the task would fail.
+			retries := 2
+			if name == "threads" {
+				retries = 0
+			}
+
+			limited := deaf.With(gdask.Options{Timeout: timeout, Retries: retries})
 			if got, err := limited.Submit(c, gate.Address()).Result(ctx); got != 0 || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("got %d, %v", got, err)
 			}
-			for range 3 { // every attempt calls the function
+			for range retries + 1 { // every attempt calls the function
 				gate.Await(t)
 			}
 			gate.Open()

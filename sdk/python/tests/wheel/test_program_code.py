@@ -398,8 +398,8 @@ def test_waiting_for_another_value_has_a_deadline(run):
             stop.wait()
             return pricing.price(1)
 
+        warnings.filterwarnings("ignore", "tasks take turns")
         with new_client() as client:
-            shorten()
             client.run(shorten)
             started, stop = gdask.Event(), gdask.Event()
             first = client.submit(endless, started, stop)
