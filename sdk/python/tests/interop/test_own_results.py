@@ -119,6 +119,14 @@ def test_map_refuses_one_key_for_two_calls(client):
     assert client.gather(client.map(abs, [-3, -3], key=["twice", "twice"])) == [3, 3]
 
 
+def test_named_key_with_a_longer_hash_is_refused(client):
+    key = "run-" + "3f78" * 10
+    first = client.submit(abs, -1, key=key)
+    with pytest.raises(ValueError, match="already belongs to a different call"):
+        client.submit(abs, -2, key=key)
+    assert first.result() == 1
+
+
 def test_named_key_with_uuid_is_refused(client):
     key = f"x-{uuid.uuid4()}"
     first = client.submit(abs, 1, key=key)
@@ -128,14 +136,6 @@ def test_named_key_with_uuid_is_refused(client):
 
 
 @pytest.mark.parametrize("submit", SUBMISSIONS.values(), ids=SUBMISSIONS)
-def test_named_key_with_a_longer_hash_is_refused(client):
-    key = "run-" + "3f78" * 10
-    first = client.submit(abs, -1, key=key)
-    with pytest.raises(ValueError, match="already belongs to a different call"):
-        client.submit(abs, -2, key=key)
-    assert first.result() == 1
-
-
 def test_released_key_is_free(client, submit):
     assert [submit(client, n).result() for n in range(5)] == list(range(5))
 
