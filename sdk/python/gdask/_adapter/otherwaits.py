@@ -55,13 +55,13 @@ def _watch_as_completed() -> None:
             raise
 
     @functools.wraps(track)
-    def track_without_iterator(self: Any, future: Any) -> Any:
+    def track_without_iterator(self: Any, *args: Any, **options: Any) -> Any:
         """Give Dask's coroutine another object with the same state, so that only the program keeps the iterator alive."""
         if "_gdask_iteration" not in vars(self):
             self._gdask_iteration = Iteration(self)
         twin = object.__new__(type(self))
         twin.__dict__ = vars(self)
-        return track(twin, future)
+        return track(twin, *args, **options)
 
     iterator.__next__ = watched_next
     iterator._track_future = track_without_iterator
@@ -96,8 +96,8 @@ def _watch_executors() -> None:
     wrap = ClientExecutor._wrap_future
 
     @functools.wraps(wrap)
-    def watched(self: Any, future: Any) -> Any:
-        wrapper = wrap(self, future)
+    def watched(self: Any, future: Any, *args: Any, **options: Any) -> Any:
+        wrapper = wrap(self, future, *args, **options)
         if isinstance(future, distributed.Future) and of_client(future.client):
             wrapper._waiters = _Waiters(future)
             wrapper.__class__ = Future
