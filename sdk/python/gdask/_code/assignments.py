@@ -87,8 +87,8 @@ class Globals:
             return False
 
         holder = _lookup(self.values, owner) if owner else None
-        initial = self._expected.get(f"{owner}." if owner else "", {}).get(name)
-        if isinstance(initial, valuemarks.Items) and initial.identity == id(_lookup(self.values, dotted)):
+        initial = self._initial(dotted)
+        if self._is_changed_in_place(dotted):
             is_private = name.startswith("_") and (owner or not initial.marks) and name not in uses.changed_anywhere  # a library's cache
             words = [name, *_own_words(holder, name), *_own_words(_lookup(self.values, dotted), "")]
             if isinstance(holder, valuemarks.WRAPPERS):
@@ -102,6 +102,24 @@ class Globals:
         is_foreign = (name.startswith("_") and not name.endswith("__")) or not all(coderoots.is_users(base.__module__) for base in bases)
         is_own = not isinstance(holder, type) and (_is_own(holder, name, uses.assigns) or _is_own(holder, ANY_NAME, uses.assigns))
         return name not in uses.assigns and not is_own and (name in uses.reads or not is_foreign)
+
+    def may_be_state(self, dotted: str, uses: Reach) -> bool:
+        """Return whether tasks may make a setting's value themselves. It is sent if possible, and otherwise taken for a resource."""
+        owner, _, name = dotted.rpartition(".")
+        if not self._is_changed_in_place(dotted):
+            return bool(owner) and uses.may_assign(name)
+
+        kind = type(_lookup(self.values, dotted))
+        return (kind is not dict and issubclass(kind, dict)) or uses.may_change(name)  # a lookup can fill a subclass, as in defaultdict
+
+    def _initial(self, dotted: str) -> Any:
+        owner, dot, name = dotted.rpartition(".")
+        return self._expected.get(owner + dot, {}).get(name)
+
+    def _is_changed_in_place(self, dotted: str) -> bool:
+        """Return whether a name that has changed still has the container that the import gave it."""
+        initial = self._initial(dotted)
+        return isinstance(initial, valuemarks.Items) and initial.identity == id(_lookup(self.values, dotted))
 
     def _may_read_attribute(self, dotted: str, uses: Reach) -> bool:
         """Return whether tasks name an attribute, or let code have the whole object. Python itself reads a class's."""

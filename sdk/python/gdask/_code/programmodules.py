@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import hashlib
 import linecache
 import os
@@ -30,6 +31,7 @@ from gdask_pickle.single import PLAIN
 ALLOW_DIFFERENCES = "gdask.client.allow-code-differences"
 LOADED_FILE = "gdask-loaded.pickle"  # makes an environment a version of the workers' own
 MAX_VALUE = 50 << 20  # bytes of an assigned value that is sent
+CLEAR_CACHE = "cache_clear"
 
 _tracker = importedcode.tracker()
 
@@ -165,7 +167,7 @@ class ProgramModules:
             known = known if known and known[0] == mark else None
             if self._uses and ((known and not is_new_analysis) or values.is_setting(name, self._uses)):
                 settings[setting] = known or (mark, *describe(setting.get()))
-                if not _can_send(settings[setting][2]) and _may_be_state(setting, self._uses):
+                if not _can_send(settings[setting][2]) and values.may_be_state(name, self._uses):
                     del settings[setting]
 
         # A setting may also be new because a task now reads it, which changes nothing for the earlier ones.
@@ -201,10 +203,13 @@ class ProgramModules:
 
     def _clears_caches(self) -> bool:
         """Return whether the program has a call that clears a cache. Without one, its own caches keep their results too."""
-        cells = getattr(sys.modules.get("__main__"), "_ih", ())  # IPython's input history
         callers = (frame for frame, _ in traceback.walk_stack(sys._getframe()) if coderoots.is_users(str(frame.f_globals.get("__name__"))))
-        texts = (*cells, *linecache.getlines(_script()), *(frame.f_code.co_names for frame in callers))
-        return any("cache_clear" in text for text in texts) or any(b"cache_clear" in source for source in self._sources.values())
+        if any(CLEAR_CACHE in frame.f_code.co_names for frame in callers):  # code that was typed has no source
+            return True
+
+        cells = getattr(sys.modules.get("__main__"), "_ih", ())  # IPython's input history
+        main = [text.encode() for text in (*cells, "".join(linecache.getlines(_script())))]
+        return any(_reads_attribute(source, CLEAR_CACHE) for source in (*main, *self._sources.values()))
 
     def is_outdated_on(self, address: str, environment: str, since: int, is_busy: bool) -> bool:
         """Return whether workers that started after `since` may have imported other versions. A restart loses their caches."""
@@ -231,10 +236,9 @@ def _can_send(pickled: bytes | None) -> bool:
     return pickled is not None and len(pickled) <= MAX_VALUE
 
 
-def _may_be_state(setting: Setting, uses: taskreach.Reach) -> bool:
-    """Return whether tasks may make a value themselves. Such a value is sent if possible, and otherwise taken for a resource."""
-    kind = type(setting.get())
-    return (kind is not dict and issubclass(kind, dict)) or uses.may_change(setting.name.rpartition(".")[2])
+def _reads_attribute(source: bytes, name: str) -> bool:
+    nodes = ast.walk(importstatements.parse(source)) if name.encode() in source else ()  # parsing every module would be slow
+    return any(isinstance(node, ast.Attribute) and node.attr == name for node in nodes)
 
 
 def _script() -> str:

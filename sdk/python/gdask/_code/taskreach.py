@@ -105,10 +105,13 @@ class Reach(Uses):
     changed_anywhere: set[str] = field(default_factory=set)  # the containers that any of the project's code changes by name
     cached: dict[str, set[str]] = field(default_factory=dict)  # by name, what each function with a cache of functools reads
 
+    def may_assign(self, name: str) -> bool:
+        """Return whether tasks assign an attribute with this name of any object."""
+        return _has_attribute(self.assigns, name)
+
     def may_change(self, name: str) -> bool:
         """Return whether tasks assign or change an attribute with this name of any object, or an item of such a container."""
-        words = (*self.assigns, *self.may_mutate)
-        return name in self.may_mutate or any(word.endswith(f".{name}") and not word.startswith("self.") for word in words)
+        return name in self.may_mutate or self.may_assign(name) or _has_attribute(self.may_mutate, name)
 
     def caches_of(self, module: str, dotted: str) -> list[str]:
         """Return the names of the cached functions whose results may depend on a setting."""
@@ -119,6 +122,10 @@ class Reach(Uses):
     def is_mutated(self, module: str, name: str) -> bool:
         """Return whether workers change a module's container themselves. What its own import does is no change."""
         return name in self.mutates or any(other != module for other in self.filled_by.get(name, ()))
+
+
+def _has_attribute(words: Iterable[str], name: str) -> bool:
+    return any(word.endswith(f".{name}") and not word.startswith("self.") for word in words)
 
 
 def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Reach:

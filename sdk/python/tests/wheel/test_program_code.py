@@ -268,7 +268,7 @@ def test_assignment_keeps_the_caches_that_the_program_keeps(run):
     run("""
         with new_client() as client:
             before = call(pricing.quote)
-            pricing.RATE = 5
+            pricing.RATE = 5  # without cache_clear
             assert call(pricing.quote) == before
     """)
 
@@ -311,6 +311,24 @@ def test_assignment_that_cannot_be_sent_fails_tasks_that_read_it(run):
 
             client.run(lambda: setattr(pricing, "connection", threading.Lock()))
             assert call(pricing.query)
+    """)
+
+
+@pytest.mark.parametrize(
+    "name, value, task",
+    [
+        ("RATES", "collections.OrderedDict(eu=threading.Lock())", "regional, 1"),
+        ("locks", "collections.defaultdict(threading.Lock, a=threading.Lock())", "is_own"),
+        ("POOLS", "{'main': [threading.Lock(), threading.Lock()]}", "borrow"),
+    ],
+)
+def test_assigned_container_that_cannot_be_sent_is_not_taken_for_state(run, name, value, task):
+    run(f"""
+        import collections
+        with new_client() as client:
+            pricing.{name} = {value}
+            with pytest.raises(RuntimeError, match="has assigned pricing.{name}"):
+                call(pricing.{task})
     """)
 
 
