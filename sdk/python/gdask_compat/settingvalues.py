@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 DELETED = object()  # the value of a name that does not exist
+WORKERS_OWN = "own"  # the token of a setting to which a plugin or `client.run` has given the workers' own value
 _UNPICKLABLE = "a value of type "
 
 

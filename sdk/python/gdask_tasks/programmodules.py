@@ -22,7 +22,7 @@ from distributed.exceptions import Reschedule
 
 from gdask_compat import importedcode, importstatements
 from gdask_compat.referents import definitions_in
-from gdask_compat.settingvalues import DELETED, Setting, describe, is_only_named
+from gdask_compat.settingvalues import DELETED, WORKERS_OWN, Setting, describe, is_only_named
 
 from . import sentenvironment
 
@@ -236,7 +236,9 @@ class Modules:
             # An object is put back before its attributes get new values, and after they have their old ones.
             run.program = program
             for setting in reversed(changes):
-                self._assigned.pop(setting)[1]()
+                _, undo = self._assigned.pop(setting)
+                if program.settings.get(setting, ("",))[0] != WORKERS_OWN:
+                    undo()
             for setting in changes:
                 self._clear_caches(setting, program)
                 self._change(setting, program)
@@ -248,7 +250,7 @@ class Modules:
         if setting not in program.settings:
             return not current
         token = program.settings[setting][0]
-        return current == token or (not current and describe(setting.get())[0] == token)
+        return current == token or (not current and token in (WORKERS_OWN, describe(setting.get())[0]))
 
     def _change(self, setting: Setting, program: Program) -> None:
         if self._has(setting, program):

@@ -25,7 +25,7 @@ from gdask import notices
 from gdask._code import assignments, coderoots, definitions, loadedcode, taskreach
 from gdask._code.searchbudget import SearchBudget
 from gdask_compat import importedcode, importstatements
-from gdask_compat.settingvalues import Setting, describe
+from gdask_compat.settingvalues import WORKERS_OWN, Setting, describe
 from gdask_pickle.single import PLAIN
 
 ALLOW_DIFFERENCES = "gdask.client.allow-code-differences"
@@ -80,6 +80,7 @@ class ProgramModules:
         self._unloaded: list[loadedcode.Version] = []
         self._settings: dict[Setting, tuple[Any, str, bytes | None]] = {}  # the mark, token and pickle of each assigned value
         self._marks: dict[Setting, Any] = {}  # of everything that had been assigned at the last search
+        self._replaced: dict[Setting, Any] = {}  # the marks that settings had when the program gave workers their own values
         self._roots = taskreach.Roots()
         self._last_function: Any = None  # the code of the last one that was added to those
         self._uses: taskreach.Reach | None = None  # of the tasks; worked out only once something has been assigned
@@ -106,6 +107,14 @@ class ProgramModules:
         if (self.codes or self._seen != (_tracker.changes, notices.cells)) and self._roots.add(objects) and self._uses:
             self._uses = None
             self.searches.renew()
+
+    def note_setup(self, objects: Collection[Any]) -> None:
+        """Record a function or plugin that workers run now. What it assigns there replaces the program's earlier assignments."""
+        self.note_tasks(objects)
+        if assigned := loadedcode.program.assigned():
+            changes = taskreach.changes_by(objects, loaded_sources())
+            self._replaced.update((Setting(module, name), mark) for module, _, name, mark in assigned if changes.may_set(name))
+            self.is_unsent = True
 
     def may_have_changed(self) -> bool:
         """Return whether `update` has anything to do. This is fast enough to call for each task."""
@@ -176,6 +185,7 @@ class ProgramModules:
         changed = sorted(str(setting) for setting in differing if marks.get(setting) != self._marks.get(setting))
         self._settings = settings
         self._marks = marks
+        self._replaced = {setting: mark for setting, mark in self._replaced.items() if marks.get(setting) == mark}
         self.is_unsent = self.is_unsent or bool(differing or (settings and is_new_analysis))  # it may have found other caches
         return changed
 
@@ -193,6 +203,7 @@ class ProgramModules:
             is_sendable = (is_own or is_sent) and _can_send(pickled)
             caches = self._uses.caches_of(*setting) if self._uses else []
             caches = caches if caches and self._clears_caches() else []
+            token = WORKERS_OWN if setting in self._replaced else token
             settings[tuple(setting)] = token, add(pickled or b"") if is_sendable else None, caches
 
         codes = {} if is_sent else self.codes

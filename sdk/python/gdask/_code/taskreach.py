@@ -9,6 +9,7 @@ from __future__ import annotations
 import ast
 import dis
 import functools
+import inspect
 import itertools
 import types
 from collections import defaultdict
@@ -44,6 +45,28 @@ class Roots:
         for value in referents.search(objects, MAX_VISITED, _parts):
             self.words.update(_words(value))
         return len(self.words) > before
+
+
+def changes_by(objects: Iterable[Any], sources: Mapping[str, bytes]) -> Reach:
+    """Return what the functions and classes in some objects do, including those that are sent by value. Imports do not count."""
+    found = list(referents.search(objects, MAX_VISITED, _parts))
+    by_value = (value for value in found if type(value) is types.FunctionType and _is_sent_by_value(value))
+    definitions = _by_word(sources)
+    definitions[""] = [uses_in(*_nodes_of(function)) for function in by_value]
+    return _closure(["", *(word for value in found for word in _words(value))], definitions)
+
+
+def _nodes_of(function: types.FunctionType) -> list[ast.AST]:
+    """Return the definitions that start on a function's first line. Before Python 3.13, one that was typed has no source."""
+    try:
+        lines, _ = inspect.findsource(function)
+    except OSError:
+        return []
+
+    nodes = ast.walk(importstatements.parse("".join(lines).encode()))
+    first = function.__code__.co_firstlineno
+    definitions = (node for node in nodes if isinstance(node, (*FUNCTIONS, ast.Lambda)))
+    return [node for node in definitions if min(part.lineno for part in (node, *getattr(node, "decorator_list", ()))) == first]
 
 
 def _words(value: Any) -> Iterable[str]:
@@ -113,6 +136,12 @@ class Reach(Uses):
         """Return whether tasks assign or change an attribute with this name of any object, or an item of such a container."""
         return name in self.may_mutate or self.may_assign(name) or _has_attribute(self.may_mutate, name)
 
+    def may_set(self, dotted: str) -> bool:
+        """Return whether the code may give a global, or an attribute in one, another value."""
+        *owners, name = dotted.split(".")
+        is_computed = ANY_NAME in self.assigns and bool(owners) and owners[-1] in self.mutates | self.reads
+        return name in self.assigns or self.may_change(name) or is_computed
+
     def caches_of(self, module: str, dotted: str) -> list[str]:
         """Return the names of the cached functions whose results may depend on a setting."""
         first, last = dotted.partition(".")[0], dotted.rpartition(".")[2]
@@ -130,12 +159,7 @@ def _has_attribute(words: Iterable[str], name: str) -> bool:
 
 def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Reach:
     """Return what the code that some words lead to does."""
-    definitions: defaultdict[str, list[Uses]] = defaultdict(list)
-    for module, source in sources.items():
-        for name, uses in _definitions(source):
-            definitions[name or f"import {module}"].append(uses)
-            if not _OWN_GLOBALS.isdisjoint(uses.reads):
-                definitions[name].append(Uses({whole(module)}))
+    definitions = _by_word(sources)
 
     # A decorator may put its function into a container that tasks read. Every import does so, so that is no assignment.
     fillers = _fillers(_closure(roots, definitions).reads, definitions)
@@ -146,6 +170,17 @@ def uses_of(roots: Collection[str], sources: Mapping[str, bytes]) -> Reach:
     cached = [name for name in found.reads if any(uses.reads & _CACHES for uses in definitions.get(f"@{name}", ()))]
     found.cached = {name: _closure([name], definitions).reads for name in cached}
     return found
+
+
+def _by_word(sources: Mapping[str, bytes]) -> dict[str, list[Uses]]:
+    """Return what each word leads to in some modules."""
+    definitions: defaultdict[str, list[Uses]] = defaultdict(list)
+    for module, source in sources.items():
+        for name, uses in _definitions(source):
+            definitions[name or f"import {module}"].append(uses)
+            if not _OWN_GLOBALS.isdisjoint(uses.reads):
+                definitions[name].append(Uses({whole(module)}))
+    return definitions
 
 
 def _filled_by(modules: Collection[str], definitions: dict[str, list[Uses]]) -> dict[str, set[str]]:

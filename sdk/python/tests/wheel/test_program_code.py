@@ -394,6 +394,30 @@ def test_what_a_plugin_sets_up_stays_in_its_process(run):
     """)
 
 
+def test_later_assignment_on_the_workers_replaces_the_programs(run, request):
+    if request.node.callspec.id == "prompt" and sys.version_info < (3, 13):
+        pytest.skip("this Python keeps no source for -c")
+    run("""
+        class Setup(gdask.WorkerPlugin):
+            def setup(self, worker):
+                pricing.RATE = 7
+
+        with new_client() as client:
+            pricing.RATE = pricing.RATES["eu"] = pricing.config.rate = 5
+            client.register_plugin(Setup())
+            assert (call(pricing.price, 1), call(pricing.regional, 1)) == (7, 5)
+            client.run(lambda: pricing.RATES.update(eu=8))
+            assert (call(pricing.regional, 1), call(pricing.configured)) == (8, 5)
+
+            pricing.RATE = 3
+            assert call(pricing.price, 1) == 3
+            client.run(lambda: setattr(pricing, "RATE", 3))
+            assert call(pricing.price, 1) == 3
+            pricing.RATE = 5
+            assert call(pricing.price, 1) == 5
+    """)
+
+
 def test_waiting_for_another_value_leaves_threads_to_nested_tasks(run):
     run("""
         with new_client() as client:
