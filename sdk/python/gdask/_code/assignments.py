@@ -112,6 +112,17 @@ class Globals:
         kind = type(_lookup(self.values, dotted))
         return (kind is not dict and issubclass(kind, dict)) or uses.may_change(name)  # a lookup can fill a subclass, as in defaultdict
 
+    def is_set_by(self, dotted: str, uses: Reach) -> bool:
+        """Return whether some code assigns a name or changes its container. An attribute of an unknown object does not count."""
+        owner, _, name = dotted.rpartition(".")
+        words = [name]
+        if owner:
+            holder = _lookup(self.values, owner)
+            words += [ANY_NAME, *_own_words(holder, name), *_own_words(holder, ANY_NAME)]
+
+        is_named = (dotted.partition(".")[0] if owner else name) in uses.reads | uses.assigns
+        return is_named and not (uses.assigns | uses.mutates).isdisjoint(words)
+
     def _initial(self, dotted: str) -> Any:
         owner, dot, name = dotted.rpartition(".")
         return self._expected.get(owner + dot, {}).get(name)

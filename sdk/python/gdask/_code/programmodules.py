@@ -113,7 +113,7 @@ class ProgramModules:
         self.note_tasks(objects)
         if assigned := loadedcode.program.assigned():
             changes = taskreach.changes_by(objects, loaded_sources())
-            self._replaced.update((Setting(module, name), mark) for module, _, name, mark in assigned if changes.may_set(name))
+            self._replaced |= {Setting(module, name): mark for module, values, name, mark in assigned if values.is_set_by(name, changes)}
             self.is_unsent = True
 
     def may_have_changed(self) -> bool:

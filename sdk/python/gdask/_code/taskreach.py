@@ -136,12 +136,6 @@ class Reach(Uses):
         """Return whether tasks assign or change an attribute with this name of any object, or an item of such a container."""
         return name in self.may_mutate or self.may_assign(name) or _has_attribute(self.may_mutate, name)
 
-    def may_set(self, dotted: str) -> bool:
-        """Return whether the code may give a global, or an attribute in one, another value."""
-        *owners, name = dotted.split(".")
-        is_computed = ANY_NAME in self.assigns and bool(owners) and owners[-1] in self.mutates | self.reads
-        return name in self.assigns or self.may_change(name) or is_computed
-
     def caches_of(self, module: str, dotted: str) -> list[str]:
         """Return the names of the cached functions whose results may depend on a setting."""
         first, last = dotted.partition(".")[0], dotted.rpartition(".")[2]

@@ -408,6 +408,8 @@ def test_later_assignment_on_the_workers_replaces_the_programs(run, request):
             assert (call(pricing.price, 1), call(pricing.regional, 1)) == (7, 5)
             client.run(lambda: pricing.RATES.update(eu=8))
             assert (call(pricing.regional, 1), call(pricing.configured)) == (8, 5)
+            client.run(lambda name: setattr(pricing.config, name, 9), "rate")
+            assert call(pricing.configured) == 9
 
             pricing.RATE = 3
             assert call(pricing.price, 1) == 3
@@ -415,6 +417,19 @@ def test_later_assignment_on_the_workers_replaces_the_programs(run, request):
             assert call(pricing.price, 1) == 3
             pricing.RATE = 5
             assert call(pricing.price, 1) == 5
+    """)
+
+
+def test_setup_that_assigns_other_objects_keeps_the_programs_assignment(run):
+    run("""
+        def warm_up():
+            other = pricing.Config(1)
+            other.rate = other.RATE = pricing.configured() + pricing.price(1)
+
+        with new_client() as client:
+            pricing.RATE = pricing.config.rate = 5
+            client.run(warm_up)
+            assert (call(pricing.price, 1), call(pricing.configured)) == (5, 5)
     """)
 
 
