@@ -250,7 +250,7 @@ class Modules:
         if setting not in program.settings:
             return not current
         token = program.settings[setting][0]
-        return current == token or (not current and token in (WORKERS_OWN, describe(setting.get())[0]))
+        return current == token or (not current and (token == WORKERS_OWN or describe(setting.get())[0] == token))
 
     def _change(self, setting: Setting, program: Program) -> None:
         if self._has(setting, program):

@@ -394,9 +394,13 @@ def test_what_a_plugin_sets_up_stays_in_its_process(run):
     """)
 
 
-def test_later_assignment_on_the_workers_replaces_the_programs(run, request):
+def skip_without_source(request):
     if request.node.callspec.id == "prompt" and sys.version_info < (3, 13):
         pytest.skip("this Python keeps no source for -c")
+
+
+def test_later_assignment_on_the_workers_replaces_the_programs(run, request):
+    skip_without_source(request)
     run("""
         class Setup(gdask.WorkerPlugin):
             def setup(self, worker):
@@ -417,6 +421,23 @@ def test_later_assignment_on_the_workers_replaces_the_programs(run, request):
             assert call(pricing.price, 1) == 3
             pricing.RATE = 5
             assert call(pricing.price, 1) == 5
+    """)
+
+
+def test_workers_own_value_is_not_pickled_for_tasks(run, request):
+    skip_without_source(request)
+    run("""
+        def connect():
+            class Connection:
+                def __reduce__(self):
+                    pathlib.Path("pickled").touch()
+                    return object, ()
+            pricing.connection = Connection()
+
+        with new_client() as client:
+            pricing.connection = "the program's"
+            client.run(connect)
+            assert call(pricing.query) and not os.path.exists("pickled")
     """)
 
 
