@@ -424,6 +424,22 @@ def test_later_assignment_on_the_workers_replaces_the_programs(run, request):
     """)
 
 
+def test_setup_replaces_an_assignment_that_no_task_has_applied(run, request):
+    skip_without_source(request)
+    run("""
+        def setup(name):
+            pricing.RATES.update(eu=8)
+            setattr(pricing.config, name, 9)
+
+        with new_client() as client:
+            for rate in 3, 4, 5:  # the later rounds have no new code, which would renew the description by itself
+                pricing.RATES["eu"] = pricing.config.rate = rate
+                assert call(abs, -1) == 1
+                client.run(setup, "rate")
+                assert (call(pricing.regional, 1), call(pricing.configured)) == (8, 9)
+    """)
+
+
 def test_workers_own_value_is_not_pickled_for_tasks(run, request):
     skip_without_source(request)
     run("""
