@@ -84,12 +84,20 @@ func (s *Scheduler) shutdown(ctx context.Context, leavePeers func(context.Contex
 // endSession tells the workers to exit and the clients that their futures are gone.
 func (s *Scheduler) endSession(ctx context.Context) error {
 	_ = s.loop.Do(ctx, s.loop.Session().CancelBatches) // if the loop has stopped, the next scheduler continues them
+	s.cancelJobs(ctx)
 	s.loop.Plugins().BeforeClose(ctx)
 	s.sessionEnded = s.loop.FlushAndClose(ctx)
 	s.stopListening() // only now, so that no worker finds the scheduler gone before it is told to exit
 	s.loop.Plugins().Close(ctx)
 	s.preloads.End(ctx, s.info)
 	return nil
+}
+
+// cancelJobs cancels the Slurm jobs of cancelled batches. It leaves time for the rest of the shutdown.
+func (s *Scheduler) cancelJobs(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout/2)
+	defer cancel()
+	s.requests.Batches.UpdateJobs(ctx)
 }
 
 // suspendSession tells the workers and clients to wait for the next scheduler.

@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
 )
@@ -45,9 +45,10 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		taskEnv["GDASK_INDEX"] = strconv.Itoa(item.Task.Index)
 		taskEnv["GDASK_ITEM"] = strings.Join(item.Fields, ",")
 		taskEnv["GDASK_ATTEMPT"] = strconv.Itoa(item.Attempt)
+		cmd.Attempt = item.Attempt
 
 		// The client sets the other variables of a job array. Batches of earlier releases have no ID.
-		if cmd.Env["SLURM_ARRAY_TASK_COUNT"] != "" {
+		if cmd.Env["SLURM_ARRAY_TASK_COUNT"] != "" && cmd.Script == "" {
 			taskEnv["SLURM_ARRAY_JOB_ID"] = cmp.Or(cmd.Env["SLURM_ARRAY_JOB_ID"], taskEnv["GDASK_BATCH"])
 
 			const cpus = "SLURM_CPUS_PER_TASK" // srun fails if this contradicts the job's request
@@ -55,45 +56,30 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		}
 	}
 
-	var timeLimit time.Duration
-	if deadline, ok := ctx.Deadline(); ok {
-		timeLimit = time.Until(deadline).Round(time.Second)
-	}
-
-	threads := run.ThreadCount()
-	if isJobScript(cmd) {
-		threads = addJobVariables(taskEnv, run, cmd, timeLimit)
-	}
-
-	err = c.environments.Apply(cmd, submitted, threads, cmd.Env, taskEnv, exec.AssignedFrom(ctx))
+	err = c.environments.Apply(cmd, submitted, run.ThreadCount(), jobVariables(run, cmd), cmd.Env, taskEnv, exec.AssignedFrom(ctx))
 	if err != nil {
 		return nil, err
 	}
 
-	if isJobScript(cmd) {
-		completeJobScript(cmd, taskEnv)
+	if cmd.Script != "" { // Slurm sets it in every job
+		cmd.Environment = process.WithDefaults(cmd.Environment, map[string]string{"TMPDIR": "/tmp"})
 	}
 
-	var releases []func()
+	releaseGPUs, err := c.assignGPUs(ctx, run, cmd)
+	if err != nil {
+		return nil, err
+	}
+
+	removeScript, err := cmd.UseStoredScript()
+	if err != nil {
+		releaseGPUs()
+		return nil, err
+	}
+
 	release = func() {
-		for _, release := range releases {
-			release()
-		}
+		removeScript()
+		releaseGPUs()
 	}
-
-	for _, acquire := range []func() (func(), error){
-		func() (func(), error) { return c.assignGPUs(ctx, run, cmd) },
-		func() (func(), error) { return func() {}, c.runner.ImitateJob(cmd, submitted, timeLimit) },
-		func() (func(), error) { return cmd.UseStoredScript(ctx) },
-	} {
-		releaseOne, err := acquire()
-		if err != nil {
-			release()
-			return nil, err
-		}
-		releases = append(releases, releaseOne)
-	}
-
 	if err := c.wrap(cmd, dir); err != nil {
 		release()
 		return nil, err

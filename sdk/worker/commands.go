@@ -39,7 +39,7 @@ func (c *commands) runtime(listed bool) exec.Runtime {
 }
 
 func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
-	cmd := &command.Command{Started: run.AwaitAfterTimeout, TimeLimit: run, Sandboxed: c.wrapper != nil}
+	cmd := &command.Command{Started: run.AwaitAfterTimeout, TimeLimit: run}
 	defer run.StopAwaiting()
 
 	spec := reflect.ValueOf(&cmd.Spec).Elem()

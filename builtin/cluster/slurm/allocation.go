@@ -133,11 +133,9 @@ func (a *allocation) Submit(ctx context.Context, pool clustermanager.Pool, jobs 
 		return err
 	}
 
-	wrappers := ""
-	if len(nodes) > 1 {
-		if wrappers, err = installWrapper(); err != nil {
-			_, _ = fmt.Fprintf(a.output, "gdask: warning: the tasks' own srun needs --nodelist=$SLURMD_NODENAME: %v\n", err)
-		}
+	wrappers, err := installWrappers(len(nodes))
+	if err != nil {
+		_, _ = fmt.Fprintf(a.output, "gdask: warning: the tasks' own srun needs --nodelist=$SLURMD_NODENAME: %v\n", err)
 	}
 
 	a.submitting.Lock()
@@ -200,7 +198,7 @@ func (a *allocation) throughSrun(pool clustermanager.Pool, node string, gpus int
 	maps.Copy(env, pool.Env)
 	pool.Env = env
 
-	command := []string{"/usr/bin/env", "-u", process.LifelineEnv}
+	command := []string{"/usr/bin/env", "-u", process.LifelineEnv, "-u", process.ExecFDEnv} // srun passes on no descriptors
 	for _, name := range hidden {
 		command = append(command, "-u", name)
 	}

@@ -50,15 +50,24 @@ func (e *TimeLimitError) Error() string {
 		"another partition", e.Source, e.Maximum, e.Wanted)
 }
 
-// CheckOptions returns an error that quotes the first of r.Options that sbatch must not get.
-func (r *Request) CheckOptions() error {
+// CheckOptions returns an error that quotes the first of r.Options that sbatch must not get, for workers
+// or for a [Script].
+func (r *Request) CheckOptions(isForScript bool) error {
 	for _, text := range r.Options {
 		if !strings.HasPrefix(strings.TrimSpace(text), "-") || strings.Contains(text, " --") {
 			return fmt.Errorf("%q is not one sbatch option; repeat the flag for each, as in --sbatch=--qos=long", text)
 		}
 
 		for _, o := range parseOption(text) {
-			if hint := hintForOption(o); hint != "" {
+			hint := hintForOption(o)
+			if isForScript {
+				hint = ScriptOptionHint(o.name)
+			}
+			if isForScript && o.name == "array" {
+				hint = "use gdask's own --array"
+			}
+
+			if hint != "" {
 				return fmt.Errorf("%q is reserved by gdask; remove it: %s", text, hint)
 			}
 			if (o.name == "partition" && r.Partition != "") || (o.name == "account" && r.Account != "") {

@@ -99,11 +99,14 @@ func checkPartition(name, state, limit string, wanted time.Duration) error {
 	return nil
 }
 
+// connectionFailures are the messages after which it is unknown whether the controller has acted.
+var connectionFailures = []string{
+	"Unable to contact slurm controller", "Socket timed out", "Zero Bytes were transmitted", "Communication connection failure",
+	"backup controller in standby", "temporarily",
+}
+
 // IsTemporary reports whether an error of Check passes without a change to the jobs.
 func IsTemporary(err error) bool {
-	causes := []string{
-		"MaxSubmit", "GrpSubmit", "temporarily", "(inactive or drain)", "(down, drained or reserved)",
-		"wait until it is up", "Unable to contact slurm controller", "Socket timed out",
-	}
-	return slices.ContainsFunc(causes, func(cause string) bool { return strings.Contains(err.Error(), cause) })
+	causes := []string{"MaxSubmit", "GrpSubmit", "(inactive or drain)", "(down, drained or reserved)", "wait until it is up"}
+	return slices.ContainsFunc(append(causes, connectionFailures...), func(cause string) bool { return strings.Contains(err.Error(), cause) })
 }

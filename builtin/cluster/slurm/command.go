@@ -47,19 +47,36 @@ func run(ctx context.Context, env []string, name string, args ...string) (string
 }
 
 func runIn(ctx context.Context, dir string, env []string, input, name string, args ...string) (string, error) {
+	cmd := newCommand(dir, env, name, args...)
+	cmd.Stdin = strings.NewReader(input)
+
+	out, err := output(ctx, name, cmd)
+	if failure, ok := errors.AsType[commandError](err); ok {
+		return "", fmt.Errorf("%w%s", err, hintFor(string(failure)))
+	}
+	return out, err
+}
+
+func newCommand(dir string, env []string, name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(findCommand(env, name), args...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
 	cmd.Dir = dir
 	cmd.Env = env
-	cmd.Stdin = strings.NewReader(input)
+	return cmd
+}
 
+// commandError is what a Slurm command has said about its failure.
+type commandError string
+
+func (e commandError) Error() string { return string(e) }
+
+func output(ctx context.Context, name string, cmd *exec.Cmd) (string, error) {
 	out, err := process.Output(ctx, cmd)
 	if errors.Is(err, exec.ErrNotFound) {
-		return "", fmt.Errorf("%s not found; start the cluster on a host with the Slurm commands, such as a login node, or "+
-			"add their directory to PATH", name)
+		return "", commandError(name + " not found; start the cluster on a host with the Slurm commands, such as a login node, or " +
+			"add their directory to PATH")
 	}
 	if _, ok := errors.AsType[*exec.ExitError](err); ok {
-		text := plainError(name, err)
-		return "", fmt.Errorf("%s: %s%s", name, text, hintFor(text))
+		return "", commandError(name + ": " + plainError(name, err))
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", name, err)

@@ -72,3 +72,29 @@ func splitDirective(line string) (words []string) {
 
 // Mebibytes returns the value of a memory option, or 0 if it is invalid.
 func (d Directive) Mebibytes() int { return parseMebibytes(d.Value) }
+
+// optionVariables are the environment variables with which sbatch overrides a script's options, without their prefix SBATCH_.
+var optionVariables = map[string]string{
+	"account": "ACCOUNT", "array": "ARRAY_INX", "clusters": "CLUSTERS", "constraint": "CONSTRAINT", "error": "ERROR",
+	"export": "EXPORT", "gpus": "GPUS", "gpus-per-node": "GPUS_PER_NODE", "gpus-per-task": "GPUS_PER_TASK", "gres": "GRES",
+	"gres-flags": "GRES_FLAGS", "hint": "HINT", "input": "INPUT", "job-name": "JOB_NAME", "mem": "MEM_PER_NODE",
+	"mem-per-cpu": "MEM_PER_CPU", "open-mode": "OPEN_MODE", "output": "OUTPUT", "partition": "PARTITION", "qos": "QOS",
+	"reservation": "RESERVATION", "threads-per-core": "THREADS_PER_CORE", "time": "TIMELIMIT", "wckey": "WCKEY",
+}
+
+// ScriptOptions returns the options that sbatch takes from a script and from SBATCH_* variables, by their long names.
+// The variables take precedence, except that the script decides whether memory is per node or per CPU.
+func ScriptOptions(script string, environ []string) map[string]string {
+	options := map[string]string{}
+	for _, d := range ParseHeader(script) {
+		options[d.Name] = d.Value
+	}
+
+	excluded := map[string]bool{"mem": options["mem-per-cpu"] != "", "mem-per-cpu": options["mem"] != ""}
+	for name, variable := range optionVariables {
+		if value := lookup(environ, "SBATCH_"+variable); value != "" && !excluded[name] {
+			options[name] = value
+		}
+	}
+	return options
+}

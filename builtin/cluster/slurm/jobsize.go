@@ -16,7 +16,7 @@ import (
 // sizeOptions returns overrides for the user's options that request too little for a task. They
 // have the same names, because sbatch rejects combinations such as --mem with --mem-per-cpu.
 func (r *Request) sizeOptions(user []option, pool clustermanager.Pool) []string {
-	options, gpus := r.gpuOptions(user, r.GPUs[pool.Name])
+	options, gpus := r.gpuOptions(user, r.GPUs[pool.Name], false)
 	multiples := map[string]int{"cpus-per-gpu": gpus, "mem-per-gpu": gpus, "mem-per-cpu": pool.Threads}
 
 	// ensure returns the job's total, which it raises to wanted if it is below needed.
@@ -48,8 +48,8 @@ func (r *Request) sizeOptions(user []option, pool clustermanager.Pool) []string 
 	return options
 }
 
-// gpuOptions returns the options that give a job at least the needed GPUs, and how many it then has.
-func (r *Request) gpuOptions(user []option, needed int) (options []string, count int) {
+// gpuOptions returns the options that give a job at least or exactly the needed GPUs, and how many it then has.
+func (r *Request) gpuOptions(user []option, needed int, isExact bool) (options []string, count int) {
 	valueOf := func(name string) string {
 		value, _ := optionKind{names: []string{name}}.last(user)
 		return cmp.Or(value, lookup(r.Environ, "SBATCH_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))))
@@ -71,7 +71,7 @@ func (r *Request) gpuOptions(user []option, needed int) (options []string, count
 		}
 
 		count = max(count, n, needed)
-		if n < needed {
+		if n < needed || (isExact && n > needed) {
 			entries[i] = prefix + strconv.Itoa(needed)
 			options = append(options, "--"+name+"="+strings.Join(entries, ","))
 		}

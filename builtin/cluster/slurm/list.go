@@ -16,17 +16,22 @@ import (
 type slurmJob struct {
 	cluster  string // "" for the default cluster
 	number   string // such as 12, or 12_3 in an array
+	name     string
 	pool, id string // gdask IDs; "" if not submitted by gdask
 	state    string // such as PENDING
 	reason   string // such as Resources
 	host     string
 	exit     exit      // exit status of the script
 	end      time.Time // actual or scheduled end time; zero if unknown
+
+	ownNumber string    // its SLURM_JOB_ID, which in an array differs from number
+	start     time.Time // actual or expected; zero if unknown
+	isHeld    bool
+	tag       string // see Script.Submit
 }
 
-// fields is the squeue output format. The name comes last because other jobs' names may
-// contain any character.
-const fields = "JobArrayID:|,State:|,exit_code:|,EndTime:|,BatchHost:|,Reason:|,Name"
+// fields is the squeue output format. The name and the comment come last because they may contain any character.
+const fields = "JobArrayID:|,State:|,exit_code:|,EndTime:|,BatchHost:|,Reason:|,JobID:|,StartTime:|,PriorityLong:|,Name:|,Comment"
 
 // listJobs returns all of the user's jobs known to Slurm, oldest first. Slurm forgets a
 // job a few minutes after it finishes.
@@ -61,22 +66,39 @@ func (c *config) listJobs(ctx context.Context) ([]slurmJob, error) {
 }
 
 func parseJob(line string) (slurmJob, bool) {
-	f := strings.SplitN(strings.TrimSpace(line), "|", 7)
-	if len(f) < 7 || f[0] == "" || f[0][0] < '0' || f[0][0] > '9' {
+	f := strings.SplitN(strings.TrimSpace(line), "|", 11)
+	if len(f) < 11 || f[0] == "" || f[0][0] < '0' || f[0][0] > '9' {
 		return slurmJob{}, false // header line
 	}
 
-	j := slurmJob{number: f[0], state: f[1], exit: parseExit(f[2]), host: f[4], reason: f[5]}
-	if seconds, err := strconv.ParseInt(f[3], 10, 64); err == nil { // otherwise NONE or N/A
-		j.end = time.Unix(seconds, 0)
-	}
-	if j.host == "n/a" {
+	state, _, _ := strings.Cut(f[1], " ") // sacct prints CANCELLED by 1000
+	j := slurmJob{number: f[0], state: state, exit: parseExit(f[2]), end: parseTime(f[3]), host: f[4], reason: f[5]}
+	j.ownNumber = f[6]
+	j.start = parseTime(f[7])
+	j.isHeld = state == "PENDING" && f[8] == "0"
+	if j.host == "n/a" || j.host == "None assigned" {
 		j.host = ""
 	}
+	if strings.Contains(f[10], TagPrefix) {
+		j.tag = tagSyntax().FindString(f[10])
+	}
 
-	_, index, _ := strings.Cut(j.number, "_")
-	j.pool, j.id = parseName(strings.TrimSuffix(f[6], "|"), index)
+	j.setName(f[9])
 	return j, true
+}
+
+func (j *slurmJob) setName(name string) {
+	_, index, _ := strings.Cut(j.number, "_")
+	j.name = name
+	j.pool, j.id = parseName(name, index)
+}
+
+// parseTime returns the zero time for text such as NONE or N/A.
+func parseTime(text string) time.Time {
+	if seconds, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return time.Unix(seconds, 0)
+	}
+	return time.Time{}
 }
 
 // arrayNumber returns the Slurm ID of the job or its array. IDs increase with submission order.
@@ -84,6 +106,14 @@ func (j slurmJob) arrayNumber() int {
 	text, _, _ := strings.Cut(j.number, "_")
 	n, _ := strconv.Atoi(text)
 	return n
+}
+
+// arrayID returns the ID of the job or its array as sbatch prints it.
+func (j slurmJob) arrayID() string {
+	if j.cluster != "" {
+		return strconv.Itoa(j.arrayNumber()) + ";" + j.cluster
+	}
+	return strconv.Itoa(j.arrayNumber())
 }
 
 // completingTime is how long a COMPLETING job is still reported as running. Its process

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/userdirs"
 )
 
@@ -82,14 +83,16 @@ func (m *manager) Logs(_ context.Context, pool, id string, lines int) ([]string,
 	return nil, nil // the job has not started yet
 }
 
+// oomMessage leaves out the start of the line, which is "slurmstepd" up to Slurm 24.11, and then a time.
+var oomMessage = lazyregexp.New(`error: .*(exceeded memory limit|Exceeded (job|step) memory limit|oom[-_]kill)`)
+
 // findOOMMessage returns the line that Slurm wrote to a job's output when it killed the job
 // for exceeding its memory, or "" if there is none. Without cgroups, this line is the
 // only evidence of why the job was killed.
 func (m *manager) findOOMMessage(ctx context.Context, pool, id string) string {
 	lines, _ := m.Logs(ctx, pool, id, 10) // without output, the cause stays unknown
 	for _, line := range lines {
-		if strings.HasPrefix(line, "slurmstepd") &&
-			(strings.Contains(line, "memory limit") || strings.Contains(line, "oom")) {
+		if oomMessage().MatchString(line) {
 			return line
 		}
 	}

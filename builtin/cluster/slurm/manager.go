@@ -25,6 +25,8 @@
 // All job state is stored in Slurm: each job's name contains its pool and job IDs, so a
 // restarted manager or cluster can adopt its jobs.
 //
+// [Script] and [Site] submit and observe users' own job scripts with the same commands.
+//
 // A second manager, slurm-allocation, submits no jobs. Inside sbatch or salloc, it starts a
 // worker on each node of that job with srun.
 package slurm
@@ -178,8 +180,9 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 		return err
 	}
 
-	sbatch := func(args ...string) error {
-		_, err := runIn(ctx, m.config.request.jobDirectory(), jobEnvironment(m.config.environ(), pool.Env), s.script(), "sbatch", args...)
+	var id string
+	sbatch := func(args ...string) (err error) {
+		id, err = runIn(ctx, m.config.request.jobDirectory(), jobEnvironment(m.config.environ(), pool.Env), s.script(), "sbatch", args...)
 		return err
 	}
 
@@ -191,6 +194,7 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 
 	err = sbatch(args...)
 	if err == nil {
+		m.config.queue().remember(ctx, strings.TrimSpace(id), jobName(pool.ID, jobs[0].ID, len(jobs) > 1))
 		m.expectChange()
 		m.follow(pool.ID, jobs)
 		return nil

@@ -71,6 +71,9 @@ var shortNames = map[byte]string{
 	'w': "nodelist",
 	'd': "dependency",
 	'L': "licenses",
+	'H': "hold",
+	'h': "help",
+	'V': "version",
 }
 
 // booleanShortOptions lists the short options that take no value and can be combined with others

@@ -164,5 +164,5 @@ func (j *followedJob) printNewLines() {
 // isCancellationNotice reports whether line is Slurm's cancellation notice, which is noise
 // because gdask cancels jobs routinely.
 func isCancellationNotice(line string) bool {
-	return strings.HasPrefix(line, "slurmstepd") && strings.Contains(line, " CANCELLED AT ")
+	return strings.Contains(line, "error: *** ") && strings.Contains(line, " CANCELLED AT ")
 }

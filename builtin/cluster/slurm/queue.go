@@ -2,6 +2,7 @@ package slurm
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,10 @@ type queue struct {
 	changed atomic.Pointer[time.Time] // when a change was last made or expected
 	reading chan struct{}             // semaphore that guards latest
 	latest  listing
+
+	// names has the name with which each worker's job or array was submitted, since a task can rename it. The key is
+	// its Slurm ID. Guarded by reading.
+	names map[string]string
 }
 
 // listing is the result of one squeue call. Callers must not modify jobs.
@@ -31,7 +36,7 @@ type listing struct {
 
 func (c *config) queue() *queue {
 	key := [2]string{c.getenv("SLURM_CONF"), c.clusters()}
-	q, _ := queues.LoadOrStore(key, &queue{reading: make(chan struct{}, 1)})
+	q, _ := queues.LoadOrStore(key, &queue{reading: make(chan struct{}, 1), names: map[string]string{}})
 	return q.(*queue)
 }
 
@@ -42,6 +47,17 @@ func (m *manager) expectChange() { m.config.queue().changed.Store(new(m.now())) 
 // starts at zero and doubles with each squeue call.
 func (m *manager) readQueue(ctx context.Context, maxAge time.Duration) listing {
 	q := m.config.queue()
+	return m.config.readQueue(ctx, m.now, func(started time.Time) bool {
+		if changed := q.changed.Load(); changed != nil {
+			maxAge = min(maxAge, started.Sub(*changed))
+		}
+		return maxAge > 0 && m.now().Sub(started) < maxAge
+	})
+}
+
+// readQueue returns the latest listing if its start is recent enough, and otherwise a new one.
+func (c *config) readQueue(ctx context.Context, now func() time.Time, isRecent func(started time.Time) bool) listing {
+	q := c.queue()
 	select {
 	case q.reading <- struct{}{}:
 		defer func() { <-q.reading }()
@@ -49,19 +65,45 @@ func (m *manager) readQueue(ctx context.Context, maxAge time.Duration) listing {
 		return listing{err: context.Cause(ctx)}
 	}
 
-	if changed := q.changed.Load(); changed != nil {
-		maxAge = min(maxAge, q.latest.started.Sub(*changed))
-	}
-	if maxAge > 0 && m.now().Sub(q.latest.started) < maxAge {
+	if isRecent(q.latest.started) {
 		return q.latest
 	}
 
-	fresh := listing{started: m.now()}
-	fresh.jobs, fresh.err = m.config.listJobs(ctx)
+	fresh := listing{started: now()}
+	fresh.jobs, fresh.err = c.listJobs(ctx)
+	if fresh.err == nil {
+		q.restoreNames(fresh.jobs)
+	}
 	if ctx.Err() == nil { // one caller's cancellation does not concern the others
 		q.latest = fresh
 	}
 	return fresh
+}
+
+// remember records the name of a job that sbatch has accepted.
+func (q *queue) remember(ctx context.Context, id, name string) {
+	select {
+	case q.reading <- struct{}{}:
+		q.names[id] = name
+		<-q.reading
+	case <-ctx.Done():
+	}
+}
+
+// restoreNames undoes the renaming of workers' jobs, and forgets the jobs that are gone.
+func (q *queue) restoreNames(jobs []slurmJob) {
+	names := map[string]string{}
+	for i := range jobs {
+		j := &jobs[i]
+		id := j.arrayID()
+		if name := q.names[id]; name != "" {
+			j.setName(name)
+		}
+		if strings.HasPrefix(j.pool, poolPrefix) {
+			names[id] = j.name
+		}
+	}
+	q.names = names
 }
 
 // poll describes a pool's latest call to List.

@@ -3,6 +3,7 @@ package slurm
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -23,7 +24,7 @@ var shellName = lazyregexp.New(`^[A-Za-z_]\w*$`)
 
 // stepEnvironment returns the variables to hide from a worker's srun, and those to add. srun would take the job's
 // requests, such as SLURM_GPUS_PER_TASK, as options for the step, so the step gets them back once it has started.
-// wrappers is the result of installWrapper, or "".
+// wrappers is the result of installWrappers.
 func stepEnvironment(job []string, wrappers string) (hidden []string, added map[string]string) {
 	var setup strings.Builder
 	inherited := command.NewFingerprint(process.WithDefaults(job, map[string]string{"TMPDIR": "/tmp"})) // Slurm's default
@@ -50,7 +51,7 @@ func stepEnvironment(job []string, wrappers string) (hidden []string, added map[
 	}
 
 	if wrappers != "" {
-		fmt.Fprintf(&setup, `export SLURM_GDASK_JOB="$SLURM_JOB_ID" %s=%s PATH=%[2]s:"$PATH"`, command.SrunDirectoryEnv, shellquote.Quote(wrappers))
+		fmt.Fprintf(&setup, `export SLURM_GDASK_JOB="$SLURM_JOB_ID" PATH=%s:"$PATH"`, shellquote.Quote(wrappers))
 	}
 
 	origin := command.Origin{Kind: command.FromJob, IsStep: true, Inherited: inherited, Limits: processlimits.Current()}
@@ -60,21 +61,29 @@ func stepEnvironment(job []string, wrappers string) (hidden []string, added map[
 
 // srunWrapper makes a task's node the default for its steps, which Slurm would all put on the job's first node. No
 // variable does that: SLURM_HOSTFILE would also override --nodes, and apply to the jobs that the task submits.
+// Under the name swait, it stops the task, which would otherwise never finish.
 //
 // Other shells than Bash would drop exported functions. Bash imports and exports the caller's options if SHELLOPTS is
 // exported, so the script changes none, and works under set -eu. Its variables have a prefix, since
 // an assignment to one that the task has exported would reach the step.
 const srunWrapper = `#!/bin/bash
+gdask_name=${0##*/}
 gdask_dirs=${PATH##*"${0%/*}":}:
 gdask_dir=/usr/bin
 while [ -n "$gdask_dirs" ]; do
-	if [ -x "${gdask_dirs%%:*}/srun" ] && [ ! "${gdask_dirs%%:*}/srun" -ef "$0" ]; then
+	if [ -x "${gdask_dirs%%:*}/$gdask_name" ] && [ ! "${gdask_dirs%%:*}/$gdask_name" -ef "$0" ]; then
 		gdask_dir=${gdask_dirs%%:*}
 		break
 	fi
 	gdask_dirs=${gdask_dirs#*:}
 done
-[ "${SLURM_GDASK_JOB-}" = "${SLURM_JOB_ID-}" ] && [ -z "${SLURM_HOSTFILE-}" ] || exec "$gdask_dir/srun" "$@"
+[ "${SLURM_GDASK_JOB-}" = "${SLURM_JOB_ID-}" ] || exec "$gdask_dir/$gdask_name" "$@"
+
+if [ "$gdask_name" = swait ]; then
+	echo "gdask: swait would wait forever for the steps of the workers; call srun without --async" >&2
+	kill -s KILL 0
+fi
+[ -z "${SLURM_HOSTFILE-}" ] || exec "$gdask_dir/srun" "$@"
 
 for gdask_word; do
 	case $gdask_word in
@@ -88,24 +97,39 @@ unset SLURM_JOB_NUM_NODES SLURM_NTASKS_PER_NODE
 exec "$gdask_dir/srun" --nodelist="$SLURMD_NODENAME" "$@"
 `
 
-// installWrapper returns a directory that has srunWrapper, in the cache that the nodes share.
-func installWrapper() (string, error) {
+// installWrappers returns a directory that has srunWrapper under the names that an allocation needs, or "" if it needs none.
+// The directory is in the cache that the nodes share.
+func installWrappers(nodes int) (string, error) {
+	var names []string
+	if nodes > 1 {
+		names = append(names, "srun")
+	}
+	if _, err := exec.LookPath("swait"); err == nil { // since Slurm 26.05
+		names = append(names, "swait")
+	}
+	if names == nil {
+		return "", nil
+	}
+
 	if _, err := os.Stat("/bin/bash"); err != nil {
 		return "", err
 	}
-
-	dir, err := userdirs.Cache("slurm-steps-v2")
+	dir, err := userdirs.Cache("slurm-steps-v3-" + strings.Join(names, "-"))
 	if err != nil {
 		return "", err
 	}
-
-	path := filepath.Join(dir, "srun")
-	if _, err := os.Stat(path); err == nil { // on a network file system, replacing it would break those that are running
-		return dir, nil
-	}
-
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
-	return dir, fsutil.WriteAtomic(path, fsutil.WriteOptions{Mode: 0o700}, fsutil.Content(srunWrapper))
+
+	for _, name := range names {
+		path := filepath.Join(dir, name)
+		if _, err := os.Stat(path); err == nil { // on a network file system, replacing it would break those that are running
+			continue
+		}
+		if err := fsutil.WriteAtomic(path, fsutil.WriteOptions{Mode: 0o700}, fsutil.Content(srunWrapper)); err != nil {
+			return "", err
+		}
+	}
+	return dir, nil
 }

@@ -3,7 +3,6 @@
 package batches
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/cmd/gdask/batches/connect"
+	"github.com/gdask/gdask/cmd/gdask/batches/define"
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/config/flagvalue"
 	"github.com/gdask/gdask/core/scheduler/batch"
@@ -106,20 +106,18 @@ func (c *command) setBatchHandler(
 	}
 }
 
-// manager returns the cluster manager that the flags or the configuration name, or "".
-func (c *command) manager() string {
-	if name, _ := c.flagSet.GetString("cluster"); name != "" {
-		return name
-	}
-	if _, err := c.Security(c.flagSet); err != nil { // loads the configuration; open reports the error
-		return ""
+// newInput returns what a definition depends on. command is the end of the command line, which errors may correct.
+func (c *command) newInput(ctx context.Context, environ, command []string) (in define.Input, err error) {
+	in = define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: environ, Shell: c.configuredShell}
+	in.Words = os.Args[1:max(len(os.Args)-len(command), 1)]
+	if n := len(in.Words); n > 0 && in.Words[n-1] == "--" {
+		in.Words = in.Words[:n-1]
 	}
 
-	o := c.Settings().Options
-	if len(o.Pools) > 0 {
-		return cmp.Or(o.Pools[0].Manager, o.Manager)
+	if in.Dir, err = os.Getwd(); err != nil {
+		return in, fmt.Errorf("cannot determine the working directory: %w", err)
 	}
-	return o.Manager
+	return in, nil
 }
 
 func (c *command) configuredShell() (string, error) {

@@ -124,6 +124,8 @@ type outputJSON struct {
 	StderrSize int64  `json:"stderr_size"`
 	OutputLost string `json:"output_lost"`
 	StderrFile text   `json:"stderr_file,omitempty"`
+
+	EarlierAttempts []outputJSON `json:"earlier_attempts,omitempty"`
 }
 
 // array writes a JSON array with one element per line, without holding it in memory.

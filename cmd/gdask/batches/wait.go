@@ -286,6 +286,9 @@ func (c *command) summary(b *batch.Summary, failures []*cause) string {
 	}
 	if b.Failed+b.Cancelled > 0 {
 		retry := c.suggest("retry", b) + retryFlags(failures)
+		if b.RetryCommand != "" {
+			retry += " -- " + b.RetryCommand
+		}
 		lines += textutil.SafeSprintf("to retry %s: %s\n", tasks(b.Failed+b.Cancelled), retry)
 	}
 	return lines

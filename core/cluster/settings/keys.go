@@ -27,7 +27,7 @@ func (s *Settings) keys() *config.Keys {
 	s.schedulerKeys(k)
 	s.securityKeys(k)
 	s.programKeys(k)
-	k.Text("submit.shell", `shell that runs the scripts of gdask submit --shell: bash or sh; "" means that the script decides`, &s.Shell).
+	k.Text("submit.shell", `shell that runs the scripts of gdask submit --shell: bash or sh; "" means bash`, &s.Shell).
 		OneOf("bash", "sh")
 	s.stateKeys(k)
 	s.workerKeys(k)

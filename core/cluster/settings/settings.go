@@ -52,7 +52,7 @@ type Settings struct {
 	// Python is the executable that reads graphs. If empty, it is looked up.
 	Python string
 
-	// Shell is the shell for gdask submit --shell, or "" if the script decides.
+	// Shell is the shell for gdask submit --shell, or "" for Bash.
 	Shell string
 
 	// Deprecated holds a warning for each deprecated key in use, naming its replacement.

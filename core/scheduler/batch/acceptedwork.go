@@ -25,13 +25,15 @@ func (m *Machine) Unfinished() (u Unfinished) {
 			continue
 		case b.held:
 			u.Problem = fmt.Sprintf("%s was submitted in job %s, and continues only if it is submitted again", b.title(), b.job)
-		case len(b.awaits) == 0 && len(b.active) == 0:
+		case len(b.awaits) == 0 && (len(b.active) == 0 || b.hasOwnJobs):
 			u.Advances = true
 		}
 
 		u.Tasks += max(b.unfinished(), 1) // the last results are still being stored
-		for index := range b.active {
-			u.Active = append(u.Active, b.activeKey(index))
+		for index, a := range b.active {
+			if a.job == nil {
+				u.Active = append(u.Active, b.activeKey(index))
+			}
 		}
 	}
 	return u

@@ -48,13 +48,18 @@ func (m *Machine) stopCancelled(b *batch) {
 			a.stopping = true
 			b.active[index] = a
 			b.stopping++
-			m.out.Stop = append(m.out.Stop, b.activeKey(index))
+			if a.job == nil {
+				m.out.Stop = append(m.out.Stop, b.activeKey(index))
+			}
 		}
 	}
 }
 
 // withdraw takes back the attempts that have not started, so that they get the batch's current definition.
 func (m *Machine) withdraw(b *batch) {
+	if b.hasOwnJobs {
+		return
+	}
 	for _, index := range slices.Sorted(maps.Keys(b.active)) {
 		m.out.Withdraw = append(m.out.Withdraw, b.activeKey(index))
 	}
@@ -75,6 +80,11 @@ func (m *Machine) release(b *batch, index int) {
 		b.active = nil
 	}
 
+	if a.job != nil {
+		b.leaveJob(a.job)
+		return
+	}
+
 	client := b.client()
 	n := len(m.out.Release)
 	if n == 0 || m.out.Release[n-1].Client != client || m.out.Release[n-1].Last {
@@ -88,7 +98,7 @@ func (m *Machine) release(b *batch, index int) {
 func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
 	for _, run := range runs {
 		b, index, serial := m.parseKey(run.Key)
-		if b == nil || !b.recovered || len(b.awaits) > 0 {
+		if b == nil || b.hasOwnJobs || !b.recovered || len(b.awaits) > 0 {
 			continue
 		}
 		if !b.isUnfinished(index) || serial < b.serial(index) {
@@ -110,7 +120,7 @@ func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
 // beside it. It returns false if k belongs to no batch, or if a worker has the task's attempt already.
 func (m *Machine) AdoptStray(s *state.Machine, k wire.Key) (state.BatchRun, bool) {
 	b, index, serial := m.parseKey(k)
-	if b == nil {
+	if b == nil || b.hasOwnJobs {
 		return state.BatchRun{}, false
 	}
 	if _, active := b.active[index]; active && s.BatchWorker(b.activeKey(index)) != "" {
@@ -175,7 +185,7 @@ func (m *Machine) ReportDisputed(now time.Time, worker string, o *wire.Outcome) 
 func (m *Machine) report(now time.Time, worker string, o *wire.Outcome, isDisputed bool) {
 	b := m.batchOf(o.Task)
 	index := o.Task.Index
-	if b == nil || !b.accepts(o) {
+	if b == nil || b.hasOwnJobs || !b.accepts(o) {
 		return
 	}
 

@@ -19,12 +19,17 @@ type batch struct {
 	items       *ItemList
 	environment []byte
 	job         string // in which environment was recorded; see jobOf
-	files       string // SubmitRequest.Files, if this scheduler received the request
 	prefix      string
+
+	// These follow from the spec; see setSpec.
+	jobScript  string // see Summary.JobScript
+	hasOwnJobs bool
+	hasFiles   bool // a stream goes to a file
 
 	// These follow from the batch's events.
 	events       int
-	tasks        []task // by index minus 1, as far as tasks have had an attempt
+	tasks        []task         // by index minus 1, as far as tasks have had an attempt
+	earlier      map[int][]task // the attempts before the latest that may have output, by index
 	workers      names[location]
 	causes       names[cause]
 	done, failed int     // without the dropped tasks, like cancelledCount
@@ -49,6 +54,10 @@ type batch struct {
 
 	storing map[int64]bool // offsets of the successful attempts whose output is not on disk yet
 
+	jobs       []*job // that have active attempts, oldest first
+	latestJob  string // ID of the latest array, or of the only task's job
+	jobProblem JobProblem
+
 	active     map[int]attempt // by index
 	stopping   int             // active attempts that were told to stop
 	requeued   bool            // an attempt has ended without a result since tasks were last added
@@ -71,6 +80,9 @@ type attempt struct {
 	stopping bool // the batch has cancelled it
 	reported bool // the outcome of its interrupted run is recorded
 	outdated bool // its outcome does not count
+
+	job *job       // nil if it is for a worker
+	run *JobReport // what Slurm has said last, if the job was running then
 }
 
 // The states of a task, as stored in record.BatchAttempt.
@@ -93,7 +105,10 @@ type task struct {
 	state         uint8
 }
 
-type location struct{ worker, host, job string }
+type location struct {
+	worker, host, job string
+	logs              [2]string // of an attempt that was a Slurm job
+}
 
 type cause struct {
 	exitCode                int16
@@ -200,6 +215,13 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		c.warning, _, _ = strings.Cut(c.warning, ":")
 	}
 
+	if t.attempts > 0 && a.Attempts > t.attempts && b.mayHaveOutput(*t) {
+		if b.earlier == nil {
+			b.earlier = map[int][]task{}
+		}
+		b.earlier[a.Index] = append(b.earlier[a.Index], *t)
+	}
+
 	b.count(a.Index, -1)
 	*t = task{
 		start:    a.Start,
@@ -208,7 +230,7 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		spill:    a.Spill,
 		attempts: a.Attempts,
 		started:  t.started,
-		worker:   b.workers.add(location{worker: a.Worker, host: a.Host, job: a.Job}),
+		worker:   b.workers.add(location{worker: a.Worker, host: a.Host, job: a.Job, logs: [2]string{a.Stdout, a.Stderr}}),
 		peakKiB:  uint32(min(max(a.PeakMemory>>10, 0), math.MaxUint32)),
 		cause:    b.causes.add(c),
 		failures: a.Failures,

@@ -13,7 +13,7 @@ import (
 // another waits for it.
 func (m *Machine) Expire(now time.Time) {
 	for _, b := range slices.Backward(m.sorted()) {
-		if b.settled && now.Sub(b.changed) >= MaxAge && len(b.awaitedBy) == 0 && b.unsynced == 0 {
+		if b.settled && now.Sub(b.changed) >= MaxAge && len(b.awaitedBy) == 0 && b.unsynced == 0 && len(b.jobs) == 0 {
 			m.forget(b)
 		}
 	}
@@ -69,8 +69,8 @@ func (m *Machine) forget(b *batch) {
 	delete(m.batches, b.Number)
 	delete(m.byID, b.ID)
 	delete(m.byName, b.Name)
-	if m.unnamed[b.Identity["command"]] == b.Number {
-		delete(m.unnamed, b.Identity["command"])
+	if m.unnamed[b.Fingerprint] == b {
+		delete(m.unnamed, b.Fingerprint)
 	}
 
 	m.out.Expired = append(m.out.Expired, b.Number)

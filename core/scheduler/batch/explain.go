@@ -24,6 +24,7 @@ type Counts struct {
 	Queued  int // tasks outside the window
 	Waiting int // tasks that wait for other batches
 	Failed  int // failed tasks of unsettled batches
+	Running int // tasks that are Slurm jobs
 	Done    int // 0 unless the prefix belongs to one batch
 }
 
@@ -31,7 +32,7 @@ type Counts struct {
 func (m *Machine) Counts() map[string]Counts {
 	all := map[string]Counts{}
 	for _, b := range m.batches {
-		if b.items.Count == 1 && (b.settled || len(b.active) > 0) {
+		if b.items.Count == 1 && (b.settled || (len(b.active) > 0 && !b.hasOwnJobs)) {
 			continue
 		}
 
@@ -44,6 +45,11 @@ func (m *Machine) Counts() map[string]Counts {
 		case b.settled:
 		case len(b.awaits) > 0:
 			c.Waiting += b.unfinished()
+		case b.hasOwnJobs:
+			running := min(len(b.jobRuns()), b.unfinished())
+			c.Running += running
+			c.Queued += b.unfinished() - running
+			c.Failed += b.failed
 		default:
 			c.Queued += b.unstarted() + len(b.delayed)
 			c.Failed += b.failed
@@ -153,6 +159,8 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 	case r.Stopping > 0:
 		add("it is waiting for %s to stop", units.Count(r.Stopping, "interrupted run"))
 	case b.unfinished() == len(runs):
+	case b.hasOwnJobs:
+		add("its tasks are Slurm jobs, which squeue lists: %s", cmp.Or(r.Reason, units.Count(len(b.active)-len(runs), "task")+" pending"))
 	case b.recovered && s.Recovering():
 		add("the scheduler restarted, and starts no more of its tasks until the workers have reconnected, " +
 			"which takes at most 30 seconds")
@@ -186,6 +194,9 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 	t := b.describe(index, nil)
 	name := fmt.Sprintf("task %d of %s", index, b.title())
 	attempt := fmt.Sprintf("attempt %d, on worker %s", t.Attempts, cmp.Or(t.Worker, "unknown"))
+	if b.hasOwnJobs {
+		attempt = fmt.Sprintf("attempt %d, as Slurm job %s", t.Attempts, t.Job)
+	}
 	output := fmt.Sprintf("to see its output, run `gdask output %s %d`", b.reference(), index)
 	ending := t.Status
 	if t.Status == "error" && t.Detail != "" { // an exception, and not the command's own output
@@ -202,6 +213,8 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 		return []string{name + " was dropped, because its item was missing when the batch was submitted again", output}
 	case t.State == Cancelled:
 		lines = append([]string{name + " was cancelled"}, b.explain(s)...)
+	case active && b.hasOwnJobs:
+		lines = []string{name + " is Slurm job " + t.Job}
 	case active:
 		lines = append([]string{name + " has not finished"}, s.Explain(b.activeKey(index))...)
 	default:
@@ -217,7 +230,7 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 // NewestKey returns the key of the last task in a batch's window, or "" if the window is empty.
 func (m *Machine) NewestKey(number int64) wire.Key {
 	b := m.batches[number]
-	if b == nil || len(b.active) == 0 {
+	if b == nil || len(b.active) == 0 || b.hasOwnJobs {
 		return ""
 	}
 

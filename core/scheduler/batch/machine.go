@@ -6,6 +6,8 @@
 // own key. The scheduler's journal knows nothing of these tasks: after a restart, workers
 // report the attempts that they are running or have finished, and the machine starts no
 // others until they have.
+//
+// A job script on Slurm needs no workers. Its attempts are Slurm jobs, which the journal records; see slurmjobs.go.
 package batch
 
 import (
@@ -30,12 +32,13 @@ const MaxAge = 7 * 24 * time.Hour
 type Machine struct {
 	batches      map[int64]*batch
 	byName, byID map[string]*batch
-	unnamed      map[string]int64 // the latest batch without a name, by the digest of its command
-	last         int64            // highest number so far
+	unnamed      map[string]*batch // the latest batch without a name, by its fingerprint
+	last         int64             // highest number so far
 	environments map[string]*environment
 	feeding      []*batch // batches that may have tasks to start
 	delaying     []*batch // batches that may have delayed retries
 	waiting      int      // batches whose tasks wait for another batch that can still succeed
+	withJobs     []*batch // batches that have their own jobs, and may need the driver
 	hasHeld      bool     // HoldEarlierJobs has taken effect
 	out          Output
 }
@@ -80,7 +83,7 @@ func New(saved *record.State) (*Machine, error) {
 		batches:      map[int64]*batch{},
 		byName:       map[string]*batch{},
 		byID:         map[string]*batch{},
-		unnamed:      map[string]int64{},
+		unnamed:      map[string]*batch{},
 		environments: map[string]*environment{},
 	}
 	m.last, _ = record.LastBatch.Get(saved, "")
@@ -96,6 +99,7 @@ func New(saved *record.State) (*Machine, error) {
 		}
 		b := m.add(e.Value, items)
 		b.recovered = true
+		m.watchJobs(b) // the previous scheduler may have left a job that it has not recorded
 	}
 
 	m.awaitDependencies(m.sorted()...)
@@ -132,6 +136,10 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 		return Submitted{}, fmt.Errorf("another request changed batch %s at the same time; submit it again", r.Name)
 	}
 
+	if err := m.checkDuplicate(r); err != nil {
+		return Submitted{}, err
+	}
+
 	old := m.byName[r.Name]
 	if old != nil {
 		if err := old.checkSame(r, items); err != nil {
@@ -152,7 +160,7 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 		Name:          r.Name,
 		Label:         r.Label,
 		Command:       r.Command,
-		JobID:         cmp.Or(specVariable(r.Spec, ArrayIDEnv).Text(), r.JobID),
+		JobID:         r.JobID,
 		Runtime:       r.Runtime,
 		Spec:          r.Spec,
 		Items:         r.Items,
@@ -163,6 +171,8 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 		Directory:     r.Directory,
 		TaskDirectory: r.TaskDirectory,
 		ColumnNames:   r.ColumnNames,
+		Scripts:       r.Scripts,
+		Fingerprint:   r.Fingerprint,
 	}
 	if old != nil {
 		if err := old.checkFinished(); err != nil {
@@ -175,12 +185,8 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 	m.out.Records = append(m.out.Records, record.LastBatch.Put("", m.last))
 	d.Number = m.last
 
-	notes := m.likelyMistakes(r)
-	b := m.create(d, items, r.Environment)
-	b.files = r.Files
-
-	s := b.submitted(false, 0)
-	s.Notes = notes
+	s := m.create(d, items, r.Environment).submitted(false, 0)
+	s.Notes = m.likelyMistakes(r)
 	return s, nil
 }
 
@@ -243,18 +249,19 @@ func (m *Machine) releaseEnvironment(digest string) {
 
 func (m *Machine) add(d record.Batch, items *ItemList) *batch {
 	if d.JobID == "" && d.Runtime == command.Runtime {
-		d.JobID = earlierJobID(&d)
+		d.JobID = legacyJobID(&d)
 	}
 
 	b := &batch{Batch: d, items: items, next: 1, round: d.FirstSerial, changed: d.Submitted}
 	b.prefix = prefixOf(&d, items.Count)
+	b.setSpec(d.Spec)
 	m.batches[d.Number] = b
 	m.byID[d.ID] = b
 
 	if d.Name != "" {
 		m.byName[d.Name] = b
-	} else {
-		m.unnamed[d.Identity["command"]] = d.Number
+	} else if d.Fingerprint != "" {
+		m.unnamed[d.Fingerprint] = b
 	}
 	if e := m.environments[d.Environment]; e != nil {
 		b.environment = e.data
@@ -318,6 +325,7 @@ func eventKey(batch int64, event int) string {
 
 // apply makes the changes that an event describes. It is the same when the event is replayed.
 func (m *Machine) apply(b *batch, e *record.BatchEvent) {
+	m.applyToJobs(b, e)
 	for i := range e.Attempts {
 		b.setAttempt(&e.Attempts[i])
 	}
@@ -363,6 +371,7 @@ func (m *Machine) update(b *batch) {
 		b.isFeeding = true
 		m.feeding = append(m.feeding, b)
 	}
+	m.watchJobs(b)
 
 	blocked := len(b.active) == 0 && slices.ContainsFunc(b.awaits, func(p *batch) bool { return p.settled })
 	settled := b.cancelled != "" || blocked || (b.unfinished() == 0 && len(b.awaits) == 0 && len(b.storing) == 0)

@@ -55,6 +55,8 @@ func (l *ItemList) isSameKind(other *ItemList) bool {
 	return l.Columns == other.Columns && (len(l.Ranges) == 0) == (len(other.Ranges) == 0)
 }
 
+func (m *merge) ordered() spanSet { return newSpanSet(m.order) }
+
 // assign gives the next submitted item the task at index, or a new task if that is 0.
 func (m *merge) assign(index int) {
 	if index == 0 {

@@ -2,13 +2,10 @@ package batch
 
 import (
 	"fmt"
-	"path"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
-	"github.com/gdask/gdask/sdk/helper/command"
-	"github.com/gdask/gdask/sdk/helper/placeholder"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -22,10 +19,10 @@ const (
 // OutputLost is the status of a task whose command succeeded, but whose output is incomplete.
 const OutputLost = "output lost"
 
-// Write stores the output of one attempt, and deletes the spill files of earlier ones.
+// Write stores the output of one attempt.
 type Write struct {
 	Batch   int64
-	Offset  int64 // 0 if the attempt printed nothing
+	Offset  int64
 	Outcome *wire.Outcome
 	Err     error // set by the store
 }
@@ -44,8 +41,6 @@ func (m *Machine) placeOutput(b *batch, a *record.BatchAttempt, o *wire.Outcome)
 		a.Offset = max(b.outputEnd, int64(len(OutputVersionLine)))
 		a.Length = int32(size + OutputHeaderSize)
 		a.Spill = o.Spill
-	}
-	if size > 0 || o.Task.Serial > 0 {
 		m.out.Writes = append(m.out.Writes, Write{Batch: b.Number, Offset: a.Offset, Outcome: o})
 	}
 
@@ -157,21 +152,13 @@ func (m *Machine) batchOf(t wire.BatchTask) *batch {
 	return b
 }
 
-// stderrFile returns the file that a command's stderr goes to, or "" if there is none.
-func (b *batch) stderrFile(t *Task) string {
-	field := func(name string) string {
-		template, _ := wire.Opaque{Raw: b.Spec}.Field(name)
-		filled, _ := placeholder.Fill(template.Raw, t.Index, t.Fields) // the worker has reported an invalid one
-		value, _ := wire.Opaque{Raw: filled}.AsString()
-		return value
-	}
+// mayHaveOutput reports whether a finished attempt has output in the store, or perhaps in files.
+func (b *batch) mayHaveOutput(t task) bool { return t.offset != 0 || (b.hasFiles && t.attempts > 0) }
 
-	name := field("stderr")
-	switch {
-	case b.Runtime != command.Runtime || name == "/dev/null" || strings.HasPrefix(name, "/dev/std"):
-		return ""
-	case name == "" || path.IsAbs(name):
-		return name
+// earlierAttempts returns the attempts before the one that describes a task.
+func (b *batch) earlierAttempts(index int, isRunning bool) []task {
+	if latest := b.task(index); isRunning && b.mayHaveOutput(latest) {
+		return append(slices.Clip(b.earlier[index]), latest)
 	}
-	return path.Join(field("dir"), name)
+	return b.earlier[index]
 }

@@ -69,7 +69,7 @@ const maxStopTime = time.Minute
 func (m *Machine) MayHaveRuns(now time.Time) bool {
 	for _, b := range m.batches {
 		wasCancelled := (b.done+b.failed < b.size() || b.droppedCount > 0) && len(b.awaits) == 0
-		if !b.settled || (wasCancelled && now.Sub(b.changed) < maxStopTime) {
+		if !b.hasOwnJobs && (!b.settled || (wasCancelled && now.Sub(b.changed) < maxStopTime)) {
 			return true
 		}
 	}
@@ -111,18 +111,19 @@ func (m *Machine) Overview(s Scheduler, limit int) []status.Batch {
 
 // runsOf returns the running and stopping attempts of the given batches, by batch and index.
 func runsOf(s Scheduler, batches ...*batch) map[int64]map[int]state.BatchRun {
-	if s == nil || !slices.ContainsFunc(batches, func(b *batch) bool { return len(b.active) > 0 }) {
-		return nil
-	}
-
+	runs := map[int64]map[int]state.BatchRun{}
 	active := map[int64]map[int]attempt{}
 	for _, b := range batches {
-		if len(b.active) > 0 {
+		if len(b.jobs) > 0 {
+			runs[b.Number] = b.jobRuns()
+		} else if len(b.active) > 0 {
 			active[b.Number] = b.active
 		}
 	}
+	if s == nil || len(active) == 0 {
+		return runs
+	}
 
-	runs := map[int64]map[int]state.BatchRun{}
 	for _, r := range s.BatchRuns() {
 		a, ok := active[r.Task.Batch][r.Task.Index]
 		if !ok || a.serial != r.Task.Serial {
@@ -153,8 +154,12 @@ func (m *Machine) summarize(s Scheduler, batches []*batch) []Summary {
 			Warning:       b.warning,
 			TaskDirectory: b.TaskDirectory,
 			ArrayIndex:    command.SubmittedVariable(b.environment, "SLURM_ARRAY_TASK_ID"),
-			JobID:         b.JobID,
+			JobID:         cmp.Or(b.latestJob, b.JobID),
 			SubmittedIn:   b.job,
+			Scripts:       b.Scripts,
+			JobScript:     b.jobScript,
+			HasOwnJobs:    b.hasOwnJobs,
+			RetryCommand:  b.retryCommand(),
 		}
 	}
 	return all
@@ -200,6 +205,8 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 		report.Reason = cmp.Or(b.cancelled, cancelledByUser)
 	} else if b.held && !b.settled {
 		report.Reason = "it was submitted in job " + b.job + "; to continue it in this job's environment, submit it again"
+	} else if b.hasOwnJobs {
+		report.Reason = b.jobReason()
 	} else if s != nil && len(runs) == 0 && len(b.active) > 0 {
 		newest := slices.Max(slices.Collect(maps.Keys(b.active)))
 		report.Reason = s.UnrunnableReason(b.activeKey(newest))
@@ -264,6 +271,11 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 		runs = runsOf(s, b)[b.Number]
 	}
 
+	if r.Earlier > 0 {
+		page.Tasks = b.describeEarlier(r.From, r.Earlier, runs)
+		return page, b.Number, nil
+	}
+
 	first := max(r.From, 1)
 	last := min(cmp.Or(r.To, b.items.Count), b.items.Count)
 	for page.Next = first; page.Next <= last; page.Next++ {
@@ -279,7 +291,7 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 		}
 
 		matchesFailed := t.state == failed || !r.Failed
-		matchesOutput := t.state != done || t.offset != 0 || !r.Output
+		matchesOutput := !r.Output || t.state != done || t.offset != 0 || b.jobScript != "" || b.earlier[page.Next] != nil
 		matchesStored := (t.state == done && t.offset != 0 && !b.storing[t.offset]) || !r.Stored
 		isOmitted := (r.Failed || r.Output || r.Stored) && r.From != r.To && b.dropped.contains(page.Next)
 		if matchesFailed && matchesOutput && matchesStored && !isOmitted {
@@ -287,17 +299,38 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 		}
 	}
 
-	if r.Failed && r.Output {
+	if r.Output {
 		for i := range page.Tasks {
-			page.Tasks[i].StderrFile = b.stderrFile(&page.Tasks[i])
+			t := &page.Tasks[i]
+			t.Earlier = len(b.earlierAttempts(t.Index, t.State == Running))
+			b.addFiles(t)
 		}
 	}
 
 	return page, b.Number, nil
 }
 
-func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
-	t := b.task(index)
+func (b *batch) addFiles(t *Task) {
+	if b.hasFiles && !b.hasOwnJobs && (t.Attempts > 0 || t.State == Running) {
+		t.Files = b.files(t)
+	}
+}
+
+// describeEarlier returns one of a task's earlier attempts, or nothing if it has fewer.
+func (b *batch) describeEarlier(index, position int, runs map[int]state.BatchRun) []Task {
+	run, hasRun := runs[index]
+	attempts := b.earlierAttempts(index, hasRun && !run.Stopping)
+	if position > len(attempts) {
+		return nil
+	}
+
+	t := b.describeAttempt(index, attempts[position-1])
+	t.State = Failed
+	b.addFiles(&t)
+	return []Task{t}
+}
+
+func (b *batch) describeAttempt(index int, t task) Task {
 	c := b.causes.get(t.cause)
 	where := b.workers.get(t.worker)
 	info := Task{
@@ -316,10 +349,23 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 		Detail:     c.detail,
 		Offset:     t.offset,
 		Spill:      t.spill,
+		Files:      where.logs,
 	}
 
 	if t.start > 0 {
 		info.Started = time.UnixMicro(int64(t.start * 1e6))
+	}
+	return info
+}
+
+func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
+	t := b.task(index)
+	info := b.describeAttempt(index, t)
+	if a := b.active[index]; a.job != nil {
+		info.Job = b.jobName(a.job, index)
+		if a.run != nil {
+			info.Files = a.run.Logs
+		}
 	}
 
 	if run, ok := runs[index]; ok {
@@ -368,6 +414,7 @@ func (m *Machine) Definition(r DefinitionRequest) (*Definition, error) {
 		Runtime:       b.Runtime,
 		Spec:          b.Spec,
 		Identity:      b.Identity,
+		JobID:         b.JobID,
 		Items:         items,
 		TotalBytes:    len(b.Items.Rows),
 		ColumnNames:   b.ColumnNames,

@@ -1,13 +1,15 @@
 package batch
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
+	"reflect"
 	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
@@ -20,8 +22,7 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 	merged := items.merge
 	added := merged.all.Count - b.items.Count
 	paths := otherPaths(b.environment, r.Environment)
-	oldSpec := b.Spec
-	missing := newSpanSet(merged.order).complement(merged.all.Count)
+	missing := merged.ordered().complement(merged.all.Count)
 
 	var notes []string
 	after, restarts := m.isStale(b, r, added > 0)
@@ -49,6 +50,8 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 	keepsItems := CountTasks(missing) < b.items.Count
 	isCorrected := added > 0 && keepsItems && b.countDone(missing.without(b.dropped, merged.all.Count)) > 0
 
+	replacesList := b.isReplacedBy(missing, added)
+
 	before := b.unfinished() - b.countUnfinished(missing)
 	if added > 0 {
 		if err := m.extend(b, r, merged.all); err != nil {
@@ -57,17 +60,16 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 	}
 
 	hasEnvironment := m.renew(b, r, added > 0)
-	if old := storedScript(oldSpec); len(old) > 0 && !bytes.Equal(old, storedScript(b.Spec)) && len(b.tasks)+len(b.active) > 0 {
-		notes = append(notes, "the script has changed; tasks that start or are retried from now on run its new text; "+
-			"to run finished ones again too, add --rerun")
-	}
+	notes = append(notes, b.noteOfSubmittedJobs(&r.Options, false)...)
 
 	resume := record.BatchResume{Options: r.Options, Except: b.cancelledExcept(merged.order)}
 	switch {
 	case r.Missing == DropMissing || (r.Missing == DropUnsuccessful && restarts):
 		resume.Dropped = missing
-	case r.Missing == DropUnsuccessful:
+	case r.Missing == DropUnsuccessful && replacesList:
 		resume.Dropped = b.unsuccessful(missing)
+	case r.Missing == DropUnsuccessful:
+		resume.Dropped = b.dropped.without(merged.ordered(), merged.all.Count)
 	}
 
 	m.resume(now, b, resume)
@@ -82,10 +84,58 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 	s.Order = merged.order
 	s.OtherPaths = paths
 	s.NewEnvironment = hasEnvironment
-	s.Notes = slices.Concat(notes, changedArraySize(oldSpec, b.Spec))
+	s.Notes = notes
 	s.Restarted = restarts
 	s.MissingQueued = missingQueued
 	return s, nil
+}
+
+// isReplacedBy reports whether a list that lacks some items and adds others is the whole list, corrected. Otherwise it
+// is only a part, and says nothing about the failures among the rest.
+func (b *batch) isReplacedBy(missing spanSet, added int) bool {
+	missing = missing.without(b.dropped, b.items.Count)
+	if b.countDone(missing) > 0 {
+		return false
+	}
+
+	// If nothing has succeeded, a list of only new items can be either. A wrong guess must not start another batch.
+	hasOnlyNewItems := added > 0 && CountTasks(missing) == b.size()
+	return !hasOnlyNewItems || len(b.awaitedBy) == 0
+}
+
+// renew gives a resubmitted batch the environment of the request's job or of its new items, and reports whether it did.
+// The spec stays, since the finished tasks have relied on its shell and IDs.
+func (m *Machine) renew(b *batch, r *SubmitRequest, grows bool) (hasEnvironment bool) {
+	hasEnvironment = grows || jobOf(r.Environment) != ""
+	if hasEnvironment {
+		m.setEnvironment(b, r.Environment)
+	}
+	if grows && b.Runtime == command.Runtime {
+		b.setSpec(withArraySize(b.Spec, r.Spec))
+	}
+
+	if hasEnvironment || !maps.Equal(b.Scripts, r.Scripts) {
+		scripts := map[string]string{}
+		maps.Copy(scripts, b.Scripts)
+		maps.Copy(scripts, r.Scripts)
+		b.Scripts = scripts
+		m.save(b)
+	}
+	return hasEnvironment
+}
+
+// noteOfSubmittedJobs says that a change does not apply to the tasks that Slurm has already.
+func (b *batch) noteOfSubmittedJobs(o *Options, isRedefined bool) []string {
+	jobOptions := func(o *Options) []any {
+		return []any{o.Threads, o.Memory, o.TimeLimit, o.Limit, o.Request.GPUs, o.Request.Partition, o.Request.Account, o.Request.Sbatch}
+	}
+
+	submitted := len(b.active) - b.stopping
+	if !b.hasOwnJobs || submitted == 0 || (!isRedefined && reflect.DeepEqual(jobOptions(o), jobOptions(&b.Options))) {
+		return nil
+	}
+	return []string{fmt.Sprintf("the change does not reach the %s that Slurm already has; to submit those again, "+
+		"run `gdask cancel %s` and `gdask retry %[2]s`", units.Count(submitted, "task"), b.reference())}
 }
 
 // isStale reports whether a finished batch must run again because of its --after batches, and returns those. A batch
@@ -192,6 +242,10 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (s Submitted, err error) 
 		d.Spec = c.Spec
 		d.Identity = c.Identity
 		d.ColumnNames = c.ColumnNames
+		d.Scripts = c.Scripts
+		d.Fingerprint = ""
+	} else if r.Scripts != nil {
+		d.Scripts = r.Scripts
 	}
 
 	environment := r.Environment
@@ -208,6 +262,11 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (s Submitted, err error) 
 	switch {
 	case r.RerunID == b.ID: // the request was repeated
 		s = b.submitted(false, b.size())
+	case isLegacyImitation(d.Spec) && (r.RerunID != "" || !b.succeeded()):
+		err = b.legacyRefusal()
+	case HasOwnJobs(d.Spec) != b.hasOwnJobs && len(b.active) > 0:
+		err = fmt.Errorf("%s cannot move to or from Slurm while it has tasks there or on workers; wait for it, or run `gdask cancel %s` first",
+			b.title(), b.reference())
 	case r.RerunID != "" && b.checkFinished() != nil:
 		err = b.checkFinished()
 	case r.RerunID != "":
@@ -222,13 +281,20 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (s Submitted, err error) 
 	case redefined && b.succeeded():
 		err = fmt.Errorf("all tasks of %s have succeeded; to run them again with this change, add --all", b.title())
 	default:
-		if redefined {
+		notes := b.noteOfSubmittedJobs(&o, redefined)
+		if redefined || (!maps.Equal(d.Scripts, b.Scripts) && !b.succeeded()) {
+			if m.unnamed[b.Fingerprint] == b && d.Fingerprint == "" {
+				delete(m.unnamed, b.Fingerprint)
+			}
 			b.Batch = d
+			b.setSpec(d.Spec)
 			m.setEnvironment(b, environment)
 			m.save(b)
 		}
+
 		requeued := m.resume(now, b, record.BatchResume{Options: o, Failed: true, Dropped: b.dropped})
 		s = b.submitted(false, requeued)
+		s.Notes = notes
 	}
 
 	s.OtherPaths = otherPaths(environment, r.Environment)
@@ -239,6 +305,7 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (s Submitted, err error) 
 // resume returns the number of tasks that are queued again.
 func (m *Machine) resume(now time.Time, b *batch, r record.BatchResume) int {
 	before := b.unfinished()
+	b.jobProblem = JobProblem{}
 	m.record(b, &record.BatchEvent{Time: now, Resume: &r})
 
 	if b.unfinished() > before && len(b.Outdated) > 0 {

@@ -84,3 +84,17 @@ func (set spanSet) add(index int) spanSet {
 	}
 	return append(set, Span{First: index, Last: index})
 }
+
+// all yields the indexes in ascending order.
+func (set spanSet) all(yield func(index int) bool) {
+	for _, s := range set {
+		for index := s.First; index <= s.Last; index++ {
+			if !yield(index) {
+				return
+			}
+		}
+	}
+}
+
+// OtherTasks returns the tasks of a batch with count tasks that are not among the given ones.
+func OtherTasks(tasks []Span, count int) []Span { return newSpanSet(tasks).complement(count) }

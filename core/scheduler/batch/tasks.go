@@ -26,6 +26,11 @@ func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks
 			return false
 		}
 
+		if b.hasOwnJobs {
+			b.isFeeding = b.unstarted() > 0
+			return !b.isFeeding
+		}
+
 		size := window(threads)
 		room := size - len(b.active)
 		limit := b.Options.Limit

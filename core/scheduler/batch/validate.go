@@ -88,15 +88,29 @@ func CheckOptions(o *Options) error {
 
 // checkSame returns an error unless r may resume or replace b.
 func (b *batch) checkSame(r *SubmitRequest, items *ItemList) error {
-	var differences []string
-	parts := slices.Concat(slices.Collect(maps.Keys(b.Identity)), slices.Collect(maps.Keys(r.Identity)))
-	slices.Sort(parts)
-
-	for _, part := range slices.Compact(parts) {
-		alias, hasAlias := r.IdentityAliases[part]
-		if b.Identity[part] != r.Identity[part] && (!hasAlias || b.Identity[part] != alias) {
-			differences = append(differences, part)
+	differences := b.changedParts(r)
+	if b.retryCommand() != "" && !r.Rerun && !slices.Contains(differences, "directory") {
+		if !b.succeeded() || slices.Contains(differences, "command") || !sameItems(b.Items, r.Items) {
+			return fmt.Errorf("%w; to run all items again, add --rerun", b.legacyRefusal())
 		}
+		return nil
+	}
+
+	for _, name := range r.ArraySize {
+		before, now := specVariable(b.Spec, name).Text(), specVariable(r.Spec, name).Text()
+		if before != now {
+			differences = append(differences, fmt.Sprintf("%s, which the command uses (%s then, %s now)", name, before, now))
+		}
+	}
+
+	// Tasks read these files as they start, so a retry needs no command to run the new text.
+	correction := " -- COMMAND"
+	edited := b.editedScripts(r)
+	if len(differences) == 0 && len(edited) > 0 && !slices.Contains(edited, b.jobScript) {
+		correction = ""
+	}
+	for _, path := range edited {
+		differences = append(differences, "the text of "+path)
 	}
 
 	if !r.ByItem && !sameItems(b.Items, r.Items) {
@@ -113,9 +127,28 @@ func (b *batch) checkSame(r *SubmitRequest, items *ItemList) error {
 			problem, cmp.Or(b.Directory, "another directory"), b.Name)
 	case len(differences) > 0 && !r.Rerun:
 		return fmt.Errorf("%s, add --rerun to run all items again, or correct only the unfinished and failed tasks "+
-			"with `gdask retry %s -- COMMAND`", problem, b.Name)
+			"with `gdask retry %s%s`", problem, b.Name, correction)
 	}
 	return nil
+}
+
+// changedParts returns the parts of the identity in which r differs from b.
+func (b *batch) changedParts(r *SubmitRequest) []string {
+	parts := slices.Concat(slices.Collect(maps.Keys(b.Identity)), slices.Collect(maps.Keys(r.Identity)))
+	slices.Sort(parts)
+
+	return slices.DeleteFunc(slices.Compact(parts), func(part string) bool {
+		alias, hasAlias := r.IdentityAliases[part]
+		isAlias := hasAlias && b.Identity[part] == alias && programOf(b.Spec) == programOf(r.Spec)
+		return b.Identity[part] == r.Identity[part] || isAlias
+	})
+}
+
+// editedScripts leaves out the files that exist only now, since the batch itself may have written them.
+func (b *batch) editedScripts(r *SubmitRequest) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(b.Scripts)), func(path string) bool {
+		return r.Scripts[path] == "" || r.Scripts[path] == b.Scripts[path]
+	})
 }
 
 func sameItems(a, b Items) bool {

@@ -20,10 +20,11 @@ const (
 	// Version 1 lacks only the fields for shared frames, so it needs no conversion.
 	version1Line = versionPrefix + "1\n"
 
-	// Version 3 is encoded like version 2. It marks a journal of batches, whose tables earlier
-	// releases would misread.
-	batchesVersion     = 3
-	batchesVersionLine = versionPrefix + "3\n"
+	// Versions 3 and 4 are encoded like version 2. They mark a journal of batches, whose tables earlier
+	// releases would misread. Version 4 only adds fields, among them the batches' Slurm jobs.
+	version3Line       = versionPrefix + "3\n"
+	batchesVersion     = 4
+	batchesVersionLine = versionPrefix + "4\n"
 
 	headerSize = 29
 	maxPayload = 1 << 20

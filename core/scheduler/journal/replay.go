@@ -32,7 +32,7 @@ func checkVersion(name string, f io.ReaderAt) error {
 		return err
 	}
 
-	for _, known := range []string{version1Line, versionLine, batchesVersionLine} {
+	for _, known := range []string{version1Line, versionLine, version3Line, batchesVersionLine} {
 		if strings.HasPrefix(string(b[:n]), known) {
 			return nil
 		}

@@ -92,7 +92,7 @@ func (s *Session) CountBusy() int {
 	n := s.machine.Counts()
 	busy := n[state.Processing] + n[state.Queued] + n[state.NoWorker] + s.machine.CountRecovering()
 	busy += s.machine.CountStopping()
-	if s.batches.machine != nil && s.batches.machine.Starting() {
+	if s.batches.machine != nil && (s.batches.machine.Starting() || s.batches.machine.HasJobs()) {
 		busy++
 	}
 	if busy == 0 { // tasks that wait for no other are backing off before a retry

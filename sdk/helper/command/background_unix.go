@@ -73,7 +73,7 @@ func (r *Runner) finishBackground(ctx context.Context, p *running, c *Command, g
 
 	if len(remaining) > 0 && !p.isTerminated() {
 		maps.Copy(s.killed, remaining)
-		p.terminate(ctx, s.killDelay)
+		p.terminate(s.killDelay)
 		p.awaitTermination()
 	}
 	return s.killed

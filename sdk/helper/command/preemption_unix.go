@@ -5,9 +5,14 @@ package command
 import (
 	"bytes"
 	"context"
+	"os/exec"
+	"time"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/helper/process"
 )
+
+const scontrolTimeout = 30 * time.Second
 
 var (
 	cancelledStep = lazyregexp.New(`\*\*\* STEP \S+ ON \S+ CANCELLED AT `)
@@ -26,15 +31,18 @@ func (p *running) checkPreemption(ctx context.Context, c *Command) error {
 	}
 
 	job := toMap(c.Environment)["SLURM_JOB_ID"]
-	if c.job != nil {
-		job = c.job.workerJob
-	}
-	if job == "" {
+	if job == "" || c.Script != "" {
 		return nil
 	}
 
 	// A script may also cancel its own step, or print an old log.
-	output, err := askSlurm(ctx, c.Environment, "scontrol", "show", "job", job)
+	ctx, cancel := context.WithTimeout(ctx, scontrolTimeout)
+	defer cancel()
+
+	cmd := exec.CommandContext(ctx, "scontrol", "show", "job", job)
+	cmd.Env = process.WithOverrides(c.Environment, map[string]string{"SLURM_TIME_FORMAT": "standard"})
+	cmd.WaitDelay = time.Second
+	output, err := cmd.Output()
 	if err != nil {
 		detail := "Slurm cancelled a job step, and scontrol could not tell whether it was preempted (" +
 			err.Error() + "); retry the task"

@@ -27,7 +27,7 @@ const bufferSize = 64 << 10
 var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
 // Run runs a command, and returns once no process of its session is left. Those that outlive
-// the command are awaited or killed, which does not fail it. A failure is an *[Error], or wraps task.ErrReschedule.
+// the command are awaited or killed; see [GracePeriodEnv]. A failure is an *[Error], or wraps task.ErrReschedule.
 //
 // When ctx is done, the session receives SIGTERM, and SIGKILL 10 seconds later. Run then
 // returns the context's error, whatever the command's exit code.
@@ -45,7 +45,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		return CannotStart(err)
 	}
 
-	p := &running{polled: [3]unix.PollFd{{Fd: -1}, {Fd: -1}, {Fd: -1}}, writers: [2]io.Writer{c.Out, c.Err}, job: c.job}
+	p := &running{polled: [3]unix.PollFd{{Fd: -1}, {Fd: -1}, {Fd: -1}}, writers: [2]io.Writer{c.Out, c.Err}}
 	defer func() { closeAll(p.files...) }()
 
 	slot := r.guard.reserve()
@@ -65,10 +65,9 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		c.Started()
 	}
 
-	stopWatching := context.AfterFunc(ctx, func() { p.terminate(ctx, cmp.Or(r.killDelay, killDelay)) })
+	stopWatching := context.AfterFunc(ctx, func() { p.terminate(cmp.Or(r.killDelay, killDelay)) })
 	defer stopWatching()
 
-	finishJob := p.watchJob(ctx, c)
 	status, err := p.wait()
 	exitCode := status.ExitStatus()
 	if status.Signaled() {
@@ -77,8 +76,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 
 	// A shell reports the signal that killed its child as an exit code.
 	outOfMemory := exitCode == 128+int(unix.SIGKILL) && childexit.CountOOMKills() > oomKills
-	r.finishSession(ctx, p, c, grace)
-	requested := finishJob()
+	cutShort := r.finishSession(ctx, p, c, grace)
 	release() // the ID may be reused while the result is held
 
 	switch {
@@ -88,11 +86,13 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		return fmt.Errorf("cannot wait for the command: %w", err)
 	case r.shutdown.interrupted(ctx, p, exitCode, cmp.Or(r.killDelay, killDelay)):
 		return ErrInterrupted
-	case requested != nil:
-		return requested
 	}
 
-	unfinished := cmp.Or(p.checkRefusedRequeue(c), p.checkPreemption(ctx, c))
+	if err := c.checkSlurmCalls(accessTime); err != nil {
+		return err
+	}
+
+	unfinished := cmp.Or(p.checkPreemption(ctx, c), cutShort)
 	switch {
 	case errors.Is(unfinished, task.ErrReschedule):
 		return unfinished
@@ -116,8 +116,9 @@ func (c *Command) gracePeriod() (time.Duration, error) {
 	return grace, nil
 }
 
-// finishSession waits for the processes that outlived a command, and reads the remaining output.
-func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, grace time.Duration) {
+// finishSession waits for the processes that outlived a command, and reads the remaining output. It returns an
+// error if it has killed some that the command's spec does not give up.
+func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, grace time.Duration) error {
 	var killed map[int]member
 	if mayHaveMembers(p.pid, time.Since(p.startedAt)) {
 		killed = r.finishBackground(ctx, p, c, grace)
@@ -132,10 +133,28 @@ func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, grac
 	}
 
 	c.Report.PeakMemory = p.peakMemory
-	if len(killed) > 0 {
-		c.Warn(wire.KilledLeftovers + " that outlived the command (" + listNames(killed) +
-			`); have the script "wait" for them, or give them longer with --grace-period`)
+	if len(killed) == 0 {
+		return nil
 	}
+
+	text := wire.KilledLeftovers + " that outlived the command (" + listNames(killed) + ")"
+	if c.Env[GracePeriodEnv] != "" {
+		c.Warn(text)
+		return nil
+	}
+
+	text += `; have the script "wait" for them, or pass --grace-period if they may be killed`
+	_, _ = fmt.Fprintln(c.Err, "gdask:", text)
+	return &Error{ExitCode: 1, Status: "unfinished", Detail: shorten(text)}
+}
+
+// accessTime returns the zero time if a file is gone.
+func accessTime(path string) time.Time {
+	var st unix.Stat_t
+	if unix.Stat(path, &st) != nil {
+		return time.Time{}
+	}
+	return time.Unix(st.Atim.Unix())
 }
 
 func (p *running) exitError(status unix.WaitStatus, exitCode int, outOfMemory bool) *Error {
@@ -157,7 +176,6 @@ func (p *running) exitError(status unix.WaitStatus, exitCode int, outOfMemory bo
 // Close releases the runner's resources.
 func (r *Runner) Close() {
 	r.guard.close()
-	r.wrappers.close()
 	r.shutdown.sentinel.close()
 }
 
@@ -173,7 +191,6 @@ type running struct {
 	stderr     tail
 	stderrFile string
 	stderrInfo os.FileInfo // of stderrFile, before the command started
-	job        *slurmJob   // nil unless the command stands for one
 
 	startedAt      time.Time
 	sentinelDeaths int  // before it started

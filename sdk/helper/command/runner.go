@@ -39,12 +39,11 @@ type Command struct {
 		ResumeTimeLimit()
 	}
 
-	Sandboxed bool // a class may put a program before Args that hides some directories
+	Attempt int // from 1; after the first, the files of the attempt before it are kept
 
 	Report Report // set by Runner.Run
 
-	job        *slurmJob // set by Runner.ImitateJob, if the command stands for a Slurm job
-	scriptArgs []string  // set by UseStoredScript: Args before a class adds its own
+	scriptDirectory string // set by UseStoredScript
 }
 
 // MinExactMemory is the size below which Report.PeakMemory is only an upper bound.
@@ -76,7 +75,6 @@ type Runner struct {
 	killDelay time.Duration // replaces the constant in tests
 	guard     guard
 	shutdown  shutdown
-	wrappers  wrapperCache
 
 	mu         sync.Mutex
 	oomKills   int

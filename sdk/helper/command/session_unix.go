@@ -3,9 +3,6 @@
 package command
 
 import (
-	"context"
-	"maps"
-	"slices"
 	"syscall"
 	"time"
 
@@ -24,47 +21,24 @@ func inSession(pid, session int) bool {
 }
 
 // terminate asks the session to exit, and kills it after the delay.
-func (p *running) terminate(ctx context.Context, delay time.Duration) {
-	// On SIGTERM, srun kills its step, which then cannot save its work. So Slurm signals the steps that it can.
-	steps := p.job.steps()
-	if p.beginTermination(delay, len(steps) > 0) {
-		p.job.signalSteps(context.WithoutCancel(ctx), steps, unix.SIGTERM)
-	}
-}
-
-// beginTermination reports false if the session is gone or has been asked already.
-func (p *running) beginTermination(delay time.Duration, sparesSrun bool) bool {
+func (p *running) terminate(delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	if p.gone || p.killer != nil {
-		return false
+		return
 	}
 
-	signals := []syscall.Signal{unix.SIGTERM, unix.SIGCONT} // a stopped process would not handle the first
-	if sparesSrun {
-		p.signalAllButSrun(signals...)
-	} else {
-		p.signal(signals...)
-	}
-
+	p.signal(unix.SIGTERM, unix.SIGCONT) // a stopped process would not handle the first
 	p.killer = time.AfterFunc(delay, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 
-		switch {
-		case p.gone:
-		case sparesSrun: // its step would survive if srun were killed, and run beside the next attempt
-			sparesSrun = false
-			p.signalAllButSrun(unix.SIGKILL)
-			p.signal(signals...)
-			p.killer.Reset(killDelay)
-		default:
+		if !p.gone {
 			p.signal(unix.SIGKILL)
 			p.killer.Reset(time.Second) // for a group that was created during the search
 		}
 	})
-	return true
 }
 
 func (p *running) isTerminated() bool {
@@ -89,20 +63,6 @@ func (p *running) signal(signals ...syscall.Signal) {
 		group, err := unix.Getpgid(pid)
 		if err == nil && !signalled[group] {
 			send(group)
-		}
-	}
-}
-
-// signalAllButSrun is like signal, but addresses each process. A parent usually has a lower ID than its children.
-func (p *running) signalAllButSrun(signals ...syscall.Signal) {
-	members := listMembers(p.pid)
-	others := slices.DeleteFunc(slices.Sorted(maps.Keys(members)), func(pid int) bool { return pid == p.pid })
-
-	for _, pid := range append([]int{p.pid}, others...) {
-		if m, isMember := members[pid]; isMember && m.name != "srun" {
-			for _, signal := range signals {
-				_ = unix.Kill(pid, signal) // it may just have exited
-			}
 		}
 	}
 }

@@ -17,9 +17,15 @@ type Spec struct {
 	Stdin  string            `json:"stdin,omitempty" raw:"true" doc:"file to read as standard input (default none)"`
 	Stdout string            `json:"stdout,omitempty" raw:"true" doc:"file that receives standard output instead of the result"`
 	Stderr string            `json:"stderr,omitempty" raw:"true" doc:"file that receives standard error instead of the result"`
+
+	// These are for gdask submit --sbatch-header.
+	Script         string `json:"script,omitempty" raw:"true" doc:"text of a job script, which runs from a private copy without Slurm"`
+	ScriptArgument int    `json:"script_argument,omitempty" doc:"position of the script's path in args, from 0"`
+	Append         bool   `json:"append,omitempty" doc:"keep the content of the files for stdout and stderr"`
 }
 
 // GracePeriodEnv is the key in Spec.Env for how long processes may outlive the command, such as "30s".
+// Without it, a command fails if any has to be killed.
 // It is not a field of Spec, because workers reject fields that they do not know.
 const GracePeriodEnv = "GDASK_GRACE_PERIOD"
 

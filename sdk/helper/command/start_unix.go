@@ -136,7 +136,7 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 			fd = int(files[1])
 			p.setStderrFile(path)
 		default:
-			fd, err = p.create(path, c.Limits, c.Env[AppendEnv] != "")
+			fd, err = p.create(path, c)
 			if i == 1 {
 				p.setStderrFile(path)
 			}
@@ -166,14 +166,24 @@ func (p *running) open(path string, flags int, mode uint32) (fd int, err error) 
 }
 
 // create opens a file for output, and creates it and its directory if necessary.
-func (p *running) create(path string, limits processlimits.Limits, appends bool) (int, error) {
+func (p *running) create(path string, c *Command) (int, error) {
+	if c.Attempt > 1 && !c.Append {
+		if err := KeepOutput(path, c.Attempt-1); err != nil {
+			return 0, err
+		}
+	}
+
+	limits := c.Limits
 	umask, hasUmask := limits[processlimits.Umask]
 	mode := 0o666 &^ uint32(umask)
 	needsMode := hasUmask && errors.Is(unix.Access(path, unix.F_OK), unix.ENOENT)
 
-	flags := unix.O_WRONLY | unix.O_CREAT | unix.O_TRUNC
-	if appends {
-		flags = unix.O_WRONLY | unix.O_CREAT | unix.O_APPEND
+	flags := unix.O_WRONLY | unix.O_CREAT
+	if !c.Append {
+		flags |= unix.O_TRUNC
+	}
+	if c.Append || c.Script != "" { // as under Slurm, a script can add to its own log
+		flags |= unix.O_APPEND
 	}
 
 	fd, err := p.open(path, flags, mode)

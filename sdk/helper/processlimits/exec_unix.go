@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"os/exec"
 	"slices"
 	"strings"
 	"syscall"
@@ -30,10 +31,23 @@ func (l Limits) ForkExec(path string, args []string, attributes *syscall.ProcAtt
 		return pid, err
 	}
 
+	path, shellArgs := l.throughShell(path, args[1:], attributes.Env)
+	return syscall.ForkExec(path, shellArgs, attributes)
+}
+
+// Apply changes a command that has not started so that it runs with l. Its environment must be set.
+func (l Limits) Apply(cmd *exec.Cmd) {
+	if len(l) > 0 && cmd.Err == nil {
+		cmd.Path, cmd.Args = l.throughShell(cmd.Path, cmd.Args[1:], cmd.Env)
+	}
+}
+
+// throughShell returns a shell and its arguments, with which it applies l and replaces itself with a program.
+func (l Limits) throughShell(path string, args, environ []string) (string, []string) {
 	// Dash drops variables with unusual names, such as exported functions. With -p, Bash passes them on unread.
 	shell, options := "/bin/sh", "-c"
 	isUnusual := func(entry string) bool { return !shellVariable().MatchString(entry) }
-	if slices.ContainsFunc(attributes.Env, isUnusual) && unix.Access("/bin/bash", unix.X_OK) == nil {
+	if slices.ContainsFunc(environ, isUnusual) && unix.Access("/bin/bash", unix.X_OK) == nil {
 		shell = "/bin/bash"
 		options = "-pc"
 	}
@@ -41,7 +55,7 @@ func (l Limits) ForkExec(path string, args []string, attributes *syscall.ProcAtt
 	if strings.HasPrefix(path, "-") {
 		path = "./" + path
 	}
-	return syscall.ForkExec(shell, append([]string{"sh", options, l.script(), "gdask", path}, args[1:]...), attributes)
+	return shell, append([]string{"sh", options, l.script(), "gdask", path}, args...)
 }
 
 // script returns shell commands that apply l and execute their arguments.

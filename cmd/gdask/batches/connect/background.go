@@ -170,6 +170,7 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 	case err != nil:
 		stored.close()
 		return nil, err
+	case r.op == batch.DeleteOp && hasStoppingJobs(ctx, stored.send): // only a cluster can see them end
 	case r.op == batch.DeleteOp || (r.readsStored() && len(busy) == 0):
 		return stored, nil
 	case r.readsStored() && s.need == Read:
@@ -208,6 +209,11 @@ func unfinished(ctx context.Context, c batch.Client, batches []string) (names []
 		}
 	}
 	return names, err
+}
+
+func hasStoppingJobs(ctx context.Context, c batch.Client) bool {
+	all, _ := c.List(ctx, batch.ListRequest{}) // the caller has just done so
+	return slices.ContainsFunc(all, func(b batch.Summary) bool { return b.Stopping > 0 })
 }
 
 // launch starts the cluster and connects to it. The caller must hold the lock.

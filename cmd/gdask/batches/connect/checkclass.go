@@ -118,16 +118,23 @@ func mayReport(selected, reported string, settings plugins.ClassSettings) bool {
 	return reported == selected
 }
 
-// workerClasses returns the classes of the cluster's pools and workers.
-func (l *link) workerClasses(ctx context.Context) (classes []string, err error) {
+func (l *link) status(ctx context.Context) (c status.Cluster, err error) {
 	raw, err := l.send(ctx, statusOp, nil)
 	if err != nil {
-		return nil, err
+		return c, err
 	}
 
-	var c status.Cluster
 	if err := json.Unmarshal([]byte(wire.Opaque{Raw: raw}.Text()), &c); err != nil {
-		return nil, fmt.Errorf("cannot read the worker classes of the cluster: %w", err)
+		return c, fmt.Errorf("cannot read the status of the cluster: %w", err)
+	}
+	return c, nil
+}
+
+// workerClasses returns the classes of the cluster's pools and workers.
+func (l *link) workerClasses(ctx context.Context) (classes []string, err error) {
+	c, err := l.status(ctx)
+	if err != nil {
+		return nil, err
 	}
 
 	for _, p := range c.Pools {

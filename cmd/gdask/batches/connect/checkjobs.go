@@ -19,6 +19,11 @@ const spareJobTime = time.Hour
 
 // sizeJobs chooses the time limit of the group's jobs, and checks that they would be accepted.
 func (s *Session) sizeJobs(ctx context.Context, l *launch) error {
+	if l.ForJobScripts {
+		l.Description = "on slurm, with a job for each task"
+		return nil
+	}
+
 	task := l.Needs.TaskTime
 	if task == 0 {
 		return s.checkJobs(ctx, l)

@@ -100,8 +100,8 @@ func (s *Session) checkMayStart() error {
 
 	// Locks cannot tell whether it has crashed, since some network file systems keep them per host.
 	if c := s.readStartupInfo(); c != nil && c.Origin.Host != "" && c.Origin.Host != here.Host {
-		isRequeued := here.Job != "" && here.Job == c.Origin.Job
-		mayStart = mayStart && isRequeued && s.flags.program.Getenv("SLURM_RESTART_COUNT") != ""
+		isRequeued := here.Job != "" && here.Job == c.Origin.Job && jobRestarts(s.flags.program.Getenv) > c.Restarts
+		mayStart = mayStart && isRequeued
 		there = c.Origin
 	}
 

@@ -99,9 +99,6 @@ func (f *Flags) backgroundFlag() string {
 	return ""
 }
 
-// AddSbatch adds options for the workers' jobs, which --sbatch overrides.
-func (f *Flags) AddSbatch(options []string) { f.sbatch = slices.Concat(options, f.sbatch) }
-
 // sbatchOptions returns the values of --sbatch. An empty one only removes the batch's stored options.
 func (f *Flags) sbatchOptions() []string {
 	return slices.DeleteFunc(slices.Clone(f.sbatch), func(option string) bool { return option == "" })
@@ -117,6 +114,9 @@ func (f *Flags) selectsWorkers() bool {
 	selectsPlugins := f.selectsCluster() && (s.IsSet("worker-class") || s.IsSet("admission"))
 	return s.IsSet("cluster.manager") || s.IsSet("pools") || selectsPlugins
 }
+
+// ApplySlurmFlags sets the fields of r that a dry run shows.
+func (f *Flags) ApplySlurmFlags(r *record.BatchRequest) { f.applyTo(r, origin{}) }
 
 // applyTo sets the fields of r that have flags. A batch keeps its own values for the others.
 func (f *Flags) applyTo(r *record.BatchRequest, from origin) {

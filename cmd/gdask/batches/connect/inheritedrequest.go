@@ -52,6 +52,7 @@ func (s *Session) findOrigin(ctx context.Context, r *request, saved *launch, cur
 		}
 
 		r.options = cmp.Or(r.options, &found[0].Options)
+		r.hasOwnJobs = r.hasOwnJobs || (isRetry && r.spec == nil && found[0].HasOwnJobs)
 		o, err = saved.originOf(found[0].Options.Request)
 		o.isOwn = isRetry || name == r.name
 		if err != nil && !s.flags.selectsCluster() {
@@ -130,6 +131,7 @@ func (s *Session) wanted(ctx context.Context, r *request, from origin) (*launch,
 	s.flags.applyTo(request, from)
 	l.Class = request.WorkerClass
 	l.Sbatch = request.Sbatch
+	l.ForJobScripts = r.hasOwnJobs
 
 	// Reuse the command's configuration, because loading it again would take a third of a submit's time.
 	hasFlags := l.Manager != "" || l.Class != "" || s.flags.flags.Changed("admission") || s.flags.flags.Changed("plugin-dir")

@@ -62,6 +62,7 @@ type launch struct {
 	NeedsDirectory bool
 	Plain          bool // the workers depend on neither Environ nor Directory
 	Description    string
+	ForJobScripts  bool // its batches go to sbatch, so its pools do not start for them
 
 	// For the cluster.
 	HasGroups bool                  // false if an earlier release wrote the file

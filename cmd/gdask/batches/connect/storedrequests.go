@@ -79,6 +79,9 @@ func (l *launch) nameGroup(builds []string) {
 	if len(l.Sbatch) > 0 { // they count as configuration, and requests without them keep their names
 		text += fmt.Sprintf("%q", l.Sbatch)
 	}
+	if l.ForJobScripts { // nothing has checked the jobs of its workers
+		text += "job scripts"
+	}
 
 	var variables []string
 	for _, entry := range withoutPrefixes(l.Environ, shellVariables) {
@@ -172,7 +175,7 @@ func (l *launch) groups(dir string) *cluster.Groups {
 		o, s, err := group.clusterOptions(dir)
 		return cluster.Group{Options: o, Sharing: group.Sharing, Explain: s.Explain}, err
 	}
-	return &cluster.Groups{Load: load, Default: l.Group, StartDefault: l.IsNew}
+	return &cluster.Groups{Load: load, Default: l.Group, StartDefault: l.IsNew && !l.ForJobScripts}
 }
 
 // removeUnusedGroups deletes the stored requests, and with them the secrets, that are not keys of used.

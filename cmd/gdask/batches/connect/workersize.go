@@ -72,8 +72,11 @@ func (l *launch) setNeeds(ctx context.Context, configured cluster.LocalOptions, 
 	}
 
 	request := slurm.Request{Partition: r.Partition, Account: r.Account, Options: r.Sbatch}
-	if err := request.CheckOptions(); err != nil {
+	if err := request.CheckOptions(l.ForJobScripts); err != nil {
 		return usagef("invalid --sbatch: %w", err)
+	}
+	if l.ForJobScripts {
+		return nil
 	}
 
 	count := int(math.Ceil(o.Resources[gpus.Resource]))

@@ -1,8 +1,9 @@
 package define
 
 import (
-	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,21 +30,15 @@ func (it *items) splitColumns(expression string) error {
 	}
 
 	all := batch.Items{Columns: 1}
-	widest := 1
 	for index := 1; index <= it.Count; index++ {
-		if n := len(split(index)); n > all.Columns {
-			all.Columns = n
-			widest = index
-		}
+		all.Columns = max(all.Columns, len(split(index)))
 	}
 
-	hasWarned := false
+	it.shortRows = map[int]int{}
 	for index := 1; index <= it.Count && len(all.Rows) <= batch.MaxItemBytes; index++ { // ListItems reports the excess
 		values := split(index)
-		if len(values) < all.Columns && !hasWarned {
-			hasWarned = true
-			it.warnings = append(it.warnings, fmt.Sprintf("%s has %d of %d columns, so the others are empty arguments; compare it with %s",
-				it.locate(index), len(values), all.Columns, it.locate(widest)))
+		if n := len(values); n < all.Columns && it.shortRows[n] == 0 {
+			it.shortRows[n] = index
 		}
 
 		for _, value := range append(values, make([]string, all.Columns-len(values))...) {
@@ -57,4 +52,21 @@ func (it *items) splitColumns(expression string) error {
 	}
 	it.ItemList, err = batch.ListItems(all)
 	return err
+}
+
+// checkShortRows returns an error if a row lacks a column that the command uses. An empty value would turn a path
+// such as runs/{1}/{2} into that of its parent.
+func (p *parser) checkShortRows(separator string) error {
+	if len(p.used) == 0 {
+		return nil
+	}
+
+	highest := slices.Max(slices.Collect(maps.Keys(p.used)))
+	for _, columns := range slices.Sorted(maps.Keys(p.shortRows)) {
+		if index := p.shortRows[columns]; columns < highest {
+			return usagef("%s (%.80q) has no column %d, which the command uses; complete or remove it, or end it with "+
+				"another separator (%q) if the value is empty", p.locate(index), strings.Join(p.Row(index)[:columns], " "), highest, separator)
+		}
+	}
+	return nil
 }

@@ -37,28 +37,10 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	d.Request.Environment = command.EncodeSubmitter(in.Environ)
 
 	env := f.variables(d, p, in.Environ)
-	direct, indirect, unread := f.readScripts(p, in)
-	scripts := "\n" + strings.Join(direct, "\n")
-	all := slices.Concat([]string{p.command}, direct, indirect)
-	d.Request.Files = digest(all...)
-
-	if d.jobVariables != nil {
-		d.addJobVariables(env, all)
-	}
-	for name, value := range d.scriptVariables {
-		d.addImplicit(env, name, value)
-	}
-	d.addArrayVariables(p, env, p.command+scripts, in)
-	d.addJobID(p, env, all, unread, in)
-	d.keepStepsOnNode(p, env, all, in)
-
-	// After --signal, a library may requeue the task.
-	if text, hasSignal := strings.Join(all, "\n"), env[command.SignalEnv] != nil; hasSignal || strings.Contains(text, "requeue") {
-		d.addImplicit(env, command.RequeuesEnv, "1")
-		d.Requeues = hasSignal || strings.Contains(text, "scontrol") // many scripts only allow or forbid it in their header
-	}
-	if d.script != "" && slices.ContainsFunc(all, readsCallStack().MatchString) {
-		d.addImplicit(env, command.NeedsFileEnv, "1")
+	d.named = f.readNamedFiles(p, d.script, in)
+	d.Request.Scripts = d.named.digests()
+	if err := f.addSlurmVariables(d, p, args, env, in); err != nil {
+		return err
 	}
 
 	var argv []any
@@ -66,19 +48,27 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 		d.Request.Label = "sh"
 		d.Request.Command = p.command
 		s := parseScript(p, p.command)
-		argv = f.shellCommand(d, s, in, env, scripts)
+		argv = f.shellCommand(d, s)
 		argv = append(argv, s.rewrite(env))
 	} else {
-		d.Request.Label = filepath.Base(cmp.Or(d.script, args[0]))
+		d.Request.Label = filepath.Base(args[0])
+		if d.script != nil {
+			d.Request.Label = filepath.Base(d.script.path)
+		}
 		if strings.ContainsAny(args[0], " \t\n=") {
 			d.Request.Label = "command" // it may be a whole command line, and read-only users see the label
 		}
 
 		for i, arg := range args {
+			if d.script != nil && i == d.script.argument && arg == d.script.path { // its directory may have braces
+				argv = append(argv, arg)
+				continue
+			}
+
 			t := p.parse(arg)
 			argv = append(argv, specValue(t))
-			if len(t.Parts) > 1 && isScript(args, i) && p.requireIntegers(t.Parts) != nil {
-				p.warnf("the shell will parse each item as part of %s; use --shell=bash to pass items unchanged", quote(arg))
+			if len(t.Parts) > 1 && isScript(args, i) {
+				f.checkNestedShell(p, args, i, in)
 			}
 		}
 	}
@@ -109,10 +99,11 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 		}
 	}
 
-	if err := checkFiles(p.items, dir, files, env[command.AppendEnv] != nil); err != nil {
-		if f.header {
-			err = fmt.Errorf("%w, or %%a to the script's --output and --error", err)
+	if d.script != nil {
+		if err := f.addScript(d, spec, dir, files); err != nil {
+			return err
 		}
+	} else if err := checkFiles(p.items, dir, files, false); err != nil {
 		return &UsageError{err}
 	}
 

@@ -37,6 +37,8 @@ type Flags struct {
 	null, header                 bool
 	shell                        shellFlag
 	env, after, skipOptions      []string
+	lists                        []string          // the arguments from the first :::, if they are items; set by readCommand
+	fromHeader                   map[string]string // the values of the flags that setFlags has set
 	options                      func(*batch.Options) error
 }
 
@@ -51,18 +53,19 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 		"run a task for each row of this `file`, whose first row names the columns; - is standard input")
 	set.StringVarP(&f.replace, "replace", "I", "", "use this `text` as the placeholder for the item, and leave {} unchanged")
 
-	set.BoolVar(&f.header, "sbatch-header", false, "take the batch's settings from the script's #SBATCH lines, and set sbatch's variables")
-	set.StringSliceVar(&f.skipOptions, "skip-sbatch", nil, "`names` of #SBATCH options to leave out, such as mail-type,mail-user")
+	set.BoolVar(&f.header, "sbatch-header", false,
+		"run a Slurm job script: through sbatch with --cluster slurm, and elsewhere with the settings of its #SBATCH lines")
+	set.StringSliceVar(&f.skipOptions, "skip-sbatch", nil, "`names` of #SBATCH options to leave out on other clusters than Slurm, such as ntasks,signal")
 
 	set.StringVar(&f.name, "name", "", "`name` of the batch; submitting the same batch again resumes it")
 	set.StringSliceVar(&f.after, "after", nil, "start when this `batch` has succeeded (repeatable)")
 	flagvalue.BoolVar(set, &f.DryRun, "dry-run", false, "print the commands instead of submitting them")
 
-	set.VarPF(&f.shell, "shell", "", "run the command as a script, with --shell=bash or --shell=sh; without a name, "+
-		"the key submit.shell or else the script decides").NoOptDefVal = shellUnnamed
+	set.VarPF(&f.shell, "shell", "", "run the command as a script for Bash, or for the shell that --shell=sh or the key submit.shell names").
+		NoOptDefVal = shellUnnamed
 	set.StringArrayVar(&f.env, "env", nil,
 		"set an environment variable, as `NAME=VALUE`, or pass one on, as NAME (repeatable)")
-	set.Func("grace-period", "stop processes that outlive the command after this `duration`, unless they read its pipes (default 10s)",
+	set.Func("grace-period", "kill the processes that outlive the command after this `duration`, without failing its task",
 		f.setGracePeriod)
 	set.StringVar(&f.dir, "dir", "", "working `directory` of the tasks (default the current one)")
 	set.StringVar(&f.stdin, "stdin", "", "`file` that a task reads as standard input")

@@ -3,19 +3,19 @@ package define
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
-// This file warns about habits from GNU parallel and xargs that mean something else to gdask. It refuses
-// nothing, since any of them may be meant literally.
+// This file finds habits from GNU parallel and xargs that mean something else to gdask. It refuses those that
+// cannot do what their user wants, and warns about those that may be meant literally.
 
 // expressionCommand matches the start of a command whose next argument is a regular expression or a program.
 const expressionCommand = `^(tr( \S+)?|([efz]?grep|\w*awk|sed|jq)( -\S+)*)$`
@@ -41,8 +41,11 @@ var (
 		expressionCommand + `| (-[dtFs]|-\w*[ce]|--(sep|delim|wrap)\w*)$`)
 	takesExpression = lazyregexp.New(expressionCommand)
 
-	// needsItems matches commands that do nothing useful without an argument or input.
-	needsItems = lazyregexp.New(`^(echo|z?cat|wc|sort|head|tail|b?gzip|gunzip|pigz|bzip2|xz|zstd|\w+\dsum)( -[^-Vh]\S*)*$`)
+	// needsItems matches commands, and pipelines that start with one, that do nothing useful without an argument or input.
+	needsItems = lazyregexp.New(`^echo( -[^-Vh]\S*)*$|^((z?cat|wc|sort|uniq|head|tail|tac|nl|cut|base64|b?gzip|gunzip|pigz|bzip2|xz|zstd|\w+\dsum)` +
+		`( -[ndfck] \S+| -[^-Vh\s]\S*)*|[ef]?grep( -[ivcwxnoEF]+)* [^-\s]\S*|sed( -[nE])* [^-\s]\S*|tr [^<|]*?)( *$| +[|>][^<]*$)`)
+
+	columnInBraces = lazyregexp.New(`^\{([1-9]\d?|\pL\w*)(/\.|//|/|\.)?\}$`)
 )
 
 // addLiteralBraces is called for the braces at the start of text, which are not a placeholder. bare means that they are
@@ -54,6 +57,9 @@ func (p *parser) addLiteralBraces(text string, bare bool) {
 	case strings.ContainsAny(found, " $;\"") && !strings.HasPrefix(found, "{="): // a program, as for awk or jq
 	case p.Columns+len(p.Ranges) > 0:
 		p.literal = append(p.literal, found)
+		if m := columnInBraces().FindStringSubmatch(found); m != nil && bare && p.names != nil && !takesBraces().MatchString(p.command) {
+			p.missing = append(p.missing, m[1])
+		}
 	case itemBraces().MatchString(text) && (bare || p.piped) && !takesBraces().MatchString(p.command):
 		p.warnf("%s is not replaced, because there are no items; if you want some, "+
 			"add --each-line - to read them from standard input, or ::: ITEMS after the command", found)
@@ -107,10 +113,7 @@ func (f *Flags) checkArguments(p *parser, args []string, in Input) {
 
 	for i, arg := range args {
 		before := strings.Join(args[:i], " ")
-		if listSeparator().MatchString(arg) && !takesLists().MatchString(args[0]) {
-			p.warnf("::: is an argument of the command here, and adds no items; %v",
-				cmp.Or(p.listErr, errors.New("to give gdask items, use --each-line")))
-		} else if !hasShell && shellSyntax().MatchString(arg) && !takesSyntax().MatchString(before) {
+		if !hasShell && shellSyntax().MatchString(arg) && !takesSyntax().MatchString(before) {
 			p.warnf("%s is an ordinary argument, because no shell runs the command; for shell syntax, %s",
 				quote(arg), shellRemedy)
 		} else if !hasShell && p.Columns > 0 && nestedQuotes().MatchString(arg) {
@@ -144,14 +147,24 @@ func (f *Flags) checkArguments(p *parser, args []string, in Input) {
 const runItems = "to run each item as a command line, use -- bash -c {} without --shell"
 
 // checkItems looks for input that the tasks would miss, and for rows that are not meant as items.
-func (f *Flags) checkItems(d *Definition, p *parser) {
+func (f *Flags) checkItems(d *Definition, p *parser, args []string, in Input) error {
 	// Loops and CI jobs also have piped input, so it is evidence only if the command is useless without it.
-	if p.piped && p.Columns+len(p.Ranges) == 0 && f.stdin == "" && needsItems().MatchString(p.command) {
-		p.warnf("the task does not get gdask's standard input; to read items from it, add --each-line - and {}, " +
-			"or else use --stdin FILE")
+	if p.piped && p.Columns+len(p.Ranges) == 0 && f.stdin == "" && !d.isRetry && needsItems().MatchString(p.command) {
+		return usagef("the task would not get gdask's standard input; save that to a file and run: %s; to run the command for each line, run: %s",
+			f.corrected(in, args, "--stdin", "FILE"), f.corrected(in, slices.Concat(args, []string{"{}"}), "--each-line", "-"))
 	}
+
 	if d.ignoresRows() {
-		p.warnf("the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM; add {} where they belong")
+		placeholder := cmp.Or(f.replace, "{}")
+		if len(p.names) > 0 {
+			placeholder = "{" + p.names[0] + "}"
+		}
+		return usagef("the command has no placeholder, so all tasks would do the same; run: %s; if the program reads $GDASK_ITEM, add --env 'ITEM=%s'",
+			f.corrected(in, slices.Concat(args, []string{placeholder})), placeholder)
+	}
+
+	if err := cmp.Or(p.checkShortRows(f.colsep), p.checkMissingColumns(args)); err != nil {
+		return err
 	}
 
 	if parallelVariable().MatchString(p.command) && !takesLists().MatchString(p.command) {
@@ -168,7 +181,7 @@ func (f *Flags) checkItems(d *Definition, p *parser) {
 	}
 
 	if f.csv+f.eachLine == "" || bytes.IndexByte(p.Rows, '#') < 0 {
-		return
+		return nil
 	}
 	for index := 1; index <= p.Count; index++ {
 		if strings.HasPrefix(p.Row(index)[0], "#") {
@@ -176,6 +189,24 @@ func (f *Flags) checkItems(d *Definition, p *parser) {
 			break
 		}
 	}
+	return nil
+}
+
+// checkMissingColumns returns an error for a word that has a placeholder for a list or column that does not exist.
+func (p *parser) checkMissingColumns(args []string) error {
+	for _, name := range p.missing {
+		_, err := strconv.Atoi(name)
+		isNumber := err == nil
+
+		// A name may belong to the program, as in an output template, unless a column is left over for which it can stand.
+		isMeant := (isNumber && p.isNumbered()) || (!isNumber && !p.isNumbered() && len(p.used) < len(p.names))
+		i := slices.IndexFunc(args, func(arg string) bool { return strings.Contains(arg, "{"+name) })
+		if isMeant && p.Count > 0 && (i < 0 || !takesExpression().MatchString(strings.Join(args[:i], " "))) {
+			return usagef(`%s has no column {%s}, only {%s}; if the braces are not a placeholder, use --shell and write \{%[2]s}`,
+				p.source, name, strings.Join(p.names, "}, {"))
+		}
+	}
+	return nil
 }
 
 func (in Input) isFile(name string) bool {

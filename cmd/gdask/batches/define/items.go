@@ -24,7 +24,8 @@ type items struct {
 	lines    []int32  // of each row
 	names    []string // of the CSV columns
 	warnings []string
-	listErr  error // why the arguments after ::: are not items
+
+	shortRows map[int]int // the first row that --colsep has split into each number of columns below the most
 }
 
 func (f *Flags) readItems(in Input) (*items, error) {

@@ -33,31 +33,42 @@ func (f *Flags) readCommand(args []string, in Input) (command []string, it *item
 		return nil, nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}; %s", runItems)
 	}
 	if lists == nil {
-		it, err = f.readItems(in)
+		if it, err = f.readItems(in); err == nil {
+			err = f.checkLiteralLists(args, it, in)
+		}
 		return command, it, err
 	}
 
+	f.lists = lists
+	if err := f.checkFlagsInLists(command, in); err != nil {
+		return nil, nil, err
+	}
 	if f.eachLine != "" {
 		return f.combineWithFile(command, lists, in)
 	}
 
-	// Invalid lists are ordinary arguments, as they were before ::: had a meaning. That is not safe if the command has
-	// a placeholder, since `rm {}.tmp` would remove the items themselves, or if a shell would run them.
-	it, listErr := f.combineLists(nil, lists)
-	if listErr == nil || strings.Contains(strings.Join(command, " "), "{") || f.replace != "" ||
-		(f.shell.isSet() && quoteAll(lists) != strings.Join(lists, " ")) {
-		return command, it, listErr
-	}
-
-	it, err = f.readItems(in)
-	if err == nil {
-		it.listErr = listErr
-	}
-	return args, it, err
+	it, err = f.combineLists(nil, lists, command, in)
+	return command, it, err
 }
 
-// combineWithFile returns the combinations of a --colsep file's lines with the lists. A command that names columns,
-// but only the file's, gets ::: as an argument.
+// checkFlagsInLists refuses a flag of gdask that follows ordinary items. A list of flags is a sweep over the command's own.
+func (f *Flags) checkFlagsInLists(command []string, in Input) error {
+	first := 0
+	for i, arg := range f.lists {
+		name, isFlag := strings.CutPrefix(arg, "--")
+		name, _, _ = strings.Cut(name, "=")
+		if listSeparator().MatchString(arg) {
+			first = i + 1
+		} else if isFlag && f.set.Lookup(name) != nil && !strings.HasPrefix(f.lists[first], "-") {
+			flags := f.lists[i:]
+			f.lists = f.lists[:i]
+			return usagef("%s would be an item, because gdask's flags go before the command; run: %s", arg, f.corrected(in, command, flags...))
+		}
+	}
+	return nil
+}
+
+// combineWithFile returns the combinations of a --colsep file's lines with the lists.
 func (f *Flags) combineWithFile(command, lists []string, in Input) (_ []string, it *items, err error) {
 	file, err := f.readItems(in)
 	if err != nil || file.Count == 0 {
@@ -77,28 +88,51 @@ func (f *Flags) combineWithFile(command, lists []string, in Input) (_ []string, 
 	}
 
 	if highest > 0 && highest <= columns.Columns {
-		file.listErr = fmt.Errorf("to run each line with each of its items, use them as {%d}", columns.Columns+1)
-		return slices.Concat(command, lists), file, nil
+		next := fmt.Sprintf("{%d}", columns.Columns+1)
+		return nil, nil, usagef("the command does not use the items after :::; put %s where they belong, as in: %s",
+			next, f.corrected(in, append(command, next)))
 	}
 
-	it, err = f.combineLists(file, lists)
+	it, err = f.combineLists(file, lists, command, in)
 	return command, it, err
 }
 
 // cutLists splits args before the first :::, unless that is an argument of the command.
 func (f *Flags) cutLists(args []string, in Input) (command, lists []string) {
 	i := slices.IndexFunc(args, listSeparator().MatchString)
-	if i < 0 || f.array+f.csv != "" || (f.eachLine != "" && f.colsep == "") {
-		return args, nil
-	}
-
-	text := strings.Join(args[:i], " ")
-	takesText := args[0] == "echo" || args[0] == "printf" || takesSyntax().MatchString(text)
-	isDecoration := takesText && args[len(args)-1] == ":::" && !strings.Contains(text, "{") // echo ::: done :::
-	if isDecoration || takesLists().MatchString(text) || in.wrapsParallel(args[:i]) {
+	if i < 0 || f.array+f.csv != "" || (f.eachLine != "" && f.colsep == "") || isLiteralList(args, i, in) {
 		return args, nil
 	}
 	return args[:i:i], args[i:]
+}
+
+// isLiteralList reports whether the command takes the ::: at args[i] itself.
+func isLiteralList(args []string, i int, in Input) bool {
+	text := strings.Join(args[:i], " ")
+	takesText := args[0] == "echo" || args[0] == "printf" || takesSyntax().MatchString(text)
+	isDecoration := takesText && args[len(args)-1] == ":::" && !strings.Contains(text, "{") // echo ::: done :::
+	return isDecoration || takesLists().MatchString(text) || in.wrapsParallel(args[:i])
+}
+
+// checkLiteralLists refuses lists next to another source of items, which would reach every task as arguments.
+func (f *Flags) checkLiteralLists(args []string, it *items, in Input) error {
+	i := slices.IndexFunc(args, listSeparator().MatchString)
+	if i <= 0 || isLiteralList(args, i, in) || (f.array != "" && it.Count == 1) {
+		return nil
+	}
+
+	isValue := strings.HasPrefix(args[i-1], "-") || takesSyntax().MatchString(strings.Join(args[:i], " "))
+	if isValue && len(args)-i <= 3 { // as in: cut -d ::: -f2 {}
+		return nil
+	}
+
+	if f.eachLine != "" {
+		f.lists = args[i:]
+		return usagef("::: adds no items to --each-line without --colsep; to combine them as {1} and {2}, run: %s",
+			f.corrected(in, args[:i], "--colsep", `\t`))
+	}
+	return usagef("::: cannot add items to an array or to --csv; give all values as ::: lists or as columns; "+
+		"if the command takes ::: itself, run: %s", f.corrected(in, []string{strings.Join(args, " ")}, "--shell"))
 }
 
 // wrapsParallel reports whether a command runs a script that passes its arguments to GNU parallel.
@@ -114,12 +148,12 @@ func (in Input) wrapsParallel(command []string) bool {
 	if !in.isFile(command[0]) {
 		path, _ = exec.LookPath(command[0])
 	}
-	return forwardsLists().Match(readScript(path))
+	return forwardsLists().Match(readText(path, maxOtherBytes))
 }
 
 // combineLists returns all combinations of the lists, with the last varying fastest. A list
 // after :::+ is paired with the one before it. The lines of file, unless it is nil, are the first list.
-func (f *Flags) combineLists(file *items, args []string) (_ *items, err error) {
+func (f *Flags) combineLists(file *items, args, command []string, in Input) (_ *items, err error) {
 	it := &items{source: listSource}
 	var lists [][]string // of encoded fields
 	if file != nil {
@@ -132,15 +166,12 @@ func (f *Flags) combineLists(file *items, args []string) (_ *items, err error) {
 		var list []string
 		for args = args[1:]; len(args) > 0 && !listSeparator().MatchString(args[0]); args = args[1:] {
 			list = append(list, args[0]+"\x00")
-			if name, ok := strings.CutPrefix(args[0], "--"); ok && f.set.Lookup(name) != nil {
-				it.warnings = append(it.warnings, args[0]+" is an item here; gdask's flags go before the command")
-			}
 		}
 		it.names = append(it.names, strconv.Itoa(len(it.names)+1))
 
 		switch last := len(lists) - 1; {
 		case strings.HasPrefix(separator, "::::"):
-			return nil, usagef("%s FILE is not supported; use --each-line FILE, or %s $(cat FILE)", separator, separator[1:])
+			return nil, f.refuseListFile(separator, command, in)
 		case separator == ":::" || last < 0:
 			lists = append(lists, list)
 		case len(list) != len(lists[last]):
@@ -169,6 +200,19 @@ func (f *Flags) combineLists(file *items, args []string) (_ *items, err error) {
 	rows := appendCombinations(make([]byte, 0, int(count*rowBytes)+1), "", lists)
 	it.ItemList, err = batch.ListItems(batch.Items{Columns: len(it.names), Rows: rows})
 	return it, err
+}
+
+func (f *Flags) refuseListFile(separator string, command []string, in Input) error {
+	if len(f.lists) != 2 {
+		return usagef("%s FILE is not supported; use --each-line FILE, or %s $(cat FILE)", separator, separator[1:])
+	}
+
+	file := f.lists[1]
+	f.lists = nil
+	if !strings.Contains(strings.Join(command, " "), "{") {
+		command = append(command, "{}")
+	}
+	return usagef("%s FILE is not supported; run: %s", separator, f.corrected(in, command, "--each-line", file))
 }
 
 func appendCombinations(rows []byte, prefix string, lists [][]string) []byte {
@@ -200,10 +244,6 @@ func (f *Flags) appendItems(p *parser, args []string) []string {
 		return args
 	}
 
-	// These programs succeed with any arguments, so nothing else would show that ::: was meant as text.
-	if args[0] == "echo" || args[0] == "printf" {
-		p.warnf("the items after ::: are appended to the command; write {} where they belong, or pass ::: on by adding --array 1")
-	}
 	return slices.Concat(args, columns)
 }
 

@@ -32,7 +32,7 @@ func parseScript(p *parser, text string) *script {
 		}
 	}
 
-	s := &script{parser: p, text: text, masked: string(masked)}
+	s := &script{parser: p, text: text}
 	s.buildTree(masked)
 
 	// Hide what shells accept, but the parser does not.

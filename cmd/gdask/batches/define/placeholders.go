@@ -17,6 +17,7 @@ type parser struct {
 	used    map[int]bool // by field
 	unknown []string     // names in braces that are not columns
 	literal []string     // braces that are not placeholders
+	missing []string     // names and numbers among those that are in a plain word
 	err     error
 
 	replace string // what stands for the item, if not {}

@@ -2,14 +2,17 @@ package define
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // commandFlags are the flags of gdask submit with which gdask retry corrects a command.
@@ -38,12 +41,15 @@ func (f *Flags) Redefine(b *batch.Definition, args []string, in Input) (warnings
 		return nil, err
 	}
 
-	d := &Definition{jobID: cmp.Or(batch.JobIDOf(b.Spec), newJobID()), Request: batch.SubmitRequest{
+	d := &Definition{jobID: cmp.Or(b.JobID, newJobID()), isRetry: true, Request: batch.SubmitRequest{
 		Runtime:  b.Runtime,
 		Items:    b.Items,
 		Identity: map[string]string{},
 	}}
-	args = d.replaceScript(b.Spec, args, in)
+	if args, err = f.replaceScript(d, b.Spec, args, in); err != nil {
+		return nil, err
+	}
+
 	d.Request.Command = quoteAll(args)
 	if d.items, err = f.storedItems(b, in); err != nil {
 		return nil, err
@@ -54,6 +60,7 @@ func (f *Flags) Redefine(b *batch.Definition, args []string, in Input) (warnings
 		d.Tasks = d.items.Count
 		err = f.defineSpec(d, args, in)
 		b.Command = d.Request.Command
+		b.Scripts = d.Request.Scripts
 	default: // keepOmitted restores the command
 		err = f.defineSpec(d, []string{"true"}, in)
 	}
@@ -72,10 +79,44 @@ func (f *Flags) Redefine(b *batch.Definition, args []string, in Input) (warnings
 	return d.Warnings, err
 }
 
+// replaceScript reads the job script that a retry's command names, if the batch has one, and returns the command.
+func (f *Flags) replaceScript(d *Definition, spec []byte, args []string, in Input) (_ []string, err error) {
+	env, _ := wire.Opaque{Raw: spec}.Field("env")
+	_, d.hasJobID = env.Field("SLURM_JOB_ID")
+
+	path, text := batch.JobScript(spec)
+	switch {
+	case path == "" && !batch.IsLegacyJobScript(spec):
+		return args, nil
+	case len(args) == 0 && batch.HasOwnJobs(spec): // the flags must suit sbatch
+		d.script = &jobScript{usesSbatch: true}
+		return args, nil
+	}
+
+	if args, err = f.readJobScript(d, args, in); err != nil || d.script == nil || d.script.usesSbatch {
+		return args, err
+	}
+
+	_, hadSignal := env.Field("_GDASK_SIGNAL") // from an earlier release
+	if batch.HasOwnJobs(spec) || hadSignal {
+		return nil, usagef("the script of this batch needs its own Slurm jobs; add --cluster slurm, or submit it as a new batch")
+	}
+	if path != "" && !slices.Equal(slurm.ParseHeader(text), slurm.ParseHeader(d.script.text)) {
+		d.Warnings = append(d.Warnings, "a retry does not apply changed #SBATCH lines; pass them as flags, or submit the script with --rerun")
+	}
+	return args, nil
+}
+
 // keepSyntax makes sure that a new command is not read differently than the user expects.
 func (f *Flags) keepSyntax(b *batch.Definition, args []string) error {
 	shells := []shellFlag{shellUnnamed, shellSh, shellBash}
 	stored := slices.IndexFunc(shells, func(s shellFlag) bool { return b.Identity["--shell"] == digest(string(s)) })
+
+	// Earlier releases chose /bin/sh for some scripts of a plain --shell.
+	spec, _, _ := msgp.ReadMapStrIntfBytes(b.Spec, nil) // keepOmitted reports an invalid one
+	if program, _ := spec["args"].([]any); stored == 0 && len(program) == 3 && program[0] == "/bin/sh" {
+		stored = 1
+	}
 
 	switch {
 	case len(args) == 0 && (f.set.Changed("shell") || f.replace != ""):
@@ -126,6 +167,18 @@ func (f *Flags) keepOmitted(d *Definition, b *batch.Definition, hasCommand bool)
 		return err
 	}
 
+	// The files and variables with which a worker stands in for Slurm would override the real ones.
+	_, hadScript := old["script"]
+	hadScript = hadScript || batch.IsLegacyJobScript(b.Spec)
+	movesToSlurm := hadScript && !batch.HasOwnJobs(b.Spec) && batch.HasOwnJobs(d.Request.Spec)
+	if !hasCommand {
+		for _, field := range []string{"script", "script_argument", "append"} {
+			if old[field] != nil {
+				spec[field] = old[field]
+			}
+		}
+	}
+
 	identity := d.Request.Identity
 	for field, parts := range map[string][]string{
 		"args":   {"command", "--shell", "--replace"},
@@ -134,7 +187,7 @@ func (f *Flags) keepOmitted(d *Definition, b *batch.Definition, hasCommand bool)
 		"stdout": {"--stdout"},
 		"stderr": {"--stderr"},
 	} {
-		if old[field] == nil || f.set.Changed(field) || (field == "args" && hasCommand) {
+		if old[field] == nil || f.set.Changed(field) || (field == "args" && hasCommand) || (movesToSlurm && strings.HasPrefix(field, "std")) {
 			continue
 		}
 
@@ -150,18 +203,13 @@ func (f *Flags) keepOmitted(d *Definition, b *batch.Definition, hasCommand bool)
 		delete(env, batch.ArrayIDEnv)
 	}
 
-	if hasCommand { // it names its own files
-		delete(oldEnv, command.ScriptEnv)
-		delete(oldEnv, command.ScriptPathEnv)
-		delete(oldEnv, command.FunctionsEnv)
-		delete(oldEnv, command.NeedsJobEnv)
-		delete(oldEnv, command.JobPathsEnv)
-	}
-	if d.bypassesWrappers {
-		delete(oldEnv, command.JobIDEnv)
-	}
-	if reserved, ok := oldEnv[command.ReservedEnv].(string); ok { // --env fixes a variable's value
-		oldEnv[command.ReservedEnv] = withoutVariables(strings.Fields(reserved), env)
+	if hasCommand {
+		reserved, _ := oldEnv["_GDASK_RESERVED"].(string) // an earlier release's list of variables that workers now set
+		isNoLongerImitated := hadScript && (movesToSlurm || d.script == nil)
+		maps.DeleteFunc(oldEnv, func(name string, _ any) bool {
+			isOfJob := strings.HasPrefix(name, "SLURM_") || name == "ENVIRONMENT"
+			return strings.HasPrefix(name, "_GDASK_") || slices.Contains(strings.Fields(reserved), name) || (isOfJob && isNoLongerImitated)
+		})
 	}
 
 	keepsUserVariable := false

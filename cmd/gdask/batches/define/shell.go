@@ -17,7 +17,6 @@ import (
 type script struct {
 	*parser
 	text     string
-	masked   string        // text with letters instead of placeholders
 	shell    string        // that runs it; set by shellCommand
 	nodes    []syntax.Node // of the syntax tree, parents first
 	posixErr error         // why it is not a POSIX script
@@ -37,12 +36,9 @@ func covers(n syntax.Node, offset int) bool {
 	return n != nil && int(n.Pos().Offset()) <= offset && offset < int(n.End().Offset())
 }
 
-func (s *script) textOf(n syntax.Node) string       { return extentOf(n, s.text) }
-func (s *script) maskedTextOf(n syntax.Node) string { return extentOf(n, s.masked) }
-
-func extentOf(n syntax.Node, text string) string {
-	end := min(int(n.End().Offset()), len(text))
-	return text[min(int(n.Pos().Offset()), end):end]
+func (s *script) textOf(n syntax.Node) string {
+	end := min(int(n.End().Offset()), len(s.text))
+	return s.text[min(int(n.Pos().Offset()), end):end]
 }
 
 // rewrite returns the script for the shell, and adds the variables that it needs to env.
@@ -259,4 +255,14 @@ func (s *script) simpleCommand(node syntax.Node) string {
 		return s.textOf(n)
 	}
 	return ""
+}
+
+func hasBraceExpansion(word *syntax.Word) bool {
+	split := *word
+	syntax.SplitBraces(&split)
+
+	return slices.ContainsFunc(split.Parts, func(part syntax.WordPart) bool {
+		_, isBraces := part.(*syntax.BraceExp)
+		return isBraces
+	})
 }

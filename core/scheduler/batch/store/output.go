@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
-	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
@@ -71,7 +70,6 @@ func (s *Store) writeOutput(changes []change) {
 	}
 
 	for number, writes := range byBatch {
-		_, spillErr := os.Lstat(s.path(number, spillSuffix))
 		err := s.appendOutput(number, writes)
 		if err != nil && s.lastFailure != err.Error() {
 			s.lastFailure = err.Error()
@@ -79,12 +77,7 @@ func (s *Store) writeOutput(changes []change) {
 		}
 
 		for _, w := range writes {
-			if w.Offset > 0 {
-				w.Err = cmp.Or(err, s.syncSpills(w.Outcome))
-			}
-			if spillErr == nil {
-				s.removeOldSpills(w.Outcome)
-			}
+			w.Err = cmp.Or(err, s.syncSpills(w.Outcome))
 		}
 	}
 
@@ -95,11 +88,6 @@ func (s *Store) writeOutput(changes []change) {
 
 // appendOutput writes attempts whose offsets are consecutive.
 func (s *Store) appendOutput(number int64, writes []*batch.Write) (err error) {
-	writes = slices.DeleteFunc(slices.Clone(writes), func(w *batch.Write) bool { return w.Offset == 0 })
-	if len(writes) == 0 {
-		return nil
-	}
-
 	f, err := os.OpenFile(s.outputPath(number), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
@@ -184,20 +183,4 @@ func (s *Store) syncSpills(o *wire.Outcome) error {
 		task := filepath.Dir(f.Name())
 		return errors.Join(f.Sync(), fsutil.SyncDir(task), fsutil.SyncDir(filepath.Dir(task)), fsutil.SyncDir(s.directory))
 	})
-}
-
-// removeOldSpills deletes the spill files that an outcome replaces. After a failure, the next
-// attempt may already be writing its own.
-func (s *Store) removeOldSpills(o *wire.Outcome) {
-	directory := s.spillDirectory(o.Task.Batch, o.Task.Index)
-	entries, _ := os.ReadDir(directory) // most tasks have none
-
-	for _, e := range entries {
-		name, _, _ := strings.Cut(e.Name(), ".")
-		spill, _ := strconv.ParseInt(name, 10, 64)
-		isEarlier := int(spill>>32) < o.Task.Serial
-		if spill != o.Spill && (isEarlier || o.Status == "") {
-			s.remove(filepath.Join(directory, e.Name()))
-		}
-	}
 }

@@ -39,8 +39,14 @@ type Batch struct {
 	TaskDirectory string   `msgpack:"task_directory,omitempty"` // for display
 	ColumnNames   []string `msgpack:"column_names,omitempty"`
 
-	// JobID is the number that stands for the batch's Slurm job, if it has one. It never changes.
+	// JobID is the SLURM_ARRAY_JOB_ID that gdask has chosen for tasks on workers, if any. It never changes.
 	JobID string `msgpack:"job_id,omitempty"`
+
+	// Scripts holds the digests of the scripts that the command runs, by path.
+	Scripts map[string]string `msgpack:"scripts,omitempty"`
+
+	// Fingerprint is equal for batches without a name that do the same work.
+	Fingerprint string `msgpack:"fingerprint,omitempty"`
 
 	// Outdated lists the batches in After that got more work after this one had started. It does
 	// not wait for them again until it gets more work itself.
@@ -120,6 +126,10 @@ type BatchRequest struct {
 
 	// JobTime is the longest time limit of the group's jobs, or 0 if it is unknown.
 	JobTime time.Duration `msgpack:"job_time,omitempty"`
+
+	// The scheduler copies these from the Slurm manager's configuration, if the batch has its own jobs.
+	JobDefaults  []string      `msgpack:"job_defaults,omitempty"` // sbatch options
+	PollInterval time.Duration `msgpack:"poll_interval,omitempty"`
 }
 
 // BatchEvent is a change to a batch. Exactly one of the fields after Time is set.
@@ -135,6 +145,28 @@ type BatchEvent struct {
 	CancelTasks []BatchSpan `msgpack:"cancel_tasks,omitempty"`
 	Warning     string      `msgpack:"warning,omitempty"` // about the whole batch
 	Overlap     int         `msgpack:"overlap,omitempty"` // index of a task that two workers may have run at once
+
+	Job       *BatchJob   `msgpack:"job,omitempty"`
+	Released  string      `msgpack:"released,omitempty"`  // ID of a job that gdask no longer holds
+	Withdrawn []BatchSpan `msgpack:"withdrawn,omitempty"` // cancelled tasks that have left Slurm without running
+}
+
+// BatchJob is a job or job array that sbatch has accepted. It runs an attempt of each of its tasks.
+type BatchJob struct {
+	ID      string      `msgpack:"id"`
+	Cluster string      `msgpack:"cluster,omitempty"` // empty for the default one
+	Tasks   []BatchSpan `msgpack:"tasks"`
+	Limit   int         `msgpack:"limit,omitempty"` // of the tasks that Slurm runs at a time
+
+	// Unwanted lists the array's elements that belong to no task, as in "1-3,5". They must never be released.
+	Unwanted string `msgpack:"unwanted,omitempty"`
+
+	// These are what the script and its options ask for.
+	Stdout  string `msgpack:"stdout,omitempty"` // a pattern of sbatch, as an absolute path
+	Stderr  string `msgpack:"stderr,omitempty"`
+	Appends bool   `msgpack:"appends,omitempty"`
+	Comment string `msgpack:"comment,omitempty"`
+	Held    bool   `msgpack:"held,omitempty"`
 }
 
 // BatchStart says that an attempt was seen running, so that a later one gets a higher number
@@ -175,6 +207,10 @@ type BatchAttempt struct {
 	Job        string `msgpack:"job,omitempty"`
 	PeakMemory int64  `msgpack:"peak_memory,omitempty"`
 	Warning    string `msgpack:"warning,omitempty"`
+
+	// Stdout and Stderr are the logs of an attempt that was a Slurm job.
+	Stdout string `msgpack:"stdout,omitempty"`
+	Stderr string `msgpack:"stderr,omitempty"`
 
 	Interruptions BatchInterruptions `msgpack:"interruptions,omitempty"`
 

@@ -25,7 +25,7 @@ func startGroup(c *request.Call, name string) (struct{}, error) {
 }
 
 // prepareWorkers starts the pools for a batch with options o, and checks that they can run it.
-func prepareWorkers(c *request.Call, reference string, o *batch.Options) (warning string, err error) {
+func prepareWorkers(c *request.Call, reference string, spec []byte, o *batch.Options) (warning string, err error) {
 	if o == nil {
 		return "", nil
 	}
@@ -40,6 +40,10 @@ func prepareWorkers(c *request.Call, reference string, o *batch.Options) (warnin
 		if err != nil {
 			return "", err
 		}
+	}
+
+	if err := prepareJobScript(c, spec, o); err != nil || batch.HasOwnJobs(spec) {
+		return "", err
 	}
 
 	if o.Request.Group != "" {

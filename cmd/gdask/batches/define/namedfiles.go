@@ -1,0 +1,195 @@
+package define
+
+import (
+	"bytes"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+)
+
+const (
+	maxNamedFiles  = 64      // each costs a file system access
+	maxScriptBytes = 4 << 20 // Slurm's default limit
+	maxOtherBytes  = 64 << 10
+)
+
+const scriptExtensions = `\.(sh|bash|zsh|slurm|sbatch|py|R|r|pl|rb|jl|js|m|lua|awk|sql|do)`
+
+var (
+	fileWord   = lazyregexp.New(`[^\s;&|<>()'"]+`)
+	comment    = lazyregexp.New(`(?m)^\s*#.*`)
+	scriptPath = lazyregexp.New(scriptExtensions + `$`)
+
+	// runsNextWord matches the start of a command line after which a file is run rather than read.
+	runsNextWord = lazyregexp.New(`(^|[;&|(\n]|(^|[\s/])((ba|da|k|z)?sh|source|\.|python[\d.]*|Rscript|perl|julia|srun|env|time|nice|exec|nohup)` +
+		`( +-\S+)*)( *\w+=\S*)*\s*$`)
+
+	// These find the scripts that a script names, and the Python modules that it may have next to it.
+	namedScript = lazyregexp.New(`[\w$~{}./-]*` + scriptExtensions + `\b|\./[\w./-]+`)
+	namedModule = lazyregexp.New(`(?m)(?:^\s*(?:from|import)| -m) +([\w.]+)`)
+)
+
+// namedFiles holds the text files that a command names, as they were when it was submitted.
+type namedFiles struct {
+	command string
+	scripts map[string]string // by path; includes those that they name in turn
+	run     []string          // paths of the scripts that the command itself runs
+	others  map[string]string // by path; only small ones
+}
+
+// readNamedFiles takes the text of a job script from stored, which may be nil, so that the file is read only once.
+func (f *Flags) readNamedFiles(p *parser, stored *jobScript, in Input) *namedFiles {
+	in.Dir = in.path(in.expandHome(f.dir))
+	n := &namedFiles{command: p.command, scripts: map[string]string{}, others: map[string]string{}}
+
+	var paths []string
+	add := func(path string, isRun bool) (isScript bool) {
+		if _, isKnown := n.scripts[path]; isKnown || len(paths) >= maxNamedFiles {
+			return isKnown
+		}
+
+		data := readScript(path, isRun)
+		if data != nil {
+			n.scripts[path] = string(data)
+			paths = append(paths, path)
+		}
+		return data != nil
+	}
+
+	if stored != nil && stored.path != "" {
+		n.scripts[stored.path] = stored.text
+		paths = append(paths, stored.path)
+	}
+
+	for i, at := range fileWord().FindAllStringIndex(p.command, maxNamedFiles/2) {
+		word := p.command[at[0]:at[1]]
+		path := in.resolve(word)
+		if found, err := exec.LookPath(word); i == 0 && err == nil && !strings.Contains(word, "/") {
+			path = found
+		}
+		if !in.isFile(path) {
+			continue
+		}
+
+		isRun := runsNextWord().MatchString(p.command[:at[0]])
+		switch isScript := add(path, isRun); {
+		case isScript && isRun:
+			n.run = append(n.run, path)
+		case !isScript:
+			n.others[path] = string(readText(path, maxOtherBytes))
+		}
+
+		if text := n.scripts[path]; i == 0 && text != "" && strings.Contains(word, "/") && !strings.HasPrefix(text, "#!") {
+			if s := parseScript(p.probe(), text); s.err == nil && s.posixErr != nil {
+				p.warnf("%s has Bash syntax, but may run under /bin/sh; make #!/bin/bash its first line", word)
+			}
+		}
+	}
+
+	follow := func(text, dir string) {
+		text = comment().ReplaceAllString(text, "")
+		words := namedScript().FindAllString(text, maxNamedFiles)
+		for _, m := range namedModule().FindAllStringSubmatch(text, maxNamedFiles) {
+			words = append(words, strings.ReplaceAll(m[1], ".", "/")+".py")
+		}
+
+		for _, word := range words {
+			_ = slices.ContainsFunc(candidatePaths(word, dir, in), func(path string) bool { return add(path, false) })
+		}
+	}
+
+	follow(p.command, in.Dir)
+	for i := 0; i < len(paths); i++ { // follow adds more
+		follow(n.scripts[paths[i]], filepath.Dir(paths[i]))
+	}
+	return n
+}
+
+func (in Input) resolve(word string) string {
+	return filepath.Clean(in.path(in.expandHome(os.Expand(word, in.getenv))))
+}
+
+// candidatePaths returns what a path in a script in dir may mean. Its start may be a variable that only the script sets, as
+// in $SLURM_SUBMIT_DIR/lib/common.sh or $(dirname $0)/common.sh.
+func candidatePaths(word, dir string, in Input) []string {
+	paths := []string{in.resolve(word)}
+	if strings.HasPrefix(word, "$") {
+		_, word, _ = strings.Cut(word, "/")
+	}
+	return append(paths, filepath.Join(in.Dir, word), filepath.Join(dir, word))
+}
+
+// readScript returns the text of a file that is run, has a #! line or has a script's extension, and otherwise nil.
+func readScript(path string, isRun bool) []byte {
+	if isRun || scriptPath().MatchString(path) || bytes.HasPrefix(readStart(path), []byte("#!")) {
+		return readText(path, maxScriptBytes)
+	}
+	return nil
+}
+
+// readStart returns the first bytes of a regular file, or nil. It spares reading programs and data.
+func readStart(path string) []byte {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+
+	file, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = file.Close() }()
+
+	start := make([]byte, 512)
+	n, _ := file.Read(start) // nothing is read on an error
+	return start[:n]
+}
+
+// readText returns the content of a text file within a limit, or nil for anything else.
+func readText(path string, limit int64) []byte {
+	info, err := os.Stat(path)
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || info.Size() > limit || bytes.IndexByte(readStart(path), 0) >= 0 {
+		return nil
+	}
+
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil
+	}
+	return data
+}
+
+func (n *namedFiles) digests() map[string]string {
+	all := map[string]string{}
+	for path, text := range n.scripts {
+		all[path] = digest(text)
+	}
+	return all
+}
+
+// code returns the command and its scripts, without the lines that are comments.
+func (n *namedFiles) code() string {
+	parts := []string{n.command}
+	for _, path := range slices.Sorted(maps.Keys(n.scripts)) {
+		parts = append(parts, comment().ReplaceAllString(n.scripts[path], ""))
+	}
+	return strings.Join(parts, "\n")
+}
+
+// mention reports whether the command or one of its scripts has some text outside comments.
+func (n *namedFiles) mention(text string) bool { return strings.Contains(n.code(), text) }
+
+// CurrentScripts returns the digests of a batch's scripts as they are now. The text of its job script is stored, and stays.
+func CurrentScripts(digests map[string]string, jobScript string) map[string]string {
+	current := maps.Clone(digests)
+	for path := range digests {
+		if data := readText(path, maxScriptBytes); data != nil && path != jobScript {
+			current[path] = digest(string(data))
+		}
+	}
+	return current
+}
