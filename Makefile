@@ -61,10 +61,24 @@ ci: ## run the gate, which every change must pass, and print the time of each st
 ci-full: ## run all tests that the gate leaves out
 	@$(MAKE) --no-print-directory --file .ci/steps.mk full
 
+# Where Debian unstable's Slurm is unpacked.
+CURRENT_SLURM := $(BIN)/current-slurm
+WITH_CURRENT_SLURM = .ci/current-slurm.sh run $(CURRENT_SLURM)
+
+current-slurm: $(CURRENT_SLURM)/.ready
+
+$(CURRENT_SLURM)/.ready: .ci/current-slurm.sh
+	$< download $(@D)
+	touch $@
+
+current-slurm-test: current-slurm ## run the Slurm tests with Debian unstable's Slurm (Debian, as root)
+	$(WITH_CURRENT_SLURM) $(GO_TEST) -count=1 -parallel 8 -timeout 20m ./builtin/cluster/slurm ./sdk/helper/testing/slurmtest
+	$(WITH_CURRENT_SLURM) $(GO_TEST) -count=1 -parallel 8 -timeout 30m -run 'TestSlurm|TestAllocation|TestSbatch|TestSubmit_ArrayMatchesSbatch' ./cmd/gdask
+
 # The names are literal, so that directories given on the command line are kept.
 clean: ## remove build output and environments from the checkout
 	rm -rf bin dist .venv .venv-oldest .venv-ecosystem .venv-journals .venv-jupyterlab .venv-sent .venv-versions $(UI)/node_modules $(UI)/.tests
 
-.PHONY: help build plugins always demo test lint fmt generate pages ci ci-full clean
+.PHONY: help build plugins always demo test lint fmt generate pages ci ci-full current-slurm current-slurm-test clean
 
 include $(patsubst %,.tools/%.mk,go-tests python-tests dask checks dashboard benchmarks release)

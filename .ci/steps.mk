@@ -18,7 +18,7 @@ GATE_TESTS  := test:600 race:160 compatible-quick:140 interop-quick:120 simulate
 # The full run. The steps of FULL_ALONE inject faults by the clock, and a starved cluster never finishes its graph.
 FULL_SETUP := golden:10 tour:20
 FULL_TESTS := interop:1200 race-long:800 portable-test:750 package-test-default:600 test-long:500 compatible:500 manual:400 ecosystem:150 \
-  without-speedups:400 versions-test:330 dashboard-test:100 conformance:100 dist:60 wire-check:10 dask-tests-reachable:600
+  without-speedups:400 versions-test:330 current-slurm-test:300 dashboard-test:100 conformance:100 dist:60 current-slurm:15 wire-check:10 dask-tests-reachable:600
 FULL_ALONE := network-test:150 chaos:30
 
 RELEASE_TESTS := cross:600 dist:600 interop-oldest:300 package-test-oldest:100
@@ -28,7 +28,7 @@ FULL := $(FULL_SETUP) $(FULL_TESTS) $(FULL_ALONE)
 
 # These steps download packages, so they use the host's network, one at a time. See isolate.sh.
 ONLINE := download tidy-check package-test-wheel package-test-quick package-test-default ecosystem dask-tests-reachable \
-  without-speedups versions-test cross interop-oldest package-test-oldest
+  without-speedups versions-test current-slurm cross interop-oldest package-test-oldest
 
 names  = $(foreach step,$(1),$(firstword $(subst :, ,$(step))))
 budget = $(or $(firstword $(patsubst $(1):%,%,$(filter $(1):%,$(STEP_BUDGETS) $(GATE) $(FULL) $(RELEASE_TESTS)))),0)
@@ -86,6 +86,9 @@ commands:
 # Most packages of make test wait for other processes, and it is the gate's longest step by far.
 step-test step-portable-test: ARGS = TEST_JOBS=2
 step-chaos: ARGS = CHAOSTIME=15s SEED=1
+
+# The download is a step of its own, so that the tests run offline.
+step-current-slurm-test: step-current-slurm
 
 # --old-file keeps a step from rebuilding what other steps are using.
 step-%:

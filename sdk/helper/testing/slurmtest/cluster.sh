@@ -6,6 +6,11 @@ dir=$PWD
 export SLURM_CONF=$dir/slurm.conf
 (umask 077 && head -c 128 /dev/urandom >key)
 mkdir state
+
+# slurmd loads a cgroup plugin even if nothing uses it, and can then need systemd. Releases before 24.05 cannot disable it.
+year=$(slurmd -V | sed 's/.* //; s/\..*//')
+[ "$year" -lt 24 ] || echo CgroupPlugin=disabled >cgroup.conf
+
 munged --foreground --force --key-file="$dir/key" --socket="$dir/munge" --pid-file="$dir/munged.pid" --seed-file="$dir/seed" \
 	--log-file="$dir/munged.log" </dev/null >munged.out 2>&1 &
 daemons=$!
