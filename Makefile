@@ -63,7 +63,7 @@ ci-full: ## run all tests that the gate leaves out
 
 # Where Debian unstable's Slurm is unpacked.
 CURRENT_SLURM := $(BIN)/current-slurm
-WITH_CURRENT_SLURM = .ci/current-slurm.sh run $(CURRENT_SLURM)
+CURRENT_SLURM_TEST = .ci/current-slurm.sh run $(CURRENT_SLURM) $(GO_TEST) -count=1 -parallel 8 -timeout 30m
 
 current-slurm: $(CURRENT_SLURM)/.ready
 
@@ -72,8 +72,10 @@ $(CURRENT_SLURM)/.ready: .ci/current-slurm.sh
 	touch $@
 
 current-slurm-test: current-slurm ## run the Slurm tests with Debian unstable's Slurm (Debian, as root)
-	$(WITH_CURRENT_SLURM) $(GO_TEST) -count=1 -parallel 8 -timeout 20m ./builtin/cluster/slurm ./sdk/helper/testing/slurmtest
-	$(WITH_CURRENT_SLURM) $(GO_TEST) -count=1 -parallel 8 -timeout 30m -run 'TestSlurm|TestAllocation|TestSbatch|TestSubmit_ArrayMatchesSbatch' ./cmd/gdask
+	status=0; \
+	$(CURRENT_SLURM_TEST) ./builtin/cluster/slurm ./sdk/helper/testing/slurmtest || status=1; \
+	$(CURRENT_SLURM_TEST) -run 'TestSlurm|TestAllocation|TestSbatch|TestSubmit_ArrayMatchesSbatch' ./cmd/gdask || status=1; \
+	exit $$status
 
 # The names are literal, so that directories given on the command line are kept.
 clean: ## remove build output and environments from the checkout
