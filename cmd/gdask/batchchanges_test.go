@@ -205,7 +205,7 @@ func TestSubmit_CountsKilledLeftovers(t *testing.T) {
 
 	u := newBackgroundUser(t)
 	u.run("submit", "--wait", "--grace-period=1ms", "--shell=sh", "--", "[ {} = a ] || { sleep 600 & }", ":::", "a", "b").
-		want(t, exitOK, "2 done, 1 with leftover processes killed", "--grace-period")
+		want(t, exitOK, "2 done, 1 with leftover processes killed")
 	u.stop()
 	u.run("wait", "1", "--json").want(t, exitOK, `"killed_leftovers": 1`)
 }

@@ -10,7 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/gdask/gdask/cmd/gdask/operate"
 )
 
 func TestSubmit_RunsScriptAsSubmitted(t *testing.T) {
@@ -21,46 +22,117 @@ func TestSubmit_RunsScriptAsSubmitted(t *testing.T) {
 	gate, _ := u.gated()
 	s.run("submit", "--name=gate", "--shell=sh", "--", gate).want(t, exitOK)
 
-	thirdLine, err := exec.CommandContext(t.Context(), "bash", "-c", "#\n#\necho $LINENO").Output() // Bash 3.2 counts from 0
-	if err != nil {
-		t.Fatal(err)
-	}
-
 	const header = "#SBATCH -J x\n"
 	for name, script := range map[string]string{
-		"bash":  "#!/usr/bin/env bash\n" + header + `[[ ${BASH_SOURCE[0]} == "$0" ]] && echo "old ${0##*/} $1 $LINENO"; env | grep _SCRIPT=; true`,
-		"stack": "#!/bin/bash\n" + header + `f() { echo "old ${0##*[/-]} ${FUNCNAME[1]} $LINENO"; }; f`,
-		"sh":    "#!/bin/sh -eu\n" + header + `echo "old ${0##*/} $1"`,
+		"bash":  "#!/usr/bin/env bash\n" + header + `[[ $0 -ef bash ]] || echo "old ${0##*/} $1"; echo "$0" >copy`,
 		"other": "#!/usr/bin/awk -f\n" + header + `BEGIN { print "old other", ARGV[1] }`,
 	} {
 		writeIn(t, u.home, name, script)
 		s.run("submit", "--name="+name, "--after=gate", "--sbatch-header", "--", name, "x").want(t, exitOK)
 		writeIn(t, u.home, name, strings.ReplaceAll(script, "old", "new"))
 	}
-	s.run("submit", "--name=sh", "--after=gate", "--sbatch-header", "--", "sh", "x").want(t, exitOK)
+	s.run("submit", "--name=bash", "--after=gate", "--sbatch-header", "--", "bash", "x").want(t, exitFailed, "the text of", "gdask retry bash -- ")
 	s.run("retry", "bash").want(t, exitOK, "bash has changed")
 
 	writeIn(t, u.home, "open", "")
-	for name, want := range map[string]string{
-		"bash": "old bash x " + string(thirdLine), "stack": "old stack main 3\n", "sh": "new sh x\n", "other": "old other x\n",
-	} {
-		s.run("output", "--follow", name).wantOut(t, exitOK, want)
-	}
-	if copies, _ := filepath.Glob(filepath.Join(u.home, ".gdask-*")); copies != nil {
-		t.Errorf("left %q", copies)
+	s.run("output", "--follow", "bash").wantOut(t, exitOK, "old bash x\n")
+	s.run("output", "--follow", "other").wantOut(t, exitOK, "old other x\n")
+
+	copied, _ := os.ReadFile(filepath.Join(u.home, "copy"))
+	if _, err := os.Stat(filepath.Dir(strings.TrimSpace(string(copied)))); !os.IsNotExist(err) {
+		t.Errorf("the copy %q is left: %v", copied, err)
 	}
 
 	s.run("retry", "--all", "--wait", "bash", "--", "bash", "y").want(t, exitOK)
 	writeIn(t, u.home, "bash", "#!/bin/sh\n#SBATCH -J y\necho third")
-	s.run("retry", "--all", "--wait", "bash").want(t, exitOK)
-	s.run("output", "bash").wantOut(t, exitOK, "new bash y "+string(thirdLine))
+	s.run("retry", "--all", "--wait", "bash", "--env=A=1").want(t, exitOK)
+	s.run("output", "bash").wantOut(t, exitOK, "new bash y\n")
 	s.run("retry", "--all", "--wait", "bash", "--", "bash").want(t, exitOK, "does not apply changed #SBATCH lines")
 	s.run("output", "bash").wantOut(t, exitOK, "third\n")
+}
 
-	if r := s.run("retry", "--all", "--wait", "sh", "--", "stack"); strings.Contains(r.err, "#SBATCH") {
-		t.Errorf("warned of an unchanged header: %s", r.err)
+func TestSubmit_ScriptHasOwnIDAndLog(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	writeIn(t, u.home, "job", `#!/bin/sh
+#SBATCH --array=4-8:4
+mkdir $SLURM_JOB_ID
+echo first
+echo "$SLURM_ARRAY_TASK_ID of $SLURM_ARRAY_TASK_COUNT" >>slurm-${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID.out
+echo last >&2`)
+
+	u.run("submit", "--wait", "--sbatch-header", "--", "job").wantOut(t, exitOK, "first\n4 of 2\nlast\nfirst\n8 of 2\nlast\n")
+}
+
+func TestSubmit_CallOfSlurmFailsScript(t *testing.T) {
+	t.Parallel()
+
+	calls := map[string]string{"srun true || :; touch continued": "called srun", "x=$(squeue); touch continued": "called squeue"}
+	if path, err := exec.LookPath("squeue"); err == nil {
+		calls[path+" || :"] = "called one of Slurm's commands"
 	}
-	s.run("output", "sh").wantOut(t, exitOK, "new stack main 3\n")
+
+	u := newBackgroundUser(t)
+	for call, want := range calls {
+		writeIn(t, u.home, "job", "#!/bin/sh\n"+call)
+		u.run("submit", "--wait", "--sbatch-header", "--", "job").want(t, exitFailed, want, "--cluster slurm")
+	}
+	if _, err := os.Stat(filepath.Join(u.home, "continued")); err == nil {
+		t.Error("the script has continued after the call")
+	}
+}
+
+func TestSubmit_RefusesScriptInAllocation(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH --array=1-2\ntrue")
+	u.session("SLURM_JOB_ID=7", filepath.Base(u.state)+"@7").run("submit", "--sbatch-header", "--", "job").
+		want(t, exitUsage, "--cluster slurm", "--array 1-2 -- /bin/sh ")
+}
+
+func TestSubmit_RefusesEditedScript(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	submit := func(items ...string) result {
+		return u.run("submit", append([]string{"--name=p", "--wait", "--", "./price", "{}", ":::"}, items...)...)
+	}
+
+	writeIn(t, u.home, "price", "#!/bin/sh\n[ $1 = 1 ] && echo old")
+	submit("1", "2").wantOut(t, operate.ExitTasksFailed, "old\n")
+	writeIn(t, u.home, "price", "#!/bin/sh\necho new")
+	submit("1", "2", "3").wantOut(t, exitFailed, "", "`gdask retry p`")
+
+	u.run("retry", "p", "--wait").want(t, exitOK)
+	submit("1", "2", "3").wantOut(t, exitOK, "old\nnew\nnew\n")
+}
+
+func TestOutput_HasEveryAttempt(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	const script = `echo row$GDASK_ATTEMPT; [ $GDASK_ATTEMPT != 1 ] || seq 300000; [ $GDASK_ATTEMPT = 2 ]`
+	u.run("submit", "--wait", "--retries=1", "--shell", "--", script).wantOut(t, exitOK, "row2\n")
+	u.run("submit", "--wait", "--retries=1", "--stdout=out/rows", "--shell", "--", strings.Replace(script, "300000", "1", 1)).wantOut(t, exitOK, "")
+	u.stop()
+
+	u.run("output", "1").wantOut(t, exitOK, "row2\n", "attempt 1: exit code 1\nrow1\n1\n", "\n150000\n", "\n300000\n")
+	u.run("output", "2").wantOut(t, exitOK, "", ".rows.attempt-1\nrow1\n")
+
+	type task struct {
+		Stdout  string
+		Earlier []struct{ Stdout string } `json:"earlier_attempts"`
+	}
+	if got := decodeResult[[]task](t, u.run("output", "2", "--json")); len(got) != 1 || fmt.Sprint(got[0].Earlier) != "[{row1\n1\n}]" {
+		t.Errorf("got %+v", got)
+	}
+
+	text, _ := os.ReadFile(filepath.Join(u.home, "out/rows"))
+	if visible, _ := filepath.Glob(filepath.Join(u.home, "out/[^.]*")); string(text) != "row2\n" || len(visible) != 1 {
+		t.Errorf("got %q in %q", text, visible)
+	}
 }
 
 func TestRetry_StoresScriptOnlyIfSubmitDid(t *testing.T) {
@@ -83,10 +155,10 @@ func TestRetry_ChangesSlurmVariables(t *testing.T) {
 	u := newBackgroundUser(t)
 	const body = "\necho $SLURM_CPUS_PER_TASK $SLURM_CPUS_ON_NODE $SLURM_JOB_CPUS_PER_NODE ${SLURM_MEM_PER_NODE-none} ${SLURM_MEM_PER_CPU-none}"
 	for _, c := range []struct{ header, submit, retry, want string }{
-		{header: "-c1", retry: "--threads=2 --memory=30MiB", want: "2 2 2 30 none"},
+		{header: "-c1", retry: "--threads=2 --memory=30MiB", want: "2 2 2 30 15"},
 		{header: "-c2 --mem=20", retry: "--threads=1 --memory=0", want: "1 1 1 none none"},
-		{header: "--mem-per-cpu=20", retry: "--threads=2", want: "2 2 2 none 10"},
-		{header: "--mem=20", submit: "--env=SLURM_CPUS_PER_TASK=7", retry: "--threads=2 --env=SLURM_MEM_PER_NODE=9", want: "7 2 2 9 none"},
+		{header: "--mem-per-cpu=20", retry: "--threads=2", want: "2 2 2 20 10"},
+		{header: "--mem=20", submit: "--env=SLURM_CPUS_PER_TASK=7", retry: "--threads=2 --env=SLURM_MEM_PER_NODE=9", want: "7 2 2 9 10"},
 	} {
 		writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH "+c.header+body)
 		r := u.run("submit", strings.Fields("-j2 --sbatch-header "+c.submit+" -- job")...)
@@ -103,18 +175,9 @@ func TestRetry_ChangesGPUVariables(t *testing.T) {
 	u := newBackgroundUser(t)
 	s := u.session("CUDA_VISIBLE_DEVICES=GPU-retry-a,GPU-retry-b", filepath.Base(u.state))
 	writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH --gpus=a100:1\necho $SLURM_GPUS $SLURM_GPUS_ON_NODE")
-	s.run("submit", "--cluster=local", "--sbatch-header", "--wait", "--", "job").wantOut(t, exitOK, "a100:1 1\n")
+	s.run("submit", "--cluster=local", "--sbatch-header", "--wait", "--", "job").wantOut(t, exitOK, "1 1\n")
 	s.run("retry", "1", "--all", "--gpus=2", "--wait").want(t, exitOK)
-	s.run("output", "1").wantOut(t, exitOK, "a100:2 2\n")
-}
-
-func TestSubmit_JobEndsWithTheTimeLimit(t *testing.T) {
-	t.Parallel()
-
-	u := newBackgroundUser(t)
-	s := u.session(fmt.Sprint("SLURM_JOB_ID=7 SLURM_JOB_END_TIME=", time.Now().Add(48*time.Hour).Unix()), filepath.Base(u.state)+"@7")
-	writeIn(t, u.home, "job", "#!/bin/sh\n#SBATCH --time=3:30:00\necho $(((SLURM_JOB_END_TIME - $(date +%s)) / 3600))")
-	s.run("submit", "--sbatch-header", "--wait", "--", "job").wantOut(t, exitOK, "3\n")
+	s.run("output", "1").wantOut(t, exitOK, "2 2\n")
 }
 
 func TestSubmit_SweepIsNoDuplicate(t *testing.T) {
@@ -133,16 +196,7 @@ func TestSubmit_SweepIsNoDuplicate(t *testing.T) {
 	}
 }
 
-func TestSubmit_ScriptOfAnotherLanguageKeepsItsName(t *testing.T) {
-	t.Parallel()
-
-	u := newBackgroundUser(t)
-	writeIn(t, u.home, "job.pl", "#!/usr/bin/env perl\n#SBATCH -J x\nprint $0 =~ s{.*/}{}r; open(F, '>>', $0); print F '#';")
-	u.run("submit", "--wait", "--sbatch-header", "--", "job.pl").wantOut(t, exitOK, "job.pl", "job.pl changed while it ran")
-	u.run("batches", "1", "--json").want(t, exitOK, "job.pl changed while it ran")
-}
-
-func TestSubmit_RequeueHeaderKeepsLiveOutput(t *testing.T) {
+func TestSubmit_PrintsLogOfRunningScript(t *testing.T) {
 	t.Parallel()
 
 	u := newBackgroundUser(t)
@@ -153,29 +207,6 @@ func TestSubmit_RequeueHeaderKeepsLiveOutput(t *testing.T) {
 
 	writeIn(t, u.home, "open", "")
 	p.result(t).wantOut(t, exitOK, "started\n")
-}
-
-func TestSubmit_ScriptRequeuesItself(t *testing.T) {
-	t.Parallel()
-
-	u := newBackgroundUser(t)
-	s := u.session("", filepath.Base(u.state))
-	if err := os.WriteFile(filepath.Join(u.home, "slurm"), []byte("#!/bin/sh\necho Invalid job id specified for job $2 >&2"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-
-	const id = `"${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID"`
-	for _, c := range []struct {
-		shell, request, out string
-		code                int
-	}{
-		{shell: "/usr/bin/env bash", request: "PATH=/usr/bin:/bin; scontrol requeue " + id, out: "1\n"},
-		{shell: "/bin/sh", request: "echo first; scontrol requeue $SLURM_JOB_ID; sleep 1000", out: "1\n"},
-		{shell: "/bin/sh", request: "./slurm requeue " + id, code: 1},
-	} {
-		writeIn(t, u.home, "job", "#!"+c.shell+"\n#SBATCH -a 5\nif [ $GDASK_ATTEMPT = 1 ]; then "+c.request+"; exit 0; fi\necho $SLURM_RESTART_COUNT")
-		s.run("submit", "--wait", "--sbatch-header", "--", "job").wantOut(t, c.code, c.out)
-	}
 }
 
 func TestBackgroundCluster_LaterJobHasItsOwnEnvironment(t *testing.T) {

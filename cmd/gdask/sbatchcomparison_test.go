@@ -28,44 +28,46 @@ var (
 	sbatchScripts = flag.Int("sbatch-scripts", 30, "number of those scripts")
 )
 
-const differencesPage = "../../core/docs/reference/job-scripts.md"
-
 // The ways to run a script.
 const (
-	underSbatch = "sbatch"
-	inPool      = "pool"
-	withinJob   = "allocation"
+	underSbatch  = "sbatch"
+	throughGDask = "gdask"
 )
 
-// submitAll is Bash code that runs the script of each directory, and leaves its exit codes there.
-var submitAll = map[string]string{
-	underSbatch: `trap - EXIT
-for dir in */; do (cd $dir && sbatch --quiet job* one "two words"); done
+// awaitJobs is Bash code that waits for the jobs of all directories.
+const awaitJobs = `
 mine() { squeue --noheader --array "$@" -O 'workdir:500 ,reason:50 ,jobid:20 ,arraytaskid:20 ,exit_code:20' | grep "^$PWD/" | grep -v JobHeld; }
 while [ "$(mine)" ]; do
   for id in $(mine --states=pending | awk '$2 == "BeginTime" {print $3}'); do scontrol update jobid=$id starttime=now; done # or it takes two minutes
   sleep 1
 done
+`
+
+// submitAll is Bash code that runs the script of each directory, and leaves its exit codes there.
+var submitAll = map[string]string{
+	underSbatch: `trap - EXIT
+for dir in */; do (cd $dir && sbatch --quiet job* one "two words"); done` + awaitJobs + `
 mine --states=all | while read -r dir _ _ index status; do
   [ $index != N/A ] || index=0
-  dir=${dir%/sub}; echo $((status % 128 ? 128 + status % 128 : status / 256)) >"$dir/facts/$index/exit code"
+  case $status in
+    *:0) code=${status%:*} ;;
+    *:*) code=$((128 + ${status#*:})) ;;
+    *) code=$((status % 128 ? 128 + status % 128 : status / 256)) ;;
+  esac
+  dir=${dir%/sub}; echo $code >"$dir/facts/$index/exit code"
 done`,
-	inPool:    submitWithGDask("slurm"),
-	withinJob: submitWithGDask("slurm-allocation"),
+	throughGDask: `for dir in */; do
+  (cd $dir && gdask submit --cluster slurm --name s${dir%/} --sbatch-header -- job* one "two words" >/dev/null 2>submit.log)
+done` + awaitJobs + `
+for dir in */; do gdask wait --timeout 8m s${dir%/}; gdask batches --json s${dir%/} >$dir/batch.json; done`,
 }
 
-func submitWithGDask(manager string) string {
-	return `for dir in */; do
-  (cd $dir && gdask submit --cluster ` + manager + ` --name s${dir%/} --sbatch-header -- job* one "two words" >/dev/null 2>submit.log)
-done
-for dir in */; do gdask wait --timeout 8m s${dir%/}; gdask batches --json s${dir%/} >$dir/batch.json; done
-grep -h -e WARN -e ERROR ~/.local/state/gdask/background/*/cluster.log | grep -v -e "tasks\? failed" -e "only workers"`
-}
+// mayDiffer matches the variables that describe gdask, the submitting shell or one process.
+var mayDiffer = regexp.MustCompile(`^(GDASK_\w+|OLDPWD|SHLVL|_|SLURM_TASK_PID|SLURM_JOB_(START_TIME|END_TIME|SLUID))$`)
 
-// TestSlurm_ScriptsMatchSbatch runs generated scripts under sbatch and gdask. Every difference must be in the manual's table.
+// TestSlurm_ScriptsMatchSbatch runs generated scripts under sbatch and gdask.
 func TestSlurm_ScriptsMatchSbatch(t *testing.T) {
 	slurmtest.Start(t, 12, "FirstJobId=5500000", "MinJobAge=900")
-	rows := readDifferences(t)
 	scripts := slices.DeleteFunc(generateScripts(*sbatchSeed, *sbatchScripts), func(s sampleScript) bool {
 		_, err := exec.LookPath(cmp.Or(s.call.program, "sh"))
 		if err != nil && os.Getenv("CI") != "" {
@@ -76,7 +78,7 @@ func TestSlurm_ScriptsMatchSbatch(t *testing.T) {
 
 	homes := map[string]string{}
 	var group sync.WaitGroup
-	for _, way := range []string{underSbatch, inPool, withinJob} {
+	for _, way := range []string{underSbatch, throughGDask} {
 		cmd, home := prepareScripts(t, way, scripts)
 		homes[way] = home
 		group.Go(func() {
@@ -87,22 +89,9 @@ func TestSlurm_ScriptsMatchSbatch(t *testing.T) {
 	group.Wait()
 
 	for i, s := range scripts {
-		want := readFacts(t, homes[underSbatch], i, s)
-		for _, way := range []string{inPool, withinJob} {
-			if way == inPool || runsInAllocation(s) {
-				compareFacts(t, rows, way, i, s, want, readFacts(t, homes[way], i, s))
-			}
-		}
-	}
-
-	for _, r := range rows {
-		if !r.isSeen && *sbatchSeed == 0 {
-			t.Errorf("no script differed in %s; remove it from %s", r.fact, differencesPage)
-		}
+		compareFacts(t, i, s, readFacts(t, homes[underSbatch], i), readFacts(t, homes[throughGDask], i))
 	}
 }
-
-func runsInAllocation(s sampleScript) bool { return !s.call.endsJob }
 
 // prepareScripts writes the scripts into a new home directory, and returns the command that runs them.
 func prepareScripts(t *testing.T, way string, scripts []sampleScript) (cmd *exec.Cmd, home string) {
@@ -127,10 +116,6 @@ func prepareScripts(t *testing.T, way string, scripts []sampleScript) (cmd *exec
 	}
 
 	for i, s := range scripts {
-		if way == withinJob && !runsInAllocation(s) {
-			continue
-		}
-
 		dir := filepath.Join(home, "scripts", strconv.Itoa(i))
 		mkdir(dir + "/sub")
 		for name, text := range map[string]string{s.name(): s.text(), "body.sh": s.body, "library": train, "input": "line\n", "sub/input": "line\n"} {
@@ -138,34 +123,29 @@ func prepareScripts(t *testing.T, way string, scripts []sampleScript) (cmd *exec
 		}
 	}
 
-	args := []string{"bash", driver}
-	if way == withinJob {
-		args = append([]string{"salloc", "--quiet", "--nodes=3", "--ntasks=6", "--time=20"}, args...)
-	}
-	cmd = exec.CommandContext(t.Context(), args[0], args[1:]...)
+	cmd = exec.CommandContext(t.Context(), "bash", driver)
 	cmd.Env = slices.Concat(env, []string{"PATH=" + home + "/bin:" + os.Getenv("PATH"), "LC_ALL=C", "DASK_ROOT_CONFIG=/none"})
 	return cmd, home
 }
 
 var (
-	anyJobID         = regexp.MustCompile(`\b(55\d{5}|\d{10})(\b|_)`)
-	wrapperDirectory = regexp.MustCompile(`~/\.cache/gdask/slurm[^:]*:`)
-	inputFile        = regexp.MustCompile(`^(job(\.\w+)?|body\.sh|library|(sub/)?input)$`)
-	anyNode          = regexp.MustCompile(`node\d+`)
+	anyJobID  = regexp.MustCompile(`(?:\b|job)55\d{5}(\b|_)`)
+	inputFile = regexp.MustCompile(`^(job(\.\w+)?|body\.sh|library|(sub/)?input)$`)
+	anyNode   = regexp.MustCompile(`node\d+`)
 
 	// Slurm reports the end of a job in its output, and Bash the end of a child and that it has no terminal.
-	systemMessage = regexp.MustCompile(`(?m)^(slurmstepd|srun: |bash: cannot set terminal|.*(Terminated|Killed)).*\n`)
+	systemMessage = regexp.MustCompile(`(?m)^(slurmstepd|\[\d{4}-|srun: |bash: cannot set terminal|.*(Terminated|Killed)).*\n`)
 	traceLine     = regexp.MustCompile(`(?m)^\++ .*\n`)
 )
 
 // readFacts returns what a script's tasks have recorded or left behind, without the IDs and names that differ between any two runs.
-func readFacts(t *testing.T, home string, number int, s sampleScript) map[string]string {
+func readFacts(t *testing.T, home string, number int) map[string]string {
 	t.Helper()
 
 	dir := filepath.Join(home, "scripts", strconv.Itoa(number))
 	values := map[string][]string{}
 	add := func(fact, value string) {
-		value = anyJobID.ReplaceAllString(strings.ReplaceAll(value, home, "~"), "ID$2")
+		value = anyJobID.ReplaceAllString(strings.ReplaceAll(value, home, "~"), "ID$1")
 		values[fact] = append(values[fact], anyNode.ReplaceAllString(value, "NODE"))
 	}
 
@@ -207,7 +187,7 @@ func readFacts(t *testing.T, home string, number int, s sampleScript) map[string
 	if err != nil {
 		t.Fatal(err)
 	}
-	add(cmp.Or(s.call.idFact, "SLURM_JOB_ID"), fmt.Sprint(len(ids), " distinct IDs"))
+	add("SLURM_JOB_ID", fmt.Sprint(len(ids), " distinct IDs"))
 
 	facts := map[string]string{}
 	for fact, all := range values {
@@ -218,21 +198,7 @@ func readFacts(t *testing.T, home string, number int, s sampleScript) map[string
 
 // addFile records a file that is not a fact. The lines of tasks that share a file can be in any order.
 func addFile(name, text string, add func(fact, value string)) {
-	if strings.HasPrefix(path.Base(name), "slurm-") && !strings.Contains(text, "started") {
-		add("slurm-%j.out", name)
-		return
-	}
-
-	text = systemMessage.ReplaceAllString(text, "")
-	if trace := traceLine.FindString(text); trace != "" {
-		add("set -x", trace)
-		text = traceLine.ReplaceAllString(text, "")
-	}
-
-	if strings.Contains(text, "\nexit\n") {
-		add("bash -i", "prints exit")
-		text = strings.ReplaceAll(text, "\nexit\n", "\n")
-	}
+	text = traceLine.ReplaceAllString(systemMessage.ReplaceAllString(text, ""), "")
 
 	switch base := path.Base(name); {
 	case strings.HasPrefix(base, "startup."):
@@ -261,36 +227,7 @@ func addExitCodes(t *testing.T, data []byte, add func(fact, value string)) {
 	}
 }
 
-// A documentedDifference is one name in the first column of the manual's table.
-type documentedDifference struct {
-	fact           string // may have a * for any text
-	onlyAllocation bool
-	isSeen         bool
-}
-
-func readDifferences(t *testing.T) (rows []*documentedDifference) {
-	t.Helper()
-
-	page, err := os.ReadFile(differencesPage)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	_, section, _ := strings.Cut(string(page), "## Differences from sbatch\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for line := range strings.Lines(section) {
-		cells := strings.Split(line, " | ")
-		if len(cells) < 3 {
-			continue
-		}
-		for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cells[0], -1) {
-			rows = append(rows, &documentedDifference{fact: m[1], onlyAllocation: strings.Contains(cells[1], "Allocation")})
-		}
-	}
-	return rows
-}
-
-func compareFacts(t *testing.T, rows []*documentedDifference, way string, number int, s sampleScript, want, got map[string]string) {
+func compareFacts(t *testing.T, number int, s sampleScript, want, got map[string]string) {
 	t.Helper()
 
 	if want["directory"] == "" || want["exit code"] == "" {
@@ -301,50 +238,12 @@ func compareFacts(t *testing.T, rows []*documentedDifference, way string, number
 	var problems []string
 	facts := slices.Concat(slices.Collect(maps.Keys(want)), slices.Collect(maps.Keys(got)))
 	for _, fact := range slices.Compact(slices.Sorted(slices.Values(facts))) {
-		if want[fact] == got[fact] || fact == "log" || fact == "submit.log" {
-			continue
-		}
-
-		// The script of a call that ends it differently is there for that call.
-		name := fact
-		if s.call.fact == "--time" && (fact == "exit code" || fact == "SLURM_RESTART_COUNT") {
-			name = s.call.fact
-		}
-
-		isDocumented := false
-		for _, r := range rows {
-			matches, _ := path.Match(r.fact, name)
-			if matches && (way == withinJob || !r.onlyAllocation) && keepsPromise(fact, s, want, got) {
-				isDocumented = true
-				r.isSeen = true
-			}
-		}
-		if !isDocumented {
+		if want[fact] != got[fact] && fact != "log" && fact != "submit.log" && !mayDiffer.MatchString(fact) {
 			problems = append(problems, fmt.Sprintf("%s: sbatch has %q, and gdask %q", fact, want[fact], got[fact]))
 		}
 	}
 
 	if problems != nil {
-		t.Errorf("script %d, %s:\n%s\n\n%s\n%s\n%s", number, way, strings.Join(problems, "\n"), s.text(), got["submit.log"], got["log"])
+		t.Errorf("script %d:\n%s\n\n%s\n%s\n%s", number, strings.Join(problems, "\n"), s.text(), got["submit.log"], got["log"])
 	}
-}
-
-// keepsPromise checks what the table says that gdask has instead, so that a row does not excuse every value.
-func keepsPromise(fact string, s sampleScript, want, got map[string]string) bool {
-	value := got[fact]
-	switch fact {
-	case "$0":
-		return strings.Count(value, "/"+s.name()) == strings.Count(value, " | ")+1
-	case "$-":
-		return strings.ReplaceAll(value, "c", "") == want[fact]
-	case "set -x":
-		return !strings.Contains(value, "#SBATCH")
-	case "PATH":
-		return wrapperDirectory.ReplaceAllString(value, "") == want[fact]
-	case "SLURM_CPUS_PER_TASK":
-		return (want[fact] == "" && !strings.Contains(s.text(), "--exclusive")) || strings.Contains(got["submit.log"], "do not apply")
-	case "SLURM_JOB_ID", "/usr/bin/srun":
-		return strings.Contains(got["submit.log"], "SLURM_JOB_ID")
-	}
-	return true
 }

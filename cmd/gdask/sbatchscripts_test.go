@@ -10,7 +10,7 @@ import (
 )
 
 // This file generates the job scripts of TestSlurm_ScriptsMatchSbatch. A script records what it observes as facts: files
-// in facts/TASK, which are named as the manual's table of differences names them.
+// in facts/TASK.
 
 // A language is a way to start a script and run shell code in it.
 type language struct {

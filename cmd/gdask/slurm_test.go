@@ -142,7 +142,7 @@ rmdir "$scratch"
 	path := writeIn(t, u.home, "job.sh", job)
 	_, want := runInProject(t, os.Environ(), "sbatch --wait --quiet --array=4-8:3 --mem=100 --output=/dev/null "+path)
 
-	u.run("submit", "--array=4-8:3", "-j2", "--wait", "--", "bash", path).want(t, exitOK, "its own SLURM_JOB_ID")
+	u.run("submit", "--array=4-8:3", "-j2", "--wait", "--sbatch-header", "--", path).want(t, exitOK)
 	for _, name := range []string{"4.out", "7.out"} {
 		if got, _ := os.ReadFile(filepath.Join(u.home, name)); len(got) == 0 || string(got) != want[name] {
 			t.Errorf("%s has %q, and under sbatch %q", name, got, want[name])

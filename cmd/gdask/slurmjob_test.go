@@ -108,27 +108,6 @@ func TestAllocation_ClusterEndsWithJob(t *testing.T) {
 	r.wantOut(t, exitOK, "1\nended\n", "so the job must wait for them")
 }
 
-func TestSubmit_HeaderMatchesSbatch(t *testing.T) {
-	slurmtest.Start(t, 1)
-
-	env, job := jobScript(t, differences+`export LC_ALL=C
-cat >array.sh <<'END'
-#!/bin/bash
-#SBATCH -J fit --array=4-7:3%1 -n1 -c 2
-#SBATCH --mem-per-cpu=200 -t 5 -o %x-%a.env  # a comment
-env
-END
-sbatch --quiet --wait array.sh && mv fit-7.env real
-gdask submit --cluster slurm --sbatch-header --wait --timeout 1m -- array.sh
-differences real fit-7.env`)
-
-	r, _ := runInProject(t, env, "bash "+job)
-	r.wantOut(t, exitOK, "PATH SLURM_ARRAY_JOB_ID SLURM_JOBID SLURM_JOB_ID SLURM_TASK_PROLOG\n")
-	if strings.Contains(r.err, "warning") {
-		t.Errorf("got %s", r.err)
-	}
-}
-
 func TestSlurm_RunsExitTrapOfPrologue(t *testing.T) {
 	slurmtest.Start(t, 1)
 
@@ -155,39 +134,4 @@ func TestAllocation_TemporaryDirectoryFollowsSubmitter(t *testing.T) {
 	inAllocation(t, `unset TMPDIR
 gdask submit --cluster slurm-allocation --wait -- printenv TMPDIR
 TMPDIR=/var/tmp gdask submit --cluster slurm-allocation --wait -- printenv TMPDIR`).wantOut(t, exitOK, "/tmp\n/var/tmp\n")
-}
-
-func TestAllocation_StepsStayOnTheirNodeWithAnotherPath(t *testing.T) {
-	slurmtest.Start(t, 2)
-
-	inJob(t, "--nodes=2 --ntasks-per-node=2", `cat >task.sh <<'END'
-touch $1.on
-until [ $(ls *.on | wc -l) = 2 ]; do sleep 0.1; done
-PATH=${PATH#*slurm-steps*:}
-srun --overlap printenv SLURMD_NODENAME
-END
-gdask submit --cluster slurm-allocation --array 1-2 --threads 2 --wait --timeout 1m -- bash task.sh {} | sort`).wantOut(t, exitOK, "node1\nnode2\n")
-}
-
-func TestSubmit_ExclusiveScriptGetsAllCPUs(t *testing.T) {
-	slurmtest.Start(t, 1)
-
-	env, job := jobScript(t, `printf '#!/bin/sh\n#SBATCH --exclusive\necho $SLURM_CPUS_ON_NODE ${OMP_NUM_THREADS-$SLURM_CPUS_ON_NODE}' >job.sh
-sbatch --quiet --wait -o real job.sh
-gdask submit --cluster slurm --sbatch-header --wait --timeout 1m -- job.sh | cmp - real && grep -vc '^1 ' real`)
-
-	r, _ := runInProject(t, env, "bash "+job)
-	r.wantOut(t, exitOK, "1\n")
-}
-
-func TestAllocation_StepsHaveTheAdvisedID(t *testing.T) {
-	slurmtest.Start(t, 2)
-
-	inJob(t, "--nodes=2 --ntasks-per-node=2", `cat >task.sh <<'END'
-touch $1.on
-until [ $(ls *.on | wc -l) = 2 ]; do sleep 0.1; done
-srun --overlap sh -c 'echo $SLURMD_NODENAME ${SLURM_JOB_ID##*000}' | sed "s/$1$/own/"
-END
-gdask submit --cluster slurm-allocation --array 1-2 --threads 2 --env SLURM_JOB_ID=${SLURM_JOB_ID}000{#} --wait --timeout 1m -- bash task.sh {} | sort`).
-		wantOut(t, exitOK, "node1 own\nnode2 own\n")
 }

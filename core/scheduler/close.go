@@ -97,7 +97,7 @@ func (s *Scheduler) endSession(ctx context.Context) error {
 func (s *Scheduler) cancelJobs(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout/2)
 	defer cancel()
-	s.requests.Batches.UpdateJobs(ctx)
+	s.requests.Batches.StopJobs(ctx)
 }
 
 // suspendSession tells the workers and clients to wait for the next scheduler.

@@ -7,7 +7,7 @@ import (
 
 func TestParseHeader_ReadsWhatSbatchReads(t *testing.T) {
 	for script, want := range map[string][]Directive{
-		"#SBATCH -Hc4 --part long":              {{Name: "H"}, {Name: "cpus-per-task", Value: "4"}, {Name: "partition", Value: "long"}},
+		"#SBATCH -Hc4 --part long":              {{Name: "hold"}, {Name: "cpus-per-task", Value: "4"}, {Name: "partition", Value: "long"}},
 		"#SBATCH --comment='a -c 2' # -t 5":     {{Name: "comment", Value: "a -c 2"}},
 		`#SBATCH -J my\ job\#1`:                 {{Name: "job-name", Value: "my job#1"}},
 		"#SBATCH --exclusive -t 5":              {{Name: "exclusive"}, {Name: "time", Value: "5"}},

@@ -119,7 +119,7 @@ while [ $# -gt 0 ]; do
 	esac
 	shift
 done
-echo "7|RUNNING|0:0|NONE|n1|None|$name|" >>"$SITE/${cluster%%,*}"`,
+echo "7|RUNNING|0:0|NONE|n1|None|7|0|1|$name|(null)|" >>"$SITE/${cluster%%,*}"`,
 	"squeue": `case " $* " in *" --noheader "*) quiet=yes ;; esac
 for cluster in $(echo "${SLURM_CLUSTERS:-here}" | tr , ' '); do
 	[ "$quiet" ] || [ -z "$SLURM_CLUSTERS" ] || printf 'CLUSTER: %s\nJOBID|STATE|EXIT_CODE|END_TIME|EXEC_HOST|REASON|NAME|\n' "$cluster"
@@ -171,7 +171,7 @@ func TestOptions_SelectCluster(t *testing.T) {
 
 			// Another cluster may have a job with the same ID.
 			other := filepath.Join(site, map[string]string{"far": "here", "here": "far"}[c.want])
-			if err := os.WriteFile(other, []byte("7|RUNNING|0:0|NONE|n1|None|another|\n"), 0o600); err != nil {
+			if err := os.WriteFile(other, []byte("7|RUNNING|0:0|NONE|n1|None|7|0|1|another|(null)|\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			if list, err := m.List(t.Context(), pool.ID); err != nil || len(list) != 1 ||

@@ -12,7 +12,7 @@ import (
 // hiddenSite counts the squeue calls, and has one job in a hidden partition once sbatch has run.
 var hiddenSite = map[string]string{
 	"squeue":  `echo >>"$SITE/calls"; case " $* " in *" --all "*) cat "$SITE/jobs" ;; esac; true`,
-	"sbatch":  `echo "7|PENDING|0:0|NONE|n/a|Priority|gdask-test.job-1|" >"$SITE/jobs"`,
+	"sbatch":  `echo "7|PENDING|0:0|NONE|n/a|Priority|7|0|1|gdask-test.job-1|(null)|" >"$SITE/jobs"`,
 	"scancel": `rm "$SITE/jobs"`,
 }
 

@@ -125,60 +125,60 @@ func TestSubmit_ArraysKeepJobIDs(t *testing.T) {
 func TestJobStatus_States(t *testing.T) {
 	now := time.Unix(1000, 0)
 	for line, want := range map[string]clustermanager.JobStatus{
-		"12|PENDING|0|N/A|n/a|Resources|p.job-5|": {State: clustermanager.Queued, Reason: "Slurm job 12: Resources"},
-		"12_3|PENDING|0|N/A|n/a|None|p.job-2+|":   {State: clustermanager.Queued, Reason: "Slurm job 12_3: PENDING"},
-		"12|PENDING|0|N/A|n/a|PartitionTimeLimit|p.job-5|": {
+		"12|PENDING|0|N/A|n/a|Resources|7|0|1|p.job-5|(null)|": {State: clustermanager.Queued, Reason: "Slurm job 12: Resources"},
+		"12_3|PENDING|0|N/A|n/a|None|7|0|1|p.job-2+|(null)|":   {State: clustermanager.Queued, Reason: "Slurm job 12_3: PENDING"},
+		"12|PENDING|0|N/A|n/a|PartitionTimeLimit|7|0|1|p.job-5|(null)|": {
 			State: clustermanager.Queued,
 			Reason: "Slurm job 12: PartitionTimeLimit: the time limit exceeds the partition's maximum; " +
 				"lower the workers' time limit or choose another partition",
 		},
-		"12|RUNNING|0|2000|n1|None|p.job-5|": {
+		"12|RUNNING|0|2000|n1|None|7|0|1|p.job-5|(null)|": {
 			State:    clustermanager.Running,
 			Host:     "n1",
 			Reason:   "Slurm job 12",
 			Deadline: time.Unix(2000, 0),
 		},
-		"12|RUNNING|0|NONE|n1|None|p.job-5|":    {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12"},
-		"12|SUSPENDED|0|NONE|n1|None|p.job-5|":  {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SUSPENDED"},
-		"12|COMPLETING|15|990|n1|None|p.job-5|": {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: COMPLETING"},
-		"12|COMPLETING|15|900|n1|None|p.job-5|": {
+		"12|RUNNING|0|NONE|n1|None|7|0|1|p.job-5|(null)|":    {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12"},
+		"12|SUSPENDED|0|NONE|n1|None|7|0|1|p.job-5|(null)|":  {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: SUSPENDED"},
+		"12|COMPLETING|15|990|n1|None|7|0|1|p.job-5|(null)|": {State: clustermanager.Running, Host: "n1", Reason: "Slurm job 12: COMPLETING"},
+		"12|COMPLETING|15|900|n1|None|7|0|1|p.job-5|(null)|": {
 			State:  clustermanager.Ended,
 			Host:   "n1",
 			Reason: "Slurm job 12: COMPLETING",
 			Cause:  clustermanager.Cancelled,
 		},
-		"12|COMPLETING|256|900|n1|NonZeroExitCode|p.job-5|": {
+		"12|COMPLETING|256|900|n1|NonZeroExitCode|7|0|1|p.job-5|(null)|": {
 			State:    clustermanager.Ended,
 			Host:     "n1",
 			Reason:   "Slurm job 12: COMPLETING",
 			Cause:    clustermanager.Failed,
 			ExitCode: 1,
 		},
-		"12|TIMEOUT|0|900|n1|TimeLimit|p.job-5|": {
+		"12|TIMEOUT|0|900|n1|TimeLimit|7|0|1|p.job-5|(null)|": {
 			State:  clustermanager.Ended,
 			Host:   "n1",
 			Reason: "Slurm job 12: TIMEOUT",
 			Cause:  clustermanager.TimeLimit,
 		},
-		"12|PREEMPTED|0|900|n1|None|p.job-5|": {
+		"12|PREEMPTED|0|900|n1|None|7|0|1|p.job-5|(null)|": {
 			State:  clustermanager.Ended,
 			Host:   "n1",
 			Reason: "Slurm job 12: PREEMPTED",
 			Cause:  clustermanager.Preempted,
 		},
-		"12|OUT_OF_MEMORY|0|900|n1|OutOfMemory|p.job-5|": {
+		"12|OUT_OF_MEMORY|0|900|n1|OutOfMemory|7|0|1|p.job-5|(null)|": {
 			State:  clustermanager.Ended,
 			Host:   "n1",
 			Reason: "Slurm job 12: OUT_OF_MEMORY; increase the workers' memory limit",
 			Cause:  clustermanager.OutOfMemory,
 		},
-		"12|FAILED|1|900||BadConstraints|p.job-5|": {
+		"12|FAILED|1|900||BadConstraints|7|0|1|p.job-5|(null)|": {
 			State:    clustermanager.Ended,
 			Reason:   "Slurm job 12: BadConstraints",
 			Cause:    clustermanager.Failed,
 			ExitCode: -1,
 		},
-		"12|FAILED|4021|900|n1|JobLaunchFailure|p.job-5|": {
+		"12|FAILED|4021|900|n1|JobLaunchFailure|7|0|1|p.job-5|(null)|": {
 			State: clustermanager.Ended,
 			Host:  "n1",
 			Reason: "Slurm job 12: the node could not write the job's output; " +
@@ -186,12 +186,12 @@ func TestJobStatus_States(t *testing.T) {
 			Cause:    clustermanager.Failed,
 			ExitCode: -1,
 		},
-		"12|PENDING|0|N/A|n/a|ReqNodeNotAvail, UnavailableNodes:n1|p.job-5|": {
+		"12|PENDING|0|N/A|n/a|ReqNodeNotAvail, UnavailableNodes:n1|7|0|1|p.job-5|(null)|": {
 			State: clustermanager.Queued,
 			Reason: "Slurm job 12: ReqNodeNotAvail, UnavailableNodes:n1: nodes are down or reserved, " +
 				"for example for maintenance; wait, or lower the workers' time limit so that they finish before the reservation",
 		},
-		"12|SOMETHING_NEW|0|900|n1|None|p.job-5|": {
+		"12|SOMETHING_NEW|0|900|n1|None|7|0|1|p.job-5|(null)|": {
 			State:  clustermanager.Running,
 			Host:   "n1",
 			Reason: "Slurm job 12: SOMETHING_NEW",
@@ -204,7 +204,7 @@ func TestJobStatus_States(t *testing.T) {
 		}
 	}
 
-	for _, line := range []string{"CLUSTER: one", "", "12|RUNNING|0|NONE|n1|None|somebody's|job|", "12|CANCELLED|0|900|n/a|None|p.job-2+|"} {
+	for _, line := range []string{"CLUSTER: one", "", "12|RUNNING|0|NONE|n1|None|7|0|1|somebody's|job|(null)|", "12|CANCELLED|0|900|n/a|None|7|0|1|p.job-2+|(null)|"} {
 		if j, _ := parseJob(line); j.pool != "" {
 			t.Errorf("%q is the job %+v", line, j)
 		}
@@ -270,7 +270,7 @@ func TestJobStatus_ExitsAcrossReleases(t *testing.T) {
 		{"STAGE_OUT|256|900|n1|NonZeroExitCode", "STAGE_OUT|1:0|900|n1|NonZeroExitCode"}: {Cause: clustermanager.Failed, ExitCode: 1},
 	} {
 		for _, line := range lines {
-			j, ok := parseJob("12|" + line + "|p.job-5|\n")
+			j, ok := parseJob("12|" + line + "|7|0|1|p.job-5|(null)|\n")
 			got := j.jobStatus(time.Unix(1000, 0))
 			if !ok || got.State != clustermanager.Ended || got.Cause != want.Cause ||
 				got.ExitCode != want.ExitCode || !strings.Contains(got.Reason, want.Reason) {

@@ -24,15 +24,14 @@ type Counts struct {
 	Queued  int // tasks outside the window
 	Waiting int // tasks that wait for other batches
 	Failed  int // failed tasks of unsettled batches
-	Running int // tasks that are Slurm jobs
 	Done    int // 0 unless the prefix belongs to one batch
 }
 
-// Counts returns the counts of all batches by task prefix.
+// Counts returns the counts of the batches that need workers, by task prefix.
 func (m *Machine) Counts() map[string]Counts {
 	all := map[string]Counts{}
 	for _, b := range m.batches {
-		if b.items.Count == 1 && (b.settled || (len(b.active) > 0 && !b.hasOwnJobs)) {
+		if b.hasOwnJobs || (b.items.Count == 1 && (b.settled || len(b.active) > 0)) {
 			continue
 		}
 
@@ -45,11 +44,6 @@ func (m *Machine) Counts() map[string]Counts {
 		case b.settled:
 		case len(b.awaits) > 0:
 			c.Waiting += b.unfinished()
-		case b.hasOwnJobs:
-			running := min(len(b.jobRuns()), b.unfinished())
-			c.Running += running
-			c.Queued += b.unfinished() - running
-			c.Failed += b.failed
 		default:
 			c.Queued += b.unstarted() + len(b.delayed)
 			c.Failed += b.failed

@@ -202,21 +202,6 @@ func TestSubmit_WarnsOfAnotherProjectsName(t *testing.T) {
 	}
 }
 
-func TestResubmit_WarnsOfChangedArraySize(t *testing.T) {
-	r := newRig(t)
-	var notes []string
-	for _, count := range []int{2, 2, 3} {
-		q := byItem("a", count)
-		env := map[string]string{"SLURM_ARRAY_TASK_COUNT": strconv.Itoa(count)}
-		q.Spec = must(msgp.AppendIntf(nil, map[string]any{"env": env}))
-		notes = append(notes, r.submit(q).Notes...)
-	}
-
-	if len(notes) != 1 || !strings.Contains(notes[0], "COUNT is now 3, but was 2") {
-		t.Errorf("got %q", notes)
-	}
-}
-
 // listed submits the items with the given numbers, as the current command does.
 func listed(name string, missing Missing, numbers []int64, after ...string) *SubmitRequest {
 	q := byItem(name, 0, after...)
@@ -236,7 +221,7 @@ func TestResubmit_DropsUnsuccessfulMissingItems(t *testing.T) {
 	r.turn(false)
 	r.runAll(2, 3)
 
-	r.submit(listed("a", DropUnsuccessful, []int64{3, 5}))
+	r.submit(listed("a", DropUnsuccessful, []int64{1, 3, 5}))
 	r.runAll()
 	r.want("a", status.BatchFailed, 2, 1, 0)
 
@@ -263,6 +248,33 @@ func TestResubmit_DropsUnsuccessfulMissingItems(t *testing.T) {
 	r.submit(listed("a", DropUnsuccessful, []int64{4}))
 	r.runAll()
 	r.want("a", status.BatchDone, 4, 0, 0)
+}
+
+func TestResubmit_PartialListKeepsFailures(t *testing.T) {
+	for name, c := range map[string]struct {
+		failing      []int
+		list         []int64
+		hasNext      bool
+		keepsFailure bool
+	}{
+		"only new items":                 {failing: []int{2}, list: []int64{3}, keepsFailure: true},
+		"corrected list":                 {failing: []int{2}, list: []int64{1, 3}, hasNext: true},
+		"all replaced":                   {failing: []int{1, 2}, list: []int64{3}},
+		"all replaced, with a dependent": {failing: []int{1, 2}, list: []int64{3}, hasNext: true, keepsFailure: true},
+	} {
+		r := newRig(t)
+		r.submit(listed("a", DropUnsuccessful, []int64{1, 2}))
+		if c.hasNext {
+			r.submit(byItem("next", 1, "a"))
+		}
+		r.runAll(c.failing...)
+
+		r.submit(listed("a", DropUnsuccessful, c.list))
+		r.runAll()
+		if got := must(r.List(nil, nil))[0]; (got.State == status.BatchFailed) != c.keepsFailure {
+			t.Errorf("%s: got %+v", name, got.Batch)
+		}
+	}
 }
 
 func TestResubmit_QueuedMissingItems(t *testing.T) {

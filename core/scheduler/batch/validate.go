@@ -103,10 +103,12 @@ func (b *batch) checkSame(r *SubmitRequest, items *ItemList) error {
 		}
 	}
 
-	// Tasks read these files as they start, so a retry needs no command to run the new text.
+	// Only a job script is stored. Tasks read the others as they start, so a retry needs no command to run their new text.
 	correction := " -- COMMAND"
 	edited := b.editedScripts(r)
-	if len(differences) == 0 && len(edited) > 0 && !slices.Contains(edited, b.jobScript) {
+	if slices.Contains(edited, b.jobScript) {
+		correction = " -- " + r.Command
+	} else if len(differences) == 0 && len(edited) > 0 {
 		correction = ""
 	}
 	for _, path := range edited {

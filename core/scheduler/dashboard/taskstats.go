@@ -45,7 +45,6 @@ func taskStatsOf(l *loop.Loop) *taskStats {
 	counts := m.Counts()
 	for _, b := range batches {
 		counts[state.Queued] += b.Queued
-		counts[state.Processing] += b.Running
 		counts[state.Waiting] += b.Waiting
 		counts[state.Erred] += b.Failed
 	}

@@ -106,7 +106,7 @@ func TestRun_Outcomes(t *testing.T) {
 			c.spec.Dir = dir
 		}
 		if got := outcome(t, r, c.spec); got != c.want {
-			t.Errorf("%q: got %q, want %q", c.spec, got, c.want)
+			t.Errorf("%+v: got %q, want %q", c.spec, got, c.want)
 		}
 	}
 }

@@ -7,11 +7,23 @@ import (
 	"testing"
 )
 
+func writeFiles(t *testing.T, dir string, files map[string]string) {
+	t.Helper()
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestDefine_Habits(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "job.sh"), []byte("#SBATCH --mem=4G\nsource $SLURM_ARRAY_TASK_ID\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	writeFiles(t, dir, map[string]string{
+		"job.sh":  "#SBATCH --mem=4G\nx=($SLURM_ARRAY_TASK_ID)\n",
+		"array":   "#!/bin/sh\n#SBATCH --array=1-3%2\necho $SLURM_ARRAY_TASK_ID\n",
+		"item.sh": "echo $GDASK_ITEM\n",
+		"id.sh":   "mkdir $SLURM_JOB_ID\n",
+	})
 
 	const lines = "--each-line - "
 	for _, c := range [][4]string{ // standard input, flags, arguments, outcome
@@ -21,15 +33,33 @@ func TestDefine_Habits(t *testing.T) {
 		{"a", "", "tool x", "tool x"},
 		{"a", lines, "tool {0} {}", "warning: {0} …\ntool {0} a"},
 		{"a", lines, "tool '{}'", "warning: …with its quotes"},
-		{"1", lines + "--shell", `echo $"{}"`, "warning: the script runs under /bin/sh…"},
+		{"1", lines + "--shell", `echo {a,b}`, "usage: the command has no placeholder…"},
 		{"a", "", "echo {}", "warning: …--each-line -"},
 		{"a", "-I @", "echo @", "usage: …--each-line -"},
 		{"", "", "echo {}", "warning: …\necho {}"},
-		{"", "", "echo ::: done :::", "warning: …\necho ::: done :::"},
+		{"", "", "echo ::: done :::", "echo ::: done :::"},
 		{"", "", "grep -c > {} ::: a", "grep -c '>' a"},
-		{"", "", "e ::: --shell", "warning: --shell is an item…"},
-		{"", "", "touch :::", "warning: …empty; give it items, or use --each-line for a list that may be empty\ntouch :::"},
-		{"a", lines + "--shell", `x=$(cat {}); echo "$x"`, "warning: the script runs under /bin/sh…"},
+		{"", "", "e ::: --shell --json", "e --shell\ne --json"},
+		{"", "", "e {} ::: a --dry-run", "usage: --dry-run would be an item…gdask --dry-run -- e {} ::: a"},
+		{"", "", "echo ::: a b", "echo a\necho b"},
+		{"", "", "e ::: a b :::+ c", "usage: …same length"},
+		{"", "", "e :::: list", "usage: …gdask --each-line list -- e {}"},
+		{"a", lines, "rm {} ::: b", "usage: ::: adds no items…"},
+		{"a", lines, "cut -d ::: -f2 {}", "cut -d ::: -f2 a"},
+		{"", "--array 1", "e ::: a", "e ::: a"},
+		{"", "--array 1-2", "e {} ::: a", "usage: ::: cannot add items…"},
+		{"a", lines, "md5sum", "usage: the command has no placeholder…gdask -- md5sum {}"},
+		{"a", lines + "--env ITEM={}", "e", "ITEM=a e"},
+		{"a", lines, "sh item.sh", "sh item.sh"},
+		{"a", "", "wc -l", "usage: …gdask --stdin FILE -- wc -l"},
+		{"a", "", "grep -c x", "usage: …standard input"},
+		{"a", "--shell", "sort | uniq -c", "usage: …standard input"},
+		{"a", "--shell", "sort < f", "bash --norc -c 'sort < f'"},
+		{"a", "", "wc -l f", "wc -l f"},
+		{"a", "", "head -n 1 f", "head -n 1 f"},
+		{"a", "", "grep -r x", "grep -r x"},
+		{"", "", "wc -l", "wc -l"},
+		{"", "", "touch :::", "usage: …empty; give it items"},
 		{"", "", "e {} :::", "usage: …empty"},
 		{"", "", "e {1}" + strings.Repeat(" ::: a b", 70), "usage: …limit"},
 		{"a", lines, "grep -E a{1} {}", "warning: …\ngrep -E a{1} a"},
@@ -51,16 +81,27 @@ func TestDefine_Habits(t *testing.T) {
 		{"", "--retries 10001", "e", "error: --retries is 10001…"},
 		{"a", lines, "echo {} > b", "warning: …--shell"},
 		{"a", lines, "cut -d | {}", "cut -d '|' a"},
-		{"a", lines + "--shell", `echo '{}\t'`, "warning: the script runs under /bin/sh…"},
+		{"a", lines + "--shell", `echo '{}\t'`, "_GDASK_1=a bash --norc…"},
 		{"a", lines + "--stdout ~/{}", "e", "e >/h/a"},
 		{"a.", lines, "e {.}", "warning: …ends with a dot"},
 		{"a\n#b", lines, "e {}", "warning: standard input, line 2 starts with #…"},
 		{"a\nb", "--csv -", "e {}", "warning: the first row…"},
-		{"job.sh\nb", "--csv -", "e {}", "warning: the first row…"},
-		{"", "--array 1", "bash job.sh", "warning: #SBATCH lines are ignored; to apply them, add --sbatch-header…\nbash job.sh"},
-		{"", "", "bash job.sh", "warning: …SLURM_ARRAY_TASK_ID is not set"},
+		{"a,b\n1,2", "--csv -", "e {a} {name}", "usage: standard input has no column {name}…"},
+		{"a\n1", "--csv -", "e {a} {title}", "warning: {title} is left unchanged…"},
+		{"", "--array 1", "bash job.sh", "bash job.sh"},
+		{"", "", "bash job.sh", "warning: #SBATCH lines are ignored…SLURM_ARRAY_TASK_ID is not set"},
 		{"", "", "./job.sh", "warning: ./job.sh has Bash syntax…"},
 		{"", "", "sbatch job.sh", "sbatch job.sh"},
+		{"", "", "./array", "usage: …would run once, without SLURM_ARRAY_TASK_ID; run: gdask --sbatch-header -- ./array"},
+		{"", "--shell", "true && sh array", "usage: …gdask --array 1-3 --limit 2 -- true"},
+		{"", "--array 2", "./array", "./array"},
+		{"", "--env SLURM_ARRAY_TASK_ID=2", "./array", "SLURM_ARRAY_TASK_ID=2 ./array"},
+		{"", "", "cat array", "cat array"},
+		{"", "", "sbatch array", "sbatch array"},
+		{"", "--array 1-2", "sh id.sh", "usage: the command uses SLURM_JOB_ID…"},
+		{"", "--array 1 --env SLURM_JOB_ID={#}", "sh id.sh", "SLURM_JOB_ID=1 sh id.sh"},
+		{"", "--shell", "scontrol requeue $SLURM_JOB_ID", "usage: the command requeues…"},
+		{"", "", "scontrol requeue ::: 7", "scontrol requeue 7"},
 	} {
 		in := Input{Stdin: strings.NewReader(c[0]), Piped: c[0] != "", Dir: dir, Environ: []string{"HOME=/h"}}
 		expect(t, c[:3], outcome(defineIn(in, c[1], strings.Fields(c[2])...)), c[3])

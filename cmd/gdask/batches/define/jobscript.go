@@ -19,6 +19,8 @@ import (
 // maxArraySize is the most that Slurm can be configured for.
 const maxArraySize = 4_000_001
 
+const byteOrderMark = "\uFEFF"
+
 var (
 	leadingZeros = lazyregexp.New(`\b0+(\d)`)
 
@@ -75,6 +77,10 @@ func (f *Flags) readJobScript(d *Definition, args []string, in Input) ([]string,
 		return args, nil
 	}
 
+	if strings.HasPrefix(s.text, byteOrderMark) || strings.Contains(s.text, "\r\n") {
+		return nil, usagef("%s has a byte order mark or CRLF line endings, which sbatch and shells do not accept; convert it with dos2unix", s.path)
+	}
+
 	manager, isInAllocation, err := f.manager(in)
 	if err != nil {
 		return nil, err
@@ -114,12 +120,12 @@ func (f *Flags) readJobScript(d *Definition, args []string, in Input) ([]string,
 func findScript(args []string, in Input) (found *jobScript) {
 	for i, arg := range args[:min(len(args), maxNamedFiles)] {
 		s := &jobScript{path: filepath.Clean(in.path(arg)), argument: i}
-		if start := readStart(s.path); len(start) == 0 || !strings.HasPrefix(strings.TrimLeft(string(start), "\uFEFF \t\r\n"), "#") {
+		if start := readStart(s.path); len(start) == 0 || !strings.HasPrefix(strings.TrimLeft(string(start), byteOrderMark+" \t\r\n"), "#") {
 			continue
 		}
 
 		s.text = string(readText(s.path, maxScriptBytes))
-		if slurm.ParseHeader(strings.TrimPrefix(s.text, "\uFEFF")) != nil {
+		if slurm.ParseHeader(strings.TrimPrefix(s.text, byteOrderMark)) != nil {
 			return s
 		}
 		if i == 0 && strings.HasPrefix(s.text, "#!") {
@@ -260,9 +266,11 @@ func (d *Definition) sbatchLine(index int) (string, error) {
 
 // PlainBatch returns the command line that runs a job script on workers. It omits the options that a refusal calls invalid.
 func (f *Flags) PlainBatch(d *Definition, refusal string, in Input) string {
+	isInvalid := func(name string) bool { return strings.Contains(strings.ToLower(refusal), "invalid "+name) }
+
 	h := newHeader(d.script)
 	for _, name := range slices.Sorted(maps.Keys(h.options)) {
-		if !strings.Contains(strings.ToLower(refusal), "invalid "+name) {
+		if !isInvalid(name) {
 			f.translate(h, name, d.jobID, in)
 		}
 	}
@@ -279,7 +287,19 @@ func (f *Flags) PlainBatch(d *Definition, refusal string, in Input) string {
 		}
 	}
 
-	in.Words = slices.DeleteFunc(slices.Clone(in.Words), func(word string) bool { return strings.HasPrefix(word, "--sbatch-header") })
+	words := in.Words
+	in.Words = nil
+	for i := 0; i < len(words); i++ {
+		name, _, hasValue := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(words[i], "--sbatch="), "--"), "=")
+		switch {
+		case name == "sbatch-header":
+		case !strings.HasPrefix(words[i], "--") || name == "" || !isInvalid(name):
+			in.Words = append(in.Words, words[i])
+		case !hasValue:
+			i++
+		}
+	}
+
 	command, _ := f.cutLists(d.script.args, in)
 	return f.corrected(in, command, flags...)
 }

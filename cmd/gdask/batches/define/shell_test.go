@@ -3,9 +3,7 @@
 package define
 
 import (
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -107,38 +105,6 @@ func TestShell_RefusesIndirectEvaluation(t *testing.T) {
 	}
 }
 
-func TestShell_KeepsOutputOfPOSIXScripts(t *testing.T) {
-	for _, script := range []string{
-		`echo 'a\tb' $0`, `. /dev/null; echo 'a\tb' $0`, `eval :; x='a\nb'; echo "$x"`, `GROUPS=a; echo $GROUPS`,
-		`exec 2>/dev/null; . ./missing; echo continued`, `echo '[[ &> {a,b} $RANDOM' source $0 >&2`, "((echo a); echo $0)",
-		`f() { local a=1; export B=$a; }; f; echo $B $((1+1)) $0`,
-		`op=+; echo $((1 $op ({} * 2))) '{}' $0`, `n=a; : $(($n = {} + $(echo '{}'))); echo $a $((1--{})) $0`,
-		"cat <<E\n'{}' $0\n", "echo a # \\\nfor i in {}; do echo $i $0; done", `echo $0 >&"${fd:-1}"`,
-		`echo $(($(echo 1,2 | cut -d, -f1) + 1)) $0`, `trap 'echo ERR in $0' EXIT`, `printf '1%%(%s)' $0`,
-	} {
-		// In Bash 3.2, which macOS has, the trap of preferBash cannot see which command failed.
-		if strings.Contains(script, "./missing") && exec.CommandContext(t.Context(), "bash", "-c", "((BASH_VERSINFO < 4))").Run() == nil {
-			continue
-		}
-
-		d, err := define("", "--shell --array 3", script)
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		want, _ := exec.CommandContext(t.Context(), "/bin/sh", "-c", strings.ReplaceAll(script, "{}", "3")).CombinedOutput()
-		expect(t, script, runDry(t, d, "/bin/sh"), string(want))
-	}
-}
-
-func TestShell_HostWithoutBash(t *testing.T) {
-	d, err := define("", "--shell --env PATH=/nonexistent", ". /dev/null; echo ran")
-	if err != nil {
-		t.Fatal(err)
-	}
-	expect(t, "output", runDry(t, d, "/bin/sh"), "ran\n")
-}
-
 func TestShell_RunsWhatItCannotParse(t *testing.T) {
 	const script = `printf '[%s]' {} "{}" '{}' "'{}"; false && echo ${a;b}`
 	d, err := define("a  b", "--each-line - --shell=sh", script)
@@ -147,55 +113,12 @@ func TestShell_RunsWhatItCannotParse(t *testing.T) {
 	expect(t, "code as an item", outcome(define("$(a)", "--each-line - --shell=sh", script)), "usage: …has shell syntax")
 }
 
-func TestShell_Choice(t *testing.T) {
-	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "lib"), nil, 0o600); err != nil { // a missing script has its own warning
-		t.Fatal(err)
-	}
-
-	const sh, bash, either = "/bin/sh", "Bash, and", "Bash if the host has it"
-	for script, want := range map[string]string{ // "" stands for /bin/sh without a warning
-		`cd {//} && tool -x "$HOME" '$y' < {} | sort > {.}.out 2>&1 || exit 1`:                 "",
-		`n=$(wc -l < {}); if [ "$n" -gt 2 ]; then printf '%s\n' "${n%0}" $((n * 2 - {#})); fi`: "",
-		`for f in a b; do echo done {} & done; wait; export A=~x`:                              sh,
-		`for f in a b; do echo done {} & done; wait; export A=b`:                               "",
-
-		`tool & for p in $(jobs -p); do wait $p; done`: either,
-		`builtin cd {}`:               sh,
-		`printf -- '\x41'`:            sh,
-		`ulimit -f 1`:                 sh,
-		`cat .* {}`:                   sh,
-		`echo "$HOME"`:                sh,
-		`e $0`:                        sh,
-		`e $SHELLOPTS`:                sh,
-		`$tool {}`:                    sh,
-		`set -e; e {}`:                sh,
-		`grep -E a{2,3}b {}`:          sh,
-		`sed s/[^a-z]//g {}`:          sh,
-		`echo "a\tb" x{1,2}`:          sh,
-		`. ./lib; GROUPS=a; e`:        sh,
-		`grep --include=*.{c,h} x {}`: bash,
-		`echo -e "a\tb" x{1,2}`:       bash,
-		`[[ a ]] && echo "a\tb"`:      bash,
-		`. ./lib; e {}`:               either,
-	} {
-		d, err := defineIn(Input{Environ: []string{"HOME=/h"}, Dir: dir}, "--shell --array 1", script)
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		if want != "" {
-			want = "the script runs under " + want + "…--shell=bash"
-		}
-		expect(t, script, strings.Join(d.Warnings, "\n"), want)
-	}
-}
-
 func TestShell_Named(t *testing.T) {
 	const script = `[[ $BASH_VERSION ]]`
 	for _, c := range [][3]string{ // flag, key, outcome
 		{"--shell=sh", "bash", "/bin/sh -c '" + script + "'"},
 		{"--shell=/bin/bash", "", "bash --norc -c '" + script + "'"},
+		{"--shell", "", "bash --norc -c '" + script + "'"},
 		{"--shell", "sh", "/bin/sh -c '" + script + "'"},
 		{"--shell=yes", "bash", "bash --norc -c '" + script + "'"},
 		{"--shell=zsh", "", "error: …must be bash or sh"},

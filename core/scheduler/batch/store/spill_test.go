@@ -81,7 +81,7 @@ func TestSpill_PrivateAndBounded(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "limit of 8.00 GiB; write long output to files with --stdout") {
 		t.Errorf("got %v", err)
 	}
-	if left, _ := os.ReadDir(s.spillDirectory(1, 1)); len(left) > 0 {
-		t.Errorf("refused or replaced files are left: %v", left)
+	if left, _ := os.ReadDir(s.spillDirectory(1, 1)); len(left) != 1 || left[0].Name() != "8.1" {
+		t.Errorf("got %v, want only the other attempt's file", left)
 	}
 }

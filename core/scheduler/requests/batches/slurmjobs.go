@@ -9,6 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
 const (
@@ -95,8 +96,8 @@ func (b *Batches) drive(ctx context.Context) {
 	}
 }
 
-// UpdateJobs waits until the driver has acted on the changes so far, or for stepTimeout.
-func (b *Batches) UpdateJobs(ctx context.Context) {
+// updateJobs waits until the driver has acted on the changes so far, or for stepTimeout.
+func (b *Batches) updateJobs(ctx context.Context) {
 	if !b.hasDriver.Load() {
 		return
 	}
@@ -113,6 +114,18 @@ func (b *Batches) UpdateJobs(ctx context.Context) {
 	select {
 	case <-done:
 	case <-ctx.Done():
+	}
+}
+
+// StopJobs waits until the jobs of cancelled batches have left Slurm, or ctx is done. The next scheduler follows up the rest.
+func (b *Batches) StopJobs(ctx context.Context) {
+	for b.hasDriver.Load() {
+		b.updateJobs(ctx)
+
+		hasJobs, _ := request.Query(b.scheduler.NewCall(ctx), func(l *loop.Loop) bool { return machine(l).HasJobs() })
+		if !hasJobs || wait.Sleep(ctx, stepInterval) != nil {
+			return
+		}
 	}
 }
 
@@ -160,7 +173,7 @@ func (b *Batches) submitJobs(c *request.Call, s *batch.Submitted, isNew bool) er
 	}
 
 	b.startDriver()
-	b.UpdateJobs(c.Ctx)
+	b.updateJobs(c.Ctx)
 
 	isGone := false
 	err := c.Change(func(l *loop.Loop) {
@@ -186,7 +199,7 @@ func (b *Batches) submitJobs(c *request.Call, s *batch.Submitted, isNew bool) er
 
 // cancelJobs lets the driver cancel the jobs of cancelled tasks, and warns if it cannot.
 func (b *Batches) cancelJobs(c *request.Call, all []batch.Submitted) error {
-	b.UpdateJobs(c.Ctx)
+	b.updateJobs(c.Ctx)
 	return c.Read(func(l *loop.Loop) {
 		for i := range all {
 			if problem := machine(l).JobProblem(all[i].Batch.Number); problem.Text != "" && all[i].Batch.Stopping > 0 {

@@ -1,0 +1,77 @@
+package define
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestDefine_RecordsOnlyScripts(t *testing.T) {
+	dir := t.TempDir()
+	writeFiles(t, dir, map[string]string{
+		"run":       "#!/bin/sh\n# see plot.py\n. $(dirname $0)/lib.sh\npython -m train data.txt >>log\n",
+		"lib.sh":    "n=$SLURM_ARRAY_TASK_COUNT\n",
+		"train.py":  "import os\nfrom model import fit\n",
+		"model.py":  "x = 1\n",
+		"plot.py":   "x = 2\n",
+		"plain":     "echo\n",
+		"program":   "\x7fELF\x00",
+		"data.txt":  "1\n",
+		"log":       "started\n",
+		"large.sh":  strings.Repeat("echo\n", 100_000),
+		"other.csv": "a\n",
+	})
+
+	for command, want := range map[string]string{
+		"./run data.txt":      "lib.sh model.py run train.py",
+		"sh plain other.csv":  "plain",
+		"./program plain log": "",
+		"bash large.sh":       "large.sh",
+	} {
+		d, err := defineIn(Input{Dir: dir}, "--array 1-2", strings.Fields(command)...)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		var names []string
+		for _, path := range slices.Sorted(maps.Keys(d.Request.Scripts)) {
+			names = append(names, filepath.Base(path))
+		}
+		expect(t, command, strings.Join(names, " "), want)
+		if usesCount := slices.Equal(d.Request.ArraySize, []string{"SLURM_ARRAY_TASK_COUNT"}); usesCount != strings.Contains(want, "lib.sh") {
+			t.Errorf("%s: got %q", command, d.Request.ArraySize)
+		}
+	}
+}
+
+func TestDefine_FingerprintTellsSweepFromDuplicate(t *testing.T) {
+	dir := t.TempDir()
+	fingerprint := func(flags, variable, script, settings string) string {
+		writeFiles(t, dir, map[string]string{"job.sh": script, "settings": settings})
+		d, err := defineIn(Input{Dir: dir, Environ: []string{variable}}, flags, "sh", "job.sh", "settings")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return d.Request.Fingerprint
+	}
+
+	first := fingerprint("--array 1", "SSH_TTY=1", "a", "b")
+	if fingerprint("--array 1 --retries 2", "SSH_TTY=2", "a", "b") != first {
+		t.Error("another terminal makes another batch")
+	}
+
+	for _, c := range [][4]string{
+		{"--array 2", "SSH_TTY=1", "a", "b"},
+		{"--array 1 --threads 2", "SSH_TTY=1", "a", "b"},
+		{"--array 1", "SEED=1", "a", "b"},
+		{"--array 1", "CUDA_VISIBLE_DEVICES=1", "a", "b"},
+		{"--array 1", "SSH_TTY=1", "c", "b"},
+		{"--array 1", "SSH_TTY=1", "a", "c"},
+	} {
+		if fingerprint(c[0], c[1], c[2], c[3]) == first {
+			t.Errorf("%q counts as a duplicate", c)
+		}
+	}
+}
