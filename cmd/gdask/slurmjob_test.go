@@ -135,3 +135,15 @@ func TestAllocation_TemporaryDirectoryFollowsSubmitter(t *testing.T) {
 gdask submit --cluster slurm-allocation --wait -- printenv TMPDIR
 TMPDIR=/var/tmp gdask submit --cluster slurm-allocation --wait -- printenv TMPDIR`).wantOut(t, exitOK, "/tmp\n/var/tmp\n")
 }
+
+func TestAllocation_StepsStayOnTheirNodeWithAnotherPath(t *testing.T) {
+	slurmtest.Start(t, 2)
+
+	inJob(t, "--nodes=2 --ntasks-per-node=2", `cat >task.sh <<'END'
+touch $1.on
+until [ $(ls *.on | wc -l) = 2 ]; do sleep 0.1; done
+PATH=${PATH#*slurm-steps*:}
+srun --overlap printenv SLURMD_NODENAME
+END
+gdask submit --cluster slurm-allocation --array 1-2 --threads 2 --wait --timeout 1m -- bash task.sh {} | sort`).wantOut(t, exitOK, "node1\nnode2\n")
+}

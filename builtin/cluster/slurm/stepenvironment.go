@@ -51,13 +51,16 @@ func stepEnvironment(job []string, wrappers string) (hidden []string, added map[
 	}
 
 	if wrappers != "" {
-		fmt.Fprintf(&setup, `export SLURM_GDASK_JOB="$SLURM_JOB_ID" PATH=%s:"$PATH"`, shellquote.Quote(wrappers))
+		fmt.Fprintf(&setup, `export SLURM_GDASK_JOB="$SLURM_JOB_ID" SLURM_GDASK_SRUN=%s PATH=%[1]s:"$PATH"`, shellquote.Quote(wrappers))
 	}
 
 	origin := command.Origin{Kind: command.FromJob, IsStep: true, Inherited: inherited, Limits: processlimits.Current()}
 	added[setupEnv] = setup.String()
 	return hidden, origin.AddTo(added)
 }
+
+// SrunFunction is an exported Bash function that finds an allocation's srun, even after a login shell has replaced PATH.
+const SrunFunction = `() { PATH=${SLURM_GDASK_SRUN:+$SLURM_GDASK_SRUN:}$PATH command srun "$@"; }`
 
 // srunWrapper makes a task's node the default for its steps, which Slurm would all put on the job's first node. No
 // variable does that: SLURM_HOSTFILE would also override --nodes, and apply to the jobs that the task submits.

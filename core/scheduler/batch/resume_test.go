@@ -3,11 +3,9 @@ package batch
 import (
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -239,7 +237,7 @@ func TestResubmit_DropsUnsuccessfulMissingItems(t *testing.T) {
 	r.submit(listed("a", KeepMissing, []int64{5}))
 	r.want("a", status.BatchFailed, 3, 1, 1)
 
-	r.submit(listed("a", DropUnsuccessful, []int64{5}))
+	r.submit(listed("a", DropUnsuccessful, []int64{1, 3, 5}))
 	r.started(r.Retry(r.now, RetryRequest{Batch: "a", RerunID: "again"}))
 	if runs := r.runAll(); runs != 3 {
 		t.Errorf("%d tasks ran again", runs)

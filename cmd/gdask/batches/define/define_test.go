@@ -86,13 +86,13 @@ func TestDefine_EquivalentInputs(t *testing.T) {
 			",a,b\n0,1,\"x\n\"\"y\"\"\"\n1,2,\xff\n", "a, b\n1, \"x\n\"\"y\"\"\"\n2, \xff\n", "a,b\r\r\n1,\"x\n\"\"y\"\"\"\r\r\n2,\xff\r\r\n",
 		},
 	} {
-		clean, err := define(inputs[0], flags, "true")
+		clean, err := define(inputs[0], flags, "true", "{#}")
 		if err != nil || clean.Tasks != 2 {
 			t.Fatal(clean, err)
 		}
 
 		for _, input := range inputs[1:] {
-			d, err := define(input, flags, "true")
+			d, err := define(input, flags, "true", "{#}")
 			if err != nil {
 				t.Errorf("%q: %v", input, err)
 			} else if !reflect.DeepEqual(d.Request.Items, clean.Request.Items) ||
@@ -112,7 +112,7 @@ func TestDefine_ItemsAreTheLinesThatAreNotBlank(t *testing.T) {
 			}
 		}
 
-		d, err := define(file.Content, "--each-line -", "true")
+		d, err := define(file.Content, "--each-line -", "true", "{}")
 		if err != nil {
 			t.Fatalf("%s: %q: %v", file.Name, file.Content, err)
 		}
@@ -154,8 +154,8 @@ func TestDefine(t *testing.T) {
 		{"d/{#}.c\n", lines, "e|{}|{.}|{/}|{/.}|{//}|x{#}{#}", "e d/{#}.c d/{#} {#}.c {#} d x11"},
 		{"a\n", lines, `e|{print $1}|${HOME}|${#}|{"k":"{}"}|x{2}|{{}}`,
 			`warning: '${HOME}' is an ordinary argument…e '{print $1}' '${HOME}' '${#}' '{"k":"a"}' x{2} {a}`},
-		{"a\n", lines, "e", "warning: the command has no placeholder…\ne"},
-		{"a\n", lines, "sh|-c|cat {}", "warning: the shell will parse…"},
+		{"a\n", lines, "e", "usage: the command has no placeholder…"},
+		{"a\n", lines, "sh|-c|cat {}", "sh -c 'cat a'"},
 		{"a b\n", lines, "sh|-c|{}", "sh -c 'a b'"},
 
 		{"f,n o\nd/x.c,1\n", csv, "e|{f/.}|{n o}|{print}", "warning: {print} is left unchanged; the placeholders are {f}, {n o} and {#}\ne x 1 {print}"},
@@ -165,8 +165,8 @@ func TestDefine(t *testing.T) {
 		{"#,b\n1,2\n", csv, "e|{#}", "usage: {#} is ambiguous…"},
 		{"rate,b\n1,2\n", csv, "e|{rtae}", "usage: …did you mean {rate}?"},
 		{"rate,b\n1,2\n", csv, "e|{Rate/}", "usage: …did you mean {rate}?"},
-		{"rate,b\n1,2\n", csv, "e|{speed}", "warning: {speed} is left unchanged…"},
-		{"rate,b\n1,2\n", csv, "e|${rate}", "warning: ${rate} is left unchanged…"},
+		{"rate,b\n1,2\n", csv, "e|{speed}", "usage: …has no column {speed}"},
+		{"rate,b\n1,2\n", csv, "e|${rate}|{b}", "warning: ${rate} is left unchanged…"},
 		{"a;b\n0,5;2\n", csv, "e|{a}", "warning: standard input, line 2: …\ne 0,5"},
 		{"a;b, c\n1;2\n", csv, "e|{b, c}", "e 2"},
 		{"\na;b,c\n1;2,3\n", csv, "e", "error: standard input, line 2: the delimiter…"},
@@ -247,7 +247,7 @@ func TestDefine_Runtime(t *testing.T) {
 
 func TestDefine_IdentityAndEnvironment(t *testing.T) {
 	request := func(dir, header, flags, program string, environ ...string) batch.SubmitRequest {
-		d, err := defineIn(Input{Stdin: strings.NewReader(header + "\n1\n"), Dir: dir, Environ: environ}, "--csv - "+flags, program)
+		d, err := defineIn(Input{Stdin: strings.NewReader(header + "\n1\n"), Dir: dir, Environ: environ}, "--csv - "+flags, program, "{#}")
 		if err != nil {
 			t.Fatal(err)
 		}

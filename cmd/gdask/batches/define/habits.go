@@ -154,6 +154,10 @@ func (f *Flags) checkItems(d *Definition, p *parser, args []string, in Input) er
 			f.corrected(in, args, "--stdin", "FILE"), f.corrected(in, slices.Concat(args, []string{"{}"}), "--each-line", "-"))
 	}
 
+	if err := cmp.Or(p.checkShortRows(f.colsep), p.checkMissingColumns(args)); err != nil {
+		return err
+	}
+
 	if d.ignoresRows() {
 		placeholder := cmp.Or(f.replace, "{}")
 		if len(p.names) > 0 {
@@ -161,10 +165,6 @@ func (f *Flags) checkItems(d *Definition, p *parser, args []string, in Input) er
 		}
 		return usagef("the command has no placeholder, so all tasks would do the same; run: %s; if the program reads $GDASK_ITEM, add --env 'ITEM=%s'",
 			f.corrected(in, slices.Concat(args, []string{placeholder})), placeholder)
-	}
-
-	if err := cmp.Or(p.checkShortRows(f.colsep), p.checkMissingColumns(args)); err != nil {
-		return err
 	}
 
 	if parallelVariable().MatchString(p.command) && !takesLists().MatchString(p.command) {

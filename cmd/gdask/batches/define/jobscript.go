@@ -287,6 +287,11 @@ func (f *Flags) PlainBatch(d *Definition, refusal string, in Input) string {
 		}
 	}
 
+	code := comment().ReplaceAllString(d.script.text, "")
+	if name := jobIDName().FindString(code); name != "" && !strings.Contains(code, "srun") { // srun needs the real one
+		flags = append(flags, d.ownNumber(name)...)
+	}
+
 	words := in.Words
 	in.Words = nil
 	for i := 0; i < len(words); i++ {

@@ -14,7 +14,7 @@ func TestNestedShell_RefusesOnlyParsedItems(t *testing.T) {
 		{"rm -f {}", "report copy", `usage: standard input, line 1: the shell would parse "report copy"…gdask --shell=sh -- 'rm -f {}'`},
 		{"rm -f {}", "*.txt", "usage: …"},
 		{"rm -f {}", "#1", "usage: …"},
-		{"rm -f x{}", "#1", "sh -c…"},
+		{"rm -f x{}", "#1", "warning: …starts with #"},
 		{"rm -f {}", "dir/é-a_b,c=d@e%f+g:h#i~j!.txt", "sh -c…"},
 		{"rm -f {/}", "my files/a", "sh -c…"},
 		{`rm -f "{}"`, "it's a (copy) & *", "sh -c…"},

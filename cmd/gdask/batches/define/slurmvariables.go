@@ -47,6 +47,13 @@ func (f *Flags) addSlurmVariables(d *Definition, p *parser, args []string, env m
 	if d.script == nil || !d.script.usesSbatch {
 		d.addInventedVariables(variables, in)
 	}
+
+	// With a function, $! would be the ID of a subshell instead of srun's.
+	callsSrun := d.script == nil && strings.Contains(code, "srun") && !strings.Contains(code, "$!")
+	if callsSrun && slurm.AllocatedNodes(in.getenv) > 1 && !in.hasFunction("srun") {
+		variables["BASH_FUNC_srun%%"] = slurm.SrunFunction
+	}
+
 	for name, value := range variables {
 		if env[name] == nil {
 			env[name] = value
@@ -124,6 +131,14 @@ func (f *Flags) checkWithoutHeader(d *Definition, p *parser, args []string, env 
 		case slurm.ParseHeader(text) != nil && !isInAllocation:
 			p.warnf("#SBATCH lines are ignored; to apply them, add --sbatch-header")
 		}
+
+		// Any other script may mean the allocation's ID, and so does the allocation's own.
+		isOtherJob := slurm.ParseHeader(text) != nil && !strings.Contains(text, "gdask")
+		if name := jobIDName().FindString(code); isInAllocation && isOtherJob && name != "" && p.Count > 1 && env[name] == nil && !d.isRetry {
+			return usagef("%s is a job script that uses %s, which all tasks of this job share; to give it its own jobs, use "+
+				"--cluster slurm --sbatch-header; if they may share it, add --env %[2]s; if it only needs a number, run: %s",
+				path, name, f.corrected(in, args, d.ownNumber(name)...))
+		}
 	}
 
 	submitsJob := slices.Contains(strings.Fields(p.command), "sbatch")
@@ -132,17 +147,24 @@ func (f *Flags) checkWithoutHeader(d *Definition, p *parser, args []string, env 
 	}
 
 	name := jobIDName().FindString(code)
+	onlyReadsScripts := len(d.named.run) == 0 && !strings.Contains(p.command, "SLURM_") // as with cat or cp
 	switch {
+	case onlyReadsScripts && len(p.Ranges) == 0:
 	case requeuesItself().MatchString(code):
 		return usagef("the command requeues its own Slurm job, but a task is not a job; submit its script with --cluster slurm --sbatch-header, " +
 			"or let it fail and pass --retries")
 	case name != "" && len(p.Ranges) > 0 && p.Count > 1 && env[name] == nil && !d.hasJobID:
 		return usagef("the command uses %s, which the tasks of a plain array share or lack; to run a job script, add --sbatch-header; "+
-			"if it only needs a number, run: %s", name, f.corrected(in, args, "--env", name+"="+d.jobID[:5]+"{#}"))
+			"if it only needs a number, run: %s", name, f.corrected(in, args, d.ownNumber(name)...))
 	case !hasIndex && strings.Contains(code, arrayIndexEnv) && !defaultIndex().MatchString(code):
 		p.warnf("%s is not set; use --array, or --env '%[1]s={#}'", arrayIndexEnv)
 	}
 	return nil
+}
+
+// ownNumber returns the flag that sets a variable to a number that no other task has.
+func (d *Definition) ownNumber(name string) []string {
+	return []string{"--env", name + "=" + d.jobID[:5] + "{#}"}
 }
 
 // withIndex returns the command line that gives a plain command the index of an array.
