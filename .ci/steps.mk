@@ -18,7 +18,7 @@ GATE_TESTS  := test:600 race:160 compatible-quick:140 interop-quick:120 simulate
 # The full run. The steps of FULL_ALONE inject faults by the clock, and a starved cluster never finishes its graph.
 FULL_SETUP := golden:10 tour:20
 FULL_TESTS := interop:1200 race-long:800 portable-test:750 package-test-default:600 test-long:500 compatible:500 manual:400 ecosystem:150 \
-  without-speedups:400 versions-test:330 current-slurm-test:300 dashboard-test:100 conformance:100 dist:60 current-slurm:15 wire-check:10 dask-tests-reachable:600
+  without-speedups:400 versions-test:330 current-slurm-test:80 dashboard-test:100 conformance:100 dist:60 current-slurm:15 wire-check:10 dask-tests-reachable:600
 FULL_ALONE := network-test:150 chaos:30
 
 RELEASE_TESTS := cross:600 dist:600 interop-oldest:300 package-test-oldest:100
