@@ -158,12 +158,21 @@ func TestBackgroundCluster_ArrayJobsHaveTheirOwnBatches(t *testing.T) {
 	s.run("submit", "--name=part", "--wait", "--", "printenv", "SLURM_JOB_ID").wantOut(t, exitOK, "601\n")
 }
 
+func TestSubmit_PlainArrayHasOwnJobIDsWithoutSlurm(t *testing.T) {
+	t.Parallel()
+
+	r := newBackgroundUser(t).run("submit", "--array=1-2", "--wait", "--shell", "--", "echo $((SLURM_JOB_ID - SLURM_ARRAY_JOB_ID))")
+	if ids := strings.Fields(r.out); len(ids) != 2 || ids[0] == ids[1] {
+		t.Errorf("got %+v", r)
+	}
+}
+
 func TestSubmit_ArrayIDIsUniqueAndStable(t *testing.T) {
 	t.Parallel()
 
 	submit := func(job *loginSession, array string) string {
 		r := job.run("submit", "--name=ids", "--array="+array, "--wait", "--", "printenv", "SLURM_JOB_ID", "SLURM_ARRAY_JOB_ID")
-		r.want(t, exitOK, "701\n", "all tasks have this job's SLURM_JOB_ID")
+		r.want(t, exitOK, "701\n")
 		return r.out
 	}
 

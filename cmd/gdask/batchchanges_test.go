@@ -61,7 +61,7 @@ func (c batchCluster) testCorrections(t *testing.T, dir string) {
 	c.run(t, dir, "retry", "typo", "--", "echo", "a b").want(t, exitUsage, "--shell=false")
 	c.run(t, dir, "retry", "typo", "--wait", "--", "my-tool {word}").want(t, operate.ExitTasksFailed, "not found")
 
-	activated := environ(t, "PATH="+dir)
+	activated := environ(t, "PATH="+dir+":/bin")
 	command(t, activated, "retry", c.address, "typo", "--wait").want(t, operate.ExitTasksFailed, "PATH", "--current-env")
 	command(t, activated, "retry", c.address, "typo", "--wait", "--current-env").want(t, exitOK)
 	submit("my-tool {word}").wantOut(t, exitOK, "two a2\n")
@@ -82,9 +82,9 @@ func (c batchCluster) testCancelTasks(t *testing.T, dir string) {
 	c.run(t, dir, "batches", "many", "--json").want(t, exitOK, `"cancelled":37`)
 
 	env := environ(t, "D="+dir) // a duplicate has the same environment
-	command(t, env, "submit", c.address, "--shell", "--", untilGo).want(t, exitOK)
 	twin := command(t, env, "submit", c.address, "--shell", "--", untilGo)
-	twin.want(t, exitOK, "is identical and still running")
+	twin.want(t, exitOK)
+	command(t, env, "submit", c.address, "--shell", "--", untilGo).want(t, exitFailed, "is identical and has not finished")
 
 	writeIn(t, dir, "go", "")
 	c.run(t, dir, "wait", "many", strings.TrimSpace(twin.out)).want(t, operate.ExitTasksFailed, "cancelled")
@@ -174,7 +174,7 @@ func TestSubmit_CorrectedRowOutdatesLaterSteps(t *testing.T) {
 
 	first("a,9\nb,2\nc,3\n", "--drop-missing").want(t, exitOK)
 	u.run("wait", "third").want(t, operate.ExitTasksFailed, "started before the latest tasks")
-	second("--shell=sh", "a", "b", "c").wantOut(t, exitOK, "9\n2\n3\n")
+	second("--shell=bash", "a", "b", "c").wantOut(t, exitOK, "9\n2\n3\n")
 
 	first("a,1\nb,2\nc,3\n", "--drop-missing").want(t, exitOK, "not run again")
 	u.run("wait", "second").want(t, operate.ExitTasksFailed)

@@ -82,18 +82,18 @@ func compareWithParallel(t *testing.T, env []string, line string) {
 
 	const (
 		parallel = `run() { parallel -k -j2 "$@"; }; shell() { run "$@"; }; `
-		gdask    = `run() { "$SELF" submit "$ADDRESS" --wait "$@"; }; shell() { run $flag "$@"; }; lines=--each-line=-; `
+		gdask    = `run() { "$SELF" submit "$ADDRESS" --wait "$@"; }; shell() { run --shell "$@"; }; lines=--each-line=-; `
 	)
 
 	if script, remedy, refused := strings.Cut(line, " #refused: "); refused {
-		if got, _ := runInProject(t, env, "flag=--shell; "+gdask+script); got.code != exitUsage || got.out != "" || !strings.Contains(got.err, remedy) {
+		if got, _ := runInProject(t, env, gdask+script); got.code != exitUsage || got.out != "" || !strings.Contains(got.err, remedy) {
 			t.Errorf("%s: got %+v, want a refusal with %q", script, got, remedy)
 		}
 		return
 	}
 
 	script, warning, warns := strings.Cut(line, " #warns: ")
-	got, gotFiles := runInProject(t, env, "flag=--shell; "+gdask+script)
+	got, gotFiles := runInProject(t, env, gdask+script)
 	if warns {
 		if !strings.Contains(got.err, "warning: ") || !strings.Contains(got.err, warning) || !strings.Contains(got.err, "batch ") {
 			t.Errorf("%s: got %+v, want it to run after a warning with %q", script, got, warning)
@@ -101,21 +101,9 @@ func compareWithParallel(t *testing.T, env []string, line string) {
 		return
 	}
 
-	// Without the shell's name, such a line may differ, but not silently.
-	script, needsName := strings.CutSuffix(script, " #needs --shell=bash")
 	want, wantFiles := runInProject(t, env, parallel+script)
-	matches := func() bool {
-		return got.code == 0 && want.code == 0 && got.out == want.out && maps.Equal(gotFiles, wantFiles)
-	}
-	if !matches() && (!needsName || !strings.Contains(got.err, "use --shell=bash")) {
+	if got.code != 0 || want.code != 0 || got.out != want.out || !maps.Equal(gotFiles, wantFiles) {
 		t.Errorf("%s:\n   gdask: %+v %q\nparallel: %+v %q", script, got, gotFiles, want, wantFiles)
-	}
-
-	if strings.Contains(script, "shell ") {
-		got, gotFiles = runInProject(t, env, "flag=--shell=bash; "+gdask+script)
-		if !matches() || strings.Contains(got.err, "runs under") {
-			t.Errorf("%s, with --shell=bash:\n   gdask: %+v %q\nparallel: %+v %q", script, got, gotFiles, want, wantFiles)
-		}
 	}
 }
 

@@ -106,3 +106,34 @@ submit --wait --config a.yaml -- job.sh
 submit --config b.yaml -- job.sh || submit --worker-class wrap -- job.sh || submit --priority 1 -- job.sh || echo refused`).
 		wantOut(t, exitOK, "short\nrefused\n", "prologue runs only before workers", "skip the worker class wrap", "cannot have --priority")
 }
+
+func TestSbatch_RefusedRetryChangesNothing(t *testing.T) {
+	slurmtest.Start(t, 1)
+
+	onLoginNode(t, `printf '#!/bin/sh\n#SBATCH -c2 --mem-per-cpu=20 -o %%N.log\necho $SLURM_MEM_PER_CPU; [ -e fixed ]\n' >job.sh
+submit --name a --wait -- job.sh
+gdask retry a --partition none; echo $?
+touch fixed; gdask retry a --memory 100MiB --wait >&2 && gdask output a`).wantOut(t, exitOK, "20\n2\n50\n", "invalid partition")
+}
+
+func TestSbatch_OutputIsNotAnotherBatchs(t *testing.T) {
+	slurmtest.Start(t, 1)
+
+	onLoginNode(t, `printf '#!/bin/sh\n#SBATCH -o log\necho $1; sleep 1\n' >job.sh
+for cluster in slurm local; do
+  for word in a b; do gdask submit --cluster $cluster --sbatch-header --name $cluster$word --wait -- job.sh $word; done
+  gdask output ${cluster}a; echo $?; gdask output ${cluster}b
+done`).wantOut(t, exitOK, "a\nb\n1\nb\na\nb\n1\nb\n", "(slurmb) has written to", "(localb) has written to")
+}
+
+func TestSbatch_RequeuedJobIsOneAttempt(t *testing.T) {
+	slurmtest.Start(t, 1)
+
+	onLoginNode(t, `printf '#!/bin/sh\ntrap "exit 0" TERM\n[ -e on ] && echo finished || { touch on; sleep 600 & wait; }\n' >job.sh
+submit --name a -- job.sh >/dev/null
+until [ -e on ]; do sleep 0.1; done
+job=$(squeue --noheader --format=%i); scontrol requeue $job
+until squeue --noheader --states=pending | grep -q .; do sleep 0.1; done
+crash; gdask wait a --timeout 2s >&2; echo $?
+scontrol update jobid=$job starttime=now; gdask output a --follow | tail -1`).wantOut(t, exitOK, "4\nfinished\n")
+}

@@ -36,9 +36,9 @@ const (
 
 // awaitJobs is Bash code that waits for the jobs of all directories.
 const awaitJobs = `
-mine() { squeue --noheader --array "$@" -O 'workdir:500 ,reason:50 ,jobid:20 ,arraytaskid:20 ,exit_code:20' | grep "^$PWD/" | grep -v JobHeld; }
+mine() { squeue --noheader --array "$@" -O 'workdir:500 ,jobid:20 ,arraytaskid:20 ,exit_code:20 ,reason:50' | grep "^$PWD/" | grep -v JobHeld; }
 while [ "$(mine)" ]; do
-  for id in $(mine --states=pending | awk '$2 == "BeginTime" {print $3}'); do scontrol update jobid=$id starttime=now; done # or it takes two minutes
+  for id in $(mine --states=pending | awk '$5 == "BeginTime" {print $2}'); do scontrol update jobid=$id starttime=now; done # or it takes two minutes
   sleep 1
 done
 `
@@ -47,7 +47,7 @@ done
 var submitAll = map[string]string{
 	underSbatch: `trap - EXIT
 for dir in */; do (cd $dir && sbatch --quiet job* one "two words"); done` + awaitJobs + `
-mine --states=all | while read -r dir _ _ index status; do
+mine --states=all | while read -r dir _ index status _; do
   [ $index != N/A ] || index=0
   case $status in
     *:0) code=${status%:*} ;;

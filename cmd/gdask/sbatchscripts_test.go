@@ -80,7 +80,7 @@ squeue --noheader -j "$next" -o %E | cut -d: -f1; scancel "$next"`},
 	{fact: "sbatch", code: `next=$(printf '#!/bin/sh\n#SBATCH -d afterany:%s\n' $SLURM_JOB_ID | sbatch --parsable --hold)
 squeue --noheader -j "$next" -o %E | cut -d: -f1; scancel "$next"`},
 	{fact: "scontrol requeue", endsJob: true, code: `echo attempt >>"checkpoint.$SLURM_JOB_ID"
-if [ -z "${SLURM_RESTART_COUNT-}" ]; then scontrol -Q requeue "$me"; exec sleep 60; fi
+if [ "${SLURM_RESTART_COUNT-0}" = 0 ]; then scontrol -Q requeue "$me"; exec sleep 60; fi
 cat "checkpoint.$SLURM_JOB_ID"`},
 	{fact: "mpirun", program: "mpirun.openmpi", code: "mpirun --allow-run-as-root --oversubscribe -np 2 echo rank"},
 	{fact: "mpirun", program: "mpiexec.mpich", code: "mpiexec -np 2 " + printsOwnID},
@@ -240,7 +240,7 @@ scancel -s USR2 $SLURM_JOB_ID; wait
 		language: languages[0],
 		options:  []string{"-t 1 -o /dev/null"},
 		call:     slurmCall{fact: "--time", endsJob: true},
-		body: observe + `[ -z "${SLURM_RESTART_COUNT-}" ] || exit 0
+		body: observe + `[ "${SLURM_RESTART_COUNT-0}" = 0 ] || exit 0
 trap 'scontrol requeue $SLURM_JOB_ID' TERM
 sleep 200 &
 wait

@@ -71,7 +71,7 @@ func TestAllocation_StepsStayOnTheirNode(t *testing.T) {
 	inJob(t, "--nodes=3 --ntasks-per-node=2", `cat >task.sh <<'END'
 touch $1.on
 until [ $(ls *.on | wc -l) = 3 ]; do sleep 0.1; done
-for options in "" "-n 2" "-w node2" "-N3 -n3"; do srun --overlap $options printenv SLURMD_NODENAME | sort; done | xargs
+for options in "" "-n 2" "-w node2 -n1" "-N3 -n3"; do srun --overlap -c1 $options printenv SLURMD_NODENAME | sort; done | xargs
 END
 gdask submit --cluster slurm-allocation --array 1-3 --threads 2 --wait --timeout 1m -- bash task.sh {} | sort | tr -d node`).
 		wantOut(t, exitOK, "1 1 1 2 1 2 3\n2 2 2 2 1 2 3\n3 3 3 2 1 2 3\n")

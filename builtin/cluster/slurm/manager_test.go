@@ -274,7 +274,8 @@ func TestManager_UnwritableOutput(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		if err := os.RemoveAll(m.config.LogDirectory); err != nil {
+		// Slurm creates a missing directory since 23.02.
+		if err := errors.Join(os.RemoveAll(m.config.LogDirectory), os.WriteFile(m.config.LogDirectory, nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 

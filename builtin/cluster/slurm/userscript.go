@@ -79,10 +79,10 @@ func ScriptOptionHint(name string) string {
 
 // Option returns the value that sbatch uses for an option, given its long name.
 func (s *Script) Option(name string) (value string, isSet bool) {
-	if value, isSet = (optionKind{names: []string{name}}).last((&jobSettings{Options: s.Options}).allOptions()); isSet {
-		return value, true
+	value, isSet = optionKind{names: []string{name}}.last((&jobSettings{Options: s.Options}).allOptions())
+	if !isSet {
+		value, isSet = ScriptOptions(s.Text, s.Environ)[name]
 	}
-	value, isSet = ScriptOptions(s.Text, s.Environ)[name]
 	return value, isSet
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
@@ -53,7 +54,8 @@ func (p *printer) printEarlier(ctx context.Context, latest *batch.Task) (all []o
 	}
 
 	if len(all) > 0 && !p.json {
-		p.screen.notef("%s, latest attempt:", taskName(latest.Index, latest.Fields))
+		where := strings.TrimRight(" "+strings.Join(slices.Compact(slices.Clone(latest.Files[:])), " "), " ")
+		p.screen.notef("%s, latest attempt:%s", taskName(latest.Index, latest.Fields), where)
 	}
 	return all, nil
 }

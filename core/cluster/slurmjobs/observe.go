@@ -2,6 +2,7 @@ package slurmjobs
 
 import (
 	"context"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -86,7 +87,7 @@ func report(j *batch.Job, t batch.JobTask, listed *slurm.Job) batch.JobReport {
 		r.Reason = listed.Problem
 	}
 	if !listed.Started.IsZero() {
-		r.Logs = listed.Logs(patterns)
+		r.Logs = findLogs(listed, patterns)
 	}
 
 	r.HasEnded = listed.HasEnded
@@ -97,4 +98,21 @@ func report(j *batch.Job, t batch.JobTask, listed *slurm.Job) batch.JobReport {
 		r.Detail = slurm.LastLogLine(r.Logs[1])
 	}
 	return r
+}
+
+// findLogs allows for releases that replace %N with the host's name rather than the node's.
+func findLogs(listed *slurm.Job, patterns [2]string) [2]string {
+	logs := listed.Logs(patterns)
+	anyHost := *listed
+	anyHost.Host = "*"
+
+	for i, pattern := range anyHost.Logs(patterns) {
+		if !listed.HasEnded || pattern == logs[i] {
+			continue
+		}
+		if found, _ := filepath.Glob(pattern); len(found) == 1 { // an invalid pattern matches nothing
+			logs[i] = found[0]
+		}
+	}
+	return logs
 }

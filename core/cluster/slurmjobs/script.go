@@ -113,7 +113,14 @@ func addOptions(s *slurm.Script, spec map[string]any, o *batch.Options) {
 	add("partition", o.Request.Partition)
 	add("account", o.Request.Account)
 	addAmount("cpus-per-task", float64(o.Threads))
-	addAmount("mem", float64(o.Memory)/(1<<20))
+	if _, isPerCPU := s.Option("mem-per-cpu"); isPerCPU { // sbatch refuses --mem beside it
+		text, _ := s.Option("cpus-per-task")
+		cpus, _ := strconv.Atoi(text) // 0 if it is not set
+		addAmount("mem-per-cpu", float64(o.Memory)/(1<<20)/float64(max(cpus, 1)))
+	} else {
+		addAmount("mem", float64(o.Memory)/(1<<20))
+	}
+
 	addAmount("time", o.TimeLimit.Minutes())
 	if o.Request.GPUs > 0 {
 		s.AddGPUs(o.Request.GPUs)

@@ -162,3 +162,43 @@ func (b *batch) earlierAttempts(index int, isRunning bool) []task {
 	}
 	return b.earlier[index]
 }
+
+// markReusedLogs keeps the tasks of a job script from showing what a later batch has written to the same files.
+func (m *Machine) markReusedLogs(b *batch, tasks []Task) {
+	if b.jobScript == "" {
+		return
+	}
+
+	byLog := map[string]*Task{}
+	for i := range tasks {
+		byLog[tasks[i].Files[0]] = &tasks[i]
+	}
+	delete(byLog, "")
+
+	for _, other := range m.batches {
+		if other == b || other.jobScript == "" || other.changed.Before(b.Submitted) {
+			continue
+		}
+
+		mark := func(log string, start float64) {
+			if t := byLog[log]; t != nil && t.State != Running && start > float64(t.Started.UnixMicro())/1e6 {
+				t.OutputLost = other.title() + " has written to " + log + " since"
+				t.Files = [2]string{}
+			}
+		}
+
+		if other.hasOwnJobs {
+			for _, t := range other.tasks {
+				mark(other.workers.get(t.worker).logs[0], t.start)
+			}
+			continue
+		}
+
+		// Workers fill in the names, which is too slow for all tasks. The same script gives the same name at the same index.
+		for i := range tasks {
+			if index := tasks[i].Index; index <= len(other.tasks) {
+				mark(other.files(&Task{Index: index, Fields: other.items.Row(index)})[0], other.task(index).start)
+			}
+		}
+	}
+}

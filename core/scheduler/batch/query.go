@@ -305,6 +305,7 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 			t.Earlier = len(b.earlierAttempts(t.Index, t.State == Running))
 			b.addFiles(t)
 		}
+		m.markReusedLogs(b, page.Tasks)
 	}
 
 	return page, b.Number, nil

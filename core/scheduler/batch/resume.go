@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"time"
 
@@ -126,12 +125,8 @@ func (m *Machine) renew(b *batch, r *SubmitRequest, grows bool) (hasEnvironment 
 
 // noteOfSubmittedJobs says that a change does not apply to the tasks that Slurm has already.
 func (b *batch) noteOfSubmittedJobs(o *Options, isRedefined bool) []string {
-	jobOptions := func(o *Options) []any {
-		return []any{o.Threads, o.Memory, o.TimeLimit, o.Limit, o.Request.GPUs, o.Request.Partition, o.Request.Account, o.Request.Sbatch}
-	}
-
 	submitted := len(b.active) - b.stopping
-	if !b.hasOwnJobs || submitted == 0 || (!isRedefined && reflect.DeepEqual(jobOptions(o), jobOptions(&b.Options))) {
+	if !b.hasOwnJobs || submitted == 0 || (!isRedefined && sameJobOptions(o, &b.Options)) {
 		return nil
 	}
 	return []string{fmt.Sprintf("the change does not reach the %s that Slurm already has; to submit those again, "+

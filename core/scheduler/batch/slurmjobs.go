@@ -3,6 +3,7 @@ package batch
 import (
 	"cmp"
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 
@@ -117,6 +118,35 @@ func (m *Machine) JobBatches(mayStart bool) (all []JobBatch) {
 		all = append(all, view)
 	}
 	return all
+}
+
+// ChangedJobBatch returns what a retry would make of a batch that then has its own jobs, or nil if it changes none of them.
+func (m *Machine) ChangedJobBatch(r *RetryRequest) *JobBatch {
+	b, err := m.find(r.Batch)
+	if err != nil || b.items.Count == 0 {
+		return nil
+	}
+
+	view := &JobBatch{Batch: b.Batch, Environment: b.environment, Items: b.items}
+	view.Options = *cmp.Or(r.Options, &b.Options)
+	if r.Definition != nil {
+		view.Spec = r.Definition.Spec
+	}
+	if r.ReplaceEnvironment {
+		view.Environment = r.Environment
+	}
+
+	if !HasOwnJobs(view.Spec) || (r.Definition == nil && !r.ReplaceEnvironment && sameJobOptions(&view.Options, &b.Options)) {
+		return nil
+	}
+	return view
+}
+
+func sameJobOptions(a, b *Options) bool {
+	options := func(o *Options) []any {
+		return []any{o.Threads, o.Memory, o.TimeLimit, o.Limit, o.Request.GPUs, o.Request.Partition, o.Request.Account, o.Request.Sbatch}
+	}
+	return reflect.DeepEqual(options(a), options(b))
 }
 
 // JobsAreOver reports that Slurm has no unrecorded job of a batch. It needs no attention until it changes.

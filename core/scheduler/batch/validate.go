@@ -86,6 +86,9 @@ func CheckOptions(o *Options) error {
 	return nil
 }
 
+// FunctionPrefix starts the key of an exported Bash function in SubmitRequest.Scripts.
+const FunctionPrefix = "the function "
+
 // checkSame returns an error unless r may resume or replace b.
 func (b *batch) checkSame(r *SubmitRequest, items *ItemList) error {
 	differences := b.changedParts(r)
@@ -113,6 +116,9 @@ func (b *batch) checkSame(r *SubmitRequest, items *ItemList) error {
 	}
 	for _, path := range edited {
 		differences = append(differences, "the text of "+path)
+		if strings.HasPrefix(path, FunctionPrefix) && correction == "" {
+			correction = " --current-env"
+		}
 	}
 
 	if !r.ByItem && !sameItems(b.Items, r.Items) {
@@ -127,6 +133,8 @@ func (b *batch) checkSame(r *SubmitRequest, items *ItemList) error {
 	case slices.Contains(differences, "directory") && b.Directory != r.Directory:
 		return fmt.Errorf("%s, since that batch belongs to %s, or remove it with `gdask delete %s`",
 			problem, cmp.Or(b.Directory, "another directory"), b.Name)
+	case len(differences) > 0 && !r.Rerun && b.succeeded():
+		return fmt.Errorf("%s, or run all items again with --rerun or `gdask retry %s --all%s`", problem, b.Name, correction)
 	case len(differences) > 0 && !r.Rerun:
 		return fmt.Errorf("%s, add --rerun to run all items again, or correct only the unfinished and failed tasks "+
 			"with `gdask retry %s%s`", problem, b.Name, correction)

@@ -147,7 +147,7 @@ func TestOpen_RejectsMissingFilesAndNewFormats(t *testing.T) {
 					without := maps.Clone(files)
 					delete(without, name)
 					wantRefused(t, without, "is missing")
-					wantRefused(t, edited(files, name, append([]byte(versionPrefix+"4\n"), data[len(versionLine):]...)), name, "newer release")
+					wantRefused(t, edited(files, name, append([]byte(versionPrefix+"5\n"), data[len(versionLine):]...)), name, "newer release")
 				}
 			}
 		}

@@ -238,6 +238,32 @@ func TestStored_BatchChanges(t *testing.T) {
 	})
 }
 
+// The baseline's workers imitated Slurm for a job script.
+func TestStored_UnfinishedJobScriptNamesItsRetry(t *testing.T) {
+	t.Parallel()
+
+	c := newBackgroundCluster(t, command(t, baselineTree(t)))
+	script := filepath.Join(c.home, "job.sh")
+	writeFile(t, script, "#!/bin/sh\n#SBATCH --array=1-2 --output="+c.home+"/%a.out\n[ $SLURM_ARRAY_TASK_ID = 1 ] && echo old\n")
+	if _, err := tryRun(t.Context(), "/", c.env, c.gdask, "submit", "background", "--name=fit", "--sbatch-header", "--wait", "--", script); err == nil {
+		t.Fatal("the second element did not fail")
+	}
+	c.stop(t)
+
+	c.gdask = command(t, thisTree(t))
+	writeFile(t, script, "#!/bin/sh\n#SBATCH --array=1-2\necho new $SLURM_ARRAY_TASK_ID\n")
+	_, err := tryRun(t.Context(), "/", c.env, c.gdask, "retry", "background", "fit")
+	_, advice, _ := strings.Cut(fmt.Sprint(err), "gdask retry fit -- ")
+	if advice == "" {
+		t.Fatalf("got %v", err)
+	}
+
+	c.run(t, append([]string{"retry", "background", "fit", "--wait", "--"}, strings.Fields(advice)...)...)
+	if got := readFile(t, c.home+"/1.out") + readFile(t, c.home+"/2.out"); got != "old\nnew 2\n" {
+		t.Errorf("the logs have %q", got)
+	}
+}
+
 func TestStored_LockFile(t *testing.T) {
 	forFixtures(t, "plugins.lock", func(t *testing.T, fixture string) {
 		plugin := generatedPlugin(t, baselineTree(t), "worker")

@@ -75,6 +75,14 @@ func TestRun_StopsAllButReaders(t *testing.T) {
 	}
 }
 
+func TestRun_KilledLeftoverFailsWithoutGracePeriod(t *testing.T) {
+	t.Parallel()
+
+	if got := outcome(t, newRunner(t), bash("sleep 1000 &")); !strings.Contains(got, "|1 unfinished: ") {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestRun_LeftoversKeepExitCode(t *testing.T) {
 	err := newRunner(t).Run(t.Context(), newCommand(withGrace(t, "0", "sleep 1000 & exit 3"), io.Discard, io.Discard))
 	if e, ok := errors.AsType[*Error](err); !ok || e.ExitCode != 3 {

@@ -61,6 +61,16 @@ func (p *parser) checkShortRows(separator string) error {
 		return nil
 	}
 
+	// Aligned columns have several blanks between them.
+	isBlank := slices.Contains([]string{" ", `\s`, "[ ]"}, separator)
+	for index := 1; isBlank && index <= p.Count; index++ {
+		row := p.Row(index)
+		if i := slices.Index(row, ""); i >= 0 && p.used[i+1] && strings.Join(row[i:], "") != "" {
+			return usagef("%s has an extra blank, so its column %d is empty; to split at any number of blanks, use --colsep '\\s+', "+
+				"and remove those at the start", p.locate(index), i+1)
+		}
+	}
+
 	highest := slices.Max(slices.Collect(maps.Keys(p.used)))
 	for _, columns := range slices.Sorted(maps.Keys(p.shortRows)) {
 		if index := p.shortRows[columns]; columns < highest {

@@ -37,7 +37,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	d.Request.Environment = command.EncodeSubmitter(in.Environ)
 
 	env := f.variables(d, p, in.Environ)
-	d.named = f.readNamedFiles(p, d.script, in)
+	d.named = f.readNamedFiles(p, args, d.script, in)
 	d.Request.Scripts = d.named.digests()
 	if err := f.addSlurmVariables(d, p, args, env, in); err != nil {
 		return err

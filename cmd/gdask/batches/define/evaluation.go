@@ -100,11 +100,19 @@ func (s *script) checkIndirectEvaluation() {
 
 // isScript reports whether words[i] is the script in a command such as sh -c SCRIPT.
 func isScript(words []string, i int) bool {
-	if i > 0 && words[i-1] == "--" {
+	if i < 2 || strings.HasPrefix(words[i], "-") {
+		return false
+	}
+
+	// Other options may come between -c and the script.
+	for i > 0 && strings.HasPrefix(words[i-1], "-") && !scriptOption().MatchString(words[i-1]) {
 		i--
 	}
-	return i > 1 && scriptOption().MatchString(words[i-1]) &&
-		slices.ContainsFunc(words[:i-1], func(word string) bool { return shellName().MatchString(path.Base(word)) })
+
+	runsShell := func(word string) bool {
+		return shellName().MatchString(path.Base(word)) || word == "flock" || word == "su"
+	}
+	return i > 1 && scriptOption().MatchString(words[i-1]) && slices.ContainsFunc(words[:i-1], runsShell)
 }
 
 // requireIntegers returns an error unless the placeholders among parts are integers for all items.

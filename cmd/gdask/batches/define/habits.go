@@ -39,11 +39,11 @@ var (
 	// takesSyntax matches the start of a command whose next argument may look like shell syntax.
 	takesSyntax = lazyregexp.New(`(^| )(-(exec|ok)(dir)?|ssh|expr|test|parallel|sqlite3) |` +
 		expressionCommand + `| (-[dtFs]|-\w*[ce]|--(sep|delim|wrap)\w*)$`)
-	takesExpression = lazyregexp.New(expressionCommand)
+	takesPattern = lazyregexp.New(`(^|/)([efz]?grep|rg|\w*awk|sed|jq|perl|tr)$`)
 
 	// needsItems matches commands, and pipelines that start with one, that do nothing useful without an argument or input.
 	needsItems = lazyregexp.New(`^echo( -[^-Vh]\S*)*$|^((z?cat|wc|sort|uniq|head|tail|tac|nl|cut|base64|b?gzip|gunzip|pigz|bzip2|xz|zstd|\w+\dsum)` +
-		`( -[ndfck] \S+| -[^-Vh\s]\S*)*|[ef]?grep( -[ivcwxnoEF]+)* [^-\s]\S*|sed( -[nE])* [^-\s]\S*|tr [^<|]*?)( *$| +[|>][^<]*$)`)
+		`( -[ndfck] ([\d,+-]+\w?|\S)| -[^-Vh\s]\S*)*|[ef]?grep( -[ivcwxnoEF]+)* [^-\s]\S*|sed( -[nE])* [^-\s]\S*|tr [^<|]*?)( *$| +[|>][^<]*$)`)
 
 	columnInBraces = lazyregexp.New(`^\{([1-9]\d?|\pL\w*)(/\.|//|/|\.)?\}$`)
 )
@@ -149,7 +149,10 @@ const runItems = "to run each item as a command line, use -- bash -c {} without 
 // checkItems looks for input that the tasks would miss, and for rows that are not meant as items.
 func (f *Flags) checkItems(d *Definition, p *parser, args []string, in Input) error {
 	// Loops and CI jobs also have piped input, so it is evidence only if the command is useless without it.
-	if p.piped && p.Columns+len(p.Ranges) == 0 && f.stdin == "" && !d.isRetry && needsItems().MatchString(p.command) {
+	firstStage, _, _ := strings.Cut(strings.ReplaceAll(p.command, ">", "|"), "|")
+	needsInput := f.stdin == "" && !d.isRetry && needsItems().MatchString(p.command) &&
+		!slices.ContainsFunc(strings.Fields(firstStage)[1:], in.isFile)
+	if p.piped && p.Columns+len(p.Ranges) == 0 && needsInput {
 		return usagef("the task would not get gdask's standard input; save that to a file and run: %s; to run the command for each line, run: %s",
 			f.corrected(in, args, "--stdin", "FILE"), f.corrected(in, slices.Concat(args, []string{"{}"}), "--each-line", "-"))
 	}
@@ -158,7 +161,11 @@ func (f *Flags) checkItems(d *Definition, p *parser, args []string, in Input) er
 		return err
 	}
 
-	if d.ignoresRows() {
+	if d.ignoresRows() && slices.Contains(p.literal, "{1}") && p.Columns == 1 && p.names == nil {
+		return usagef("the lines have no columns, so {1} stands for nothing; to split them at blanks, run: %s", f.corrected(in, args, "--colsep", `\s+`))
+	}
+
+	if d.ignoresRows() || (p.Columns > 0 && p.Count > 0 && needsInput && isConstant(p.probe().parse(p.command)) && !p.isNumbered()) {
 		placeholder := cmp.Or(f.replace, "{}")
 		if len(p.names) > 0 {
 			placeholder = "{" + p.names[0] + "}"
@@ -198,11 +205,13 @@ func (p *parser) checkMissingColumns(args []string) error {
 		_, err := strconv.Atoi(name)
 		isNumber := err == nil
 
-		// A name may belong to the program, as in an output template, unless a column is left over for which it can stand.
-		isMeant := (isNumber && p.isNumbered()) || (!isNumber && !p.isNumbered() && len(p.used) < len(p.names))
+		// Other braces may belong to the program, as in a regular expression or an output template.
 		i := slices.IndexFunc(args, func(arg string) bool { return strings.Contains(arg, "{"+name) })
-		if isMeant && p.Count > 0 && (i < 0 || !takesExpression().MatchString(strings.Join(args[:i], " "))) {
-			return usagef(`%s has no column {%s}, only {%s}; if the braces are not a placeholder, use --shell and write \{%[2]s}`,
+		before, _, _ := strings.Cut(p.command, "{"+name)
+		isMeant := strings.LastIndexAny(" "+before, " /=") == len(before) || (isNumber && len(p.used) > 0 && !strings.HasSuffix(before, "@"))
+		isLeftOver := isNumber == p.isNumbered() && (isNumber || len(p.used) < len(p.names))
+		if isMeant && isLeftOver && p.Count > 0 && (i < 0 || !slices.ContainsFunc(args[:i], takesPattern().MatchString)) {
+			return usagef(`%s has no column {%s}, only {%s}; if the braces are not a placeholder, use --shell and write \{%[2]s} outside quotes`,
 				p.source, name, strings.Join(p.names, "}, {"))
 		}
 	}

@@ -106,7 +106,7 @@ func (f *Flags) readJobScript(d *Definition, args []string, in Input) ([]string,
 	switch {
 	case isInAllocation:
 		return nil, usagef("--sbatch-header cannot run %s inside this Slurm job, whose ID and resources its tasks would share; "+
-			"to give it its own jobs, use --cluster slurm; to use this job's nodes, run it as a plain batch: %s", s.path, f.PlainBatch(d, "", in))
+			"to give it its own jobs, use --cluster slurm; to use this job's nodes, %s", s.path, f.PlainBatch(d, "", in))
 	case f.shell.isSet():
 		return nil, usagef("--shell cannot be combined with a job script; move the shell's part into the script")
 	case s.usesSbatch && !hasInterpreter:
@@ -160,7 +160,8 @@ func (it *items) removeRepeatedNumbers() (err error) {
 		}
 	}
 	slices.Sort(numbers)
-	if numbers = slices.Compact(numbers); len(numbers) == it.Count {
+	numbers = slices.Compact(numbers)
+	if len(numbers) == it.Count {
 		return nil
 	}
 
@@ -264,19 +265,33 @@ func (d *Definition) sbatchLine(index int) (string, error) {
 	return quoteAll(slices.Concat([]string{"sbatch"}, s.Options, []string{s.Path}, s.Args)), nil
 }
 
-// PlainBatch returns the command line that runs a job script on workers. It omits the options that a refusal calls invalid.
+// PlainBatch returns advice that ends with the command line that runs a job script on workers. That omits the options
+// which a refusal calls invalid.
 func (f *Flags) PlainBatch(d *Definition, refusal string, in Input) string {
-	isInvalid := func(name string) bool { return strings.Contains(strings.ToLower(refusal), "invalid "+name) }
+	refusal = strings.NewReplacer("feature", "constraint", "generic resource", "gres").Replace(strings.ToLower(refusal))
+	isInvalid := func(name string) bool {
+		return strings.Contains(refusal, "invalid "+name) || (strings.HasPrefix(name, "gpus") && strings.Contains(refusal, "invalid gres"))
+	}
 
 	h := newHeader(d.script)
+	var ignored []string
 	for _, name := range slices.Sorted(maps.Keys(h.options)) {
-		if !isInvalid(name) {
-			f.translate(h, name, d.jobID, in)
+		if isInvalid(name) || !f.translate(h, name, d.jobID, in) {
+			ignored = append(ignored, strings.TrimSuffix("--"+name+"="+h.options[name], "="))
+		}
+	}
+
+	// Several tasks cannot share a file.
+	h.flags["stderr"] = cmp.Or(h.flags["stderr"], h.flags["stdout"])
+	for _, stream := range []string{"stdout", "stderr"} {
+		hasSeveral := f.array+h.options["array"] != "" || d.Tasks > 1
+		if name := h.flags[stream]; strings.Contains(name, "%") || (hasSeveral && !strings.Contains(name, "{")) {
+			delete(h.flags, stream)
 		}
 	}
 
 	var flags []string
-	for name := range strings.FieldsSeq("array limit threads memory gpus time-limit dir") {
+	for name := range strings.FieldsSeq("array limit threads memory gpus time-limit dir stdin stdout stderr") {
 		if value := cmp.Or(h.flags[name], f.fromHeader[name]); value != "" && (!f.set.Changed(name) || f.fromHeader[name] != "") {
 			flags = append(flags, "--"+name, value)
 		}
@@ -288,8 +303,8 @@ func (f *Flags) PlainBatch(d *Definition, refusal string, in Input) string {
 	}
 
 	code := comment().ReplaceAllString(d.script.text, "")
-	if name := jobIDName().FindString(code); name != "" && !strings.Contains(code, "srun") { // srun needs the real one
-		flags = append(flags, d.ownNumber(name)...)
+	if name := jobIDName().FindString(code); name != "" && !callsSlurm().MatchString(code) {
+		flags = append(flags, ownNumber(name, d.script.path)...)
 	}
 
 	words := in.Words
@@ -306,7 +321,10 @@ func (f *Flags) PlainBatch(d *Definition, refusal string, in Input) string {
 	}
 
 	command, _ := f.cutLists(d.script.args, in)
-	return f.corrected(in, command, flags...)
+	if ignored == nil {
+		return "submit a plain batch: " + f.corrected(in, command, flags...)
+	}
+	return "and if it can do without " + strings.Join(ignored, " ") + ", submit a plain batch: " + f.corrected(in, command, flags...)
 }
 
 // ChangedScript returns the path of the script that a spec has stored, if the file no longer has that text, or else "".

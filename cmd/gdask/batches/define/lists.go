@@ -17,6 +17,7 @@ const listSource = "the input after :::"
 
 var (
 	listSeparator  = lazyregexp.New(`^::::?\+?$`)
+	anyPlaceholder = lazyregexp.New(`\{\d*[/.#]*\}`)
 	numberedColumn = lazyregexp.New(`\{(\d{1,9})[/.]*\}`)
 
 	// takesLists matches the start of a command to which a ::: after it belongs.
@@ -55,13 +56,18 @@ func (f *Flags) readCommand(args []string, in Input) (command []string, it *item
 func (f *Flags) checkFlagsInLists(command []string, in Input) error {
 	first := 0
 	for i, arg := range f.lists {
-		name, isFlag := strings.CutPrefix(arg, "--")
+		name, isLong := strings.CutPrefix(arg, "--")
 		name, _, _ = strings.Cut(name, "=")
+		isFlag := (isLong && f.set.Lookup(name) != nil) || strings.TrimRight(arg, "0123456789") == "-j"
 		if listSeparator().MatchString(arg) {
 			first = i + 1
-		} else if isFlag && f.set.Lookup(name) != nil && !strings.HasPrefix(f.lists[first], "-") {
+		} else if isFlag && f.lists[first] != "" && !strings.HasPrefix(f.lists[first], "-") {
 			flags := f.lists[i:]
-			f.lists = f.lists[:i]
+			if end := slices.IndexFunc(flags, listSeparator().MatchString); end >= 0 {
+				flags = flags[:end]
+			}
+
+			f.lists = slices.Concat(f.lists[:i], f.lists[i+len(flags):])
 			return usagef("%s would be an item, because gdask's flags go before the command; run: %s", arg, f.corrected(in, command, flags...))
 		}
 	}
@@ -126,13 +132,16 @@ func (f *Flags) checkLiteralLists(args []string, it *items, in Input) error {
 		return nil
 	}
 
+	if f.fromHeader["array"] != "" {
+		return usagef("::: cannot add items to a script that has #SBATCH --array; remove one of the two")
+	}
 	if f.eachLine != "" {
 		f.lists = args[i:]
 		return usagef("::: adds no items to --each-line without --colsep; to combine them as {1} and {2}, run: %s",
 			f.corrected(in, args[:i], "--colsep", `\t`))
 	}
 	return usagef("::: cannot add items to an array or to --csv; give all values as ::: lists or as columns; "+
-		"if the command takes ::: itself, run: %s", f.corrected(in, []string{strings.Join(args, " ")}, "--shell"))
+		"if the command takes ::: itself, run: %s", f.corrected(in, []string{quoteAll(args)}, "--shell"))
 }
 
 // wrapsParallel reports whether a command runs a script that passes its arguments to GNU parallel.
@@ -209,7 +218,7 @@ func (f *Flags) refuseListFile(separator string, command []string, in Input) err
 
 	file := f.lists[1]
 	f.lists = nil
-	if !strings.Contains(strings.Join(command, " "), "{") {
+	if !anyPlaceholder().MatchString(strings.Join(command, " ")) {
 		command = append(command, "{}")
 	}
 	return usagef("%s FILE is not supported; run: %s", separator, f.corrected(in, command, "--each-line", file))

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
@@ -25,13 +26,18 @@ var (
 	comment    = lazyregexp.New(`(?m)^\s*#.*`)
 	scriptPath = lazyregexp.New(scriptExtensions + `$`)
 
-	// runsNextWord matches the start of a command line after which a file is run rather than read.
-	runsNextWord = lazyregexp.New(`(^|[;&|(\n]|(^|[\s/])((ba|da|k|z)?sh|source|\.|python[\d.]*|Rscript|perl|julia|srun|env|time|nice|exec|nohup)` +
-		`( +-\S+)*)( *\w+=\S*)*\s*$`)
+	// A file that follows one of these programs and their options is run rather than read.
+	interpreter = lazyregexp.New(`(^|/)((ba|da|k|z)?sh|source|\.|python[\d.]*|Rscript|perl|julia)$`)
+	launcher    = lazyregexp.New(`^(/.*/)?(srun|mpirun|env|time|timeout|nice|ionice|stdbuf|taskset|numactl|exec|nohup|uv|pixi|conda|run|do|then|else)$`)
+	option      = lazyregexp.New(`^(-|\d|\w+=|pipefail$)`)
 
 	// These find the scripts that a script names, and the Python modules that it may have next to it.
 	namedScript = lazyregexp.New(`[\w$~{}./-]*` + scriptExtensions + `\b|\./[\w./-]+`)
-	namedModule = lazyregexp.New(`(?m)(?:^\s*(?:from|import)| -m) +([\w.]+)`)
+	namedModule = lazyregexp.New(`(?m)^\s*(?:from +([\w.]+) +)?import +(\([^)]*|.*)| -m +([\w.]+)`)
+	moduleName  = lazyregexp.New(`[\w.]+`)
+
+	// notRun matches where a script names a file that it writes, or only mentions.
+	notRun = lazyregexp.New(`(>|\btee( -a)?) *[^\s;&|]+|\b(echo|printf) [^;&|(\n\x60]*`)
 )
 
 // namedFiles holds the text files that a command names, as they were when it was submitted.
@@ -43,7 +49,7 @@ type namedFiles struct {
 }
 
 // readNamedFiles takes the text of a job script from stored, which may be nil, so that the file is read only once.
-func (f *Flags) readNamedFiles(p *parser, stored *jobScript, in Input) *namedFiles {
+func (f *Flags) readNamedFiles(p *parser, args []string, stored *jobScript, in Input) *namedFiles {
 	in.Dir = in.path(in.expandHome(f.dir))
 	n := &namedFiles{command: p.command, scripts: map[string]string{}, others: map[string]string{}}
 
@@ -66,17 +72,28 @@ func (f *Flags) readNamedFiles(p *parser, stored *jobScript, in Input) *namedFil
 		paths = append(paths, stored.path)
 	}
 
+	for _, arg := range args {
+		if path := in.resolve(arg); strings.Contains(arg, " ") && len(arg) < 256 { // fileWord would split it
+			add(path, false)
+		}
+	}
+
 	for i, at := range fileWord().FindAllStringIndex(p.command, maxNamedFiles/2) {
 		word := p.command[at[0]:at[1]]
+		if text := in.function(word); text != "" {
+			n.scripts[batch.FunctionPrefix+word] = text
+			paths = append(paths, batch.FunctionPrefix+word)
+		}
+
 		path := in.resolve(word)
 		if found, err := exec.LookPath(word); i == 0 && err == nil && !strings.Contains(word, "/") {
 			path = found
 		}
-		if !in.isFile(path) {
+		if !in.isFile(path) || strings.HasSuffix(strings.TrimSpace(p.command[:at[0]]), ">") {
 			continue
 		}
 
-		isRun := runsNextWord().MatchString(p.command[:at[0]])
+		isRun := runsNextWord(p.command[:at[0]])
 		switch isScript := add(path, isRun); {
 		case isScript && isRun:
 			n.run = append(n.run, path)
@@ -93,12 +110,8 @@ func (f *Flags) readNamedFiles(p *parser, stored *jobScript, in Input) *namedFil
 
 	follow := func(text, dir string) {
 		text = comment().ReplaceAllString(text, "")
-		words := namedScript().FindAllString(text, maxNamedFiles)
-		for _, m := range namedModule().FindAllStringSubmatch(text, maxNamedFiles) {
-			words = append(words, strings.ReplaceAll(m[1], ".", "/")+".py")
-		}
-
-		for _, word := range words {
+		words := namedScript().FindAllString(notRun().ReplaceAllString(text, ""), maxNamedFiles)
+		for _, word := range slices.Concat(words, moduleFiles(text)) {
 			_ = slices.ContainsFunc(candidatePaths(word, dir, in), func(path string) bool { return add(path, false) })
 		}
 	}
@@ -108,6 +121,36 @@ func (f *Flags) readNamedFiles(p *parser, stored *jobScript, in Input) *namedFil
 		follow(n.scripts[paths[i]], filepath.Dir(paths[i]))
 	}
 	return n
+}
+
+// runsNextWord reports whether a file after the given start of a command line is run rather than read.
+func runsNextWord(line string) bool {
+	words := strings.Fields(strings.TrimRight(line[strings.LastIndexAny(line, ";&|(\n")+1:], `'"`))
+	for i, word := range words {
+		onlyChecks := word == "-n" && interpreter().MatchString(words[max(i-1, 0)])
+		isPrefix := option().MatchString(word) || interpreter().MatchString(word) || launcher().MatchString(word)
+		if onlyChecks || !isPrefix {
+			return false
+		}
+	}
+	return true
+}
+
+// moduleFiles returns the files that the Python modules in a text may have.
+func moduleFiles(text string) (files []string) {
+	for _, m := range namedModule().FindAllStringSubmatch(text, maxNamedFiles) {
+		names := []string{m[1], m[3]}
+		for _, name := range moduleName().FindAllString(m[2], maxNamedFiles) {
+			names = append(names, m[1]+"."+name)
+		}
+
+		for _, name := range names {
+			if path := strings.ReplaceAll(strings.Trim(name, "."), ".", "/"); path != "" {
+				files = append(files, path+".py", path+"/__init__.py", path+"/__main__.py")
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(files)))
 }
 
 func (in Input) resolve(word string) string {
@@ -121,7 +164,7 @@ func candidatePaths(word, dir string, in Input) []string {
 	if strings.HasPrefix(word, "$") {
 		_, word, _ = strings.Cut(word, "/")
 	}
-	return append(paths, filepath.Join(in.Dir, word), filepath.Join(dir, word))
+	return slices.Compact(append(paths, filepath.Join(in.Dir, word), filepath.Join(dir, word)))
 }
 
 // readScript returns the text of a file that is run, has a #! line or has a script's extension, and otherwise nil.
@@ -184,11 +227,17 @@ func (n *namedFiles) code() string {
 func (n *namedFiles) mention(text string) bool { return strings.Contains(n.code(), text) }
 
 // CurrentScripts returns the digests of a batch's scripts as they are now. The text of its job script is stored, and stays.
-func CurrentScripts(digests map[string]string, jobScript string) map[string]string {
+// So do its functions, unless environ has them.
+func CurrentScripts(digests map[string]string, jobScript string, environ []string) map[string]string {
 	current := maps.Clone(digests)
 	for path := range digests {
 		if data := readText(path, maxScriptBytes); data != nil && path != jobScript {
 			current[path] = digest(string(data))
+		}
+
+		name, isFunction := strings.CutPrefix(path, batch.FunctionPrefix)
+		if text := (Input{Environ: environ}).function(name); isFunction && text != "" {
+			current[path] = digest(text)
 		}
 	}
 	return current

@@ -13,8 +13,11 @@ func TestDefine_RecordsOnlyScripts(t *testing.T) {
 	writeFiles(t, dir, map[string]string{
 		"run":       "#!/bin/sh\n# see plot.py\n. $(dirname $0)/lib.sh\npython -m train data.txt >>log\n",
 		"lib.sh":    "n=$SLURM_ARRAY_TASK_COUNT\n",
-		"train.py":  "import os\nfrom model import fit\n",
-		"model.py":  "x = 1\n",
+		"train.py":  "import os, util\nfrom model import fit\n",
+		"model.py":  "from . import (\n  layers,\n)\n",
+		"util.py":   "x = 3\n",
+		"layers.py": "x = 4\n",
+		"writer":    "#!/bin/sh\necho see plot.py\ndate >>lib.sh\n",
 		"plot.py":   "x = 2\n",
 		"plain":     "echo\n",
 		"program":   "\x7fELF\x00",
@@ -25,7 +28,10 @@ func TestDefine_RecordsOnlyScripts(t *testing.T) {
 	})
 
 	for command, want := range map[string]string{
-		"./run data.txt":      "lib.sh model.py run train.py",
+		"./run data.txt":      "layers.py lib.sh model.py run train.py util.py",
+		"./writer":            "writer",
+		"jq . data.txt":       "",
+		"date > plot.py":      "",
 		"sh plain other.csv":  "plain",
 		"./program plain log": "",
 		"bash large.sh":       "large.sh",
@@ -73,5 +79,22 @@ func TestDefine_FingerprintTellsSweepFromDuplicate(t *testing.T) {
 		if fingerprint(c[0], c[1], c[2], c[3]) == first {
 			t.Errorf("%q counts as a duplicate", c)
 		}
+	}
+}
+
+func TestCurrentScripts_TakesFunctionsOnlyFromGivenEnvironment(t *testing.T) {
+	scripts := func(function string) map[string]string {
+		d, err := defineIn(Input{Environ: []string{function}}, "--shell", "f")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return d.Request.Scripts
+	}
+
+	const edited = "BASH_FUNC_f%%=() { b; }"
+	before := scripts("BASH_FUNC_f%%=() { a; }")
+	after := scripts(edited)
+	if maps.Equal(before, after) || !maps.Equal(CurrentScripts(before, "", nil), before) || !maps.Equal(CurrentScripts(before, "", []string{edited}), after) {
+		t.Errorf("got %v, and after the edit %v", before, after)
 	}
 }

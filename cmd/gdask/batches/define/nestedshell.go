@@ -17,12 +17,16 @@ var (
 	parsedDoubleQuoted = lazyregexp.New(`[$\x60"]|\\([\\\n]|$)`)
 )
 
+// changesArguments matches a script in which $1 may be something else than its first argument.
+var changesArguments = lazyregexp.New(`\(\)|\b(function|shift|set --)\b`)
+
 // checkNestedShell refuses args[i], the script of a command such as sh -c, if the shell would parse an item in it.
 func (f *Flags) checkNestedShell(p *parser, args []string, i int, in Input) {
 	s := parseScript(p.probe(), args[i])
-	isLast := i == len(args)-1
+	usesArguments := i == len(args)-1 && !changesArguments().MatchString(args[i])
 
 	var problem error
+	isEvaluated := false
 	var script strings.Builder
 	var values []string // the placeholders, which the corrected script gets as arguments or variables
 	for offset := 0; offset < len(s.text); {
@@ -37,6 +41,7 @@ func (f *Flags) checkNestedShell(p *parser, args []string, i int, in Input) {
 		}
 
 		at := s.positionOf(offset)
+		isEvaluated = isEvaluated || at.evaluated != ""
 		if problem == nil && part.Field > 0 && p.Columns > 0 {
 			startsWord := offset == 0 || strings.ContainsRune(" \t\n;&|(<>", rune(s.text[offset-1]))
 			problem = p.findParsedItem(part, at, startsWord)
@@ -48,7 +53,7 @@ func (f *Flags) checkNestedShell(p *parser, args []string, i int, in Input) {
 		}
 
 		number := strconv.Itoa(slices.Index(values, text) + 1)
-		if isLast {
+		if usesArguments {
 			fmt.Fprintf(&script, strings.Replace(at.format, "{%s}", "%s", 1), number)
 		} else {
 			fmt.Fprintf(&script, at.format, "ITEM"+number)
@@ -56,9 +61,17 @@ func (f *Flags) checkNestedShell(p *parser, args []string, i int, in Input) {
 		offset += n
 	}
 
-	if problem != nil {
-		p.failf("%w; run: %s", problem, f.withoutNestedItems(args, i, script.String(), values, in))
+	if problem == nil {
+		return
 	}
+
+	asCode := f.corrected(in, slices.Concat(args[:i], []string{`eval "$CODE"`}, args[i+1:]), "--env", "CODE="+args[i])
+	if isEvaluated {
+		p.failf("%w; remove eval and the like from the script, or if the items are meant as code, run: %s", problem, asCode)
+		return
+	}
+	p.failf("%w; run: %s; if the items are meant as code or several words, use instead: %s",
+		problem, f.withoutNestedItems(args, i, script.String(), values, usesArguments, in), asCode)
 }
 
 func (p *parser) findParsedItem(part placeholder.Part, at position, startsWord bool) error {
@@ -85,13 +98,13 @@ func (p *parser) findParsedItem(part placeholder.Part, at position, startsWord b
 }
 
 // withoutNestedItems returns the corrected command line. script has references instead of the given placeholders.
-func (f *Flags) withoutNestedItems(args []string, i int, script string, values []string, in Input) string {
+func (f *Flags) withoutNestedItems(args []string, i int, script string, values []string, usesArguments bool, in Input) string {
 	if shell := path.Base(args[0]); len(args) == 3 && args[1] == "-c" && (shell == shellSh || shell == shellBash) {
 		return f.corrected(in, args[2:], "--shell="+shell)
 	}
 
 	command := slices.Concat(args[:i], []string{script}, args[i+1:])
-	if i == len(args)-1 {
+	if usesArguments {
 		return f.corrected(in, slices.Concat(command, []string{"sh"}, values))
 	}
 

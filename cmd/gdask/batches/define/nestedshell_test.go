@@ -58,3 +58,12 @@ func TestNestedShell_AcceptedItemsStayLiteral(t *testing.T) {
 		}
 	}
 }
+
+func TestNestedShell_Corrections(t *testing.T) {
+	for want, args := range map[string][]string{
+		`--env 'CODE=rm {}' -- bash -c -e 'eval "$CODE"'`:       {"bash", "-c", "-e", "rm {}"},
+		`--env ITEM1={} -- bash -ec 'f() { e "${ITEM1}"; }; f'`: {"bash", "-ec", "f() { e {}; }; f"},
+	} {
+		expect(t, args, outcome(define("a b", "--each-line -", args...)), "usage: …"+want)
+	}
+}

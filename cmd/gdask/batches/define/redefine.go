@@ -93,8 +93,15 @@ func (f *Flags) replaceScript(d *Definition, spec []byte, args []string, in Inpu
 		return args, nil
 	}
 
-	if args, err = f.readJobScript(d, args, in); err != nil || d.script == nil || d.script.usesSbatch {
+	if args, err = f.readJobScript(d, args, in); err != nil || d.script == nil {
 		return args, err
+	}
+
+	if d.script.usesSbatch {
+		if path != "" && slurm.ScriptOptions(text, nil)["array"] != slurm.ScriptOptions(d.script.text, nil)["array"] {
+			d.Warnings = append(d.Warnings, "a retry keeps the batch's elements; to add those of the new --array, submit it again afterwards")
+		}
+		return args, nil
 	}
 
 	_, hadSignal := env.Field("_GDASK_SIGNAL") // from an earlier release

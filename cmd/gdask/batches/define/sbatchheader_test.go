@@ -49,7 +49,7 @@ func TestHeader_TranslatesOrRefuses(t *testing.T) {
 		{header: "-J x\r", want: "usage: …CRLF"},
 		{header: "-J x", flags: "--shell", want: "usage: --shell cannot be combined…"},
 		{header: "-a 1-4%2 -c2 -p long", manager: "slurm-allocation", want: "usage: …use --cluster slurm; to use this job's nodes, " +
-			"run it as a plain batch: gdask submit --array 1-4 --limit 2 --threads 2 -- RUN"},
+			"submit a plain batch: gdask submit --array 1-4 --limit 2 --threads 2 -- RUN"},
 		{header: "--signal=B:USR1 --open-mode=new", want: "usage: …--open-mode=new --signal=B:USR1"},
 		{header: "--mem=0 -t soon", want: "usage: …--mem=0 --time=soon"},
 		{header: "-p long", want: "usage: the #SBATCH options --partition=long need --cluster slurm…"},
@@ -171,7 +171,7 @@ func TestHeader_GoesToSbatchOnSlurm(t *testing.T) {
 		{"-J x", "bash job.sh {} ::: a b", "sbatch JOB a\nsbatch JOB b"},
 		{"-o %j", "job.sh ::: a b", "sbatch JOB a\nsbatch JOB b"},
 		{"-o log", "job.sh ::: a b", "usage: the jobs of all items would overwrite log…"},
-		{"-a 1-2", "job.sh ::: a b", "usage: ::: cannot add items to an array…"},
+		{"-a 1-2", "job.sh ::: a b", "usage: ::: cannot add items to a script…"},
 		{"-J x", "srun -l job.sh a", "usage: …through srun; run: gdask -- job.sh a"},
 	} {
 		_, _ = defineHeader(t, dir, c[0], "", "slurm") // writes the script

@@ -2,6 +2,7 @@ package define
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -10,17 +11,10 @@ import (
 
 	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/core/scheduler/batch"
-	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 )
 
 const arrayIndexEnv = "SLURM_ARRAY_TASK_ID"
-
-var (
-	jobIDName      = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
-	requeuesItself = lazyregexp.New(`\bscontrol +requeue\w* +"?\$\{?SLURM_`)
-	defaultIndex   = lazyregexp.New(`\$\{` + arrayIndexEnv + `:?[-=]`)
-)
 
 // newJobID returns a number above Slurm's job IDs, which leaves room for the IDs of all tasks within 31 bits, since
 // scripts use them as seeds. It is random, because the batches of all clusters may share a scratch directory.
@@ -32,15 +26,20 @@ func newJobID() string {
 // addSlurmVariables adds the variables of an array and of a job script to env, unless it has them.
 func (f *Flags) addSlurmVariables(d *Definition, p *parser, args []string, env map[string]any, in Input) error {
 	code := d.named.code()
-	if d.script == nil {
-		if err := f.checkWithoutHeader(d, p, args, env, in); err != nil {
+	variables := map[string]any{}
+	if d.script == nil && (strings.Contains(code, "SLURM_") || len(d.named.run) > 0) {
+		c := &plainCommand{Flags: f, d: d, p: p, args: args, env: env, in: in, code: code}
+		needsOwnID, err := c.check()
+		if err != nil {
 			return err
+		}
+		if needsOwnID {
+			d.addOwnID(variables)
 		}
 	}
 
-	variables := map[string]any{}
 	if len(p.Ranges) > 0 {
-		variables = arraySize(p.items)
+		maps.Copy(variables, arraySize(p.items))
 		d.Request.ArraySize = slices.DeleteFunc(slices.Clone(batch.ArraySizeVariables), func(name string) bool { return !strings.Contains(code, name) })
 	}
 
@@ -92,92 +91,18 @@ func (d *Definition) addInventedVariables(variables map[string]any, in Input) {
 		return
 	}
 
-	d.Request.JobID = d.jobID
-	id := d.withTaskIDs(placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: d.jobID}, {}}})
-	variables["SLURM_JOB_ID"] = id
-	variables["SLURM_JOBID"] = id
+	d.addOwnID(variables)
 	variables["SLURM_JOB_NAME"] = d.script.jobName()
 	variables["SLURM_JOB_USER"] = in.userName()
 	variables["SLURM_SUBMIT_DIR"] = in.Dir
 	variables["ENVIRONMENT"] = "BATCH"
 }
 
-// checkWithoutHeader returns an error if a plain command relies on being a Slurm job.
-func (f *Flags) checkWithoutHeader(d *Definition, p *parser, args []string, env map[string]any, in Input) error {
-	code := d.named.code()
-	if !strings.Contains(code, "SLURM_") && len(d.named.run) == 0 {
-		return nil
-	}
-
-	isInAllocation := false
-	if in.getenv("SLURM_JOB_ID") != "" {
-		var err error
-		if _, isInAllocation, err = f.manager(in); err != nil {
-			return err
-		}
-	}
-
-	hasIndex := len(p.Ranges) > 0 || env[arrayIndexEnv] != nil || (isInAllocation && in.getenv(arrayIndexEnv) != "")
-	for _, path := range d.named.run {
-		text := d.named.scripts[path]
-		array := slurm.ScriptOptions(text, nil)["array"]
-		takesArgument := defaultIndex().MatchString(text) && len(args) > 1
-		switch {
-		case hasIndex || d.isRetry || takesArgument:
-		case array != "" && (isInAllocation || f.shell.isSet() || p.Columns > 0):
-			return usagef("%s is a job array, but its tasks would have no %s; run: %s", path, arrayIndexEnv, f.withIndex(p, args, array, in))
-		case array != "":
-			return usagef("%s is a job array, but would run once, without %s; run: %s", path, arrayIndexEnv, f.corrected(in, args, "--sbatch-header"))
-		case slurm.ParseHeader(text) != nil && !isInAllocation:
-			p.warnf("#SBATCH lines are ignored; to apply them, add --sbatch-header")
-		}
-
-		// Any other script may mean the allocation's ID, and so does the allocation's own.
-		isOtherJob := slurm.ParseHeader(text) != nil && !strings.Contains(text, "gdask")
-		if name := jobIDName().FindString(code); isInAllocation && isOtherJob && name != "" && p.Count > 1 && env[name] == nil && !d.isRetry {
-			return usagef("%s is a job script that uses %s, which all tasks of this job share; to give it its own jobs, use "+
-				"--cluster slurm --sbatch-header; if they may share it, add --env %[2]s; if it only needs a number, run: %s",
-				path, name, f.corrected(in, args, d.ownNumber(name)...))
-		}
-	}
-
-	submitsJob := slices.Contains(strings.Fields(p.command), "sbatch")
-	if submitsJob || isInAllocation {
-		return nil
-	}
-
-	name := jobIDName().FindString(code)
-	onlyReadsScripts := len(d.named.run) == 0 && !strings.Contains(p.command, "SLURM_") // as with cat or cp
-	switch {
-	case onlyReadsScripts && len(p.Ranges) == 0:
-	case requeuesItself().MatchString(code):
-		return usagef("the command requeues its own Slurm job, but a task is not a job; submit its script with --cluster slurm --sbatch-header, " +
-			"or let it fail and pass --retries")
-	case name != "" && len(p.Ranges) > 0 && p.Count > 1 && env[name] == nil && !d.hasJobID:
-		return usagef("the command uses %s, which the tasks of a plain array share or lack; to run a job script, add --sbatch-header; "+
-			"if it only needs a number, run: %s", name, f.corrected(in, args, d.ownNumber(name)...))
-	case !hasIndex && strings.Contains(code, arrayIndexEnv) && !defaultIndex().MatchString(code):
-		p.warnf("%s is not set; use --array, or --env '%[1]s={#}'", arrayIndexEnv)
-	}
-	return nil
-}
-
-// ownNumber returns the flag that sets a variable to a number that no other task has.
-func (d *Definition) ownNumber(name string) []string {
-	return []string{"--env", name + "=" + d.jobID[:5] + "{#}"}
-}
-
-// withIndex returns the command line that gives a plain command the index of an array.
-func (f *Flags) withIndex(p *parser, args []string, array string, in Input) string {
-	if p.Columns > 0 {
-		return f.corrected(in, args, "--env", arrayIndexEnv+"={#}")
-	}
-
-	ranges, limit, hasLimit := strings.Cut(array, "%")
-	if hasLimit {
-		return f.corrected(in, args, "--array", ranges, "--limit", limit)
-	}
-	return f.corrected(in, args, "--array", ranges)
+func (d *Definition) addOwnID(variables map[string]any) {
+	d.Request.JobID = d.jobID
+	id := d.withTaskIDs(placeholder.Template{Type: placeholder.String, Parts: []placeholder.Part{{Text: d.jobID}, {}}})
+	variables["SLURM_JOB_ID"] = id
+	variables["SLURM_JOBID"] = id
 }
 
 // withTaskIDs turns each job ID that is followed by the index into the task's own ID. As in a Slurm array, those count up from the job's.

@@ -157,3 +157,23 @@ func TestVersion2_LongList(t *testing.T) {
 		}
 	}
 }
+
+// The sample was written while the array's last element was running. It must never be regenerated.
+func TestVersion3_SlurmJobs(t *testing.T) {
+	directory := filepath.Join(t.TempDir(), "batches")
+	check(t, os.CopyFS(directory, os.DirFS("testdata/v3")))
+
+	c, err := Offline(t.Context(), directory)
+	check(t, err)
+
+	tasks := wantTasks(t, c, "fit", `1 done 1 "" ""`, `2 failed 1 "exit code 7" ""`, `3 queued 0 "" ""`)
+	if got := tasks[1]; got.Job != "57_2" || got.Files[0] != "/tmp/sample/fit-2.out" {
+		t.Errorf("got %+v", got)
+	}
+
+	all, err := c.List(t.Context(), batch.ListRequest{})
+	check(t, err)
+	if got := all[0]; !got.HasOwnJobs || got.JobID != "57" || got.JobScript != "/tmp/sample/job.sh" || len(got.Scripts) != 1 {
+		t.Errorf("got %+v", got)
+	}
+}

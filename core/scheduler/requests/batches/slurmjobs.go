@@ -165,6 +165,16 @@ func checkJobScript(c *request.Call, r *batch.SubmitRequest, items *batch.ItemLi
 	return submitter.CheckJobScript(c.Ctx, b)
 }
 
+// checkRetriedScript asks sbatch about a retry's changes, which would otherwise stay with the batch after a refusal.
+func checkRetriedScript(c *request.Call, r *batch.RetryRequest) (refusal string) {
+	submitter, ok := c.Pools().(JobSubmitter)
+	changed, _ := query(c, func(l *loop.Loop) (*batch.JobBatch, error) { return machine(l).ChangedJobBatch(r), nil })
+	if !ok || changed == nil {
+		return ""
+	}
+	return submitter.CheckJobScript(c.Ctx, changed)
+}
+
 // submitJobs lets the driver submit the jobs of a batch that has just got work, and adds the result to s.
 // A new batch that sbatch refuses is deleted.
 func (b *Batches) submitJobs(c *request.Call, s *batch.Submitted, isNew bool) error {
