@@ -204,7 +204,9 @@ func TestJobStatus_States(t *testing.T) {
 		}
 	}
 
-	for _, line := range []string{"CLUSTER: one", "", "12|RUNNING|0|NONE|n1|None|7|0|1|somebody's|job|(null)|", "12|CANCELLED|0|900|n/a|None|7|0|1|p.job-2+|(null)|"} {
+	for _, line := range []string{
+		"CLUSTER: one", "", "12|RUNNING|0|NONE|n1|None|7|0|1|somebody's|job|(null)|", "12|CANCELLED|0|900|n/a|None|7|0|1|p.job-2+|(null)|",
+	} {
 		if j, _ := parseJob(line); j.pool != "" {
 			t.Errorf("%q is the job %+v", line, j)
 		}

@@ -25,7 +25,8 @@ func TestDefine_Colsep(t *testing.T) {
 
 	expect(t, "lists", outcome(define("", "-C ,", "e", "{3}{2}", ":::", "a,b", ":::", "c")), "e cb")
 	expect(t, "file and list", outcome(define("a,b\nc,d", "-C , --each-line -", "e", "{3}{1}{2}", ":::", "7", "8")), "e 7ab\ne 8ab\ne 7cd\ne 8cd")
-	expect(t, "literal", outcome(define("a,b", "-C , --each-line -", "e", "{2}", ":::", "7")), "usage: the command does not use the items…gdask -- e {2} {3} ::: 7")
+	expect(t, "literal", outcome(define("a,b", "-C , --each-line -", "e", "{2}", ":::", "7")),
+		"usage: the command does not use the items…gdask -- e {2} {3} ::: 7")
 	expect(t, "paired", outcome(define("a,b\nc,d", "-C , --each-line -", "e", ":::+", "7", "8")), "e a b 7\ne c d 8")
 	expect(t, "empty file", outcome(define("", "-C , --each-line -", "e", "{3}", ":::", "7")), "")
 	expect(t, "array", outcome(define("", "-C , --array 1", "e")), "usage: --colsep requires…")

@@ -78,7 +78,7 @@ func (p *parser) findParsedItem(part placeholder.Part, at position, startsWord b
 	template := placeholder.Template{Parts: []placeholder.Part{part}}
 	return p.each(func(index int, fields []string) error {
 		item := expand(template, index, fields)
-		isParsed := false
+		var isParsed bool
 		switch {
 		case at.inComment:
 			isParsed = strings.Contains(item, "\n")

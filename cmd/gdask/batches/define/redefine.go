@@ -135,7 +135,7 @@ func (f *Flags) keepSyntax(b *batch.Definition, args []string) error {
 		return usagef("the batch was submitted with --replace; repeat it, or use --replace {}")
 	case stored < 0 || (f.set.Changed("shell") && f.shell != shellUnnamed):
 	case f.shell.isSet() || len(args) == 1 || quoteAll(args) == strings.Join(args, " "):
-		f.shell = shells[stored]
+		f.shell = shells[stored] //nolint:gosec // the case above handles -1
 	default:
 		return usagef("the batch was submitted with --shell, which would parse these arguments; " +
 			"add --shell or --shell=false")
