@@ -187,3 +187,20 @@ func TestDriver_WaitsForNewJobToBeListed(t *testing.T) {
 		t.Errorf("got %+v", w.tasks("array"))
 	}
 }
+
+func TestDriver_NeverReleasesWhatWasCancelledDuringSbatch(t *testing.T) {
+	w := newWorld(t, 1)
+	w.submit("array", array, batch.Options{})
+
+	w.driver.slurm.Submit = func(s *slurm.Script, ctx context.Context, tag string) (id, cluster string, err error) {
+		w.request(func(m *batch.Machine) { must(m.Cancel(w.now, []string{"array"})) })
+		return w.sbatch(s, ctx, tag)
+	}
+	for range 100 {
+		w.step(0)
+	}
+
+	if w.submissions != 1 || len(w.runs) > 0 {
+		t.Errorf("got %d submissions and %d tasks that ran", w.submissions, len(w.runs))
+	}
+}

@@ -64,7 +64,7 @@ func TestSubmit_RefusesEditedScriptUntilRetry(t *testing.T) {
 	}
 
 	old, edited := map[string]string{"/s": "old"}, map[string]string{"/s": "new"}
-	if got := submit(1, nil) + submit(1, old) + submit(2, map[string]string{"/s": "old", "/generated": "x"}); got != "" {
+	if got := submit(1, nil) + submit(1, old) + submit(2, map[string]string{"/s": "old", "/generated": "x"}) + submit(2, old); got != "" {
 		t.Fatal(got)
 	}
 
