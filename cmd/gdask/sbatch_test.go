@@ -89,11 +89,12 @@ func TestSbatch_CancelAndStopEndTheJobs(t *testing.T) {
 printf '#!/bin/sh\n#SBATCH --hold\ntrue\n' >held.sh
 submit --name a -- job.sh
 until [ -e 1.on ]; do sleep 0.1; done
+gdask status background --json | tr -d ' \n' | grep -o '"work":{"tasks":[0-9]*'
 gdask cancel a --task 1,4 >&2; squeue --noheader --array --states=pending,running --format=%K | sort | xargs
 crash; gdask cancel a >&2; drain
 submit -- held.sh; squeue --noheader --format=%r | cut -c1-7
 gdask stop background >&2; drain
-gdask wait a | head -1`).wantOut(t, exitOK, "1\n2 3\n2\nJobHeld\nbatch 1 (a): 0 done, 4 cancelled\n")
+gdask wait a | head -1`).wantOut(t, exitOK, "1\n\"work\":{\"tasks\":4\n2 3\n2\nJobHeld\nbatch 1 (a): 0 done, 4 cancelled\n")
 }
 
 func TestSbatch_RefusesToSkipConfiguration(t *testing.T) {

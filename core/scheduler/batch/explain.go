@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -53,6 +54,28 @@ func (m *Machine) Counts() map[string]Counts {
 	}
 
 	return all
+}
+
+// JobProgress adds up the unfinished batches that have their own jobs, and returns when the first was submitted.
+func (m *Machine) JobProgress() (p status.Progress, since time.Time) {
+	for _, b := range m.withJobs {
+		if b.settled {
+			continue
+		}
+
+		p.Tasks += b.done + b.failed + b.unfinished()
+		p.Done += b.done
+		p.Erred += b.failed
+		for _, a := range b.active {
+			if a.run != nil && !a.stopping {
+				p.Running++
+			}
+		}
+		if since.IsZero() || b.Submitted.Before(since) {
+			since = b.Submitted
+		}
+	}
+	return p, since
 }
 
 // Problems reports the batches that are blocked.

@@ -91,6 +91,21 @@ func (p *prefixStats) progress() status.Progress {
 	}
 }
 
+// addSlurmJobs adds the tasks that need no worker to the current work, whose time left is then unknown.
+func addSlurmJobs(work *status.Work, jobs status.Progress, elapsed time.Duration) {
+	if jobs.Tasks == 0 {
+		return
+	}
+
+	work.Tasks += jobs.Tasks
+	work.Done += jobs.Done
+	work.Erred += jobs.Erred
+	work.Running += jobs.Running
+	work.ElapsedSeconds = max(work.ElapsedSeconds, elapsed.Seconds())
+	work.SecondsLeft = 0
+	work.Guess = false
+}
+
 // setWork adds the current work to s, and limits the batches' estimates to its time left.
 func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Time) {
 	running := map[string][]float64{}

@@ -146,6 +146,8 @@ func (d *Dashboard) readStatus(now time.Time, steps []history.Step, prefixes int
 
 	s.Prefixes = prefixStatuses(m, tasks, steps, s.Threads, prefixes)
 	setWork(s, m, tasks, now)
+	jobs, since := d.loop.Session().JobProgress()
+	addSlurmJobs(&s.Work, jobs, now.Sub(since))
 	s.Programs = m.ProgramLoads()
 
 	draft.diagnosis = diagnosis.Latest(m, now)

@@ -47,10 +47,11 @@ export const views: Record<string, View> = {
     <>
       <Reasons cluster={cluster} />
       <Job cluster={cluster} />
+      {cluster.threads === 0 && <Batches cluster={cluster} />}
       <Summary snapshot={snapshot} />
       <Overview snapshot={snapshot} />
       <Omitted totals={snapshot.totals} />
-      <Batches cluster={cluster} />
+      {cluster.threads > 0 && <Batches cluster={cluster} />}
       <ThreadTime chart={snapshot.chart} />
       <Workers snapshot={snapshot} />
       <Programs cluster={cluster} />
