@@ -47,8 +47,8 @@ type CommandError = command.Error
 // worker or its result is lost. If it is cancelled or times out, its process group receives
 // SIGTERM, and SIGKILL 10 seconds later.
 //
-// Processes that outlive the command are stopped after 10 seconds, unless they read its pipes.
-// To change that time, set GDASK_GRACE_PERIOD in Env to a duration such as "1m".
+// Processes that outlive the command are stopped after 10 seconds, unless they read its pipes,
+// and the task fails. If they may be stopped, set GDASK_GRACE_PERIOD in Env to a duration such as "1m".
 func (cmd Command) Submit(c *Client, options ...Options) *Future[CommandResult] {
 	r := Runtime[CommandResult](command.Runtime)
 	if len(cmd.Args) > 0 {

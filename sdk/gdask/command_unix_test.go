@@ -92,9 +92,10 @@ func TestCommands_TimeoutAfterExitSucceeds(t *testing.T) {
 
 	// The first sleep reads a pipe and never finishes. The second keeps the input of sort open.
 	cmd := gdask.Command{Args: []any{"bash", "-c", "echo > >(exec sleep 1000); exec > >(sort); echo a; sleep 1000 &"}}
+	cmd.Env = map[string]string{"GDASK_GRACE_PERIOD": "10s"}
 	out, err := cmd.Submit(c, gdask.Options{Timeout: 2 * time.Second}).Result(ctx)
 	lostOutput := runtime.GOOS == "linux" && string(out.Stdout) != "a\n" // elsewhere, sort gets only the grace period
-	if err != nil || lostOutput || !strings.Contains(string(out.Stderr), "--grace-period") {
+	if err != nil || lostOutput || !strings.Contains(string(out.Stderr), "outlived the command") {
 		t.Errorf("got %q, %v", out, err)
 	}
 }

@@ -167,6 +167,7 @@ func referencePage(file string, parse func(page string) names) func(*testing.T, 
 }
 
 var (
+	longFlag = regexp.MustCompile(`--[\w-]+`)
 	flagItem = regexp.MustCompile("^- (?:`(-\\w)`, )?`(--[\\w-]+)")
 	keyItem  = regexp.MustCompile("(?m)^- \\*\\*`([^`]+)`\\*\\*")
 )
@@ -176,12 +177,20 @@ var (
 func commandNames(page string) names {
 	found := names{}
 	command := ""
+	isShared := false
 	for line := range strings.Lines(page) {
 		if heading, ok := strings.CutPrefix(strings.TrimSpace(line), "### "); ok {
 			command = ""
 			if strings.HasPrefix(heading, "gdask") {
 				command = heading
 				found[command] = ""
+			}
+		}
+
+		isShared = strings.HasPrefix(line, "Flags shared with") || (isShared && line != "\n")
+		if isShared {
+			for _, flag := range longFlag.FindAllString(line, -1) {
+				found[command+" "+flag] = ""
 			}
 		}
 

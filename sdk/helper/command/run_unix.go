@@ -143,7 +143,7 @@ func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, grac
 		return nil
 	}
 
-	text += `; have the script "wait" for them, or pass --grace-period if they may be killed`
+	text += `; have the script "wait" for them, or if they may be killed, pass --grace-period or set ` + GracePeriodEnv + " for the command"
 	_, _ = fmt.Fprintln(c.Err, "gdask:", text)
 	return &Error{ExitCode: 1, Status: "unfinished", Detail: shorten(text)}
 }
