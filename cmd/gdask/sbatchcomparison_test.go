@@ -38,8 +38,9 @@ const (
 const awaitJobs = `
 mine() { squeue --noheader --array "$@" -O 'workdir:500 ,jobid:20 ,arraytaskid:20 ,exit_code:20 ,reason:50' | grep "^$PWD/" | grep -v JobHeld; }
 while [ "$(mine)" ]; do
-  for id in $(mine --states=pending | awk '$5 == "BeginTime" {print $2}'); do scontrol update jobid=$id starttime=now; done # or it takes two minutes
-  sleep 1
+  requeued=$(mine --states=pending | awk '$5 == "BeginTime" {print $2}')
+  sleep 1 # a node refuses a job in the second in which it has killed that job's earlier run
+  for id in $requeued; do scontrol update jobid=$id starttime=now; done # or it takes two minutes
 done
 `
 
