@@ -282,3 +282,14 @@ func TestBackgroundCluster_WarnsOfNamesakesFromSeveralDirectories(t *testing.T) 
 	s.run("output", "fit").wantOut(t, exitOK, "1\n2\n", "fit from 2 directories")
 	s.run("wait", "fit").want(t, exitOK, "fit from 2 directories")
 }
+
+func TestOutput_ShowsOldErrorsOnlyForOneTask(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	u.run("submit", "--array=1-2", "--retries=1", "--wait", "--shell", "--", "[ $GDASK_ATTEMPT = 2 ] || ls missing").want(t, exitOK)
+	u.run("output", "1", "2").want(t, exitOK, "attempt 1: exit code", "missing")
+	if r := u.run("output", "1"); r.code != exitOK || r.out+r.err != "" {
+		t.Errorf("got %+v", r)
+	}
+}

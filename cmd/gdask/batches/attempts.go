@@ -31,7 +31,8 @@ func (p *printer) printEarlier(ctx context.Context, latest *batch.Task) (all []o
 		for i, path := range t.Files {
 			t.Files[i] = p.keptFile(path, t.Attempts, latest)
 		}
-		if t.Files == [2]string{} && t.Stdout.Size+t.Stderr.Size == 0 && t.OutputLost == "" {
+		hasErrors := p.withOldErrors && t.Stderr.Size > 0
+		if t.Files == [2]string{} && t.Stdout.Size == 0 && !hasErrors && t.OutputLost == "" {
 			continue
 		}
 
