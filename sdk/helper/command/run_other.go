@@ -22,4 +22,4 @@ func (r *Runner) Run(context.Context, *Command) error {
 }
 
 // Close releases the runner's resources.
-func (r *Runner) Close() { r.wrappers.close() }
+func (r *Runner) Close() {}
