@@ -138,3 +138,13 @@ until squeue --noheader --states=pending | grep -q .; do sleep 0.1; done
 crash; gdask wait a --timeout 2s >&2; echo $?
 scontrol update jobid=$job starttime=now; gdask output a --follow | tail -1`).wantOut(t, exitOK, "4\nfinished\n")
 }
+
+func TestSbatch_OutputIsIncompleteIfElementsOverwriteOneLog(t *testing.T) {
+	slurmtest.Start(t, 1)
+
+	onLoginNode(t, `printf '#!/bin/sh\n#SBATCH -a 1-2%%1 -o log\necho $SLURM_ARRAY_TASK_ID; sleep 1\n' >job.sh
+submit --name a --wait -- job.sh >&2; echo $?
+gdask output a; echo $?
+for name in b c; do submit --name $name --sbatch=--open-mode=append --wait -- job.sh >&2; done
+gdask output b | xargs; echo ${PIPESTATUS[0]}`).wantOut(t, exitOK, "0\n2\n1\n2 1 2 1 2\n0\n", "one has overwritten the other")
+}

@@ -41,7 +41,7 @@ func (p *printer) printEarlier(ctx context.Context, latest *batch.Task) (all []o
 		}
 
 		// What is missing from an earlier attempt does not make the task's output incomplete.
-		earlier := &printer{command: p.command, screen: p.screen, isEarlier: true, tagged: p.tagged, printedLogs: map[string]bool{}}
+		earlier := &printer{command: p.command, screen: p.screen, isEarlier: true, tagged: p.tagged, printedLogs: map[string]int{}}
 		earlier.request.Batch = p.request.Batch
 		earlier.index = t.Index
 		earlier.spill = t.Spill

@@ -31,7 +31,15 @@ func (p *printer) followLogs(ctx context.Context) error {
 // printLogs prints the part of a task's files that has not been printed. If both streams have one file, it goes to stdout.
 func (p *printer) printLogs(t *batch.Task) error {
 	for i, path := range t.Files {
-		if path == "" || (i == 1 && path == t.Files[0]) || p.printedLogs[path] {
+		if path == "" || (i == 1 && path == t.Files[0]) {
+			continue
+		}
+
+		if first := p.printedLogs[path]; first != 0 {
+			if first != t.Index && p.overwritesLogs && !p.exact {
+				p.remedy = "add %a to the script's --output and --error, and run it again"
+				p.reportMissing(fmt.Sprintf("it shares %s with task %d, so one has overwritten the other", path, first))
+			}
 			continue
 		}
 
@@ -43,7 +51,7 @@ func (p *printer) printLogs(t *batch.Task) error {
 		}
 
 		if t.State != batch.Running {
-			p.printedLogs[path] = true
+			p.printedLogs[path] = t.Index
 		}
 	}
 	return nil

@@ -54,9 +54,10 @@ type batch struct {
 
 	storing map[int64]bool // offsets of the successful attempts whose output is not on disk yet
 
-	jobs       []*job // that have active attempts, oldest first
-	latestJob  string // ID of the latest array, or of the only task's job
-	jobProblem JobProblem
+	jobs        []*job // that have active attempts, oldest first
+	latestJob   string // ID of the latest array, or of the only task's job
+	appendsLogs bool   // the latest job has --open-mode=append
+	jobProblem  JobProblem
 
 	active     map[int]attempt // by index
 	stopping   int             // active attempts that were told to stop

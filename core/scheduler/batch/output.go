@@ -176,7 +176,7 @@ func (m *Machine) markReusedLogs(b *batch, tasks []Task) {
 	delete(byLog, "")
 
 	for _, other := range m.batches {
-		if other == b || other.jobScript == "" || other.changed.Before(b.Submitted) {
+		if other == b || !other.overwritesLogs() || other.changed.Before(b.Submitted) {
 			continue
 		}
 

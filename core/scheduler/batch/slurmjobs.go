@@ -249,6 +249,7 @@ func (m *Machine) applyToJobs(b *batch, e *record.BatchEvent) {
 	if e.Job != nil {
 		j := &job{BatchJob: *e.Job, active: CountTasks(e.Job.Tasks)}
 		b.jobs = append(b.jobs, j)
+		b.appendsLogs = j.Appends
 		if b.isArray() || b.items.Count == 1 {
 			b.latestJob = j.ID
 		}

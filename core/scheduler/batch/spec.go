@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"bytes"
 	"path"
 	"strings"
 
@@ -54,6 +55,12 @@ func (b *batch) setSpec(spec []byte) {
 	b.jobScript, _ = JobScript(spec)
 	b.hasOwnJobs = HasOwnJobs(spec)
 	b.hasFiles = hasStdout || hasStderr || b.hasOwnJobs
+}
+
+// overwritesLogs reports whether a task of a job script discards what its log already has.
+func (b *batch) overwritesLogs() bool {
+	appends, _ := wire.Opaque{Raw: b.Spec}.Field("append")
+	return b.jobScript != "" && !b.appendsLogs && !bytes.Equal(appends.Raw, msgp.AppendBool(nil, true))
 }
 
 func specVariable(spec []byte, name string) wire.Opaque {
