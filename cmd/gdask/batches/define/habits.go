@@ -45,6 +45,9 @@ var (
 	needsItems = lazyregexp.New(`^echo( -[^-Vh]\S*)*$|^((z?cat|wc|sort|uniq|head|tail|tac|nl|cut|base64|b?gzip|gunzip|pigz|bzip2|xz|zstd|\w+\dsum)` +
 		`( -[ndfck] ([\d,+-]+\w?|\S)| -[^-Vh\s]\S*)*|[ef]?grep( -[ivcwxnoEF]+)* [^-\s]\S*|sed( -[nE])* [^-\s]\S*|tr [^<|]*?)( *$| +[|>][^<]*$)`)
 
+	// filterOption matches the options of jq and awk that only change the format of input or output.
+	filterOption = lazyregexp.New(`^-([rcsRSj]+|F.+)$`)
+
 	columnInBraces = lazyregexp.New(`^\{([1-9]\d?|\pL\w*)(/\.|//|/|\.)?\}$`)
 )
 
@@ -146,12 +149,27 @@ func (f *Flags) checkArguments(p *parser, args []string, in Input) {
 
 const runItems = "to run each item as a command line, use -- bash -c {} without --shell"
 
+// readsOnlyStdin reports whether a command is a filter that names no input.
+func readsOnlyStdin(args []string, in Input) bool {
+	operands := slices.DeleteFunc(slices.Clone(args[1:]), func(arg string) bool { return filterOption().MatchString(arg) })
+	switch args[0] {
+	case "sh", "bash":
+		return len(args) == 1
+	case "jq":
+		return len(operands) == 1 && !strings.HasPrefix(operands[0], "-")
+	case "awk", "gawk", "mawk":
+		return len(operands) == 1 && !strings.HasPrefix(operands[0], "-") && !strings.Contains(operands[0], "BEGIN")
+	}
+
+	command := strings.Join(args, " ")
+	firstStage, _, _ := strings.Cut(strings.ReplaceAll(command, ">", "|"), "|")
+	return needsItems().MatchString(command) && !slices.ContainsFunc(strings.Fields(firstStage)[1:], in.isFile)
+}
+
 // checkItems looks for input that the tasks would miss, and for rows that are not meant as items.
 func (f *Flags) checkItems(d *Definition, p *parser, args []string, in Input) error {
 	// Loops and CI jobs also have piped input, so it is evidence only if the command is useless without it.
-	firstStage, _, _ := strings.Cut(strings.ReplaceAll(p.command, ">", "|"), "|")
-	needsInput := f.stdin == "" && !d.isRetry && needsItems().MatchString(p.command) &&
-		!slices.ContainsFunc(strings.Fields(firstStage)[1:], in.isFile)
+	needsInput := f.stdin == "" && !d.isRetry && readsOnlyStdin(args, in)
 	if p.piped && p.Columns+len(p.Ranges) == 0 && needsInput {
 		return usagef("the task would not get gdask's standard input; save that to a file and run: %s; to run the command for each line, run: %s",
 			f.corrected(in, args, "--stdin", "FILE"), f.corrected(in, slices.Concat(args, []string{"{}"}), "--each-line", "-"))
@@ -161,11 +179,14 @@ func (f *Flags) checkItems(d *Definition, p *parser, args []string, in Input) er
 		return err
 	}
 
-	if d.ignoresRows() && slices.Contains(p.literal, "{1}") && p.Columns == 1 && p.names == nil {
+	ignoresRows := d.ignoresRows()
+	if ignoresRows && slices.Contains(p.literal, "{1}") && p.Columns == 1 && p.names == nil {
 		return usagef("the lines have no columns, so {1} stands for nothing; to split them at blanks, run: %s", f.corrected(in, args, "--colsep", `\s+`))
 	}
 
-	if d.ignoresRows() || (p.Columns > 0 && p.Count > 0 && needsInput && isConstant(p.probe().parse(p.command)) && !p.isNumbered()) {
+	// A placeholder in the name of a log does not give a filter its input.
+	hasRows := p.Columns > 0 && p.Count > 0 && !p.isNumbered()
+	if ignoresRows || (hasRows && needsInput && isConstant(p.probe().parse(p.command))) {
 		placeholder := cmp.Or(f.replace, "{}")
 		if len(p.names) > 0 {
 			placeholder = "{" + p.names[0] + "}"
