@@ -16,7 +16,6 @@ import (
 type language struct {
 	firstLine, extension string
 	template             string // with the shell code in body.sh; empty for a shell
-	traces               bool   // its output has the shell's trace
 }
 
 const pythonTemplate = `import os, subprocess, sys
@@ -36,7 +35,7 @@ var languages = []language{
 	{firstLine: "#!/bin/bash --login", extension: ".sbatch"},
 	{firstLine: "#!/bin/bash -i", extension: ".sh"},
 	{firstLine: "#!/bin/bash -eu", extension: ".sh"},
-	{firstLine: "#!/bin/bash -x", extension: ".sh", traces: true},
+	{firstLine: "#!/bin/bash -x", extension: ".sh"},
 	{firstLine: "#!/usr/bin/env -S bash -l -o pipefail"},
 	{firstLine: "#!/bin/sh", extension: ".sh"},
 	{firstLine: "#!/bin/sh -l", extension: ".sh"},
@@ -57,8 +56,7 @@ var (
 type slurmCall struct {
 	fact, code string
 	program    string // that must be installed
-	idFact     string // replaces SLURM_JOB_ID as the name of the fact that tasks have distinct IDs
-	endsJob    bool   // in an allocation, it would end the test's own job
+	endsJob    bool   // Slurm stops the script with a signal
 }
 
 const printsOwnID = `sh -c '[ "$SLURM_JOB_ID" = "$0" ] && echo own ID' "$SLURM_JOB_ID"`
@@ -70,7 +68,7 @@ var slurmCalls = []slurmCall{
 	{fact: "srun", code: `srun --overlap --export=SLURM_CONF /bin/sh -c 'squeue --noheader -o %T -j $SLURM_JOB_ID | sort -u | grep RUNNING'`},
 	{fact: "srun", code: `timeout 60 srun --overlap -J test date +%j"$SLURM_JOB_ID" | grep -c "^[0-9]*$SLURM_JOB_ID$"`},
 	{fact: "srun --output", code: "srun --overlap -u --output step-%j.%3a.log echo step; cat step-$SLURM_JOB_ID.*; rm -f step-$SLURM_JOB_ID.*"},
-	{fact: "/usr/bin/srun", idFact: "/usr/bin/srun", code: "/usr/bin/srun --overlap " + printsOwnID},
+	{fact: "/usr/bin/srun", code: "/usr/bin/srun --overlap " + printsOwnID},
 	{fact: "squeue", code: `squeue --noheader -j "$me" -o %j || :`},
 	{fact: "squeue -j", code: `squeue --noheader --jobs="$me" -o %T; squeue --noheader -o '%A %T' | grep -c "^$SLURM_JOB_ID R" || :`},
 	{fact: "scontrol show job", code: `scontrol show job "$me" | grep -oE "^JobId=$SLURM_JOB_ID|(JobName|Command|WorkDir)=.*|Restarts=." || :`},
@@ -132,7 +130,7 @@ func generateScripts(seed uint64, n int) (scripts []sampleScript) {
 
 	for i, l := range deal(r, languages, n) {
 		s := sampleScript{language: l, call: calls[i], body: observe + "echo out; echo err >&2\n"}
-		if s.call.idFact != "" || s.call.fact == "srun" { // only tasks that follow each other on a worker can share an ID
+		if strings.HasSuffix(s.call.fact, "srun") { // the steps of several elements must have distinct IDs
 			arrays[i] = arrayOptions[1]
 		}
 		if s.call.endsJob && strings.HasSuffix(l.firstLine, "-i") { // an interactive shell ignores SIGTERM

@@ -69,9 +69,9 @@ func (s Site) List(ctx context.Context, since time.Time) ([]Job, error) {
 	return jobs, known.err
 }
 
-// Recall returns what accounting knows about jobs and arrays that have ended. That is nothing at a site without it.
+// Recall returns the accounting records of finished jobs and arrays. A site without accounting has none.
 func (s Site) Recall(ctx context.Context, ids []string) (jobs []Job) {
-	// The columns are those of fields.
+	// The columns match squeue's, so that parseJob reads both.
 	args := []string{
 		"--noheader", "--parsable2", "--allocations", "--user=" + strconv.Itoa(os.Getuid()), "--jobs=" + strings.Join(ids, ","),
 		"--format=JobID,State,ExitCode,End,NodeList,Reason,JobIDRaw,Start,Priority,JobName,Comment",
@@ -113,7 +113,7 @@ func (s Site) Release(ctx context.Context, jobs string) error {
 	return err
 }
 
-// Cancel cancels jobs. Those that have ended cause no error.
+// Cancel cancels jobs, and ignores finished ones.
 func (s Site) Cancel(ctx context.Context, jobs string) error {
 	_, err := s.run(ctx, "scancel", "--quiet", jobs)
 	return err

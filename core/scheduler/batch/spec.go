@@ -20,7 +20,7 @@ const ArrayIDEnv = "SLURM_ARRAY_JOB_ID"
 // ArraySizeVariables describe an array as a whole.
 var ArraySizeVariables = strings.Fields("SLURM_ARRAY_TASK_COUNT SLURM_ARRAY_TASK_MIN SLURM_ARRAY_TASK_MAX SLURM_ARRAY_TASK_STEP")
 
-// OwnJobsField is set in the spec of a job script that goes to sbatch. It is no field of command.Spec, so no worker would run it.
+// OwnJobsField is set in the spec of a job script that goes to sbatch. command.Spec lacks this field, so workers reject it.
 const OwnJobsField = "sbatch"
 
 // HasOwnJobs reports whether the tasks of a spec are Slurm jobs, and need no workers.

@@ -55,7 +55,7 @@ func (it *items) splitColumns(expression string) error {
 }
 
 // checkShortRows returns an error if a row lacks a column that the command uses. An empty value would turn a path
-// such as runs/{1}/{2} into that of its parent.
+// such as runs/{1}/{2} into its parent directory.
 func (p *parser) checkShortRows(separator string) error {
 	if len(p.used) == 0 {
 		return nil

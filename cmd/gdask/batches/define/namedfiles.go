@@ -136,7 +136,7 @@ func runsNextWord(line string) bool {
 	return true
 }
 
-// moduleFiles returns the files that the Python modules in a text may have.
+// moduleFiles returns the possible paths of the Python modules that a script imports or runs.
 func moduleFiles(text string) (files []string) {
 	for _, m := range namedModule().FindAllStringSubmatch(text, maxNamedFiles) {
 		names := []string{m[1], m[3]}
@@ -192,7 +192,7 @@ func readStart(path string) []byte {
 	return start[:n]
 }
 
-// readText returns the content of a text file within a limit, or nil for anything else.
+// readText returns a file's content, or nil if it is binary, empty, too large or not a regular file.
 func readText(path string, limit int64) []byte {
 	info, err := os.Stat(path)
 	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || info.Size() > limit || bytes.IndexByte(readStart(path), 0) >= 0 {

@@ -38,7 +38,7 @@ type plainCommand struct {
 	isInAllocation bool
 }
 
-// check also reports whether each task should get a SLURM_JOB_ID of its own.
+// check also reports whether each task should get its own SLURM_JOB_ID.
 func (c *plainCommand) check() (needsOwnID bool, err error) {
 	name := jobIDName().FindString(c.code)
 	sharesID := name != "" && c.env[name] == nil && !c.d.hasJobID

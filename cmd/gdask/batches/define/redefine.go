@@ -99,7 +99,7 @@ func (f *Flags) replaceScript(d *Definition, spec []byte, args []string, in Inpu
 
 	if d.script.usesSbatch {
 		if path != "" && slurm.ScriptOptions(text, nil)["array"] != slurm.ScriptOptions(d.script.text, nil)["array"] {
-			d.Warnings = append(d.Warnings, "a retry keeps the batch's elements; to add those of the new --array, submit it again afterwards")
+			d.Warnings = append(d.Warnings, "a retry keeps the batch's elements; to apply the new --array, submit the script again afterwards")
 		}
 		return args, nil
 	}
