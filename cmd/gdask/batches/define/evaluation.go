@@ -109,11 +109,28 @@ func isScript(words []string, i int) bool {
 		i--
 	}
 
-	runsShell := func(word string) bool {
-		return shellName().MatchString(path.Base(word)) || word == "flock" || word == "su"
+	if i < 2 || !scriptOption().MatchString(words[i-1]) {
+		return false
 	}
-	return i > 1 && scriptOption().MatchString(words[i-1]) && slices.ContainsFunc(words[:i-1], runsShell)
+
+	// After an operand, -c belongs to another program. flock and su take one before their own.
+	operands := 0
+	for j := i - 2; j >= 0 && operands < 2; j-- {
+		name := path.Base(words[j])
+		if (operands == 0 && shellName().MatchString(name)) || name == "flock" || name == "su" {
+			return true
+		}
+
+		isValue := j > 0 && takesValue().MatchString(words[j-1])
+		if !isValue && strings.IndexAny(words[j], "-+") != 0 {
+			operands++
+		}
+	}
+	return false
 }
+
+// takesValue matches the options of shells and flock that are followed by a value.
+var takesValue = lazyregexp.New(`^([-+]\w*[oO]|-w|--rcfile|--init-file)$`)
 
 // requireIntegers returns an error unless the placeholders among parts are integers for all items.
 func (p *parser) requireIntegers(parts []placeholder.Part) error {

@@ -163,7 +163,10 @@ func readsOnlyStdin(args []string, in Input) bool {
 
 	command := strings.Join(args, " ")
 	firstStage, _, _ := strings.Cut(strings.ReplaceAll(command, ">", "|"), "|")
-	return needsItems().MatchString(command) && !slices.ContainsFunc(strings.Fields(firstStage)[1:], in.isFile)
+	if !needsItems().MatchString(command) || strings.Contains(firstStage, "<") {
+		return false
+	}
+	return !slices.ContainsFunc(strings.Fields(firstStage)[1:], in.isFile)
 }
 
 // checkItems looks for input that the tasks would miss, and for rows that are not meant as items.
@@ -229,9 +232,13 @@ func (p *parser) checkMissingColumns(args []string) error {
 		// Other braces may belong to the program, as in a regular expression or an output template.
 		i := slices.IndexFunc(args, func(arg string) bool { return strings.Contains(arg, "{"+name) })
 		before, _, _ := strings.Cut(p.command, "{"+name)
-		isMeant := strings.LastIndexAny(" "+before, " /=") == len(before) || (isNumber && len(p.used) > 0 && !strings.HasSuffix(before, "@"))
-		isLeftOver := isNumber == p.isNumbered() && (isNumber || len(p.used) < len(p.names))
-		if isMeant && isLeftOver && p.Count > 0 && (i < 0 || !slices.ContainsFunc(args[:i], takesPattern().MatchString)) {
+		isMeant := !p.isNumbered() && len(p.used) < len(p.names) && slices.Contains(args, "{"+name+"}")
+		if isNumber {
+			startsWord := strings.LastIndexAny(" "+before, " /=") == len(before)
+			isMeant = p.isNumbered() && (startsWord || (len(p.used) > 0 && !strings.HasSuffix(before, "@")))
+		}
+
+		if isMeant && p.Count > 0 && (i < 0 || !slices.ContainsFunc(args[:i], takesPattern().MatchString)) {
 			return usagef(`%s has no column {%s}, only {%s}; if the braces are not a placeholder, use --shell and write \{%[2]s} outside quotes`,
 				p.source, name, strings.Join(p.names, "}, {"))
 		}

@@ -135,13 +135,15 @@ func (f *Flags) checkLiteralLists(args []string, it *items, in Input) error {
 	if f.fromHeader["array"] != "" {
 		return usagef("::: cannot add items to a script that has #SBATCH --array; remove one of the two")
 	}
+
+	literal := f.corrected(in, []string{quoteAll(args)}, "--shell")
 	if f.eachLine != "" {
 		f.lists = args[i:]
-		return usagef("::: adds no items to --each-line without --colsep; to combine them as {1} and {2}, run: %s",
-			f.corrected(in, args[:i], "--colsep", `\t`))
+		return usagef("::: adds no items to --each-line without --colsep; to combine them as {1} and {2}, run: %s; "+
+			"if the command takes ::: itself, run: %s", f.corrected(in, args[:i], "--colsep", `\t`), literal)
 	}
 	return usagef("::: cannot add items to an array or to --csv; give all values as ::: lists or as columns; "+
-		"if the command takes ::: itself, run: %s", f.corrected(in, []string{quoteAll(args)}, "--shell"))
+		"if the command takes ::: itself, run: %s", literal)
 }
 
 // wrapsParallel reports whether a command runs a script that passes its arguments to GNU parallel.

@@ -23,7 +23,7 @@ const scriptExtensions = `\.(sh|bash|zsh|slurm|sbatch|py|R|r|pl|rb|jl|js|m|lua|a
 
 var (
 	fileWord   = lazyregexp.New(`[^\s;&|<>()'"]+`)
-	comment    = lazyregexp.New(`(?m)^\s*#.*`)
+	comment    = lazyregexp.New(`(?m)^\s*#.*|[ \t]#[ \t].*`)
 	scriptPath = lazyregexp.New(scriptExtensions + `$`)
 
 	// A file that follows one of these programs and their options is run rather than read.
@@ -36,8 +36,9 @@ var (
 	namedModule = lazyregexp.New(`(?m)^\s*(?:from +([\w.]+) +)?import +(\([^)]*|.*)| -m +([\w.]+)`)
 	moduleName  = lazyregexp.New(`[\w.]+`)
 
-	// notRun matches where a script names a file that it writes, or only mentions.
-	notRun = lazyregexp.New(`(>|\btee( -a)?) *[^\s;&|]+|\b(echo|printf) [^;&|(\n\x60]*`)
+	// These match where a script names a file that it writes, and where it only reads or mentions one.
+	writtenFile = lazyregexp.New(`(?:>+|\btee(?: -a)?) *([^\s;&|]+)`)
+	onlyMention = lazyregexp.New(`\b(echo|printf|e?grep|cp|mv|rm|wc|diff|ls|head|tail|touch) [^;&|(\n\x60]*`)
 )
 
 // namedFiles holds the text files that a command names, as they were when it was submitted.
@@ -46,6 +47,7 @@ type namedFiles struct {
 	scripts map[string]string // by path; includes those that they name in turn
 	run     []string          // paths of the scripts that the command itself runs
 	others  map[string]string // by path; only small ones
+	written []string          // paths that the command or its scripts redirect to
 }
 
 // readNamedFiles takes the text of a job script from stored, which may be nil, so that the file is read only once.
@@ -94,7 +96,9 @@ func (f *Flags) readNamedFiles(p *parser, args []string, stored *jobScript, in I
 		}
 
 		isRun := runsNextWord(p.command[:at[0]])
-		switch isScript := add(path, isRun); {
+		isMentioned := func(span []int) bool { return span[0] < at[0] && at[0] < span[1] }
+		isData := !isRun && slices.ContainsFunc(onlyMention().FindAllStringIndex(p.command, -1), isMentioned)
+		switch isScript := !isData && add(path, isRun); {
 		case isScript && isRun:
 			n.run = append(n.run, path)
 		case !isScript:
@@ -108,9 +112,18 @@ func (f *Flags) readNamedFiles(p *parser, args []string, stored *jobScript, in I
 		}
 	}
 
+	if f.stdin != "" {
+		n.others[f.stdin] = string(readText(in.resolve(f.stdin), maxOtherBytes))
+	}
+
 	follow := func(text, dir string) {
 		text = comment().ReplaceAllString(text, "")
-		words := namedScript().FindAllString(notRun().ReplaceAllString(text, ""), maxNamedFiles)
+		for _, m := range writtenFile().FindAllStringSubmatch(text, maxNamedFiles) {
+			n.written = append(n.written, in.resolve(strings.Trim(m[1], `'"`)))
+		}
+
+		text = writtenFile().ReplaceAllString(onlyMention().ReplaceAllString(text, ""), "")
+		words := namedScript().FindAllString(text, maxNamedFiles)
 		for _, word := range slices.Concat(words, moduleFiles(text)) {
 			_ = slices.ContainsFunc(candidatePaths(word, dir, in), func(path string) bool { return add(path, false) })
 		}
@@ -209,7 +222,9 @@ func readText(path string, limit int64) []byte {
 func (n *namedFiles) digests() map[string]string {
 	all := map[string]string{}
 	for path, text := range n.scripts {
-		all[path] = digest(text)
+		if !slices.Contains(n.written, path) { // the batch itself changes it
+			all[path] = digest(text)
+		}
 	}
 	return all
 }

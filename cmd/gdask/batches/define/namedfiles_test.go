@@ -19,6 +19,7 @@ func TestDefine_RecordsOnlyScripts(t *testing.T) {
 		"layers.py": "x = 4\n",
 		"writer":    "#!/bin/sh\necho see plot.py\ndate >>lib.sh\n",
 		"plot.py":   "x = 2\n",
+		"generator": "#!/bin/sh\necho $1 >>plot.py; python plot.py\n",
 		"plain":     "echo\n",
 		"program":   "\x7fELF\x00",
 		"data.txt":  "1\n",
@@ -30,6 +31,9 @@ func TestDefine_RecordsOnlyScripts(t *testing.T) {
 	for command, want := range map[string]string{
 		"./run data.txt":      "layers.py lib.sh model.py run train.py util.py",
 		"./writer":            "writer",
+		"./generator":         "generator",
+		"grep -c x plot.py":   "",
+		"tool -s plot.py":     "plot.py",
 		"jq . data.txt":       "",
 		"date > plot.py":      "",
 		"sh plain other.csv":  "plain",
@@ -96,5 +100,22 @@ func TestCurrentScripts_TakesFunctionsOnlyFromGivenEnvironment(t *testing.T) {
 	after := scripts(edited)
 	if maps.Equal(before, after) || !maps.Equal(CurrentScripts(before, "", nil), before) || !maps.Equal(CurrentScripts(before, "", []string{edited}), after) {
 		t.Errorf("got %v, and after the edit %v", before, after)
+	}
+}
+
+func TestDefine_FingerprintCoversStdin(t *testing.T) {
+	dir := t.TempDir()
+	seen := map[string]bool{}
+	for _, input := range []string{"1", "2", "1"} {
+		writeFiles(t, dir, map[string]string{"input": input})
+		d, err := defineIn(Input{Dir: dir}, "--stdin input", "cat")
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen[d.Request.Fingerprint] = true
+	}
+
+	if len(seen) != 2 {
+		t.Errorf("got %d fingerprints for two inputs", len(seen))
 	}
 }

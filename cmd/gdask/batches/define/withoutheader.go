@@ -16,6 +16,7 @@ import (
 
 var (
 	jobIDName      = lazyregexp.New(`\bSLURM_JOB_?ID\b`)
+	defaultJobID   = lazyregexp.New(`SLURM_JOB_?ID:?[-=]|get(env)?\(.SLURM_JOB_?ID`)
 	requeuesItself = lazyregexp.New(`\bscontrol +requeue\w* +"?\$\{?SLURM_`)
 	defaultIndex   = lazyregexp.New(`\$\{` + arrayIndexEnv + `:?[-=]|\$\{\d:?-"?\$\{?` + arrayIndexEnv)
 
@@ -58,15 +59,24 @@ func (c *plainCommand) check() (needsOwnID bool, err error) {
 	onlyReadsScripts := len(c.d.named.run) == 0 && !strings.Contains(c.p.command, "SLURM_") // as with cat or cp
 	switch {
 	case submitsJob || c.isInAllocation || (onlyReadsScripts && len(c.p.Ranges) == 0):
-	case requeuesItself().MatchString(c.code):
+	case c.requeues():
 		return false, usagef("the command requeues its own Slurm job, but a task is not a job; " +
-			"submit its script with --cluster slurm --sbatch-header, or let it fail and pass --retries")
+			"submit its script with --cluster slurm --sbatch-header, or remove the call, let it fail, and pass --retries")
 	case sharesID && len(c.p.Ranges) > 0:
 		return c.checkArrayID(name)
 	case !c.hasIndex() && strings.Contains(c.code, arrayIndexEnv) && !defaultIndex().MatchString(c.code):
 		c.p.warnf("%s is not set; use --array, or --env '%[1]s={#}'", arrayIndexEnv)
 	}
 	return false, nil
+}
+
+// requeues ignores libraries, and scripts that test whether they are a job. Those work without being one.
+func (c *plainCommand) requeues() bool {
+	texts := []string{c.p.command}
+	for _, path := range c.d.named.run {
+		texts = append(texts, comment().ReplaceAllString(c.d.named.scripts[path], ""))
+	}
+	return slices.ContainsFunc(texts, requeuesItself().MatchString) && !testsJobID().MatchString(c.code)
 }
 
 func (c *plainCommand) hasIndex() bool {
@@ -118,7 +128,7 @@ func (c *plainCommand) checkArrayID(name string) (needsOwnID bool, err error) {
 		return false, nil
 	case !isOnSlurm && !callsSlurm().MatchString(c.code):
 		return true, nil
-	case c.p.Count == 1:
+	case c.p.Count == 1 || (!isOnSlurm && defaultJobID().MatchString(c.code)):
 		return false, nil
 	}
 	return false, usagef("the command uses %s, which the tasks of a plain array share or lack; "+

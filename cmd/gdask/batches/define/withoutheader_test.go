@@ -10,6 +10,9 @@ func TestPlainCommand_JobID(t *testing.T) {
 	for _, c := range []struct{ manager, script, want string }{
 		{"local", "mkdir ${SLURM_JOB_ID:-x}", "own"},
 		{"local", `[ -n "$SLURM_JOB_ID" ] && module load x`, "unchanged"},
+		{"local", "mkdir $SLURM_JOB_ID # without srun", "own"},
+		{"local", "mkdir ${SLURM_JOB_ID:-$$}; command -v mpirun", "unchanged"},
+		{"local", `[ -z "$SLURM_JOB_ID" ] || scontrol requeue $SLURM_JOB_ID`, "unchanged"},
 		{"local", "srun mkdir $SLURM_JOB_ID", "refused"},
 		{"slurm", "mkdir $SLURM_JOB_ID", "refused"},
 		{"slurm", "mkdir x", "unchanged"},
